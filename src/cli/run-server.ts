@@ -7,6 +7,7 @@ import type { LogStatus } from "../server/log-status.ts";
 import { OracleServer, type TlsOptions } from "../server/server.ts";
 import { EXIT } from "./exit-codes.ts";
 import { enableFailpoints } from "./failpoints.ts";
+import { leaveRoomForBuffers } from "./heap.ts";
 import { createLogger } from "./logger.ts";
 import { type Monitoring, openMonitoring } from "./monitoring.ts";
 import { renewNow } from "./renewal.ts";
@@ -45,6 +46,7 @@ export async function runServer(
   flags: ServeFlags,
   openBackend: (logger: Logger) => Promise<Backend>,
 ): Promise<void> {
+  leaveRoomForBuffers();
   const logger = createLogger(flags.log.level, flags.log.ignored);
   onReloadSignal(() => void renewNow(logger));
   const tls = await readTls(flags);

@@ -13,7 +13,7 @@ export interface UnfinishedFile {
 }
 
 /** Written one after the other, so that a frame waits for no more than one of them. */
-const ZEROS = new Uint8Array(65_536);
+const ZEROS = new Uint8Array(262_144);
 
 export interface SpareOptions {
   readonly disk: Disk;

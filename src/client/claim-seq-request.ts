@@ -27,8 +27,7 @@ export function inCalls<T extends { readonly request: ClaimedBlocks }>(
   let [blocks, units] = [0, 0];
   for (const each of waiting) {
     const { request } = each;
-    let length = request.claim.length;
-    for (const { key } of request.blocks) length += key.length;
+    const length = request.blocks.reduce(withKey, request.claim.length);
     blocks += request.blocks.length;
     units += length;
     const fits =
@@ -42,6 +41,10 @@ export function inCalls<T extends { readonly request: ClaimedBlocks }>(
   }
   calls.push(call);
   return calls;
+}
+
+function withKey(units: number, { key }: SeqBlock): number {
+  return units + key.length;
 }
 
 const encoder = new TextEncoder();
@@ -65,7 +68,7 @@ function encodeClaims(requests: readonly ClaimedBlocks[]): Uint8Array | undefine
   /** What is before a claim, by its length. Most are for the same block. */
   let heads: string[] = [];
   for (const { blocks, claim, sinceMs, session } of requests) {
-    const [block] = blocks;
+    const block = blocks[0];
     if (block === undefined || blocks.length > 1) return undefined;
     if (claim === "" || sinceMs !== undefined || session !== undefined) return undefined;
     if (block.key !== latest?.key || block.count !== latest.count) {
@@ -75,10 +78,10 @@ function encodeClaims(requests: readonly ClaimedBlocks[]): Uint8Array | undefine
     const head = heads[claim.length] ?? headOf(block, claim);
     if (head === undefined) return undefined;
     heads[claim.length] = head;
-    text += head + claim;
+    text = text + head + claim; // a chain is flattened faster than a tree
   }
-  const octets = encoder.encode(text);
-  return octets.length === text.length ? octets : undefined;
+  const octets = new Uint8Array(text.length); // room for ASCII only
+  return encoder.encodeInto(text, octets).read === text.length ? octets : undefined;
 }
 
 /** `undefined` where one of its numbers takes more than seven bits, or would be left out. */

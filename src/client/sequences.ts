@@ -69,7 +69,7 @@ export class Sequences {
 
   /** Most calls ask for as many values of the same sequence as the one before. */
   #checkedBlocks(key: string, count: number): BlockRequest[] {
-    const [latest] = this.#latestBlocks;
+    const latest = this.#latestBlocks[0];
     if (latest?.key !== key || latest.count !== count) {
       const block = { key, count };
       checkBlock(block);

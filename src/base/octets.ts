@@ -22,9 +22,36 @@ export function putAscii(octets: Uint8Array, at: number, text: string): number {
 export function putVarint(octets: Uint8Array, at: number, number: number): number {
   let end = at;
   let rest = number;
-  for (; rest >= 0x80; rest = Math.floor(rest / 0x80)) octets[end++] = (rest % 0x80) | 0x80;
+  for (; rest >= 0x80; rest = Math.floor(rest / 0x80)) octets[end++] = rest | 0x80;
   octets[end++] = rest;
   return end;
+}
+
+export function viewOf({ buffer, byteOffset, byteLength }: Uint8Array): DataView {
+  return new DataView(buffer, byteOffset, byteLength);
+}
+
+/** Whether the octets at `from`, four or more, are at `at` again. */
+export function isRepeated(view: DataView, from: number, length: number, at: number): boolean {
+  const last = length - 4;
+  for (let index = 0; index < last; index += 4)
+    if (view.getInt32(at + index, true) !== view.getInt32(from + index, true)) return false;
+  return view.getInt32(at + last, true) === view.getInt32(from + last, true);
+}
+
+/** Writes the octets at `from`, four or more, at `at` again. Returns where they end there. */
+export function repeat(view: DataView, from: number, length: number, at: number): number {
+  const last = length - 4;
+  for (let index = 0; index < last; index += 4)
+    view.setInt32(at + index, view.getInt32(from + index, true), true);
+  view.setInt32(at + last, view.getInt32(from + last, true), true);
+  return at + length;
+}
+
+/** In eight octets, big-endian. `number` must be a safe integer. */
+export function putUint64(view: DataView, at: number, number: number): void {
+  view.setUint32(at, number / 2 ** 32);
+  view.setUint32(at + 4, number); // its lowest 32 bits
 }
 
 export function hasAt(octets: Uint8Array, at: number, others: Uint8Array): boolean {

@@ -20,6 +20,7 @@
  */
 import { crc32 } from "node:zlib";
 import { invariant } from "../base/invariant.ts";
+import { viewOf } from "../base/octets.ts";
 
 /** The unit, in bytes, that a disk is assumed to write completely or not at all. */
 export const SECTOR = 512;
@@ -301,10 +302,6 @@ function writeZeroMap(bytes: Uint8Array, mapLength: number): void {
     const at = HEAD + Math.floor(i / 7);
     bytes[at] = (bytes[at] ?? 0) | (1 << (i % 7));
   }
-}
-
-function viewOf(bytes: Uint8Array): DataView {
-  return new DataView(bytes.buffer, bytes.byteOffset, bytes.byteLength);
 }
 
 function setU64(view: DataView, at: number, value: number): void {

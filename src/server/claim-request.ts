@@ -1,6 +1,6 @@
 /** The usual requests of `ClaimSeq` are decoded by hand, because a call may have a thousand. */
 import { hashOfAscii } from "../base/hash.ts";
-import { hasAt } from "../base/octets.ts";
+import { hasAt, isRepeated, viewOf } from "../base/octets.ts";
 import {
   type ClaimedBlocks,
   ClaimSeqRequest,
@@ -40,7 +40,9 @@ function claimsForOneBlock(bytes: Uint8Array): AsciiClaims | undefined {
   if (first === undefined) return undefined;
   const block = readGetSeq(bytes.subarray(BLOCK_AT, first.blockEnd));
   if (block.type === "malformed") return undefined;
-  const head = bytes.subarray(2, first.blockEnd);
+  const view = viewOf(bytes);
+  const blockOctets = first.blockEnd - 2;
+  if (blockOctets < 4) return undefined;
   for (let at = 0; at < bytes.length; ) {
     const end = at + 2 + (bytes[at + 1] ?? 0);
     const from = at + first.blockEnd + 2;
@@ -49,9 +51,9 @@ function claimsForOneBlock(bytes: Uint8Array): AsciiClaims | undefined {
       bytes[from - 2] === TAG.claim &&
       end === from + (bytes[from - 1] ?? 0) &&
       end <= bytes.length &&
-      hasAt(bytes, at + 2, head) &&
+      isRepeated(view, 2, blockOctets, at + 2) &&
       bytes[at] === TAG.request;
-    const hash = isClaim ? hashOfAscii(bytes, from, end) : undefined;
+    const hash = isClaim ? hashOfAscii(view, from, end) : undefined;
     if (hash === undefined) return undefined;
     names.from.push(from);
     names.end.push(end);
@@ -62,6 +64,7 @@ function claimsForOneBlock(bytes: Uint8Array): AsciiClaims | undefined {
 }
 
 function usualRequests(bytes: Uint8Array): readonly ClaimedBlocks[] | undefined {
+  const view = viewOf(bytes);
   const requests: ClaimedBlocks[] = [];
   let known: { readonly octets: Uint8Array; readonly blocks: SeqBlock[] } | undefined;
   for (let at = 0; at < bytes.length; ) {
@@ -82,7 +85,7 @@ function usualRequests(bytes: Uint8Array): readonly ClaimedBlocks[] | undefined 
     }
     const { blocks } = known;
     if (bytes[blockEnd] === TAG.claim) {
-      if (hashOfAscii(bytes, ownAt, end) === undefined) return undefined;
+      if (hashOfAscii(view, ownAt, end) === undefined) return undefined;
       const claim = textOfAscii(bytes.subarray(ownAt, end));
       requests.push({ blocks, claim, sinceMs: undefined, session: undefined });
     } else if (bytes[blockEnd] === TAG.session) {

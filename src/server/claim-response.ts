@@ -39,7 +39,8 @@ export const claimAnswers = {
 function appendAll({ first, count, length }: AllGranted): boolean {
   if (first + BigInt(count * length) > SAFE_MAX) return false;
   makeRoom(length * ANSWER_OCTETS_MAX);
-  for (let index = 0; index < length; index++) appendStart(Number(first) + index * count, false);
+  const start = Number(first);
+  for (let index = 0; index < length; index++) appendStart(start + index * count, false);
   return true;
 }
 

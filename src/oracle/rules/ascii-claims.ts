@@ -3,6 +3,7 @@
  * octets in which they came, in columns: a call may have a thousand, and an object or a text for
  * each would take longer than all else that is done with it.
  */
+import { viewOf } from "../../base/octets.ts";
 import type { SequenceGroup } from "./blocks.ts";
 import type { ClaimAnswer, ClaimBlocksCommand, ClaimRequest } from "./claim-command.ts";
 import type { ClaimChange } from "./claim-state.ts";
@@ -30,7 +31,7 @@ export class AsciiClaims {
   constructor(blocks: SequenceGroup, octets: Uint8Array, names: Names) {
     this.blocks = blocks;
     this.hashes = names.hashes;
-    this.#octets = new DataView(octets.buffer, octets.byteOffset, octets.byteLength);
+    this.#octets = viewOf(octets);
     this.#names = names;
   }
 
@@ -76,12 +77,19 @@ export class AsciiClaims {
 
   /** Writes a name to `octets`. Returns where it ends. */
   copyName(index: number, octets: DataView, to: number): number {
-    const [own, end] = [this.#octets, this.#names.end[index] ?? 0];
-    let [from, at] = [this.#names.from[index] ?? 0, to];
-    // four at a time take a third of the time
-    for (; from + 4 <= end; from += 4, at += 4) octets.setUint32(at, own.getUint32(from));
-    for (; from < end; from++, at++) octets.setUint8(at, own.getUint8(from));
-    return at;
+    const own = this.#octets;
+    const from = this.#names.from[index] ?? 0;
+    const length = (this.#names.end[index] ?? 0) - from;
+    const last = length - 8;
+    if (last < 0) {
+      for (let at = 0; at < length; at++) octets.setUint8(to + at, own.getUint8(from + at));
+      return to + length;
+    }
+    // Eight at a time. Only the bits of a NaN could change on the way, and no ASCII is one.
+    for (let at = 0; at < last; at += 8)
+      octets.setFloat64(to + at, own.getFloat64(from + at, true), true);
+    octets.setFloat64(to + last, own.getFloat64(from + last, true), true);
+    return to + length;
   }
 
   apart(): readonly ClaimRequest[] {

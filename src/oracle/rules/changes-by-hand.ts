@@ -2,7 +2,7 @@
  * Encodes lists of changes by hand, to the same bytes as the shapes: in entries of the journal and
  * in snapshots. A commit may have thousands of claims, and the shapes take six times as long.
  */
-import { enlarged, putAscii } from "../../base/octets.ts";
+import { enlarged, putAscii, putUint64, repeat } from "../../base/octets.ts";
 import { pack } from "../../base/pack.ts";
 import { joined } from "../../base/pieces.ts";
 import { U64_MAX } from "../../base/u64.ts";
@@ -131,42 +131,33 @@ function appendAll({ key, claims, granted, atMs }: AllTaken): boolean {
     at = head;
     return false;
   }
-  const headEnd = at;
-  let [tail, tailEnd] = [0, 0];
+  const headOctets = at - head;
+  at += 2 + claims.lengthOf(0) + 10; // the first one's name and value
+  const tail = at;
+  appendNumber(count);
+  appendNumber(atMs);
+  octets[at++] = 0xc0;
+  const tailOctets = at - tail;
+  const [bytes, words] = [octets, view]; // those of the module are slower to read
+  let next = head;
   for (let index = 0; index < length; index++) {
-    if (index > 0) copy(head, headEnd);
-    const end = claims.copyName(index, view, at + 2);
-    octets[at] = 0xc4;
-    octets[at + 1] = end - at - 2;
-    at = end;
-    beginList(4);
-    octets[at] = 0xd3;
-    const value = first + index * count;
-    view.setUint32(at + 1, value / 2 ** 32);
-    view.setUint32(at + 5, value); // its lowest 32 bits
-    at += 9;
-    if (index > 0) copy(tail, tailEnd);
-    else {
-      tail = at;
-      appendNumber(count);
-      appendNumber(atMs);
-      octets[at++] = 0xc0;
-      tailEnd = at;
-    }
+    const name = repeat(words, head, headOctets, next);
+    const end = claims.copyName(index, words, name + 2);
+    bytes[name] = 0xc4;
+    bytes[name + 1] = end - name - 2;
+    bytes[end] = 0x94;
+    bytes[end + 1] = 0xd3;
+    // with the last octet of the value before it, because it may have only three
+    next = repeat(words, tail - 1, tailOctets + 1, end + 9);
+    putUint64(words, end + 2, first + index * count);
   }
+  at = next;
   return true;
-}
-
-/** Appends octets that are there already, four at a time. */
-function copy(from: number, end: number): void {
-  let next = from;
-  for (; next + 4 <= end; next += 4, at += 4) view.setUint32(at, view.getUint32(next));
-  for (; next < end; next++) octets[at++] = octets[next] ?? 0;
 }
 
 function appendNameOf(change: Extract<OracleChange, { readonly type: "claim" }>): boolean {
   if (!(change instanceof StoredClaim)) return appendText(change.name);
-  const end = change.copyName(octets, at + 2);
+  const end = change.copyName(view, at + 2);
   const length = end - at - 2;
   octets[at] = 0xc4;
   octets[at + 1] = length;

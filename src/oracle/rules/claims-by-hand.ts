@@ -5,7 +5,7 @@
 import { decodeUtf8Strict } from "../../base/bytes.ts";
 import { epochFromParts } from "../../base/epoch.ts";
 import { hashOfAscii } from "../../base/hash.ts";
-import { hasAt } from "../../base/octets.ts";
+import { hasAt, isRepeated, putUint64, repeat, viewOf } from "../../base/octets.ts";
 import { AllGranted, AsciiClaims, AsciiClaimsCommand, type Names } from "./ascii-claims.ts";
 import { commandCodec, outcomeCodec } from "./codec.ts";
 import type { OracleCommand, OracleOutcome } from "./command.ts";
@@ -15,6 +15,7 @@ const BYTES = 0xc4;
 const SHORT_LIST = 0x90;
 const LIST = 0xdc;
 const NONE = 0xc0;
+const FALSE = 0xc2;
 
 /** Format 3, case 11 with three fields, and an epoch of two numbers. */
 const COMMAND_HEAD = Uint8Array.of(0x92, 3, 0x92, 11, 0x93, 0x92, 0xd3);
@@ -53,13 +54,7 @@ export function encodeOutcome(outcome: OracleOutcome): Uint8Array {
 /** That of `command`. */
 export function decodeOutcome(bytes: Uint8Array, command: OracleCommand): OracleOutcome {
   if (!(command instanceof AsciiClaimsCommand)) return outcomeCodec.decode(bytes);
-  const { blocks, length } = command.claims;
-  const at = (length < 16 ? FIRST_ANSWER.short : FIRST_ANSWER.long) + ANSWER_HEAD.length;
-  if (at + 8 > bytes.length) return outcomeCodec.decode(bytes);
-  const granted = new AllGranted(viewOf(bytes).getBigUint64(at), blocks[0]?.count ?? 0, length);
-  const expected = encodeGranted(granted);
-  const isExpected = expected?.length === bytes.length && hasAt(bytes, 0, expected);
-  return isExpected ? granted : outcomeCodec.decode(bytes);
+  return decodeGranted(bytes, command.claims) ?? outcomeCodec.decode(bytes);
 }
 
 /** `undefined` where a length is too large for the usual octets. */
@@ -72,17 +67,22 @@ function encodeClaims({ claims, epoch, now }: AsciiClaimsCommand): Uint8Array | 
     names += claims.lengthOf(index);
   }
   const type = "claim-blocks";
-  const none = commandCodec.encode({ type, epoch, now, requests: [] });
-  const one = [{ type: "claim", blocks, name: "" }] as const;
-  // without an empty name, and the date that is missing
-  const request = commandCodec.encode({ type, epoch, now, requests: one }).slice(none.length, -3);
-  const headOctets = none.length - 1 + (length < 16 ? 1 : 3);
+  const one = commandCodec.encode({
+    type,
+    epoch,
+    now,
+    requests: [{ type: "claim", blocks, name: "" }],
+  });
+  if (!hasUsualHead(one)) return undefined;
+  const request = one.subarray(REQUESTS + 1, -3); // without its empty name and its missing date
+  const headOctets = REQUESTS + (length < 16 ? 1 : 3);
   const octets = new Uint8Array(headOctets + length * (request.length + 3) + names);
   const view = viewOf(octets);
-  octets.set(none);
-  let at = putListHead(octets, none.length - 1, length);
+  octets.set(one.subarray(0, REQUESTS));
+  let at = putListHead(octets, REQUESTS, length);
+  if (length > 0) octets.set(request, at);
   for (let index = 0; index < length; index++) {
-    at = put(octets, at, request);
+    at = repeat(view, headOctets, request.length, at);
     const end = claims.copyName(index, view, at + 2);
     octets[at] = BYTES;
     octets[at + 1] = end - at - 2;
@@ -94,36 +94,31 @@ function encodeClaims({ claims, epoch, now }: AsciiClaimsCommand): Uint8Array | 
 
 /** `undefined` for all that is not certainly such a command. */
 function decodeClaims(bytes: Uint8Array): AsciiClaimsCommand | undefined {
-  if (bytes.length < REQUESTS + 1 || !hasAt(bytes, 0, COMMAND_HEAD)) return undefined;
+  if (!hasUsualHead(bytes)) return undefined;
   const view = viewOf(bytes);
   const [hi, lo] = [view.getBigUint64(EPOCH.hi), view.getBigUint64(EPOCH.lo)];
   const now = view.getFloat64(NOW);
-  const isUsual =
-    bytes[EPOCH.lo - 1] === 0xd3 &&
-    bytes[NOW - 1] === 0xcb &&
-    hi <= I64_MAX &&
-    lo <= I64_MAX &&
-    Number.isSafeInteger(now) &&
-    now > 0;
+  const isUsual = hi <= I64_MAX && lo <= I64_MAX && Number.isSafeInteger(now) && now > 0;
   const list = isUsual ? listAt(bytes, REQUESTS) : undefined;
   const first = list === undefined ? undefined : requestAt(bytes, list.from);
   if (list === undefined || first === undefined) return undefined;
 
-  const names: Names = { from: [], end: [], hashes: [] };
+  const column = () => new Array<number>(list.length);
+  const names: Names = { from: column(), end: column(), hashes: column() };
   let at = list.from;
   for (let index = 0; index < list.length; index++) {
-    const from = at + first.head.length + 2;
+    const from = at + first.headOctets + 2;
     const end = from + (bytes[from - 1] ?? 0);
     const isAlike =
       end < bytes.length &&
       bytes[from - 2] === BYTES &&
       bytes[end] === NONE &&
-      hasAt(bytes, at, first.head);
-    const hash = isAlike ? hashOfAscii(bytes, from, end) : undefined;
+      isRepeated(view, list.from, first.headOctets, at);
+    const hash = isAlike ? hashOfAscii(view, from, end) : undefined;
     if (hash === undefined) return undefined;
-    names.from.push(from);
-    names.end.push(end);
-    names.hashes.push(hash);
+    names.from[index] = from;
+    names.end[index] = end;
+    names.hashes[index] = hash;
     at = end + 1;
   }
   if (at !== bytes.length) return undefined;
@@ -131,7 +126,17 @@ function decodeClaims(bytes: Uint8Array): AsciiClaimsCommand | undefined {
   return new AsciiClaimsCommand(claims, { epoch: epochFromParts(hi, lo), now });
 }
 
-/** Its block, and the octets before its name. */
+/** Whether the epoch and the clock take as many octets as they do on a real log. */
+function hasUsualHead(bytes: Uint8Array): boolean {
+  return (
+    bytes.length > REQUESTS &&
+    hasAt(bytes, 0, COMMAND_HEAD) &&
+    bytes[EPOCH.lo - 1] === 0xd3 &&
+    bytes[NOW - 1] === 0xcb
+  );
+}
+
+/** Its block, and how many octets are before its name. */
 function requestAt(bytes: Uint8Array, at: number) {
   if (!hasAt(bytes, at, REQUEST_HEAD)) return undefined;
   const keyAt = at + REQUEST_HEAD.length + 1;
@@ -139,25 +144,51 @@ function requestAt(bytes: Uint8Array, at: number) {
   const count = bytes[countAt] ?? 0x80;
   const key = decodeUtf8Strict(bytes.subarray(keyAt, countAt));
   if (key === undefined || count >= 0x80) return undefined;
-  return { block: { key, count }, head: bytes.subarray(at, countAt + 1) };
+  return { block: { key, count }, headOctets: countAt + 1 - at };
 }
 
-/** `undefined` for values that need more than 63 bits. */
+/** `undefined` for values beyond the safe integers. */
 function encodeGranted({ first, count, length }: AllGranted): Uint8Array | undefined {
-  if (first + BigInt(count) * BigInt(length) > I64_MAX) return undefined;
+  if (first + BigInt(count) * BigInt(length) > Number.MAX_SAFE_INTEGER) return undefined;
   const from = length < 16 ? FIRST_ANSWER.short : FIRST_ANSWER.long;
   const octets = new Uint8Array(from + length * ANSWER_OCTETS);
   const view = viewOf(octets);
-  let at = putListHead(octets, put(octets, 0, OUTCOME_HEAD), length);
-  let start = first;
+  putListHead(octets, put(octets, 0, OUTCOME_HEAD), length);
+  put(octets, from, ANSWER_HEAD);
+  const start = Number(first);
   for (let index = 0; index < length; index++) {
-    at = put(octets, at, ANSWER_HEAD);
-    view.setBigUint64(at, start);
-    octets[at + 8] = 0xc2;
-    at += 9;
-    start += BigInt(count);
+    const at = repeat(view, from, ANSWER_HEAD.length, from + index * ANSWER_OCTETS);
+    putUint64(view, at, start + index * count);
+    octets[at + 8] = FALSE;
   }
   return octets;
+}
+
+/** `undefined` unless each claim got the values after those of the one before. */
+function decodeGranted(bytes: Uint8Array, { blocks, length }: AsciiClaims): AllGranted | undefined {
+  const list = hasAt(bytes, 0, OUTCOME_HEAD) ? listAt(bytes, OUTCOME_HEAD.length) : undefined;
+  if (list?.length !== length) return undefined;
+  const { from } = list;
+  if (bytes.length !== from + length * ANSWER_OCTETS || !hasAt(bytes, from, ANSWER_HEAD))
+    return undefined;
+  const view = viewOf(bytes);
+  const count = blocks[0]?.count ?? 0;
+  const first = uint64At(view, from + ANSWER_HEAD.length);
+  if (first + count * length > Number.MAX_SAFE_INTEGER) return undefined;
+  for (let index = 0; index < length; index++) {
+    const at = from + index * ANSWER_OCTETS;
+    const isNext =
+      isRepeated(view, from, ANSWER_HEAD.length, at) &&
+      uint64At(view, at + ANSWER_HEAD.length) === first + index * count &&
+      bytes[at + ANSWER_OCTETS - 1] === FALSE;
+    if (!isNext) return undefined;
+  }
+  return new AllGranted(BigInt(first), count, length);
+}
+
+/** Exact for safe integers. */
+function uint64At(view: DataView, at: number): number {
+  return view.getUint32(at) * 2 ** 32 + view.getUint32(at + 4);
 }
 
 function listAt(
@@ -181,8 +212,4 @@ function putListHead(octets: Uint8Array, at: number, length: number): number {
 function put(octets: Uint8Array, at: number, bytes: ArrayLike<number>): number {
   for (let index = 0; index < bytes.length; index++) octets[at + index] = bytes[index] ?? 0;
   return at + bytes.length;
-}
-
-function viewOf({ buffer, byteOffset, byteLength }: Uint8Array): DataView {
-  return new DataView(buffer, byteOffset, byteLength);
 }

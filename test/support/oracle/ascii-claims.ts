@@ -1,6 +1,7 @@
 /** Claims in the form in which a server decodes the usual ones, and back. */
 import { encodeUtf8 } from "../../../src/base/bytes.ts";
 import { hashOfAscii } from "../../../src/base/hash.ts";
+import { viewOf } from "../../../src/base/octets.ts";
 import { AsciiClaims, type Names } from "../../../src/oracle/rules/ascii-claims.ts";
 import type { SequenceGroup } from "../../../src/oracle/rules/blocks.ts";
 import type { Received } from "../../../src/server/request.ts";
@@ -16,7 +17,7 @@ export function asciiClaims(blocks: SequenceGroup, claims: readonly string[]): A
   }
   const octets = encodeUtf8(`-${text}`).subarray(1); // as a part of something larger
   for (const [index, from] of names.from.entries())
-    names.hashes.push(hashOfAscii(octets, from, names.end[index] ?? 0) ?? Number.NaN);
+    names.hashes.push(hashOfAscii(viewOf(octets), from, names.end[index] ?? 0) ?? Number.NaN);
   return new AsciiClaims(blocks, octets, names);
 }
 

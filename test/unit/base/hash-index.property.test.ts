@@ -25,13 +25,20 @@ class Names {
   }
 
   alike(names: readonly string[]): readonly number[] {
-    return this.#index.alike(Int32Array.from(names, this.#hash));
+    return this.#index.alike(names.map(this.#hash));
   }
 
   add(name: string): number {
     const order = this.#names.push(name) - 1;
     this.#index.add(name, this.#hash(name), order);
     return order;
+  }
+
+  /** Returns the order of the first. */
+  addAll(names: readonly string[]): number {
+    const first = this.#names.push(...names) - names.length;
+    this.#index.addAll((index) => names[index] ?? "", names.map(this.#hash), first);
+    return first;
   }
 
   delete(name: string): void {
@@ -42,7 +49,7 @@ class Names {
 /** So many that parts are divided and filled again. */
 const steps = fc.array(
   fc.record({
-    type: fc.constantFrom("add", "add", "delete"),
+    type: fc.constantFrom("add", "add-all", "delete"),
     from: fc.nat({ max: 3_000 }),
     count: fc.nat({ max: 1_000 }),
   }),
@@ -52,7 +59,7 @@ const hashes: readonly (readonly [string, (name: string) => number])[] = [
   ["of any keys", hashOfText],
   ["that differ in few bits", (name) => (hashOfText(name) % 5) << 20],
   ["that are all the same", () => -1],
-  ["in a row, across the end of a part", (name) => Number(name) << 22],
+  ["that differ in their highest bits only", (name) => Number(name) << 22],
 ];
 
 for (const [name, hash] of hashes)
@@ -61,16 +68,15 @@ for (const [name, hash] of hashes)
     fc.property(steps, (all) => {
       const names = new Names(hash);
       const model = new Map<string, number>();
-      for (const { type, from, count } of all)
-        for (let number = from; number < from + count; number++) {
-          const name = `${number}`;
-          const known = model.get(name);
-          if (type === "add" && known === undefined) model.set(name, names.add(name));
-          if (type === "delete" && known !== undefined) {
-            names.delete(name);
-            model.delete(name);
-          }
-        }
+      for (const { type, from, count } of all) {
+        const asked = Array.from({ length: count }, (_, index) => `${from + index}`);
+        const fresh = asked.filter((name) => !model.has(name));
+        if (type === "add") for (const name of fresh) model.set(name, names.add(name));
+        else if (type === "add-all") {
+          let order = names.addAll(fresh);
+          for (const name of fresh) model.set(name, order++);
+        } else for (const name of asked) if (model.delete(name)) names.delete(name);
+      }
       expect(names.size).toBe(model.size);
       for (let number = 0; number < 4_000; number += 1) {
         const order = model.get(`${number}`) ?? -1;
@@ -81,6 +87,15 @@ for (const [name, hash] of hashes)
     }),
     { runs: 15 },
   );
+
+test("keys in several chunks are found together, and new ones are not taken for them", () => {
+  const numbered = (prefix: string) => Array.from({ length: 100_000 }, (_, at) => prefix + at);
+  const names = new Names();
+  names.addAll(numbered("order-"));
+  expect(names.alike(numbered("order-")).length).toBe(100_000);
+  expect(numbered("order-").every((name, order) => names.find(name) === order)).toBe(true);
+  expect(names.alike(numbered("other-")).length).toBeLessThan(20);
+});
 
 test("orders may be above 32 bits", () => {
   const orders = [2 ** 32 - 2, 2 ** 32 - 1, 2 ** 32, 2 ** 40 + 7];

@@ -99,6 +99,25 @@ property(
   }),
 );
 
+property(
+  "an outcome with any other octet is read as by the shapes",
+  fc.property(command, fc.maxSafeNat(), fc.nat(), octet, (asked, first, at, other) => {
+    const { blocks, length } = asked.claims;
+    const bytes = encodeOutcome(new AllGranted(BigInt(first), blocks[0]?.count ?? 0, length));
+    bytes[at % bytes.length] = other;
+    const answersBy = (decode: typeof decodeOutcome): unknown => {
+      try {
+        const outcome = decode(bytes, asked);
+        return outcome.type === "claimed" ? outcome.answers : outcome;
+      } catch (error) {
+        return `${error}`;
+      }
+    };
+    expect(answersBy(decodeOutcome)).toEqual(answersBy((each) => outcomeCodec.decode(each)));
+  }),
+  { runs: 1_000 },
+);
+
 test("values at the end of a sequence, and refusals after them, are read as they are", () => {
   const asked = new AsciiClaimsCommand(asciiClaims([{ key: "k", count: 5 }], ["a", "b"]), {
     epoch: epoch(1n),

@@ -35,8 +35,8 @@ const START_MS = 600_000;
 const SPELL_MS = Number(values.seconds) * 1_000;
 /** The segment into which a single server writes its base. */
 const UNFINISHED_BASE = "wal-001fffffffffffff.tmp";
-/** Claims that make the log grow by 270 kB, asked for again and again. */
-const LONG_CLAIMS = Array.from({ length: 1_000 }, (_, index) => `${index} `.padEnd(256, "long "));
+/** They make the log grow by 14 kB, again and again. Many more at once would hold up callers. */
+const LONG_CLAIMS = Array.from({ length: 50 }, (_, index) => `${index} `.padEnd(256, "long "));
 
 interface Server {
   readonly process: ChildProcess;
@@ -81,10 +81,12 @@ async function measure(kind: Kind, claims: number, filled: string): Promise<void
     const { seconds, worked } = server.started;
     const memory = memoryOf(server, "VmRSS");
     // A single server begins its base with its first commits after a start.
-    if (phases.includes("state"))
-      await show(kind === "file" ? "a base is written" : "a snapshot is written", () =>
-        kind === "file" ? baseWritten(directory) : snapshotWritten(directory, address),
-      );
+    if (phases.includes("state") && kind === "file")
+      await show("a base is written", () => baseWritten(directory));
+    if (phases.includes("state") && kind === "log") {
+      await show("the log grows, from the start on", () => snapshotBegun(directory, address));
+      await show("a snapshot is written", () => snapshotWritten(directory));
+    }
     const state = bytesOfState(kind, directory);
     if (phases.includes("calm")) await show("nothing", () => delay(SPELL_MS));
     if (phases.includes("list")) await show("`seq claims`", () => listed(address));
@@ -147,8 +149,8 @@ async function baseWritten(directory: string): Promise<void> {
   while (isBeingWritten() || performance.now() < endsAt) await delay(10);
 }
 
-/** Lets the log grow until a snapshot is due, which takes a few seconds; then it is written. */
-async function snapshotWritten(directory: string, address: string): Promise<void> {
+/** Lets the log grow until a snapshot is due, which takes some seconds. */
+async function snapshotBegun(directory: string, address: string): Promise<void> {
   const client = OracleClient.connect([address], { deadlineMs: START_MS });
   const known = new Set(snapshotsIn(directory).map(({ name }) => name));
   while (snapshotsIn(directory).every(({ name }) => known.has(name)))
@@ -156,6 +158,11 @@ async function snapshotWritten(directory: string, address: string): Promise<void
       LONG_CLAIMS.map((claim) => client.getSeq("long", 1, { claim, since: Date.now() })),
     );
   await client.close();
+}
+
+/** For a spell at least, in which the log before the snapshot is deleted, too. */
+async function snapshotWritten(directory: string): Promise<void> {
+  await delay(SPELL_MS);
   while (snapshotsIn(directory).some(({ isComplete }) => !isComplete)) await delay(10);
 }
 

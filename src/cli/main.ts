@@ -15,6 +15,7 @@ import { commandInstead } from "./original-commands.ts";
 import { addRecover } from "./recover.ts";
 import { addInit, addServe } from "./serve.ts";
 import { addSetAddresses } from "./set-addresses.ts";
+import { handleSignalsUntilExit } from "./signals.ts";
 import { addSnapshots } from "./snapshots.ts";
 import { complain } from "./standard-streams.ts";
 import { addTakeover } from "./takeover.ts";
@@ -47,6 +48,7 @@ export async function main(args: readonly string[]): Promise<void> {
   } catch (error) {
     process.exitCode = report(error);
   }
+  handleSignalsUntilExit();
 }
 
 /** The command with all its subcommands and options. */

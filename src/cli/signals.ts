@@ -74,6 +74,14 @@ export function onReloadSignal(reload: () => void): void {
   if (TERMINALS.length === 0) process.on("SIGHUP", reload);
 }
 
+/**
+ * To be called when the command is done. Left to end by itself, Node removes its signal handlers
+ * first, and a late SIGHUP would kill a process that has closed everything.
+ */
+export function handleSignalsUntilExit(): void {
+  process.once("beforeExit", () => process.exit());
+}
+
 /** Node restores the settings of its terminals at its end, and aborts if one has been closed. */
 function replaceClosedTerminals(): void {
   for (const fd of TERMINALS) {

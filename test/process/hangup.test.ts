@@ -1,6 +1,7 @@
 /** SIGHUP: a terminal that is closed, or a request to read the certificates again. */
 import { copyFileSync, existsSync, readFileSync } from "node:fs";
 import { join } from "node:path";
+import { setTimeout as delay } from "node:timers/promises";
 import { fileURLToPath } from "node:url";
 import { afterAll, describe, expect, test, vi } from "vitest";
 import { freePorts } from "../../examples/free-ports.ts";
@@ -167,6 +168,20 @@ describe("with a terminal", () => {
       expect(await server.code()).toBe(0);
     },
   );
+
+  test("a SIGHUP in the last moments of the process does not change its exit code", async () => {
+    const server = new InTerminal(serve());
+    await server.output(/^serving on /m);
+    const { pid } = server;
+    const endsAt = performance.now() + 60_000;
+    await expect(async () => {
+      while (performance.now() < endsAt) {
+        process.kill(pid, "SIGHUP");
+        await delay(1);
+      }
+    }).rejects.toMatchObject({ code: "ESRCH" });
+    expect(await server.code()).toBe(0);
+  });
 
   test("`tsoracle cluster` stops all nodes", async () => {
     const directory = processes.directory();

@@ -510,17 +510,20 @@ describe.concurrent("exit codes", () => {
     const flags = [...LASTING, "--sessions-max", "0"];
     const dying = await processes.serve(directory, flags, { stalls: true });
     const endpoint = ["--endpoints", dying.address];
-    const { leaseId } = (await jsonOf(run(["lease", "acquire", "b", "--json", ...endpoint]))) as {
-      readonly leaseId: string;
-    };
-    await dying.stall("journal/after-write");
+    // While there is a lease, the server records its clock: a write then shows no request.
+    const needsLease = args.includes("ID");
+    const site = needsLease ? "server/before-answer" : "journal/after-write";
+    const { leaseId } = (
+      needsLease ? await jsonOf(run(["lease", "acquire", "b", "--json", ...endpoint])) : {}
+    ) as { readonly leaseId: string };
+    await dying.stall(site, needsLease ? "drop" : "stall");
     const asked = processes.start([
       ...args.map((arg) => (arg === "ID" ? leaseId : arg)),
       "--timeout",
       "10s",
       ...endpoint,
     ]);
-    await dying.stalled("journal/after-write");
+    await dying.stalled(site);
     await dying.kill();
     const refusal = await refusalOf(asked.ended);
     expect(refusal).toMatchObject({
@@ -639,7 +642,7 @@ describe.concurrent("several endpoints", () => {
   });
 });
 
-/** Nothing is written but for requests. */
+/** Nothing is written but for requests, and the clock while there are leases. */
 const LASTING = ["--window-ahead", "1h", "--failover-advance", "1h"] as const;
 
 describe.concurrent("where options come from", () => {

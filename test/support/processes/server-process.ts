@@ -207,9 +207,9 @@ export class Running {
    * Holds up whatever next comes to this failpoint, until `release`. Takes effect before this
    * returns.
    */
-  async stall(failpoint: string): Promise<void> {
+  async stall(failpoint: string, how: "stall" | "drop" = "stall"): Promise<void> {
     this.#said.delete(`reached ${failpoint}`);
-    await this.#ask(`stall ${failpoint}`);
+    await this.#ask(`${how} ${failpoint}`);
   }
 
   /** Until something stands at the failpoint. */

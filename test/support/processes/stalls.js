@@ -7,10 +7,10 @@ const stalls = new Map();
 
 process.on("message", (message) => {
   const [verb, site = ""] = String(message).split(" ");
-  if (verb === "stall")
+  if (verb === "stall" || verb === "drop")
     stalls.set(
       site,
-      armFailures(`${site}=stall`, { onFailure: () => process.send?.(`reached ${site}`) }),
+      armFailures(`${site}=${verb}`, { onFailure: () => process.send?.(`reached ${site}`) }),
     );
   else stalls.get(site)?.disarm();
   process.send?.(`done ${message}`);

@@ -71,7 +71,7 @@ export interface OracleServerOptions {
 export interface ClaimOptions {
   /**
    * New claims are refused while there are so many, 1 to 10000000. With a million, a server takes
-   * up to 350 MB of memory.
+   * 200 to 400 MiB of memory.
    * @defaultValue 1000000
    */
   readonly max?: number | undefined;

@@ -20,8 +20,8 @@ interface Panel {
 }
 
 const [WIDTH, LEFT, RIGHT, TOP, GAP, BOTTOM] = [1_040, 52, 16, 22, 34, 24];
-/** Between the numbers of two faults. */
-const NUMBER_PX = 18;
+/** Between the numbers of two faults, of up to three digits. */
+const NUMBER_PX = 28;
 const STEPS_S = [1, 2, 5, 10, 30, 60, 120, 300, 600, 1_800, 3_600];
 const MOST_STEPS = 12;
 

@@ -270,6 +270,7 @@ export function paddedLength(length: number): number {
  * means damage. So does a wrong checksum of the zero map, which can then tell nothing.
  */
 export function hasUnwrittenSector(segment: Uint8Array, at: number, head: FrameHead): boolean {
+  if (HEAD + head.mapLength > head.length) return false; // no write, whole or not, has such a head
   const sectors = paddedLength(head.length) / SECTOR;
   if (at + sectors * SECTOR > segment.length) return true;
   const isUnwritten = (sector: number): boolean =>

@@ -275,3 +275,16 @@ function flipped(bytes: Uint8Array, bit: number): Uint8Array {
 function joined(parts: readonly Uint8Array[]): Uint8Array {
   return new Uint8Array(Buffer.concat(parts));
 }
+
+test("a zero map that is longer than its frame is damage, whatever follows the frame", () => {
+  const nonce = new Uint8Array(16);
+  const content = { meta: new Uint8Array(3), ops: [] };
+  const { bytes } = encodeFrame(
+    { kind: "batch", seq: 1, syncedThrough: 0, firstSegment: 1, ...content },
+    { nonce, prevBodyCrc: 0 },
+  );
+  const segment = new Uint8Array(4 * SECTOR);
+  segment.set(bytes);
+  const head = decodeFrameHead(segment, 0, nonce);
+  expect(head && hasUnwrittenSector(segment, 0, { ...head, mapLength: 0xffff_ffff })).toBe(false);
+});

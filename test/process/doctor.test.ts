@@ -19,7 +19,7 @@ const SNAPSHOT = { id: "5".repeat(32), bytes: new Uint8Array(3_000).fill(7) };
 const processes = new Processes();
 let root: string;
 
-/** Each directory that the tests look at, made once; a test that damages one takes a copy. */
+/** Each directory is made once. Every test takes a copy, because `doctor` locks what it reads. */
 beforeAll(async () => {
   root = processes.directory();
   await (await openWal({ directory: join(root, "unformed"), node: NODE })).close();
@@ -90,7 +90,7 @@ const newestSegment = (directory: string): string =>
 
 describe.concurrent("a directory that is sound", () => {
   test("of a node: who it is, its cluster, its log, its snapshots", async () => {
-    const directory = join(root, "node");
+    const directory = copyOf("node");
     const { code, stdout, stderr } = await doctor(directory);
     expect({ code, stderr }).toEqual({ code: 0, stderr: "" });
     expect(stdout.replace(/disk [0-9a-f]{32}/, "disk X")).toBe(
@@ -126,7 +126,7 @@ describe.concurrent("a directory that is sound", () => {
   });
 
   test("of a node that belongs to no cluster yet", async () => {
-    const { code, stdout } = await doctor(join(root, "unformed"));
+    const { code, stdout } = await doctor(copyOf("unformed"));
     expect(code).toBe(0);
     expect(stdout).toMatch(/^cluster {6}none yet$/m);
     expect(stdout).toMatch(/^log {10}none yet$/m);

@@ -3,30 +3,32 @@
  * millions. The keys themselves are elsewhere. It consists of small parts, and divides one that has
  * become too large, so nobody waits while it grows.
  *
- * Most keys that are looked for are new, and reading memory takes longer than everything else here.
- * So a part is a plain list with a Bloom filter: one word of it rules out 99 of 100 new keys, and
- * the filters of a million keys take 3 MB.
+ * Reading memory takes longer than everything else here, and so does getting more of it. So a part
+ * is a table with linear probing and eight bytes a slot: a key is mostly looked for, and then
+ * added, within one line of the processor's cache.
  */
-
+import { invariant } from "./invariant.ts";
 import { lastingMemory } from "./lasting-memory.ts";
-import { enlarged } from "./octets.ts";
 
-/** Entries of one part, at most. */
-const ENTRIES = 128;
-/** Words of an entry: a hash, and an order in two halves. */
-const ENTRY = 3;
+/** The highest bits of a hash choose its slot in a part, the lowest ones choose the part. */
+const SLOT_BITS = 9;
+/** Of a part. A slot has two words: a hash, or `FREE`, and the lower half of an order. */
+const PART_WORDS = 2 << SLOT_BITS;
+const FREE = 0;
 const LOWER_HALF = 2 ** 32;
-/** So many of the highest bits of a hash choose its word in the filter of its part. */
-const FILTER_BITS = 6;
-const WORD_SHIFT = 32 - FILTER_BITS;
-const CHUNK_BITS = 9;
+/** Entries of one part, at most: three quarters of its slots. */
+const ENTRIES = 384;
+const CHUNK_BITS = 7;
 /** Parts that are allocated together. */
 const CHUNK_PARTS = 1 << CHUNK_BITS;
 /** Parts are not divided further than by so many bits of the hash, however alike the keys are. */
 const BITS_MAX = 20;
 
+/** The slots of a part while it is divided. */
+const moving = new Int32Array(PART_WORDS);
+
 export interface Keys<K> {
-  /** Whether the key of this entry is `key`. Their hashes are equal. */
+  /** Whether there is an entry with this order, and its key is `key`. */
   isAt(order: number, key: K): boolean;
   /** Tells all keys apart. */
   textOf(key: K): string;
@@ -34,16 +36,15 @@ export interface Keys<K> {
 
 export class HashIndex<K> {
   readonly #keys: Keys<K>;
-  /** By chunk. */
-  readonly #entries: Int32Array[] = [];
-  readonly #filters: Int32Array[] = [];
+  readonly #chunks: Int32Array[] = [];
   /** By the lowest bits of a hash. A part whose keys share fewer bits is there several times. */
   #parts = new Int32Array(1);
-  /** Of each part: how many of the lowest bits its keys have in common. */
+  /** Of each part: how many of the lowest bits its keys have in common, and its entries. */
   readonly #bits: number[] = [];
-  #counts = new Uint8Array(1);
+  readonly #counts: number[] = [];
   /** Those whose part is full: somebody chooses keys with equal hashes, or there are billions. */
   readonly #others = new Map<string, number>();
+  #highestOrder = 0;
   #size = 0;
 
   constructor(keys: Keys<K>) {
@@ -55,14 +56,14 @@ export class HashIndex<K> {
   }
 
   /** The order of `key`; -1 where it is not there. */
-  find(key: K, hash: number): number {
+  find(key: K, given: number): number {
     if (this.#size === 0) return -1;
+    const hash = stored(given);
     const part = this.#partOf(hash);
-    if (passes(this.#filtersOf(part)[wordOf(part, hash)] ?? 0, hash)) {
-      const entries = this.#entriesOf(part);
-      for (let at = startOf(part), end = this.#endOf(part); at < end; at += ENTRY)
-        if (entries[at] === hash && this.#keys.isAt(orderAt(entries, at), key))
-          return orderAt(entries, at);
+    const words = this.#chunkOf(part);
+    for (let at = homeOf(part, hash); words[at] !== FREE; at = after(at)) {
+      const order = words[at] === hash ? this.#orderOf(key, words[at + 1] as number) : -1;
+      if (order >= 0) return order;
     }
     return this.#others.size === 0 ? -1 : (this.#others.get(this.#keys.textOf(key)) ?? -1);
   }
@@ -72,99 +73,109 @@ export class HashIndex<K> {
     const found: number[] = [];
     if (this.#size === 0) return found;
     if (this.#others.size > 0) return [...hashes.keys()];
-    const words = this.#wordsOf(hashes);
+    const atHome = this.#hashesAtHome(hashes);
     for (let index = 0; index < hashes.length; index++)
-      if (passes(words[index] ?? 0, hashes[index] ?? 0)) found.push(index);
-    return found.filter((index) => this.#isListed(hashes[index] ?? 0));
+      if (atHome[index] !== FREE && this.#has(stored(hashes[index] as number))) found.push(index);
+    return found;
   }
 
-  /** `key` must be new. `hash` has 32 bits, with a sign. */
-  add(key: K, hash: number, order: number): void {
-    if (this.#bits.length === 0) this.#newPart(0);
-    this.#size += 1;
-    let part = this.#partOf(hash);
-    while (this.#isFull(part) && (this.#bits[part] ?? 0) < BITS_MAX) {
-      this.#divide(part, hash);
-      part = this.#partOf(hash);
-    }
-    if (this.#isFull(part)) this.#others.set(this.#keys.textOf(key), order);
-    else this.#append(part, hash, order);
+  /** `key` must be new. `given` has 32 bits, with a sign. */
+  add(key: K, given: number, order: number): void {
+    this.addAll(() => key, [given], order);
   }
 
   /** As `add` for each hash, with orders from `first` on. Few of the keys are needed. */
   addAll(keyOf: (index: number) => K, hashes: readonly number[], first: number): void {
     if (this.#bits.length === 0) this.#newPart(0);
+    this.#size += hashes.length;
+    this.#highestOrder = Math.max(this.#highestOrder, first + hashes.length - 1);
     for (let index = 0; index < hashes.length; index++) {
-      const hash = hashes[index] ?? 0;
-      const part = this.#partOf(hash);
-      if (this.#isFull(part)) this.add(keyOf(index), hash, first + index);
-      else {
-        this.#size += 1;
-        this.#append(part, hash, first + index);
-      }
+      const hash = stored(hashes[index] as number);
+      let part = this.#partOf(hash);
+      if (this.#counts[part] === ENTRIES) part = this.#partWithRoom(hash);
+      if (part >= 0) this.#put(part, hash, (first + index) | 0);
+      else this.#others.set(this.#keys.textOf(keyOf(index)), first + index);
     }
   }
 
-  delete(key: K, hash: number, order: number): void {
+  /** `key` must be there, with this order. */
+  delete(key: K, given: number, order: number): void {
     this.#size -= 1;
+    if (this.#others.size > 0 && this.#others.delete(this.#keys.textOf(key))) return;
+    const hash = stored(given);
     const part = this.#partOf(hash);
-    const entries = this.#entriesOf(part);
-    const [word, end] = [wordOf(part, hash), this.#endOf(part)];
-    let place = -1;
-    let bits = 0; // of the others in its word
-    for (let at = startOf(part); at < end; at += ENTRY) {
-      const own = entries[at] ?? 0;
-      if (own === hash && orderAt(entries, at) === order) place = at;
-      else if (wordOf(part, own) === word) bits |= bitsOf(own);
+    const words = this.#chunkOf(part);
+    let gap = homeOf(part, hash);
+    while (words[gap] !== FREE && (words[gap] !== hash || words[gap + 1] !== (order | 0)))
+      gap = after(gap);
+    invariant(words[gap] !== FREE, "only a key of the index is deleted", { order });
+    // a search ends at a free slot, so each entry that it would not reach moves into the gap
+    for (let at = after(gap); words[at] !== FREE; at = after(at)) {
+      if (distance(homeOf(part, words[at] as number), at) < distance(gap, at)) continue;
+      words.copyWithin(gap, at, at + 2);
+      gap = at;
     }
-    if (place < 0) return void this.#others.delete(this.#keys.textOf(key));
-    entries.copyWithin(place, end - ENTRY, end);
-    this.#counts[part] = (this.#counts[part] ?? 0) - 1;
-    this.#filtersOf(part)[word] = bits;
+    words[gap] = FREE;
+    this.#counts[part] = (this.#counts[part] as number) - 1;
   }
 
   /**
-   * The filter's word for each hash. The loop that reads them does little else, so that the
-   * processor waits for many of them at once.
+   * What is in the slot where the search for each hash begins. The loop that reads these does little
+   * else, so that the processor waits for many of them at once.
    */
-  #wordsOf(hashes: readonly number[]): readonly number[] {
-    const [parts, filters, words] = [this.#parts, this.#filters, hashes.slice()];
-    const mask = parts.length - 1;
-    for (let index = 0; index < words.length; index++) {
-      const hash = words[index] as number;
-      words[index] = ((parts[hash & mask] as number) << FILTER_BITS) | (hash >>> WORD_SHIFT);
+  #hashesAtHome(hashes: readonly number[]): readonly number[] {
+    const found = hashes.slice();
+    for (let index = 0; index < found.length; index++) {
+      const hash = stored(found[index] as number);
+      const part = this.#partOf(hash);
+      found[index] = (part - (part & (CHUNK_PARTS - 1))) * PART_WORDS + homeOf(part, hash);
     }
-    for (let index = 0; index < words.length; index++) {
-      const place = words[index] as number;
-      const filter = filters[place >>> (CHUNK_BITS + FILTER_BITS)] as Int32Array;
-      words[index] = filter[place & ((CHUNK_PARTS << FILTER_BITS) - 1)] as number;
+    const chunks = this.#chunks;
+    for (let index = 0; index < found.length; index++) {
+      const place = found[index] as number;
+      const words = chunks[place >>> (CHUNK_BITS + SLOT_BITS + 1)] as Int32Array;
+      found[index] = words[place & (CHUNK_PARTS * PART_WORDS - 1)] as number;
     }
-    return words;
+    return found;
   }
 
-  #isListed(hash: number): boolean {
+  #has(hash: number): boolean {
     const part = this.#partOf(hash);
-    const entries = this.#entriesOf(part);
-    for (let at = startOf(part), end = this.#endOf(part); at < end; at += ENTRY)
-      if (entries[at] === hash) return true;
+    const words = this.#chunkOf(part);
+    for (let at = homeOf(part, hash); words[at] !== FREE; at = after(at))
+      if (words[at] === hash) return true;
     return false;
   }
 
-  #append(part: number, hash: number, order: number): void {
-    const entries = this.#entriesOf(part);
-    const at = this.#endOf(part);
-    entries[at] = hash;
-    entries[at + 1] = order;
-    entries[at + 2] = order / LOWER_HALF;
-    this.#counts[part] = (this.#counts[part] ?? 0) + 1;
-    const filters = this.#filtersOf(part);
-    const word = wordOf(part, hash);
-    filters[word] = (filters[word] ?? 0) | bitsOf(hash);
+  /** Tries each order that has this lower half: there is one, until billions were added. */
+  #orderOf(key: K, lower: number): number {
+    let order = this.#highestOrder - ((this.#highestOrder - lower) >>> 0);
+    while (order >= 0 && !this.#keys.isAt(order, key)) order -= LOWER_HALF;
+    return order;
+  }
+
+  #put(part: number, hash: number, lower: number): void {
+    const words = this.#chunkOf(part);
+    let at = homeOf(part, hash);
+    while (words[at] !== FREE) at = after(at);
+    words[at] = hash;
+    words[at + 1] = lower;
+    this.#counts[part] = (this.#counts[part] as number) + 1;
+  }
+
+  /** Divides the part of `hash` until there is room for it; -1 where that does not help. */
+  #partWithRoom(hash: number): number {
+    for (;;) {
+      const part = this.#partOf(hash);
+      if (this.#counts[part] !== ENTRIES) return part;
+      if (this.#bits[part] === BITS_MAX) return -1;
+      this.#divide(part, hash);
+    }
   }
 
   /** Divides a part by the next bit of the hashes. `hash` is one of those that belong there. */
   #divide(lower: number, hash: number): void {
-    const bits = this.#bits[lower] ?? 0;
+    const bits = this.#bits[lower] as number;
     const bit = 1 << bits;
     const upper = this.#newPart(bits + 1);
     this.#bits[lower] = bits + 1;
@@ -177,76 +188,60 @@ export class HashIndex<K> {
     for (let at = (hash & (bit - 1)) + bit; at < this.#parts.length; at += 2 * bit)
       this.#parts[at] = upper;
 
-    const entries = this.#entriesOf(lower);
-    const end = this.#endOf(lower);
+    const words = this.#chunkOf(lower).subarray(startOf(lower), startOf(lower) + PART_WORDS);
+    moving.set(words);
+    words.fill(FREE);
     this.#counts[lower] = 0;
-    this.#filtersOf(lower).fill(0, wordOf(lower, 0), wordOf(lower, -1) + 1);
-    // an entry that stays moves towards the start, over ones that were read
-    for (let at = startOf(lower); at < end; at += ENTRY) {
-      const own = entries[at] ?? 0;
-      this.#append(lower + ((own >>> bits) & 1) * (upper - lower), own, orderAt(entries, at));
+    for (let at = 0; at < PART_WORDS; at += 2) {
+      const own = moving[at] as number;
+      const part = lower + ((own >>> bits) & 1) * (upper - lower); // a branch would be mispredicted
+      if (own !== FREE) this.#put(part, own, moving[at + 1] as number);
     }
   }
 
   #newPart(bits: number): number {
     const part = this.#bits.push(bits) - 1;
-    if (part === this.#counts.length) this.#counts = enlarged(this.#counts, part);
+    this.#counts.push(0);
     if (part === 1 || part % CHUNK_PARTS === 0) {
-      const chunk = part >>> CHUNK_BITS;
       const parts = part === 0 ? 1 : CHUNK_PARTS; // most indexes never have a second one
-      this.#entries[chunk] = wordsWith(this.#entries[chunk], parts * ENTRIES * ENTRY);
-      this.#filters[chunk] = wordsWith(this.#filters[chunk], parts << FILTER_BITS);
+      const words = new Int32Array(lastingMemory(4 * parts * PART_WORDS));
+      words.set(this.#chunks[part >>> CHUNK_BITS] ?? []);
+      this.#chunks[part >>> CHUNK_BITS] = words;
     }
+    // Memory that is read before it was ever written takes the system two page faults.
+    this.#chunkOf(part).fill(FREE, startOf(part), startOf(part) + PART_WORDS);
     return part;
   }
 
   #partOf(hash: number): number {
-    return this.#parts[hash & (this.#parts.length - 1)] ?? 0;
+    return this.#parts[hash & (this.#parts.length - 1)] as number;
   }
 
-  #entriesOf(part: number): Int32Array {
-    return this.#entries[part >>> CHUNK_BITS] as Int32Array;
-  }
-
-  #filtersOf(part: number): Int32Array {
-    return this.#filters[part >>> CHUNK_BITS] as Int32Array;
-  }
-
-  #endOf(part: number): number {
-    return startOf(part) + ENTRY * (this.#counts[part] ?? 0);
-  }
-
-  #isFull(part: number): boolean {
-    return this.#counts[part] === ENTRIES;
+  #chunkOf(part: number): Int32Array {
+    return this.#chunks[part >>> CHUNK_BITS] as Int32Array;
   }
 }
 
-/** Where a part begins in the entries of its chunk. */
+/** A hash as a slot holds it. */
+function stored(hash: number): number {
+  return hash === FREE ? 1 : hash;
+}
+
+/** Where a part begins in its chunk. */
 function startOf(part: number): number {
-  return (part & (CHUNK_PARTS - 1)) * ENTRIES * ENTRY;
+  return (part & (CHUNK_PARTS - 1)) * PART_WORDS;
 }
 
-function orderAt(entries: Int32Array, at: number): number {
-  return (entries[at + 2] ?? 0) * LOWER_HALF + ((entries[at + 1] ?? 0) >>> 0);
+/** The slot where the search for a hash begins. */
+function homeOf(part: number, hash: number): number {
+  return startOf(part) + 2 * (hash >>> (32 - SLOT_BITS));
 }
 
-/** Where the bits of a hash are in the filters of its chunk. */
-function wordOf(part: number, hash: number): number {
-  return ((part & (CHUNK_PARTS - 1)) << FILTER_BITS) | (hash >>> WORD_SHIFT);
+/** The first slot of a part follows its last. */
+function after(at: number): number {
+  return (at & -PART_WORDS) | ((at + 2) & (PART_WORDS - 1));
 }
 
-function passes(word: number, hash: number): boolean {
-  return (bitsOf(hash) & ~word) === 0;
-}
-
-/** Up to four. Hashes in one word differ in their middle bits only, so those are spread first. */
-function bitsOf(hash: number): number {
-  const mixed = Math.imul(hash >>> 8, 0x9e3779b1);
-  return (1 << (mixed >> 27)) | (1 << (mixed >> 22)) | (1 << (mixed >> 17)) | (1 << (mixed >> 12));
-}
-
-function wordsWith(first: Int32Array | undefined, length: number): Int32Array {
-  const words = new Int32Array(lastingMemory(4 * length));
-  words.set(first ?? []);
-  return words;
+function distance(from: number, to: number): number {
+  return (to - from) & (PART_WORDS - 1);
 }

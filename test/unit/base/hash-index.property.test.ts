@@ -59,6 +59,8 @@ const hashes: readonly (readonly [string, (name: string) => number])[] = [
   ["of any keys", hashOfText],
   ["that differ in few bits", (name) => (hashOfText(name) % 5) << 20],
   ["that are all the same", () => -1],
+  ["that are 0 or 1", (name) => Number(name) % 2],
+  ["that crowd at the end of a part", (name) => hashOfText(name) | (-1 << 26)],
   ["that differ in their highest bits only", (name) => Number(name) << 22],
 ];
 
@@ -104,4 +106,14 @@ test("orders may be above 32 bits", () => {
   expect(orders.map((order) => index.find(order, 5))).toEqual(orders);
   index.delete(2 ** 32 - 1, 5, 2 ** 32 - 1);
   expect(orders.map((order) => index.find(order, 5))).toEqual([orders[0], -1, ...orders.slice(2)]);
+});
+
+test("a key beyond a full part is not taken for one whose order ends alike", () => {
+  const orders = new Set([...Array(1_000).keys(), 2 ** 32]);
+  const isAt = (order: number, key: number): boolean => order === key && orders.has(order);
+  const index = new HashIndex<number>({ isAt, textOf: String });
+  for (const order of orders) index.add(order, 5, order);
+  index.delete(2 ** 32, 5, 2 ** 32);
+  orders.delete(2 ** 32);
+  expect([0, 2 ** 32].map((order) => index.find(order, 5))).toEqual([0, -1]);
 });

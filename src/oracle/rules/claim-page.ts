@@ -1,8 +1,9 @@
-/** The memory of a `ClaimStore`: a column for each field of some thousand claims. */
+/** The memory of a `ClaimStore`: the names and blocks of some thousand claims. */
 import { decodeUtf8Strict, encodeUtf8 } from "../../base/bytes.ts";
 import { lastingMemory } from "../../base/lasting-memory.ts";
 import { putAscii } from "../../base/octets.ts";
 import { type AllTaken, type ClaimRecorded, textOfAscii } from "./ascii-claims.ts";
+import { ClaimRuns } from "./claim-runs.ts";
 import type { Claim } from "./claim-state.ts";
 import { CLAIM_BYTES_MAX } from "./limits.ts";
 
@@ -11,37 +12,36 @@ import { CLAIM_BYTES_MAX } from "./limits.ts";
  * whole heap several times a second from some millions of claims on.
  */
 export const PAGE_CLAIMS = 4_096;
-/** In place of the sequence where a claim was dropped. */
-const GONE = 0xffff_ffff;
+/** Added to the run of a claim that was dropped. */
+const GONE = 0x8000;
+/** What the first page has room for before it grows. */
+const FIRST = { octets: 131_072, runs: 16 };
 
 /** Neighbours in the order in which they were recorded. */
 export class Page {
   /** Their names as UTF-8, one after the other. */
   #octets: Uint8Array;
   #view: DataView;
-  readonly #firsts: BigUint64Array;
-  readonly #counts: Uint32Array;
-  readonly #times: Float64Array;
-  /** One more than `sinceMs`; 0 without it, so that the system need not provide this memory. */
-  readonly #dates: Float64Array;
   /** Where the name of each ends. */
   readonly #ends: Uint32Array;
-  /** The number of each one's sequence. */
-  readonly #keys: Uint32Array;
+  readonly #runs: ClaimRuns;
+  /** The run of each. */
+  readonly #runOf: Uint16Array;
+  /** Those that were recorded again with another block, by place. No rule does that. */
+  readonly #rewritten = new Map<number, Claim>();
   #length = 0;
   #dropped = 0;
 
-  /** @param octets of names, for which it has room before it grows */
-  constructor(octets: number) {
-    this.#octets = new Uint8Array(lastingMemory(octets));
+  /** It has room for claims like those of the page `before`, and a little more. */
+  constructor(before: Page | undefined) {
+    const octets = before?.octets ?? FIRST.octets;
+    const runs = before === undefined ? FIRST.runs : before.#runs.length;
+    this.#octets = new Uint8Array(lastingMemory(Math.ceil(1.0625 * octets) + CLAIM_BYTES_MAX));
     this.#view = new DataView(this.#octets.buffer);
-    const numbers = lastingMemory(PAGE_CLAIMS * (3 * 8 + 3 * 4)); // one, as each costs time
-    this.#firsts = new BigUint64Array(numbers, 0, PAGE_CLAIMS);
-    this.#times = new Float64Array(numbers, 8 * PAGE_CLAIMS, PAGE_CLAIMS);
-    this.#dates = new Float64Array(numbers, 16 * PAGE_CLAIMS, PAGE_CLAIMS);
-    this.#counts = new Uint32Array(numbers, 24 * PAGE_CLAIMS, PAGE_CLAIMS);
-    this.#ends = new Uint32Array(numbers, 28 * PAGE_CLAIMS, PAGE_CLAIMS);
-    this.#keys = new Uint32Array(numbers, 32 * PAGE_CLAIMS, PAGE_CLAIMS);
+    this.#runs = new ClaimRuns(Math.min(2 * runs, PAGE_CLAIMS));
+    const numbers = lastingMemory(PAGE_CLAIMS * (4 + 2)); // one, as each costs time
+    this.#ends = new Uint32Array(numbers, 0, PAGE_CLAIMS);
+    this.#runOf = new Uint16Array(numbers, 4 * PAGE_CLAIMS, PAGE_CLAIMS);
   }
 
   get length(): number {
@@ -58,11 +58,10 @@ export class Page {
     return this.#dropped === PAGE_CLAIMS;
   }
 
-  add(key: number, recorded: ClaimRecorded): void {
+  add(key: number, { name, claim }: ClaimRecorded): void {
     const at = this.#length++;
-    this.#keys[at] = key;
-    this.#ends[at] = this.#append(recorded.name, this.#startOf(at));
-    this.write(at, recorded.claim);
+    this.#runOf[at] = this.#runs.add(at, key, claim);
+    this.#ends[at] = this.#append(name, this.#startOf(at));
   }
 
   /** Adds as many as fit, after the first `skipped` ones. Returns how many. */
@@ -70,49 +69,39 @@ export class Page {
     const from = this.#length;
     const added = Math.min(claims.length - skipped, PAGE_CLAIMS - from);
     const { count } = granted;
-    const step = BigInt(count);
-    const firsts = this.#firsts;
+    const first = granted.first + BigInt(count * skipped);
+    this.#runOf.fill(this.#runs.add(from, key, { first, count, atMs }), from, from + added);
     let end = this.octets;
     this.#length += added;
-    firsts[from] = granted.first + step * BigInt(skipped);
     for (let at = from; at < from + added; at++) {
       this.#makeRoom(end + CLAIM_BYTES_MAX);
       end = claims.copyName(skipped + at - from, this.#view, end);
       this.#ends[at] = end;
-      this.#keys[at] = key;
-      this.#counts[at] = count;
-      this.#times[at] = atMs;
-      if (at > from) firsts[at] = (firsts[at - 1] as bigint) + step;
     }
     return added;
   }
 
-  write(at: number, { first, count, atMs, sinceMs = -1 }: Claim): void {
-    this.#firsts[at] = first;
-    this.#counts[at] = count;
-    this.#times[at] = atMs;
-    this.#dates[at] = sinceMs + 1;
+  /** For a claim that is there: a journal may have its change twice. */
+  write(at: number, claim: Claim): void {
+    if (this.#runs.has(this.#runAt(at), at, claim)) this.#rewritten.delete(at);
+    else this.#rewritten.set(at, claim);
   }
 
   drop(at: number): void {
-    this.#keys[at] = GONE;
+    this.#runOf[at] = this.#runAt(at) + GONE;
     this.#dropped += 1;
   }
 
   isGone(at: number): boolean {
-    return this.#keys[at] === GONE;
+    return (this.#runOf[at] ?? 0) >= GONE;
   }
 
   keyNumber(at: number): number {
-    return this.#keys[at] ?? 0;
+    return this.#runs.keyOf(this.#runAt(at));
   }
 
   claim(at: number): Claim {
-    const first = this.#firsts[at] ?? 0n;
-    const count = this.#counts[at] ?? 0;
-    const atMs = this.#times[at] ?? 0;
-    const sinceMs = (this.#dates[at] ?? 0) - 1;
-    return sinceMs < 0 ? { first, count, atMs } : { first, count, atMs, sinceMs };
+    return this.#rewritten.get(at) ?? this.#runs.claim(this.#runAt(at), at);
   }
 
   name(at: number): string {
@@ -135,7 +124,7 @@ export class Page {
   isAt(at: number, key: number, name: string): boolean {
     const from = this.#startOf(at);
     const length = (this.#ends[at] ?? 0) - from;
-    if (this.#keys[at] !== key || length < name.length) return false;
+    if (this.isGone(at) || this.keyNumber(at) !== key || length < name.length) return false;
     if (length > name.length) return isEqual(this.#octets.subarray(from, from + length), name);
     for (let index = 0; index < length; index++) {
       const unit = name.charCodeAt(index);
@@ -143,6 +132,10 @@ export class Page {
       if (unit >= 0x80 || unit !== this.#octets[from + index]) return false;
     }
     return true;
+  }
+
+  #runAt(at: number): number {
+    return (this.#runOf[at] ?? 0) & (GONE - 1);
   }
 
   #startOf(at: number): number {

@@ -9,7 +9,6 @@ import { HashIndex } from "../../base/hash-index.ts";
 import type { AllTaken, AsciiClaims, ClaimRecorded } from "./ascii-claims.ts";
 import { PAGE_CLAIMS, Page } from "./claim-page.ts";
 import type { Claim } from "./claim-state.ts";
-import { CLAIM_BYTES_MAX } from "./limits.ts";
 import type { OracleChange } from "./state.ts";
 
 /** A claim belongs to a sequence: each may have one of this name. */
@@ -17,9 +16,6 @@ export interface ClaimName {
   readonly key: string;
   readonly name: string;
 }
-
-/** Octets of names for which the first page has room. */
-const PAGE_OCTETS = 131_072;
 
 export class ClaimStore {
   /** By number, ascending, in the order in which claims were recorded. */
@@ -31,6 +27,7 @@ export class ClaimStore {
   #latestKey = { key: "", number: -1 };
   readonly #index = new HashIndex<ClaimName>({
     isAt: (order, { key, name }) =>
+      this.#pages.has(Math.floor(order / PAGE_CLAIMS)) &&
       this.#pageOf(order).isAt(order % PAGE_CLAIMS, this.#numberOf(key), name),
     textOf: ({ key, name }) => claimId(key, name),
   });
@@ -133,13 +130,11 @@ export class ClaimStore {
     this.#views.keep({ item, order });
   }
 
-  /** A new page has room for names as long as the ones before, and a little longer. */
   #pageWithRoom(): Page {
     const order = this.#added;
     if (order % PAGE_CLAIMS === 0) {
       const number = order / PAGE_CLAIMS;
-      const before = this.#pages.get(number - 1)?.octets ?? PAGE_OCTETS;
-      this.#pages.set(number, new Page(Math.ceil(1.125 * before) + CLAIM_BYTES_MAX));
+      this.#pages.set(number, new Page(this.#pages.get(number - 1)));
     }
     return this.#pageOf(order);
   }

@@ -7,14 +7,11 @@ const NOT_ASCII = 0x8080_8080 | 0;
 export function hashOfText(text: string): number {
   const { length } = text;
   let hash = length;
-  let at = 0;
-  for (; at + 4 <= length; at += 4) {
-    const even = text.charCodeAt(at) | (text.charCodeAt(at + 2) << 16);
-    const odd = text.charCodeAt(at + 1) | (text.charCodeAt(at + 3) << 16);
-    const fitsOctets = ((even | odd) & 0xff00_ff00) === 0;
-    hash = fitsOctets ? withWord(hash, even | (odd << 8)) : withWord(withWord(hash, even), odd);
+  if (length < 4) for (let at = 0; at < length; at++) hash = withWord(hash, text.charCodeAt(at));
+  else {
+    for (let at = 0; at < length - 4; at += 4) hash = withFour(hash, text, at);
+    hash = withFour(hash, text, length - 4);
   }
-  for (; at < length; at++) hash = withWord(hash, text.charCodeAt(at));
   return mixed(hash);
 }
 
@@ -22,16 +19,20 @@ export function hashOfText(text: string): number {
 export function hashOfAscii(octets: DataView, from: number, end: number): number | undefined {
   let hash = end - from;
   let all = 0;
-  let at = from;
-  for (; at + 4 <= end; at += 4) {
-    const word = octets.getInt32(at, true);
-    all |= word;
-    hash = withWord(hash, word);
-  }
-  for (; at < end; at++) {
-    const octet = octets.getUint8(at);
-    all |= octet;
-    hash = withWord(hash, octet);
+  if (end - from < 4) {
+    for (let at = from; at < end; at++) {
+      all |= octets.getUint8(at);
+      hash = withWord(hash, octets.getUint8(at));
+    }
+  } else {
+    for (let at = from; at < end - 4; at += 4) {
+      const word = octets.getInt32(at, true);
+      all |= word;
+      hash = withWord(hash, word);
+    }
+    const last = octets.getInt32(end - 4, true); // it may overlap the one before
+    all |= last;
+    hash = withWord(hash, last);
   }
   return (all & NOT_ASCII) === 0 ? mixed(hash) : undefined;
 }
@@ -40,9 +41,18 @@ export function hashOfNumber(number: number): number {
   return mixed(number ^ (number / 2 ** 32));
 }
 
-/** The word is mixed by itself first, so that a difference in the next one does not undo it. */
+/** Four characters are one word if they fit into it. */
+function withFour(hash: number, text: string, at: number): number {
+  const even = text.charCodeAt(at) | (text.charCodeAt(at + 2) << 16);
+  const odd = text.charCodeAt(at + 1) | (text.charCodeAt(at + 3) << 16);
+  const fitsOctets = ((even | odd) & 0xff00_ff00) === 0;
+  return fitsOctets ? withWord(hash, even | (odd << 8)) : withWord(withWord(hash, even), odd);
+}
+
+/** With one multiplication only, a difference in the next word would often undo one in this. */
 function withWord(hash: number, word: number): number {
-  return Math.imul(((hash << 13) | (hash >>> 19)) ^ mixed(word), 0x9e3779b1);
+  const product = Math.imul(hash ^ word, 0x9e3779b1);
+  return Math.imul(product ^ (product >>> 15), 0x85ebca6b);
 }
 
 /** Spreads what the bits say over all of them. */

@@ -21,6 +21,7 @@ property(
 test.each<[string, (number: number) => string]>([
   ["a number at the end", (number) => `order-${number}`],
   ["a number within", (number) => `INV${`${number}`.padStart(8, "0")}/2026`],
+  ["a number in base 16", (number) => `orde-${number.toString(16).padStart(7, "0")}`],
   [
     "wide characters",
     (number) => `注文${String.fromCharCode(0x4e00 + (number % 900), number / 900)}`,

@@ -2,12 +2,16 @@
  * Answers of `ClaimSeq`. The usual ones are not decoded by the generated code: a call may have a
  * thousand.
  */
+import { hasAt } from "../base/octets.ts";
 import { type ClaimedAnswer, ClaimSeqResponse } from "../gen/tsoracle/node/v1/node.ts";
 
 /** Field tags. */
 const TAG = { answer: 0x0a, starts: 0x0a };
 /** Of a number that is a safe integer whatever its octets are. */
 const NUMBER_OCTETS_MAX = 7;
+
+/** What followed the answers in the last message. */
+let latest: { readonly octets: Uint8Array; readonly rest: ClaimSeqResponse } | undefined;
 
 /** @throws as the generated code does, for octets that are no such message */
 export function decodeClaimSeq(octets: Uint8Array): ClaimSeqResponse {
@@ -23,10 +27,19 @@ export function decodeClaimSeq(octets: Uint8Array): ClaimSeqResponse {
     answers.push({ starts: [BigInt(start)], wasKnown: false, refusal: undefined });
     at = from + length;
   }
-  const rest = ClaimSeqResponse.decode(octets.subarray(at));
+  const rest = restOf(octets, at);
   return rest.answers.length === 0
     ? { answers, epoch: rest.epoch }
     : ClaimSeqResponse.decode(octets);
+}
+
+/** All answers of one leadership end alike. */
+function restOf(octets: Uint8Array, at: number): ClaimSeqResponse {
+  if (latest?.octets.length !== octets.length - at || !hasAt(octets, at, latest.octets)) {
+    const own = new Uint8Array(octets.subarray(at));
+    latest = { octets: own, rest: ClaimSeqResponse.decode(own) };
+  }
+  return latest.rest;
 }
 
 /** The number in exactly these octets; -1 where they are no number, or a large one. */

@@ -6,7 +6,11 @@ import {
   type Asked,
   eachOf,
 } from "../oracle/rules/ascii-claims.ts";
-import type { ClaimAnswer, ClaimBlocksCommand } from "../oracle/rules/claim-command.ts";
+import type {
+  ClaimAnswer,
+  ClaimBlocksCommand,
+  ClaimRequest,
+} from "../oracle/rules/claim-command.ts";
 import { type EntrySize, inEntries } from "./entries.ts";
 import type { ActiveLeadership } from "./gate.ts";
 import type { Timers } from "./timers.ts";
@@ -70,15 +74,16 @@ export class ClaimBatcher {
 
 function commandOf(
   entry: readonly Waiting[],
-  under: Pick<ClaimBlocksCommand, "epoch" | "now">,
+  { epoch, now }: Pick<ClaimBlocksCommand, "epoch" | "now">,
 ): ClaimBlocksCommand {
   const calls = entry.map(({ asked }) => asked);
   const areAscii = (all: typeof calls): all is AsciiClaims[] =>
     all.every((asked) => asked instanceof AsciiClaims);
   const claims = areAscii(calls) ? AsciiClaims.joined(calls) : undefined;
-  return claims === undefined
-    ? { type: "claim-blocks", ...under, requests: calls.flatMap(eachOf) }
-    : new AsciiClaimsCommand(claims, under);
+  if (claims !== undefined) return new AsciiClaimsCommand(claims, { epoch, now });
+  const requests: ClaimRequest[] = []; // `flatMap` takes longer than all else here
+  for (const asked of calls) for (const request of eachOf(asked)) requests.push(request);
+  return { type: "claim-blocks", epoch, now, requests };
 }
 
 function answersIn(submitted: Submitted): readonly ClaimAnswer[] | undefined {

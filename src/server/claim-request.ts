@@ -35,9 +35,9 @@ export function readClaimSeq(bytes: Uint8Array): Received<ClaimSeqMessage> {
 
 /** `undefined` unless all are claims for the same block. */
 function claimsForOneBlock(bytes: Uint8Array): AsciiClaims | undefined {
-  const names: Names = { from: [], end: [], hashes: [] };
   const first = partsAt(bytes, 0);
-  if (first === undefined) return undefined;
+  if (first === undefined || bytes[first.blockEnd] !== TAG.claim) return undefined;
+  const names: Names = { from: [], end: [], hashes: [] };
   const block = readGetSeq(bytes.subarray(BLOCK_AT, first.blockEnd));
   if (block.type === "malformed") return undefined;
   const view = viewOf(bytes);
@@ -64,7 +64,6 @@ function claimsForOneBlock(bytes: Uint8Array): AsciiClaims | undefined {
 }
 
 function usualRequests(bytes: Uint8Array): readonly ClaimedBlocks[] | undefined {
-  const view = viewOf(bytes);
   const requests: ClaimedBlocks[] = [];
   let known: { readonly octets: Uint8Array; readonly blocks: SeqBlock[] } | undefined;
   for (let at = 0; at < bytes.length; ) {
@@ -85,7 +84,7 @@ function usualRequests(bytes: Uint8Array): readonly ClaimedBlocks[] | undefined 
     }
     const { blocks } = known;
     if (bytes[blockEnd] === TAG.claim) {
-      if (hashOfAscii(view, ownAt, end) === undefined) return undefined;
+      if (hashOfAscii(viewOf(bytes), ownAt, end) === undefined) return undefined;
       const claim = textOfAscii(bytes.subarray(ownAt, end));
       requests.push({ blocks, claim, sinceMs: undefined, session: undefined });
     } else if (bytes[blockEnd] === TAG.session) {

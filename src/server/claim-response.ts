@@ -23,6 +23,7 @@ const SAFE_MAX = BigInt(Number.MAX_SAFE_INTEGER);
 /** Every answer is written here first, so it grows to the longest one. */
 let octets = new Uint8Array(16_384);
 let at = 0;
+let latest: { readonly epoch: Epoch; readonly end: Uint8Array } | undefined;
 
 /** Encodes as the generated code does. */
 export const claimAnswers = {
@@ -30,10 +31,18 @@ export const claimAnswers = {
     at = 0;
     if (!(outcome instanceof AllGranted) || !appendAll(outcome))
       for (const answer of outcome.answers) appendEach(answer);
-    writer.raw(octets.slice(0, at));
-    return ClaimSeqResponse.encode({ answers: [], epoch: epochParts(epoch) }, writer);
+    return writer.raw(octets.subarray(0, at)).raw(endOf(epoch));
   },
 };
+
+/** All answers of one leadership end alike. */
+function endOf(epoch: Epoch): Uint8Array {
+  if (latest?.epoch !== epoch) {
+    const end = ClaimSeqResponse.encode({ answers: [], epoch: epochParts(epoch) }).finish();
+    latest = { epoch, end };
+  }
+  return latest.end;
+}
 
 /** Returns false, and appends nothing, for values beyond the safe integers. */
 function appendAll({ first, count, length }: AllGranted): boolean {
@@ -46,10 +55,10 @@ function appendAll({ first, count, length }: AllGranted): boolean {
 
 function appendEach(answer: ClaimAnswer): void {
   makeRoom(ANSWER_OCTETS_MAX);
-  const [start] = answer.type === "granted" ? answer.starts : [];
-  const hasOne = answer.type === "granted" && answer.starts.length === 1;
-  if (hasOne && start !== undefined && start <= SAFE_MAX)
-    return appendStart(Number(start), answer.isRepeated);
+  if (answer.type === "granted" && answer.starts.length === 1) {
+    const start = Number(answer.starts[0]);
+    if (Number.isSafeInteger(start)) return appendStart(start, answer.isRepeated);
+  }
   const bytes = ClaimSeqResponse.encode({ answers: [messageOf(answer)], epoch: undefined });
   append(bytes.finish());
 }

@@ -193,6 +193,7 @@ export class ClaimTables implements ClaimView {
       case "session-dropped":
         this.#sessions.delete(change.id);
         this.#dropAnswers(change.id, 0, Number.POSITIVE_INFINITY);
+        this.#places.delete(change.id);
         return;
       default:
         return unreachable(change);
@@ -244,7 +245,6 @@ export class ClaimTables implements ClaimView {
       this.#answers.delete(places.get(serial) ?? -1);
       places.delete(serial);
     }
-    if (places.size === 0) this.#places.delete(id);
   }
 }
 
@@ -254,19 +254,19 @@ export function countBetween(
   after: number,
   through: number,
 ): number {
-  let count = 0;
-  if (serials !== undefined) for (const _ of serialsBetween(serials, after, through)) count += 1;
-  return count;
+  return serials === undefined ? 0 : serialsBetween(serials, after, through).length;
 }
 
 /** Looks at as few as possible: there may be thousands, and mostly one is wanted. */
-function* serialsBetween(
+function serialsBetween(
   serials: Pick<ReadonlyMap<number, unknown>, "size" | "has" | "keys">,
   after: number,
   through: number,
-): Iterable<number> {
-  if (through - after > serials.size) {
-    for (const serial of serials.keys()) if (serial > after && serial <= through) yield serial;
-  } else
-    for (let serial = after + 1; serial <= through; serial++) if (serials.has(serial)) yield serial;
+): readonly number[] {
+  if (through - after > serials.size)
+    return [...serials.keys()].filter((serial) => serial > after && serial <= through);
+  const found: number[] = [];
+  for (let serial = after + 1; serial <= through; serial++)
+    if (serials.has(serial)) found.push(serial);
+  return found;
 }

@@ -6,11 +6,13 @@ import fc from "fast-check";
 import { epoch } from "../src/base/epoch.ts";
 import { OracleError } from "../src/base/errors.ts";
 import { NewerFormat } from "../src/base/shape.ts";
+import { AllGranted, AsciiClaimsCommand } from "../src/oracle/rules/ascii-claims.ts";
 import { changesCodec, commandCodec, outcomeCodec } from "../src/oracle/rules/codec.ts";
 import { DEFAULT_LIMITS } from "../src/oracle/rules/limits.ts";
 import { OracleMachine } from "../src/oracle/rules/machine.ts";
 import { snapshotChunks } from "../src/oracle/rules/snapshot.ts";
 import { checkDecoder, fromHex } from "../test/support/decoding.ts";
+import { asciiClaims } from "../test/support/oracle/ascii-claims.ts";
 import {
   anyClaimChange,
   anyClaimCommand,
@@ -28,6 +30,17 @@ const changes = fc.sample(
   sample,
 );
 const leader = epoch(1n);
+const together = [
+  ["a"],
+  ["order-99", "order-100", "order-1", ""],
+  ["x".repeat(255), "x".repeat(254)],
+].map(
+  (names) =>
+    new AsciiClaimsCommand(asciiClaims([{ key: "k", count: 2 }], names), {
+      epoch: leader,
+      now: 1_000,
+    }),
+);
 /** The chunks that complete a snapshot after its first one. */
 const end = [...snapshotChunks([{ type: "clock", clock: 0 }])].slice(1);
 /**
@@ -52,6 +65,8 @@ await main({
   name: "oracle-codec",
   corpus: [
     ...commands.map((command) => commandCodec.encode(command)),
+    ...together.map((command) => commandCodec.encode(command)),
+    outcomeCodec.encode(new AllGranted(7n, 2, 3)),
     ...outcomes.map((outcome) => outcomeCodec.encode(outcome)),
     ...changes.map((list) => changesCodec.encode(list)),
     ...changes.flatMap((list) => [...snapshotChunks(list)]),
@@ -92,6 +107,7 @@ function ledMachine(): OracleMachine {
   const settings = { maxClaims: 10, retentionMs: 0, maxSessions: 10 };
   const claimSettings = { type: "claim-settings", epoch: leader, now: 1_000, settings } as const;
   commitOne(machine, { command: claimSettings, epoch: leader });
+  commitOne(machine, { command: { type: "sequence-init", key: "k", first: 1n }, epoch: leader });
   return machine;
 }
 

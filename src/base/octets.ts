@@ -48,6 +48,26 @@ export function repeat(view: DataView, from: number, length: number, at: number)
   return at + length;
 }
 
+/** Copies ASCII to a place that does not overlap it. Returns where it ends there. */
+export function copyAscii(
+  source: DataView,
+  from: number,
+  length: number,
+  target: DataView,
+  to: number,
+): number {
+  const last = length - 8;
+  if (last < 0) {
+    for (let at = 0; at < length; at++) target.setUint8(to + at, source.getUint8(from + at));
+    return to + length;
+  }
+  // Eight at a time. Only the bits of a NaN could change on the way, and no ASCII is one.
+  for (let at = 0; at < last; at += 8)
+    target.setFloat64(to + at, source.getFloat64(from + at, true), true);
+  target.setFloat64(to + last, source.getFloat64(from + last, true), true);
+  return to + length;
+}
+
 /** In eight octets, big-endian. `number` must be a safe integer. */
 export function putUint64(view: DataView, at: number, number: number): void {
   view.setUint32(at, number / 2 ** 32);

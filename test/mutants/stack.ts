@@ -262,6 +262,28 @@ export const STACK_MUTANTS: readonly Mutant[] = [
     simulation: "stack",
   },
   {
+    name: "stack: claims that came together are granted without a look at the record",
+    edits: [
+      {
+        file: "src/oracle/rules/claim-draft.ts",
+        find: "    return this.#base.areNew(key, claims);\n",
+        replace: "    return true;\n",
+      },
+    ],
+    simulation: "stack",
+  },
+  {
+    name: "stack: claims that came together have format 4, though a member does not read it",
+    edits: [
+      {
+        file: LOG_DRIVER,
+        find: "    if (format === 1) return undefined;\n",
+        replace: "    if (format === 1 || format === 4) return undefined;\n",
+      },
+    ],
+    simulation: "stack",
+  },
+  {
     name: "stack: a claim is granted without a record of it",
     edits: [
       {

@@ -5,6 +5,7 @@
 import { OracleError } from "../../src/base/errors.ts";
 import { invariant } from "../../src/base/invariant.ts";
 import type { Codec } from "../../src/base/shape.ts";
+import { AllGranted, AsciiClaimsCommand } from "../../src/oracle/rules/ascii-claims.ts";
 
 const U64_MAX = 2n ** 64n - 1n;
 /** The fields with 128 bits. */
@@ -17,13 +18,19 @@ const EPOCHS = new Set(["epoch", "fence", "by"]);
 export function checkDecoder<T>(codec: Codec<T>, bytes: Uint8Array): "refused" | "decoded" {
   const decoded = tryDecode(codec, bytes);
   if (decoded === undefined) return "refused";
-  checkWellFormed("", decoded.value);
+  checkWellFormed("", plain(decoded.value));
   const encoded = codec.encode(decoded.value);
   invariant(
     toHex(codec.encode(codec.decode(encoded))) === toHex(encoded),
     "a decoded value encodes and decodes to itself",
   );
   return "decoded";
+}
+
+/** What the values of format 4 stand for. */
+function plain(value: unknown): unknown {
+  if (value instanceof AllGranted) return { type: value.type, answers: value.answers };
+  return value instanceof AsciiClaimsCommand ? value.apart() : value;
 }
 
 /** `undefined` where the bytes are refused as they must be; any other error is thrown on. */
@@ -37,6 +44,12 @@ export function tryDecode<T>(
     if (error instanceof OracleError && error.code === "TSO_WRONG_FORMAT") return undefined;
     throw error;
   }
+}
+
+export function* damaged(bytes: Uint8Array): Generator<Uint8Array> {
+  for (let length = 0; length < bytes.length; length++) yield bytes.subarray(0, length);
+  for (let bit = 0; bit < 8 * bytes.length; bit++)
+    yield bytes.map((byte, index) => (index === bit >> 3 ? byte ^ (1 << (bit & 7)) : byte));
 }
 
 export function toHex(bytes: Uint8Array): string {

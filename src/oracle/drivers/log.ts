@@ -15,8 +15,8 @@ import type {
   ServedLeadership,
   Submitted,
 } from "../driver.ts";
-import { decodeOutcome, encodeCommand } from "../rules/claims-by-hand.ts";
-import { formatOf } from "../rules/codec.ts";
+import { AsciiClaimsCommand } from "../rules/ascii-claims.ts";
+import { commandCodec, formatOf, outcomeCodec } from "../rules/codec.ts";
 import type { OracleCommand } from "../rules/command.ts";
 import type { OracleMachine } from "../rules/machine.ts";
 
@@ -118,7 +118,7 @@ class LogDriver implements ConsensusDriver {
   submit(command: OracleCommand): Promise<Submitted> {
     const { signal } = this.#closed;
     if (signal.aborted) return Promise.resolve({ type: "not-applied", reason: "closed" });
-    return this.#aborts.until(signal, this.#propose(command), () => ({
+    return this.#aborts.until(signal, this.#propose(this.#readable(command)), () => ({
       type: "unknown",
       reason: "closed",
     }));
@@ -181,7 +181,7 @@ class LogDriver implements ConsensusDriver {
   async #propose(command: OracleCommand): Promise<Submitted> {
     let bytes: Uint8Array;
     try {
-      bytes = encodeCommand(command);
+      bytes = commandCodec.encode(command);
     } catch (error) {
       return {
         type: "applied",
@@ -198,7 +198,7 @@ class LogDriver implements ConsensusDriver {
     )
       return { type: "fenced" };
     if (proposed.type !== "applied") return proposed;
-    const outcome = decodeOutcome(proposed.result, command);
+    const outcome = outcomeCodec.decode(proposed.result);
     if (
       outcome.type === "taken-over" &&
       command.epoch !== undefined &&
@@ -214,6 +214,12 @@ class LogDriver implements ConsensusDriver {
    */
   #isInUse(format: number): boolean {
     return format <= FORMAT_OF_CLAIMS && this.#machine.state.claims.settings !== undefined;
+  }
+
+  /** Claims that came together are proposed one by one until all members read the short form. */
+  #readable(command: OracleCommand): OracleCommand {
+    const isShort = command instanceof AsciiClaimsCommand;
+    return isShort && this.#whyUnread(formatOf(command)) !== undefined ? command.apart() : command;
   }
 
   /** A member that does not read an entry's format stops at it, so none must be left. */

@@ -3,12 +3,15 @@
  * octets in which they came, in columns: a call may have a thousand, and an object or a text for
  * each would take longer than all else that is done with it.
  */
-import { viewOf } from "../../base/octets.ts";
+import { copyAscii, viewOf } from "../../base/octets.ts";
 import type { SequenceGroup } from "./blocks.ts";
 import type { ClaimAnswer, ClaimBlocksCommand, ClaimRequest } from "./claim-command.ts";
 import type { ClaimChange } from "./claim-state.ts";
 
 export type ClaimRecorded = Extract<ClaimChange, { readonly type: "claim" }>;
+
+/** So that one octet holds the length of each, wherever they are encoded together. */
+export const NAME_MAX = 0xff;
 
 /** Where names are. */
 export interface Names {
@@ -22,15 +25,12 @@ export interface Names {
 export class AsciiClaims {
   /** The one block that each of them asks for. */
   readonly blocks: SequenceGroup;
-  /** Of their names. */
-  readonly hashes: readonly number[];
   readonly #octets: DataView;
   readonly #names: Names;
 
   /** @param octets must not change any more */
   constructor(blocks: SequenceGroup, octets: Uint8Array, names: Names) {
     this.blocks = blocks;
-    this.hashes = names.hashes;
     this.#octets = viewOf(octets);
     this.#names = names;
   }
@@ -60,6 +60,11 @@ export class AsciiClaims {
     return this.hashes.length;
   }
 
+  /** Of their names. */
+  get hashes(): readonly number[] {
+    return this.#names.hashes;
+  }
+
   /** Of the octets in which they came. */
   get octets(): number {
     return this.#octets.byteLength;
@@ -75,21 +80,23 @@ export class AsciiClaims {
     return (this.#names.end[index] ?? 0) - (this.#names.from[index] ?? 0);
   }
 
-  /** Writes a name to `octets`. Returns where it ends. */
-  copyName(index: number, octets: DataView, to: number): number {
-    const own = this.#octets;
-    const from = this.#names.from[index] ?? 0;
-    const length = (this.#names.end[index] ?? 0) - from;
-    const last = length - 8;
-    if (last < 0) {
-      for (let at = 0; at < length; at++) octets.setUint8(to + at, own.getUint8(from + at));
-      return to + length;
-    }
-    // Eight at a time. Only the bits of a NaN could change on the way, and no ASCII is one.
-    for (let at = 0; at < last; at += 8)
-      octets.setFloat64(to + at, own.getFloat64(from + at, true), true);
-    octets.setFloat64(to + last, own.getFloat64(from + last, true), true);
-    return to + length;
+  /** Writes a name to `octets`, without its first `skipped` ones. Returns where it ends. */
+  copyName(index: number, octets: DataView, to: number, skipped = 0): number {
+    const from = (this.#names.from[index] ?? 0) + skipped;
+    return copyAscii(this.#octets, from, (this.#names.end[index] ?? 0) - from, octets, to);
+  }
+
+  /** With how many octets two names begin alike. */
+  sharedOctets(one: number, other: number): number {
+    const octets = this.#octets;
+    const [a, b] = [this.#names.from[one] ?? 0, this.#names.from[other] ?? 0];
+    const most = Math.min(this.lengthOf(one), this.lengthOf(other));
+    let at = 0;
+    // as in `copyAscii`; and no ASCII is -0
+    while (at + 8 <= most && octets.getFloat64(a + at, true) === octets.getFloat64(b + at, true))
+      at += 8;
+    while (at < most && octets.getUint8(a + at) === octets.getUint8(b + at)) at += 1;
+    return at;
   }
 
   apart(): readonly ClaimRequest[] {
@@ -118,6 +125,11 @@ export class AsciiClaimsCommand implements ClaimBlocksCommand {
     this.epoch = epoch;
     this.now = now;
     Object.defineProperty(this, "requests", REQUESTS);
+  }
+
+  /** The same command with an object for each request. */
+  apart(): ClaimBlocksCommand {
+    return { type: this.type, epoch: this.epoch, now: this.now, requests: this.requests };
   }
 }
 

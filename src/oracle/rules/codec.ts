@@ -16,6 +16,7 @@ import {
   union,
   whole,
 } from "../../base/shape.ts";
+import { AllGranted, AsciiClaimsCommand } from "./ascii-claims.ts";
 import {
   claimChangeShape,
   claimCommandShape,
@@ -35,6 +36,7 @@ import {
   requestedMs,
 } from "./shared-shapes.ts";
 import type { DraftChange, Lease, OracleChange, SequenceState } from "./state.ts";
+import { togetherCommandShape, togetherOutcomeShape } from "./together-codec.ts";
 
 /**
  * The format of everything that the first release knows. What one of its commands does with a given
@@ -50,6 +52,8 @@ const FORMAT = 1;
 const FORMAT_2 = 2;
 /** That of claims and sessions. */
 const FORMAT_3 = 3;
+/** That of claims that came together: a shorter form of what format 3 can say. */
+const FORMAT_4 = 4;
 
 const limit = (name: keyof OracleLimits) =>
   whole(LIMIT_RANGES[name].through, LIMIT_RANGES[name].from);
@@ -203,9 +207,10 @@ export function isClaimCommand({ type }: Pick<OracleCommand, "type">): boolean {
 }
 
 /** The format that members must read to execute this command. */
-export function formatOf({ type }: Pick<OracleCommand, "type">): number {
-  if (type === "raise-limits") return FORMAT_2;
-  return CLAIM_COMMANDS.has(type) ? FORMAT_3 : FORMAT;
+export function formatOf(command: Pick<OracleCommand, "type">): number {
+  if (command instanceof AsciiClaimsCommand) return FORMAT_4;
+  if (command.type === "raise-limits") return FORMAT_2;
+  return CLAIM_COMMANDS.has(command.type) ? FORMAT_3 : FORMAT;
 }
 
 const CLAIM_COMMANDS: ReadonlySet<OracleCommand["type"]> = new Set<ClaimCommand["type"]>([
@@ -230,6 +235,7 @@ export const commandCodec = createFormatsCodec<OracleCommand>(
     [FORMAT, command],
     [FORMAT_2, commandOfFormat2],
     [FORMAT_3, claimCommandShape],
+    [FORMAT_4, togetherCommandShape],
   ]),
   (value) => (isInEntry(value) ? FORMAT : formatOf(value)),
 );
@@ -239,9 +245,13 @@ export const outcomeCodec = createFormatsCodec<OracleOutcome>(
     [FORMAT, outcome],
     [FORMAT_2, outcomeOfFormat2],
     [FORMAT_3, claimOutcomeShape],
+    [FORMAT_4, togetherOutcomeShape],
   ]),
-  ({ type }) =>
-    type === "limits-raised" ? FORMAT_2 : CLAIM_OUTCOMES.has(type) ? FORMAT_3 : FORMAT,
+  (value) => {
+    if (value instanceof AllGranted) return FORMAT_4;
+    if (value.type === "limits-raised") return FORMAT_2;
+    return CLAIM_OUTCOMES.has(value.type) ? FORMAT_3 : FORMAT;
+  },
 );
 export const changesCodec = createFormatsCodec<readonly OracleChange[]>(
   "a list of oracle changes",

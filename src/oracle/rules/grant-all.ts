@@ -1,5 +1,5 @@
 import { U64_MAX } from "../../base/u64.ts";
-import { AllGranted, AllTaken, type AsciiClaims } from "./ascii-claims.ts";
+import { AllGranted, AllTaken, type AsciiClaims, NAME_MAX } from "./ascii-claims.ts";
 import type { OracleLimits } from "./limits.ts";
 import { validateGroup } from "./sequence.ts";
 import type { OracleDraft } from "./state.ts";
@@ -39,9 +39,6 @@ export function grantAll(
   draft.takeAll(new AllTaken(key, claims, granted, draft.clock));
   return granted;
 }
-
-/** So that one octet holds the length of each, wherever they are encoded together. */
-const NAME_MAX = 0xff;
 
 function areValid(claims: AsciiClaims): boolean {
   for (let index = 0; index < claims.length; index++) {

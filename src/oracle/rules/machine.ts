@@ -13,7 +13,7 @@ import type {
 import { AsciiClaimsCommand } from "./ascii-claims.ts";
 import { claimId } from "./claim-store.ts";
 import { changeSettings, closeSession, grantClaim, openSession, tidyClaims } from "./claims.ts";
-import { decodeCommand, encodeOutcome } from "./claims-by-hand.ts";
+import { commandCodec, outcomeCodec } from "./codec.ts";
 import type { OracleCommand, OracleOutcome, TakeOverCommand } from "./command.ts";
 import { grantAll } from "./grant-all.ts";
 import { acquireLease, expireLeases, releaseLease, renewLease } from "./lease.ts";
@@ -104,7 +104,7 @@ export class OracleMachine implements StateMachine {
       transaction.commit();
       return executed;
     });
-    return encodeOutcome(outcome);
+    return outcomeCodec.encode(outcome);
   }
 
   /**
@@ -123,7 +123,7 @@ export class OracleMachine implements StateMachine {
             ? transaction.apply(command)
             : refused({ reason: "malformed", detail: fault });
         });
-        return { accepted: isGrantedNow(outcome), result: encodeOutcome(outcome) };
+        return { accepted: isGrantedNow(outcome), result: outcomeCodec.encode(outcome) };
       },
       commit: transaction.commit,
       abandon: transaction.abandon,
@@ -164,7 +164,7 @@ function withCommand(
 ): OracleOutcome {
   let command: OracleCommand;
   try {
-    command = decodeCommand(bytes);
+    command = commandCodec.decode(bytes);
   } catch (error) {
     if (!(error instanceof OracleError) || error instanceof NewerFormat) throw error;
     return refused({ reason: "malformed", detail: error.message });

@@ -4,9 +4,12 @@
  * claim. This file must not know any rule of claims, or it could repeat the mistakes of the oracle.
  */
 import type { Prng } from "../../base/prng.ts";
+import { ClaimSeqRequest } from "../../gen/tsoracle/node/v1/node.ts";
+import { AsciiClaims, type Asked } from "../../oracle/rules/ascii-claims.ts";
 import type { SequenceGroup } from "../../oracle/rules/blocks.ts";
 import type { ClaimAnswer, ClaimRequest } from "../../oracle/rules/claim-command.ts";
 import type { Answer } from "../../server/answer.ts";
+import { readClaimSeq } from "../../server/claim-request.ts";
 import type { Answered } from "../checkers/oracle.ts";
 import type { Call, CallResult } from "../oracle-callers.ts";
 import { ClaimHistory } from "./claim-history.ts";
@@ -38,6 +41,8 @@ interface ClaimantParts {
   /** Adds to the trace of the run. */
   readonly note: (...what: readonly unknown[]) => void;
 }
+
+type ClaimedRequest = Extract<ClaimRequest, { readonly type: "claim" }>;
 
 /** What a number is needed for. */
 interface Purpose {
@@ -102,7 +107,9 @@ export class Claimants {
 
   async #take(call: Call, purposes: readonly Purpose[]): Promise<void> {
     const requests = purposes.map((purpose) => this.#requestFor(purpose));
-    const { answer, fate, ...times } = await call((serving) => serving.claims.take(requests));
+    const { answer, fate, ...times } = await call((serving) =>
+      serving.claims.take(asDecoded(requests)),
+    );
     const isOpen = mayHaveTakenEffect(answer, fate);
     requests.forEach((request, index) => {
       const purpose = purposes[index];
@@ -117,7 +124,7 @@ export class Claimants {
   }
 
   /** Mostly the same one for each purpose; else with another count, or for other sequences. */
-  #requestFor({ claim, blocks, sinceMs }: Purpose): ClaimRequest {
+  #requestFor({ claim, blocks, sinceMs }: Purpose): ClaimedRequest {
     const { prng, settings } = this.#parts;
     const asked = prng.chance(0.9)
       ? blocks
@@ -164,6 +171,19 @@ export class Claimants {
     const { starts } = answer.value;
     this.history.plain({ blocks, invokedAt, answer: { starts, respondedAt } }, times);
   }
+}
+
+/** A server decodes the usual requests to another form, which takes other paths from there on. */
+function asDecoded(requests: readonly ClaimedRequest[]): Asked {
+  const messages = requests.map(({ blocks, name, sinceMs }) => ({
+    blocks: [...blocks],
+    claim: name,
+    sinceMs: sinceMs === undefined ? undefined : BigInt(sinceMs),
+    session: undefined,
+  }));
+  const received = readClaimSeq(ClaimSeqRequest.encode({ requests: messages }).finish());
+  const decoded = received.type === "read" ? received.request.requests : undefined;
+  return decoded instanceof AsciiClaims ? decoded : requests;
 }
 
 export function mayHaveTakenEffect(

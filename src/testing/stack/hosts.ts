@@ -81,9 +81,9 @@ export class Hosts {
       throw new TypeError("each process has a StackMachine, and each node a clock");
     const isOld = this.#releases.isOld(process);
     // A removed node is sent entries until it knows of its removal. It may stop at one of them.
-    machine.isOldMember = () =>
-      isOld &&
-      process.turn.replica.state.configuration.members.some(({ id }) => id === process.node);
+    machine.canRead = (format) =>
+      this.#releases.formatsOf(process).includes(format) ||
+      !process.turn.replica.state.configuration.members.some(({ id }) => id === process.node);
     const host = new Host({
       limits: settings.limits[index],
       claims: settings.claims[index],

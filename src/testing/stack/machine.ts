@@ -25,8 +25,8 @@ const COMPARED_EVERY = 4;
 export class StackMachine extends WrappedMachine {
   readonly oracle: OracleMachine;
   readonly ledger: Ledger;
-  /** Whether it belongs to a member whose release reads commands of format 1 only. */
-  isOldMember = (): boolean => false;
+  /** False where it belongs to a member whose release does not read this format. */
+  canRead = (_format: number): boolean => true;
   readonly #onApplied: OnApplied;
 
   constructor(onApplied: OnApplied) {
@@ -38,7 +38,7 @@ export class StackMachine extends WrappedMachine {
   }
 
   override apply(command: Uint8Array, at: AppliedAt): Uint8Array {
-    if (this.isOldMember()) checkReadable(command, at);
+    checkReadable(this, command, at);
     const { fence, leaseCount, limits, claims } = this.oracle.state;
     const forgets = claims.count > 0 && (claims.settings?.retentionMs ?? 0) > 0;
     const result = super.apply(command, at);
@@ -74,10 +74,10 @@ export class MachineChecker {
 }
 
 /** A release stops at a command in a format that it does not read, so none may be proposed. */
-function checkReadable(entry: Uint8Array, { slot }: AppliedAt): void {
+function checkReadable(machine: StackMachine, entry: Uint8Array, { slot }: AppliedAt): void {
   for (const { channel, command } of frameCodec.decode(entry)) {
     const format = channel === "oracle" ? formatOf(commandCodec.decode(command)) : 1;
-    if (format > 1)
+    if (!machine.canRead(format))
       throw new Violation("format", "every member reads the format of each entry", {
         slot,
         format,

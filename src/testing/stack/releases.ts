@@ -1,7 +1,8 @@
 /**
  * The releases that simulated processes run. The first processes of a node may run an old one: it
- * reads entries of format 1 only, and would stop at any other. What a node knows of the others
- * comes with their messages, and is judged by the code of real nodes.
+ * reads entries of format 1 only, and would stop at any other. The next one then runs a release that
+ * lacks the newest format. What a node knows of the others comes with their messages, and is judged
+ * by the code of real nodes.
  */
 import type { NodeId } from "../../base/ids.ts";
 import { silentLogger } from "../../base/logger.ts";
@@ -23,6 +24,12 @@ export class Releases {
     return boot <= (this.#oldBoots[index] ?? 0);
   }
 
+  formatsOf(process: ProcessName): readonly number[] {
+    if (this.isOld(process)) return [1];
+    const oldBoots = this.#oldBoots[process.index] ?? 0;
+    return oldBoots > 0 && process.boot === oldBoots + 1 ? FORMATS.slice(0, -1) : FORMATS;
+  }
+
   /** As `ReplicatedLog.notReading`, for the log of `process`. */
   notReading(process: SimulatedProcess, format: number): readonly NodeId[] {
     const members = new MemberChannels(this.#claimOf(process), silentLogger);
@@ -32,7 +39,7 @@ export class Releases {
 
   #claimOf(process: ProcessName): Claim {
     const { node, storageId, boot } = process;
-    const formats = this.isOld(process) ? undefined : FORMATS;
+    const formats = this.isOld(process) ? undefined : this.formatsOf(process);
     return { node, storageId, boot, channels: [], formats };
   }
 }

@@ -15,7 +15,7 @@ import type { Refusal } from "../../../src/oracle/rules/refusal.ts";
 import { snapshotChunks } from "../../../src/oracle/rules/snapshot.ts";
 import type { Lease, OracleChange } from "../../../src/oracle/rules/state.ts";
 import { PHYSICAL_MS_MAX } from "../../../src/oracle/rules/timestamp.ts";
-import { checkDecoder, fromHex, toHex } from "../../support/decoding.ts";
+import { checkDecoder, damaged, fromHex, toHex } from "../../support/decoding.ts";
 
 type Row<T> = readonly [value: T, hex: string];
 type Rows<T, Discriminator extends keyof T> = {
@@ -267,8 +267,8 @@ test("an epoch may be left out of a sequence command only, and a lease need not 
 });
 
 describe.each([
-  ["an oracle command", 3, commandCodec, COMMANDS.expire[1]],
-  ["an oracle outcome", 3, outcomeCodec, OUTCOMES.released[1]],
+  ["an oracle command", 4, commandCodec, COMMANDS.expire[1]],
+  ["an oracle outcome", 4, outcomeCodec, OUTCOMES.released[1]],
   ["a list of oracle changes", 3, changesCodec, CHANGES.clock[1]],
 ] as const)("%s", (what, newest, codec, hex) => {
   test("of a later format is refused, and the format is named", () => {
@@ -293,9 +293,3 @@ describe.each([
       expect(() => codec.decode(bytes)).toThrow(`TSO_WRONG_FORMAT: ${what} is malformed`);
   });
 });
-
-function* damaged(bytes: Uint8Array): Generator<Uint8Array> {
-  for (let length = 0; length < bytes.length; length++) yield bytes.subarray(0, length);
-  for (let bit = 0; bit < 8 * bytes.length; bit++)
-    yield bytes.map((byte, index) => (index === bit >> 3 ? byte ^ (1 << (bit & 7)) : byte));
-}

@@ -6,10 +6,12 @@ import { afterEach, beforeEach, expect, test } from "vitest";
 import { channel } from "../../../src/channels/channel.ts";
 import { envelope } from "../../../src/envelope/envelope.ts";
 import { logDriver } from "../../../src/oracle/drivers/log.ts";
+import { AllGranted, AsciiClaimsCommand } from "../../../src/oracle/rules/ascii-claims.ts";
 import { DEFAULT_LIMITS } from "../../../src/oracle/rules/limits.ts";
 import { OracleMachine } from "../../../src/oracle/rules/machine.ts";
 import type { PaxosNodeOptions } from "../../../src/paxos/node/options.ts";
 import type { OpenTransport } from "../../../src/paxos/transport/transport.ts";
+import { asciiClaims } from "../../support/oracle/ascii-claims.ts";
 import { NodeWorld } from "../../support/paxos/node-world.ts";
 
 let world: NodeWorld;
@@ -23,9 +25,9 @@ async function startOld(id: number, options: Partial<PaxosNodeOptions> = {}): Pr
   await world.start(id, { ...options, transport: transportOfOld(id) });
 }
 
-function transportOfOld(id: number): OpenTransport {
+function transportOfOld(id: number, formats?: readonly number[]): OpenTransport {
   const open = world.network.transport(`node-${id}:7000`);
-  return (claim, receiver) => open({ ...claim, formats: undefined }, receiver);
+  return (claim, receiver) => open({ ...claim, formats }, receiver);
 }
 
 /** Who does not read format 2, according to the leader. */
@@ -100,8 +102,8 @@ test("each node reports which formats the others read", async () => {
         .peers.every(({ formats }) => formats !== undefined),
     ),
   );
-  expect(reported(1)).toEqual([[2, [1, 2, 3]], [3, [1]], 1]);
-  expect(reported(2)).toEqual([[1, [1, 2, 3]], [3, [1]], 1]);
+  expect(reported(1)).toEqual([[2, [1, 2, 3, 4]], [3, [1]], 1]);
+  expect(reported(2)).toEqual([[1, [1, 2, 3, 4]], [3, [1]], 1]);
 });
 
 test("a driver on a channel names the members, and applies no command that one cannot read", async () => {
@@ -141,4 +143,41 @@ test("a driver on a channel names the members, and applies no command that one c
     outcome: { type: "limits-raised", limits },
   });
   expect(driver.view().limits).toEqual(limits);
+});
+
+test("claims that came together are granted in format 3 until every member reads format 4", async () => {
+  const machines = new Map<number, OracleMachine>();
+  const start = (id: number, formats: readonly number[]) => {
+    const oracle = new OracleMachine();
+    machines.set(id, oracle);
+    const core = id === 1 ? {} : { electionTicks: 1_000 }; // so that node 1 leads
+    const transport = transportOfOld(id, formats);
+    return world.start(id, { machine: envelope({ oracle }), transport, core });
+  };
+  for (const id of world.ids) await start(id, id === 3 ? [1, 2, 3] : [1, 2, 3, 4]);
+  const { node } = await world.leader();
+  await world.until("all have been heard", () => node.notReading(3).length === 0);
+  const machine = machines.get(node.node) ?? expect.fail("each node has an oracle");
+  const driver = logDriver({ log: channel(node, "oracle"), machine });
+  const under = { epoch: node.status().epoch ?? expect.fail("it leads"), now: 1_000 };
+  const window = { failoverAdvanceMs: 1_000, maxClockJumpMs: 0, limits: DEFAULT_LIMITS };
+  await driver.submit({ type: "take-over", ...under, ...window });
+  const settings = { maxClaims: 10, retentionMs: 0, maxSessions: 10 };
+  await driver.submit({ type: "claim-settings", ...under, settings });
+  const take = async (...names: readonly string[]) => {
+    const claims = asciiClaims([{ key: "page", count: 1 }], names);
+    const submitted = await driver.submit(new AsciiClaimsCommand(claims, under));
+    if (submitted.type !== "applied" || submitted.outcome.type !== "claimed") return submitted;
+    const { outcome } = submitted;
+    const starts = outcome.answers.flatMap((answer) => ("starts" in answer ? answer.starts : []));
+    return { format: outcome instanceof AllGranted ? 4 : 3, starts };
+  };
+  await take("a");
+  expect(await take("b", "c")).toEqual({ format: 3, starts: [1n, 2n] });
+
+  world.crash(3);
+  await start(3, [1, 2, 3, 4]);
+  await world.until("all read it", () => node.notReading(4).length === 0);
+  expect(await take("d", "e")).toEqual({ format: 4, starts: [3n, 4n] });
+  expect(await take("c", "e", "f")).toMatchObject({ starts: [2n, 4n, 5n] });
 });

@@ -1,0 +1,137 @@
+import fc from "fast-check";
+import { expect, test } from "vitest";
+import { epoch } from "../../../src/base/epoch.ts";
+import { hashOfText } from "../../../src/base/hash.ts";
+import { U64_MAX } from "../../../src/base/u64.ts";
+import { AllGranted, AsciiClaimsCommand } from "../../../src/oracle/rules/ascii-claims.ts";
+import { commandCodec, outcomeCodec } from "../../../src/oracle/rules/codec.ts";
+import { DEFAULT_LIMITS } from "../../../src/oracle/rules/limits.ts";
+import { OracleMachine } from "../../../src/oracle/rules/machine.ts";
+import { checkDecoder, damaged, fromHex, toHex } from "../../support/decoding.ts";
+import { asciiClaims } from "../../support/oracle/ascii-claims.ts";
+import { at, snapshotOf } from "../../support/oracle/oracle-life.ts";
+import { property } from "../../support/property.ts";
+
+const UNDER = { epoch: epoch(1n), now: 5 };
+const commandOf = (names: readonly string[], block = { key: "k", count: 2 }): AsciiClaimsCommand =>
+  new AsciiClaimsCommand(asciiClaims([block], names), UNDER);
+
+/** Members of different releases exchange these: changing one changes the format. */
+const HEAD = "9204920f9592d30000000000000000d3000000000000000105c4016b02";
+const COMMAND = `${HEAD}c40f${["00046f2d3939", "0203313030", "0300", "0000"].join("")}`;
+const OUTCOME = "9204921193d300000000000000070203";
+
+test("the bytes of format 4", () => {
+  const asked = commandOf(["o-99", "o-100", "o-1", ""]);
+  expect(toHex(commandCodec.encode(asked))).toBe(COMMAND);
+  expect(commandCodec.decode(fromHex(COMMAND))).toMatchObject(asked.apart());
+  expect(toHex(outcomeCodec.encode(new AllGranted(7n, 2, 3)))).toBe(OUTCOME);
+  expect(outcomeCodec.decode(fromHex(OUTCOME))).toMatchObject({
+    answers: [7n, 9n, 11n].map((first) => ({
+      type: "granted",
+      starts: [first],
+      isRepeated: false,
+    })),
+  });
+});
+
+/** Many begin alike, for any number of characters. */
+const name = fc
+  .tuple(
+    fc.oneof(fc.nat({ max: 20 }), fc.nat({ max: 235 })),
+    fc.oneof(fc.string({ unit: "binary-ascii", maxLength: 20 }), fc.constantFrom("", "\0", "1")),
+  )
+  .map(([length, rest]) => "order-0123".repeat(24).slice(0, length) + rest);
+const command = fc
+  .record({
+    key: fc.constantFrom("k", "k", "é", "x".repeat(300), ""),
+    count: fc.oneof(fc.nat({ max: 3 }), fc.nat({ max: 0xffff_ffff })),
+    names: fc.array(name, { minLength: 1, maxLength: 40 }),
+  })
+  .map(({ key, count, names }) => commandOf(names, { key, count }));
+
+property(
+  "claims that came together are decoded as they were, with the hashes of their names",
+  fc.property(command, (asked) => {
+    const decoded = commandCodec.decode(commandCodec.encode(asked)) as AsciiClaimsCommand;
+    expect(decoded.apart()).toEqual(asked.apart());
+    const { hashes } = decoded.claims;
+    expect(hashes).toEqual(hashes.map((_, index) => hashOfText(asked.claims.name(index))));
+  }),
+);
+
+property(
+  "a log has the same answers and the same state, whichever of its commands have format 4",
+  fc.property(fc.array(fc.tuple(command, fc.boolean()), { maxLength: 8 }), (steps) => {
+    const [short, plain] = [ledMachine(), ledMachine()];
+    const answersOf = (machine: OracleMachine, bytes: Uint8Array) => {
+      const outcome = outcomeCodec.decode(machine.apply(bytes, at(UNDER.epoch)));
+      return outcome.type === "claimed" ? outcome.answers : expect.fail(outcome.type);
+    };
+    for (const [asked, isShort] of [...steps, ...steps])
+      expect(answersOf(short, commandCodec.encode(isShort ? asked : asked.apart()))).toEqual(
+        answersOf(plain, commandCodec.encode(asked.apart())),
+      );
+    expect(snapshotOf(short)).toEqual(snapshotOf(plain));
+  }),
+);
+
+function ledMachine(): OracleMachine {
+  const machine = new OracleMachine();
+  const window = { failoverAdvanceMs: 1, maxClockJumpMs: 0, limits: DEFAULT_LIMITS };
+  const settings = { maxClaims: 100, retentionMs: 0, maxSessions: 1 };
+  for (const each of [
+    { type: "take-over", ...UNDER, ...window },
+    { type: "claim-settings", ...UNDER, settings },
+    { type: "sequence-init", key: "k", first: 1n },
+  ] as const)
+    machine.apply(commandCodec.encode(each), at(UNDER.epoch));
+  return machine;
+}
+
+test("bytes that are truncated or have a flipped bit are refused, or decode to the same type", () => {
+  for (const bytes of damaged(fromHex(COMMAND))) checkDecoder(commandCodec, bytes);
+  for (const bytes of damaged(fromHex(OUTCOME))) checkDecoder(outcomeCodec, bytes);
+});
+
+const withNames = (hex: string): Uint8Array =>
+  fromHex(`${HEAD}c5${(hex.length / 2).toString(16).padStart(4, "0")}${hex}`);
+
+test.each([
+  ["none", ""],
+  ["one more than a command may have", "0000".repeat(8_193)],
+  ["a first one that shares its beginning", "010161"],
+  ["one that shares more than the one before has", "0001610200"],
+  ["one that is cut off", "000261"],
+  ["one without its second length", "00016101"],
+  ["one of 256 octets", `00ff${"61".repeat(255)}ff0161`],
+  ["one beyond ASCII", "0002c3a9"],
+  ["one that is a NaN", `0008${"ff".repeat(8)}`],
+])("names that are malformed: %s", (_, names) => {
+  expect(() => commandCodec.decode(withNames(names))).toThrow("an oracle command is malformed");
+});
+
+test("a command has up to 8,192 names of up to 255 octets", () => {
+  const names = Array.from({ length: 8_192 }, () => "a".repeat(255));
+  const bytes = withNames(`00ff${"61".repeat(255)}${"ff00".repeat(8_191)}`);
+  expect(toHex(commandCodec.encode(commandOf(names)))).toBe(toHex(bytes));
+  expect(commandCodec.decode(bytes)).toMatchObject({ claims: { length: 8_192 } });
+  expect(() => commandCodec.encode(commandOf([...names, "a"]))).toThrow("1 to 8192, not 8193");
+  expect(() => commandCodec.encode(commandOf(["a".repeat(256)]))).toThrow("255 octets, not 256");
+});
+
+test("the blocks of an outcome end where a sequence does", () => {
+  const last = outcomeCodec.encode(new AllGranted(U64_MAX - 6n, 2, 3));
+  expect(outcomeCodec.decode(last)).toMatchObject({ first: U64_MAX - 6n });
+  last[last.length - 1] = 4;
+  expect(() => outcomeCodec.decode(last)).toThrow("an oracle outcome is malformed");
+});
+
+test("copies of a command and of its outcome have all that they need", () => {
+  const asked = commandOf(["a", "b"]);
+  expect(structuredClone(asked).requests).toEqual(asked.claims.apart());
+  const granted = new AllGranted(3n, 2, 2);
+  expect(
+    structuredClone(granted).answers.map((answer) => "starts" in answer && answer.starts),
+  ).toEqual([[3n], [5n]]);
+});

@@ -39,15 +39,6 @@ export function isRepeated(view: DataView, from: number, length: number, at: num
   return view.getInt32(at + last, true) === view.getInt32(from + last, true);
 }
 
-/** Writes the octets at `from`, four or more, at `at` again. Returns where they end there. */
-export function repeat(view: DataView, from: number, length: number, at: number): number {
-  const last = length - 4;
-  for (let index = 0; index < last; index += 4)
-    view.setInt32(at + index, view.getInt32(from + index, true), true);
-  view.setInt32(at + last, view.getInt32(from + last, true), true);
-  return at + length;
-}
-
 /** Copies ASCII to a place that does not overlap it. Returns where it ends there. */
 export function copyAscii(
   source: DataView,
@@ -66,12 +57,6 @@ export function copyAscii(
     target.setFloat64(to + at, source.getFloat64(from + at, true), true);
   target.setFloat64(to + last, source.getFloat64(from + last, true), true);
   return to + length;
-}
-
-/** In eight octets, big-endian. `number` must be a safe integer. */
-export function putUint64(view: DataView, at: number, number: number): void {
-  view.setUint32(at, number / 2 ** 32);
-  view.setUint32(at + 4, number); // its lowest 32 bits
 }
 
 export function hasAt(octets: Uint8Array, at: number, others: Uint8Array): boolean {

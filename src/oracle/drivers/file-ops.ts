@@ -11,7 +11,12 @@ import {
 } from "../../base/shape.ts";
 import type { FrameContent } from "../../disk/frame.ts";
 import { encodeBaseOp, encodeChangesOp } from "../rules/changes-by-hand.ts";
-import { changeShape, changeShapeOfFormat3, formatOfChanges } from "../rules/codec.ts";
+import {
+  changeShape,
+  changeShapeOfFormat3,
+  changeShapeOfFormat4,
+  formatOfChanges,
+} from "../rules/codec.ts";
 import { apart, type DraftChange, type OracleChange, OracleTables } from "../rules/state.ts";
 
 /** Repeated in every frame, because older segments are deleted. */
@@ -23,7 +28,7 @@ export interface Image {
 }
 
 type JournalOp =
-  | { readonly type: "changes"; readonly changes: readonly OracleChange[] }
+  | { readonly type: "changes"; readonly changes: readonly DraftChange[] }
   /** A part of the whole state. Once the last part is durable, older segments can be deleted. */
   | {
       readonly type: "base";
@@ -39,16 +44,17 @@ const flag = {
   write: (value: boolean) => (value ? 1 : 0),
   read: (raw: unknown) => whole(1).read(raw) === 1,
 };
-const opOf = (change: Shape<OracleChange>): Shape<JournalOp> =>
+const opOf = (inBase: Shape<OracleChange>, change: Shape<DraftChange> = inBase): Shape<JournalOp> =>
   union<JournalOp, "type">("type", {
     changes: [1, record({ changes: list(change) })],
-    base: [2, record({ part: whole(), last: flag, changes: list(change) })],
+    base: [2, record({ part: whole(), last: flag, changes: list(inBase) })],
   });
 const opCodec = createFormatsCodec<JournalOp>(
   "a journal entry",
   new Map([
     [1, opOf(changeShape)],
     [3, opOf(changeShapeOfFormat3)],
+    [4, opOf(changeShapeOfFormat3, changeShapeOfFormat4)],
   ]),
   ({ changes }) => formatOfChanges(changes),
 );
@@ -63,7 +69,7 @@ export function frameOf(image: Image, changes: readonly DraftChange[]) {
 function encodeChanges(changes: readonly DraftChange[]): Uint8Array {
   return formatOfChanges(changes) === 3
     ? encodeChangesOp(changes)
-    : opCodec.encode({ type: "changes", changes: apart(changes) });
+    : opCodec.encode({ type: "changes", changes });
 }
 
 export function baseFrameOf(image: Image, base: Omit<BaseOp, "type">) {
@@ -91,7 +97,8 @@ export class Replay {
   #op(op: JournalOp): void {
     if (op.type === "changes") {
       this.#base = undefined;
-      for (const change of op.changes) this.tables.change(change);
+      // one by one, which does not rely on their being new
+      for (const change of apart(op.changes)) this.tables.change(change);
       return;
     }
     const base = op.part === 0 ? { tables: new OracleTables(), parts: 0 } : this.#base;

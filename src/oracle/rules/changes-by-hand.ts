@@ -2,25 +2,25 @@
  * Encodes lists of changes by hand, to the same bytes as the shapes: in entries of the journal and
  * in snapshots. A commit may have thousands of claims, and the shapes take six times as long.
  */
-import { enlarged, putAscii, putUint64, repeat } from "../../base/octets.ts";
+import { enlarged, putAscii } from "../../base/octets.ts";
 import { pack } from "../../base/pack.ts";
 import { joined } from "../../base/pieces.ts";
 import { U64_MAX } from "../../base/u64.ts";
 import { AllTaken } from "./ascii-claims.ts";
 import type { Claim } from "./claim-state.ts";
 import { StoredClaim } from "./claim-store.ts";
-import { changeShapeOfFormat3 } from "./codec.ts";
+import { changeShapeOfFormat4 } from "./codec.ts";
 import { CLAIM_BYTES_MAX } from "./limits.ts";
 import type { DraftChange, OracleChange } from "./state.ts";
 import { PHYSICAL_MS_MAX } from "./timestamp.ts";
 
 const FORMAT = 3;
+/** Of an entry with claims that came together. */
+const FORMAT_TOGETHER = 4;
 /** Texts up to this length, in ASCII, are encoded here. */
 const TEXT_MAX = 0xff;
 /** Two texts, the name of a stored claim being one, four numbers, and what is around them. */
 const CHANGE_OCTETS_MAX = 2 * (2 + CLAIM_BYTES_MAX) + 4 * 9 + 8;
-/** What a claim takes beside its key and its name. */
-const CLAIM_BESIDE_MAX = 48;
 const U32_MAX = 0xffff_ffff;
 const I64_MAX = 0x7fff_ffff_ffff_ffffn;
 
@@ -33,7 +33,7 @@ let at = 0;
 export function encodeChangesOp(changes: readonly DraftChange[]): Uint8Array {
   at = 0;
   beginList(2);
-  appendNumber(FORMAT);
+  appendNumber(changes.some((change) => change instanceof AllTaken) ? FORMAT_TOGETHER : FORMAT);
   beginCase(1, 1);
   return withChanges(changes);
 }
@@ -64,26 +64,21 @@ export function encodeChunk(index: number, changes: readonly OracleChange[]): Ui
 }
 
 function withChanges(changes: readonly DraftChange[]): Uint8Array {
-  let length = 0;
-  for (const change of changes) length += change instanceof AllTaken ? change.claims.length : 1;
-  beginList(length);
-  for (const change of changes) {
-    if (!(change instanceof AllTaken)) appendEach(change);
-    else if (!appendAll(change)) change.apart().forEach(appendEach);
-  }
+  beginList(changes.length);
+  for (const change of changes) appendEach(change);
   return octets.slice(0, at);
 }
 
-function appendEach(change: OracleChange): void {
+function appendEach(change: DraftChange): void {
   makeRoom(CHANGE_OCTETS_MAX);
   const from = at;
   if (appendChange(change)) return;
   at = from;
-  append(joined(pack(changeShapeOfFormat3.write(change))));
+  append(joined(pack(changeShapeOfFormat4.write(change))));
 }
 
 /** Returns false where only the shapes can tell what to do with the change. */
-function appendChange(change: OracleChange): boolean {
+function appendChange(change: DraftChange): boolean {
   switch (change.type) {
     case "clock":
       beginCase(2, 1);
@@ -114,45 +109,6 @@ function appendChange(change: OracleChange): boolean {
     default:
       return false;
   }
-}
-
-/**
- * Claims that came together differ in their names and first values only: all else is copied from
- * the first one. Returns false, and appends nothing, for what is unusual.
- */
-function appendAll({ key, claims, granted, atMs }: AllTaken): boolean {
-  const { count, length } = granted;
-  const first = Number(granted.first);
-  if (first + count * length > Number.MAX_SAFE_INTEGER) return false;
-  makeRoom(claims.octets + length * (key.length + CLAIM_BESIDE_MAX));
-  const head = at;
-  beginCase(9, 3);
-  if (!appendText(key)) {
-    at = head;
-    return false;
-  }
-  const headOctets = at - head;
-  at += 2 + claims.lengthOf(0) + 10; // the first one's name and value
-  const tail = at;
-  appendNumber(count);
-  appendNumber(atMs);
-  octets[at++] = 0xc0;
-  const tailOctets = at - tail;
-  const [bytes, words] = [octets, view]; // those of the module are slower to read
-  let next = head;
-  for (let index = 0; index < length; index++) {
-    const name = repeat(words, head, headOctets, next);
-    const end = claims.copyName(index, words, name + 2);
-    bytes[name] = 0xc4;
-    bytes[name + 1] = end - name - 2;
-    bytes[end] = 0x94;
-    bytes[end + 1] = 0xd3;
-    // with the last octet of the value before it, because it may have only three
-    next = repeat(words, tail - 1, tailOctets + 1, end + 9);
-    putUint64(words, end + 2, first + index * count);
-  }
-  at = next;
-  return true;
 }
 
 function appendNameOf(change: Extract<OracleChange, { readonly type: "claim" }>): boolean {

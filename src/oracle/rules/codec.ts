@@ -16,7 +16,7 @@ import {
   union,
   whole,
 } from "../../base/shape.ts";
-import { AllGranted, AsciiClaimsCommand } from "./ascii-claims.ts";
+import { AllGranted, AllTaken, AsciiClaimsCommand } from "./ascii-claims.ts";
 import {
   claimChangeShape,
   claimCommandShape,
@@ -36,7 +36,12 @@ import {
   requestedMs,
 } from "./shared-shapes.ts";
 import type { DraftChange, Lease, OracleChange, SequenceState } from "./state.ts";
-import { togetherCommandShape, togetherOutcomeShape } from "./together-codec.ts";
+import {
+  TOGETHER_TAG,
+  togetherChangeShape,
+  togetherCommandShape,
+  togetherOutcomeShape,
+} from "./together-codec.ts";
 
 /**
  * The format of everything that the first release knows. What one of its commands does with a given
@@ -194,6 +199,19 @@ export const changeShapeOfFormat3: Shape<OracleChange> = {
     const isClaim = Array.isArray(raw) && typeof raw[0] === "number" && raw[0] >= FIRST_CLAIM_TAG;
     return (isClaim ? claimChangeShape : changeShape).read(raw);
   },
+};
+
+/** Every change, and claims that came together as one. */
+export const changeShapeOfFormat4: Shape<DraftChange> = {
+  write: (change) =>
+    change instanceof AllTaken
+      ? togetherChangeShape.write(change)
+      : changeShapeOfFormat3.write(change),
+  read: (raw) =>
+    (Array.isArray(raw) && raw[0] === TOGETHER_TAG
+      ? togetherChangeShape
+      : changeShapeOfFormat3
+    ).read(raw),
 };
 
 /** The oldest format that has all these changes: a release without it refuses the record. */

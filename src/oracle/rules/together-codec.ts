@@ -1,7 +1,8 @@
 /**
- * Format 4 of commands and outcomes: claims that came together. It means what `claim-blocks` means
- * in format 3, but has the block once, and of each name what differs from the one before. Every
- * node receives, checks and stores each octet of an entry, and that is most of what a claim costs.
+ * Format 4: claims that came together, as a command, as its outcome, and as a change in a journal.
+ * Each means what it means in format 3, but has the block once, and of each name what differs from
+ * the one before. Every node receives, checks and stores each of these octets, and that is most of
+ * what a claim costs.
  */
 import { OracleError } from "../../base/errors.ts";
 import { hashOfAscii } from "../../base/hash.ts";
@@ -11,7 +12,6 @@ import {
   longBytes,
   optional,
   record,
-  refined,
   type Shape,
   text,
   u64,
@@ -21,13 +21,14 @@ import {
 import { U64_MAX } from "../../base/u64.ts";
 import {
   AllGranted,
+  AllTaken,
   AsciiClaims,
   AsciiClaimsCommand,
   NAME_MAX,
   type Names,
 } from "./ascii-claims.ts";
 import type { ClaimBlocksCommand } from "./claim-command.ts";
-import { requestedMs } from "./shared-shapes.ts";
+import { physicalMs, requestedMs } from "./shared-shapes.ts";
 
 /** Of one command. Two octets may stand for a whole name, so this bounds the memory for them. */
 const CLAIMS_MAX = 8_192;
@@ -70,21 +71,45 @@ export const togetherCommandShape: Shape<AsciiClaimsCommand> = {
   },
 };
 
-const outcome = refined(
-  union<Omit<AllGranted, "answers">, "type">("type", {
-    claimed: [17, record({ first: u64, count, length: whole(CLAIMS_MAX) })],
-  }),
-  ({ first, count, length }) =>
-    first + BigInt(count * length) > U64_MAX ? "blocks end below 2^64" : undefined,
-);
+const outcome = union<Omit<AllGranted, "answers">, "type">("type", {
+  claimed: [17, record({ first: u64, count, length: whole(CLAIMS_MAX) })],
+});
 
 export const togetherOutcomeShape: Shape<AllGranted> = {
   write: outcome.write,
+  read: (raw) => grantedOf(outcome.read(raw)),
+};
+
+interface Taken extends Pick<Together, "key" | "count" | "names"> {
+  readonly type: "claims";
+  readonly first: bigint;
+  readonly atMs: number;
+}
+
+/** No change of an earlier format has this number. */
+export const TOGETHER_TAG = 16;
+
+const change = union<Taken, "type">("type", {
+  claims: [
+    TOGETHER_TAG,
+    record({ key: text, first: u64, count, atMs: physicalMs, names: longBytes }),
+  ],
+});
+
+export const togetherChangeShape: Shape<AllTaken> = {
+  write: ({ type, key, granted: { first, count }, atMs, claims }) =>
+    change.write({ type, key, first, count, atMs, names: shortened(claims) }),
   read: (raw) => {
-    const { first, count, length } = outcome.read(raw);
-    return new AllGranted(first, count, length);
+    const { key, first, count, atMs, names } = change.read(raw);
+    const claims = expanded({ key, count, names });
+    return new AllTaken(key, claims, grantedOf({ first, count, length: claims.length }), atMs);
   },
 };
+
+function grantedOf({ first, count, length }: Omit<AllGranted, "type" | "answers">): AllGranted {
+  if (first + BigInt(count * length) > U64_MAX) throw unfit("have values below 2^64 - 1");
+  return new AllGranted(first, count, length);
+}
 
 function shortened(claims: AsciiClaims): Uint8Array {
   checkNumber(claims.length);
@@ -154,5 +179,5 @@ function checkedLength(octets: number): number {
 }
 
 function unfit(rule: string): OracleError {
-  return new OracleError("TSO_WRONG_FORMAT", `claims in one command of format 4 ${rule}`);
+  return new OracleError("TSO_WRONG_FORMAT", `claims that came together ${rule}`);
 }

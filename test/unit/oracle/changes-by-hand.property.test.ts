@@ -12,6 +12,7 @@ import { snapshotChunks } from "../../../src/oracle/rules/snapshot.ts";
 import type { OracleChange } from "../../../src/oracle/rules/state.ts";
 import { PHYSICAL_MS_MAX } from "../../../src/oracle/rules/timestamp.ts";
 import { toHex } from "../../support/decoding.ts";
+import { replayed } from "../../support/formats.ts";
 import { asciiClaims } from "../../support/oracle/ascii-claims.ts";
 import { anyChanges, anyText } from "../../support/oracle/oracle-values.ts";
 import { property } from "../../support/property.ts";
@@ -96,7 +97,7 @@ property(
 );
 
 property(
-  "claims that came together are written as one after the other",
+  "claims that came together are replayed as one after the other",
   fc.property(
     fc.constantFrom("k", "invoices", "x".repeat(300), "é"),
     fc.array(fc.string({ unit: "binary-ascii", maxLength: 60 }), { minLength: 1, maxLength: 40 }),
@@ -109,8 +110,8 @@ property(
       const taken = new AllTaken(key, claims, granted, atMs);
       const clock = { type: "clock", clock: atMs } as const;
       expect(taken.apart().map(({ name }) => name)).toEqual(names);
-      expect(toHex(encodeChangesOp([clock, taken, clock]))).toBe(
-        toHex(encodeChangesOp([clock, ...taken.apart(), clock])),
+      expect(replayed(encodeChangesOp([clock, taken, clock]))).toEqual(
+        replayed(encodeChangesOp([clock, ...taken.apart(), clock])),
       );
     },
   ),

@@ -3,11 +3,17 @@ import { expect, test } from "vitest";
 import { epoch } from "../../../src/base/epoch.ts";
 import { hashOfText } from "../../../src/base/hash.ts";
 import { U64_MAX } from "../../../src/base/u64.ts";
-import { AllGranted, AsciiClaimsCommand } from "../../../src/oracle/rules/ascii-claims.ts";
+import { frameOf } from "../../../src/oracle/drivers/file-ops.ts";
+import {
+  AllGranted,
+  AllTaken,
+  AsciiClaimsCommand,
+} from "../../../src/oracle/rules/ascii-claims.ts";
 import { commandCodec, outcomeCodec } from "../../../src/oracle/rules/codec.ts";
 import { DEFAULT_LIMITS } from "../../../src/oracle/rules/limits.ts";
 import { OracleMachine } from "../../../src/oracle/rules/machine.ts";
 import { checkDecoder, damaged, fromHex, toHex } from "../../support/decoding.ts";
+import { replayed } from "../../support/formats.ts";
 import { asciiClaims } from "../../support/oracle/ascii-claims.ts";
 import { at, snapshotOf } from "../../support/oracle/oracle-life.ts";
 import { property } from "../../support/property.ts";
@@ -19,9 +25,21 @@ const commandOf = (names: readonly string[], block = { key: "k", count: 2 }): As
 /** Members of different releases exchange these: changing one changes the format. */
 const HEAD = "9204920f9592d30000000000000000d3000000000000000105c4016b02";
 const COMMAND = `${HEAD}c40f${["00046f2d3939", "0203313030", "0300", "0000"].join("")}`;
+const CHANGE = "920492019191921095c4016bd300000000000000070205c40700036f2d310200";
 const OUTCOME = "9204921193d300000000000000070203";
 
-test("the bytes of format 4", () => {
+test("the bytes of a commit in format 4", () => {
+  const { claims } = commandOf(["o-1", "o-"]);
+  const taken = new AllTaken("k", claims, new AllGranted(7n, 2, 2), 5);
+  expect(frameOf({ opens: 1 }, [taken]).ops.map(toHex)).toEqual([CHANGE]);
+  expect(replayed(fromHex(CHANGE)).filter(({ type }) => type === "claim")).toEqual([
+    { type: "claim", key: "k", name: "o-1", claim: { first: 7n, count: 2, atMs: 5 } },
+    { type: "claim", key: "k", name: "o-", claim: { first: 9n, count: 2, atMs: 5 } },
+  ]);
+  expect(() => replayed(fromHex(CHANGE.replace("9204", "9203")))).toThrow("is malformed");
+});
+
+test("the bytes of a command and an outcome in format 4", () => {
   const asked = commandOf(["o-99", "o-100", "o-1", ""]);
   expect(toHex(commandCodec.encode(asked))).toBe(COMMAND);
   expect(commandCodec.decode(fromHex(COMMAND))).toMatchObject(asked.apart());

@@ -5,6 +5,7 @@
  *
  *     node --import tsx bench/caller.ts SIDE ADDRESS[,ADDRESS...]
  */
+import { randomBytes } from "node:crypto";
 import { OracleClient } from "tsoracle/client";
 import { AwaitingCaller } from "./awaiting-caller.ts";
 import { Coalescer } from "./baseline/coalescer.ts";
@@ -15,6 +16,8 @@ import { type Caller, type Load, runCaller } from "./sides.ts";
 
 /** Each has its own connection. */
 const CLIENTS = 8;
+/** As many as a server of the benchmark keeps. */
+const RANDOM_CLAIMS = 10_000_000;
 
 const [side = "", address = ""] = process.argv.slice(2);
 const caller = callerOf(side);
@@ -44,13 +47,18 @@ function callerOf(name: string): Caller {
         async () => void (await Promise.all(clients.map((client) => client.close()))),
       );
     }
-    case "claimed": {
+    case "claimed":
+    case "random": {
       const client = OracleClient.connect(address.split(","));
       // no other process of the benchmark has the same
       const run = `${process.pid}-${Date.now()}`;
       let orders = 0;
+      // as long as a UUID, and made beforehand: `randomUUID()` takes as long as a claim does
+      const digits = name === "random" ? randomBytes(RANDOM_CLAIMS / 2).toString("hex") : "";
+      const claim = (order: number): string =>
+        name === "random" ? digits.slice(order, order + 36) : `order-${run}-${order}`;
       return new AwaitingCaller(
-        async () => (await client.getSeq("k", 1, { claim: `order-${run}-${orders++}` })).start,
+        async () => (await client.getSeq("k", 1, { claim: claim(orders++) })).start,
         () => client.close(),
       );
     }

@@ -10,15 +10,16 @@ import { servedBy, startOracleCluster, startSingleOracle } from "./oracle-nodes.
 import { type Bench, type Place, runBenches } from "./rounds.ts";
 import { remoteSide, type Side } from "./sides.ts";
 
-type Caller = "shared" | "claimed";
+type Caller = "shared" | "claimed" | "random";
 type SideName = Caller | `cluster-${Caller}`;
 
 const aim = { figure: "perSecond", atLeast: 0.7 } as const;
-const bench = (prefix: "" | "cluster-", callers: number): Bench<SideName> => ({
-  name: `${prefix}claims-${callers}`,
+/** `claimed`: claims end in a counter. `random`: they have nothing in common. */
+const bench = (prefix: "" | "cluster-", caller: Caller, callers: number): Bench<SideName> => ({
+  name: `${prefix}${caller === "random" ? "random" : "claims"}-${callers}`,
   parts: [
     { side: `${prefix}shared`, callers },
-    { side: `${prefix}claimed`, callers },
+    { side: `${prefix}${caller}`, callers },
   ],
   ...(callers > 1 && { aim }),
 });
@@ -27,14 +28,15 @@ const bench = (prefix: "" | "cluster-", callers: number): Bench<SideName> => ({
 const servers = new Map<typeof startSingleOracle, Promise<BenchCluster>>();
 
 await runBenches(
-  (["", "cluster-"] as const).flatMap((prefix) =>
-    [1, 64, 256].map((callers) => bench(prefix, callers)),
-  ),
+  (["", "cluster-"] as const).flatMap((prefix) => [
+    ...[1, 64, 256].map((callers) => bench(prefix, "claimed", callers)),
+    bench(prefix, "random", 256),
+  ]),
   openSide,
 );
 
 async function openSide(side: SideName, place: Place): Promise<Side> {
-  const caller = side.endsWith("claimed") ? "claimed" : "shared";
+  const caller = side.replace("cluster-", "");
   const start = side.startsWith("cluster-") ? startOracleCluster : startSingleOracle;
   const server = servers.get(start) ?? start({ ...place, flags: ["--claims-max", "10000000"] });
   servers.set(start, server);

@@ -8,7 +8,7 @@
 import { type Bench, type Place, runBenches } from "./rounds.ts";
 import { remoteSide, type Side } from "./sides.ts";
 
-type SideName = "once" | "shared" | "once-alone" | "alone";
+type SideName = "once" | "once-a" | "once-b" | "shared" | "once-alone" | "alone";
 
 const aim = { figure: "perSecond", atLeast: 0.95 } as const;
 const BENCHES: readonly Bench<SideName>[] = [
@@ -20,6 +20,14 @@ const BENCHES: readonly Bench<SideName>[] = [
     ] as const,
     aim,
   })),
+  // what two servers differ by that do the same
+  {
+    name: "control-1",
+    parts: [
+      { side: "once-a", callers: 1 },
+      { side: "once-b", callers: 1 },
+    ],
+  },
   {
     name: "sessions-alone-64",
     parts: [

@@ -168,3 +168,30 @@ test("a node whose limits were raised and whose address was changed, of commit 2
   expect(machine.state.limits?.maxKeys).toBe(20_000);
   expect(node.status().members).toMatchObject([{ id: 1, address: "127.0.0.1:37439" }]);
 });
+
+test.each(["single", "node"])("claims that came together, of commit 5bd963d: %s", async (name) => {
+  const directory = unpacked(name, join(FIXTURES, "5bd963d"));
+  const driver =
+    name === "single"
+      ? await fileDriver({ directory, create: false })
+      : await driverOfLoneNode(directory, "1=127.0.0.1:45647");
+  cleanups.push(() => driver.close());
+  const client = OracleClient.connect(await endpointOf(driver), { deadlineMs: 60_000 });
+  cleanups.push(() => client.close());
+  const starts = [];
+  for (const claim of ["order-1", "order-100", "order-99", "first", "order-10"])
+    starts.push((await client.getSeq("invoices", 2, { claim })).start);
+  expect(starts).toEqual([6n, 4n, 2n, 0n, 8n]);
+});
+
+async function driverOfLoneNode(directory: string, peers: string): Promise<ConsensusDriver> {
+  const machine = new OracleMachine();
+  const node = await PaxosNode.start({
+    storage: await openWal({ directory, node: 1 }),
+    machine: envelope({ oracle: machine }),
+    peers,
+    transport: new MemoryNetwork().transport("one"),
+  });
+  cleanups.push(() => node.close());
+  return logDriver({ log: channel(node, "oracle"), machine });
+}

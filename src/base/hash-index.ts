@@ -120,8 +120,8 @@ export class HashIndex<K> {
   }
 
   /**
-   * What is in the slot where the search for each hash begins. The loop that reads these does little
-   * else, so that the processor waits for many of them at once.
+   * What is in the slot where the search for each hash begins. The loop that reads these does
+   * little else, so that the processor waits for many of them at once.
    */
   #hashesAtHome(hashes: readonly number[]): readonly number[] {
     const found = hashes.slice();

@@ -212,8 +212,8 @@ export const ENVELOPE_MUTANTS: readonly Mutant[] = [
     edits: [
       {
         file: DRIVER,
-        find: "    const outcome = decodeOutcome(proposed.result, command);\n",
-        replace: `    const decided = decodeOutcome(proposed.result, command);
+        find: "    const outcome = outcomeCodec.decode(proposed.result);\n",
+        replace: `    const decided = outcomeCodec.decode(proposed.result);
     const endOf = ({ key, count }) => (this.#machine.state.sequence(key)?.next ?? 0n) - BigInt(count);
     const granted = command.type === "sequence" && decided.type === "sequence" && decided.groups.every(({ type }) => type === "granted");
     const outcome = granted ? { type: "sequence", groups: command.groups.map((group) => ({ type: "granted", starts: group.map(endOf) })) } : decided;

@@ -1,8 +1,8 @@
 /**
  * The releases that simulated processes run. The first processes of a node may run an old one: it
- * reads entries of format 1 only, and would stop at any other. The next one then runs a release that
- * lacks the newest format. What a node knows of the others comes with their messages, and is judged
- * by the code of real nodes.
+ * reads entries of format 1 only, and would stop at any other. The next one then runs a release
+ * that lacks the newest format. What a node knows of the others comes with their messages, and is
+ * judged by the code of real nodes.
  */
 import type { NodeId } from "../../base/ids.ts";
 import { silentLogger } from "../../base/logger.ts";

@@ -2,14 +2,18 @@ import { HashSet } from "../../base/hash-set.ts";
 import { unreachable } from "../../base/invariant.ts";
 import type { AllTaken, AsciiClaims } from "./ascii-claims.ts";
 import type { GroupOutcome } from "./blocks.ts";
-import {
-  type Claim,
-  type ClaimChange,
-  type ClaimSettings,
-  type ClaimState,
-  countBetween,
-  type Session,
-} from "./claim-state.ts";
+import type { Claim, ClaimChange, ClaimSettings, ClaimState, Session } from "./claim-state.ts";
+import { SessionAnswers } from "./session-answers.ts";
+
+/** What a draft has changed of one session. */
+interface ChangedSession {
+  /** `undefined`: there is none. */
+  session: Session | undefined;
+  /** Those that the draft has added. */
+  readonly added: SessionAnswers;
+  /** How many answers are kept, with those of the base. */
+  kept: number;
+}
 
 /** Changes on top of a state: see `OracleDraft`. */
 export class ClaimDraft implements ClaimState {
@@ -29,11 +33,7 @@ export class ClaimDraft implements ClaimState {
   #together: AllTaken[] = [];
   /** The hashes of their names, by sequence. */
   readonly #hashes = new Map<string, HashSet>();
-  readonly #sessions = new Map<number, Session | undefined>();
-  /** Those that the draft has added, by session, then by serial. */
-  readonly #answers = new Map<number, Map<number, GroupOutcome>>();
-  /** How many are kept, of the sessions where that has changed. */
-  readonly #answersOf = new Map<number, number>();
+  readonly #sessions = new Map<number, ChangedSession>();
 
   constructor(base: ClaimState) {
     this.#base = base;
@@ -71,24 +71,25 @@ export class ClaimDraft implements ClaimState {
   }
 
   session(id: number): Session | undefined {
-    return this.#sessions.has(id) ? this.#sessions.get(id) : this.#base.session(id);
+    const changed = this.#sessions.get(id);
+    return changed === undefined ? this.#base.session(id) : changed.session;
   }
 
   answersOf(id: number): number {
-    return this.#answersOf.get(id) ?? this.#base.answersOf(id);
+    return this.#sessions.get(id)?.kept ?? this.#base.answersOf(id);
   }
 
   answersBetween(id: number, after: number, through: number): number {
     const from = Math.max(after, this.session(id)?.done ?? Number.POSITIVE_INFINITY);
     return (
       this.#base.answersBetween(id, from, through) +
-      countBetween(this.#answers.get(id), from, through)
+      (this.#sessions.get(id)?.added.countBetween(from, through) ?? 0)
     );
   }
 
   answer(id: number, serial: number): GroupOutcome | undefined {
     if (serial <= (this.session(id)?.done ?? Number.POSITIVE_INFINITY)) return undefined;
-    return this.#answers.get(id)?.get(serial) ?? this.#base.answer(id, serial);
+    return this.#sessions.get(id)?.added.get(serial) ?? this.#base.answer(id, serial);
   }
 
   change(change: ClaimChange): void {
@@ -111,33 +112,46 @@ export class ClaimDraft implements ClaimState {
         return;
       case "session": {
         const { id, session } = change;
-        const before = this.session(id);
+        const changed = this.#changed(id);
+        const before = changed.session;
         if (before === undefined) this.sessionCount += 1;
-        else this.#countAnswers(id, -this.answersBetween(id, before.done, session.done));
-        this.#sessions.set(id, session);
+        else this.#countAnswers(changed, -this.answersBetween(id, before.done, session.done));
+        changed.session = session;
         return;
       }
       case "session-answer": {
-        const { id, serial, outcome } = change;
-        if (this.answer(id, serial) === undefined) this.#countAnswers(id, 1);
-        const answers = this.#answers.get(id) ?? new Map();
-        this.#answers.set(id, answers.set(serial, outcome));
+        const changed = this.#changed(change.id);
+        if (this.answer(change.id, change.serial) === undefined) this.#countAnswers(changed, 1);
+        return changed.added.set(change);
+      }
+      case "session-dropped": {
+        const changed = this.#changed(change.id);
+        if (changed.session === undefined) return;
+        this.sessionCount -= 1;
+        this.#countAnswers(changed, -changed.kept);
+        changed.session = undefined;
         return;
       }
-      case "session-dropped":
-        if (this.session(change.id) === undefined) return;
-        this.sessionCount -= 1;
-        this.#countAnswers(change.id, -this.answersOf(change.id));
-        this.#sessions.set(change.id, undefined);
-        return;
       default:
         return unreachable(change);
     }
   }
 
-  #countAnswers(id: number, more: number): void {
-    if (more === 0) return;
-    this.#answersOf.set(id, this.answersOf(id) + more);
+  #changed(id: number): ChangedSession {
+    const known = this.#sessions.get(id);
+    if (known !== undefined) return known;
+    const base = this.#base;
+    const changed = {
+      session: base.session(id),
+      added: new SessionAnswers(),
+      kept: base.answersOf(id),
+    };
+    this.#sessions.set(id, changed);
+    return changed;
+  }
+
+  #countAnswers(changed: ChangedSession, more: number): void {
+    changed.kept += more;
     this.answerCount += more;
   }
 

@@ -8,6 +8,7 @@ import { SnapshotMap } from "../../base/snapshot-map.ts";
 import type { AllTaken, AsciiClaims } from "./ascii-claims.ts";
 import type { GroupOutcome } from "./blocks.ts";
 import { ClaimStore } from "./claim-store.ts";
+import { type SessionAnswer, SessionAnswers } from "./session-answers.ts";
 
 /** On record, because every replica must decide the same. */
 export interface ClaimSettings {
@@ -48,17 +49,10 @@ export type ClaimChange =
   /** Claims that were first used at this time or before may have been dropped. */
   | { readonly type: "claims-forgotten"; readonly throughMs: number }
   | { readonly type: "session"; readonly id: number; readonly session: Session }
-  | {
-      readonly type: "session-answer";
-      readonly id: number;
-      readonly serial: number;
-      readonly outcome: GroupOutcome;
-    }
+  | SessionAnswer
   | { readonly type: "session-dropped"; readonly id: number }
   /** Ids through this one were given to sessions. */
   | { readonly type: "sessions-opened"; readonly through: number };
-
-type SessionAnswer = Extract<ClaimChange, { readonly type: "session-answer" }>;
 
 /** What the rules read. */
 export interface ClaimState {
@@ -103,11 +97,11 @@ export class ClaimTables implements ClaimView {
   sessionsOpened = 0;
   readonly #claims = new ClaimStore();
   readonly #sessions = new SnapshotMap<number, Session>();
-  /** As they were recorded, one after the other. */
-  readonly #answers = new SnapshotMap<number, SessionAnswer>();
-  #answersAdded = 0;
-  /** Index derived from `#answers`: the place of each, by session, then by serial. */
-  readonly #places = new Map<number, Map<number, number>>();
+  /** By session. */
+  readonly #answers = new SnapshotMap<number, SessionAnswers>();
+  /** Those that no capture has seen: they can be changed in place. */
+  #unshared = new WeakSet<SessionAnswers>();
+  #answerCount = 0;
 
   get count(): number {
     return this.#claims.size;
@@ -118,7 +112,7 @@ export class ClaimTables implements ClaimView {
   }
 
   get answerCount(): number {
-    return this.#answers.size;
+    return this.#answerCount;
   }
 
   claim(key: string, name: string): Claim | undefined {
@@ -135,20 +129,19 @@ export class ClaimTables implements ClaimView {
 
   /** The serials whose answers are kept. */
   serials(id: number): Iterable<number> {
-    return this.#places.get(id)?.keys() ?? [];
+    return this.#answers.get(id)?.all.map(({ serial }) => serial) ?? [];
   }
 
   answersOf(id: number): number {
-    return this.#places.get(id)?.size ?? 0;
+    return this.#answers.get(id)?.size ?? 0;
   }
 
   answersBetween(id: number, after: number, through: number): number {
-    return countBetween(this.#places.get(id), after, through);
+    return this.#answers.get(id)?.countBetween(after, through) ?? 0;
   }
 
   answer(id: number, serial: number): GroupOutcome | undefined {
-    const place = this.#places.get(id)?.get(serial);
-    return place === undefined ? undefined : this.#answers.get(place)?.outcome;
+    return this.#answers.get(id)?.get(serial);
   }
 
   get recorded(): number {
@@ -182,18 +175,15 @@ export class ClaimTables implements ClaimView {
       case "sessions-opened":
         this.sessionsOpened = change.through;
         return;
-      case "session": {
-        const after = this.#sessions.get(change.id)?.done ?? 0;
+      case "session":
         this.#sessions.set(change.id, change.session);
-        this.#dropAnswers(change.id, after, change.session.done);
-        return;
-      }
+        return this.#dropAnswers(change.id, change.session.done);
       case "session-answer":
         return this.#addAnswer(change);
       case "session-dropped":
         this.#sessions.delete(change.id);
-        this.#dropAnswers(change.id, 0, Number.POSITIVE_INFINITY);
-        this.#places.delete(change.id);
+        this.#answerCount -= this.answersOf(change.id);
+        this.#answers.delete(change.id);
         return;
       default:
         return unreachable(change);
@@ -210,6 +200,7 @@ export class ClaimTables implements ClaimView {
     const claims = this.#claims.freeze();
     const sessions = this.#sessions.freeze();
     const answers = this.#answers.freeze();
+    this.#unshared = new WeakSet();
     return {
       *[Symbol.iterator]() {
         if (settings !== undefined)
@@ -218,7 +209,7 @@ export class ClaimTables implements ClaimView {
         if (sessionsOpened > 0) yield { type: "sessions-opened", through: sessionsOpened } as const;
         yield* claims;
         for (const [id, session] of sessions) yield { type: "session", id, session } as const;
-        for (const [, answer] of answers) yield answer;
+        for (const [, { all }] of answers) yield* all;
       },
       release: () => {
         claims.release();
@@ -232,41 +223,26 @@ export class ClaimTables implements ClaimView {
   #addAnswer(answer: SessionAnswer): void {
     const { id, serial } = answer;
     if (serial <= (this.#sessions.get(id)?.done ?? 0)) return;
-    const places = this.#places.get(id) ?? new Map<number, number>();
-    const place = places.get(serial) ?? this.#answersAdded++;
-    this.#answers.set(place, answer);
-    this.#places.set(id, places.set(serial, place));
+    const answers = this.#toChange(id, this.#answers.get(id));
+    this.#answerCount -= answers.size;
+    answers.set(answer);
+    this.#answerCount += answers.size;
   }
 
-  #dropAnswers(id: number, after: number, through: number): void {
-    const places = this.#places.get(id);
-    if (places === undefined) return;
-    for (const serial of serialsBetween(places, after, through)) {
-      this.#answers.delete(places.get(serial) ?? -1);
-      places.delete(serial);
-    }
+  #dropAnswers(id: number, through: number): void {
+    const kept = this.#answers.get(id);
+    if (kept === undefined) return;
+    const answers = this.#toChange(id, kept);
+    this.#answerCount -= answers.size;
+    answers.dropThrough(through);
+    this.#answerCount += answers.size;
   }
-}
 
-/** How many of the serials are above `after`, and not above `through`. */
-export function countBetween(
-  serials: Pick<ReadonlyMap<number, unknown>, "size" | "has" | "keys"> | undefined,
-  after: number,
-  through: number,
-): number {
-  return serials === undefined ? 0 : serialsBetween(serials, after, through).length;
-}
-
-/** Looks at as few as possible: there may be thousands, and mostly one is wanted. */
-function serialsBetween(
-  serials: Pick<ReadonlyMap<number, unknown>, "size" | "has" | "keys">,
-  after: number,
-  through: number,
-): readonly number[] {
-  if (through - after > serials.size)
-    return [...serials.keys()].filter((serial) => serial > after && serial <= through);
-  const found: number[] = [];
-  for (let serial = after + 1; serial <= through; serial++)
-    if (serials.has(serial)) found.push(serial);
-  return found;
+  #toChange(id: number, kept: SessionAnswers | undefined): SessionAnswers {
+    if (kept !== undefined && this.#unshared.has(kept)) return kept;
+    const own = kept?.copy() ?? new SessionAnswers();
+    this.#unshared.add(own);
+    this.#answers.set(id, own);
+    return own;
+  }
 }

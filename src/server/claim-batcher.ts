@@ -16,9 +16,13 @@ import type { ActiveLeadership } from "./gate.ts";
 import type { Timers } from "./timers.ts";
 
 /** The requests of one call. */
-interface Waiting {
+export interface Waiting {
   readonly leadership: ActiveLeadership;
   readonly asked: Asked;
+  /**
+   * Where it is applied, the outcome has the answers to these requests alone. Must not throw: other
+   * calls wait for the same command.
+   */
   readonly settle: (submitted: Submitted) => void;
   readonly reject: (reason: unknown) => void;
 }
@@ -34,17 +38,14 @@ export class ClaimBatcher {
     this.#timers = timers;
   }
 
-  /** Where it is applied, the outcome has the answers to these requests alone. */
-  submit(leadership: ActiveLeadership, asked: Asked): Promise<Submitted> {
-    return new Promise((settle, reject) => {
-      const waiting = { leadership, asked, settle, reject };
-      if (this.#waiting.push(waiting) === 1) this.#timers.soon(() => this.#flush());
-    });
+  submit(next: Waiting): void {
+    if (this.#waiting.push(next) === 1) this.#timers.soon(() => this.#flush());
   }
 
   #flush(): void {
     const waiting = this.#waiting;
     this.#waiting = [];
+    if (waiting.length === 1) return void this.#propose(waiting);
     const hasOtherLeader = (a: Waiting, b: Waiting): boolean => a.leadership !== b.leadership;
     for (const entry of inEntries(waiting, sizeOf, hasOtherLeader)) void this.#propose(entry);
   }
@@ -76,14 +77,21 @@ function commandOf(
   entry: readonly Waiting[],
   { epoch, now }: Pick<ClaimBlocksCommand, "epoch" | "now">,
 ): ClaimBlocksCommand {
+  const asked = (entry.length === 1 ? entry[0]?.asked : undefined) ?? joined(entry);
+  return asked instanceof AsciiClaims
+    ? new AsciiClaimsCommand(asked, { epoch, now })
+    : { type: "claim-blocks", epoch, now, requests: asked };
+}
+
+function joined(entry: readonly Waiting[]): Asked {
   const calls = entry.map(({ asked }) => asked);
   const areAscii = (all: typeof calls): all is AsciiClaims[] =>
     all.every((asked) => asked instanceof AsciiClaims);
   const claims = areAscii(calls) ? AsciiClaims.joined(calls) : undefined;
-  if (claims !== undefined) return new AsciiClaimsCommand(claims, { epoch, now });
+  if (claims !== undefined) return claims;
   const requests: ClaimRequest[] = []; // `flatMap` takes longer than all else here
   for (const asked of calls) for (const request of eachOf(asked)) requests.push(request);
-  return { type: "claim-blocks", epoch, now, requests };
+  return requests;
 }
 
 function answersIn(submitted: Submitted): readonly ClaimAnswer[] | undefined {

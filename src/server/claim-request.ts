@@ -1,13 +1,9 @@
 /** The usual requests of `ClaimSeq` are decoded by hand, because a call may have a thousand. */
 import { hashOfAscii } from "../base/hash.ts";
 import { hasAt, isRepeated, viewOf } from "../base/octets.ts";
-import {
-  type ClaimedBlocks,
-  ClaimSeqRequest,
-  type SeqBlock,
-  type SessionRequest,
-} from "../gen/tsoracle/node/v1/node.ts";
-import { AsciiClaims, type Names, textOfAscii } from "../oracle/rules/ascii-claims.ts";
+import { ClaimSeqRequest, type SeqBlock } from "../gen/tsoracle/node/v1/node.ts";
+import { AsciiClaims, type Asked, type Names, textOfAscii } from "../oracle/rules/ascii-claims.ts";
+import type { ClaimRequest } from "../oracle/rules/claim-command.ts";
 import { readGetSeq } from "./get-seq.ts";
 import { type Received, strictly } from "./request.ts";
 
@@ -19,18 +15,17 @@ const SESSION_TAGS = [0x08, 0x10, 0x18] as const;
 
 const readGenerated = strictly(ClaimSeqRequest, 1);
 
-export interface ClaimSeqMessage {
-  readonly requests: readonly ClaimedBlocks[] | AsciiClaims;
-}
+/** `asked`: the requests as the rules take them, each of them well-formed. */
+export type ClaimSeqMessage = { readonly asked: Asked } | ClaimSeqRequest;
 
 /**
  * Decodes requests for a block of one sequence each, with a claim in ASCII or a session, and
- * without a date, to what the generated code would give. All others go to the generated code.
+ * without a date, to what the generated code would read. All others go to the generated code.
  * @param bytes must not change any more
  */
 export function readClaimSeq(bytes: Uint8Array): Received<ClaimSeqMessage> {
-  const requests = claimsForOneBlock(bytes) ?? usualRequests(bytes);
-  return requests === undefined ? readGenerated(bytes) : { type: "read", request: { requests } };
+  const asked = claimsForOneBlock(bytes) ?? usualRequests(bytes);
+  return asked === undefined ? readGenerated(bytes) : { type: "read", request: { asked } };
 }
 
 /** `undefined` unless all are claims for the same block. */
@@ -63,8 +58,8 @@ function claimsForOneBlock(bytes: Uint8Array): AsciiClaims | undefined {
   return new AsciiClaims([block.request], bytes, names);
 }
 
-function usualRequests(bytes: Uint8Array): readonly ClaimedBlocks[] | undefined {
-  const requests: ClaimedBlocks[] = [];
+function usualRequests(bytes: Uint8Array): readonly ClaimRequest[] | undefined {
+  const requests: ClaimRequest[] = [];
   let known: { readonly octets: Uint8Array; readonly blocks: SeqBlock[] } | undefined;
   for (let at = 0; at < bytes.length; ) {
     const parts = partsAt(bytes, at);
@@ -85,12 +80,12 @@ function usualRequests(bytes: Uint8Array): readonly ClaimedBlocks[] | undefined 
     const { blocks } = known;
     if (bytes[blockEnd] === TAG.claim) {
       if (hashOfAscii(viewOf(bytes), ownAt, end) === undefined) return undefined;
-      const claim = textOfAscii(bytes.subarray(ownAt, end));
-      requests.push({ blocks, claim, sinceMs: undefined, session: undefined });
+      const name = textOfAscii(bytes.subarray(ownAt, end));
+      requests.push({ type: "claim", blocks, name, sinceMs: undefined });
     } else if (bytes[blockEnd] === TAG.session) {
-      const session = usualSession(bytes, ownAt, end);
-      if (session === undefined) return undefined;
-      requests.push({ blocks, claim: "", sinceMs: undefined, session });
+      const request = inSession(blocks, bytes, ownAt, end);
+      if (request === undefined) return undefined;
+      requests.push(request);
     } else return undefined;
     at = end;
   }
@@ -114,9 +109,14 @@ function partsAt(
   return isUsual ? { blockEnd, end } : undefined;
 }
 
-/** All three numbers, each a safe integer. */
-function usualSession(bytes: Uint8Array, from: number, end: number): SessionRequest | undefined {
-  const numbers: bigint[] = [];
+/** `undefined` unless all three numbers are there, and each is in its range. */
+function inSession(
+  blocks: readonly SeqBlock[],
+  bytes: Uint8Array,
+  from: number,
+  end: number,
+): ClaimRequest | undefined {
+  const numbers: number[] = [];
   let at = from;
   for (const tag of SESSION_TAGS) {
     if (bytes[at++] !== tag) return undefined;
@@ -128,8 +128,9 @@ function usualSession(bytes: Uint8Array, from: number, end: number): SessionRequ
       if (unit >= 2 ** 49) return undefined;
     }
     if (number > Number.MAX_SAFE_INTEGER) return undefined;
-    numbers.push(BigInt(number));
+    numbers.push(number);
   }
-  const [id = 0n, serial = 0n, done = 0n] = numbers;
-  return at === end ? { id, serial, done } : undefined;
+  const [id = 0, serial = 0, done = 0] = numbers;
+  const isValid = at === end && id > 0 && done < serial;
+  return isValid ? { type: "session", blocks, id, serial, done } : undefined;
 }

@@ -1,5 +1,4 @@
 /** Answers of `ClaimSeq`. The usual ones are encoded by hand: a call may have a thousand. */
-import type { BinaryWriter } from "@bufbuild/protobuf/wire";
 import { type Epoch, epochParts } from "../base/epoch.ts";
 import { unreachable } from "../base/invariant.ts";
 import { enlarged, putVarint } from "../base/octets.ts";
@@ -8,11 +7,6 @@ import { Status } from "../grpc/core/status.ts";
 import { AllGranted } from "../oracle/rules/ascii-claims.ts";
 import type { ClaimAnswer, ClaimOutcome, ClaimRefusal } from "../oracle/rules/claim-command.ts";
 import { type Failure, failed, refusedBy } from "./answer.ts";
-
-export interface ClaimAnswers {
-  readonly outcome: Extract<ClaimOutcome, { readonly type: "claimed" }>;
-  readonly epoch: Epoch;
-}
 
 /** Field tags. */
 const TAG = { answer: 0x0a, starts: 0x0a, wasKnown: 0x10 };
@@ -23,17 +17,22 @@ const SAFE_MAX = BigInt(Number.MAX_SAFE_INTEGER);
 /** Every answer is written here first, so it grows to the longest one. */
 let octets = new Uint8Array(16_384);
 let at = 0;
+/** Of the last answer, and its buffer. Most are as long: a view takes longer than encoding one. */
+let [view, viewed] = [octets, octets];
 let latest: { readonly epoch: Epoch; readonly end: Uint8Array } | undefined;
 
-/** Encodes as the generated code does. */
-export const claimAnswers = {
-  encode({ outcome, epoch }: ClaimAnswers, writer: BinaryWriter): BinaryWriter {
-    at = 0;
-    if (!(outcome instanceof AllGranted) || !appendAll(outcome))
-      for (const answer of outcome.answers) appendEach(answer);
-    return writer.raw(octets.subarray(0, at)).raw(endOf(epoch));
-  },
-};
+/** Encodes as the generated code does. The returned view is valid until the next call. */
+export function encodeAnswers(
+  outcome: Extract<ClaimOutcome, { readonly type: "claimed" }>,
+  epoch: Epoch,
+): Uint8Array {
+  at = 0;
+  if (!(outcome instanceof AllGranted) || !appendAll(outcome))
+    for (const answer of outcome.answers) appendEach(answer);
+  append(endOf(epoch));
+  if (view.length !== at || viewed !== octets) [view, viewed] = [octets.subarray(0, at), octets];
+  return view;
+}
 
 /** All answers of one leadership end alike. */
 function endOf(epoch: Epoch): Uint8Array {

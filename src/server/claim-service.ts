@@ -1,23 +1,19 @@
-/** `ClaimSeq` and `ListClaims` of `tsoracle.node.v1`. */
+/** The methods of `tsoracle.node.v1` for claims and sessions. */
 import { epochParts } from "../base/epoch.ts";
 import {
-  type ClaimedBlocks,
   CloseSessionRequest,
   CloseSessionResponse,
   ListClaimsRequest,
   ListClaimsResponse,
   OpenSessionRequest,
   OpenSessionResponse,
-  type SessionRequest,
 } from "../gen/tsoracle/node/v1/node.ts";
 import type { UnaryMethod } from "../grpc/core/service.ts";
 import { Status } from "../grpc/core/status.ts";
-import { AsciiClaims } from "../oracle/rules/ascii-claims.ts";
-import type { ClaimRequest } from "../oracle/rules/claim-command.ts";
 import { failed, ok, refusedBy } from "./answer.ts";
 import { ClaimPages } from "./claim-pages.ts";
 import { readClaimSeq } from "./claim-request.ts";
-import { claimAnswers } from "./claim-response.ts";
+import { claimSeqMethod } from "./claim-seq.ts";
 import { Paced } from "./paced.ts";
 import { strictly } from "./request.ts";
 import type { Serving } from "./serving.ts";
@@ -25,13 +21,10 @@ import { realTimers } from "./timers.ts";
 import { unary } from "./unary.ts";
 
 const SERVICE = "/tsoracle.node.v1.NodeService";
-const REQUESTS_MAX = 1_024;
 const PAGE_DEFAULT = 100;
 const PAGE_MAX = 1_000;
 /** A page may have to look at every claim, in short slices. */
 const PAGES_WAITING_MAX = 16;
-/** Of the numbers of sessions. Larger ones cannot be stored. */
-const NUMBER_MAX = BigInt(Number.MAX_SAFE_INTEGER);
 
 /** The decoder for the requests of each method. */
 export const claimRequests = {
@@ -45,25 +38,7 @@ export function claimMethods(serving: Serving): readonly UnaryMethod[] {
   const paced = new Paced({ everyMs: 0, max: PAGES_WAITING_MAX });
   const pages = new ClaimPages(realTimers);
   return [
-    unary(serving, {
-      path: `${SERVICE}/ClaimSeq`,
-      request: claimRequests.ClaimSeq,
-      response: claimAnswers,
-      answer: async ({ requests }) => {
-        if (requests.length < 1 || requests.length > REQUESTS_MAX)
-          return failed(
-            Status.INVALID_ARGUMENT,
-            `a call has 1 to ${REQUESTS_MAX} requests, got ${requests.length}`,
-          );
-        const areAscii = requests instanceof AsciiClaims;
-        const flaw = areAscii ? undefined : flawOf(requests);
-        if (flaw !== undefined) return failed(Status.INVALID_ARGUMENT, flaw);
-        const answer = await serving.claims.take(areAscii ? requests : requests.map(requestOf));
-        if (!answer.ok) return answer;
-        const { outcome, leadership } = answer.value;
-        return ok({ outcome, epoch: leadership.epoch });
-      },
-    }),
+    claimSeqMethod(`${SERVICE}/ClaimSeq`, serving),
     unary(serving, {
       path: `${SERVICE}/OpenSession`,
       request: claimRequests.OpenSession,
@@ -116,37 +91,4 @@ export function claimMethods(serving: Serving): readonly UnaryMethod[] {
       },
     }),
   ];
-}
-
-function flawOf(requests: readonly ClaimedBlocks[]): string | undefined {
-  for (const { claim, session } of requests) {
-    if (session === undefined) continue;
-    const { id, serial, done } = session;
-    if (claim !== "")
-      return `a request has a claim or a session, got claim ${JSON.stringify(claim)} and session ${id}`;
-    for (const [name, number] of [["id", id] as const, ["serial", serial] as const])
-      if (number < 1n || number > NUMBER_MAX)
-        return `session ${name} ${number} outside [1, ${NUMBER_MAX}]`;
-    if (done >= serial) return `session done ${done} must be below serial ${serial}`;
-  }
-  return undefined;
-}
-
-function requestOf({ blocks, claim: name, sinceMs, session }: ClaimedBlocks): ClaimRequest {
-  if (session !== undefined) return { type: "session", blocks, ...numbersOf(session) };
-  return {
-    type: "claim",
-    blocks,
-    name,
-    // larger numbers cannot be stored, and are refused all the same
-    sinceMs: sinceMs === undefined ? undefined : Math.min(Number(sinceMs), Number.MAX_SAFE_INTEGER),
-  };
-}
-
-function numbersOf({ id, serial, done }: SessionRequest): {
-  readonly id: number;
-  readonly serial: number;
-  readonly done: number;
-} {
-  return { id: Number(id), serial: Number(serial), done: Number(done) };
 }

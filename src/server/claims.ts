@@ -15,7 +15,7 @@ import { areSameSettings, grantClaim } from "../oracle/rules/claims.ts";
 import { formatOf } from "../oracle/rules/codec.ts";
 import { OracleDraft, type OracleState } from "../oracle/rules/state.ts";
 import { type Answer, failed, notApplied, ok } from "./answer.ts";
-import { ClaimBatcher } from "./claim-batcher.ts";
+import { ClaimBatcher, type Waiting } from "./claim-batcher.ts";
 import type { ActiveLeadership, Gate } from "./gate.ts";
 import type { PendingRequests } from "./pending-requests.ts";
 import type { Timers } from "./timers.ts";
@@ -38,6 +38,15 @@ export interface Claimed {
   readonly leadership: ActiveLeadership;
 }
 
+/** The requests of one call, and how it is answered. */
+export interface ClaimsCall {
+  readonly asked: Asked;
+  /** Gets one answer for each request, in order. */
+  readonly settle: (answer: Answer<Claimed>) => void;
+  /** Gets the error of a bug, also of one in `settle`. */
+  readonly reject: (error: unknown) => void;
+}
+
 export class Claims {
   readonly #parts: ClaimParts;
   readonly #batcher: ClaimBatcher;
@@ -50,13 +59,53 @@ export class Claims {
     this.#batcher = new ClaimBatcher(parts.driver, parts.timers);
   }
 
-  /** One answer for each request, in order. */
-  async take(asked: Asked): Promise<Answer<Claimed>> {
-    const { gate, pending } = this.#parts;
-    const leading = this.#leading();
-    if (!leading.ok) return leading;
-    const leadership = leading.value;
-    const submitted = await pending.run(() => this.#submit(leadership, asked));
+  /** `submit` as a promise. */
+  take(asked: Asked): Promise<Answer<Claimed>> {
+    return new Promise((settle, reject) => this.submit({ asked, settle, reject }));
+  }
+
+  /** Calls that arrive in one turn of the event loop share a command. */
+  submit(call: ClaimsCall): void {
+    try {
+      const { driver, pending, settings } = this.#parts;
+      const leading = this.#leading();
+      if (!leading.ok) return call.settle(leading);
+      const overload = pending.overload();
+      if (overload !== undefined) return call.settle(notApplied(overload, ""));
+      const { claims } = driver.view();
+      this.#warnIfFull(claims?.count ?? 0);
+      const waiting = this.#counted(call, leading.value);
+      if (areSameSettings(claims?.settings, settings)) this.#batcher.submit(waiting);
+      else this.#submitFirst(waiting).catch(waiting.reject);
+    } catch (error) {
+      call.reject(error);
+    }
+  }
+
+  /** Counts the call as pending until it is settled. */
+  #counted({ asked, settle, reject }: ClaimsCall, leadership: ActiveLeadership): Waiting {
+    const { pending } = this.#parts;
+    pending.add();
+    return {
+      leadership,
+      asked,
+      settle: (submitted) => {
+        pending.remove();
+        try {
+          settle(this.#answerOf(submitted, asked, leadership));
+        } catch (error) {
+          reject(error);
+        }
+      },
+      reject: (error) => {
+        pending.remove();
+        reject(error);
+      },
+    };
+  }
+
+  #answerOf(submitted: Submitted, asked: Asked, leadership: ActiveLeadership): Answer<Claimed> {
+    const { gate } = this.#parts;
     if (submitted.type !== "applied") return notApplied(submitted, "");
     const { outcome } = submitted;
     if (outcome instanceof AllGranted) {
@@ -114,24 +163,20 @@ export class Claims {
     return obstacle === undefined ? ok(leadership) : failed(Status.UNIMPLEMENTED, obstacle);
   }
 
-  #submit(leadership: ActiveLeadership, asked: Asked): Promise<Submitted> {
-    const { driver, settings } = this.#parts;
-    this.#warnIfFull();
-    return areSameSettings(driver.view().claims?.settings, settings)
-      ? this.#batcher.submit(leadership, asked)
-      : this.#submitFirst(leadership, asked);
-  }
-
   /** While no settings are on record, or others than this server's. */
-  async #submitFirst(leadership: ActiveLeadership, asked: Asked): Promise<Submitted> {
+  async #submitFirst(waiting: Waiting): Promise<void> {
     const { gate, driver } = this.#parts;
+    const { leadership, asked, settle } = waiting;
     if (driver.view().claims?.settings === undefined) {
       if ((await gate.confirmed({ view: true })) !== leadership)
-        return { type: "not-applied", reason: "not-leader" };
+        return settle({ type: "not-applied", reason: "not-leader" });
       const answers = this.#refusalsOfFirst(eachOf(asked));
-      if (answers !== undefined) return { type: "applied", outcome: { type: "claimed", answers } };
+      if (answers !== undefined)
+        return settle({ type: "applied", outcome: { type: "claimed", answers } });
     }
-    return (await this.prepare(leadership)) ?? this.#batcher.submit(leadership, asked);
+    const unprepared = await this.prepare(leadership);
+    if (unprepared === undefined) this.#batcher.submit(waiting);
+    else settle(unprepared);
   }
 
   /**
@@ -179,9 +224,8 @@ export class Claims {
     }
   }
 
-  #warnIfFull(): void {
-    const { driver, settings, logger } = this.#parts;
-    const count = driver.view().claims?.count ?? 0;
+  #warnIfFull(count: number): void {
+    const { settings, logger } = this.#parts;
     if (count < WARN_FROM * settings.maxClaims) this.#hasWarned = false;
     else if (!this.#hasWarned) {
       this.#hasWarned = true;

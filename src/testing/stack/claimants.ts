@@ -5,7 +5,7 @@
  */
 import type { Prng } from "../../base/prng.ts";
 import { ClaimSeqRequest } from "../../gen/tsoracle/node/v1/node.ts";
-import { AsciiClaims, type Asked } from "../../oracle/rules/ascii-claims.ts";
+import type { Asked } from "../../oracle/rules/ascii-claims.ts";
 import type { SequenceGroup } from "../../oracle/rules/blocks.ts";
 import type { ClaimAnswer, ClaimRequest } from "../../oracle/rules/claim-command.ts";
 import type { Answer } from "../../server/answer.ts";
@@ -182,8 +182,9 @@ function asDecoded(requests: readonly ClaimedRequest[]): Asked {
     session: undefined,
   }));
   const received = readClaimSeq(ClaimSeqRequest.encode({ requests: messages }).finish());
-  const decoded = received.type === "read" ? received.request.requests : undefined;
-  return decoded instanceof AsciiClaims ? decoded : requests;
+  return received.type === "read" && "asked" in received.request
+    ? received.request.asked
+    : requests;
 }
 
 export function mayHaveTakenEffect(

@@ -2,7 +2,12 @@
 import { encodeUtf8 } from "../../../src/base/bytes.ts";
 import { hashOfAscii } from "../../../src/base/hash.ts";
 import { viewOf } from "../../../src/base/octets.ts";
-import { AsciiClaims, type Names } from "../../../src/oracle/rules/ascii-claims.ts";
+import {
+  AsciiClaims,
+  type Asked,
+  eachOf,
+  type Names,
+} from "../../../src/oracle/rules/ascii-claims.ts";
 import type { SequenceGroup } from "../../../src/oracle/rules/blocks.ts";
 import type { Received } from "../../../src/server/request.ts";
 
@@ -24,12 +29,16 @@ export function asciiClaims(blocks: SequenceGroup, claims: readonly string[]): A
 /** As the generated code decodes them. */
 export function inMessages(received: Received<unknown>): Received<unknown> {
   if (received.type === "malformed") return received;
-  const { requests } = received.request as { readonly requests?: unknown };
-  if (!(requests instanceof AsciiClaims)) return received;
-  const { blocks } = requests;
-  const messages = requests.apart().map((request) => ({
-    ...{ blocks, sinceMs: undefined, session: undefined },
-    claim: request.type === "claim" ? request.name : "",
+  const { asked } = received.request as { readonly asked?: Asked };
+  if (asked === undefined) return received;
+  const messages = eachOf(asked).map(({ blocks, ...own }) => ({
+    blocks,
+    claim: own.type === "claim" ? own.name : "",
+    sinceMs: undefined,
+    session:
+      own.type === "session"
+        ? { id: BigInt(own.id), serial: BigInt(own.serial), done: BigInt(own.done) }
+        : undefined,
   }));
   return { type: "read", request: { requests: messages } };
 }

@@ -1,11 +1,10 @@
-import { BinaryWriter } from "@bufbuild/protobuf/wire";
 import fc from "fast-check";
 import { expect } from "vitest";
 import { epoch, epochParts } from "../../../src/base/epoch.ts";
 import { ClaimSeqResponse } from "../../../src/gen/tsoracle/node/v1/node.ts";
 import { AllGranted } from "../../../src/oracle/rules/ascii-claims.ts";
 import type { ClaimAnswer } from "../../../src/oracle/rules/claim-command.ts";
-import { claimAnswers } from "../../../src/server/claim-response.ts";
+import { encodeAnswers } from "../../../src/server/claim-response.ts";
 import { property } from "../../support/property.ts";
 
 /** Numbers of every length. */
@@ -27,10 +26,7 @@ const answer: fc.Arbitrary<ClaimAnswer> = fc.oneof(
 property(
   "answers are encoded by hand as the generated code does it",
   fc.property(fc.array(answer, { maxLength: 5 }), start, (answers, of) => {
-    const writer = new BinaryWriter();
-    const bytes = claimAnswers
-      .encode({ outcome: { type: "claimed", answers }, epoch: epoch(of) }, writer)
-      .finish();
+    const bytes = encodeAnswers({ type: "claimed", answers }, epoch(of));
     const expected = ClaimSeqResponse.encode({
       answers: answers.map((each) => {
         if (each.type === "granted")
@@ -49,7 +45,7 @@ property(
   fc.property(start, fc.nat({ max: 2 ** 32 - 1 }), fc.nat({ max: 40 }), (any, count, length) => {
     const granted = new AllGranted(any / 2n, count, length);
     const [together, apart] = [granted, { type: "claimed" as const, answers: granted.answers }].map(
-      (outcome) => claimAnswers.encode({ outcome, epoch: epoch(1n) }, new BinaryWriter()).finish(),
+      (outcome) => encodeAnswers(outcome, epoch(1n)).slice(),
     );
     expect(Buffer.from(together ?? []).toString("hex")).toBe(
       Buffer.from(apart ?? []).toString("hex"),

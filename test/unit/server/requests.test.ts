@@ -207,6 +207,26 @@ describe("what waits for the driver", () => {
     expect((await world.serving.getBlocks([{ key: "k", count: 1 }])).ok).toBe(true);
   });
 
+  test("includes calls with claims, the first one too, until they are answered or fail", async () => {
+    const world = await startServing({ pendingMax: 1 });
+    const take = (name: string) =>
+      world.serving.claims.take([{ type: "claim", blocks: [{ key: "k", count: 1 }], name }]);
+    for (const name of ["the first", "a later one"]) {
+      const commit = deferred<"committed">();
+      world.driver.script(commit.promise);
+      const waiting = take(name);
+      await settle();
+      expect(await take("one too many")).toEqual(
+        overloaded("overloaded: 1 requests wait for the log (limit 1)"),
+      );
+      commit.resolve("committed");
+      expect((await waiting).ok).toBe(true);
+    }
+    world.driver.script(new Error("no route"));
+    expect(await take("lost")).toMatchObject({ failure: { code: Status.UNAVAILABLE } });
+    expect((await take("lost")).ok).toBe(true);
+  });
+
   test("a request that the rules refuse never waits", async () => {
     const world = await startServing({ pendingMax: 1 });
     const commit = deferred<"committed">();

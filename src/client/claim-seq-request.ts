@@ -7,7 +7,17 @@ import {
   ClaimSeqRequest,
   type SeqBlock,
 } from "../gen/tsoracle/node/v1/node.ts";
-import { encodeInSession } from "./requests-in-session.ts";
+import { encodeInSession, type RequestInSession } from "./requests-in-session.ts";
+
+/** As on the wire, but with safe integers: a conversion costs as much as encoding the request. */
+export interface AskedBlocks extends RequestInSession {
+  readonly claim: string;
+  readonly sinceMs: number | undefined;
+}
+
+export interface ClaimSeqCall {
+  readonly requests: readonly AskedBlocks[];
+}
 
 /** Field tags, as characters. */
 const TAG = { request: "\n", block: "\n", key: "\n", count: "\x10", claim: "\x12" };
@@ -19,7 +29,7 @@ const TAG = { request: "\n", block: "\n", key: "\n", count: "\x10", claim: "\x12
 const CALL_MAX = { requests: 1_024, blocks: 8_192, units: 262_144 };
 
 /** Divides those that wait together into as few calls as possible, in order. */
-export function inCalls<T extends { readonly request: ClaimedBlocks }>(
+export function inCalls<T extends { readonly request: AskedBlocks }>(
   waiting: readonly T[],
 ): readonly (readonly T[])[] {
   const calls: T[][] = [];
@@ -49,20 +59,36 @@ function withKey(units: number, { key }: SeqBlock): number {
 
 const encoder = new TextEncoder();
 
-export function encodeClaimSeq(message: ClaimSeqRequest): Uint8Array {
-  const { requests } = message;
-  const isInSession = requests[0]?.session !== undefined;
+export function encodeClaimSeq({ requests }: ClaimSeqCall): Uint8Array {
+  const areInSession = requests.every(isInSession);
   return (
-    (isInSession ? encodeInSession(requests) : encodeClaims(requests)) ??
-    ClaimSeqRequest.encode(message).finish()
+    (areInSession ? encodeInSession(requests) : encodeClaims(requests)) ??
+    ClaimSeqRequest.encode({ requests: requests.map(messageOf) }).finish()
   );
+}
+
+function isInSession({ claim, sinceMs }: AskedBlocks): boolean {
+  return claim === "" && sinceMs === undefined;
+}
+
+function messageOf({ blocks, claim, sinceMs, session }: AskedBlocks): ClaimedBlocks {
+  return {
+    blocks: [...blocks],
+    claim,
+    sinceMs: sinceMs === undefined ? undefined : BigInt(sinceMs),
+    session: session && {
+      id: BigInt(session.id),
+      serial: BigInt(session.serial),
+      done: BigInt(session.done),
+    },
+  };
 }
 
 /**
  * Writes the call as a text, whose characters become its octets: several times as fast as writing
  * these. Returns `undefined` for all but claims without a date, for one block each, in ASCII.
  */
-function encodeClaims(requests: readonly ClaimedBlocks[]): Uint8Array | undefined {
+function encodeClaims(requests: readonly AskedBlocks[]): Uint8Array | undefined {
   let text = "";
   let latest: SeqBlock | undefined;
   /** What is before a claim, by its length. Most are for the same block. */

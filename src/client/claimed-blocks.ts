@@ -6,17 +6,13 @@
 import { encodeUtf8 } from "../base/bytes.ts";
 import { type Epoch, epochFromParts } from "../base/epoch.ts";
 import { type ErrorCode, OracleError } from "../base/errors.ts";
-import type {
-  ClaimedAnswer,
-  ClaimSeqResponse,
-  ClaimedBlocks as Request,
-} from "../gen/tsoracle/node/v1/node.ts";
+import type { ClaimedAnswer, ClaimSeqResponse } from "../gen/tsoracle/node/v1/node.ts";
 import { Status } from "../grpc/core/status.ts";
 import { CLAIM_BYTES_MAX } from "../oracle/rules/limits.ts";
 import type { Reading } from "./answers.ts";
 import { type BlockRequest, checkWellFormed } from "./arguments.ts";
 import type { Calls } from "./calls.ts";
-import { inCalls } from "./claim-seq-request.ts";
+import { type AskedBlocks, inCalls } from "./claim-seq-request.ts";
 import type { CallLimits } from "./limits.ts";
 import type { SequenceBlock } from "./results.ts";
 
@@ -49,7 +45,7 @@ export type Settle = { readonly reject: (reason: unknown) => void } & (
 );
 
 interface Caller {
-  readonly request: Request;
+  readonly request: AskedBlocks;
   readonly settle: Settle;
 }
 
@@ -76,7 +72,7 @@ export class ClaimedBlocks {
     settle: Settle,
   ): void {
     this.#calls.enter();
-    const sinceMs = since === undefined ? undefined : BigInt(Number(since));
+    const sinceMs = since === undefined ? undefined : Number(since);
     const caller = { request: { blocks, claim, sinceMs, session: undefined }, settle };
     const hasOwnLimits =
       limits.signal !== undefined || limits.deadlineMs !== this.#defaults.deadlineMs;
@@ -133,7 +129,7 @@ interface Answers {
 }
 
 function readAnswers(
-  requests: readonly Request[],
+  requests: readonly AskedBlocks[],
   { answers, epoch: wire }: ClaimSeqResponse,
 ): Reading<Answers> {
   if (wire === undefined) return { type: "malformed", detail: "answered without an epoch" };

@@ -4,10 +4,10 @@
  */
 import { epochFromParts } from "../base/epoch.ts";
 import { OracleError } from "../base/errors.ts";
-import type { ClaimedBlocks, ClaimSeqResponse } from "../gen/tsoracle/node/v1/node.ts";
+import type { ClaimSeqResponse } from "../gen/tsoracle/node/v1/node.ts";
 import type { Endpoint } from "../net/endpoint.ts";
 import { type Attempt, attempt } from "./attempt.ts";
-import { inCalls } from "./claim-seq-request.ts";
+import { type AskedBlocks, inCalls } from "./claim-seq-request.ts";
 import type { CallLimits } from "./limits.ts";
 import { type RetryContext, recordAbandoned } from "./retry.ts";
 import type { Reply } from "./transport.ts";
@@ -19,7 +19,7 @@ export type FirstReply =
   | { readonly type: "none"; readonly uncertainty?: string | undefined };
 
 interface Caller {
-  readonly request: ClaimedBlocks;
+  readonly request: AskedBlocks;
   readonly limits: CallLimits;
   readonly resolve: (reply: FirstReply) => void;
   readonly reject: (reason: unknown) => void;
@@ -40,7 +40,7 @@ export class FirstAttempts {
    * @throws OracleError TSO_OUTCOME_UNKNOWN where the caller's deadline, its signal or `close` ends
    * the call; any other error means that all nodes would refuse it.
    */
-  ask(request: ClaimedBlocks, limits: CallLimits): Promise<FirstReply> {
+  ask(request: AskedBlocks, limits: CallLimits): Promise<FirstReply> {
     return new Promise((resolve, reject) => {
       // twice: callers that share a block wait for a tick themselves
       if (this.#arrivals.length === 0)
@@ -61,22 +61,22 @@ export class FirstAttempts {
     const leader = leaders.leader(timers.now())?.endpoint;
     const isReady = leader !== undefined && transport.isReady(leader, { isProven: true });
     for (const callers of inCalls(arrivals)) {
-      if (isReady && this.#closed === undefined) void this.#send(leader, callers);
+      if (isReady && this.#closed === undefined) this.#send(leader, callers);
       else for (const { resolve } of callers) resolve({ type: "none" });
     }
   }
 
-  async #send(endpoint: Endpoint, callers: readonly Caller[]): Promise<void> {
+  #send(endpoint: Endpoint, callers: readonly Caller[]): void {
     const running = new SharedAttempt(this.#context, endpoint, callers);
     this.#running.add(running);
-    await running.ended;
-    this.#running.delete(running);
+    void running.reply.then((reply) => {
+      this.#running.delete(running);
+      running.onReply(reply);
+    });
   }
 }
 
 class SharedAttempt {
-  /** Settles when all callers have their reply. */
-  readonly ended: Promise<void>;
   readonly #context: RetryContext;
   readonly #endpoint: Endpoint;
   /** `undefined`: the caller has given up. */
@@ -92,10 +92,13 @@ class SharedAttempt {
     this.#callers = [...callers];
     this.#awaited = callers.length;
     const requests = callers.map(({ request }) => request);
-    const send = (): { requests: ClaimedBlocks[] } => ({ requests });
+    const send = () => ({ requests });
     this.#attempt = attempt(context, endpoint, "claimSeq", send, Number.POSITIVE_INFINITY);
     for (const [index, { limits }] of callers.entries()) this.#limit(index, limits);
-    this.ended = this.#attempt.reply.then((reply) => this.#onReply(reply));
+  }
+
+  get reply(): Promise<Reply<ClaimSeqResponse>> {
+    return this.#attempt.reply;
   }
 
   close(error: OracleError): void {
@@ -127,7 +130,8 @@ class SharedAttempt {
       this.#attempt.abandon(why, recordAbandoned(this.#attempt, this.#context));
   }
 
-  #onReply(reply: Reply<ClaimSeqResponse>): void {
+  /** Settles all callers. */
+  onReply(reply: Reply<ClaimSeqResponse>): void {
     for (const release of this.#releases) release();
     if (reply.type === "answer") return this.#onAnswer(reply.value);
     const verdict = judge("claimSeq", this.#endpoint, reply);

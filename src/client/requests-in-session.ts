@@ -1,6 +1,13 @@
 /** Requests of `ClaimSeq` that belong to a session, written octet by octet. */
 import { enlarged, putAscii, putVarint } from "../base/octets.ts";
-import type { ClaimedBlocks } from "../gen/tsoracle/node/v1/node.ts";
+import type { BlockRequest } from "./arguments.ts";
+
+export interface RequestInSession {
+  readonly blocks: readonly BlockRequest[];
+  readonly session:
+    | { readonly id: number; readonly serial: number; readonly done: number }
+    | undefined;
+}
 
 /** Field tags. */
 const TAG = { request: 0x0a, block: 0x0a, session: 0x22 };
@@ -15,16 +22,16 @@ let octets = new Uint8Array(16_384);
 let at = 0;
 
 /** Returns `undefined` for all but one block of one sequence each, with a key in ASCII. */
-export function encodeInSession(requests: readonly ClaimedBlocks[]): Uint8Array | undefined {
+export function encodeInSession(requests: readonly RequestInSession[]): Uint8Array | undefined {
   at = 0;
   for (const request of requests) if (!append(request)) return undefined;
   return octets.slice(0, at);
 }
 
-function append({ blocks, claim, sinceMs, session }: ClaimedBlocks): boolean {
+function append({ blocks, session }: RequestInSession): boolean {
   const [block] = blocks;
   if (block === undefined || blocks.length > 1 || block.key.length > TEXT_MAX) return false;
-  if (session === undefined || claim !== "" || sinceMs !== undefined) return false;
+  if (session === undefined) return false;
   if (at + REQUEST_OCTETS_MAX > octets.length) octets = enlarged(octets, at + REQUEST_OCTETS_MAX);
   const request = begin(TAG.request);
   const inner = begin(TAG.block);
@@ -32,9 +39,9 @@ function append({ blocks, claim, sinceMs, session }: ClaimedBlocks): boolean {
   appendNumber(BLOCK.count, block.count);
   end(inner);
   const own = begin(TAG.session);
-  appendNumber(SESSION.id, Number(session.id));
-  appendNumber(SESSION.serial, Number(session.serial));
-  appendNumber(SESSION.done, Number(session.done));
+  appendNumber(SESSION.id, session.id);
+  appendNumber(SESSION.serial, session.serial);
+  appendNumber(SESSION.done, session.done);
   end(own);
   end(request);
   return true;

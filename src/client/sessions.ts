@@ -6,10 +6,10 @@
  */
 import { epochFromParts } from "../base/epoch.ts";
 import { OracleError } from "../base/errors.ts";
-import type { ClaimedBlocks } from "../gen/tsoracle/node/v1/node.ts";
 import type { BlockRequest } from "./arguments.ts";
 import { attempt } from "./attempt.ts";
 import type { Calls } from "./calls.ts";
+import type { AskedBlocks } from "./claim-seq-request.ts";
 import { FirstAttempts } from "./first-attempts.ts";
 import type { CallLimits } from "./limits.ts";
 import { type LostRequest, wantedBlocks, withClaim } from "./lost-request.ts";
@@ -32,7 +32,7 @@ class Session {
   usedAt: number;
   #last: number;
   /** Serials whose answer is still wanted, in ascending order. */
-  readonly #wanted = new Set<number>();
+  readonly #wanted: number[] = [];
 
   /**
    * @param before the serials begin after it. It is random: after a restored backup or a recovery
@@ -47,22 +47,22 @@ class Session {
 
   begin(): number {
     this.#last += 1;
-    this.#wanted.add(this.#last);
+    this.#wanted.push(this.#last);
     return this.#last;
   }
 
   end(serial: number): void {
-    this.#wanted.delete(serial);
+    if (this.#wanted[0] === serial) this.#wanted.shift();
+    else this.#wanted.splice(this.#wanted.indexOf(serial), 1);
   }
 
   /** Servers can forget the answers through this serial. */
   get done(): number {
-    const [first = this.#last + 1] = this.#wanted;
-    return first - 1;
+    return (this.#wanted[0] ?? this.#last + 1) - 1;
   }
 
   get isUnused(): boolean {
-    return this.#wanted.size === 0;
+    return this.#wanted.length === 0;
   }
 }
 
@@ -268,36 +268,40 @@ export class Sessions {
     limits: CallLimits,
   ): Promise<SequenceBlock[] | Refused> {
     const { session: id, serial, blocks } = lost;
-    const session = { id: BigInt(id), serial: BigInt(serial), done: BigInt(done) };
-    const request = { blocks: [...blocks], claim: "", sinceMs: undefined, session };
-    const result = await this.#answerTo(request, limits).catch((error: unknown) => {
+    const request = { blocks, claim: "", sinceMs: undefined, session: { id, serial, done } };
+    const endsAt = this.#context.timers.now() + limits.deadlineMs;
+    try {
+      const first = await this.#firstAttempts.ask(request, limits);
+      let uncertainty: string | undefined;
+      if (first.type === "answer") {
+        const reading = readAnswer(blocks, first.response, false);
+        if (reading.type === "value") return reading.value;
+        uncertainty = reading.type === "malformed" ? reading.detail : undefined;
+      } else uncertainty = first.uncertainty;
+      return await this.#sendAgain(request, this.#left(limits, endsAt), uncertainty);
+    } catch (error) {
       throw withClaim(error, lost);
-    });
-    // this refusal is not on record, so an earlier copy may still be granted
-    if (result instanceof Refused && result.isUncertain && result.isOverload)
-      throw withClaim(new OracleError("TSO_OUTCOME_UNKNOWN", result.message), lost);
-    return result;
+    }
   }
 
-  async #answerTo(request: ClaimedBlocks, limits: CallLimits): Promise<SequenceBlock[] | Refused> {
-    const { blocks } = request;
-    const { timers } = this.#context;
-    const endsAt = timers.now() + limits.deadlineMs;
-    const first = await this.#firstAttempts.ask(request, limits);
-    let uncertainty: string | undefined;
-    if (first.type === "answer") {
-      const reading = readAnswer(blocks, first.response, false);
-      if (reading.type === "value") return reading.value;
-      uncertainty = reading.type === "malformed" ? reading.detail : undefined;
-    } else uncertainty = first.uncertainty;
-    return this.#calls.run(
+  /** `uncertainty`: why the first attempt may have been applied. */
+  async #sendAgain(
+    request: AskedBlocks,
+    limits: CallLimits,
+    uncertainty: string | undefined,
+  ): Promise<SequenceBlock[] | Refused> {
+    const result = await this.#calls.run(
       "claimSeq",
       { requests: [request] },
-      this.#left(limits, endsAt),
-      (answer, mayBeDone) => readAnswer(blocks, answer, mayBeDone),
+      limits,
+      (answer, mayBeDone) => readAnswer(request.blocks, answer, mayBeDone),
       undefined,
       uncertainty,
     );
+    // this refusal is not on record, so an earlier copy may still be granted
+    if (result instanceof Refused && result.isUncertain && result.isOverload)
+      throw new OracleError("TSO_OUTCOME_UNKNOWN", result.message);
+    return result;
   }
 }
 

@@ -3,7 +3,6 @@
  * one is in `grpc-transport.ts`; tests use a scripted one.
  */
 import type {
-  ClaimSeqRequest,
   ClaimSeqResponse,
   CloseSessionRequest,
   CloseSessionResponse,
@@ -29,6 +28,7 @@ import type {
   RenewLeaseResponse,
 } from "../gen/tsoracle/v1/tso.ts";
 import type { Endpoint } from "../net/endpoint.ts";
+import type { ClaimSeqCall } from "./claim-seq-request.ts";
 import type { RetryReason } from "./metrics.ts";
 
 /** The request and the response of each method. */
@@ -44,7 +44,7 @@ export interface Messages {
     readonly response: GetSeqBatchResponse;
   };
   /** Of `tsoracle.node.v1`, as the next two. */
-  readonly claimSeq: { readonly request: ClaimSeqRequest; readonly response: ClaimSeqResponse };
+  readonly claimSeq: { readonly request: ClaimSeqCall; readonly response: ClaimSeqResponse };
   readonly openSession: {
     readonly request: OpenSessionRequest;
     readonly response: OpenSessionResponse;

@@ -387,7 +387,7 @@ export class ScriptedWorld implements ClientWorld {
           if (session === undefined) throw new TypeError("these nodes keep no claims");
           const { id: of, serial, done } = session;
           for (const name of this.#answers.keys()) {
-            const [other, earlier = 0n] = name.split("/").map(BigInt);
+            const [other, earlier = 0] = name.split("/").map(Number);
             if (other === of && earlier <= done) this.#answers.delete(name);
           }
           const id = `${of}/${serial}`;

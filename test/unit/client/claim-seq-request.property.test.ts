@@ -8,9 +8,7 @@ import { inMessages } from "../../support/oracle/ascii-claims.ts";
 import { property } from "../../support/property.ts";
 
 /** Numbers of every length. */
-const number = fc
-  .tuple(fc.nat({ max: 53 }), fc.maxSafeNat())
-  .map(([bits, any]) => BigInt(any % 2 ** bits));
+const number = fc.tuple(fc.nat({ max: 53 }), fc.maxSafeNat()).map(([bits, any]) => any % 2 ** bits);
 const text = fc.oneof(
   { weight: 5, arbitrary: fc.string({ maxLength: 50 }) },
   fc.string({ unit: "grapheme", maxLength: 90 }),
@@ -18,7 +16,7 @@ const text = fc.oneof(
 );
 const block = fc.record({
   key: fc.oneof(fc.constantFrom("k", "invoices"), text),
-  count: number.map((count) => Number(count % 2n ** 32n)),
+  count: number.map((count) => count % 2 ** 32),
 });
 const session = fc.record({ id: number, serial: number, done: number });
 const request = fc.record({
@@ -32,9 +30,17 @@ const request = fc.record({
 property(
   "ClaimSeq is encoded and decoded by hand as the generated code does it",
   fc.property(fc.array(request, { maxLength: 3 }), (requests) => {
-    const message = { requests };
-    const bytes = ClaimSeqRequest.encode(message).finish();
-    expect(Buffer.from(encodeClaimSeq(message)).toString("hex")).toBe(
+    const messages = requests.map(({ sinceMs, session, ...rest }) => ({
+      ...rest,
+      sinceMs: sinceMs === undefined ? undefined : BigInt(sinceMs),
+      session: session && {
+        id: BigInt(session.id),
+        serial: BigInt(session.serial),
+        done: BigInt(session.done),
+      },
+    }));
+    const bytes = ClaimSeqRequest.encode({ requests: messages }).finish();
+    expect(Buffer.from(encodeClaimSeq({ requests })).toString("hex")).toBe(
       Buffer.from(bytes).toString("hex"),
     );
     expect(inMessages(readClaimSeq(bytes))).toEqual(strictly(ClaimSeqRequest, 1)(bytes));

@@ -1,7 +1,7 @@
 import fc from "fast-check";
 import { expect } from "vitest";
 import { ClaimDraft } from "../../../src/oracle/rules/claim-draft.ts";
-import { ClaimTables } from "../../../src/oracle/rules/claim-state.ts";
+import { type ClaimChange, ClaimTables } from "../../../src/oracle/rules/claim-state.ts";
 import { property } from "../../support/property.ts";
 
 const IDS = [1, 2];
@@ -61,7 +61,9 @@ class Model {
       const { done, starts } = this.sessions.get(id) ?? { done: BASE, starts: new Map() };
       expect(state.answersOf(id)).toBe(starts.size);
       for (let serial = done - 1; serial <= done + 9; serial++) {
-        expect(state.answer(id, serial)?.starts[0]).toBe(starts.get(serial));
+        const start = starts.get(serial);
+        const outcome = start === undefined ? undefined : { type: "granted", starts: [start] };
+        expect(state.answer(id, serial)).toEqual(outcome);
         const between = [...starts.keys()].filter((kept) => kept > done + 1 && kept <= serial);
         expect(state.answersBetween(id, done + 1, serial)).toBe(between.length);
       }
@@ -75,8 +77,9 @@ property(
     const [model, tables] = [new Model(), new ClaimTables()];
     for (const id of IDS)
       tables.change({ type: "session", id, session: { done: BASE, usedAtMs: 0 } });
-    let [draft, changes] = [new ClaimDraft(tables), []];
-    const captures = [];
+    let draft = new ClaimDraft(tables);
+    let changes: ClaimChange[] = [];
+    const captures: [Iterable<ClaimChange>, string[]][] = [];
     for (const next of [...steps, { type: "commit", id: 1 }]) {
       if (next.type === "commit" || next.type === "capture") {
         for (const change of changes) tables.change(change);
@@ -92,10 +95,12 @@ property(
       model.expectIn(draft);
     }
     for (const [captured, lines] of captures) {
-      const answers = [...captured].filter(({ type }) => type === "session-answer");
-      expect(
-        answers.map(({ id, serial, outcome }) => `${id} ${serial} ${outcome.starts[0]}`).sort(),
-      ).toEqual(lines);
+      const found = [...captured].flatMap((change) =>
+        change.type === "session-answer" && change.outcome.type === "granted"
+          ? `${change.id} ${change.serial} ${change.outcome.starts[0]}`
+          : [],
+      );
+      expect(found.sort()).toEqual(lines);
     }
   }),
 );

@@ -89,7 +89,8 @@ export class AsciiClaims {
   /** With how many octets two names begin alike. */
   sharedOctets(one: number, other: number): number {
     const octets = this.#octets;
-    const [a, b] = [this.#names.from[one] ?? 0, this.#names.from[other] ?? 0];
+    const a = this.#names.from[one] ?? 0;
+    const b = this.#names.from[other] ?? 0;
     const most = Math.min(this.lengthOf(one), this.lengthOf(other));
     let at = 0;
     // as in `copyAscii`; and no ASCII is -0

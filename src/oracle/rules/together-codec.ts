@@ -32,6 +32,8 @@ import { physicalMs, requestedMs } from "./shared-shapes.ts";
 
 /** Of one command. Two octets may stand for a whole name, so this bounds the memory for them. */
 const CLAIMS_MAX = 8_192;
+/** Names that would lose less of their octets stay whole: a reader then need not copy them. */
+const SAVED_PART_MIN = 1 / 16;
 
 interface Together extends Omit<ClaimBlocksCommand, "requests"> {
   readonly key: string;
@@ -113,16 +115,19 @@ function grantedOf({ first, count, length }: Omit<AllGranted, "type" | "answers"
 
 function shortened(claims: AsciiClaims): Uint8Array {
   checkNumber(claims.length);
-  let length = 0;
-  const shared = claims.hashes.map((_, index) => {
+  const shared = listOf(claims.length);
+  let [whole, saved] = [0, 0];
+  for (let index = 0; index < claims.length; index++) {
     const octets = index === 0 ? 0 : claims.sharedOctets(index - 1, index);
-    length += 2 + checkedLength(claims.lengthOf(index)) - octets;
-    return octets;
-  });
-  const names = new Uint8Array(length);
+    shared[index] = octets;
+    whole += 2 + checkedLength(claims.lengthOf(index));
+    saved += octets;
+  }
+  const areWhole = saved < SAVED_PART_MIN * whole;
+  const names = new Uint8Array(areWhole ? whole : whole - saved);
   const view = viewOf(names);
-  for (let index = 0, at = 0; at < length; index++) {
-    const skipped = shared[index] as number;
+  for (let index = 0, at = 0; at < names.length; index++) {
+    const skipped = areWhole ? 0 : (shared[index] as number);
     names[at] = skipped;
     names[at + 1] = claims.lengthOf(index) - skipped;
     at = claims.copyName(index, view, at + 2, skipped);
@@ -131,42 +136,50 @@ function shortened(claims: AsciiClaims): Uint8Array {
 }
 
 function expanded({ key, count, names }: Pick<Together, "key" | "count" | "names">): AsciiClaims {
-  const { from, end } = placesOf(names);
-  const octets = new Uint8Array(end.at(-1) ?? 0);
+  const { claims, octets: wholeOctets } = sizeOf(names);
+  const areWhole = wholeOctets + 2 * claims === names.length;
+  const octets = areWhole ? names : new Uint8Array(wholeOctets);
   const [source, target] = [viewOf(names), viewOf(octets)];
-  const hashes: number[] = [];
-  for (let index = 0, at = 0, before = 0; at < names.length; index++) {
-    const [shared, rest, own] = [
-      names[at] as number,
-      names[at + 1] as number,
-      from[index] as number,
-    ];
-    copyAscii(target, before, shared, target, own);
-    copyAscii(source, at + 2, rest, target, own + shared);
-    const hash = hashOfAscii(target, own, own + shared + rest);
+  const places: Names = { from: listOf(claims), end: listOf(claims), hashes: listOf(claims) };
+  for (let index = 0, at = 0, from = 0, end = 0; index < claims; index++) {
+    const shared = names[at] as number;
+    const rest = names[at + 1] as number;
+    if (areWhole) from = at + 2;
+    else {
+      copyAscii(target, from, shared, target, end);
+      copyAscii(source, at + 2, rest, target, end + shared);
+      from = end;
+    }
+    end = from + shared + rest;
+    const hash = hashOfAscii(target, from, end);
     if (hash === undefined) throw unfit("are ASCII");
-    hashes.push(hash);
-    before = own;
+    places.from[index] = from;
+    places.end[index] = end;
+    places.hashes[index] = hash;
     at += 2 + rest;
   }
-  return new AsciiClaims([{ key, count }], octets, { from, end, hashes });
+  return new AsciiClaims([{ key, count }], octets, places);
 }
 
-/** Where the whole names are, one after the other. */
-function placesOf(names: Uint8Array): Omit<Names, "hashes"> {
-  const from: number[] = [];
-  const end: number[] = [];
-  for (let at = 0, next = 0, before = 0; at < names.length; ) {
-    const [shared, rest] = [names[at] as number, names[at + 1] ?? 0];
+/** How many names there are, and how many octets they have when they are whole. */
+function sizeOf(names: Uint8Array): { readonly claims: number; readonly octets: number } {
+  let [claims, octets] = [0, 0];
+  for (let at = 0, before = 0; at < names.length; ) {
+    const shared = names[at] as number;
+    const rest = names[at + 1] ?? 0;
     at += 2 + rest;
     if (shared > before || at > names.length) throw unfit("have whole names");
     before = checkedLength(shared + rest);
-    checkNumber(from.push(next));
-    next += before;
-    end.push(next);
+    octets += before;
+    claims += 1;
   }
-  checkNumber(from.length);
-  return { from, end };
+  checkNumber(claims);
+  return { claims, octets };
+}
+
+/** A list that grows is copied several times. */
+function listOf(length: number): number[] {
+  return new Array<number>(length);
 }
 
 function checkNumber(claims: number): void {

@@ -53,6 +53,13 @@ test("the bytes of a command and an outcome in format 4", () => {
   });
 });
 
+test("names that hardly begin alike are written whole", () => {
+  const asked = commandOf(["abcdefghij", "a123456789"]);
+  const names = ["000a6162636465666768696a", "000a61313233343536373839"];
+  expect(toHex(commandCodec.encode(asked))).toBe(`${HEAD}c418${names.join("")}`);
+  expect(commandCodec.decode(commandCodec.encode(asked))).toMatchObject(asked.apart());
+});
+
 /** Many begin alike, for any number of characters. */
 const name = fc
   .tuple(
@@ -64,7 +71,9 @@ const command = fc
   .record({
     key: fc.constantFrom("k", "k", "é", "x".repeat(300), ""),
     count: fc.oneof(fc.nat({ max: 3 }), fc.nat({ max: 0xffff_ffff })),
-    names: fc.array(name, { minLength: 1, maxLength: 40 }),
+    names: fc
+      .constantFrom(name, name, fc.uuid())
+      .chain((each) => fc.array(each, { minLength: 1, maxLength: 40 })),
   })
   .map(({ key, count, names }) => commandOf(names, { key, count }));
 

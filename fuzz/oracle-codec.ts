@@ -34,12 +34,14 @@ const together = [
   ["a"],
   ["order-99", "order-100", "order-1", ""],
   ["x".repeat(255), "x".repeat(254)],
-].map(
-  (names) =>
-    new AsciiClaimsCommand(asciiClaims([{ key: "k", count: 2 }], names), {
-      epoch: leader,
-      now: 1_000,
-    }),
+].flatMap((names) =>
+  [undefined, names.map((_, index) => 1_000 * index - 1)].map(
+    (dates) =>
+      new AsciiClaimsCommand(asciiClaims([{ key: "k", count: 2 }], names, dates), {
+        epoch: leader,
+        now: 1_000,
+      }),
+  ),
 );
 /** The chunks that complete a snapshot after its first one. */
 const end = [...snapshotChunks([{ type: "clock", clock: 0 }])].slice(1);

@@ -22,8 +22,16 @@ export function putAscii(octets: Uint8Array, at: number, text: string): number {
 export function putVarint(octets: Uint8Array, at: number, number: number): number {
   let end = at;
   let rest = number;
-  for (; rest >= 0x80; rest = Math.floor(rest / 0x80)) octets[end++] = rest | 0x80;
-  octets[end++] = rest;
+  // four octets at a time, until the rest has 32 bits: a division takes longer than all else
+  while (rest > 0x7fff_ffff) {
+    const upper = Math.floor(rest / 2 ** 28);
+    const lower = (rest - upper * 2 ** 28) | 0;
+    for (let bit = 0; bit < 28; bit += 7) octets[end++] = (lower >> bit) | 0x80;
+    rest = upper;
+  }
+  let last = rest | 0;
+  for (; last >= 0x80; last >>= 7) octets[end++] = last | 0x80;
+  octets[end++] = last;
   return end;
 }
 

@@ -2,6 +2,7 @@
  * Requests of `ClaimSeq`. The usual ones are not encoded by the generated code, but to the same
  * bytes: a call may have a thousand.
  */
+import { putVarint } from "../base/octets.ts";
 import {
   type ClaimedBlocks,
   ClaimSeqRequest,
@@ -20,7 +21,10 @@ export interface ClaimSeqCall {
 }
 
 /** Field tags, as characters. */
-const TAG = { request: "\n", block: "\n", key: "\n", count: "\x10", claim: "\x12" };
+const TAG = { request: "\n", block: "\n", key: "\n", count: "\x10", claim: "\x12", since: "\x18" };
+/** Dates from 1971 to 2109 take six octets. They are not ASCII, so they are written afterwards. */
+const DATE = { octets: 6, from: 2 ** 35, below: 2 ** 42 };
+const ROOM_FOR_DATE = TAG.since.padEnd(1 + DATE.octets);
 
 /**
  * Bounds on one call, which is one entry of a log: a server takes no more requests, and a log no
@@ -29,32 +33,24 @@ const TAG = { request: "\n", block: "\n", key: "\n", count: "\x10", claim: "\x12
 const CALL_MAX = { requests: 1_024, blocks: 8_192, units: 262_144 };
 
 /** Divides those that wait together into as few calls as possible, in order. */
-export function inCalls<T extends { readonly request: AskedBlocks }>(
-  waiting: readonly T[],
-): readonly (readonly T[])[] {
-  const calls: T[][] = [];
-  let call: T[] = [];
-  let [blocks, units] = [0, 0];
-  for (const each of waiting) {
-    const { request } = each;
-    const length = request.blocks.reduce(withKey, request.claim.length);
+export function inCalls<T extends AskedBlocks>(waiting: readonly T[]): readonly (readonly T[])[] {
+  const calls: (readonly T[])[] = [];
+  let [from, blocks, units] = [0, 0, 0];
+  for (let at = 0; at < waiting.length; at++) {
+    const request = waiting[at] as T;
+    let { length } = request.claim;
+    for (const { key } of request.blocks) length += key.length;
     blocks += request.blocks.length;
     units += length;
     const fits =
-      call.length < CALL_MAX.requests && blocks <= CALL_MAX.blocks && units <= CALL_MAX.units;
-    if (call.length > 0 && !fits) {
-      calls.push(call);
-      call = [];
-      [blocks, units] = [request.blocks.length, length];
+      at - from < CALL_MAX.requests && blocks <= CALL_MAX.blocks && units <= CALL_MAX.units;
+    if (at > from && !fits) {
+      calls.push(waiting.slice(from, at));
+      [from, blocks, units] = [at, request.blocks.length, length];
     }
-    call.push(each);
   }
-  calls.push(call);
+  calls.push(waiting.slice(from));
   return calls;
-}
-
-function withKey(units: number, { key }: SeqBlock): number {
-  return units + key.length;
 }
 
 const encoder = new TextEncoder();
@@ -86,35 +82,52 @@ function messageOf({ blocks, claim, sinceMs, session }: AskedBlocks): ClaimedBlo
 
 /**
  * Writes the call as a text, whose characters become its octets: several times as fast as writing
- * these. Returns `undefined` for all but claims without a date, for one block each, in ASCII.
+ * these. Returns `undefined` for all but claims in ASCII, for one block each.
  */
 function encodeClaims(requests: readonly AskedBlocks[]): Uint8Array | undefined {
   let text = "";
   let latest: SeqBlock | undefined;
-  /** What is before a claim, by its length. Most are for the same block. */
+  /** What is before a claim, by its length and whether a date follows. Most share a block. */
   let heads: string[] = [];
+  let hasDates = false;
   for (const { blocks, claim, sinceMs, session } of requests) {
     const block = blocks[0];
     if (block === undefined || blocks.length > 1) return undefined;
-    if (claim === "" || sinceMs !== undefined || session !== undefined) return undefined;
+    if (claim === "" || session !== undefined) return undefined;
+    const isDated = sinceMs !== undefined;
+    if (isDated && (sinceMs < DATE.from || sinceMs >= DATE.below)) return undefined;
+    hasDates ||= isDated;
     if (block.key !== latest?.key || block.count !== latest.count) {
       latest = block;
       heads = [];
     }
-    const head = heads[claim.length] ?? headOf(block, claim);
+    const kind = 2 * claim.length + (isDated ? 1 : 0);
+    const head = heads[kind] ?? headOf(block, claim, isDated);
     if (head === undefined) return undefined;
-    heads[claim.length] = head;
+    heads[kind] = head;
     text = text + head + claim; // a chain is flattened faster than a tree
+    if (isDated) text += ROOM_FOR_DATE;
   }
   const octets = new Uint8Array(text.length); // room for ASCII only
-  return encoder.encodeInto(text, octets).read === text.length ? octets : undefined;
+  if (encoder.encodeInto(text, octets).read !== text.length) return undefined;
+  if (hasDates) putDates(octets, requests);
+  return octets;
+}
+
+function putDates(octets: Uint8Array, requests: readonly AskedBlocks[]): void {
+  let end = 0;
+  for (let index = 0; index < requests.length; index++) {
+    const { sinceMs } = requests[index] as AskedBlocks;
+    end += 2 + (octets[end + 1] ?? 0);
+    if (sinceMs !== undefined) putVarint(octets, end - DATE.octets, sinceMs);
+  }
 }
 
 /** `undefined` where one of its numbers takes more than seven bits, or would be left out. */
-function headOf({ key, count }: SeqBlock, claim: string): string | undefined {
+function headOf({ key, count }: SeqBlock, claim: string, isDated: boolean): string | undefined {
   const block = TAG.key + char(key.length) + key + TAG.count + char(count);
   const beforeClaim = TAG.block + char(block.length) + block + TAG.claim + char(claim.length);
-  const length = beforeClaim.length + claim.length;
+  const length = beforeClaim.length + claim.length + (isDated ? ROOM_FOR_DATE.length : 0);
   const isUsual = key !== "" && count > 0 && count < 0x80 && length < 0x80;
   return isUsual ? TAG.request + char(length) + beforeClaim : undefined;
 }

@@ -44,10 +44,8 @@ export type Settle = { readonly reject: (reason: unknown) => void } & (
   | { readonly wants: "blocks"; readonly resolve: (blocks: SequenceBlock[]) => void }
 );
 
-interface Caller {
-  readonly request: AskedBlocks;
-  readonly settle: Settle;
-}
+/** One object for each: a thousand may wait, and the garbage collector copies all that do. */
+type Caller = AskedBlocks & Settle;
 
 export class ClaimedBlocks {
   readonly #calls: Calls;
@@ -69,11 +67,11 @@ export class ClaimedBlocks {
     blocks: BlockRequest[],
     { claim = "", since }: ClaimOptions,
     limits: CallLimits,
-    settle: Settle,
+    { wants, resolve, reject }: Settle,
   ): void {
     this.#calls.enter();
     const sinceMs = since === undefined ? undefined : Number(since);
-    const caller = { request: { blocks, claim, sinceMs, session: undefined }, settle };
+    const caller = { blocks, claim, sinceMs, session: undefined, wants, resolve, reject } as Caller;
     const hasOwnLimits =
       limits.signal !== undefined || limits.deadlineMs !== this.#defaults.deadlineMs;
     if (hasOwnLimits) return void this.#ask([caller], limits);
@@ -89,16 +87,14 @@ export class ClaimedBlocks {
 
   /** Settles all callers. */
   async #ask(callers: readonly Caller[], limits: CallLimits): Promise<void> {
-    const requests = callers.map(({ request }) => request);
     try {
-      const { answers, epoch } = await this.#calls.run("claimSeq", { requests }, limits, (answer) =>
-        readAnswers(requests, answer),
-      );
-      callers.forEach((caller, index) => {
-        answer(caller, answers[index] as ClaimedAnswer, epoch);
-      });
+      const read = (answer: ClaimSeqResponse) => readAnswers(callers, answer);
+      const call = { requests: callers };
+      const { answers, epoch } = await this.#calls.run("claimSeq", call, limits, read);
+      for (let at = 0; at < callers.length; at++)
+        answer(callers[at] as Caller, answers[at] as ClaimedAnswer, epoch);
     } catch (error) {
-      for (const { settle } of callers) settle.reject(error);
+      for (const { reject } of callers) reject(error);
     } finally {
       this.#calls.leave(callers.length);
     }
@@ -108,7 +104,7 @@ export class ClaimedBlocks {
 /** @throws OracleError TSO_INVALID_ARGUMENT, naming the option and its range. */
 export function checkClaim({ claim, since }: ClaimOptions): void {
   if (claim === undefined)
-    throw invalid(`since ${since} is only for a call with a claim: getSeq(key, count, { claim })`);
+    throw invalidSince(since, "is only for a call with a claim: getSeq(key, count, { claim })");
   if (typeof claim !== "string") throw invalid(`claim ${claim} must be a string`);
   // a UTF-16 unit takes at most 3 bytes, and encoding takes longer than all other checks
   if (claim === "" || 3 * claim.length > CLAIM_BYTES_MAX) {
@@ -119,7 +115,12 @@ export function checkClaim({ claim, since }: ClaimOptions): void {
   checkWellFormed("claim", claim);
   const ms = Number(since ?? 0);
   if (!Number.isSafeInteger(ms) || ms < 0)
-    throw invalid(`since ${since} must be a Date or ms since 1970, 0 to ${MS_MAX}`);
+    throw invalidSince(since, `must be a Date or ms since 1970, 0 to ${MS_MAX}`);
+}
+
+/** Apart from `checkClaim`, where V8 would make a text of each date, in case it is needed. */
+function invalidSince(since: unknown, rule: string): OracleError {
+  return invalid(`since ${since} ${rule}`);
 }
 
 interface Answers {
@@ -143,19 +144,15 @@ function readAnswers(
     : { type: "malformed", detail: "answered other claims than those that were asked" };
 }
 
-function answer(
-  { request, settle }: Caller,
-  { starts, refusal }: ClaimedAnswer,
-  epoch: Epoch,
-): void {
-  const { blocks, claim } = request;
+function answer(caller: Caller, { starts, refusal }: ClaimedAnswer, epoch: Epoch): void {
+  const { blocks, claim } = caller;
   if (refusal !== undefined) {
     const detail = `claim ${JSON.stringify(claim.slice(0, 40))}: ${refusal.message}`;
-    return settle.reject(new OracleError(codeOf(refusal.code), detail));
+    return caller.reject(new OracleError(codeOf(refusal.code), detail));
   }
-  if (settle.wants === "block")
-    settle.resolve(granted(blocks[0] as BlockRequest, starts[0], epoch));
-  else settle.resolve(blocks.map((block, at) => granted(block, starts[at], epoch)));
+  if (caller.wants === "block")
+    caller.resolve(granted(blocks[0] as BlockRequest, starts[0], epoch));
+  else caller.resolve(blocks.map((block, at) => granted(block, starts[at], epoch)));
 }
 
 function granted({ key, count }: BlockRequest, start = 0n, epoch: Epoch): SequenceBlock {

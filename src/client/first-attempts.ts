@@ -18,8 +18,7 @@ export type FirstReply =
   /** `uncertainty`: why it may have been applied all the same, or may still be. */
   | { readonly type: "none"; readonly uncertainty?: string | undefined };
 
-interface Caller {
-  readonly request: AskedBlocks;
+interface Caller extends AskedBlocks {
   readonly limits: CallLimits;
   readonly resolve: (reply: FirstReply) => void;
   readonly reject: (reason: unknown) => void;
@@ -40,12 +39,12 @@ export class FirstAttempts {
    * @throws OracleError TSO_OUTCOME_UNKNOWN where the caller's deadline, its signal or `close` ends
    * the call; any other error means that all nodes would refuse it.
    */
-  ask(request: AskedBlocks, limits: CallLimits): Promise<FirstReply> {
+  ask({ blocks, claim, sinceMs, session }: AskedBlocks, limits: CallLimits): Promise<FirstReply> {
     return new Promise((resolve, reject) => {
       // twice: callers that share a block wait for a tick themselves
       if (this.#arrivals.length === 0)
         process.nextTick(() => process.nextTick(() => this.#sendAll()));
-      this.#arrivals.push({ request, limits, resolve, reject });
+      this.#arrivals.push({ blocks, claim, sinceMs, session, limits, resolve, reject });
     });
   }
 
@@ -91,8 +90,7 @@ class SharedAttempt {
     this.#endpoint = endpoint;
     this.#callers = [...callers];
     this.#awaited = callers.length;
-    const requests = callers.map(({ request }) => request);
-    const send = () => ({ requests });
+    const send = () => ({ requests: callers });
     this.#attempt = attempt(context, endpoint, "claimSeq", send, Number.POSITIVE_INFINITY);
     for (const [index, { limits }] of callers.entries()) this.#limit(index, limits);
   }

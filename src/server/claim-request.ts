@@ -2,15 +2,23 @@
 import { hashOfAscii } from "../base/hash.ts";
 import { hasAt, isRepeated, viewOf } from "../base/octets.ts";
 import { ClaimSeqRequest, type SeqBlock } from "../gen/tsoracle/node/v1/node.ts";
-import { AsciiClaims, type Asked, type Names, textOfAscii } from "../oracle/rules/ascii-claims.ts";
+import {
+  AsciiClaims,
+  type Asked,
+  namesOfLength,
+  textOfAscii,
+} from "../oracle/rules/ascii-claims.ts";
 import type { ClaimRequest } from "../oracle/rules/claim-command.ts";
+import { DATE_MAX, UNDATED } from "../oracle/rules/claim-dates.ts";
 import { readGetSeq } from "./get-seq.ts";
 import { type Received, strictly } from "./request.ts";
 
 /** Field tags. */
-const TAG = { request: 0x0a, block: 0x0a, claim: 0x12, session: 0x22 };
+const TAG = { request: 0x0a, block: 0x0a, claim: 0x12, since: 0x18, session: 0x22 };
 /** Where the block of a request begins: two tags and two lengths are before it. */
 const BLOCK_AT = 4;
+/** Octets of a tag and a date up to `DATE_MAX`. */
+const DATE_FIELD_MAX = 8;
 const SESSION_TAGS = [0x08, 0x10, 0x18] as const;
 
 const readGenerated = strictly(ClaimSeqRequest, 1);
@@ -19,8 +27,9 @@ const readGenerated = strictly(ClaimSeqRequest, 1);
 export type ClaimSeqMessage = { readonly asked: Asked } | ClaimSeqRequest;
 
 /**
- * Decodes requests for a block of one sequence each, with a claim in ASCII or a session, and
- * without a date, to what the generated code would read. All others go to the generated code.
+ * Decodes requests for a block of one sequence each, with a claim in ASCII or a session, to what
+ * the generated code would read. All others go to the generated code, as do dates among requests
+ * for different blocks.
  * @param bytes must not change any more
  */
 export function readClaimSeq(bytes: Uint8Array): Received<ClaimSeqMessage> {
@@ -30,32 +39,55 @@ export function readClaimSeq(bytes: Uint8Array): Received<ClaimSeqMessage> {
 
 /** `undefined` unless all are claims for the same block. */
 function claimsForOneBlock(bytes: Uint8Array): AsciiClaims | undefined {
-  const first = partsAt(bytes, 0);
-  if (first === undefined || bytes[first.blockEnd] !== TAG.claim) return undefined;
-  const names: Names = { from: [], end: [], hashes: [] };
-  const block = readGetSeq(bytes.subarray(BLOCK_AT, first.blockEnd));
+  const blockEnd = BLOCK_AT + (bytes[3] ?? 0);
+  if (bytes[2] !== TAG.block || bytes[blockEnd] !== TAG.claim) return undefined;
+  const block = readGetSeq(bytes.subarray(BLOCK_AT, blockEnd));
   if (block.type === "malformed") return undefined;
   const view = viewOf(bytes);
-  const blockOctets = first.blockEnd - 2;
+  const blockOctets = blockEnd - 2;
   if (blockOctets < 4) return undefined;
-  for (let at = 0; at < bytes.length; ) {
-    const end = at + 2 + (bytes[at + 1] ?? 0);
-    const from = at + first.blockEnd + 2;
+  let count = 0;
+  for (let at = 0; at < bytes.length; at += 2 + (bytes[at + 1] ?? 0)) count += 1;
+  const names = namesOfLength(count);
+  let dates: number[] | undefined;
+  for (let index = 0, at = 0; index < count; index++) {
+    const next = at + 2 + (bytes[at + 1] ?? 0);
+    const from = at + blockEnd + 2;
+    const end = from + (bytes[from - 1] ?? 0);
     const isClaim =
       (bytes[at + 1] ?? 0) < 0x80 &&
       bytes[from - 2] === TAG.claim &&
-      end === from + (bytes[from - 1] ?? 0) &&
-      end <= bytes.length &&
+      end <= next &&
+      next <= bytes.length &&
       isRepeated(view, 2, blockOctets, at + 2) &&
       bytes[at] === TAG.request;
     const hash = isClaim ? hashOfAscii(view, from, end) : undefined;
     if (hash === undefined) return undefined;
-    names.from.push(from);
-    names.end.push(end);
-    names.hashes.push(hash);
-    at = end;
+    if (end < next) {
+      const date = dateAt(bytes, end, next);
+      if (date === undefined) return undefined;
+      dates ??= new Array<number>(count).fill(UNDATED);
+      dates[index] = date;
+    }
+    names.from[index] = from;
+    names.end[index] = end;
+    names.hashes[index] = hash;
+    at = next;
   }
-  return new AsciiClaims([block.request], bytes, names);
+  return new AsciiClaims([block.request], bytes, names, dates);
+}
+
+/** `undefined` unless exactly these octets are the field with a date. */
+function dateAt(bytes: Uint8Array, from: number, end: number): number | undefined {
+  if (bytes[from] !== TAG.since || end - from > DATE_FIELD_MAX) return undefined;
+  let date = bytes[end - 1] ?? 0x80;
+  if (end - from < 2 || date >= 0x80) return undefined;
+  for (let at = end - 2; at > from; at--) {
+    const octet = bytes[at] ?? 0;
+    if (octet < 0x80) return undefined;
+    date = date * 0x80 + (octet - 0x80);
+  }
+  return date <= DATE_MAX ? date : undefined;
 }
 
 function usualRequests(bytes: Uint8Array): readonly ClaimRequest[] | undefined {

@@ -284,6 +284,28 @@ export const STACK_MUTANTS: readonly Mutant[] = [
     simulation: "stack",
   },
   {
+    name: "stack: claims that came together have format 5, though a member does not read it",
+    edits: [
+      {
+        file: LOG_DRIVER,
+        find: "    if (format === 1) return undefined;\n",
+        replace: "    if (format === 1 || format === 5) return undefined;\n",
+      },
+    ],
+    simulation: "stack",
+  },
+  {
+    name: "stack: claims that came together are granted without a look at their dates",
+    edits: [
+      {
+        file: "src/oracle/rules/grant-all.ts",
+        find: "  return latest === UNDATED || (accepts(earliest) && accepts(latest));\n",
+        replace: "  return true;\n",
+      },
+    ],
+    simulation: "stack",
+  },
+  {
     name: "stack: a claim is granted without a record of it",
     edits: [
       {

@@ -15,6 +15,7 @@ import {
   changeShape,
   changeShapeOfFormat3,
   changeShapeOfFormat4,
+  changeShapeOfFormat5,
   formatOfChanges,
 } from "../rules/codec.ts";
 import { apart, type DraftChange, type OracleChange, OracleTables } from "../rules/state.ts";
@@ -55,6 +56,7 @@ const opCodec = createFormatsCodec<JournalOp>(
     [1, opOf(changeShape)],
     [3, opOf(changeShapeOfFormat3)],
     [4, opOf(changeShapeOfFormat3, changeShapeOfFormat4)],
+    [5, opOf(changeShapeOfFormat3, changeShapeOfFormat5)],
   ]),
   ({ changes }) => formatOfChanges(changes),
 );

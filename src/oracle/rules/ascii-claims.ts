@@ -6,6 +6,7 @@
 import { copyAscii, viewOf } from "../../base/octets.ts";
 import type { SequenceGroup } from "./blocks.ts";
 import type { ClaimAnswer, ClaimBlocksCommand, ClaimRequest } from "./claim-command.ts";
+import { UNDATED } from "./claim-dates.ts";
 import type { ClaimChange } from "./claim-state.ts";
 
 export type ClaimRecorded = Extract<ClaimChange, { readonly type: "claim" }>;
@@ -21,16 +22,23 @@ export interface Names {
   readonly hashes: number[];
 }
 
-/** Requests without a date. */
+/** With room for so many: a list that grows is copied several times. */
+export function namesOfLength(length: number): Names {
+  return { from: new Array(length), end: new Array(length), hashes: new Array(length) };
+}
+
 export class AsciiClaims {
   /** The one block that each of them asks for. */
   readonly blocks: SequenceGroup;
+  /** `sinceMs` of each, up to `DATE_MAX`, or `UNDATED`. Absent where none has one. */
+  readonly dates: readonly number[] | undefined;
   readonly #octets: DataView;
   readonly #names: Names;
 
   /** @param octets must not change any more */
-  constructor(blocks: SequenceGroup, octets: Uint8Array, names: Names) {
+  constructor(blocks: SequenceGroup, octets: Uint8Array, names: Names, dates?: readonly number[]) {
     this.blocks = blocks;
+    this.dates = dates;
     this.#octets = viewOf(octets);
     this.#names = names;
   }
@@ -53,7 +61,12 @@ export class AsciiClaims {
       names.hashes.push(...call.hashes);
       at += byteLength;
     }
-    return new AsciiClaims(first.blocks, octets, names);
+    if (calls.every(({ dates }) => dates === undefined))
+      return new AsciiClaims(first.blocks, octets, names);
+    const dates: number[] = [];
+    for (const call of calls)
+      for (let index = 0; index < call.length; index++) dates.push(call.dates?.[index] ?? UNDATED);
+    return new AsciiClaims(first.blocks, octets, names, dates);
   }
 
   get length(): number {
@@ -74,6 +87,11 @@ export class AsciiClaims {
     const { buffer, byteOffset } = this.#octets;
     const from = byteOffset + (this.#names.from[index] ?? 0);
     return textOfAscii(new Uint8Array(buffer, from, this.lengthOf(index)));
+  }
+
+  sinceMs(index: number): number | undefined {
+    const date = this.dates?.[index];
+    return date === UNDATED ? undefined : date;
   }
 
   lengthOf(index: number): number {
@@ -102,7 +120,12 @@ export class AsciiClaims {
 
   apart(): readonly ClaimRequest[] {
     const { blocks } = this;
-    return this.hashes.map((_, index) => ({ type: "claim", blocks, name: this.name(index) }));
+    return this.hashes.map((_, index) => ({
+      type: "claim",
+      blocks,
+      name: this.name(index),
+      ...dateOf(this.sinceMs(index)),
+    }));
   }
 }
 
@@ -174,7 +197,12 @@ export class AllTaken {
       type: "claim",
       key,
       name: claims.name(index),
-      claim: { first: first + BigInt(index * count), count, atMs },
+      claim: {
+        first: first + BigInt(index * count),
+        count,
+        atMs,
+        ...dateOf(claims.sinceMs(index)),
+      },
     }));
   }
 }
@@ -199,6 +227,10 @@ const ANSWERS = {
     }));
   },
 };
+
+function dateOf(sinceMs: number | undefined): { readonly sinceMs: number } | undefined {
+  return sinceMs === undefined ? undefined : { sinceMs };
+}
 
 export function textOfAscii(octets: Uint8Array): string {
   return String.fromCharCode.apply(undefined, octets as unknown as number[]);

@@ -9,14 +9,12 @@ import { U64_MAX } from "../../base/u64.ts";
 import { AllTaken } from "./ascii-claims.ts";
 import type { Claim } from "./claim-state.ts";
 import { StoredClaim } from "./claim-store.ts";
-import { changeShapeOfFormat4 } from "./codec.ts";
+import { changeShapeOfFormat5, formatOfTogether } from "./codec.ts";
 import { CLAIM_BYTES_MAX } from "./limits.ts";
 import type { DraftChange, OracleChange } from "./state.ts";
 import { PHYSICAL_MS_MAX } from "./timestamp.ts";
 
 const FORMAT = 3;
-/** Of an entry with claims that came together. */
-const FORMAT_TOGETHER = 4;
 /** Texts up to this length, in ASCII, are encoded here. */
 const TEXT_MAX = 0xff;
 /** Two texts, the name of a stored claim being one, four numbers, and what is around them. */
@@ -33,7 +31,10 @@ let at = 0;
 export function encodeChangesOp(changes: readonly DraftChange[]): Uint8Array {
   at = 0;
   beginList(2);
-  appendNumber(changes.some((change) => change instanceof AllTaken) ? FORMAT_TOGETHER : FORMAT);
+  let format = FORMAT;
+  for (const change of changes)
+    if (change instanceof AllTaken) format = Math.max(format, formatOfTogether(change.claims));
+  appendNumber(format);
   beginCase(1, 1);
   return withChanges(changes);
 }
@@ -74,7 +75,7 @@ function appendEach(change: DraftChange): void {
   const from = at;
   if (appendChange(change)) return;
   at = from;
-  append(joined(pack(changeShapeOfFormat4.write(change))));
+  append(joined(pack(changeShapeOfFormat5.write(change))));
 }
 
 /** Returns false where only the shapes can tell what to do with the change. */

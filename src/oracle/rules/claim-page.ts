@@ -3,6 +3,7 @@ import { decodeUtf8Strict, encodeUtf8 } from "../../base/bytes.ts";
 import { lastingMemory } from "../../base/lasting-memory.ts";
 import { putAscii } from "../../base/octets.ts";
 import { type AllTaken, type ClaimRecorded, textOfAscii } from "./ascii-claims.ts";
+import { UNDATED } from "./claim-dates.ts";
 import { ClaimRuns } from "./claim-runs.ts";
 import type { Claim } from "./claim-state.ts";
 import { CLAIM_BYTES_MAX } from "./limits.ts";
@@ -27,6 +28,8 @@ export class Page {
   readonly #runs: ClaimRuns;
   /** The run of each. */
   readonly #runOf: Uint16Array;
+  /** Of each, from the first one that has a date on. */
+  #dates: Float64Array | undefined;
   /** Those that were recorded again with another block, by place. No rule does that. */
   readonly #rewritten = new Map<number, Claim>();
   #length = 0;
@@ -62,6 +65,7 @@ export class Page {
     const at = this.#length++;
     this.#runOf[at] = this.#runs.add(at, key, claim);
     this.#ends[at] = this.#append(name, this.#startOf(at));
+    if (claim.sinceMs !== undefined) this.#datesOfAll()[at] = claim.sinceMs;
   }
 
   /** Adds as many as fit, after the first `skipped` ones. Returns how many. */
@@ -71,6 +75,8 @@ export class Page {
     const { count } = granted;
     const first = granted.first + BigInt(count * skipped);
     this.#runOf.fill(this.#runs.add(from, key, { first, count, atMs }), from, from + added);
+    if (claims.dates !== undefined)
+      this.#datesOfAll().set(claims.dates.slice(skipped, skipped + added), from);
     let end = this.octets;
     this.#length += added;
     for (let at = from; at < from + added; at++) {
@@ -83,7 +89,8 @@ export class Page {
 
   /** For a claim that is there: a journal may have its change twice. */
   write(at: number, claim: Claim): void {
-    if (this.#runs.has(this.#runAt(at), at, claim)) this.#rewritten.delete(at);
+    const hasDate = (this.#dates?.[at] ?? UNDATED) === (claim.sinceMs ?? UNDATED);
+    if (hasDate && this.#runs.has(this.#runAt(at), at, claim)) this.#rewritten.delete(at);
     else this.#rewritten.set(at, claim);
   }
 
@@ -101,7 +108,12 @@ export class Page {
   }
 
   claim(at: number): Claim {
-    return this.#rewritten.get(at) ?? this.#runs.claim(this.#runAt(at), at);
+    const rewritten = this.#rewritten.get(at);
+    if (rewritten !== undefined) return rewritten;
+    const block = this.#runs.claim(this.#runAt(at), at);
+    const sinceMs = this.#dates?.[at] ?? UNDATED;
+    if (sinceMs === UNDATED) return block;
+    return { first: block.first, count: block.count, atMs: block.atMs, sinceMs };
   }
 
   name(at: number): string {
@@ -132,6 +144,11 @@ export class Page {
       if (unit >= 0x80 || unit !== this.#octets[from + index]) return false;
     }
     return true;
+  }
+
+  #datesOfAll(): Float64Array {
+    this.#dates ??= new Float64Array(lastingMemory(8 * PAGE_CLAIMS)).fill(UNDATED);
+    return this.#dates;
   }
 
   #runAt(at: number): number {

@@ -1,15 +1,16 @@
 /**
  * The blocks of a page of claims. Claims that came together are a run: they have the same sequence,
- * count and times, and each has the values after those of the one before. A run is stored once.
+ * count and clock, and each has the values after those of the one before. A run is stored once.
  */
 import { lastingMemory } from "../../base/lasting-memory.ts";
 import { viewOf } from "../../base/octets.ts";
 import type { Claim } from "./claim-state.ts";
 
+type Block = Omit<Claim, "sinceMs">;
+
 /** Where the fields of a run are. `base`: the first value that place 0 would have, modulo 2^64. */
-const FIELD = { base: 0, atMs: 8, sinceMs: 16, count: 24, key: 28 };
-const RUN_OCTETS = 32;
-const UNDATED = -1;
+const FIELD = { base: 0, atMs: 8, count: 16, key: 20 };
+const RUN_OCTETS = 24;
 
 /** `at` is the place of a claim in its page; `key` is the number of its sequence. */
 export class ClaimRuns {
@@ -26,7 +27,7 @@ export class ClaimRuns {
   }
 
   /** The run of a new claim: the last one if the claim continues that, or else a new one. */
-  add(at: number, key: number, claim: Claim): number {
+  add(at: number, key: number, claim: Block): number {
     const last = this.#length - 1;
     if (last >= 0 && this.keyOf(last) === key && this.has(last, at, claim)) return last;
     const from = this.#length * RUN_OCTETS;
@@ -34,7 +35,6 @@ export class ClaimRuns {
     const view = this.#view;
     view.setBigUint64(from + FIELD.base, baseOf(at, claim), true);
     view.setFloat64(from + FIELD.atMs, claim.atMs, true);
-    view.setFloat64(from + FIELD.sinceMs, claim.sinceMs ?? UNDATED, true);
     view.setUint32(from + FIELD.count, claim.count, true);
     view.setUint32(from + FIELD.key, key, true);
     return this.#length++;
@@ -44,22 +44,20 @@ export class ClaimRuns {
     return this.#view.getUint32(run * RUN_OCTETS + FIELD.key, true);
   }
 
-  claim(run: number, at: number): Claim {
+  claim(run: number, at: number): Block {
     const [view, from] = [this.#view, run * RUN_OCTETS];
     const count = view.getUint32(from + FIELD.count, true);
     const base = view.getBigUint64(from + FIELD.base, true);
     const first = BigInt.asUintN(64, base + BigInt(at * count));
     const atMs = view.getFloat64(from + FIELD.atMs, true);
-    const sinceMs = view.getFloat64(from + FIELD.sinceMs, true);
-    return sinceMs === UNDATED ? { first, count, atMs } : { first, count, atMs, sinceMs };
+    return { first, count, atMs };
   }
 
   /** Whether `claim` is what the run has at this place. */
-  has(run: number, at: number, claim: Claim): boolean {
+  has(run: number, at: number, claim: Block): boolean {
     const [view, from] = [this.#view, run * RUN_OCTETS];
     return (
       view.getFloat64(from + FIELD.atMs, true) === claim.atMs &&
-      view.getFloat64(from + FIELD.sinceMs, true) === (claim.sinceMs ?? UNDATED) &&
       view.getUint32(from + FIELD.count, true) === claim.count &&
       view.getBigUint64(from + FIELD.base, true) === baseOf(at, claim)
     );
@@ -72,6 +70,6 @@ export class ClaimRuns {
   }
 }
 
-function baseOf(at: number, { first, count }: Claim): bigint {
+function baseOf(at: number, { first, count }: Block): bigint {
   return BigInt.asUintN(64, first - BigInt(at * count));
 }

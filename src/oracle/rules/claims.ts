@@ -110,7 +110,7 @@ function answerOfKnown(blocks: SequenceGroup, known: readonly (Claim | undefined
  * Why a claim that is not on record cannot be used. It may have been forgotten: then its date
  * tells, because `forgottenMs` reaches that when the claim is dropped.
  */
-function refusalOfNew(
+export function refusalOfNew(
   draft: OracleDraft,
   { maxClaims, retentionMs }: ClaimSettings,
   count: number,

@@ -16,7 +16,7 @@ import {
   union,
   whole,
 } from "../../base/shape.ts";
-import { AllGranted, AllTaken, AsciiClaimsCommand } from "./ascii-claims.ts";
+import { AllGranted, AllTaken, type AsciiClaims, AsciiClaimsCommand } from "./ascii-claims.ts";
 import {
   claimChangeShape,
   claimCommandShape,
@@ -37,6 +37,9 @@ import {
 } from "./shared-shapes.ts";
 import type { DraftChange, Lease, OracleChange, SequenceState } from "./state.ts";
 import {
+  DATED_TAG,
+  datedChangeShape,
+  datedCommandShape,
   TOGETHER_TAG,
   togetherChangeShape,
   togetherCommandShape,
@@ -59,6 +62,8 @@ const FORMAT_2 = 2;
 const FORMAT_3 = 3;
 /** That of claims that came together: a shorter form of what format 3 can say. */
 const FORMAT_4 = 4;
+/** The same, where some of them have a date. */
+const FORMAT_5 = 5;
 
 const limit = (name: keyof OracleLimits) =>
   whole(LIMIT_RANGES[name].through, LIMIT_RANGES[name].from);
@@ -214,6 +219,23 @@ export const changeShapeOfFormat4: Shape<DraftChange> = {
     ).read(raw),
 };
 
+/** The same, also with dates. */
+export const changeShapeOfFormat5: Shape<DraftChange> = {
+  write: (change) =>
+    change instanceof AllTaken && change.claims.dates !== undefined
+      ? datedChangeShape.write(change)
+      : changeShapeOfFormat4.write(change),
+  read: (raw) =>
+    (Array.isArray(raw) && raw[0] === DATED_TAG ? datedChangeShape : changeShapeOfFormat4).read(
+      raw,
+    ),
+};
+
+/** The format in which they stay together. */
+export function formatOfTogether({ dates }: AsciiClaims): number {
+  return dates === undefined ? FORMAT_4 : FORMAT_5;
+}
+
 /** The oldest format that has all these changes: a release without it refuses the record. */
 export function formatOfChanges(changes: readonly DraftChange[]): 1 | 3 {
   return changes.some(isClaimChange) ? FORMAT_3 : FORMAT;
@@ -226,7 +248,7 @@ export function isClaimCommand({ type }: Pick<OracleCommand, "type">): boolean {
 
 /** The format that members must read to execute this command. */
 export function formatOf(command: Pick<OracleCommand, "type">): number {
-  if (command instanceof AsciiClaimsCommand) return FORMAT_4;
+  if (command instanceof AsciiClaimsCommand) return formatOfTogether(command.claims);
   if (command.type === "raise-limits") return FORMAT_2;
   return CLAIM_COMMANDS.has(command.type) ? FORMAT_3 : FORMAT;
 }
@@ -254,6 +276,7 @@ export const commandCodec = createFormatsCodec<OracleCommand>(
     [FORMAT_2, commandOfFormat2],
     [FORMAT_3, claimCommandShape],
     [FORMAT_4, togetherCommandShape],
+    [FORMAT_5, datedCommandShape],
   ]),
   (value) => (isInEntry(value) ? FORMAT : formatOf(value)),
 );

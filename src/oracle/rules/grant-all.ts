@@ -1,5 +1,8 @@
 import { U64_MAX } from "../../base/u64.ts";
 import { AllGranted, AllTaken, type AsciiClaims, NAME_MAX } from "./ascii-claims.ts";
+import { UNDATED } from "./claim-dates.ts";
+import type { ClaimSettings } from "./claim-state.ts";
+import { refusalOfNew } from "./claims.ts";
 import type { OracleLimits } from "./limits.ts";
 import { validateGroup } from "./sequence.ts";
 import type { OracleDraft } from "./state.ts";
@@ -19,13 +22,11 @@ export function grantAll(
   if (block === undefined || blocks.length > 1) return undefined;
   const { key, count } = block;
   const sequence = draft.sequence(key);
-  const { settings, forgottenMs, count: kept } = draft.claims;
+  const { settings } = draft.claims;
   if (
     sequence === undefined ||
     settings === undefined ||
-    settings.retentionMs > 0 ||
-    forgottenMs > 0 ||
-    kept + length > settings.maxClaims ||
+    !areUsable(draft, settings, claims) ||
     sequence.next + BigInt(length * count) > U64_MAX ||
     validateGroup(limits, blocks) !== undefined ||
     !areValid(claims) ||
@@ -38,6 +39,24 @@ export function grantAll(
   draft.change({ type: "sequence", key, first, next: next + BigInt(length * count) });
   draft.takeAll(new AllTaken(key, claims, granted, draft.clock));
   return granted;
+}
+
+/** Where the rules accept the earliest and the latest date, they accept those between. */
+function areUsable(draft: OracleDraft, settings: ClaimSettings, claims: AsciiClaims): boolean {
+  const { dates, length } = claims;
+  const accepts = (sinceMs: number | undefined): boolean =>
+    refusalOfNew(draft, settings, length, sinceMs) === undefined;
+  if (dates === undefined) return accepts(undefined);
+  let [earliest, latest] = [Number.POSITIVE_INFINITY, UNDATED];
+  let isOneUndated = false;
+  for (let index = 0; index < length; index++) {
+    const date = dates[index] as number;
+    if (date === UNDATED) isOneUndated = true;
+    else earliest = Math.min(earliest, date);
+    latest = Math.max(latest, date);
+  }
+  if (isOneUndated && !accepts(undefined)) return false;
+  return latest === UNDATED || (accepts(earliest) && accepts(latest));
 }
 
 function areValid(claims: AsciiClaims): boolean {

@@ -2,7 +2,7 @@
  * Format 4: claims that came together, as a command, as its outcome, and as a change in a journal.
  * Each means what it means in format 3, but has the block once, and of each name what differs from
  * the one before. Every node receives, checks and stores each of these octets, and that is most of
- * what a claim costs.
+ * what a claim costs. Format 5 has their dates, too.
  */
 import { OracleError } from "../../base/errors.ts";
 import { hashOfAscii } from "../../base/hash.ts";
@@ -25,9 +25,10 @@ import {
   AsciiClaims,
   AsciiClaimsCommand,
   NAME_MAX,
-  type Names,
+  namesOfLength,
 } from "./ascii-claims.ts";
 import type { ClaimBlocksCommand } from "./claim-command.ts";
+import { decodeDates, encodeDates } from "./claim-dates.ts";
 import { physicalMs, requestedMs } from "./shared-shapes.ts";
 
 /** Of one command. Two octets may stand for a whole name, so this bounds the memory for them. */
@@ -43,35 +44,46 @@ interface Together extends Omit<ClaimBlocksCommand, "requests"> {
    * and those.
    */
   readonly names: Uint8Array;
+  /** In format 5 only. */
+  readonly dates?: Uint8Array | undefined;
 }
+
+type Listed = Pick<Together, "key" | "count" | "names" | "dates">;
 
 const count = whole(0xffff_ffff);
 
-const command = union<Together, "type">("type", {
-  "claim-blocks": [
-    15,
-    record({
-      epoch: optional(epochShape),
-      now: optional(requestedMs),
-      key: text,
-      count,
-      names: longBytes,
-    }),
-  ],
-});
-
-export const togetherCommandShape: Shape<AsciiClaimsCommand> = {
-  write: ({ type, epoch, now, claims }) => {
-    const [block] = claims.blocks;
-    if (block === undefined || claims.blocks.length > 1) throw unfit("ask for one block");
-    const { key, count } = block;
-    return command.write({ type, epoch, now, key, count, names: shortened(claims) });
-  },
-  read: (raw) => {
-    const { epoch, now, key, count, names } = command.read(raw);
-    return new AsciiClaimsCommand(expanded({ key, count, names }), { epoch, now });
-  },
+const COMMAND = {
+  epoch: optional(epochShape),
+  now: optional(requestedMs),
+  key: text,
+  count,
+  names: longBytes,
 };
+
+export const togetherCommandShape = commandShapeOf(
+  union<Together, "type">("type", { "claim-blocks": [15, record(COMMAND)] }),
+);
+export const datedCommandShape = commandShapeOf(
+  union<Together, "type">("type", {
+    "claim-blocks": [16, record({ ...COMMAND, dates: longBytes })],
+  }),
+);
+
+function commandShapeOf(command: Shape<Together>): Shape<AsciiClaimsCommand> {
+  return {
+    write: ({ type, epoch, now, claims }) => {
+      const [block] = claims.blocks;
+      if (block === undefined || claims.blocks.length > 1) throw unfit("ask for one block");
+      const { key, count } = block;
+      const dates = claims.dates && encodeDates(claims.dates);
+      return command.write({ type, epoch, now, key, count, names: shortened(claims), dates });
+    },
+    read: (raw) => {
+      const together = command.read(raw);
+      return new AsciiClaimsCommand(expanded(together), together);
+    },
+  };
+}
 
 const outcome = union<Omit<AllGranted, "answers">, "type">("type", {
   claimed: [17, record({ first: u64, count, length: whole(CLAIMS_MAX) })],
@@ -82,31 +94,39 @@ export const togetherOutcomeShape: Shape<AllGranted> = {
   read: (raw) => grantedOf(outcome.read(raw)),
 };
 
-interface Taken extends Pick<Together, "key" | "count" | "names"> {
+interface Taken extends Listed {
   readonly type: "claims";
   readonly first: bigint;
   readonly atMs: number;
 }
 
-/** No change of an earlier format has this number. */
+/** No change of an earlier format has these numbers. */
 export const TOGETHER_TAG = 16;
+export const DATED_TAG = 17;
 
-const change = union<Taken, "type">("type", {
-  claims: [
-    TOGETHER_TAG,
-    record({ key: text, first: u64, count, atMs: physicalMs, names: longBytes }),
-  ],
-});
+const CHANGE = { key: text, first: u64, count, atMs: physicalMs, names: longBytes };
 
-export const togetherChangeShape: Shape<AllTaken> = {
-  write: ({ type, key, granted: { first, count }, atMs, claims }) =>
-    change.write({ type, key, first, count, atMs, names: shortened(claims) }),
-  read: (raw) => {
-    const { key, first, count, atMs, names } = change.read(raw);
-    const claims = expanded({ key, count, names });
-    return new AllTaken(key, claims, grantedOf({ first, count, length: claims.length }), atMs);
-  },
-};
+export const togetherChangeShape = changeShapeOf(
+  union<Taken, "type">("type", { claims: [TOGETHER_TAG, record(CHANGE)] }),
+);
+export const datedChangeShape = changeShapeOf(
+  union<Taken, "type">("type", { claims: [DATED_TAG, record({ ...CHANGE, dates: longBytes })] }),
+);
+
+function changeShapeOf(change: Shape<Taken>): Shape<AllTaken> {
+  return {
+    write: ({ type, key, granted: { first, count }, atMs, claims }) => {
+      const dates = claims.dates && encodeDates(claims.dates);
+      return change.write({ type, key, first, count, atMs, names: shortened(claims), dates });
+    },
+    read: (raw) => {
+      const taken = change.read(raw);
+      const { key, first, count, atMs } = taken;
+      const claims = expanded(taken);
+      return new AllTaken(key, claims, grantedOf({ first, count, length: claims.length }), atMs);
+    },
+  };
+}
 
 function grantedOf({ first, count, length }: Omit<AllGranted, "type" | "answers">): AllGranted {
   if (first + BigInt(count * length) > U64_MAX) throw unfit("have values below 2^64 - 1");
@@ -115,7 +135,7 @@ function grantedOf({ first, count, length }: Omit<AllGranted, "type" | "answers"
 
 function shortened(claims: AsciiClaims): Uint8Array {
   checkNumber(claims.length);
-  const shared = listOf(claims.length);
+  const shared = new Array<number>(claims.length);
   let [whole, saved] = [0, 0];
   for (let index = 0; index < claims.length; index++) {
     const octets = index === 0 ? 0 : claims.sharedOctets(index - 1, index);
@@ -135,12 +155,12 @@ function shortened(claims: AsciiClaims): Uint8Array {
   return names;
 }
 
-function expanded({ key, count, names }: Pick<Together, "key" | "count" | "names">): AsciiClaims {
+function expanded({ key, count, names, dates }: Listed): AsciiClaims {
   const { claims, octets: wholeOctets } = sizeOf(names);
   const areWhole = wholeOctets + 2 * claims === names.length;
   const octets = areWhole ? names : new Uint8Array(wholeOctets);
   const [source, target] = [viewOf(names), viewOf(octets)];
-  const places: Names = { from: listOf(claims), end: listOf(claims), hashes: listOf(claims) };
+  const places = namesOfLength(claims);
   for (let index = 0, at = 0, from = 0, end = 0; index < claims; index++) {
     const shared = names[at] as number;
     const rest = names[at + 1] as number;
@@ -158,7 +178,7 @@ function expanded({ key, count, names }: Pick<Together, "key" | "count" | "names
     places.hashes[index] = hash;
     at += 2 + rest;
   }
-  return new AsciiClaims([{ key, count }], octets, places);
+  return new AsciiClaims([{ key, count }], octets, places, dates && decodeDates(dates, claims));
 }
 
 /** How many names there are, and how many octets they have when they are whole. */
@@ -175,11 +195,6 @@ function sizeOf(names: Uint8Array): { readonly claims: number; readonly octets: 
   }
   checkNumber(claims);
   return { claims, octets };
-}
-
-/** A list that grows is copied several times. */
-function listOf(length: number): number[] {
-  return new Array<number>(length);
 }
 
 function checkNumber(claims: number): void {

@@ -12,7 +12,11 @@ import type { SequenceGroup } from "../../../src/oracle/rules/blocks.ts";
 import type { Received } from "../../../src/server/request.ts";
 
 /** `claims` must be ASCII. */
-export function asciiClaims(blocks: SequenceGroup, claims: readonly string[]): AsciiClaims {
+export function asciiClaims(
+  blocks: SequenceGroup,
+  claims: readonly string[],
+  dates?: readonly number[],
+): AsciiClaims {
   const names: Names = { from: [], end: [], hashes: [] };
   let text = "";
   for (const claim of claims) {
@@ -23,7 +27,7 @@ export function asciiClaims(blocks: SequenceGroup, claims: readonly string[]): A
   const octets = encodeUtf8(`-${text}`).subarray(1); // as a part of something larger
   for (const [index, from] of names.from.entries())
     names.hashes.push(hashOfAscii(viewOf(octets), from, names.end[index] ?? 0) ?? Number.NaN);
-  return new AsciiClaims(blocks, octets, names);
+  return new AsciiClaims(blocks, octets, names, dates);
 }
 
 /** As the generated code decodes them. */
@@ -34,7 +38,7 @@ export function inMessages(received: Received<unknown>): Received<unknown> {
   const messages = eachOf(asked).map(({ blocks, ...own }) => ({
     blocks,
     claim: own.type === "claim" ? own.name : "",
-    sinceMs: undefined,
+    sinceMs: own.type === "claim" && own.sinceMs !== undefined ? BigInt(own.sinceMs) : undefined,
     session:
       own.type === "session"
         ? { id: BigInt(own.id), serial: BigInt(own.serial), done: BigInt(own.done) }

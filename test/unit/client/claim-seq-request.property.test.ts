@@ -2,8 +2,10 @@ import fc from "fast-check";
 import { expect } from "vitest";
 import { encodeClaimSeq } from "../../../src/client/claim-seq-request.ts";
 import { ClaimSeqRequest } from "../../../src/gen/tsoracle/node/v1/node.ts";
+import { AsciiClaims } from "../../../src/oracle/rules/ascii-claims.ts";
 import { readClaimSeq } from "../../../src/server/claim-request.ts";
 import { strictly } from "../../../src/server/request.ts";
+import { toHex } from "../../support/decoding.ts";
 import { inMessages } from "../../support/oracle/ascii-claims.ts";
 import { property } from "../../support/property.ts";
 
@@ -45,5 +47,44 @@ property(
     );
     expect(inMessages(readClaimSeq(bytes))).toEqual(strictly(ClaimSeqRequest, 1)(bytes));
   }),
+  { runs: 500 },
+);
+
+const sinceMs = fc.oneof(fc.constantFrom(undefined, 2 ** 35 - 1, 2 ** 35, 2 ** 42 - 1, 2 ** 42), {
+  weight: 3,
+  arbitrary: fc.integer({ min: 2 ** 35, max: 2 ** 42 - 1 }),
+});
+const claim = fc.oneof(
+  { weight: 5, arbitrary: fc.string({ minLength: 1, maxLength: 3 }) },
+  fc.integer({ min: 105, max: 120 }).map((length) => "x".repeat(length)), // lengths of two octets
+);
+
+property(
+  "so are claims for one block, with and without dates, also where calls are joined",
+  fc.property(
+    fc.array(fc.array(fc.record({ claim, sinceMs }), { minLength: 1, maxLength: 4 }), {
+      maxLength: 3,
+    }),
+    (calls) => {
+      const blocks = [{ key: "k", count: 1 }];
+      const together = calls.flatMap((call) => {
+        const requests = call.map((each) => ({ ...each, blocks, session: undefined }));
+        const messages = requests.map(({ sinceMs, ...rest }) => ({
+          ...rest,
+          sinceMs: sinceMs === undefined ? undefined : BigInt(sinceMs),
+        }));
+        const bytes = encodeClaimSeq({ requests });
+        expect(toHex(bytes)).toBe(toHex(ClaimSeqRequest.encode({ requests: messages }).finish()));
+        const received = readClaimSeq(bytes);
+        expect(inMessages(received)).toEqual({ type: "read", request: { requests: messages } });
+        const asked =
+          received.type === "read" && "asked" in received.request && received.request.asked;
+        return asked instanceof AsciiClaims ? [asked] : [];
+      });
+      expect(AsciiClaims.joined(together)?.apart() ?? []).toEqual(
+        together.flatMap((each) => each.apart()),
+      );
+    },
+  ),
   { runs: 500 },
 );

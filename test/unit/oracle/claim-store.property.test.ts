@@ -1,5 +1,5 @@
 import fc from "fast-check";
-import { expect } from "vitest";
+import { expect, test } from "vitest";
 import type { Frozen } from "../../../src/base/frozen-views.ts";
 import { AllGranted, AllTaken } from "../../../src/oracle/rules/ascii-claims.ts";
 import type { Claim, ClaimChange } from "../../../src/oracle/rules/claim-state.ts";
@@ -71,7 +71,9 @@ property(
     let together = 0;
     const takeAll = (count: number): void => {
       const names = Array.from({ length: count }, () => `together-${together++}`);
-      const claims = asciiClaims([{ key: "k", count: 2 }], names);
+      // with dates, of which the first is `UNDATED`
+      const dates = count % 2 === 0 ? names.map((_, at) => at - 1) : undefined;
+      const claims = asciiClaims([{ key: "k", count: 2 }], names, dates);
       const taken = new AllTaken("k", claims, new AllGranted(7n, 2, count), 5);
       expect(store.hasNone("k", claims)).toBe(true);
       for (const [at, { key, name, claim }] of taken.apart().entries()) {
@@ -127,3 +129,12 @@ property(
     }
   }),
 );
+
+test("a claim that is recorded again with another date has that one", () => {
+  const store = new ClaimStore();
+  for (const sinceMs of [3, 4, undefined, 3]) {
+    const claim = { first: 7n, count: 1, atMs: 5, sinceMs };
+    store.set({ type: "claim", key: "k", name: "a", claim });
+    expect(store.get("k", "a")).toEqual(claim);
+  }
+});

@@ -3,6 +3,7 @@ import fc from "fast-check";
 import { expect } from "vitest";
 import { epoch } from "../../../src/base/epoch.ts";
 import { AsciiClaimsCommand } from "../../../src/oracle/rules/ascii-claims.ts";
+import { UNDATED } from "../../../src/oracle/rules/claim-dates.ts";
 import type { OracleCommand } from "../../../src/oracle/rules/command.ts";
 import { OracleMachine } from "../../../src/oracle/rules/machine.ts";
 import { asciiClaims } from "../../support/oracle/ascii-claims.ts";
@@ -21,18 +22,28 @@ const block = fc.record({
   key: fc.constantFrom("a", "a", "a", "b", "too long"),
   count: fc.constantFrom(1, 1, 1, 2, 11),
 });
+const HOUR_MS = 3_600_000;
+const NOW = 10 * HOUR_MS;
+/** Claims through this time were forgotten, where any were. */
+const FORGOTTEN_MS = 5 * HOUR_MS;
+/** The rules accept dates up to half an hour after the high water, `NOW + 1`. */
+const LATEST_MS = NOW + 1 + HOUR_MS / 2;
+const date = fc.constantFrom(undefined, FORGOTTEN_MS, FORGOTTEN_MS + 1, LATEST_MS, LATEST_MS + 1);
 /** Claims that a call brings: mostly for the same block, and new. */
 const call = fc
   .record({
     block,
     from: fc.nat({ max: 60 }),
     size: fc.integer({ min: 1, max: 30 }),
+    since: fc.constantFrom(undefined, NOW),
+    otherDate: fc.option(fc.record({ at: fc.nat({ max: 10 }), date }), { freq: 2 }),
     other: fc.option(fc.record({ at: fc.nat({ max: 30 }), block, name: fc.nat({ max: 60 }) })),
   })
-  .map(({ block, from, size, other }) =>
+  .map(({ block, from, size, other, since, otherDate }) =>
     Array.from({ length: size }, (_, index) => {
       const own = other?.at === index ? other : { block, name: from + index };
-      return { blocks: [own.block], name: own.name === 60 ? "" : `order-${own.name}` };
+      const sinceMs = otherDate?.at === index ? otherDate.date : since;
+      return { blocks: [own.block], name: own.name === 60 ? "" : `order-${own.name}`, sinceMs };
     }),
   );
 /** Calls that one commit holds. */
@@ -47,15 +58,17 @@ property(
     fc.array(commit, { minLength: 1, maxLength: 4 }),
     fc.oneof(fc.constant(1_000), fc.integer({ min: 8, max: 60 })),
     fc.bigInt({ min: 0n, max: 40n }),
-    (commits, maxClaims, left) => {
+    fc.constantFrom(0, HOUR_MS),
+    fc.constantFrom(0, FORGOTTEN_MS),
+    (commits, maxClaims, left, retentionMs, throughMs) => {
       const machines = [new OracleMachine(), new OracleMachine()] as const;
       const start = (machine: OracleMachine, commands: readonly OracleCommand[]) => {
         const transaction = machine.begin({ epoch: EPOCH });
         return { transaction, outcomes: commands.map((each) => transaction.apply(each)) };
       };
       const first = 2n ** 64n - 1n - left;
-      const settings = { maxClaims, retentionMs: 0, maxSessions: 1 };
-      const now = 1_000;
+      const settings = { maxClaims, retentionMs, maxSessions: 1 };
+      const now = NOW;
       for (const machine of machines)
         start(machine, [
           {
@@ -69,14 +82,17 @@ property(
           { type: "claim-settings", epoch: EPOCH, now, settings },
           { type: "sequence-init", key: "a", first: left > 30n ? 5n : first },
         ]).transaction.commit();
+      for (const { state } of machines) state.change({ type: "claims-forgotten", throughMs });
       for (const { calls, isAbandoned } of commits) {
         const [together, apart] = [true, false].map((isTogether, index) => {
           const under = { epoch: EPOCH, now };
           const commands = calls.map((requests): OracleCommand => {
             const [{ blocks }] = requests as [(typeof requests)[0]];
             const names = requests.map(({ name }) => name);
+            const isDated = requests.some(({ sinceMs }) => sinceMs !== undefined);
+            const dates = isDated ? requests.map(({ sinceMs }) => sinceMs ?? UNDATED) : undefined;
             return isTogether && requests.every((each) => isDeepStrictEqual(each.blocks, blocks))
-              ? new AsciiClaimsCommand(asciiClaims(blocks, names), under)
+              ? new AsciiClaimsCommand(asciiClaims(blocks, names, dates), under)
               : {
                   type: "claim-blocks",
                   ...under,

@@ -9,6 +9,7 @@ import {
   AllTaken,
   AsciiClaimsCommand,
 } from "../../../src/oracle/rules/ascii-claims.ts";
+import { DATE_MAX, UNDATED } from "../../../src/oracle/rules/claim-dates.ts";
 import { commandCodec, outcomeCodec } from "../../../src/oracle/rules/codec.ts";
 import { DEFAULT_LIMITS } from "../../../src/oracle/rules/limits.ts";
 import { OracleMachine } from "../../../src/oracle/rules/machine.ts";
@@ -19,8 +20,11 @@ import { at, snapshotOf } from "../../support/oracle/oracle-life.ts";
 import { property } from "../../support/property.ts";
 
 const UNDER = { epoch: epoch(1n), now: 5 };
-const commandOf = (names: readonly string[], block = { key: "k", count: 2 }): AsciiClaimsCommand =>
-  new AsciiClaimsCommand(asciiClaims([block], names), UNDER);
+const commandOf = (
+  names: readonly string[],
+  block = { key: "k", count: 2 },
+  dates?: readonly number[],
+): AsciiClaimsCommand => new AsciiClaimsCommand(asciiClaims([block], names, dates), UNDER);
 
 /** Members of different releases exchange these: changing one changes the format. */
 const HEAD = "9204920f9592d30000000000000000d3000000000000000105c4016b02";
@@ -53,6 +57,34 @@ test("the bytes of a command and an outcome in format 4", () => {
   });
 });
 
+const DATES = [0x01_02_03_04_05_05, UNDATED];
+const DATED_NAMES = "c40700036f2d310200c40c060504030201000000000000";
+const DATED_COMMAND = `${HEAD.replace("9204920f95", "9205921096")}${DATED_NAMES}`;
+const DATED_CHANGE = `920592019191921196c4016bd300000000000000070205${DATED_NAMES}`;
+
+test("the bytes of a command and a commit in format 5", () => {
+  const asked = commandOf(["o-1", "o-"], undefined, DATES);
+  expect(toHex(commandCodec.encode(asked))).toBe(DATED_COMMAND);
+  expect(commandCodec.decode(fromHex(DATED_COMMAND))).toMatchObject(asked.apart());
+  const taken = new AllTaken("k", asked.claims, new AllGranted(7n, 2, 2), 5);
+  expect(frameOf({ opens: 1 }, [taken]).ops.map(toHex)).toEqual([DATED_CHANGE]);
+  expect(replayed(fromHex(DATED_CHANGE)).filter(({ type }) => type === "claim")).toMatchObject([
+    { name: "o-1", claim: { first: 7n, count: 2, atMs: 5, sinceMs: DATES[0] } },
+    { name: "o-", claim: expect.not.objectContaining({ sinceMs: expect.anything() }) },
+  ]);
+  expect(() => replayed(fromHex(DATED_CHANGE.replace("9205", "9204")))).toThrow("is malformed");
+});
+
+test("there is a date for each name, up to the year 10889", () => {
+  const oneDate = DATED_COMMAND.replace("c40c060504030201", "c406");
+  expect(() => commandCodec.decode(fromHex(oneDate))).toThrow("an oracle command is malformed");
+  const encode = (date: number) => commandCodec.encode(commandOf(["a"], undefined, [date]));
+  expect(commandCodec.decode(encode(DATE_MAX))).toMatchObject({
+    requests: [{ sinceMs: DATE_MAX }],
+  });
+  expect(() => encode(DATE_MAX + 1)).toThrow(`date ${DATE_MAX + 1} outside [0, ${DATE_MAX}]`);
+});
+
 test("names that hardly begin alike are written whole", () => {
   const asked = commandOf(["abcdefghij", "a123456789"]);
   const names = ["000a6162636465666768696a", "000a61313233343536373839"];
@@ -67,6 +99,11 @@ const name = fc
     fc.oneof(fc.string({ unit: "binary-ascii", maxLength: 20 }), fc.constantFrom("", "\0", "1")),
   )
   .map(([length, rest]) => "order-0123".repeat(24).slice(0, length) + rest);
+const date = fc.oneof(
+  fc.constantFrom(UNDATED, 0),
+  fc.nat({ max: 99 }),
+  fc.integer({ min: 0, max: DATE_MAX }),
+);
 const command = fc
   .record({
     key: fc.constantFrom("k", "k", "é", "x".repeat(300), ""),
@@ -74,8 +111,11 @@ const command = fc
     names: fc
       .constantFrom(name, name, fc.uuid())
       .chain((each) => fc.array(each, { minLength: 1, maxLength: 40 })),
+    dates: fc.option(fc.array(date, { minLength: 1, maxLength: 3 }), { nil: undefined, freq: 2 }),
   })
-  .map(({ key, count, names }) => commandOf(names, { key, count }));
+  .map(({ key, count, names, dates }) =>
+    commandOf(names, { key, count }, dates && names.map((_, at) => dates[at % dates.length] ?? 0)),
+  );
 
 property(
   "claims that came together are decoded as they were, with the hashes of their names",
@@ -88,7 +128,7 @@ property(
 );
 
 property(
-  "a log has the same answers and the same state, whichever of its commands have format 4",
+  "a log has the same answers and the same state, whichever of its commands have format 4 or 5",
   fc.property(fc.array(fc.tuple(command, fc.boolean()), { maxLength: 8 }), (steps) => {
     const [short, plain] = [ledMachine(), ledMachine()];
     const answersOf = (machine: OracleMachine, bytes: Uint8Array) => {
@@ -118,6 +158,7 @@ function ledMachine(): OracleMachine {
 
 test("bytes that are truncated or have a flipped bit are refused, or decode to the same type", () => {
   for (const bytes of damaged(fromHex(COMMAND))) checkDecoder(commandCodec, bytes);
+  for (const bytes of damaged(fromHex(DATED_COMMAND))) checkDecoder(commandCodec, bytes);
   for (const bytes of damaged(fromHex(OUTCOME))) checkDecoder(outcomeCodec, bytes);
 });
 

@@ -102,8 +102,8 @@ test("each node reports which formats the others read", async () => {
         .peers.every(({ formats }) => formats !== undefined),
     ),
   );
-  expect(reported(1)).toEqual([[2, [1, 2, 3, 4]], [3, [1]], 1]);
-  expect(reported(2)).toEqual([[1, [1, 2, 3, 4]], [3, [1]], 1]);
+  expect(reported(1)).toEqual([[2, [1, 2, 3, 4, 5]], [3, [1]], 1]);
+  expect(reported(2)).toEqual([[1, [1, 2, 3, 4, 5]], [3, [1]], 1]);
 });
 
 test("a driver on a channel names the members, and applies no command that one cannot read", async () => {
@@ -145,7 +145,8 @@ test("a driver on a channel names the members, and applies no command that one c
   expect(driver.view().limits).toEqual(limits);
 });
 
-test("claims that came together are granted in format 3 until every member reads format 4", async () => {
+test.each([4, 5])("claims that came together have format 3 until all read %i", async (format) => {
+  const all = [1, 2, 3, 4, 5];
   const machines = new Map<number, OracleMachine>();
   const start = (id: number, formats: readonly number[]) => {
     const oracle = new OracleMachine();
@@ -154,7 +155,7 @@ test("claims that came together are granted in format 3 until every member reads
     const transport = transportOfOld(id, formats);
     return world.start(id, { machine: envelope({ oracle }), transport, core });
   };
-  for (const id of world.ids) await start(id, id === 3 ? [1, 2, 3] : [1, 2, 3, 4]);
+  for (const id of world.ids) await start(id, id === 3 ? all.slice(0, format - 1) : all);
   const { node } = await world.leader();
   await world.until("all have been heard", () => node.notReading(3).length === 0);
   const machine = machines.get(node.node) ?? expect.fail("each node has an oracle");
@@ -165,19 +166,23 @@ test("claims that came together are granted in format 3 until every member reads
   const settings = { maxClaims: 10, retentionMs: 0, maxSessions: 10 };
   await driver.submit({ type: "claim-settings", ...under, settings });
   const take = async (...names: readonly string[]) => {
-    const claims = asciiClaims([{ key: "page", count: 1 }], names);
+    const claims = asciiClaims(
+      [{ key: "page", count: 1 }],
+      names,
+      format === 5 ? names.map(() => 9) : undefined,
+    );
     const submitted = await driver.submit(new AsciiClaimsCommand(claims, under));
     if (submitted.type !== "applied" || submitted.outcome.type !== "claimed") return submitted;
     const { outcome } = submitted;
     const starts = outcome.answers.flatMap((answer) => ("starts" in answer ? answer.starts : []));
-    return { format: outcome instanceof AllGranted ? 4 : 3, starts };
+    return { format: outcome instanceof AllGranted ? format : 3, starts };
   };
   await take("a");
   expect(await take("b", "c")).toEqual({ format: 3, starts: [1n, 2n] });
 
   world.crash(3);
-  await start(3, [1, 2, 3, 4]);
-  await world.until("all read it", () => node.notReading(4).length === 0);
-  expect(await take("d", "e")).toEqual({ format: 4, starts: [3n, 4n] });
+  await start(3, all);
+  await world.until("all read it", () => node.notReading(format).length === 0);
+  expect(await take("d", "e")).toEqual({ format, starts: [3n, 4n] });
   expect(await take("c", "e", "f")).toMatchObject({ starts: [2n, 4n, 5n] });
 });

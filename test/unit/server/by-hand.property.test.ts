@@ -81,12 +81,20 @@ const sameBlock = [0x0a, 1, 0x6b, 0x10, 1];
 const claimSeq = fc
   .array(
     fc.tuple(
-      fc.oneof(fc.constant(sameBlock), damaged(fc.constant(sameBlock)), getSeq),
+      fc.oneof(
+        { weight: 6, arbitrary: fc.constant(sameBlock) },
+        damaged(fc.constant(sameBlock)),
+        getSeq,
+      ),
       fc.oneof(
         fc.string({ maxLength: 20 }).map((claim) => [...encodeUtf8(claim)]),
         text,
       ),
-      fc.constantFrom([], [], [], [0x18, 5]),
+      fc.oneof(
+        fc.constantFrom([], [], [0x18], [0x18, 5], [0x18, 0x80, 0], [0x18, 5, 0x18, 6]),
+        fc.integer({ min: 0, max: 9 }).map((more) => [0x18, ...Array(more).fill(0xff), 0x3f]),
+        fc.constant([0x18, 0xfe, ...Array(5).fill(0xff), 0x3f]), // `DATE_MAX`
+      ),
     ),
     { maxLength: 5 },
   )

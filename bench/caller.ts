@@ -17,7 +17,7 @@ import { type Caller, type Load, runCaller } from "./sides.ts";
 /** Each has its own connection. */
 const CLIENTS = 8;
 /** As many as a server of the benchmark keeps. */
-const RANDOM_CLAIMS = 10_000_000;
+const CLAIMS_MAX = 10_000_000;
 
 const [side = "", address = ""] = process.argv.slice(2);
 const caller = callerOf(side);
@@ -48,17 +48,21 @@ function callerOf(name: string): Caller {
       );
     }
     case "claimed":
+    case "dated":
     case "random": {
       const client = OracleClient.connect(address.split(","));
       // no other process of the benchmark has the same
       const run = `${process.pid}-${Date.now()}`;
       let orders = 0;
       // as long as a UUID, and made beforehand: `randomUUID()` takes as long as a claim does
-      const digits = name === "random" ? randomBytes(RANDOM_CLAIMS / 2).toString("hex") : "";
+      const digits = name === "claimed" ? "" : randomBytes(CLAIMS_MAX / 2).toString("hex");
       const claim = (order: number): string =>
-        name === "random" ? digits.slice(order, order + 36) : `order-${run}-${order}`;
+        name === "claimed" ? `order-${run}-${order}` : digits.slice(order, order + 36);
+      let since = Date.now() - CLAIMS_MAX; // each has its own
+      const options = (order: number) =>
+        name === "dated" ? { claim: claim(order), since: since++ } : { claim: claim(order) };
       return new AwaitingCaller(
-        async () => (await client.getSeq("k", 1, { claim: claim(orders++) })).start,
+        async () => (await client.getSeq("k", 1, options(orders++))).start,
         () => client.close(),
       );
     }

@@ -10,13 +10,13 @@ import { servedBy, startOracleCluster, startSingleOracle } from "./oracle-nodes.
 import { type Bench, type Place, runBenches } from "./rounds.ts";
 import { remoteSide, type Side } from "./sides.ts";
 
-type Caller = "shared" | "claimed" | "random";
+type Caller = "shared" | "claimed" | "random" | "dated";
 type SideName = Caller | `cluster-${Caller}`;
 
 const aim = { figure: "perSecond", atLeast: 0.7 } as const;
-/** `claimed`: claims end in a counter. `random`: they have nothing in common. */
+/** `claimed` end in a counter. `random` have nothing in common, and `dated` a `since`, too. */
 const bench = (prefix: "" | "cluster-", caller: Caller, callers: number): Bench<SideName> => ({
-  name: `${prefix}${caller === "random" ? "random" : "claims"}-${callers}`,
+  name: `${prefix}${caller === "claimed" ? "claims" : caller}-${callers}`,
   parts: [
     { side: `${prefix}shared`, callers },
     { side: `${prefix}${caller}`, callers },
@@ -31,6 +31,7 @@ await runBenches(
   (["", "cluster-"] as const).flatMap((prefix) => [
     ...[1, 64, 256].map((callers) => bench(prefix, "claimed", callers)),
     bench(prefix, "random", 256),
+    bench(prefix, "dated", 256),
   ]),
   openSide,
 );

@@ -169,12 +169,19 @@ test("a node whose limits were raised and whose address was changed, of commit 2
   expect(node.status().members).toMatchObject([{ id: 1, address: "127.0.0.1:37439" }]);
 });
 
-test.each(["single", "node"])("claims that came together, of commit 5bd963d: %s", async (name) => {
-  const directory = unpacked(name, join(FIXTURES, "5bd963d"));
+const SINCE_MS = 1_798_156_800_000;
+
+test.each([
+  { commit: "5bd963d", name: "single", dates: [] },
+  { commit: "5bd963d", name: "node", port: 45647, dates: [] },
+  { commit: "2674743", name: "single", dates: [SINCE_MS, SINCE_MS + 2] },
+  { commit: "2674743", name: "node", port: 44079, dates: [SINCE_MS, SINCE_MS + 2] },
+])("claims that came together, of commit $commit: $name", async ({ commit, name, port, dates }) => {
+  const directory = unpacked(name, join(FIXTURES, commit));
   const driver =
-    name === "single"
+    port === undefined
       ? await fileDriver({ directory, create: false })
-      : await driverOfLoneNode(directory, "1=127.0.0.1:45647");
+      : await driverOfLoneNode(directory, `1=127.0.0.1:${port}`);
   cleanups.push(() => driver.close());
   const client = OracleClient.connect(await endpointOf(driver), { deadlineMs: 60_000 });
   cleanups.push(() => client.close());
@@ -182,6 +189,8 @@ test.each(["single", "node"])("claims that came together, of commit 5bd963d: %s"
   for (const claim of ["order-1", "order-100", "order-99", "first", "order-10"])
     starts.push((await client.getSeq("invoices", 2, { claim })).start);
   expect(starts).toEqual([6n, 4n, 2n, 0n, 8n]);
+  const kept = [...(driver.view().claims?.claims() ?? [])];
+  expect(kept.flatMap(({ sinceMs }) => sinceMs ?? [])).toEqual(dates);
 });
 
 async function driverOfLoneNode(directory: string, peers: string): Promise<ConsensusDriver> {

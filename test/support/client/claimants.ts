@@ -80,13 +80,14 @@ export class Claimants {
     }
   }
 
-  /** New claims that travel together, until each has its number. */
+  /** New claims that travel together, at times with a date, until each has its number. */
   async #takeMany(): Promise<void> {
     const { endpoints, key, random } = this.#options;
     let names = Array.from({ length: 8 + random.below(24) }, () => `order ${++this.#names}`);
+    const since = random.chance(0.5) ? Date.now() - 60_000 : undefined;
     while (names.length > 0) {
       const client = OracleClient.connect(endpoints(), { deadlineMs: 1_000 });
-      const calls = names.map((claim) => client.getSeq(key, 1, { claim }));
+      const calls = names.map((claim) => client.getSeq(key, 1, { claim, since }));
       const ended = await Promise.allSettled(calls);
       await client.close();
       const lost: string[] = [];

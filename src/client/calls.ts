@@ -143,7 +143,8 @@ class Call {
         this.#abandon(() => this.#search.timeoutError(givenMs), `no answer within ${givenMs} ms`),
       ),
     );
-    if (signal !== undefined)
+    if (signal?.aborted === true) this.#stopReason = () => signal.reason;
+    else if (signal !== undefined)
       this.#releases.push(
         aborts.on(signal, () => this.#abandon(() => signal.reason, "aborted by the caller")),
       );

@@ -13,8 +13,10 @@ import type { Reading } from "./answers.ts";
 import { type BlockRequest, checkWellFormed } from "./arguments.ts";
 import type { Calls } from "./calls.ts";
 import { type AskedBlocks, inCalls } from "./claim-seq-request.ts";
-import type { CallLimits } from "./limits.ts";
+import { FirstAttempts } from "./first-attempts.ts";
+import { type CallLimits, limitsLeft } from "./limits.ts";
 import type { SequenceBlock } from "./results.ts";
+import type { RetryContext } from "./retry.ts";
 
 /** Options of calls for values of sequences. */
 export interface ClaimOptions {
@@ -48,12 +50,17 @@ export type Settle = { readonly reject: (reason: unknown) => void } & (
 type Caller = AskedBlocks & Settle;
 
 export class ClaimedBlocks {
+  readonly #context: RetryContext;
   readonly #calls: Calls;
+  /** For callers with limits of their own. */
+  readonly #firstAttempts: FirstAttempts;
   readonly #defaults: CallLimits;
   /** Callers without limits of their own, that arrive before the next `process.nextTick`. */
   #arrivals: Caller[] = [];
 
-  constructor(calls: Calls, defaults: CallLimits) {
+  constructor(context: RetryContext, calls: Calls, defaults: CallLimits) {
+    this.#context = context;
+    this.#firstAttempts = new FirstAttempts(context);
     this.#calls = calls;
     this.#defaults = defaults;
   }
@@ -74,9 +81,34 @@ export class ClaimedBlocks {
     const caller = { blocks, claim, sinceMs, session: undefined, wants, resolve, reject } as Caller;
     const hasOwnLimits =
       limits.signal !== undefined || limits.deadlineMs !== this.#defaults.deadlineMs;
-    if (hasOwnLimits) return void this.#ask([caller], limits);
+    if (hasOwnLimits) return void this.#askWithin(limits, caller);
     if (this.#arrivals.length === 0) process.nextTick(() => this.#askAll());
     this.#arrivals.push(caller);
+  }
+
+  close(error: OracleError): void {
+    this.#firstAttempts.close(error);
+  }
+
+  async #askWithin(limits: CallLimits, caller: Caller): Promise<void> {
+    const { timers } = this.#context;
+    const endsAt = timers.now() + limits.deadlineMs;
+    let uncertainty: string | undefined;
+    try {
+      const first = await this.#firstAttempts.ask(caller, limits);
+      if (first.type === "answer") {
+        const reading = readAnswers([caller], first.response);
+        if (reading.type === "value") {
+          this.#calls.leave();
+          return answerAll([caller], reading.value);
+        }
+        uncertainty = reading.type === "malformed" ? reading.detail : undefined;
+      } else uncertainty = first.uncertainty;
+    } catch (error) {
+      this.#calls.leave();
+      return caller.reject(error);
+    }
+    await this.#ask([caller], limitsLeft(limits, endsAt - timers.now()), uncertainty);
   }
 
   #askAll(): void {
@@ -85,14 +117,15 @@ export class ClaimedBlocks {
     for (const call of inCalls(callers)) void this.#ask(call, this.#defaults);
   }
 
-  /** Settles all callers. */
-  async #ask(callers: readonly Caller[], limits: CallLimits): Promise<void> {
+  /** Settles all callers. `uncertainty`: why an earlier attempt may have been applied. */
+  async #ask(callers: readonly Caller[], limits: CallLimits, uncertainty?: string): Promise<void> {
     try {
       const read = (answer: ClaimSeqResponse) => readAnswers(callers, answer);
       const call = { requests: callers };
-      const { answers, epoch } = await this.#calls.run("claimSeq", call, limits, read);
-      for (let at = 0; at < callers.length; at++)
-        answer(callers[at] as Caller, answers[at] as ClaimedAnswer, epoch);
+      answerAll(
+        callers,
+        await this.#calls.run("claimSeq", call, limits, read, undefined, uncertainty),
+      );
     } catch (error) {
       for (const { reject } of callers) reject(error);
     } finally {
@@ -142,6 +175,11 @@ function readAnswers(
   return answers.length === requests.length && isWhole
     ? { type: "value", value: { answers, epoch }, epoch }
     : { type: "malformed", detail: "answered other claims than those that were asked" };
+}
+
+function answerAll(callers: readonly Caller[], { answers, epoch }: Answers): void {
+  for (let at = 0; at < callers.length; at++)
+    answer(callers[at] as Caller, answers[at] as ClaimedAnswer, epoch);
 }
 
 function answer(caller: Caller, { starts, refusal }: ClaimedAnswer, epoch: Epoch): void {

@@ -1,6 +1,6 @@
 /**
- * The first attempt of requests in a session. Those of one turn of the event loop travel together,
- * whatever deadlines and signals their callers have. One that gets no answer goes on alone.
+ * The first attempt of requests that can be repeated. Those of one turn of the event loop travel
+ * together, whatever deadlines and signals their callers have. One without an answer goes on alone.
  */
 import { epochFromParts } from "../base/epoch.ts";
 import { OracleError } from "../base/errors.ts";
@@ -54,8 +54,9 @@ export class FirstAttempts {
   }
 
   #sendAll(): void {
-    const arrivals = this.#arrivals;
+    const arrivals = this.#arrivals.filter(isAwaited);
     this.#arrivals = [];
+    if (arrivals.length === 0) return;
     const { leaders, timers, transport } = this.#context;
     const leader = leaders.leader(timers.now())?.endpoint;
     const isReady = leader !== undefined && transport.isReady(leader, { isProven: true });
@@ -73,6 +74,13 @@ export class FirstAttempts {
       running.onReply(reply);
     });
   }
+}
+
+/** Ends a call that was aborted while it waited for the others. */
+function isAwaited({ limits: { signal }, reject }: Caller): boolean {
+  if (signal?.aborted !== true) return true;
+  reject(signal.reason);
+  return false;
 }
 
 class SharedAttempt {

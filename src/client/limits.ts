@@ -19,6 +19,14 @@ export interface CallLimits {
   readonly signal: AbortSignal | undefined;
 }
 
+/** What remains of `limits` with `leftMs` to go. */
+export function limitsLeft(
+  { signal, deadlineMs, givenMs = deadlineMs }: CallLimits,
+  leftMs: number,
+): CallLimits {
+  return { deadlineMs: Math.max(1, Math.round(leftMs)), givenMs, signal };
+}
+
 /**
  * Fills in defaults.
  * @throws OracleError TSO_INVALID_ARGUMENT where `deadlineMs` is out of range.

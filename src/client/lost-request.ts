@@ -48,7 +48,8 @@ export function readLostRequest(text: unknown): LostRequest | undefined {
       blocks: blocks.map(([key, count]) => ({ key, count })),
       ...(skip !== undefined && count !== undefined && { part: { skip, count } }),
     };
-    if (textOf(request) === trimmed) return request;
+    const areWhole = [session, serial].every((each) => Number.isSafeInteger(each) && each > 0);
+    if (areWhole && textOf(request) === trimmed) return request;
   } catch {
     // refused below
   }

@@ -68,9 +68,9 @@ export class OracleClient implements AsyncDisposable {
     this.#timestamps = new TimestampQueue(this.#retry, { queueMax, deadlineMs });
     this.#calls = new Calls(this.#retry, callsMax);
     this.#sequences = new Sequences({
+      context: this.#retry,
       calls: this.#calls,
       sessions: new Sessions(this.#retry, this.#calls, world.random),
-      timers: world.timers,
       defaults: this.#defaults,
     });
   }

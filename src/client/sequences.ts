@@ -13,6 +13,7 @@ import {
 import { type CallLimits, type CallOptions, callLimits } from "./limits.ts";
 import { readLostRequest } from "./lost-request.ts";
 import type { SequenceBlock } from "./results.ts";
+import type { RetryContext } from "./retry.ts";
 import type { Sessions } from "./sessions.ts";
 import { captureSettlers, latestReject, latestResolve } from "./settlers.ts";
 import { SharedBlocks } from "./shared-blocks.ts";
@@ -22,9 +23,9 @@ import type { ClientTimers } from "./timers.ts";
 export interface SequenceOptions extends CallOptions, ClaimOptions {}
 
 export interface SequencesParts {
+  readonly context: RetryContext;
   readonly calls: Calls;
   readonly sessions: Sessions;
-  readonly timers: ClientTimers;
   /** Of calls without limits of their own. */
   readonly defaults: CallLimits;
 }
@@ -40,12 +41,13 @@ export class Sequences {
   /** They were checked. */
   #latestBlocks: BlockRequest[] = [];
 
-  constructor({ calls, sessions, timers, defaults }: SequencesParts) {
+  constructor({ context, calls, sessions, defaults }: SequencesParts) {
+    const { timers } = context;
     this.#calls = calls;
     this.#sessions = sessions;
     this.#timers = timers;
     this.#defaults = defaults;
-    this.#claims = new ClaimedBlocks(calls, defaults);
+    this.#claims = new ClaimedBlocks(context, calls, defaults);
     this.#blocks = new SharedBlocks({
       timers,
       deadlineMs: defaults.deadlineMs,
@@ -119,6 +121,7 @@ export class Sequences {
   }
 
   async close(error: OracleError): Promise<void> {
+    this.#claims.close(error);
     await this.#sessions.close(error);
   }
 

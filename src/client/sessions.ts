@@ -11,7 +11,7 @@ import { attempt } from "./attempt.ts";
 import type { Calls } from "./calls.ts";
 import type { AskedBlocks } from "./claim-seq-request.ts";
 import { FirstAttempts } from "./first-attempts.ts";
-import type { CallLimits } from "./limits.ts";
+import { type CallLimits, limitsLeft } from "./limits.ts";
 import { type LostRequest, wantedBlocks, withClaim } from "./lost-request.ts";
 import type { SequenceBlock } from "./results.ts";
 import type { RetryContext } from "./retry.ts";
@@ -165,9 +165,8 @@ export class Sessions {
     stop();
   }
 
-  #left({ signal, deadlineMs, givenMs = deadlineMs }: CallLimits, endsAt: number): CallLimits {
-    const leftMs = Math.max(1, Math.round(endsAt - this.#context.timers.now()));
-    return { deadlineMs: leftMs, givenMs, signal };
+  #left(limits: CallLimits, endsAt: number): CallLimits {
+    return limitsLeft(limits, endsAt - this.#context.timers.now());
   }
 
   #current(): Session | undefined {

@@ -10,7 +10,7 @@ import { ScriptedWorld } from "../../support/client/client-world.ts";
 const ENTRY_BYTES = 1_048_576;
 
 /** A node that grants every claim, and the requests that it got. */
-function createWorld() {
+function createWorld(options = {}) {
   const world = new ScriptedWorld({ nodes: ["a:1"], script: [], random: () => 0.5 });
   world.lead("a:1");
   const requests: ClaimSeqRequest[] = [];
@@ -26,7 +26,7 @@ function createWorld() {
     return world.at(world.now + 1, () => done({ type: "answer", value }));
   };
   world.transport.send = send;
-  return { world, requests, client: OracleClient.inWorld(["a:1"], {}, world) };
+  return { world, requests, client: OracleClient.inWorld(["a:1"], options, world) };
 }
 
 test("calls of one turn share as few requests as a log can take", async () => {
@@ -72,4 +72,52 @@ test("each call ends in its own time, whatever the nodes do", async () => {
     ["usual", "TSO_OUTCOME_UNKNOWN", 10_000],
     ["closed", "TSO_CLOSED", 20_000],
   ]);
+});
+
+test("calls with deadlines and signals of their own share a request, and end one by one", async () => {
+  const { world, requests, client } = createWorld();
+  const first = client.getSeq("a", 1, { claim: "finds the leader" });
+  await world.run(100);
+  await first;
+  const [early, late] = [new AbortController(), new AbortController()];
+  const limits = [
+    { deadlineMs: 50 },
+    { signal: early.signal },
+    { signal: late.signal },
+    { deadlineMs: 60_000 },
+  ];
+  const ended = Promise.allSettled(
+    limits.map((own, index) => client.getSeq("a", 1, { claim: `${index}`, ...own })),
+  );
+  early.abort("before it was sent");
+  await world.run(100);
+  late.abort("after it was sent");
+  await world.run(200);
+  expect(requests.at(-1)?.requests.map(({ claim }) => claim)).toEqual(["0", "2", "3"]);
+  expect(await ended).toMatchObject([
+    { value: { start: 7n } },
+    { reason: "before it was sent" },
+    { reason: { code: "TSO_OUTCOME_UNKNOWN", cause: "after it was sent" } },
+    { value: { start: 7n } },
+  ]);
+});
+
+test("a shared request that is lost leaves each outcome unknown, and room for further calls", async () => {
+  const { world, client } = createWorld({ callsMax: 2 });
+  const ask = (claim: string) => client.getSeq("a", 1, { claim, deadlineMs: 500 });
+  for (let round = 0; round < 3; round++) {
+    const answered = Promise.all([ask("a"), ask("b")]);
+    await world.run(world.now + 100);
+    await answered;
+  }
+  let sent = false;
+  world.transport.send = (_, __, ___, done) => {
+    const lost = { type: "lost", sent: !sent, reason: "transport", details: "reset" } as const;
+    sent = true; // only the shared one reaches the node
+    return world.at(world.now + 1, () => done(lost));
+  };
+  const ended = Promise.allSettled([ask("c"), ask("d")]);
+  await world.run(world.now + 1_000);
+  const unknown = { reason: { code: "TSO_OUTCOME_UNKNOWN" } };
+  expect(await ended).toMatchObject([unknown, unknown]);
 });

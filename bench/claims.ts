@@ -10,22 +10,27 @@ import { servedBy, startOracleCluster, startSingleOracle } from "./oracle-nodes.
 import { type Bench, type Place, runBenches } from "./rounds.ts";
 import { remoteSide, type Side } from "./sides.ts";
 
-type Caller = "shared" | "claimed" | "random" | "dated";
-type SideName = Caller | `cluster-${Caller}`;
+/** `claimed` end in a counter. `random` have nothing in common, and `dated` a `since`, too. */
+type Kind = "claimed" | "random" | "dated";
+type Prefix = "" | "cluster-";
+/** `plain`: calls without claims to the same server. */
+type SideName = `${Prefix}${Kind}${"" | "-plain"}`;
 
 const aim = { figure: "perSecond", atLeast: 0.7 } as const;
-/** `claimed` end in a counter. `random` have nothing in common, and `dated` a `since`, too. */
-const bench = (prefix: "" | "cluster-", caller: Caller, callers: number): Bench<SideName> => ({
-  name: `${prefix}${caller === "claimed" ? "claims" : caller}-${callers}`,
+/** Most code runs once for all callers of a turn, so V8 takes seconds to compile it. */
+const warmSeconds = 5;
+
+const bench = (prefix: Prefix, kind: Kind, callers: number): Bench<SideName> => ({
+  name: `${prefix}${kind === "claimed" ? "claims" : kind}-${callers}`,
   parts: [
-    { side: `${prefix}shared`, callers },
-    { side: `${prefix}${caller}`, callers },
+    { side: `${prefix}${kind}-plain`, callers },
+    { side: `${prefix}${kind}`, callers },
   ],
-  ...(callers > 1 && { aim }),
+  ...(callers > 1 && { aim, warmSeconds }),
 });
 
 /** Both sides ask the same servers, because only one of them is measured at a time. */
-const servers = new Map<typeof startSingleOracle, Promise<BenchCluster>>();
+const servers = new Map<string, Promise<BenchCluster>>();
 
 await runBenches(
   (["", "cluster-"] as const).flatMap((prefix) => [
@@ -37,9 +42,10 @@ await runBenches(
 );
 
 async function openSide(side: SideName, place: Place): Promise<Side> {
-  const caller = side.replace("cluster-", "");
-  const start = side.startsWith("cluster-") ? startOracleCluster : startSingleOracle;
-  const server = servers.get(start) ?? start({ ...place, flags: ["--claims-max", "10000000"] });
-  servers.set(start, server);
+  const name = side.replace("-plain", "");
+  const caller = side === name ? name.replace("cluster-", "") : "shared";
+  const start = name.startsWith("cluster-") ? startOracleCluster : startSingleOracle;
+  const server = servers.get(name) ?? start({ ...place, flags: ["--claims-max", "10000000"] });
+  servers.set(name, server);
   return remoteSide("numbers", { ...servedBy(await server), profile: place.profile }, caller);
 }

@@ -22,6 +22,8 @@ export interface Bench<SideName extends string> {
   readonly name: string;
   /** The baseline first, then the side that is compared with it. */
   readonly parts: readonly [Part<SideName>] | readonly [Part<SideName>, Part<SideName>];
+  /** Load on each part before the first round, where its code runs too rarely to be warm, s. */
+  readonly warmSeconds?: number;
   /** The target for the ratio of the second part to the first. */
   readonly aim?:
     | { readonly figure: Figure; readonly atMost: number }
@@ -115,10 +117,13 @@ export async function runBenches<SideName extends string>(
 
 /** Measures each part once per round, in turn. */
 async function measureRounds<SideName extends string>(
-  { name, parts }: Bench<SideName>,
+  { name, parts, warmSeconds = 0 }: Bench<SideName>,
   sides: ReadonlyMap<SideName, Side>,
   { seconds, rounds, quiet }: Settings,
 ): Promise<Measurement[][]> {
+  if (warmSeconds > 0)
+    for (const { side, callers } of parts)
+      await sideOf(sides, side).measure({ callers, seconds: warmSeconds });
   const measured: Measurement[][] = [];
   while (measured.length < rounds) {
     if (quiet) await quietMachine();

@@ -1,5 +1,8 @@
 /** For what is encoded and decoded by hand. */
 
+/** Of a varint that is a safe integer whatever its octets are. */
+const VARINT_OCTETS_MAX = 7;
+
 /** A copy with room until `end`, and as much again. */
 export function enlarged(octets: Uint8Array<ArrayBuffer>, end: number): Uint8Array<ArrayBuffer> {
   const larger = new Uint8Array(2 * end);
@@ -33,6 +36,20 @@ export function putVarint(octets: Uint8Array, at: number, number: number): numbe
   for (; last >= 0x80; last >>= 7) octets[end++] = last | 0x80;
   octets[end++] = last;
   return end;
+}
+
+/** The varint in exactly these octets; -1 where they are none, or a large one. */
+export function varintAt(octets: Uint8Array, from: number, length: number): number {
+  if (length < 1 || length > VARINT_OCTETS_MAX) return -1;
+  const last = from + length - 1;
+  let number = octets[last] ?? 0x80;
+  if (number >= 0x80) return -1;
+  for (let at = last - 1; at >= from; at--) {
+    const octet = octets[at] ?? 0;
+    if (octet < 0x80) return -1;
+    number = number * 0x80 + (octet - 0x80);
+  }
+  return number;
 }
 
 export function viewOf({ buffer, byteOffset, byteLength }: Uint8Array): DataView {

@@ -2,13 +2,11 @@
  * Answers of `ClaimSeq`. The usual ones are not decoded by the generated code: a call may have a
  * thousand.
  */
-import { hasAt } from "../base/octets.ts";
+import { hasAt, varintAt } from "../base/octets.ts";
 import { type ClaimedAnswer, ClaimSeqResponse } from "../gen/tsoracle/node/v1/node.ts";
 
 /** Field tags. */
 const TAG = { answer: 0x0a, starts: 0x0a };
-/** Of a number that is a safe integer whatever its octets are. */
-const NUMBER_OCTETS_MAX = 7;
 
 /** What followed the answers in the last message. */
 let latest: { readonly octets: Uint8Array; readonly rest: ClaimSeqResponse } | undefined;
@@ -20,7 +18,7 @@ export function decodeClaimSeq(octets: Uint8Array): ClaimSeqResponse {
   while (octets[at] === TAG.answer) {
     const from = at + 4;
     const length = octets[at + 3] ?? 0;
-    const start = numberAt(octets, from, length);
+    const start = varintAt(octets, from, length);
     // one granted block, and nothing else
     if (start < 0 || octets[at + 1] !== length + 2 || octets[at + 2] !== TAG.starts)
       return ClaimSeqResponse.decode(octets);
@@ -40,18 +38,4 @@ function restOf(octets: Uint8Array, at: number): ClaimSeqResponse {
     latest = { octets: own, rest: ClaimSeqResponse.decode(own) };
   }
   return latest.rest;
-}
-
-/** The number in exactly these octets; -1 where they are no number, or a large one. */
-function numberAt(octets: Uint8Array, from: number, length: number): number {
-  if (length < 1 || length > NUMBER_OCTETS_MAX) return -1;
-  const last = from + length - 1;
-  let number = octets[last] ?? 0x80;
-  if (number >= 0x80) return -1;
-  for (let at = last - 1; at >= from; at--) {
-    const octet = octets[at] ?? 0;
-    if (octet < 0x80) return -1;
-    number = number * 0x80 + (octet - 0x80);
-  }
-  return number;
 }

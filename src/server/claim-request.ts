@@ -1,6 +1,6 @@
 /** The usual requests of `ClaimSeq` are decoded by hand, because a call may have a thousand. */
 import { hashOfAscii } from "../base/hash.ts";
-import { hasAt, isRepeated, viewOf } from "../base/octets.ts";
+import { hasAt, isRepeated, varintAt, viewOf } from "../base/octets.ts";
 import { ClaimSeqRequest, type SeqBlock } from "../gen/tsoracle/node/v1/node.ts";
 import {
   AsciiClaims,
@@ -17,8 +17,6 @@ import { type Received, strictly } from "./request.ts";
 const TAG = { request: 0x0a, block: 0x0a, claim: 0x12, since: 0x18, session: 0x22 };
 /** Where the block of a request begins: two tags and two lengths are before it. */
 const BLOCK_AT = 4;
-/** Octets of a tag and a date up to `DATE_MAX`. */
-const DATE_FIELD_MAX = 8;
 const SESSION_TAGS = [0x08, 0x10, 0x18] as const;
 
 const readGenerated = strictly(ClaimSeqRequest, 1);
@@ -79,15 +77,8 @@ function claimsForOneBlock(bytes: Uint8Array): AsciiClaims | undefined {
 
 /** `undefined` unless exactly these octets are the field with a date. */
 function dateAt(bytes: Uint8Array, from: number, end: number): number | undefined {
-  if (bytes[from] !== TAG.since || end - from > DATE_FIELD_MAX) return undefined;
-  let date = bytes[end - 1] ?? 0x80;
-  if (end - from < 2 || date >= 0x80) return undefined;
-  for (let at = end - 2; at > from; at--) {
-    const octet = bytes[at] ?? 0;
-    if (octet < 0x80) return undefined;
-    date = date * 0x80 + (octet - 0x80);
-  }
-  return date <= DATE_MAX ? date : undefined;
+  const date = bytes[from] === TAG.since ? varintAt(bytes, from + 1, end - from - 1) : -1;
+  return date >= 0 && date <= DATE_MAX ? date : undefined;
 }
 
 function usualRequests(bytes: Uint8Array): readonly ClaimRequest[] | undefined {

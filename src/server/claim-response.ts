@@ -17,8 +17,8 @@ const SAFE_MAX = BigInt(Number.MAX_SAFE_INTEGER);
 /** Every answer is written here first, so it grows to the longest one. */
 let octets = new Uint8Array(16_384);
 let at = 0;
-/** Of the last answer, and its buffer. Most are as long: a view takes longer than encoding one. */
-let [view, viewed] = [octets, octets];
+/** Of the last answer. Most are as long: a view takes longer than encoding one. */
+let view = octets;
 let latest: { readonly epoch: Epoch; readonly end: Uint8Array } | undefined;
 
 /** Encodes as the generated code does. The returned view is valid until the next call. */
@@ -30,7 +30,7 @@ export function encodeAnswers(
   if (!(outcome instanceof AllGranted) || !appendAll(outcome))
     for (const answer of outcome.answers) appendEach(answer);
   append(endOf(epoch));
-  if (view.length !== at || viewed !== octets) [view, viewed] = [octets.subarray(0, at), octets];
+  if (view.length !== at || view.buffer !== octets.buffer) view = octets.subarray(0, at);
   return view;
 }
 

@@ -33,7 +33,6 @@ export class ClaimStore {
   });
   readonly #views = new FrozenViews<ClaimRecorded>();
   #added = 0;
-  #latestHashes: { of: readonly number[]; number: number; hashes: readonly number[] } | undefined;
 
   get size(): number {
     return this.#index.size;
@@ -54,7 +53,7 @@ export class ClaimStore {
   hasNone(key: string, claims: AsciiClaims): boolean {
     const number = this.#numberOf(key);
     if (number < 0) return true;
-    const hashes = this.#hashesFor(number, claims);
+    const hashes = hashesFor(number, claims);
     // among millions, one claim in a thousand has the hash of another
     for (const index of this.#index.alike(hashes)) {
       const name = claims.name(index);
@@ -71,7 +70,7 @@ export class ClaimStore {
     while (this.#added < first + claims.length)
       this.#added += this.#pageWithRoom().addAll(number, taken, this.#added - first);
     const nameOf = (index: number): ClaimName => ({ key, name: claims.name(index) });
-    this.#index.addAll(nameOf, this.#hashesFor(number, claims), first);
+    this.#index.addAll(nameOf, hashesFor(number, claims), first);
   }
 
   set(recorded: ClaimRecorded): void {
@@ -129,16 +128,6 @@ export class ClaimStore {
     const key = this.#keys[page.keyNumber(at)] ?? "";
     const item = { type: "claim", key, name: page.name(at), claim: page.claim(at) } as const;
     this.#views.keep({ item, order });
-  }
-
-  /** Claims are mostly looked for, and then added. */
-  #hashesFor(number: number, claims: AsciiClaims): readonly number[] {
-    const latest = this.#latestHashes;
-    if (latest?.of === claims.hashes && latest.number === number) return latest.hashes;
-    const hashes = claims.hashes.slice();
-    for (let at = 0; at < hashes.length; at++) hashes[at] = hashFor(number, hashes[at] as number);
-    this.#latestHashes = { of: claims.hashes, number, hashes };
-    return hashes;
   }
 
   #pageWithRoom(): Page {
@@ -208,6 +197,10 @@ export class StoredClaim implements ClaimRecorded {
 /** Identifies a claim of a sequence. The length keeps apart "a", "bc" and "ab", "c". */
 export function claimId(key: string, name: string): string {
   return `${key.length}:${key}${name}`;
+}
+
+function hashesFor(keyNumber: number, { hashes }: AsciiClaims): readonly number[] {
+  return hashes.map((hash) => hashFor(keyNumber, hash));
 }
 
 /** Claims of several sequences often have the same name. */

@@ -28,7 +28,7 @@ export class Page {
   readonly #runs: ClaimRuns;
   /** The run of each. */
   readonly #runOf: Uint16Array;
-  /** Of each, from the first one that has a date on. */
+  /** The date of each, or `UNDATED`. Absent until one has a date: most pages need none. */
   #dates: Float64Array | undefined;
   /** Those that were recorded again with another block, by place. No rule does that. */
   readonly #rewritten = new Map<number, Claim>();
@@ -89,8 +89,8 @@ export class Page {
 
   /** For a claim that is there: a journal may have its change twice. */
   write(at: number, claim: Claim): void {
-    const hasDate = (this.#dates?.[at] ?? UNDATED) === (claim.sinceMs ?? UNDATED);
-    if (hasDate && this.#runs.has(this.#runAt(at), at, claim)) this.#rewritten.delete(at);
+    const isSameDate = (this.#dates?.[at] ?? UNDATED) === (claim.sinceMs ?? UNDATED);
+    if (isSameDate && this.#runs.has(this.#runAt(at), at, claim)) this.#rewritten.delete(at);
     else this.#rewritten.set(at, claim);
   }
 

@@ -136,15 +136,15 @@ function grantedOf({ first, count, length }: Omit<AllGranted, "type" | "answers"
 function shortened(claims: AsciiClaims): Uint8Array {
   checkNumber(claims.length);
   const shared = new Array<number>(claims.length);
-  let [whole, saved] = [0, 0];
+  let [length, saved] = [0, 0];
   for (let index = 0; index < claims.length; index++) {
     const octets = index === 0 ? 0 : claims.sharedOctets(index - 1, index);
     shared[index] = octets;
-    whole += 2 + checkedLength(claims.lengthOf(index));
+    length += 2 + checkedLength(claims.lengthOf(index));
     saved += octets;
   }
-  const areWhole = saved < SAVED_PART_MIN * whole;
-  const names = new Uint8Array(areWhole ? whole : whole - saved);
+  const areWhole = saved < SAVED_PART_MIN * length;
+  const names = new Uint8Array(areWhole ? length : length - saved);
   const view = viewOf(names);
   for (let index = 0, at = 0; at < names.length; index++) {
     const skipped = areWhole ? 0 : (shared[index] as number);

@@ -62,7 +62,6 @@ export class BaseWriter {
     let isInUse = false;
     try {
       await this.#append(successor, this.#state);
-      if (!this.#isStopped) await successor.addRoom(this.#journal.segmentBytes);
       for (let round = 0; round < ROUNDS_MAX && this.#later.size > PART_CHANGES; round++)
         await this.#append(successor, this.#later.take());
       let removed: Promise<void> | undefined;
@@ -79,6 +78,7 @@ export class BaseWriter {
     }
   }
 
+  /** Leaves room after them, or the next commit would have to fill a whole segment with zeros. */
   async #append(successor: Successor, changes: Iterable<OracleChange>): Promise<void> {
     let part: OracleChange[] = [];
     for (const change of changes) {
@@ -89,6 +89,7 @@ export class BaseWriter {
       part = [];
     }
     if (part.length > 0) await successor.append(this.#frameOf(part, false));
+    if (!this.#isStopped) await successor.addRoom(this.#journal.segmentBytes);
   }
 
   #frameOf(changes: readonly OracleChange[], last: boolean) {

@@ -236,6 +236,23 @@ test("a base that cannot be begun does not keep its copy of the state", async ()
   await journal.close();
 });
 
+test("the commit after a base finds room in it, however much was changed meanwhile", async () => {
+  const image = { opens: 1 };
+  const place = { disk: new FaultyDisk(), directory: DIRECTORY, segmentBytes: 8_192 };
+  const journal = await createJournal(place, frameOf(image, []));
+  const writer = new BaseWriter(journal, image, new OracleTables());
+  writer.addCommitted(
+    range(1, KEYS).map((key) => ({ type: "sequence", key: `${key}`, first: 0n, next: 1n })),
+  );
+  const bytes = await writer.write({
+    exclusively: (work) => work(),
+    onSegmentsKept: () => undefined,
+  });
+  expect(bytes).toBeGreaterThan(2 * place.segmentBytes);
+  expect(journal.wouldRoll(place.segmentBytes / 4)).toBe(false);
+  await journal.close();
+});
+
 async function takeSequences(): Promise<void> {
   for (let from = KEYS; from <= 10_000; from += 1_000)
     await driver.submit(grant(...range(from + 1, from + 1_000).map(String)));

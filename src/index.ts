@@ -16,7 +16,7 @@ export {
   type CompoundOutcome,
   channel,
 } from "./channels/channel.ts";
-export type { DirectoryLock, Disk, DiskFile, DurableFile } from "./disk/disk.ts";
+export type { DirectoryLock, Disk, DiskFile, DurableFile, RemoveOptions } from "./disk/disk.ts";
 export { nodeDisk } from "./disk/node-disk.ts";
 export { envelope } from "./envelope/envelope.ts";
 export type { Part } from "./envelope/frame.ts";

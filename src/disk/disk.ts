@@ -29,7 +29,7 @@ export interface Disk {
    * succeed.
    */
   link(from: string, to: string): Promise<void>;
-  remove(path: string): Promise<void>;
+  remove(path: string, options?: RemoveOptions): Promise<void>;
   /** Makes the names in the directory durable. */
   syncDirectory(path: string): Promise<void>;
   /**
@@ -38,6 +38,14 @@ export interface Disk {
    * locked it
    */
   lock(directory: string): Promise<DirectoryLock>;
+}
+
+export interface RemoveOptions {
+  /**
+   * For a large file that nobody reads any more: its space may be freed a part at a time. Some file
+   * systems hold up all writes while they free it, for about 1 ms a MiB.
+   */
+  readonly gradually?: boolean | undefined;
 }
 
 /** A disk that can also replace a file in one step, and delete directories. */

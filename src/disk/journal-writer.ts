@@ -7,7 +7,13 @@ import { join } from "node:path";
 import { OracleError } from "../base/errors.ts";
 import { failpoint, failpointsArmed } from "../base/failpoints.ts";
 import { invariant } from "../base/invariant.ts";
-import { type DirectoryLock, type Disk, type DurableFile, isErrno } from "./disk.ts";
+import {
+  type DirectoryLock,
+  type Disk,
+  type DurableFile,
+  isErrno,
+  type RemoveOptions,
+} from "./disk.ts";
 import {
   type EncodedFrame,
   encodeFrame,
@@ -244,14 +250,14 @@ export class Journal {
    * Deletes the segments before the first one that is needed. Frames can be appended meanwhile.
    * @throws the first error, after all were tried; the next call tries the rest again
    */
-  async removeOldSegments(): Promise<void> {
+  async removeOldSegments(options?: RemoveOptions): Promise<void> {
     const numbers = this.#undeleted;
     this.#undeleted = [];
     while (this.#oldestFile < this.#firstSegment) numbers.push(this.#oldestFile++);
     let failure: { readonly error: unknown } | undefined;
     for (const number of numbers) {
       try {
-        await this.#disk.remove(join(this.#directory, segmentName(number)));
+        await this.#disk.remove(join(this.#directory, segmentName(number)), options);
       } catch (error) {
         failure ??= { error };
         this.#undeleted.push(number);

@@ -16,6 +16,9 @@ import { lockDirectory } from "./lock.ts";
 import { removeDeadLocks } from "./lock-inside.ts";
 import { bootOf } from "./lock-socket.ts";
 
+/** Bytes that `removeGradually` frees at a time. */
+const FREED_PART = 8 * 1024 * 1024;
+
 /** The file system of this machine. */
 export const nodeDisk: ReplacingDisk = {
   async makeDirectory(path) {
@@ -57,7 +60,7 @@ export const nodeDisk: ReplacingDisk = {
   open: (path) => openFile(path, "r+"),
   link: (from, to) => link(from, to),
   rename: (from, to) => rename(from, to),
-  remove: (path) => unlink(path),
+  remove: (path, options) => (options?.gradually === true ? removeGradually(path) : unlink(path)),
   async removeDirectory(path) {
     await removeDeadLocks(path);
     await rmdir(path);
@@ -91,6 +94,22 @@ async function makeName(path: string): Promise<void> {
     // If this process may not open the parent, another program created the directory and is
     // responsible for its name.
     if (!found || !["EACCES", "EPERM", "EROFS"].some((code) => isErrno(error, code))) throw error;
+  }
+}
+
+/** Shortens the file only once it has no name: not a second one, nor one that a crash restores. */
+async function removeGradually(path: string): Promise<void> {
+  const handle = await open(path, "r+").catch(() => undefined);
+  if (handle === undefined) return unlink(path);
+  try {
+    await unlink(path);
+    const { size, nlink } = await handle.stat();
+    if (nlink > 0 || size <= FREED_PART) return;
+    await nodeDisk.syncDirectory(dirname(path));
+    for (let left = size - FREED_PART; left > 0; left -= FREED_PART)
+      await handle.truncate(left).catch(() => undefined); // closing frees what is left
+  } finally {
+    await handle.close();
   }
 }
 

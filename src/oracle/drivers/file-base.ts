@@ -69,7 +69,7 @@ export class BaseWriter {
         if (this.#isStopped) return;
         await this.#journal.replaceBy(successor, this.#frameOf(this.#later.take(), true));
         isInUse = true;
-        removed = this.#journal.removeOldSegments().catch(onSegmentsKept);
+        removed = this.#journal.removeOldSegments({ gradually: true }).catch(onSegmentsKept);
       });
       await removed;
       return isInUse ? successor.written : 0;

@@ -7,7 +7,7 @@ import { createHash, type Hash } from "node:crypto";
 import { join } from "node:path";
 import { OracleError } from "../../base/errors.ts";
 import { invariant } from "../../base/invariant.ts";
-import { type Disk, type DiskFile, isErrno } from "../../disk/disk.ts";
+import { type Disk, type DiskFile, isErrno, type RemoveOptions } from "../../disk/disk.ts";
 import { guardStorage } from "../../disk/storage-error.ts";
 import type { SnapshotMeta } from "../core/snapshot.ts";
 import type { NewSnapshot, SnapshotSink } from "./log-storage.ts";
@@ -36,6 +36,8 @@ export class SnapshotFiles {
   #unreadable: readonly string[] = [];
   /** Snapshots that are neither finished nor discarded, by id. */
   readonly #staged = new Map<string, StagedSnapshot>();
+  /** Reads under way, which must not find their file shortened. */
+  #reads = 0;
 
   private constructor(disk: Disk, directory: string) {
     this.#disk = disk;
@@ -115,9 +117,14 @@ export class SnapshotFiles {
     if (meta === undefined)
       throw new OracleError("TSO_INVALID_ARGUMENT", `there is no snapshot ${id}`);
     const wanted = Math.max(0, Math.min(length, meta.bytes - position));
-    return guardStorage(this.#directory, () =>
-      this.#disk.readPart(dataPath(this.#directory, id), position, wanted, into),
-    );
+    this.#reads += 1;
+    try {
+      return await guardStorage(this.#directory, () =>
+        this.#disk.readPart(dataPath(this.#directory, id), position, wanted, into),
+      );
+    } finally {
+      this.#reads -= 1;
+    }
   }
 
   /** Deletes the `.meta` file first: after a crash, `open` deletes a `.data` file without one. */
@@ -125,7 +132,7 @@ export class SnapshotFiles {
     this.#usable = this.#usable.filter((meta) => meta.id !== id);
     await guardStorage(this.#directory, async () => {
       await this.#remove(metaPath(this.#directory, id));
-      await this.#remove(dataPath(this.#directory, id));
+      await this.#remove(dataPath(this.#directory, id), { gradually: this.#reads === 0 });
     });
   }
 
@@ -155,8 +162,8 @@ export class SnapshotFiles {
     this.#unreadable = [];
   }
 
-  async #remove(path: string): Promise<void> {
-    await this.#disk.remove(path).catch((error: unknown) => {
+  async #remove(path: string, options?: RemoveOptions): Promise<void> {
+    await this.#disk.remove(path, options).catch((error: unknown) => {
       if (!isErrno(error, "ENOENT")) throw error;
     });
   }

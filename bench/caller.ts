@@ -47,6 +47,7 @@ function callerOf(name: string): Caller {
         async () => void (await Promise.all(clients.map((client) => client.close()))),
       );
     }
+    case "accented":
     case "claimed":
     case "dated":
     case "random": {
@@ -54,10 +55,12 @@ function callerOf(name: string): Caller {
       // no other process of the benchmark has the same
       const run = `${process.pid}-${Date.now()}`;
       let orders = 0;
+      const isRandom = name === "random" || name === "dated";
       // as long as a UUID, and made beforehand: `randomUUID()` takes as long as a claim does
-      const digits = name === "claimed" ? "" : randomBytes(CLAIMS_MAX / 2).toString("hex");
+      const digits = isRandom ? randomBytes(CLAIMS_MAX / 2).toString("hex") : "";
+      const word = name === "accented" ? "pièce" : "order";
       const claim = (order: number): string =>
-        name === "claimed" ? `order-${run}-${order}` : digits.slice(order, order + 36);
+        isRandom ? digits.slice(order, order + 36) : `${word}-${run}-${order}`;
       let since = Date.now() - CLAIMS_MAX; // each has its own
       const options = (order: number) =>
         name === "dated" ? { claim: claim(order), since: since++ } : { claim: claim(order) };

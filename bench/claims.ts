@@ -10,8 +10,11 @@ import { servedBy, startOracleCluster, startSingleOracle } from "./oracle-nodes.
 import { type Bench, type Place, runBenches } from "./rounds.ts";
 import { remoteSide, type Side } from "./sides.ts";
 
-/** `claimed` end in a counter. `random` have nothing in common, and `dated` a `since`, too. */
-type Kind = "claimed" | "random" | "dated";
+/**
+ * `claimed` end in a counter. `random` have nothing in common, and `dated` a `since`, too.
+ * `accented` are like `claimed`, but not ASCII.
+ */
+type Kind = "claimed" | "random" | "dated" | "accented";
 type Prefix = "" | "cluster-";
 /** `plain`: calls without claims to the same server. */
 type SideName = `${Prefix}${Kind}${"" | "-plain"}`;
@@ -37,6 +40,7 @@ await runBenches(
     ...[1, 64, 256].map((callers) => bench(prefix, "claimed", callers)),
     bench(prefix, "random", 256),
     bench(prefix, "dated", 256),
+    bench(prefix, "accented", 256),
   ]),
   openSide,
 );

@@ -87,9 +87,11 @@ function messageOf({ blocks, claim, sinceMs, session }: AskedBlocks): ClaimedBlo
 function encodeClaims(requests: readonly AskedBlocks[]): Uint8Array | undefined {
   let text = "";
   let latest: SeqBlock | undefined;
-  /** What is before a claim, by its length and whether a date follows. Most share a block. */
+  /** What is between two claims, by the second's length and their dates. Most share a block. */
   let heads: string[] = [];
   let hasDates = false;
+  /** What follows the claim before. */
+  let tail = "";
   for (const { blocks, claim, sinceMs, session } of requests) {
     const block = blocks[0];
     if (block === undefined || blocks.length > 1) return undefined;
@@ -101,13 +103,14 @@ function encodeClaims(requests: readonly AskedBlocks[]): Uint8Array | undefined 
       latest = block;
       heads = [];
     }
-    const kind = 2 * claim.length + (isDated ? 1 : 0);
-    const head = heads[kind] ?? headOf(block, claim, isDated);
+    const kind = 4 * claim.length + (isDated ? 2 : 0) + (tail === "" ? 0 : 1);
+    const head = heads[kind] ?? headOf(tail, block, claim, isDated);
     if (head === undefined) return undefined;
     heads[kind] = head;
     text = text + head + claim; // a chain is flattened faster than a tree
-    if (isDated) text += ROOM_FOR_DATE;
+    tail = isDated ? ROOM_FOR_DATE : "";
   }
+  text += tail;
   const octets = new Uint8Array(text.length); // room for ASCII only
   if (encoder.encodeInto(text, octets).read !== text.length) return undefined;
   if (hasDates) putDates(octets, requests);
@@ -124,12 +127,18 @@ function putDates(octets: Uint8Array, requests: readonly AskedBlocks[]): void {
 }
 
 /** `undefined` where one of its numbers takes more than seven bits, or would be left out. */
-function headOf({ key, count }: SeqBlock, claim: string, isDated: boolean): string | undefined {
+function headOf(
+  tail: string,
+  { key, count }: SeqBlock,
+  claim: string,
+  isDated: boolean,
+): string | undefined {
   const block = TAG.key + char(key.length) + key + TAG.count + char(count);
   const beforeClaim = TAG.block + char(block.length) + block + TAG.claim + char(claim.length);
   const length = beforeClaim.length + claim.length + (isDated ? ROOM_FOR_DATE.length : 0);
   const isUsual = key !== "" && count > 0 && count < 0x80 && length < 0x80;
-  return isUsual ? TAG.request + char(length) + beforeClaim : undefined;
+  // `join` makes one piece, and `+` a tree that is walked again for each claim
+  return isUsual ? [tail, TAG.request, char(length), beforeClaim].join("") : undefined;
 }
 
 function char(code: number): string {

@@ -11,9 +11,31 @@ const TAG = { answer: 0x0a, starts: 0x0a };
 /** What followed the answers in the last message. */
 let latest: { readonly octets: Uint8Array; readonly rest: ClaimSeqResponse } | undefined;
 
+/** A response in which each request was granted one new block. */
+export class FreshBlocks implements ClaimSeqResponse {
+  /** Of each block. Most readers need no object around them. */
+  readonly starts: readonly bigint[];
+  readonly epoch: ClaimSeqResponse["epoch"];
+  #answers: ClaimedAnswer[] | undefined;
+
+  constructor(starts: readonly bigint[], epoch: ClaimSeqResponse["epoch"]) {
+    this.starts = starts;
+    this.epoch = epoch;
+  }
+
+  get answers(): ClaimedAnswer[] {
+    this.#answers ??= this.starts.map((start) => ({
+      starts: [start],
+      wasKnown: false,
+      refusal: undefined,
+    }));
+    return this.#answers;
+  }
+}
+
 /** @throws as the generated code does, for octets that are no such message */
 export function decodeClaimSeq(octets: Uint8Array): ClaimSeqResponse {
-  const answers: ClaimedAnswer[] = [];
+  const starts: bigint[] = [];
   let at = 0;
   while (octets[at] === TAG.answer) {
     const from = at + 4;
@@ -22,12 +44,12 @@ export function decodeClaimSeq(octets: Uint8Array): ClaimSeqResponse {
     // one granted block, and nothing else
     if (start < 0 || octets[at + 1] !== length + 2 || octets[at + 2] !== TAG.starts)
       return ClaimSeqResponse.decode(octets);
-    answers.push({ starts: [BigInt(start)], wasKnown: false, refusal: undefined });
+    starts.push(BigInt(start));
     at = from + length;
   }
   const rest = restOf(octets, at);
   return rest.answers.length === 0
-    ? { answers, epoch: rest.epoch }
+    ? new FreshBlocks(starts, rest.epoch)
     : ClaimSeqResponse.decode(octets);
 }
 

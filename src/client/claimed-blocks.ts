@@ -13,6 +13,7 @@ import type { Reading } from "./answers.ts";
 import { type BlockRequest, checkWellFormed } from "./arguments.ts";
 import type { Calls } from "./calls.ts";
 import { type AskedBlocks, inCalls } from "./claim-seq-request.ts";
+import { FreshBlocks } from "./claim-seq-response.ts";
 import { FirstAttempts } from "./first-attempts.ts";
 import { type CallLimits, limitsLeft } from "./limits.ts";
 import type { SequenceBlock } from "./results.ts";
@@ -157,29 +158,46 @@ function invalidSince(since: unknown, rule: string): OracleError {
 }
 
 interface Answers {
-  /** One for each request, with as many starts as blocks, or a refusal. */
-  readonly answers: readonly ClaimedAnswer[];
+  /** It has one for each request, with as many starts as blocks, or a refusal. */
+  readonly response: ClaimSeqResponse;
   readonly epoch: Epoch;
 }
 
 function readAnswers(
   requests: readonly AskedBlocks[],
-  { answers, epoch: wire }: ClaimSeqResponse,
+  response: ClaimSeqResponse,
 ): Reading<Answers> {
+  const wire = response.epoch;
   if (wire === undefined) return { type: "malformed", detail: "answered without an epoch" };
   const epoch = epochFromParts(wire.hi, wire.lo);
-  const isWhole = requests.every(({ blocks }, index) => {
-    const answer = answers[index];
-    return answer?.refusal !== undefined || answer?.starts.length === blocks.length;
-  });
-  return answers.length === requests.length && isWhole
-    ? { type: "value", value: { answers, epoch }, epoch }
+  return answersEach(response, requests)
+    ? { type: "value", value: { response, epoch }, epoch }
     : { type: "malformed", detail: "answered other claims than those that were asked" };
 }
 
-function answerAll(callers: readonly Caller[], { answers, epoch }: Answers): void {
-  for (let at = 0; at < callers.length; at++)
-    answer(callers[at] as Caller, answers[at] as ClaimedAnswer, epoch);
+function answersEach(response: ClaimSeqResponse, requests: readonly AskedBlocks[]): boolean {
+  if (response instanceof FreshBlocks)
+    return (
+      response.starts.length === requests.length &&
+      requests.every(({ blocks }) => blocks.length === 1)
+    );
+  const { answers } = response;
+  return (
+    answers.length === requests.length &&
+    requests.every(({ blocks }, index) => {
+      const answer = answers[index];
+      return answer?.refusal !== undefined || answer?.starts.length === blocks.length;
+    })
+  );
+}
+
+function answerAll(callers: readonly Caller[], { response, epoch }: Answers): void {
+  for (let at = 0; at < callers.length; at++) {
+    const caller = callers[at] as Caller;
+    if (response instanceof FreshBlocks && caller.wants === "block")
+      caller.resolve(granted(caller.blocks[0] as BlockRequest, response.starts[at], epoch));
+    else answer(caller, response.answers[at] as ClaimedAnswer, epoch);
+  }
 }
 
 function answer(caller: Caller, { starts, refusal }: ClaimedAnswer, epoch: Epoch): void {

@@ -38,7 +38,8 @@ property(
 
 function resultOf(decode: () => ClaimSeqResponse): ClaimSeqResponse | string {
   try {
-    return decode();
+    const { answers, epoch } = decode();
+    return { answers, epoch };
   } catch {
     return "refused";
   }

@@ -1,5 +1,6 @@
 /** Callers with claims that share requests. */
 import { expect, test } from "vitest";
+import { FreshBlocks } from "../../../src/client/claim-seq-response.ts";
 import { OracleClient } from "../../../src/client/oracle-client.ts";
 import type { SequenceOptions } from "../../../src/client/sequences.ts";
 import type { Transport } from "../../../src/client/transport.ts";
@@ -120,4 +121,36 @@ test("a shared request that is lost leaves each outcome unknown, and room for fu
   await world.run(world.now + 1_000);
   const unknown = { reason: { code: "TSO_OUTCOME_UNKNOWN" } };
   expect(await ended).toMatchObject([unknown, unknown]);
+});
+
+/** A client whose node answers every request with these blocks, as the decoder returns them. */
+function answeredWith(starts: readonly bigint[]) {
+  const { world, client } = createWorld();
+  const value = new FreshBlocks(starts, { hi: 0n, lo: 1n }) as never;
+  world.transport.send = (_, __, ___, done) =>
+    world.at(world.now + 1, () => done({ type: "answer", value }));
+  return { world, client };
+}
+
+test("each caller gets his own of the fresh blocks, alone or in a list", async () => {
+  const { world, client } = answeredWith([7n, 8n, 9n]);
+  const calls = Promise.all([
+    client.getSeq("k", 1, { claim: "a" }),
+    client.getSeqBatch([{ key: "k", count: 1 }], { claim: "b" }),
+    client.getSeq("k", 1, { claim: "c" }),
+  ]);
+  await world.run(100);
+  expect(await calls).toMatchObject([{ start: 7n }, [{ start: 8n }], { start: 9n }]);
+});
+
+test.each([
+  ["too few", ["k"], []],
+  ["too many", ["k"], [7n, 8n]],
+  ["one for a request of two", ["k", "l"], [7n]],
+])("nobody gets one of fresh blocks that are %s", async (_, keys, starts) => {
+  const { world, client } = answeredWith(starts);
+  const blocks = keys.map((key) => ({ key, count: 1 }));
+  const failure = client.getSeqBatch(blocks, { claim: "a" }).catch((error) => error);
+  await world.run(120_000);
+  expect((await failure).message).toContain("answered other claims than those that were asked");
 });

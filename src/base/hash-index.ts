@@ -89,6 +89,7 @@ export class HashIndex<K> {
     if (this.#bits.length === 0) this.#newPart(0);
     this.#size += hashes.length;
     this.#highestOrder = Math.max(this.#highestOrder, first + hashes.length - 1);
+    if (hashes.length > 1) this.#hashesAtHome(hashes); // brings their slots into the cache
     for (let index = 0; index < hashes.length; index++) {
       const hash = stored(hashes[index] as number);
       let part = this.#partOf(hash);

@@ -75,8 +75,10 @@ export class Page {
     const { count } = granted;
     const first = granted.first + BigInt(count * skipped);
     this.#runOf.fill(this.#runs.add(from, key, { first, count, atMs }), from, from + added);
-    if (claims.dates !== undefined)
-      this.#datesOfAll().set(claims.dates.slice(skipped, skipped + added), from);
+    if (claims.dates !== undefined) {
+      const dates = this.#datesOfAll();
+      for (let at = 0; at < added; at++) dates[from + at] = claims.dates[skipped + at] as number;
+    }
     let end = this.octets;
     this.#length += added;
     for (let at = from; at < from + added; at++) {

@@ -13,7 +13,7 @@ let latest: { readonly octets: Uint8Array; readonly rest: ClaimSeqResponse } | u
 
 /** A response in which each request was granted one new block. */
 export class FreshBlocks implements ClaimSeqResponse {
-  /** Of each block. Most readers need no object around them. */
+  /** The first value of each block: most readers need no object around it. */
   readonly starts: readonly bigint[];
   readonly epoch: ClaimSeqResponse["epoch"];
   #answers: ClaimedAnswer[] | undefined;

@@ -76,7 +76,7 @@ export class Page {
     const first = granted.first + BigInt(count * skipped);
     this.#runOf.fill(this.#runs.add(from, key, { first, count, atMs }), from, from + added);
     if (claims.dates !== undefined) {
-      const dates = this.#datesOfAll();
+      const dates = this.#datesOfAll(); // its `set` would need a slice, and take twice as long
       for (let at = 0; at < added; at++) dates[from + at] = claims.dates[skipped + at] as number;
     }
     let end = this.octets;

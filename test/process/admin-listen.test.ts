@@ -12,9 +12,9 @@ import {
 } from "@grpc/grpc-js";
 import { loadSync } from "@grpc/proto-loader";
 import { afterAll, describe, expect, test } from "vitest";
-import { freePorts } from "../../examples/free-ports.ts";
 import { FORMATS } from "../../src/paxos/transport/transport.ts";
 import { NODES, type NodeNumber, OracleCluster } from "../support/processes/oracle-cluster.ts";
+import { reservePorts } from "../support/processes/ports.ts";
 import { Processes, type Running } from "../support/processes/server-process.ts";
 import {
   ADMIN,
@@ -144,7 +144,7 @@ describe("a node alone", () => {
   const start = async (
     args: readonly string[],
   ): Promise<{ readonly running: Running; readonly directory: string }> => {
-    const [peer, client] = await freePorts(2);
+    const [peer, client] = await reservePorts(2);
     const directory = join(processes.directory(), "data");
     const own = ["--peers", `1=127.0.0.1:${peer}`, "--tso-peers", `1=127.0.0.1:${client}`];
     const running = processes.start([
@@ -172,7 +172,7 @@ describe("a node alone", () => {
       ]);
     };
     const [[, , endpoint] = []] = (await roles()) as readonly string[][];
-    const [raftAddr, service] = (await freePorts(2)).map((port) => `127.0.0.1:${port}`);
+    const [raftAddr, service] = (await reservePorts(2)).map((port) => `127.0.0.1:${port}`);
     const addresses = { raft_addr: raftAddr, service_endpoint: service };
     const joins = (await command("AddLearner", { id: 2, ...addresses })).map((each) =>
       each === "DIR" ? join(processes.directory(), "data") : each,

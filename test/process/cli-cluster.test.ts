@@ -15,8 +15,8 @@ import { connect, createServer } from "node:net";
 import { join } from "node:path";
 import { setTimeout as delay } from "node:timers/promises";
 import { afterAll, describe, expect, test } from "vitest";
-import { freePorts } from "../../examples/free-ports.ts";
 import { planCluster } from "../../src/cli/cluster-plan.ts";
+import { reservePorts } from "../support/processes/ports.ts";
 import {
   COMMAND,
   type Ended,
@@ -66,7 +66,7 @@ class Cluster {
  * might the usual ones.
  */
 async function begin(directory: string): Promise<Cluster> {
-  return new Cluster(directory, ["--ports", (await freePorts(3)).join(",")]);
+  return new Cluster(directory, ["--ports", (await reservePorts(3)).join(",")]);
 }
 
 const LEADS = /^node (\d) leads \(pid (\d+)\)\n/m;
@@ -112,7 +112,7 @@ test("the first start takes the usual ports if they are free, and others if one 
 
 test("each node has a port for metrics, which the next start takes again if it is free", async () => {
   const directory = processes.directory();
-  const clients = await freePorts(3);
+  const clients = await reservePorts(3);
   const { metrics } = await planCluster(directory, clients);
   expect(new Set([...metrics, ...clients]).size).toBe(6);
   expect((await planCluster(directory, undefined)).metrics).toEqual(metrics);
@@ -138,7 +138,7 @@ test("each node has a port for metrics, which the next start takes again if it i
 
 test("a cluster that an earlier release has made keeps its ports, and gets some for metrics", async () => {
   const directory = processes.directory();
-  const ports = await freePorts(6);
+  const ports = await reservePorts(6);
   const [clients, peers] = [ports.slice(0, 3), ports.slice(3)];
   writeFileSync(join(directory, "cluster.json"), `${JSON.stringify({ clients, peers })}\n`);
   const plan = await planCluster(directory, undefined);
@@ -150,7 +150,7 @@ test("a cluster that an earlier release has made keeps its ports, and gets some 
 describe("cluster.json has the only copy of the ports that the nodes use for each other", () => {
   test("a start with the same ports does not write it", async () => {
     const directory = processes.directory();
-    const first = await planCluster(directory, await freePorts(3));
+    const first = await planCluster(directory, await reservePorts(3));
     const file = join(directory, "cluster.json");
     utimesSync(file, 1, 1);
     expect(await planCluster(directory, undefined)).toEqual(first);
@@ -168,10 +168,10 @@ describe("cluster.json has the only copy of the ports that the nodes use for eac
 
   test("a start that cannot write other ports leaves the old ones", async () => {
     const directory = processes.directory();
-    const first = await planCluster(directory, await freePorts(3));
+    const first = await planCluster(directory, await reservePorts(3));
     const file = join(directory, "cluster.json");
     const before = readFileSync(file, "utf8");
-    const others = (await freePorts(3)).join(",");
+    const others = (await reservePorts(3)).join(",");
     expect(
       await processes.run(["cluster", "--data-dir", directory, "--ports", others], { wrapper }),
     ).toMatchObject(refused);
@@ -181,7 +181,7 @@ describe("cluster.json has the only copy of the ports that the nodes use for eac
 
   test("a first start that cannot write it can be repeated", async () => {
     const directory = processes.directory();
-    const clients = await freePorts(3);
+    const clients = await reservePorts(3);
     const args = ["cluster", "--data-dir", directory, "--ports", clients.join(",")];
     expect(await processes.run(args, { wrapper })).toMatchObject(refused);
     expect(await planCluster(directory, clients)).toMatchObject({ clients });
@@ -236,7 +236,7 @@ test("a node whose disk is gone stays away, with the reason, and two of them end
 
 describe("what cannot be started is refused, with the reason, and nothing is changed", () => {
   test("a port that is taken: this cluster runs already, or somebody else has it", async () => {
-    const ports = (await freePorts(3)).join(",");
+    const ports = (await reservePorts(3)).join(",");
     const directory = processes.directory();
     const first = new Cluster(directory, ["--ports", ports]);
     expect((await first.suggested("ts")).at(-1)).toBe(ports.replaceAll(/\d+/g, "127.0.0.1:$&"));

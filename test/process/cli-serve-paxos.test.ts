@@ -6,7 +6,7 @@ import { copyFileSync, mkdirSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { fileURLToPath } from "node:url";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
-import { freePorts } from "../../examples/free-ports.ts";
+import { reservePorts } from "../support/processes/ports.ts";
 import {
   type Ended,
   Processes,
@@ -52,7 +52,7 @@ function argsOf(flags: Flags): readonly string[] {
 
 /** A cluster of one node, complete but for `--init`. */
 async function alone(): Promise<{ readonly flags: Flags; readonly endpoint: string }> {
-  const [peer, client] = await freePorts(2);
+  const [peer, client] = await reservePorts(2);
   const endpoint = `127.0.0.1:${client}`;
   return {
     endpoint,
@@ -222,7 +222,7 @@ describe("a cluster of one node", () => {
   });
 
   test("takes its options from the environment as well, and a flag wins over it", async () => {
-    const [port] = await freePorts(1);
+    const [port] = await reservePorts(1);
     const env = {
       TSORACLE_NODE_ID: "1",
       TSORACLE_PEERS: flags["peers"] ?? "",

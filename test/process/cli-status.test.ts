@@ -2,7 +2,7 @@
  * `tsoracle status` against a cluster of real nodes, while it is formed, whole, and falling apart.
  */
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
-import { freePorts } from "../support/processes/map-cluster.ts";
+import { reservePorts } from "../support/processes/ports.ts";
 import { type Ended, Processes, type Running } from "../support/processes/server-process.ts";
 
 interface Report {
@@ -23,7 +23,7 @@ let commands: readonly (readonly string[])[];
 let endpoints: readonly string[];
 
 beforeAll(async () => {
-  const ports = await freePorts(6);
+  const ports = await reservePorts(6);
   const list = (from: number): string =>
     [0, 1, 2].map((at) => `${at + 1}=127.0.0.1:${ports[from + at]}`).join(",");
   endpoints = [0, 1, 2].map((at) => `127.0.0.1:${ports[at]}`);

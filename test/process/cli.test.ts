@@ -6,6 +6,7 @@ import { readFileSync, writeFileSync } from "node:fs";
 import { createServer, type Server as NetServer } from "node:net";
 import { join } from "node:path";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
+import { reservePort } from "../support/processes/ports.ts";
 import {
   type Ended,
   logLines,
@@ -465,7 +466,7 @@ describe.concurrent("exit codes", () => {
   });
 
   test("3: nothing listens there, and nothing was asked for", async () => {
-    const free = await freePort();
+    const free = await reservePort();
     for (const args of [["ts"], ["seq", "next", "a"], ["lease", "acquire", "a"], ["frontier"]]) {
       const refusal = await refusalOf(
         run([...args, "--endpoints", `127.0.0.1:${free}`, "--timeout", "1s"]),
@@ -590,7 +591,7 @@ describe.concurrent("exit codes", () => {
 
 describe.concurrent("several endpoints", () => {
   test("what a cluster grants comes from the one that answers, given again or with commas, by flag or environment", async () => {
-    const free = `127.0.0.1:${await freePort()}`;
+    const free = `127.0.0.1:${await reservePort()}`;
     const key = "several";
     expect(
       await linesOf(run(["seq", "next", key, "--endpoints", free, "--endpoints", server.address])),
@@ -620,7 +621,7 @@ describe.concurrent("several endpoints", () => {
   });
 
   test("the administration of sequences finds the leader among them, too", async () => {
-    const free = `127.0.0.1:${await freePort()}`;
+    const free = `127.0.0.1:${await reservePort()}`;
     const among = ["--endpoints", `${free},${server.address}`];
     expect(await linesOf(run(["seq", "init", "found", "--first", "7", ...among]))).toEqual(["7"]);
     expect(await linesOf(run(["seq", "peek", "found", ...among]))).toEqual(["7"]);
@@ -871,16 +872,6 @@ describe.concurrent("help", () => {
     expect(await linesOf(run([flag]))).toEqual([version]);
   });
 });
-
-/** A port at which nothing listens: one that the system just gave and took back. */
-async function freePort(): Promise<number> {
-  const holder = createServer();
-  const port = await portOf(holder);
-  await new Promise((resolve) => {
-    holder.close(resolve);
-  });
-  return port;
-}
 
 async function portOf(holder: NetServer): Promise<number> {
   await new Promise<void>((resolve) => {

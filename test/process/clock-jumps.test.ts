@@ -1,7 +1,7 @@
 /** Whatever was off, or asleep, for days goes on with the next number, without a flag. */
 import { join } from "node:path";
 import { afterAll, expect, test } from "vitest";
-import { freePorts } from "../../examples/free-ports.ts";
+import { reservePorts } from "../support/processes/ports.ts";
 import { Processes, type Running } from "../support/processes/server-process.ts";
 
 const processes = new Processes();
@@ -24,7 +24,7 @@ interface Place {
 
 async function singleNode(): Promise<Place> {
   const directory = processes.directory();
-  const [port] = await freePorts(1);
+  const [port] = await reservePorts(1);
   const endpoints = `127.0.0.1:${port}`;
   return {
     endpoints,
@@ -38,7 +38,7 @@ async function singleNode(): Promise<Place> {
 
 async function logNode(): Promise<Place> {
   const directory = processes.directory();
-  const [port, peer] = await freePorts(2);
+  const [port, peer] = await reservePorts(2);
   const endpoints = `127.0.0.1:${port}`;
   const list = ["--peers", `1=127.0.0.1:${peer}`, "--tso-peers", `1=${endpoints}`];
   return {
@@ -53,7 +53,7 @@ async function logNode(): Promise<Place> {
 
 async function cluster(): Promise<Place> {
   const directory = join(processes.directory(), "cluster");
-  const ports = await freePorts(3);
+  const ports = await reservePorts(3);
   return {
     endpoints: ports.map((port) => `127.0.0.1:${port}`).join(","),
     start: (days, args = []) =>

@@ -5,10 +5,10 @@
 import { setTimeout as delay } from "node:timers/promises";
 import { status } from "@grpc/grpc-js";
 import { afterEach, expect, test } from "vitest";
-import { freePorts } from "../../examples/free-ports.ts";
 import { clusterClient, packed, type RawClient } from "../../examples/raw-client.ts";
 import { checkTimestampOrder, type TimestampGrant } from "../../src/testing/checkers/oracle.ts";
 import { checkSequence, type SequenceRequest } from "../../src/testing/checkers/sequences.ts";
+import { reservePorts } from "../support/processes/ports.ts";
 import { Processes, type Running } from "../support/processes/server-process.ts";
 
 const processes = new Processes();
@@ -21,7 +21,7 @@ const CALLERS = 8;
 const ANSWERS = 20;
 
 test("clients that know only the .proto files follow the leader's hints through a kill and a restart, and nothing repeats or is lost", async () => {
-  const ports = await freePorts(6);
+  const ports = await reservePorts(6);
   const endpointOf = (id: Id): string => `127.0.0.1:${ports[id - 1]}`;
   const listOf = (from: number): string =>
     IDS.map((id) => `${id}=127.0.0.1:${ports[from + id - 1]}`).join(",");

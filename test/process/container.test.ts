@@ -7,8 +7,8 @@ import { delimiter, join } from "node:path";
 import { createInterface } from "node:readline";
 import { afterEach, beforeEach, describe, expect, test } from "vitest";
 import { OracleClient } from "../../src/client/index.ts";
-import { freePorts } from "../support/processes/map-cluster.ts";
 import { ENTRYPOINT, commandLine as runEntrypoint } from "../support/processes/pods.ts";
+import { reservePorts } from "../support/processes/ports.ts";
 import { COMMAND } from "../support/processes/server-process.ts";
 
 const POD = {
@@ -61,7 +61,7 @@ function optionIn(flag: string, args: readonly string[]): string | undefined {
 
 describe("a container", () => {
   test("serves a single node, and ends with 0 on SIGTERM", async () => {
-    const [port = 0] = await freePorts(1);
+    const [port = 0] = await reservePorts(1);
     const { child, address } = await serve(
       { METRICS_LISTEN: `127.0.0.1:${port}`, LOG_LEVEL: "off" },
       ["--listen", "127.0.0.1:0"],
@@ -76,7 +76,7 @@ describe("a container", () => {
   });
 
   test("serves a node of a cluster of one", async () => {
-    const [client = 0, peer = 0] = await freePorts(2);
+    const [client = 0, peer = 0] = await reservePorts(2);
     const { child, address } = await serve(
       {
         ...POD,

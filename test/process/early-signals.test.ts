@@ -4,7 +4,7 @@ import { open } from "node:fs/promises";
 import { join } from "node:path";
 import { fileURLToPath } from "node:url";
 import { afterAll, expect, test } from "vitest";
-import { freePorts } from "../../examples/free-ports.ts";
+import { reservePorts } from "../support/processes/ports.ts";
 import { Processes } from "../support/processes/server-process.ts";
 
 const processes = new Processes();
@@ -45,7 +45,7 @@ test("while it starts, and that takes long: it ends with 0 nevertheless, and a s
 });
 
 test("while a node waits for a majority: it has said where it listens, once, and ends with 0", async () => {
-  const ports = await freePorts(6);
+  const ports = await reservePorts(6);
   const listOf = (from: number): string =>
     [1, 2, 3].map((id) => `${id}=127.0.0.1:${ports[from + id - 1]}`).join(",");
   const node = processes.start([

@@ -4,8 +4,8 @@
 import { existsSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { afterAll, describe, expect, test } from "vitest";
-import { freePorts } from "../../examples/free-ports.ts";
 import { FailurePlan, parseFailures } from "../../src/testing/failpoints/schedule.ts";
+import { reservePorts } from "../support/processes/ports.ts";
 import {
   type Ended,
   logLines,
@@ -219,7 +219,7 @@ describe.concurrent("with both", () => {
   });
 
   test("a node of a cluster fails from its first write on", async () => {
-    const [peer, client] = await freePorts(2);
+    const [peer, client] = await reservePorts(2);
     const lists = [
       "--node-id",
       "1",

@@ -1,7 +1,6 @@
 /** What operators do with servers on a real etcd: look at them, check their state, and move it. */
 import { join } from "node:path";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
-import { freePorts } from "../../examples/free-ports.ts";
 import { createPrng } from "../../src/base/prng.ts";
 import { OracleClient } from "../../src/client/index.ts";
 import { withEtcd } from "../../src/stores/etcd/administration.ts";
@@ -10,6 +9,7 @@ import { GrpcMember, METHODS } from "../../src/stores/etcd/wire.ts";
 import { Claimants } from "../support/client/claimants.ts";
 import { EtcdCluster, hasEtcd } from "../support/etcd/etcd-cluster.ts";
 import { EtcdOracles } from "../support/etcd/etcd-oracles.ts";
+import { reservePorts } from "../support/processes/ports.ts";
 import { type Ended, logLines, Processes } from "../support/processes/server-process.ts";
 import { until } from "../support/until.ts";
 
@@ -106,7 +106,7 @@ describe.skipIf(!hasEtcd)("the commands for servers on etcd", () => {
 
   test("a server that waits is ready, and has metrics of etcd", async () => {
     const endpoints = oracles.etcd.endpoints.join(",");
-    const [port] = await freePorts(1);
+    const [port] = await reservePorts(1);
     const waiting = processes.start(
       [
         ...["serve", "etcd", "--listen", `127.0.0.1:${port}`, "--etcd-endpoints", endpoints],

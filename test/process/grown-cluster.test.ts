@@ -1,9 +1,9 @@
 /** One node becomes three, five and three again, while the same clients go on. */
 import { join } from "node:path";
 import { afterAll, expect, test } from "vitest";
-import { freePorts } from "../../examples/free-ports.ts";
 import { OracleClient } from "../../src/client/index.ts";
 import { CallLoad } from "../support/processes/call-load.ts";
+import { reservePorts } from "../support/processes/ports.ts";
 import { Processes } from "../support/processes/server-process.ts";
 import { until } from "../support/until.ts";
 
@@ -18,7 +18,7 @@ test("a single node grows to five and shrinks to three under load", {
   timeout: 170_000,
 }, async () => {
   const root = processes.directory();
-  const ports = await freePorts(10);
+  const ports = await reservePorts(10);
   const nodes = [1, 2, 3, 4, 5].map((id) => ({
     id,
     endpoint: `127.0.0.1:${ports[id - 1]}`,

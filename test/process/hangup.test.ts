@@ -4,7 +4,7 @@ import { join } from "node:path";
 import { setTimeout as delay } from "node:timers/promises";
 import { fileURLToPath } from "node:url";
 import { afterAll, describe, expect, test, vi } from "vitest";
-import { freePorts } from "../../examples/free-ports.ts";
+import { reservePorts } from "../support/processes/ports.ts";
 import { COMMAND, logLines, Processes, type Running } from "../support/processes/server-process.ts";
 
 const processes = new Processes();
@@ -57,7 +57,7 @@ describe("without a terminal", () => {
   });
 
   test("a node reads those for its peers, too", async () => {
-    const [client = 0, peer = 0] = await freePorts(2);
+    const [client = 0, peer = 0] = await reservePorts(2);
     const tls = certificate("--tls", "server");
     const peerTls = certificate("--peer-tls", "nodes/node");
     copyFileSync(fixture("nodes/authority.pem"), peerTls.ca);
@@ -82,7 +82,7 @@ describe("without a terminal", () => {
   });
 
   test("the nodes of `tsoracle cluster` go on", async () => {
-    const ports = (await freePorts(3)).join(",");
+    const ports = (await reservePorts(3)).join(",");
     const directory = processes.directory();
     const cluster = processes.start(["cluster", "--data-dir", directory, "--ports", ports]);
     await cluster.until("a node led", () => / leads /.exec(cluster.stdout) ?? undefined);
@@ -185,7 +185,7 @@ describe("with a terminal", () => {
 
   test("`tsoracle cluster` stops all nodes", async () => {
     const directory = processes.directory();
-    const ports = (await freePorts(3)).join(",");
+    const ports = (await reservePorts(3)).join(",");
     const cluster = new InTerminal(["cluster", "--data-dir", directory, "--ports", ports]);
     await cluster.output(/ leads /);
     cluster.close();

@@ -3,12 +3,12 @@ import { once } from "node:events";
 import { readFileSync } from "node:fs";
 import { type AddressInfo, createServer } from "node:net";
 import { afterEach, expect, test } from "vitest";
-import { freePorts } from "../../examples/free-ports.ts";
 import type { NodeId } from "../../src/base/ids.ts";
 import { type GrpcPeerOptions, grpcTransport } from "../../src/paxos/transport/grpc.ts";
 import { whoListens } from "../../src/paxos/transport/identity.ts";
 import type { PeerTls } from "../../src/paxos/transport/peer-certificate.ts";
 import type { PeerTransport } from "../../src/paxos/transport/transport.ts";
+import { reservePorts } from "../support/processes/ports.ts";
 import { until } from "../support/until.ts";
 import { claimOf, ReceivedLog } from "../support/wire/peer-raw.ts";
 
@@ -81,7 +81,7 @@ test("without a certificate it is told nothing by a node that wants one", async 
 });
 
 test("nobody listens", async () => {
-  const [port] = await freePorts(1);
+  const [port] = await reservePorts(1);
   expect(await whoListens(`127.0.0.1:${port}`, claimOf(1))).toEqual({ type: "nobody" });
 });
 

@@ -2,9 +2,9 @@
 import { readdirSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { afterAll, expect, test } from "vitest";
-import { freePorts } from "../../examples/free-ports.ts";
 import { OracleClient } from "../../src/client/index.ts";
 import { denseFile, stateFile } from "../support/oracle/original-server.ts";
+import { reservePorts } from "../support/processes/ports.ts";
 import { Processes } from "../support/processes/server-process.ts";
 
 const processes = new Processes();
@@ -73,7 +73,7 @@ test("its receipt is imported, with numbers that JSON.parse would round", async 
 });
 
 test("a cluster that runs begins with it, once nothing of the old server is above its clock", async () => {
-  const [peer, port] = await freePorts(2);
+  const [peer, port] = await reservePorts(2);
   const endpoint = `127.0.0.1:${port}`;
   const node = processes.start([
     ...["serve", "paxos", "--node-id", "1", "--peers", `1=127.0.0.1:${peer}`, "--init"],

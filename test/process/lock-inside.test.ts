@@ -10,12 +10,12 @@ import { join } from "node:path";
 import { createInterface } from "node:readline";
 import { fileURLToPath } from "node:url";
 import { afterEach, describe, expect, test } from "vitest";
-import { freePorts } from "../../examples/free-ports.ts";
 import { createJournal } from "../../src/disk/journal.ts";
 import { lockInside } from "../../src/disk/lock-inside.ts";
 import { LockSocket } from "../../src/disk/lock-socket.ts";
 import { nodeDisk } from "../../src/disk/node-disk.ts";
 import { findRocksBinding } from "../../src/paxos/storage/rocksdb-thread.ts";
+import { reservePorts } from "../support/processes/ports.ts";
 import { runInstead, unpackReleasedBuild } from "../support/processes/released-build.ts";
 import { Processes } from "../support/processes/server-process.ts";
 
@@ -157,7 +157,7 @@ const SERVE = {
 };
 
 async function commandOf(kind: keyof typeof SERVE, directory: string): Promise<readonly string[]> {
-  const ports = await freePorts(2);
+  const ports = await reservePorts(2);
   return [...SERVE[kind](directory, ports), "--listen", `127.0.0.1:${ports[1]}`];
 }
 

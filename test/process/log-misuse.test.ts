@@ -8,7 +8,7 @@ import { join } from "node:path";
 import { afterEach, beforeEach, describe, expect, test } from "vitest";
 import { copyDirectory } from "../support/disk/copy-directory.ts";
 import { type LogProcess, LogProcesses } from "../support/processes/log-processes.ts";
-import { freePorts } from "../support/processes/map-cluster.ts";
+import { reservePorts } from "../support/processes/ports.ts";
 
 /** Someone leads within a second. */
 const SOON = { electionTicks: 50 };
@@ -19,7 +19,7 @@ let peers: string;
 
 beforeEach(async () => {
   processes = new LogProcesses();
-  ports = await freePorts(4);
+  ports = await reservePorts(4);
   peers = listOf([1, 2, 3]);
 });
 afterEach(() => processes.end());

@@ -4,7 +4,7 @@
  */
 import { afterEach, beforeEach, expect, test } from "vitest";
 import { type LogProcess, LogProcesses } from "../support/processes/log-processes.ts";
-import { freePorts } from "../support/processes/map-cluster.ts";
+import { reservePorts } from "../support/processes/ports.ts";
 
 /**
  * Someone leads within a second, a snapshot every 200 entries, and hardly anything in memory for
@@ -29,7 +29,7 @@ let load: Load;
 
 beforeEach(async () => {
   processes = new LogProcesses();
-  ports = await freePorts(3);
+  ports = await reservePorts(3);
   nodes = [1, 2, 3].map((node) => start(node));
 });
 afterEach(async () => {

@@ -6,8 +6,8 @@ import { connect, createServer, type Socket } from "node:net";
 import { join } from "node:path";
 import { pathToFileURL } from "node:url";
 import { afterAll, describe, expect, test } from "vitest";
-import { freePorts } from "../../examples/free-ports.ts";
 import { NODES, OracleCluster } from "../support/processes/oracle-cluster.ts";
+import { reservePorts } from "../support/processes/ports.ts";
 import { Processes, type Running, type StartOptions } from "../support/processes/server-process.ts";
 
 const processes = new Processes();
@@ -120,8 +120,8 @@ describe("a single node", () => {
 });
 
 test("a node of a cluster answers while it waits for the others, and says why it is not ready", async () => {
-  const peers = (await freePorts(3)).map((port, index) => `${index + 1}=127.0.0.1:${port}`);
-  const clients = (await freePorts(3)).map((port, index) => `${index + 1}=127.0.0.1:${port}`);
+  const peers = (await reservePorts(3)).map((port, index) => `${index + 1}=127.0.0.1:${port}`);
+  const clients = (await reservePorts(3)).map((port, index) => `${index + 1}=127.0.0.1:${port}`);
   const { running, address } = await start([
     ...["serve", "paxos", "--node-id", "1", "--data-dir", join(processes.directory(), "1")],
     ...["--peers", peers.join(","), "--tso-peers", clients.join(","), ...ANY],

@@ -8,7 +8,7 @@ import { pathToFileURL } from "node:url";
 import { afterAll, expect, test } from "vitest";
 import { grpcTransport, openWal, PaxosNode } from "../../src/index.ts";
 import { ListMachine } from "../support/paxos/node-world.ts";
-import { freePorts } from "../support/processes/map-cluster.ts";
+import { reservePorts } from "../support/processes/ports.ts";
 import { unpackReleasedBuild } from "../support/processes/released-build.ts";
 import { Processes } from "../support/processes/server-process.ts";
 import { until } from "../support/until.ts";
@@ -44,7 +44,7 @@ test.each([
   ["the source of the damaged snapshot", 1],
 ])("%s runs the released build: the node catches up", async (_, released) => {
   const old = await importReleased();
-  const ports = await freePorts(3);
+  const ports = await reservePorts(3);
   const peers = ports.map((port, index) => ({ id: index + 1, address: `127.0.0.1:${port}` }));
   const directories = peers.map(() => processes.directory());
   const running = new Map<number, Running>();
@@ -110,7 +110,7 @@ test.each([
 test("a directory with two snapshots opens in the released build, and then in this one", async () => {
   const old = await importReleased();
   const directory = processes.directory();
-  const [port = 0] = await freePorts(1);
+  const [port = 0] = await reservePorts(1);
   const address = `127.0.0.1:${port}`;
   const commands: string[] = [];
   // the released build keeps one snapshot

@@ -2,10 +2,10 @@
 import { mkdirSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { afterAll, expect, test } from "vitest";
-import { freePorts } from "../../examples/free-ports.ts";
 import { OracleClient } from "../../src/client/index.ts";
 import { denseFile, stateFile } from "../support/oracle/original-server.ts";
 import { CallLoad } from "../support/processes/call-load.ts";
+import { reservePorts } from "../support/processes/ports.ts";
 import { runInstead, unpackReleasedBuild } from "../support/processes/released-build.ts";
 import { Processes } from "../support/processes/server-process.ts";
 
@@ -28,7 +28,7 @@ interface Places {
 
 async function places(name = "new"): Promise<Places> {
   const root = processes.directory();
-  const [peer, port] = await freePorts(2);
+  const [peer, port] = await reservePorts(2);
   const [old, endpoint] = [join(root, "old"), `127.0.0.1:${port}`];
   const node = ["serve", "paxos", "--node-id", "1", "--peers", `1=127.0.0.1:${peer}`];
   return {

@@ -10,8 +10,8 @@ import { status } from "@grpc/grpc-js";
 import { afterAll, expect, test } from "vitest";
 import { packTimestamp } from "../../src/oracle/rules/timestamp.ts";
 import { checkTimestampOrder, type TimestampGrant } from "../../src/testing/checkers/oracle.ts";
-import { freePorts } from "../support/processes/map-cluster.ts";
 import type { OracleProcessOptions } from "../support/processes/oracle-process.ts";
+import { reservePorts } from "../support/processes/ports.ts";
 import { Processes, type Running } from "../support/processes/server-process.ts";
 import { Stubs, timesOf } from "../support/processes/stubs.ts";
 
@@ -193,7 +193,7 @@ async function getTs({ connections }: OracleNode, nth = 0): Promise<Call> {
 }
 
 async function startNodes(): Promise<void> {
-  const peers = (await freePorts(3)).map((port, index) => ({
+  const peers = (await reservePorts(3)).map((port, index) => ({
     id: index + 1,
     address: `127.0.0.1:${port}`,
   }));

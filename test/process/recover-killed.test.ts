@@ -7,7 +7,6 @@ import { cpSync, readFileSync } from "node:fs";
 import { join } from "node:path";
 import { openRocksdb } from "tsoracle/storage/rocksdb";
 import { afterAll, beforeAll, expect, test } from "vitest";
-import { freePorts } from "../../examples/free-ports.ts";
 import { frameCodec } from "../../src/envelope/frame.ts";
 import { takeBlocks } from "../../src/oracle/blocks.ts";
 import { commandCodec } from "../../src/oracle/rules/codec.ts";
@@ -16,6 +15,7 @@ import { epochOf } from "../../src/paxos/core/ballot.ts";
 import type { LogStorage } from "../../src/paxos/storage/log-storage.ts";
 import { openWal } from "../../src/paxos/storage/wal.ts";
 import { ORIGIN, SURVIVOR, writeSurvivor } from "../support/paxos/survivor.ts";
+import { reservePorts } from "../support/processes/ports.ts";
 import { Processes } from "../support/processes/server-process.ts";
 
 const hasStrace = spawnSync("strace", ["-V"]).error === undefined;
@@ -34,7 +34,7 @@ async function write(storage: LogStorage): Promise<void> {
   const epoch = epochOf(ORIGIN);
   const takeOver = { type: "take-over", epoch, ...timing, limits: DEFAULT_LIMITS } as const;
   await writeSurvivor(storage, {
-    addresses: (await freePorts(3)).map((port) => `127.0.0.1:${port}`),
+    addresses: (await reservePorts(3)).map((port) => `127.0.0.1:${port}`),
     undecided: 1,
     commands: [
       commandCodec.encode(takeOver),

@@ -2,9 +2,9 @@
 import { chownSync, cpSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
-import { freePorts } from "../../examples/free-ports.ts";
 import { OracleClient } from "../../src/client/index.ts";
 import { copyDirectory } from "../support/disk/copy-directory.ts";
+import { reservePorts } from "../support/processes/ports.ts";
 import { type Ended, Processes, type Running } from "../support/processes/server-process.ts";
 
 const KEYS = ["orders", "invoices", "tickets"];
@@ -60,7 +60,7 @@ async function load(client: OracleClient, key: string, signal: AbortSignal): Pro
 
 beforeAll(async () => {
   root = processes.directory();
-  const addresses = (await freePorts(6)).map((port) => `127.0.0.1:${port}`);
+  const addresses = (await reservePorts(6)).map((port) => `127.0.0.1:${port}`);
   endpoints = addresses.slice(0, 3);
   lists = [addresses.slice(3), endpoints].map((each) =>
     each.map((address, index) => `${index + 1}=${address}`).join(","),

@@ -5,8 +5,8 @@ import { createServer } from "node:net";
 import { join } from "node:path";
 import { fileURLToPath } from "node:url";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
-import { freePorts } from "../../examples/free-ports.ts";
 import { copyDirectory } from "../support/disk/copy-directory.ts";
+import { reservePorts } from "../support/processes/ports.ts";
 import { type Ended, Processes, type Running } from "../support/processes/server-process.ts";
 
 const processes = new Processes();
@@ -26,7 +26,7 @@ class Nodes {
   }
 
   static async of(count: number): Promise<Nodes> {
-    return new Nodes(await freePorts(2 * count));
+    return new Nodes(await reservePorts(2 * count));
   }
 
   get peers(): string {
@@ -76,7 +76,7 @@ test("a node whose own entry in --peers was edited listens where the others reac
   const first = nodes.startAll();
   expect(await nodes.next()).toBe("0");
   await stopAll(first);
-  const [elsewhere] = await freePorts(1);
+  const [elsewhere] = await reservePorts(1);
   const edited = nodes.peers.replace(nodes.addresses[0] ?? "", `127.0.0.1:${elsewhere}`);
   const again = [nodes.start(1, edited), nodes.start(2)];
   expect(await nodes.next()).toBe("1");
@@ -113,7 +113,7 @@ describe("three nodes that are stopped", () => {
     expect([await nodes.next("orders"), await nodes.next("invoices")]).toEqual(["0", "0"]);
     await stopAll(running);
     before = filesOf(nodes.dataDir(1));
-    moved = (await freePorts(3)).map((port) => `127.0.0.1:${port}`);
+    moved = (await reservePorts(3)).map((port) => `127.0.0.1:${port}`);
   });
 
   test("take no wrong list", async () => {
@@ -207,7 +207,7 @@ test("a node on RocksDB moves as well; what a bad sector leaves is found, and wr
   expect(await nodes.next()).toBe("0");
   await first.stop();
   const dataDir = nodes.dataDir(1);
-  const [port] = await freePorts(1);
+  const [port] = await reservePorts(1);
   const moved = `1=127.0.0.1:${port}`;
   expect(await nodes.setAddresses(1, moved)).toMatchObject({ code: 0, stderr: "" });
 

@@ -9,9 +9,9 @@ import {
 } from "node:fs";
 import { join } from "node:path";
 import { afterAll, expect, test } from "vitest";
-import { freePorts } from "../../examples/free-ports.ts";
 import { epoch, epochFromParts } from "../../src/base/epoch.ts";
 import { OracleClient } from "../../src/client/index.ts";
+import { reservePorts } from "../support/processes/ports.ts";
 import { type Ended, Processes } from "../support/processes/server-process.ts";
 import { OldCluster, type OldClusterOptions } from "../support/wire/old-cluster.ts";
 
@@ -60,7 +60,7 @@ const STOPPED = "--callers-are-stopped";
 test("a new server goes on where an openraft cluster has ended, and clients follow at once", async () => {
   const next = { invoices: 42n, "a\tb": 7n, "not named": 3n };
   const old = await oldCluster({ epoch: epoch(700n), next });
-  const [port = 0] = await freePorts(1);
+  const [port = 0] = await reservePorts(1);
   // one that runs all the time, and remembers the old epoch
   const client = connect([...old.endpoints, `127.0.0.1:${port}`]);
   const before = await client.getTs();
@@ -170,7 +170,7 @@ test("a cluster of ours goes on after one with Paxos, whose epochs are the highe
   });
   expect(await move.run(old.endpoints, [], STOPPED)).toMatchObject({ code: 0 });
   expect(await move.import()).toMatchObject({ code: 0 });
-  const [peer, port] = await freePorts(2);
+  const [peer, port] = await reservePorts(2);
   const node = processes.start([
     ...["serve", "paxos", "--node-id", "1", "--peers", `1=127.0.0.1:${peer}`],
     ...["--tso-peers", `1=127.0.0.1:${port}`, "--data-dir", join(processes.directory(), "n")],

@@ -2,10 +2,11 @@
 import { type ChildProcess, spawn } from "node:child_process";
 import { once } from "node:events";
 import { existsSync, mkdtempSync, rmSync } from "node:fs";
-import { connect, createServer } from "node:net";
+import { connect } from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { setTimeout as delay } from "node:timers/promises";
+import { reservePorts } from "../processes/ports.ts";
 
 const ETCD = process.env["ETCD"] ?? "/usr/bin/etcd";
 
@@ -70,7 +71,7 @@ export class EtcdCluster {
   static async start(options: EtcdClusterOptions = {}): Promise<EtcdCluster> {
     const { members: count = 3, flags = [], isSecure = false } = options;
     const directory = mkdtempSync(join(tmpdir(), "tsoracle-etcd-"));
-    const ports = await freePorts(2 * count);
+    const ports = await reservePorts(2 * count);
     const url = (port: number | undefined): string => `http://127.0.0.1:${port}`;
     const all = Array.from({ length: count }, (_, at) => `m${at}=${url(ports[count + at])}`);
     const members = Array.from({ length: count }, (_, at) => {
@@ -111,16 +112,4 @@ async function accepts(endpoint: string): Promise<boolean> {
   return new Promise((resolve) => {
     socket.on("connect", () => resolve(true)).on("error", () => resolve(false));
   }).finally(() => socket.destroy()) as Promise<boolean>;
-}
-
-/** Ports that nothing listens on; all are held until the last one is found. */
-async function freePorts(count: number): Promise<readonly number[]> {
-  const servers = Array.from({ length: count }, () => createServer().listen(0, "127.0.0.1"));
-  await Promise.all(servers.map((server) => once(server, "listening")));
-  const ports = servers.map((server) => {
-    const address = server.address();
-    return typeof address === "object" && address !== null ? address.port : 0;
-  });
-  await Promise.all(servers.map((server) => once(server.close(), "close")));
-  return ports;
 }

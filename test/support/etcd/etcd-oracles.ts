@@ -1,8 +1,8 @@
 /** Servers of `tsoracle serve etcd` in processes of their own, on one etcd cluster. */
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";
-import { freePorts } from "../../../examples/free-ports.ts";
 import type { ServedNodes } from "../processes/cluster-run.ts";
+import { reservePorts } from "../processes/ports.ts";
 import { type Ended, Processes, type Running } from "../processes/server-process.ts";
 import { Stubs } from "../processes/stubs.ts";
 import { until } from "../until.ts";
@@ -27,7 +27,7 @@ export class EtcdOracles implements ServedNodes {
 
   static async start(etcd: EtcdCluster, count: number, args: readonly string[] = []) {
     const endpoints = etcd.endpoints.join(",");
-    const oracles = (await freePorts(count)).map((port): Oracle => {
+    const oracles = (await reservePorts(count)).map((port): Oracle => {
       const address = `127.0.0.1:${port}`;
       const own = ["serve", "etcd", "--listen", address, "--etcd-endpoints", endpoints];
       return { address, args: [...own, ...args], processes: [], mayEnd: false };

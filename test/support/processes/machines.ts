@@ -4,16 +4,13 @@
  */
 import { rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
-import { setTimeout as delay } from "node:timers/promises";
-import { freePorts } from "../../../examples/free-ports.ts";
 import type { StatusResponse } from "../../../src/gen/tsoracle/node/v1/node.ts";
 import { until } from "../until.ts";
 import type { ServedNodes } from "./cluster-run.ts";
+import { reservePorts } from "./ports.ts";
 import { type Ended, Processes, type Running } from "./server-process.ts";
 import { Stubs } from "./stubs.ts";
 
-/** The ports of a machine that is down are free for every program, and come back soon. */
-const PORT_TAKEN_MS = 200;
 /** With this reason a node may end by itself. */
 const REMOVED = /was removed from cluster/;
 
@@ -63,11 +60,6 @@ export class Machine {
     this.#stubs = undefined;
     const running = this.#start(["serve", "paxos", "--data-dir", this.directory, ...args]);
     this.processes.push(running);
-    void running.ended.then(async ({ stderr }) => {
-      if (!lacksPort(stderr)) return;
-      await delay(PORT_TAKEN_MS);
-      if (this.#isOn && running === this.process) this.start();
-    });
     return running;
   }
 
@@ -116,7 +108,7 @@ export class Machine {
   /** @throws Error if its node has ended by itself */
   check(): void {
     const { isOver, stderr } = this.process;
-    if (this.#isOn && isOver && !lacksPort(stderr) && !REMOVED.test(stderr))
+    if (this.#isOn && isOver && !REMOVED.test(stderr))
       throw new Error(`machine ${this.number}: its node has ended by itself:\n${stderr}`);
   }
 
@@ -138,7 +130,7 @@ export class Machines implements ServedNodes {
   /** @param args of every node, beside those that give it its place */
   static async of(count: number, args: readonly string[] = []): Promise<Machines> {
     const processes = new Processes();
-    const ports = await freePorts(2 * count);
+    const ports = await reservePorts(2 * count);
     const machines = Array.from({ length: count }, (_, index) => {
       const [endpoint, address] = [
         `127.0.0.1:${ports[index]}`,
@@ -243,8 +235,4 @@ export class Machines implements ServedNodes {
   get #running(): readonly Machine[] {
     return this.all.filter(({ isOn }) => isOn);
   }
-}
-
-function lacksPort(stderr: string): boolean {
-  return stderr.includes("EADDRINUSE");
 }

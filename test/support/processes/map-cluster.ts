@@ -5,7 +5,6 @@
 import { type ChildProcess, spawn } from "node:child_process";
 import { once } from "node:events";
 import { mkdtempSync, rmSync } from "node:fs";
-import { createServer } from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { setTimeout as delay } from "node:timers/promises";
@@ -18,6 +17,7 @@ import {
   status,
 } from "@grpc/grpc-js";
 import type { KeyOperation } from "../../../src/testing/checkers/linearizability.ts";
+import { reservePorts } from "./ports.ts";
 
 const EXAMPLE = fileURLToPath(new URL("../../../examples/replicated-map.ts", import.meta.url));
 const json = {
@@ -81,7 +81,7 @@ export class MapCluster {
 
   static async start(): Promise<MapCluster> {
     const root = mkdtempSync(join(tmpdir(), "tsoracle-map-"));
-    const ports = await freePorts(6);
+    const ports = await reservePorts(6);
     const peers = [0, 1, 2].map((index) => `${index + 1}=127.0.0.1:${ports[index]}`).join(",");
     const nodes: MapNode[] = [];
     const cluster = new MapCluster(root, nodes);
@@ -290,12 +290,4 @@ export class MapLoad {
 /** One clock for all, in microseconds. */
 function now(): number {
   return Number(process.hrtime.bigint() / 1_000n);
-}
-
-export async function freePorts(count: number): Promise<readonly number[]> {
-  const servers = Array.from({ length: count }, () => createServer().listen(0, "127.0.0.1"));
-  await Promise.all(servers.map((server) => once(server, "listening")));
-  const ports = servers.map((server) => (server.address() as { port: number }).port);
-  await Promise.all(servers.map((server) => new Promise((resolve) => server.close(resolve))));
-  return ports;
 }

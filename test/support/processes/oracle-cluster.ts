@@ -1,10 +1,8 @@
 /** Three real nodes, `tsoracle serve paxos`, with a proxy in front of each for its peers. */
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";
-import { setTimeout as delay } from "node:timers/promises";
 import { fileURLToPath } from "node:url";
 import { status } from "@grpc/grpc-js";
-import { freePorts } from "../../../examples/free-ports.ts";
 import {
   type ClusterReport,
   type NodeResponse,
@@ -14,6 +12,7 @@ import type { StatusResponse } from "../../../src/gen/tsoracle/node/v1/node.ts";
 import { loseUnsynced } from "../disk/synced-copy.ts";
 import { until } from "../until.ts";
 import { PeerLinks } from "./peer-links.ts";
+import { reservePorts } from "./ports.ts";
 import { runInstead } from "./released-build.ts";
 import { type Ended, Processes, type Running } from "./server-process.ts";
 import { Stubs } from "./stubs.ts";
@@ -60,7 +59,6 @@ export class OracleCluster {
   readonly #processes: Processes;
   readonly #options: ClusterOptions;
   readonly #nodes: ReadonlyMap<NodeNumber, ClusterNode>;
-  #isOver = false;
 
   private constructor(
     processes: Processes,
@@ -76,11 +74,10 @@ export class OracleCluster {
 
   static async start(options: ClusterOptions = {}): Promise<OracleCluster> {
     const processes = new Processes();
-    let ports: readonly number[] = [];
+    const ports = await reservePorts(2 * NODES.length);
     const peerPort = (node: number): number => ports[node - 1] ?? 0;
     const address = (node: number): string => `127.0.0.1:${ports[NODES.length + node - 1]}`;
     const links = await PeerLinks.open(NODES, peerPort);
-    ports = await freePorts(2 * NODES.length); // last, so that nothing of ours takes one of them
     const list = (addressOf: (node: NodeNumber) => string): string =>
       NODES.map((node) => `${node}=${addressOf(node)}`).join(",");
     const common = ["--peers", list((node) => links.address(node)), "--tso-peers", list(address)];
@@ -149,8 +146,7 @@ export class OracleCluster {
   checkNodes(): void {
     for (const [node, { mayEnd }] of this.#nodes) {
       const { isOver, stderr } = this.#last(node);
-      if (isOver && !mayEnd && !lacksPort(stderr))
-        throw new Error(`node ${node} has ended by itself:\n${stderr}`);
+      if (isOver && !mayEnd) throw new Error(`node ${node} has ended by itself:\n${stderr}`);
     }
   }
 
@@ -253,25 +249,17 @@ export class OracleCluster {
     const answer = await stubs.ask(stubs.node, stubs.node.status, {});
     if (answer.ok) return answer.value;
     const { isOver, stderr } = this.#last(node);
-    if (
-      answer.error.code !== status.UNAVAILABLE ||
-      (isOver && !this.#node(node).mayEnd && !lacksPort(stderr))
-    )
+    if (answer.error.code !== status.UNAVAILABLE || (isOver && !this.#node(node).mayEnd))
       throw new Error(`node ${node}: ${answer.error.message}\n${stderr}`);
     return undefined;
   }
 
   async end(): Promise<void> {
-    this.#isOver = true;
     for (const { stubs } of this.#nodes.values()) stubs.close();
     this.links.close();
     await this.#processes.end();
   }
 
-  /**
-   * While a node is down, its ports are free for everybody on this machine. Whoever took one gives
-   * it back in time.
-   */
   #start(node: NodeNumber, env?: Readonly<Record<string, string>>): void {
     const { args, processes } = this.#node(node);
     const { losesPower = false, fails } = this.#options;
@@ -284,11 +272,6 @@ export class OracleCluster {
       env: { ...clock, ...env },
     });
     processes.push(running);
-    void running.ended.then(async ({ stderr }) => {
-      if (!lacksPort(stderr)) return;
-      await delay(200);
-      if (!this.#isOver) this.#start(node, env);
-    });
   }
 
   #last(node: NodeNumber): Running {
@@ -302,8 +285,4 @@ export class OracleCluster {
     if (known === undefined) throw new RangeError(`there is no node ${node}`);
     return known;
   }
-}
-
-function lacksPort(stderr: string): boolean {
-  return stderr.includes("EADDRINUSE");
 }

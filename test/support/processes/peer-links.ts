@@ -4,10 +4,11 @@
  * nodes: what one says to another travels on connections that it dialled, and only on those.
  */
 import { once } from "node:events";
-import { type AddressInfo, connect, createServer, type Server, type Socket } from "node:net";
+import { connect, createServer, type Server, type Socket } from "node:net";
 import { setTimeout as delay } from "node:timers/promises";
 import { decodeRequest } from "../../../src/paxos/transport/frames.ts";
 import { type Deferred, deferred } from "../deferred.ts";
+import { reservePort } from "./ports.ts";
 
 /** What one node says to another. */
 export interface Link {
@@ -24,8 +25,6 @@ interface Connection {
   readonly near: Socket;
   readonly far: Socket;
 }
-
-const PORT_TAKEN_MS = 200;
 
 export class PeerLinks {
   readonly #servers = new Map<number, { readonly server: Server; readonly port: number }>();
@@ -50,12 +49,10 @@ export class PeerLinks {
   ): Promise<PeerLinks> {
     const links = new PeerLinks(from);
     for (const node of nodes) {
-      const server = createServer((near) => links.#accept(near, node, portOf(node))).listen(
-        0,
-        "127.0.0.1",
-      );
-      await once(server, "listening");
-      links.#servers.set(node, { server, port: (server.address() as AddressInfo).port });
+      const port = await reservePort();
+      const server = createServer((near) => links.#accept(near, node, portOf(node)));
+      await once(server.listen(port, "127.0.0.1"), "listening");
+      links.#servers.set(node, { server, port });
     }
     return links;
   }
@@ -70,18 +67,11 @@ export class PeerLinks {
     this.#servers.get(node)?.server.close();
   }
 
-  /**
-   * Listens there again. Meanwhile another program may have taken the port, which gives it back in
-   * time.
-   */
+  /** Listens there again. */
   admit(node: number): void {
     const door = this.#servers.get(node);
     if (door === undefined || door.server.listening) return;
-    const again = (): void => {
-      setTimeout(() => this.#servers.has(node) && this.admit(node), PORT_TAKEN_MS);
-    };
-    door.server.once("error", again);
-    door.server.listen(door.port, "127.0.0.1", () => door.server.off("error", again));
+    door.server.listen(door.port, "127.0.0.1");
   }
 
   /** From now on nothing gets through, and the end of a connection does not either. */

@@ -6,8 +6,8 @@ import { spawnSync } from "node:child_process";
 import { chmodSync, copyFileSync, rmSync, writeFileSync } from "node:fs";
 import { delimiter, join } from "node:path";
 import { fileURLToPath } from "node:url";
-import { freePorts } from "../../../examples/free-ports.ts";
 import { render } from "./helm.ts";
+import { reservePorts } from "./ports.ts";
 import { type Ended, Processes, type Running } from "./server-process.ts";
 
 const root = fileURLToPath(new URL("../../../", import.meta.url));
@@ -62,7 +62,7 @@ export class Pods {
   }
 
   static async open(): Promise<Pods> {
-    return new Pods(await freePorts(PODS_MAX * Object.keys(PORTS).length));
+    return new Pods(await reservePorts(PODS_MAX * Object.keys(PORTS).length));
   }
 
   /** Starts the container of a pod, as the chart with these values has it. */

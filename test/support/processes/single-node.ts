@@ -3,9 +3,9 @@
  */
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";
-import { freePorts } from "../../../examples/free-ports.ts";
 import { until } from "../until.ts";
 import type { ServedNodes } from "./cluster-run.ts";
+import { reservePorts } from "./ports.ts";
 import { type Ended, Processes, type Running } from "./server-process.ts";
 import { Stubs } from "./stubs.ts";
 
@@ -35,7 +35,7 @@ export class SingleNode implements ServedNodes {
 
   /** `args`: of the command, beside where it serves and keeps its state. */
   static async start(args: readonly string[]): Promise<SingleNode> {
-    const [port = 0] = await freePorts(1);
+    const [port = 0] = await reservePorts(1);
     const node = new SingleNode(port, args);
     node.restart();
     return node;

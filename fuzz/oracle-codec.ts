@@ -6,13 +6,12 @@ import fc from "fast-check";
 import { epoch } from "../src/base/epoch.ts";
 import { OracleError } from "../src/base/errors.ts";
 import { NewerFormat } from "../src/base/shape.ts";
-import { AllGranted, AsciiClaimsCommand } from "../src/oracle/rules/ascii-claims.ts";
 import { changesCodec, commandCodec, outcomeCodec } from "../src/oracle/rules/codec.ts";
 import { DEFAULT_LIMITS } from "../src/oracle/rules/limits.ts";
 import { OracleMachine } from "../src/oracle/rules/machine.ts";
 import { snapshotChunks } from "../src/oracle/rules/snapshot.ts";
+import { AllGranted, TogetherCommand } from "../src/oracle/rules/together.ts";
 import { checkDecoder, fromHex } from "../test/support/decoding.ts";
-import { asciiClaims } from "../test/support/oracle/ascii-claims.ts";
 import {
   anyClaimChange,
   anyClaimCommand,
@@ -20,6 +19,7 @@ import {
 } from "../test/support/oracle/claim-values.ts";
 import { at, commitOne, restored } from "../test/support/oracle/oracle-life.ts";
 import { anyChanges, anyCommand, anyOutcome } from "../test/support/oracle/oracle-values.ts";
+import { claimsTogether } from "../test/support/oracle/together.ts";
 import { main } from "./harness.ts";
 
 const sample = { numRuns: 200, seed: 1 };
@@ -37,7 +37,7 @@ const together = [
 ].flatMap((names) =>
   [undefined, names.map((_, index) => 1_000 * index - 1)].map(
     (dates) =>
-      new AsciiClaimsCommand(asciiClaims([{ key: "k", count: 2 }], names, dates), {
+      new TogetherCommand(claimsTogether([{ key: "k", count: 2 }], names, dates), {
         epoch: leader,
         now: 1_000,
       }),

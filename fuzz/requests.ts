@@ -15,7 +15,7 @@ import { nodeRequests } from "../src/server/node-service.ts";
 import { reflectionRequests } from "../src/server/reflection-service.ts";
 import type { ReadRequest } from "../src/server/request.ts";
 import { tsoRequests } from "../src/server/tso-service.ts";
-import { inMessages } from "../test/support/oracle/ascii-claims.ts";
+import { inMessages } from "../test/support/oracle/together.ts";
 import { encodeRequest, field, join } from "../test/support/wire/raw-client.ts";
 import { main } from "./harness.ts";
 

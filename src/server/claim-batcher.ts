@@ -1,16 +1,11 @@
 import { failpoint, failpointsArmed } from "../base/failpoints.ts";
 import type { ConsensusDriver, Submitted } from "../oracle/driver.ts";
-import {
-  AsciiClaims,
-  AsciiClaimsCommand,
-  type Asked,
-  eachOf,
-} from "../oracle/rules/ascii-claims.ts";
 import type {
   ClaimAnswer,
   ClaimBlocksCommand,
   ClaimRequest,
 } from "../oracle/rules/claim-command.ts";
+import { type Asked, ClaimsTogether, eachOf, TogetherCommand } from "../oracle/rules/together.ts";
 import { type EntrySize, inEntries } from "./entries.ts";
 import type { ActiveLeadership } from "./gate.ts";
 import type { Timers } from "./timers.ts";
@@ -78,16 +73,16 @@ function commandOf(
   { epoch, now }: Pick<ClaimBlocksCommand, "epoch" | "now">,
 ): ClaimBlocksCommand {
   const asked = (entry.length === 1 ? entry[0]?.asked : undefined) ?? joined(entry);
-  return asked instanceof AsciiClaims
-    ? new AsciiClaimsCommand(asked, { epoch, now })
+  return asked instanceof ClaimsTogether
+    ? new TogetherCommand(asked, { epoch, now })
     : { type: "claim-blocks", epoch, now, requests: asked };
 }
 
 function joined(entry: readonly Waiting[]): Asked {
   const calls = entry.map(({ asked }) => asked);
-  const areAscii = (all: typeof calls): all is AsciiClaims[] =>
-    all.every((asked) => asked instanceof AsciiClaims);
-  const claims = areAscii(calls) ? AsciiClaims.joined(calls) : undefined;
+  const areTogether = (all: typeof calls): all is ClaimsTogether[] =>
+    all.every((asked) => asked instanceof ClaimsTogether);
+  const claims = areTogether(calls) ? ClaimsTogether.joined(calls) : undefined;
   if (claims !== undefined) return claims;
   const requests: ClaimRequest[] = []; // `flatMap` takes longer than all else here
   for (const asked of calls) for (const request of eachOf(asked)) requests.push(request);
@@ -106,7 +101,7 @@ function applied(answers: readonly ClaimAnswer[]): Submitted {
 
 function sizeOf({ asked }: Waiting): EntrySize {
   const { length } = asked;
-  if (asked instanceof AsciiClaims)
+  if (asked instanceof ClaimsTogether)
     return { requests: length, blocks: length, units: asked.octets };
   let [blocks, units] = [0, 0];
   for (const request of asked) {

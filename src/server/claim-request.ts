@@ -2,14 +2,14 @@
 import { hashOfAscii } from "../base/hash.ts";
 import { hasAt, isRepeated, varintAt, viewOf } from "../base/octets.ts";
 import { ClaimSeqRequest, type SeqBlock } from "../gen/tsoracle/node/v1/node.ts";
-import {
-  AsciiClaims,
-  type Asked,
-  namesOfLength,
-  textOfAscii,
-} from "../oracle/rules/ascii-claims.ts";
 import type { ClaimRequest } from "../oracle/rules/claim-command.ts";
 import { DATE_MAX, UNDATED } from "../oracle/rules/claim-dates.ts";
+import {
+  type Asked,
+  ClaimsTogether,
+  namesOfLength,
+  textOfAscii,
+} from "../oracle/rules/together.ts";
 import { readGetSeq } from "./get-seq.ts";
 import { type Received, strictly } from "./request.ts";
 
@@ -36,7 +36,7 @@ export function readClaimSeq(bytes: Uint8Array): Received<ClaimSeqMessage> {
 }
 
 /** `undefined` unless all are claims for the same block. */
-function claimsForOneBlock(bytes: Uint8Array): AsciiClaims | undefined {
+function claimsForOneBlock(bytes: Uint8Array): ClaimsTogether | undefined {
   const blockEnd = BLOCK_AT + (bytes[3] ?? 0);
   if (bytes[2] !== TAG.block || bytes[blockEnd] !== TAG.claim) return undefined;
   const block = readGetSeq(bytes.subarray(BLOCK_AT, blockEnd));
@@ -72,7 +72,7 @@ function claimsForOneBlock(bytes: Uint8Array): AsciiClaims | undefined {
     names.hashes[index] = hash;
     at = next;
   }
-  return new AsciiClaims([block.request], bytes, names, dates);
+  return new ClaimsTogether([block.request], bytes, names, dates);
 }
 
 /** `undefined` unless exactly these octets are the field with a date. */

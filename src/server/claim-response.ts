@@ -4,8 +4,8 @@ import { unreachable } from "../base/invariant.ts";
 import { enlarged, putVarint } from "../base/octets.ts";
 import { type ClaimedAnswer, ClaimSeqResponse } from "../gen/tsoracle/node/v1/node.ts";
 import { Status } from "../grpc/core/status.ts";
-import { AllGranted } from "../oracle/rules/ascii-claims.ts";
 import type { ClaimAnswer, ClaimOutcome, ClaimRefusal } from "../oracle/rules/claim-command.ts";
+import { AllGranted } from "../oracle/rules/together.ts";
 import { type Failure, failed, refusedBy } from "./answer.ts";
 
 /** Field tags. */

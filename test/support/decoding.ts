@@ -5,7 +5,7 @@
 import { OracleError } from "../../src/base/errors.ts";
 import { invariant } from "../../src/base/invariant.ts";
 import type { Codec } from "../../src/base/shape.ts";
-import { AllGranted, AsciiClaimsCommand } from "../../src/oracle/rules/ascii-claims.ts";
+import { AllGranted, TogetherCommand } from "../../src/oracle/rules/together.ts";
 
 const U64_MAX = 2n ** 64n - 1n;
 /** The fields with 128 bits. */
@@ -30,7 +30,7 @@ export function checkDecoder<T>(codec: Codec<T>, bytes: Uint8Array): "refused" |
 /** What the values of formats 4 and 5 stand for. */
 function plain(value: unknown): unknown {
   if (value instanceof AllGranted) return { type: value.type, answers: value.answers };
-  return value instanceof AsciiClaimsCommand ? value.apart() : value;
+  return value instanceof TogetherCommand ? value.apart() : value;
 }
 
 /** `undefined` where the bytes are refused as they must be; any other error is thrown on. */

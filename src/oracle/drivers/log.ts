@@ -15,10 +15,10 @@ import type {
   ServedLeadership,
   Submitted,
 } from "../driver.ts";
-import { AsciiClaimsCommand } from "../rules/ascii-claims.ts";
 import { commandCodec, formatOf, outcomeCodec } from "../rules/codec.ts";
 import type { OracleCommand } from "../rules/command.ts";
 import type { OracleMachine } from "../rules/machine.ts";
+import { TogetherCommand } from "../rules/together.ts";
 
 export interface LogDriverOptions {
   /**
@@ -218,7 +218,7 @@ class LogDriver implements ConsensusDriver {
 
   /** Claims that came together have format 3 until all members are known to read 4, or 5. */
   #readable(command: OracleCommand): OracleCommand {
-    const isShort = command instanceof AsciiClaimsCommand;
+    const isShort = command instanceof TogetherCommand;
     return isShort && this.#whyUnread(formatOf(command)) !== undefined ? command.apart() : command;
   }
 

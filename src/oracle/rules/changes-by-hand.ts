@@ -6,13 +6,13 @@ import { enlarged, putAscii } from "../../base/octets.ts";
 import { pack } from "../../base/pack.ts";
 import { joined } from "../../base/pieces.ts";
 import { U64_MAX } from "../../base/u64.ts";
-import { AllTaken } from "./ascii-claims.ts";
 import type { Claim } from "./claim-state.ts";
 import { StoredClaim } from "./claim-store.ts";
 import { changeShapeOfFormat5, formatOfTogether } from "./codec.ts";
 import { CLAIM_BYTES_MAX } from "./limits.ts";
 import type { DraftChange, OracleChange } from "./state.ts";
 import { PHYSICAL_MS_MAX } from "./timestamp.ts";
+import { AllTaken } from "./together.ts";
 
 const FORMAT = 3;
 /** Texts up to this length, in ASCII, are encoded here. */

@@ -1,9 +1,9 @@
 import { HashSet } from "../../base/hash-set.ts";
 import { unreachable } from "../../base/invariant.ts";
-import type { AllTaken, AsciiClaims } from "./ascii-claims.ts";
 import type { GroupOutcome } from "./blocks.ts";
 import type { Claim, ClaimChange, ClaimSettings, ClaimState, Session } from "./claim-state.ts";
 import { SessionAnswers } from "./session-answers.ts";
+import type { AllTaken, ClaimsTogether } from "./together.ts";
 
 /** What a draft has changed of one session. */
 interface ChangedSession {
@@ -55,7 +55,7 @@ export class ClaimDraft implements ClaimState {
     return this.#note(key, name, claim);
   }
 
-  areNew(key: string, claims: AsciiClaims): boolean {
+  areNew(key: string, claims: ClaimsTogether): boolean {
     if (this.#claims.has(key)) return false;
     const hashes = this.#hashes.get(key) ?? new HashSet(claims.length);
     this.#hashes.set(key, hashes);

@@ -2,11 +2,11 @@
 import { decodeUtf8Strict, encodeUtf8 } from "../../base/bytes.ts";
 import { lastingMemory } from "../../base/lasting-memory.ts";
 import { putAscii } from "../../base/octets.ts";
-import { type AllTaken, type ClaimRecorded, textOfAscii } from "./ascii-claims.ts";
 import { UNDATED } from "./claim-dates.ts";
 import { ClaimRuns } from "./claim-runs.ts";
 import type { Claim } from "./claim-state.ts";
 import { CLAIM_BYTES_MAX } from "./limits.ts";
+import { type AllTaken, type ClaimRecorded, textOfAscii } from "./together.ts";
 
 /**
  * A page is kept until all of its claims are dropped. With many small ones, V8 would collect the

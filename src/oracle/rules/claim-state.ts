@@ -5,10 +5,10 @@
  */
 import { unreachable } from "../../base/invariant.ts";
 import { SnapshotMap } from "../../base/snapshot-map.ts";
-import type { AllTaken, AsciiClaims } from "./ascii-claims.ts";
 import type { GroupOutcome } from "./blocks.ts";
 import { ClaimStore } from "./claim-store.ts";
 import { type SessionAnswer, SessionAnswers } from "./session-answers.ts";
+import type { AllTaken, ClaimsTogether } from "./together.ts";
 
 /** On record, because every replica must decide the same. */
 export interface ClaimSettings {
@@ -66,7 +66,7 @@ export interface ClaimState {
   readonly answerCount: number;
   claim(key: string, name: string): Claim | undefined;
   /** False where one may be on record. */
-  areNew(key: string, claims: AsciiClaims): boolean;
+  areNew(key: string, claims: ClaimsTogether): boolean;
   session(id: number): Session | undefined;
   /** How many answers are kept for a session. */
   answersOf(id: number): number;
@@ -119,7 +119,7 @@ export class ClaimTables implements ClaimView {
     return this.#claims.get(key, name);
   }
 
-  areNew(key: string, claims: AsciiClaims): boolean {
+  areNew(key: string, claims: ClaimsTogether): boolean {
     return this.#claims.hasNone(key, claims);
   }
 

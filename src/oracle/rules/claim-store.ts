@@ -6,10 +6,10 @@ import { DividedMap } from "../../base/divided-map.ts";
 import { type Entry, type Frozen, FrozenViews } from "../../base/frozen-views.ts";
 import { hashOfText } from "../../base/hash.ts";
 import { HashIndex } from "../../base/hash-index.ts";
-import type { AllTaken, AsciiClaims, ClaimRecorded } from "./ascii-claims.ts";
 import { PAGE_CLAIMS, Page } from "./claim-page.ts";
 import type { Claim } from "./claim-state.ts";
 import type { OracleChange } from "./state.ts";
+import type { AllTaken, ClaimRecorded, ClaimsTogether } from "./together.ts";
 
 /** A claim belongs to a sequence: each may have one of this name. */
 export interface ClaimName {
@@ -50,7 +50,7 @@ export class ClaimStore {
     return order < 0 ? undefined : this.#pageOf(order).claim(order % PAGE_CLAIMS);
   }
 
-  hasNone(key: string, claims: AsciiClaims): boolean {
+  hasNone(key: string, claims: ClaimsTogether): boolean {
     const number = this.#numberOf(key);
     if (number < 0) return true;
     const hashes = hashesFor(number, claims);
@@ -199,7 +199,7 @@ export function claimId(key: string, name: string): string {
   return `${key.length}:${key}${name}`;
 }
 
-function hashesFor(keyNumber: number, { hashes }: AsciiClaims): readonly number[] {
+function hashesFor(keyNumber: number, { hashes }: ClaimsTogether): readonly number[] {
   return hashes.map((hash) => hashFor(keyNumber, hash));
 }
 

@@ -16,7 +16,6 @@ import {
   union,
   whole,
 } from "../../base/shape.ts";
-import { AllGranted, AllTaken, type AsciiClaims, AsciiClaimsCommand } from "./ascii-claims.ts";
 import {
   claimChangeShape,
   claimCommandShape,
@@ -36,6 +35,7 @@ import {
   requestedMs,
 } from "./shared-shapes.ts";
 import type { DraftChange, Lease, OracleChange, SequenceState } from "./state.ts";
+import { AllGranted, AllTaken, type ClaimsTogether, TogetherCommand } from "./together.ts";
 import {
   DATED_TAG,
   datedChangeShape,
@@ -232,7 +232,7 @@ export const changeShapeOfFormat5: Shape<DraftChange> = {
 };
 
 /** The format in which they stay together. */
-export function formatOfTogether({ dates }: AsciiClaims): number {
+export function formatOfTogether({ dates }: ClaimsTogether): number {
   return dates === undefined ? FORMAT_4 : FORMAT_5;
 }
 
@@ -248,7 +248,7 @@ export function isClaimCommand({ type }: Pick<OracleCommand, "type">): boolean {
 
 /** The format that members must read to execute this command. */
 export function formatOf(command: Pick<OracleCommand, "type">): number {
-  if (command instanceof AsciiClaimsCommand) return formatOfTogether(command.claims);
+  if (command instanceof TogetherCommand) return formatOfTogether(command.claims);
   if (command.type === "raise-limits") return FORMAT_2;
   return CLAIM_COMMANDS.has(command.type) ? FORMAT_3 : FORMAT;
 }

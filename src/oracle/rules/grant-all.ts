@@ -1,11 +1,11 @@
 import { U64_MAX } from "../../base/u64.ts";
-import { AllGranted, AllTaken, type AsciiClaims, NAME_MAX } from "./ascii-claims.ts";
 import { UNDATED } from "./claim-dates.ts";
 import type { ClaimSettings } from "./claim-state.ts";
 import { refusalOfNew } from "./claims.ts";
 import type { OracleLimits } from "./limits.ts";
 import { validateGroup } from "./sequence.ts";
 import type { OracleDraft } from "./state.ts";
+import { AllGranted, AllTaken, type ClaimsTogether, NAME_MAX } from "./together.ts";
 
 /**
  * Answers claims that came together as `grantClaim` would answer one after the other, but several
@@ -15,7 +15,7 @@ import type { OracleDraft } from "./state.ts";
 export function grantAll(
   draft: OracleDraft,
   limits: OracleLimits,
-  claims: AsciiClaims,
+  claims: ClaimsTogether,
 ): AllGranted | undefined {
   const { blocks, length } = claims;
   const [block] = blocks;
@@ -42,7 +42,7 @@ export function grantAll(
 }
 
 /** Where the rules accept the earliest and the latest date, they accept those between. */
-function areUsable(draft: OracleDraft, settings: ClaimSettings, claims: AsciiClaims): boolean {
+function areUsable(draft: OracleDraft, settings: ClaimSettings, claims: ClaimsTogether): boolean {
   const { dates, length } = claims;
   const accepts = (sinceMs: number | undefined): boolean =>
     refusalOfNew(draft, settings, length, sinceMs) === undefined;
@@ -59,7 +59,7 @@ function areUsable(draft: OracleDraft, settings: ClaimSettings, claims: AsciiCla
   return latest === UNDATED || (accepts(earliest) && accepts(latest));
 }
 
-function areValid(claims: AsciiClaims): boolean {
+function areValid(claims: ClaimsTogether): boolean {
   for (let index = 0; index < claims.length; index++) {
     const length = claims.lengthOf(index);
     if (length < 1 || length > NAME_MAX) return false;

@@ -10,7 +10,6 @@ import type {
   SnapshotView,
   StateMachine,
 } from "../../log.ts";
-import { AsciiClaimsCommand } from "./ascii-claims.ts";
 import { claimId } from "./claim-store.ts";
 import { changeSettings, closeSession, grantClaim, openSession, tidyClaims } from "./claims.ts";
 import { commandCodec, outcomeCodec } from "./codec.ts";
@@ -23,6 +22,7 @@ import { grantGroup, initSequence } from "./sequence.ts";
 import { snapshotChunks, snapshotReader } from "./snapshot.ts";
 import { type DraftChange, type OracleChange, OracleDraft, OracleTables } from "./state.ts";
 import { PHYSICAL_MS_MAX } from "./timestamp.ts";
+import { TogetherCommand } from "./together.ts";
 
 /**
  * Commands that were executed but whose changes are not part of the state yet. Must end with
@@ -248,8 +248,8 @@ function execute(draft: OracleDraft, command: OracleCommand, entryEpoch: Epoch):
     case "claim-settings":
       return changeSettings(draft, command.settings);
     case "claim-blocks": {
-      const areAscii = command instanceof AsciiClaimsCommand;
-      const granted = areAscii ? grantAll(draft, limits, command.claims) : undefined;
+      const areTogether = command instanceof TogetherCommand;
+      const granted = areTogether ? grantAll(draft, limits, command.claims) : undefined;
       if (granted !== undefined) return granted;
       const answers = command.requests.map((request) => grantClaim(draft, limits, request));
       return { type: "claimed", answers };

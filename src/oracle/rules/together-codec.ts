@@ -19,17 +19,17 @@ import {
   whole,
 } from "../../base/shape.ts";
 import { U64_MAX } from "../../base/u64.ts";
-import {
-  AllGranted,
-  AllTaken,
-  AsciiClaims,
-  AsciiClaimsCommand,
-  NAME_MAX,
-  namesOfLength,
-} from "./ascii-claims.ts";
 import type { ClaimBlocksCommand } from "./claim-command.ts";
 import { decodeDates, encodeDates } from "./claim-dates.ts";
 import { physicalMs, requestedMs } from "./shared-shapes.ts";
+import {
+  AllGranted,
+  AllTaken,
+  ClaimsTogether,
+  NAME_MAX,
+  namesOfLength,
+  TogetherCommand,
+} from "./together.ts";
 
 /** Of one command. Two octets may stand for a whole name, so this bounds the memory for them. */
 const CLAIMS_MAX = 8_192;
@@ -69,7 +69,7 @@ export const datedCommandShape = commandShapeOf(
   }),
 );
 
-function commandShapeOf(command: Shape<Together>): Shape<AsciiClaimsCommand> {
+function commandShapeOf(command: Shape<Together>): Shape<TogetherCommand> {
   return {
     write: ({ type, epoch, now, claims }) => {
       const [block] = claims.blocks;
@@ -80,7 +80,7 @@ function commandShapeOf(command: Shape<Together>): Shape<AsciiClaimsCommand> {
     },
     read: (raw) => {
       const together = command.read(raw);
-      return new AsciiClaimsCommand(expanded(together), together);
+      return new TogetherCommand(expanded(together), together);
     },
   };
 }
@@ -133,7 +133,7 @@ function grantedOf({ first, count, length }: Omit<AllGranted, "type" | "answers"
   return new AllGranted(first, count, length);
 }
 
-function shortened(claims: AsciiClaims): Uint8Array {
+function shortened(claims: ClaimsTogether): Uint8Array {
   checkNumber(claims.length);
   const shared = new Array<number>(claims.length);
   let [length, saved] = [0, 0];
@@ -155,7 +155,7 @@ function shortened(claims: AsciiClaims): Uint8Array {
   return names;
 }
 
-function expanded({ key, count, names, dates }: Listed): AsciiClaims {
+function expanded({ key, count, names, dates }: Listed): ClaimsTogether {
   const { claims, octets: wholeOctets } = sizeOf(names);
   const areWhole = wholeOctets + 2 * claims === names.length;
   const octets = areWhole ? names : new Uint8Array(wholeOctets);
@@ -178,7 +178,7 @@ function expanded({ key, count, names, dates }: Listed): AsciiClaims {
     places.hashes[index] = hash;
     at += 2 + rest;
   }
-  return new AsciiClaims([{ key, count }], octets, places, dates && decodeDates(dates, claims));
+  return new ClaimsTogether([{ key, count }], octets, places, dates && decodeDates(dates, claims));
 }
 
 /** How many names there are, and how many octets they have when they are whole. */

@@ -5,9 +5,9 @@
  */
 import type { Prng } from "../../base/prng.ts";
 import { ClaimSeqRequest } from "../../gen/tsoracle/node/v1/node.ts";
-import type { Asked } from "../../oracle/rules/ascii-claims.ts";
 import type { SequenceGroup } from "../../oracle/rules/blocks.ts";
 import type { ClaimAnswer, ClaimRequest } from "../../oracle/rules/claim-command.ts";
+import type { Asked } from "../../oracle/rules/together.ts";
 import type { Answer } from "../../server/answer.ts";
 import { readClaimSeq } from "../../server/claim-request.ts";
 import type { Answered } from "../checkers/oracle.ts";

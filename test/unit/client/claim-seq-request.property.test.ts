@@ -2,11 +2,11 @@ import fc from "fast-check";
 import { expect } from "vitest";
 import { encodeClaimSeq } from "../../../src/client/claim-seq-request.ts";
 import { ClaimSeqRequest } from "../../../src/gen/tsoracle/node/v1/node.ts";
-import { AsciiClaims } from "../../../src/oracle/rules/ascii-claims.ts";
+import { ClaimsTogether } from "../../../src/oracle/rules/together.ts";
 import { readClaimSeq } from "../../../src/server/claim-request.ts";
 import { strictly } from "../../../src/server/request.ts";
 import { toHex } from "../../support/decoding.ts";
-import { inMessages } from "../../support/oracle/ascii-claims.ts";
+import { inMessages } from "../../support/oracle/together.ts";
 import { property } from "../../support/property.ts";
 
 /** Numbers of every length. */
@@ -79,9 +79,9 @@ property(
         expect(inMessages(received)).toEqual({ type: "read", request: { requests: messages } });
         const asked =
           received.type === "read" && "asked" in received.request && received.request.asked;
-        return asked instanceof AsciiClaims ? [asked] : [];
+        return asked instanceof ClaimsTogether ? [asked] : [];
       });
-      expect(AsciiClaims.joined(together)?.apart() ?? []).toEqual(
+      expect(ClaimsTogether.joined(together)?.apart() ?? []).toEqual(
         together.flatMap((each) => each.apart()),
       );
     },

@@ -4,17 +4,17 @@ import { pack } from "../../../src/base/pack.ts";
 import { joined } from "../../../src/base/pieces.ts";
 import { U64_MAX } from "../../../src/base/u64.ts";
 import { baseFrameOf, frameOf } from "../../../src/oracle/drivers/file-ops.ts";
-import { AllGranted, AllTaken } from "../../../src/oracle/rules/ascii-claims.ts";
 import { encodeChangesOp } from "../../../src/oracle/rules/changes-by-hand.ts";
 import { ClaimStore } from "../../../src/oracle/rules/claim-store.ts";
 import { changesCodec } from "../../../src/oracle/rules/codec.ts";
 import { snapshotChunks } from "../../../src/oracle/rules/snapshot.ts";
 import type { OracleChange } from "../../../src/oracle/rules/state.ts";
 import { PHYSICAL_MS_MAX } from "../../../src/oracle/rules/timestamp.ts";
+import { AllGranted, AllTaken } from "../../../src/oracle/rules/together.ts";
 import { toHex } from "../../support/decoding.ts";
 import { replayed } from "../../support/formats.ts";
-import { asciiClaims } from "../../support/oracle/ascii-claims.ts";
 import { anyChanges, anyText } from "../../support/oracle/oracle-values.ts";
+import { claimsTogether } from "../../support/oracle/together.ts";
 import { property } from "../../support/property.ts";
 
 /** Numbers of every length, and the largest. */
@@ -106,7 +106,7 @@ property(
     upTo(PHYSICAL_MS_MAX),
     (key, names, first, count, atMs) => {
       const granted = new AllGranted(first, count, names.length);
-      const claims = asciiClaims([{ key, count }], names);
+      const claims = claimsTogether([{ key, count }], names);
       const taken = new AllTaken(key, claims, granted, atMs);
       const clock = { type: "clock", clock: atMs } as const;
       expect(taken.apart().map(({ name }) => name)).toEqual(names);

@@ -1,10 +1,10 @@
 import fc from "fast-check";
 import { expect, test } from "vitest";
 import type { Frozen } from "../../../src/base/frozen-views.ts";
-import { AllGranted, AllTaken } from "../../../src/oracle/rules/ascii-claims.ts";
 import type { Claim, ClaimChange } from "../../../src/oracle/rules/claim-state.ts";
 import { type ClaimName, ClaimStore } from "../../../src/oracle/rules/claim-store.ts";
-import { asciiClaims } from "../../support/oracle/ascii-claims.ts";
+import { AllGranted, AllTaken } from "../../../src/oracle/rules/together.ts";
+import { claimsTogether } from "../../support/oracle/together.ts";
 import { property } from "../../support/property.ts";
 
 /** Some are others' UTF-8 read as Latin-1. */
@@ -73,7 +73,7 @@ property(
       const names = Array.from({ length: count }, () => `together-${together++}`);
       // with dates, of which the first is `UNDATED`
       const dates = count % 2 === 0 ? names.map((_, at) => at - 1) : undefined;
-      const claims = asciiClaims([{ key: "k", count: 2 }], names, dates);
+      const claims = claimsTogether([{ key: "k", count: 2 }], names, dates);
       const taken = new AllTaken("k", claims, new AllGranted(7n, 2, count), 5);
       expect(store.hasNone("k", claims)).toBe(true);
       for (const [at, { key, name, claim }] of taken.apart().entries()) {

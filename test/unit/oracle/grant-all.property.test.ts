@@ -2,11 +2,11 @@ import { isDeepStrictEqual } from "node:util";
 import fc from "fast-check";
 import { expect } from "vitest";
 import { epoch } from "../../../src/base/epoch.ts";
-import { AsciiClaimsCommand } from "../../../src/oracle/rules/ascii-claims.ts";
 import { UNDATED } from "../../../src/oracle/rules/claim-dates.ts";
 import type { OracleCommand } from "../../../src/oracle/rules/command.ts";
 import { OracleMachine } from "../../../src/oracle/rules/machine.ts";
-import { asciiClaims } from "../../support/oracle/ascii-claims.ts";
+import { TogetherCommand } from "../../../src/oracle/rules/together.ts";
+import { claimsTogether } from "../../support/oracle/together.ts";
 import { property } from "../../support/property.ts";
 
 const EPOCH = epoch(1n);
@@ -92,7 +92,7 @@ property(
             const isDated = requests.some(({ sinceMs }) => sinceMs !== undefined);
             const dates = isDated ? requests.map(({ sinceMs }) => sinceMs ?? UNDATED) : undefined;
             return isTogether && requests.every((each) => isDeepStrictEqual(each.blocks, blocks))
-              ? new AsciiClaimsCommand(asciiClaims(blocks, names, dates), under)
+              ? new TogetherCommand(claimsTogether(blocks, names, dates), under)
               : {
                   type: "claim-blocks",
                   ...under,

@@ -14,12 +14,12 @@ import type {
 } from "../../../src/oracle/driver.ts";
 import { type MemoryCommit, memoryDriver } from "../../../src/oracle/drivers/memory.ts";
 import { storeDriver } from "../../../src/oracle/drivers/store.ts";
-import { AsciiClaimsCommand } from "../../../src/oracle/rules/ascii-claims.ts";
 import type { OracleCommand } from "../../../src/oracle/rules/command.ts";
 import { resolveLimits } from "../../../src/oracle/rules/limits.ts";
+import { TogetherCommand } from "../../../src/oracle/rules/together.ts";
 import { deferred } from "../../support/deferred.ts";
-import { asciiClaims } from "../../support/oracle/ascii-claims.ts";
 import { type SharedProcess, SharedRow } from "../../support/oracle/shared-store.ts";
+import { claimsTogether } from "../../support/oracle/together.ts";
 
 const LIMITS = resolveLimits({ maxKeys: 100_000 });
 const ONE: OracleCommand = { type: "sequence", groups: [[{ key: "key", count: 1 }]] };
@@ -80,8 +80,8 @@ describe("group commit", () => {
     await driver.submit({ type: "claim-settings", epoch: leaderEpoch, now: 1_000, settings });
     await driver.submit(ONE);
     const names = Array.from({ length: 20 }, (_, order) => `order ${order}`);
-    const asked = asciiClaims([{ key: "key", count: 1 }], names);
-    await driver.submit(new AsciiClaimsCommand(asked, { epoch: leaderEpoch, now: 1_000 }));
+    const asked = claimsTogether([{ key: "key", count: 1 }], names);
+    await driver.submit(new TogetherCommand(asked, { epoch: leaderEpoch, now: 1_000 }));
     const claims = names.map((name, order) => ({
       ...{ type: "claim", key: "key", name },
       claim: { first: BigInt(order + 1), count: 1, atMs: expect.any(Number) },
@@ -146,9 +146,9 @@ describe("group commit", () => {
         await gate.promise;
         return type === "applied" ? commit(...args) : { notApplied: "the disk is full" };
       };
-      const asked = asciiClaims([{ key: "key", count: 1 }], names);
+      const asked = claimsTogether([{ key: "key", count: 1 }], names);
       const submitted = driver.submit(
-        new AsciiClaimsCommand(asked, { epoch: leaderEpoch, now: 1_000 }),
+        new TogetherCommand(asked, { epoch: leaderEpoch, now: 1_000 }),
       );
       await turns();
       expect(seen()).toEqual([0, undefined]);

@@ -4,19 +4,15 @@ import { epoch } from "../../../src/base/epoch.ts";
 import { hashOfText } from "../../../src/base/hash.ts";
 import { U64_MAX } from "../../../src/base/u64.ts";
 import { frameOf } from "../../../src/oracle/drivers/file-ops.ts";
-import {
-  AllGranted,
-  AllTaken,
-  AsciiClaimsCommand,
-} from "../../../src/oracle/rules/ascii-claims.ts";
 import { DATE_MAX, UNDATED } from "../../../src/oracle/rules/claim-dates.ts";
 import { commandCodec, outcomeCodec } from "../../../src/oracle/rules/codec.ts";
 import { DEFAULT_LIMITS } from "../../../src/oracle/rules/limits.ts";
 import { OracleMachine } from "../../../src/oracle/rules/machine.ts";
+import { AllGranted, AllTaken, TogetherCommand } from "../../../src/oracle/rules/together.ts";
 import { checkDecoder, damaged, fromHex, toHex } from "../../support/decoding.ts";
 import { replayed } from "../../support/formats.ts";
-import { asciiClaims } from "../../support/oracle/ascii-claims.ts";
 import { at, snapshotOf } from "../../support/oracle/oracle-life.ts";
+import { claimsTogether } from "../../support/oracle/together.ts";
 import { property } from "../../support/property.ts";
 
 const UNDER = { epoch: epoch(1n), now: 5 };
@@ -24,7 +20,7 @@ const commandOf = (
   names: readonly string[],
   block = { key: "k", count: 2 },
   dates?: readonly number[],
-): AsciiClaimsCommand => new AsciiClaimsCommand(asciiClaims([block], names, dates), UNDER);
+): TogetherCommand => new TogetherCommand(claimsTogether([block], names, dates), UNDER);
 
 /** Members of different releases exchange these: changing one changes the format. */
 const HEAD = "9204920f9592d30000000000000000d3000000000000000105c4016b02";
@@ -120,7 +116,7 @@ const command = fc
 property(
   "claims that came together are decoded as they were, with the hashes of their names",
   fc.property(command, (asked) => {
-    const decoded = commandCodec.decode(commandCodec.encode(asked)) as AsciiClaimsCommand;
+    const decoded = commandCodec.decode(commandCodec.encode(asked)) as TogetherCommand;
     expect(decoded.apart()).toEqual(asked.apart());
     const { hashes } = decoded.claims;
     expect(hashes).toEqual(hashes.map((_, index) => hashOfText(asked.claims.name(index))));

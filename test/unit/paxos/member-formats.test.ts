@@ -6,12 +6,12 @@ import { afterEach, beforeEach, expect, test } from "vitest";
 import { channel } from "../../../src/channels/channel.ts";
 import { envelope } from "../../../src/envelope/envelope.ts";
 import { logDriver } from "../../../src/oracle/drivers/log.ts";
-import { AllGranted, AsciiClaimsCommand } from "../../../src/oracle/rules/ascii-claims.ts";
 import { DEFAULT_LIMITS } from "../../../src/oracle/rules/limits.ts";
 import { OracleMachine } from "../../../src/oracle/rules/machine.ts";
+import { AllGranted, TogetherCommand } from "../../../src/oracle/rules/together.ts";
 import type { PaxosNodeOptions } from "../../../src/paxos/node/options.ts";
 import type { OpenTransport } from "../../../src/paxos/transport/transport.ts";
-import { asciiClaims } from "../../support/oracle/ascii-claims.ts";
+import { claimsTogether } from "../../support/oracle/together.ts";
 import { NodeWorld } from "../../support/paxos/node-world.ts";
 
 let world: NodeWorld;
@@ -166,12 +166,12 @@ test.each([4, 5])("claims that came together have format 3 until all read %i", a
   const settings = { maxClaims: 10, retentionMs: 0, maxSessions: 10 };
   await driver.submit({ type: "claim-settings", ...under, settings });
   const take = async (...names: readonly string[]) => {
-    const claims = asciiClaims(
+    const claims = claimsTogether(
       [{ key: "page", count: 1 }],
       names,
       format === 5 ? names.map(() => 9) : undefined,
     );
-    const submitted = await driver.submit(new AsciiClaimsCommand(claims, under));
+    const submitted = await driver.submit(new TogetherCommand(claims, under));
     if (submitted.type !== "applied" || submitted.outcome.type !== "claimed") return submitted;
     const { outcome } = submitted;
     const starts = outcome.answers.flatMap((answer) => ("starts" in answer ? answer.starts : []));

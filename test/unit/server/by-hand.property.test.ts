@@ -14,7 +14,7 @@ import { readClaimSeq } from "../../../src/server/claim-request.ts";
 import { readGetSeq } from "../../../src/server/get-seq.ts";
 import { AnswerWriter, readGetTs } from "../../../src/server/get-ts.ts";
 import { strictly } from "../../../src/server/request.ts";
-import { inMessages } from "../../support/oracle/ascii-claims.ts";
+import { inMessages } from "../../support/oracle/together.ts";
 import { property } from "../../support/property.ts";
 
 /** 32-bit varints of every length, some with redundant octets at the end. */

@@ -2,8 +2,8 @@ import fc from "fast-check";
 import { expect } from "vitest";
 import { epoch, epochParts } from "../../../src/base/epoch.ts";
 import { ClaimSeqResponse } from "../../../src/gen/tsoracle/node/v1/node.ts";
-import { AllGranted } from "../../../src/oracle/rules/ascii-claims.ts";
 import type { ClaimAnswer } from "../../../src/oracle/rules/claim-command.ts";
+import { AllGranted } from "../../../src/oracle/rules/together.ts";
 import { encodeAnswers } from "../../../src/server/claim-response.ts";
 import { property } from "../../support/property.ts";
 

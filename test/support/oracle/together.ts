@@ -2,21 +2,21 @@
 import { encodeUtf8 } from "../../../src/base/bytes.ts";
 import { hashOfAscii } from "../../../src/base/hash.ts";
 import { viewOf } from "../../../src/base/octets.ts";
+import type { SequenceGroup } from "../../../src/oracle/rules/blocks.ts";
 import {
-  AsciiClaims,
   type Asked,
+  ClaimsTogether,
   eachOf,
   type Names,
-} from "../../../src/oracle/rules/ascii-claims.ts";
-import type { SequenceGroup } from "../../../src/oracle/rules/blocks.ts";
+} from "../../../src/oracle/rules/together.ts";
 import type { Received } from "../../../src/server/request.ts";
 
 /** `claims` must be ASCII. */
-export function asciiClaims(
+export function claimsTogether(
   blocks: SequenceGroup,
   claims: readonly string[],
   dates?: readonly number[],
-): AsciiClaims {
+): ClaimsTogether {
   const names: Names = { from: [], end: [], hashes: [] };
   let text = "";
   for (const claim of claims) {
@@ -27,7 +27,7 @@ export function asciiClaims(
   const octets = encodeUtf8(`-${text}`).subarray(1); // as a part of something larger
   for (const [index, from] of names.from.entries())
     names.hashes.push(hashOfAscii(viewOf(octets), from, names.end[index] ?? 0) ?? Number.NaN);
-  return new AsciiClaims(blocks, octets, names, dates);
+  return new ClaimsTogether(blocks, octets, names, dates);
 }
 
 /** As the generated code decodes them. */

@@ -27,7 +27,7 @@ export function namesOfLength(length: number): Names {
   return { from: new Array(length), end: new Array(length), hashes: new Array(length) };
 }
 
-export class AsciiClaims {
+export class ClaimsTogether {
   /** The one block that each of them asks for. */
   readonly blocks: SequenceGroup;
   /** `sinceMs` of each, up to `DATE_MAX`, or `UNDATED`. Absent where none has one. */
@@ -44,7 +44,7 @@ export class AsciiClaims {
   }
 
   /** Those of several calls; `undefined` where they ask for different blocks. */
-  static joined(calls: readonly AsciiClaims[]): AsciiClaims | undefined {
+  static joined(calls: readonly ClaimsTogether[]): ClaimsTogether | undefined {
     const [first] = calls;
     if (first === undefined || calls.length === 1) return first;
     const [wanted] = first.blocks;
@@ -62,11 +62,11 @@ export class AsciiClaims {
       at += byteLength;
     }
     if (calls.every(({ dates }) => dates === undefined))
-      return new AsciiClaims(first.blocks, octets, names);
+      return new ClaimsTogether(first.blocks, octets, names);
     const dates: number[] = [];
     for (const call of calls)
       for (let index = 0; index < call.length; index++) dates.push(call.dates?.[index] ?? UNDATED);
-    return new AsciiClaims(first.blocks, octets, names, dates);
+    return new ClaimsTogether(first.blocks, octets, names, dates);
   }
 
   get length(): number {
@@ -130,21 +130,21 @@ export class AsciiClaims {
 }
 
 /** The requests of one call. */
-export type Asked = readonly ClaimRequest[] | AsciiClaims;
+export type Asked = readonly ClaimRequest[] | ClaimsTogether;
 
 export function eachOf(asked: Asked): readonly ClaimRequest[] {
-  return asked instanceof AsciiClaims ? asked.apart() : asked;
+  return asked instanceof ClaimsTogether ? asked.apart() : asked;
 }
 
 /** The command for such requests. */
-export class AsciiClaimsCommand implements ClaimBlocksCommand {
+export class TogetherCommand implements ClaimBlocksCommand {
   readonly type = "claim-blocks";
   readonly epoch: ClaimBlocksCommand["epoch"];
   readonly now: ClaimBlocksCommand["now"];
-  readonly claims: AsciiClaims;
+  readonly claims: ClaimsTogether;
   declare readonly requests: readonly ClaimRequest[];
 
-  constructor(claims: AsciiClaims, { epoch, now }: Pick<ClaimBlocksCommand, "epoch" | "now">) {
+  constructor(claims: ClaimsTogether, { epoch, now }: Pick<ClaimBlocksCommand, "epoch" | "now">) {
     this.claims = claims;
     this.epoch = epoch;
     this.now = now;
@@ -178,11 +178,11 @@ export class AllGranted {
 export class AllTaken {
   readonly type = "claims";
   readonly key: string;
-  readonly claims: AsciiClaims;
+  readonly claims: ClaimsTogether;
   readonly granted: AllGranted;
   readonly atMs: number;
 
-  constructor(key: string, claims: AsciiClaims, granted: AllGranted, atMs: number) {
+  constructor(key: string, claims: ClaimsTogether, granted: AllGranted, atMs: number) {
     this.key = key;
     this.claims = claims;
     this.granted = granted;
@@ -213,7 +213,7 @@ export class AllTaken {
  */
 const REQUESTS = {
   enumerable: true,
-  get(this: AsciiClaimsCommand): readonly ClaimRequest[] {
+  get(this: TogetherCommand): readonly ClaimRequest[] {
     return this.claims.apart();
   },
 };

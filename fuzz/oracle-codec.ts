@@ -33,6 +33,7 @@ const leader = epoch(1n);
 const together = [
   ["a"],
   ["order-99", "order-100", "order-1", ""],
+  ["pièce-é", "pièce-è", "請求書😀"],
   ["x".repeat(255), "x".repeat(254)],
 ].flatMap((names) =>
   [undefined, names.map((_, index) => 1_000 * index - 1)].map(

@@ -1,7 +1,9 @@
 /** For tables in memory: 32 bits, with a sign. */
 
-/** The bits of four octets that ASCII does not use. */
-const NOT_ASCII = 0x8080_8080 | 0;
+const encoder = new TextEncoder();
+/** Longer texts are known by their beginning. */
+const encoded = new Uint8Array(1_024);
+const encodedView = new DataView(encoded.buffer);
 
 /** Every character counts: texts often differ in a few only. */
 export function hashOfText(text: string): number {
@@ -15,26 +17,20 @@ export function hashOfText(text: string): number {
   return mixed(hash);
 }
 
-/** That of the text, `undefined` where it is not ASCII. */
-export function hashOfAscii(octets: DataView, from: number, end: number): number | undefined {
+/** For a table that is also asked with the octets of texts: `hashOfOctets` of up to 1,024. */
+export function hashOfUtf8(text: string): number {
+  return hashOfOctets(encodedView, 0, encoder.encodeInto(text, encoded).written);
+}
+
+export function hashOfOctets(octets: DataView, from: number, end: number): number {
   let hash = end - from;
-  let all = 0;
-  if (end - from < 4) {
-    for (let at = from; at < end; at++) {
-      all |= octets.getUint8(at);
-      hash = withWord(hash, octets.getUint8(at));
-    }
-  } else {
-    for (let at = from; at < end - 4; at += 4) {
-      const word = octets.getInt32(at, true);
-      all |= word;
-      hash = withWord(hash, word);
-    }
-    const last = octets.getInt32(end - 4, true); // it may overlap the one before
-    all |= last;
-    hash = withWord(hash, last);
+  if (end - from < 4)
+    for (let at = from; at < end; at++) hash = withWord(hash, octets.getUint8(at));
+  else {
+    for (let at = from; at < end - 4; at += 4) hash = withWord(hash, octets.getInt32(at, true));
+    hash = withWord(hash, octets.getInt32(end - 4, true)); // it may overlap the one before
   }
-  return (all & NOT_ASCII) === 0 ? mixed(hash) : undefined;
+  return mixed(hash);
 }
 
 export function hashOfNumber(number: number): number {

@@ -64,26 +64,6 @@ export function isRepeated(view: DataView, from: number, length: number, at: num
   return view.getInt32(at + last, true) === view.getInt32(from + last, true);
 }
 
-/** Copies ASCII to a place that does not overlap it. Returns where it ends there. */
-export function copyAscii(
-  source: DataView,
-  from: number,
-  length: number,
-  target: DataView,
-  to: number,
-): number {
-  const last = length - 8;
-  if (last < 0) {
-    for (let at = 0; at < length; at++) target.setUint8(to + at, source.getUint8(from + at));
-    return to + length;
-  }
-  // Eight at a time. Only the bits of a NaN could change on the way, and no ASCII is one.
-  for (let at = 0; at < last; at += 8)
-    target.setFloat64(to + at, source.getFloat64(from + at, true), true);
-  target.setFloat64(to + last, source.getFloat64(from + last, true), true);
-  return to + length;
-}
-
 export function hasAt(octets: Uint8Array, at: number, others: Uint8Array): boolean {
   for (let index = 0; index < others.length; index++)
     if (octets[at + index] !== others[index]) return false;

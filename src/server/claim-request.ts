@@ -1,15 +1,12 @@
 /** The usual requests of `ClaimSeq` are decoded by hand, because a call may have a thousand. */
-import { hashOfAscii } from "../base/hash.ts";
+
 import { hasAt, isRepeated, varintAt, viewOf } from "../base/octets.ts";
+import { isUtf8, textOfUtf8 } from "../base/utf8.ts";
 import { ClaimSeqRequest, type SeqBlock } from "../gen/tsoracle/node/v1/node.ts";
 import type { ClaimRequest } from "../oracle/rules/claim-command.ts";
 import { DATE_MAX, UNDATED } from "../oracle/rules/claim-dates.ts";
-import {
-  type Asked,
-  ClaimsTogether,
-  namesOfLength,
-  textOfAscii,
-} from "../oracle/rules/together.ts";
+import { NAME_MAX, Names } from "../oracle/rules/claim-names.ts";
+import { type Asked, ClaimsTogether } from "../oracle/rules/together.ts";
 import { readGetSeq } from "./get-seq.ts";
 import { type Received, strictly } from "./request.ts";
 
@@ -25,7 +22,7 @@ const readGenerated = strictly(ClaimSeqRequest, 1);
 export type ClaimSeqMessage = { readonly asked: Asked } | ClaimSeqRequest;
 
 /**
- * Decodes requests for a block of one sequence each, with a claim in ASCII or a session, to what
+ * Decodes requests for a block of one sequence each, with a claim or a session, to what
  * the generated code would read. All others go to the generated code, as do dates among requests
  * for different blocks.
  * @param bytes must not change any more
@@ -37,42 +34,51 @@ export function readClaimSeq(bytes: Uint8Array): Received<ClaimSeqMessage> {
 
 /** `undefined` unless all are claims for the same block. */
 function claimsForOneBlock(bytes: Uint8Array): ClaimsTogether | undefined {
-  const blockEnd = BLOCK_AT + (bytes[3] ?? 0);
-  if (bytes[2] !== TAG.block || bytes[blockEnd] !== TAG.claim) return undefined;
-  const block = readGetSeq(bytes.subarray(BLOCK_AT, blockEnd));
-  if (block.type === "malformed") return undefined;
+  const blockAt = contentOf(bytes, 0);
+  const blockOctets = endOf(bytes, blockAt) - blockAt;
+  if (bytes[blockAt] !== TAG.block || bytes[blockAt + blockOctets] !== TAG.claim) return undefined;
+  const block = readGetSeq(bytes.subarray(contentOf(bytes, blockAt), blockAt + blockOctets));
+  if (block.type === "malformed" || blockOctets < 4) return undefined;
   const view = viewOf(bytes);
-  const blockOctets = blockEnd - 2;
-  if (blockOctets < 4) return undefined;
   let count = 0;
-  for (let at = 0; at < bytes.length; at += 2 + (bytes[at + 1] ?? 0)) count += 1;
-  const names = namesOfLength(count);
+  for (let at = 0; at < bytes.length; at = endOf(bytes, at)) count += 1;
+  const names = new Names(count);
   let dates: number[] | undefined;
   for (let index = 0, at = 0; index < count; index++) {
-    const next = at + 2 + (bytes[at + 1] ?? 0);
-    const from = at + blockEnd + 2;
-    const end = from + (bytes[from - 1] ?? 0);
+    const next = endOf(bytes, at);
+    const claimAt = contentOf(bytes, at) + blockOctets;
+    const from = contentOf(bytes, claimAt);
+    const end = endOf(bytes, claimAt);
     const isClaim =
-      (bytes[at + 1] ?? 0) < 0x80 &&
-      bytes[from - 2] === TAG.claim &&
+      bytes[at] === TAG.request &&
+      bytes[claimAt] === TAG.claim &&
       end <= next &&
       next <= bytes.length &&
-      isRepeated(view, 2, blockOctets, at + 2) &&
-      bytes[at] === TAG.request;
-    const hash = isClaim ? hashOfAscii(view, from, end) : undefined;
-    if (hash === undefined) return undefined;
+      end - from <= NAME_MAX &&
+      isRepeated(view, blockAt, blockOctets, claimAt - blockOctets);
+    if (!isClaim || !names.set(index, view, from, end)) return undefined;
     if (end < next) {
       const date = dateAt(bytes, end, next);
       if (date === undefined) return undefined;
       dates ??= new Array<number>(count).fill(UNDATED);
       dates[index] = date;
     }
-    names.from[index] = from;
-    names.end[index] = end;
-    names.hashes[index] = hash;
     at = next;
   }
   return new ClaimsTogether([block.request], bytes, names, dates);
+}
+
+/** Where the content of a field begins, after a tag and a length of one octet or two. */
+function contentOf(bytes: Uint8Array, at: number): number {
+  return (bytes[at + 1] ?? 0) < 0x80 ? at + 2 : at + 3;
+}
+
+/** Where it ends; beyond all bytes if its length has more octets. */
+function endOf(bytes: Uint8Array, at: number): number {
+  const low = bytes[at + 1] ?? 0;
+  if (low < 0x80) return at + 2 + low;
+  const high = bytes[at + 2] ?? 0;
+  return high < 0x80 ? at + 3 + (low - 0x80) + 0x80 * high : bytes.length + 1;
 }
 
 /** `undefined` unless exactly these octets are the field with a date. */
@@ -102,8 +108,8 @@ function usualRequests(bytes: Uint8Array): readonly ClaimRequest[] | undefined {
     }
     const { blocks } = known;
     if (bytes[blockEnd] === TAG.claim) {
-      if (hashOfAscii(viewOf(bytes), ownAt, end) === undefined) return undefined;
-      const name = textOfAscii(bytes.subarray(ownAt, end));
+      if (!isUtf8(viewOf(bytes), ownAt, end)) return undefined;
+      const name = textOfUtf8(bytes.subarray(ownAt, end));
       requests.push({ type: "claim", blocks, name, sinceMs: undefined });
     } else if (bytes[blockEnd] === TAG.session) {
       const request = inSession(blocks, bytes, ownAt, end);

@@ -295,6 +295,28 @@ export const STACK_MUTANTS: readonly Mutant[] = [
     simulation: "stack",
   },
   {
+    name: "stack: claims that came together have format 6, though a member does not read it",
+    edits: [
+      {
+        file: LOG_DRIVER,
+        find: "    if (format === 1) return undefined;\n",
+        replace: "    if (format === 1 || format === 6) return undefined;\n",
+      },
+    ],
+    simulation: "stack",
+  },
+  {
+    name: "stack: a claim beyond ASCII that came with others is not found again",
+    edits: [
+      {
+        file: "src/base/hash.ts",
+        find: "encoder.encodeInto(text, encoded).written",
+        replace: "encoder.encodeInto(text, encoded).read",
+      },
+    ],
+    simulation: "stack",
+  },
+  {
     name: "stack: claims that came together are granted without a look at their dates",
     edits: [
       {

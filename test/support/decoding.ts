@@ -27,7 +27,7 @@ export function checkDecoder<T>(codec: Codec<T>, bytes: Uint8Array): "refused" |
   return "decoded";
 }
 
-/** What the values of formats 4 and 5 stand for. */
+/** What the values of formats 4 to 6 stand for. */
 function plain(value: unknown): unknown {
   if (value instanceof AllGranted) return { type: value.type, answers: value.answers };
   return value instanceof TogetherCommand ? value.apart() : value;

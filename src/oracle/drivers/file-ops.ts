@@ -16,6 +16,7 @@ import {
   changeShapeOfFormat3,
   changeShapeOfFormat4,
   changeShapeOfFormat5,
+  changeShapeOfFormat6,
   formatOfChanges,
 } from "../rules/codec.ts";
 import { apart, type DraftChange, type OracleChange, OracleTables } from "../rules/state.ts";
@@ -57,6 +58,7 @@ const opCodec = createFormatsCodec<JournalOp>(
     [3, opOf(changeShapeOfFormat3)],
     [4, opOf(changeShapeOfFormat3, changeShapeOfFormat4)],
     [5, opOf(changeShapeOfFormat3, changeShapeOfFormat5)],
+    [6, opOf(changeShapeOfFormat3, changeShapeOfFormat6)],
   ]),
   ({ changes }) => formatOfChanges(changes),
 );

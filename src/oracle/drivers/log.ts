@@ -216,7 +216,7 @@ class LogDriver implements ConsensusDriver {
     return format <= FORMAT_OF_CLAIMS && this.#machine.state.claims.settings !== undefined;
   }
 
-  /** Claims that came together have format 3 until all members are known to read 4, or 5. */
+  /** Claims that came together have format 3 until all members are known to read theirs. */
   #readable(command: OracleCommand): OracleCommand {
     const isShort = command instanceof TogetherCommand;
     return isShort && this.#whyUnread(formatOf(command)) !== undefined ? command.apart() : command;

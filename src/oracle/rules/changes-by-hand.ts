@@ -8,7 +8,7 @@ import { joined } from "../../base/pieces.ts";
 import { U64_MAX } from "../../base/u64.ts";
 import type { Claim } from "./claim-state.ts";
 import { StoredClaim } from "./claim-store.ts";
-import { changeShapeOfFormat5, formatOfTogether } from "./codec.ts";
+import { changeShapeOfFormat6, formatOfTogether } from "./codec.ts";
 import { CLAIM_BYTES_MAX } from "./limits.ts";
 import type { DraftChange, OracleChange } from "./state.ts";
 import { PHYSICAL_MS_MAX } from "./timestamp.ts";
@@ -75,7 +75,7 @@ function appendEach(change: DraftChange): void {
   const from = at;
   if (appendChange(change)) return;
   at = from;
-  append(joined(pack(changeShapeOfFormat5.write(change))));
+  append(joined(pack(changeShapeOfFormat6.write(change))));
 }
 
 /** Returns false where only the shapes can tell what to do with the change. */

@@ -1,12 +1,13 @@
 /** The memory of a `ClaimStore`: the names and blocks of some thousand claims. */
-import { decodeUtf8Strict, encodeUtf8 } from "../../base/bytes.ts";
+import { encodeUtf8 } from "../../base/bytes.ts";
 import { lastingMemory } from "../../base/lasting-memory.ts";
 import { putAscii } from "../../base/octets.ts";
+import { textOfUtf8 } from "../../base/utf8.ts";
 import { UNDATED } from "./claim-dates.ts";
 import { ClaimRuns } from "./claim-runs.ts";
 import type { Claim } from "./claim-state.ts";
 import { CLAIM_BYTES_MAX } from "./limits.ts";
-import { type AllTaken, type ClaimRecorded, textOfAscii } from "./together.ts";
+import type { AllTaken, ClaimRecorded } from "./together.ts";
 
 /**
  * A page is kept until all of its claims are dropped. With many small ones, V8 would collect the
@@ -119,10 +120,7 @@ export class Page {
   }
 
   name(at: number): string {
-    const octets = this.#octets.subarray(this.#startOf(at), this.#ends[at]);
-    return octets.some((octet) => octet >= 0x80)
-      ? (decodeUtf8Strict(octets) ?? "")
-      : textOfAscii(octets);
+    return textOfUtf8(this.#octets.subarray(this.#startOf(at), this.#ends[at]));
   }
 
   copyName(at: number, octets: DataView, to: number): number {

@@ -4,7 +4,7 @@
  */
 import { DividedMap } from "../../base/divided-map.ts";
 import { type Entry, type Frozen, FrozenViews } from "../../base/frozen-views.ts";
-import { hashOfText } from "../../base/hash.ts";
+import { hashOfUtf8 } from "../../base/hash.ts";
 import { HashIndex } from "../../base/hash-index.ts";
 import { PAGE_CLAIMS, Page } from "./claim-page.ts";
 import type { Claim } from "./claim-state.ts";
@@ -46,7 +46,7 @@ export class ClaimStore {
   get(key: string, name: string): Claim | undefined {
     const number = this.#numberOf(key);
     if (number < 0) return undefined;
-    const order = this.#index.find({ key, name }, hashFor(number, hashOfText(name)));
+    const order = this.#index.find({ key, name }, hashFor(number, hashOfUtf8(name)));
     return order < 0 ? undefined : this.#pageOf(order).claim(order % PAGE_CLAIMS);
   }
 
@@ -75,7 +75,7 @@ export class ClaimStore {
 
   set(recorded: ClaimRecorded): void {
     const number = this.#numberFor(recorded.key);
-    const hash = hashFor(number, hashOfText(recorded.name));
+    const hash = hashFor(number, hashOfUtf8(recorded.name));
     const known = this.#index.find(recorded, hash);
     if (known >= 0) {
       this.#keep(known);
@@ -88,7 +88,7 @@ export class ClaimStore {
   delete(key: string, name: string): void {
     const number = this.#numberOf(key);
     const id = { key, name };
-    const hash = hashFor(number, hashOfText(name));
+    const hash = hashFor(number, hashOfUtf8(name));
     const order = number < 0 ? -1 : this.#index.find(id, hash);
     if (order < 0) return;
     this.#keep(order);

@@ -44,6 +44,9 @@ import {
   togetherChangeShape,
   togetherCommandShape,
   togetherOutcomeShape,
+  UTF8_TAG,
+  utf8ChangeShape,
+  utf8CommandShape,
 } from "./together-codec.ts";
 
 /**
@@ -64,6 +67,8 @@ const FORMAT_3 = 3;
 const FORMAT_4 = 4;
 /** The same, where some of them have a date. */
 const FORMAT_5 = 5;
+/** The same, where some of them are not ASCII. */
+const FORMAT_6 = 6;
 
 const limit = (name: keyof OracleLimits) =>
   whole(LIMIT_RANGES[name].through, LIMIT_RANGES[name].from);
@@ -207,32 +212,44 @@ export const changeShapeOfFormat3: Shape<OracleChange> = {
 };
 
 /** Every change, and claims that came together as one. */
-export const changeShapeOfFormat4: Shape<DraftChange> = {
-  write: (change) =>
-    change instanceof AllTaken
-      ? togetherChangeShape.write(change)
-      : changeShapeOfFormat3.write(change),
-  read: (raw) =>
-    (Array.isArray(raw) && raw[0] === TOGETHER_TAG
-      ? togetherChangeShape
-      : changeShapeOfFormat3
-    ).read(raw),
-};
+export const changeShapeOfFormat4 = withTogether(
+  changeShapeOfFormat3,
+  FORMAT_4,
+  TOGETHER_TAG,
+  togetherChangeShape,
+);
+export const changeShapeOfFormat5 = withTogether(
+  changeShapeOfFormat4,
+  FORMAT_5,
+  DATED_TAG,
+  datedChangeShape,
+);
+export const changeShapeOfFormat6 = withTogether(
+  changeShapeOfFormat5,
+  FORMAT_6,
+  UTF8_TAG,
+  utf8ChangeShape,
+);
 
-/** The same, also with dates. */
-export const changeShapeOfFormat5: Shape<DraftChange> = {
-  write: (change) =>
-    change instanceof AllTaken && change.claims.dates !== undefined
-      ? datedChangeShape.write(change)
-      : changeShapeOfFormat4.write(change),
-  read: (raw) =>
-    (Array.isArray(raw) && raw[0] === DATED_TAG ? datedChangeShape : changeShapeOfFormat4).read(
-      raw,
-    ),
-};
+/** What `earlier` has, and the claims that came together of `format`. */
+function withTogether(
+  earlier: Shape<DraftChange>,
+  format: number,
+  tag: number,
+  together: Shape<AllTaken>,
+): Shape<DraftChange> {
+  return {
+    write: (change) =>
+      change instanceof AllTaken && formatOfTogether(change.claims) === format
+        ? together.write(change)
+        : earlier.write(change),
+    read: (raw) => (Array.isArray(raw) && raw[0] === tag ? together : earlier).read(raw),
+  };
+}
 
 /** The format in which they stay together. */
-export function formatOfTogether({ dates }: ClaimsTogether): number {
+export function formatOfTogether({ areAscii, dates }: ClaimsTogether): number {
+  if (!areAscii) return FORMAT_6;
   return dates === undefined ? FORMAT_4 : FORMAT_5;
 }
 
@@ -277,6 +294,7 @@ export const commandCodec = createFormatsCodec<OracleCommand>(
     [FORMAT_3, claimCommandShape],
     [FORMAT_4, togetherCommandShape],
     [FORMAT_5, datedCommandShape],
+    [FORMAT_6, utf8CommandShape],
   ]),
   (value) => (isInEntry(value) ? FORMAT : formatOf(value)),
 );

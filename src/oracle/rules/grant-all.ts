@@ -1,11 +1,12 @@
 import { U64_MAX } from "../../base/u64.ts";
 import { UNDATED } from "./claim-dates.ts";
+import { NAME_MAX } from "./claim-names.ts";
 import type { ClaimSettings } from "./claim-state.ts";
 import { refusalOfNew } from "./claims.ts";
 import type { OracleLimits } from "./limits.ts";
 import { validateGroup } from "./sequence.ts";
 import type { OracleDraft } from "./state.ts";
-import { AllGranted, AllTaken, type ClaimsTogether, NAME_MAX } from "./together.ts";
+import { AllGranted, AllTaken, type ClaimsTogether } from "./together.ts";
 
 /**
  * Answers claims that came together as `grantClaim` would answer one after the other, but several

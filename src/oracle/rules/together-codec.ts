@@ -2,11 +2,10 @@
  * Format 4: claims that came together, as a command, as its outcome, and as a change in a journal.
  * Each means what it means in format 3, but has the block once, and of each name what differs from
  * the one before. Every node receives, checks and stores each of these octets, and that is most of
- * what a claim costs. Format 5 has their dates, too.
+ * what a claim costs. Format 5 has their dates, too. Names are ASCII in both; format 6 has any.
  */
 import { OracleError } from "../../base/errors.ts";
-import { hashOfAscii } from "../../base/hash.ts";
-import { copyAscii, viewOf } from "../../base/octets.ts";
+import { viewOf } from "../../base/octets.ts";
 import {
   epochShape,
   longBytes,
@@ -19,17 +18,12 @@ import {
   whole,
 } from "../../base/shape.ts";
 import { U64_MAX } from "../../base/u64.ts";
+import { copyUtf8 } from "../../base/utf8.ts";
 import type { ClaimBlocksCommand } from "./claim-command.ts";
 import { decodeDates, encodeDates } from "./claim-dates.ts";
+import { NAME_MAX, Names } from "./claim-names.ts";
 import { physicalMs, requestedMs } from "./shared-shapes.ts";
-import {
-  AllGranted,
-  AllTaken,
-  ClaimsTogether,
-  NAME_MAX,
-  namesOfLength,
-  TogetherCommand,
-} from "./together.ts";
+import { AllGranted, AllTaken, ClaimsTogether, TogetherCommand } from "./together.ts";
 
 /** Of one command. Two octets may stand for a whole name, so this bounds the memory for them. */
 const CLAIMS_MAX = 8_192;
@@ -44,11 +38,14 @@ interface Together extends Omit<ClaimBlocksCommand, "requests"> {
    * and those.
    */
   readonly names: Uint8Array;
-  /** In format 5 only. */
+  /** Not in format 4. */
   readonly dates?: Uint8Array | undefined;
 }
 
 type Listed = Pick<Together, "key" | "count" | "names" | "dates">;
+
+/** What the names of a format may be. */
+type Alphabet = "ASCII" | "UTF-8";
 
 const count = whole(0xffff_ffff);
 
@@ -60,16 +57,24 @@ const COMMAND = {
   names: longBytes,
 };
 
-export const togetherCommandShape = commandShapeOf(
-  union<Together, "type">("type", { "claim-blocks": [15, record(COMMAND)] }),
-);
+export const togetherCommandShape = commandShapeOf(15, record(COMMAND), "ASCII");
 export const datedCommandShape = commandShapeOf(
-  union<Together, "type">("type", {
-    "claim-blocks": [16, record({ ...COMMAND, dates: longBytes })],
-  }),
+  16,
+  record({ ...COMMAND, dates: longBytes }),
+  "ASCII",
+);
+export const utf8CommandShape = commandShapeOf(
+  17,
+  record({ ...COMMAND, dates: optional(longBytes) }),
+  "UTF-8",
 );
 
-function commandShapeOf(command: Shape<Together>): Shape<TogetherCommand> {
+function commandShapeOf(
+  tag: number,
+  fields: Shape<Omit<Together, "type">>,
+  alphabet: Alphabet,
+): Shape<TogetherCommand> {
+  const command = union<Together, "type">("type", { "claim-blocks": [tag, fields] });
   return {
     write: ({ type, epoch, now, claims }) => {
       const [block] = claims.blocks;
@@ -80,7 +85,7 @@ function commandShapeOf(command: Shape<Together>): Shape<TogetherCommand> {
     },
     read: (raw) => {
       const together = command.read(raw);
-      return new TogetherCommand(expanded(together), together);
+      return new TogetherCommand(expanded(together, alphabet), together);
     },
   };
 }
@@ -103,17 +108,28 @@ interface Taken extends Listed {
 /** No change of an earlier format has these numbers. */
 export const TOGETHER_TAG = 16;
 export const DATED_TAG = 17;
+export const UTF8_TAG = 18;
 
 const CHANGE = { key: text, first: u64, count, atMs: physicalMs, names: longBytes };
 
-export const togetherChangeShape = changeShapeOf(
-  union<Taken, "type">("type", { claims: [TOGETHER_TAG, record(CHANGE)] }),
-);
+export const togetherChangeShape = changeShapeOf(TOGETHER_TAG, record(CHANGE), "ASCII");
 export const datedChangeShape = changeShapeOf(
-  union<Taken, "type">("type", { claims: [DATED_TAG, record({ ...CHANGE, dates: longBytes })] }),
+  DATED_TAG,
+  record({ ...CHANGE, dates: longBytes }),
+  "ASCII",
+);
+export const utf8ChangeShape = changeShapeOf(
+  UTF8_TAG,
+  record({ ...CHANGE, dates: optional(longBytes) }),
+  "UTF-8",
 );
 
-function changeShapeOf(change: Shape<Taken>): Shape<AllTaken> {
+function changeShapeOf(
+  tag: number,
+  fields: Shape<Omit<Taken, "type">>,
+  alphabet: Alphabet,
+): Shape<AllTaken> {
+  const change = union<Taken, "type">("type", { claims: [tag, fields] });
   return {
     write: ({ type, key, granted: { first, count }, atMs, claims }) => {
       const dates = claims.dates && encodeDates(claims.dates);
@@ -122,7 +138,7 @@ function changeShapeOf(change: Shape<Taken>): Shape<AllTaken> {
     read: (raw) => {
       const taken = change.read(raw);
       const { key, first, count, atMs } = taken;
-      const claims = expanded(taken);
+      const claims = expanded(taken, alphabet);
       return new AllTaken(key, claims, grantedOf({ first, count, length: claims.length }), atMs);
     },
   };
@@ -155,29 +171,26 @@ function shortened(claims: ClaimsTogether): Uint8Array {
   return names;
 }
 
-function expanded({ key, count, names, dates }: Listed): ClaimsTogether {
+function expanded({ key, count, names, dates }: Listed, alphabet: Alphabet): ClaimsTogether {
   const { claims, octets: wholeOctets } = sizeOf(names);
   const areWhole = wholeOctets + 2 * claims === names.length;
   const octets = areWhole ? names : new Uint8Array(wholeOctets);
   const [source, target] = [viewOf(names), viewOf(octets)];
-  const places = namesOfLength(claims);
+  const places = new Names(claims);
   for (let index = 0, at = 0, from = 0, end = 0; index < claims; index++) {
     const shared = names[at] as number;
     const rest = names[at + 1] as number;
     if (areWhole) from = at + 2;
     else {
-      copyAscii(target, from, shared, target, end);
-      copyAscii(source, at + 2, rest, target, end + shared);
+      copyUtf8(target, from, shared, target, end);
+      copyUtf8(source, at + 2, rest, target, end + shared);
       from = end;
     }
     end = from + shared + rest;
-    const hash = hashOfAscii(target, from, end);
-    if (hash === undefined) throw unfit("are ASCII");
-    places.from[index] = from;
-    places.end[index] = end;
-    places.hashes[index] = hash;
+    if (!places.set(index, target, from, end)) throw unfit(`are ${alphabet}`);
     at += 2 + rest;
   }
+  if (alphabet === "ASCII" && !places.areAscii) throw unfit("are ASCII");
   return new ClaimsTogether([{ key, count }], octets, places, dates && decodeDates(dates, claims));
 }
 

@@ -1,31 +1,17 @@
 /**
- * Claims in ASCII that came together, each for as many values of one sequence. They stay in the
- * octets in which they came, in columns: a call may have a thousand, and an object or a text for
- * each would take longer than all else that is done with it.
+ * Claims that came together, each for as many values of one sequence. They stay in the octets in
+ * which they came, in columns: a call may have a thousand, and an object or a text for each would
+ * take longer than all else that is done with it.
  */
-import { copyAscii, viewOf } from "../../base/octets.ts";
+import { viewOf } from "../../base/octets.ts";
+import { copyUtf8, textOfUtf8 } from "../../base/utf8.ts";
 import type { SequenceGroup } from "./blocks.ts";
 import type { ClaimAnswer, ClaimBlocksCommand, ClaimRequest } from "./claim-command.ts";
 import { UNDATED } from "./claim-dates.ts";
+import { Names } from "./claim-names.ts";
 import type { ClaimChange } from "./claim-state.ts";
 
 export type ClaimRecorded = Extract<ClaimChange, { readonly type: "claim" }>;
-
-/** So that one octet holds the length of each, wherever they are encoded together. */
-export const NAME_MAX = 0xff;
-
-/** Where names are. */
-export interface Names {
-  readonly from: number[];
-  readonly end: number[];
-  /** See `hashOfAscii`. */
-  readonly hashes: number[];
-}
-
-/** With room for so many: a list that grows is copied several times. */
-export function namesOfLength(length: number): Names {
-  return { from: new Array(length), end: new Array(length), hashes: new Array(length) };
-}
 
 export class ClaimsTogether {
   /** The one block that each of them asks for. */
@@ -49,16 +35,14 @@ export class ClaimsTogether {
     if (first === undefined || calls.length === 1) return first;
     const [wanted] = first.blocks;
     const octets = new Uint8Array(calls.reduce((sum, call) => sum + call.octets, 0));
-    const names: Names = { from: [], end: [], hashes: [] };
+    const names = new Names(0);
     let at = 0;
     for (const call of calls) {
       const [block] = call.blocks;
       if (block?.key !== wanted?.key || block?.count !== wanted?.count) return undefined;
       const { buffer, byteOffset, byteLength } = call.#octets;
       octets.set(new Uint8Array(buffer, byteOffset, byteLength), at);
-      for (const from of call.#names.from) names.from.push(at + from);
-      for (const end of call.#names.end) names.end.push(at + end);
-      names.hashes.push(...call.hashes);
+      names.append(call.#names, at);
       at += byteLength;
     }
     if (calls.every(({ dates }) => dates === undefined))
@@ -78,6 +62,10 @@ export class ClaimsTogether {
     return this.#names.hashes;
   }
 
+  get areAscii(): boolean {
+    return this.#names.areAscii;
+  }
+
   /** Of the octets in which they came. */
   get octets(): number {
     return this.#octets.byteLength;
@@ -86,7 +74,7 @@ export class ClaimsTogether {
   name(index: number): string {
     const { buffer, byteOffset } = this.#octets;
     const from = byteOffset + (this.#names.from[index] ?? 0);
-    return textOfAscii(new Uint8Array(buffer, from, this.lengthOf(index)));
+    return textOfUtf8(new Uint8Array(buffer, from, this.lengthOf(index)));
   }
 
   sinceMs(index: number): number | undefined {
@@ -101,7 +89,7 @@ export class ClaimsTogether {
   /** Writes a name to `octets`, without its first `skipped` ones. Returns where it ends. */
   copyName(index: number, octets: DataView, to: number, skipped = 0): number {
     const from = (this.#names.from[index] ?? 0) + skipped;
-    return copyAscii(this.#octets, from, (this.#names.end[index] ?? 0) - from, octets, to);
+    return copyUtf8(this.#octets, from, (this.#names.end[index] ?? 0) - from, octets, to);
   }
 
   /** With how many octets two names begin alike. */
@@ -111,7 +99,7 @@ export class ClaimsTogether {
     const b = this.#names.from[other] ?? 0;
     const most = Math.min(this.lengthOf(one), this.lengthOf(other));
     let at = 0;
-    // as in `copyAscii`; and no ASCII is -0
+    // as in `copyUtf8`; and no UTF-8 is -0, which ends in 0x00, 0x80
     while (at + 8 <= most && octets.getFloat64(a + at, true) === octets.getFloat64(b + at, true))
       at += 8;
     while (at < most && octets.getUint8(a + at) === octets.getUint8(b + at)) at += 1;
@@ -230,8 +218,4 @@ const ANSWERS = {
 
 function dateOf(sinceMs: number | undefined): { readonly sinceMs: number } | undefined {
   return sinceMs === undefined ? undefined : { sinceMs };
-}
-
-export function textOfAscii(octets: Uint8Array): string {
-  return String.fromCharCode.apply(undefined, octets as unknown as number[]);
 }

@@ -27,7 +27,7 @@ export interface PeerClaim extends SessionClaim {
 }
 
 /** The formats that this build reads: see `ReplicatedLog.notReading`. */
-export const FORMATS: readonly number[] = [1, 2, 3, 4, 5];
+export const FORMATS: readonly number[] = [1, 2, 3, 4, 5, 6];
 /** Largest number of formats in a claim. */
 export const FORMATS_MAX = 64;
 

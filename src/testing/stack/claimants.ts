@@ -88,7 +88,7 @@ export class Claimants {
     const keys = prng.pick<readonly string[]>([[KEYS[0]], [KEYS[1]], KEYS]);
     const createdAtMs = time.nowMs;
     const purpose: Purpose = {
-      claim: `c${this.#purposes.length}`,
+      claim: `${this.#purposes.length % 3 === 2 ? "ç" : "c"}${this.#purposes.length}`,
       blocks: keys.map((key) => ({ key, count: 1 + prng.below(3) })),
       createdAtMs,
       sinceMs: Math.floor(START_MS + createdAtMs) - prng.pick([0, 0, 20]) * MINUTE_MS,

@@ -1,8 +1,8 @@
 /**
  * The releases that simulated processes run. The first processes of a node may run an old one: it
  * reads entries of format 1 only, and would stop at any other. The next one then runs a release
- * that lacks the newest format, or two. What a node knows of the others comes with their messages,
- * and is judged by the code of real nodes.
+ * that lacks up to three of the newest formats. What a node knows of the others comes with their
+ * messages, and is judged by the code of real nodes.
  */
 import type { NodeId } from "../../base/ids.ts";
 import { silentLogger } from "../../base/logger.ts";
@@ -28,7 +28,7 @@ export class Releases {
     if (this.isOld(process)) return [1];
     const oldBoots = this.#oldBoots[process.index] ?? 0;
     if (oldBoots === 0 || process.boot > oldBoots + 1) return FORMATS;
-    return FORMATS.slice(0, process.index % 2 === 0 ? -2 : -1);
+    return FORMATS.slice(0, -1 - (process.index % 3));
   }
 
   /** As `ReplicatedLog.notReading`, for the log of `process`. */

@@ -1,32 +1,25 @@
 /** Claims in the form in which a server decodes the usual ones, and back. */
 import { encodeUtf8 } from "../../../src/base/bytes.ts";
-import { hashOfAscii } from "../../../src/base/hash.ts";
 import { viewOf } from "../../../src/base/octets.ts";
 import type { SequenceGroup } from "../../../src/oracle/rules/blocks.ts";
-import {
-  type Asked,
-  ClaimsTogether,
-  eachOf,
-  type Names,
-} from "../../../src/oracle/rules/together.ts";
+import { Names } from "../../../src/oracle/rules/claim-names.ts";
+import { type Asked, ClaimsTogether, eachOf } from "../../../src/oracle/rules/together.ts";
 import type { Received } from "../../../src/server/request.ts";
 
-/** `claims` must be ASCII. */
 export function claimsTogether(
   blocks: SequenceGroup,
   claims: readonly string[],
   dates?: readonly number[],
 ): ClaimsTogether {
-  const names: Names = { from: [], end: [], hashes: [] };
-  let text = "";
-  for (const claim of claims) {
-    names.from.push(text.length + 1);
-    names.end.push(text.length + 1 + claim.length);
-    text += `(${claim})`;
+  // as a part of something larger
+  const octets = encodeUtf8(`-${claims.map((claim) => `(${claim})`).join("")}`).subarray(1);
+  const names = new Names(claims.length);
+  let from = 1;
+  for (const [index, claim] of claims.entries()) {
+    const end = from + encodeUtf8(claim).length;
+    if (!names.set(index, viewOf(octets), from, end)) throw new Error(`${claim} is no text`);
+    from = end + 2;
   }
-  const octets = encodeUtf8(`-${text}`).subarray(1); // as a part of something larger
-  for (const [index, from] of names.from.entries())
-    names.hashes.push(hashOfAscii(viewOf(octets), from, names.end[index] ?? 0) ?? Number.NaN);
   return new ClaimsTogether(blocks, octets, names, dates);
 }
 

@@ -1,22 +1,25 @@
 import fc from "fast-check";
 import { expect, test } from "vitest";
 import { encodeUtf8 } from "../../../src/base/bytes.ts";
-import { hashOfAscii, hashOfText } from "../../../src/base/hash.ts";
+import { hashOfOctets, hashOfText, hashOfUtf8 } from "../../../src/base/hash.ts";
 import { viewOf } from "../../../src/base/octets.ts";
 import { property } from "../../support/property.ts";
 
-const ascii = fc.string({ unit: "binary-ascii", maxLength: 20 });
-
 property(
-  "the octets of a text have its hash if it is ASCII, and none otherwise",
-  fc.property(ascii, fc.constantFrom("", "é"), ascii, (before, other, after) => {
-    const text = before + other + after;
-    const octets = encodeUtf8(`é${text}é`);
-    expect(hashOfAscii(viewOf(octets), 2, octets.length - 2)).toBe(
-      other === "" ? hashOfText(text) : undefined,
-    );
-  }),
+  "a text has the hash of its octets, wherever these are",
+  fc.property(
+    fc.oneof(fc.string(), fc.string({ unit: "binary", maxLength: 256, size: "max" })),
+    (text) => {
+      const octets = encodeUtf8(`é${text}é`);
+      expect(hashOfOctets(viewOf(octets), 2, octets.length - 2)).toBe(hashOfUtf8(text));
+    },
+  ),
 );
+
+test("a text of more than 1,024 octets has the hash of these", () => {
+  expect(hashOfUtf8("é".repeat(513))).toBe(hashOfUtf8("é".repeat(512)));
+  expect(hashOfUtf8("é".repeat(512))).not.toBe(hashOfUtf8(`${"é".repeat(511)}è`));
+});
 
 test.each<[string, (number: number) => string]>([
   ["a number at the end", (number) => `order-${number}`],
@@ -27,6 +30,8 @@ test.each<[string, (number: number) => string]>([
     (number) => `注文${String.fromCharCode(0x4e00 + (number % 900), number / 900)}`,
   ],
 ])("texts with %s share a hash about as seldom as random ones", (_, textOf) => {
-  const hashes = Array.from({ length: 200_000 }, (_, number) => hashOfText(textOf(number)));
-  expect(hashes.length - new Set(hashes).size).toBeLessThan(25); // 5 are to be expected
+  for (const hashOf of [hashOfText, hashOfUtf8]) {
+    const hashes = Array.from({ length: 200_000 }, (_, number) => hashOf(textOf(number)));
+    expect(hashes.length - new Set(hashes).size).toBeLessThan(25); // 5 are to be expected
+  }
 });

@@ -100,7 +100,11 @@ property(
   "claims that came together are replayed as one after the other",
   fc.property(
     fc.constantFrom("k", "invoices", "x".repeat(300), "é"),
-    fc.array(fc.string({ unit: "binary-ascii", maxLength: 60 }), { minLength: 1, maxLength: 40 }),
+    fc
+      .constantFrom("binary-ascii" as const, "binary" as const)
+      .chain((unit) =>
+        fc.array(fc.string({ unit, maxLength: 60 }), { minLength: 1, maxLength: 40 }),
+      ),
     fc.oneof(fc.bigInt({ min: 0n, max: 1_000n }), fc.bigInt({ min: 0n, max: U64_MAX / 2n })),
     upTo(0xffff_ffff),
     upTo(PHYSICAL_MS_MAX),

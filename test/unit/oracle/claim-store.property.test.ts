@@ -9,6 +9,8 @@ import { property } from "../../support/property.ts";
 
 /** Some are others' UTF-8 read as Latin-1. */
 const NAMES = ["a", "b", "é", "Ã©", "ä\u{1f600}", "order-1", "order-2", "x".repeat(256)];
+const togetherName = (number: number): string =>
+  `${number % 2 === 0 ? "together" : "côte-à-côte"}-${number}`;
 const id = fc.record({ key: fc.constantFrom("k", "kä"), name: fc.constantFrom(...NAMES) });
 const claim = fc.record({
   first: fc.bigInt({ min: 0n, max: 2n ** 64n - 1n }),
@@ -70,7 +72,7 @@ property(
     const filled = Array.from({ length: 4_200 }, (_, at) => ({ key: "k", name: `filled-${at}` }));
     let together = 0;
     const takeAll = (count: number): void => {
-      const names = Array.from({ length: count }, () => `together-${together++}`);
+      const names = Array.from({ length: count }, () => togetherName(together++));
       // with dates, of which the first is `UNDATED`
       const dates = count % 2 === 0 ? names.map((_, at) => at - 1) : undefined;
       const claims = claimsTogether([{ key: "k", count: 2 }], names, dates);
@@ -114,7 +116,7 @@ property(
       expect(store.size).toBe(model.size);
     }
     for (const key of ["k", "kä", "another"])
-      for (const name of [...NAMES, "filled-0", "filled-4199", "together-0", "together-999"])
+      for (const name of [...NAMES, "filled-0", "filled-4199", togetherName(0), togetherName(999)])
         expect(store.get(key, name)).toEqual(model.get(textOf({ key, name })));
     const entries = [...store.entries()].map(({ item }) => [textOf(item), item.claim]);
     expect(entries).toEqual([...model]);

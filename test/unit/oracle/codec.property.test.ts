@@ -10,7 +10,7 @@ import { anyLife } from "../../support/oracle/oracle-steps.ts";
 import { anyChanges, anyCommand, anyOutcome, anyText } from "../../support/oracle/oracle-values.ts";
 import { property } from "../../support/property.ts";
 
-checkCodec("a command", commandCodec, anyCommand, 5);
+checkCodec("a command", commandCodec, anyCommand, 6);
 checkCodec("an outcome", outcomeCodec, anyOutcome, 4);
 checkCodec("a list of changes", changesCodec, anyChanges, 3);
 

@@ -43,7 +43,11 @@ const call = fc
     Array.from({ length: size }, (_, index) => {
       const own = other?.at === index ? other : { block, name: from + index };
       const sinceMs = otherDate?.at === index ? otherDate.date : since;
-      return { blocks: [own.block], name: own.name === 60 ? "" : `order-${own.name}`, sinceMs };
+      return {
+        blocks: [own.block],
+        name: own.name === 60 ? "" : `${own.name % 20 === 7 ? "pièce" : "order"}-${own.name}`,
+        sinceMs,
+      };
     }),
   );
 /** Calls that one commit holds. */

@@ -1,7 +1,7 @@
 import fc from "fast-check";
 import { expect, test } from "vitest";
 import { epoch } from "../../../src/base/epoch.ts";
-import { hashOfText } from "../../../src/base/hash.ts";
+import { hashOfUtf8 } from "../../../src/base/hash.ts";
 import { U64_MAX } from "../../../src/base/u64.ts";
 import { frameOf } from "../../../src/oracle/drivers/file-ops.ts";
 import { DATE_MAX, UNDATED } from "../../../src/oracle/rules/claim-dates.ts";
@@ -71,6 +71,35 @@ test("the bytes of a command and a commit in format 5", () => {
   expect(() => replayed(fromHex(DATED_CHANGE.replace("9205", "9204")))).toThrow("is malformed");
 });
 
+/** "é" and "è" begin with the same octet. */
+const UTF8_NAMES = "c40800036fc3a90201a8";
+const UTF8_COMMAND = `${HEAD.replace("9204920f95", "9206921196")}${UTF8_NAMES}c0`;
+const UTF8_CHANGE = `920692019191921296c4016bd300000000000000070205${UTF8_NAMES}c40c060504030201000000000000`;
+
+test("the bytes of a command and a commit in format 6", () => {
+  const asked = commandOf(["oé", "oè"]);
+  expect(toHex(commandCodec.encode(asked))).toBe(UTF8_COMMAND);
+  expect(commandCodec.decode(fromHex(UTF8_COMMAND))).toMatchObject(asked.apart());
+  const { claims } = commandOf(["oé", "oè"], undefined, DATES);
+  const taken = new AllTaken("k", claims, new AllGranted(7n, 2, 2), 5);
+  expect(frameOf({ opens: 1 }, [taken]).ops.map(toHex)).toEqual([UTF8_CHANGE]);
+  expect(replayed(fromHex(UTF8_CHANGE)).filter(({ type }) => type === "claim")).toMatchObject([
+    { name: "oé", claim: { first: 7n, count: 2, atMs: 5, sinceMs: DATES[0] } },
+    { name: "oè", claim: { first: 9n } },
+  ]);
+  expect(() => replayed(fromHex(UTF8_CHANGE.replace("9206", "9205")))).toThrow("is malformed");
+});
+
+test.each([
+  ["half a character", "00036fc3a90200"],
+  ["a surrogate", "0003eda080"],
+  ["a character that is longer than it must be", "0002c1a1"],
+  ["a NaN", "0008616161616161f07f"],
+])("a name of format 6 is malformed with %s", (_, names) => {
+  const hex = UTF8_COMMAND.replace(UTF8_NAMES, `c40${(names.length / 2).toString(16)}${names}`);
+  expect(() => commandCodec.decode(fromHex(hex))).toThrow("an oracle command is malformed");
+});
+
 test("there is a date for each name, up to the year 10889", () => {
   const oneDate = DATED_COMMAND.replace("c40c060504030201", "c406");
   expect(() => commandCodec.decode(fromHex(oneDate))).toThrow("an oracle command is malformed");
@@ -95,6 +124,8 @@ const name = fc
     fc.oneof(fc.string({ unit: "binary-ascii", maxLength: 20 }), fc.constantFrom("", "\0", "1")),
   )
   .map(([length, rest]) => "order-0123".repeat(24).slice(0, length) + rest);
+/** These may begin to differ within a character. */
+const wideName = fc.string({ unit: fc.constantFrom("a", "é", "è", "請", "😀", "😁", "\ufeff") });
 const date = fc.oneof(
   fc.constantFrom(UNDATED, 0),
   fc.nat({ max: 99 }),
@@ -105,7 +136,7 @@ const command = fc
     key: fc.constantFrom("k", "k", "é", "x".repeat(300), ""),
     count: fc.oneof(fc.nat({ max: 3 }), fc.nat({ max: 0xffff_ffff })),
     names: fc
-      .constantFrom(name, name, fc.uuid())
+      .constantFrom(name, name, fc.uuid(), wideName, fc.oneof(name, wideName))
       .chain((each) => fc.array(each, { minLength: 1, maxLength: 40 })),
     dates: fc.option(fc.array(date, { minLength: 1, maxLength: 3 }), { nil: undefined, freq: 2 }),
   })
@@ -119,12 +150,12 @@ property(
     const decoded = commandCodec.decode(commandCodec.encode(asked)) as TogetherCommand;
     expect(decoded.apart()).toEqual(asked.apart());
     const { hashes } = decoded.claims;
-    expect(hashes).toEqual(hashes.map((_, index) => hashOfText(asked.claims.name(index))));
+    expect(hashes).toEqual(hashes.map((_, index) => hashOfUtf8(asked.claims.name(index))));
   }),
 );
 
 property(
-  "a log has the same answers and the same state, whichever of its commands have format 4 or 5",
+  "a log has the same answers and the same state, whichever of its commands have format 4, 5 or 6",
   fc.property(fc.array(fc.tuple(command, fc.boolean()), { maxLength: 8 }), (steps) => {
     const [short, plain] = [ledMachine(), ledMachine()];
     const answersOf = (machine: OracleMachine, bytes: Uint8Array) => {
@@ -155,6 +186,7 @@ function ledMachine(): OracleMachine {
 test("bytes that are truncated or have a flipped bit are refused, or decode to the same type", () => {
   for (const bytes of damaged(fromHex(COMMAND))) checkDecoder(commandCodec, bytes);
   for (const bytes of damaged(fromHex(DATED_COMMAND))) checkDecoder(commandCodec, bytes);
+  for (const bytes of damaged(fromHex(UTF8_COMMAND))) checkDecoder(commandCodec, bytes);
   for (const bytes of damaged(fromHex(OUTCOME))) checkDecoder(outcomeCodec, bytes);
 });
 

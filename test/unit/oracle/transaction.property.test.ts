@@ -46,8 +46,8 @@ property(
 test("a command of a newer release throws, changes nothing and leaves no transaction open", () => {
   const machine = new OracleMachine();
   const before = snapshotOf(machine);
-  expect(() => machine.apply(Uint8Array.of(0x92, 6, 0xc0), at(epoch(1n)))).toThrow(
-    "an oracle command has format 6, and this release reads up to 5",
+  expect(() => machine.apply(Uint8Array.of(0x92, 7, 0xc0), at(epoch(1n)))).toThrow(
+    "an oracle command has format 7, and this release reads up to 6",
   );
   expect(snapshotOf(machine)).toEqual(before);
   machine.begin(at(epoch(1n))).abandon();

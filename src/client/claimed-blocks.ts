@@ -3,7 +3,6 @@
  * values. Those that are made in one turn of the event loop travel together, each with an outcome
  * of its own. They are sent again until they are answered.
  */
-import { encodeUtf8 } from "../base/bytes.ts";
 import { type Epoch, epochFromParts } from "../base/epoch.ts";
 import { type ErrorCode, OracleError } from "../base/errors.ts";
 import type { ClaimedAnswer, ClaimSeqResponse } from "../gen/tsoracle/node/v1/node.ts";
@@ -140,9 +139,9 @@ export function checkClaim({ claim, since }: ClaimOptions): void {
   if (claim === undefined)
     throw invalidSince(since, "is only for a call with a claim: getSeq(key, count, { claim })");
   if (typeof claim !== "string") throw invalid(`claim ${claim} must be a string`);
-  // a UTF-16 unit takes at most 3 bytes, and encoding takes longer than all other checks
+  // a UTF-16 unit takes at most 3 bytes, and counting takes longer than all other checks
   if (claim === "" || 3 * claim.length > CLAIM_BYTES_MAX) {
-    const bytes = claim.length > CLAIM_BYTES_MAX ? claim.length : encodeUtf8(claim).length;
+    const bytes = claim.length > CLAIM_BYTES_MAX ? claim.length : Buffer.byteLength(claim);
     if (bytes < 1 || bytes > CLAIM_BYTES_MAX)
       throw invalid(`a claim of ${bytes} bytes must have 1 to ${CLAIM_BYTES_MAX}`);
   }

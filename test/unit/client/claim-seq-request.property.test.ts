@@ -57,6 +57,8 @@ const sinceMs = fc.oneof(fc.constantFrom(undefined, 2 ** 35 - 1, 2 ** 35, 2 ** 4
 const claim = fc.oneof(
   { weight: 5, arbitrary: fc.string({ minLength: 1, maxLength: 3 }) },
   fc.integer({ min: 105, max: 120 }).map((length) => "x".repeat(length)), // lengths of two octets
+  fc.string({ unit: "binary", minLength: 1, maxLength: 63, size: "max" }),
+  fc.constantFrom("\ufeff", "x".repeat(255), "é".repeat(128)),
 );
 
 property(
@@ -65,8 +67,10 @@ property(
     fc.array(fc.array(fc.record({ claim, sinceMs }), { minLength: 1, maxLength: 4 }), {
       maxLength: 3,
     }),
-    (calls) => {
-      const blocks = [{ key: "k", count: 1 }];
+    fc.constantFrom("k", "k", "é", "k".repeat(128)),
+    fc.constantFrom(1, 1, 128, 2 ** 32 - 1),
+    (calls, key, count) => {
+      const blocks = [{ key, count }];
       const together = calls.flatMap((call) => {
         const requests = call.map((each) => ({ ...each, blocks, session: undefined }));
         const messages = requests.map(({ sinceMs, ...rest }) => ({
@@ -79,11 +83,13 @@ property(
         expect(inMessages(received)).toEqual({ type: "read", request: { requests: messages } });
         const asked =
           received.type === "read" && "asked" in received.request && received.request.asked;
+        const areShort = call.every((each) => Buffer.byteLength(each.claim) <= 255);
+        expect(asked instanceof ClaimsTogether).toBe(areShort);
         return asked instanceof ClaimsTogether ? [asked] : [];
       });
-      expect(ClaimsTogether.joined(together)?.apart() ?? []).toEqual(
-        together.flatMap((each) => each.apart()),
-      );
+      const joined = ClaimsTogether.joined(together);
+      expect(joined?.areAscii ?? true).toBe(together.every(({ areAscii }) => areAscii));
+      expect(joined?.apart() ?? []).toEqual(together.flatMap((each) => each.apart()));
     },
   ),
   { runs: 500 },

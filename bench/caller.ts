@@ -50,6 +50,7 @@ function callerOf(name: string): Caller {
     case "accented":
     case "claimed":
     case "dated":
+    case "long":
     case "random": {
       const client = OracleClient.connect(address.split(","));
       // no other process of the benchmark has the same
@@ -58,7 +59,7 @@ function callerOf(name: string): Caller {
       const isRandom = name === "random" || name === "dated";
       // as long as a UUID, and made beforehand: `randomUUID()` takes as long as a claim does
       const digits = isRandom ? randomBytes(CLAIMS_MAX / 2).toString("hex") : "";
-      const word = name === "accented" ? "pièce" : "order";
+      const word = name === "accented" ? "pièce" : "order".repeat(name === "long" ? 26 : 1);
       const claim = (order: number): string =>
         isRandom ? digits.slice(order, order + 36) : `${word}-${run}-${order}`;
       let since = Date.now() - CLAIMS_MAX; // each has its own

@@ -12,9 +12,9 @@ import { remoteSide, type Side } from "./sides.ts";
 
 /**
  * `claimed` end in a counter. `random` have nothing in common, and `dated` a `since`, too.
- * `accented` are like `claimed`, but not ASCII.
+ * `accented` are like `claimed`, but not ASCII, and `long` ones have about 160 bytes.
  */
-type Kind = "claimed" | "random" | "dated" | "accented";
+type Kind = "claimed" | "random" | "dated" | "accented" | "long";
 type Prefix = "" | "cluster-";
 /** `plain`: calls without claims to the same server. */
 type SideName = `${Prefix}${Kind}${"" | "-plain"}`;
@@ -41,6 +41,7 @@ await runBenches(
     bench(prefix, "random", 256),
     bench(prefix, "dated", 256),
     bench(prefix, "accented", 256),
+    bench(prefix, "long", 256),
   ]),
   openSide,
 );

@@ -13,6 +13,12 @@ export interface ClaimantOptions {
   readonly random: Prng;
 }
 
+/** About half of the calls with many claims have one that is not ASCII, or a long one. */
+function nameOf(number: number): string {
+  if (number % 41 === 0) return `pièce ${number}`;
+  return `order ${number}`.padEnd(number % 43 === 0 ? 200 : 0, ".");
+}
+
 export class Claimants {
   readonly #options: ClaimantOptions;
   /** By claim, the first of its values. */
@@ -60,7 +66,7 @@ export class Claimants {
     const { random } = this.#options;
     this.#names += 1;
     const earlier = random.chance(0.2) ? 1 + random.below(this.#names) : this.#names;
-    const name = `order ${earlier}`;
+    const name = nameOf(earlier);
     for (;;) {
       // a new client now and then, as after a restart of its process
       const client = OracleClient.connect(this.#options.endpoints(), { deadlineMs: 1_000 });
@@ -83,7 +89,7 @@ export class Claimants {
   /** New claims that travel together, at times with a date, until each has its number. */
   async #takeMany(): Promise<void> {
     const { endpoints, key, random } = this.#options;
-    let names = Array.from({ length: 8 + random.below(24) }, () => `order ${++this.#names}`);
+    let names = Array.from({ length: 8 + random.below(24) }, () => nameOf(++this.#names));
     const since = random.chance(0.5) ? Date.now() - 60_000 : undefined;
     while (names.length > 0) {
       const client = OracleClient.connect(endpoints(), { deadlineMs: 1_000 });

@@ -176,7 +176,10 @@ test.each([
   { commit: "5bd963d", name: "node", port: 45647, dates: [] },
   { commit: "2674743", name: "single", dates: [SINCE_MS, SINCE_MS + 2] },
   { commit: "2674743", name: "node", port: 44079, dates: [SINCE_MS, SINCE_MS + 2] },
-])("claims that came together, of commit $commit: $name", async ({ commit, name, port, dates }) => {
+  { commit: "bc0d1f6", name: "single", word: "pièce", dates: [SINCE_MS, SINCE_MS + 2] },
+  { commit: "bc0d1f6", name: "node", word: "pièce", port: 37351, dates: [SINCE_MS, SINCE_MS + 2] },
+])("claims that came together, of commit $commit: $name", async (fixture) => {
+  const { commit, name, word = "order", port, dates } = fixture;
   const directory = unpacked(name, join(FIXTURES, commit));
   const driver =
     port === undefined
@@ -186,7 +189,7 @@ test.each([
   const client = OracleClient.connect(await endpointOf(driver), { deadlineMs: 60_000 });
   cleanups.push(() => client.close());
   const starts = [];
-  for (const claim of ["order-1", "order-100", "order-99", "first", "order-10"])
+  for (const claim of [`${word}-1`, `${word}-100`, `${word}-99`, "first", `${word}-10`])
     starts.push((await client.getSeq("invoices", 2, { claim })).start);
   expect(starts).toEqual([6n, 4n, 2n, 0n, 8n]);
   const kept = [...(driver.view().claims?.claims() ?? [])];

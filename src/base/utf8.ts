@@ -1,11 +1,7 @@
 /** Texts that stay in the octets in which they came. */
 
 /** The bits of four octets that ASCII does not use. */
-const NOT_ASCII = 0x8080_8080 | 0;
-
-export function isAscii(octets: DataView, from: number, end: number): boolean {
-  return endOfAscii(octets, from, end) === end;
-}
+export const NOT_ASCII = 0x8080_8080 | 0;
 
 /** Whether a strict decoder takes them: no surrogates, and each character in its shortest form. */
 export function isUtf8(octets: DataView, from: number, end: number): boolean {

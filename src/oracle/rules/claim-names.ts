@@ -1,6 +1,6 @@
 /** The names of claims that came together: where each is among the octets in which it came. */
-import { hashOfOctets } from "../../base/hash.ts";
-import { isAscii, isUtf8 } from "../../base/utf8.ts";
+import { hashOfAscii, hashOfOctets } from "../../base/hash.ts";
+import { isUtf8 } from "../../base/utf8.ts";
 
 /** So that one octet holds the length of each, wherever they are encoded together. */
 export const NAME_MAX = 0xff;
@@ -21,13 +21,14 @@ export class Names {
 
   /** Returns false where these octets are no UTF-8. */
   set(index: number, octets: DataView, from: number, end: number): boolean {
-    if (!isAscii(octets, from, end)) {
+    const ofAscii = hashOfAscii(octets, from, end);
+    if (ofAscii === undefined) {
       if (!isUtf8(octets, from, end)) return false;
       this.areAscii = false;
     }
     this.from[index] = from;
     this.end[index] = end;
-    this.hashes[index] = hashOfOctets(octets, from, end);
+    this.hashes[index] = ofAscii ?? hashOfOctets(octets, from, end);
     return true;
   }
 

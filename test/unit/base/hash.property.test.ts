@@ -1,7 +1,7 @@
 import fc from "fast-check";
 import { expect, test } from "vitest";
 import { encodeUtf8 } from "../../../src/base/bytes.ts";
-import { hashOfOctets, hashOfText, hashOfUtf8 } from "../../../src/base/hash.ts";
+import { hashOfAscii, hashOfOctets, hashOfText, hashOfUtf8 } from "../../../src/base/hash.ts";
 import { viewOf } from "../../../src/base/octets.ts";
 import { property } from "../../support/property.ts";
 
@@ -14,6 +14,19 @@ property(
       expect(hashOfOctets(viewOf(octets), 2, octets.length - 2)).toBe(hashOfUtf8(text));
     },
   ),
+);
+
+const ascii = fc.string({ unit: "binary-ascii", maxLength: 20 });
+
+property(
+  "as ASCII they have the same hash, or none",
+  fc.property(ascii, fc.constantFrom("", "é"), ascii, (before, other, after) => {
+    const text = before + other + after;
+    const octets = encodeUtf8(`é${text}é`);
+    expect(hashOfAscii(viewOf(octets), 2, octets.length - 2)).toBe(
+      other === "" ? hashOfUtf8(text) : undefined,
+    );
+  }),
 );
 
 test("a text of more than 1,024 octets has the hash of these", () => {

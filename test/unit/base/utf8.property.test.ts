@@ -3,7 +3,7 @@ import fc from "fast-check";
 import { expect, test } from "vitest";
 import { encodeUtf8 } from "../../../src/base/bytes.ts";
 import { viewOf } from "../../../src/base/octets.ts";
-import { copyUtf8, isAscii, isUtf8, textOfUtf8 } from "../../../src/base/utf8.ts";
+import { copyUtf8, isUtf8, textOfUtf8 } from "../../../src/base/utf8.ts";
 import { property } from "../../support/property.ts";
 
 /** On both sides of every bound that UTF-8 has. */
@@ -44,7 +44,6 @@ property(
     const from = Math.min(before, all.length);
     const end = Math.max(from, all.length - after);
     const part = all.slice(from, end);
-    expect(isAscii(viewOf(all), from, end)).toBe(part.every((octet) => octet < 0x80));
     expect(isUtf8(viewOf(all), from, end)).toBe(isUtf8OfNode(part));
     const copy = new Uint8Array(part.length);
     expect(copyUtf8(viewOf(all), from, part.length, viewOf(copy), 0)).toBe(part.length);

@@ -38,7 +38,7 @@ function lengthOfCharacter(octets: DataView, at: number, end: number): number {
 
 const decoder = new TextDecoder("utf-8", { ignoreBOM: true });
 
-/** For a short text that is known to be UTF-8. A decoder takes longer to call than ASCII to read. */
+/** For short texts that are known to be UTF-8. ASCII is read faster than a decoder is called. */
 export function textOfUtf8(octets: Uint8Array): string {
   for (let at = 0; at < octets.length; at++)
     if ((octets[at] as number) >= 0x80) return decoder.decode(octets);

@@ -1,9 +1,13 @@
 /** Texts that stay in the octets in which they came. */
+import { decodeUtf8Strict } from "./bytes.ts";
 
 /** The bits of four octets that ASCII does not use. */
 export const NOT_ASCII = 0x8080_8080 | 0;
 
-/** Whether a strict decoder takes them: no surrogates, and each character in its shortest form. */
+/**
+ * Whether a strict decoder takes them: no surrogates, and each character in its shortest form. The
+ * function of Node would need an array for each text, and the rules import nothing from Node.
+ */
 export function isUtf8(octets: DataView, from: number, end: number): boolean {
   for (let at = endOfAscii(octets, from, end); at < end; ) {
     const length = lengthOfCharacter(octets, at, end);
@@ -36,12 +40,10 @@ function lengthOfCharacter(octets: DataView, at: number, end: number): number {
   return isCharacter && length === shortest ? length : 0;
 }
 
-const decoder = new TextDecoder("utf-8", { ignoreBOM: true });
-
 /** For short texts that are known to be UTF-8. ASCII is read faster than a decoder is called. */
 export function textOfUtf8(octets: Uint8Array): string {
   for (let at = 0; at < octets.length; at++)
-    if ((octets[at] as number) >= 0x80) return decoder.decode(octets);
+    if ((octets[at] as number) >= 0x80) return decodeUtf8Strict(octets) ?? "";
   return String.fromCharCode.apply(undefined, octets as unknown as number[]);
 }
 

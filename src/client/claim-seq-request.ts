@@ -4,10 +4,7 @@
  */
 import { type ClaimedBlocks, ClaimSeqRequest } from "../gen/tsoracle/node/v1/node.ts";
 import { encodeInSession } from "./requests-in-session.ts";
-import { encodeClaims, type RequestWithClaim } from "./requests-with-claims.ts";
-
-/** As on the wire, but with safe integers: a conversion costs as much as encoding the request. */
-export type AskedBlocks = RequestWithClaim;
+import { type AskedBlocks, encodeClaims } from "./requests-with-claims.ts";
 
 export interface ClaimSeqCall {
   readonly requests: readonly AskedBlocks[];

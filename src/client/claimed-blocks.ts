@@ -11,10 +11,11 @@ import { CLAIM_BYTES_MAX } from "../oracle/rules/limits.ts";
 import type { Reading } from "./answers.ts";
 import { type BlockRequest, checkWellFormed } from "./arguments.ts";
 import type { Calls } from "./calls.ts";
-import { type AskedBlocks, inCalls } from "./claim-seq-request.ts";
+import { inCalls } from "./claim-seq-request.ts";
 import { FreshBlocks } from "./claim-seq-response.ts";
 import { FirstAttempts } from "./first-attempts.ts";
 import { type CallLimits, limitsLeft } from "./limits.ts";
+import type { AskedBlocks } from "./requests-with-claims.ts";
 import type { SequenceBlock } from "./results.ts";
 import type { RetryContext } from "./retry.ts";
 

@@ -7,7 +7,8 @@ import { putVarint } from "../base/octets.ts";
 import type { BlockRequest } from "./arguments.ts";
 import type { RequestInSession } from "./requests-in-session.ts";
 
-export interface RequestWithClaim extends RequestInSession {
+/** As on the wire, but with safe integers: a conversion costs as much as encoding the request. */
+export interface AskedBlocks extends RequestInSession {
   readonly claim: string;
   readonly sinceMs: number | undefined;
 }
@@ -31,13 +32,13 @@ const ROOM_FOR_DATE = TAG.since.padEnd(1 + DATE.octets);
 const encoder = new TextEncoder();
 
 /** Returns `undefined` for all but claims for one block each. */
-export function encodeClaims(requests: readonly RequestWithClaim[]): Uint8Array | undefined {
+export function encodeClaims(requests: readonly AskedBlocks[]): Uint8Array | undefined {
   const seemAscii = isAscii(requests[0]?.claim ?? "");
   return (seemAscii ? encoded(requests, true) : undefined) ?? encoded(requests, false);
 }
 
 /** @param areAscii saves counting octets; the result is `undefined` where they are not */
-function encoded(requests: readonly RequestWithClaim[], areAscii: boolean): Uint8Array | undefined {
+function encoded(requests: readonly AskedBlocks[], areAscii: boolean): Uint8Array | undefined {
   const heads = new Array<Head>(requests.length);
   let [text, length, isWhole] = ["", 0, true];
   let latest: BlockRequest | undefined;
@@ -46,7 +47,7 @@ function encoded(requests: readonly RequestWithClaim[], areAscii: boolean): Uint
   /** What follows the claim before. */
   let tail = "";
   for (let index = 0; index < requests.length; index++) {
-    const request = requests[index] as RequestWithClaim;
+    const request = requests[index] as AskedBlocks;
     if (!isUsual(request)) return undefined;
     const { claim } = request;
     const block = request.blocks[0] as BlockRequest;
@@ -70,7 +71,7 @@ function encoded(requests: readonly RequestWithClaim[], areAscii: boolean): Uint
 }
 
 /** The generated code leaves out what is empty or 0. */
-function isUsual({ blocks, claim, sinceMs, session }: RequestWithClaim): boolean {
+function isUsual({ blocks, claim, sinceMs, session }: AskedBlocks): boolean {
   const block = blocks[0];
   if (block === undefined || blocks.length > 1 || session !== undefined) return false;
   const isDateUsual = sinceMs === undefined || (sinceMs >= DATE.from && sinceMs < DATE.below);
@@ -79,14 +80,14 @@ function isUsual({ blocks, claim, sinceMs, session }: RequestWithClaim): boolean
 
 function fillRoom(
   octets: Uint8Array,
-  requests: readonly RequestWithClaim[],
+  requests: readonly AskedBlocks[],
   heads: readonly Head[],
 ): void {
   for (let index = 0, at = 0; index < requests.length; index++) {
     const { octets: head = "", length } = heads[index] as Head;
     for (let place = 0; place < head.length; place++) octets[at + place] = head.charCodeAt(place);
     at += length;
-    const { sinceMs } = requests[index] as RequestWithClaim;
+    const { sinceMs } = requests[index] as AskedBlocks;
     if (sinceMs !== undefined) putVarint(octets, at - DATE.octets, sinceMs);
   }
 }

@@ -6,7 +6,7 @@ const project = (name: string, extra: object = {}) => ({
 
 /**
  * Process tests that need the machine for themselves: they kill and pause nodes under load, or
- * start a process again on a port that it has just left, which another test could take meanwhile.
+ * start a process again on a port that is not reserved, which another test could take meanwhile.
  * They take longer than all others: `npm run test:alone` runs them, and `npm run verify`.
  */
 const ALONE = [

@@ -1,4 +1,4 @@
-/** The dates of claims that came together, `since` of each: in a list, and in format 5. */
+/** The dates of claims that came together, `since` of each: in a list, and as they are stored. */
 import { OracleError } from "../../base/errors.ts";
 import { viewOf } from "../../base/octets.ts";
 

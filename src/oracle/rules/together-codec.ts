@@ -2,7 +2,8 @@
  * Format 4: claims that came together, as a command, as its outcome, and as a change in a journal.
  * Each means what it means in format 3, but has the block once, and of each name what differs from
  * the one before. Every node receives, checks and stores each of these octets, and that is most of
- * what a claim costs. Format 5 has their dates, too. Names are ASCII in both; format 6 has any.
+ * what a claim costs. Format 5 has their dates, too. Names beyond ASCII have format 6, because a
+ * release without it takes them for malformed and would skip the entry. So 4 and 5 refuse them.
  */
 import { OracleError } from "../../base/errors.ts";
 import { viewOf } from "../../base/octets.ts";

@@ -34,3 +34,12 @@ test.runIf(process.platform === "linux")(
     expect(await givenToOthers(ports)).toEqual([]);
   },
 );
+
+test.runIf(process.platform === "linux")(
+  `the system has a port back once ${RESERVED_MAX} others were reserved`,
+  async () => {
+    const oldest = await reservePorts(RESERVED_MAX);
+    await reservePorts(RESERVED_MAX);
+    expect(await givenToOthers(oldest)).not.toEqual([]);
+  },
+);

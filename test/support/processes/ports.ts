@@ -25,6 +25,7 @@ export async function reservePort(): Promise<number> {
   const [[accepted]] = await Promise.all([once(server, "connection"), once(caller, "connect")]);
   server.close(); // stops listening at once
   holders.push([caller.unref(), accepted.unref()]);
-  if (holders.length > RESERVED_MAX) holders.shift()?.[0]?.end();
+  // the caller first: the end that closes first keeps its port for another minute
+  if (holders.length > RESERVED_MAX) for (const end of holders.shift() ?? []) end.destroy();
   return port;
 }

@@ -61,11 +61,6 @@ export class DividedMap<K, V> {
     if (this.#partOf(key)?.entries.delete(key) === true) this.#size -= 1;
   }
 
-  *values(): IterableIterator<V> {
-    for (const [place, { bits, entries }] of this.#parts.entries())
-      if (place < 2 ** bits) yield* entries.values();
-  }
-
   clear(): void {
     this.#parts = [{ bits: 0, entries: new Map() }];
     this.#size = 0;

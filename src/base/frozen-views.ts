@@ -3,7 +3,9 @@
  * entry for the views that have not read it yet.
  */
 import { DividedMap } from "./divided-map.ts";
+import { OracleError } from "./errors.ts";
 import { invariant } from "./invariant.ts";
+import { MinHeap } from "./min-heap.ts";
 
 export interface Entry<T> {
   readonly item: T;
@@ -11,8 +13,12 @@ export interface Entry<T> {
   readonly order: number;
 }
 
-/** The items at one moment. It can be read once. */
+/** The items at one moment, in insertion order. It can be read once. */
 export interface Frozen<T> extends Iterable<T> {
+  /**
+   * Frees the memory of the view. Reading it afterwards throws `TSO_CLOSED`, also in a loop that
+   * has already begun, so that a part of the items is never mistaken for all of them.
+   */
   release(): void;
 }
 
@@ -57,7 +63,9 @@ class View<T> implements Frozen<T> {
   /** The order of the last entry that was read. */
   #read = -1;
   /** By order: the old entries of those that changed, or were deleted, before they were read. */
-  readonly #kept = new DividedMap<number, T>();
+  readonly #kept = new DividedMap<number, Entry<T>>();
+  /** The keys of `#kept`. Deleted entries are found only here, and must be merged back in order. */
+  readonly #keptOrders = new MinHeap();
   #begun = false;
 
   constructor(entries: IterableIterator<Entry<T>>, end: number, onEnd: () => void) {
@@ -70,24 +78,25 @@ class View<T> implements Frozen<T> {
     return order > this.#read && order < this.#end && !this.#kept.has(order);
   }
 
-  keep({ item, order }: Entry<T>): void {
-    if (this.needs(order)) this.#kept.add(order, item);
+  keep(entry: Entry<T>): void {
+    if (!this.needs(entry.order)) return;
+    this.#kept.add(entry.order, entry);
+    this.#keptOrders.add(entry.order);
   }
 
   *[Symbol.iterator](): Iterator<T> {
     invariant(!this.#begun, "a frozen map is read once");
     this.#begun = true;
     try {
-      for (const { item, order } of this.#rest ?? []) {
-        const isReleased = this.#rest === undefined;
-        if (isReleased || order >= this.#end) break;
-        this.#read = order;
-        const old = this.#kept.size === 0 ? undefined : this.#kept.get(order);
-        if (old !== undefined) this.#kept.delete(order);
-        yield old ?? item;
+      let live = this.#nextLive();
+      for (;;) {
+        const next = this.#takeKept(live?.order ?? this.#end) ?? live;
+        if (next === undefined) return;
+        this.#read = next.order;
+        yield next.item;
+        if (this.#rest === undefined) throw released();
+        if (next.order === live?.order) live = this.#nextLive();
       }
-      this.#read = this.#end;
-      yield* this.#kept.values(); // deleted; nothing is added any more, since all were read
     } finally {
       this.release();
     }
@@ -96,6 +105,28 @@ class View<T> implements Frozen<T> {
   release(): void {
     this.#rest = undefined;
     this.#kept.clear();
+    this.#keptOrders.clear();
     this.#onEnd();
   }
+
+  /** The next entry that the collection still has, unless it was added after the view was opened. */
+  #nextLive(): Entry<T> | undefined {
+    if (this.#rest === undefined) throw released();
+    const next = this.#rest.next();
+    return next.done === true || next.value.order >= this.#end ? undefined : next.value;
+  }
+
+  /** Removes and returns the first of the saved entries, unless its order is above `through`. */
+  #takeKept(through: number): Entry<T> | undefined {
+    const order = this.#keptOrders.least;
+    if (order === undefined || order > through) return undefined;
+    const entry = this.#kept.get(order);
+    this.#kept.delete(order);
+    this.#keptOrders.removeLeast();
+    return entry;
+  }
+}
+
+function released(): OracleError {
+  return new OracleError("TSO_CLOSED", "a frozen view was released before it was read to the end");
 }

@@ -20,6 +20,10 @@ const PAGE_ENTRIES = 128;
  * changing. Freezing takes the same short time for a map of any size, and so does every change,
  * where keys are texts or numbers. While a view is being read, a change also saves the old value
  * for the view. Made for `StateMachine.capture()`.
+ *
+ * The map and its views iterate in insertion order, like a `Map`: setting an existing key keeps its
+ * position, and a key that is deleted and set again comes last. A map that is filled from a view
+ * therefore has the order of the original, and a state machine may depend on that order.
  */
 export class SnapshotMap<K, V> {
   /** The order of each key. */
@@ -78,6 +82,7 @@ export class SnapshotMap<K, V> {
   clear(): void {
     if (this.#views.areOpen) for (const entry of entriesOf(this.#pages)) this.#views.keep(entry);
     this.#orders.clear();
+    for (const { keys } of this.#pages.values()) keys.length = 0; // an iterator may be inside one
     this.#pages.clear();
   }
 
@@ -98,8 +103,9 @@ export class SnapshotMap<K, V> {
   }
 
   /**
-   * Returns a view of the current entries, in no particular order, which can be read once. Several
-   * can be open. `release` frees the memory of a view; reading it to the end does the same.
+   * Returns a view of the current entries, in insertion order, which can be read once. Several can
+   * be open. `release` frees the memory of a view; reading it to the end does the same. Reading a
+   * released view throws `TSO_CLOSED`.
    */
   freeze(): FrozenEntries<K, V> {
     return this.#views.open(entriesOf(this.#pages), this.#added);

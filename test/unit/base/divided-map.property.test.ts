@@ -29,7 +29,6 @@ property(
       expect(map.get(key)).toBe(model.get(key));
       expect(map.has(key)).toBe(model.has(key));
     }
-    expect([...map.values()].sort()).toEqual([...model.values()].sort());
   }),
 );
 

@@ -106,7 +106,7 @@ property(
         readings.push({ view, entries, expected, seen: new Map(), released: false });
       } else {
         const reading = readings.at(-1 - step.back);
-        if (reading === undefined) continue;
+        if (reading === undefined || reading.released) continue;
         if (step.type === "read") read(reading, step.count);
         else {
           reading.view.release();
@@ -127,7 +127,7 @@ property(
     for (const reading of readings) {
       if (reading.released) continue;
       read(reading, Number.POSITIVE_INFINITY);
-      expect(reading.seen).toEqual(reading.expected);
+      expect([...reading.seen]).toEqual([...reading.expected]);
     }
   }),
 );
@@ -139,4 +139,14 @@ test("a claim that is recorded again with another date has that one", () => {
     store.set({ type: "claim", key: "k", name: "a", claim });
     expect(store.get("k", "a")).toEqual(claim);
   }
+});
+
+test("a view of the claims that is released while it is read throws", () => {
+  const store = new ClaimStore();
+  const claim = { first: 7n, count: 1, atMs: 5, sinceMs: undefined };
+  for (const name of NAMES) store.set({ type: "claim", key: "k", name, claim });
+  const view = store.freeze();
+  expect(() => {
+    for (const _ of view) view.release();
+  }).toThrow("TSO_CLOSED");
 });

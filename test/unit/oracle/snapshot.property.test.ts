@@ -87,6 +87,17 @@ property(
   }),
 );
 
+test("a capture that is released at any point does not end as if it were complete", () => {
+  for (let read = 0; read < largeChunks.length - 1; read++) {
+    const view = large.capture();
+    const chunks = view.chunks();
+    if (!(Symbol.iterator in chunks)) throw new Error("the oracle's chunks are synchronous");
+    for (let at = 0; at < read; at++) chunks[Symbol.iterator]().next();
+    view.release();
+    expect(() => [...chunks]).toThrow("released before it was read to the end");
+  }
+});
+
 test("a large state is captured in several chunks, and restored from them", () => {
   expect(largeChunks).toHaveLength(4);
   expect(observe(restored(largeChunks).state)).toEqual(observe(large.state));

@@ -4,6 +4,8 @@
 import { afterEach, beforeEach, describe, expect, test } from "vitest";
 import { encodeUtf8 } from "../../../src/base/bytes.ts";
 import { OracleError } from "../../../src/base/errors.ts";
+import { withResolvers } from "../../../src/base/resolvers.ts";
+import { SnapshotMap } from "../../../src/base/snapshot-map.ts";
 import type { RestoreSink, SnapshotView } from "../../../src/log.ts";
 import type { PaxosNodeOptions } from "../../../src/paxos/node/options.ts";
 import { ListMachine, NodeWorld, type RunningNode } from "../../support/paxos/node-world.ts";
@@ -494,6 +496,37 @@ test("a state machine whose snapshot stalls delays neither its node nor `close()
   await node.close();
   world.forget(1);
   expect(released).toBe(true);
+});
+
+test("a state machine that reads its frozen view after `close()` has released it fails nothing", async () => {
+  const resumed = withResolvers<void>();
+  const refused = withResolvers<unknown>();
+  class Slow extends ListMachine {
+    override capture(): SnapshotView {
+      const frozen = new SnapshotMap<string, number>().set("a", 1).set("b", 2).freeze();
+      return {
+        async *chunks() {
+          try {
+            await resumed.promise;
+            for (const [key] of frozen) yield encodeUtf8(key);
+          } catch (error) {
+            refused.resolve(error);
+            throw error;
+          }
+        },
+        release: () => frozen.release(),
+      };
+    }
+  }
+  world = new NodeWorld(1);
+  const { node } = await world.start(1, { core: SMALL, init: true, machine: new Slow() });
+  await world.leader();
+  for (let each = 0; each < 40; each++) await node.propose(encodeUtf8("command"));
+  await node.close();
+  world.forget(1);
+  resumed.resolve();
+  expect(await refused.promise).toMatchObject({ code: "TSO_CLOSED" });
+  expect(world.lines.filter(({ level }) => level === "error")).toEqual([]);
 });
 
 test("a node that is closed while it writes a snapshot frees its directory only after the last write", async () => {

@@ -39,3 +39,20 @@ export function epochFromParts(hi: bigint, lo: bigint): Epoch {
 export function epochParts(value: Epoch): { readonly hi: bigint; readonly lo: bigint } {
   return { hi: value >> 64n, lo: value & U64_MAX };
 }
+
+/** More leaderships than a cluster or a server has in its life. */
+export const LEADERSHIPS_MAX = 1_000_000;
+
+/** In the year 2223. It leaves room for later leaderships below 2^53, the limit of a round. */
+const MICROSECONDS_MAX = 8e15;
+
+/**
+ * The number of the first leadership after a restore or a recovery. Clients remember epochs that the
+ * restored state does not know, including those of an earlier restore of the same state. The wall
+ * clock in microseconds is above all of these, because it advances faster than leaders change.
+ * @param highest the highest number that the state knows; it counts if the clock is behind
+ * @param nowMs the wall clock, ms since 1970
+ */
+export function leadershipAfterLoss(highest: number, nowMs: number): number {
+  return Math.max(highest + LEADERSHIPS_MAX, Math.min(nowMs * 1_000, MICROSECONDS_MAX));
+}

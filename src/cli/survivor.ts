@@ -53,6 +53,7 @@ export async function successorOf(
   let counts = { raised: 0, created: 0 };
   const content = await loneVoter(log, {
     address,
+    nowMs: Date.now(),
     commandsOf: (epoch) => {
       const recovery = { epoch, highWater, missing, uncertain };
       const { commands, ...rest } = recoveryCommands(tables, recovery);

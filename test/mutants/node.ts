@@ -60,7 +60,11 @@ export const NODE_MUTANTS: readonly Mutant[] = [
   {
     name: "recovery: the lost nodes may have led under higher ballots",
     edits: [
-      { file: `${PAXOS}storage/lone-voter.ts`, find: " + ROUNDS,", replace: " + ROUNDS * 0 + 1," },
+      {
+        file: `${PAXOS}storage/lone-voter.ts`,
+        find: "leadershipAfterLoss(highest, nowMs)",
+        replace: "highest + 1",
+      },
     ],
     tests: RECOVERY,
   },

@@ -4,7 +4,7 @@
  * voter.
  */
 import { randomBytes } from "node:crypto";
-import type { Epoch } from "../../base/epoch.ts";
+import { type Epoch, leadershipAfterLoss } from "../../base/epoch.ts";
 import { OracleError } from "../../base/errors.ts";
 import { type Slot, slot } from "../../base/ids.ts";
 import { type Ballot, epochOf } from "../core/ballot.ts";
@@ -15,12 +15,6 @@ import type { LogPoint, SnapshotMeta } from "../core/snapshot.ts";
 import type { StoppedLog } from "./log-storage.ts";
 import type { GivenSnapshot, NewDirectory } from "./new-directory.ts";
 
-/**
- * Added to the highest round on this disk. The lost nodes may have led under higher ones, and
- * clients remember the epochs of their leaders.
- */
-const ROUNDS = 1_000_000;
-
 const READ_BYTES = 4 * 1024 * 1024;
 /** Appended entries that are written at once. */
 const BATCH = 64;
@@ -28,6 +22,8 @@ const BATCH = 64;
 export interface LoneVoterOptions {
   /** HOST:PORT at which machines that join will reach this node. */
   readonly address: string;
+  /** The wall clock, ms since 1970, from which the new ballot derives. */
+  readonly nowMs: number;
   /** Commands that follow the log, under the epoch of their entries. */
   readonly commandsOf: (epoch: Epoch) => Iterable<Uint8Array>;
 }
@@ -39,18 +35,15 @@ export interface LoneVoterOptions {
  */
 export async function loneVoter(
   log: StoppedLog,
-  { address, commandsOf }: LoneVoterOptions,
+  { address, nowMs, commandsOf }: LoneVoterOptions,
 ): Promise<NewDirectory> {
   const { node, founding, image } = log;
   if (founding.type !== "formed" || image === undefined)
     throw new OracleError("TSO_WRONG_FORMAT", "the disk belongs to no cluster");
   const storageId = randomBytes(16).toString("hex");
   const { end, dropped } = await endOf(log, image);
-  const origin: Ballot = {
-    round: Math.max(image.promised.round, image.accepted.round, end.origin.round) + ROUNDS,
-    prio: 0,
-    node,
-  };
+  const highest = Math.max(image.promised.round, image.accepted.round, end.origin.round);
+  const origin: Ballot = { round: leadershipAfterLoss(highest, nowMs), prio: 0, node };
   const { version, nextNodeId } = image.configuration;
   const configuration: Configuration = {
     version: version + 1,

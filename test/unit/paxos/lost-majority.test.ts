@@ -15,6 +15,8 @@ import { withStoppedWal } from "../../../src/paxos/storage/stopped-wal.ts";
 import { FaultyDisk } from "../../../src/testing/faulty-disk.ts";
 import { NodeWorld } from "../../support/paxos/node-world.ts";
 
+const NOW_MS = Date.UTC(2030, 0, 1);
+
 let world: NodeWorld;
 beforeEach(() => {
   world = new NodeWorld();
@@ -28,7 +30,8 @@ async function loseMajority(left: NodeId): Promise<void> {
   const disk = world.disk(left);
   await withStoppedWal({ directory: "/data", disk }, async (log) => {
     const address = `node-${left}:7000`;
-    const content = await loneVoter(log, { address, commandsOf: () => [encodeUtf8("recovered")] });
+    const commandsOf = () => [encodeUtf8("recovered")];
+    const content = await loneVoter(log, { address, nowMs: NOW_MS, commandsOf });
     await prepareReplacement(disk, "/data", { ...content, command: "recover" });
     await replaceDirectory(disk, "/data");
   });
@@ -58,14 +61,13 @@ describe.each([
       for (let count = 1; count <= 20; count++) await world.apply(`command ${count}`);
       await world.until("it has all", () => commandsOf(left).length === 20);
       const before = [...commandsOf(left)];
-      const { epoch = 0n } = (await world.leader()).node.status();
       await loseMajority(left);
 
       await world.start(left, { core });
       await world.apply("later");
       expect(commandsOf(left)).toEqual([...before, "recovered", "later"]);
       expect((await world.leader()).node.status().epoch).toBeGreaterThan(
-        epoch + (1_000_000n << 64n),
+        BigInt(NOW_MS * 1_000) << 64n,
       );
 
       // the machines of before, with empty disks

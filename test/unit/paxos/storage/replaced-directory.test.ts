@@ -47,7 +47,7 @@ async function recover(
       seen(epoch);
       return later;
     };
-    const content = await loneVoter(log, { address: ADDRESS, commandsOf });
+    const content = await loneVoter(log, { address: ADDRESS, nowMs: 0, commandsOf });
     await prepareReplacement(disk, "/data", { ...content, command: "tsoracle recover" });
     await replaceDirectory(disk, "/data");
   });

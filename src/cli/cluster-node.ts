@@ -102,7 +102,7 @@ async function openNode(
       ...status,
       members: members.map((member) => ({
         ...member,
-        endpoint: node.endpointOf(member.id) ?? listedEndpoint(membership, member),
+        endpoint: member.endpoint ?? listedEndpoint(membership, member),
       })),
     };
   };

@@ -5,7 +5,7 @@ import type { NodeId, Slot } from "../../base/ids.ts";
 import type { LogReadings } from "../../base/measures.ts";
 import type { Leadership } from "../../log.ts";
 import { ballotText } from "../core/ballot.ts";
-import type { Configuration } from "../core/configuration.ts";
+import type { Member } from "../core/configuration.ts";
 import type { DiskRoom } from "../core/effects.ts";
 import type { LogStorage } from "../storage/log-storage.ts";
 import { FORMATS, type PeerLink } from "../transport/transport.ts";
@@ -55,7 +55,7 @@ export interface NodeStatus {
    */
   readonly diskRoom: DiskRoom;
   /** The members of the cluster; empty until it is formed. */
-  readonly members: Configuration["members"];
+  readonly members: readonly MemberStatus[];
   /** The other nodes, as this node sees them. */
   readonly peers: readonly PeerStatus[];
   /**
@@ -71,6 +71,11 @@ export interface NodeStatus {
   readonly formats?: readonly number[] | undefined;
   /** For metrics: `tsoracle/monitoring` explains them. */
   readonly readings?: LogReadings | undefined;
+}
+
+interface MemberStatus extends Member {
+  /** HOST:PORT where clients reach it. Absent until its process has said so (`endpoint`). */
+  readonly endpoint?: string | undefined;
 }
 
 /** Work on one snapshot. */
@@ -229,7 +234,10 @@ export function statusOf({
     snapshot: newest && { slot: newest.slot, bytes: newest.bytes },
     work: snapshotWork(snapshots, runtime),
     diskRoom: runtime?.room ?? "enough",
-    members,
+    members: members.map((member) => {
+      const endpoint = channels.endpointOf(member.storageId);
+      return endpoint === undefined ? member : { ...member, endpoint };
+    }),
     peers: links.map(peerOf),
     problems: [...problems, ...(snapshots?.problems ?? [])],
     dropped: Object.fromEntries(runtime?.dropped ?? []),

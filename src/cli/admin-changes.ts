@@ -1,108 +1,162 @@
-/** The commands of `tsoracle admin` that change members. */
-import { setTimeout as delay } from "node:timers/promises";
+/**
+ * The commands of `tsoracle admin` that change members. One ends with `EXIT.notApplied` only if
+ * nothing that it asked for has taken effect or still can.
+ */
 import { messageOf, OracleError } from "../base/errors.ts";
 import type { NodeId } from "../base/ids.ts";
 import type { MemberChange } from "../paxos/core/configuration.ts";
-import {
-  type Answer,
-  answerCodec,
-  type Question,
-  questionCodec,
-  type RefusalKind,
-} from "../paxos/joining/messages.ts";
-import { askNode } from "../paxos/transport/outside.ts";
-import type { AdminFlags } from "./admin.ts";
-import { type ClusterView, viewCluster } from "./cluster-view.ts";
+import type { Answer, RefusalKind } from "../paxos/joining/messages.ts";
+import { type AdminCluster, AGAIN_MS, awaitView } from "./admin-cluster.ts";
+import { type ClusterView, isLeadersView, type MemberView } from "./cluster-view.ts";
 import { CliError, EXIT } from "./exit-codes.ts";
-import { readOutsideTls } from "./peer-tls.ts";
-import { print } from "./print.ts";
 
-/** Pause before a question is repeated, ms. */
-const AGAIN_MS = 200;
+/** What a command prints: `value` as JSON, or `line`. */
+export interface ChangeReport {
+  readonly value: object;
+  readonly line: string;
+}
+
 /** Time for a node to show that it answers, before the next one is asked for a change, ms. */
 const REACH_MS = 1_000;
 
 export async function changeMember(
-  flags: AdminFlags,
+  cluster: AdminCluster,
   type: "promote" | "demote" | "remove",
   node: number,
-): Promise<void> {
-  await change(flags, { type, id: node as NodeId });
+): Promise<ChangeReport> {
+  await change(cluster, { type, id: node as NodeId }, await awaitView(cluster));
   const done = { promote: "votes", demote: "is a learner", remove: "is no member" };
-  await print(flags, { node, done: type }, [`node ${node} ${done[type]}`]);
+  return { value: { node, done: type }, line: `node ${node} ${done[type]}` };
 }
 
-export async function setAddress(flags: AdminFlags, node: number, address: string): Promise<void> {
-  await change(flags, { type: "set-address", id: node as NodeId, address });
-  await print(flags, { node, address }, [`the other nodes reach node ${node} at ${address}`]);
+export async function setAddress(
+  cluster: AdminCluster,
+  node: number,
+  address: string,
+): Promise<ChangeReport> {
+  const view = await awaitView(cluster);
+  await change(cluster, { type: "set-address", id: node as NodeId, address }, view);
+  if ((await clusterAt(cluster, address).catch(() => undefined)) === undefined)
+    cluster.say(
+      `node ${node} does not answer at ${address} yet: start it with --peer-listen ${address}`,
+    );
+  return { value: { node, address }, line: `the other nodes reach node ${node} at ${address}` };
 }
 
 /** Names the members to a node that waits for them, and waits until it has joined. */
-export async function addLearner(flags: AdminFlags, address: string): Promise<void> {
-  const { members } = await viewCluster(flags);
-  const known = members.find((each) => each.address === address && each.isConnected);
-  if (known === undefined) {
-    const answer = await ask(flags, address, {
-      type: "invite",
-      members: members.map((each) => each.address),
-    }).catch((error: unknown) => {
-      throw new CliError(
-        EXIT.notApplied,
-        `${reasonOf(error)}. Start the new node with \`tsoracle serve paxos --join wait\``,
-      );
-    });
-    if (answer.type === "refused") throw new RefusedChange(answer);
-  }
-  const deadline = performance.now() + flags.timeout;
-  for (;;) {
-    const joined = (await viewCluster(flags)).members.find(
-      (each) => each.address === address && each.isConnected,
+export async function addLearner(cluster: AdminCluster, address: string): Promise<ChangeReport> {
+  const view = await awaitView(cluster);
+  const own = await clusterAt(cluster, address, cluster.timeoutMs).catch((error: unknown) => {
+    throw new CliError(
+      EXIT.notApplied,
+      `${reasonOf(error)}. Start the new node with \`tsoracle serve paxos --join wait\``,
     );
-    if (joined !== undefined)
-      return print(flags, { node: joined.id, address }, [
-        `node ${joined.id} has joined as a ${joined.isVoter ? "voter" : "learner"}`,
-      ]);
-    if (performance.now() > deadline)
+  });
+  if (own !== undefined && own !== view.clusterId)
+    throw new CliError(
+      EXIT.notApplied,
+      `the node at ${address} belongs to cluster ${own}, and this is cluster ${view.clusterId}`,
+    );
+  if (own === undefined) await invite(cluster, address, view);
+  const { id, isVoter } = await awaitJoined(cluster, address, own === undefined).catch(
+    (error: unknown) => {
+      if (own !== undefined) throw error;
       throw new CliError(
         EXIT.unknown,
-        `the node at ${address} was told to join, and is no member yet: its log says why`,
+        `the node at ${address} was told to join, and may still: ${messageOf(error)}`,
       );
-    await delay(AGAIN_MS);
+    },
+  );
+  return {
+    value: { node: id, address },
+    line: `node ${id} has joined as a ${isVoter ? "voter" : "learner"}`,
+  };
+}
+
+async function invite(cluster: AdminCluster, address: string, view: ClusterView): Promise<void> {
+  const members = view.members.map((each) => each.address);
+  const answer = await cluster
+    .ask(address, { type: "invite", members }, cluster.timeoutMs)
+    .catch((error: unknown) => {
+      throw new CliError(
+        EXIT.unknown,
+        `the node may have been told to join: ${reasonOf(error)}. The command can be repeated`,
+      );
+    });
+  if (answer.type !== "refused") return;
+  // An earlier invitation may have taken effect just now.
+  if ((await clusterAt(cluster, address).catch(() => undefined)) !== view.clusterId)
+    throw new CliError(EXIT.notApplied, answer.detail);
+}
+
+/** @param isInvited whether the node belonged to no cluster when the command began */
+async function awaitJoined(
+  cluster: AdminCluster,
+  address: string,
+  isInvited: boolean,
+): Promise<MemberView> {
+  const deadline = cluster.now() + cluster.timeoutMs;
+  for (;;) {
+    // Before the node has joined, a member at its address is one whose disk was lost.
+    const hasJoined =
+      !isInvited || (await clusterAt(cluster, address, cluster.timeoutMs)) !== undefined;
+    const view = await awaitView(cluster);
+    const member = view.members.findLast((each) => each.address === address);
+    if (hasJoined && member?.isConnected) return member;
+    if (hasJoined && member === undefined && isLeadersView(view))
+      throw new CliError(
+        EXIT.notApplied,
+        `the node belongs to a cluster, but no member has the address ${address}: it was removed, or \`tsoracle admin members\` shows it under another address`,
+      );
+    if (cluster.now() > deadline)
+      throw new CliError(
+        EXIT.unknown,
+        hasJoined
+          ? `the node has joined, but node ${view.seenBy} is not connected to it: ${member?.problem ?? "no reason is known yet"}`
+          : "it is not a member yet, and its log says why",
+      );
+    await cluster.pause(AGAIN_MS);
   }
 }
 
 /**
  * Asks the leader for a change, and repeats the question where that helps: every change can be
  * repeated.
- * @throws CliError with the reason if it is refused
+ * @throws RefusedChange if the leader refuses it; CliError if no leader answers in time
  */
 export async function change(
-  flags: AdminFlags,
+  cluster: AdminCluster,
   wanted: MemberChange,
-  view?: ClusterView,
+  { members, clusterId }: ClusterView,
 ): Promise<void> {
-  const { members } = view ?? (await viewCluster(flags));
-  const addresses = members.toSorted((a, b) => Number(b.leads) - Number(a.leads));
-  const others = addresses.map(({ address }) => address);
-  const deadline = performance.now() + flags.timeout;
+  const others = members
+    .toSorted((a, b) => Number(b.leads) - Number(a.leads))
+    .map(({ address }) => address);
+  // The only voter of a cluster leads at its new address before the members name it.
+  if (wanted.type === "set-address" && members.some(({ id, leads }) => leads && id === wanted.id))
+    others.push(wanted.address);
+  const deadline = cluster.now() + cluster.timeoutMs;
   let problem = "no time for a question";
   let mayHaveChanged = false;
-  for (let address = others.shift(); performance.now() < deadline; ) {
+  for (let address = others.shift(); cluster.now() < deadline; ) {
     let answer: Answer | undefined;
     const at = address ?? "";
     let isAsked = false;
     try {
       // Only a node that has answered once may have read the question for a change.
-      await ask(flags, at, { type: "member" }, Math.min(REACH_MS, flags.timeout));
-      isAsked = true;
-      answer = await ask(flags, at, { type: "change", change: wanted });
+      isAsked = (await clusterAt(cluster, at)) === clusterId;
+      if (!isAsked)
+        problem = `the node at ${at} is starting, or does not belong to cluster ${clusterId}`;
+      else answer = await cluster.ask(at, { type: "change", change: wanted }, cluster.timeoutMs);
     } catch (error) {
       problem = reasonOf(error);
       mayHaveChanged ||= isAsked;
     }
     if (answer?.type === "changed") return;
     if (answer?.type === "refused") {
-      if (answer.kind !== "again") throw new RefusedChange(answer);
+      if (answer.kind === "final" || answer.kind === "later")
+        throw new RefusedChange(answer, mayHaveChanged);
+      mayHaveChanged ||= answer.kind === "unknown";
       problem = answer.detail;
     }
     if (answer?.type === "elsewhere") {
@@ -112,33 +166,52 @@ export async function change(
     // each in turn: another may lead by now
     others.push(at);
     address = others.shift();
-    await delay(AGAIN_MS);
+    await cluster.pause(AGAIN_MS);
   }
-  throw new CliError(
-    mayHaveChanged ? EXIT.unknown : EXIT.notApplied,
-    `${mayHaveChanged ? "the members may have changed, or may still" : "nothing was changed"}: ${problem}. The command can be repeated`,
-  );
+  throw new FailedChange(`${problem}. The command can be repeated`, mayHaveChanged);
+}
+
+const MAY_HAVE_CHANGED = "the members may have changed, or may still";
+
+/** A change is not known to be complete. */
+export class FailedChange extends CliError {
+  /** The message without its claim about what has changed. */
+  readonly reason: string;
+
+  constructor(reason: string, mayHaveChanged: boolean) {
+    super(
+      mayHaveChanged ? EXIT.unknown : EXIT.notApplied,
+      `${mayHaveChanged ? MAY_HAVE_CHANGED : "nothing was changed"}: ${reason}`,
+    );
+    this.reason = reason;
+  }
 }
 
 /** The leader has refused a change. */
 export class RefusedChange extends CliError {
   readonly kind: RefusalKind;
 
-  constructor({ kind, detail }: Extract<Answer, { readonly type: "refused" }>) {
-    super(kind === "unknown" ? EXIT.unknown : EXIT.notApplied, detail);
+  /** @param mayHaveChanged whether the outcome of an earlier attempt is unknown */
+  constructor({ kind, detail }: Extract<Answer, { type: "refused" }>, mayHaveChanged: boolean) {
+    super(
+      mayHaveChanged ? EXIT.unknown : EXIT.notApplied,
+      mayHaveChanged ? `${MAY_HAVE_CHANGED}; a second attempt was refused: ${detail}` : detail,
+    );
     this.kind = kind;
   }
 }
 
-async function ask(
-  flags: AdminFlags,
+/**
+ * The cluster of the node at `address`; undefined if it belongs to none.
+ * @throws OracleError if no node answers there
+ */
+async function clusterAt(
+  cluster: AdminCluster,
   address: string,
-  question: Question,
-  timeoutMs = flags.timeout,
-): Promise<Answer> {
-  const tls = await readOutsideTls(flags);
-  const bytes = questionCodec.encode(question);
-  return answerCodec.decode(await askNode({ address, bytes, timeoutMs }, tls));
+  timeoutMs = Math.min(REACH_MS, cluster.timeoutMs),
+): Promise<string | undefined> {
+  const answer = await cluster.ask(address, { type: "member" }, timeoutMs);
+  return answer.type === "member" ? answer.clusterId : undefined;
 }
 
 function reasonOf(error: unknown): string {

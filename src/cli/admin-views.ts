@@ -1,11 +1,12 @@
 /** What `tsoracle admin members` and `tsoracle admin capabilities` print. */
 import type { AdminFlags } from "./admin.ts";
-import { type ClusterView, type MemberView, viewCluster } from "./cluster-view.ts";
+import { awaitView, clusterOf } from "./admin-cluster.ts";
+import { type ClusterView, isLeadersView, type MemberView } from "./cluster-view.ts";
 import { aligned } from "./columns.ts";
 import { print } from "./print.ts";
 
 export async function showMembers(flags: AdminFlags): Promise<void> {
-  const { seenBy, clusterId, members } = await viewCluster(flags);
+  const { seenBy, clusterId, members } = await readView(flags);
   const rows = members.map((member) => [
     member.leads ? "*" : "",
     `${member.id}`,
@@ -21,7 +22,7 @@ export async function showMembers(flags: AdminFlags): Promise<void> {
 }
 
 export async function showCapabilities(flags: AdminFlags): Promise<void> {
-  const { members, seenBy } = await viewCluster(flags);
+  const { members, seenBy } = await readView(flags);
   const common = commonFormat(members);
   const rows = members.map(({ id, formats, problem }) =>
     formats === undefined
@@ -34,6 +35,14 @@ export async function showCapabilities(flags: AdminFlags): Promise<void> {
       ? "a member has not said what it reads: only format 1 is written"
       : `every member reads format ${common}, so entries may have it`,
   ]);
+}
+
+async function readView(flags: AdminFlags): Promise<ClusterView> {
+  const cluster = clusterOf(flags);
+  const view = await awaitView(cluster);
+  if (!isLeadersView(view))
+    cluster.say(`no leader could be asked: what node ${view.seenBy} knows may be out of date`);
+  return view;
 }
 
 /** The highest format that all members read; undefined where one has not said so. */

@@ -1,8 +1,11 @@
 /** `tsoracle admin`: the members of a running cluster. */
 import type { Command } from "commander";
+import type { ChangeReport } from "./admin-changes.ts";
+import type { AdminCluster } from "./admin-cluster.ts";
 import { option } from "./config.ts";
 import { addConnectionOptions, type ConnectionFlags } from "./connection.ts";
 import type { PeerTlsFlags } from "./peer-tls.ts";
+import { print } from "./print.ts";
 import { parseAddress, parseWhole } from "./values.ts";
 
 const HELP = `
@@ -34,7 +37,8 @@ export function addAdmin(program: Command): void {
     .description("let a node join that was started with `--join wait`")
     .argument(...address)
     .action(async (at: string, flags: AdminFlags) => {
-      await (await import("./admin-changes.ts")).addLearner(flags, at);
+      const { addLearner } = await import("./admin-changes.ts");
+      await run(flags, (cluster) => addLearner(cluster, at));
     });
   for (const [type, description] of [
     ["promote", "give a learner a vote"],
@@ -45,7 +49,8 @@ export function addAdmin(program: Command): void {
       .description(description)
       .argument(...id)
       .action(async (node: number, flags: AdminFlags) => {
-        await (await import("./admin-changes.ts")).changeMember(flags, type, node);
+        const { changeMember } = await import("./admin-changes.ts");
+        await run(flags, (cluster) => changeMember(cluster, type, node));
       });
   }
   changing(admin.command("replace"))
@@ -53,15 +58,26 @@ export function addAdmin(program: Command): void {
     .argument("<old>", "id of the member that leaves", parseWhole(1, 0xffff_ffff))
     .argument("<new>", "id of the one that takes its place", parseWhole(1, 0xffff_ffff))
     .action(async (old: number, fresh: number, flags: AdminFlags) => {
-      await (await import("./replace.ts")).replaceMember(flags, { old, fresh });
+      const { replaceMember } = await import("./replace.ts");
+      await run(flags, (cluster) => replaceMember(cluster, { old, fresh }));
     });
   changing(admin.command("set-address"))
-    .description("change where the other nodes reach a member, while the cluster runs")
+    .description("change where the other nodes reach a member that is down or has moved")
     .argument(...id)
     .argument(...address)
     .action(async (node: number, at: string, flags: AdminFlags) => {
-      await (await import("./admin-changes.ts")).setAddress(flags, node, at);
+      const { setAddress } = await import("./admin-changes.ts");
+      await run(flags, (cluster) => setAddress(cluster, node, at));
     });
+}
+
+async function run(
+  flags: AdminFlags,
+  command: (cluster: AdminCluster) => Promise<ChangeReport>,
+): Promise<void> {
+  const { clusterOf } = await import("./admin-cluster.ts");
+  const { value, line } = await command(clusterOf(flags));
+  await print(flags, value, [line]);
 }
 
 /** The options of a command that changes something. */

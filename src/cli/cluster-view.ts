@@ -63,13 +63,43 @@ export async function viewCluster(flags: ConnectionFlags): Promise<ClusterView> 
     const named = logs.map(leaderEndpoint).find((endpoint) => endpoint !== undefined);
     const patienceMs = Math.min(LEADER_MS, flags.timeout);
     const led = named === undefined ? undefined : await ask(named, patienceMs);
-    if (led?.type === "responded" && led.status.log?.members.length) return viewOf(led.status.log);
-    const [first] = logs;
-    if (first !== undefined) return viewOf(first);
-    throw answered.length > 0 ? notClustered(answered) : noAnswer(responses);
+    if (answered.length === 0) throw noAnswer(responses);
+    return bestView(led?.type === "responded" ? [...answered, led.status] : answered);
   } finally {
     done.abort();
   }
+}
+
+/**
+ * The view of the leader, or else of the node that knows most of the log.
+ * @throws CliError if none of the nodes knows members
+ */
+export function bestView(answered: readonly Pick<StatusResponse, "log">[]): ClusterView {
+  const logs = answered.flatMap(({ log }) => log ?? []);
+  const [best] = logs
+    .filter(({ members }) => members.length > 0)
+    .toSorted(
+      (a, b) =>
+        Number(isLeader(b)) - Number(isLeader(a)) || Number(b.decidedThrough - a.decidedThrough),
+    );
+  if (best !== undefined) return viewOf(best);
+  if (logs.length === 0)
+    throw usageError("this server is no node of `serve paxos`, and has no members");
+  throw logs.some(({ clusterId }) => clusterId !== undefined)
+    ? new NodesStarting()
+    : new CliError(EXIT.notApplied, "the nodes that answer do not belong to a cluster yet");
+}
+
+/** The nodes that answer belong to a cluster, and have not loaded their state yet. */
+export class NodesStarting extends CliError {
+  constructor() {
+    super(EXIT.notApplied, "the nodes that answer are still starting: repeat the command later");
+  }
+}
+
+/** Whether the node whose view this is leads, and so knows the current members. */
+export function isLeadersView({ members, seenBy }: ClusterView): boolean {
+  return members.some(({ id, leads }) => leads && id === seenBy);
 }
 
 /** Returns `LEADER_MS` after the first answer, or at once if there is none. */
@@ -100,12 +130,6 @@ function isLeader({ role }: LogStatus): boolean {
 
 function leaderEndpoint({ leader, members }: LogStatus): string | undefined {
   return members.find(({ node }) => node === leader)?.endpoint;
-}
-
-function notClustered(answered: readonly StatusResponse[]): CliError {
-  return answered.some(({ log }) => log !== undefined)
-    ? new CliError(EXIT.notApplied, "the cluster is not formed yet")
-    : usageError("this server is no node of `serve paxos`, and has no members");
 }
 
 function noAnswer(responses: readonly { readonly type: string }[]): CliError {

@@ -3,8 +3,9 @@ import { messageOf } from "../base/errors.ts";
 import type { NodeId } from "../base/ids.ts";
 import type { ListedNode } from "../paxos/forming/messages.ts";
 import type { JoinOptions } from "../paxos/node/options.ts";
+import { isUnspecified } from "../paxos/transport/address-kinds.ts";
 import { usageError } from "./exit-codes.ts";
-import { addressOf, isUnspecified, readNodeList } from "./node-addresses.ts";
+import { addressOf, readNodeList } from "./node-addresses.ts";
 import type { ServePaxosFlags } from "./serve-paxos.ts";
 import { parseAddress } from "./values.ts";
 

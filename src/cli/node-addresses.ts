@@ -1,10 +1,10 @@
 /** The lists of nodes on a command line, and the address that a node serves its peers on. */
-import { BlockList, isIP } from "node:net";
 import { messageOf } from "../base/errors.ts";
 import type { NodeId } from "../base/ids.ts";
 import { bareHost } from "../net/host.ts";
 import { resolvePeerList } from "../paxos/forming/member-list.ts";
 import type { ListedNode } from "../paxos/forming/messages.ts";
+import { isLoopback, isUnspecified } from "../paxos/transport/address-kinds.ts";
 import { usageError } from "./exit-codes.ts";
 import type { PeerTlsFlags } from "./peer-tls.ts";
 
@@ -28,11 +28,6 @@ export function readNodeList(flag: string, text: string, node: NodeId): readonly
   throw usageError(
     `${flag}: node ${id} cannot be reached at ${address}. Give its own address here, and ${listenFlag} ${address} to listen on all addresses`,
   );
-}
-
-/** Whether this means all addresses of a machine, and names none. */
-export function isUnspecified(address: string): boolean {
-  return /^(0\.0\.0\.0|\[::\]):/.test(address);
 }
 
 export function addressOf(list: readonly ListedNode[], node: NodeId): string {
@@ -65,17 +60,4 @@ export function checkPeerListen(
     `--peer-listen ${peerListen} can be reached from other machines, and ${reason}: anyone who can connect can impersonate a node. ` +
       `${remedy}If only the other nodes can reach this address, add --allow-insecure-peer`,
   );
-}
-
-const loopback = new BlockList();
-loopback.addSubnet("127.0.0.0", 8, "ipv4");
-loopback.addAddress("::1", "ipv6");
-
-/** A name other than `localhost` may resolve to any address. */
-function isLoopback(address: string): boolean {
-  const host = hostOf(address);
-  const family = isIP(host);
-  return family === 0
-    ? host.toLowerCase() === "localhost"
-    : loopback.check(host, family === 6 ? "ipv6" : "ipv4");
 }

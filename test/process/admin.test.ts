@@ -81,6 +81,9 @@ describe("three founders, and machines that come and go", () => {
       ["replace 1 9", 3, /node 9 is no member: `tsoracle admin members` shows them/],
       ["remove 0", 2, /"0" is not a whole number from 1/],
       ["set-address 1 nowhere", 2, /"nowhere" is not HOST:PORT/],
+      [`set-address 1 ${off.address}`, 3, /nothing answers at .*, and node 1 is running at/],
+      [`set-address 1 ${endpoint}`, 3, /but not as node 1 .*not the one for clients$/],
+      [`set-address 2 ${address}`, 3, /is not the address of node 2: node 1 .* answers there$/],
       [`add-learner ${off.address}`, 3, /ECONNREFUSED.*--join wait/],
       [`add-learner ${endpoint}`, 3, /no answer from .*--join wait/],
     ];
@@ -134,7 +137,9 @@ describe("three founders, and machines that come and go", () => {
     await machine(5).stop();
     const { address } = machine(6);
     const listen = ["--listen", machine(5).endpoint, "--peer-listen", address];
-    machine(5).start(["--join", "wait", ...listen]);
+    await machine(5)
+      .start(["--join", "wait", ...listen])
+      .logged("member of a cluster");
     expect(await printed(admin("set-address", "5", address))).toBe(
       `the other nodes reach node 5 at ${address}\n`,
     );
@@ -238,5 +243,10 @@ describe("nodes that use TLS", () => {
     expect(await printed(cluster.admin("promote", "2", ...certificate("elsewhere")))).toBe(
       "node 2 votes\n",
     );
+    const misdirected = cluster.admin("set-address", "1", fresh.address, ...certificate("node"));
+    expect(await misdirected.ended).toMatchObject({
+      code: 3,
+      stderr: expect.stringMatching(/is not the address of node 1: node 2 .* answers there/),
+    });
   });
 });

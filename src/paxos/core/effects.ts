@@ -51,7 +51,7 @@ export type Input =
    */
   | { readonly type: "transfer"; readonly id: RequestNumber; readonly to?: NodeId | undefined }
   /** Change the members (rule M1). The outcome is in `Effects.changes`. */
-  | { readonly type: "configure"; readonly id: RequestNumber; readonly change: MemberChange }
+  | ({ readonly type: "configure"; readonly id: RequestNumber } & ChangeRequest)
   /**
    * Campaign now, without waiting for the election timeout; for operators and tests. Ignored at a
    * node that may not campaign (`canCampaign`). Safe at any time.
@@ -181,6 +181,15 @@ export type TransferResult =
   /** This node no longer leads. */
   | { readonly id: RequestNumber; readonly type: "stepped-down" }
   | { readonly id: RequestNumber; readonly type: "failed"; readonly reason: TransferFailure };
+
+/** A change of the members, with what only the node around the replica can know. */
+export interface ChangeRequest {
+  readonly change: MemberChange;
+  /** The configuration with the addresses that `tsoracle set-addresses` has put over it (M7). */
+  readonly inForce?: Configuration | undefined;
+  /** A member that does not answer at its new address, and so counts for no quorum (M7). */
+  readonly absent?: NodeId | undefined;
+}
 
 /**
  * Why the members were not changed. `busy`: this leader has decided nothing yet, an earlier change

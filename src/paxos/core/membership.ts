@@ -1,5 +1,5 @@
 /**
- * Changes of the members (M1 to M6). A configuration is an entry: the old one's quorum decides it,
+ * Changes of the members (M1 to M7). A configuration is an entry: the old one's quorum decides it,
  * nothing follows it before that, and then it takes effect. At most one voter comes or goes at a
  * time, so any quorum of the old configuration and any of the new one share a voter.
  */
@@ -15,7 +15,7 @@ import {
   VOTERS_MAX,
   votersOf,
 } from "./configuration.ts";
-import type { ChangeRefusal, Input } from "./effects.ts";
+import type { ChangeRefusal, ChangeRequest, Input } from "./effects.ts";
 import { isConnected } from "./heartbeat.ts";
 import { appendOwn } from "./own-entries.ts";
 import { isEstablished } from "./reads.ts";
@@ -32,14 +32,14 @@ const PROMOTE_LAG = 1_000;
 /** M1, M2. Proposes the next configuration, or refuses it for good. */
 export function onConfigure(
   replica: ReplicaState,
-  { id, change }: Extract<Input, { readonly type: "configure" }>,
+  { id, ...request }: Extract<Input, { readonly type: "configure" }>,
 ): void {
   const { role } = replica;
   const next =
     role.type !== "leader"
       ? "not-leader"
       : isReady(replica, role)
-        ? nextConfiguration(replica, role, change)
+        ? nextConfiguration(replica, role, request)
         : "busy";
   if (role.type !== "leader" || typeof next === "string") {
     const reason = typeof next === "string" ? next : "not-leader";
@@ -89,9 +89,11 @@ export function reportChange(replica: ReplicaState, role: Leader): void {
 function nextConfiguration(
   replica: ReplicaState,
   role: Leader,
-  change: MemberChange,
+  { change, inForce, absent }: ChangeRequest,
 ): Configuration | ChangeRefusal {
-  const { configuration, node, log } = replica;
+  const { node, log } = replica;
+  const configuration =
+    inForce?.version === replica.configuration.version ? inForce : replica.configuration;
   const members = changedMembers(configuration, change);
   if (typeof members === "string") return members;
   const next: Configuration = {
@@ -105,7 +107,8 @@ function nextConfiguration(
   if (voters.length > VOTERS_MAX) return "too-many-voters";
   if (members.length > MEMBERS_MAX) return "too-many-members";
   if (!voters.includes(node)) return "leader";
-  const isInStep = (id: NodeId): boolean => id === node || isFollowing(replica, role.peers.get(id));
+  const isInStep = (id: NodeId): boolean =>
+    id === node || (id !== absent && isFollowing(replica, role.peers.get(id)));
   if (change.type === "promote" && !isInStep(change.id)) return "not-in-step";
   return voters.filter(isInStep).length < quorumOf(next) ? "would-stop" : next;
 }

@@ -15,6 +15,8 @@ export type ChangeOutcome =
   | { readonly type: "changed"; readonly configuration: Configuration }
   /** Nothing has changed. */
   | { readonly type: "not-changed"; readonly reason: ChangeRefusal | "closed" }
+  /** Nothing has changed: `detail` says why the member cannot have that address (rule M7). */
+  | { readonly type: "not-changed"; readonly reason: "wrong-address"; readonly detail: string }
   /** This node stopped leading meanwhile: the members may have changed, or may still change. */
   | { readonly type: "unknown" };
 
@@ -42,6 +44,8 @@ type CertificateFault = (address: string) => string | undefined;
 const LEARNERS_MAX = 16;
 
 export interface AnsweringNode {
+  /** The cluster that its disk belongs to. */
+  readonly clusterId: string | undefined;
   /** Absent while it is in no cluster, or does not know its members yet. */
   readonly member: AnsweringMember | undefined;
   /** Tells a node that waits to join which members to ask. @returns whether it waits */
@@ -58,28 +62,25 @@ export async function answerQuestion(
 }
 
 async function answerTo(
-  { member, invite }: AnsweringNode,
+  { clusterId, member, invite }: AnsweringNode,
   bytes: Uint8Array,
   certificateFault: CertificateFault,
 ): Promise<Answer> {
   const question = questionCodec.decode(bytes);
-  if (question.type === "invite" && member === undefined)
-    return invite(question.members)
-      ? { type: "invited" }
-      : final("this node does not wait to join a cluster: start it with --join");
-  if (member === undefined) return again("this node does not belong to a cluster yet");
-  switch (question.type) {
-    case "member":
-      return { type: "member", clusterId: member.charter.clusterId };
-    case "join":
-      return answerJoin(member, question, certificateFault);
-    case "change":
-      return elsewhere(member) ?? change(member, question.change);
-    case "invite":
-      return final(`this node belongs to cluster ${member.charter.clusterId} already`);
-    default:
-      return unreachable(question);
+  if (question.type === "invite") {
+    if (member === undefined && invite(question.members)) return { type: "invited" };
+    return final(
+      clusterId === undefined
+        ? "this node does not wait to join a cluster: start it with --join"
+        : `this node belongs to cluster ${clusterId} already`,
+    );
   }
+  if (clusterId === undefined) return again("this node does not belong to a cluster yet");
+  if (question.type === "member") return { type: "member", clusterId };
+  if (member === undefined) return again("this node is starting, catching up, or was removed");
+  return question.type === "join"
+    ? answerJoin(member, question, certificateFault)
+    : (elsewhere(member) ?? change(member, question.change));
 }
 
 /** Any member can answer a disk that is one already: it may have restarted before it caught up. */
@@ -171,13 +172,9 @@ function elsewhere({ leader }: AnsweringMember): Answer | undefined {
 
 /** What was asked for and is so already counts as done: a command may be repeated. */
 async function change(member: AnsweringMember, wanted: MemberChange): Promise<Answer> {
-  const { configuration } = member;
-  const isRemoved =
-    wanted.type === "remove" &&
-    wanted.id < configuration.nextNodeId &&
-    !configuration.members.some(({ id }) => id === wanted.id);
-  if (isRemoved) return { type: "changed", configuration };
   const outcome = await member.change(wanted);
+  const { configuration } = member;
+  const wasMember = wanted.type === "remove" && wanted.id < configuration.nextNodeId;
   switch (outcome.type) {
     case "changed":
       return outcome;
@@ -185,10 +182,12 @@ async function change(member: AnsweringMember, wanted: MemberChange): Promise<An
       return {
         type: "refused",
         kind: "unknown",
-        detail: "the leader changed meanwhile: look at `tsoracle admin members`",
+        detail: "the node stopped leading before the change was complete",
       };
     case "not-changed":
-      if (outcome.reason === "unchanged") return { type: "changed", configuration };
+      if (outcome.reason === "unchanged" || (outcome.reason === "unknown-member" && wasMember))
+        return { type: "changed", configuration };
+      if (outcome.reason === "wrong-address") return final(outcome.detail);
       if (outcome.reason !== "leader") return refusalOf(wanted, outcome.reason);
       // Its successor makes the change.
       return (await member.handOver())
@@ -213,6 +212,10 @@ function refusalOf(
     case "not-in-step":
       return later(`${who} has not caught up yet: it would only cost votes`);
     case "would-stop":
+      if (wanted.type === "set-address")
+        return later(
+          `without ${who}, the voters that are connected and have caught up would be no majority: the cluster would stop. Start those that are down first, or stop all nodes and use \`tsoracle set-addresses\``,
+        );
       return later(
         "the voters that are connected and have caught up would be no majority: the cluster would stop. Start those that are down first",
       );

@@ -22,6 +22,7 @@ import { answerForming } from "../forming/forming.ts";
 import { listText } from "../forming/member-list.ts";
 import type { FormingMessage } from "../forming/messages.ts";
 import { type AnsweringMember, answerQuestion, type ChangeOutcome } from "../joining/admission.ts";
+import type { LogStorage } from "../storage/log-storage.ts";
 import {
   FORMATS,
   type PeerClaim,
@@ -29,6 +30,7 @@ import {
   type TransportReceiver,
 } from "../transport/transport.ts";
 import type { ReadFailure } from "../turn/actions.ts";
+import { checkAddress } from "./address-check.ts";
 import { Entrance } from "./entrance.ts";
 import { isListMisleading, membersOf, membersOn } from "./member-addresses.ts";
 import { MemberChannels } from "./member-channels.ts";
@@ -274,13 +276,36 @@ export class PaxosNode implements ReplicatedLog {
   }
 
   /**
-   * Changes the members: one voter at a time, and one change after another (rules M1 to M6). Only
-   * the leader can, and it refuses what would stop the cluster. Settles once the change is safe
-   * against the loss of the leader.
+   * Changes the members: one voter at a time, and one change after another (rules M1 to M7). Only
+   * the leader can, and it refuses what would stop the cluster. For `set-address` it first asks who
+   * listens at the new address, which takes up to 6 s. Settles once the change is safe against the
+   * loss of the leader.
    */
   async changeMembers(change: MemberChange): Promise<ChangeOutcome> {
-    if (this.#runtime !== undefined) return this.#runtime.changeMembers(change);
-    return { type: "not-changed", reason: this.#isStopping ? "closed" : "not-leader" };
+    const [runtime, transport] = [this.#runtime, this.#transport];
+    if (runtime?.turn.replica.state.role.type !== "leader" || transport === undefined)
+      return { type: "not-changed", reason: this.#isStopping ? "closed" : "not-leader" };
+    const inForce = this.#configurationInForce(runtime);
+    if (change.type !== "set-address") return runtime.changeMembers({ change, inForce });
+    const { members } = inForce;
+    const member = members.find(({ id }) => id === change.id);
+    if (member === undefined || member.address === change.address)
+      return runtime.changeMembers({ change, inForce });
+    const { storageId } = this.#options.storage;
+    const check = await checkAddress({ transport, members, storageId }, member, change.address);
+    if (check.type === "wrong")
+      return { type: "not-changed", reason: "wrong-address", detail: check.detail };
+    const absent = check.type === "down" ? member.id : undefined;
+    return runtime.changeMembers({ change, inForce, absent });
+  }
+
+  /** The newest decided configuration, with the addresses at which its members are reached. */
+  #configurationInForce(runtime: Runtime): Configuration {
+    const { configuration } = runtime.turn.replica.state;
+    return {
+      ...configuration,
+      members: membersOf(configuration, this.#options.storage.newAddresses),
+    };
   }
 
   /** HOST:PORT where clients reach a member, if its process has said so (`endpoint`). */
@@ -370,6 +395,7 @@ export class PaxosNode implements ReplicatedLog {
       onQuestion: (question, certificateFault) =>
         answerQuestion(
           {
+            clusterId: clusterIdOf(this.#options.storage),
             member: this.#answeringMember(),
             invite: (members) => this.#entrance?.invite(members) ?? false,
           },
@@ -382,14 +408,14 @@ export class PaxosNode implements ReplicatedLog {
   /** Undefined while this node is no member, or does not have the entry that made it one. */
   #answeringMember(): AnsweringMember | undefined {
     const { storage, machine } = this.#options;
-    const { founding, node, newAddresses } = storage;
+    const { founding, node } = storage;
     const runtime = this.#runtime;
     if (runtime === undefined || founding.type !== "formed") return undefined;
-    const configurationOf = (): Configuration => runtime.turn.replica.state.configuration;
+    const configurationOf = (): Configuration => this.#configurationInForce(runtime);
     if (!configurationOf().members.some(({ id }) => id === node)) return undefined;
     const leadership = this.#leadership.value;
     const leader = leadership.role === "follower" ? leadership.leader?.node : undefined;
-    const members = membersOf(configurationOf(), newAddresses);
+    const { members } = configurationOf();
     return {
       charter: founding.charter,
       get configuration() {
@@ -399,7 +425,7 @@ export class PaxosNode implements ReplicatedLog {
       leader:
         leadership.role === "leader" ? "here" : members.find(({ id }) => id === leader)?.address,
       hasSpoken: (disk) => this.#channels.hasSpoken(disk),
-      change: (change) => runtime.changeMembers(change),
+      change: (change) => this.changeMembers(change),
       handOver: async () => {
         const outcome = await this.transferLeadership();
         return outcome.type === "transferred" && outcome.leader !== node;
@@ -570,19 +596,23 @@ export class PaxosNode implements ReplicatedLog {
 
 /** How this process identifies itself to its peers. */
 function claimOf({ storage, machine, peers, join, endpoint }: ResolvedNodeOptions): PeerClaim {
-  const { node, storageId, boot, founding } = storage;
+  const { node, storageId, boot } = storage;
   const address = (membersOn(storage) ?? peers).find(({ id }) => id === node)?.address;
   return {
     node,
     storageId,
     boot,
     nonce: randomInt(2 ** 47),
-    clusterId: founding.type === "formed" ? founding.charter.clusterId : undefined,
+    clusterId: clusterIdOf(storage),
     channels: [...(machine.channels ?? [])],
     formats: FORMATS,
     address: address ?? join?.address,
     endpoint,
   };
+}
+
+function clusterIdOf({ founding }: LogStorage): string | undefined {
+  return founding.type === "formed" ? founding.charter.clusterId : undefined;
 }
 
 function failedRead(reason: ReadFailure): OracleError {

@@ -15,8 +15,9 @@ import { DiskMeter, type DiskReadings } from "../../base/measures.ts";
 import type { Prng } from "../../base/prng.ts";
 import type { Leadership, ProposalOutcome, StateMachine } from "../../log.ts";
 import { ballotText } from "../core/ballot.ts";
-import type { Configuration, MemberChange } from "../core/configuration.ts";
+import type { Configuration } from "../core/configuration.ts";
 import type {
+  ChangeRequest,
   ChangeResult,
   CoreEvent,
   DiskRoom,
@@ -206,13 +207,13 @@ export class Runtime {
     });
   }
 
-  /** Asks the leader, which must be this node, for a change of the members (rules M1 to M6). */
-  changeMembers(change: MemberChange): Promise<ChangeOutcome> {
+  /** Asks the leader, which must be this node, for a change of the members (rules M1 to M7). */
+  changeMembers(request: ChangeRequest): Promise<ChangeOutcome> {
     if (this.#isStopped) return Promise.resolve({ type: "not-changed", reason: "closed" });
     const id = this.#nextRequest();
     return new Promise((resolve) => {
       this.#changes.set(id, resolve);
-      this.put({ type: "configure", id, change });
+      this.put({ type: "configure", id, ...request });
     });
   }
 

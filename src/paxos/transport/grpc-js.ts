@@ -2,6 +2,7 @@
 import { type ChannelCredentials, Server, type ServerCredentials } from "@grpc/grpc-js";
 import { Listener } from "./grpc-js-listener.ts";
 import { acceptCalls, channelOptions, dialCall, serverOptions } from "./grpc-js-wire.ts";
+import { isPortOpen } from "./identity.ts";
 import type { PeerTransportSettings } from "./options.ts";
 import { StreamTransport } from "./stream-transport.ts";
 import type { PeerClaim, PeerTransport, TransportReceiver } from "./transport.ts";
@@ -32,6 +33,7 @@ export async function openGrpcJsTransport({
     wire: {
       address: listener.address,
       dial: (address, _, handler) => dialCall(address, credentials.dial, dialled, handler),
+      isOpen: isPortOpen,
       close: () => listener.close(),
     },
   });

@@ -3,6 +3,7 @@ import type { ChannelCredentials, ServerCredentials } from "@grpc/grpc-js";
 import { OracleError } from "../../base/errors.ts";
 import { Http2Dial } from "./http2-dial.ts";
 import { Http2Listener } from "./http2-listener.ts";
+import { isPortOpen } from "./identity.ts";
 import { type PeerTransportOptions, resolvePeerTransportOptions } from "./options.ts";
 import { type PeerTls, peerContext, peerContextOptions } from "./peer-certificate.ts";
 import { openPort } from "./port.ts";
@@ -78,6 +79,7 @@ export function grpcTransport({
             handler,
             onPlain: (reason) => transport.notice(`connected to ${peer} without TLS: ${reason}`),
           }),
+        isOpen: isPortOpen,
         close: () => {
           listeners.delete(listener);
           listener.close();

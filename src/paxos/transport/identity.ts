@@ -9,6 +9,7 @@ import { decodeResponse, encodeRequest, PEER_PROTOCOL_VERSION } from "./frames.t
 import { outsideDial } from "./outside.ts";
 import type { PeerTls } from "./peer-certificate.ts";
 import { FORMATS, type PeerClaim } from "./transport.ts";
+import { type PeerTimers, realTimers, type Wire } from "./wire.ts";
 
 /** A disk, and the node that it belongs to. */
 export interface DiskIdentity {
@@ -21,7 +22,8 @@ export type Listener =
   | { readonly type: "nobody" }
   /** A node on the disk that was asked for. */
   | { readonly type: "same" }
-  | { readonly type: "another" }
+  /** `who` describes it for a message, as in "node 3 (disk 1a2b3c4d)". */
+  | { readonly type: "another"; readonly who: string }
   /** It takes connections, and does not say who it is. */
   | { readonly type: "unknown"; readonly reason: string };
 
@@ -43,15 +45,31 @@ const STRANGER: PeerClaim = {
 const PATIENCE_MS = 3_000;
 
 /** @param tls needed to ask a node that accepts only TLS. */
-export async function whoListens(
+export function whoListens(
   address: string,
   asked: DiskIdentity,
   tls?: PeerTls | undefined,
 ): Promise<Listener> {
-  return (await isOpen(address)) ? ask(address, asked, tls) : { type: "nobody" };
+  const wire = { dial: outsideDial(tls), isOpen: isPortOpen };
+  return identify({ wire, timers: realTimers }, address, asked);
 }
 
-function isOpen(address: string): Promise<boolean> {
+interface IdentifyContext {
+  readonly wire: Pick<Wire, "dial" | "isOpen">;
+  readonly timers: PeerTimers;
+}
+
+/** As `whoListens`, over any wire. */
+export async function identify(
+  context: IdentifyContext,
+  address: string,
+  asked: DiskIdentity,
+): Promise<Listener> {
+  return (await context.wire.isOpen(address)) ? ask(context, address, asked) : { type: "nobody" };
+}
+
+/** `Wire.isOpen` for TCP. */
+export function isPortOpen(address: string): Promise<boolean> {
   const at = address.lastIndexOf(":");
   const [host, port] = [address.slice(0, at), Number(address.slice(at + 1))];
   return new Promise((resolve) => {
@@ -67,20 +85,23 @@ function isOpen(address: string): Promise<boolean> {
   });
 }
 
-function ask(address: string, asked: DiskIdentity, tls: PeerTls | undefined): Promise<Listener> {
+function ask(
+  { wire, timers }: IdentifyContext,
+  address: string,
+  asked: DiskIdentity,
+): Promise<Listener> {
   return new Promise((resolve) => {
     const finish = (listener: Listener): void => {
-      clearTimeout(timer);
+      cancel();
       resolve(listener);
       stream.destroy();
     };
-    const stream = outsideDial(tls)(address, "transfer", {
+    const stream = wire.dial(address, "transfer", {
       onFrame: (bytes) => finish(listenerFrom(bytes, asked)),
       onEnd: ({ detail }) => finish({ type: "unknown", reason: detail }),
     });
-    const timer = setTimeout(
-      () => finish({ type: "unknown", reason: `no answer within ${PATIENCE_MS} ms` }),
-      PATIENCE_MS,
+    const cancel = timers.after(PATIENCE_MS, () =>
+      finish({ type: "unknown", reason: `no answer within ${PATIENCE_MS} ms` }),
     );
     const hello = {
       type: "hello",
@@ -95,10 +116,20 @@ function ask(address: string, asked: DiskIdentity, tls: PeerTls | undefined): Pr
 
 function listenerFrom(bytes: Uint8Array, { node, storageId }: DiskIdentity): Listener {
   const frame = decodeResponse(bytes);
-  if (frame?.type === "welcome")
-    return { type: frame.claim.storageId === storageId ? "same" : "another" };
+  if (frame?.type === "welcome") {
+    const { claim } = frame;
+    return claim.storageId === storageId ? { type: "same" } : another(claim.node, claim.storageId);
+  }
   if (frame?.type !== "refusal") return { type: "unknown", reason: "it is stopping" };
   // With TLS, strangers are refused. Every refusal names the disk that refuses (`reception.ts`).
-  const isSame = frame.detail.includes(`node ${node} (disk ${storageId.slice(0, 8)},`);
-  return { type: isSame ? "same" : "another" };
+  const names = [...frame.detail.matchAll(/node (\d+) \(disk ([0-9a-f]{8}),/g)];
+  const [, id, disk] = names.find((name) => Number(name[1]) !== STRANGER.node) ?? [];
+  if (disk === undefined) return { type: "another", who: "a node that has not joined a cluster" };
+  return Number(id) === node && storageId.startsWith(disk)
+    ? { type: "same" }
+    : another(Number(id), disk);
+}
+
+function another(node: number, storageId: string): Listener {
+  return { type: "another", who: `node ${node} (disk ${storageId.slice(0, 8)})` };
 }

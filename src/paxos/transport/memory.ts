@@ -127,6 +127,7 @@ export class MemoryNetwork {
     const wire: Wire = {
       address,
       dial: (to, _, handler) => this.#dial(place, to, within(handler)),
+      isOpen: async (to) => this.#places.has(to) && !this.#held.has(pairOf(address, to)),
       close: () => this.#leave(place),
     };
     const random = (): number => this.#prng.next();

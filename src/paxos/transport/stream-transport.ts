@@ -14,6 +14,7 @@ import { AcceptedStream, type AcceptOwner } from "./accepted-stream.ts";
 import { DialledLane, type LaneContext, type LaneOwner } from "./dialled-lane.ts";
 import type { DialledEnd, DialledStream } from "./dialled-stream.ts";
 import type { HelloFrame } from "./frames.ts";
+import { type DiskIdentity, identify, type Listener } from "./identity.ts";
 import { type Ending, LostConnections } from "./lost-connections.ts";
 import { MessageEncoder } from "./message-encoder.ts";
 import type { PeerTransportSettings } from "./options.ts";
@@ -197,6 +198,10 @@ export class StreamTransport implements PeerTransport, LaneOwner, AcceptOwner {
   ask(question: PeerQuestion): Promise<Uint8Array> {
     const { dial } = this.#wire;
     return askPeer({ dial, timers: this.#timers }, question);
+  }
+
+  whoListens(address: string, asked: DiskIdentity): Promise<Listener> {
+    return identify({ wire: this.#wire, timers: this.#timers }, address, asked);
   }
 
   links(): readonly PeerLink[] {

@@ -3,6 +3,7 @@ import type { NodeId } from "../../base/ids.ts";
 import { unreachable } from "../../base/invariant.ts";
 import type { PaxosMessage } from "../core/messages.ts";
 import type { FormingMessage } from "../forming/messages.ts";
+import type { DiskIdentity, Listener } from "./identity.ts";
 import type { PeerQuestion } from "./question.ts";
 import type { SessionClaim } from "./sessions.ts";
 
@@ -162,6 +163,11 @@ export interface PeerTransport {
    * @throws OracleError TSO_NO_LEADER with the reason if there is no answer.
    */
   ask?(question: PeerQuestion): Promise<Uint8Array>;
+  /**
+   * Finds out within seconds whether this disk listens at an address. Without this method, a member
+   * can get a new address only while it is down (rule M7).
+   */
+  whoListens?(address: string, asked: DiskIdentity): Promise<Listener>;
   /**
    * Ends every connection with a `bye`: peers know that the process stopped on purpose. No callback
    * follows the call. Safe to call twice.

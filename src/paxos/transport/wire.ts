@@ -50,6 +50,8 @@ export interface Wire {
   readonly address: string;
   /** Opens a stream on a connection of its own. */
   dial(address: string, lane: Lane, handler: StreamHandler): PeerStream;
+  /** Whether anything accepts connections at the address, whatever protocol it speaks. */
+  isOpen(address: string): Promise<boolean>;
   /** Stops listening, and ends all connections. */
   close(): void;
 }

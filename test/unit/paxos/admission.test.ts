@@ -37,6 +37,7 @@ async function join(address: string) {
   } as const;
   const answer = await answerQuestion(
     {
+      clusterId: idOf(7),
       invite: () => false,
       member: {
         charter: { clusterId: idOf(7), founders: [{ ...member(1, "voter") }] },

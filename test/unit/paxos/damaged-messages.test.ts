@@ -47,7 +47,12 @@ beforeEach(() => {
     receiver: received,
     settings: resolvePeerTransportOptions(),
     timers: new IdleTimers(),
-    wire: { address: "one", dial: () => ({ write() {}, end() {}, destroy() {} }), close() {} },
+    wire: {
+      address: "one",
+      dial: () => ({ write() {}, end() {}, destroy() {} }),
+      isOpen: async () => true,
+      close() {},
+    },
   });
   stream = connect();
 });

@@ -20,7 +20,7 @@ class Listener {
       receiver: this.received,
       settings: resolvePeerTransportOptions({ connectTimeoutMs: 3_600_000 }),
       timers: this.timers,
-      wire: { address: "one", dial: () => silent, close: () => {} },
+      wire: { address: "one", dial: () => silent, isOpen: async () => true, close: () => {} },
     });
     this.#transport.setPeers(new Map([[2 as NodeId, "two"]]));
   }

@@ -101,9 +101,9 @@ class Cores {
   }
 
   /** @returns how it ended, if it has, when all is quiet */
-  change(change: MemberChange): ChangeResult | undefined {
+  change(change: MemberChange, absent?: NodeId): ChangeResult | undefined {
     const id = ++this.#request as never;
-    this.input(this.leader, { type: "configure", id, change });
+    this.input(this.leader, { type: "configure", id, change, absent });
     this.settle();
     return this.changes.find((result) => result.id === id);
   }
@@ -160,6 +160,17 @@ test("M2: a leader changes the members once at a time, and not before it has dec
     ({ type: "set-address", id: 2 as NodeId, address: text }) as const;
   expect(cores.change(address("first"))).toBeUndefined();
   expect(cores.change(address("second"))).toMatchObject({ type: "refused", reason: "busy" });
+});
+
+test("M7: a member that does not answer at its new address counts for no quorum", () => {
+  const [moved, down] = FOUNDERS.filter((id) => id !== cores.leader) as [NodeId, NodeId];
+  cores.nodes.delete(down);
+  cores.pass(500);
+  const move = { type: "set-address", id: moved, address: "elsewhere" } as const;
+  expect(cores.change(move, moved)).toMatchObject({ type: "refused", reason: "would-stop" });
+  cores.change(move);
+  cores.pass(50);
+  expect(cores.changes.at(-1)).toMatchObject({ type: "complete" });
 });
 
 test("M3: what is proposed during a change waits until that is decided", () => {

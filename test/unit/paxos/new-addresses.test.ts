@@ -75,6 +75,18 @@ test("all nodes have moved: they go on, and report where they are", async () => 
   );
 });
 
+test("M7: a later change of the members keeps the new addresses", async () => {
+  const clusterId = await stoppedCluster();
+  for (const id of IDS) await setAddresses(id, clusterId, IDS.map(moved));
+  await startMoved();
+  await world.join(4, { join: { through: [moved(1)], address: "node-4:7000" } });
+  await world.until("it has joined", () => world.running(1).node.status().members.length === 4);
+  const { members } = world.running(1).node.status();
+  expect(members.map(({ address }) => address)).toEqual([...IDS.map(moved), "node-4:7000"]);
+  await world.apply("after");
+  await allHave("before", "after");
+});
+
 test("a node that gets the configuration with a snapshot keeps to its new addresses", async () => {
   const core = { snapshotEntries: 5 };
   world = new NodeWorld();

@@ -1,0 +1,21 @@
+/** Addresses of the form HOST:PORT that mean something else on every machine. */
+import { BlockList, isIP } from "node:net";
+import { bareHost } from "../../net/host.ts";
+
+/** Whether this means all addresses of a machine, and names none. */
+export function isUnspecified(address: string): boolean {
+  return /^(0\.0\.0\.0|\[::\]):/.test(address);
+}
+
+const loopback = new BlockList();
+loopback.addSubnet("127.0.0.0", 8, "ipv4");
+loopback.addAddress("::1", "ipv6");
+
+/** A name other than `localhost` may resolve to any address. */
+export function isLoopback(address: string): boolean {
+  const host = bareHost(address.slice(0, address.lastIndexOf(":")));
+  const family = isIP(host);
+  return family === 0
+    ? host.toLowerCase() === "localhost"
+    : loopback.check(host, family === 6 ? "ipv6" : "ipv4");
+}

@@ -3,6 +3,7 @@ import { randomBytes } from "node:crypto";
 import type { CopyStateResponse } from "../gen/tsoracle/node/v1/node.ts";
 import { Status, statusName } from "../grpc/core/status.ts";
 import type { ExportHead } from "../oracle/portable.ts";
+import { KEPT_MS } from "../server/state-copies.ts";
 import { CliError, EXIT } from "./exit-codes.ts";
 import type { LeaderCalls } from "./leader-calls.ts";
 import { NODE_METHODS } from "./node-caller.ts";
@@ -32,7 +33,14 @@ export async function readLiveState(calls: Pick<LeaderCalls, "call">): Promise<L
       yield* answer.chunks;
       if (answer.isLast) break;
       progress.update(part, Math.max(part, parts));
+      const askedAt = performance.now();
       answer = await partOf(calls, copy, part);
+      // servers of earlier releases end a copy early, without an error, if they stall for that long
+      if (answer.isLast && performance.now() - askedAt >= KEPT_MS)
+        throw new CopyLost(
+          EXIT.notApplied,
+          `the leader took more than ${KEPT_MS / 1_000} s for a part of its state, which may be incomplete: repeat the command`,
+        );
     }
     progress.end();
   }
@@ -49,7 +57,7 @@ async function partOf(
   if (part > 0 && reply.code === Status.NOT_FOUND)
     throw new CopyLost(
       EXIT.notApplied,
-      "the leader changed while its state was read: repeat the command once the cluster is stable",
+      `the leader changed while its state was read, or the reading paused for more than ${KEPT_MS / 1_000} s: repeat the command once the cluster is stable`,
     );
   throw new CliError(
     EXIT.notApplied,

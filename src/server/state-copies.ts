@@ -57,7 +57,13 @@ export class StateCopies {
         Status.INVALID_ARGUMENT,
         `part ${part} cannot be read after part ${found.part}${found.answer.isLast ? ", the last one" : ""}`,
       );
-    found.answer = await nextPart(found);
+    // the server may stall for longer than `KEPT_MS` while it makes the part
+    this.#forgetLater?.();
+    try {
+      found.answer = await nextPart(found);
+    } finally {
+      this.#keep();
+    }
     found.part = part;
     return ok(found.answer);
   }

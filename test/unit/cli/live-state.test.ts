@@ -2,13 +2,13 @@
 import { mkdtempSync, readdirSync, readFileSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { expect, onTestFinished, test } from "vitest";
+import { expect, onTestFinished, test, vi } from "vitest";
 import { backUpState } from "../../../src/cli/exported-state.ts";
 import type { LeaderCalls } from "../../../src/cli/leader-calls.ts";
 import { ExportReader } from "../../../src/oracle/portable.ts";
 import { OracleTables } from "../../../src/oracle/rules/state.ts";
 import { ok } from "../../../src/server/answer.ts";
-import { StateCopies } from "../../../src/server/state-copies.ts";
+import { KEPT_MS, StateCopies } from "../../../src/server/state-copies.ts";
 import { ManualTimers } from "../../support/oracle/serving.ts";
 
 const KEYS = 2_500;
@@ -68,4 +68,16 @@ test("while no leader lasts, the backup ends with the reason, and leaves nothing
     message: expect.stringContaining("the leader changed while its state was read"),
   });
   expect(readdirSync(path)).toEqual([]);
+});
+
+test("a copy whose last part took so long that the server may have released it is begun again", async () => {
+  vi.useFakeTimers({ toFake: ["performance"] });
+  onTestFinished(() => void vi.useRealTimers());
+  const [first, second] = [leader(1n), leader(9n)];
+  const calls = callsTo((call) => {
+    if (call === 2) vi.advanceTimersByTime(KEPT_MS);
+    return call < 3 ? first : second;
+  });
+  const { head } = await backUpState(calls, join(directory(), "backup"));
+  expect(head.running?.entry).toBe(9);
 });

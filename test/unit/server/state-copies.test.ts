@@ -95,6 +95,17 @@ test("a file is not finished if the server sent something else than it had annou
   ).rejects.toThrow("its contents differ from what its head lists");
 });
 
+test("a copy is kept while a part of it is made, however long that takes", async () => {
+  const world = new World();
+  await world.part(1n, 0);
+  const second = world.part(1n, 1);
+  expect(world.timers.count).toBe(0);
+  await world.timers.pass(KEPT_MS + 1);
+  expect((await second).isLast).toBe(false);
+  expect((await world.part(1n, 2)).isLast).toBe(true);
+  expect(world.timers.count).toBe(1);
+});
+
 test("one copy is made at a time, in order, and is forgotten when nobody reads it", async () => {
   const world = new World();
   expect((await world.part(1n, 0)).isLast).toBe(false);

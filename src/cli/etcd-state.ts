@@ -112,17 +112,25 @@ function checkStopped({ leader }: ReadContents, { etcdPrefix }: EtcdFlags): void
   );
 }
 
-/** Returns the changes made to the state in etcd. @param file identifies what is imported */
+/** The state that an import would merge into. It may be empty, or a part of an earlier import. */
+export async function readEtcdTarget(flags: EtcdFlags): Promise<OracleTables> {
+  return (await connected(flags, (etcd) => etcd.read())).tables;
+}
+
+/** Returns the changes made to the state in etcd. See `importInto`. */
 export async function importIntoEtcd(
   flags: EtcdFlags,
   imported: OracleTables,
   file: string,
+  restoredAtMs?: number,
 ): Promise<readonly OracleChange[]> {
-  return connected(flags, (etcd) => etcd.merge(imported, file)).catch((error: unknown) => {
-    if (error instanceof OracleError && error.code === "TSO_LOCKED")
-      throw new CliError(EXIT.failed, `${messageOf(error)}. Nothing was changed`);
-    throw error;
-  });
+  return connected(flags, (etcd) => etcd.merge(imported, file, restoredAtMs)).catch(
+    (error: unknown) => {
+      if (error instanceof OracleError && error.code === "TSO_LOCKED")
+        throw new CliError(EXIT.failed, `${messageOf(error)}. Nothing was changed`);
+      throw error;
+    },
+  );
 }
 
 async function connected<T>(

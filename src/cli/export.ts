@@ -2,10 +2,11 @@
 import type { Command } from "commander";
 import { addConnectionOptions, type ConnectionFlags } from "./connection.ts";
 import { usageError } from "./exit-codes.ts";
-import { statInput } from "./input-files.ts";
+import type { Imported } from "./exported-state.ts";
+import { inputName } from "./input-files.ts";
 import { addMissingOptions, type MissingFlags } from "./missing-options.ts";
 import { print } from "./print.ts";
-import type { Restored } from "./restored-state.ts";
+import { type Report, type Restored, reportOfRestore } from "./restore-report.ts";
 import { sequenceLine } from "./sequence-lines.ts";
 import {
   addPlaceOptions,
@@ -28,17 +29,19 @@ The node then grants no timestamp and no value of a sequence that the exported
 node had granted. Importing a file again changes nothing.
 
 With --endpoints: into a server or cluster that runs, and has granted nothing
-yet. Start its clients afterwards.
+yet. Start its clients afterwards. A file with claims or leases is refused.
 
 Into etcd: stop all servers that use it first. If a large import is cut off, no
 server serves until it was repeated.
 
 A file of \`tsoracle backup\` lacks what the server granted afterwards, so one of
 these is needed, or both:
-  --sequences FILE  lines of a key, a tab and the next value, from your own
-                    records: one more than the highest number in use
-  --skip N          each sequence goes on N values later
-A sequence that was made after the backup begins at 0 if FILE does not have it.
+  --sequences FILE  keys and next values from your own records: one more than
+                    the highest number in use
+  --skip N          each sequence continues at least N values after the backup
+A sequence that was made after the backup begins at 0 if FILE does not have it,
+and claims that were made after it are lost. The import can be repeated with a
+corrected list: it only raises values.
 Timestamps go on above the present time and the longest lease. Use a backup only
 if the old server, or all of its cluster, is gone for good.`;
 
@@ -53,18 +56,20 @@ export function addExport(program: Command): void {
     .description("write the state of a stopped node, or of stopped servers on etcd, to a file")
     .addHelpText("after", EXPORT_HELP);
   addPlaceOptions(command, "directory of the stopped node")
-    .argument("<file>", "file to create")
+    .argument("<file>", "file to create, or - for standard output")
     .option("--with-undecided", "include the last entries of the log, which may be undecided")
     .option("--json", "print JSON")
     .action(async (file: string, flags: ExportFlags) => {
       const place = await existingPlace(command, flags);
+      const { checkOutput, outputName, printAlongside } = await import("./output-files.ts");
+      checkOutput(file);
       const { exportState } = await import("./exported-state.ts");
       const { holdsText, placeText } = await import("./stopped-state.ts");
       const { tables, bytes, stopped } = await exportState(place, file, flags);
       const { highWater, sequenceCount: sequences, leaseCount: leases } = tables;
       const through = stopped && { through: stopped.through, undecided: stopped.undecided };
-      await print(flags, { file, bytes, highWater, sequences, leases, ...through }, [
-        `exported ${nameOf(place)} to ${file}: ${holdsText(tables)}, ${bytes} bytes`,
+      await printAlongside(file, flags, { file, bytes, highWater, sequences, leases, ...through }, [
+        `exported ${nameOf(place)} to ${outputName(file)}: ${holdsText(tables)}, ${bytes} bytes`,
         ...(stopped === undefined ? [] : [`the state ${placeText(stopped)}`]),
       ]);
     });
@@ -85,7 +90,7 @@ export function addImport(program: Command): void {
   addConnectionOptions(command)
     .argument(
       "<file>",
-      "a file of `tsoracle export` or `tsoracle backup`, a receipt of `tsoracle takeover`, or of the original tsoracle: the directory of a stopped server, or its receipt (`export file`)",
+      "a file of `tsoracle export` or `tsoracle backup` (- for standard input), a receipt of `tsoracle takeover`, or of the original tsoracle: the directory of a stopped server, or its receipt (`export file`)",
     )
     .action(async (file: string, flags: ImportFlags) => {
       const given = (name: keyof ImportFlags) => command.getOptionValueSource(name) === "cli";
@@ -97,60 +102,56 @@ export function addImport(program: Command): void {
         return importRunning(file, flags);
       }
       const place = placeOf(command, flags);
-      await statInput(file);
       const { importState } = await import("./exported-state.ts");
-      const { changes, restored } = await importState(place, file, flags);
+      const imported = await importState(place, file, flags);
+      const { changes, restored } = imported;
       const sequences = changes.filter((change) => change.type === "sequence");
       const leases = changes.filter(({ type }) => type === "lease").length;
       const named = "directory" in place ? place : { prefix: place.etcd.etcdPrefix };
       const counts = { changes: changes.length, sequences: sequences.length, leases };
-      await print(
-        flags,
-        { file, ...named, ...counts, ...(restored && { ...restored, goOn: sequences }) },
-        [
-          changes.length === 0
-            ? `${nameOf(place)} already has everything in ${file}; nothing was changed`
-            : `imported ${file} into ${nameOf(place)}: ${sequences.length} sequences and ${leases} leases were added or raised`,
-          ...(restored === undefined ? [] : restoredLines(restored, sequences)),
-          ...(restored === undefined || "directory" in place
-            ? []
-            : ["restart all clients: they may remember later epochs"]),
-        ],
-      );
+      const report = restored && restoredReport(place, imported, restored, sequences);
+      await print(flags, { file, ...named, ...counts, ...report?.value }, [
+        changes.length === 0
+          ? `${nameOf(place)} already has everything in ${inputName(file)}; nothing was changed`
+          : `imported ${inputName(file)} into ${nameOf(place)}: ${sequences.length} sequences and ${leases} leases were added or raised`,
+        ...(report?.lines ?? []),
+      ]);
     });
 }
 
 async function importRunning(file: string, flags: ImportFlags): Promise<void> {
   const { endpoints } = flags;
-  await statInput(file);
   const { importIntoRunning } = await import("./import-running.ts");
   const { set, before } = await importIntoRunning(file, flags);
   await print(flags, { file, endpoints, sequences: set + before, set, before }, [
-    `imported ${file} into ${endpoints.join(", ")}: ${set} sequences were set, ${before} had begun there before`,
+    `imported ${inputName(file)} into ${endpoints.join(", ")}: ${set} sequences were set, ${before} had begun there before`,
   ]);
 }
 
-const NAMED_MAX = 10;
-
-function restoredLines(
-  { highWater, unraised }: Restored,
-  sequences: readonly { readonly key: string; readonly first: bigint; readonly next: bigint }[],
-): readonly string[] {
-  const named = unraised.slice(0, NAMED_MAX).map((key) => JSON.stringify(key));
-  const more = unraised.length - named.length;
-  return [
-    `timestamps go on after ${new Date(highWater).toISOString()}`,
-    ...(unraised.length === 0
-      ? []
-      : [
-          `not in the list, so they go on from the backup: ${named.join(", ")}${more > 0 ? ` and ${more} others` : ""}. If they may have granted more since, import again with --skip N before you start the server`,
-        ]),
-    "a sequence that was made after the backup, and is not in the list, begins at 0",
-    ...(sequences.length === 0
-      ? []
-      : ["these were added or raised (key, first value, next value):"]),
-    ...sequences.map(({ key, first, next }) => sequenceLine(key, first, next)),
-  ];
+function restoredReport(
+  place: StatePlace,
+  { needsNewClients }: Imported,
+  restored: Restored,
+  goOn: readonly { readonly key: string; readonly first: bigint; readonly next: bigint }[],
+): Report {
+  const { value, lines } = reportOfRestore(restored, "the backup");
+  const unraised = restored.unlisted.filter(({ isSkipped }) => !isSkipped).map(({ key }) => key);
+  const restart =
+    "etcd" in place
+      ? ["restart all clients, unless they have only used etcd: they may remember later epochs"]
+      : needsNewClients === true
+        ? ["restart all clients: they may remember later epochs"]
+        : [];
+  return {
+    value: { ...value, unraised, goOn },
+    lines: [
+      `timestamps go on after ${new Date(restored.highWater).toISOString()}`,
+      ...lines,
+      ...restart,
+      ...(goOn.length === 0 ? [] : ["these were added or raised (key, first value, next value):"]),
+      ...goOn.map(({ key, first, next }) => sequenceLine(key, first, next)),
+    ],
+  };
 }
 
 function nameOf(place: StatePlace): string {

@@ -1,38 +1,36 @@
 /** Writes a state to a file, and merges such a file into a single node, or into etcd. */
 import { createHash, type Hash } from "node:crypto";
-import { existsSync } from "node:fs";
-import { type FileHandle, open } from "node:fs/promises";
-import { dirname, join } from "node:path";
+import { join } from "node:path";
 import { EPOCH_ZERO } from "../base/epoch.ts";
-import { messageOf, OracleError } from "../base/errors.ts";
-import { isErrno } from "../disk/disk.ts";
+import { OracleError } from "../base/errors.ts";
 import { nodeDisk } from "../disk/node-disk.ts";
-import { importIntoFileDirectory } from "../oracle/drivers/file.ts";
+import { importIntoFileDirectory, readImportTarget } from "../oracle/drivers/file.ts";
 import { copyBytes, type ExportHead, ExportReader, exportBytes } from "../oracle/portable.ts";
 import type { OracleChange, OracleTables } from "../oracle/rules/state.ts";
 import { isLogDirectory } from "../paxos/storage/directory.ts";
 import { isoTime } from "../server/final-refusal.ts";
-import { CliError, EXIT, usageError } from "./exit-codes.ts";
-import { readPieces } from "./input-files.ts";
+import { type CliError, usageError } from "./exit-codes.ts";
+import { readGrantedSince } from "./granted-since.ts";
+import { inputName, isStream, readPieces } from "./input-files.ts";
 import type { LeaderCalls } from "./leader-calls.ts";
 import { CopyLost, readLiveState } from "./live-state.ts";
 import type { MissingFlags } from "./missing-options.ts";
 import { readOriginalInput } from "./original-input.ts";
-import { highWaterOf } from "./recovery-input.ts";
-import { type Restored, raiseBackup } from "./restored-state.ts";
-import { readSequenceFile } from "./sequence-file.ts";
+import { writeOutput } from "./output-files.ts";
+import type { Restored } from "./restore-report.ts";
+import { raiseBackup } from "./restored-state.ts";
 import type { StatePlace } from "./state-place.ts";
 import { readOracle, type StoppedStateOptions, type StoredOracle } from "./stopped-state.ts";
 import { readReceipt } from "./takeover-receipt.ts";
 
-/** Creates `file`, complete and durable, or not at all. */
+/** @param file see `writeOutput` */
 export async function exportState(
   place: StatePlace,
   file: string,
   options?: StoppedStateOptions,
 ): Promise<StoredOracle & { readonly bytes: number }> {
   const stored = await readPlace(place, options);
-  return { ...stored, bytes: await writeNew(file, exportBytes(stored.tables, Date.now())) };
+  return { ...stored, bytes: await writeOutput(file, exportBytes(stored.tables, Date.now())) };
 }
 
 /** How often a copy is begun again, after the leader has changed. */
@@ -45,13 +43,13 @@ export interface Backup {
   readonly sha256: string;
 }
 
-/** Writes the state of a running server or cluster: complete and durable, or not at all. */
+/** Writes the state of a running server or cluster. @param file see `writeOutput` */
 export async function backUpState(calls: Pick<LeaderCalls, "call">, file: string): Promise<Backup> {
   for (let attempt = 1; ; attempt++) {
     const { head, chunks } = await readLiveState(calls);
     const hash = createHash("sha256");
     try {
-      const bytes = await writeNew(file, hashed(copyBytes(head, chunks), hash));
+      const bytes = await writeOutput(file, hashed(copyBytes(head, chunks), hash));
       return { head, bytes, sha256: hash.digest("hex") };
     } catch (error) {
       if (!(error instanceof CopyLost) || attempt === ATTEMPTS) throw error;
@@ -78,6 +76,8 @@ export interface Imported {
   readonly changes: readonly OracleChange[];
   /** Of a backup. */
   readonly restored?: Restored;
+  /** Whether the epochs there may be below those that running clients remember. */
+  readonly needsNewClients?: boolean;
 }
 
 /**
@@ -90,21 +90,29 @@ export async function importState(
   flags?: MissingFlags,
 ): Promise<Imported> {
   if ("directory" in place) await refuseClusterNode(place.directory);
-  const listed =
-    flags?.sequences === undefined ? undefined : await readSequenceFile(flags.sequences);
+  if (file === "-" && flags?.sequences === "-")
+    throw usageError("the file and --sequences cannot both be standard input: name a file for one");
+  const isRaised = flags?.sequences !== undefined || flags?.skip !== undefined;
+  const since = isRaised ? await readGrantedSince(flags) : undefined;
   const { tables, digest, backup } = await readImportable(file);
-  let restored: Restored | undefined;
-  if (flags !== undefined && (listed !== undefined || flags.skip !== undefined)) {
-    const highWater = highWaterOf(flags, tables, Date.now());
-    restored = raiseBackup(tables, {
-      lines: listed?.sequences ?? [],
-      skip: flags.skip ?? 0,
-      highWater,
-    });
-  } else if (backup !== undefined) throw lacksNumbers(file, backup);
-  else if (flags?.above !== undefined)
-    throw usageError("--above goes together with --sequences FILE or --skip N");
-  return { changes: await merge(place, tables, digest), ...(restored && { restored }) };
+  if (since === undefined) {
+    if (backup !== undefined) throw lacksNumbers(inputName(file), backup);
+    if (flags?.above !== undefined)
+      throw usageError("--above goes together with --sequences FILE or --skip N");
+    return { changes: await merge(place, tables, digest) };
+  }
+  const target = await readTarget(place);
+  const restoredAtMs = Date.now();
+  const restored = raiseBackup(tables, target, since, restoredAtMs);
+  const changes = await merge(place, tables, digest, restoredAtMs);
+  return { changes, restored, needsNewClients: tables.fence === EPOCH_ZERO };
+}
+
+/** What `place` holds before an import; empty if it holds nothing. Changes nothing. */
+async function readTarget(place: StatePlace): Promise<OracleTables> {
+  if ("directory" in place) return readImportTarget(place);
+  const { readEtcdTarget } = await import("./etcd-state.ts");
+  return readEtcdTarget(place.etcd);
 }
 
 interface Importable {
@@ -115,11 +123,12 @@ interface Importable {
   readonly backup?: ExportHead;
 }
 
-/** Reads any file, or directory, that can be imported. */
+/** Reads any file, or directory, that can be imported. A stream must be an export or a backup. */
 export async function readImportable(file: string): Promise<Importable> {
-  const old = (await readOriginalInput(file)) ?? (await readReceipt(file));
+  const isFile = !(await isStream(file));
+  const old = isFile ? ((await readOriginalInput(file)) ?? (await readReceipt(file))) : undefined;
   if (old !== undefined) return { tables: old, digest: digestOf(old) };
-  const { head, tables, digest } = await readExport(file);
+  const { head, tables, digest } = await readExport(file, isFile);
   if (head.running !== undefined) return { tables, digest, backup: head };
   // commit 4bad028 can open the directory then: it cannot serve in epochs that were raised
   tables.change({ type: "fence", fence: EPOCH_ZERO });
@@ -136,10 +145,11 @@ async function merge(
   place: StatePlace,
   tables: OracleTables,
   digest: string,
+  restoredAtMs?: number,
 ): Promise<readonly OracleChange[]> {
   if ("directory" in place) return importIntoFileDirectory({ directory: place.directory }, tables);
   const { importIntoEtcd } = await import("./etcd-state.ts");
-  return importIntoEtcd(place.etcd, tables, digest);
+  return importIntoEtcd(place.etcd, tables, digest, restoredAtMs);
 }
 
 function lacksNumbers(file: string, { exportedAtMs }: ExportHead): CliError {
@@ -158,7 +168,10 @@ async function refuseClusterNode(directory: string): Promise<void> {
   );
 }
 
-async function readExport(file: string): Promise<{
+async function readExport(
+  file: string,
+  isFile: boolean,
+): Promise<{
   readonly head: ExportHead;
   readonly tables: OracleTables;
   readonly digest: string;
@@ -175,47 +188,9 @@ async function readExport(file: string): Promise<{
     if (error instanceof OracleError)
       throw new OracleError(
         "TSO_WRONG_FORMAT",
-        `${file} is not an exported state, or is damaged: ${error.detail}`,
+        `${inputName(file)} is not an exported state, or is damaged: ${error.detail}${isFile ? "" : ". Only a complete export or backup can be read from a pipe"}`,
         { cause: error },
       );
     throw error;
-  }
-}
-
-/**
- * Creates the file at `path`, complete and durable, or not at all. Never overwrites a file.
- * @returns its size in bytes.
- */
-async function writeNew(
-  path: string,
-  pieces: Iterable<Uint8Array> | AsyncIterable<Uint8Array>,
-): Promise<number> {
-  const unfinished = `${path}.tmp`;
-  let file: FileHandle | undefined;
-  try {
-    // found at the end otherwise, after all the work
-    if (existsSync(path)) throw usageError(`${path} already exists and is not overwritten`);
-    file = await open(unfinished, "wx");
-    let bytes = 0;
-    for await (const piece of pieces) {
-      await file.writeFile(piece);
-      bytes += piece.length;
-    }
-    await file.datasync();
-    await nodeDisk.link(unfinished, path);
-    await nodeDisk.syncDirectory(dirname(path));
-    return bytes;
-  } catch (error) {
-    if (error instanceof CliError) throw error;
-    if (isErrno(error, "EEXIST"))
-      throw usageError(
-        `${file === undefined ? unfinished : path} already exists and is not overwritten`,
-      );
-    if (isErrno(error, "ENOENT"))
-      throw usageError(`cannot create ${path}: there is no directory ${dirname(path)}`);
-    throw new CliError(EXIT.failed, `cannot write ${path}: ${messageOf(error)}`);
-  } finally {
-    await file?.close();
-    if (file !== undefined) await nodeDisk.remove(unfinished).catch(() => undefined);
   }
 }

@@ -9,6 +9,7 @@ import { isoTime } from "../server/final-refusal.ts";
 import { type ConnectionFlags, withClient } from "./connection.ts";
 import { CliError, EXIT, usageError } from "./exit-codes.ts";
 import { readImportable } from "./exported-state.ts";
+import { inputName } from "./input-files.ts";
 import { withLeader } from "./leader-calls.ts";
 import { type BatchResult, initSequences } from "./sequence-batch.ts";
 
@@ -17,16 +18,29 @@ const NEW_CLUSTER =
 
 /** @throws CliError if the state cannot be taken over as it is; nothing is changed then */
 export async function importIntoRunning(
-  file: string,
+  path: string,
   flags: ConnectionFlags,
 ): Promise<BatchResult> {
-  const { tables, backup } = await readImportable(file);
+  const { tables, backup } = await readImportable(path);
+  const file = inputName(path);
   if (backup !== undefined)
     throw usageError(`${file} is a backup, which a running server cannot take. ${NEW_CLUSTER}`);
+  checkClaims(file, tables);
   checkLeases(file, tables);
   await checkTimestamps(tables, flags);
   const lines = [...tables.sequences()].map(([key, { next }], at) => ({ line: at + 1, key, next }));
   return withLeader(flags, (calls) => initSequences(calls, file, lines));
+}
+
+/** Without its claim, or the date through which claims were forgotten, an order gets a new number. */
+function checkClaims(file: string, { claims: { count, forgottenMs } }: OracleTables): void {
+  if (count === 0 && forgottenMs === 0) return;
+  const has =
+    count > 0 ? `${count} claims` : `a record of claims forgotten through ${isoTime(forgottenMs)}`;
+  throw new CliError(
+    EXIT.notApplied,
+    `${file} has ${has}, which a running server cannot take over: a repeated claim would get a second number. ${NEW_CLUSTER}. Nothing was changed`,
+  );
 }
 
 /** Their holders may still stamp records with times that this server would call final. */

@@ -1,8 +1,9 @@
 /** Files and directories that the user names: checked before use, and read piece by piece. */
 import { createReadStream } from "node:fs";
-import { open, stat } from "node:fs/promises";
+import { stat } from "node:fs/promises";
 import { basename } from "node:path";
-import { messageOf, OracleError } from "../base/errors.ts";
+import { isatty } from "node:tty";
+import { messageOf } from "../base/errors.ts";
 import { isErrno } from "../disk/disk.ts";
 import { usageError } from "./exit-codes.ts";
 import { Progress } from "./progress.ts";
@@ -49,29 +50,49 @@ export async function readInput(path: string, max: number): Promise<Uint8Array> 
   return Buffer.concat(pieces);
 }
 
+/** The name of an input for messages. */
+export function inputName(path: string): string {
+  return path === "-" ? "standard input" : path;
+}
+
 /**
- * Passes the whole file to `take`, at most 1 MiB at a time, and shows the progress.
- * @throws OracleError TSO_WRONG_FORMAT if the file gets shorter meanwhile.
+ * Whether `path` can be read only once: standard input for `-`, or a pipe.
+ * @throws CliError for wrong usage if it does not exist, or is standard input on a terminal.
+ */
+export async function isStream(path: string): Promise<boolean> {
+  if (path === "-" && isatty(0))
+    throw usageError("standard input is a terminal: redirect it, or name a file instead of -");
+  if (path === "-") return true;
+  const found = await statInput(path);
+  return !found.isFile() && !found.isDirectory();
+}
+
+/**
+ * Passes a whole file or stream to `take`, at most 1 MiB at a time. For a file, it shows the
+ * progress.
  */
 export async function readPieces(path: string, take: (piece: Uint8Array) => void): Promise<void> {
-  const file = await open(path, "r");
+  const size = (await isStream(path)) ? undefined : (await stat(path)).size;
   const progress = new Progress(`reading ${basename(path)}`);
+  const pieces: AsyncIterable<Uint8Array> =
+    path === "-" ? process.stdin : createReadStream(path, { highWaterMark: PIECE_BYTES });
+  let bytes = 0;
   try {
-    const { size } = await file.stat();
-    for (let at = 0; at < size; ) {
-      const piece = new Uint8Array(PIECE_BYTES);
-      const { bytesRead } = await file.read(piece, 0, PIECE_BYTES, at);
-      if (bytesRead === 0)
-        throw new OracleError(
-          "TSO_WRONG_FORMAT",
-          `${path} ended at byte ${at} of ${size} while it was read`,
-        );
-      take(piece.subarray(0, bytesRead));
-      at += bytesRead;
-      progress.update(at, size);
+    for await (const piece of pieces) {
+      take(piece);
+      bytes += piece.length;
+      if (size !== undefined) progress.update(bytes, size);
     }
   } finally {
     progress.end();
-    await file.close();
   }
+}
+
+/** @throws CliError if the node could not use files that this process makes. */
+export async function checkOwner(directory: string): Promise<void> {
+  const { uid } = await stat(directory);
+  if (process.getuid?.() !== 0 || uid === 0) return;
+  throw usageError(
+    `${directory} belongs to user ${uid}, who could not use what root makes there: run this as that user, as with sudo -u '#${uid}'`,
+  );
 }

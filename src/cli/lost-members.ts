@@ -1,6 +1,7 @@
 /** The members of a cluster that has lost a majority of its disks. None of them may run. */
+import { LEADERSHIPS_MAX } from "../base/epoch.ts";
 import { nodeDisk } from "../disk/node-disk.ts";
-import { type Configuration, type Member, votersOf } from "../paxos/core/configuration.ts";
+import { type Member, votersOf } from "../paxos/core/configuration.ts";
 import { membersOf } from "../paxos/node/member-addresses.ts";
 import type { StoppedLog } from "../paxos/storage/log-storage.ts";
 import { newAddressesIn } from "../paxos/storage/new-addresses.ts";
@@ -10,17 +11,25 @@ import { hostOf } from "./node-addresses.ts";
 import { readPeerTls } from "./peer-tls.ts";
 import type { RecoverFlags } from "./recover.ts";
 
+export interface LostCluster {
+  readonly clusterId: string;
+  /** With the addresses in force. */
+  readonly members: readonly Member[];
+  readonly self: Member;
+  /** Whether this node is the only voter of a cluster that began with a recovery or a backup. */
+  readonly isRecovered: boolean;
+}
+
 /**
- * The members with the addresses in force.
  * @throws CliError if this node is none of them, or needs no help.
  */
 export async function membersOn(
   dataDir: string,
-  { node, founding, image }: StoppedLog,
-): Promise<{ readonly members: readonly Member[]; readonly self: Member }> {
-  const configuration: Configuration | undefined = image?.configuration;
-  if (founding.type !== "formed" || configuration === undefined)
+  { node, founding, image, engine }: StoppedLog,
+): Promise<LostCluster> {
+  if (founding.type !== "formed" || image === undefined)
     throw usageError(`${dataDir} belongs to no cluster yet, so there is nothing to recover`);
+  const { configuration, promised } = image;
   const { clusterId } = founding.charter;
   const addresses = await newAddressesIn(clusterId, nodeDisk, dataDir).catch(() => undefined);
   const members = membersOf(configuration, addresses);
@@ -29,9 +38,12 @@ export async function membersOn(
     throw usageError(
       `node ${node} was removed from the cluster, so its disk lacks what came later: use the directory of a member`,
     );
-  if (votersOf(configuration).join() === `${node}`)
+  const isAlone = votersOf(configuration).join() === `${node}`;
+  // only a restore skips that many rounds, and it makes a directory of this engine
+  const isRestored = promised.round >= LEADERSHIPS_MAX && engine === "wal";
+  if (isAlone && !isRestored)
     throw usageError(`node ${node} is the only voter of its cluster: start it, nothing is lost`);
-  return { members, self };
+  return { clusterId, members, self, isRecovered: isAlone };
 }
 
 /**

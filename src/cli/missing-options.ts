@@ -9,6 +9,7 @@ import { parseDurationBetween, parseU64, parseWhole } from "./values.ts";
 export interface MissingFlags {
   readonly sequences?: string;
   readonly skip?: number;
+  readonly allowSimilarKeys?: boolean;
   readonly above?: bigint;
   readonly leaseTtlCeiling: number;
   readonly windowAhead: number;
@@ -17,6 +18,10 @@ export interface MissingFlags {
 export function addMissingOptions(command: Command): Command {
   return command
     .option("--sequences <file>", "the next values of sequences, or - for standard input")
+    .option(
+      "--allow-similar-keys",
+      "accept new keys in the list that differ from stored ones only in spelling",
+    )
     .addOption(
       new Option("--skip <n>", "how many values of each sequence are left out").argParser(
         parseWhole(1, Number.MAX_SAFE_INTEGER),

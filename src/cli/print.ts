@@ -92,7 +92,7 @@ interface PrintFlags {
   readonly json?: boolean | undefined;
 }
 
-function jsonOf(value: object): string {
+export function jsonOf(value: object): string {
   return JSON.stringify(value, Timestamps.bigintsAsText);
 }
 

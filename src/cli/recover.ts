@@ -12,14 +12,16 @@ use the directory with the highest \`accepted\`, then the longest log. The other
 must never be used again: delete them first.
 
 The node keeps its whole log, and is then the only one of a new cluster. What the
-lost nodes alone knew is gone, so one of these is needed:
-  --sequences FILE      lines of a key, a tab and the next value, from your own
-                        records, as for \`seq init --from\`
-  --skip N              each sequence goes on N values later
+lost nodes alone knew is gone, so give one or both of the first two, or the third:
+  --sequences FILE      keys and next values from your own records, as for
+                        \`seq init --from\`
+  --skip N              each sequence continues at least N values later
   --nothing-is-missing  nothing was granted after the last entry on this disk
-Without one, it only shows what the disk holds.
+Without any, it only shows what the disk holds.
 
-A run that was cut off can be repeated.`;
+The command can be repeated, also with a corrected list, while this node is the
+only voter. It only raises values. --skip always counts from the values before
+the first run, so repeating it does not add up.`;
 
 export interface RecoverFlags extends PeerTlsFlags, MissingFlags {
   readonly dataDir: string;

@@ -1,14 +1,8 @@
 /** What `tsoracle recover` prints. */
 import { isoTime } from "../server/final-refusal.ts";
-import type { MissingNumbers } from "./recovery-commands.ts";
+import { type Report, type Restored, reportOfRestore } from "./restore-report.ts";
 import { holdsText } from "./stopped-state.ts";
-import type { Successor, Survivor } from "./survivor.ts";
-
-export interface Report {
-  /** For JSON. */
-  readonly value: object;
-  readonly lines: readonly string[];
-}
+import type { Survivor } from "./survivor.ts";
 
 /**
  * Of the disk as it is. To be called before its state is raised. Entries have no time of their own.
@@ -26,64 +20,58 @@ export function reportOfDisk(node: number, { tables, through, undecided }: Survi
   };
 }
 
-/** Of the cluster that goes on. */
+export interface Successor {
+  readonly clusterId: string;
+  readonly node: number;
+  /** Whether `--skip` has counted from the values before an earlier run. */
+  readonly isSkipRepeated: boolean;
+}
+
+/** Of the cluster that continues. To be called after the state is raised. */
 export function reportOfSuccessor(
   { tables, uncertain }: Survivor,
-  { content, raised, created }: Successor,
-  missing: MissingNumbers,
+  restored: Restored,
+  { clusterId, node, isSkipRepeated }: Successor,
 ): Report {
-  const { clusterId } = content.charter;
-  const { highWater, sequenceCount: sequences } = tables;
-  const listed = new Set(missing.type === "listed" ? missing.lines.map(({ key }) => key) : []);
-  const unlisted =
-    missing.type === "listed"
-      ? [...tables.sequences()].filter(([key]) => !listed.has(key)).length
-      : 0;
-  const more = (text: string): string => `             ${text}`;
+  const { raised, created, unlisted, highWater } = restored;
+  const { value, lines } = reportOfRestore(restored, "the last entry on this disk");
+  const notes = [
+    ...(isSkipRepeated ? ["--skip counts from the values before the first run"] : []),
+    ...(uncertain.size === 0
+      ? []
+      : [`${uncertain.size} may go on later: only the application can read all their entries`]),
+  ];
+  const counts = { raised: raised.length, unlisted: unlisted.length };
   return {
-    value: { cluster: clusterId, highWater, sequences, raised, created, unlisted },
+    value: { cluster: clusterId, sequences: tables.sequenceCount, ...counts, ...value },
     lines: [
-      `cluster      ${clusterId}, with node ${content.node} alone`,
+      `cluster      ${clusterId}, with node ${node} alone`,
       `timestamps   go on after ${isoTime(highWater)}`,
-      `sequences    ${raised} raised, ${created} added`,
-      ...(unlisted === 0
-        ? []
-        : [more(`${unlisted} are not in the list, and go on as on this disk`)]),
-      ...(uncertain.size === 0
-        ? []
-        : [
-            more(
-              `${uncertain.size} may go on later: only the application can read all their entries`,
-            ),
-          ]),
-      more("others that only the lost nodes knew begin at 0"),
+      `sequences    ${raised.length} raised, ${created.length} added`,
+      ...notes.map((note) => `             ${note}`),
+      ...lines,
     ],
   };
 }
 
 export interface NextSteps {
-  readonly oldFiles: string;
-  /** For machines that join; absent if an earlier run has made it. */
+  /** Absent if they were deleted. */
+  readonly oldFiles: string | undefined;
+  /** For machines that join. */
   readonly address?: string | undefined;
-  /** See `leasesEndOf`. */
-  readonly leasesEnd?: number | undefined;
   /** Whether the node must be started with another engine than before. */
   readonly isWalNow?: boolean | undefined;
 }
 
-export function nextSteps({
-  oldFiles,
-  address,
-  isWalNow = false,
-  leasesEnd,
-}: NextSteps): readonly string[] {
+export function nextSteps({ oldFiles, address, isWalNow = false }: NextSteps): readonly string[] {
   const engine = isWalNow ? " with --storage wal instead of rocksdb" : "";
-  const end = leasesEnd === undefined ? "the longest lease is over" : isoTime(leasesEnd);
   return [
     "Next:",
-    "1. delete the data directories of all other nodes: none of them may ever run again",
-    `2. start this node${engine}: it serves at once. If you use leases, wait until ${end}: by then, those have ended that only the lost nodes knew`,
+    "1. delete the data directories of all other nodes of the old cluster: none of them may ever run again",
+    `2. start this node${engine}: it serves immediately. If a value is too low, first run this command again with a corrected list`,
     `3. start the other machines with empty directories and --join ${address ?? "HOST:PORT of this node"}; \`tsoracle admin promote\` gives each a vote`,
-    `4. once all is well, delete ${oldFiles}, which has the old files`,
+    ...(oldFiles === undefined
+      ? []
+      : [`4. once all is well, delete ${oldFiles}, which has the old files`]),
   ];
 }

@@ -11,8 +11,9 @@ import type { StateMachine } from "../log.ts";
 import { readFileDirectory } from "../oracle/drivers/file.ts";
 import { OracleMachine } from "../oracle/rules/machine.ts";
 import type { OracleTables } from "../oracle/rules/state.ts";
-import { epochOf } from "../paxos/core/ballot.ts";
+import { BALLOT_ZERO, type Ballot, epochOf } from "../paxos/core/ballot.ts";
 import { type Configuration, isVoter, votersOf } from "../paxos/core/configuration.ts";
+import type { Entry } from "../paxos/core/entry.ts";
 import type { SnapshotMeta } from "../paxos/core/snapshot.ts";
 import { checkFinished, isLogDirectory } from "../paxos/storage/directory.ts";
 import type { StoppedLog } from "../paxos/storage/log-storage.ts";
@@ -56,6 +57,8 @@ export interface StoppedStateOptions {
    * @defaultValue such an entry is an error
    */
   readonly onShared?: ((command: Uint8Array) => void) | undefined;
+  /** Called for each entry after the snapshot, with the origin of the previous one and the state. */
+  readonly beforeEntry?: (entry: Entry, previous: Ballot, tables: OracleTables) => void;
 }
 
 /** What a directory holds: of a single node, or of a node of a cluster. */
@@ -96,7 +99,7 @@ export async function readOracle(
  */
 export async function readStoppedState(
   log: StoppedLog,
-  { withUndecided = false, onShared }: StoppedStateOptions = {},
+  { withUndecided = false, onShared, beforeEntry }: StoppedStateOptions = {},
 ): Promise<StoppedState> {
   const { image, snapshots } = log;
   if (image === undefined)
@@ -125,7 +128,13 @@ export async function readStoppedState(
       "TSO_STORAGE",
       `the log begins after entry ${image.compactedThrough}, and no snapshot of the state before can be read`,
     );
-  await replay(machine, { after: snapshot?.slot ?? slot(0), through }, log);
+  let previous = snapshot?.origin ?? BALLOT_ZERO;
+  await replay(log, { after: snapshot?.slot ?? slot(0), through }, (entry) => {
+    const { slot: at, kind, origin, payload } = entry;
+    beforeEntry?.(entry, previous, oracle.state);
+    previous = origin;
+    if (kind === "app") machine.apply(payload, { slot: at, epoch: epochOf(origin), earlier: [] });
+  });
   if (used.size > 0 && !used.has("oracle"))
     throw new OracleError(
       "TSO_WRONG_FORMAT",
@@ -154,16 +163,15 @@ async function restore(machine: StateMachine, meta: SnapshotMeta, log: StoppedLo
 }
 
 async function replay(
-  machine: StateMachine,
-  { after, through }: { readonly after: Slot; readonly through: Slot },
   log: StoppedLog,
+  { after, through }: { readonly after: Slot; readonly through: Slot },
+  apply: (entry: Entry) => void,
 ): Promise<void> {
   for (let applied = after; applied < through; ) {
     const entries = await log.read({ after: applied, through, maxBytes: READ_BYTES });
-    for (const { slot: at, kind, origin, payload } of entries) {
-      applied = at;
-      if (kind !== "app") continue;
-      machine.apply(payload, { slot: at, epoch: epochOf(origin), earlier: [] });
+    for (const entry of entries) {
+      applied = entry.slot;
+      apply(entry);
     }
     if (entries.length === 0)
       throw new OracleError("TSO_STORAGE", `entry ${applied + 1} of ${through} is missing`);

@@ -1,65 +1,41 @@
-/** The oracle on the only disk that is left of a cluster, and its log as that of a new one. */
-import { frameCodec } from "../envelope/frame.ts";
+/** The oracle on the only disk that is left of a cluster. */
+import { LEADERSHIPS_MAX } from "../base/epoch.ts";
+import type { OracleTables, SequenceState } from "../oracle/rules/state.ts";
 import type { StoppedLog } from "../paxos/storage/log-storage.ts";
-import { loneVoter } from "../paxos/storage/lone-voter.ts";
-import type { NewDirectory } from "../paxos/storage/new-directory.ts";
-import {
-  type MissingNumbers,
-  type Raised,
-  recoveryCommands,
-  sequencesIn,
-} from "./recovery-commands.ts";
+import { sequencesIn } from "./recovery-commands.ts";
 import { readStoppedState, type StoppedState } from "./stopped-state.ts";
 
+type Sequences = ReadonlyMap<string, SequenceState>;
+
 export interface Survivor extends StoppedState {
-  /** See `Recovery`. */
+  /** See `OutdatedState`. */
   readonly uncertain: ReadonlySet<string>;
+  /** Those of `tables`, and the uncertain ones. */
+  readonly sequences: Sequences;
+  /** The sequences before the last recovery, unless a snapshot has been taken since. */
+  readonly beforeRecovery: Sequences | undefined;
 }
 
 /** Reads all entries, undecided ones too: callers may have been answered from them. */
 export async function readSurvivor(log: StoppedLog): Promise<Survivor> {
   const uncertain = new Set<string>();
+  const sequencesOf = (tables: OracleTables): Sequences => {
+    const sequences = new Map(tables.sequences());
+    for (const key of uncertain)
+      if (!sequences.has(key)) sequences.set(key, { first: 0n, next: 0n });
+    return sequences;
+  };
+  let beforeRecovery: Sequences | undefined;
   const state = await readStoppedState(log, {
     withUndecided: true,
     onShared: (command) => {
       for (const key of sequencesIn(command)) uncertain.add(key);
     },
-  });
-  return { ...state, uncertain };
-}
-
-export interface Successor extends Omit<Raised, "commands"> {
-  readonly content: NewDirectory;
-}
-
-/**
- * Changes `survivor.tables` to the state after the recovery.
- * @throws CliError for wrong usage if a sequence cannot be raised as asked.
- */
-export async function successorOf(
-  log: StoppedLog,
-  { tables, uncertain }: Survivor,
-  {
-    address,
-    highWater,
-    missing,
-  }: {
-    /** At which machines that join reach this node. */
-    readonly address: string;
-    readonly highWater: number;
-    readonly missing: MissingNumbers;
-  },
-): Promise<Successor> {
-  let counts = { raised: 0, created: 0 };
-  const content = await loneVoter(log, {
-    address,
-    nowMs: Date.now(),
-    commandsOf: (epoch) => {
-      const recovery = { epoch, highWater, missing, uncertain };
-      const { commands, ...rest } = recoveryCommands(tables, recovery);
-      counts = rest;
-      return commands.map((command) => frameCodec.encode([{ channel: "oracle", command }]));
+    beforeEntry: ({ kind, origin }, previous, tables) => {
+      // only a recovery begins a ballot with a configuration, and skips that many rounds
+      if (kind === "config" && origin.round - previous.round >= LEADERSHIPS_MAX)
+        beforeRecovery = sequencesOf(tables);
     },
   });
-  return { content, ...counts };
+  return { ...state, uncertain, sequences: sequencesOf(state.tables), beforeRecovery };
 }

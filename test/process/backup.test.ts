@@ -5,6 +5,7 @@ import { afterAll, expect, test } from "vitest";
 import { backUpState } from "../../src/cli/exported-state.ts";
 import { withLeader } from "../../src/cli/leader-calls.ts";
 import { OracleClient } from "../../src/client/index.ts";
+import { readFileDirectory } from "../../src/oracle/drivers/file.ts";
 import { ExportReader } from "../../src/oracle/portable.ts";
 import { runInstead, unpackReleasedBuild } from "../support/processes/released-build.ts";
 import { type Ended, Processes, type Server } from "../support/processes/server-process.ts";
@@ -58,10 +59,21 @@ test("a single server is restored from a backup, above what it granted later", a
   expect(existsSync(directory)).toBe(false);
 
   const records = inNew("records");
+  writeFileSync(records, "Invoices\t12\n");
+  expect(await restore("--sequences", records, "--skip", "1")).toMatchObject({
+    code: 2,
+    stderr: expect.stringContaining('line 1: "Invoices" is not stored, but "invoices" is'),
+  });
+  expect(existsSync(directory)).toBe(false);
+
   writeFileSync(records, "invoices\t12\nnew\t4\n");
   const restored = await restore("--sequences", records);
   expect(restored).toMatchObject({ code: 0, stderr: "" });
-  expect(restored.stdout).toMatch(/not in the list, so they go on from the backup: "orders"\./);
+  expect(restored.stdout).toContain(
+    'raised (1):\n  "invoices" from 7 to 12\nnew (1):\n  "new" begins at 4\nnot in the list (1):\n  "orders" continues at 3\n',
+  );
+  expect(restored.stdout).toMatch(/^warning: claims that were made after the backup are lost/m);
+  expect(restored.stdout).toMatch(/^warning: if you use leases, wait until 20\S+Z/m);
   expect(restored.stdout).toMatch(/\ninvoices\t0\t12\norders\t0\t3\nnew\t4\t4\n$/);
   // the same again, and further
   expect((await restore("--sequences", records, "--skip", "10")).stdout).toMatch(
@@ -74,6 +86,45 @@ test("a single server is restored from a backup, above what it granted later", a
   const { stdout: first } = await run("ts", "--endpoints", fresh.address);
   // above the longest lease, too, that the old server can have granted
   expect((BigInt(first) - BigInt(latest)) >> 18n).toBeGreaterThan(300_000n);
+});
+
+test("a backup goes through pipes completely, or the command fails", async () => {
+  const server = await processes.serve(processes.directory());
+  await run("seq", "next", "invoices", "--claim", "order-1", "--endpoints", server.address);
+  const cwd = processes.directory();
+  /** Runs a script in which "$@" is the command. */
+  const shell = (script: string): Promise<Ended> =>
+    processes.run([], {
+      wrapper: ["bash", "-o", "pipefail", "-c", `cd ${cwd}; ${script}`, "bash"],
+      env: { TSORACLE_ENDPOINTS: server.address },
+    });
+
+  expect(await shell('"$@" backup - | "$@" import - --data-dir new --skip 5')).toMatchObject({
+    code: 0,
+    stdout: expect.stringMatching(/^imported standard input into new: .*\ninvoices\t0\t6\n$/s),
+    stderr: expect.stringMatching(/^backed up \S+ to standard output: 1 sequences/),
+  });
+  const saved = await shell('"$@" backup - --json > saved');
+  expect(JSON.parse(saved.stderr).bytes).toBe(readFileSync(join(cwd, "saved")).length);
+  const copied = '"$@" import <("$@" export - --data-dir new) --data-dir copy';
+  expect(await shell(copied)).toMatchObject({ code: 0 });
+  const claims = [...(await readFileDirectory({ directory: join(cwd, "copy") })).claims.claims()];
+  expect(claims).toMatchObject([{ key: "invoices", name: "order-1", first: 0n }]);
+
+  expect(await shell('head -c -1 saved | "$@" import - --data-dir cut --skip 5')).toMatchObject({
+    code: 1,
+    stderr: expect.stringContaining("standard input is not an exported state, or is damaged"),
+  });
+  expect(await shell('"$@" import - --data-dir cut --sequences - < saved')).toMatchObject({
+    code: 2,
+    stderr: expect.stringContaining("cannot both be standard input"),
+  });
+  // the reader has ended before the command starts
+  expect(await shell('exec 3> >(true); wait $!; "$@" backup - >&3')).toMatchObject({
+    code: 1,
+    stderr: expect.stringMatching(/^error: standard output is incomplete.*closed the pipe\n$/),
+  });
+  expect(readdirSync(cwd).sort()).toEqual(["copy", "new", "saved"]);
 });
 
 test("a backup is never taken for an export, also by the first release", async () => {

@@ -2,6 +2,7 @@
 import { chownSync, cpSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
+import { readOracle } from "../../src/cli/stopped-state.ts";
 import { OracleClient } from "../../src/client/index.ts";
 import { copyDirectory } from "../support/disk/copy-directory.ts";
 import { reservePorts } from "../support/processes/ports.ts";
@@ -112,7 +113,7 @@ test("while another node answers, nothing is changed", async () => {
 describe("wrong input changes nothing", () => {
   test.each([
     ["no answer", [], /^error: nothing was changed: say what this disk lacks/m],
-    ["two answers", ["--skip", "5", "--nothing-is-missing"], /give only one of --sequences FILE/],
+    ["two answers", ["--skip", "5", "--nothing-is-missing"], /--nothing-is-missing contradicts/],
     ["no number", ["--skip", "0"], /"0" is not a whole number from 1/],
     [
       "a time for a timestamp",
@@ -169,6 +170,48 @@ test("a list from Windows, with keys that the disk lacks and without some that i
   expect(JSON.parse(stdout)).toMatchObject({ sequences: 4, raised: 1, created: 1, unlisted: 2 });
 });
 
+test("a second run only raises, in the same cluster, and counts --skip from the same values", async () => {
+  const directory = copy();
+  const run = async (...args: readonly string[]) => {
+    const { code, stdout, stderr } = await recover(directory, ...args, "--json");
+    expect({ code, stderr }).toEqual({ code: 0, stderr: "" });
+    return JSON.parse(stdout);
+  };
+  const next = async (): Promise<Record<string, bigint>> => {
+    const { tables } = await readOracle(directory, { withUndecided: true });
+    return Object.fromEntries([...tables.sequences()].map(([key, state]) => [key, state.next]));
+  };
+  const { invoices = 0n, tickets = 0n } = await next();
+  const misspelt = ["--sequences", fileOf(["Orders\t500000\n"]), "--skip", "10"];
+  expect(await recover(directory, ...misspelt)).toMatchObject({
+    code: 2,
+    stderr: expect.stringContaining('"Orders" is not stored, but "orders" is'),
+  });
+  const first = await run(...misspelt, "--allow-similar-keys");
+  expect(first.keys).toMatchObject({ created: ["Orders"], unlisted: expect.arrayContaining(KEYS) });
+
+  const second = await run("--sequences", fileOf(["orders\t500000\n"]), "--skip", "10");
+  expect(second).toMatchObject({
+    cluster: first.cluster,
+    keys: { raised: ["orders"], created: [] },
+    frontierLease: first.frontierLease,
+  });
+  await run("--sequences", fileOf(["orders\t7\n"]), "--skip", "25");
+  expect(await next()).toEqual({
+    Orders: 500_000n,
+    orders: 500_000n,
+    invoices: invoices + 25n,
+    tickets: tickets + 25n,
+  });
+
+  const node = start(1, directory);
+  await node.serving();
+  expect((await nextValues()).get("orders")).toBe(500_000n);
+  await node.stop();
+  await run("--sequences", fileOf(["orders\t600000\n"]));
+  expect((await next())["orders"]).toBe(600_000n);
+});
+
 test("the node goes on alone, above all that was received; its old files never run again", async () => {
   for (const lost of [2, 3]) rmSync(dataDir(lost), { recursive: true });
   const records = [...received.next].map(([key, value]) => `${key}\t${value + 100n}\n`);
@@ -176,6 +219,9 @@ test("the node goes on alone, above all that was received; its old files never r
   expect({ code, stderr }).toEqual({ code: 0, stderr: "" });
   expect(stdout).toMatch(/^last entry {3}\d+, written between 20\d\d-\S+Z and 20\d\d-\S+Z/m);
   expect(stdout).toMatch(/^sequences {4}3 raised, 0 added$/m);
+  expect(stdout).toMatch(/^ {2}"orders" from \d+ to \d+$/m);
+  expect(stdout).toMatch(/^warning: claims that were made after the last entry.* are lost/m);
+  expect(stdout).toMatch(/^warning: if you use leases, wait until 20\S+Z/m);
 
   const old = join(processes.directory(), "old");
   cpSync(join(dataDir(1), "before-recovery"), old, { recursive: true });

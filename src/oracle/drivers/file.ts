@@ -160,6 +160,16 @@ export async function importIntoFileDirectory(
   }
 }
 
+/**
+ * The state that `importIntoFileDirectory` would merge into: empty if there is no journal yet.
+ * Changes nothing.
+ * @throws OracleError as `fileDriver` does.
+ */
+export async function readImportTarget(options: FileDriverOptions): Promise<OracleTables> {
+  const isNew = !(await hasJournal(await journalPlace(options)));
+  return isNew ? new OracleTables() : readFileDirectory(options);
+}
+
 async function openFileStore(options: FileDriverOptions): Promise<FileStore> {
   const { directory, create = true, logger = silentLogger } = options;
   const place = await journalPlace(options);

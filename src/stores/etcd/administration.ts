@@ -78,10 +78,14 @@ export class OracleInEtcd {
   }
 
   /** As `importInto`. */
-  async merge(imported: OracleTables, file: string): Promise<readonly OracleChange[]> {
+  async merge(
+    imported: OracleTables,
+    file: string,
+    restoredAtMs?: number,
+  ): Promise<readonly OracleChange[]> {
     await this.#survey.look();
     await this.#survey.checkReleases();
-    return importInto({ members: this.#members, keys: this.#keys }, imported, file);
+    return importInto({ members: this.#members, keys: this.#keys }, imported, file, restoredAtMs);
   }
 
   /**

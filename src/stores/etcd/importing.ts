@@ -4,7 +4,7 @@
  * cut off leaves the key behind, since no server may serve with a part of the state.
  */
 import { randomUUID } from "node:crypto";
-import { epoch } from "../../base/epoch.ts";
+import { epoch, leadershipAfterLoss } from "../../base/epoch.ts";
 import { messageOf, OracleError } from "../../base/errors.ts";
 import { importChanges } from "../../oracle/rules/import.ts";
 import { type OracleChange, OracleTables } from "../../oracle/rules/state.ts";
@@ -41,6 +41,7 @@ interface Held extends Reign {
 /**
  * @param file identifies what is imported: after an import that was cut off, only the same may
  * follow
+ * @param restoredAtMs for a backup, the wall clock: epochs continue above those that were lost
  * @returns the changes made; none if etcd had all of it already.
  * @throws OracleError TSO_LOCKED while a server serves; TSO_INVALID_ARGUMENT where the two states
  * contradict each other (`importChanges`); TSO_FENCED where another import has begun meanwhile
@@ -49,8 +50,9 @@ export async function importInto(
   place: Place,
   imported: OracleTables,
   file: string,
+  restoredAtMs?: number,
 ): Promise<readonly OracleChange[]> {
-  const held = await hold(place, file);
+  const held = await hold(place, file, restoredAtMs);
   let isPartial = held.lease === 0n;
   try {
     const chain = new Chain(place.members, place.keys);
@@ -82,7 +84,11 @@ export async function importInto(
 }
 
 /** Takes the leader's key and raises the fence. */
-async function hold({ members, keys }: Place, file: string): Promise<Held> {
+async function hold(
+  { members, keys }: Place,
+  file: string,
+  restoredAtMs: number | undefined,
+): Promise<Held> {
   const read = await members.ask(
     METHODS.txn,
     transaction([], [get(keys.leader), get(keys.fence)], []),
@@ -96,7 +102,11 @@ async function hold({ members, keys }: Place, file: string): Promise<Held> {
   const lease = isRepeated
     ? 0n
     : (await members.ask(METHODS.leaseGrant, { ttl: LEASE_SECONDS }, { timeoutMs: ASK_MS })).id;
-  const reign = (fenceFound === undefined ? 0n : fenceCodec.decode(fenceFound.value).reign) + 1n;
+  const last = fenceFound === undefined ? 0n : fenceCodec.decode(fenceFound.value).reign;
+  const reign =
+    restoredAtMs === undefined
+      ? last + 1n
+      : BigInt(leadershipAfterLoss(Number(last), restoredAtMs));
   const leader = { reign, instance: `${file} ${randomUUID()}`, endpoint: "" };
   const { instance } = leader;
   await members

@@ -5,21 +5,24 @@
 import { afterEach, expect, test } from "vitest";
 import { decodeUtf8Strict, encodeUtf8 } from "../../../src/base/bytes.ts";
 import { channel } from "../../../src/channels/channel.ts";
-import type { MissingNumbers } from "../../../src/cli/recovery-commands.ts";
-import { readSurvivor, successorOf } from "../../../src/cli/survivor.ts";
+import { planRestore } from "../../../src/cli/granted-since.ts";
+import { RecoveryCommands } from "../../../src/cli/recovery-commands.ts";
+import { readSurvivor } from "../../../src/cli/survivor.ts";
 import { envelope } from "../../../src/envelope/envelope.ts";
 import { takeBlocks } from "../../../src/oracle/blocks.ts";
 import { commandCodec } from "../../../src/oracle/rules/codec.ts";
 import { DEFAULT_LIMITS } from "../../../src/oracle/rules/limits.ts";
 import { OracleMachine } from "../../../src/oracle/rules/machine.ts";
+import { loneVoter } from "../../../src/paxos/storage/lone-voter.ts";
 import {
   prepareReplacement,
   replaceDirectory,
 } from "../../../src/paxos/storage/replaced-directory.ts";
 import { withStoppedWal } from "../../../src/paxos/storage/stopped-wal.ts";
+import { grantedSince } from "../../support/granted-since.ts";
 import { ListMachine, NodeWorld } from "../../support/paxos/node-world.ts";
 
-const HIGH_WATER = 90_000;
+const NOW_MS = 90_000;
 
 let world: NodeWorld;
 afterEach(() => world.end());
@@ -38,11 +41,8 @@ async function start(id: number, snapshotEntries: number) {
   return { oracle, orders };
 }
 
-const SKIPPED: MissingNumbers = { type: "skipped", count: 1_000 };
-const LISTED: MissingNumbers = {
-  type: "listed",
-  lines: ["alone", "mixed", "together"].map((key, index) => ({ line: index + 1, key, next: 50n })),
-};
+const SKIPPED = grantedSince({ skip: 1_000 });
+const LISTED = grantedSince({ list: { alone: 50n, mixed: 50n, together: 50n } });
 
 test.each([
   ["each sequence goes on so much later", 100_000, SKIPPED, [1_005, 1_006, 1_002]],
@@ -78,17 +78,26 @@ test.each([
 
   const disk = world.disk(1);
   await withStoppedWal({ directory: "/data", disk }, async (log) => {
-    const options = { address: "node-1:7000", highWater: HIGH_WATER, missing };
-    const { content } = await successorOf(log, await readSurvivor(log), options);
+    const survivor = await readSurvivor(log);
+    const plan = planRestore({ ...survivor, original: survivor.sequences }, missing, NOW_MS);
+    const commandsOf = new RecoveryCommands(survivor.tables, plan).execute;
+    const content = await loneVoter(log, { address: "node-1:7000", nowMs: NOW_MS, commandsOf });
     await prepareReplacement(disk, "/data", { ...content, command: "recover" });
     await replaceDirectory(disk, "/data");
   });
+  const { beforeRecovery } = await withStoppedWal({ directory: "/data", disk }, readSurvivor);
+  expect(beforeRecovery?.get("alone")?.next).toBe(5n);
   const { oracle, orders: stored } = await start(1, snapshotEntries);
-  await world.until("it has applied all", () => oracle.state.highWater === HIGH_WATER);
+  await world.until("it has applied all", () => oracle.state.highWater > NOW_MS + 300_000);
   await world.pass(1_000);
   expect(stored.commands).toEqual(["yes", "yes"]);
   const next = ["alone", "mixed", "together"].map((key) =>
     Number(oracle.state.sequence(key)?.next),
   );
   expect(next).toEqual(expected);
+
+  // a snapshot after the recovery hides the values before it
+  world.crash(1);
+  const later = await withStoppedWal({ directory: "/data", disk: world.disk(1) }, readSurvivor);
+  expect(later.beforeRecovery).toEqual(snapshotEntries === 5 ? undefined : beforeRecovery);
 });

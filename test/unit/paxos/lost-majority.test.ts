@@ -6,12 +6,14 @@ import { afterEach, beforeEach, describe, expect, test } from "vitest";
 import { encodeUtf8 } from "../../../src/base/bytes.ts";
 import type { NodeId } from "../../../src/base/ids.ts";
 import type { MemberChange } from "../../../src/paxos/core/configuration.ts";
+import { appendAsLoneVoter } from "../../../src/paxos/storage/lone-append.ts";
 import { loneVoter } from "../../../src/paxos/storage/lone-voter.ts";
 import {
   prepareReplacement,
   replaceDirectory,
 } from "../../../src/paxos/storage/replaced-directory.ts";
 import { withStoppedWal } from "../../../src/paxos/storage/stopped-wal.ts";
+import { openWal } from "../../../src/paxos/storage/wal.ts";
 import { FaultyDisk } from "../../../src/testing/faulty-disk.ts";
 import { NodeWorld } from "../../support/paxos/node-world.ts";
 
@@ -35,6 +37,15 @@ async function loseMajority(left: NodeId): Promise<void> {
     await prepareReplacement(disk, "/data", { ...content, command: "recover" });
     await replaceDirectory(disk, "/data");
   });
+}
+
+async function append(id: number, commands: readonly string[]): Promise<void> {
+  const storage = await openWal({ directory: "/data", node: id, disk: world.disk(id) });
+  try {
+    await appendAsLoneVoter(storage, NOW_MS, () => commands.map(encodeUtf8));
+  } finally {
+    await storage.close();
+  }
 }
 
 async function change(wanted: MemberChange): Promise<void> {
@@ -89,6 +100,28 @@ describe.each([
     },
   );
 
+  test("and commands that are appended later reach a learner that had joined", async () => {
+    for (const id of world.ids) await world.start(id, { core });
+    await world.apply("one");
+    await world.until("it has all", () => commandsOf(1).length === 1);
+    await loseMajority(1 as NodeId);
+    await world.start(1, { core });
+    const join = { through: ["node-1:7000"], address: "node-2:7000" };
+    await world.join(2, { core, join });
+    await world.apply("served");
+    await world.until("it has all", () => commandsOf(2).length === 3);
+    world.crash(1);
+
+    // more than one write
+    const appended = Array.from({ length: 70 }, (_, at) => `appended ${at}`);
+    await append(1, appended);
+    await world.start(1, { core });
+    await world.apply("later");
+    await world.until("it has all", () => commandsOf(2).length === 74);
+    for (const id of [1, 2])
+      expect(commandsOf(id)).toEqual(["one", "recovered", "served", ...appended, "later"]);
+  });
+
   test("of a node that had replaced another", async () => {
     for (const id of world.ids) await world.start(id, { core });
     await world.apply("one");
@@ -105,4 +138,11 @@ describe.each([
     expect(commandsOf(1)).toEqual(commandsOf(4));
     expect(world.running(1).node.node).toBe(5);
   });
+});
+
+test("nothing is appended to the log of a node that is not the only voter", async () => {
+  for (const id of world.ids) await world.start(id);
+  await world.apply("one");
+  for (const id of world.ids) world.crash(id);
+  await expect(append(1, ["two"])).rejects.toThrow("is not the only voter");
 });

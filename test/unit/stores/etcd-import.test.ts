@@ -78,6 +78,15 @@ test("servers lead after an import, and none is taken while one serves", async (
   );
 });
 
+test("after a restored backup, servers lead under epochs that derive from the clock", async () => {
+  const nowMs = Date.UTC(2030, 0, 1);
+  await during(oracle().merge(state(10, 5n), "file", nowMs));
+  const waiting = server();
+  await vi.advanceTimersByTimeAsync(5_000);
+  expect(waiting.hears()).toEqual({ role: "leader", epoch: BigInt(nowMs * 1_000 + 1) });
+  expect((await during(oracle().read())).faults).toEqual([]);
+});
+
 test("an import can be repeated, and raises what has granted more", async () => {
   expect(await during(oracle().merge(state(10, 5n), "a"))).toHaveLength(13);
   expect(await during(oracle().merge(state(10, 5n), "a"))).toEqual([]);

@@ -46,5 +46,6 @@ export function knownLeader(readings: ServerReadings): KnownLeader | undefined {
  */
 export function epochNumber(epoch: Epoch): string {
   const { hi, lo } = epochParts(epoch);
-  return String(hi > 0n ? hi : lo);
+  // a restored single server counts its starts in the lowest 16 bits, which a ballot leaves at 0
+  return String(hi > 0n ? hi + (lo & 0xffffn) : lo);
 }

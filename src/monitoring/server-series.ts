@@ -1,6 +1,5 @@
 /** What a server reports, whatever it keeps its state in. */
-import { epochParts } from "../base/epoch.ts";
-import { knownLeader } from "./leader.ts";
+import { epochNumber, knownLeader } from "./leader.ts";
 import type { Series } from "./series-types.ts";
 
 export const SERVER_SERIES: readonly Series[] = [
@@ -27,11 +26,7 @@ export const SERVER_SERIES: readonly Series[] = [
     name: "tsoracle_epoch",
     type: "gauge",
     help: "Number of the current leadership, which grows with every new leader; 0 if none is known.",
-    read: ({ server }) => {
-      if (server.epoch === undefined) return 0;
-      const { hi, lo } = epochParts(server.epoch);
-      return Number(hi === 0n ? lo : hi);
-    },
+    read: ({ server }) => (server.epoch === undefined ? 0 : Number(epochNumber(server.epoch))),
   },
   {
     name: "tsoracle_calls_total",

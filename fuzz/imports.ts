@@ -11,7 +11,7 @@ import { OracleError } from "../src/base/errors.ts";
 import { U64_MAX } from "../src/base/u64.ts";
 import { CliError, EXIT } from "../src/cli/exit-codes.ts";
 import { decodeReceipt } from "../src/cli/original-receipt.ts";
-import { readSequenceLines } from "../src/cli/sequence-lines.ts";
+import { readSequenceLines } from "../src/cli/sequence-reader.ts";
 import { readReceipt } from "../src/cli/takeover-receipt.ts";
 import { decodeText } from "../src/cli/text-encoding.ts";
 import { decodeDense, decodeLeases, decodeState } from "../src/oracle/drivers/original-format.ts";
@@ -82,6 +82,7 @@ await main({
   ],
   words: [
     ...["\t", "\n", "\r", "\\", "\\x", '"', "18446744073709551616", "-1", "1e9", "0x10"].map(utf8),
+    ...[",", ";", "|", "sep=;\n", "key,next\n", "--+--\n", "(1 row)\n"].map(utf8),
     ...['"__proto__":', "null", "{}", "[]", "18446744073709551615", '"invoices":'].map(utf8),
     Uint8Array.of(0xff, 0xfe),
     Uint8Array.of(0xef, 0xbb, 0xbf),

@@ -15,17 +15,20 @@ import { NODE_METHODS } from "./node-caller.ts";
 import { print, printList, printOnce } from "./print.ts";
 import { initSequences } from "./sequence-batch.ts";
 import { readSequenceFile } from "./sequence-file.ts";
-import { incompleteLine, sequenceLine } from "./sequence-lines.ts";
+import { claimLine, incompleteLine, sequenceLine } from "./sequence-lines.ts";
 import { listSequences } from "./sequence-list.ts";
 import { addEtcdOptions, type EtcdFlags } from "./serve-etcd.ts";
 import { parseTime, parseU64, parseWhole, valuesOf } from "./values.ts";
 
 const INIT_HELP = `
-FILE has a line for each sequence: the key, a tab and the next value, or the
-three columns of \`seq list\`, of which the last one counts. In a key, \\t, \\n, \\r
-and \\\\ stand for a tab, a line feed, a carriage return and a backslash.
+FILE has a row for each sequence: the key and the next value, which is one more
+than the highest value in use. It may also have the three columns of \`seq list\`,
+of which the last one counts. Columns are separated by tabs, commas, semicolons
+or bars. Quoted cells, a header, titles and the tables of psql and mysql are
+recognised. A list that is ambiguous or was cut off is refused.
 
-All lines have the same number of columns. A list that was cut off is refused.
+With tabs, \\t, \\n, \\r, \\" and \\\\ in a key stand for a tab, a line feed, a
+carriage return, a quotation mark and a backslash.
 
 Nothing is changed if a line is wrong, or names a sequence that has granted
 values and began elsewhere. A run that was cut off can be repeated: a sequence
@@ -88,7 +91,7 @@ export function addSequences(program: Command): void {
       await withLeader(flags, (calls) =>
         printList(flags, "claims", listClaims(calls, name, flags.number), {
           lineOf: ({ claim, first, count }, isFirst) =>
-            sequenceLine(claim, first, first + BigInt(count), isFirst),
+            claimLine(claim, first, first + BigInt(count), isFirst),
           incompleteLine,
         }),
       );

@@ -1,6 +1,6 @@
-/** The file of `seq init --from` and `recover --sequences`. */
+/** The file of `seq init --from`, `import --sequences` and `recover --sequences`. */
 import { readInput } from "./input-files.ts";
-import { readSequenceLines, type SequenceLine } from "./sequence-lines.ts";
+import type { SequenceLine } from "./sequence-lines.ts";
 
 /** A million of the longest keys of the default limit, in bytes. */
 const FILE_MAX = 256 * 1024 * 1024;
@@ -12,12 +12,15 @@ export interface NamedLines {
 }
 
 /**
- * Reads the file, or standard input for `-`, and prints warnings about doubtful lines.
+ * Reads the file, or standard input for `-`. Prints how it was read, and warnings about doubtful
+ * lines, on stderr.
  * @throws CliError for wrong usage, naming the line.
  */
 export async function readSequenceFile(path: string): Promise<NamedLines> {
   const name = path === "-" ? "standard input" : path;
-  const { sequences, warnings } = readSequenceLines(name, await readInput(path, FILE_MAX));
+  const { readSequenceLines } = await import("./sequence-reader.ts"); // loads the CSV library
+  const { sequences, layout, warnings } = readSequenceLines(name, await readInput(path, FILE_MAX));
+  if (layout !== undefined) process.stderr.write(`${layout}\n`);
   for (const warning of warnings) process.stderr.write(`warning: ${warning}\n`);
   return { name, sequences };
 }

@@ -1,11 +1,8 @@
 import fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import { U64_MAX } from "../../../src/base/u64.ts";
-import {
-  incompleteLine,
-  readSequenceLines,
-  sequenceLine,
-} from "../../../src/cli/sequence-lines.ts";
+import { claimLine, incompleteLine, sequenceLine } from "../../../src/cli/sequence-lines.ts";
+import { readSequenceLines } from "../../../src/cli/sequence-reader.ts";
 import { property } from "../../support/property.ts";
 
 const utf8 = (text: string): Uint8Array => new TextEncoder().encode(text);
@@ -62,6 +59,12 @@ test("a key without special characters is written as it is", () => {
   expect(sequenceLine("a\tb\\n\r\n", 1n, 2n)).toBe("a\\tb\\\\n\\r\\n\t1\t2");
 });
 
+test("a quotation mark that begins a key is escaped, and one that begins a claim is not", () => {
+  expect(sequenceLine('"a"', 0n, 7n)).toBe('\\"a"\t0\t7');
+  expect(read('\\"a"\t0\t7\n')).toEqual([['"a"', 7n]]);
+  expect(claimLine('"a"', 0n, 7n, true)).toBe('"a"\t0\t7');
+});
+
 describe("files as people save them are read:", () => {
   const text = "orders\t0\t4712\ninvoices/2026\t7\t7\n";
   const utf16 = Buffer.from(`\ufeff${text}`, "utf16le");
@@ -87,7 +90,7 @@ describe("files as people save them are read:", () => {
   });
 
   test("a key that may not be what was meant is reported", () => {
-    const { warnings } = readSequenceLines("FILE", utf8('a\t1\n b\t1\n"c,d"\t1\ne\u200b\t1\n'));
+    const { warnings } = readSequenceLines("FILE", utf8('a\t1\n b\t1\nc,d"\t1\ne\u200b\t1\n'));
     expect(warnings).toEqual([
       'FILE line 2: the key " b" has a space or quotation mark at an end, or an invisible character, and is used as it is (and 2 more such lines)',
     ]);
@@ -131,16 +134,14 @@ describe("a list that was cut off is refused:", () => {
 test.each<readonly [string, string | Uint8Array, RegExp]>([
   ["nothing", "", /^FILE has no sequences$/],
   ["only blank lines", "\n \n", /^FILE has no sequences$/],
-  ["a title", "Sequences of 2026\norders\t1\n", /^FILE line 1: it has 0 tabs between columns, not/],
-  ["semicolons", "orders;0;4712\n", /^FILE line 1: it has 0 tabs/],
-  ["a tab in a key", "a\tb\t0\t7\n", /^FILE line 1: it has 3 tabs/],
+  ["a tab in a key", "a\tb\t0\t7\n", /^FILE line 1: it has 4 columns between tabs, not 2/],
   ["a missing last column", "a\t1\t2\norders\t0\t\n", /^FILE line 2: a value is missing$/],
   [
     "a line of fewer columns",
     "a\t0\t5\n\nb\t7\n",
     /^FILE line 3: it has 2 columns, and line 1 has 3: all lines must have the same$/,
   ],
-  ["column titles", "key\tfirst\tnext\n", /^FILE line 1: "first" is not a whole number/],
+  ["only a header", "key\tfirst\tnext\n", /^FILE has no sequences: no row has a key and then a/],
   ["a number of a spreadsheet", "a\t4.7E+03\n", /^FILE line 1: "4\.7E\+03" is not a whole number/],
   [
     "a number beyond 64 bits",

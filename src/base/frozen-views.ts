@@ -109,7 +109,7 @@ class View<T> implements Frozen<T> {
     this.#onEnd();
   }
 
-  /** The next entry that the collection still has, unless it was added after the view was opened. */
+  /** The next entry that the collection still has, unless it is newer than the view. */
   #nextLive(): Entry<T> | undefined {
     if (this.#rest === undefined) throw released();
     const next = this.#rest.next();

@@ -19,7 +19,7 @@ export const ESCAPES: Readonly<Record<string, string>> = {
 };
 const CHARACTERS = new Map(Object.entries(ESCAPES).map(([character, name]) => [name, character]));
 
-/** A leading quotation mark is escaped, too: a reader would take it for the start of a quoted cell. */
+/** A leading quotation mark is escaped, too: it would begin a quoted cell. */
 export function sequenceLine(key: string, first: bigint, next: bigint, isFirst = false): string {
   return `${key.startsWith('"') ? "\\" : ""}${claimLine(key, first, next, isFirst)}`;
 }

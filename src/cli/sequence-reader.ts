@@ -1,4 +1,4 @@
-/** Reads a list of sequences: the output of `seq list`, of a database client or of a spreadsheet. */
+/** Reads a list of sequences, as `seq list`, a database client or a spreadsheet writes it. */
 import { encodeUtf8 } from "../base/bytes.ts";
 import { U64_MAX } from "../base/u64.ts";
 import { LIMIT_RANGES } from "../oracle/rules/limits.ts";

@@ -88,7 +88,7 @@ describe("a file of sequences", () => {
       2,
       /line 2: .*: invalid sequence key.* 129 bytes; the limit is 128/,
     );
-    await refused("new\t5\nnewer\n", 2, /line 2: it has 0 tabs/);
+    await refused("new\t5\nnewer\n", 2, /line 2: it has 1 column, and line 1 has 2/);
   });
 
   test("is checked against the limit of the leader, although a follower was asked", async () => {

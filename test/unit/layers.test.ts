@@ -97,7 +97,7 @@ const HOUSE: House = {
         "client",
         "gen",
       ],
-      packages: [...WIRE, "commander", "csv-parse/sync", "pino", "fastest-levenshtein"],
+      packages: [...WIRE, "commander", "csv-parse", "pino", "fastest-levenshtein"],
     },
     // `tsoracle verify`; only its judgement needs the checkers
     verify: {

@@ -43,7 +43,9 @@ export class OracleError extends Error {
   readonly detail: string;
   /**
    * Where values of a sequence may have been taken: `getSeq` with the same key, count and this
-   * claim returns them, or takes them now. Good for two hours.
+   * claim returns them, or takes them now. It is valid for at least an hour, unless the servers
+   * evict its session to make room; after that it is refused with TSO_CLAIM_FORGOTTEN. Absent if
+   * the request had no session, so its absence does not mean that nothing was taken: test `code`.
    */
   declare readonly claim?: string;
 

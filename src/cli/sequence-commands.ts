@@ -110,7 +110,7 @@ interface NextFlags extends ConnectionFlags {
 function withNextStep(error: unknown): unknown {
   if (!(error instanceof OracleError) || error.claim === undefined) return error;
   const { code, detail, claim, cause } = error;
-  const step = `to get what was taken, repeat the command within 2h with --claim ${claim}`;
+  const step = `to get what was taken, repeat the command within an hour with --claim ${claim}`;
   return new OracleError(code, `${detail}; ${step}`, { cause, claim });
 }
 

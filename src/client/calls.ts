@@ -81,7 +81,7 @@ export class Calls {
     describe?: () => string,
     uncertainty?: string,
   ): Promise<T> {
-    if (this.#closed !== undefined) throw this.#closed;
+    if (this.#closed !== undefined) throw withUncertainty(this.#closed, method, uncertainty);
     const call = new Call(this.#context, method, limits, uncertainty);
     this.#running.add(call);
     try {
@@ -241,14 +241,8 @@ class Call {
     this.#uncertainty = detail;
   }
 
-  /** `error`, or that the outcome is unknown where an earlier attempt may have been applied. */
   #withUncertainty(error: unknown): unknown {
-    if (this.#uncertainty === undefined) return error;
-    const isForValues = this.#method === "claimSeq";
-    const what = isForValues ? "the values may be taken" : `${this.#method} may have been done`;
-    return new OracleError("TSO_OUTCOME_UNKNOWN", `${what}; ${this.#uncertainty}`, {
-      cause: error,
-    });
+    return withUncertainty(error, this.#method, this.#uncertainty);
   }
 
   /**
@@ -263,6 +257,13 @@ class Call {
   #leftMs(): number {
     return this.#expiresAt - this.#context.timers.now();
   }
+}
+
+/** `error`, or TSO_OUTCOME_UNKNOWN if an earlier attempt may have been applied. */
+function withUncertainty(error: unknown, method: Method, uncertainty: string | undefined): unknown {
+  if (uncertainty === undefined) return error;
+  const what = method === "claimSeq" ? "the values may be taken" : `${method} may have been done`;
+  return new OracleError("TSO_OUTCOME_UNKNOWN", `${what}; ${uncertainty}`, { cause: error });
 }
 
 function isLeaseOver({ code }: OracleError): boolean {

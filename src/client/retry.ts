@@ -4,6 +4,7 @@
  */
 import type { Aborts } from "../base/aborts.ts";
 import { OracleError } from "../base/errors.ts";
+import type { Logger } from "../base/logger.ts";
 import type { Endpoint } from "../net/endpoint.ts";
 import type { Attempt, AttemptContext } from "./attempt.ts";
 import { type Leader, LeaderCache } from "./leader-cache.ts";
@@ -24,6 +25,7 @@ export interface ClientWorld {
 /** One for each client: all its calls share what they learn about the leader. */
 export interface RetryContext extends AttemptContext {
   readonly aborts: Aborts;
+  readonly logger: Logger;
   readonly leaders: LeaderCache;
   readonly pacer: RetryPacer;
   readonly newSearch: () => Search;
@@ -70,6 +72,7 @@ export function createRetryContext(
     metrics,
     timeoutMs: options.attemptTimeoutMs,
     aborts,
+    logger: options.logger,
     leaders,
     pacer,
     newSearch: () => new Search(search, world.timers.now()),

@@ -17,38 +17,63 @@ import type { SequenceBlock } from "./results.ts";
 import type { RetryContext } from "./retry.ts";
 import { errorOf, Refused, readAnswer } from "./session-answer.ts";
 
-/** After this time without a request a new session is opened. Servers keep one for two hours. */
+/**
+ * A session is replaced this long after its last answered request, ms. Servers keep it for two
+ * hours from that request, so at least one hour is left for the claim of an error.
+ */
 const IDLE_MS = 3_600_000;
-/** Where servers keep no sessions, they are asked again after this time, ms. */
+/** After a server has refused a session, calls are made without one for this long, ms. */
 const ASK_AGAIN_MS = 10_000;
-/** Half of the serials that servers can store. */
-const SERIALS_BEGIN_BELOW = 2 ** 52;
+/** The two parts of a serial. Their sum stays well below 2^53, which servers can store. */
+const SERIAL = { randomBelow: 2 ** 52, clockBelow: 2 ** 51 };
 /** How long closing a session may hold up `close()`, ms. */
 const CLOSE_MS = 200;
+/** A call uses the current session and at most one new session, then continues without one. */
+const SESSIONS_PER_CALL = 2;
+
+/** Readings of the monotonic clock and the wall clock, ms. */
+interface Moment {
+  readonly now: number;
+  readonly wall: number;
+}
 
 /** What the requests of one session have in common. */
 class Session {
   readonly id: number;
-  usedAt: number;
+  /** When the last answered request began. */
+  usedAt: Moment;
+  readonly #base: number;
   #last: number;
   /** Serials whose answer is still wanted, in ascending order. */
   readonly #wanted: number[] = [];
 
   /**
-   * @param before the serials begin after it. It is random: after a restored backup or a recovery
+   * @param base the serials begin after it. It is random: after a restored backup or a recovery
    * the servers may give the id of a session in use to another client, whose answers must not be
    * taken for this one's.
    */
-  constructor(id: number, before: number, now: number) {
+  constructor(id: number, base: number, openedAt: Moment) {
     this.id = id;
-    this.#last = before;
-    this.usedAt = now;
+    this.#base = base;
+    this.#last = base;
+    this.usedAt = openedAt;
   }
 
-  begin(): number {
-    this.#last += 1;
+  /**
+   * Returns the serial of a new request. Serials follow the clocks in microseconds: if they were
+   * only counted, two processes resumed from one VM snapshot would send the same serial and get the
+   * same number.
+   */
+  begin({ now, wall }: Moment): number {
+    const microseconds = Math.floor((now + wall) * 1_000) % SERIAL.clockBelow;
+    this.#last = Math.max(this.#last + 1, this.#base + microseconds);
     this.#wanted.push(this.#last);
     return this.#last;
+  }
+
+  /** The monotonic clock may stand still while the machine sleeps, so both clocks count. */
+  isIdle({ now, wall }: Moment): boolean {
+    return Math.max(now - this.usedAt.now, wall - this.usedAt.wall) > IDLE_MS;
   }
 
   end(serial: number): void {
@@ -75,6 +100,8 @@ export class Sessions {
   /** Settles when the session that is being opened is there, or when that has failed. */
   #opening: Promise<unknown> | undefined;
   #isRefusedUntil = 0;
+  /** Whether the lack of a session was logged since the last answer in one. */
+  #hasWarned = false;
 
   /** @param random in [0, 1) */
   constructor(context: RetryContext, calls: Calls, random: () => number) {
@@ -85,8 +112,8 @@ export class Sessions {
   }
 
   /**
-   * Takes the blocks, all or none. Returns `undefined` where the servers keep no sessions: then
-   * nothing was taken. `shown` names what is wanted, for errors.
+   * Takes the blocks, all or none. Returns `undefined` if no session is available: then nothing was
+   * taken. `shown` names what is wanted, for errors.
    * @throws OracleError as `getSeq`.
    */
   async take(
@@ -96,21 +123,27 @@ export class Sessions {
   ): Promise<SequenceBlock[] | undefined> {
     const { timers } = this.#context;
     const endsAt = timers.now() + limits.deadlineMs;
-    const known = this.#current();
-    const session = known ?? (await this.#open(limits));
-    if (session === undefined) return undefined;
-    const left = known === undefined ? this.#left(limits, endsAt) : limits;
-    const result = await this.#ask(session, blocks, left).catch(onlyLost);
-    if (!(result instanceof Refused)) return result;
-    if (!result.isOfSession) throw errorOf(result, shown);
-    // The servers have lost it, as after a recovery, or are others: they keep it while it is used.
-    if (this.#session === session) this.#session = undefined;
-    if (result.isUncertain) throw errorOf(result, shown);
-    const next = await this.#open(this.#left(limits, endsAt));
-    if (next === undefined) return undefined;
-    const again = await this.#ask(next, blocks, this.#left(limits, endsAt));
-    if (again instanceof Refused) throw errorOf(again, shown);
-    return again;
+    let left = limits;
+    for (let used = 1; ; used++) {
+      let session = this.#current();
+      if (session === undefined) {
+        session = await this.#open(left);
+        if (session === undefined) return undefined;
+        left = this.#left(limits, endsAt);
+      }
+      const result = await this.#ask(session, blocks, left).catch(onlyLost);
+      if (!(result instanceof Refused)) return result;
+      if (!result.isOfSession && !result.isOverload) throw errorOf(result, shown);
+      this.#onSessionRefused(session, result.message);
+      if (result.isUncertain) throw errorOf(result, shown);
+      if (used === SESSIONS_PER_CALL) {
+        // A new session has no answers, so the limit of all sessions together has been reached.
+        if (result.isOverload) this.#isRefusedUntil = timers.now() + ASK_AGAIN_MS;
+        this.#warnWithoutSession(result.message);
+        return undefined;
+      }
+      left = this.#left(limits, endsAt);
+    }
   }
 
   /**
@@ -135,7 +168,10 @@ export class Sessions {
     const result = await this.#send(lost, 0, limits);
     if (result instanceof Refused)
       throw result.isOfSession
-        ? new OracleError("TSO_CLAIM_FORGOTTEN", `its values may be used up: ${result.message}`)
+        ? new OracleError(
+            "TSO_CLAIM_FORGOTTEN",
+            `the claim of this error has expired or was evicted, and its values may be used up: ${result.message}`,
+          )
         : errorOf(result, shown);
     const { part } = lost;
     if (part === undefined) return result;
@@ -169,16 +205,33 @@ export class Sessions {
     return limitsLeft(limits, endsAt - this.#context.timers.now());
   }
 
+  #moment(): Moment {
+    const { timers } = this.#context;
+    return { now: timers.now(), wall: timers.wall() };
+  }
+
   #current(): Session | undefined {
-    const session = this.#session;
-    if (session === undefined) return undefined;
-    const now = this.#context.timers.now();
-    if (now - session.usedAt > IDLE_MS) {
-      this.#session = undefined;
-      return undefined;
-    }
-    session.usedAt = now;
-    return session;
+    if (this.#session?.isIdle(this.#moment()) === true) this.#session = undefined;
+    return this.#session;
+  }
+
+  /** The session was evicted, lost in a recovery, or has no room for another answer. */
+  #onSessionRefused(session: Session, reason: string): void {
+    if (this.#session !== session) return;
+    this.#session = undefined;
+    this.#context.logger.info(
+      { event: "session-replaced", session: session.id, reason },
+      "the server refused this client's session; the client opens a new one",
+    );
+  }
+
+  #warnWithoutSession(reason: string): void {
+    if (this.#hasWarned) return;
+    this.#hasWarned = true;
+    this.#context.logger.warn(
+      { event: "session-unavailable", reason },
+      "continuing without a session: a getSeq call without a claim that loses its answer cannot be retried, and may leave a gap",
+    );
   }
 
   /** Opens one, or waits while another caller does, but never longer than `limits` allow. */
@@ -203,18 +256,19 @@ export class Sessions {
 
   async #openNow(limits: CallLimits): Promise<Session | undefined> {
     const { timers } = this.#context;
+    const askedAt = this.#moment();
     try {
       const id = await this.#calls.run("openSession", {}, limits, ({ id, epoch }) =>
         epoch === undefined || id > BigInt(Number.MAX_SAFE_INTEGER)
           ? { type: "malformed", detail: `answered session ${id} and epoch ${epoch?.lo}` }
           : { type: "value", value: Number(id), epoch: epochFromParts(epoch.hi, epoch.lo) },
       );
-      const before = Math.floor(this.#random() * SERIALS_BEGIN_BELOW);
-      this.#session = new Session(id, before, timers.now());
+      this.#session = new Session(id, Math.floor(this.#random() * SERIAL.randomBelow), askedAt);
       return this.#session;
     } catch (error) {
       if (!(error instanceof OracleError) || !REFUSALS.has(error.code)) throw error;
       this.#isRefusedUntil = timers.now() + ASK_AGAIN_MS;
+      this.#warnWithoutSession(error.detail);
       return undefined;
     }
   }
@@ -242,7 +296,8 @@ export class Sessions {
     blocks: readonly BlockRequest[],
     limits: CallLimits,
   ): Promise<SequenceBlock[] | Refused> {
-    const serial = session.begin();
+    const askedAt = this.#moment();
+    const serial = session.begin(askedAt);
     try {
       const result = await this.#send(
         { session: session.id, serial, blocks },
@@ -250,6 +305,10 @@ export class Sessions {
         limits,
       );
       session.end(serial);
+      if (!(result instanceof Refused)) {
+        session.usedAt = askedAt;
+        this.#hasWarned = false;
+      }
       return result;
     } catch (error) {
       if (error instanceof OracleError && error.claim !== undefined) {

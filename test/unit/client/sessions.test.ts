@@ -1,8 +1,10 @@
-/** Sessions of clients whose servers have lost a part of their state. */
+/** Sessions of clients: lost, refused, idle, or cloned with their process. */
 import { expect, test } from "vitest";
+import type { LogFields } from "../../../src/base/logger.ts";
 import { createPrng } from "../../../src/base/prng.ts";
 import { readLostRequest, textOf } from "../../../src/client/lost-request.ts";
 import { OracleClient } from "../../../src/client/oracle-client.ts";
+import { Status } from "../../../src/grpc/core/status.ts";
 import { ScriptedWorld } from "../../support/client/client-world.ts";
 
 test("clients that were given the same session before and after a recovery get different values", async () => {
@@ -54,4 +56,128 @@ test("a call that is aborted in the turn in which it was made takes nothing", as
 test.each([0, -1, 1.5, 2 ** 53])("the claim of an error with serial %d is refused", (serial) => {
   const text = textOf({ session: 1, serial, blocks: [{ key: "k", count: 1 }] });
   expect(() => readLostRequest(text)).toThrow("was cut off or changed");
+});
+
+/** A client whose calls are recorded. `intercept` may replace the reply to a request. */
+function watchedClient(
+  intercept: (method: string, count: number) => object | undefined = () => undefined,
+) {
+  const world = new ScriptedWorld({ nodes: ["a:1"], script: [], random: () => 0, sessions: true });
+  world.lead("a:1");
+  const methods: string[] = [];
+  const events: unknown[] = [];
+  const { send } = world.transport;
+  world.transport.send = (endpoint, method, request, done) => {
+    methods.push(method);
+    const reply = intercept(method, methods.filter((each) => each === method).length);
+    if (reply === undefined) return send(endpoint, method, request, done);
+    return world.at(world.now + 1, () => done(reply as never));
+  };
+  const log = ({ event }: LogFields) => void events.push(event);
+  const logger = { debug: log, info: log, warn: log, error: log };
+  const client = OracleClient.inWorld(["a:1"], { logger }, world);
+  const take = async () => {
+    const taking = client.getSeq("invoices").catch((error) => error);
+    await world.run(world.now + 1_000);
+    return taking;
+  };
+  return { world, client, methods, events, take };
+}
+
+const refusal = (code: number, message: string) => ({
+  type: "answer",
+  value: { answers: [{ starts: [], refusal: { code, message } }], epoch: { hi: 0n, lo: 1n } },
+});
+const REFUSALS = {
+  closed: refusal(Status.NOT_FOUND, "unknown session 1"),
+  full: refusal(Status.RESOURCE_EXHAUSTED, "overloaded: 1000000 answers are kept already"),
+};
+const LOST = { type: "lost", sent: true, reason: "transport", details: "scripted drop" };
+
+test.each(["closed", "full"] as const)("a session that is %s is replaced", async (why) => {
+  const { take, methods, events } = watchedClient((method, count) =>
+    method === "claimSeq" && count === 1 ? REFUSALS[why] : undefined,
+  );
+  expect(await take()).toMatchObject({ count: 1 });
+  expect(methods).toEqual(["openSession", "claimSeq", "openSession", "claimSeq"]);
+  expect(events).toEqual(["session-replaced"]);
+});
+
+test.each([
+  ["closed", 4],
+  ["full", 2],
+] as const)("if new sessions are %s too, calls continue without one", async (why, opened) => {
+  const { take, methods, events } = watchedClient((method) =>
+    method === "claimSeq" ? REFUSALS[why] : undefined,
+  );
+  const [first, second] = [await take(), await take()];
+  expect(second.start).toBe(first.start + 1n);
+  expect(methods.filter((method) => method === "openSession")).toHaveLength(opened);
+  expect(events.filter((event) => event === "session-unavailable")).toHaveLength(1);
+});
+
+test.each([
+  ["closed", undefined],
+  ["full", expect.any(String)],
+] as const)("after a lost answer, a session that is %s is not replaced", async (why, claim) => {
+  const { take, methods } = watchedClient((method, count) => {
+    if (method !== "claimSeq") return undefined;
+    return count === 1 ? LOST : REFUSALS[why];
+  });
+  const error = await take();
+  expect([error.code, error.claim]).toEqual(["TSO_OUTCOME_UNKNOWN", claim]);
+  expect(methods).toEqual(["openSession", "claimSeq", "claimSeq"]);
+});
+
+test("a refused session is logged once", async () => {
+  const full = { type: "status", code: Status.RESOURCE_EXHAUSTED, details: "there are 1 sessions" };
+  const { world, take, events } = watchedClient((method) =>
+    method === "openSession" ? full : undefined,
+  );
+  await take();
+  await world.run(60_000);
+  expect(await take()).toMatchObject({ count: 1 });
+  expect(events).toEqual(["session-unavailable"]);
+});
+
+test.each([0, 1, 2, 3, 4, 5])(
+  "close() %d microtasks after a lost answer reports an unknown outcome",
+  async (microtasks) => {
+    const { world, client, take } = watchedClient();
+    await take();
+    world.transport.send = (_endpoint, _method, _request, done) =>
+      world.at(world.now + 1, async () => {
+        done(LOST as never);
+        for (let waited = 0; waited < microtasks; waited++) await undefined;
+        void client.close();
+      });
+    expect(await take()).toMatchObject({ code: "TSO_OUTCOME_UNKNOWN", claim: expect.any(String) });
+  },
+);
+
+test("calls without an answer do not keep a session from being replaced after an hour", async () => {
+  const { world, take, methods } = watchedClient();
+  await take();
+  await world.run(50 * 60_000);
+  world.lead(undefined);
+  const failing = take();
+  await world.run(world.now + 15_000);
+  expect(await failing).toMatchObject({ outcome: "not-applied" });
+  await world.run(70 * 60_000);
+  world.lead("a:1");
+  await take();
+  expect(methods.filter((method) => method === "openSession")).toHaveLength(2);
+});
+
+test("two processes resumed from one snapshot get different numbers", async () => {
+  // the same session id and the same random numbers
+  const { world, take } = watchedClient((method) =>
+    method === "openSession"
+      ? { type: "answer", value: { id: 1n, epoch: { hi: 0n, lo: 1n } } }
+      : undefined,
+  );
+  const { start } = await take();
+  const twin = OracleClient.inWorld(["a:1"], {}, world).getSeq("invoices");
+  await world.run(world.now + 1_000);
+  expect(await twin).toMatchObject({ start: start + 1n });
 });

@@ -26,9 +26,7 @@ import {
   NOT_FORMED,
   noQuorum,
 } from "../monitoring/words.ts";
-
-/** Share of the limit from which claims are a finding; servers log it from there on, too. */
-const CLAIMS_SHARE = 0.8;
+import { NEARLY_FULL } from "../oracle/rules/limits.ts";
 
 /** The response of a node to a request for its status, or the reason why there is none. */
 export type NodeResponse = Responded | Unreachable;
@@ -327,7 +325,7 @@ function allFindings(cluster: Cluster): readonly string[] {
 /** All nodes have the same claims, so one finding is enough: by the leader, if it was asked. */
 function fullClaims({ responded, leaderResponse }: Cluster): readonly string[] {
   const { claims, maxClaims } = (leaderResponse ?? responded[0])?.status ?? {};
-  if (claims === undefined || maxClaims === undefined || claims < CLAIMS_SHARE * maxClaims)
+  if (claims === undefined || maxClaims === undefined || claims < NEARLY_FULL * maxClaims)
     return [];
   const [count, max] = [claims, maxClaims].map((each) => each.toLocaleString("en-US"));
   return [

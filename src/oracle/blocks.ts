@@ -28,9 +28,10 @@ export interface TakenBlock extends BlockRequest {
  * entry. Keys must be distinct. The oracle's part cannot be the last one.
  *
  * With claims, the entry can be proposed again after any outcome: it takes effect once. A further
- * copy is refused, and `blockStarts` returns the first one's blocks from the result. Claims are
- * switched on by the first `getSeq` with one, at a server on this log: until then the entry is
- * refused, with the reason `claims-off`.
+ * copy is refused, and `blockStarts` returns the first one's blocks from the result. A new cluster
+ * accepts claims as soon as its server serves. One that was upgraded, or created with sessions
+ * turned off, refuses the first such entries with the reason `claims-off`, and then turns claims
+ * on: propose them again.
  * @throws OracleError TSO_INVALID_ARGUMENT where a key, a count or a claim cannot be encoded, or
  * only some of the blocks have a claim; the oracle itself refuses everything else that is invalid
  */

@@ -117,6 +117,11 @@ export interface ConsensusDriver {
   readonly notReading?: ((format: number) => readonly NodeId[]) | undefined;
   /** Whether it can keep claims and sessions. @defaultValue false */
   readonly claims?: boolean | undefined;
+  /**
+   * Present if an application can put `takeBlocks` into entries that bypass the server, so that no
+   * request turns claims on. Returns whether such an entry was refused because they are off.
+   */
+  readonly hasRefusedClaim?: (() => boolean) | undefined;
   /** What monitoring should know of this node's disk, from memory: it must not read the disk. */
   readonly disk?: (() => DiskReadings | undefined) | undefined;
   /** What the store behind this driver says of itself, from memory. */

@@ -1,8 +1,11 @@
 /** Drops the claims and sessions that are old enough, a part at a time, while others are served. */
-import type { ConsensusDriver, OracleView } from "../oracle/driver.ts";
+import type { Logger } from "../base/logger.ts";
+import type { ConsensusDriver } from "../oracle/driver.ts";
 import type { TidyCommand } from "../oracle/rules/claim-command.ts";
-import { isOld, SESSION_MS } from "../oracle/rules/claims.ts";
+import type { Claim, ClaimView } from "../oracle/rules/claim-state.ts";
+import { forgottenBounds, isOld, SESSION_MS } from "../oracle/rules/claims.ts";
 import type { Claims } from "./claims.ts";
+import { isoTime } from "./final-refusal.ts";
 import type { Gate } from "./gate.ts";
 import { TimeSlice } from "./time-slice.ts";
 import type { Timers } from "./timers.ts";
@@ -15,37 +18,75 @@ const EVERY_MS = 60_000;
  */
 const PART = { items: 1_000, units: 262_144 };
 const LOOKED_AT_PER_CHECK = 64;
+/**
+ * How far the stored clock may be ahead of the wall clock while claims are still dropped, as a
+ * share of the retention. Without any tolerance, the smallest error would keep them forever.
+ */
+const CLOCK_TOLERANCE = 0.1;
+const WARN_EVERY_MS = 3_600_000;
 
 export interface ClaimUpkeepParts {
   readonly gate: Gate;
   readonly driver: ConsensusDriver;
   readonly timers: Timers;
   readonly claims: Claims;
+  readonly logger: Logger;
+}
+
+interface Times {
+  /** The stored clock, as the leader continues it. */
+  readonly clock: number;
+  readonly wallMs: number;
+  readonly retentionMs: number;
+}
+
+interface Due extends Pick<TidyCommand, "claims" | "sessions"> {
+  /** Whether the scan reached the end. */
+  readonly isAll: boolean;
+  /** Expired claims that cannot be dropped yet. */
+  readonly kept: number;
 }
 
 /** Returns the function that stops it. */
 export function startClaimUpkeep(parts: ClaimUpkeepParts): () => void {
+  const { timers, logger } = parts;
   let isTidying = false;
-  return parts.timers.every(EVERY_MS, () => {
+  let warnedAt = Number.NEGATIVE_INFINITY;
+  const onKept = (kept: number, times: Times): void => {
+    if (timers.now() - warnedAt < WARN_EVERY_MS) return;
+    warnedAt = timers.now();
+    logger.warn({ event: "claims-kept", claims: kept, ...times }, keptMessage(kept, times));
+  };
+  return timers.every(EVERY_MS, () => {
     if (isTidying) return;
     isTidying = true;
-    void tidy(parts).finally(() => {
+    void tidy(parts, onKept).finally(() => {
       isTidying = false;
     });
   });
 }
 
-async function tidy({ gate, driver, claims }: ClaimUpkeepParts): Promise<void> {
+async function tidy(
+  { gate, driver, claims }: ClaimUpkeepParts,
+  onKept: (kept: number, times: Times) => void,
+): Promise<void> {
   for (;;) {
     const { leadership } = gate;
-    if (leadership === undefined || gate.clockToRecord() === undefined) return;
+    const wallMs = leadership && gate.clockToRecord();
+    if (leadership === undefined || wallMs === undefined) return;
     // those on record may be an earlier server's, and forget what this one is to keep
     const hasSettings = driver.view().claims?.settings !== undefined;
     if (hasSettings && (await claims.prepare(leadership)) !== undefined) return;
+    void claims.eviction.makeRoom(leadership);
+    const view = driver.view().claims;
+    const retentionMs = view?.settings?.retentionMs ?? 0;
+    // If nothing can ever be due, an idle server writes nothing.
+    if (view === undefined || !((retentionMs > 0 && view.count > 0) || view.sessionCount > 0))
+      return;
     const { epoch, leaseClock } = leadership;
-    const due = await dueNow(driver.view(), leaseClock.now());
-    if (due === undefined) return;
-    const { isAll, ...part } = due;
+    const times = { clock: leaseClock.now(), wallMs, retentionMs };
+    const { isAll, kept, ...part } = await findDue(view, times);
+    if (kept > 0) onKept(kept, times);
     const submitted = await driver.submit({
       type: "claims-tidy",
       epoch,
@@ -57,34 +98,49 @@ async function tidy({ gate, driver, claims }: ClaimUpkeepParts): Promise<void> {
   }
 }
 
-/** `undefined` where nothing can ever be due, so that an idle server writes nothing for it. */
-async function dueNow(
-  { claims }: OracleView,
-  clock: number,
-): Promise<(Pick<TidyCommand, "claims" | "sessions"> & { readonly isAll: boolean }) | undefined> {
-  const retentionMs = claims?.settings?.retentionMs ?? 0;
-  const forgets = retentionMs > 0 && (claims?.count ?? 0) > 0;
-  if (claims === undefined || !(forgets || claims.sessionCount > 0)) return undefined;
+async function findDue(claims: ClaimView, times: Times): Promise<Due> {
   const { pause } = new TimeSlice();
   const sessions: number[] = [];
   const due: { readonly key: string; readonly name: string }[] = [];
-  let [looked, units] = [0, 0];
+  let [looked, units, kept] = [0, 0, 0];
   const isFull = (): boolean => due.length + sessions.length >= PART.items || units >= PART.units;
   for (const [id, { usedAtMs }] of claims.sessions()) {
     looked += 1;
     if (looked % LOOKED_AT_PER_CHECK === 0) await pause();
-    if (clock - usedAtMs >= SESSION_MS) sessions.push(id);
+    if (times.clock - usedAtMs >= SESSION_MS) sessions.push(id);
     if (isFull()) break;
   }
-  if (forgets && !isFull())
+  if (times.retentionMs > 0 && !isFull())
     for (const claim of claims.claims()) {
       looked += 1;
       if (looked % LOOKED_AT_PER_CHECK === 0) await pause();
-      if (!isOld(claim, { clock, retentionMs })) continue;
+      if (!isOld(claim, times)) continue;
+      if (wouldRefuseFreshClaims(claim, claims, times)) {
+        kept += 1;
+        continue;
+      }
       const { key, name } = claim;
       units += key.length + name.length;
       due.push({ key, name });
       if (isFull()) break;
     }
-  return { claims: due, sessions, isAll: !isFull() };
+  return { claims: due, sessions, isAll: !isFull(), kept };
+}
+
+/**
+ * Dropping a claim raises `forgottenMs`, and new claims with a date up to that time are refused.
+ * Those dated within the last half of the retention must stay valid.
+ */
+function wouldRefuseFreshClaims(claim: Claim, claims: ClaimView, times: Times): boolean {
+  const { byDate, byClock } = forgottenBounds(claim, times, claims);
+  const latestMs = times.wallMs - times.retentionMs / 2;
+  return byDate > latestMs || byClock > latestMs + CLOCK_TOLERANCE * times.retentionMs;
+}
+
+function keptMessage(kept: number, { clock, wallMs, retentionMs }: Times): string {
+  const cause =
+    clock - wallMs > CLOCK_TOLERANCE * retentionMs
+      ? `The stored clock reads ${isoTime(clock)} and this machine's clock ${isoTime(wallMs)}, so one of them is or was wrong. They are kept until the difference is within a tenth of --claim-retention; raise that, or --claims-max`
+      : "They are dropped once their dates are half of --claim-retention in the past. A claim without a date counts from when retention was turned on";
+  return `${kept} expired claims are kept, because dropping them would make the server refuse new claims with recent dates. ${cause}`;
 }

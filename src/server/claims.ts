@@ -12,16 +12,16 @@ import type { ClaimAnswer, ClaimOutcome, ClaimRequest } from "../oracle/rules/cl
 import type { ClaimSettings } from "../oracle/rules/claim-state.ts";
 import { areSameSettings, grantClaim } from "../oracle/rules/claims.ts";
 import { formatOf } from "../oracle/rules/codec.ts";
+import { NEARLY_FULL } from "../oracle/rules/limits.ts";
 import { OracleDraft, type OracleState } from "../oracle/rules/state.ts";
 import { AllGranted, type Asked, eachOf } from "../oracle/rules/together.ts";
 import { type Answer, failed, notApplied, ok } from "./answer.ts";
 import { ClaimBatcher, type Waiting } from "./claim-batcher.ts";
 import type { ActiveLeadership, Gate } from "./gate.ts";
 import type { PendingRequests } from "./pending-requests.ts";
+import { SessionEviction } from "./session-eviction.ts";
 import type { Timers } from "./timers.ts";
 
-/** Share of the limit from which the log warns. */
-const WARN_FROM = 0.8;
 const FORMAT = formatOf({ type: "claim-blocks" });
 
 export interface ClaimParts {
@@ -48,6 +48,7 @@ export interface ClaimsCall {
 }
 
 export class Claims {
+  readonly eviction: SessionEviction;
   readonly #parts: ClaimParts;
   readonly #batcher: ClaimBatcher;
   /** The settings on their way to the record: all requests that come meanwhile wait for them. */
@@ -57,6 +58,7 @@ export class Claims {
   constructor(parts: ClaimParts) {
     this.#parts = parts;
     this.#batcher = new ClaimBatcher(parts.driver, parts.timers);
+    this.eviction = new SessionEviction({ ...parts, maxSessions: parts.settings.maxSessions });
   }
 
   /** `submit` as a promise. */
@@ -74,6 +76,7 @@ export class Claims {
       if (overload !== undefined) return call.settle(notApplied(overload, ""));
       const { claims } = driver.view();
       this.#warnIfFull(claims?.count ?? 0);
+      void this.eviction.makeRoom(leading.value);
       const waiting = this.#counted(call, leading.value);
       if (areSameSettings(claims?.settings, settings)) this.#batcher.submit(waiting);
       else this.#submitFirst(waiting).catch(waiting.reject);
@@ -130,13 +133,18 @@ export class Claims {
       return failed(Status.RESOURCE_EXHAUSTED, "this server keeps no sessions");
     const leading = this.#leading();
     if (!leading.ok) return leading;
-    const { epoch, leaseClock } = leading.value;
-    const submitted = await pending.run(
-      async () =>
-        (await this.prepare(leading.value)) ??
-        driver.submit({ type: "session-open", epoch, now: leaseClock.now() }),
-    );
+    const leadership = leading.value;
+    const { epoch, leaseClock } = leadership;
+    const submitted = await pending.run(async () => {
+      const isFull = (driver.view().claims?.sessionCount ?? 0) >= settings.maxSessions;
+      if (isFull) await this.eviction.makeRoom(leadership, 1);
+      return (
+        (await this.prepare(leadership)) ??
+        driver.submit({ type: "session-open", epoch, now: leaseClock.now() })
+      );
+    });
     if (submitted.type !== "applied") return notApplied(submitted, "");
+    void this.eviction.makeRoom(leadership);
     const { outcome } = submitted;
     if (outcome.type === "session-opened") return ok({ id: outcome.id, epoch });
     return outcome.type === "claims-refused" && outcome.refusal.reason === "session-limit"
@@ -156,10 +164,10 @@ export class Claims {
   }
 
   #leading(): Answer<ActiveLeadership> {
-    const { gate } = this.#parts;
+    const { gate, driver } = this.#parts;
     const { leadership } = gate;
     if (leadership === undefined || gate.clockToRecord() === undefined) return gate.refuse();
-    const obstacle = this.#obstacle();
+    const obstacle = whyNoClaims(driver);
     return obstacle === undefined ? ok(leadership) : failed(Status.UNIMPLEMENTED, obstacle);
   }
 
@@ -195,6 +203,16 @@ export class Claims {
     return answers.some(({ type }) => type === "granted") ? undefined : answers;
   }
 
+  /**
+   * Turns claims on if an application's entry was refused for lack of them. That entry is already
+   * in the format of claims, so this closes no way back to an earlier release.
+   */
+  enableIfRefused(leadership: ActiveLeadership): void {
+    const { driver } = this.#parts;
+    if (driver.view().claims?.settings !== undefined || driver.hasRefusedClaim?.() !== true) return;
+    if (whyNoClaims(driver) === undefined) void this.prepare(leadership);
+  }
+
   /** Puts this server's settings on record where others are, or none. Returns why it could not. */
   async prepare(
     leadership: ActiveLeadership,
@@ -211,22 +229,9 @@ export class Claims {
     return submitted.type === "applied" ? undefined : submitted;
   }
 
-  /** Why no claims can be kept. */
-  #obstacle(): string | undefined {
-    const { driver } = this.#parts;
-    if (driver.claims !== true) return "the store behind this server cannot keep claims";
-    try {
-      const members = driver.notReading?.(FORMAT) ?? [];
-      if (members.length === 0) return undefined;
-      return `the first claim needs every member, and these cannot be reached, or run a release without claims: node ${members.join(", node ")}`;
-    } catch (error) {
-      return `the driver failed: ${messageOf(error)}`; // a host's own may throw
-    }
-  }
-
   #warnIfFull(count: number): void {
     const { settings, logger } = this.#parts;
-    if (count < WARN_FROM * settings.maxClaims) this.#hasWarned = false;
+    if (count < NEARLY_FULL * settings.maxClaims) this.#hasWarned = false;
     else if (!this.#hasWarned) {
       this.#hasWarned = true;
       logger.warn(
@@ -234,6 +239,18 @@ export class Claims {
         `there are ${count} claims, and new ones are refused from ${settings.maxClaims} on: raise --claims-max, or let old ones be forgotten with --claim-retention`,
       );
     }
+  }
+}
+
+/** Why claims cannot be stored now; `undefined` if they can. */
+export function whyNoClaims(driver: ConsensusDriver): string | undefined {
+  if (driver.claims !== true) return "the store behind this server cannot keep claims";
+  try {
+    const members = driver.notReading?.(FORMAT) ?? [];
+    if (members.length === 0) return undefined;
+    return `the first claim needs every member, and these cannot be reached, or run a release without claims: node ${members.join(", node ")}`;
+  } catch (error) {
+    return `the driver failed: ${messageOf(error)}`; // a host's own may throw
   }
 }
 

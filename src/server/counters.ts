@@ -14,6 +14,8 @@ export interface Counters {
   waitedForExtension: number;
   /** Extensions that returned after their leadership had ended, or did not raise the high water. */
   extensionsIgnored: number;
+  /** Sessions that this node closed to keep room for others. */
+  sessionsEvicted: number;
 }
 
 export function zeroCounters(): Counters {
@@ -27,5 +29,6 @@ export function zeroCounters(): Counters {
     extensions: 0,
     waitedForExtension: 0,
     extensionsIgnored: 0,
+    sessionsEvicted: 0,
   };
 }

@@ -291,7 +291,7 @@ export class Gate {
         clockLimit: this.#clockLimit,
         acceptClockJump: this.#acceptClockJump,
         hasServed: this.#servedEpoch === epoch,
-        isCurrent: () => this.#announced === announced,
+        signal: announced.ended.signal,
       });
       if (this.#announced !== announced) return;
       if (result.type === "taken-over") return this.#startServing(announced, result);

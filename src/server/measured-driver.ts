@@ -54,6 +54,7 @@ export function measuredDriver(
     view: () => driver.view(),
     notReading: driver.notReading?.bind(driver),
     claims: driver.claims,
+    hasRefusedClaim: driver.hasRefusedClaim?.bind(driver),
     disk: driver.disk?.bind(driver),
     storeStatus: driver.storeStatus?.bind(driver),
     close: () => driver.close(),

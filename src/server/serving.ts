@@ -196,6 +196,7 @@ export class Serving {
       gate: this.#gate,
       driver: this.#driver,
       timers: this.#timers,
+      claims: this.claims,
       windowAheadMs: this.#options.windowAheadMs,
     });
     const stopRaising = this.#limitRaiser.start();
@@ -204,6 +205,7 @@ export class Serving {
       driver: this.#driver,
       timers: this.#timers,
       claims: this.claims,
+      logger: this.#options.logger,
     });
     try {
       await this.#gate.run();

@@ -6,6 +6,7 @@ import type { ConsensusDriver, Submitted } from "../oracle/driver.ts";
 import type { OracleOutcome, TakeOverCommand } from "../oracle/rules/command.ts";
 import { LIMIT_NAMES } from "../oracle/rules/limits.ts";
 import { PHYSICAL_MS_MAX } from "../oracle/rules/timestamp.ts";
+import { whyNoClaims } from "./claims.ts";
 import type { ClockLimit } from "./clock-limit.ts";
 import { finalRefusal } from "./final-refusal.ts";
 import { clockOfTakeOver, LeaseClock } from "./leader-clocks.ts";
@@ -25,11 +26,14 @@ export interface TakeOverOptions {
    */
   readonly hasServed: boolean;
   /**
-   * Whether the leadership still lasts. Nothing is submitted after it: the same epoch may lead
-   * again, and would serve with what this attempt puts on record.
+   * Aborted when the leadership ends. Nothing is submitted after that: the same epoch may lead
+   * again, and would serve with what this attempt stores.
    */
-  readonly isCurrent: () => boolean;
+  readonly signal: AbortSignal;
 }
+
+/** How long the first leader of a cluster waits to hear from the remaining founders, ms. */
+const FOUNDERS_WAIT_MS = { every: 20, atMost: 2_000 };
 
 type Submit = ConsensusDriver["submit"];
 
@@ -54,27 +58,32 @@ export type TakeOverResult =
  * that arrives later is refused.
  */
 export async function takeOver(options: TakeOverOptions): Promise<TakeOverResult> {
-  const { epoch, serving, timers, clockLimit, acceptClockJump, hasServed, isCurrent } = options;
-  const { driver, failoverAdvanceMs, limits } = serving;
+  const { epoch, serving, timers, clockLimit, acceptClockJump, hasServed, signal } = options;
+  const { driver, failoverAdvanceMs, limits, claims } = serving;
   const maxClockJumpMs = acceptClockJump ? PHYSICAL_MS_MAX : serving.maxClockJumpMs;
   const submit: Submit = async (command) =>
-    isCurrent() ? driver.submit(command) : { type: "not-applied", reason: "not-leader" };
+    signal.aborted ? { type: "not-applied", reason: "not-leader" } : driver.submit(command);
   if (failpointsArmed()) await failpoint("server/before-take-over");
   const unread = await readRecord(driver, submit, epoch);
   if (unread !== undefined) return unread;
+  const enablesClaims = await mayEnableClaims(options);
   const recorded = driver.view();
   const asked = { wallMs: serving.clock(), monotonicMs: timers.now() };
   const latestMs = Math.max(recorded.highWater, recorded.clock);
   const refusal = clockLimit.refusal(asked.wallMs, latestMs, maxClockJumpMs);
   if (refusal !== undefined) return impossible(finalRefusal(refusal));
-  const submitted = await submitWithLimits(submit, {
+  const now = hasServed ? recorded.clock : clockOfTakeOver(recorded, asked.wallMs);
+  const submitting = submitWithLimits(submit, {
     type: "take-over",
     epoch,
-    now: hasServed ? recorded.clock : clockOfTakeOver(recorded, asked.wallMs),
+    now,
     failoverAdvanceMs,
     maxClockJumpMs,
     limits: recorded.limits ?? limits,
   });
+  // Submitted together with the take-over: after it, the next leader cannot tell that this is new.
+  if (enablesClaims) await submit({ type: "claim-settings", epoch, now, settings: claims });
+  const submitted = await submitting;
   if (failpointsArmed()) await failpoint("server/after-take-over");
   if (submitted.type !== "applied") return submitted;
   const { outcome } = submitted;
@@ -118,6 +127,22 @@ async function readRecord(
   // fenced, and changes nothing, but a driver that can tell has read its state.
   const submitted = await submit({ type: "expire", epoch, now: 0 });
   return submitted.type === "applied" || submitted.type === "fenced" ? undefined : submitted;
+}
+
+/**
+ * Whether to turn claims on with this take-over, so that an application's first `takeBlocks` with a
+ * claim succeeds. Only on a new state: an upgraded one must stay readable by the earlier release.
+ */
+async function mayEnableClaims({ serving, timers, signal }: TakeOverOptions): Promise<boolean> {
+  const { driver, claims } = serving;
+  const isShared = driver.claims === true && driver.hasRefusedClaim !== undefined;
+  if (!isShared || claims.maxSessions === 0 || driver.view().limits !== undefined) return false;
+  const { every, atMost } = FOUNDERS_WAIT_MS;
+  for (let waited = 0; whyNoClaims(driver) !== undefined; waited += every) {
+    if (waited >= atMost || signal.aborted) return false;
+    await timers.wait(every, signal);
+  }
+  return true;
 }
 
 /**

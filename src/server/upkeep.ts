@@ -1,5 +1,6 @@
 /** What a leader does between requests. */
 import type { ConsensusDriver, OracleView } from "../oracle/driver.ts";
+import type { Claims } from "./claims.ts";
 import type { Gate } from "./gate.ts";
 import type { Timers } from "./timers.ts";
 
@@ -15,6 +16,7 @@ export interface UpkeepOptions {
   readonly gate: Gate;
   readonly driver: ConsensusDriver;
   readonly timers: Timers;
+  readonly claims: Claims;
   readonly windowAheadMs: number;
 }
 
@@ -22,7 +24,8 @@ export interface UpkeepOptions {
  * Keeps the timestamp window ahead of the clock, so that the first request after a quiet hour need
  * not wait for an extension, and drops expired leases. Returns the function that stops it.
  */
-export function startUpkeep({ gate, driver, timers, windowAheadMs }: UpkeepOptions): () => void {
+export function startUpkeep(options: UpkeepOptions): () => void {
+  const { gate, driver, timers, claims, windowAheadMs } = options;
   const intervalMs = Math.max(1, Math.min(INTERVAL_MS_MAX, Math.floor(windowAheadMs / 4)));
   return timers.every(intervalMs, () => {
     const { leadership } = gate;
@@ -30,6 +33,7 @@ export function startUpkeep({ gate, driver, timers, windowAheadMs }: UpkeepOptio
     const now = gate.clockToRecord();
     if (now === undefined) return;
     leadership.window.extendAhead(now);
+    claims.enableIfRefused(leadership);
     const leaseNow = leadership.leaseClock.now();
     if (leadership.isExpiringLeases || !isExpiryDue(driver.view(), leaseNow)) return;
     leadership.isExpiringLeases = true;

@@ -539,6 +539,50 @@ export const ORACLE_MUTANTS: readonly Mutant[] = [
     tests: ["test/unit/client/timestamp-queue.test.ts"],
   },
   {
+    name: "sessions: none is evicted",
+    edits: [
+      {
+        file: "src/server/session-eviction.ts",
+        find: "return sessions > this.#sessionsKept || answers",
+        replace: "return sessions < 0 || answers",
+      },
+    ],
+    tests: ["test/sim/aborted-calls.property.test.ts"],
+  },
+  {
+    name: "sessions: a refused session is an error",
+    edits: [
+      {
+        file: "src/client/sessions.ts",
+        find: "if (result.isUncertain) throw errorOf(result, shown);",
+        replace: "if (result.isUncertain || result.isOfSession) throw errorOf(result, shown);",
+      },
+    ],
+    tests: ["test/sim/aborted-calls.property.test.ts"],
+  },
+  {
+    name: "sessions: a request that may have been granted is sent in a new session",
+    edits: [
+      {
+        file: "src/client/sessions.ts",
+        find: "      if (result.isUncertain) throw errorOf(result, shown);\n",
+        replace: "",
+      },
+    ],
+    tests: ["test/unit/client/sessions.test.ts"],
+  },
+  {
+    name: "sessions: an upgraded cluster turns claims on",
+    edits: [
+      {
+        file: "src/server/take-over.ts",
+        find: " || driver.view().limits !== undefined)",
+        replace: ")",
+      },
+    ],
+    tests: ["test/sim/first-claim.test.ts"],
+  },
+  {
     name: "client: a frontier of an earlier epoch is told, which may lie below the one before",
     edits: [
       {

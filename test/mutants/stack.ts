@@ -376,8 +376,8 @@ export const STACK_MUTANTS: readonly Mutant[] = [
     edits: [
       {
         file: "src/server/claims.ts",
-        find: "      if (members.length === 0) return undefined;\n",
-        replace: "      if (members.length >= 0) return undefined;\n",
+        find: "    if (members.length === 0) return undefined;\n",
+        replace: "    if (members.length >= 0) return undefined;\n",
       },
       {
         file: LOG_DRIVER,

@@ -79,6 +79,7 @@ export function logDriver(options: LogDriverOptions): ConsensusDriver {
 class LogDriver implements ConsensusDriver {
   readonly notReading: ConsensusDriver["notReading"];
   readonly claims: boolean;
+  readonly hasRefusedClaim = (): boolean => this.#machine.hasRefusedClaim;
   readonly #log: ReplicatedLog;
   readonly #machine: OracleMachine;
   readonly #endpointOf: (node: NodeId) => string | undefined;

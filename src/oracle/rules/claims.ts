@@ -11,7 +11,7 @@ import type {
   ClaimRequest,
   TidyCommand,
 } from "./claim-command.ts";
-import type { Claim, ClaimSettings } from "./claim-state.ts";
+import type { Claim, ClaimSettings, ClaimState } from "./claim-state.ts";
 import { CLAIM_BYTES_MAX, type OracleLimits } from "./limits.ts";
 import { grantGroup, grantValidGroup, validateGroup } from "./sequence.ts";
 import type { OracleDraft } from "./state.ts";
@@ -185,10 +185,8 @@ export function tidyClaims(draft: OracleDraft, command: TidyCommand): ClaimOutco
   for (const { key, name } of command.claims) {
     const claim = claims.claim(key, name);
     if (claim === undefined || !isOld(claim, { clock, retentionMs })) continue;
-    // Its caller says the same date again. The second bound is for one who says a later one, and
-    // holds while the clocks differ by less than half of the retention.
-    const dateMs = claim.sinceMs ?? claims.undatedUntilMs;
-    forgottenMs = Math.max(forgottenMs, dateMs, Math.floor(clock - retentionMs / 2));
+    const bounds = forgottenBounds(claim, { clock, retentionMs }, claims);
+    forgottenMs = Math.max(forgottenMs, bounds.byDate, bounds.byClock);
     draft.change({ type: "claim-dropped", key, name });
     dropped += 1;
   }
@@ -200,6 +198,19 @@ export function tidyClaims(draft: OracleDraft, command: TidyCommand): ClaimOutco
   });
   for (const id of unused) draft.change({ type: "session-dropped", id });
   return { type: "tidied", claims: dropped, sessions: unused.length };
+}
+
+/**
+ * The times to which dropping a claim raises `forgottenMs`. `byDate` covers a caller who retries
+ * with the same date. `byClock` covers one who gives a later date, as long as the clocks differ by
+ * less than half of the retention.
+ */
+export function forgottenBounds(
+  { sinceMs }: Claim,
+  { clock, retentionMs }: { readonly clock: number; readonly retentionMs: number },
+  { undatedUntilMs }: Pick<ClaimState, "undatedUntilMs">,
+): { readonly byDate: number; readonly byClock: number } {
+  return { byDate: sinceMs ?? undatedUntilMs, byClock: Math.floor(clock - retentionMs / 2) };
 }
 
 /** Whether a claim can be dropped. */

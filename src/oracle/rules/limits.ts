@@ -41,6 +41,12 @@ export const LIMIT_RANGES: Readonly<Record<keyof OracleLimits, WholeRange>> = {
   maxHolderBytes: { from: 1, through: 1_024 },
 };
 
+/**
+ * From this share of a limit on claims, sessions or their answers, servers warn. Above it, they
+ * evict sessions.
+ */
+export const NEARLY_FULL = 0.8;
+
 /** The order in which limits are written and compared. */
 export const LIMIT_NAMES: readonly (keyof OracleLimits)[] = [
   "maxKeys",

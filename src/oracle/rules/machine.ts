@@ -54,6 +54,7 @@ export interface DraftTransaction extends Omit<Transaction, "changes"> {
 export class OracleMachine implements StateMachine {
   #tables: OracleTables;
   #open: OracleDraft | undefined;
+  #hasRefusedClaim = false;
 
   constructor(tables: OracleTables = new OracleTables()) {
     this.#tables = tables;
@@ -62,6 +63,15 @@ export class OracleMachine implements StateMachine {
   /** The applied state. The same object until a snapshot is installed. */
   get state(): OracleTables {
     return this.#tables;
+  }
+
+  /**
+   * Whether a compound entry had a claim while claims were off. Only a hint for the leader: it is
+   * not part of the state, and no outcome depends on it.
+   * @internal
+   */
+  get hasRefusedClaim(): boolean {
+    return this.#hasRefusedClaim;
   }
 
   /** Begins a transaction. `at.epoch` is the epoch of the log entry, or of the store's fence. */
@@ -123,6 +133,8 @@ export class OracleMachine implements StateMachine {
             ? transaction.apply(command)
             : refused({ reason: "malformed", detail: fault });
         });
+        if (outcome.type === "claimed" && this.#tables.claims.settings === undefined)
+          this.#hasRefusedClaim = true;
         return { accepted: isGrantedNow(outcome), result: outcomeCodec.encode(outcome) };
       },
       commit: transaction.commit,

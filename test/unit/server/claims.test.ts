@@ -24,6 +24,14 @@ async function take({ serving }: ServingWorld, ...requests: readonly ClaimReques
   return value(await serving.claims.take(requests)).outcome.answers;
 }
 
+/** The wall clock and the timers advance together. */
+async function passMinutes(world: ServingWorld, minutes: number): Promise<void> {
+  for (let passed = 0; passed < minutes; passed++) {
+    world.clock.now += 60_000;
+    await world.pass(60_000);
+  }
+}
+
 test.each<readonly [string, ClaimRequest, string]>([
   ["a claim without text", claim(""), "invalid-claim"],
   ["no blocks", claim("x", { blocks: [] }), "empty-group"],
@@ -70,7 +78,7 @@ test("old claims with the longest keys are dropped in commands that a log takes"
   const blocks = [{ key: "k".repeat(1_024), count: 1 }];
   const names = Array.from({ length: 1_000 }, (_, index) => `${index}`.padEnd(256, "x"));
   await take(world, ...names.map((name) => claim(name, { blocks, sinceMs: START_MS })));
-  await world.pass(HOUR_MS + 60_000);
+  await passMinutes(world, 61);
   expect(world.driver.view().claims?.count).toBe(0);
   const sizes = world.commandsOf("claims-tidy").map((each) => commandCodec.encode(each).length);
   expect(Math.max(...sizes)).toBeLessThan(1_048_576);
@@ -86,7 +94,7 @@ test("a driver that drops no old claims is asked again a minute later, not at on
       : undefined;
   const asked = () => world.commandsOf("claims-tidy").length;
   for (let minute = 1; minute <= 62; minute++) {
-    await world.pass(60_000);
+    await passMinutes(world, 1);
     await until("it asks", () => asked() >= minute || undefined, 1);
     await settle();
     expect(asked()).toBe(minute);
@@ -107,4 +115,45 @@ test("the log warns once when 80 % of the claims are there", async () => {
   await take(world, claim("4"));
   await take(world, claim("5"));
   expect(events).toEqual(["claims-nearly-full"]);
+});
+
+const keptWarnings = ({ log }: ServingWorld) =>
+  log.filter(({ fields }) => fields["event"] === "claims-kept");
+
+test.each([
+  { aheadMinutes: 0, isDropped: true },
+  { aheadMinutes: 5, isDropped: true },
+  { aheadMinutes: 7, isDropped: false },
+  { aheadMinutes: 120, isDropped: false },
+])(
+  "after a start with the clock $aheadMinutes minutes ahead, recent claims are still taken",
+  async ({ aheadMinutes, isDropped }) => {
+    const world = await startServing({ claims: { retentionMs: HOUR_MS } });
+    world.clock.now -= aheadMinutes * 60_000;
+    await take(world, claim("old", { sinceMs: world.clock.now }));
+    await passMinutes(world, 65);
+    expect(world.driver.view().claims?.count).toBe(isDropped ? 0 : 1);
+    expect(keptWarnings(world)).toHaveLength(isDropped ? 0 : 1);
+    const sinceMs = world.clock.now - 0.4 * HOUR_MS;
+    expect(await take(world, claim("new", { sinceMs }))).toMatchObject([{ starts: [1n] }]);
+  },
+);
+
+test("undated claims are dropped half a retention after retention is turned on", async () => {
+  const before = await startServing();
+  await take(before, claim("undated"));
+  await passMinutes(before, 61);
+  before.serving.stop();
+  await before.ended;
+
+  const world = runServing({ on: before.driver, claims: { retentionMs: HOUR_MS } });
+  world.clock.now = before.clock.now;
+  await settle();
+  for (let minute = 1; minute <= 33; minute++) {
+    await passMinutes(world, 1);
+    const waiting = claim(`${minute}`, { sinceMs: world.clock.now - 29 * 60_000 });
+    expect(await take(world, waiting)).toMatchObject([{ type: "granted" }]);
+  }
+  expect(keptWarnings(world)).toHaveLength(1);
+  expect(world.driver.view().claims?.claim("a", "undated")).toBeUndefined();
 });

@@ -3234,7 +3234,8 @@ export const NodeServiceDefinition = {
     },
     /**
      * Begins a session, in which a client library can send requests again that have no claim of the application's. It ends
-     * two hours after its last request. UNIMPLEMENTED and RESOURCE_EXHAUSTED: there is none to be had, as before.
+     * two hours after its last request, or earlier if the leader needs room for others. UNIMPLEMENTED and
+     * RESOURCE_EXHAUSTED: no session is available.
      */
     openSession: {
       name: "OpenSession",

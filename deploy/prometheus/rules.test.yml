@@ -415,6 +415,10 @@ tests:
       - eval_time: 14m
         alertname: TsoracleSequencesNearLimit
       - eval_time: 14m
+        alertname: TsoracleClaimsNearLimit
+      - eval_time: 14m
+        alertname: TsoracleSessionsNearLimit
+      - eval_time: 14m
         alertname: TsoracleFileDescriptorsNearLimit
       - eval_time: 14m
         alertname: TsoracleEventLoopSlow
@@ -456,6 +460,110 @@ tests:
               description: >-
                 At the limit, requests for a new sequence fail; those in use go on. Raise --max-seq-keys on
                 every node, or find the caller that makes a new key for each request.
+  - name: TsoracleClaimsNearLimit
+    interval: 1m
+    input_series:
+      - series: 'tsoracle_claims{job="tsoracle",instance="a:9551"}'
+        values: "790+0x3 800+0x30"
+      - series: 'tsoracle_claims_limit{job="tsoracle",instance="a:9551"}'
+        values: "1000+0x40"
+    alert_rule_test:
+      - eval_time: 8m
+        alertname: TsoracleClaimsNearLimit
+      - eval_time: 10m
+        alertname: TsoracleClaimsNearLimit
+        exp_alerts:
+          - exp_labels:
+              severity: warning
+              job: tsoracle
+              instance: "a:9551"
+            exp_annotations:
+              summary: "a:9551 uses 80% of its claims"
+              description: >-
+                At the limit, every request with a new claim fails. Raise --claims-max on every node, or let old
+                claims expire with --claim-retention. If retention is on, look for claims-kept in the log.
+  - name: TsoracleSessionsNearLimit
+    interval: 1m
+    input_series:
+      - series: 'tsoracle_sessions_limit{job="tsoracle",instance="a:9551"}'
+        values: "100+0x40"
+      - series: 'tsoracle_session_answers_limit{job="tsoracle",instance="a:9551"}'
+        values: "1000+0x40"
+      - series: 'tsoracle_sessions{job="tsoracle",instance="a:9551"}'
+        values: "79+0x3 80+0x30"
+    alert_rule_test:
+      - eval_time: 18m
+        alertname: TsoracleSessionsNearLimit
+      - eval_time: 20m
+        alertname: TsoracleSessionsNearLimit
+        exp_alerts:
+          - exp_labels:
+              severity: warning
+              job: tsoracle
+              instance: "a:9551"
+            exp_annotations:
+              summary: "Sessions or their answers on a:9551 are at 80% of the limit"
+              description: >-
+                The leader closes the least recently used sessions. Calls are still served, but error.claim
+                expires sooner. Look for a client that aborts many calls, or raise --sessions-max.
+  - name: TsoracleSessionsNearLimit
+    interval: 1m
+    input_series:
+      - series: 'tsoracle_sessions_limit{job="tsoracle",instance="a:9551"}'
+        values: "100+0x40"
+      - series: 'tsoracle_session_answers_limit{job="tsoracle",instance="a:9551"}'
+        values: "1000+0x40"
+      - series: 'tsoracle_session_answers{job="tsoracle",instance="a:9551"}'
+        values: "799+0x3 800+0x30"
+    alert_rule_test:
+      - eval_time: 18m
+        alertname: TsoracleSessionsNearLimit
+      - eval_time: 20m
+        alertname: TsoracleSessionsNearLimit
+        exp_alerts:
+          - exp_labels:
+              severity: warning
+              job: tsoracle
+              instance: "a:9551"
+            exp_annotations:
+              summary: "Sessions or their answers on a:9551 are at 80% of the limit"
+              description: >-
+                The leader closes the least recently used sessions. Calls are still served, but error.claim
+                expires sooner. Look for a client that aborts many calls, or raise --sessions-max.
+  - name: TsoracleSessionsNearLimit
+    interval: 1m
+    input_series:
+      - series: 'tsoracle_sessions_limit{job="tsoracle",instance="a:9551"}'
+        values: "100+0x40"
+      - series: 'tsoracle_session_answers_limit{job="tsoracle",instance="a:9551"}'
+        values: "1000+0x40"
+      - series: 'tsoracle_sessions_evicted_total{job="tsoracle",instance="a:9551"}'
+        values: "0+0x3 1+1x30"
+    alert_rule_test:
+      - eval_time: 18m
+        alertname: TsoracleSessionsNearLimit
+      - eval_time: 20m
+        alertname: TsoracleSessionsNearLimit
+        exp_alerts:
+          - exp_labels:
+              severity: warning
+              job: tsoracle
+              instance: "a:9551"
+            exp_annotations:
+              summary: "Sessions or their answers on a:9551 are at 80% of the limit"
+              description: >-
+                The leader closes the least recently used sessions. Calls are still served, but error.claim
+                expires sooner. Look for a client that aborts many calls, or raise --sessions-max.
+  - name: sessions that expire after they were turned off
+    interval: 1m
+    input_series:
+      - series: 'tsoracle_sessions{job="tsoracle",instance="a:9551"}'
+        values: "5+0x30"
+      - series: 'tsoracle_sessions_limit{job="tsoracle",instance="a:9551"}'
+        values: "0+0x30"
+    alert_rule_test:
+      - eval_time: 20m
+        alertname: TsoracleSessionsNearLimit
   - name: TsoracleFileDescriptorsNearLimit
     interval: 1m
     input_series:
@@ -522,6 +630,10 @@ tests:
         alertname: TsoracleStoreNeedsCare
       - eval_time: 30m
         alertname: TsoracleSequencesNearLimit
+      - eval_time: 30m
+        alertname: TsoracleClaimsNearLimit
+      - eval_time: 30m
+        alertname: TsoracleSessionsNearLimit
       - eval_time: 30m
         alertname: TsoracleFileDescriptorsNearLimit
       - eval_time: 30m
@@ -754,6 +866,10 @@ tests:
       - eval_time: 1m
         alertname: TsoracleSequencesNearLimit
       - eval_time: 1m
+        alertname: TsoracleClaimsNearLimit
+      - eval_time: 1m
+        alertname: TsoracleSessionsNearLimit
+      - eval_time: 1m
         alertname: TsoracleFileDescriptorsNearLimit
       - eval_time: 1m
         alertname: TsoracleEventLoopSlow
@@ -792,6 +908,10 @@ tests:
       - eval_time: 3m
         alertname: TsoracleSequencesNearLimit
       - eval_time: 3m
+        alertname: TsoracleClaimsNearLimit
+      - eval_time: 3m
+        alertname: TsoracleSessionsNearLimit
+      - eval_time: 3m
         alertname: TsoracleFileDescriptorsNearLimit
       - eval_time: 3m
         alertname: TsoracleEventLoopSlow
@@ -830,6 +950,10 @@ tests:
       - eval_time: 10m
         alertname: TsoracleSequencesNearLimit
       - eval_time: 10m
+        alertname: TsoracleClaimsNearLimit
+      - eval_time: 10m
+        alertname: TsoracleSessionsNearLimit
+      - eval_time: 10m
         alertname: TsoracleFileDescriptorsNearLimit
       - eval_time: 10m
         alertname: TsoracleEventLoopSlow
@@ -868,6 +992,10 @@ tests:
       - eval_time: 16m
         alertname: TsoracleSequencesNearLimit
       - eval_time: 16m
+        alertname: TsoracleClaimsNearLimit
+      - eval_time: 16m
+        alertname: TsoracleSessionsNearLimit
+      - eval_time: 16m
         alertname: TsoracleFileDescriptorsNearLimit
       - eval_time: 16m
         alertname: TsoracleEventLoopSlow
@@ -906,6 +1034,10 @@ tests:
       - eval_time: 17m
         alertname: TsoracleSequencesNearLimit
       - eval_time: 17m
+        alertname: TsoracleClaimsNearLimit
+      - eval_time: 17m
+        alertname: TsoracleSessionsNearLimit
+      - eval_time: 17m
         alertname: TsoracleFileDescriptorsNearLimit
       - eval_time: 17m
         alertname: TsoracleEventLoopSlow
@@ -944,6 +1076,10 @@ tests:
       - eval_time: 21m
         alertname: TsoracleSequencesNearLimit
       - eval_time: 21m
+        alertname: TsoracleClaimsNearLimit
+      - eval_time: 21m
+        alertname: TsoracleSessionsNearLimit
+      - eval_time: 21m
         alertname: TsoracleFileDescriptorsNearLimit
       - eval_time: 21m
         alertname: TsoracleEventLoopSlow
@@ -982,6 +1118,10 @@ tests:
       - eval_time: 22m
         alertname: TsoracleSequencesNearLimit
       - eval_time: 22m
+        alertname: TsoracleClaimsNearLimit
+      - eval_time: 22m
+        alertname: TsoracleSessionsNearLimit
+      - eval_time: 22m
         alertname: TsoracleFileDescriptorsNearLimit
       - eval_time: 22m
         alertname: TsoracleEventLoopSlow
@@ -1020,6 +1160,10 @@ tests:
       - eval_time: 26m
         alertname: TsoracleSequencesNearLimit
       - eval_time: 26m
+        alertname: TsoracleClaimsNearLimit
+      - eval_time: 26m
+        alertname: TsoracleSessionsNearLimit
+      - eval_time: 26m
         alertname: TsoracleFileDescriptorsNearLimit
       - eval_time: 26m
         alertname: TsoracleEventLoopSlow
@@ -1058,6 +1202,10 @@ tests:
       - eval_time: 27m
         alertname: TsoracleSequencesNearLimit
       - eval_time: 27m
+        alertname: TsoracleClaimsNearLimit
+      - eval_time: 27m
+        alertname: TsoracleSessionsNearLimit
+      - eval_time: 27m
         alertname: TsoracleFileDescriptorsNearLimit
       - eval_time: 27m
         alertname: TsoracleEventLoopSlow
@@ -1096,6 +1244,10 @@ tests:
       - eval_time: 30m
         alertname: TsoracleSequencesNearLimit
       - eval_time: 30m
+        alertname: TsoracleClaimsNearLimit
+      - eval_time: 30m
+        alertname: TsoracleSessionsNearLimit
+      - eval_time: 30m
         alertname: TsoracleFileDescriptorsNearLimit
       - eval_time: 30m
         alertname: TsoracleEventLoopSlow
@@ -1133,6 +1285,10 @@ tests:
         alertname: TsoracleStoreNeedsCare
       - eval_time: 40m
         alertname: TsoracleSequencesNearLimit
+      - eval_time: 40m
+        alertname: TsoracleClaimsNearLimit
+      - eval_time: 40m
+        alertname: TsoracleSessionsNearLimit
       - eval_time: 40m
         alertname: TsoracleFileDescriptorsNearLimit
       - eval_time: 40m

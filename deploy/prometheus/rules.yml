@@ -164,6 +164,28 @@ groups:
           description: >-
             At the limit, requests for a new sequence fail; those in use go on. Raise --max-seq-keys on
             every node, or find the caller that makes a new key for each request.
+      - alert: TsoracleClaimsNearLimit
+        expr: "tsoracle_claims / tsoracle_claims_limit >= 0.8"
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }} uses {{ $value | humanizePercentage }} of its claims"
+          description: >-
+            At the limit, every request with a new claim fails. Raise --claims-max on every node, or let old
+            claims expire with --claim-retention. If retention is on, look for claims-kept in the log.
+      - alert: TsoracleSessionsNearLimit
+        expr: >-
+          tsoracle_sessions / (tsoracle_sessions_limit > 0) >= 0.8 or tsoracle_session_answers /
+          tsoracle_session_answers_limit >= 0.8 or rate(tsoracle_sessions_evicted_total[10m]) > 0
+        for: 15m
+        labels:
+          severity: warning
+        annotations:
+          summary: "Sessions or their answers on {{ $labels.instance }} are at 80% of the limit"
+          description: >-
+            The leader closes the least recently used sessions. Calls are still served, but error.claim
+            expires sooner. Look for a client that aborts many calls, or raise --sessions-max.
       - alert: TsoracleFileDescriptorsNearLimit
         expr: "process_open_fds / process_max_fds > 0.8 and on (job, instance) tsoracle_build_info"
         for: 10m

@@ -191,6 +191,37 @@ export const ALERT_CASES: readonly AlertCase[] = [
     { quietAt: "18m", at: "20m", value: "95%" },
   ),
   fires(
+    "TsoracleClaimsNearLimit",
+    {
+      [`tsoracle_claims{${A}}`]: "790+0x3 800+0x30",
+      [`tsoracle_claims_limit{${A}}`]: "1000+0x40",
+    },
+    { quietAt: "8m", at: "10m", value: "80%" },
+  ),
+  ...[
+    { [`tsoracle_sessions{${A}}`]: "79+0x3 80+0x30" },
+    { [`tsoracle_session_answers{${A}}`]: "799+0x3 800+0x30" },
+    { [`tsoracle_sessions_evicted_total{${A}}`]: "0+0x3 1+1x30" },
+  ].map((series) =>
+    fires(
+      "TsoracleSessionsNearLimit",
+      {
+        [`tsoracle_sessions_limit{${A}}`]: "100+0x40",
+        [`tsoracle_session_answers_limit{${A}}`]: "1000+0x40",
+        ...series,
+      },
+      { quietAt: "18m", at: "20m" },
+    ),
+  ),
+  {
+    title: "sessions that expire after they were turned off",
+    series: {
+      [`tsoracle_sessions{${A}}`]: "5+0x30",
+      [`tsoracle_sessions_limit{${A}}`]: "0+0x30",
+    },
+    quiet: { at: ["20m"], alerts: ["TsoracleSessionsNearLimit"] },
+  },
+  fires(
     "TsoracleFileDescriptorsNearLimit",
     {
       [`process_open_fds{${A}}`]: "100+0x3 900+0x30",

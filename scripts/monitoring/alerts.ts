@@ -191,6 +191,30 @@ export const ALERTS: readonly Alert[] = [
       "every node, or find the caller that makes a new key for each request.",
   },
   {
+    name: "TsoracleClaimsNearLimit",
+    severity: "warning",
+    for: "5m",
+    query: "tsoracle_claims / tsoracle_claims_limit >= 0.8",
+    summary: "{{ $labels.instance }} uses {{ $value | humanizePercentage }} of its claims",
+    description:
+      "At the limit, every request with a new claim fails. Raise --claims-max on every node, or let " +
+      "old claims expire with --claim-retention. If retention is on, look for claims-kept in the log.",
+  },
+  {
+    name: "TsoracleSessionsNearLimit",
+    severity: "warning",
+    for: "15m",
+    // Eviction holds both tables at or just below 80 %, so the gauges alone may never reach it.
+    query:
+      "tsoracle_sessions / (tsoracle_sessions_limit > 0) >= 0.8" +
+      " or tsoracle_session_answers / tsoracle_session_answers_limit >= 0.8" +
+      " or rate(tsoracle_sessions_evicted_total[10m]) > 0",
+    summary: "Sessions or their answers on {{ $labels.instance }} are at 80% of the limit",
+    description:
+      "The leader closes the least recently used sessions. Calls are still served, but error.claim " +
+      "expires sooner. Look for a client that aborts many calls, or raise --sessions-max.",
+  },
+  {
     name: "TsoracleFileDescriptorsNearLimit",
     severity: "warning",
     for: "10m",

@@ -58,6 +58,7 @@ interface Sample extends Rates {
   readonly atMs: number;
   readonly connectionsRefused: number;
   readonly logLinesDropped: number;
+  readonly sessionsEvicted: number;
   readonly lateMs: number;
   readonly flushes: readonly number[];
   readonly commits: readonly number[];
@@ -81,6 +82,7 @@ export class History {
       calls: counters.requests,
       connectionsRefused,
       logLinesDropped: process.logLinesDropped,
+      sessionsEvicted: counters.sessionsEvicted,
       lateMs: 1_000 * process.eventLoopDelay.max,
       flushes: [...(disk?.flushes.counts ?? [])],
       commits: [...commits.counts],
@@ -173,7 +175,7 @@ export class History {
   }
 
   /** By how much a counter has grown in the last hour. */
-  lost(what: "connectionsRefused" | "logLinesDropped"): number {
+  lost(what: "connectionsRefused" | "logLinesDropped" | "sessionsEvicted"): number {
     return (this.#minute.at(-1)?.[what] ?? 0) - (this.#hour[0]?.[what] ?? 0);
   }
 }

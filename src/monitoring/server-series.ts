@@ -94,6 +94,48 @@ export const SERVER_SERIES: readonly Series[] = [
     read: ({ server }) => server.leases,
   },
   {
+    name: "tsoracle_claims",
+    type: "gauge",
+    help: "Stored claims.",
+    read: ({ server }) => server.claims?.claims ?? 0,
+  },
+  {
+    name: "tsoracle_claims_limit",
+    type: "gauge",
+    help: "Maximum number of claims; absent before the first claim or session.",
+    read: ({ server }) => server.claims?.maxClaims,
+  },
+  {
+    name: "tsoracle_sessions",
+    type: "gauge",
+    help: "Open client sessions.",
+    read: ({ server }) => server.claims?.sessions ?? 0,
+  },
+  {
+    name: "tsoracle_sessions_limit",
+    type: "gauge",
+    help: "Maximum number of sessions; absent before the first claim or session.",
+    read: ({ server }) => server.claims?.maxSessions,
+  },
+  {
+    name: "tsoracle_session_answers",
+    type: "gauge",
+    help: "Answers that sessions keep so that requests can be retried.",
+    read: ({ server }) => server.claims?.answers ?? 0,
+  },
+  {
+    name: "tsoracle_session_answers_limit",
+    type: "gauge",
+    help: "Maximum number of such answers; absent before the first claim or session.",
+    read: ({ server }) => server.claims?.maxAnswers,
+  },
+  {
+    name: "tsoracle_sessions_evicted_total",
+    type: "counter",
+    help: "Sessions that this node closed because sessions or answers exceeded 80 % of their limit.",
+    read: ({ server }) => server.counters.sessionsEvicted,
+  },
+  {
     name: "tsoracle_commit_duration_seconds",
     type: "histogram",
     help: "Time from the proposal of a command until it is durable and applied here, in seconds.",

@@ -99,6 +99,7 @@ export function statusOf({ server, process, history, nowMs }: StatusParts): Stat
     lateMs: history.lateMs,
     connectionsRefused: history.lost("connectionsRefused"),
     logLinesDropped: history.lost("logLinesDropped"),
+    sessionsEvicted: history.lost("sessionsEvicted"),
   });
   const trouble = whyDown(server);
   const isFine = warnings.every(({ severity }) => severity === "note");

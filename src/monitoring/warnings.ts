@@ -2,6 +2,7 @@
  * What is wrong with a node, or will be soon, and what to do about it. Each text is one sentence
  * without its full stop, or a few.
  */
+import { NEARLY_FULL } from "../oracle/rules/limits.ts";
 import type { ServerReadings } from "../server/readings.ts";
 import type { Latency } from "./history.ts";
 import { knownLeader } from "./leader.ts";
@@ -38,6 +39,7 @@ export interface Signs {
   /** In the last hour. */
   readonly connectionsRefused: number;
   readonly logLinesDropped: number;
+  readonly sessionsEvicted: number;
 }
 
 /** As the alert. */
@@ -66,6 +68,7 @@ export function warningsOf(signs: Signs): readonly Warning[] {
     ...aboutDisk(signs),
     ...aboutPeers(signs),
     ...aboutState(signs),
+    ...aboutClaims(signs),
     ...aboutProcess(signs),
     ...aboutFaults(signs),
   ];
@@ -229,6 +232,29 @@ function aboutState({ server, nowMs }: Signs): readonly Warning[] {
       warning(
         `timestamps are ${count(aheadMs / 3_600_000)} hours ahead of this machine's clock`,
         "They stay unique and keep rising. A new leader begins above the longest lease; if none is that long, the clock of a node is wrong, or was.",
+      ),
+    );
+  return found;
+}
+
+function aboutClaims({ server, sessionsEvicted }: Signs): readonly Warning[] {
+  if (server.claims === undefined) return [];
+  const { claims, maxClaims, sessions, maxSessions, answers, maxAnswers } = server.claims;
+  const found: Warning[] = [];
+  if (claims >= NEARLY_FULL * maxClaims)
+    found.push({
+      severity: claims >= maxClaims ? "urgent" : "warning",
+      problem: `${count(claims)} of at most ${count(maxClaims)} claims exist, and new ones are refused at the limit`,
+      advice: "Raise --claims-max, or let old claims expire with --claim-retention.",
+    });
+  const areCrowded =
+    (maxSessions > 0 && sessions >= NEARLY_FULL * maxSessions) ||
+    answers >= NEARLY_FULL * maxAnswers;
+  if (areCrowded || sessionsEvicted > 0)
+    found.push(
+      warning(
+        `${count(sessions)} of at most ${count(maxSessions)} sessions hold ${count(answers)} of at most ${count(maxAnswers)} answers, and ${count(sessionsEvicted)} were evicted in the last hour`,
+        "Calls are still served, but error.claim expires sooner. Look for a client that aborts many calls, or raise --sessions-max.",
       ),
     );
   return found;

@@ -2,6 +2,7 @@
 import type { Epoch } from "../base/epoch.ts";
 import type { DiskReadings, Histogram, RecentValues } from "../base/measures.ts";
 import type { Listener } from "../grpc/listener.ts";
+import { ANSWERS_MAX } from "../oracle/rules/claims.ts";
 import type { StoreStatus } from "../oracle/store-status.ts";
 import type { Counters } from "./counters.ts";
 import type { LogStatus } from "./log-status.ts";
@@ -34,6 +35,8 @@ export interface ServerReadings {
   readonly sequences: number;
   readonly maxSequences: number | undefined;
   readonly leases: number;
+  /** Absent until the first claim or session has been stored. */
+  readonly claims?: ClaimReadings | undefined;
   /** In seconds: a command from its submission until it is durable and applied here. */
   readonly commits: Histogram;
   /** In seconds: proving that this node still leads, before an answer from memory. */
@@ -56,6 +59,16 @@ export interface ServerReadings {
   readonly lastFault: string | undefined;
   /** Limits that were given but are not in force yet, with the reason. */
   readonly waitingLimits: string | undefined;
+}
+
+/** How full the tables of claims, sessions and the sessions' answers are. */
+export interface ClaimReadings {
+  readonly claims: number;
+  readonly maxClaims: number;
+  readonly sessions: number;
+  readonly maxSessions: number;
+  readonly answers: number;
+  readonly maxAnswers: number;
 }
 
 /** Well-formed requests, whatever this node answered, and the numbers that they were granted. */
@@ -116,6 +129,14 @@ export function readingsOf({
     sequences: view.sequenceCount,
     maxSequences: view.limits?.maxKeys,
     leases: view.leaseCount,
+    claims: view.claims?.settings && {
+      claims: view.claims.count,
+      maxClaims: view.claims.settings.maxClaims,
+      sessions: view.claims.sessionCount,
+      maxSessions: view.claims.settings.maxSessions,
+      answers: view.claims.answerCount,
+      maxAnswers: ANSWERS_MAX,
+    },
     commits: measures.commits,
     confirmations: measures.confirmations,
     leadershipChanges: measures.leadershipChanges,

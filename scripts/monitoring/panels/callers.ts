@@ -79,6 +79,20 @@ export const load: Row = {
         { query: "max(tsoracle_leases)", legend: "leases" },
       ],
     },
+    {
+      title: "Claims and sessions",
+      description:
+        "Share of each limit in use. At 100 % new claims are refused. Above 80 % of the sessions or " +
+        "their answers, the leader closes the least recently used sessions.",
+      type: "lines",
+      unit: "percentunit",
+      width: 24,
+      queries: ["claims", "sessions", "session_answers"].map((name) => ({
+        query: `max(tsoracle_${name} / (tsoracle_${name}_limit > 0))`,
+        legend: name.replace("_", " "),
+        emptyWhen: "no claim or session was used yet",
+      })),
+    },
   ],
 };
 

@@ -21,14 +21,24 @@ function warnings(signs: Partial<Signs> = {}): readonly Warning[] {
     lateMs: 10,
     connectionsRefused: 0,
     logLinesDropped: 0,
+    sessionsEvicted: 0,
     ...signs,
   });
 }
 
+const CLAIMS = {
+  claims: 79,
+  maxClaims: 100,
+  sessions: 7,
+  maxSessions: 10,
+  answers: 799,
+  maxAnswers: 1_000,
+};
 const disk = { flushes: new Histogram(DURATION_BOUNDS_S), writingForMs: 0, freeBytes: 2 ** 40 };
 
 test("nothing is said of a healthy leader, follower or single server", () => {
   expect(warnings()).toEqual([]);
+  expect(warnings({ server: serverReadings({ claims: CLAIMS }) })).toEqual([]);
   expect(warnings({ server: followerReadings() })).toEqual([]);
   expect(warnings({ server: serverReadings({ disk }) })).toEqual([]);
 });
@@ -149,6 +159,31 @@ describe("each trouble is named with its numbers, and with what to do", () => {
       "900 of at most 1,024 file descriptors are in use",
       { process: processReadings({ openDescriptors: 900 }) },
     ],
+    ...(
+      [
+        ["warning", 80],
+        ["urgent", 100],
+      ] as const
+    ).map(
+      ([severity, claims]) =>
+        [
+          severity,
+          `${claims} of at most 100 claims exist, and new ones are refused at the limit`,
+          { server: serverReadings({ claims: { ...CLAIMS, claims } }) },
+        ] as const,
+    ),
+    ...[
+      [8, 0, 0],
+      [0, 800, 0],
+      [7, 790, 3],
+    ].map(
+      ([sessions = 0, answers = 0, sessionsEvicted = 0]) =>
+        [
+          "warning",
+          `${sessions} of at most 10 sessions hold ${answers} of at most 1,000 answers, and ${sessionsEvicted} were evicted in the last hour`,
+          { server: serverReadings({ claims: { ...CLAIMS, sessions, answers } }), sessionsEvicted },
+        ] as const,
+    ),
     ["warning", "2,000 lines of the log were dropped in the last hour", { logLinesDropped: 2_000 }],
     [
       "warning",

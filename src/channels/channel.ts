@@ -2,6 +2,7 @@
  * The log of one tenant, on a log that several tenants share. A tenant sees only its own results.
  * Each has limits of its own, so it waits at most for what the other tenants may have in flight.
  */
+
 import { Aborts } from "../base/aborts.ts";
 import { isBytes, kindOf } from "../base/bytes.ts";
 import type { Epoch } from "../base/epoch.ts";
@@ -16,6 +17,7 @@ import {
   type Part,
 } from "../envelope/frame.ts";
 import type { Leadership, NotAppliedReason, ProposalOutcome, ReplicatedLog } from "../log.ts";
+import { warnOfUnknownOptions } from "../unknown-options.ts";
 
 export interface ChannelOptions {
   /** Bytes of one command, or of all parts of a compound entry. @defaultValue 1 MiB */
@@ -102,6 +104,14 @@ export function channel(log: ReplicatedLog, name: string, options: ChannelOption
     "a ReplicatedLog: await PaxosNode.start({ ... })",
   );
   checkChannelName(name);
+  warnOfUnknownOptions("channel", options, {
+    maxCommandBytes: true,
+    windowEntries: true,
+    windowBytes: true,
+    maxWaiting: true,
+    maxWaitingBytes: true,
+    maxReads: true,
+  });
   return new LogChannel(log, name, {
     maxCommandBytes: integerOption("maxCommandBytes", options.maxCommandBytes ?? MIB, {
       from: 1,
@@ -189,8 +199,10 @@ class LogChannel implements Channel {
   async proposeTogether(
     earlier: readonly Part[],
     command: Uint8Array,
-    { epoch, signal }: ProposeOptions = {},
+    options: ProposeOptions = {},
   ): Promise<CompoundOutcome> {
+    warnOfUnknownOptions("propose", options, { epoch: true, signal: true });
+    const { epoch, signal } = options;
     const parts = [...earlier, { channel: this.#name, command }];
     if (parts.length > PARTS_MAX)
       throw new OracleError(
@@ -221,7 +233,9 @@ class LogChannel implements Channel {
     );
   }
 
-  async barrier({ signal }: { readonly signal?: AbortSignal | undefined } = {}): Promise<void> {
+  async barrier(options: { readonly signal?: AbortSignal | undefined } = {}): Promise<void> {
+    warnOfUnknownOptions("barrier", options, { signal: true });
+    const { signal } = options;
     signal?.throwIfAborted();
     if (this.#reads >= this.#options.maxReads) {
       throw new OracleError(

@@ -15,6 +15,6 @@ export type {
 export type { ClientOptions, ClientTls } from "./options.ts";
 export { type AcquireLeaseOptions, OracleClient } from "./oracle-client.ts";
 export type { Bound, LeaseGrant, SequenceBlock, TimestampRange } from "./results.ts";
-export type { SequenceOptions } from "./sequences.ts";
+export type { SequenceOptions } from "./sequence-options.ts";
 export * as Timestamps from "./timestamps.ts";
 export type { HeldLease, WithLeaseOptions } from "./with-lease.ts";

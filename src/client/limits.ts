@@ -1,4 +1,5 @@
 import { integerArgument } from "../base/options.ts";
+import type { OptionNames } from "../unknown-options.ts";
 import { HOUR_MS } from "./options.ts";
 
 /** Options of every call. */
@@ -11,6 +12,8 @@ export interface CallOptions {
   /** Ends the call when it is aborted, with the signal's reason. */
   readonly signal?: AbortSignal | undefined;
 }
+
+export const CALL_OPTIONS: OptionNames<CallOptions> = { deadlineMs: true, signal: true };
 
 export interface CallLimits {
   readonly deadlineMs: number;

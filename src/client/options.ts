@@ -1,6 +1,7 @@
 import { type Logger, silentLogger } from "../base/logger.ts";
 import { integerOption } from "../base/options.ts";
 import { type Endpoint, resolveEndpoints } from "../net/endpoint.ts";
+import { warnOfUnknownOptions } from "../unknown-options.ts";
 import { type ClientMetrics, guardedLogger, guardedMetrics } from "./metrics.ts";
 
 export interface ClientTls {
@@ -95,7 +96,23 @@ export function resolveClientOptions(
   endpoints: readonly string[] | string,
   options: ClientOptions,
 ): ResolvedOptions {
-  const texts = typeof endpoints === "string" ? [endpoints] : endpoints;
+  warnOfUnknownOptions("OracleClient.connect", options, {
+    deadlineMs: true,
+    attemptTimeoutMs: true,
+    backoffBaseMs: true,
+    backoffMaxMs: true,
+    leaderTtlMs: true,
+    queueMax: true,
+    callsMax: true,
+    keepaliveMs: true,
+    tls: true,
+    metrics: true,
+    logger: true,
+  });
+  if (typeof options.tls === "object")
+    warnOfUnknownOptions("tls", options.tls, { ca: true, cert: true, key: true, serverName: true });
+  const texts =
+    typeof endpoints === "string" ? endpoints.split(",").map((each) => each.trim()) : endpoints;
   const resolved = resolveEndpoints(texts, options.tls !== undefined && options.tls !== false);
   const backoffBaseMs = integerOption("backoffBaseMs", options.backoffBaseMs ?? 50, {
     from: 1,

@@ -4,16 +4,18 @@ import { OracleError } from "../base/errors.ts";
 import { integerArgument } from "../base/options.ts";
 import { Watched } from "../base/watched.ts";
 import { GRANT_COUNT_MAX, PHYSICAL_MS_MAX, type Timestamp } from "../oracle/rules/timestamp.ts";
+import { warnOfUnknownOptions } from "../unknown-options.ts";
 import { readBound, readLease } from "./answers.ts";
 import { holderBytes, u64Argument } from "./arguments.ts";
 import { Calls } from "./calls.ts";
 import { GrpcTransport } from "./grpc-transport.ts";
 import type { Leader } from "./leader-cache.ts";
-import { type CallLimits, type CallOptions, callLimits } from "./limits.ts";
+import { CALL_OPTIONS, type CallLimits, type CallOptions, callLimits } from "./limits.ts";
 import { type ClientOptions, type ResolvedOptions, resolveClientOptions } from "./options.ts";
 import type { Bound, LeaseGrant, SequenceBlock, TimestampRange } from "./results.ts";
 import { type ClientWorld, createRetryContext, type RetryContext } from "./retry.ts";
-import { type SequenceOptions, Sequences } from "./sequences.ts";
+import type { SequenceOptions } from "./sequence-options.ts";
+import { Sequences } from "./sequences.ts";
 import { Sessions } from "./sessions.ts";
 import { captureSettlers, latestReject, latestResolve } from "./settlers.ts";
 import { realTimers } from "./timers.ts";
@@ -76,8 +78,9 @@ export class OracleClient implements AsyncDisposable {
   }
 
   /**
-   * Creates a client of the nodes at `endpoints`: `host:port`, one or more of the same cluster.
-   * Returns at once. The first calls connect, and connections are kept.
+   * Creates a client of the nodes at `endpoints`: `host:port`, one or more of the same cluster, as a
+   * list or separated by commas. Returns at once. The first calls connect, and connections
+   * are kept.
    *
    * @throws OracleError TSO_INVALID_OPTION, naming the option or the endpoint.
    */
@@ -135,7 +138,7 @@ export class OracleClient implements AsyncDisposable {
     const promise = new Promise<Timestamp>(captureSettlers);
     const [resolve, reject] = [latestResolve, latestReject];
     try {
-      this.#timestamps.add(1, callLimits(options, this.#defaults), resolve, reject);
+      this.#timestamps.add(1, this.#limitsOf("getTs", options), resolve, reject);
     } catch (error) {
       reject(error); // an invalid option, or a signal that is aborted already
     }
@@ -161,7 +164,7 @@ export class OracleClient implements AsyncDisposable {
       integerArgument("count", count, { from: 1, through: GRANT_COUNT_MAX });
       this.#timestamps.add(
         count,
-        callLimits(options, this.#defaults),
+        this.#limitsOf("getTsRange", options),
         (first, epoch) => resolve({ first, count, epoch }),
         reject,
       );
@@ -180,9 +183,9 @@ export class OracleClient implements AsyncDisposable {
    * @throws OracleError TSO_OUTCOME_UNKNOWN where the values may be used up, now or later; calling
    * again takes the next values, and with the error's `claim` those of this call. A call that was
    * aborted after its request was sent also rejects with this code, and `cause` is the signal's
-   * reason. With any other code no value was taken:
-   * TSO_NO_LEADER, TSO_DEADLINE, TSO_LIMIT_REACHED, TSO_INVALID_ARGUMENT, TSO_OVERLOADED,
-   * TSO_SERVER_ERROR, TSO_CLOSED.
+   * reason. The error has no `claim` if the request had no session. With any other code no value
+   * was taken: TSO_NO_LEADER, TSO_DEADLINE, TSO_LIMIT_REACHED, TSO_INVALID_ARGUMENT,
+   * TSO_OVERLOADED, TSO_SERVER_ERROR, TSO_CLOSED.
    * @throws OracleError TSO_CLAIM_DIFFERS where the claim has other values of this sequence;
    * TSO_CLAIM_FORGOTTEN where it is so old that the servers may have forgotten it.
    */
@@ -216,6 +219,11 @@ export class OracleClient implements AsyncDisposable {
     options: AcquireLeaseOptions = {},
   ): Promise<LeaseGrant> {
     const bytes = holderBytes(holder);
+    warnOfUnknownOptions("acquireLease", options, {
+      ...CALL_OPTIONS,
+      ttlMs: true,
+      holderEpoch: true,
+    });
     const ttlMs = BigInt(
       integerArgument("ttlMs", options.ttlMs ?? 10_000, { from: 1, through: PHYSICAL_MS_MAX }),
     );
@@ -238,7 +246,7 @@ export class OracleClient implements AsyncDisposable {
     return this.#calls.ask(
       "renewLease",
       { leaseId },
-      callLimits(options, this.#defaults),
+      this.#limitsOf("renewLease", options),
       (answer) => readLease(leaseId, answer),
     );
   }
@@ -252,7 +260,7 @@ export class OracleClient implements AsyncDisposable {
     return this.#calls.ask(
       "releaseLease",
       { leaseId },
-      callLimits(options, this.#defaults),
+      this.#limitsOf("releaseLease", options),
       () => ({ type: "value", value: undefined, epoch: undefined }),
     );
   }
@@ -267,7 +275,7 @@ export class OracleClient implements AsyncDisposable {
     return this.#calls.ask(
       "getSafeFrontier",
       {},
-      callLimits(options, this.#defaults),
+      this.#limitsOf("getSafeFrontier", options),
       ({ frontierPhysicalMs, epochHi, epochLo }) => readBound(frontierPhysicalMs, epochHi, epochLo),
     );
   }
@@ -281,7 +289,7 @@ export class OracleClient implements AsyncDisposable {
     return this.#calls.ask(
       "getCurrentMaxSafe",
       {},
-      callLimits(options, this.#defaults),
+      this.#limitsOf("getCurrentMaxSafe", options),
       ({ maxSafePhysicalMs, epochHi, epochLo }) => readBound(maxSafePhysicalMs, epochHi, epochLo),
     );
   }
@@ -323,5 +331,10 @@ export class OracleClient implements AsyncDisposable {
 
   async [Symbol.asyncDispose](): Promise<void> {
     await this.close();
+  }
+
+  #limitsOf(method: string, options: CallOptions | undefined): CallLimits {
+    warnOfUnknownOptions(method, options, CALL_OPTIONS);
+    return callLimits(options, this.#defaults);
   }
 }

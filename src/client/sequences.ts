@@ -3,24 +3,20 @@ import { OracleError } from "../base/errors.ts";
 import { readBatch, readBlock } from "./answers.ts";
 import { type BlockRequest, checkBatch, checkBlock, shownBatch, shownBlock } from "./arguments.ts";
 import type { Calls } from "./calls.ts";
-import {
-  ClaimedBlocks,
-  type ClaimOptions,
-  checkClaim,
-  resolveWith,
-  type Settle,
-} from "./claimed-blocks.ts";
-import { type CallLimits, type CallOptions, callLimits } from "./limits.ts";
+import { ClaimedBlocks, checkClaim, resolveWith, type Settle } from "./claimed-blocks.ts";
+import { type CallLimits, callLimits } from "./limits.ts";
 import { readLostRequest } from "./lost-request.ts";
 import type { SequenceBlock } from "./results.ts";
 import type { RetryContext } from "./retry.ts";
+import {
+  checkBatchFields,
+  checkSequenceOptions,
+  type SequenceOptions,
+} from "./sequence-options.ts";
 import type { Sessions } from "./sessions.ts";
 import { captureSettlers, latestReject, latestResolve } from "./settlers.ts";
 import { SharedBlocks } from "./shared-blocks.ts";
 import type { ClientTimers } from "./timers.ts";
-
-/** Options of `getSeq` and `getSeqBatch`. */
-export interface SequenceOptions extends CallOptions, ClaimOptions {}
 
 export interface SequencesParts {
   readonly context: RetryContext;
@@ -62,6 +58,7 @@ export class Sequences {
     const promise = new Promise<SequenceBlock>(captureSettlers);
     const settle = { wants: "block", resolve: latestResolve, reject: latestReject } as const;
     try {
+      checkSequenceOptions("getSeq", options);
       this.#claim(this.#checkedBlocks(key, count), options, settle);
     } catch (error) {
       settle.reject(error);
@@ -83,8 +80,9 @@ export class Sequences {
   async #nextBlock(
     key: string,
     count: number,
-    options: CallOptions | undefined,
+    options: SequenceOptions | undefined,
   ): Promise<SequenceBlock> {
+    checkSequenceOptions("getSeq", options);
     checkBlock({ key, count });
     const limits = callLimits(options, this.#defaults);
     // counts the callers here, because one request can serve several
@@ -100,6 +98,8 @@ export class Sequences {
     options?: SequenceOptions,
   ): Promise<SequenceBlock[]> {
     checkBatch(requests);
+    checkSequenceOptions("getSeqBatch", options);
+    checkBatchFields(requests, options?.claim);
     const entries = requests.map(({ key, count }) => ({ key, count }));
     if (hasClaim(options))
       return new Promise((resolve, reject) =>

@@ -8,7 +8,8 @@ import { messageOf, OracleError } from "../base/errors.ts";
 import type { Logger } from "../base/logger.ts";
 import { integerArgument } from "../base/options.ts";
 import type { Timestamp } from "../oracle/rules/timestamp.ts";
-import type { CallOptions } from "./limits.ts";
+import { warnOfUnknownOptions } from "../unknown-options.ts";
+import { CALL_OPTIONS, type CallOptions } from "./limits.ts";
 import { HOUR_MS } from "./options.ts";
 import type { ClientTimers } from "./timers.ts";
 
@@ -85,9 +86,16 @@ const RELEASE_MS = 2_000;
 export async function holdLease<T>(
   context: LeaseContext,
   holder: string | Uint8Array,
-  { ttlMs = 10_000, safetyMarginMs, ...limits }: WithLeaseOptions,
+  options: WithLeaseOptions,
   fn: (lease: HeldLease) => Promise<T> | T,
 ): Promise<T> {
+  warnOfUnknownOptions("withLease", options, {
+    ...CALL_OPTIONS,
+    ttlMs: true,
+    safetyMarginMs: true,
+  });
+  const { ttlMs = 10_000, safetyMarginMs, deadlineMs, signal } = options;
+  const limits = { deadlineMs, signal };
   integerArgument("ttlMs", ttlMs, { from: 1_000, through: DAY_MS });
   const marginMs = integerArgument("safetyMarginMs", safetyMarginMs ?? Math.floor(ttlMs / 5), {
     from: 1,

@@ -1,7 +1,9 @@
 /** The port for metrics, health and the status page. */
+
 import { Registry } from "prom-client";
 import { messageOf } from "../base/errors.ts";
 import type { OracleServer } from "../server/server.ts";
+import { warnOfUnknownOptions } from "../unknown-options.ts";
 import { type Health, liveness, type NodeState, readiness } from "./health.ts";
 import { type HttpAnswer, HttpPort, type HttpRequest, textAnswer } from "./http.ts";
 import { STATUS_PAGE } from "./page.ts";
@@ -36,12 +38,17 @@ export interface MonitoringOptions extends PortOptions {
  * Nothing that it answers waits for the disk or for other nodes. Close it after the server.
  * @throws OracleError TSO_INVALID_OPTION if it cannot listen there
  */
-export async function serveMonitoring({
-  server,
-  ...options
-}: MonitoringOptions): Promise<Pick<MonitoringPort, "address" | "close">> {
+export async function serveMonitoring(
+  options: MonitoringOptions,
+): Promise<Pick<MonitoringPort, "address" | "close">> {
+  warnOfUnknownOptions("serveMonitoring", options, {
+    server: true,
+    listen: true,
+    registry: true,
+    logLinesDropped: true,
+  });
   const port = await MonitoringPort.listen(options);
-  port.watch(server);
+  port.watch(options.server);
   return port;
 }
 

@@ -1,8 +1,10 @@
 /** Puts the series of a server into a registry of `prom-client`. */
+
 import { OracleError } from "../base/errors.ts";
 import { Histogram, RecentValues } from "../base/measures.ts";
 import { mustHave } from "../base/options.ts";
 import type { OracleServer } from "../server/server.ts";
+import { warnOfUnknownOptions } from "../unknown-options.ts";
 import { ProcessWatch } from "./process-readings.ts";
 import { PROCESS_SERIES } from "./process-series.ts";
 import { type Labelled, type Readings, SERIES, type Series, type Value } from "./series.ts";
@@ -47,6 +49,12 @@ const registered = new WeakMap<object, Set<Source>>();
  * same labels, or another metric of the same name; or if a label cannot be used.
  */
 export function registerMetrics(options: MetricsOptions): () => void {
+  warnOfUnknownOptions("registerMetrics", options, {
+    server: true,
+    registry: true,
+    labels: true,
+    logLinesDropped: true,
+  });
   const { server, registry, labels = {}, logLinesDropped } = options;
   mustHave("server", server, ["readings"], "an OracleServer");
   mustHave(

@@ -2,7 +2,9 @@
  * Sequence numbers in a compound entry: the application puts `takeBlocks` before its own part, and
  * reads the numbers in its `check` and `apply`.
  */
+
 import { OracleError } from "../base/errors.ts";
+import { warnOfUndefinedClaim, warnOfUnknownOptions } from "../unknown-options.ts";
 import type { BlockRequest } from "./rules/blocks.ts";
 import type { ClaimAnswer, ClaimRefusal, ClaimRequest } from "./rules/claim-command.ts";
 import { commandCodec, outcomeCodec } from "./rules/codec.ts";
@@ -36,6 +38,10 @@ export interface TakenBlock extends BlockRequest {
  * only some of the blocks have a claim; the oracle itself refuses everything else that is invalid
  */
 export function takeBlocks(...blocks: readonly TakenBlock[]): Uint8Array {
+  for (const block of blocks) {
+    warnOfUnknownOptions("takeBlocks", block, { key: true, count: true, claim: true, since: true });
+    warnOfUndefinedClaim("takeBlocks", block);
+  }
   try {
     return commandCodec.encode(
       blocks.some(({ claim, since }) => claim !== undefined || since !== undefined)

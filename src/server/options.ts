@@ -3,8 +3,14 @@ import { integerOption, mustHave } from "../base/options.ts";
 import type { ConsensusDriver } from "../oracle/driver.ts";
 import type { ClaimSettings } from "../oracle/rules/claim-state.ts";
 import { RETENTION_MS_MIN } from "../oracle/rules/claims.ts";
-import { type GivenLimits, type OracleLimits, resolveLimits } from "../oracle/rules/limits.ts";
+import {
+  DEFAULT_LIMITS,
+  type GivenLimits,
+  type OracleLimits,
+  resolveLimits,
+} from "../oracle/rules/limits.ts";
 import { PHYSICAL_MS_MAX } from "../oracle/rules/timestamp.ts";
+import { type OptionNames, warnOfUnknownOptions } from "../unknown-options.ts";
 import type { LogStatus } from "./log-status.ts";
 
 export interface OracleServerOptions {
@@ -84,6 +90,7 @@ export interface ClaimOptions {
   /**
    * Sessions of clients at a time, 0 to 1000000. A client takes one before its first number, so
    * that it can repeat requests that got no answer; it lasts two hours after the last request.
+   * Above 80 % of this limit, the least recently used sessions are closed.
    * Without a session, such a request has an unknown outcome. With 0, earlier releases can read
    * what this server stores, until the first claim.
    * @defaultValue 100000
@@ -103,6 +110,23 @@ export type ServingOptions = {
   readonly claims: ClaimSettings;
 };
 
+export const SERVER_OPTIONS: OptionNames<OracleServerOptions> = {
+  driver: true,
+  windowAheadMs: true,
+  failoverAdvanceMs: true,
+  maxClockJumpMs: true,
+  acceptClockJump: true,
+  leaseTtlFloorMs: true,
+  leaseTtlCeilingMs: true,
+  limits: true,
+  claims: true,
+  pendingMax: true,
+  heartbeatMs: true,
+  clock: true,
+  logger: true,
+  logStatus: true,
+};
+
 const HOUR_MS = 3_600_000;
 export const DAY_MS = 24 * HOUR_MS;
 
@@ -117,6 +141,12 @@ export function resolveServerOptions(options: OracleServerOptions): ServingOptio
     ["leadership", "submit", "confirm", "view"],
     "a ConsensusDriver: await fileDriver({ directory }), or logDriver({ log, machine })",
   );
+  warnOfUnknownOptions("claims", options.claims, {
+    max: true,
+    retentionMs: true,
+    maxSessions: true,
+  });
+  warnOfUnknownOptions("limits", options.limits, DEFAULT_LIMITS);
   const clock = wholeClock(options.clock ?? Date.now);
   clock(); // a clock that fails is refused here, not at the first request
   const leaseTtlCeilingMs = integerOption(

@@ -9,6 +9,7 @@ import { Listener } from "../grpc/listener.ts";
 import { descriptorRoom } from "../net/descriptors.ts";
 import { bareHost, hostPort } from "../net/host.ts";
 import { LIMIT_RANGES } from "../oracle/rules/limits.ts";
+import { warnOfUnknownOptions } from "../unknown-options.ts";
 import type { ServingState } from "./gate.ts";
 import { mountOnGrpcJs } from "./grpc-js.ts";
 import { HealthStates } from "./health.ts";
@@ -16,7 +17,12 @@ import { healthMethods } from "./health-service.ts";
 import type { Measures } from "./measures.ts";
 import { metered } from "./metered.ts";
 import { nodeMethods } from "./node-service.ts";
-import { type OracleServerOptions, resolveServerOptions, type ServingOptions } from "./options.ts";
+import {
+  type OracleServerOptions,
+  resolveServerOptions,
+  SERVER_OPTIONS,
+  type ServingOptions,
+} from "./options.ts";
 import { nodeHealth } from "./readiness.ts";
 import { readingsOf, type ServerReadings } from "./readings.ts";
 import { Reflection } from "./reflection-service.ts";
@@ -118,6 +124,12 @@ export class OracleServer {
    * available, or the certificate or key is unusable.
    */
   static async start(options: OracleServerOptions & ListenOptions): Promise<OracleServer> {
+    warnOfUnknownOptions("OracleServer.start", options, {
+      ...SERVER_OPTIONS,
+      listen: true,
+      tls: true,
+      reflection: true,
+    });
     const resolved = resolveServerOptions(options);
     const serving = new Serving(
       resolved,
@@ -193,6 +205,7 @@ export class OracleServer {
    * never the newest one. Ends when serving ends.
    */
   states(options: { readonly signal?: AbortSignal | undefined } = {}): AsyncIterable<ServingState> {
+    warnOfUnknownOptions("OracleServer.states", options, { signal: true });
     return this.#serving.states(options.signal);
   }
 
@@ -215,6 +228,7 @@ export class OracleServer {
    * @throws OracleError TSO_INVALID_OPTION
    */
   close(options: CloseOptions = {}): Promise<void> {
+    warnOfUnknownOptions("OracleServer.close", options, { graceMs: true });
     const graceMs = integerOption("graceMs", options.graceMs ?? 10_000, {
       from: 0,
       through: 86_400_000,
@@ -309,7 +323,9 @@ async function listen({
 }
 
 /** @throws OracleError TSO_INVALID_OPTION */
-function checkTls({ cert, key, clientCa }: TlsOptions): void {
+function checkTls(tls: TlsOptions): void {
+  warnOfUnknownOptions("tls", tls, { cert: true, key: true, clientCa: true });
+  const { cert, key, clientCa } = tls;
   try {
     // `createSecureContext` ignores an authority that it cannot parse, and every client would be
     // refused

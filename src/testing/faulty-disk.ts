@@ -4,10 +4,12 @@
  * fail or stall, and the device can be full. Operations are numbered, so that a test can crash at
  * each one.
  */
+
 import { OracleError } from "../base/errors.ts";
 import { invariant } from "../base/invariant.ts";
 import type { Prng } from "../base/prng.ts";
 import type { DirectoryLock, DiskFile, DurableFile, ReplacingDisk } from "../disk/disk.ts";
+import { warnOfUnknownOptions } from "../unknown-options.ts";
 
 const SECTOR = 512;
 
@@ -80,6 +82,7 @@ export class FaultyDisk implements ReplacingDisk {
   #crashed = false;
 
   constructor(options: FaultyDiskOptions = {}, directories: Map<string, Directory> = new Map()) {
+    warnOfUnknownOptions("FaultyDisk", options, { capacityBytes: true, before: true });
     this.before = options.before;
     this.capacityBytes = options.capacityBytes ?? Number.POSITIVE_INFINITY;
     this.#directories = directories;

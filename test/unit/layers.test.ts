@@ -9,6 +9,8 @@ const { dependencies }: { dependencies: Record<string, string> } = JSON.parse(
 );
 
 const JOINT = ["base", "log.ts"];
+/** For the parts that users call with options: it emits process warnings, so it is not pure. */
+const API = [...JOINT, "unknown-options.ts"];
 const PAXOS = [
   "paxos/core",
   "paxos/forming",
@@ -27,37 +29,29 @@ const HOUSE: House = {
     // the pure parts stand on it; zlib for its crc32
     base: { imports: [], packages: ["msgpackr"], purity: "pure", node: ["node:zlib"] },
     "log.ts": { imports: ["base"], purity: "pure" },
+    "unknown-options.ts": { imports: [] },
     disk: { imports: JOINT },
 
     "paxos/core": { imports: JOINT, purity: "synchronous", node: ["node:zlib"] }, // for its crc32
     "paxos/forming": { imports: [...JOINT, "paxos/core"], purity: "synchronous" },
     "paxos/turn": { imports: [...JOINT, "paxos/core"], purity: "synchronous", node: ["node:zlib"] },
-    "paxos/storage": { imports: [...JOINT, "disk", "paxos/core", "paxos/forming"] },
+    "paxos/storage": { imports: [...API, "disk", "paxos/core", "paxos/forming"] },
     "paxos/transport": {
-      imports: [
-        ...JOINT,
-        "paxos/core",
-        "paxos/forming",
-        "net",
-        "http2",
-        "grpc",
-        "grpc/core",
-        "gen",
-      ],
+      imports: [...API, "paxos/core", "paxos/forming", "net", "http2", "grpc", "grpc/core", "gen"],
       packages: WIRE,
     },
     "paxos/joining": { imports: [...JOINT, "paxos/core", "paxos/forming", "paxos/transport"] },
-    "paxos/node": { imports: [...JOINT, "disk", ...PAXOS] },
+    "paxos/node": { imports: [...API, "disk", ...PAXOS] },
 
     envelope: { imports: JOINT, packages: ["msgpackr"], purity: "pure" },
-    channels: { imports: [...JOINT, "envelope"] },
+    channels: { imports: [...API, "envelope"] },
 
     "oracle/rules": { imports: JOINT, packages: ["msgpackr"], purity: "pure" },
-    oracle: { imports: [...JOINT, "disk", "oracle/rules"] },
-    "oracle/drivers": { imports: [...JOINT, "disk", "oracle/rules", "oracle"] },
+    oracle: { imports: [...API, "disk", "oracle/rules"] },
+    "oracle/drivers": { imports: [...API, "disk", "oracle/rules", "oracle"] },
 
     "stores/etcd": {
-      imports: [...JOINT, "oracle", "oracle/rules", "net", "grpc", "gen"],
+      imports: [...API, "oracle", "oracle/rules", "net", "grpc", "gen"],
       packages: WIRE,
     },
 
@@ -69,15 +63,15 @@ const HOUSE: House = {
     // The log, the envelope and the oracle meet in oracle/drivers/log.ts and where the CLI composes
     // them: not in the server.
     server: {
-      imports: [...JOINT, ...ORACLE, "net", "http2", "grpc", "grpc/core", "gen"],
+      imports: [...API, ...ORACLE, "net", "http2", "grpc", "grpc/core", "gen"],
       packages: WIRE,
     },
     client: {
-      imports: [...JOINT, "oracle/rules", "net", "http2", "grpc", "grpc/core", "gen"],
-      packages: WIRE,
+      imports: [...API, "oracle/rules", "net", "http2", "grpc", "grpc/core", "gen"],
+      packages: [...WIRE, "fastest-levenshtein"],
     },
     monitoring: {
-      imports: [...JOINT, "oracle", "oracle/rules", "net", "server"],
+      imports: [...API, "oracle", "oracle/rules", "net", "server"],
       packages: ["prom-client"],
     },
     cli: {
@@ -109,7 +103,7 @@ const HOUSE: House = {
     },
     testing: {
       imports: [
-        ...JOINT,
+        ...API,
         "disk",
         ...PAXOS,
         "envelope",

@@ -13,6 +13,7 @@ import {
 } from "../../disk/journal.ts";
 import { nodeDisk } from "../../disk/node-disk.ts";
 import { guardStorage } from "../../disk/storage-error.ts";
+import { warnOfUnknownOptions } from "../../unknown-options.ts";
 import type { ConsensusDriver } from "../driver.ts";
 import { importChanges } from "../rules/import.ts";
 import { type OracleChange, OracleTables } from "../rules/state.ts";
@@ -43,6 +44,14 @@ export const REMEDY =
   "Do not restore an older copy, which would grant values twice: " +
   "create a new directory that begins above everything granted (deploy/data.md)";
 
+const FILE_OPTIONS = {
+  directory: true,
+  create: true,
+  segmentBytes: true,
+  disk: true,
+  logger: true,
+};
+
 /**
  * A single node's oracle in a directory: a journal of changes, with one flush for all commands that
  * arrived together. Its epoch is the number of times the directory was opened, from 1.
@@ -51,6 +60,7 @@ export const REMEDY =
  * wrote it.
  */
 export async function fileDriver(options: FileDriverOptions): Promise<ConsensusDriver> {
+  warnOfUnknownOptions("fileDriver", options, FILE_OPTIONS);
   return storeDriver(await openFileStore(options));
 }
 
@@ -63,6 +73,7 @@ export async function fileDriver(options: FileDriverOptions): Promise<ConsensusD
 export async function initFileDirectory(
   options: FileDriverOptions & { readonly seedPhysicalMs?: number | undefined },
 ): Promise<void> {
+  warnOfUnknownOptions("initFileDirectory", options, { ...FILE_OPTIONS, seedPhysicalMs: true });
   const seedPhysicalMs = integerOption("seedPhysicalMs", options.seedPhysicalMs ?? 0, {
     from: 0,
     through: PHYSICAL_MS_MAX,

@@ -2,12 +2,14 @@
  * The oracle on a replicated log: each command is an entry, and its outcome is what the state
  * machine returned when this node applied that entry.
  */
+
 import { Aborts } from "../../base/aborts.ts";
 import type { Epoch } from "../../base/epoch.ts";
 import { messageOf, OracleError } from "../../base/errors.ts";
 import type { NodeId } from "../../base/ids.ts";
 import { mustHave } from "../../base/options.ts";
 import type { Leadership, NotAppliedReason, ReplicatedLog } from "../../log.ts";
+import { warnOfUnknownOptions } from "../../unknown-options.ts";
 import type {
   ConfirmOptions,
   ConsensusDriver,
@@ -61,6 +63,7 @@ const inUse = new WeakSet<OracleMachine>();
  * OracleMachine
  */
 export function logDriver(options: LogDriverOptions): ConsensusDriver {
+  warnOfUnknownOptions("logDriver", options, { log: true, machine: true, endpointOf: true });
   mustHave(
     "log",
     options.log,

@@ -1,6 +1,7 @@
 import { EPOCH_ZERO, type Epoch, epoch } from "../../base/epoch.ts";
 import { OracleError } from "../../base/errors.ts";
 import { Watched } from "../../base/watched.ts";
+import { warnOfUnknownOptions } from "../../unknown-options.ts";
 import type { ConsensusDriver, FencedStore, ServedLeadership, Submitted } from "../driver.ts";
 import type { OracleCommand } from "../rules/command.ts";
 import { type OracleChange, OracleTables } from "../rules/state.ts";
@@ -66,8 +67,9 @@ export interface MemoryDriverOptions {
 }
 
 export function memoryDriver(options: MemoryDriverOptions = {}): MemoryDriver {
+  warnOfUnknownOptions("memoryDriver", options, { leads: true, highWater: true, queueMax: true });
   const store = new MemoryStore(options);
-  const driver = storeDriver(store, options);
+  const driver = storeDriver(store, { queueMax: options.queueMax });
   const memory: MemoryDriver = {
     leadership: (choices) => driver.leadership(choices),
     submit: (command) => {

@@ -2,6 +2,7 @@ import type { Epoch } from "../../base/epoch.ts";
 import { messageOf, OracleError } from "../../base/errors.ts";
 import type { NodeId } from "../../base/ids.ts";
 import type { DiskReadings } from "../../base/measures.ts";
+import { warnOfUnknownOptions } from "../../unknown-options.ts";
 import type {
   Committed,
   ConfirmOptions,
@@ -39,6 +40,7 @@ export interface StoreDriverOptions {
  * shows a change only after its commit has returned.
  */
 export function storeDriver(store: FencedStore, options: StoreDriverOptions = {}): ConsensusDriver {
+  warnOfUnknownOptions("storeDriver", options, { queueMax: true });
   return new StoreDriver(store, options.queueMax ?? QUEUE_MAX);
 }
 

@@ -3,6 +3,7 @@
  * A node first comes into a cluster (`entrance.ts`); then `runtime.ts` runs it as a member. A node
  * that can no longer trust its disk or its own state stops.
  */
+
 import { randomInt } from "node:crypto";
 import { writeFile } from "node:fs/promises";
 import { join } from "node:path";
@@ -15,6 +16,7 @@ import { InvariantViolation } from "../../base/invariant.ts";
 import { withResolvers } from "../../base/resolvers.ts";
 import { Watched } from "../../base/watched.ts";
 import type { Leadership, ProposalOutcome, ReplicatedLog } from "../../log.ts";
+import { warnOfUnknownOptions } from "../../unknown-options.ts";
 import type { Configuration, Member, MemberChange } from "../core/configuration.ts";
 import type { TransferFailure } from "../core/effects.ts";
 import type { Charter } from "../forming/charter.ts";
@@ -176,6 +178,7 @@ export class PaxosNode implements ReplicatedLog {
     command: Uint8Array,
     options: Parameters<ReplicatedLog["propose"]>[1] = {},
   ): Promise<ProposalOutcome> {
+    warnOfUnknownOptions("propose", options, { epoch: true, signal: true });
     if (!isBytes(command))
       throw new OracleError(
         "TSO_INVALID_ARGUMENT",
@@ -195,7 +198,9 @@ export class PaxosNode implements ReplicatedLog {
    * too many reads are waiting, TSO_CLOSED if the node has stopped; or the signal's reason. A
    * barrier changes nothing, so it can always be retried.
    */
-  async barrier({ signal }: { readonly signal?: AbortSignal | undefined } = {}): Promise<void> {
+  async barrier(options: { readonly signal?: AbortSignal | undefined } = {}): Promise<void> {
+    warnOfUnknownOptions("barrier", options, { signal: true });
+    const { signal } = options;
     signal?.throwIfAborted();
     if (this.#runtime === undefined) throw failedRead(this.#isStopping ? "closed" : "not-leader");
     const failure = await this.#aborts.until(signal, this.#runtime.barrier(), () =>
@@ -220,12 +225,11 @@ export class PaxosNode implements ReplicatedLog {
    * is reported as leader once it has applied everything from earlier leaderships. Ends when the
    * node has stopped, or `signal` is aborted.
    */
-  leadership({
-    signal,
-  }: {
-    readonly signal?: AbortSignal | undefined;
-  } = {}): AsyncIterable<Leadership> {
-    return this.#leadership.values(signal);
+  leadership(
+    options: { readonly signal?: AbortSignal | undefined } = {},
+  ): AsyncIterable<Leadership> {
+    warnOfUnknownOptions("leadership", options, { signal: true });
+    return this.#leadership.values(options.signal);
   }
 
   /**
@@ -236,15 +240,14 @@ export class PaxosNode implements ReplicatedLog {
    * @param options `to`: the voter that should lead. By default the voters are asked in turn,
    * beginning with the one whose log is the most complete.
    */
-  async transferLeadership({
-    to,
-  }: {
-    readonly to?: NodeId | undefined;
-  } = {}): Promise<TransferOutcome> {
+  async transferLeadership(
+    options: { readonly to?: NodeId | undefined } = {},
+  ): Promise<TransferOutcome> {
+    warnOfUnknownOptions("transferLeadership", options, { to: true });
     const before = this.#leadership.value;
     if (before.role !== "leader" || this.#runtime === undefined)
       return { type: "not-transferred", reason: this.#isStopping ? "closed" : "not-leader" };
-    const failure = await this.#runtime.transfer(to);
+    const failure = await this.#runtime.transfer(options.to);
     if (failure !== undefined) return { type: "not-transferred", reason: failure };
     return { type: "transferred", leader: await this.#leaderAfter(before.epoch) };
   }

@@ -1,4 +1,5 @@
 /** The options of a node, their defaults and their checks. */
+
 import { randomInt } from "node:crypto";
 import { kindOf } from "../../base/bytes.ts";
 import { OracleError } from "../../base/errors.ts";
@@ -7,6 +8,7 @@ import { type Logger, silentLogger } from "../../base/logger.ts";
 import { mustHave } from "../../base/options.ts";
 import { createPrng, type Prng } from "../../base/prng.ts";
 import type { StateMachine } from "../../log.ts";
+import { warnOfUnknownOptions } from "../../unknown-options.ts";
 import { ADDRESS_LENGTH_MAX } from "../core/configuration.ts";
 import { type CoreOptions, resolveCoreOptions } from "../core/options.ts";
 import { isAddress, type PeerList, resolvePeerList } from "../forming/member-list.ts";
@@ -183,6 +185,8 @@ export function resolveNodeOptions(options: PaxosNodeOptions): ResolvedNodeOptio
       ? []
       : resolvePeerList(options.peers as PeerList, founderOf(options));
   mustHave("logger", logger, ["debug", "info", "warn", "error"], "a Logger");
+  warnOfUnknownOptions("join", options.join, { through: true, address: true });
+  warnOfUnknownOptions("diskRoom", options.diskRoom, { lowBytes: true, noneBytes: true });
   return {
     storage,
     transport,

@@ -2,11 +2,13 @@
  * A storage engine in memory, for tests and experiments. Its data is in a `MemoryVolume`, which
  * stays after the storage is closed, so that a restart can be tested.
  */
+
 import { createHash, randomBytes } from "node:crypto";
 import { kindOf } from "../../base/bytes.ts";
 import { OracleError } from "../../base/errors.ts";
 import { minSlot, type NodeId, slot } from "../../base/ids.ts";
 import { invariant } from "../../base/invariant.ts";
+import { warnOfUnknownOptions } from "../../unknown-options.ts";
 import { sameBallot } from "../core/ballot.ts";
 import { type Configuration, NO_NODE } from "../core/configuration.ts";
 import type { OriginRun, Recovered } from "../core/effects.ts";
@@ -52,6 +54,7 @@ export class MemoryVolume {
 export async function openMemory(
   options: NodeIdOptions & { readonly volume: MemoryVolume },
 ): Promise<LogStorage> {
+  warnOfUnknownOptions("openMemory", options, { volume: true, node: true, join: true });
   const wanted = resolveNodeId(options);
   if (!(options.volume instanceof MemoryVolume))
     throw new OracleError(

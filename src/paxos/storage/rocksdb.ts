@@ -5,6 +5,7 @@
  * is unreadable, RocksDB silently drops it and everything after it, and this engine cannot tell
  * that those writes had been flushed (`docs/storage.md`).
  */
+
 import { randomBytes } from "node:crypto";
 import { mkdir } from "node:fs/promises";
 import { kindOf } from "../../base/bytes.ts";
@@ -13,6 +14,7 @@ import { minSlot, type NodeId, type Slot } from "../../base/ids.ts";
 import { invariant } from "../../base/invariant.ts";
 import type { DirectoryLock } from "../../disk/disk.ts";
 import { nodeDisk } from "../../disk/node-disk.ts";
+import { warnOfUnknownOptions } from "../../unknown-options.ts";
 import type { Configuration } from "../core/configuration.ts";
 import type { Recovered } from "../core/effects.ts";
 import type { Entry } from "../core/entry.ts";
@@ -54,6 +56,7 @@ const RESERVE_BYTES = 64 * 1024 * 1024;
  * this machine.
  */
 export async function openRocksdb(options: RocksdbOptions): Promise<LogStorage> {
+  warnOfUnknownOptions("openRocksdb", options, { directory: true, node: true, join: true });
   const { directory } = options;
   if (typeof directory !== "string" || directory === "")
     throw new OracleError(

@@ -4,6 +4,7 @@
  * node's whole state except its entries, so the newest valid frame is enough to recover that state.
  * Entries stay where they were written, and an index in memory (`extents.ts`) finds them.
  */
+
 import { kindOf } from "../../base/bytes.ts";
 import { OracleError } from "../../base/errors.ts";
 import { type NodeId, slot } from "../../base/ids.ts";
@@ -15,6 +16,7 @@ import { createJournal, hasJournal, type JournalOptions, openJournal } from "../
 import type { Journal } from "../../disk/journal-writer.ts";
 import { nodeDisk } from "../../disk/node-disk.ts";
 import { guardStorage } from "../../disk/storage-error.ts";
+import { warnOfUnknownOptions } from "../../unknown-options.ts";
 import type { Configuration } from "../core/configuration.ts";
 import type { Recovered } from "../core/effects.ts";
 import type { Entry } from "../core/entry.ts";
@@ -51,6 +53,13 @@ const SEGMENT_BYTES = 32 * 1024 * 1024;
  * engine or format, or holds other files; TSO_INVALID_OPTION.
  */
 export async function openWal(options: WalOptions): Promise<LogStorage> {
+  warnOfUnknownOptions("openWal", options, {
+    directory: true,
+    node: true,
+    join: true,
+    segmentBytes: true,
+    disk: true,
+  });
   const { directory, disk = nodeDisk } = options;
   if (typeof directory !== "string" || directory === "")
     throw new OracleError(

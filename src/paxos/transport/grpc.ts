@@ -1,6 +1,8 @@
 /** Connects a node to its peers over gRPC. */
+
 import type { ChannelCredentials, ServerCredentials } from "@grpc/grpc-js";
 import { OracleError } from "../../base/errors.ts";
+import { warnOfUnknownOptions } from "../../unknown-options.ts";
 import { Http2Dial } from "./http2-dial.ts";
 import { Http2Listener } from "./http2-listener.ts";
 import { isPortOpen } from "./identity.ts";
@@ -57,6 +59,8 @@ export function grpcTransport({
   ...options
 }: GrpcPeerOptions): GrpcTransport {
   const settings = resolvePeerTransportOptions(options);
+  warnOfUnknownOptions("tls", tls, { cert: true, key: true, ca: true });
+  warnOfUnknownOptions("credentials", credentials, { dial: true, accept: true });
   if (credentials !== undefined && tls !== undefined)
     throw invalid("tls and credentials exclude each other");
   if (isOptional && tls === undefined) throw invalid("tlsOptional needs tls");

@@ -1,8 +1,10 @@
 /** Connects nodes in one process, with delays and faults drawn from a seed. */
+
 import { AsyncResource } from "node:async_hooks";
 import { OracleError } from "../../base/errors.ts";
 import { joined } from "../../base/pieces.ts";
 import { createPrng, type Prng } from "../../base/prng.ts";
+import { warnOfUnknownOptions } from "../../unknown-options.ts";
 import { type PeerTransportOptions, resolvePeerTransportOptions } from "./options.ts";
 import { StreamTransport } from "./stream-transport.ts";
 import type { OpenTransport, PeerClaim, PeerTransport, TransportReceiver } from "./transport.ts";
@@ -72,12 +74,14 @@ export class MemoryNetwork {
   readonly #held = new Set<string>();
 
   /** @throws OracleError TSO_INVALID_OPTION if an option is out of its range. */
-  constructor({
-    seed = 0,
-    delayMaxMs = 0,
-    breakChance = 0,
-    timers = realTimers,
-  }: MemoryNetworkOptions = {}) {
+  constructor(options: MemoryNetworkOptions = {}) {
+    warnOfUnknownOptions("MemoryNetwork", options, {
+      seed: true,
+      delayMaxMs: true,
+      breakChance: true,
+      timers: true,
+    });
+    const { seed = 0, delayMaxMs = 0, breakChance = 0, timers = realTimers } = options;
     const isValid =
       delayMaxMs >= 0 &&
       delayMaxMs < Number.POSITIVE_INFINITY &&

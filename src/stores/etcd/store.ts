@@ -3,12 +3,14 @@
  * serves, and the others take over when it is gone. `docs/etcd.md` says why no number is granted
  * twice.
  */
+
 import { randomUUID } from "node:crypto";
 import type { Epoch } from "../../base/epoch.ts";
 import { OracleError } from "../../base/errors.ts";
 import type { Committed, FencedStore, ServedLeadership } from "../../oracle/driver.ts";
 import type { OracleChange } from "../../oracle/rules/state.ts";
 import type { StoreStatus } from "../../oracle/store-status.ts";
+import { warnOfUnknownOptions } from "../../unknown-options.ts";
 import { Chain } from "./chain.ts";
 import { readState } from "./contents.ts";
 import { Election } from "./election.ts";
@@ -50,6 +52,17 @@ export interface EtcdStore extends FencedStore {
  * @throws OracleError TSO_INVALID_OPTION
  */
 export function etcdStore(options: EtcdStoreOptions): EtcdStore {
+  warnOfUnknownOptions("etcdStore", options, {
+    endpoints: true,
+    prefix: true,
+    user: true,
+    password: true,
+    tls: true,
+    advertise: true,
+    leaseSeconds: true,
+    logger: true,
+  });
+  warnOfUnknownOptions("tls", options.tls, { ca: true, cert: true, key: true, serverName: true });
   const { endpoints, login, tls, ...own } = resolveOptions(options);
   const members = endpoints.map((endpoint) => new GrpcMember(endpoint, tls));
   return new StoreOnEtcd(new Members(members, login), own);

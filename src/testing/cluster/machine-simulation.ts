@@ -3,10 +3,12 @@
  * entries and catch up from snapshots. Every result is compared with that of a reference machine,
  * which applies every entry and never uses a snapshot.
  */
+
 import type { Slot } from "../../base/ids.ts";
 import type { Prng } from "../../base/prng.ts";
 import type { AppliedAt, Leadership, ProposalOutcome, StateMachine } from "../../log.ts";
 import type { Answered, Settled } from "../../paxos/turn/actions.ts";
+import { warnOfUnknownOptions } from "../../unknown-options.ts";
 import type { Cluster } from "./cluster.ts";
 import { SimulatedLog } from "./log.ts";
 import { drawBetween } from "./network.ts";
@@ -75,6 +77,16 @@ const SNAPSHOT_US = 30_000;
 export async function simulateMachine<M extends StateMachine>(
   options: MachineSimulationOptions<M>,
 ): Promise<MachineReport> {
+  warnOfUnknownOptions("simulateMachine", options, {
+    seed: true,
+    profile: true,
+    events: true,
+    trace: true,
+    create: true,
+    command: true,
+    check: true,
+    state: true,
+  });
   const { seed, profile = "default", events = 2_000, trace } = options;
   const drawn = drawSettings(seed, profile);
   // Replaced disks test the log and not the machine. Slow reads make snapshots take long enough

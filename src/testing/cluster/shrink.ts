@@ -2,6 +2,7 @@
  * Shrinks a failing run, so that there is less to understand. It removes faults and simplifies the
  * settings, and keeps each change with which the run still fails in the same way.
  */
+import { warnOfUnknownOptions } from "../../unknown-options.ts";
 import { ddmin } from "./ddmin.ts";
 import type { Fault, ScheduledFault } from "./fault.ts";
 import { type ClusterObserver, Violation } from "./observed.ts";
@@ -43,6 +44,11 @@ const SHORTEST_US = 1_000;
  * Finds a smaller run that fails the same check as `failure`. Takes up to `maxRuns` simulations.
  */
 export function shrinkFailure(failure: SimulationFailure, options: ShrinkOptions = {}): Shrunk {
+  warnOfUnknownOptions("shrinkFailure", options, {
+    observers: true,
+    maxRuns: true,
+    onSmaller: true,
+  });
   return new Shrinking(failure, options).run();
 }
 

@@ -2,7 +2,9 @@
  * Simulates the log with a simple state machine and clients, and checks that the clients' results
  * are linearizable. The first violation ends the run, with the seed that reproduces it.
  */
+
 import { messageOf } from "../../base/errors.ts";
+import { warnOfUnknownOptions } from "../../unknown-options.ts";
 import { checkLinearizability, historyText } from "../checkers/linearizability.ts";
 import type { ScheduledFault } from "./fault.ts";
 import { type ClusterObserver, Violation } from "./observed.ts";
@@ -66,13 +68,15 @@ export class SimulationFailure extends Error implements Omit<FailureParts, "caus
  * Runs one simulation to its end.
  * @throws SimulationFailure, or an OracleError TSO_INVALID_OPTION for invalid settings
  */
-export function simulateCluster({
-  seed,
-  profile = "default",
-  observers,
-  trace,
-  ...options
-}: SimulationOptions): ClusterReport {
+export function simulateCluster(options: SimulationOptions): ClusterReport {
+  warnOfUnknownOptions("simulateCluster", options, {
+    seed: true,
+    profile: true,
+    settings: true,
+    observers: true,
+    trace: true,
+  });
+  const { seed, profile = "default", observers, trace } = options;
   const settings = options.settings ?? drawSettings(seed, profile);
   const users = (...[cluster, safety, prng]: ConstructorParameters<typeof Workload>): Workload =>
     new Workload(cluster, safety, prng);

@@ -2,6 +2,7 @@
  * Draws a trace as one page of HTML that needs no network and no other file. The page's script is
  * the source text of the classes in this folder, which is why these use nothing from outside.
  */
+import { warnOfUnknownOptions } from "../../unknown-options.ts";
 import type { TraceEvent } from "../cluster/trace.ts";
 import { Geometry } from "./geometry.ts";
 import { Layout } from "./layout.ts";
@@ -30,7 +31,9 @@ export interface DiagramOptions {
  * @param events of one run, in order and without a gap, as a `TraceRecorder` has them
  * @returns the page
  */
-export function traceDiagram(events: readonly TraceEvent[], { title }: DiagramOptions): string {
+export function traceDiagram(events: readonly TraceEvent[], options: DiagramOptions): string {
+  warnOfUnknownOptions("traceDiagram", options, { title: true });
+  const { title } = options;
   const data = diagramOf(events, title);
   return `<!doctype html>
 <html lang="en">

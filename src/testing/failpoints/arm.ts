@@ -1,4 +1,5 @@
 /** Makes the planned failures happen in this process. */
+
 import { setTimeout as delay } from "node:timers/promises";
 import {
   FAILPOINT_SITES,
@@ -6,6 +7,7 @@ import {
   type FailpointSite,
 } from "../../base/failpoint-sites.ts";
 import { armFailpoint, type FailpointResult } from "../../base/failpoints.ts";
+import { warnOfUnknownOptions } from "../../unknown-options.ts";
 import { systemError } from "../faulty-disk.ts";
 import { FailurePlan, parseFailures, type ScheduledFailure } from "./schedule.ts";
 
@@ -35,8 +37,10 @@ export interface ArmedFailures {
  */
 export function armFailures(
   failures: readonly ScheduledFailure[] | string,
-  { seed, onFailure }: ArmOptions = {},
+  options: ArmOptions = {},
 ): ArmedFailures {
+  warnOfUnknownOptions("armFailures", options, { seed: true, onFailure: true });
+  const { seed, onFailure } = options;
   const plan = new FailurePlan(
     typeof failures === "string" ? parseFailures(failures) : failures,
     seed,

@@ -2,7 +2,7 @@
 import { expect, test } from "vitest";
 import { FreshBlocks } from "../../../src/client/claim-seq-response.ts";
 import { OracleClient } from "../../../src/client/oracle-client.ts";
-import type { SequenceOptions } from "../../../src/client/sequences.ts";
+import type { SequenceOptions } from "../../../src/client/sequence-options.ts";
 import type { Transport } from "../../../src/client/transport.ts";
 import { ClaimSeqRequest } from "../../../src/gen/tsoracle/node/v1/node.ts";
 import { ScriptedWorld } from "../../support/client/client-world.ts";

@@ -39,6 +39,11 @@ test.each([
   );
 });
 
+test("a string may list endpoints with commas", () => {
+  expect(resolveClientOptions("a:1,b:2, [::1]:3", {}).endpoints).toEqual(["a:1", "b:2", "[::1]:3"]);
+  expect(() => resolveClientOptions("a:1,,b:2", {})).toThrow('endpoint "" must be host:port');
+});
+
 test("there must be 1 to 64 endpoints, all valid", () => {
   const many = (count: number): string[] =>
     Array.from({ length: count }, (_, index) => `node-${index}:1`);

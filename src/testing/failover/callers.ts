@@ -15,6 +15,7 @@ export const CALL_KINDS = [
   "renewal",
   "release",
   "bounds",
+  "abort",
 ] as const;
 export type CallKind = (typeof CALL_KINDS)[number];
 
@@ -22,9 +23,10 @@ const KEYS = ["invoices", "orders"] as const;
 /** Leases last this long in virtual time, whatever the nodes' clocks read. */
 export const TTL_MS = 10_000;
 
-/** Codes of errors that any call may end with while no node leads. The call had no effect. */
+const ABORTED = new Error("aborted by the simulation");
 /** Where no other node can answer, callers are told which failure ended the last one. */
 const PLANNED = "planned failure";
+/** Codes of errors that any call may end with while no node leads. The call had no effect. */
 const EXPECTED_CODES: ReadonlySet<string> = new Set(["TSO_DEADLINE", "TSO_NO_LEADER"]);
 
 interface CallResult<T> extends Answered {
@@ -40,6 +42,7 @@ export class ClientCallers {
   readonly #clients: readonly [OracleClient, ...OracleClient[]];
   /** Virtual time, ms. */
   readonly #timeMs: () => number;
+  readonly #pass: (ms: number) => Promise<void>;
   readonly #open = new Set<Promise<void>>();
   readonly #history = new OracleHistory();
   readonly #unexpectedErrors: string[] = [];
@@ -47,7 +50,12 @@ export class ClientCallers {
   #moment = 0n;
   #calls = 0;
 
-  constructor(clients: readonly [OracleClient, ...OracleClient[]], timeMs: () => number) {
+  constructor(
+    clients: readonly [OracleClient, ...OracleClient[]],
+    timeMs: () => number,
+    pass: (ms: number) => Promise<void>,
+  ) {
+    this.#pass = pass;
     this.#clients = clients;
     this.#timeMs = timeMs;
   }
@@ -99,6 +107,8 @@ export class ClientCallers {
         return this.#takeBlocks(
           KEYS.map((key, index) => ({ key, count: 1 + ((number + 3 * index) % 11) })),
         );
+      case "abort":
+        return this.#abortBlock(number);
       case "lease":
         return this.#acquireLease(number);
       case "renewal":
@@ -130,6 +140,7 @@ export class ClientCallers {
       const isExpected =
         isUnknown ||
         isLeaseLost ||
+        error === ABORTED ||
         (error instanceof OracleError &&
           (EXPECTED_CODES.has(error.code) || error.detail.includes(PLANNED)));
       if (!isExpected) this.#unexpectedErrors.push(String(error));
@@ -143,10 +154,27 @@ export class ClientCallers {
     this.#history.addTimestamps({ first: value.first, count, epoch: value.epoch }, times);
   }
 
-  async #takeBlocks(blocks: SequenceRequest["blocks"]): Promise<void> {
-    const { value, isUnknown, ...times } = await this.#observe<readonly SequenceBlock[]>(() =>
-      this.#client.getSeqBatch(blocks),
+  /** Aborts a call at about the time of its commit. Every other caller then uses its claim. */
+  #abortBlock(number: number): Promise<void> {
+    const client = this.#client;
+    const blocks = [{ key: KEYS[0], count: 1 + (number % 7) }];
+    const abort = new AbortController();
+    void this.#pass((number * 5) % 23).then(() => abort.abort(ABORTED));
+    return this.#takeBlocks(blocks, () =>
+      client.getSeqBatch(blocks, { signal: abort.signal }).catch((error: unknown) => {
+        const claim = error instanceof OracleError && number % 2 === 0 ? error.claim : undefined;
+        if (claim === undefined) throw error;
+        // if this fails too, the outcome of the first call is still unknown
+        return client.getSeqBatch(blocks, { claim }).catch(() => Promise.reject(error));
+      }),
     );
+  }
+
+  async #takeBlocks(
+    blocks: SequenceRequest["blocks"],
+    take = (): Promise<readonly SequenceBlock[]> => this.#client.getSeqBatch(blocks),
+  ): Promise<void> {
+    const { value, isUnknown, ...times } = await this.#observe(take);
     if (isUnknown) this.#history.sequences.push({ blocks, invokedAt: times.invokedAt });
     const [first] = value ?? [];
     if (value === undefined || first === undefined) return;

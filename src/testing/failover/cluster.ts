@@ -3,6 +3,7 @@
  * server on disks in memory, clients, and any state machines of an application on the same log.
  * Failures can be injected at the failpoints of the real code.
  */
+
 import { OracleError } from "../../base/errors.ts";
 import type { FailpointName } from "../../base/failpoint-sites.ts";
 import { createPrng, type Prng } from "../../base/prng.ts";
@@ -14,9 +15,14 @@ import type { ConsensusDriver } from "../../oracle/driver.ts";
 import type { PaxosNodeOptions } from "../../paxos/node/options.ts";
 import { MemoryNetwork } from "../../paxos/transport/memory.ts";
 import { claimMethods } from "../../server/claim-service.ts";
-import { type OracleServerOptions, resolveServerOptions } from "../../server/options.ts";
+import {
+  type OracleServerOptions,
+  resolveServerOptions,
+  SERVER_OPTIONS,
+} from "../../server/options.ts";
 import { Serving } from "../../server/serving.ts";
 import { tsoMethods } from "../../server/tso-service.ts";
+import { warnOfUnknownOptions } from "../../unknown-options.ts";
 import { FailurePlan, parseFailures, type ScheduledFailure } from "../failpoints/schedule.ts";
 import { FaultyDisk } from "../faulty-disk.ts";
 import { ClientWire, type ListeningNode } from "./client-wire.ts";
@@ -54,7 +60,10 @@ export interface FailoverOptions<Machines extends Readonly<Record<string, StateM
   /** How far the clock of each node is off, ms. @defaultValue 0 */
   readonly clocksOffMs?: readonly number[] | undefined;
   readonly server?:
-    | Pick<OracleServerOptions, "windowAheadMs" | "failoverAdvanceMs" | "leaseTtlFloorMs">
+    | Pick<
+        OracleServerOptions,
+        "windowAheadMs" | "failoverAdvanceMs" | "leaseTtlFloorMs" | "claims"
+      >
     | undefined;
 }
 
@@ -137,6 +146,16 @@ export class FailoverCluster<
   static async start<
     Machines extends Readonly<Record<string, StateMachine>> = Readonly<Record<string, never>>,
   >(options: FailoverOptions<Machines> = {}): Promise<FailoverCluster<Machines>> {
+    warnOfUnknownOptions("FailoverCluster.start", options, {
+      seed: true,
+      nodes: true,
+      keeps: true,
+      machines: true,
+      core: true,
+      clocksOffMs: true,
+      server: true,
+    });
+    warnOfUnknownOptions("server", options.server, SERVER_OPTIONS);
     const { nodes = 3, keeps = "log" } = options;
     if (!Number.isInteger(nodes) || nodes < 1 || nodes > 9)
       throw new OracleError("TSO_INVALID_OPTION", `nodes ${nodes} is not from 1 to 9`);

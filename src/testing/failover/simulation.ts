@@ -2,7 +2,9 @@
  * Carries out the steps of a failover on a simulated cluster, and judges what its clients were
  * answered and what its nodes hold in the end.
  */
+
 import type { FailpointName } from "../../base/failpoint-sites.ts";
+import { warnOfUnknownOptions } from "../../unknown-options.ts";
 import { Ledger, ledgerCommandCodec } from "../stack/ledger.ts";
 import { Orders } from "../stack/orders.ts";
 import { ClientCallers, TTL_MS } from "./callers.ts";
@@ -43,8 +45,10 @@ export interface FailoverReport {
  */
 export async function simulateFailover(
   steps: readonly FailoverStep[] | string,
-  { seed = 0, keeps = "log" }: FailoverSimulationOptions = {},
+  options: FailoverSimulationOptions = {},
 ): Promise<FailoverReport> {
+  warnOfUnknownOptions("simulateFailover", options, { seed: true, keeps: true });
+  const { seed = 0, keeps = "log" } = options;
   const parsed = typeof steps === "string" ? parseSteps(steps) : steps;
   const clocksOffMs = CLOCKS_OFF_MS[seed % CLOCKS_OFF_MS.length];
   const cluster = await FailoverCluster.start<{ readonly ledger: Ledger }>({
@@ -52,7 +56,10 @@ export async function simulateFailover(
     nodes: keeps === "file" || seed % SINGLE_EVERY === SINGLE_EVERY - 1 ? 1 : 3,
     core: { snapshotEntries: 20 },
     // With an even seed, a leader that was asleep still has a long window; else it must extend it.
-    server: { windowAheadMs: seed % 2 === 0 ? 10_000 : 400 },
+    server: {
+      windowAheadMs: seed % 2 === 0 ? 10_000 : 400,
+      claims: { maxSessions: SESSIONS_MAX[seed % SESSIONS_MAX.length] },
+    },
     machines: keeps === "log" ? () => ({ ledger: new Ledger() }) : undefined,
   });
   try {
@@ -61,7 +68,11 @@ export async function simulateFailover(
       cluster.client(),
       ...cluster.ids.map((id) => cluster.client({}, [id])),
     ] as const;
-    const callers = new ClientCallers(clients, () => cluster.now);
+    const callers = new ClientCallers(
+      clients,
+      () => cluster.now,
+      (ms) => cluster.pass(ms),
+    );
     const shop = keeps === "log" ? await Shop.open(cluster) : undefined;
     for (const step of parsed) await carryOut(step, { cluster, callers, shop });
     const healedAt = cluster.now;
@@ -110,6 +121,8 @@ async function leasesLeft(cluster: ShopCluster): Promise<number> {
 const RECOVERS_WITHIN_MS = 15_000;
 /** Every fourth cluster has one node: there, every answer depends on its disk alone. */
 const SINGLE_EVERY = 4;
+/** The seed picks one. With the small limits, clients evict each other's sessions. */
+const SESSIONS_MAX = [undefined, undefined, undefined, 1, 3] as const;
 /** How far the nodes' clocks are off. The seed picks one line. */
 const CLOCKS_OFF_MS = [
   [0, 0, 0],

@@ -22,6 +22,8 @@ const KEPT_MS = 2 * 3_600_000;
 interface SessionClientParts {
   readonly prng: Prng;
   readonly time: StackTime;
+  /** Whether the limit is so small that a session may be closed at any time. */
+  readonly areEvicted: boolean;
   /** Adds to the trace of the run. */
   readonly note: (...what: readonly unknown[]) => void;
 }
@@ -37,7 +39,7 @@ interface Request {
 
 export class SessionClients {
   readonly counts = { opened: 0, granted: 0, repeated: 0, refused: 0 };
-  readonly history = new ClaimHistory({ keys: [KEY], keptMs: KEPT_MS, areForgotten: true });
+  readonly history: ClaimHistory;
   readonly #parts: SessionClientParts;
   #session = 0;
   #serial = 0;
@@ -45,6 +47,8 @@ export class SessionClients {
 
   constructor(parts: SessionClientParts) {
     this.#parts = parts;
+    const keptMs = parts.areEvicted ? 0 : KEPT_MS;
+    this.history = new ClaimHistory({ keys: [KEY], keptMs, areForgotten: true });
   }
 
   /** Makes one or two calls. @param call may go to another node each time */

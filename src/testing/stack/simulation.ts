@@ -3,7 +3,9 @@
  * an application that takes numbers from it, and clients. Clocks are wrong, and leaders are paused.
  * The same seed gives the same run.
  */
+
 import { createPrng } from "../../base/prng.ts";
+import { warnOfUnknownOptions } from "../../unknown-options.ts";
 import type { ClusterObserver } from "../cluster/observed.ts";
 import { Run, type RunReport } from "../cluster/run.ts";
 import { type ClusterSettings, drawSettings, type Profile } from "../cluster/settings.ts";
@@ -39,12 +41,14 @@ export interface StackReport extends RunReport {
 }
 
 /** @throws SimulationFailure */
-export async function simulateStack({
-  seed,
-  profile = "default",
-  observers,
-  trace,
-}: StackOptions): Promise<StackReport> {
+export async function simulateStack(options: StackOptions): Promise<StackReport> {
+  warnOfUnknownOptions("simulateStack", options, {
+    seed: true,
+    profile: true,
+    observers: true,
+    trace: true,
+  });
+  const { seed, profile = "default", observers, trace } = options;
   const drawn = drawSettings(seed, profile);
   // Lost disks are tested with the log alone (`simulateCluster`).
   const settings = {
@@ -107,10 +111,13 @@ function drawStack(seed: number, settings: ClusterSettings): StackSettings {
   const prng = createPrng(seed ^ 0x57acc);
   const oldBoots = prng.pick([[0], [0], [0, 1, 2]] as const);
   const clocks = Array.from({ length: nodes }, () => prng.pick(CLOCKS));
+  const { claims, ...aboutClaims } = drawClaims(seed, clocks);
+  const maxSessions = createPrng(seed ^ 0x5e551).pick([undefined, undefined, 1, 3]);
   return {
     windowAheadMs: prng.pick([50, 400, 3_000]),
     failoverAdvanceMs: prng.pick([1, 5, 1_000]),
-    ...drawClaims(seed, clocks),
+    ...aboutClaims,
+    claims: claims.map((each) => ({ ...each, maxSessions })),
     anywhere: prng.pick([0.1, 0.3]),
     ledger: prng.pick([0.1, 0.4]),
     windowEntries: prng.pick([1, 3, 1_024]),

@@ -105,7 +105,12 @@ export class StackUsers implements ClusterUsers {
       note,
     });
     this.claimants = new Claimants({ prng, time, settings: settings.claimants, note });
-    this.sessions = new SessionClients({ prng, time, note });
+    this.sessions = new SessionClients({
+      prng,
+      time,
+      note,
+      areEvicted: settings.claims.some(({ maxSessions }) => maxSessions !== undefined),
+    });
   }
 
   /** Invoices that clients ordered, by what the clients know of them. */

@@ -30,7 +30,7 @@ export function warnOfUnknownOptions<T extends object>(
 
 /** Warns of `claim: undefined`, which is usually a misspelled property such as `order.ID`. */
 export function warnOfUndefinedClaim(owner: string, options: { readonly claim?: unknown }): void {
-  if (options.claim === undefined && "claim" in options)
+  if (Object.hasOwn(options, "claim") && options.claim === undefined)
     warnOnce(
       "TSO_UNDEFINED_CLAIM",
       `${owner} was given claim: undefined, so it takes new values on every call; pass a string, or leave the option out`,

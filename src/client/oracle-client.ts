@@ -78,8 +78,8 @@ export class OracleClient implements AsyncDisposable {
   }
 
   /**
-   * Creates a client of the nodes at `endpoints`: `host:port`, one or more of the same cluster, as a
-   * list or separated by commas. Returns at once. The first calls connect, and connections
+   * Creates a client of the nodes at `endpoints`: one or more `host:port` of the same cluster, as
+   * an array or separated by commas. Returns immediately. The first calls connect, and connections
    * are kept.
    *
    * @throws OracleError TSO_INVALID_OPTION, naming the option or the endpoint.

@@ -5,6 +5,7 @@ import { inspectFileDirectory } from "../oracle/drivers/file.ts";
 import { ballotText } from "../paxos/core/ballot.ts";
 import { membersOf } from "../paxos/node/member-addresses.ts";
 import { checkFinished, isLogDirectory } from "../paxos/storage/directory.ts";
+import { findSuperseded } from "../paxos/storage/lineage.ts";
 import type { StoppedLog } from "../paxos/storage/log-storage.ts";
 import { type NewAddresses, newAddressesIn } from "../paxos/storage/new-addresses.ts";
 import { withStoppedLog } from "../paxos/storage/stopped-log.ts";
@@ -18,7 +19,7 @@ export interface Inspection {
   readonly report: object;
   /** For people: a row each. */
   readonly lines: Readonly<Record<string, string>>;
-  /** What is damaged although the node could still start. */
+  /** What is wrong although the files could be read. */
   readonly fault?: string | undefined;
 }
 
@@ -44,6 +45,7 @@ async function inspectStoppedNode(
   const { engine, node, storageId, boot, image, founding, snapshots, unusable } = stopped;
   const cluster = founding.type === "unformed" ? undefined : founding.charter.clusterId;
   const { newAddresses, fault } = await inspectAddresses(cluster, directory);
+  const superseded = await findSuperseded(nodeDisk, directory);
   const state = image && (await inspectState(stopped));
   const log = image && {
     from: image.compactedThrough + 1,
@@ -66,6 +68,7 @@ async function inspectStoppedNode(
       boot,
       founding: founding.type,
       cluster,
+      superseded: superseded?.path,
       members,
       log,
       state: state?.report,
@@ -81,6 +84,7 @@ async function inspectStoppedNode(
         cluster === undefined
           ? "none yet"
           : `${cluster}, ${founding.type === "pledged" ? "not formed yet" : `members ${members?.join(", ")}`}`,
+      ...(superseded && { superseded: `${superseded.path} keeps this node from starting` }),
       log:
         log === undefined
           ? "none yet"
@@ -96,7 +100,7 @@ async function inspectStoppedNode(
           ...unusable,
         ].join("; ") || "none",
     },
-    fault: fault ?? unusableText(snapshots, unusable),
+    fault: superseded?.detail ?? fault ?? unusableText(snapshots, unusable),
   };
 }
 

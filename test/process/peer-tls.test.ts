@@ -10,7 +10,7 @@ import {
   grpcTransport,
 } from "../../src/paxos/transport/grpc.ts";
 import type { PeerTls } from "../../src/paxos/transport/peer-certificate.ts";
-import type { PeerTransport } from "../../src/paxos/transport/transport.ts";
+import type { PeerClaim, PeerTransport } from "../../src/paxos/transport/transport.ts";
 import { until } from "../support/until.ts";
 import { claimOf, ReceivedLog } from "../support/wire/peer-raw.ts";
 
@@ -34,10 +34,14 @@ afterEach(async () => {
   await Promise.all(nodes.splice(0).map(({ transport }) => transport.close()));
 });
 
-async function opened(id: number, options: Partial<GrpcPeerOptions>): Promise<Node> {
+async function opened(
+  id: number,
+  options: Partial<GrpcPeerOptions>,
+  claim: Partial<PeerClaim> = {},
+): Promise<Node> {
   const open = grpcTransport({ listen: "127.0.0.1:0", reconnectMaxMs: 50, ...options });
   const received = new ReceivedLog();
-  const transport = await open(claimOf(id), received);
+  const transport = await open({ ...claimOf(id), ...claim }, received);
   const node = { id: id as NodeId, transport, received, options: open };
   nodes.push(node);
   return node;
@@ -174,6 +178,34 @@ describe("where TLS is optional", () => {
     connect(one, strict);
     await whole(one, strict);
     expect([...one.received.notices, ...strict.received.notices]).toEqual([]);
+  });
+});
+
+describe("M10: a node believes that its cluster was recovered", () => {
+  const OLD = "01d0".repeat(8);
+  const [strict, optional] = [{ tls: tlsOf("node") }, { tls: tlsOf("node"), tlsOptional: true }];
+
+  test.each<[string, boolean, Partial<GrpcPeerOptions>, Partial<GrpcPeerOptions>]>([
+    ["without TLS", true, {}, {}],
+    ["with a certificate of the cluster", true, strict, strict],
+    ["with a certificate where that is optional", true, optional, optional],
+    ["not without a certificate, even where that is optional", false, optional, {}],
+    ["not with a certificate of another CA", false, strict, { tls: tlsOf("foreign") }],
+    ["not with a certificate for another host", false, strict, { tls: tlsOf("elsewhere") }],
+  ])("%s", async (_, isBelieved, oldOptions, newOptions) => {
+    for (const isOldDialling of [true, false]) {
+      let isSuperseded = false;
+      const old = await opened(1, oldOptions, { clusterId: OLD });
+      Object.assign(old.received, { onSuperseded: () => (isSuperseded = true) });
+      const fresh = await opened(2, newOptions, { predecessors: [OLD], address: "127.0.0.1:1" });
+      const [from, to] = isOldDialling ? [old, fresh] : [fresh, old];
+      from.transport.setPeers(new Map([[to.id, to.transport.address]]));
+      await until(
+        "it was refused several times",
+        () => (from.transport.links()[0]?.attempts ?? 0) > 9 || undefined,
+      );
+      expect(isSuperseded, isOldDialling ? "dialling" : "dialled").toBe(isBelieved);
+    }
   });
 });
 

@@ -170,6 +170,7 @@ function rawHello(changes: Partial<Claim>): Buffer {
     formats: [],
     address: "",
     endpoint: "",
+    predecessors: [],
     ...changes,
   };
   return Buffer.from(

@@ -29,11 +29,13 @@ import {
   FORMATS,
   type PeerClaim,
   type PeerTransport,
+  PREDECESSORS_MAX,
   type TransportReceiver,
 } from "../transport/transport.ts";
 import type { ReadFailure } from "../turn/actions.ts";
 import { checkAddress } from "./address-check.ts";
 import { Entrance } from "./entrance.ts";
+import { LineageKeeper } from "./lineage-keeper.ts";
 import { isListMisleading, membersOf, membersOn } from "./member-addresses.ts";
 import { MemberChannels } from "./member-channels.ts";
 import { type PaxosNodeOptions, type ResolvedNodeOptions, resolveNodeOptions } from "./options.ts";
@@ -90,6 +92,7 @@ export class PaxosNode implements ReplicatedLog {
   readonly #leadership = new Watched<Leadership>({ role: "unknown" });
   readonly #claim: PeerClaim;
   readonly #channels: MemberChannels;
+  readonly #lineage: LineageKeeper;
   #transport: PeerTransport | undefined;
   /** Present until the disk belongs to a cluster. */
   #entrance: Entrance | undefined;
@@ -114,6 +117,7 @@ export class PaxosNode implements ReplicatedLog {
     this.#options = options;
     this.#claim = claimOf(options);
     this.#channels = new MemberChannels(this.#claim, options.logger);
+    this.#lineage = new LineageKeeper(options);
     const { promise, resolve, reject } = withResolvers<void>();
     this.#settleDone = { resolve, reject };
     this.done = promise;
@@ -395,6 +399,8 @@ export class PaxosNode implements ReplicatedLog {
         this.#options.logger.warn({ event: "peer-problem", peer, fault }, detail),
       onDamaged: () => this.#runtime?.countDropped("damaged"),
       onNotice: (detail) => this.#options.logger.warn({ event: "peer-notice" }, detail),
+      onSuperseded: (successor) => this.#onSuperseded(successor),
+      onPredecessors: (clusterId, predecessors) => this.#lineage.store(clusterId, predecessors),
       onQuestion: (question, certificateFault) =>
         answerQuestion(
           {
@@ -535,6 +541,25 @@ export class PaxosNode implements ReplicatedLog {
     });
   }
 
+  /** M10. The node stops serving immediately, and reports that once the marker is durable. */
+  #onSuperseded(successor: PeerClaim): void {
+    if (this.#isStopping) return;
+    const { storage, logger } = this.#options;
+    const reason = `cluster ${clusterIdOf(storage)} of node ${this.node} was replaced by cluster ${successor.clusterId}, which \`tsoracle recover\` made from one of its disks, as node ${successor.node} of that cluster has reported`;
+    this.#fault = new OracleError("TSO_INVALID_OPTION", reason);
+    const marked = this.#lineage.mark(reason);
+    const stopped = this.#stop((transport) => transport.abandon()).catch(() => undefined);
+    this.#closing = marked.then((fault) => {
+      this.#fault = fault;
+      logger.error(
+        { event: "superseded", node: this.node, successor: successor.clusterId },
+        fault.detail,
+      );
+      this.#settleDone.reject(fault);
+      return stopped;
+    });
+  }
+
   #onFault(fault: unknown): void {
     if (this.#isStopping) return;
     this.#fault = fault;
@@ -592,6 +617,7 @@ export class PaxosNode implements ReplicatedLog {
       await written;
       await entered;
       await this.#beginning;
+      await this.#lineage.written;
       await this.#options.storage.close().finally(() => clearInterval(this.#keepAlive));
     }
   }
@@ -601,12 +627,14 @@ export class PaxosNode implements ReplicatedLog {
 function claimOf({ storage, machine, peers, join, endpoint }: ResolvedNodeOptions): PeerClaim {
   const { node, storageId, boot } = storage;
   const address = (membersOn(storage) ?? peers).find(({ id }) => id === node)?.address;
+  const clusterId = clusterIdOf(storage);
   return {
     node,
     storageId,
     boot,
     nonce: randomInt(2 ** 47),
-    clusterId: clusterIdOf(storage),
+    clusterId,
+    predecessors: storage.lineage?.predecessorsOf(clusterId ?? "").slice(0, PREDECESSORS_MAX),
     channels: [...(machine.channels ?? [])],
     formats: FORMATS,
     address: address ?? join?.address,

@@ -10,6 +10,7 @@ import type { Entry } from "../core/entry.ts";
 import type { Image, PersistBatch } from "../core/image.ts";
 import type { SnapshotMeta } from "../core/snapshot.ts";
 import type { Founding } from "../forming/founding.ts";
+import type { Lineage } from "./lineage.ts";
 import type { NewAddresses } from "./new-addresses.ts";
 
 export type { SnapshotMeta } from "../core/snapshot.ts";
@@ -34,6 +35,8 @@ export interface LogStorage {
   readonly configuration?: Configuration | undefined;
   /** Addresses that replace those of `configuration`: see `new-addresses.ts`. */
   readonly newAddresses?: NewAddresses | undefined;
+  /** Without it, a node that a recovered cluster has stopped can be started again (rule M10). */
+  readonly lineage?: Lineage | undefined;
   /**
    * What was repaired when the storage was opened, and which other processes its lock may not keep
    * out, in sentences. No acknowledged write was lost.

@@ -64,6 +64,7 @@ export async function loneVoter(
   return {
     node,
     storageId,
+    predecessor: founding.charter.clusterId,
     // Slot 1 stays as it is, and so do the founders that it names.
     charter: { ...founding.charter, clusterId: randomBytes(16).toString("hex") },
     image: {

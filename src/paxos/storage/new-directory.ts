@@ -55,6 +55,8 @@ export interface NewDirectory {
    * begins with the entry that follows from them.
    */
   readonly charter: Charter;
+  /** The cluster that this one is recovered from, which `prepareReplacement` stores (rule M10). */
+  readonly predecessor?: string | undefined;
   /** The state after all entries, all of them decided. */
   readonly image: Image;
   /**

@@ -30,6 +30,7 @@ import {
   SEALED,
   writeEngine,
 } from "./directory.ts";
+import { readLineage, refuseSuperseded } from "./lineage.ts";
 import { buildDirectory, discardDirectory, type NewDirectory } from "./new-directory.ts";
 
 /** The addresses of the old cluster's members, if they were given new ones. */
@@ -49,13 +50,14 @@ export function oldPlace(directory: string): string {
  * Makes the new files. The caller has locked the directory, and the old log in it.
  * @param content with what the operator repeats if this is cut off.
  * @throws OracleError TSO_WRONG_FORMAT if there are old files of an earlier replacement;
- * TSO_STORAGE.
+ * TSO_INVALID_OPTION if the cluster was recovered on another node already; TSO_STORAGE.
  */
 export async function prepareReplacement(
   disk: Disk,
   directory: string,
   content: NewDirectory & { readonly command: string },
 ): Promise<void> {
+  await refuseSuperseded(disk, directory);
   const old = oldPlace(directory);
   if ((await listIfExists(disk, old)).length > 0)
     throw new OracleError(
@@ -63,6 +65,13 @@ export async function prepareReplacement(
       `${old} holds what an earlier recovery has replaced: move it elsewhere, or delete it`,
     );
   await buildDirectory(disk, workPlace(directory), content);
+  const { charter, predecessor } = content;
+  if (predecessor === undefined) return;
+  await guardStorage(directory, async () => {
+    const lineage = await readLineage(disk, directory);
+    const predecessors = [predecessor, ...lineage.predecessorsOf(predecessor)];
+    await lineage.addPredecessors(charter.clusterId, predecessors);
+  });
 }
 
 /**

@@ -21,6 +21,7 @@ import type { Entry } from "../core/entry.ts";
 import type { Image, PersistBatch } from "../core/image.ts";
 import type { Founding } from "../forming/founding.ts";
 import { prepareDirectory } from "./directory.ts";
+import { type Lineage, readLineage, refuseSuperseded } from "./lineage.ts";
 import type { EntryRange, LogStorage, SnapshotMeta, SnapshotSink } from "./log-storage.ts";
 import { type NewAddresses, newAddressesIn } from "./new-addresses.ts";
 import { type NodeIdOptions, nodeIdOn, resolveNodeId, type WantedNode } from "./node-id.ts";
@@ -53,7 +54,7 @@ const RESERVE_BYTES = 64 * 1024 * 1024;
  * @throws OracleError TSO_LOCKED if another process has the directory open; TSO_STORAGE if it is
  * damaged, or the disk fails; TSO_WRONG_FORMAT if it belongs to another node, engine or format, or
  * holds other files; TSO_INVALID_OPTION, also if the package is not installed or does not work on
- * this machine.
+ * this machine, or a recovered cluster has replaced the one of this directory.
  */
 export async function openRocksdb(options: RocksdbOptions): Promise<LogStorage> {
   warnOfUnknownOptions("openRocksdb", options, { directory: true, node: true, join: true });
@@ -65,6 +66,7 @@ export async function openRocksdb(options: RocksdbOptions): Promise<LogStorage> 
     );
   const wanted = resolveNodeId(options);
   const binding = await findRocksBinding();
+  await refuseSuperseded(nodeDisk, directory);
   const parts = await prepareDirectory(nodeDisk, directory, "rocksdb");
   await mkdir(parts.log, { recursive: true });
   const lock = await nodeDisk.lock(parts.log);
@@ -77,6 +79,7 @@ export async function openRocksdb(options: RocksdbOptions): Promise<LogStorage> 
     const { files, unusable } = await SnapshotFiles.open(nodeDisk, parts.snapshots);
     return new RocksStorage({
       newAddresses: await newAddressesIn(clusterOf(found.state), nodeDisk, directory),
+      lineage: await readLineage(nodeDisk, directory),
       rocks,
       lock,
       directory: parts.log,
@@ -145,6 +148,7 @@ interface RocksParts extends RecoveredState {
   readonly rocks: Rocks;
   readonly lock: DirectoryLock;
   readonly newAddresses: NewAddresses | undefined;
+  readonly lineage: Lineage;
   /** Of the database. */
   readonly directory: string;
   readonly snapshots: SnapshotFiles;
@@ -157,6 +161,7 @@ class RocksStorage implements LogStorage {
   readonly storageId: string;
   readonly boot: number;
   readonly newAddresses: NewAddresses | undefined;
+  readonly lineage: Lineage;
   readonly repairs: readonly string[];
   readonly #parts: RocksParts;
   readonly #state: OpenNodeState;
@@ -169,6 +174,7 @@ class RocksStorage implements LogStorage {
     this.storageId = storageId;
     this.boot = state.boot;
     this.newAddresses = parts.newAddresses;
+    this.lineage = parts.lineage;
     this.repairs = parts.repairs;
     this.#parts = parts;
     this.#state = new OpenNodeState(storageId, state, log);

@@ -25,6 +25,7 @@ import type { Founding } from "../forming/founding.ts";
 import { type LogDirectory, prepareDirectory } from "./directory.ts";
 import type { Extents } from "./extents.ts";
 import { JournalReader, readEntries, stateCodec, WAY_OUT } from "./journal-reader.ts";
+import { type Lineage, readLineage, refuseSuperseded } from "./lineage.ts";
 import { addressesOf, encodeOp } from "./log-ops.ts";
 import { LogReplay } from "./log-replay.ts";
 import type { EntryRange, LogStorage, SnapshotMeta, SnapshotSink } from "./log-storage.ts";
@@ -50,7 +51,8 @@ const SEGMENT_BYTES = 32 * 1024 * 1024;
  * returns.
  * @throws OracleError TSO_LOCKED if another process has the directory open; TSO_STORAGE if it is
  * damaged, with file and offset, or the disk fails; TSO_WRONG_FORMAT if it belongs to another node,
- * engine or format, or holds other files; TSO_INVALID_OPTION.
+ * engine or format, or holds other files; TSO_INVALID_OPTION, also if a recovered cluster has
+ * replaced the one of this directory.
  */
 export async function openWal(options: WalOptions): Promise<LogStorage> {
   warnOfUnknownOptions("openWal", options, {
@@ -72,6 +74,7 @@ export async function openWal(options: WalOptions): Promise<LogStorage> {
     through: 1024 * 1024 * 1024,
   });
   return guardStorage(directory, async () => {
+    await refuseSuperseded(disk, directory);
     const parts = await prepareDirectory(disk, directory, "wal");
     const place = { disk, directory: parts.log, segmentBytes, wayOut: WAY_OUT };
     const { journal, state, replay } = (await hasJournal(place))
@@ -86,6 +89,7 @@ export async function openWal(options: WalOptions): Promise<LogStorage> {
         disk,
         parts,
         newAddresses: await newAddressesIn(clusterOf(state), disk, directory),
+        lineage: await readLineage(disk, directory),
         segmentBytes,
         journal,
         state,
@@ -146,6 +150,7 @@ interface WalParts extends Opened {
   readonly disk: Disk;
   readonly parts: LogDirectory;
   readonly newAddresses: NewAddresses | undefined;
+  readonly lineage: Lineage;
   readonly snapshots: SnapshotFiles;
   readonly repairs: readonly string[];
 }
@@ -156,6 +161,7 @@ class Wal implements LogStorage {
   readonly storageId: string;
   readonly boot: number;
   readonly newAddresses: NewAddresses | undefined;
+  readonly lineage: Lineage;
   readonly repairs: readonly string[];
   readonly #disk: Disk;
   readonly #log: string;
@@ -170,6 +176,7 @@ class Wal implements LogStorage {
     this.storageId = hexOf(journal.storageId);
     this.boot = state.boot;
     this.newAddresses = rest.newAddresses;
+    this.lineage = rest.lineage;
     this.repairs = rest.repairs;
     this.#disk = disk;
     this.#log = parts.log;

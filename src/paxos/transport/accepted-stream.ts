@@ -166,7 +166,11 @@ export class AcceptedStream implements StreamHandler {
 
   #onHello(hello: HelloFrame): void {
     const { reception } = this.#context;
-    // first: `refusalOfHello` remembers the process as the newest on its disk
+    if (this.#isVerified(hello.claim)) reception.noteLineage(hello.claim);
+    // before the other checks: ids and addresses of two clusters need not match
+    const relative = reception.refusalOfRelative(hello.claim);
+    if (relative !== undefined) return this.refuse(relative, hello);
+    // before `refusalOfHello`, which remembers the process as the newest on its disk
     if (this.refuseImpostor(hello)) return;
     const refusal = reception.refusalOfHello(hello);
     if (refusal !== undefined) return this.refuse(refusal, hello);
@@ -175,6 +179,13 @@ export class AcceptedStream implements StreamHandler {
     this.#hello = hello;
     this.#owner.onAccepted(this, hello);
     this.#send({ type: "welcome", version: PEER_PROTOCOL_VERSION, claim: reception.self });
+  }
+
+  /** Whether the other end has the certificate of a node at its address, or needs none. */
+  #isVerified({ address }: PeerClaim): boolean {
+    const { certificateFault, isUnverified } = this.#stream;
+    if (certificateFault === undefined) return isUnverified !== true;
+    return address !== undefined && certificateFault(address) === undefined;
   }
 
   async #answer(question: Uint8Array): Promise<void> {

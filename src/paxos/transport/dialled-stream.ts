@@ -154,6 +154,14 @@ export class DialledStream implements StreamHandler {
   }
 
   #onGreeting(frame: ResponseFrame): void {
+    const other =
+      frame.type === "welcome"
+        ? frame.claim
+        : frame.type === "refusal"
+          ? frame.successor
+          : undefined;
+    if (other !== undefined && this.#stream.isUnverified !== true)
+      this.#context.reception.noteLineage(other);
     if (frame.type === "refusal") return this.giveUp(frame.fault, frame.detail);
     if (frame.type === "bye") return this.#fail("unreachable", "it is stopping");
     if (frame.type !== "welcome")

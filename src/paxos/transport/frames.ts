@@ -20,6 +20,7 @@ import {
   type Lane,
   type PeerClaim,
   type PeerFault,
+  PREDECESSORS_MAX,
 } from "./transport.ts";
 
 /** Version of the peer protocol. Nodes with different versions refuse each other. */
@@ -76,6 +77,8 @@ export interface RefusalFrame {
   readonly type: "refusal";
   readonly fault: RefusalFault;
   readonly detail: string;
+  /** The process that refuses, if its cluster was recovered from that of the refused one. */
+  readonly successor?: PeerClaim | undefined;
 }
 
 export type ResponseFrame =
@@ -171,7 +174,9 @@ export function decodeResponse(bytes: Uint8Array): ResponseFrame | undefined {
   if (raw.refusal !== undefined) {
     const { fault, detail } = raw.refusal;
     const name = nameOf(FAULTS, fault);
-    return name && { type: "refusal", fault: name, detail: detail.slice(0, DETAIL_MAX) };
+    const successor = claimFrom(raw.refusal.successor);
+    const refusal = { detail: detail.slice(0, DETAIL_MAX), ...(successor && { successor }) };
+    return name && { type: "refusal", fault: name, ...refusal };
   }
   if (raw.heard !== undefined) {
     const frames = Number(raw.heard.frames);
@@ -277,8 +282,12 @@ function responseOf(frame: ResponseFrame): ConnectResponse {
   switch (frame.type) {
     case "welcome":
       return { welcome: { version: frame.version, claim: claimTo(frame.claim) } };
-    case "refusal":
-      return { refusal: { fault: FAULTS[frame.fault], detail: frame.detail } };
+    case "refusal": {
+      const { fault, detail, successor } = frame;
+      return {
+        refusal: { fault: FAULTS[fault], detail, successor: successor && claimTo(successor) },
+      };
+    }
     case "heard":
       return { heard: { frames: BigInt(frame.frames) } };
     case "answer":
@@ -306,6 +315,7 @@ function claimTo({
   formats = [],
   address = "",
   endpoint = "",
+  predecessors = [],
 }: PeerClaim): Claim {
   invariant(
     ID.test(storageId) && (clusterId === "" || ID.test(clusterId)),
@@ -325,18 +335,21 @@ function claimTo({
     formats: [...formats],
     address,
     endpoint,
+    predecessors: [...predecessors],
   };
 }
 
 function claimFrom(raw: Claim | undefined): PeerClaim | undefined {
   if (raw === undefined) return undefined;
-  const { node, storageId, clusterId, channels, formats, address, endpoint } = raw;
+  const { node, storageId, clusterId, channels, formats, address, endpoint, predecessors } = raw;
   const [boot, nonce] = [Number(raw.boot), Number(raw.nonce)];
   const isKnown =
     Number.isSafeInteger(boot) && Number.isSafeInteger(nonce) && node >= 1 && ID.test(storageId);
   if (!isKnown || !(clusterId === "" || ID.test(clusterId)) || !areChannelNames(channels))
     return undefined;
   if (formats.length > FORMATS_MAX) return undefined;
+  if (predecessors.length > PREDECESSORS_MAX || !predecessors.every((id) => ID.test(id)))
+    return undefined;
   if (Math.max(address.length, endpoint.length) > ADDRESS_LENGTH_MAX) return undefined;
   return {
     node: node as NodeId,
@@ -348,6 +361,7 @@ function claimFrom(raw: Claim | undefined): PeerClaim | undefined {
     ...(formats.length === 0 ? {} : { formats }),
     ...(address === "" ? {} : { address }),
     ...(endpoint === "" ? {} : { endpoint }),
+    ...(predecessors.length === 0 ? {} : { predecessors }),
   };
 }
 

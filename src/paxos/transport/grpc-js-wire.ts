@@ -203,6 +203,7 @@ function acceptCall(
 ): void {
   let ended = false;
   const handler = accept({
+    isUnverified: true, // the credentials may accept clients without a certificate
     write: (frame, done) => {
       if (!ended && call.writable) call.write(bufferOf(joined(frame)), () => done());
     },

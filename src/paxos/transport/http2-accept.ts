@@ -13,17 +13,19 @@ export class AcceptedCall implements PeerStream, ServerStreamEvents {
   readonly #stream: ServerStream;
   readonly #socket: PeerSocket;
   readonly certificateFault: PeerStream["certificateFault"];
+  readonly isUnverified: boolean;
   readonly #handler: StreamHandler;
   hasEnded = false;
 
   constructor(
     stream: ServerStream,
     socket: PeerSocket,
-    secured: TLSSocket | undefined,
+    { secured, hasTls }: { readonly secured: TLSSocket | undefined; readonly hasTls: boolean },
     accept: Accept,
   ) {
     this.#stream = stream;
     this.#socket = socket;
+    this.isUnverified = hasTls && secured === undefined;
     if (secured !== undefined)
       this.certificateFault = (address) => {
         if (secured.destroyed) return undefined; // it is ending

@@ -74,6 +74,10 @@ export class Http2Dial implements PeerStream {
     this.#connect(options.security);
   }
 
+  get isUnverified(): boolean {
+    return this.#tlsFault !== undefined;
+  }
+
   write(frame: readonly Uint8Array[], done: () => void): void {
     if (this.#hasEnded) return;
     this.#early?.push(frame);

@@ -140,13 +140,14 @@ export class Http2Listener {
 
   #serve(socket: Socket, secured: TLSSocket | undefined): void {
     const { settings, accept, onRefused } = this.#options;
+    const hasTls = this.#tls !== undefined;
     const streams = new Set<AcceptedCall>();
     const host = hostOf(socket);
     const { http } = this.#connection({
       open: (stream) => {
         clearTimeout(timer);
         for (const each of streams) if (each.hasEnded) streams.delete(each);
-        const call = new AcceptedCall(stream, driver, secured, accept);
+        const call = new AcceptedCall(stream, driver, { secured, hasTls }, accept);
         streams.add(call);
         return call;
       },

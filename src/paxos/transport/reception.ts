@@ -1,6 +1,6 @@
 /**
- * Decides which processes a node accepts as peers (rules I1 and I2). Both ends of a stream check
- * the other one when the stream opens, and again when another process is seen on its disk.
+ * Decides which processes a node accepts as peers (rules I1, I2 and M10). Both ends of a stream
+ * check the other one when the stream opens, and again when another process is seen on its disk.
  */
 import type { NodeId } from "../../base/ids.ts";
 import { unreachable } from "../../base/invariant.ts";
@@ -12,20 +12,26 @@ import {
   type WelcomeFrame,
 } from "./frames.ts";
 import { SESSIONS_MAX, type SessionClaim, Sessions } from "./sessions.ts";
-import type { PeerClaim } from "./transport.ts";
+import type { PeerClaim, TransportReceiver } from "./transport.ts";
 
 export interface Refusal {
   readonly fault: RefusalFault;
   /** A sentence that names both sides. */
   readonly detail: string;
+  /** This process, if its cluster was recovered from that of the refused one. */
+  readonly successor?: PeerClaim | undefined;
 }
+
+type LineageEvents = Pick<TransportReceiver, "onSuperseded" | "onPredecessors">;
 
 export class Reception {
   readonly #sessions = new Sessions();
+  readonly #events: LineageEvents;
   #self: PeerClaim;
 
-  constructor(self: PeerClaim) {
+  constructor(self: PeerClaim, events: LineageEvents = {}) {
     this.#self = self;
+    this.#events = events;
   }
 
   /** While this stays the same, `refusalOf` has the same result for the same process. */
@@ -40,6 +46,38 @@ export class Reception {
 
   joinCluster(clusterId: string, node = this.#self.node): void {
     this.#self = { ...this.#self, clusterId, node };
+  }
+
+  /**
+   * M10. Takes note of the clusters that another process says its own was recovered from.
+   * @param claim of a process that has proved to be a node, as far as this node requires that
+   */
+  noteLineage(claim: PeerClaim): void {
+    const { clusterId, predecessors: known = [] } = this.#self;
+    const { predecessors = [] } = claim;
+    if (succeeds(claim, this.#self)) return this.#events.onSuperseded?.(claim);
+    if (clusterId === undefined || claim.clusterId !== clusterId) return;
+    if (predecessors.length <= known.length) return;
+    this.#self = { ...this.#self, predecessors };
+    this.#events.onPredecessors?.(clusterId, predecessors);
+  }
+
+  /** M10. Refuses a node of another cluster that shares a history with this one. */
+  refusalOfRelative(claim: PeerClaim): Refusal | undefined {
+    const self = this.#self;
+    if (succeeds(self, claim))
+      return {
+        fault: "wrong-cluster",
+        detail: `${nameOf(claim)} belongs to cluster ${claim.clusterId}, which was recovered as cluster ${self.clusterId} of ${nameOf(self)}: all nodes of the old cluster must stop permanently`,
+        successor: self,
+      };
+    const common = claim.predecessors?.find((id) => self.predecessors?.includes(id));
+    if (common === undefined || this.sharesCluster(claim) || succeeds(claim, self))
+      return undefined;
+    return {
+      fault: "wrong-cluster",
+      detail: `${nameOf(claim)} belongs to cluster ${claim.clusterId}, but ${nameOf(self)} to cluster ${self.clusterId}. Both were recovered from cluster ${common}, and can grant the same numbers: stop one of the two permanently`,
+    };
   }
 
   /** Checks a process that dialled this node. @returns undefined if it is accepted. */
@@ -132,6 +170,15 @@ export class Reception {
     }
     return this.refusalOf(claim);
   }
+}
+
+/** Whether the cluster of `later` was recovered from that of `earlier`, directly or not. */
+function succeeds(later: PeerClaim, { clusterId }: PeerClaim): boolean {
+  return (
+    clusterId !== undefined &&
+    clusterId !== later.clusterId &&
+    later.predecessors?.includes(clusterId) === true
+  );
 }
 
 function nameOf({ node, storageId, boot }: SessionClaim): string {

@@ -115,7 +115,10 @@ export class StreamTransport implements PeerTransport, LaneOwner, AcceptOwner {
     this.#timers = timers;
     this.#random = random;
     this.#wire = wire;
-    this.#reception = new Reception(claim);
+    this.#reception = new Reception(claim, {
+      onSuperseded: (successor) => this.#report((to) => to.onSuperseded?.(successor)),
+      onPredecessors: (id, earlier) => this.#report((to) => to.onPredecessors?.(id, earlier)),
+    });
     this.#lost = new LostConnections({
       timers,
       probeMs: settings.probeMs,

@@ -25,7 +25,15 @@ export interface PeerClaim extends SessionClaim {
   readonly address?: string | undefined;
   /** HOST:PORT where clients reach it. */
   readonly endpoint?: string | undefined;
+  /**
+   * The clusters that its cluster was recovered from, the latest first; at most `PREDECESSORS_MAX`
+   * (rule M10).
+   */
+  readonly predecessors?: readonly string[] | undefined;
 }
+
+/** Largest number of predecessors in a claim. */
+export const PREDECESSORS_MAX = 64;
 
 /** The formats that this build reads: see `ReplicatedLog.notReading`. */
 export const FORMATS: readonly number[] = [1, 2, 3, 4, 5, 6];
@@ -99,6 +107,10 @@ export interface TransportReceiver {
    * connection was refused before its other end said which node it is, or was made without TLS.
    */
   onNotice?(detail: string): void;
+  /** The cluster of this process was recovered from this node's, which must stop (rule M10). */
+  onSuperseded?(successor: PeerClaim): void;
+  /** A member has told this node which clusters theirs was recovered from (rule M10). */
+  onPredecessors?(clusterId: string, predecessors: readonly string[]): void;
   /**
    * A process that is no member asks something, as `PeerTransport.ask` does. Without this, it is
    * refused.

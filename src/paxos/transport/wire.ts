@@ -43,6 +43,8 @@ export interface PeerStream {
    * Absent without TLS.
    */
   readonly certificateFault?: ((address: string) => string | undefined) | undefined;
+  /** This node has TLS, and the other end of this stream has not proved its identity with it. */
+  readonly isUnverified?: boolean | undefined;
 }
 
 export interface Wire {

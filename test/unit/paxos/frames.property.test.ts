@@ -28,6 +28,7 @@ import {
   FORMATS_MAX,
   LANES,
   type PeerClaim,
+  PREDECESSORS_MAX,
 } from "../../../src/paxos/transport/transport.ts";
 import { property } from "../../support/property.ts";
 
@@ -43,6 +44,9 @@ const claim: fc.Arbitrary<PeerClaim> = fc.record({
   clusterId: fc.option(id, { nil: undefined }),
   channels: fc.array(name, { maxLength: 8 }),
   formats: fc.option(fc.array(u32, { minLength: 1, maxLength: FORMATS_MAX }), { nil: undefined }),
+  predecessors: fc.option(fc.array(id, { minLength: 1, maxLength: PREDECESSORS_MAX }), {
+    nil: undefined,
+  }),
 });
 const hello: fc.Arbitrary<HelloFrame> = fc.record({
   type: fc.constant("hello"),
@@ -97,6 +101,14 @@ property(
   ),
 );
 
+property(
+  "a refusal keeps the claim of a successor",
+  fc.property(claim, (successor) => {
+    const refusal = { type: "refusal", fault: "wrong-cluster", detail: "why", successor } as const;
+    expect(decodeResponse(encodeResponse(refusal))).toEqual(refusal);
+  }),
+);
+
 test("a count of frames beyond 2^53 is refused, not rounded", () => {
   const heard = (frames: bigint) =>
     decodeResponse(ConnectResponse.encode({ heard: { frames } }).finish());
@@ -117,6 +129,7 @@ describe("the channels of a claim", () => {
       formats: [],
       address: "",
       endpoint: "",
+      predecessors: [],
     };
     return [
       Buffer.from(

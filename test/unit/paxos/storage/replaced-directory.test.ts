@@ -12,6 +12,7 @@ import type { Disk } from "../../../../src/disk/disk.ts";
 import { epochOf } from "../../../../src/paxos/core/ballot.ts";
 import { createEntry } from "../../../../src/paxos/core/entry.ts";
 import type { Image } from "../../../../src/paxos/core/image.ts";
+import { readLineage } from "../../../../src/paxos/storage/lineage.ts";
 import type { SnapshotMeta } from "../../../../src/paxos/storage/log-storage.ts";
 import { loneVoter } from "../../../../src/paxos/storage/lone-voter.ts";
 import {
@@ -189,7 +190,13 @@ test("whenever it dies, the old files or the new ones can be used, and it can be
       await finishReplacement(after, "/data");
       expect(await after.list(oldPlace("/data"))).toEqual(["ENGINE.sealed"]);
       const names = (await after.list("/data")).filter((name) => !name.endsWith(".tmp"));
-      expect(names).toEqual(["ENGINE"]);
+      expect(names).toEqual(["ENGINE", "PREDECESSORS"]);
+      const { founding } = await withStoppedWal(
+        { directory: "/data", disk: after },
+        async (log) => log,
+      );
+      const clusterId = founding.type === "formed" ? founding.charter.clusterId : "";
+      expect((await readLineage(after, "/data")).predecessorsOf(clusterId)).toHaveLength(1);
     }
   expect([...ends]).toEqual(["old", "neither", "new"]);
 });

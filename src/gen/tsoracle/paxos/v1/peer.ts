@@ -97,6 +97,8 @@ export interface Claim {
   address: string;
   /** HOST:PORT where clients reach it. Empty where it did not say. */
   endpoint: string;
+  /** The clusters that its cluster was recovered from, the latest first: 64 ids at most. Empty from older releases. */
+  predecessors: string[];
 }
 
 export interface Hello {
@@ -135,6 +137,8 @@ export interface Refusal {
   fault: Fault;
   /** A sentence that names both sides. */
   detail: string;
+  /** Of the process that refuses, if its cluster was recovered from that of the refused one. */
+  successor: Claim | undefined;
 }
 
 /** On the control lane: proof that the other side still reads. */
@@ -334,6 +338,7 @@ function createBaseClaim(): Claim {
     formats: [],
     address: "",
     endpoint: "",
+    predecessors: [],
   };
 }
 
@@ -375,6 +380,9 @@ export const Claim: MessageFns<Claim> = {
     }
     if (message.endpoint !== "") {
       writer.uint32(74).string(message.endpoint);
+    }
+    for (const v of message.predecessors) {
+      writer.uint32(82).string(v!);
     }
     return writer;
   },
@@ -472,6 +480,14 @@ export const Claim: MessageFns<Claim> = {
             }
 
             message.endpoint = reader.string();
+            continue;
+          }
+          case 10: {
+            if (tag !== 82) {
+              break;
+            }
+
+            message.predecessors.push(reader.string());
             continue;
           }
         }
@@ -741,7 +757,7 @@ export const Welcome: MessageFns<Welcome> = {
 };
 
 function createBaseRefusal(): Refusal {
-  return { fault: 0, detail: "" };
+  return { fault: 0, detail: "", successor: undefined };
 }
 
 export const Refusal: MessageFns<Refusal> = {
@@ -751,6 +767,9 @@ export const Refusal: MessageFns<Refusal> = {
     }
     if (message.detail !== "") {
       writer.uint32(18).string(message.detail);
+    }
+    if (message.successor !== undefined) {
+      Claim.encode(message.successor, writer.uint32(26).fork()).join();
     }
     return writer;
   },
@@ -782,6 +801,14 @@ export const Refusal: MessageFns<Refusal> = {
             }
 
             message.detail = reader.string();
+            continue;
+          }
+          case 3: {
+            if (tag !== 26) {
+              break;
+            }
+
+            message.successor = Claim.decode(reader, reader.uint32());
             continue;
           }
         }

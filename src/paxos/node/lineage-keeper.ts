@@ -1,0 +1,42 @@
+/** Stores what a running node learns about recoveries (rule M10), one write at a time. */
+import { messageOf, OracleError } from "../../base/errors.ts";
+import { supersededText } from "../storage/lineage.ts";
+import type { ResolvedNodeOptions } from "./options.ts";
+
+export class LineageKeeper {
+  readonly #options: Pick<ResolvedNodeOptions, "storage" | "logger">;
+  #written: Promise<unknown> = Promise.resolve();
+
+  constructor(options: Pick<ResolvedNodeOptions, "storage" | "logger">) {
+    this.#options = options;
+  }
+
+  /** Resolves when the writes so far have ended. */
+  get written(): Promise<unknown> {
+    return this.#written;
+  }
+
+  /** If this fails, the node learns them from its peers again after its next start. */
+  store(clusterId: string, predecessors: readonly string[]): void {
+    const { lineage } = this.#options.storage;
+    void this.#write(() => lineage?.addPredecessors(clusterId, predecessors));
+  }
+
+  /** Writes the marker. @returns the error with which the node stops */
+  async mark(reason: string): Promise<OracleError> {
+    const path = await this.#write(() => this.#options.storage.lineage?.markSuperseded(reason));
+    return new OracleError("TSO_INVALID_OPTION", supersededText(reason, path));
+  }
+
+  #write<T>(write: () => Promise<T> | undefined): Promise<T | undefined> {
+    const written = this.#written.then(write).catch((error: unknown) => {
+      this.#options.logger.warn(
+        { event: "lineage-not-stored", error: messageOf(error) },
+        "what this node has learned about a recovery cannot be stored",
+      );
+      return undefined;
+    });
+    this.#written = written;
+    return written;
+  }
+}

@@ -1,0 +1,95 @@
+/**
+ * What a data directory knows about recoveries (rule M10), in two text files that earlier releases
+ * ignore. `PREDECESSORS` names the clusters that this node's cluster was recovered from.
+ * `SUPERSEDED` marks a node whose cluster was replaced by a recovered one, and keeps it from
+ * starting.
+ */
+import { join } from "node:path";
+import { encodeUtf8 } from "../../base/bytes.ts";
+import { OracleError } from "../../base/errors.ts";
+import { type Disk, isErrno, listIfExists } from "../../disk/disk.ts";
+
+const PREDECESSORS = "PREDECESSORS";
+const SUPERSEDED = "SUPERSEDED";
+/**
+ * Lines are only appended, and each names both clusters. So a torn line, or one that an interrupted
+ * recovery has left, has no effect.
+ */
+const LINE = /cluster ([0-9a-f]{32}) succeeds cluster ([0-9a-f]{32})\n/g;
+
+/** The caller holds the lock of the directory, and calls one writing method at a time. */
+export interface Lineage {
+  /** The clusters that this one was recovered from when the files were read, the latest first. */
+  predecessorsOf(clusterId: string): readonly string[];
+  /** Durable when it returns. */
+  addPredecessors(clusterId: string, predecessors: readonly string[]): Promise<void>;
+  /** Keeps the directory from being opened again. @returns the path of the marker */
+  markSuperseded(reason: string): Promise<string>;
+}
+
+export async function readLineage(disk: Disk, directory: string): Promise<Lineage> {
+  const text = new TextDecoder().decode(await readIfExists(disk, join(directory, PREDECESSORS)));
+  const lines = [...text.matchAll(LINE)];
+  return {
+    predecessorsOf: (clusterId) => [
+      ...new Set(lines.flatMap(([, own, earlier = ""]) => (own === clusterId ? [earlier] : []))),
+    ],
+    addPredecessors: (clusterId, predecessors) => {
+      const added = predecessors.map((each) => `cluster ${clusterId} succeeds cluster ${each}\n`);
+      return append(disk, directory, PREDECESSORS, added.join(""));
+    },
+    markSuperseded: async (reason) => {
+      await append(disk, directory, SUPERSEDED, `${reason}\n`);
+      return join(directory, SUPERSEDED);
+    },
+  };
+}
+
+/** The marker of a directory, with what it means for an operator; undefined if it has none. */
+export async function findSuperseded(
+  disk: Disk,
+  directory: string,
+): Promise<{ readonly path: string; readonly detail: string } | undefined> {
+  if (!(await listIfExists(disk, directory)).includes(SUPERSEDED)) return undefined;
+  const path = join(directory, SUPERSEDED);
+  const text = new TextDecoder().decode(await disk.read(path));
+  // A crash may have left the file without its text.
+  const reason =
+    /^([ -~]{1,1000})\n/.exec(text)?.[1] ?? "a recovered cluster has replaced this one";
+  return { path, detail: supersededText(reason, path) };
+}
+
+/** @throws OracleError TSO_INVALID_OPTION if the directory has the marker */
+export async function refuseSuperseded(disk: Disk, directory: string): Promise<void> {
+  const marker = await findSuperseded(disk, directory);
+  if (marker !== undefined) throw new OracleError("TSO_INVALID_OPTION", marker.detail);
+}
+
+/** @param path of the marker; undefined if none could be written */
+export function supersededText(reason: string, path: string | undefined): string {
+  const guard =
+    path === undefined
+      ? "No marker could be stored, so make sure that it is not started again"
+      : `The file ${path} keeps the node from starting`;
+  return `${reason}. This node must never serve again: it would repeat numbers of the new cluster. ${guard}. Stop the other old nodes too. Keep the data until you have compared it with the new cluster (\`tsoracle export\`): it may hold numbers that the recovery did not know. To reuse this machine, move the directory aside and join the new cluster (deploy/members.md)`;
+}
+
+async function append(disk: Disk, directory: string, name: string, text: string): Promise<void> {
+  const path = join(directory, name);
+  const before = await readIfExists(disk, path);
+  const file = await (before === undefined ? disk.create(path) : disk.open(path));
+  try {
+    await file.write(encodeUtf8(text), before?.length ?? 0);
+    await file.datasync();
+  } finally {
+    await file.close();
+  }
+  await disk.syncDirectory(directory);
+}
+
+function readIfExists(disk: Disk, path: string): Promise<Uint8Array | undefined> {
+  return disk.read(path).catch((error: unknown) => {
+    if (isErrno(error, "ENOENT")) return undefined;
+    throw error;
+  });
+}

@@ -3,12 +3,12 @@
  * configuration, so every start must use the same ones: a file in the data directory keeps them.
  */
 import { once } from "node:events";
-import { readdir, readFile, rename, writeFile } from "node:fs/promises";
+import { readFile, rename, writeFile } from "node:fs/promises";
 import { type AddressInfo, createServer } from "node:net";
 import { join } from "node:path";
 import { isDeepStrictEqual } from "node:util";
 import { messageOf, OracleError } from "../base/errors.ts";
-import { isErrno } from "../disk/disk.ts";
+import { isErrno, listIfExists } from "../disk/disk.ts";
 import { nodeDisk } from "../disk/node-disk.ts";
 import { CliError, EXIT, usageError } from "./exit-codes.ts";
 
@@ -83,16 +83,13 @@ async function writePorts(directory: string, ports: Ports): Promise<void> {
 
 /** The ports of the last start; `undefined` if this is the first. */
 async function readPorts(directory: string): Promise<LastPorts | undefined> {
-  const found: readonly string[] = await readdir(directory).catch((error: unknown) => {
-    if (isErrno(error, "ENOENT")) return [];
-    throw error;
-  });
+  const found = await listIfExists(nodeDisk, directory);
   const names = found.filter((name) => name !== UNFINISHED);
   if (names.length === 0) return undefined;
   const fault = (why: string): OracleError =>
     new OracleError(
       "TSO_WRONG_FORMAT",
-      `${directory} is not a directory of \`tsoracle cluster\`: ${why}. Choose another one with --data-dir`,
+      `${directory} is not a directory of \`tsoracle cluster\`: ${why}. Check --data-dir; a cluster in another directory begins every sequence at 0`,
     );
   if (!names.includes(FILE)) throw fault(`it holds ${names[0]} but no ${FILE}`);
   try {

@@ -1,4 +1,5 @@
 import type { OracleError } from "../base/errors.ts";
+import { isSystemFile } from "./foreign-files.ts";
 
 /**
  * The file operations that durable storage needs. Paths are absolute or relative to the working
@@ -87,15 +88,18 @@ export interface DirectoryLock {
   release(): Promise<void>;
 }
 
+/** The lock file on macOS, which may be in any data directory. */
+export const LOCK_NAME = "LOCK";
+
 /** Whether `error` is a system error with this `code`, such as ENOENT. */
 export function isErrno(error: unknown, code: string): boolean {
   return error instanceof Error && "code" in error && error.code === code;
 }
 
-/** The names in a directory, sorted; none if the directory does not exist. */
+/** The names in a directory, sorted and without system files; none if it does not exist. */
 export async function listIfExists(disk: Disk, directory: string): Promise<readonly string[]> {
   try {
-    return await disk.list(directory);
+    return (await disk.list(directory)).filter((name) => !isSystemFile(name));
   } catch (error) {
     if (isErrno(error, "ENOENT")) return [];
     throw error;

@@ -7,7 +7,8 @@
 import { join } from "node:path";
 import { OracleError } from "../base/errors.ts";
 import { invariant } from "../base/invariant.ts";
-import { type Disk, listIfExists } from "./disk.ts";
+import { type Disk, LOCK_NAME, listIfExists } from "./disk.ts";
+import { adviseOnForeignFiles } from "./foreign-files.ts";
 import {
   decodeFrameBody,
   decodeFrameHead,
@@ -25,8 +26,6 @@ import {
 
 const SEGMENT_NAME = /^wal-([0-9a-f]{16})\.seg$/;
 const UNFINISHED_NAME = /^wal-[0-9a-f]{16}\.tmp$/;
-/** The lock file of macOS, and a directory that file systems keep in their root. */
-const IGNORED_NAMES = new Set(["LOCK", "lost+found"]);
 
 export function segmentName(number: number): string {
   return `wal-${number.toString(16).padStart(16, "0")}.seg`;
@@ -55,17 +54,19 @@ export async function listSegments(
 ): Promise<DirectoryContents> {
   const segments: number[] = [];
   const unfinished: string[] = [];
+  const foreign: string[] = [];
   for (const name of await listIfExists(disk, directory)) {
     const number = SEGMENT_NAME.exec(name)?.[1];
     if (number !== undefined) segments.push(Number.parseInt(number, 16));
     else if (UNFINISHED_NAME.test(name)) unfinished.push(name);
-    else if (!IGNORED_NAMES.has(name) && !beside.has(name)) {
-      throw new OracleError(
-        "TSO_WRONG_FORMAT",
-        `${join(directory, name)} is not a file of this program: use an empty directory, or the right one`,
-      );
-    }
+    else if (name !== LOCK_NAME && !beside.has(name)) foreign.push(name);
   }
+  const [name] = foreign;
+  if (name !== undefined)
+    throw new OracleError(
+      "TSO_WRONG_FORMAT",
+      `${join(directory, name)} is not a file of this program: ${adviseOnForeignFiles(foreign, segments.length > 0 || beside.size > 0)}`,
+    );
   return { segments: segments.sort((a, b) => a - b), unfinished };
 }
 

@@ -285,7 +285,7 @@ describe("what cannot be started is refused, with the reason, and nothing is cha
     const refused = (why: string) => ({
       code: 1,
       stdout: "",
-      stderr: `error: TSO_WRONG_FORMAT: ${directory} is not a directory of \`tsoracle cluster\`: ${why}. Choose another one with --data-dir\n`,
+      stderr: `error: TSO_WRONG_FORMAT: ${directory} is not a directory of \`tsoracle cluster\`: ${why}. Check --data-dir; a cluster in another directory begins every sequence at 0\n`,
     });
     expect(await run(["cluster", "--data-dir", directory])).toMatchObject(
       refused("it holds photos but no cluster.json"),

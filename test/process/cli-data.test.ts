@@ -98,7 +98,7 @@ describe.concurrent("init", () => {
       [made, `TSO_WRONG_FORMAT: ${made} holds a journal already`],
       [
         foreign,
-        `TSO_WRONG_FORMAT: ${join(foreign, "notes.txt")} is not a file of this program: use an empty directory, or the right one`,
+        `TSO_WRONG_FORMAT: ${join(foreign, "notes.txt")} is not a file of this program: check the path. A server needs a directory of its own, and the same one at every start`,
       ],
     ] as const) {
       const before = contentsOf(directory);

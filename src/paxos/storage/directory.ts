@@ -7,7 +7,8 @@ import { randomBytes } from "node:crypto";
 import { join } from "node:path";
 import { encodeUtf8 } from "../../base/bytes.ts";
 import { OracleError } from "../../base/errors.ts";
-import { type Disk, isErrno, listIfExists } from "../../disk/disk.ts";
+import { type Disk, isErrno, LOCK_NAME, listIfExists } from "../../disk/disk.ts";
+import { adviseOnForeignFiles } from "../../disk/foreign-files.ts";
 import type { StorageEngine } from "./log-storage.ts";
 
 /** Version of the files in a data directory. */
@@ -28,11 +29,6 @@ export const INCOMPLETE = "INCOMPLETE";
 export const SEALED = "ENGINE.sealed";
 export const MOVED = "ENGINE.moved";
 const LINE = /^tsoracle log, engine ([a-z0-9-]{1,40}), format (\d{1,9})\n$/;
-/**
- * Names that an empty data directory may contain: file systems keep the first in their root, the
- * second is the lock file of macOS.
- */
-const FOREIGN = new Set(["lost+found", "LOCK"]);
 
 /** The database of RocksDB, in `LogDirectory.log`. */
 export const DATABASE = "db";
@@ -106,10 +102,11 @@ export async function findDirectory(
   const names = await listIfExists(disk, directory);
   if (!names.includes(ENGINE)) {
     refuseUnfinished(directory, names);
-    const other = names.find((name) => !UNFINISHED.test(name) && !FOREIGN.has(name));
+    const foreign = names.filter((name) => !UNFINISHED.test(name) && name !== LOCK_NAME);
+    const [other] = foreign;
     if (other === undefined) return undefined;
     throw wrong(
-      `${join(directory, other)} is not a file of a node: use an empty directory, or this node's own one`,
+      `${join(directory, other)} is not a file of a node: ${adviseOnForeignFiles(foreign, false)}`,
     );
   }
   const { keptBy, format } = await readEngine(disk, directory);

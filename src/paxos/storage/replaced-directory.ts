@@ -136,6 +136,8 @@ export async function finishReplacement(disk: ReplacingDisk, directory: string):
 async function moveDatabase(disk: ReplacingDisk, from: string, to: string): Promise<void> {
   if (!(await listIfExists(disk, from)).includes(DATABASE)) return;
   await moveFiles(disk, join(from, DATABASE), join(to, DATABASE));
+  for (const systemFile of await disk.list(join(from, DATABASE)))
+    await disk.remove(join(from, DATABASE, systemFile));
   await disk.removeDirectory(join(from, DATABASE));
   await disk.syncDirectory(from);
 }

@@ -1,0 +1,40 @@
+/** Files in a data directory that this program did not write. */
+
+/** What operating systems, file systems and file servers add to any directory. */
+const SYSTEM_NAMES: readonly RegExp[] = [
+  /^lost\+found$/,
+  // macOS; `._NAME` holds the attributes of NAME on a volume that has no place for them
+  /^\.(?:DS_Store|_.*|localized|fseventsd|Spotlight-V100|TemporaryItems|Trashes|AppleDouble)$/,
+  // Windows
+  /^(?:Thumbs\.db|desktop\.ini|\$RECYCLE\.BIN|System Volume Information)$/i,
+  // Linux desktops
+  /^\.(?:directory|Trash(?:-\d+)?)$/,
+  // deleted files that are still open, on NFS, FUSE and SMB
+  /^\.(?:nfs|fuse_hidden|smbdelete)[0-9A-Za-z.]+$/,
+  // snapshots and indexes of file servers
+  /^(?:\.snapshots?|\.zfs|[#@~]snapshot|[#@]recycle|@eaDir)$/,
+];
+
+/** Names that show that a directory has, or had, the data of a server. */
+const DATA_NAME = /^(?:wal-.*\.seg|ENGINE.*|MOVED-.*|cluster\.json|node)$/;
+/** Names of parts of that data that people also give to other files. */
+const PART_NAME = /^(?:log|snapshots|db|state|raft)$/;
+
+/** Whether the name is ignored in every data directory. */
+export function isSystemFile(name: string): boolean {
+  return SYSTEM_NAMES.some((pattern) => pattern.test(name));
+}
+
+/**
+ * What to do about unexpected files in a data directory. The advice never leads to a start without
+ * the existing data, which would grant every number again.
+ * @param hasOwnData whether the directory also holds the data that the caller is looking for
+ */
+export function adviseOnForeignFiles(foreign: readonly string[], hasOwnData: boolean): string {
+  const data = foreign.find((name) => DATA_NAME.test(name) || (!hasOwnData && PART_NAME.test(name)));
+  if (data !== undefined)
+    return `${data} may belong to the data of a tsoracle server, so do not delete it. Check the path, and whether the directory is for \`serve file\` or \`serve paxos\` (deploy/data.md)`;
+  return hasOwnData
+    ? "move it out of the directory. Keep the other files: they record what was granted"
+    : "check the path. A server needs a directory of its own, and the same one at every start";
+}

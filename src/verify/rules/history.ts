@@ -102,11 +102,15 @@ export function later(earlier: Answered, { invokedAt }: Answered): string {
   return `${(Number(invokedAt - earlier.respondedAt) / 1e6).toFixed(1)} ms later`;
 }
 
+/** The name of the method in the protocol. */
+export function methodName(method: PublicMethod): string {
+  return `${method[0]?.toUpperCase()}${method.slice(1)}`;
+}
+
 /** The call as text, without the answer. */
 export function requestText({ method, request }: Call): string {
-  const name = `${method[0]?.toUpperCase()}${method.slice(1)}`;
   const shown =
     "holder" in request ? { ...request, holder: `${request.holder.length} bytes` } : request;
   const text = JSON.stringify(shown, bigintsAsText);
-  return `${name} ${text.length > 120 ? `${text.slice(0, 120)}...` : text}`;
+  return `${methodName(method)} ${text.length > 120 ? `${text.slice(0, 120)}...` : text}`;
 }

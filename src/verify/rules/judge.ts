@@ -5,6 +5,7 @@ import { judgeFrontier, judgeLeases } from "./leases.ts";
 import { judgeAnswers, judgeNodes } from "./nodes.ts";
 import { judgeBatches, judgeSequences } from "./sequences.ts";
 import { judgeClock, judgeLeaders, judgeOrder } from "./timestamps.ts";
+import { requireAnswers } from "./without-answers.ts";
 
 /**
  * A correct deployment can give the answers of a history in which no promise is "broken", also
@@ -22,5 +23,5 @@ export function judge(history: History): readonly Finding[] {
     judgeAnswers,
     judgeNodes,
     judgeClock,
-  ].map((judgeOne) => judgeOne(facts, history));
+  ].map((judgeOne) => requireAnswers(judgeOne(facts, history), history.calls));
 }

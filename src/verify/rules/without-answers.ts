@@ -1,6 +1,41 @@
 import { Status } from "../../grpc/core/status.ts";
 import { dueStatus } from "./due-status.ts";
-import type { Call, Finding, PublicMethod } from "./history.ts";
+import { type Call, type Finding, methodName, type PublicMethod } from "./history.ts";
+
+/** The methods that each promise is about. `answers` is about all that were called. */
+const METHODS: Readonly<Record<string, readonly PublicMethod[]>> = {
+  order: ["getTs"],
+  leaders: ["getTs"],
+  sequences: ["getSeq"],
+  batches: ["getSeqBatch"],
+  leases: ["acquireLease", "renewLease", "releaseLease"],
+  frontier: ["getSafeFrontier", "getCurrentMaxSafe"],
+};
+
+/**
+ * A promise holds only if each of its methods has answered a valid request. The refusal of an
+ * invalid request does not count: a proxy may pass it on and swallow every answer.
+ */
+export function requireAnswers(found: Finding, calls: readonly Call[]): Finding {
+  if (found.result !== "holds") return found;
+  const { name, evidence } = found;
+  const isOfAll = name === "answers";
+  const valid = calls.filter((call) => dueStatus(call) === Status.OK);
+  const methods = isOfAll ? new Set(valid.map(({ method }) => method)) : (METHODS[name] ?? []);
+  const silent = [...methods]
+    .filter(
+      (method) => !valid.some((call) => call.method === method && call.reply.type === "answer"),
+    )
+    .map((method) => ({ method, ...withoutAnswers(name, calls, [method]) }))
+    .filter(({ result }) => !isOfAll || result !== "absent");
+  if (silent.length === 0) return found;
+  const reasons = silent.map((each) => `${methodName(each.method)}: ${each.evidence}`);
+  return {
+    ...found,
+    result: silent.some(({ result }) => result === "unchecked") ? "unchecked" : "absent",
+    evidence: [...reasons, evidence].join("; "),
+  };
+}
 
 /** Why there is nothing to judge, from the last refusal of these methods. */
 export function withoutAnswers(

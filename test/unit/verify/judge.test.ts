@@ -406,3 +406,61 @@ describe("what only looks wrong", () => {
     ).toMatchObject({ result: "absent" });
   });
 });
+
+describe("a method that never answers is not reported as ok:", () => {
+  const flat = { epochHi: 0n, epochLo: 7n };
+  const bound = BigInt(START_MS + 5_000);
+  const granted = { tsUpperBound: bound, expiresAtMs: bound, epoch: EPOCH };
+  const lease = { holder: Buffer.from("a"), holderEpoch: 1n, ttlMs: 5_000n };
+  const frontier = answer({ frontierPhysicalMs: BigInt(START_MS), ...flat });
+  const healthy: readonly Call[] = [
+    ts([0, 1], 1),
+    ts([2, 3], 2),
+    seq([4, 5], 0),
+    seq([6, 7], 5_000),
+    batch([8, 9], [0, 0, 0]),
+    batch([10, 11], [5_000, 5_000, 5_000]),
+    call([12, 13], "acquireLease", lease, answer({ leaseId: 9n, ...granted })),
+    call([14, 15], "renewLease", { leaseId: 9n }, answer(granted)),
+    call([16, 17], "releaseLease", { leaseId: 9n }, answer({})),
+    call([18, 19], "getSafeFrontier", {}, frontier),
+    call([20, 21], "getSafeFrontier", {}, frontier),
+    call([22, 23], "getCurrentMaxSafe", {}, answer({ maxSafePhysicalMs: 1n, ...flat })),
+  ];
+  /** A refusal of an invalid request, which is no answer. */
+  const invalid = call([24, 25], "getSeq", { key: "", count: 1 }, refusal(Status.INVALID_ARGUMENT));
+  const notHolding = (method: PublicMethod | undefined, reply: Reply<never>): readonly Finding[] =>
+    judged([
+      ...healthy.map((each) => (each.method === method ? { ...each, reply } : each)),
+      invalid,
+    ]).filter(({ result }) => result !== "holds");
+
+  test("all promises hold if every method answers", () => {
+    expect(notHolding(undefined, LOST)).toEqual([]);
+  });
+
+  test.each<readonly [PublicMethod, readonly string[]]>([
+    ["getTs", ["order", "leaders", "answers", "nodes", "clock"]],
+    ["getSeq", ["sequences", "answers"]],
+    ["getSeqBatch", ["batches", "answers"]],
+    ["acquireLease", ["leases", "answers"]],
+    ["renewLease", ["leases", "answers"]],
+    ["releaseLease", ["leases", "answers"]],
+    ["getSafeFrontier", ["frontier", "answers"]],
+    ["getCurrentMaxSafe", ["frontier", "answers"]],
+  ])("%s", (method, names) => {
+    for (const reply of [LOST, refusal(Status.UNAVAILABLE, "broken")]) {
+      const findings = notHolding(method, reply);
+      expect(findings).toMatchObject(names.map((name) => ({ name, result: "unchecked" })));
+      expect(findings.find(({ name }) => name === "answers")?.evidence).toMatch(
+        new RegExp(`^${method}: no answer: broken; `, "i"),
+      );
+    }
+  });
+
+  test("one that the servers do not offer is absent", () => {
+    expect(notHolding("getSeq", refusal(Status.UNIMPLEMENTED))).toMatchObject([
+      { name: "sequences", result: "absent" },
+    ]);
+  });
+});

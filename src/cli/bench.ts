@@ -9,6 +9,7 @@ import { type BenchFlags, callOf, Load, MODES } from "./bench-load.ts";
 import { LiveLine, reportOf, textOf } from "./bench-report.ts";
 import { addConnectionOptions, withClient } from "./connection.ts";
 import { CliError, EXIT, usageError } from "./exit-codes.ts";
+import { checkNames } from "./garbled-names.ts";
 import { print } from "./print.ts";
 import { parseDurationBetween, parseWhole } from "./values.ts";
 
@@ -54,6 +55,7 @@ export function addBench(program: Command): void {
           `--${name} ${flags[name]} needs --mode ${mode}, but the mode is ${flags.mode}`,
         );
       }
+      await checkNames(flags, flags.key);
       await bench(flags);
     });
 }

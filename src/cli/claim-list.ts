@@ -5,13 +5,20 @@ import { NODE_METHODS } from "./node-caller.ts";
 /** Claims in one request: the server's maximum. */
 const PAGE = 1_000;
 
-/** Lists the claims of a sequence in the order of their texts, or the one that has `number`. */
+interface ClaimQuery {
+  readonly key: string;
+  /** Lists only the claim that has this value. */
+  readonly number?: bigint | undefined;
+  /** Lists only the claims after this one. */
+  readonly after?: string;
+}
+
+/** Lists the claims of a sequence in the order of their names. */
 export async function* listClaims(
   calls: LeaderCalls,
-  key: string,
-  number: bigint | undefined,
+  { key, number, after = "" }: ClaimQuery,
 ): AsyncIterable<readonly Claim[]> {
-  let pageToken = "";
+  let pageToken = after;
   do {
     const request = { key, number, pageSize: PAGE, pageToken };
     const { claims, nextPageToken } = await calls.value(NODE_METHODS.listClaims, request);

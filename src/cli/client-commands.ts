@@ -4,6 +4,7 @@ import { EPOCH_ZERO, type Epoch, epochParts } from "../base/epoch.ts";
 import type { LeaseGrant } from "../client/index.ts";
 import { GRANT_COUNT_MAX, logicalOf, physicalMsOf, timestamp } from "../oracle/rules/timestamp.ts";
 import { addConnectionOptions, type ConnectionFlags, withClient } from "./connection.ts";
+import { warnIfGarbled } from "./garbled-names.ts";
 import { print } from "./print.ts";
 import { addSequences } from "./sequence-commands.ts";
 import { addStatus } from "./status.ts";
@@ -85,6 +86,7 @@ function addLeases(program: Command): void {
         holder: string,
         flags: ConnectionFlags & { readonly holderEpoch: bigint; readonly ttl: number },
       ) => {
+        warnIfGarbled("the holder", holder);
         await withClient(flags, async (client) => {
           const granted = await client.acquireLease(holder, {
             holderEpoch: flags.holderEpoch,

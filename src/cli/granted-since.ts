@@ -15,12 +15,11 @@ import { physicalMsOf, timestamp } from "../oracle/rules/timestamp.ts";
 import { isoTime } from "../server/final-refusal.ts";
 import { CLOCK_JUMP_MS } from "./clock-options.ts";
 import { usageError } from "./exit-codes.ts";
+import { refuseGarbledKeys } from "./garbled-names.ts";
 import type { MissingFlags } from "./missing-options.ts";
 import { type NamedLines, readSequenceFile } from "./sequence-file.ts";
 import { refuseSimilarKeys } from "./similar-keys.ts";
-
-/** An earlier value of `--above` is not a timestamp, but probably a time in milliseconds. */
-const EARLIEST_MS = Date.UTC(2000);
+import { EARLIEST_MS } from "./values.ts";
 
 /** What the operator knows: the flags, with the contents of `--sequences`. */
 export interface GrantedSince extends Omit<MissingFlags, "sequences"> {
@@ -78,6 +77,7 @@ export async function readGrantedSince(flags: MissingFlags): Promise<GrantedSinc
  * @throws CliError for wrong usage if the state cannot be raised as asked.
  */
 export function planRestore(state: OutdatedState, since: GrantedSince, nowMs: number): RestorePlan {
+  if (since.list !== undefined) refuseGarbledKeys(since.list, state.sequences);
   if (since.list !== undefined && since.allowSimilarKeys !== true)
     refuseSimilarKeys(since.list, state.sequences);
   const sequences = planSequences(state, since);

@@ -10,6 +10,7 @@ import type { Sequence } from "../gen/tsoracle/node/v1/node.ts";
 import { listClaims } from "./claim-list.ts";
 import { addConnectionOptions, type ConnectionFlags, withClient, withNode } from "./connection.ts";
 import { CliError, EXIT, usageError } from "./exit-codes.ts";
+import { checkListedKeys, checkNames } from "./garbled-names.ts";
 import { withLeader } from "./leader-calls.ts";
 import { NODE_METHODS } from "./node-caller.ts";
 import { print, printList, printOnce } from "./print.ts";
@@ -18,7 +19,7 @@ import { readSequenceFile } from "./sequence-file.ts";
 import { claimLine, incompleteLine, sequenceLine } from "./sequence-lines.ts";
 import { listSequences } from "./sequence-list.ts";
 import { addEtcdOptions, type EtcdFlags } from "./serve-etcd.ts";
-import { parseTime, parseU64, parseWhole, valuesOf } from "./values.ts";
+import { EARLIEST_MS, parseTime, parseU64, parseWhole, valuesOf } from "./values.ts";
 
 const INIT_HELP = `
 FILE has a row for each sequence: the key and the next value, which is one more
@@ -59,6 +60,8 @@ export function addSequences(program: Command): void {
     )
     .action(async (name: string, flags: NextFlags) => {
       const { claim, since } = flags;
+      if (since !== undefined && since.getTime() < EARLIEST_MS) warnOfEarlyTime(since);
+      await checkNames(flags, name, claim);
       await withClient(flags, async (client) => {
         const { key, start, count, epoch } = await client
           .getSeq(
@@ -89,7 +92,7 @@ export function addSequences(program: Command): void {
     .addOption(new Option("--number <n>", "only the claim with this value").argParser(parseU64))
     .action(async (name: string, flags: ConnectionFlags & { readonly number?: bigint }) => {
       await withLeader(flags, (calls) =>
-        printList(flags, "claims", listClaims(calls, name, flags.number), {
+        printList(flags, "claims", listClaims(calls, { key: name, number: flags.number }), {
           lineOf: ({ claim, first, count }, isFirst) =>
             claimLine(claim, first, first + BigInt(count), isFirst),
           incompleteLine,
@@ -104,6 +107,12 @@ interface NextFlags extends ConnectionFlags {
   readonly count: number;
   readonly claim?: string;
   readonly since?: Date;
+}
+
+function warnOfEarlyTime(since: Date): void {
+  process.stderr.write(
+    `warning: --since is ${since.toISOString()}, before the year 2000: a number counts milliseconds since 1970, not seconds. Once the server has forgotten any claim, it refuses new claims with this time\n`,
+  );
 }
 
 /** Says how the values can be had that may have been taken. */
@@ -153,6 +162,7 @@ function addInit(seq: Command): void {
         return initFrom(from, flags);
       if (key === undefined || first === undefined || from !== undefined)
         throw usageError("seq init needs either a KEY and --first N, or --from FILE");
+      await checkNames(flags, key);
       await withNode(flags, async ({ change }) => {
         const { sequence } = await sized(key, change(NODE_METHODS.initSeq, { key, first }));
         await print(flags, { ...sequence }, [sequence?.next]);
@@ -162,7 +172,10 @@ function addInit(seq: Command): void {
 
 async function initFrom(file: string, flags: ConnectionFlags): Promise<void> {
   const { name, sequences } = await readSequenceFile(file);
-  const { set, before } = await withLeader(flags, (calls) => initSequences(calls, name, sequences));
+  const { set, before } = await withLeader(flags, async (calls) => {
+    await checkListedKeys(calls, { name, sequences });
+    return initSequences(calls, name, sequences);
+  });
   await print(flags, { sequences: sequences.length, set, before }, [
     `${sequences.length} sequences: ${set} set, ${before} had begun there before`,
   ]);

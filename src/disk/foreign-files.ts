@@ -31,7 +31,9 @@ export function isSystemFile(name: string): boolean {
  * @param hasOwnData whether the directory also holds the data that the caller is looking for
  */
 export function adviseOnForeignFiles(foreign: readonly string[], hasOwnData: boolean): string {
-  const data = foreign.find((name) => DATA_NAME.test(name) || (!hasOwnData && PART_NAME.test(name)));
+  const data = foreign.find(
+    (name) => DATA_NAME.test(name) || (!hasOwnData && PART_NAME.test(name)),
+  );
   if (data !== undefined)
     return `${data} may belong to the data of a tsoracle server, so do not delete it. Check the path, and whether the directory is for \`serve file\` or \`serve paxos\` (deploy/data.md)`;
   return hasOwnData

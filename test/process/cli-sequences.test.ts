@@ -3,6 +3,7 @@ import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { afterAll, describe, expect, test } from "vitest";
 import { epoch } from "../../src/base/epoch.ts";
+import { OracleClient } from "../../src/client/index.ts";
 import { addressOf, granted, serve as serveHere } from "../support/oracle/served.ts";
 import { OracleCluster } from "../support/processes/oracle-cluster.ts";
 import { type Ended, Processes, type Server } from "../support/processes/server-process.ts";
@@ -195,3 +196,60 @@ async function sequencesOf(address: string, count: number): Promise<void> {
   );
   client.close();
 }
+
+describe("a mistake in a name or a time", () => {
+  const garbled = "M\ufffdller-1";
+
+  test("U+FFFD is refused in every new key and claim, and nothing is created", async () => {
+    const { address } = await serve();
+    // The shell passes the byte itself, as a terminal in Latin-1 does.
+    const wrapper = ["sh", "-c", `"$0" "$@" "$(printf 'M\\374ller-1')"`];
+    for (const args of [
+      ["seq", "next", "--endpoints", address],
+      ["seq", "next", "--endpoints", address, "invoices", "--claim"],
+      ["seq", "init", "--endpoints", address, "--first", "5"],
+      ["bench", "--endpoints", address, "--mode", "seq", "--key"],
+    ])
+      expect(await processes.start(args, { wrapper }).ended).toMatchObject({
+        code: 2,
+        stderr: expect.stringContaining(`"${garbled}" contains U+FFFD`),
+      });
+    expect(await seq(["init", "--from", fileOf(`a\t1\n${garbled}\t5\n`)], address)).toMatchObject({
+      code: 2,
+      stderr: expect.stringContaining(`line 2: the new key "${garbled}" contains U+FFFD`),
+    });
+    expect(await listOf(address)).toBe("");
+  });
+
+  test("a key and a claim that are stored with U+FFFD stay usable", async () => {
+    const { address } = await serve();
+    const client = OracleClient.connect([address]);
+    ends.push(() => client.close());
+    for (const claim of ["A", "M\ufffdller-0", garbled, "N"])
+      await client.getSeq(garbled, 1, { claim });
+    expect(await seq(["next", garbled, "--claim", garbled], address)).toMatchObject({
+      code: 0,
+      stdout: "2\n",
+      stderr: expect.stringContaining(`warning: the claim "${garbled}" contains U+FFFD`),
+    });
+    expect(await seq(["next", garbled, "--claim", `${garbled}0`], address)).toMatchObject({
+      code: 2,
+    });
+    expect(await seq(["init", "--from", fileOf(`${garbled},0\n`)], address)).toMatchObject({
+      code: 0,
+      stderr: expect.stringContaining("separated by commas; no header"),
+    });
+  });
+
+  test("--since in seconds gets a warning, and in milliseconds none", async () => {
+    const { address } = await serve();
+    const next = (since: number): Promise<Ended> =>
+      seq(["next", "invoices", "--claim", "order-1", "--since", `${since}`], address);
+    expect(await next(1_700_000_000)).toMatchObject({
+      code: 0,
+      stdout: "0\n",
+      stderr: expect.stringMatching(/^warning: --since is 1970-01-20T.* not seconds/),
+    });
+    expect(await next(1_700_000_000_000)).toMatchObject({ code: 0, stdout: "0\n", stderr: "" });
+  });
+});

@@ -115,3 +115,9 @@ describe("timestamps continue above", () => {
     );
   });
 });
+
+test("a listed key with U+FFFD is refused unless it is stored", () => {
+  const key = "m\ufffdller";
+  expect(() => plan(["other"], listing(key))).toThrow(/line 1: the new key .* contains U\+FFFD/);
+  expect(plan([key], listing(key)).raised).toMatchObject([{ key, next: 42n }]);
+});

@@ -163,6 +163,8 @@ test("M10: a recovery that was cut off before it sealed the old files stops nobo
   });
   await world.startAll();
   await expectToRun(1, 2, 3);
+  const { node, storage } = world.running(1);
+  expect(storage.lineage?.predecessorsOf(node.status().clusterId ?? "")).toEqual([]);
 });
 
 test("M10: a node stops even if its marker cannot be written, and says that", async () => {

@@ -47,9 +47,9 @@ export const LEADERSHIPS_MAX = 1_000_000;
 const MICROSECONDS_MAX = 8e15;
 
 /**
- * The number of the first leadership after a restore or a recovery. Clients remember epochs that the
- * restored state does not know, including those of an earlier restore of the same state. The wall
- * clock in microseconds is above all of these, because it advances faster than leaders change.
+ * The number of the first leadership after a restore or a recovery. Clients remember epochs that
+ * the restored state does not know, including those of an earlier restore of the same state. The
+ * wall clock in microseconds is above all of these, because it advances faster than leaders change.
  * @param highest the highest number that the state knows; it counts if the clock is behind
  * @param nowMs the wall clock, ms since 1970
  */

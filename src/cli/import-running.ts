@@ -32,7 +32,7 @@ export async function importIntoRunning(
   return withLeader(flags, (calls) => initSequences(calls, file, lines));
 }
 
-/** Without its claim, or the date through which claims were forgotten, an order gets a new number. */
+/** Without its claim, or the record that it was forgotten, an order gets a second number. */
 function checkClaims(file: string, { claims: { count, forgottenMs } }: OracleTables): void {
   if (count === 0 && forgottenMs === 0) return;
   const has =

@@ -10,7 +10,7 @@ export interface Report {
 }
 
 export interface Restored extends RestorePlan {
-  /** Holds the safe frontier back for the lost leases. Absent if the limits leave no room for it. */
+  /** Holds the safe frontier back for the lost leases. Absent if the limits leave no room. */
   readonly hold: Lease | undefined;
 }
 

@@ -12,8 +12,8 @@ import { type GrantedSince, planRestore, type RestorePlan } from "./granted-sinc
 import type { Restored } from "./restore-report.ts";
 
 /**
- * The lease that holds the safe frontier back. The ids of granted leases are times, so none has this
- * one, and a repeated import finds it again.
+ * The lease that holds the safe frontier back. The ids of granted leases are times, so none has
+ * this one, and a repeated import finds it again.
  */
 const HOLD = { id: 1, holder: encodeUtf8("tsoracle:import"), holderEpoch: 0n } as const;
 

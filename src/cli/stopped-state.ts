@@ -57,7 +57,7 @@ export interface StoppedStateOptions {
    * @defaultValue such an entry is an error
    */
   readonly onShared?: ((command: Uint8Array) => void) | undefined;
-  /** Called for each entry after the snapshot, with the origin of the previous one and the state. */
+  /** Called for each entry after the snapshot; `previous` is the origin of the one before it. */
   readonly beforeEntry?: (entry: Entry, previous: Ballot, tables: OracleTables) => void;
 }
 

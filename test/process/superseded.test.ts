@@ -21,11 +21,8 @@ test("an old node ends, does not start again, and its data can still be read", a
     });
     await survivor.kill();
   }
-  const [doctor, exported] = await Promise.all(
-    [["doctor"], ["export", "-"]].map((command) =>
-      cluster.run([...command, "--data-dir", old.directory]),
-    ),
-  );
+  const doctor = await cluster.run(["doctor", "--data-dir", old.directory]);
   expect(doctor).toMatchObject({ code: 1, stdout: expect.stringContaining(marker) });
-  expect(exported?.code, exported?.stderr).toBe(0);
+  const exported = await cluster.run(["export", "-", "--data-dir", old.directory]);
+  expect(exported.code, exported.stderr).toBe(0);
 });

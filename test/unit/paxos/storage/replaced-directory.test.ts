@@ -3,12 +3,16 @@
  * process dies, a node can be started on the old files or on the new ones, or on neither, and then
  * the next run ends what was begun.
  */
-import { describe, expect, test } from "vitest";
+import { mkdirSync, mkdtempSync, readdirSync, rmSync, writeFileSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { describe, expect, onTestFinished, test } from "vitest";
 import { encodeUtf8 } from "../../../../src/base/bytes.ts";
 import type { Epoch } from "../../../../src/base/epoch.ts";
 import { slot } from "../../../../src/base/ids.ts";
 import { createPrng } from "../../../../src/base/prng.ts";
 import type { Disk } from "../../../../src/disk/disk.ts";
+import { nodeDisk } from "../../../../src/disk/node-disk.ts";
 import { epochOf } from "../../../../src/paxos/core/ballot.ts";
 import { createEntry } from "../../../../src/paxos/core/entry.ts";
 import type { Image } from "../../../../src/paxos/core/image.ts";
@@ -246,3 +250,15 @@ async function goOn(disk: Disk, command: string): Promise<void> {
   await storage.write({ seq: 1, image: { ...image, last: at, lastChain: entry.chain }, ops });
   await storage.close();
 }
+
+// On a real disk, because FaultyDisk does not list subdirectories.
+test("a system file in the database of RocksDB does not keep it from being replaced", async () => {
+  const directory = mkdtempSync(join(tmpdir(), "replaced-"));
+  onTestFinished(() => rmSync(directory, { recursive: true }));
+  mkdirSync(join(directory, "log/db"), { recursive: true });
+  for (const name of ["ENGINE.sealed", "log/db/CURRENT", "log/db/.DS_Store"])
+    writeFileSync(join(directory, name), "");
+  await finishReplacement(nodeDisk, directory);
+  expect(readdirSync(join(directory, "log"))).toEqual([]);
+  expect(readdirSync(join(oldPlace(directory), "log/db"))).toEqual(["CURRENT"]);
+});

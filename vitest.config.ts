@@ -10,12 +10,12 @@ const project = (name: string, extra: object = {}) => ({
  * They take longer than all others: `npm run test:alone` runs them, and `npm run verify`.
  */
 const ALONE = [
-  ...["cli-bench", "cli-cluster", "cli-serve-paxos", "cli-serve", "cli-status", "client"],
-  ...["closing", "cluster-chaos", "cluster-outside", "cluster-power", "enable-failpoints"],
-  ...["failpoints", "floods", "kill", "log-kill", "log-misuse", "log-snapshots", "cli-sequences"],
+  ...["bench", "cli/cluster", "serve-paxos", "serve-file", "cli/status", "client"],
+  ...["closing", "cluster/chaos", "outside", "power", "enable-failpoints"],
+  ...["failpoints", "floods", "kill", "misuse", "log/snapshots", "sequences"],
   ...["paused-leader", "raised-limits", "rolling-restart", "rolling-tls", "rolling-update"],
-  ...["prometheus", "set-addresses", "etcd-chaos", "etcd-store", "admin", "replace-members"],
-].map((name) => `test/process/${name}.test.ts`);
+  ...["prometheus", "set-addresses", "etcd/chaos", "etcd/store", "admin", "replace-members"],
+].map((name) => `test/process/**/${name}.test.ts`);
 
 /** Real processes share two cores and a disk: only a hang meets these deadlines. */
 const processes = {

@@ -8,8 +8,8 @@
 import { readdirSync } from "node:fs";
 import { fileDriver } from "../src/oracle/drivers/file.ts";
 import type { OracleCommand } from "../src/oracle/rules/command.ts";
-import { resolveServerOptions } from "../src/server/options.ts";
-import { Serving } from "../src/server/serving.ts";
+import { Serving } from "../src/server/requests/serving.ts";
+import { resolveServerOptions } from "../src/server/shared/options.ts";
 
 const AGO_MS = 2 * 3_600_000;
 const PART = 1_000;

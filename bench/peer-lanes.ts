@@ -7,8 +7,8 @@
 import { createHistogram } from "node:perf_hooks";
 import { parseArgs } from "node:util";
 import type { NodeId, Slot } from "../src/base/ids.ts";
-import { createEntry } from "../src/paxos/core/entry.ts";
-import type { AcceptMessage, HeartbeatMessage } from "../src/paxos/core/messages.ts";
+import { createEntry } from "../src/paxos/core/model/entry.ts";
+import type { AcceptMessage, HeartbeatMessage } from "../src/paxos/core/model/messages.ts";
 import { grpcTransport } from "../src/paxos/transport/grpc.ts";
 import { PeerProxy } from "../test/support/wire/peer-proxy.ts";
 import { claimOf, ReceivedLog } from "../test/support/wire/peer-raw.ts";

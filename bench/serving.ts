@@ -12,9 +12,9 @@ import { parseArgs } from "node:util";
 import { GetSeqRequest, GetTsRequest } from "../src/gen/tsoracle/v1/tso.ts";
 import type { UnaryCall, UnaryMethod } from "../src/grpc/core/service.ts";
 import { fileDriver } from "../src/oracle/drivers/file.ts";
-import { resolveServerOptions } from "../src/server/options.ts";
-import { Serving } from "../src/server/serving.ts";
-import { tsoMethods } from "../src/server/tso-service.ts";
+import { Serving } from "../src/server/requests/serving.ts";
+import { tsoMethods } from "../src/server/rpc/tso-service.ts";
+import { resolveServerOptions } from "../src/server/shared/options.ts";
 import { processCpuUs, round3 } from "./figures.ts";
 
 const KEYS = 1_000;

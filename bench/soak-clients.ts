@@ -6,8 +6,8 @@
  */
 import { setTimeout as delay } from "node:timers/promises";
 import { type CallOptions, OracleClient, OracleError } from "tsoracle/client";
-import { NODE_METHODS, NodeCaller } from "../src/cli/node-caller.ts";
-import { readLostRequest } from "../src/client/lost-request.ts";
+import { NODE_METHODS, NodeCaller } from "../src/cli/remote/node-caller.ts";
+import { readLostRequest } from "../src/client/sequences/lost-request.ts";
 
 /** What a caller wants. */
 type Ask = (client: OracleClient, options: CallOptions, caller: string) => Promise<unknown>;

@@ -14,10 +14,10 @@ import {
   readLease,
   readTimestamps,
 } from "../src/client/answers.ts";
-import { codecOf, replyOf } from "../src/client/grpc-transport.ts";
-import { readLostRequest, textOf } from "../src/client/lost-request.ts";
-import { readAnswer } from "../src/client/session-answer.ts";
-import type { Messages, Method } from "../src/client/transport.ts";
+import { codecOf, replyOf } from "../src/client/connection/grpc-transport.ts";
+import type { Messages, Method } from "../src/client/connection/transport.ts";
+import { readLostRequest, textOf } from "../src/client/sequences/lost-request.ts";
+import { readAnswer } from "../src/client/sequences/session-answer.ts";
 import { decodeDetails, encodeDetails } from "../src/grpc/core/details.ts";
 import { Status } from "../src/grpc/core/status.ts";
 import { readConnectAnswer } from "../src/net/tunnel.ts";

@@ -4,10 +4,9 @@
  */
 import { Command, InvalidArgumentError } from "commander";
 import type { NodeId } from "../src/base/ids.ts";
-import { applyConfigFile } from "../src/cli/config.ts";
-import { CliError, EXIT } from "../src/cli/exit-codes.ts";
-import { readNodeList } from "../src/cli/node-addresses.ts";
-import { addServe } from "../src/cli/serve.ts";
+import { CliError, EXIT } from "../src/cli/io/exit-codes.ts";
+import { applyConfigFile } from "../src/cli/options/config.ts";
+import { readNodeList } from "../src/cli/options/node-addresses.ts";
 import {
   parseAddress,
   parseDuration,
@@ -15,7 +14,8 @@ import {
   parseU64,
   parseWait,
   parseWhole,
-} from "../src/cli/values.ts";
+} from "../src/cli/options/values.ts";
+import { addServe } from "../src/cli/serve/serve.ts";
 import { main } from "./harness.ts";
 
 const PATH = "tsoracle.json";

@@ -3,7 +3,7 @@
  * and one that is not applied must change nothing.
  */
 import fc from "fast-check";
-import { encodeUtf8 } from "../src/base/bytes.ts";
+import { encodeUtf8 } from "../src/base/encoding/bytes.ts";
 import { epoch } from "../src/base/epoch.ts";
 import { messageOf, OracleError } from "../src/base/errors.ts";
 import { invariant } from "../src/base/invariant.ts";

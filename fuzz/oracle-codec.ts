@@ -3,14 +3,14 @@
  * TSO_WRONG_FORMAT, or read as a valid value of its type.
  */
 import fc from "fast-check";
+import { NewerFormat } from "../src/base/encoding/shape.ts";
 import { epoch } from "../src/base/epoch.ts";
 import { OracleError } from "../src/base/errors.ts";
-import { NewerFormat } from "../src/base/shape.ts";
+import { AllGranted, TogetherCommand } from "../src/oracle/rules/claims/together.ts";
 import { changesCodec, commandCodec, outcomeCodec } from "../src/oracle/rules/codec.ts";
 import { DEFAULT_LIMITS } from "../src/oracle/rules/limits.ts";
 import { OracleMachine } from "../src/oracle/rules/machine.ts";
 import { snapshotChunks } from "../src/oracle/rules/snapshot.ts";
-import { AllGranted, TogetherCommand } from "../src/oracle/rules/together.ts";
 import { checkDecoder, fromHex } from "../test/support/decoding.ts";
 import {
   anyClaimChange,

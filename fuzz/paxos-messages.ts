@@ -5,7 +5,7 @@
 import { crc32 } from "node:zlib";
 import fc from "fast-check";
 import { Packr, Unpackr } from "msgpackr";
-import { messageCodec } from "../src/paxos/core/message-codec.ts";
+import { messageCodec } from "../src/paxos/core/model/message-codec.ts";
 import { fromHex } from "../test/support/decoding.ts";
 import {
   anyMessageOf,

@@ -9,12 +9,12 @@ import { MembershipAdminDefinition } from "../src/gen/tsoracle/admin/v1/admin.ts
 import { NodeServiceDefinition } from "../src/gen/tsoracle/node/v1/node.ts";
 import { TsoServiceDefinition } from "../src/gen/tsoracle/v1/tso.ts";
 import { methodCodecs } from "../src/grpc/method-codec.ts";
-import { adminRequests } from "../src/server/admin-service.ts";
-import { healthRequests } from "../src/server/health-service.ts";
-import { nodeRequests } from "../src/server/node-service.ts";
-import { reflectionRequests } from "../src/server/reflection-service.ts";
-import type { ReadRequest } from "../src/server/request.ts";
-import { tsoRequests } from "../src/server/tso-service.ts";
+import { adminRequests } from "../src/server/rpc/admin-service.ts";
+import { healthRequests } from "../src/server/rpc/health-service.ts";
+import { nodeRequests } from "../src/server/rpc/node-service.ts";
+import { reflectionRequests } from "../src/server/rpc/reflection-service.ts";
+import type { ReadRequest } from "../src/server/rpc/request.ts";
+import { tsoRequests } from "../src/server/rpc/tso-service.ts";
 import { inMessages } from "../test/support/oracle/together.ts";
 import { encodeRequest, field, join } from "../test/support/wire/raw-client.ts";
 import { main } from "./harness.ts";

@@ -5,9 +5,9 @@
  */
 import { crc32 } from "node:zlib";
 import fc from "fast-check";
+import type { Codec } from "../src/base/encoding/shape.ts";
 import { OracleError } from "../src/base/errors.ts";
 import { invariant } from "../src/base/invariant.ts";
-import type { Codec } from "../src/base/shape.ts";
 import {
   chunkHead,
   SnapshotReader,
@@ -16,7 +16,7 @@ import {
 } from "../src/disk/snapshot-format.ts";
 import { ExportReader, exportBytes } from "../src/oracle/portable.ts";
 import { OracleTables } from "../src/oracle/rules/state.ts";
-import type { SnapshotMeta } from "../src/paxos/core/snapshot.ts";
+import type { SnapshotMeta } from "../src/paxos/core/model/snapshot.ts";
 import { encodeMeta, readMeta } from "../src/paxos/storage/snapshot-metas.ts";
 import { fromHex, toHex } from "../test/support/decoding.ts";
 import { backupOf } from "../test/support/oracle/backup.ts";

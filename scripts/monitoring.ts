@@ -1,6 +1,6 @@
 /**
  * Writes what `deploy/` has for Prometheus and Grafana, and the table of metrics, from
- * `src/monitoring/series.ts` and the panels and alerts beside this file.
+ * `src/monitoring/metrics/series.ts` and the panels and alerts beside this file.
  */
 import { mkdirSync, writeFileSync } from "node:fs";
 import { dirname } from "node:path";

@@ -2,13 +2,14 @@
  * The package `tsoracle`: timestamps, sequences, leases, and the replicated log that they are on.
  * `tsoracle/client`, `tsoracle/server` and `tsoracle/testing` are entry points of their own.
  */
+
+export type { FrozenEntries } from "./base/collections/frozen-views.ts";
+export { SnapshotMap } from "./base/collections/snapshot-map.ts";
 export { type Epoch, epoch, epochFromParts, epochParts } from "./base/epoch.ts";
 export { ERROR_OUTCOMES, type ErrorCode, OracleError, type Outcome } from "./base/errors.ts";
-export type { FrozenEntries } from "./base/frozen-views.ts";
 export type { NodeId, Slot } from "./base/ids.ts";
 export { InvariantViolation } from "./base/invariant.ts";
 export { type LogFields, type Logger, silentLogger } from "./base/logger.ts";
-export { SnapshotMap } from "./base/snapshot-map.ts";
 export { VERSION } from "./base/version.ts";
 export {
   type Channel,
@@ -74,7 +75,7 @@ export {
   timestamp,
 } from "./oracle/rules/timestamp.ts";
 export type { StoreMember, StoreStatus, StoreWarning } from "./oracle/store-status.ts";
-export type { Configuration, Member } from "./paxos/core/configuration.ts";
+export type { Configuration, Member } from "./paxos/core/model/configuration.ts";
 export type { PeerList } from "./paxos/forming/member-list.ts";
 export type { DiskRoomOptions } from "./paxos/node/disk-room.ts";
 export { PaxosNode, type TransferOutcome } from "./paxos/node/node.ts";

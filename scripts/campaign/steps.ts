@@ -78,32 +78,32 @@ export function campaignSteps(minutes: number, seed: string, executions?: string
     },
     {
       name: "log kill",
-      args: vitest("test/process/log-kill.test.ts"),
+      args: vitest("test/process/log/kill.test.ts"),
       env: { ROUNDS: perMinute(1, 6, 50), SEED: seed },
       lines: 8,
     },
     {
       name: "cluster chaos",
-      args: vitest("test/process/cluster-chaos.test.ts"),
+      args: vitest("test/process/cluster/chaos.test.ts"),
       env: { ROUNDS: perMinute(1, 6, 60), SEED: seed },
       lines: 110,
     },
     {
       name: "cluster power",
-      args: vitest("test/process/cluster-power.test.ts"),
+      args: vitest("test/process/cluster/power.test.ts"),
       env: { CUTS: "10", SEED: seed },
       lines: 50,
     },
     {
       name: "replaced members",
-      args: vitest("test/process/replace-members.test.ts"),
+      args: vitest("test/process/cluster/replace-members.test.ts"),
       env: { ROUNDS: perMinute(0.2, 2, 20), SEED: seed },
       lines: 80,
     },
     // in parts, because a campaign that was stopped goes on with the first step that is missing
     ...Array.from({ length: CLAIM_PARTS }, (_, part) => ({
       name: `claims ${part + 1} of ${CLAIM_PARTS}`,
-      args: vitest("test/process/claims.test.ts"),
+      args: vitest("test/process/serve/claims.test.ts"),
       env: { KILLS: perMinute(1, 10, 50), SEED: `${Number(seed) + part}` },
       lines: 8,
     })),

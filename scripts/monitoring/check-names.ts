@@ -1,6 +1,6 @@
 /** Finds what a query names and no server reports: Prometheus would answer with nothing. */
 import { status } from "@grpc/grpc-js";
-import { SERIES, type Series } from "../../src/monitoring/series.ts";
+import { SERIES, type Series } from "../../src/monitoring/metrics/series.ts";
 import { type Matcher, namesIn, type Selector } from "./promql.ts";
 
 /** Added by Prometheus, or by the configuration that most use. */

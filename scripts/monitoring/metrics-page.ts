@@ -1,5 +1,5 @@
 /** The metrics and alerts as a page to look things up in. */
-import { SERIES } from "../../src/monitoring/series.ts";
+import { SERIES } from "../../src/monitoring/metrics/series.ts";
 import { ALERTS } from "./alerts.ts";
 
 const METRICS = `# Metrics and alerts

@@ -9,7 +9,7 @@ import {
   replayRun,
 } from "../../src/paxos/node/recorder.ts";
 import { SimulationFailure, simulateCluster } from "../../src/testing/cluster/simulation.ts";
-import { type TraceEvent, TraceRecorder } from "../../src/testing/cluster/trace.ts";
+import { type TraceEvent, TraceRecorder } from "../../src/testing/cluster/trace/trace.ts";
 import { traceDiagram } from "../../src/testing/diagram/diagram.ts";
 import { traceText } from "../../src/testing/diagram/trace-text.ts";
 import { readFailureFile } from "./failure-file.ts";

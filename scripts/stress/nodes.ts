@@ -2,13 +2,13 @@
 import { unreachable } from "../../src/base/invariant.ts";
 import { parseFailures } from "../../src/testing/failpoints/schedule.ts";
 import type { ServedNodes } from "../../test/support/processes/cluster-run.ts";
-import { ArmedNode } from "../../test/support/processes/failing-node.ts";
 import {
   NODES,
   type NodeNumber,
   OracleCluster,
 } from "../../test/support/processes/oracle-cluster.ts";
 import { type Link, PeerLinks } from "../../test/support/processes/peer-links.ts";
+import { ArmedNode } from "../../test/support/processes/programs/failing-node.ts";
 import { until } from "../../test/support/until.ts";
 import { type Action, type Blow, FAILURES, parseBlow, type Target } from "./schedule.ts";
 
@@ -18,7 +18,7 @@ const SLOW_MS = 100;
 /** Lets SIGUSR2 set the wall clock of a node three days ahead; the monotonic one goes on. */
 const CLOCK = {
   CLOCK_BEHIND_MS: "",
-  NODE_OPTIONS: `--import ${new URL("../../test/support/processes/shifted-clock.js", import.meta.url).href}`,
+  NODE_OPTIONS: `--import ${new URL("../../test/support/processes/programs/shifted-clock.js", import.meta.url).href}`,
 };
 
 /** Ends what a blow has begun. Returns whether it happened: some failpoints are not reached. */

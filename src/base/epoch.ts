@@ -1,6 +1,6 @@
+import { U64_MAX } from "./encoding/u64.ts";
 import type { Brand } from "./ids.ts";
 import { invariant } from "./invariant.ts";
-import { U64_MAX } from "./u64.ts";
 
 /**
  * The fencing number of a leadership: an unsigned 128-bit integer, higher for every later

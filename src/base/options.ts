@@ -1,4 +1,4 @@
-import { kindOf } from "./bytes.ts";
+import { kindOf } from "./encoding/bytes.ts";
 import { type ErrorCode, OracleError } from "./errors.ts";
 
 export interface WholeRange {

@@ -4,7 +4,7 @@
  */
 
 import { Aborts } from "../base/aborts.ts";
-import { isBytes, kindOf } from "../base/bytes.ts";
+import { isBytes, kindOf } from "../base/encoding/bytes.ts";
 import type { Epoch } from "../base/epoch.ts";
 import { OracleError } from "../base/errors.ts";
 import { InvariantViolation, unreachable } from "../base/invariant.ts";

@@ -7,11 +7,11 @@ import { type Command, Option } from "commander";
 import { OracleError } from "../base/errors.ts";
 import { resolveEndpoints } from "../net/endpoint.ts";
 import { clientSecurity } from "../net/tls.ts";
-import { addConnectionOptions, type ConnectionFlags, readClientTls } from "./connection.ts";
-import { CliError, EXIT, exitCodeOfCall, usageError } from "./exit-codes.ts";
-import { fetchStatus } from "./fetch-status.ts";
-import { print } from "./print.ts";
-import { formatDuration, parseDurationBetween, parseWhole } from "./values.ts";
+import { CliError, EXIT, exitCodeOfCall, usageError } from "./io/exit-codes.ts";
+import { print } from "./io/print.ts";
+import { formatDuration, parseDurationBetween, parseWhole } from "./options/values.ts";
+import { addConnectionOptions, type ConnectionFlags, readClientTls } from "./remote/connection.ts";
+import { fetchStatus } from "./remote/fetch-status.ts";
 
 const HELP = `
 Each promise has a line with its result and what this is based on:

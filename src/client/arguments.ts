@@ -2,10 +2,10 @@
  * Checks of the arguments of sequences and leases, before anything is sent. The bounds are the
  * highest that any server can be configured to allow; a server may refuse less than that.
  */
-import { encodeUtf8 } from "../base/bytes.ts";
+import { encodeUtf8 } from "../base/encoding/bytes.ts";
+import { U64_MAX } from "../base/encoding/u64.ts";
 import { OracleError } from "../base/errors.ts";
 import { integerArgument } from "../base/options.ts";
-import { U64_MAX } from "../base/u64.ts";
 import { DEFAULT_LIMITS, LIMIT_RANGES } from "../oracle/rules/limits.ts";
 
 /** A sequence, and how many of its values are wanted. */

@@ -2,8 +2,6 @@ export type { Epoch } from "../base/epoch.ts";
 export { type ErrorCode, OracleError, type Outcome } from "../base/errors.ts";
 export type { LogFields, Logger } from "../base/logger.ts";
 export type { Timestamp } from "../oracle/rules/timestamp.ts";
-export type { ClaimOptions } from "./claimed-blocks.ts";
-export type { Leader } from "./leader-cache.ts";
 export type { CallOptions } from "./limits.ts";
 export type {
   ClientCounter,
@@ -15,6 +13,8 @@ export type {
 export type { ClientOptions, ClientTls } from "./options.ts";
 export { type AcquireLeaseOptions, OracleClient } from "./oracle-client.ts";
 export type { Bound, LeaseGrant, SequenceBlock, TimestampRange } from "./results.ts";
-export type { SequenceOptions } from "./sequence-options.ts";
+export type { Leader } from "./routing/leader-cache.ts";
+export type { ClaimOptions } from "./sequences/claimed-blocks.ts";
+export type { SequenceOptions } from "./sequences/options.ts";
 export * as Timestamps from "./timestamps.ts";
 export type { HeldLease, WithLeaseOptions } from "./with-lease.ts";

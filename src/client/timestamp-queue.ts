@@ -11,14 +11,14 @@ import type { GetTsRequest, GetTsResponse } from "../gen/tsoracle/v1/tso.ts";
 import type { Endpoint } from "../net/endpoint.ts";
 import { GRANT_COUNT_MAX, type Timestamp } from "../oracle/rules/timestamp.ts";
 import { readTimestamps } from "./answers.ts";
-import { type Attempt, attempt } from "./attempt.ts";
+import type { Reply } from "./connection/transport.ts";
 import { DeadlineTimer } from "./deadline-timer.ts";
 import type { CallLimits } from "./limits.ts";
 import type { TimestampRange } from "./results.ts";
-import { nextPass, type RetryContext, recordAbandoned } from "./retry.ts";
-import type { Search } from "./search.ts";
-import type { Reply } from "./transport.ts";
-import { judge, type Verdict } from "./verdict.ts";
+import { type Attempt, attempt } from "./routing/attempt.ts";
+import { nextPass, type RetryContext, recordAbandoned } from "./routing/retry.ts";
+import type { Search } from "./routing/search.ts";
+import { judge, type Verdict } from "./routing/verdict.ts";
 
 export interface TimestampQueueOptions {
   /** Callers that may wait. */

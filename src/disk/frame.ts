@@ -19,8 +19,8 @@
  * never written.
  */
 import { crc32 } from "node:zlib";
+import { viewOf } from "../base/encoding/octets.ts";
 import { invariant } from "../base/invariant.ts";
-import { viewOf } from "../base/octets.ts";
 
 /** The unit, in bytes, that a disk is assumed to write completely or not at all. */
 export const SECTOR = 512;

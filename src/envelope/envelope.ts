@@ -3,12 +3,12 @@
  * is for several machines and changes all of them or none. One snapshot holds the state of all
  * machines after the same entry. No machine sees the data of another.
  */
-import { isBytes, kindOf } from "../base/bytes.ts";
+import { isBytes, kindOf } from "../base/encoding/bytes.ts";
+import { NewerFormat } from "../base/encoding/shape.ts";
 import { messageOf, OracleError } from "../base/errors.ts";
 import type { Slot } from "../base/ids.ts";
 import { InvariantViolation } from "../base/invariant.ts";
 import { mustHave } from "../base/options.ts";
-import { NewerFormat } from "../base/shape.ts";
 import type { AppliedAt, Draft, RestoreSink, SnapshotView, StateMachine } from "../log.ts";
 import {
   checkChannelName,

@@ -1,6 +1,16 @@
 /** The encoding of an envelope's entries and of their outcomes. */
+
+import {
+  bytes,
+  createCodec,
+  list,
+  record,
+  refined,
+  text,
+  union,
+  whole,
+} from "../base/encoding/shape.ts";
 import { type ErrorCode, OracleError } from "../base/errors.ts";
-import { bytes, createCodec, list, record, refined, text, union, whole } from "../base/shape.ts";
 
 /** The command for one machine within an entry. */
 export interface Part {

@@ -3,8 +3,18 @@
  * the channels. A section for each machine follows: numbered pieces, then their count, so that a
  * missing, repeated or misplaced piece is detected. The log adds checksums.
  */
+
+import {
+  boolean,
+  bytes,
+  createCodec,
+  list,
+  record,
+  text,
+  union,
+  whole,
+} from "../base/encoding/shape.ts";
 import { OracleError } from "../base/errors.ts";
-import { boolean, bytes, createCodec, list, record, text, union, whole } from "../base/shape.ts";
 import type { Prepared, RestoreSink, SnapshotView, StateMachine } from "../log.ts";
 
 type Piece =

@@ -1,4 +1,4 @@
-import { LONG_BYTES } from "../base/pieces.ts";
+import { LONG_BYTES } from "../base/encoding/pieces.ts";
 import { FRAME_HEAD_BYTES, FrameType } from "./codes.ts";
 
 const CHUNK_BYTES = 65_536;

@@ -2,8 +2,9 @@
  * Sends the data of streams as flow control allows (RFC 9113, 5.2). It also limits how many small
  * DATA frames the peer has not read: some peers close the connection if there are too many.
  */
+
+import { lengthOf, type Pieces } from "../base/encoding/pieces.ts";
 import { invariant } from "../base/invariant.ts";
-import { lengthOf, type Pieces } from "../base/pieces.ts";
 import {
   ConnectionFault,
   ErrorCode,

@@ -1,7 +1,7 @@
 /** What the node answers to its supervisor, and to a load balancer. */
 
-import { readinessOf } from "../server/readiness.ts";
-import type { ServerReadings } from "../server/readings.ts";
+import { readinessOf } from "../server/rpc/readiness.ts";
+import type { ServerReadings } from "../server/rpc/readings.ts";
 import { cutOff, NOT_FORMED } from "./words.ts";
 
 export interface NodeState {

@@ -3,9 +3,9 @@
  * counters grew. Times are in ms since 1970, and never go back.
  */
 import type { Histogram } from "../base/measures.ts";
-import type { ServerReadings } from "../server/readings.ts";
+import type { ServerReadings } from "../server/rpc/readings.ts";
 import { epochNumber, knownLeader } from "./leader.ts";
-import type { Readings } from "./series-types.ts";
+import type { Readings } from "./metrics/series-types.ts";
 
 /** A time in which this node knew who led. */
 export interface Leadership {

@@ -1,6 +1,6 @@
 /** Who leads, as far as one node knows. */
 import { type Epoch, epochParts } from "../base/epoch.ts";
-import type { ServerReadings } from "../server/readings.ts";
+import type { ServerReadings } from "../server/rpc/readings.ts";
 
 export interface KnownLeader {
   /** `node 2`, or its address where nodes have no numbers. */

@@ -6,8 +6,8 @@ import type { OracleServer } from "../server/server.ts";
 import { warnOfUnknownOptions } from "../unknown-options.ts";
 import { type Health, liveness, type NodeState, readiness } from "./health.ts";
 import { type HttpAnswer, HttpPort, type HttpRequest, textAnswer } from "./http.ts";
-import { STATUS_PAGE } from "./page.ts";
-import { registerMetrics } from "./prometheus.ts";
+import { registerMetrics } from "./metrics/prometheus.ts";
+import { STATUS_PAGE } from "./page/page.ts";
 import { SharedAnswer } from "./shared-answer.ts";
 import { StatusWatch } from "./status-watch.ts";
 

@@ -1,5 +1,5 @@
 /** Reads a server every few seconds, so that the status page knows of the last hour. */
-import type { ServerReadings } from "../server/readings.ts";
+import type { ServerReadings } from "../server/rpc/readings.ts";
 import { History } from "./history.ts";
 import { ProcessWatch } from "./process-readings.ts";
 import { type Status, statusOf } from "./status.ts";

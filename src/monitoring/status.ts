@@ -1,8 +1,8 @@
 /** The data of the status page, `/status.json`: what one node knows, ready to be shown. */
 import { DURATION_BOUNDS_S } from "../base/measures.ts";
 import type { StoreMember } from "../oracle/store-status.ts";
-import type { LogStatus } from "../server/log-status.ts";
-import type { ServerReadings } from "../server/readings.ts";
+import type { ServerReadings } from "../server/rpc/readings.ts";
+import type { LogStatus } from "../server/shared/log-status.ts";
 import type { History, Latency, Leadership, Rates, TrafficPoint } from "./history.ts";
 import { epochNumber, knownLeader } from "./leader.ts";
 import type { ProcessReadings } from "./process-readings.ts";

@@ -3,7 +3,7 @@
  * without its full stop, or a few.
  */
 import { NEARLY_FULL } from "../oracle/rules/limits.ts";
-import type { ServerReadings } from "../server/readings.ts";
+import type { ServerReadings } from "../server/rpc/readings.ts";
 import type { Latency } from "./history.ts";
 import { knownLeader } from "./leader.ts";
 import type { ProcessReadings } from "./process-readings.ts";

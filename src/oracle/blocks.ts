@@ -6,7 +6,7 @@
 import { OracleError } from "../base/errors.ts";
 import { warnOfUndefinedClaim, warnOfUnknownOptions } from "../unknown-options.ts";
 import type { BlockRequest } from "./rules/blocks.ts";
-import type { ClaimAnswer, ClaimRefusal, ClaimRequest } from "./rules/claim-command.ts";
+import type { ClaimAnswer, ClaimRefusal, ClaimRequest } from "./rules/claims/commands.ts";
 import { commandCodec, outcomeCodec } from "./rules/codec.ts";
 import type { OracleOutcome } from "./rules/command.ts";
 import type { Refusal } from "./rules/refusal.ts";

@@ -6,7 +6,7 @@ import type { Epoch } from "../base/epoch.ts";
 import type { NodeId } from "../base/ids.ts";
 import type { DiskReadings } from "../base/measures.ts";
 import type { NotAppliedReason, UnknownReason } from "../log.ts";
-import type { ClaimView } from "./rules/claim-state.ts";
+import type { ClaimView } from "./rules/claims/state.ts";
 import type { OracleCommand, OracleOutcome } from "./rules/command.ts";
 import type { CapturedState, OracleChange, OracleState, SequenceState } from "./rules/state.ts";
 import type { StoreStatus } from "./store-status.ts";

@@ -2,8 +2,16 @@
  * The export format: an oracle's state in one file, independent of the storage it came from, so
  * that another oracle can import it.
  */
+
+import {
+  createFormatsCodec,
+  optional,
+  record,
+  type Shape,
+  text,
+  whole,
+} from "../base/encoding/shape.ts";
 import { OracleError } from "../base/errors.ts";
-import { createFormatsCodec, optional, record, type Shape, text, whole } from "../base/shape.ts";
 import {
   chunkHead,
   encodeSnapshot,

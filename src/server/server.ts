@@ -10,25 +10,25 @@ import { descriptorRoom } from "../net/descriptors.ts";
 import { bareHost, hostPort } from "../net/host.ts";
 import { LIMIT_RANGES } from "../oracle/rules/limits.ts";
 import { warnOfUnknownOptions } from "../unknown-options.ts";
-import type { ServingState } from "./gate.ts";
-import { mountOnGrpcJs } from "./grpc-js.ts";
-import { HealthStates } from "./health.ts";
-import { healthMethods } from "./health-service.ts";
-import type { Measures } from "./measures.ts";
-import { metered } from "./metered.ts";
-import { nodeMethods } from "./node-service.ts";
+import type { ServingState } from "./leader/gate.ts";
+import { Serving } from "./requests/serving.ts";
+import { mountOnGrpcJs } from "./rpc/grpc-js.ts";
+import { HealthStates } from "./rpc/health.ts";
+import { healthMethods } from "./rpc/health-service.ts";
+import { metered } from "./rpc/metered.ts";
+import { nodeMethods } from "./rpc/node-service.ts";
+import { nodeHealth } from "./rpc/readiness.ts";
+import { readingsOf, type ServerReadings } from "./rpc/readings.ts";
+import { Reflection } from "./rpc/reflection-service.ts";
+import { tsoMethods } from "./rpc/tso-service.ts";
+import type { Measures } from "./shared/measures.ts";
 import {
   type OracleServerOptions,
   resolveServerOptions,
   SERVER_OPTIONS,
   type ServingOptions,
-} from "./options.ts";
-import { nodeHealth } from "./readiness.ts";
-import { readingsOf, type ServerReadings } from "./readings.ts";
-import { Reflection } from "./reflection-service.ts";
-import { Serving } from "./serving.ts";
-import { realTimers, timersOf } from "./timers.ts";
-import { tsoMethods } from "./tso-service.ts";
+} from "./shared/options.ts";
+import { realTimers, timersOf } from "./shared/timers.ts";
 
 export interface ListenOptions {
   /**

@@ -75,7 +75,7 @@ export {
   type SimulationOptions,
   simulateCluster,
 } from "./cluster/simulation.ts";
-export { type Trace, type TraceEvent, TraceRecorder } from "./cluster/trace.ts";
+export { type Trace, type TraceEvent, TraceRecorder } from "./cluster/trace/trace.ts";
 export { type DriverUnderTest, driverConformance } from "./conformance/driver.ts";
 export { type LogConformanceTest, logConformance } from "./conformance/log.ts";
 export type { LogPower, LogsUnderTest, MakeLogs } from "./conformance/log-fixture.ts";

@@ -5,8 +5,8 @@
  */
 import type { Prng } from "../base/prng.ts";
 import type { OracleView } from "../oracle/driver.ts";
-import type { Answer } from "../server/answer.ts";
-import type { GrantedLease, GrantedTimestamps, Serving } from "../server/serving.ts";
+import type { GrantedLease, GrantedTimestamps, Serving } from "../server/requests/serving.ts";
+import type { Answer } from "../server/shared/answer.ts";
 import type { Answered, LeaseGrant } from "./checkers/oracle.ts";
 import { OracleHistory } from "./oracle-history.ts";
 

@@ -8,9 +8,9 @@ import { createHash } from "node:crypto";
 import { createPrng, type Prng } from "../base/prng.ts";
 import type { ConsensusDriver } from "../oracle/driver.ts";
 import { fileDriver } from "../oracle/drivers/file.ts";
-import { resolveServerOptions } from "../server/options.ts";
-import { Serving } from "../server/serving.ts";
-import type { Timers } from "../server/timers.ts";
+import { Serving } from "../server/requests/serving.ts";
+import { resolveServerOptions } from "../server/shared/options.ts";
+import type { Timers } from "../server/shared/timers.ts";
 import { FaultyDisk, type PowerCut } from "./faulty-disk.ts";
 import { type CallResult, OracleCallers, sampleState } from "./oracle-callers.ts";
 

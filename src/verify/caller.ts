@@ -1,6 +1,6 @@
 /** Asks single nodes, once each time, and records every answer as it came. */
-import { GrpcTransport } from "../client/grpc-transport.ts";
-import type { Messages, Reply } from "../client/transport.ts";
+import { GrpcTransport } from "../client/connection/grpc-transport.ts";
+import type { Messages, Reply } from "../client/connection/transport.ts";
 import type { Endpoint } from "../net/endpoint.ts";
 import type { ClientTls } from "../net/tls.ts";
 import { readHint } from "./rules/hint.ts";

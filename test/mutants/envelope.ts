@@ -13,7 +13,7 @@ const DRIVER = "src/oracle/drivers/log.ts";
 
 const MODEL = ["test/unit/envelope/envelope.property.test.ts"] as const;
 const LISTS = ["test/unit/channels/channel.property.test.ts"] as const;
-const LOG_DRIVER = ["test/unit/oracle/log-driver.test.ts"] as const;
+const LOG_DRIVER = ["test/unit/oracle/drivers/log-driver.test.ts"] as const;
 
 export const ENVELOPE_MUTANTS: readonly Mutant[] = [
   {

@@ -18,7 +18,7 @@ export const FAILOVER_MUTANTS: readonly Mutant[] = [
     name: 'failover: "not serving" is announced before the window is closed',
     edits: [
       {
-        file: "src/server/gate.ts",
+        file: "src/server/leader/gate.ts",
         find: "    this.#leadership?.window.close();\n    this.#leadership = undefined;\n",
         replace: `    const leadership = this.#leadership;
     void this.#timers.wait(2_000, new AbortController().signal).then(() => {
@@ -28,7 +28,7 @@ export const FAILOVER_MUTANTS: readonly Mutant[] = [
 `,
       },
       {
-        file: "src/server/gate.ts",
+        file: "src/server/leader/gate.ts",
         find: "const confirmed = await this.#options.driver.confirm(leadership.epoch, options);",
         replace:
           "const confirmed = this.#announced === undefined || (await this.#options.driver.confirm(leadership.epoch, options));",
@@ -41,18 +41,18 @@ export const FAILOVER_MUTANTS: readonly Mutant[] = [
     name: "failover: the answer to a take-over is used again in the next reign",
     edits: [
       {
-        file: "src/server/gate.ts",
+        file: "src/server/leader/gate.ts",
         find: "const result = await takeOver({",
         replace: "const result = this.#takenOver ?? await takeOver({",
       },
       {
-        file: "src/server/gate.ts",
+        file: "src/server/leader/gate.ts",
         find: `      if (result.type === "taken-over") return`,
         replace: `      if (result.type === "taken-over") this.#takenOver = result;
       if (result.type === "taken-over") return`,
       },
       {
-        file: "src/server/gate.ts",
+        file: "src/server/leader/gate.ts",
         find: "  #acceptClockJump: boolean;\n",
         replace: `  #acceptClockJump: boolean;
   #takenOver: TakeOverResult | undefined;
@@ -67,7 +67,7 @@ export const FAILOVER_MUTANTS: readonly Mutant[] = [
     name: "failover: a timestamp is granted without asking whether this reign is still the newest",
     edits: [
       {
-        file: "src/server/gate.ts",
+        file: "src/server/leader/gate.ts",
         find: "const confirmed = await this.#options.driver.confirm(leadership.epoch, options);",
         replace:
           "const confirmed = options === undefined || (await this.#options.driver.confirm(leadership.epoch, options));",
@@ -87,7 +87,7 @@ export const FAILOVER_MUTANTS: readonly Mutant[] = [
     name: "failover: a new leader begins at its own clock, whatever was granted before",
     edits: [
       {
-        file: "src/server/take-over.ts",
+        file: "src/server/leader/take-over.ts",
         find: "  const { floor, highWater } = outcome;\n",
         replace:
           "  const { highWater } = outcome;\n  const floor = Math.min(highWater, asked.wallMs);\n",
@@ -100,9 +100,13 @@ export const FAILOVER_MUTANTS: readonly Mutant[] = [
   {
     name: "failover: a client sends a request for blocks again that got no answer",
     edits: [
-      { file: "src/client/verdict.ts", find: `getSeq: "once",`, replace: `getSeq: "repeatable",` },
       {
-        file: "src/client/verdict.ts",
+        file: "src/client/routing/verdict.ts",
+        find: `getSeq: "once",`,
+        replace: `getSeq: "repeatable",`,
+      },
+      {
+        file: "src/client/routing/verdict.ts",
         find: `getSeqBatch: "once",`,
         replace: `getSeqBatch: "repeatable",`,
       },
@@ -115,7 +119,7 @@ export const FAILOVER_MUTANTS: readonly Mutant[] = [
     name: "failover: a request that was lost with its connection is taken for one that never left",
     edits: [
       {
-        file: "src/client/grpc-transport.ts",
+        file: "src/client/connection/grpc-transport.ts",
         find: "sent: !isUnprocessed,",
         replace: "sent: false,",
       },
@@ -128,7 +132,7 @@ export const FAILOVER_MUTANTS: readonly Mutant[] = [
     name: "failover: a frontier is read without asking whether this reign is still the newest",
     edits: [
       {
-        file: "src/server/serving.ts",
+        file: "src/server/requests/serving.ts",
         find: `    const leadership = await this.#pending.run(() => this.#gate.confirmed({ view: true }));
     return leadership === undefined || "type" in leadership
       ? undefined
@@ -146,7 +150,7 @@ export const FAILOVER_MUTANTS: readonly Mutant[] = [
     name: "failover: a caller whose request may have been carried out is told that this node does not lead",
     edits: [
       {
-        file: "src/server/answer.ts",
+        file: "src/server/shared/answer.ts",
         find: `  if (submitted.type === "unknown") {`,
         replace: `  if (submitted.type === "unknown" && submitted.reason === "closed") return notLeader();
   if (submitted.type === "unknown") {`,
@@ -160,7 +164,7 @@ export const FAILOVER_MUTANTS: readonly Mutant[] = [
     name: "failover: a server that has waited for the log too long says that it does not lead",
     edits: [
       {
-        file: "src/server/sequence-batcher.ts",
+        file: "src/server/requests/sequence-batcher.ts",
         find: `    const submitted = await this.#driver.submit({
       type: "sequence",
       epoch: entry[0]?.epoch,

@@ -11,14 +11,17 @@ const STORAGE = [
   "test/sim/wal-clusters.test.ts",
 ] as const;
 const NODE = ["test/unit/paxos/node.test.ts"] as const;
-const SNAPSHOTS = ["test/unit/paxos/node-snapshots.test.ts"] as const;
-const SNAPSHOT_FAULTS = ["test/unit/paxos/snapshot-faults.test.ts"] as const;
-const CHANNELS = ["test/unit/paxos/member-channels.test.ts"] as const;
-const FORMING = ["test/unit/paxos/forming.test.ts", "test/sim/forming.property.test.ts"] as const;
+const SNAPSHOTS = ["test/unit/paxos/snapshots/node-snapshots.test.ts"] as const;
+const SNAPSHOT_FAULTS = ["test/unit/paxos/snapshots/snapshot-faults.test.ts"] as const;
+const CHANNELS = ["test/unit/paxos/joining/member-channels.test.ts"] as const;
+const FORMING = [
+  "test/unit/paxos/joining/forming.test.ts",
+  "test/sim/forming.property.test.ts",
+] as const;
 const MOVE = ["test/sim/move-from.test.ts"] as const;
 const RECOVERY = [
   "test/unit/paxos/storage/replaced-directory.test.ts",
-  "test/unit/paxos/lost-majority.test.ts",
+  "test/unit/paxos/joining/lost-majority.test.ts",
 ] as const;
 const TRANSPORT = ["test/unit/paxos/transport-conformance.test.ts"] as const;
 
@@ -27,7 +30,7 @@ export const NODE_MUTANTS: readonly Mutant[] = [
     name: "recovery: the new files can be used while the old ones can",
     edits: [
       {
-        file: `${PAXOS}storage/replaced-directory.ts`,
+        file: `${PAXOS}storage/offline/replaced-directory.ts`,
         find: "    await moveFile(disk, join(directory, ENGINE), join(directory, SEALED));\n",
         replace:
           "    await linkOnce(disk, join(directory, ENGINE), join(directory, SEALED));\n    await linkOnce(disk, join(directory, ENGINE), join(directory, MOVED));\n",
@@ -39,7 +42,7 @@ export const NODE_MUTANTS: readonly Mutant[] = [
     name: "recovery: a seal that only the page cache has counts",
     edits: [
       {
-        file: `${PAXOS}storage/replaced-directory.ts`,
+        file: `${PAXOS}storage/offline/replaced-directory.ts`,
         find: "    await disk.syncDirectory(directory);\n",
         replace: "",
       },
@@ -50,7 +53,7 @@ export const NODE_MUTANTS: readonly Mutant[] = [
     name: "recovery: machines that join begin with another first entry",
     edits: [
       {
-        file: `${PAXOS}storage/lone-voter.ts`,
+        file: `${PAXOS}storage/offline/lone-voter.ts`,
         find: "charter: { ...founding.charter,",
         replace: "charter: { founders: [{ id: node, storageId, address }],",
       },
@@ -61,7 +64,7 @@ export const NODE_MUTANTS: readonly Mutant[] = [
     name: "recovery: the lost nodes may have led under higher ballots",
     edits: [
       {
-        file: `${PAXOS}storage/lone-voter.ts`,
+        file: `${PAXOS}storage/offline/lone-voter.ts`,
         find: "leadershipAfterLoss(highest, nowMs)",
         replace: "highest + 1",
       },
@@ -89,7 +92,7 @@ export const NODE_MUTANTS: readonly Mutant[] = [
           "onConfiguration: ({ members }) => this.#transport?.setPeers(new Map(members.map(({ id, address }) => [id, address]))),",
       },
     ],
-    tests: ["test/unit/paxos/new-addresses.test.ts"],
+    tests: ["test/unit/paxos/joining/new-addresses.test.ts"],
   },
   {
     name: "new addresses: the file is replaced before its bytes are on disk",
@@ -106,7 +109,7 @@ export const NODE_MUTANTS: readonly Mutant[] = [
     name: "move: the new directory can serve before the old one is sealed",
     edits: [
       {
-        file: "src/cli/move-from.ts",
+        file: "src/cli/serve/move-from.ts",
         find: "  await writeMove(disk, from, MOVED_TO, move);\n",
         replace:
           "  await completeDirectory(disk, to);\n  await writeMove(disk, from, MOVED_TO, move);\n",
@@ -118,7 +121,7 @@ export const NODE_MUTANTS: readonly Mutant[] = [
     name: "move: a seal that a killed run has left is not flushed",
     edits: [
       {
-        file: "src/cli/move-from.ts",
+        file: "src/cli/serve/move-from.ts",
         find: "    await disk.syncDirectory(from);",
         replace: "",
       },
@@ -483,7 +486,7 @@ export const NODE_MUTANTS: readonly Mutant[] = [
     name: "Q4: a batch that waits for others counts as the disk's silence",
     edits: [
       {
-        file: `${PAXOS}core/image.ts`,
+        file: `${PAXOS}core/model/image.ts`,
         find: "Math.max(oldest, this.#answeredAt)",
         replace: "oldest",
       },
@@ -499,7 +502,7 @@ export const NODE_MUTANTS: readonly Mutant[] = [
         replace: "",
       },
     ],
-    tests: ["test/unit/paxos/late-refusal.test.ts"],
+    tests: ["test/unit/paxos/joining/late-refusal.test.ts"],
   },
   {
     name: "S1: a peer that has neither entries nor a snapshot is asked for ever",
@@ -510,6 +513,6 @@ export const NODE_MUTANTS: readonly Mutant[] = [
         replace: "if ((m.entries.length === 0",
       },
     ],
-    tests: ["test/unit/paxos/leader-without-snapshot.test.ts"],
+    tests: ["test/unit/paxos/snapshots/leader-without-snapshot.test.ts"],
   },
 ];

@@ -9,7 +9,7 @@ import type { Edit, Mutant } from "./mutant.ts";
 const RULES = "src/oracle/rules/";
 const CLIENT = "src/client/";
 const TAKE_OVER = {
-  file: "src/oracle/drivers/take-over.ts",
+  file: "src/oracle/drivers/rust/migration.ts",
   tests: ["test/sim/take-over.test.ts"],
 } as const;
 
@@ -86,7 +86,7 @@ export const ORACLE_MUTANTS: readonly Mutant[] = [
     name: "window: it is raised before its extension is durable",
     edits: [
       {
-        file: "src/server/window.ts",
+        file: "src/server/leader/window.ts",
         find: `const submitted = await driver.submit({
       type: "advance"`,
         replace: `this.#allocator.extend(epoch, atLeast);
@@ -100,7 +100,7 @@ export const ORACLE_MUTANTS: readonly Mutant[] = [
     name: "window: an extension whose outcome is unknown is taken for done",
     edits: [
       {
-        file: "src/server/window.ts",
+        file: "src/server/leader/window.ts",
         find: `const answer = notApplied(submitted, "persist: ");`,
         replace: `if (submitted.type === "unknown") this.#allocator.extend(epoch, atLeast);
     const answer = notApplied(submitted, "persist: ");`,
@@ -170,7 +170,7 @@ export const ORACLE_MUTANTS: readonly Mutant[] = [
     name: "sequence: a server submits a command once more when its outcome is unknown",
     edits: [
       {
-        file: "src/server/sequence-batcher.ts",
+        file: "src/server/requests/sequence-batcher.ts",
         find: `    const submitted = await this.#driver.submit({
       type: "sequence",
       epoch: entry[0]?.epoch,
@@ -192,17 +192,21 @@ export const ORACLE_MUTANTS: readonly Mutant[] = [
         replace: "",
       },
     ],
-    tests: ["test/unit/oracle/store-driver.test.ts"],
+    tests: ["test/unit/oracle/drivers/store-driver.test.ts"],
   },
   {
     name: "sequence: a command is answered before its commit has returned",
     edits: [ANSWERED_EARLY],
-    tests: ["test/unit/oracle/store-driver.test.ts"],
+    tests: ["test/unit/oracle/drivers/store-driver.test.ts"],
   },
   {
     name: "sequence: a client asks again for a block whose request got no answer",
     edits: [
-      { file: `${CLIENT}verdict.ts`, find: `getSeq: "once",`, replace: `getSeq: "repeatable",` },
+      {
+        file: `${CLIENT}routing/verdict.ts`,
+        find: `getSeq: "once",`,
+        replace: `getSeq: "repeatable",`,
+      },
     ],
     tests: ["test/unit/client/scenarios.test.ts"],
   },
@@ -403,7 +407,11 @@ export const ORACLE_MUTANTS: readonly Mutant[] = [
   {
     name: "fence: the window stays open when its reign ends, for requests that are under way",
     edits: [
-      { file: "src/server/gate.ts", find: "    this.#leadership?.window.close();\n", replace: "" },
+      {
+        file: "src/server/leader/gate.ts",
+        find: "    this.#leadership?.window.close();\n",
+        replace: "",
+      },
     ],
     tests: ["test/unit/server/window.test.ts"],
   },
@@ -411,18 +419,18 @@ export const ORACLE_MUTANTS: readonly Mutant[] = [
     name: "fence: a leader answers from its window without asking whether it still leads",
     edits: [
       {
-        file: "src/server/gate.ts",
+        file: "src/server/leader/gate.ts",
         find: "const confirmed = await this.#options.driver.confirm(leadership.epoch, options);",
         replace: "const confirmed = leadership.epoch > 0n;",
       },
     ],
-    tests: ["test/process/paused-leader.test.ts"],
+    tests: ["test/process/cluster/paused-leader.test.ts"],
   },
   {
     name: "fence: a confirmation counts for timestamps that are asked for while it is under way",
     edits: [
       {
-        file: "src/server/timestamp-batcher.ts",
+        file: "src/server/requests/timestamp-batcher.ts",
         find: `    const batch = this.#waiting;
     this.#waiting = [];
     const leadership = await this.#gate.confirmed();
@@ -439,7 +447,7 @@ export const ORACLE_MUTANTS: readonly Mutant[] = [
     name: "fence: a confirmation that comes when the reign has ended counts",
     edits: [
       {
-        file: "src/server/gate.ts",
+        file: "src/server/leader/gate.ts",
         find: "return confirmed && this.#leadership === leadership ? leadership : undefined;",
         replace: "return confirmed ? leadership : undefined;",
       },
@@ -450,7 +458,7 @@ export const ORACLE_MUTANTS: readonly Mutant[] = [
     name: "fence: a take-over whose leadership was lost meanwhile begins to serve",
     edits: [
       {
-        file: "src/server/gate.ts",
+        file: "src/server/leader/gate.ts",
         find: `      if (this.#announced !== announced) return;
       if (result.type === "taken-over")`,
         replace: `      if (result.type === "taken-over")`,
@@ -468,7 +476,7 @@ export const ORACLE_MUTANTS: readonly Mutant[] = [
         replace: "try {",
       },
     ],
-    tests: ["test/unit/oracle/store-driver.test.ts"],
+    tests: ["test/unit/oracle/drivers/store-driver.test.ts"],
   },
   {
     name: "fence: a commit that the store fenced is taken for done",
@@ -481,7 +489,7 @@ export const ORACLE_MUTANTS: readonly Mutant[] = [
     } catch`,
       },
     ],
-    tests: ["test/unit/oracle/store-driver.test.ts"],
+    tests: ["test/unit/oracle/drivers/store-driver.test.ts"],
   },
   {
     name: "client: the shares of callers who want several overlap",
@@ -542,7 +550,7 @@ export const ORACLE_MUTANTS: readonly Mutant[] = [
     name: "sessions: none is evicted",
     edits: [
       {
-        file: "src/server/session-eviction.ts",
+        file: "src/server/requests/session-eviction.ts",
         find: "return sessions > this.#sessionsKept || answers",
         replace: "return sessions < 0 || answers",
       },
@@ -553,7 +561,7 @@ export const ORACLE_MUTANTS: readonly Mutant[] = [
     name: "sessions: a refused session is an error",
     edits: [
       {
-        file: "src/client/sessions.ts",
+        file: "src/client/sequences/sessions.ts",
         find: "if (result.isUncertain) throw errorOf(result, shown);",
         replace: "if (result.isUncertain || result.isOfSession) throw errorOf(result, shown);",
       },
@@ -564,7 +572,7 @@ export const ORACLE_MUTANTS: readonly Mutant[] = [
     name: "sessions: a request that may have been granted is sent in a new session",
     edits: [
       {
-        file: "src/client/sessions.ts",
+        file: "src/client/sequences/sessions.ts",
         find: "      if (result.isUncertain) throw errorOf(result, shown);\n",
         replace: "",
       },
@@ -575,7 +583,7 @@ export const ORACLE_MUTANTS: readonly Mutant[] = [
     name: "sessions: an upgraded cluster turns claims on",
     edits: [
       {
-        file: "src/server/take-over.ts",
+        file: "src/server/leader/take-over.ts",
         find: " || driver.view().limits !== undefined)",
         replace: ")",
       },
@@ -586,7 +594,7 @@ export const ORACLE_MUTANTS: readonly Mutant[] = [
     name: "client: a frontier of an earlier epoch is told, which may lie below the one before",
     edits: [
       {
-        file: "src/client/calls.ts",
+        file: "src/client/routing/calls.ts",
         find: 'return isStale && isRead ? { type: "stale", epoch } : reading;',
         replace: "return reading;",
       },
@@ -652,7 +660,7 @@ export const ORACLE_MUTANTS: readonly Mutant[] = [
     name: "take-over: a repeated one goes on from what the first has read",
     edits: [
       {
-        file: "src/oracle/drivers/original-directory.ts",
+        file: "src/oracle/drivers/rust/directory.ts",
         find: 'const stateName = stage === "sealed" ? kept(STATE) : STATE;',
         replace: "const stateName = kept(STATE);",
       },

@@ -125,7 +125,7 @@ export const PROTOCOL_MUTANTS: readonly Mutant[] = [
     name: "10: half of the voters are a quorum",
     edits: [
       {
-        file: `${CORE}configuration.ts`,
+        file: `${CORE}model/configuration.ts`,
         find: "Math.floor(votersOf(configuration).length / 2) + 1",
         replace: "Math.max(1, Math.floor(votersOf(configuration).length / 2))",
       },
@@ -611,7 +611,7 @@ export const PROTOCOL_MUTANTS: readonly Mutant[] = [
       },
     ],
     // simulated clients have given up before, so simulated clusters do not find it
-    tests: ["test/unit/paxos/replica.test.ts"],
+    tests: ["test/unit/paxos/core/replica.test.ts"],
   },
   {
     name: "D4: a decided entry of a leadership ends that leadership's own later proposals",
@@ -714,13 +714,13 @@ export const PROTOCOL_MUTANTS: readonly Mutant[] = [
         replace: "if (replica.pendingConfig !== undefined && replica.node < 0) {",
       },
     ],
-    tests: ["test/unit/paxos/membership.test.ts"],
+    tests: ["test/unit/paxos/core/membership.test.ts"],
   },
   {
     name: "24: the votes of learners are counted",
     edits: [
       {
-        file: `${CORE}configuration.ts`,
+        file: `${CORE}model/configuration.ts`,
         find: 'members.filter(({ role }) => role === "voter").map(({ id }) => id);',
         replace: "members.filter(({ role }) => role !== undefined).map(({ id }) => id);",
       },
@@ -736,7 +736,7 @@ export const PROTOCOL_MUTANTS: readonly Mutant[] = [
         replace: `    mark("peer-removed");`,
       },
     ],
-    tests: ["test/unit/paxos/membership.test.ts"],
+    tests: ["test/unit/paxos/core/membership.test.ts"],
   },
   {
     name: "M6: a change is complete before others know that it is decided",
@@ -747,6 +747,6 @@ export const PROTOCOL_MUTANTS: readonly Mutant[] = [
         replace: "replica.decidedThrough < change.slot) return;",
       },
     ],
-    tests: ["test/unit/paxos/membership.test.ts"],
+    tests: ["test/unit/paxos/core/membership.test.ts"],
   },
 ];

@@ -8,10 +8,10 @@ import type { Mutant } from "./mutant.ts";
 const LOG_DRIVER = "src/oracle/drivers/log.ts";
 const ENVELOPE = "src/envelope/envelope.ts";
 const SNAPSHOT = "src/envelope/snapshot.ts";
-const GATE = "src/server/gate.ts";
-const SERVING = "src/server/serving.ts";
-const RAISER = "src/server/limit-raiser.ts";
-const CLAIM_RULES = "src/oracle/rules/claims.ts";
+const GATE = "src/server/leader/gate.ts";
+const SERVING = "src/server/requests/serving.ts";
+const RAISER = "src/server/leader/limit-raiser.ts";
+const CLAIM_RULES = "src/oracle/rules/claims/rules.ts";
 
 export const STACK_MUTANTS: readonly Mutant[] = [
   {
@@ -41,7 +41,7 @@ export const STACK_MUTANTS: readonly Mutant[] = [
           '    if (event.role !== "leader") Object.assign(this.#options.driver, { loaded: this.#options.driver.view().highWater });\n    this.#publish({ type: "not-serving", role: event.role, hint });\n',
       },
       {
-        file: "src/server/take-over.ts",
+        file: "src/server/leader/take-over.ts",
         find: "  const { floor, highWater } = outcome;\n",
         replace:
           '  const { highWater } = outcome;\n  const floor = Math.max(1, Number(Reflect.get(driver, "loaded") ?? 0) + 1);\n',
@@ -53,7 +53,7 @@ export const STACK_MUTANTS: readonly Mutant[] = [
     name: "stack: a take-over puts the wall clock on record, though there are leases",
     edits: [
       {
-        file: "src/server/leader-clocks.ts",
+        file: "src/server/leader/clocks.ts",
         find: "return isClockUsed(recorded) ? recorded.clock : wallMs;",
         replace: "return wallMs;",
       },
@@ -62,7 +62,9 @@ export const STACK_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "stack: the wall clock goes on record when the window is extended",
-    edits: [{ file: "src/server/window.ts", find: "now: leaseClock.now(),", replace: "now," }],
+    edits: [
+      { file: "src/server/leader/window.ts", find: "now: leaseClock.now(),", replace: "now," },
+    ],
     simulation: "stack",
   },
   {
@@ -208,7 +210,7 @@ export const STACK_MUTANTS: readonly Mutant[] = [
     name: "stack: timestamps name an older leadership than theirs",
     edits: [
       {
-        file: "src/server/timestamp-batcher.ts",
+        file: "src/server/requests/timestamp-batcher.ts",
         find: "request.granted(taken.value, leadership);",
         replace: `const { counters } = this.#gate;
       request.granted(taken.value, Object.assign(counters, { leadership, ...counters }).leadership);`,
@@ -265,7 +267,7 @@ export const STACK_MUTANTS: readonly Mutant[] = [
     name: "stack: claims that came together are granted without a look at the record",
     edits: [
       {
-        file: "src/oracle/rules/claim-draft.ts",
+        file: "src/oracle/rules/claims/draft.ts",
         find: "    return this.#base.areNew(key, claims);\n",
         replace: "    return true;\n",
       },
@@ -309,7 +311,7 @@ export const STACK_MUTANTS: readonly Mutant[] = [
     name: "stack: a claim beyond ASCII that came with others is not found again",
     edits: [
       {
-        file: "src/base/hash.ts",
+        file: "src/base/collections/hash.ts",
         find: "encoder.encodeInto(text, encoded).written",
         replace: "encoder.encodeInto(text, encoded).read",
       },
@@ -320,7 +322,7 @@ export const STACK_MUTANTS: readonly Mutant[] = [
     name: "stack: claims that came together are granted without a look at their dates",
     edits: [
       {
-        file: "src/oracle/rules/grant-all.ts",
+        file: "src/oracle/rules/claims/grant-all.ts",
         find: "  return latest === UNDATED || (accepts(earliest) && accepts(latest));\n",
         replace: "  return true;\n",
       },
@@ -364,7 +366,7 @@ export const STACK_MUTANTS: readonly Mutant[] = [
     name: "stack: a take-over puts the wall clock on record, though claims end by that on record",
     edits: [
       {
-        file: "src/server/leader-clocks.ts",
+        file: "src/server/leader/clocks.ts",
         find: "  return leaseCount > 0 || forgets ||",
         replace: "  return leaseCount > 0 || (forgets && leaseCount > 0) ||",
       },
@@ -375,7 +377,7 @@ export const STACK_MUTANTS: readonly Mutant[] = [
     name: "stack: a claim is accepted though a member has not said that it reads the command",
     edits: [
       {
-        file: "src/server/claims.ts",
+        file: "src/server/requests/claims.ts",
         find: "    if (members.length === 0) return undefined;\n",
         replace: "    if (members.length >= 0) return undefined;\n",
       },

@@ -98,7 +98,7 @@ describe("the simulator does not depend on the rules of the protocol", () => {
     const source = readSource(folder, file);
     const core = [
       ...source.matchAll(
-        /^import (type )?\{([^}]*)\} from "\.\.\/\.\.\/paxos\/core\/([a-z-]+)\.ts";$/gm,
+        /^import (type )?\{([^}]*)\} from "(?:\.\.\/)+paxos\/core\/(?:model\/)?([a-z-]+)\.ts";$/gm,
       ),
     ];
     expect(core.length, "every import of the core is one that this test can read").toBe(

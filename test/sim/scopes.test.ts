@@ -1,10 +1,10 @@
 import { describe, expect, test } from "vitest";
 import { type NodeId, slot } from "../../src/base/ids.ts";
 import { createPrng } from "../../src/base/prng.ts";
-import type { Ballot } from "../../src/paxos/core/ballot.ts";
-import type { Input, RequestNumber } from "../../src/paxos/core/effects.ts";
-import { createEntry, type EntryKind } from "../../src/paxos/core/entry.ts";
-import { resolveCoreOptions } from "../../src/paxos/core/options.ts";
+import type { Ballot } from "../../src/paxos/core/model/ballot.ts";
+import type { Input, RequestNumber } from "../../src/paxos/core/model/effects.ts";
+import { createEntry, type EntryKind } from "../../src/paxos/core/model/entry.ts";
+import { resolveCoreOptions } from "../../src/paxos/core/model/options.ts";
 import { PaxosReplica } from "../../src/paxos/core/replica.ts";
 import { genesisOf } from "../../src/paxos/forming/genesis.ts";
 import { explore } from "../support/scopes/explore.ts";

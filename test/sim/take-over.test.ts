@@ -8,7 +8,7 @@ import { createPrng } from "../../src/base/prng.ts";
 import type { DirectoryLock } from "../../src/disk/disk.ts";
 import type { ConsensusDriver } from "../../src/oracle/driver.ts";
 import { fileDriver } from "../../src/oracle/drivers/file.ts";
-import { takeOverOriginal } from "../../src/oracle/drivers/take-over.ts";
+import { takeOverOriginal } from "../../src/oracle/drivers/rust/migration.ts";
 import { FaultyDisk } from "../../src/testing/faulty-disk.ts";
 import { dyingDisk, isDeath } from "../support/disk/crashes.ts";
 import { range } from "../support/disk/journals.ts";

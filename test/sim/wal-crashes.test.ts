@@ -10,9 +10,9 @@ import { describe, expect, test } from "vitest";
 import type { NodeId } from "../../src/base/ids.ts";
 import { createPrng } from "../../src/base/prng.ts";
 import type { Disk } from "../../src/disk/disk.ts";
-import { mergeBatches } from "../../src/paxos/core/image.ts";
+import { mergeBatches } from "../../src/paxos/core/model/image.ts";
 import type { LogStorage } from "../../src/paxos/storage/log-storage.ts";
-import { inspectWal } from "../../src/paxos/storage/stopped-wal.ts";
+import { inspectWal } from "../../src/paxos/storage/offline/stopped-wal.ts";
 import { openWal } from "../../src/paxos/storage/wal.ts";
 import {
   assertHolds,

@@ -2,10 +2,11 @@
  * What every decoder owes: bytes that it cannot read are refused by one error, and what it reads is
  * of the type it claims.
  */
+
+import type { Codec } from "../../src/base/encoding/shape.ts";
 import { OracleError } from "../../src/base/errors.ts";
 import { invariant } from "../../src/base/invariant.ts";
-import type { Codec } from "../../src/base/shape.ts";
-import { AllGranted, TogetherCommand } from "../../src/oracle/rules/together.ts";
+import { AllGranted, TogetherCommand } from "../../src/oracle/rules/claims/together.ts";
 
 const U64_MAX = 2n ** 64n - 1n;
 /** The fields with 128 bits. */

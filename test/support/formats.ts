@@ -3,9 +3,9 @@ import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { onTestFinished } from "vitest";
-import { decodeUtf8Strict, encodeUtf8 } from "../../src/base/bytes.ts";
+import { decodeUtf8Strict, encodeUtf8 } from "../../src/base/encoding/bytes.ts";
+import type { Codec } from "../../src/base/encoding/shape.ts";
 import { epoch } from "../../src/base/epoch.ts";
-import type { Codec } from "../../src/base/shape.ts";
 import type { Disk, ReplacingDisk } from "../../src/disk/disk.ts";
 import {
   chunkHead,

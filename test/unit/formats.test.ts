@@ -6,20 +6,20 @@
  */
 import { readFileSync, writeFileSync } from "node:fs";
 import { expect, test } from "vitest";
-import { encodeUtf8 } from "../../src/base/bytes.ts";
+import { encodeUtf8 } from "../../src/base/encoding/bytes.ts";
 import { epoch } from "../../src/base/epoch.ts";
 import { type NodeId, slot } from "../../src/base/ids.ts";
-import { sequenceLine } from "../../src/cli/sequence-lines.ts";
-import { readSequenceLines } from "../../src/cli/sequence-reader.ts";
-import { Receipt, readReceipt } from "../../src/cli/takeover-receipt.ts";
-import { readLostRequest, textOf } from "../../src/client/lost-request.ts";
+import { sequenceLine } from "../../src/cli/lists/lines.ts";
+import { readSequenceLines } from "../../src/cli/lists/reader.ts";
+import { Receipt, readReceipt } from "../../src/cli/state/takeover-receipt.ts";
+import { readLostRequest, textOf } from "../../src/client/sequences/lost-request.ts";
 import { baseFrameOf, frameOf, imageCodec } from "../../src/oracle/drivers/file-ops.ts";
 import { MOVED_TO, readMove, writeMove } from "../../src/oracle/drivers/moved.ts";
 import { exportBytes } from "../../src/oracle/portable.ts";
 import { DEFAULT_LIMITS } from "../../src/oracle/rules/limits.ts";
 import { type OracleChange, OracleTables } from "../../src/oracle/rules/state.ts";
-import type { Configuration } from "../../src/paxos/core/configuration.ts";
-import type { Image } from "../../src/paxos/core/image.ts";
+import type { Configuration } from "../../src/paxos/core/model/configuration.ts";
+import type { Image } from "../../src/paxos/core/model/image.ts";
 import { charterCodec } from "../../src/paxos/forming/charter.ts";
 import { formingCodec } from "../../src/paxos/forming/messages.ts";
 import { answerCodec, questionCodec } from "../../src/paxos/joining/messages.ts";
@@ -27,7 +27,7 @@ import { readEngine, writeEngine } from "../../src/paxos/storage/directory.ts";
 import { stateCodec } from "../../src/paxos/storage/journal-reader.ts";
 import { decodeOp, encodeOp } from "../../src/paxos/storage/log-ops.ts";
 import { readNewAddresses, writeNewAddresses } from "../../src/paxos/storage/new-addresses.ts";
-import { diskStateCodec, keyOf } from "../../src/paxos/storage/rocksdb-reader.ts";
+import { diskStateCodec, keyOf } from "../../src/paxos/storage/rocksdb/reader.ts";
 import { encodeMeta, readMeta } from "../../src/paxos/storage/snapshot-metas.ts";
 import {
   decodeRequest,

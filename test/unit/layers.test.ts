@@ -124,7 +124,7 @@ const HOUSE: House = {
     },
   },
   /** Two files of the CLI, at most, load `testing`, and only when they are asked to. */
-  lazy: { "cli/failpoints.ts": ["testing"], "cli/verify.ts": ["verify"] },
+  lazy: { "cli/serve/failpoints.ts": ["testing"], "cli/verify.ts": ["verify"] },
 };
 
 describe("src keeps to the house", () => {

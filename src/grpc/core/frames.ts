@@ -1,5 +1,5 @@
 /** gRPC messages and statuses as frames of HTTP/2. */
-import { LONG_BYTES, lengthOf, type Pieces } from "../../base/pieces.ts";
+import { LONG_BYTES, lengthOf, type Pieces } from "../../base/encoding/pieces.ts";
 import type { Connection } from "../../http2/connection.ts";
 import { encodeFields } from "../../http2/hpack/encoder.ts";
 import type { Stream } from "../../http2/stream.ts";

@@ -3,7 +3,7 @@
  * change meanwhile is written after it, and the journal then continues in the new segment: commits
  * wait only for that last step.
  */
-import { SnapshotMap } from "../../base/snapshot-map.ts";
+import { SnapshotMap } from "../../base/collections/snapshot-map.ts";
 import type { Journal } from "../../disk/journal-writer.ts";
 import type { Successor } from "../../disk/successor.ts";
 import type { CapturedState, OracleChange, OracleTables } from "../rules/state.ts";

@@ -1,5 +1,5 @@
 /** What the journal of a single node's oracle holds, and how the state is rebuilt from it. */
-import { OracleError } from "../../base/errors.ts";
+
 import {
   createCodec,
   createFormatsCodec,
@@ -8,7 +8,8 @@ import {
   type Shape,
   union,
   whole,
-} from "../../base/shape.ts";
+} from "../../base/encoding/shape.ts";
+import { OracleError } from "../../base/errors.ts";
 import type { FrameContent } from "../../disk/frame.ts";
 import { encodeBaseOp, encodeChangesOp } from "../rules/changes-by-hand.ts";
 import {

@@ -21,7 +21,7 @@ import { PHYSICAL_MS_MAX } from "../rules/timestamp.ts";
 import { frameOf, type Image, imageCodec, Replay } from "./file-ops.ts";
 import { FileStore } from "./file-store.ts";
 import { refuseMoved } from "./moved.ts";
-import { takenOverFiles } from "./original-directory.ts";
+import { takenOverFiles } from "./rust/directory.ts";
 import { storeDriver } from "./store.ts";
 
 export interface FileDriverOptions {

@@ -17,10 +17,10 @@ import type {
   ServedLeadership,
   Submitted,
 } from "../driver.ts";
+import { TogetherCommand } from "../rules/claims/together.ts";
 import { commandCodec, formatOf, outcomeCodec } from "../rules/codec.ts";
 import type { OracleCommand } from "../rules/command.ts";
 import type { OracleMachine } from "../rules/machine.ts";
-import { TogetherCommand } from "../rules/together.ts";
 
 export interface LogDriverOptions {
   /**

@@ -12,11 +12,11 @@ import type {
   ServedLeadership,
   Submitted,
 } from "../driver.ts";
+import { AllTaken } from "../rules/claims/together.ts";
 import { isClaimCommand } from "../rules/codec.ts";
 import type { OracleCommand } from "../rules/command.ts";
 import { type DraftTransaction, OracleMachine } from "../rules/machine.ts";
 import { apart, type DraftChange, type OracleChange, OracleTables } from "../rules/state.ts";
-import { AllTaken } from "../rules/together.ts";
 import type { StoreStatus } from "../store-status.ts";
 import { HandedOver } from "./handed-over.ts";
 import { Proofs } from "./proofs.ts";

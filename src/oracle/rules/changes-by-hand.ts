@@ -2,17 +2,17 @@
  * Encodes lists of changes by hand, to the same bytes as the shapes: in entries of the journal and
  * in snapshots. A commit may have thousands of claims, and the shapes take six times as long.
  */
-import { enlarged, putAscii } from "../../base/octets.ts";
-import { pack } from "../../base/pack.ts";
-import { joined } from "../../base/pieces.ts";
-import { U64_MAX } from "../../base/u64.ts";
-import type { Claim } from "./claim-state.ts";
-import { StoredClaim } from "./claim-store.ts";
+import { enlarged, putAscii } from "../../base/encoding/octets.ts";
+import { pack } from "../../base/encoding/pack.ts";
+import { joined } from "../../base/encoding/pieces.ts";
+import { U64_MAX } from "../../base/encoding/u64.ts";
+import type { Claim } from "./claims/state.ts";
+import { StoredClaim } from "./claims/store.ts";
+import { AllTaken } from "./claims/together.ts";
 import { changeShapeOfFormat6, formatOfTogether } from "./codec.ts";
 import { CLAIM_BYTES_MAX } from "./limits.ts";
 import type { DraftChange, OracleChange } from "./state.ts";
 import { PHYSICAL_MS_MAX } from "./timestamp.ts";
-import { AllTaken } from "./together.ts";
 
 const FORMAT = 3;
 /** Texts up to this length, in ASCII, are encoded here. */

@@ -15,27 +15,17 @@ import {
   u64,
   union,
   whole,
-} from "../../base/shape.ts";
+} from "../../base/encoding/shape.ts";
 import {
   claimChangeShape,
   claimCommandShape,
   claimOutcomeShape,
   claimRequestsShape,
   FIRST_CLAIM_TAG,
-} from "./claim-codec.ts";
-import type { ClaimBlocksCommand, ClaimCommand, ClaimOutcome } from "./claim-command.ts";
-import type { ClaimChange } from "./claim-state.ts";
-import type { OracleCommand, OracleOutcome, RaiseLimitsCommand } from "./command.ts";
-import { LIMIT_RANGES, type OracleLimits } from "./limits.ts";
-import {
-  groupOutcomeShape,
-  groupShape,
-  physicalMs,
-  refusalShape,
-  requestedMs,
-} from "./shared-shapes.ts";
-import type { DraftChange, Lease, OracleChange, SequenceState } from "./state.ts";
-import { AllGranted, AllTaken, type ClaimsTogether, TogetherCommand } from "./together.ts";
+} from "./claims/codec.ts";
+import type { ClaimBlocksCommand, ClaimCommand, ClaimOutcome } from "./claims/commands.ts";
+import type { ClaimChange } from "./claims/state.ts";
+import { AllGranted, AllTaken, type ClaimsTogether, TogetherCommand } from "./claims/together.ts";
 import {
   DATED_TAG,
   datedChangeShape,
@@ -47,7 +37,17 @@ import {
   UTF8_TAG,
   utf8ChangeShape,
   utf8CommandShape,
-} from "./together-codec.ts";
+} from "./claims/together-codec.ts";
+import type { OracleCommand, OracleOutcome, RaiseLimitsCommand } from "./command.ts";
+import { LIMIT_RANGES, type OracleLimits } from "./limits.ts";
+import {
+  groupOutcomeShape,
+  groupShape,
+  physicalMs,
+  refusalShape,
+  requestedMs,
+} from "./shared-shapes.ts";
+import type { DraftChange, Lease, OracleChange, SequenceState } from "./state.ts";
 
 /**
  * The format of everything that the first release knows. What one of its commands does with a given

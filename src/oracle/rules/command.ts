@@ -1,7 +1,7 @@
 /** The commands of the oracle's state machine, their outcomes, and the reasons for refusals. */
 import type { Epoch } from "../../base/epoch.ts";
 import type { GroupOutcome, SequenceGroup } from "./blocks.ts";
-import type { ClaimCommand, ClaimOutcome } from "./claim-command.ts";
+import type { ClaimCommand, ClaimOutcome } from "./claims/commands.ts";
 import type { OracleLimits } from "./limits.ts";
 import type { Refusal } from "./refusal.ts";
 import type { Lease, SequenceState } from "./state.ts";

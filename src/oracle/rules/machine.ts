@@ -1,7 +1,7 @@
+import { NewerFormat } from "../../base/encoding/shape.ts";
 import type { Epoch } from "../../base/epoch.ts";
 import { OracleError } from "../../base/errors.ts";
 import { invariant, unreachable } from "../../base/invariant.ts";
-import { NewerFormat } from "../../base/shape.ts";
 import type {
   AppliedAt,
   Draft,
@@ -10,11 +10,18 @@ import type {
   SnapshotView,
   StateMachine,
 } from "../../log.ts";
-import { claimId } from "./claim-store.ts";
-import { changeSettings, closeSession, grantClaim, openSession, tidyClaims } from "./claims.ts";
+import { grantAll } from "./claims/grant-all.ts";
+import {
+  changeSettings,
+  closeSession,
+  grantClaim,
+  openSession,
+  tidyClaims,
+} from "./claims/rules.ts";
+import { claimId } from "./claims/store.ts";
+import { TogetherCommand } from "./claims/together.ts";
 import { commandCodec, outcomeCodec } from "./codec.ts";
 import type { OracleCommand, OracleOutcome, TakeOverCommand } from "./command.ts";
-import { grantAll } from "./grant-all.ts";
 import { acquireLease, expireLeases, releaseLease, renewLease } from "./lease.ts";
 import { differingLimit, higherLimits } from "./limits.ts";
 import { outOfRange, type Refusal } from "./refusal.ts";
@@ -22,7 +29,6 @@ import { grantGroup, initSequence } from "./sequence.ts";
 import { snapshotChunks, snapshotReader } from "./snapshot.ts";
 import { type DraftChange, type OracleChange, OracleDraft, OracleTables } from "./state.ts";
 import { PHYSICAL_MS_MAX } from "./timestamp.ts";
-import { TogetherCommand } from "./together.ts";
 
 /**
  * Commands that were executed but whose changes are not part of the state yet. Must end with

@@ -1,5 +1,5 @@
 /** The encodings that commands of several formats share: see `codec.ts`. */
-import { empty, list, oneOf, record, text, u64, union, whole } from "../../base/shape.ts";
+import { empty, list, oneOf, record, text, u64, union, whole } from "../../base/encoding/shape.ts";
 import type { BlockRequest, GroupOutcome } from "./blocks.ts";
 import { LIMIT_NAMES } from "./limits.ts";
 import type { Refusal } from "./refusal.ts";

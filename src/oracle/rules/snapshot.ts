@@ -1,6 +1,14 @@
 /** Snapshots of the state: changes in numbered chunks. */
+
+import {
+  createFormatsCodec,
+  list,
+  record,
+  type Shape,
+  union,
+  whole,
+} from "../../base/encoding/shape.ts";
 import { OracleError } from "../../base/errors.ts";
-import { createFormatsCodec, list, record, type Shape, union, whole } from "../../base/shape.ts";
 import { encodeChunk } from "./changes-by-hand.ts";
 import { changeShape, changeShapeOfFormat3, formatOfChanges } from "./codec.ts";
 import type { OracleChange } from "./state.ts";

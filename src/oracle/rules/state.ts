@@ -1,10 +1,10 @@
+import { SnapshotMap } from "../../base/collections/snapshot-map.ts";
 import { EPOCH_ZERO, type Epoch } from "../../base/epoch.ts";
-import { SnapshotMap } from "../../base/snapshot-map.ts";
-import { ClaimDraft } from "./claim-draft.ts";
-import { type ClaimChange, type ClaimState, ClaimTables } from "./claim-state.ts";
-import { StoredClaim } from "./claim-store.ts";
+import { ClaimDraft } from "./claims/draft.ts";
+import { type ClaimChange, type ClaimState, ClaimTables } from "./claims/state.ts";
+import { StoredClaim } from "./claims/store.ts";
+import { AllTaken } from "./claims/together.ts";
 import type { OracleLimits } from "./limits.ts";
-import { AllTaken } from "./together.ts";
 
 /** The counter of a key: every value in `[first, next)` was granted exactly once. */
 export interface SequenceState {

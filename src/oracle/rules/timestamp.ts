@@ -1,7 +1,7 @@
+import { U64_MAX } from "../../base/encoding/u64.ts";
 import { OracleError } from "../../base/errors.ts";
 import type { Brand } from "../../base/ids.ts";
 import { integerArgument } from "../../base/options.ts";
-import { U64_MAX } from "../../base/u64.ts";
 
 /**
  * A packed timestamp, `physical_ms << 18 | logical`: unsigned 64 bits in a bigint. Compare with

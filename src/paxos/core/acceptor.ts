@@ -4,15 +4,15 @@
  */
 import { maxSlot, minSlot, type NodeId, type Slot, slot } from "../../base/ids.ts";
 import { mark } from "../../base/marks.ts";
-import { BALLOT_ZERO, type Ballot, compareBallots, sameBallot } from "./ballot.ts";
-import { continues, type Entry } from "./entry.ts";
+import { BALLOT_ZERO, type Ballot, compareBallots, sameBallot } from "./model/ballot.ts";
+import { continues, type Entry } from "./model/entry.ts";
 import type {
   AcceptMessage,
   DecideMessage,
   PrepareMessage,
   RejectReason,
   SyncMessage,
-} from "./messages.ts";
+} from "./model/messages.ts";
 import type { Follower } from "./role-state.ts";
 import { advanceDecided, becomeFollower, isHappyLeader } from "./roles.ts";
 import type { ReplicaState } from "./state.ts";

@@ -7,14 +7,18 @@
 import { maxSlot, minSlot, type NodeId, slot } from "../../base/ids.ts";
 import { mark } from "../../base/marks.ts";
 import { appendMissing, requestSync } from "./acceptor.ts";
-import { sameBallot } from "./ballot.ts";
-import type { SnapshotToPull } from "./effects.ts";
-import type { Entry } from "./entry.ts";
 import { isConnected } from "./heartbeat.ts";
-import type { CatchupHintMessage, FetchReplyMessage, FetchRequestMessage } from "./messages.ts";
+import { sameBallot } from "./model/ballot.ts";
+import type { SnapshotToPull } from "./model/effects.ts";
+import type { Entry } from "./model/entry.ts";
+import type {
+  CatchupHintMessage,
+  FetchReplyMessage,
+  FetchRequestMessage,
+} from "./model/messages.ts";
+import type { SnapshotMeta } from "./model/snapshot.ts";
 import type { Follower } from "./role-state.ts";
 import { advanceDecided } from "./roles.ts";
-import type { SnapshotMeta } from "./snapshot.ts";
 import { hasRefused, isRefused, isUseful } from "./snapshots.ts";
 import type { ReplicaState } from "./state.ts";
 

@@ -6,9 +6,9 @@
  */
 import { slot } from "../../base/ids.ts";
 import type { Prng } from "../../base/prng.ts";
-import type { Recovered } from "./effects.ts";
-import { ImageQueue, type ImageQueueContents } from "./image.ts";
-import type { CoreOptions } from "./options.ts";
+import type { Recovered } from "./model/effects.ts";
+import { ImageQueue, type ImageQueueContents } from "./model/image.ts";
+import type { CoreOptions } from "./model/options.ts";
 import { PaxosReplica } from "./replica.ts";
 
 export interface Checkpoint {

@@ -5,8 +5,13 @@
  */
 import { minSlot } from "../../base/ids.ts";
 import { mark } from "../../base/marks.ts";
-import { BALLOT_ZERO, compareBallots, sameBallot } from "./ballot.ts";
-import type { AcceptedMessage, LogState, PrepareMessage, PromiseMessage } from "./messages.ts";
+import { BALLOT_ZERO, compareBallots, sameBallot } from "./model/ballot.ts";
+import type {
+  AcceptedMessage,
+  LogState,
+  PrepareMessage,
+  PromiseMessage,
+} from "./model/messages.ts";
 import type { Follower } from "./role-state.ts";
 import type { ReplicaState } from "./state.ts";
 

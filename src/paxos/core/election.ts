@@ -6,11 +6,11 @@
  */
 import type { NodeId } from "../../base/ids.ts";
 import { mark } from "../../base/marks.ts";
-import { compareBallots, sameBallot } from "./ballot.ts";
 import { canCampaign, startCampaign, superviseCampaign } from "./candidate.ts";
 import { knowsNewerConfiguration, superviseFetch } from "./catchup.ts";
-import type { DiskRoom } from "./effects.ts";
 import { isConnected, openRound, sendHeartbeats } from "./heartbeat.ts";
+import { compareBallots, sameBallot } from "./model/ballot.ts";
+import type { DiskRoom } from "./model/effects.ts";
 import { expireReads, superviseReads } from "./reads.ts";
 import { retransmit } from "./replication.ts";
 import type { Follower, Leader } from "./role-state.ts";

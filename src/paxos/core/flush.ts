@@ -5,12 +5,12 @@
 import { minSlot, slot } from "../../base/ids.ts";
 import { InvariantViolation } from "../../base/invariant.ts";
 import { sendDurableReplies } from "./durable-replies.ts";
-import type { Effects } from "./effects.ts";
 import { sendHeartbeats } from "./heartbeat.ts";
-import type { PersistBatch } from "./image.ts";
 import { tryDecide } from "./leader.ts";
 import { keepLogShort } from "./low-disk.ts";
 import { reportChange } from "./membership.ts";
+import type { Effects } from "./model/effects.ts";
+import type { PersistBatch } from "./model/image.ts";
 import { closeReadBatch, readHeartbeatTargets } from "./reads.ts";
 import { replicate } from "./replication.ts";
 import { updateSnapshots } from "./snapshots.ts";

@@ -4,9 +4,9 @@
  */
 import type { NodeId } from "../../base/ids.ts";
 import { learnDecided } from "./acceptor.ts";
-import { sameBallot } from "./ballot.ts";
 import { durableVote } from "./durable-replies.ts";
-import type { HeartbeatMessage, HeartbeatReplyMessage } from "./messages.ts";
+import { sameBallot } from "./model/ballot.ts";
+import type { HeartbeatMessage, HeartbeatReplyMessage } from "./model/messages.ts";
 import type { ReplicaState } from "./state.ts";
 
 /** Opens a round. A reply to it proves that the link worked after this moment. */

@@ -4,9 +4,9 @@
  */
 import type { NodeId } from "../../base/ids.ts";
 import { mark } from "../../base/marks.ts";
-import { compareBallots, maxBallot } from "./ballot.ts";
-import type { Input } from "./effects.ts";
-import type { DiskClaims, ProtocolMessage } from "./messages.ts";
+import { compareBallots, maxBallot } from "./model/ballot.ts";
+import type { Input } from "./model/effects.ts";
+import type { DiskClaims, ProtocolMessage } from "./model/messages.ts";
 import type { ReplicaState } from "./state.ts";
 
 export type MessageInput = Extract<Input, { readonly type: "message" }>;

@@ -5,17 +5,17 @@
 import { type NodeId, type Slot, slot } from "../../base/ids.ts";
 import { InvariantViolation } from "../../base/invariant.ts";
 import { mark, marksCounted } from "../../base/marks.ts";
-import { type Ballot, epochOf, sameBallot } from "./ballot.ts";
-import type { Input, RefusalReason, RequestNumber } from "./effects.ts";
 import { takeRoom } from "./low-disk.ts";
 import { leaveOffice, meetMembers } from "./membership.ts";
+import { type Ballot, epochOf, sameBallot } from "./model/ballot.ts";
+import type { Input, RefusalReason, RequestNumber } from "./model/effects.ts";
 import type {
   AcceptedMessage,
   NackMessage,
   PromiseMessage,
   RejectMessage,
   SyncRequestMessage,
-} from "./messages.ts";
+} from "./model/messages.ts";
 import { appendOwn, appendStart } from "./own-entries.ts";
 import { newReads } from "./reads.ts";
 import { askForPromise, newPeer, noteAcknowledged, resendAfter, syncPeer } from "./replication.ts";

@@ -5,10 +5,10 @@
  */
 import { type Slot, slot } from "../../base/ids.ts";
 import { InvariantViolation } from "../../base/invariant.ts";
-import { BALLOT_ZERO, type Ballot, compareBallots, sameBallot } from "./ballot.ts";
-import type { OriginRun, Recovered } from "./effects.ts";
-import type { Entry } from "./entry.ts";
-import type { LogPoint } from "./snapshot.ts";
+import { BALLOT_ZERO, type Ballot, compareBallots, sameBallot } from "./model/ballot.ts";
+import type { OriginRun, Recovered } from "./model/effects.ts";
+import type { Entry } from "./model/entry.ts";
+import type { LogPoint } from "./model/snapshot.ts";
 
 export class EntryLog {
   #begin: LogPoint;

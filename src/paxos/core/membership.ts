@@ -5,6 +5,7 @@
  */
 import { type NodeId, type Slot, slot } from "../../base/ids.ts";
 import { mark } from "../../base/marks.ts";
+import { isConnected } from "./heartbeat.ts";
 import {
   type Configuration,
   configurationCodec,
@@ -14,9 +15,8 @@ import {
   quorumOf,
   VOTERS_MAX,
   votersOf,
-} from "./configuration.ts";
-import type { ChangeRefusal, ChangeRequest, Input } from "./effects.ts";
-import { isConnected } from "./heartbeat.ts";
+} from "./model/configuration.ts";
+import type { ChangeRefusal, ChangeRequest, Input } from "./model/effects.ts";
 import { appendOwn } from "./own-entries.ts";
 import { isEstablished } from "./reads.ts";
 import { askForPromise, newPeer } from "./replication.ts";

@@ -6,9 +6,13 @@
  */
 import type { NodeId, Slot } from "../../base/ids.ts";
 import { mark } from "../../base/marks.ts";
-import { sameBallot } from "./ballot.ts";
-import type { Input, ReadResult, RequestNumber } from "./effects.ts";
-import type { HeartbeatReplyMessage, ReadReplyMessage, ReadRequestMessage } from "./messages.ts";
+import { sameBallot } from "./model/ballot.ts";
+import type { Input, ReadResult, RequestNumber } from "./model/effects.ts";
+import type {
+  HeartbeatReplyMessage,
+  ReadReplyMessage,
+  ReadRequestMessage,
+} from "./model/messages.ts";
 import type { Leader, LeaderReads, ReadTicket } from "./role-state.ts";
 import type { ReplicaState } from "./state.ts";
 

@@ -9,12 +9,9 @@ import { unreachable } from "../../base/invariant.ts";
 import { mark } from "../../base/marks.ts";
 import type { Prng } from "../../base/prng.ts";
 import { onAccept, onDecide, onPrepare, onSync } from "./acceptor.ts";
-import type { Ballot } from "./ballot.ts";
 import { onOwnPromiseDurable, onPromise, onRecoveryFetched, onReject } from "./candidate.ts";
 import { onCatchupHint, onFactsFetched, onFetch } from "./catchup.ts";
-import type { Effects, Input, OriginRun, Recovered } from "./effects.ts";
 import { onCampaign, onConnectionLost, onDiskRoom, onTick } from "./election.ts";
-import type { Entry } from "./entry.ts";
 import { flush, haltedEffects } from "./flush.ts";
 import { noteReply, onHeartbeat } from "./heartbeat.ts";
 import {
@@ -24,7 +21,6 @@ import {
   noteClaims,
   wasRolledBack,
 } from "./identity.ts";
-import type { Image } from "./image.ts";
 import {
   onAccepted,
   onLatePromise,
@@ -34,8 +30,12 @@ import {
   onSyncRequest,
 } from "./leader.ts";
 import { onConfigure } from "./membership.ts";
-import type { AcceptedMessage, HeartbeatReplyMessage, ProtocolMessage } from "./messages.ts";
-import type { CoreOptions } from "./options.ts";
+import type { Ballot } from "./model/ballot.ts";
+import type { Effects, Input, OriginRun, Recovered } from "./model/effects.ts";
+import type { Entry } from "./model/entry.ts";
+import type { Image } from "./model/image.ts";
+import type { AcceptedMessage, HeartbeatReplyMessage, ProtocolMessage } from "./model/messages.ts";
+import type { CoreOptions } from "./model/options.ts";
 import {
   onConfirm,
   onRead,

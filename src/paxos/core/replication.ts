@@ -4,10 +4,10 @@
  */
 import { maxSlot, minSlot, type NodeId, type Slot, slot } from "../../base/ids.ts";
 import { mark } from "../../base/marks.ts";
-import { compareBallots, sameBallot } from "./ballot.ts";
 import { logState } from "./durable-replies.ts";
-import type { Entry } from "./entry.ts";
-import type { LogState } from "./messages.ts";
+import { compareBallots, sameBallot } from "./model/ballot.ts";
+import type { Entry } from "./model/entry.ts";
+import type { LogState } from "./model/messages.ts";
 import type { Candidate, Leader, Peer } from "./role-state.ts";
 import { becomeFollower } from "./roles.ts";
 import type { ReplicaState } from "./state.ts";

@@ -1,11 +1,11 @@
 /** What a follower, a candidate and a leader remember for as long as they have that role. */
 import type { Epoch } from "../../base/epoch.ts";
 import { type NodeId, type Slot, slot } from "../../base/ids.ts";
-import type { Ballot } from "./ballot.ts";
-import type { Configuration } from "./configuration.ts";
-import type { Input, RequestNumber } from "./effects.ts";
-import type { Entry } from "./entry.ts";
-import type { LogState, PrepareMessage, RequestId } from "./messages.ts";
+import type { Ballot } from "./model/ballot.ts";
+import type { Configuration } from "./model/configuration.ts";
+import type { Input, RequestNumber } from "./model/effects.ts";
+import type { Entry } from "./model/entry.ts";
+import type { LogState, PrepareMessage, RequestId } from "./model/messages.ts";
 
 /**
  * `leader` is the ballot of the leader that this node follows, once a message from it has arrived.

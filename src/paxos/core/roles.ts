@@ -2,9 +2,9 @@
 import { type NodeId, type Slot, slot } from "../../base/ids.ts";
 import { InvariantViolation } from "../../base/invariant.ts";
 import { mark } from "../../base/marks.ts";
-import { type Ballot, compareBallots, sameBallot } from "./ballot.ts";
-import { configurationCodec } from "./configuration.ts";
-import type { RoleReason } from "./effects.ts";
+import { type Ballot, compareBallots, sameBallot } from "./model/ballot.ts";
+import { configurationCodec } from "./model/configuration.ts";
+import type { RoleReason } from "./model/effects.ts";
 import { failReads, waitingReads } from "./reads.ts";
 import { type Follower, newFollower } from "./role-state.ts";
 import type { ReplicaState } from "./state.ts";

@@ -6,10 +6,10 @@
 import { maxSlot, minSlot, type NodeId, type Slot, slot } from "../../base/ids.ts";
 import { InvariantViolation } from "../../base/invariant.ts";
 import { mark } from "../../base/marks.ts";
-import { sameBallot } from "./ballot.ts";
-import type { Effects, Input } from "./effects.ts";
+import { sameBallot } from "./model/ballot.ts";
+import type { Effects, Input } from "./model/effects.ts";
+import { type LogPoint, pointOf, type SnapshotMeta } from "./model/snapshot.ts";
 import { dropOvertaken } from "./roles.ts";
-import { type LogPoint, pointOf, type SnapshotMeta } from "./snapshot.ts";
 import type { ReplicaState } from "./state.ts";
 
 /**

@@ -8,8 +8,9 @@
 import { minSlot, type NodeId, type Slot, slot } from "../../base/ids.ts";
 import { InvariantViolation } from "../../base/invariant.ts";
 import type { Prng } from "../../base/prng.ts";
-import type { Ballot } from "./ballot.ts";
-import { type Configuration, quorumOf, votersOf } from "./configuration.ts";
+import { EntryLog } from "./log.ts";
+import type { Ballot } from "./model/ballot.ts";
+import { type Configuration, quorumOf, votersOf } from "./model/configuration.ts";
 import type {
   ChangeResult,
   CoreEvent,
@@ -22,12 +23,12 @@ import type {
   RequestNumber,
   SnapshotToPull,
   TransferResult,
-} from "./effects.ts";
-import type { Entry } from "./entry.ts";
-import { type Image, ImageQueue, keptBy, type PersistOp } from "./image.ts";
-import { EntryLog } from "./log.ts";
-import type { DiskClaims, Outgoing, ProtocolMessage, RequestId } from "./messages.ts";
-import type { CoreOptions } from "./options.ts";
+} from "./model/effects.ts";
+import type { Entry } from "./model/entry.ts";
+import { type Image, ImageQueue, keptBy, type PersistOp } from "./model/image.ts";
+import type { DiskClaims, Outgoing, ProtocolMessage, RequestId } from "./model/messages.ts";
+import type { CoreOptions } from "./model/options.ts";
+import { type LogPoint, pointOf, type SnapshotMeta } from "./model/snapshot.ts";
 import {
   type Candidate,
   type Fetch,
@@ -35,7 +36,6 @@ import {
   type Leader,
   newFollower,
 } from "./role-state.ts";
-import { type LogPoint, pointOf, type SnapshotMeta } from "./snapshot.ts";
 
 /** A peer's reply to the newest heartbeat round that it has replied to. */
 export interface PeerReply {

@@ -5,11 +5,11 @@
  */
 import type { NodeId } from "../../base/ids.ts";
 import { mark } from "../../base/marks.ts";
-import { sameBallot } from "./ballot.ts";
 import { canCampaign, startCampaign } from "./candidate.ts";
-import type { Input, TransferFailure } from "./effects.ts";
 import { isConnected } from "./heartbeat.ts";
-import type { TimeoutNowMessage, TransferRefusedMessage } from "./messages.ts";
+import { sameBallot } from "./model/ballot.ts";
+import type { Input, TransferFailure } from "./model/effects.ts";
+import type { TimeoutNowMessage, TransferRefusedMessage } from "./model/messages.ts";
 import { isEstablished } from "./reads.ts";
 import type { Leader, Peer, Transfer } from "./role-state.ts";
 import type { ReplicaState } from "./state.ts";

@@ -3,15 +3,23 @@
  * formed once all of these disks have pledged themselves to the charter. A disk pledges only once,
  * so two formed clusters never share a disk.
  */
+
+import {
+  type Codec,
+  createCodec,
+  list,
+  record,
+  refined,
+  type Shape,
+} from "../../base/encoding/shape.ts";
 import { FOUNDER_ID_MAX, type NodeId } from "../../base/ids.ts";
-import { type Codec, createCodec, list, record, refined, type Shape } from "../../base/shape.ts";
 import {
   addressShape,
   type Configuration,
   nodeIdShape,
   randomId,
   VOTERS_MAX,
-} from "../core/configuration.ts";
+} from "../core/model/configuration.ts";
 
 /** A founding member and its disk. */
 export interface Founder {

@@ -10,7 +10,7 @@
 import { OracleError } from "../../base/errors.ts";
 import type { NodeId } from "../../base/ids.ts";
 import { invariant, unreachable } from "../../base/invariant.ts";
-import type { Configuration } from "../core/configuration.ts";
+import type { Configuration } from "../core/model/configuration.ts";
 import { type Charter, sameCharter } from "./charter.ts";
 import type {
   FormingDrop,

@@ -2,7 +2,7 @@
  * How far a disk has come towards belonging to a cluster (rule I7). It only goes forward: a pledge
  * is never changed, and a formed disk stays formed.
  */
-import { record, type Shape, union } from "../../base/shape.ts";
+import { record, type Shape, union } from "../../base/encoding/shape.ts";
 import { type Charter, charterShape } from "./charter.ts";
 
 export type Founding =

@@ -4,15 +4,15 @@
  */
 import { slot } from "../../base/ids.ts";
 import { invariant } from "../../base/invariant.ts";
-import { BALLOT_ZERO, type Ballot } from "../core/ballot.ts";
+import { BALLOT_ZERO, type Ballot } from "../core/model/ballot.ts";
 import {
   type Configuration,
   configurationCodec,
   VOTERS_MAX,
   votersOf,
-} from "../core/configuration.ts";
-import { createEntry, type Entry } from "../core/entry.ts";
-import type { Image } from "../core/image.ts";
+} from "../core/model/configuration.ts";
+import { createEntry, type Entry } from "../core/model/entry.ts";
+import type { Image } from "../core/model/image.ts";
 
 export interface Genesis {
   readonly image: Image;

@@ -2,11 +2,11 @@
  * The list of peers that a cluster is formed from. Every node is started with the same one (rule
  * I7).
  */
-import { kindOf } from "../../base/bytes.ts";
+import { kindOf } from "../../base/encoding/bytes.ts";
 import { OracleError } from "../../base/errors.ts";
 import { FOUNDER_ID_MAX, type NodeId } from "../../base/ids.ts";
 import { integerOption } from "../../base/options.ts";
-import { ADDRESS_LENGTH_MAX, VOTERS_MAX } from "../core/configuration.ts";
+import { ADDRESS_LENGTH_MAX, VOTERS_MAX } from "../core/model/configuration.ts";
 import type { Charter } from "./charter.ts";
 import type { ListedNode } from "./messages.ts";
 

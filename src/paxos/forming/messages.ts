@@ -2,7 +2,7 @@
  * The messages of nodes that belong to no cluster yet, and the answer of one that does (rule I7).
  * The session of a message identifies its sender.
  */
-import type { NodeId } from "../../base/ids.ts";
+
 import {
   type Codec,
   createCodec,
@@ -11,7 +11,8 @@ import {
   record,
   type Shape,
   union,
-} from "../../base/shape.ts";
+} from "../../base/encoding/shape.ts";
+import type { NodeId } from "../../base/ids.ts";
 import {
   addressShape,
   type Configuration,
@@ -19,7 +20,7 @@ import {
   nodeIdShape,
   randomId,
   VOTERS_MAX,
-} from "../core/configuration.ts";
+} from "../core/model/configuration.ts";
 import { type Charter, charterShape } from "./charter.ts";
 
 /** A node in the static list of peers. */

@@ -3,8 +3,8 @@
  * commands of operators. A disk joins as a learner; only an operator makes it a voter.
  */
 import { unreachable } from "../../base/invariant.ts";
-import type { Configuration, Member, MemberChange } from "../core/configuration.ts";
-import type { ChangeRefusal } from "../core/effects.ts";
+import type { Configuration, Member, MemberChange } from "../core/model/configuration.ts";
+import type { ChangeRefusal } from "../core/model/effects.ts";
 import type { Charter } from "../forming/charter.ts";
 import { FORMATS } from "../transport/transport.ts";
 import { type Answer, answerCodec, type JoinQuestion, questionCodec } from "./messages.ts";

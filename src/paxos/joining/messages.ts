@@ -2,7 +2,7 @@
  * What a process that is no member asks a node, and the answers. Whoever can ask can change the
  * members, so the port for peers must be protected as `docs/standalone.md` says.
  */
-import type { NodeId } from "../../base/ids.ts";
+
 import {
   type Codec,
   createCodec,
@@ -13,7 +13,8 @@ import {
   text,
   union,
   whole,
-} from "../../base/shape.ts";
+} from "../../base/encoding/shape.ts";
+import type { NodeId } from "../../base/ids.ts";
 import {
   addressShape,
   type Configuration,
@@ -21,7 +22,7 @@ import {
   type MemberChange,
   nodeIdShape,
   randomId,
-} from "../core/configuration.ts";
+} from "../core/model/configuration.ts";
 import { type Charter, charterShape } from "../forming/charter.ts";
 import { CHANNELS_MAX, FORMATS_MAX } from "../transport/transport.ts";
 

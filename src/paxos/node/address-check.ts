@@ -1,5 +1,5 @@
 /** Checks a member's new address before the leader proposes it (rule M7). */
-import type { Member } from "../core/configuration.ts";
+import type { Member } from "../core/model/configuration.ts";
 import { isAddress } from "../forming/member-list.ts";
 import { isLoopback, isUnspecified } from "../transport/address-kinds.ts";
 import type { PeerTransport } from "../transport/transport.ts";

@@ -6,7 +6,7 @@
 import { messageOf } from "../../base/errors.ts";
 import type { Logger } from "../../base/logger.ts";
 import { integerOption } from "../../base/options.ts";
-import type { DiskRoom } from "../core/effects.ts";
+import type { DiskRoom } from "../core/model/effects.ts";
 import type { LogStorage } from "../storage/log-storage.ts";
 import type { PeerTimers } from "../transport/wire.ts";
 

@@ -4,7 +4,7 @@
  */
 import { OracleError } from "../../base/errors.ts";
 import type { NodeId } from "../../base/ids.ts";
-import type { Configuration } from "../core/configuration.ts";
+import type { Configuration } from "../core/model/configuration.ts";
 import type { Charter } from "../forming/charter.ts";
 import type { FormingMessage } from "../forming/messages.ts";
 import type { LogStorage } from "../storage/log-storage.ts";

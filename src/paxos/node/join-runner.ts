@@ -4,7 +4,7 @@
  */
 import { messageOf, OracleError } from "../../base/errors.ts";
 import type { NodeId } from "../../base/ids.ts";
-import { type Configuration, NO_NODE } from "../core/configuration.ts";
+import { type Configuration, NO_NODE } from "../core/model/configuration.ts";
 import type { Charter } from "../forming/charter.ts";
 import { type Answer, answerCodec, type Question, questionCodec } from "../joining/messages.ts";
 import { FORMATS, type PeerTransport } from "../transport/transport.ts";

@@ -1,5 +1,5 @@
 /** Where the members of the cluster are reached, this node included. */
-import type { Configuration } from "../core/configuration.ts";
+import type { Configuration } from "../core/model/configuration.ts";
 import { listOf, sameList } from "../forming/member-list.ts";
 import type { ListedNode } from "../forming/messages.ts";
 import type { LogStorage } from "../storage/log-storage.ts";

@@ -5,7 +5,7 @@
  */
 import type { NodeId } from "../../base/ids.ts";
 import type { Logger } from "../../base/logger.ts";
-import type { Member } from "../core/configuration.ts";
+import type { Member } from "../core/model/configuration.ts";
 import { FORMATS, type PeerClaim } from "../transport/transport.ts";
 
 type ChannelClaim = Pick<

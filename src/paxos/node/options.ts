@@ -1,7 +1,7 @@
 /** The options of a node, their defaults and their checks. */
 
 import { randomInt } from "node:crypto";
-import { kindOf } from "../../base/bytes.ts";
+import { kindOf } from "../../base/encoding/bytes.ts";
 import { OracleError } from "../../base/errors.ts";
 import type { NodeId } from "../../base/ids.ts";
 import { type Logger, silentLogger } from "../../base/logger.ts";
@@ -9,8 +9,8 @@ import { mustHave } from "../../base/options.ts";
 import { createPrng, type Prng } from "../../base/prng.ts";
 import type { StateMachine } from "../../log.ts";
 import { warnOfUnknownOptions } from "../../unknown-options.ts";
-import { ADDRESS_LENGTH_MAX } from "../core/configuration.ts";
-import { type CoreOptions, resolveCoreOptions } from "../core/options.ts";
+import { ADDRESS_LENGTH_MAX } from "../core/model/configuration.ts";
+import { type CoreOptions, resolveCoreOptions } from "../core/model/options.ts";
 import { isAddress, type PeerList, resolvePeerList } from "../forming/member-list.ts";
 import type { ListedNode } from "../forming/messages.ts";
 import type { LogStorage } from "../storage/log-storage.ts";

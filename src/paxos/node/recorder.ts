@@ -8,9 +8,9 @@ import { crc32 } from "node:zlib";
 import { messageOf, OracleError } from "../../base/errors.ts";
 import type { Prng } from "../../base/prng.ts";
 import { type Checkpoint, restoreCheckpoint, takeCheckpoint } from "../core/checkpoint.ts";
-import type { Input } from "../core/effects.ts";
-import { bytesOfInput } from "../core/input-bytes.ts";
-import type { CoreOptions } from "../core/options.ts";
+import type { Input } from "../core/model/effects.ts";
+import { bytesOfInput } from "../core/model/input-bytes.ts";
+import type { CoreOptions } from "../core/model/options.ts";
 import type { PaxosReplica } from "../core/replica.ts";
 import type { StepObserver } from "../turn/turn.ts";
 

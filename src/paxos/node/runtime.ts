@@ -14,8 +14,9 @@ import type { Logger } from "../../base/logger.ts";
 import { DiskMeter, type DiskReadings } from "../../base/measures.ts";
 import type { Prng } from "../../base/prng.ts";
 import type { Leadership, ProposalOutcome, StateMachine } from "../../log.ts";
-import { ballotText } from "../core/ballot.ts";
-import type { Configuration } from "../core/configuration.ts";
+import { preventsLeader } from "../core/low-disk.ts";
+import { ballotText } from "../core/model/ballot.ts";
+import type { Configuration } from "../core/model/configuration.ts";
 import type {
   ChangeRequest,
   ChangeResult,
@@ -26,11 +27,10 @@ import type {
   Recovered,
   RequestNumber,
   TransferFailure,
-} from "../core/effects.ts";
-import type { PersistBatch } from "../core/image.ts";
-import { preventsLeader } from "../core/low-disk.ts";
-import type { PaxosMessage } from "../core/messages.ts";
-import type { CoreOptions } from "../core/options.ts";
+} from "../core/model/effects.ts";
+import type { PersistBatch } from "../core/model/image.ts";
+import type { PaxosMessage } from "../core/model/messages.ts";
+import type { CoreOptions } from "../core/model/options.ts";
 import type { ChangeOutcome } from "../joining/admission.ts";
 import type { LogStorage } from "../storage/log-storage.ts";
 import type { PeerTimers } from "../transport/wire.ts";

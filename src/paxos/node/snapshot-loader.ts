@@ -3,8 +3,8 @@ import { createHash } from "node:crypto";
 import { messageOf, OracleError } from "../../base/errors.ts";
 import { SnapshotReader } from "../../disk/snapshot-format.ts";
 import type { Prepared } from "../../log.ts";
-import type { Image } from "../core/image.ts";
-import type { SnapshotMeta } from "../core/snapshot.ts";
+import type { Image } from "../core/model/image.ts";
+import type { SnapshotMeta } from "../core/model/snapshot.ts";
 import {
   DiskFailure,
   onDisk,

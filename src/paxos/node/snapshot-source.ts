@@ -1,8 +1,9 @@
 /** Reads snapshots on this disk for peers, and checks those that cannot be used. */
+
+import { ReusedBuffers } from "../../base/encoding/reused-buffers.ts";
 import { messageOf, OracleError } from "../../base/errors.ts";
 import { failpoint, failpointsArmed } from "../../base/failpoints.ts";
-import { ReusedBuffers } from "../../base/reused-buffers.ts";
-import type { SnapshotMeta } from "../core/snapshot.ts";
+import type { SnapshotMeta } from "../core/model/snapshot.ts";
 import type { SnapshotInput } from "../turn/actions.ts";
 import type { SnapshotPiece } from "../turn/snapshot-transfer.ts";
 import { Pauses, PIECE_BYTES, type SnapshotStoreParts } from "./snapshot-io.ts";

@@ -4,8 +4,8 @@
  */
 import { OracleError } from "../../base/errors.ts";
 import { failpoint, failpointsArmed } from "../../base/failpoints.ts";
-import type { Image } from "../core/image.ts";
-import type { SnapshotMeta } from "../core/snapshot.ts";
+import type { Image } from "../core/model/image.ts";
+import type { SnapshotMeta } from "../core/model/snapshot.ts";
 import type { SnapshotSink } from "../storage/log-storage.ts";
 import type { Capture, TurnInput } from "../turn/actions.ts";
 import type { SnapshotWork } from "../turn/snapshot-transfer.ts";

@@ -3,7 +3,7 @@ import { randomBytes } from "node:crypto";
 import { failpoint, failpointsArmed } from "../../base/failpoints.ts";
 import { chunkHead, snapshotEnd, snapshotHead } from "../../disk/snapshot-format.ts";
 import type { SnapshotView } from "../../log.ts";
-import type { SnapshotMeta } from "../core/snapshot.ts";
+import type { SnapshotMeta } from "../core/model/snapshot.ts";
 import type { Capture } from "../turn/actions.ts";
 import {
   concatenated,

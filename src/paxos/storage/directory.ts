@@ -5,7 +5,7 @@
  */
 import { randomBytes } from "node:crypto";
 import { join } from "node:path";
-import { encodeUtf8 } from "../../base/bytes.ts";
+import { encodeUtf8 } from "../../base/encoding/bytes.ts";
 import { OracleError } from "../../base/errors.ts";
 import { type Disk, isErrno, LOCK_NAME, listIfExists } from "../../disk/disk.ts";
 import { adviseOnForeignFiles } from "../../disk/foreign-files.ts";

@@ -4,8 +4,8 @@
  */
 import { type Slot, slot } from "../../base/ids.ts";
 import { invariant } from "../../base/invariant.ts";
-import type { Entry } from "../core/entry.ts";
-import type { PersistOp } from "../core/image.ts";
+import type { Entry } from "../core/model/entry.ts";
+import type { PersistOp } from "../core/model/image.ts";
 import type { OpAddress } from "./log-ops.ts";
 
 /** Records of consecutive slots that are adjacent on disk. */

@@ -1,11 +1,12 @@
 /** Reads a node's log from its journal: all frames at the start, and single entries later. */
+
+import { type Codec, createCodec } from "../../base/encoding/shape.ts";
 import { OracleError } from "../../base/errors.ts";
 import { minSlot, type Slot, slot } from "../../base/ids.ts";
 import { invariant } from "../../base/invariant.ts";
-import { type Codec, createCodec } from "../../base/shape.ts";
 import type { Disk } from "../../disk/disk.ts";
 import type { Frame, FrameAddress } from "../../disk/frame.ts";
-import { continues, type Entry } from "../core/entry.ts";
+import { continues, type Entry } from "../core/model/entry.ts";
 import type { Extents } from "./extents.ts";
 import { LogReplay } from "./log-replay.ts";
 import type { EntryRange } from "./log-storage.ts";

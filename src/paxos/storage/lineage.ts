@@ -5,7 +5,7 @@
  * starting.
  */
 import { join } from "node:path";
-import { encodeUtf8 } from "../../base/bytes.ts";
+import { encodeUtf8 } from "../../base/encoding/bytes.ts";
 import { OracleError } from "../../base/errors.ts";
 import { type Disk, isErrno, listIfExists } from "../../disk/disk.ts";
 

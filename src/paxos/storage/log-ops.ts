@@ -13,8 +13,8 @@ import { OracleError } from "../../base/errors.ts";
 import { type NodeId, slot } from "../../base/ids.ts";
 import { unreachable } from "../../base/invariant.ts";
 import { type FrameAddress, OP_LENGTH_BYTES } from "../../disk/frame.ts";
-import { decodeEntry, type Entry, recordLength } from "../core/entry.ts";
-import type { PersistOp } from "../core/image.ts";
+import { decodeEntry, type Entry, recordLength } from "../core/model/entry.ts";
+import type { PersistOp } from "../core/model/image.ts";
 
 const TRUNCATE = 1;
 const APPEND = 2;

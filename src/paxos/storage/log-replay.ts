@@ -6,12 +6,12 @@
 import { OracleError } from "../../base/errors.ts";
 import { type Slot, slot } from "../../base/ids.ts";
 import type { FrameAddress } from "../../disk/frame.ts";
-import { BALLOT_ZERO, type Ballot, compareBallots, sameBallot } from "../core/ballot.ts";
-import { configurationCodec } from "../core/configuration.ts";
-import type { OriginRun } from "../core/effects.ts";
-import { continues, decodeEntry, type Entry } from "../core/entry.ts";
-import type { Image } from "../core/image.ts";
-import type { LogPoint } from "../core/snapshot.ts";
+import { BALLOT_ZERO, type Ballot, compareBallots, sameBallot } from "../core/model/ballot.ts";
+import { configurationCodec } from "../core/model/configuration.ts";
+import type { OriginRun } from "../core/model/effects.ts";
+import { continues, decodeEntry, type Entry } from "../core/model/entry.ts";
+import type { Image } from "../core/model/image.ts";
+import type { LogPoint } from "../core/model/snapshot.ts";
 import { Extents } from "./extents.ts";
 import { addressesOf, decodeOp } from "./log-ops.ts";
 

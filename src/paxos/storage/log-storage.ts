@@ -4,16 +4,16 @@
  * what is on disk any more.
  */
 import type { NodeId, Slot } from "../../base/ids.ts";
-import type { Configuration } from "../core/configuration.ts";
-import type { Recovered } from "../core/effects.ts";
-import type { Entry } from "../core/entry.ts";
-import type { Image, PersistBatch } from "../core/image.ts";
-import type { SnapshotMeta } from "../core/snapshot.ts";
+import type { Configuration } from "../core/model/configuration.ts";
+import type { Recovered } from "../core/model/effects.ts";
+import type { Entry } from "../core/model/entry.ts";
+import type { Image, PersistBatch } from "../core/model/image.ts";
+import type { SnapshotMeta } from "../core/model/snapshot.ts";
 import type { Founding } from "../forming/founding.ts";
 import type { Lineage } from "./lineage.ts";
 import type { NewAddresses } from "./new-addresses.ts";
 
-export type { SnapshotMeta } from "../core/snapshot.ts";
+export type { SnapshotMeta } from "../core/model/snapshot.ts";
 
 /** The durable state of one node: its identity, its log and its snapshots. */
 export interface LogStorage {

@@ -4,16 +4,16 @@
  */
 
 import { createHash, randomBytes } from "node:crypto";
-import { kindOf } from "../../base/bytes.ts";
+import { kindOf } from "../../base/encoding/bytes.ts";
 import { OracleError } from "../../base/errors.ts";
 import { minSlot, type NodeId, slot } from "../../base/ids.ts";
 import { invariant } from "../../base/invariant.ts";
 import { warnOfUnknownOptions } from "../../unknown-options.ts";
-import { sameBallot } from "../core/ballot.ts";
-import { type Configuration, NO_NODE } from "../core/configuration.ts";
-import type { OriginRun, Recovered } from "../core/effects.ts";
-import type { Entry } from "../core/entry.ts";
-import type { Image, PersistBatch } from "../core/image.ts";
+import { sameBallot } from "../core/model/ballot.ts";
+import { type Configuration, NO_NODE } from "../core/model/configuration.ts";
+import type { OriginRun, Recovered } from "../core/model/effects.ts";
+import type { Entry } from "../core/model/entry.ts";
+import type { Image, PersistBatch } from "../core/model/image.ts";
 import { membersOf } from "../forming/charter.ts";
 import type { Founding } from "../forming/founding.ts";
 import { genesisOf } from "../forming/genesis.ts";

@@ -5,7 +5,7 @@
  */
 import { join } from "node:path";
 import { crc32 } from "node:zlib";
-import { encodeUtf8 } from "../../base/bytes.ts";
+import { encodeUtf8 } from "../../base/encoding/bytes.ts";
 import { OracleError } from "../../base/errors.ts";
 import type { NodeId } from "../../base/ids.ts";
 import { type Disk, isErrno, type ReplacingDisk } from "../../disk/disk.ts";

@@ -2,7 +2,7 @@
 import { OracleError } from "../../base/errors.ts";
 import { FOUNDER_ID_MAX, type NodeId } from "../../base/ids.ts";
 import { integerOption } from "../../base/options.ts";
-import { NO_NODE } from "../core/configuration.ts";
+import { NO_NODE } from "../core/model/configuration.ts";
 import type { NodeState } from "./node-state.ts";
 
 /** The options of every storage engine that say whose directory it opens. */

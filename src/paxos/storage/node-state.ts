@@ -1,11 +1,11 @@
+import { optional, packedOnce, record, type Shape, whole } from "../../base/encoding/shape.ts";
 import type { NodeId } from "../../base/ids.ts";
 import { invariant } from "../../base/invariant.ts";
-import { optional, packedOnce, record, type Shape, whole } from "../../base/shape.ts";
-import { NO_NODE, nodeIdShape } from "../core/configuration.ts";
-import type { Recovered } from "../core/effects.ts";
-import type { Entry } from "../core/entry.ts";
-import type { Image } from "../core/image.ts";
-import { imageShape } from "../core/image-codec.ts";
+import { NO_NODE, nodeIdShape } from "../core/model/configuration.ts";
+import type { Recovered } from "../core/model/effects.ts";
+import type { Entry } from "../core/model/entry.ts";
+import type { Image } from "../core/model/image.ts";
+import { imageShape } from "../core/model/image-codec.ts";
 import { membersOf, sameCharter } from "../forming/charter.ts";
 import { type Founding, foundingShape } from "../forming/founding.ts";
 import { genesisOf } from "../forming/genesis.ts";

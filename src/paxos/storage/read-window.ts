@@ -4,7 +4,7 @@ import { messageOf, OracleError } from "../../base/errors.ts";
 import type { Slot } from "../../base/ids.ts";
 import { type Disk, isErrno } from "../../disk/disk.ts";
 import { segmentName } from "../../disk/recovery.ts";
-import { decodeEntry, type Entry, recordLength } from "../core/entry.ts";
+import { decodeEntry, type Entry, recordLength } from "../core/model/entry.ts";
 import type { Extent } from "./extents.ts";
 
 /** Bytes that are read at once, if the extent is smaller. */

@@ -8,17 +8,17 @@
 
 import { randomBytes } from "node:crypto";
 import { mkdir } from "node:fs/promises";
-import { kindOf } from "../../base/bytes.ts";
+import { kindOf } from "../../base/encoding/bytes.ts";
 import { OracleError } from "../../base/errors.ts";
 import { minSlot, type NodeId, type Slot } from "../../base/ids.ts";
 import { invariant } from "../../base/invariant.ts";
 import type { DirectoryLock } from "../../disk/disk.ts";
 import { nodeDisk } from "../../disk/node-disk.ts";
 import { warnOfUnknownOptions } from "../../unknown-options.ts";
-import type { Configuration } from "../core/configuration.ts";
-import type { Recovered } from "../core/effects.ts";
-import type { Entry } from "../core/entry.ts";
-import type { Image, PersistBatch } from "../core/image.ts";
+import type { Configuration } from "../core/model/configuration.ts";
+import type { Recovered } from "../core/model/effects.ts";
+import type { Entry } from "../core/model/entry.ts";
+import type { Image, PersistBatch } from "../core/model/image.ts";
 import type { Founding } from "../forming/founding.ts";
 import { prepareDirectory } from "./directory.ts";
 import { type Lineage, readLineage, refuseSuperseded } from "./lineage.ts";
@@ -36,8 +36,8 @@ import {
   readLog,
   readState,
   STATE_KEY,
-} from "./rocksdb-reader.ts";
-import { findRocksBinding, type RocksRequest, type RocksThread } from "./rocksdb-thread.ts";
+} from "./rocksdb/reader.ts";
+import { findRocksBinding, type RocksRequest, type RocksThread } from "./rocksdb/thread.ts";
 import { SnapshotFiles } from "./snapshot-files.ts";
 
 /** Options of `openRocksdb`. */

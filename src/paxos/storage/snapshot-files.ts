@@ -9,7 +9,7 @@ import { OracleError } from "../../base/errors.ts";
 import { invariant } from "../../base/invariant.ts";
 import { type Disk, type DiskFile, isErrno, type RemoveOptions } from "../../disk/disk.ts";
 import { guardStorage } from "../../disk/storage-error.ts";
-import type { SnapshotMeta } from "../core/snapshot.ts";
+import type { SnapshotMeta } from "../core/model/snapshot.ts";
 import type { NewSnapshot, SnapshotSink } from "./log-storage.ts";
 import {
   dataPath,

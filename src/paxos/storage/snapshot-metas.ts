@@ -2,9 +2,9 @@
 import { createHash } from "node:crypto";
 import { join } from "node:path";
 import { crc32 } from "node:zlib";
-import { type Codec, createCodec } from "../../base/shape.ts";
+import { type Codec, createCodec } from "../../base/encoding/shape.ts";
 import { type Disk, isErrno, listIfExists } from "../../disk/disk.ts";
-import { type SnapshotMeta, snapshotMetaShape } from "../core/snapshot.ts";
+import { type SnapshotMeta, snapshotMetaShape } from "../core/model/snapshot.ts";
 
 const metaCodec: Codec<SnapshotMeta> = createCodec(
   "a snapshot's description",

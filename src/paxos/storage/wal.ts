@@ -5,7 +5,7 @@
  * Entries stay where they were written, and an index in memory (`extents.ts`) finds them.
  */
 
-import { kindOf } from "../../base/bytes.ts";
+import { kindOf } from "../../base/encoding/bytes.ts";
 import { OracleError } from "../../base/errors.ts";
 import { type NodeId, slot } from "../../base/ids.ts";
 import { invariant } from "../../base/invariant.ts";
@@ -17,10 +17,10 @@ import type { Journal } from "../../disk/journal-writer.ts";
 import { nodeDisk } from "../../disk/node-disk.ts";
 import { guardStorage } from "../../disk/storage-error.ts";
 import { warnOfUnknownOptions } from "../../unknown-options.ts";
-import type { Configuration } from "../core/configuration.ts";
-import type { Recovered } from "../core/effects.ts";
-import type { Entry } from "../core/entry.ts";
-import type { PersistBatch } from "../core/image.ts";
+import type { Configuration } from "../core/model/configuration.ts";
+import type { Recovered } from "../core/model/effects.ts";
+import type { Entry } from "../core/model/entry.ts";
+import type { PersistBatch } from "../core/model/image.ts";
 import type { Founding } from "../forming/founding.ts";
 import { type LogDirectory, prepareDirectory } from "./directory.ts";
 import type { Extents } from "./extents.ts";

@@ -2,7 +2,7 @@
  * One stream that a peer opened to this node: checks the peer's frames, and assembles and delivers
  * the messages in them.
  */
-import { MESSAGE_BYTES_MAX } from "../core/options.ts";
+import { MESSAGE_BYTES_MAX } from "../core/model/options.ts";
 import { checksumOf } from "./checksum.ts";
 import { LINGER_MS } from "./dialled-stream.ts";
 import {

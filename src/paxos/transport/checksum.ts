@@ -3,7 +3,7 @@
  * make one vouch for entries that the sender's disk lacks.
  */
 import { crc32 } from "node:zlib";
-import { lengthOf, type Pieces, sliceOf } from "../../base/pieces.ts";
+import { lengthOf, type Pieces, sliceOf } from "../../base/encoding/pieces.ts";
 
 /**
  * Bytes at either end of a message that are covered. What is between them in a longer one, records

@@ -2,7 +2,7 @@
  * Sends this node's messages to one peer on one lane: a bounded buffer, and a stream that is opened
  * again whenever it ends.
  */
-import type { Pieces } from "../../base/pieces.ts";
+import type { Pieces } from "../../base/encoding/pieces.ts";
 import {
   type DialContext,
   type DialledEnd,

@@ -1,6 +1,7 @@
 /** One stream that this node opens to a peer, from the connection attempt to its end. */
+
+import type { Pieces } from "../../base/encoding/pieces.ts";
 import type { NodeId } from "../../base/ids.ts";
-import type { Pieces } from "../../base/pieces.ts";
 import {
   decodeResponse,
   encodeRequest,

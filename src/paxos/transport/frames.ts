@@ -2,9 +2,10 @@
  * The frames of a peer stream, and their encoding (`proto/tsoracle/paxos/v1/peer.proto`). Decoding
  * rejects every frame that the protocol does not allow.
  */
+
+import { lengthOf, type Pieces, PiecesWriter } from "../../base/encoding/pieces.ts";
 import type { NodeId } from "../../base/ids.ts";
 import { invariant } from "../../base/invariant.ts";
-import { lengthOf, type Pieces, PiecesWriter } from "../../base/pieces.ts";
 import {
   type Claim,
   ConnectRequest,
@@ -13,7 +14,7 @@ import {
   type Hello,
   Lane as WireLane,
 } from "../../gen/tsoracle/paxos/v1/peer.ts";
-import { ADDRESS_LENGTH_MAX } from "../core/configuration.ts";
+import { ADDRESS_LENGTH_MAX } from "../core/model/configuration.ts";
 import {
   areChannelNames,
   FORMATS_MAX,

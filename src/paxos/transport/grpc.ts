@@ -3,8 +3,8 @@
 import type { ChannelCredentials, ServerCredentials } from "@grpc/grpc-js";
 import { OracleError } from "../../base/errors.ts";
 import { warnOfUnknownOptions } from "../../unknown-options.ts";
-import { Http2Dial } from "./http2-dial.ts";
-import { Http2Listener } from "./http2-listener.ts";
+import { Http2Dial } from "./http2/dial.ts";
+import { Http2Listener } from "./http2/listener.ts";
 import { isPortOpen } from "./identity.ts";
 import { type PeerTransportOptions, resolvePeerTransportOptions } from "./options.ts";
 import { type PeerTls, peerContext, peerContextOptions } from "./peer-certificate.ts";
@@ -109,7 +109,7 @@ export function grpcTransport({
   };
   if (credentials === undefined) return Object.assign(open, { renewTls });
   const openGrpcJs: OpenTransport = async (claim, receiver) => {
-    const { openGrpcJsTransport } = await import("./grpc-js.ts");
+    const { openGrpcJsTransport } = await import("./grpc-js/grpc-js.ts");
     return openGrpcJsTransport({ listen, settings, credentials, claim, receiver });
   };
   return Object.assign(openGrpcJs, { renewTls });

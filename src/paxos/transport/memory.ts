@@ -1,8 +1,8 @@
 /** Connects nodes in one process, with delays and faults drawn from a seed. */
 
 import { AsyncResource } from "node:async_hooks";
+import { joined } from "../../base/encoding/pieces.ts";
 import { OracleError } from "../../base/errors.ts";
-import { joined } from "../../base/pieces.ts";
 import { createPrng, type Prng } from "../../base/prng.ts";
 import { warnOfUnknownOptions } from "../../unknown-options.ts";
 import { type PeerTransportOptions, resolvePeerTransportOptions } from "./options.ts";

@@ -1,7 +1,7 @@
-import type { Pieces } from "../../base/pieces.ts";
-import { sameBallot } from "../core/ballot.ts";
-import { messageCodec } from "../core/message-codec.ts";
-import type { PaxosMessage } from "../core/messages.ts";
+import type { Pieces } from "../../base/encoding/pieces.ts";
+import { sameBallot } from "../core/model/ballot.ts";
+import { messageCodec } from "../core/model/message-codec.ts";
+import type { PaxosMessage } from "../core/model/messages.ts";
 import { checksumOf } from "./checksum.ts";
 
 export interface EncodedMessage {

@@ -1,5 +1,5 @@
 /** Connections to nodes from a process that is none. */
-import { Http2Dial } from "./http2-dial.ts";
+import { Http2Dial } from "./http2/dial.ts";
 import { resolvePeerTransportOptions } from "./options.ts";
 import { type PeerTls, peerContext } from "./peer-certificate.ts";
 import { askPeer, type PeerQuestion } from "./question.ts";

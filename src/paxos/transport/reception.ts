@@ -4,7 +4,7 @@
  */
 import type { NodeId } from "../../base/ids.ts";
 import { unreachable } from "../../base/invariant.ts";
-import { NO_NODE } from "../core/configuration.ts";
+import { NO_NODE } from "../core/model/configuration.ts";
 import {
   type HelloFrame,
   PEER_PROTOCOL_VERSION,

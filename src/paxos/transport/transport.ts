@@ -1,7 +1,7 @@
 /** The interface between a node and its connections to peers. */
 import type { NodeId } from "../../base/ids.ts";
 import { unreachable } from "../../base/invariant.ts";
-import type { PaxosMessage } from "../core/messages.ts";
+import type { PaxosMessage } from "../core/model/messages.ts";
 import type { FormingMessage } from "../forming/messages.ts";
 import type { DiskIdentity, Listener } from "./identity.ts";
 import type { PeerQuestion } from "./question.ts";

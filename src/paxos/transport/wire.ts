@@ -3,7 +3,7 @@
  * `http2-dial.ts` and `http2-listener.ts` do it over the network, `grpc-js-wire.ts` with the
  * credentials of grpc-js, `memory.ts` within one process.
  */
-import type { Pieces } from "../../base/pieces.ts";
+import type { Pieces } from "../../base/encoding/pieces.ts";
 import type { Lane } from "./transport.ts";
 
 /** How a stream ended. */

@@ -1,7 +1,7 @@
 /** What goes into a turn, and what comes out of it. */
 import type { Slot } from "../../base/ids.ts";
 import type { Leadership, Prepared, ProposalOutcome, SnapshotView } from "../../log.ts";
-import type { Configuration } from "../core/configuration.ts";
+import type { Configuration } from "../core/model/configuration.ts";
 import type {
   ChangeResult,
   Effects,
@@ -10,11 +10,11 @@ import type {
   ReadResult,
   RequestNumber,
   TransferResult,
-} from "../core/effects.ts";
-import type { Entry } from "../core/entry.ts";
-import type { PersistBatch } from "../core/image.ts";
-import type { Outgoing, PaxosMessage } from "../core/messages.ts";
-import type { LogPoint, SnapshotMeta } from "../core/snapshot.ts";
+} from "../core/model/effects.ts";
+import type { Entry } from "../core/model/entry.ts";
+import type { PersistBatch } from "../core/model/image.ts";
+import type { Outgoing, PaxosMessage } from "../core/model/messages.ts";
+import type { LogPoint, SnapshotMeta } from "../core/model/snapshot.ts";
 import type { SnapshotPiece, SnapshotWork } from "./snapshot-transfer.ts";
 
 export type TurnInput =

@@ -2,18 +2,18 @@
  * Applies decided entries to the state machine, in slot order. Entries come from the replica's
  * cache, or from the log on disk where the cache no longer holds them.
  */
-import { isBytes, kindOf } from "../../base/bytes.ts";
+import { isBytes, kindOf } from "../../base/encoding/bytes.ts";
 import type { Epoch } from "../../base/epoch.ts";
 import { OracleError } from "../../base/errors.ts";
 import { type Slot, slot } from "../../base/ids.ts";
 import { InvariantViolation } from "../../base/invariant.ts";
 import { mark } from "../../base/marks.ts";
 import type { StateMachine } from "../../log.ts";
-import { BALLOT_ZERO, type Ballot, epochOf, sameBallot } from "../core/ballot.ts";
-import { type Configuration, configurationCodec } from "../core/configuration.ts";
-import type { Entry } from "../core/entry.ts";
+import { BALLOT_ZERO, type Ballot, epochOf, sameBallot } from "../core/model/ballot.ts";
+import { type Configuration, configurationCodec } from "../core/model/configuration.ts";
+import type { Entry } from "../core/model/entry.ts";
+import type { LogPoint, SnapshotMeta } from "../core/model/snapshot.ts";
 import type { PaxosReplica } from "../core/replica.ts";
-import type { LogPoint, SnapshotMeta } from "../core/snapshot.ts";
 import type { Finished } from "./actions.ts";
 
 /** The log position of the state machine's state, and the configuration as of that position. */

@@ -4,9 +4,13 @@
  */
 import { crc32 } from "node:zlib";
 import type { NodeId, Slot } from "../../base/ids.ts";
-import type { Outgoing, SnapshotChunkMessage, SnapshotRequestMessage } from "../core/messages.ts";
-import type { CoreOptions } from "../core/options.ts";
-import type { SnapshotMeta } from "../core/snapshot.ts";
+import type {
+  Outgoing,
+  SnapshotChunkMessage,
+  SnapshotRequestMessage,
+} from "../core/model/messages.ts";
+import type { CoreOptions } from "../core/model/options.ts";
+import type { SnapshotMeta } from "../core/model/snapshot.ts";
 import type { SnapshotPiece, SnapshotProgress, SnapshotWork } from "./snapshot-transfer.ts";
 
 /** Pieces that one peer may wait for while the disk reads them; further requests are ignored. */

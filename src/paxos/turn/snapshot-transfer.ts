@@ -7,10 +7,14 @@
 import { crc32 } from "node:zlib";
 import type { NodeId, Slot } from "../../base/ids.ts";
 import { mark } from "../../base/marks.ts";
-import type { SnapshotToPull } from "../core/effects.ts";
-import type { Outgoing, SnapshotChunkMessage, SnapshotRequestMessage } from "../core/messages.ts";
-import type { CoreOptions } from "../core/options.ts";
-import type { SnapshotMeta } from "../core/snapshot.ts";
+import type { SnapshotToPull } from "../core/model/effects.ts";
+import type {
+  Outgoing,
+  SnapshotChunkMessage,
+  SnapshotRequestMessage,
+} from "../core/model/messages.ts";
+import type { CoreOptions } from "../core/model/options.ts";
+import type { SnapshotMeta } from "../core/model/snapshot.ts";
 
 /** Work that a turn passes to the runtime, which executes it in order. */
 export type SnapshotWork =

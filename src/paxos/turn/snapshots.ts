@@ -8,16 +8,16 @@ import type { NodeId } from "../../base/ids.ts";
 import { InvariantViolation, unreachable } from "../../base/invariant.ts";
 import { mark } from "../../base/marks.ts";
 import type { Prepared, StateMachine } from "../../log.ts";
-import type { Effects, Input } from "../core/effects.ts";
+import type { Effects, Input } from "../core/model/effects.ts";
 import type {
   Outgoing,
   PaxosMessage,
   SnapshotChunkMessage,
   SnapshotRequestMessage,
-} from "../core/messages.ts";
-import type { CoreOptions } from "../core/options.ts";
+} from "../core/model/messages.ts";
+import type { CoreOptions } from "../core/model/options.ts";
+import type { SnapshotMeta } from "../core/model/snapshot.ts";
 import type { PaxosReplica } from "../core/replica.ts";
-import type { SnapshotMeta } from "../core/snapshot.ts";
 import { SNAPSHOT_BYTES_PER_LOG_BYTE } from "../core/snapshots.ts";
 import type { Capture, SnapshotInput } from "./actions.ts";
 import type { AppliedPoint } from "./applier.ts";

@@ -12,14 +12,20 @@ import type { Slot } from "../../base/ids.ts";
 import { mark } from "../../base/marks.ts";
 import type { Prng } from "../../base/prng.ts";
 import type { Leadership, StateMachine } from "../../log.ts";
-import { BALLOT_ZERO, type Ballot, compareBallots, epochOf, sameBallot } from "../core/ballot.ts";
-import type { Effects, Input, Recovered, RequestNumber } from "../core/effects.ts";
-import type { Entry } from "../core/entry.ts";
-import { bytesOfInput } from "../core/input-bytes.ts";
-import type { Outgoing, PaxosMessage } from "../core/messages.ts";
-import type { CoreOptions } from "../core/options.ts";
+import {
+  BALLOT_ZERO,
+  type Ballot,
+  compareBallots,
+  epochOf,
+  sameBallot,
+} from "../core/model/ballot.ts";
+import type { Effects, Input, Recovered, RequestNumber } from "../core/model/effects.ts";
+import type { Entry } from "../core/model/entry.ts";
+import { bytesOfInput } from "../core/model/input-bytes.ts";
+import type { Outgoing, PaxosMessage } from "../core/model/messages.ts";
+import type { CoreOptions } from "../core/model/options.ts";
+import type { SnapshotMeta } from "../core/model/snapshot.ts";
 import { PaxosReplica } from "../core/replica.ts";
-import type { SnapshotMeta } from "../core/snapshot.ts";
 import type { Actions, Begun, Finished, Settled, TurnInput } from "./actions.ts";
 import { Applier } from "./applier.ts";
 import type { SnapshotProgress } from "./snapshot-transfer.ts";

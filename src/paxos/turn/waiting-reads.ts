@@ -1,7 +1,7 @@
 /** Reads that wait until the state machine has applied the slot that they need (rule R3). */
 import type { Slot } from "../../base/ids.ts";
-import type { ReadResult, RequestNumber } from "../core/effects.ts";
-import type { CoreOptions } from "../core/options.ts";
+import type { ReadResult, RequestNumber } from "../core/model/effects.ts";
+import type { CoreOptions } from "../core/model/options.ts";
 import type { Answered } from "./actions.ts";
 
 interface WaitingRead {

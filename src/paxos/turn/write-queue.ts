@@ -5,7 +5,7 @@
  */
 import { InvariantViolation } from "../../base/invariant.ts";
 import { mark } from "../../base/marks.ts";
-import { mergeBatches, type PersistBatch } from "../core/image.ts";
+import { mergeBatches, type PersistBatch } from "../core/model/image.ts";
 
 export class WriteQueue {
   /** Bytes of the records in one write; a single batch may have more. */

@@ -2,8 +2,9 @@
  * Checks what etcd holds of an oracle: each value, and how all of them fit together. Everything
  * must come from one revision.
  */
+
+import type { Codec } from "../../base/encoding/shape.ts";
 import { OracleError } from "../../base/errors.ts";
-import type { Codec } from "../../base/shape.ts";
 import type { KeyValue } from "../../gen/etcdserverpb/rpc.ts";
 import { type OracleChange, OracleTables } from "../../oracle/rules/state.ts";
 import {

@@ -8,7 +8,7 @@ import {
   text,
   u64,
   whole,
-} from "../../base/shape.ts";
+} from "../../base/encoding/shape.ts";
 import type { KeyValue } from "../../gen/etcdserverpb/rpc.ts";
 import { changeShape, changeShapeOfFormat3, formatOfChanges } from "../../oracle/rules/codec.ts";
 import type { OracleChange } from "../../oracle/rules/state.ts";

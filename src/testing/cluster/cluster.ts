@@ -5,11 +5,11 @@
 import type { NodeId } from "../../base/ids.ts";
 import { createPrng, type Prng } from "../../base/prng.ts";
 import type { Leadership } from "../../log.ts";
-import type { Configuration } from "../../paxos/core/configuration.ts";
-import type { DiskRoom } from "../../paxos/core/effects.ts";
-import { messageCodec } from "../../paxos/core/message-codec.ts";
-import type { PaxosMessage } from "../../paxos/core/messages.ts";
-import { type CoreOptions, resolveCoreOptions } from "../../paxos/core/options.ts";
+import type { Configuration } from "../../paxos/core/model/configuration.ts";
+import type { DiskRoom } from "../../paxos/core/model/effects.ts";
+import { messageCodec } from "../../paxos/core/model/message-codec.ts";
+import type { PaxosMessage } from "../../paxos/core/model/messages.ts";
+import { type CoreOptions, resolveCoreOptions } from "../../paxos/core/model/options.ts";
 import { type Genesis, genesisOf } from "../../paxos/forming/genesis.ts";
 import type { Actions, Answered, Settled, TurnInput } from "../../paxos/turn/actions.ts";
 import { SimulatedDisk } from "./disk.ts";
@@ -21,9 +21,9 @@ import type { ClusterObserver } from "./observed.ts";
 import { SimulatedProcess } from "./process.ts";
 import type { ClusterSettings } from "./settings.ts";
 import type { SnapshotStep } from "./snapshots.ts";
-import type { MessageFate, Trace } from "./trace.ts";
-import { TraceHash } from "./trace-hash.ts";
-import { Tracer } from "./tracer.ts";
+import { TraceHash } from "./trace/hash.ts";
+import type { MessageFate, Trace } from "./trace/trace.ts";
+import { Tracer } from "./trace/tracer.ts";
 
 export interface SimulatedNode {
   readonly id: NodeId;

@@ -5,11 +5,11 @@
  */
 import { type NodeId, type Slot, slot } from "../../base/ids.ts";
 import { createPrng, type Prng } from "../../base/prng.ts";
-import type { Configuration } from "../../paxos/core/configuration.ts";
-import type { DiskRoom, OriginRun, Recovered } from "../../paxos/core/effects.ts";
-import { continues, type Entry } from "../../paxos/core/entry.ts";
-import type { Image, PersistBatch } from "../../paxos/core/image.ts";
-import type { LogPoint, SnapshotMeta } from "../../paxos/core/snapshot.ts";
+import type { Configuration } from "../../paxos/core/model/configuration.ts";
+import type { DiskRoom, OriginRun, Recovered } from "../../paxos/core/model/effects.ts";
+import { continues, type Entry } from "../../paxos/core/model/entry.ts";
+import type { Image, PersistBatch } from "../../paxos/core/model/image.ts";
+import type { LogPoint, SnapshotMeta } from "../../paxos/core/model/snapshot.ts";
 import type { Genesis } from "../../paxos/forming/genesis.ts";
 import { drawBetween } from "./network.ts";
 import { type ObservedDisk, Violation } from "./observed.ts";

@@ -1,6 +1,6 @@
 /** What can happen next in a simulated cluster. */
-import type { FactsToServe } from "../../paxos/core/effects.ts";
-import type { PaxosMessage } from "../../paxos/core/messages.ts";
+import type { FactsToServe } from "../../paxos/core/model/effects.ts";
+import type { PaxosMessage } from "../../paxos/core/model/messages.ts";
 import type { TurnInput } from "../../paxos/turn/actions.ts";
 import type { Fault } from "./fault.ts";
 import type { SimulatedProcess } from "./process.ts";

@@ -5,7 +5,7 @@
  */
 import { OracleError } from "../../base/errors.ts";
 import { createPrng, type Prng } from "../../base/prng.ts";
-import type { RequestNumber } from "../../paxos/core/effects.ts";
+import type { RequestNumber } from "../../paxos/core/model/effects.ts";
 import type { Cluster, SimulatedNode } from "./cluster.ts";
 import type { Fault, FaultKind, ScheduledFault } from "./fault.ts";
 import { changeMembers } from "./members.ts";

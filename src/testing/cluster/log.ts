@@ -6,7 +6,7 @@ import type { Epoch } from "../../base/epoch.ts";
 import { OracleError } from "../../base/errors.ts";
 import { Watched } from "../../base/watched.ts";
 import type { Leadership, ProposalOutcome, ReplicatedLog } from "../../log.ts";
-import type { RequestNumber } from "../../paxos/core/effects.ts";
+import type { RequestNumber } from "../../paxos/core/model/effects.ts";
 import type { Answered, Settled, TurnInput } from "../../paxos/turn/actions.ts";
 import type { Cluster } from "./cluster.ts";
 import type { SimulatedProcess } from "./process.ts";

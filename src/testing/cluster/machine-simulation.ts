@@ -17,7 +17,7 @@ import type { SimulatedProcess } from "./process.ts";
 import { type ClusterUsers, Run, type RunReport } from "./run.ts";
 import { drawSettings, type Profile } from "./settings.ts";
 import { SimulationFailure } from "./simulation.ts";
-import type { Trace } from "./trace.ts";
+import type { Trace } from "./trace/trace.ts";
 import { runWithTasks, VirtualTasks } from "./virtual-tasks.ts";
 import type { RequestWatcher } from "./workload.ts";
 import { WrappedMachine } from "./wrapped-machine.ts";

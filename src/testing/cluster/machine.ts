@@ -3,7 +3,7 @@
  * every command and on their order.
  */
 import type { AppliedAt, Prepared, RestoreSink, SnapshotView, StateMachine } from "../../log.ts";
-import { mix } from "./trace-hash.ts";
+import { mix } from "./trace/hash.ts";
 
 /** A state machine that can be restored from the concatenated chunks of its snapshot. */
 export interface RestorableMachine extends StateMachine {

@@ -4,8 +4,8 @@
  */
 import type { NodeId } from "../../base/ids.ts";
 import type { Prng } from "../../base/prng.ts";
-import type { Configuration, Member, MemberChange } from "../../paxos/core/configuration.ts";
-import type { RequestNumber } from "../../paxos/core/effects.ts";
+import type { Configuration, Member, MemberChange } from "../../paxos/core/model/configuration.ts";
+import type { RequestNumber } from "../../paxos/core/model/effects.ts";
 import type { Cluster } from "./cluster.ts";
 import type { Fault, ScheduledFault } from "./fault.ts";
 import type { SimulatedProcess } from "./process.ts";

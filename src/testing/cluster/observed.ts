@@ -3,11 +3,11 @@
  * not influence the run.
  */
 import type { NodeId, Slot } from "../../base/ids.ts";
-import type { Ballot } from "../../paxos/core/ballot.ts";
-import type { RequestNumber } from "../../paxos/core/effects.ts";
-import type { Entry } from "../../paxos/core/entry.ts";
-import type { Image } from "../../paxos/core/image.ts";
-import type { DiskClaims } from "../../paxos/core/messages.ts";
+import type { Ballot } from "../../paxos/core/model/ballot.ts";
+import type { RequestNumber } from "../../paxos/core/model/effects.ts";
+import type { Entry } from "../../paxos/core/model/entry.ts";
+import type { Image } from "../../paxos/core/model/image.ts";
+import type { DiskClaims } from "../../paxos/core/model/messages.ts";
 import type { PaxosReplica } from "../../paxos/core/replica.ts";
 import type { Peer } from "../../paxos/core/role-state.ts";
 import type { Actions } from "../../paxos/turn/actions.ts";

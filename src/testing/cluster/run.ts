@@ -6,18 +6,18 @@
  */
 import type { NodeId } from "../../base/ids.ts";
 import { createPrng, type Prng } from "../../base/prng.ts";
-import { resolveCoreOptions } from "../../paxos/core/options.ts";
+import { resolveCoreOptions } from "../../paxos/core/model/options.ts";
 import { Cluster, type ClusterHandlers, type SimulatedNode } from "./cluster.ts";
 import type { SimulatedDisk } from "./disk.ts";
 import type { FaultKind, ScheduledFault } from "./fault.ts";
 import { Faults } from "./faults.ts";
 import { type ClusterObserver, Violation } from "./observed.ts";
 import type { SimulatedProcess } from "./process.ts";
-import { SafetyChecker } from "./safety.ts";
-import { wentBack } from "./safety-disk.ts";
-import { drawQuorum } from "./safety-members.ts";
+import { wentBack } from "./safety/disk.ts";
+import { drawQuorum } from "./safety/members.ts";
+import { SafetyChecker } from "./safety/safety.ts";
 import type { ClusterSettings } from "./settings.ts";
-import type { Trace } from "./trace.ts";
+import type { Trace } from "./trace/trace.ts";
 
 /** The machines on the nodes, the clients that send requests, and the check of their answers. */
 export interface ClusterUsers

@@ -5,8 +5,8 @@
  * a run tests nothing.
  */
 import { createPrng, type Prng } from "../../base/prng.ts";
-import { RECORD_OVERHEAD } from "../../paxos/core/entry.ts";
-import type { CoreOptions } from "../../paxos/core/options.ts";
+import { RECORD_OVERHEAD } from "../../paxos/core/model/entry.ts";
+import type { CoreOptions } from "../../paxos/core/model/options.ts";
 import type { DiskSettings } from "./disk.ts";
 import type { FaultSettings } from "./fault.ts";
 import type { NetworkSettings } from "./network.ts";

@@ -10,7 +10,7 @@ import type { ScheduledFault } from "./fault.ts";
 import { type ClusterObserver, Violation } from "./observed.ts";
 import { Run, type RunReport } from "./run.ts";
 import { type ClusterSettings, drawSettings, type Profile } from "./settings.ts";
-import type { Trace } from "./trace.ts";
+import type { Trace } from "./trace/trace.ts";
 import { Workload } from "./workload.ts";
 
 export interface SimulationOptions {

@@ -5,7 +5,7 @@
  */
 import { createHash } from "node:crypto";
 import type { Prng } from "../../base/prng.ts";
-import type { SnapshotMeta } from "../../paxos/core/snapshot.ts";
+import type { SnapshotMeta } from "../../paxos/core/model/snapshot.ts";
 import type { Capture, TurnInput } from "../../paxos/turn/actions.ts";
 import type { SnapshotWork } from "../../paxos/turn/snapshot-transfer.ts";
 import type { SimulatedDisk } from "./disk.ts";

@@ -4,7 +4,7 @@
  */
 import assert from "node:assert/strict";
 import { setImmediate as turn } from "node:timers/promises";
-import { decodeUtf8Strict, encodeUtf8 } from "../../base/bytes.ts";
+import { decodeUtf8Strict, encodeUtf8 } from "../../base/encoding/bytes.ts";
 import { EPOCH_ZERO, type Epoch } from "../../base/epoch.ts";
 import { messageOf } from "../../base/errors.ts";
 import type { Leadership, ProposalOutcome, ReplicatedLog, StateMachine } from "../../log.ts";

@@ -2,7 +2,7 @@
  * The state machine of the conformance suite for logs. It records every entry, and reports where
  * the log breaks the contract of `StateMachine`.
  */
-import { decodeUtf8Strict, encodeUtf8 } from "../../base/bytes.ts";
+import { decodeUtf8Strict, encodeUtf8 } from "../../base/encoding/bytes.ts";
 import { EPOCH_ZERO, type Epoch, epoch } from "../../base/epoch.ts";
 import { type Slot, slot } from "../../base/ids.ts";
 import type { AppliedAt, Prepared, RestoreSink, SnapshotView, StateMachine } from "../../log.ts";

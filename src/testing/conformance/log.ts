@@ -4,7 +4,7 @@
  */
 import assert from "node:assert/strict";
 import { setImmediate as turn } from "node:timers/promises";
-import { encodeUtf8 } from "../../base/bytes.ts";
+import { encodeUtf8 } from "../../base/encoding/bytes.ts";
 import { epoch } from "../../base/epoch.ts";
 import type { Leadership } from "../../log.ts";
 import { assertEqual, assertRejection } from "./assertions.ts";

@@ -5,11 +5,11 @@
 import assert from "node:assert/strict";
 import { slot } from "../../base/ids.ts";
 import type { Prng } from "../../base/prng.ts";
-import type { Ballot } from "../../paxos/core/ballot.ts";
-import type { Recovered } from "../../paxos/core/effects.ts";
-import { createEntry, type Entry } from "../../paxos/core/entry.ts";
-import type { Image, PersistBatch, PersistOp } from "../../paxos/core/image.ts";
-import type { LogPoint } from "../../paxos/core/snapshot.ts";
+import type { Ballot } from "../../paxos/core/model/ballot.ts";
+import type { Recovered } from "../../paxos/core/model/effects.ts";
+import { createEntry, type Entry } from "../../paxos/core/model/entry.ts";
+import type { Image, PersistBatch, PersistOp } from "../../paxos/core/model/image.ts";
+import type { LogPoint } from "../../paxos/core/model/snapshot.ts";
 import { type Charter, membersOf } from "../../paxos/forming/charter.ts";
 import { genesisOf } from "../../paxos/forming/genesis.ts";
 import type { LogStorage } from "../../paxos/storage/log-storage.ts";

@@ -7,7 +7,7 @@ import { createHash } from "node:crypto";
 import { type NodeId, slot } from "../../base/ids.ts";
 import { InvariantViolation } from "../../base/invariant.ts";
 import { createPrng } from "../../base/prng.ts";
-import { configurationCodec } from "../../paxos/core/configuration.ts";
+import { configurationCodec } from "../../paxos/core/model/configuration.ts";
 import type { LogStorage, SnapshotMeta } from "../../paxos/storage/log-storage.ts";
 import { assertEqual, assertRejects } from "./assertions.ts";
 import type { ConformanceTest } from "./conformance-test.ts";

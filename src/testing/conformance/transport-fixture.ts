@@ -1,9 +1,13 @@
 /** The processes of one conformance test of a transport, and what each of them received. */
 import assert from "node:assert/strict";
 import type { NodeId, Slot } from "../../base/ids.ts";
-import type { Ballot } from "../../paxos/core/ballot.ts";
-import { createEntry } from "../../paxos/core/entry.ts";
-import type { AcceptMessage, HeartbeatMessage, PaxosMessage } from "../../paxos/core/messages.ts";
+import type { Ballot } from "../../paxos/core/model/ballot.ts";
+import { createEntry } from "../../paxos/core/model/entry.ts";
+import type {
+  AcceptMessage,
+  HeartbeatMessage,
+  PaxosMessage,
+} from "../../paxos/core/model/messages.ts";
 import type { FormingMessage } from "../../paxos/forming/messages.ts";
 import type { PeerTransportOptions } from "../../paxos/transport/options.ts";
 import type {

@@ -3,7 +3,7 @@
  * the source text of the classes in this folder, which is why these use nothing from outside.
  */
 import { warnOfUnknownOptions } from "../../unknown-options.ts";
-import type { TraceEvent } from "../cluster/trace.ts";
+import type { TraceEvent } from "../cluster/trace/trace.ts";
 import { Geometry } from "./geometry.ts";
 import { Layout } from "./layout.ts";
 import { type DiagramData, diagramOf } from "./model.ts";

@@ -4,8 +4,8 @@
  * their index in `events`.
  */
 import { unreachable } from "../../base/invariant.ts";
-import { ballotText } from "../../paxos/core/ballot.ts";
-import type { TracedImage, TracedRole, TracedState, TraceEvent } from "../cluster/trace.ts";
+import { ballotText } from "../../paxos/core/model/ballot.ts";
+import type { TracedImage, TracedRole, TracedState, TraceEvent } from "../cluster/trace/trace.ts";
 import { traceWords } from "./trace-text.ts";
 
 /** The processes of a node, or an impostor that uses its id: a second process on another disk. */

@@ -3,8 +3,8 @@
  * diagrams.
  */
 import { unreachable } from "../../base/invariant.ts";
-import { ballotText } from "../../paxos/core/ballot.ts";
-import type { TraceEvent } from "../cluster/trace.ts";
+import { ballotText } from "../../paxos/core/model/ballot.ts";
+import type { TraceEvent } from "../cluster/trace/trace.ts";
 
 export interface TraceWords {
   readonly what: string;

@@ -3,7 +3,7 @@
  * Connections and calls break when their node ends.
  */
 import { AsyncResource } from "node:async_hooks";
-import { codecOf, replyOf } from "../../client/grpc-transport.ts";
+import { codecOf, replyOf } from "../../client/connection/grpc-transport.ts";
 import type {
   Cancel,
   Connected,
@@ -11,7 +11,7 @@ import type {
   Method,
   Reply,
   Transport,
-} from "../../client/transport.ts";
+} from "../../client/connection/transport.ts";
 import type { CallEnd } from "../../grpc/core/client-call.ts";
 import type { Field, UnaryCall, UnaryMethod } from "../../grpc/core/service.ts";
 import { Status } from "../../grpc/core/status.ts";

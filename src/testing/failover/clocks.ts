@@ -1,7 +1,7 @@
 /** Virtual time behind the timer interfaces of the server and of the client. */
 import type { ClientTimers } from "../../client/timers.ts";
 import type { PeerTimers } from "../../paxos/transport/wire.ts";
-import type { Timers } from "../../server/timers.ts";
+import type { Timers } from "../../server/shared/timers.ts";
 
 /** The date at which virtual time begins, ms since 1970. */
 export const WALL_MS = 1_800_000_000_000;

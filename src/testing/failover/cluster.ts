@@ -14,14 +14,14 @@ import type { StateMachine } from "../../log.ts";
 import type { ConsensusDriver } from "../../oracle/driver.ts";
 import type { PaxosNodeOptions } from "../../paxos/node/options.ts";
 import { MemoryNetwork } from "../../paxos/transport/memory.ts";
-import { claimMethods } from "../../server/claim-service.ts";
+import { Serving } from "../../server/requests/serving.ts";
+import { claimMethods } from "../../server/rpc/claim-service.ts";
+import { tsoMethods } from "../../server/rpc/tso-service.ts";
 import {
   type OracleServerOptions,
   resolveServerOptions,
   SERVER_OPTIONS,
-} from "../../server/options.ts";
-import { Serving } from "../../server/serving.ts";
-import { tsoMethods } from "../../server/tso-service.ts";
+} from "../../server/shared/options.ts";
 import { warnOfUnknownOptions } from "../../unknown-options.ts";
 import { FailurePlan, parseFailures, type ScheduledFailure } from "../failpoints/schedule.ts";
 import { FaultyDisk } from "../faulty-disk.ts";

@@ -6,10 +6,10 @@
 import type { Prng } from "../../base/prng.ts";
 import { ClaimSeqRequest } from "../../gen/tsoracle/node/v1/node.ts";
 import type { SequenceGroup } from "../../oracle/rules/blocks.ts";
-import type { ClaimAnswer, ClaimRequest } from "../../oracle/rules/claim-command.ts";
-import type { Asked } from "../../oracle/rules/together.ts";
-import type { Answer } from "../../server/answer.ts";
-import { readClaimSeq } from "../../server/claim-request.ts";
+import type { ClaimAnswer, ClaimRequest } from "../../oracle/rules/claims/commands.ts";
+import type { Asked } from "../../oracle/rules/claims/together.ts";
+import { readClaimSeq } from "../../server/rpc/claim-request.ts";
+import type { Answer } from "../../server/shared/answer.ts";
 import type { Answered } from "../checkers/oracle.ts";
 import type { Call, CallResult } from "../oracle-callers.ts";
 import { ClaimHistory } from "./claim-history.ts";

@@ -7,7 +7,7 @@ import { createPrng, type Prng } from "../../base/prng.ts";
 import type { Leadership } from "../../log.ts";
 import type { GivenLimits } from "../../oracle/rules/limits.ts";
 import type { Settled, Answered as TurnAnswered } from "../../paxos/turn/actions.ts";
-import type { ClaimOptions } from "../../server/options.ts";
+import type { ClaimOptions } from "../../server/shared/options.ts";
 import type { Cluster } from "../cluster/cluster.ts";
 import { drawBetween } from "../cluster/network.ts";
 import type { SimulatedProcess } from "../cluster/process.ts";

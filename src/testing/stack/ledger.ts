@@ -3,7 +3,7 @@
  * the oracle grants in the same entry. Customers are added by entries of their own, so an invoice
  * is accepted or refused by what was applied before it.
  */
-import { createCodec, list, record, text, u64, union, whole } from "../../base/shape.ts";
+import { createCodec, list, record, text, u64, union, whole } from "../../base/encoding/shape.ts";
 import type { AppliedAt, Prepared, RestoreSink, SnapshotView, StateMachine } from "../../log.ts";
 import { blockStarts } from "../../oracle/blocks.ts";
 

@@ -5,7 +5,7 @@
  */
 import type { Prng } from "../../base/prng.ts";
 import type { SequenceGroup } from "../../oracle/rules/blocks.ts";
-import type { ClaimAnswer } from "../../oracle/rules/claim-command.ts";
+import type { ClaimAnswer } from "../../oracle/rules/claims/commands.ts";
 import type { Answered } from "../checkers/oracle.ts";
 import type { Call } from "../oracle-callers.ts";
 import { ClaimHistory } from "./claim-history.ts";

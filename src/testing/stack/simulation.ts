@@ -10,7 +10,7 @@ import type { ClusterObserver } from "../cluster/observed.ts";
 import { Run, type RunReport } from "../cluster/run.ts";
 import { type ClusterSettings, drawSettings, type Profile } from "../cluster/settings.ts";
 import { SimulationFailure } from "../cluster/simulation.ts";
-import type { Trace } from "../cluster/trace.ts";
+import type { Trace } from "../cluster/trace/trace.ts";
 import { runWithTasks } from "../cluster/virtual-tasks.ts";
 import { CLOCKS, type ClockKind } from "./clock.ts";
 import { type StackSettings, StackUsers } from "./users.ts";

@@ -7,7 +7,7 @@ import {
   readLease,
   readTimestamps,
 } from "../../client/answers.ts";
-import { judge } from "../../client/verdict.ts";
+import { judge } from "../../client/routing/verdict.ts";
 import type {
   LeaseGrant,
   ReignAnswer,

@@ -4,8 +4,6 @@
  * truth. It does not know the client's own rules.
  */
 import { status } from "@grpc/grpc-js";
-import type { ClientWorld } from "../../../src/client/retry.ts";
-import type { ClientTimers } from "../../../src/client/timers.ts";
 import type {
   Cancel,
   Connected,
@@ -13,7 +11,9 @@ import type {
   Method,
   Reply,
   Transport,
-} from "../../../src/client/transport.ts";
+} from "../../../src/client/connection/transport.ts";
+import type { ClientWorld } from "../../../src/client/routing/retry.ts";
+import type { ClientTimers } from "../../../src/client/timers.ts";
 import { LeaderHint } from "../../../src/gen/tsoracle/v1/tso.ts";
 import type { Endpoint } from "../../../src/net/endpoint.ts";
 import { Agenda, type ScriptedEvent } from "./agenda.ts";

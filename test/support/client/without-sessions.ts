@@ -1,7 +1,7 @@
 /** Servers of `tsoracle.v1` alone, which know no method that opens a session. */
 import type { Http2Server, ServerHttp2Stream } from "node:http2";
 import { status } from "@grpc/grpc-js";
-import type { Transport } from "../../../src/client/transport.ts";
+import type { Transport } from "../../../src/client/connection/transport.ts";
 
 /** `transport`, as if its servers kept no sessions. */
 export function withoutSessions(transport: Transport): Transport {

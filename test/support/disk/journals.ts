@@ -1,5 +1,5 @@
 /** Journals of numbered entries: the frame with sequence number n carries entry n. */
-import { encodeUtf8 } from "../../../src/base/bytes.ts";
+import { encodeUtf8 } from "../../../src/base/encoding/bytes.ts";
 import { OracleError } from "../../../src/base/errors.ts";
 import { invariant } from "../../../src/base/invariant.ts";
 import type { Disk } from "../../../src/disk/disk.ts";

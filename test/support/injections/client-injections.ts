@@ -10,15 +10,15 @@ import {
   type ClientNews,
   type FailingClientOptions,
   readNews,
-} from "../processes/failing-client-news.ts";
-import { ArmedNode } from "../processes/failing-node.ts";
+} from "../processes/programs/failing-client-news.ts";
+import { ArmedNode } from "../processes/programs/failing-node.ts";
 import { Processes, type Running } from "../processes/server-process.ts";
 import { until } from "../until.ts";
 import { type Injection, prngOf } from "./injection.ts";
 import { triggerOf } from "./matrix.ts";
 import { type Outcome, timed, waitForFailure } from "./outcome.ts";
 
-const PROGRAM = fileURLToPath(new URL("../processes/failing-client.ts", import.meta.url));
+const PROGRAM = fileURLToPath(new URL("../processes/programs/failing-client.ts", import.meta.url));
 const CALLERS = 8;
 /** Numbers of callers; all other clients have smaller ones. */
 let nextCaller = 1_000_000;

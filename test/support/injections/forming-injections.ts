@@ -1,6 +1,7 @@
 /** Injects a failure into a node while its cluster is being formed. */
-import { ArmedNode, type SiteCount } from "../processes/failing-node.ts";
+
 import { type ClusterOptions, NODES, OracleCluster } from "../processes/oracle-cluster.ts";
+import { ArmedNode, type SiteCount } from "../processes/programs/failing-node.ts";
 import { type Injection, isFatal, prngOf } from "./injection.ts";
 import { waitForFailure } from "./outcome.ts";
 

@@ -58,7 +58,7 @@ const TRIGGERS: Readonly<Record<FailpointName, Triggers>> = {
   "journal/after-roll": { ...everywhere("roll"), single: "roll" },
   "forming/before-write": { forming: "start" },
   "forming/after-write": { forming: "start" },
-  // A move happens once, before a node starts: test/process/move-from.test.ts.
+  // A move happens once, before a node starts: test/process/data/move-from.test.ts.
   "move/built": {},
   "move/sealed": {},
   "move/completed": {},

@@ -1,6 +1,6 @@
 import { setTimeout as delay } from "node:timers/promises";
 import type { Prng } from "../../../src/base/prng.ts";
-import type { ArmedNode, SiteCount } from "../processes/failing-node.ts";
+import type { ArmedNode, SiteCount } from "../processes/programs/failing-node.ts";
 
 export interface Outcome extends SiteCount {
   /** From the end of the failure until clients got answers again. */

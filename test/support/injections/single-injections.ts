@@ -4,7 +4,7 @@
  */
 import type { Prng } from "../../../src/base/prng.ts";
 import type { ClusterRun } from "../processes/cluster-run.ts";
-import { ArmedNode } from "../processes/failing-node.ts";
+import { ArmedNode } from "../processes/programs/failing-node.ts";
 import type { SingleNode } from "../processes/single-node.ts";
 import { until } from "../until.ts";
 import { type Injection, isFatal, prngOf } from "./injection.ts";

@@ -7,7 +7,7 @@ import {
   type FailpointAction,
   type FailpointSite,
 } from "../../../src/base/failpoint-sites.ts";
-import type { SiteCount } from "../processes/failing-node.ts";
+import type { SiteCount } from "../processes/programs/failing-node.ts";
 import type { Cell } from "./matrix.ts";
 
 const ACTIONS = [

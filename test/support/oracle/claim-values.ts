@@ -6,8 +6,8 @@ import type {
   ClaimOutcome,
   ClaimRefusal,
   ClaimRequest,
-} from "../../../src/oracle/rules/claim-command.ts";
-import type { ClaimChange } from "../../../src/oracle/rules/claim-state.ts";
+} from "../../../src/oracle/rules/claims/commands.ts";
+import type { ClaimChange } from "../../../src/oracle/rules/claims/state.ts";
 
 const is = <const Name extends string>(name: Name): fc.Arbitrary<Name> => fc.constant(name);
 /** Often small enough that two of them meet. */

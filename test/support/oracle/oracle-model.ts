@@ -5,7 +5,7 @@
  */
 import type { Epoch } from "../../../src/base/epoch.ts";
 import type { GroupOutcome, SequenceGroup } from "../../../src/oracle/rules/blocks.ts";
-import type { ClaimCommand } from "../../../src/oracle/rules/claim-command.ts";
+import type { ClaimCommand } from "../../../src/oracle/rules/claims/commands.ts";
 import type { OracleCommand, OracleOutcome } from "../../../src/oracle/rules/command.ts";
 import { LIMIT_NAMES, type OracleLimits } from "../../../src/oracle/rules/limits.ts";
 import type { Refusal } from "../../../src/oracle/rules/refusal.ts";

@@ -2,11 +2,11 @@
  * The single server of the original tsoracle, as far as its files tell: how it writes them, and
  * what it makes of a directory when it starts.
  */
-import { encodeUtf8 } from "../../../src/base/bytes.ts";
+import { encodeUtf8 } from "../../../src/base/encoding/bytes.ts";
 import { crc32c } from "../../../src/disk/crc32c.ts";
 import { isErrno, type ReplacingDisk } from "../../../src/disk/disk.ts";
-import { decodeDense, decodeState } from "../../../src/oracle/drivers/original-format.ts";
-import type { OriginalLease } from "../../../src/oracle/drivers/original-state.ts";
+import { decodeDense, decodeState } from "../../../src/oracle/drivers/rust/format.ts";
+import type { OriginalLease } from "../../../src/oracle/drivers/rust/state.ts";
 
 export function stateFile(highWater: number | bigint): Uint8Array {
   return sealed("TSOR", [u64(highWater)]);

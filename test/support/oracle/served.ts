@@ -5,7 +5,7 @@ import {
   memoryDriver,
 } from "../../../src/oracle/drivers/memory.ts";
 import { type ListenOptions, OracleServer } from "../../../src/server/index.ts";
-import type { OracleServerOptions } from "../../../src/server/options.ts";
+import type { OracleServerOptions } from "../../../src/server/shared/options.ts";
 import {
   decode,
   type Fields,

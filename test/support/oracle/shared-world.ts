@@ -6,9 +6,9 @@
 import { Status } from "../../../src/grpc/core/status.ts";
 import type { ConsensusDriver } from "../../../src/oracle/driver.ts";
 import { storeDriver } from "../../../src/oracle/drivers/store.ts";
-import type { Answer } from "../../../src/server/answer.ts";
-import { resolveServerOptions } from "../../../src/server/options.ts";
-import { Serving } from "../../../src/server/serving.ts";
+import { Serving } from "../../../src/server/requests/serving.ts";
+import type { Answer } from "../../../src/server/shared/answer.ts";
+import { resolveServerOptions } from "../../../src/server/shared/options.ts";
 import {
   type Answered,
   checkLeases,

@@ -1,10 +1,10 @@
 /** Claims in the form in which a server decodes the usual ones, and back. */
-import { encodeUtf8 } from "../../../src/base/bytes.ts";
-import { viewOf } from "../../../src/base/octets.ts";
+import { encodeUtf8 } from "../../../src/base/encoding/bytes.ts";
+import { viewOf } from "../../../src/base/encoding/octets.ts";
 import type { SequenceGroup } from "../../../src/oracle/rules/blocks.ts";
-import { Names } from "../../../src/oracle/rules/claim-names.ts";
-import { type Asked, ClaimsTogether, eachOf } from "../../../src/oracle/rules/together.ts";
-import type { Received } from "../../../src/server/request.ts";
+import { Names } from "../../../src/oracle/rules/claims/names.ts";
+import { type Asked, ClaimsTogether, eachOf } from "../../../src/oracle/rules/claims/together.ts";
+import type { Received } from "../../../src/server/rpc/request.ts";
 
 export function claimsTogether(
   blocks: SequenceGroup,

@@ -5,10 +5,10 @@
  */
 import type { NodeId, Slot } from "../../../src/base/ids.ts";
 import { InvariantViolation, invariant } from "../../../src/base/invariant.ts";
-import { compareBallots, sameBallot } from "../../../src/paxos/core/ballot.ts";
-import type { RequestNumber } from "../../../src/paxos/core/effects.ts";
-import type { Entry } from "../../../src/paxos/core/entry.ts";
-import type { CoreOptions } from "../../../src/paxos/core/options.ts";
+import { compareBallots, sameBallot } from "../../../src/paxos/core/model/ballot.ts";
+import type { RequestNumber } from "../../../src/paxos/core/model/effects.ts";
+import type { Entry } from "../../../src/paxos/core/model/entry.ts";
+import type { CoreOptions } from "../../../src/paxos/core/model/options.ts";
 import type { Actions } from "../../../src/paxos/turn/actions.ts";
 import { type ClusterNode, PaxosCluster, type Waiting } from "./paxos-cluster.ts";
 import { describe, entryText, messageText } from "./paxos-text.ts";

@@ -7,11 +7,11 @@
 import { createRequire } from "node:module";
 import type { NodeId } from "../../../src/base/ids.ts";
 import { createPrng, type Prng } from "../../../src/base/prng.ts";
-import { type Ballot, sameBallot } from "../../../src/paxos/core/ballot.ts";
-import type { Entry } from "../../../src/paxos/core/entry.ts";
-import type { Image, PersistBatch } from "../../../src/paxos/core/image.ts";
-import type { PaxosMessage } from "../../../src/paxos/core/messages.ts";
-import { resolveCoreOptions } from "../../../src/paxos/core/options.ts";
+import { type Ballot, sameBallot } from "../../../src/paxos/core/model/ballot.ts";
+import type { Entry } from "../../../src/paxos/core/model/entry.ts";
+import type { Image, PersistBatch } from "../../../src/paxos/core/model/image.ts";
+import type { PaxosMessage } from "../../../src/paxos/core/model/messages.ts";
+import { resolveCoreOptions } from "../../../src/paxos/core/model/options.ts";
 import type { ReplicaState } from "../../../src/paxos/core/state.ts";
 import { genesisOf } from "../../../src/paxos/forming/genesis.ts";
 import { Turn } from "../../../src/paxos/turn/turn.ts";

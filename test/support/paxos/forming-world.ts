@@ -6,7 +6,7 @@
  */
 import type { NodeId } from "../../../src/base/ids.ts";
 import { invariant } from "../../../src/base/invariant.ts";
-import type { Configuration } from "../../../src/paxos/core/configuration.ts";
+import type { Configuration } from "../../../src/paxos/core/model/configuration.ts";
 import { type Charter, membersOf, sameCharter } from "../../../src/paxos/forming/charter.ts";
 import type {
   FormingEffects,

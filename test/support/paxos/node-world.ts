@@ -1,5 +1,5 @@
 /** Real `PaxosNode`s in one process, with a network, disks and a clock that the test controls. */
-import { decodeUtf8Strict, encodeUtf8 } from "../../../src/base/bytes.ts";
+import { decodeUtf8Strict, encodeUtf8 } from "../../../src/base/encoding/bytes.ts";
 import type { NodeId } from "../../../src/base/ids.ts";
 import type { LogFields, Logger } from "../../../src/base/logger.ts";
 import { createPrng } from "../../../src/base/prng.ts";

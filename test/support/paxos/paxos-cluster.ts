@@ -3,15 +3,15 @@
  * for them. The turn and the core are the real ones. It is driven by scenarios (`paxos-world.ts`)
  * and by random commands (`test/sim/replica-commands.property.test.ts`).
  */
-import { encodeUtf8 } from "../../../src/base/bytes.ts";
+import { encodeUtf8 } from "../../../src/base/encoding/bytes.ts";
 import type { NodeId } from "../../../src/base/ids.ts";
 import { invariant } from "../../../src/base/invariant.ts";
 import { createPrng } from "../../../src/base/prng.ts";
-import type { Entry } from "../../../src/paxos/core/entry.ts";
-import type { Image, PersistBatch } from "../../../src/paxos/core/image.ts";
-import type { PaxosMessage } from "../../../src/paxos/core/messages.ts";
-import { type CoreOptions, resolveCoreOptions } from "../../../src/paxos/core/options.ts";
-import type { SnapshotMeta } from "../../../src/paxos/core/snapshot.ts";
+import type { Entry } from "../../../src/paxos/core/model/entry.ts";
+import type { Image, PersistBatch } from "../../../src/paxos/core/model/image.ts";
+import type { PaxosMessage } from "../../../src/paxos/core/model/messages.ts";
+import { type CoreOptions, resolveCoreOptions } from "../../../src/paxos/core/model/options.ts";
+import type { SnapshotMeta } from "../../../src/paxos/core/model/snapshot.ts";
 import { genesisOf } from "../../../src/paxos/forming/genesis.ts";
 import type { Actions, TurnInput } from "../../../src/paxos/turn/actions.ts";
 import { Turn } from "../../../src/paxos/turn/turn.ts";

@@ -1,8 +1,8 @@
 /** Short texts for messages and nodes: a ballot is `round.node`, an entry `slot@round.node`. */
 import type { Slot } from "../../../src/base/ids.ts";
-import type { Ballot } from "../../../src/paxos/core/ballot.ts";
-import type { Entry } from "../../../src/paxos/core/entry.ts";
-import type { PaxosMessage } from "../../../src/paxos/core/messages.ts";
+import type { Ballot } from "../../../src/paxos/core/model/ballot.ts";
+import type { Entry } from "../../../src/paxos/core/model/entry.ts";
+import type { PaxosMessage } from "../../../src/paxos/core/model/messages.ts";
 import type { ClusterNode } from "./paxos-cluster.ts";
 
 export function ballotOf({ round, node }: Ballot): string {

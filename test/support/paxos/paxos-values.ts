@@ -4,15 +4,15 @@
  */
 import { isDeepStrictEqual } from "node:util";
 import fc from "fast-check";
+import type { Codec } from "../../../src/base/encoding/shape.ts";
 import type { NodeId, Slot } from "../../../src/base/ids.ts";
 import { invariant } from "../../../src/base/invariant.ts";
-import type { Codec } from "../../../src/base/shape.ts";
-import type { Ballot } from "../../../src/paxos/core/ballot.ts";
-import type { Configuration, Member } from "../../../src/paxos/core/configuration.ts";
-import { createEntry, decodeEntry, type Entry } from "../../../src/paxos/core/entry.ts";
-import type { Image } from "../../../src/paxos/core/image.ts";
-import type { LogState, PaxosMessage } from "../../../src/paxos/core/messages.ts";
-import type { SnapshotMeta } from "../../../src/paxos/core/snapshot.ts";
+import type { Ballot } from "../../../src/paxos/core/model/ballot.ts";
+import type { Configuration, Member } from "../../../src/paxos/core/model/configuration.ts";
+import { createEntry, decodeEntry, type Entry } from "../../../src/paxos/core/model/entry.ts";
+import type { Image } from "../../../src/paxos/core/model/image.ts";
+import type { LogState, PaxosMessage } from "../../../src/paxos/core/model/messages.ts";
+import type { SnapshotMeta } from "../../../src/paxos/core/model/snapshot.ts";
 import { tryDecode } from "../decoding.ts";
 
 /** Lower bounds of the ranges in which the codec writes numbers differently. */

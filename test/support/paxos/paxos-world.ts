@@ -5,9 +5,9 @@
 import type { Epoch } from "../../../src/base/epoch.ts";
 import type { NodeId } from "../../../src/base/ids.ts";
 import { invariant } from "../../../src/base/invariant.ts";
-import { epochOf } from "../../../src/paxos/core/ballot.ts";
-import type { DiskRoom, RequestNumber } from "../../../src/paxos/core/effects.ts";
-import type { CoreOptions } from "../../../src/paxos/core/options.ts";
+import { epochOf } from "../../../src/paxos/core/model/ballot.ts";
+import type { DiskRoom, RequestNumber } from "../../../src/paxos/core/model/effects.ts";
+import type { CoreOptions } from "../../../src/paxos/core/model/options.ts";
 import type { Actions, TurnInput } from "../../../src/paxos/turn/actions.ts";
 import { type ClusterNode, type Disk, PaxosCluster, type Waiting } from "./paxos-cluster.ts";
 import { ballotOf, describe, entryText, messageText } from "./paxos-text.ts";

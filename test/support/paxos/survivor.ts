@@ -2,9 +2,12 @@
 import type { NodeId } from "../../../src/base/ids.ts";
 import { slot } from "../../../src/base/ids.ts";
 import type { Disk } from "../../../src/disk/disk.ts";
-import type { Ballot } from "../../../src/paxos/core/ballot.ts";
-import { type Configuration, configurationCodec } from "../../../src/paxos/core/configuration.ts";
-import { createEntry, type Entry } from "../../../src/paxos/core/entry.ts";
+import type { Ballot } from "../../../src/paxos/core/model/ballot.ts";
+import {
+  type Configuration,
+  configurationCodec,
+} from "../../../src/paxos/core/model/configuration.ts";
+import { createEntry, type Entry } from "../../../src/paxos/core/model/entry.ts";
 import type { Charter } from "../../../src/paxos/forming/charter.ts";
 import type { LogStorage } from "../../../src/paxos/storage/log-storage.ts";
 import { openWal } from "../../../src/paxos/storage/wal.ts";

@@ -1,15 +1,15 @@
 /** Builds traces by hand, for tests of the code that formats them. */
 import { type NodeId, slot } from "../../../src/base/ids.ts";
-import type { Ballot } from "../../../src/paxos/core/ballot.ts";
-import type { PersistBatch } from "../../../src/paxos/core/image.ts";
-import type { PaxosMessage } from "../../../src/paxos/core/messages.ts";
+import type { Ballot } from "../../../src/paxos/core/model/ballot.ts";
+import type { PersistBatch } from "../../../src/paxos/core/model/image.ts";
+import type { PaxosMessage } from "../../../src/paxos/core/model/messages.ts";
 import { genesisOf } from "../../../src/paxos/forming/genesis.ts";
 import type {
   TracedHappening,
   TracedRole,
   TracedState,
   TraceEvent,
-} from "../../../src/testing/cluster/trace.ts";
+} from "../../../src/testing/cluster/trace/trace.ts";
 
 export const BALLOT: Ballot = { round: 3, prio: 0, node: 1 as NodeId };
 

@@ -2,10 +2,10 @@
 import { type ChildProcess, fork } from "node:child_process";
 import { fileURLToPath } from "node:url";
 import { Seen } from "./client-history.ts";
-import type { ClientProcessOptions, Pace } from "./client-process.ts";
+import type { ClientProcessOptions, Pace } from "./programs/client-process.ts";
 import { programOf } from "./programs.ts";
 
-const PROGRAM = fileURLToPath(new URL("./client-process.ts", import.meta.url));
+const PROGRAM = fileURLToPath(new URL("./programs/client-process.ts", import.meta.url));
 
 export class ClientProcesses {
   /** By process: standstills, and with them lateness, are a matter of one. */

@@ -6,10 +6,10 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { fileURLToPath } from "node:url";
 import type { NodeStatus } from "../../../src/paxos/node/status.ts";
-import type { Arm, Asked, LoadFigures, LogProcessOptions, Told } from "./log-process.ts";
+import type { Arm, Asked, LoadFigures, LogProcessOptions, Told } from "./programs/log-process.ts";
 import { programOf } from "./programs.ts";
 
-const PROGRAM = fileURLToPath(new URL("./log-process.ts", import.meta.url));
+const PROGRAM = fileURLToPath(new URL("./programs/log-process.ts", import.meta.url));
 /** For one step to be seen: only a hang takes as long. */
 const PATIENCE_MS = 60_000;
 

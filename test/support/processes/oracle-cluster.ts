@@ -7,7 +7,7 @@ import {
   type ClusterReport,
   type NodeResponse,
   readCluster,
-} from "../../../src/cli/status-health.ts";
+} from "../../../src/cli/remote/status-health.ts";
 import type { StatusResponse } from "../../../src/gen/tsoracle/node/v1/node.ts";
 import { loseUnsynced } from "../disk/synced-copy.ts";
 import { until } from "../until.ts";
@@ -22,7 +22,7 @@ export type NodeNumber = (typeof NODES)[number];
 
 /** From one node to the next, where they can be broken. */
 const CLOCKS_APART_MS = 700;
-const SYNCED_NODE = fileURLToPath(new URL("./synced-node.ts", import.meta.url));
+const SYNCED_NODE = fileURLToPath(new URL("./programs/synced-node.ts", import.meta.url));
 
 export interface ClusterOptions {
   /** Keeps what `cutPower` needs. The nodes run from their source then. */

@@ -11,8 +11,8 @@ import { programOf } from "./programs.ts";
 
 /** The command as it is installed: it runs what `npm run build` made. */
 export const COMMAND = fileURLToPath(new URL("../../../bin/tsoracle.js", import.meta.url));
-const STALLS = new URL("./stalls.js", import.meta.url).href;
-const FAILING = new URL("./failing-node.js", import.meta.url).href;
+const STALLS = new URL("./programs/stalls.js", import.meta.url).href;
+const FAILING = new URL("./programs/failing-node.js", import.meta.url).href;
 
 export interface StartOptions {
   /**

@@ -4,7 +4,7 @@
  * Two voters and a learner have fewer states than three voters, so the larger scopes begin so.
  */
 import type { NodeId } from "../../../src/base/ids.ts";
-import type { MemberChange } from "../../../src/paxos/core/configuration.ts";
+import type { MemberChange } from "../../../src/paxos/core/model/configuration.ts";
 import type { Scope } from "./explore.ts";
 import { storageOf } from "./frozen.ts";
 import type { Founders } from "./members.ts";

@@ -5,9 +5,9 @@
  * duplication, delay and reordering.
  */
 import type { NodeId } from "../../../src/base/ids.ts";
-import type { MemberChange } from "../../../src/paxos/core/configuration.ts";
-import type { ProtocolMessage } from "../../../src/paxos/core/messages.ts";
-import { type CoreOptions, resolveCoreOptions } from "../../../src/paxos/core/options.ts";
+import type { MemberChange } from "../../../src/paxos/core/model/configuration.ts";
+import type { ProtocolMessage } from "../../../src/paxos/core/model/messages.ts";
+import { type CoreOptions, resolveCoreOptions } from "../../../src/paxos/core/model/options.ts";
 import { Violation } from "../../../src/testing/cluster/observed.ts";
 import { HistoryChecker } from "./history-checker.ts";
 import { type Count, Locals } from "./local.ts";

@@ -19,8 +19,8 @@
 import { type NodeId, type Slot, slot } from "../../../src/base/ids.ts";
 import type { Prng } from "../../../src/base/prng.ts";
 import { copyOf, isImmutable } from "../../../src/paxos/core/checkpoint.ts";
-import { type Image, ImageQueue, type PersistOp } from "../../../src/paxos/core/image.ts";
-import type { CoreOptions } from "../../../src/paxos/core/options.ts";
+import { type Image, ImageQueue, type PersistOp } from "../../../src/paxos/core/model/image.ts";
+import type { CoreOptions } from "../../../src/paxos/core/model/options.ts";
 import { PaxosReplica } from "../../../src/paxos/core/replica.ts";
 import type { ReplicaState } from "../../../src/paxos/core/state.ts";
 import { type Log, type Logs, runsOf } from "./logs.ts";

@@ -4,8 +4,8 @@
  * how much of these logs its disk has ever held, and what it takes to be decided.
  */
 import { type NodeId, slot } from "../../../src/base/ids.ts";
-import { type Ballot, compareBallots, sameBallot } from "../../../src/paxos/core/ballot.ts";
-import { votersOf } from "../../../src/paxos/core/configuration.ts";
+import { type Ballot, compareBallots, sameBallot } from "../../../src/paxos/core/model/ballot.ts";
+import { votersOf } from "../../../src/paxos/core/model/configuration.ts";
 import { Violation } from "../../../src/testing/cluster/observed.ts";
 import { ballotOf, entriesText } from "../paxos/paxos-text.ts";
 import type { Local, Outcome } from "./local.ts";

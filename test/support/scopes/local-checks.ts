@@ -1,8 +1,8 @@
 /** Checks what a single node writes, claims, applies and reports, without the core's own code. */
 import { type NodeId, slot } from "../../../src/base/ids.ts";
-import { BALLOT_ZERO, compareBallots, sameBallot } from "../../../src/paxos/core/ballot.ts";
-import type { Effects, RequestNumber } from "../../../src/paxos/core/effects.ts";
-import type { ProtocolMessage } from "../../../src/paxos/core/messages.ts";
+import { BALLOT_ZERO, compareBallots, sameBallot } from "../../../src/paxos/core/model/ballot.ts";
+import type { Effects, RequestNumber } from "../../../src/paxos/core/model/effects.ts";
+import type { ProtocolMessage } from "../../../src/paxos/core/model/messages.ts";
 import { Violation } from "../../../src/testing/cluster/observed.ts";
 import { ballotOf, messageText } from "../paxos/paxos-text.ts";
 import type { Disk, Frozen } from "./frozen.ts";

@@ -5,11 +5,11 @@
  */
 import type { NodeId } from "../../../src/base/ids.ts";
 import { InvariantViolation } from "../../../src/base/invariant.ts";
-import type { Ballot } from "../../../src/paxos/core/ballot.ts";
-import type { MemberChange } from "../../../src/paxos/core/configuration.ts";
-import type { Effects, Input, RequestNumber } from "../../../src/paxos/core/effects.ts";
-import type { ProtocolMessage } from "../../../src/paxos/core/messages.ts";
-import type { CoreOptions } from "../../../src/paxos/core/options.ts";
+import type { Ballot } from "../../../src/paxos/core/model/ballot.ts";
+import type { MemberChange } from "../../../src/paxos/core/model/configuration.ts";
+import type { Effects, Input, RequestNumber } from "../../../src/paxos/core/model/effects.ts";
+import type { ProtocolMessage } from "../../../src/paxos/core/model/messages.ts";
+import type { CoreOptions } from "../../../src/paxos/core/model/options.ts";
 import { genesisOf } from "../../../src/paxos/forming/genesis.ts";
 import { Violation } from "../../../src/testing/cluster/observed.ts";
 import {

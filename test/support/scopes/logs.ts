@@ -5,11 +5,14 @@
  * single run.
  */
 import { type Slot, slot } from "../../../src/base/ids.ts";
-import { type Ballot, sameBallot } from "../../../src/paxos/core/ballot.ts";
-import { type Configuration, configurationCodec } from "../../../src/paxos/core/configuration.ts";
-import type { OriginRun } from "../../../src/paxos/core/effects.ts";
-import { continues, type Entry } from "../../../src/paxos/core/entry.ts";
-import type { PersistOp } from "../../../src/paxos/core/image.ts";
+import { type Ballot, sameBallot } from "../../../src/paxos/core/model/ballot.ts";
+import {
+  type Configuration,
+  configurationCodec,
+} from "../../../src/paxos/core/model/configuration.ts";
+import type { OriginRun } from "../../../src/paxos/core/model/effects.ts";
+import { continues, type Entry } from "../../../src/paxos/core/model/entry.ts";
+import type { PersistOp } from "../../../src/paxos/core/model/image.ts";
 import { Violation } from "../../../src/testing/cluster/observed.ts";
 
 /** A log, identified by its last entry and its parent. */

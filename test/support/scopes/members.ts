@@ -1,8 +1,8 @@
 /** The members of a small cluster, and what its leader has heard from them. */
 import { type NodeId, slot } from "../../../src/base/ids.ts";
-import { BALLOT_ZERO } from "../../../src/paxos/core/ballot.ts";
-import type { Member } from "../../../src/paxos/core/configuration.ts";
 import { reportChange } from "../../../src/paxos/core/membership.ts";
+import { BALLOT_ZERO } from "../../../src/paxos/core/model/ballot.ts";
+import type { Member } from "../../../src/paxos/core/model/configuration.ts";
 import type { ReplicaState } from "../../../src/paxos/core/state.ts";
 import { storageOf } from "./frozen.ts";
 

@@ -16,7 +16,7 @@ import {
 import type { UnaryCall, UnaryMethod } from "../../../src/grpc/core/service.ts";
 import { Status } from "../../../src/grpc/core/status.ts";
 import { Listener } from "../../../src/grpc/listener.ts";
-import { notLeader } from "../../../src/server/answer.ts";
+import { notLeader } from "../../../src/server/shared/answer.ts";
 
 const SERVICE = "/tsoracle.v1.TsoService";
 const WINDOW_MS = 3_000n;

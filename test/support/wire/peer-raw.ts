@@ -9,7 +9,7 @@ import {
   type StatusObject,
 } from "@grpc/grpc-js";
 import type { NodeId } from "../../../src/base/ids.ts";
-import type { PaxosMessage } from "../../../src/paxos/core/messages.ts";
+import type { PaxosMessage } from "../../../src/paxos/core/model/messages.ts";
 import type { FormingMessage } from "../../../src/paxos/forming/messages.ts";
 import {
   decodeResponse,
@@ -19,7 +19,7 @@ import {
   type RequestFrame,
   type ResponseFrame,
 } from "../../../src/paxos/transport/frames.ts";
-import { connectMethod } from "../../../src/paxos/transport/grpc-js-wire.ts";
+import { connectMethod } from "../../../src/paxos/transport/grpc-js/wire.ts";
 import type {
   Lane,
   PeerClaim,

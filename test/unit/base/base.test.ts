@@ -1,7 +1,7 @@
 /** Epochs, texts, random numbers, failpoints, invariants, options and errors. */
 import fc from "fast-check";
 import { describe, expect, test } from "vitest";
-import { compareUtf8, decodeUtf8Strict, encodeUtf8 } from "../../../src/base/bytes.ts";
+import { compareUtf8, decodeUtf8Strict, encodeUtf8 } from "../../../src/base/encoding/bytes.ts";
 import { EPOCH_ZERO, epoch, epochFromParts, epochParts } from "../../../src/base/epoch.ts";
 import { ERROR_OUTCOMES, messageOf, OracleError } from "../../../src/base/errors.ts";
 import { armFailpoint, failpoint, failpointsArmed } from "../../../src/base/failpoints.ts";

@@ -1,6 +1,6 @@
 import fc from "fast-check";
 import { expect, test } from "vitest";
-import { DividedMap } from "../../../src/base/divided-map.ts";
+import { DividedMap } from "../../../src/base/collections/divided-map.ts";
 import { property } from "../../support/property.ts";
 
 const key = fc.oneof(

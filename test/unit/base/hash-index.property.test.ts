@@ -1,7 +1,7 @@
 import fc from "fast-check";
 import { expect, test } from "vitest";
-import { hashOfText } from "../../../src/base/hash.ts";
-import { HashIndex } from "../../../src/base/hash-index.ts";
+import { hashOfText } from "../../../src/base/collections/hash.ts";
+import { HashIndex } from "../../../src/base/collections/hash-index.ts";
 import { property } from "../../support/property.ts";
 
 class Names {

@@ -1,6 +1,6 @@
 import fc from "fast-check";
 import { expect } from "vitest";
-import { HashSet } from "../../../src/base/hash-set.ts";
+import { HashSet } from "../../../src/base/collections/hash-set.ts";
 import { property } from "../../support/property.ts";
 
 /** Many that end alike, and 0. */

@@ -1,8 +1,13 @@
 import fc from "fast-check";
 import { expect, test } from "vitest";
-import { encodeUtf8 } from "../../../src/base/bytes.ts";
-import { hashOfAscii, hashOfOctets, hashOfText, hashOfUtf8 } from "../../../src/base/hash.ts";
-import { viewOf } from "../../../src/base/octets.ts";
+import {
+  hashOfAscii,
+  hashOfOctets,
+  hashOfText,
+  hashOfUtf8,
+} from "../../../src/base/collections/hash.ts";
+import { encodeUtf8 } from "../../../src/base/encoding/bytes.ts";
+import { viewOf } from "../../../src/base/encoding/octets.ts";
 import { property } from "../../support/property.ts";
 
 property(

@@ -1,7 +1,5 @@
 import fc from "fast-check";
 import { describe, expect, test } from "vitest";
-import { epochFromParts } from "../../../src/base/epoch.ts";
-import { OracleError } from "../../../src/base/errors.ts";
 import {
   bytes,
   type Codec,
@@ -17,7 +15,9 @@ import {
   u64,
   union,
   whole,
-} from "../../../src/base/shape.ts";
+} from "../../../src/base/encoding/shape.ts";
+import { epochFromParts } from "../../../src/base/epoch.ts";
+import { OracleError } from "../../../src/base/errors.ts";
 import { checkDecoder, fromHex, toHex, tryDecode } from "../../support/decoding.ts";
 import { property } from "../../support/property.ts";
 

@@ -4,7 +4,6 @@
  */
 import { runInNewContext } from "node:vm";
 import { describe, expect, test } from "vitest";
-import { OracleError } from "../../../src/base/errors.ts";
 import {
   boolean,
   bytes,
@@ -13,7 +12,8 @@ import {
   refined,
   type Shape,
   whole,
-} from "../../../src/base/shape.ts";
+} from "../../../src/base/encoding/shape.ts";
+import { OracleError } from "../../../src/base/errors.ts";
 import { fromHex, tryDecode } from "../../support/decoding.ts";
 
 const range = refined<readonly number[]>(list(whole()), ([from = 0, to = 0]) =>

@@ -3,8 +3,8 @@ import { setFlagsFromString } from "node:v8";
 import { runInNewContext } from "node:vm";
 import fc from "fast-check";
 import { expect, test } from "vitest";
-import type { FrozenEntries } from "../../../src/base/frozen-views.ts";
-import { SnapshotMap } from "../../../src/base/snapshot-map.ts";
+import type { FrozenEntries } from "../../../src/base/collections/frozen-views.ts";
+import { SnapshotMap } from "../../../src/base/collections/snapshot-map.ts";
 import { property } from "../../support/property.ts";
 
 /** Consecutive keys: a few that often collide, or enough to fill and empty whole pages. */

@@ -1,9 +1,9 @@
 import { isUtf8 as isUtf8OfNode } from "node:buffer";
 import fc from "fast-check";
 import { expect, test } from "vitest";
-import { encodeUtf8 } from "../../../src/base/bytes.ts";
-import { viewOf } from "../../../src/base/octets.ts";
-import { copyUtf8, isUtf8, textOfUtf8 } from "../../../src/base/utf8.ts";
+import { encodeUtf8 } from "../../../src/base/encoding/bytes.ts";
+import { viewOf } from "../../../src/base/encoding/octets.ts";
+import { copyUtf8, isUtf8, textOfUtf8 } from "../../../src/base/encoding/utf8.ts";
 import { property } from "../../support/property.ts";
 
 /** On both sides of every bound that UTF-8 has. */

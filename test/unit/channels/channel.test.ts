@@ -1,6 +1,6 @@
 import { setImmediate as turnOver } from "node:timers/promises";
 import { describe, expect, test } from "vitest";
-import { encodeUtf8 } from "../../../src/base/bytes.ts";
+import { encodeUtf8 } from "../../../src/base/encoding/bytes.ts";
 import { epoch } from "../../../src/base/epoch.ts";
 import { slot } from "../../../src/base/ids.ts";
 import { type ChannelOptions, channel } from "../../../src/channels/channel.ts";

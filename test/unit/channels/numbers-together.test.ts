@@ -1,6 +1,6 @@
 import fc from "fast-check";
 import { beforeEach, expect, test } from "vitest";
-import { decodeUtf8Strict, encodeUtf8 } from "../../../src/base/bytes.ts";
+import { decodeUtf8Strict, encodeUtf8 } from "../../../src/base/encoding/bytes.ts";
 import { epoch } from "../../../src/base/epoch.ts";
 import { slot } from "../../../src/base/ids.ts";
 import { type Channel, channel } from "../../../src/channels/channel.ts";

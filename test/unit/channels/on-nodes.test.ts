@@ -3,7 +3,7 @@
  * snapshot.
  */
 import { afterEach, beforeEach, expect, test } from "vitest";
-import { decodeUtf8Strict, encodeUtf8 } from "../../../src/base/bytes.ts";
+import { decodeUtf8Strict, encodeUtf8 } from "../../../src/base/encoding/bytes.ts";
 import { type Channel, channel } from "../../../src/channels/channel.ts";
 import { envelope } from "../../../src/envelope/envelope.ts";
 import { takeBlocks } from "../../../src/oracle/blocks.ts";

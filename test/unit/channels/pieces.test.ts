@@ -7,7 +7,7 @@ import { channel } from "../../../src/channels/channel.ts";
 import { envelope } from "../../../src/envelope/envelope.ts";
 import { logDriver } from "../../../src/oracle/drivers/log.ts";
 import { OracleMachine } from "../../../src/oracle/rules/machine.ts";
-import { resolveServerOptions } from "../../../src/server/options.ts";
+import { resolveServerOptions } from "../../../src/server/shared/options.ts";
 import { ScriptedLog } from "../../support/oracle/scripted-log.ts";
 import { TallyMachine } from "../../support/paxos/tally-machine.ts";
 

@@ -1,10 +1,10 @@
 /** What `tsoracle admin` reports while its cluster fails, with real nodes and virtual time. */
 import { afterEach, expect, test } from "vitest";
 import type { NodeId } from "../../../src/base/ids.ts";
-import { addLearner, changeMember, setAddress } from "../../../src/cli/admin-changes.ts";
-import type { AdminCluster } from "../../../src/cli/admin-cluster.ts";
-import { bestView } from "../../../src/cli/cluster-view.ts";
-import { replaceMember } from "../../../src/cli/replace.ts";
+import { addLearner, changeMember, setAddress } from "../../../src/cli/admin/changes.ts";
+import type { AdminCluster } from "../../../src/cli/admin/cluster.ts";
+import { replaceMember } from "../../../src/cli/admin/replace.ts";
+import { bestView } from "../../../src/cli/remote/cluster-view.ts";
 import {
   type Answer,
   answerCodec,
@@ -12,7 +12,7 @@ import {
   questionCodec,
 } from "../../../src/paxos/joining/messages.ts";
 import type { PeerTransport } from "../../../src/paxos/transport/transport.ts";
-import { logMessage } from "../../../src/server/log-status.ts";
+import { logMessage } from "../../../src/server/shared/log-status.ts";
 import { NodeWorld } from "../../support/paxos/node-world.ts";
 
 let world: NodeWorld;

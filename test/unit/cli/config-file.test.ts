@@ -4,7 +4,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { Command } from "commander";
 import { afterAll, expect, test } from "vitest";
-import { applyConfigFile, option } from "../../../src/cli/config.ts";
+import { applyConfigFile, option } from "../../../src/cli/options/config.ts";
 
 const directory = mkdtempSync(join(tmpdir(), "tsoracle-config-"));
 afterAll(() => rmSync(directory, { recursive: true }));

@@ -1,8 +1,8 @@
 /** Variables that begin with TSORACLE_, and what a pod's environment holds of other services. */
 import fc from "fast-check";
 import { expect, test } from "vitest";
-import { unknownVariables } from "../../../src/cli/config.ts";
 import { createProgram } from "../../../src/cli/main.ts";
+import { unknownVariables } from "../../../src/cli/options/config.ts";
 import { property } from "../../support/property.ts";
 
 const program = createProgram();

@@ -1,7 +1,7 @@
 /** The plan that `import` and `recover` share. */
 import fc from "fast-check";
 import { describe, expect, test } from "vitest";
-import { type GrantedSince, planRestore } from "../../../src/cli/granted-since.ts";
+import { type GrantedSince, planRestore } from "../../../src/cli/state/granted-since.ts";
 import { OracleTables } from "../../../src/oracle/rules/state.ts";
 import { packTimestamp } from "../../../src/oracle/rules/timestamp.ts";
 import { grantedSince } from "../../support/granted-since.ts";

@@ -2,13 +2,13 @@
 import { afterEach, expect, test } from "vitest";
 import type { NodeId } from "../../../src/base/ids.ts";
 import { silentLogger } from "../../../src/base/logger.ts";
-import { moveFrom } from "../../../src/cli/move-from.ts";
+import { moveFrom } from "../../../src/cli/serve/move-from.ts";
 import { envelope } from "../../../src/envelope/envelope.ts";
 import { importIntoFileDirectory } from "../../../src/oracle/drivers/file.ts";
 import { resolveLimits } from "../../../src/oracle/rules/limits.ts";
 import { OracleMachine } from "../../../src/oracle/rules/machine.ts";
 import { OracleTables } from "../../../src/oracle/rules/state.ts";
-import type { MemberChange } from "../../../src/paxos/core/configuration.ts";
+import type { MemberChange } from "../../../src/paxos/core/model/configuration.ts";
 import { observe } from "../../support/oracle/oracle-life.ts";
 import { NodeWorld } from "../../support/paxos/node-world.ts";
 

@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { growingPercent } from "../../../src/cli/heap.ts";
+import { growingPercent } from "../../../src/cli/serve/heap.ts";
 
 test.each([
   [4, 400],

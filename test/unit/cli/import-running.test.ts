@@ -3,7 +3,7 @@ import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { expect, onTestFinished, test } from "vitest";
-import { importIntoRunning } from "../../../src/cli/import-running.ts";
+import { importIntoRunning } from "../../../src/cli/data/import-running.ts";
 import { exportBytes } from "../../../src/oracle/portable.ts";
 import { OracleTables } from "../../../src/oracle/rules/state.ts";
 

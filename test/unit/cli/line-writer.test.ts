@@ -1,6 +1,6 @@
 import fc from "fast-check";
 import { afterEach, beforeEach, expect, vi } from "vitest";
-import { LineWriter, WAITING_BYTES_MAX } from "../../../src/cli/line-writer.ts";
+import { LineWriter, WAITING_BYTES_MAX } from "../../../src/cli/io/line-writer.ts";
 import { property } from "../../support/property.ts";
 
 beforeEach(() => void vi.useFakeTimers({ toFake: ["setTimeout", "clearTimeout"] }));

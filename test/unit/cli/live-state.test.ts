@@ -3,12 +3,12 @@ import { mkdtempSync, readdirSync, readFileSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { expect, onTestFinished, test, vi } from "vitest";
-import { backUpState } from "../../../src/cli/exported-state.ts";
-import type { LeaderCalls } from "../../../src/cli/leader-calls.ts";
+import type { LeaderCalls } from "../../../src/cli/remote/leader-calls.ts";
+import { backUpState } from "../../../src/cli/state/exported-state.ts";
 import { ExportReader } from "../../../src/oracle/portable.ts";
 import { OracleTables } from "../../../src/oracle/rules/state.ts";
-import { ok } from "../../../src/server/answer.ts";
-import { KEPT_MS, StateCopies } from "../../../src/server/state-copies.ts";
+import { KEPT_MS, StateCopies } from "../../../src/server/listing/state-copies.ts";
+import { ok } from "../../../src/server/shared/answer.ts";
 import { ManualTimers } from "../../support/oracle/serving.ts";
 
 const KEYS = 2_500;

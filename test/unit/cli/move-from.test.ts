@@ -2,8 +2,8 @@
 import { expect, test } from "vitest";
 import type { NodeId } from "../../../src/base/ids.ts";
 import { silentLogger } from "../../../src/base/logger.ts";
-import { type MoveOptions, moveFrom } from "../../../src/cli/move-from.ts";
-import { readStoppedState } from "../../../src/cli/stopped-state.ts";
+import { type MoveOptions, moveFrom } from "../../../src/cli/serve/move-from.ts";
+import { readStoppedState } from "../../../src/cli/state/stopped-state.ts";
 import {
   fileDriver,
   importIntoFileDirectory,
@@ -11,10 +11,10 @@ import {
   inspectFileDirectory,
   readFileDirectory,
 } from "../../../src/oracle/drivers/file.ts";
-import { takeOverOriginal } from "../../../src/oracle/drivers/take-over.ts";
+import { takeOverOriginal } from "../../../src/oracle/drivers/rust/migration.ts";
 import { OracleTables } from "../../../src/oracle/rules/state.ts";
 import type { JoinOptions } from "../../../src/paxos/node/options.ts";
-import { withStoppedWal } from "../../../src/paxos/storage/stopped-wal.ts";
+import { withStoppedWal } from "../../../src/paxos/storage/offline/stopped-wal.ts";
 import { openWal } from "../../../src/paxos/storage/wal.ts";
 import { FaultyDisk, systemError } from "../../../src/testing/faulty-disk.ts";
 import { denseFile, replaceFile, stateFile } from "../../support/oracle/original-server.ts";

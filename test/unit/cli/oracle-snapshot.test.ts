@@ -1,6 +1,6 @@
 import fc from "fast-check";
 import { expect, test } from "vitest";
-import { oracleSnapshot } from "../../../src/cli/oracle-snapshot.ts";
+import { oracleSnapshot } from "../../../src/cli/state/oracle-snapshot.ts";
 import { encodeSnapshot, SnapshotReader } from "../../../src/disk/snapshot-format.ts";
 import { envelope } from "../../../src/envelope/envelope.ts";
 import type { StateMachine } from "../../../src/log.ts";

@@ -5,10 +5,10 @@
 import type { Command } from "commander";
 import { expect, test } from "vitest";
 import { createProgram } from "../../../src/cli/main.ts";
-import { resolveMembership } from "../../../src/cli/membership.ts";
-import { commandInstead } from "../../../src/cli/original-commands.ts";
-import { readServeFlags } from "../../../src/cli/serve-options.ts";
-import type { ServePaxosFlags } from "../../../src/cli/serve-paxos.ts";
+import { commandInstead } from "../../../src/cli/migrate/original-commands.ts";
+import { resolveMembership } from "../../../src/cli/serve/membership.ts";
+import { readServeFlags } from "../../../src/cli/serve/options.ts";
+import type { ServePaxosFlags } from "../../../src/cli/serve/paxos.ts";
 
 const HERE = Symbol("parsed, and not run");
 

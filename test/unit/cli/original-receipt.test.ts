@@ -1,7 +1,7 @@
 /** The receipt of a stopped server of the original tsoracle. */
 import fc from "fast-check";
 import { expect, test } from "vitest";
-import { decodeReceipt } from "../../../src/cli/original-receipt.ts";
+import { decodeReceipt } from "../../../src/cli/state/original-receipt.ts";
 import { property } from "../../support/property.ts";
 
 const LEASE = {

@@ -1,5 +1,5 @@
 import { afterEach, beforeEach, expect, test, vi } from "vitest";
-import { Progress } from "../../../src/cli/progress.ts";
+import { Progress } from "../../../src/cli/io/progress.ts";
 
 const MIB = 1024 * 1024;
 const isTTY = Object.getOwnPropertyDescriptor(process.stderr, "isTTY");

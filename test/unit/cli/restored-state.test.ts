@@ -1,10 +1,10 @@
 /** What a restored backup leaves in the state that it is imported into. */
 import fc from "fast-check";
 import { describe, expect, test } from "vitest";
+import { U64_MAX } from "../../../src/base/encoding/u64.ts";
 import { type Epoch, epochFromParts, epochParts } from "../../../src/base/epoch.ts";
-import { U64_MAX } from "../../../src/base/u64.ts";
-import type { GrantedSince } from "../../../src/cli/granted-since.ts";
-import { raiseBackup } from "../../../src/cli/restored-state.ts";
+import type { GrantedSince } from "../../../src/cli/state/granted-since.ts";
+import { raiseBackup } from "../../../src/cli/state/restored-state.ts";
 import { importChanges } from "../../../src/oracle/rules/import.ts";
 import { DEFAULT_LIMITS } from "../../../src/oracle/rules/limits.ts";
 import { OracleMachine } from "../../../src/oracle/rules/machine.ts";

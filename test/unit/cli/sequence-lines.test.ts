@@ -1,8 +1,8 @@
 import fc from "fast-check";
 import { describe, expect, test } from "vitest";
-import { U64_MAX } from "../../../src/base/u64.ts";
-import { claimLine, incompleteLine, sequenceLine } from "../../../src/cli/sequence-lines.ts";
-import { readSequenceLines } from "../../../src/cli/sequence-reader.ts";
+import { U64_MAX } from "../../../src/base/encoding/u64.ts";
+import { claimLine, incompleteLine, sequenceLine } from "../../../src/cli/lists/lines.ts";
+import { readSequenceLines } from "../../../src/cli/lists/reader.ts";
 import { property } from "../../support/property.ts";
 
 const utf8 = (text: string): Uint8Array => new TextEncoder().encode(text);

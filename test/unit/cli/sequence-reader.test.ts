@@ -1,8 +1,8 @@
 /** Lists as database clients and spreadsheets write them. */
 import fc from "fast-check";
 import { describe, expect, test } from "vitest";
-import { U64_MAX } from "../../../src/base/u64.ts";
-import { readSequenceLines, type SequenceFile } from "../../../src/cli/sequence-reader.ts";
+import { U64_MAX } from "../../../src/base/encoding/u64.ts";
+import { readSequenceLines, type SequenceFile } from "../../../src/cli/lists/reader.ts";
 import { property } from "../../support/property.ts";
 
 const read = (file: string | Uint8Array): SequenceFile =>

@@ -1,8 +1,8 @@
 import { describe, expect, test } from "vitest";
 import { epochParts } from "../../../src/base/epoch.ts";
 import type { NodeId } from "../../../src/base/ids.ts";
-import { type NodeResponse, readCluster } from "../../../src/cli/status-health.ts";
-import { reportLines } from "../../../src/cli/status-report.ts";
+import { type NodeResponse, readCluster } from "../../../src/cli/remote/status-health.ts";
+import { reportLines } from "../../../src/cli/status/report.ts";
 import {
   type LogStatus,
   LogStatus_DiskRoom,
@@ -10,7 +10,7 @@ import {
   type StatusResponse,
   StatusResponse_Role,
 } from "../../../src/gen/tsoracle/node/v1/node.ts";
-import { epochOf } from "../../../src/paxos/core/ballot.ts";
+import { epochOf } from "../../../src/paxos/core/model/ballot.ts";
 
 const NODES = [1, 2, 3];
 const endpointOf = (node: number): string => `10.0.0.${node}:50551`;

@@ -1,13 +1,13 @@
 /** The state of the oracle, read from the disk of a stopped node. */
 import { afterEach, describe, expect, test } from "vitest";
-import { encodeUtf8 } from "../../../src/base/bytes.ts";
+import { encodeUtf8 } from "../../../src/base/encoding/bytes.ts";
 import type { Slot } from "../../../src/base/ids.ts";
 import { channel } from "../../../src/channels/channel.ts";
 import {
   readStoppedState,
   type StoppedState,
   type StoppedStateOptions,
-} from "../../../src/cli/stopped-state.ts";
+} from "../../../src/cli/state/stopped-state.ts";
 import { envelope } from "../../../src/envelope/envelope.ts";
 import type { StateMachine } from "../../../src/log.ts";
 import { takeBlocks } from "../../../src/oracle/blocks.ts";
@@ -15,7 +15,7 @@ import { commandCodec } from "../../../src/oracle/rules/codec.ts";
 import { DEFAULT_LIMITS } from "../../../src/oracle/rules/limits.ts";
 import { OracleMachine } from "../../../src/oracle/rules/machine.ts";
 import type { PaxosNode } from "../../../src/paxos/node/node.ts";
-import { withStoppedWal } from "../../../src/paxos/storage/stopped-wal.ts";
+import { withStoppedWal } from "../../../src/paxos/storage/offline/stopped-wal.ts";
 import type { FaultyDisk } from "../../../src/testing/faulty-disk.ts";
 import { ListMachine, NodeWorld } from "../../support/paxos/node-world.ts";
 

@@ -3,22 +3,22 @@
  * Only its own machines can read such entries, and `tsoracle recover` has none of them.
  */
 import { afterEach, expect, test } from "vitest";
-import { decodeUtf8Strict, encodeUtf8 } from "../../../src/base/bytes.ts";
+import { decodeUtf8Strict, encodeUtf8 } from "../../../src/base/encoding/bytes.ts";
 import { channel } from "../../../src/channels/channel.ts";
-import { planRestore } from "../../../src/cli/granted-since.ts";
-import { RecoveryCommands } from "../../../src/cli/recovery-commands.ts";
-import { readSurvivor } from "../../../src/cli/survivor.ts";
+import { planRestore } from "../../../src/cli/state/granted-since.ts";
+import { RecoveryCommands } from "../../../src/cli/state/recovery-commands.ts";
+import { readSurvivor } from "../../../src/cli/state/survivor.ts";
 import { envelope } from "../../../src/envelope/envelope.ts";
 import { takeBlocks } from "../../../src/oracle/blocks.ts";
 import { commandCodec } from "../../../src/oracle/rules/codec.ts";
 import { DEFAULT_LIMITS } from "../../../src/oracle/rules/limits.ts";
 import { OracleMachine } from "../../../src/oracle/rules/machine.ts";
-import { loneVoter } from "../../../src/paxos/storage/lone-voter.ts";
+import { loneVoter } from "../../../src/paxos/storage/offline/lone-voter.ts";
 import {
   prepareReplacement,
   replaceDirectory,
-} from "../../../src/paxos/storage/replaced-directory.ts";
-import { withStoppedWal } from "../../../src/paxos/storage/stopped-wal.ts";
+} from "../../../src/paxos/storage/offline/replaced-directory.ts";
+import { withStoppedWal } from "../../../src/paxos/storage/offline/stopped-wal.ts";
 import { grantedSince } from "../../support/granted-since.ts";
 import { ListMachine, NodeWorld } from "../../support/paxos/node-world.ts";
 

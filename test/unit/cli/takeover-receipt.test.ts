@@ -4,7 +4,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { expect, onTestFinished, test } from "vitest";
 import { epoch } from "../../../src/base/epoch.ts";
-import { Receipt, readReceipt } from "../../../src/cli/takeover-receipt.ts";
+import { Receipt, readReceipt } from "../../../src/cli/state/takeover-receipt.ts";
 
 function place(): string {
   const directory = mkdtempSync(join(tmpdir(), "receipt-"));

@@ -1,10 +1,10 @@
 import fc from "fast-check";
 import { expect } from "vitest";
-import { encodeClaimSeq } from "../../../src/client/claim-seq-request.ts";
+import { encodeClaimSeq } from "../../../src/client/connection/claim-seq-request.ts";
 import { ClaimSeqRequest } from "../../../src/gen/tsoracle/node/v1/node.ts";
-import { ClaimsTogether } from "../../../src/oracle/rules/together.ts";
-import { readClaimSeq } from "../../../src/server/claim-request.ts";
-import { strictly } from "../../../src/server/request.ts";
+import { ClaimsTogether } from "../../../src/oracle/rules/claims/together.ts";
+import { readClaimSeq } from "../../../src/server/rpc/claim-request.ts";
+import { strictly } from "../../../src/server/rpc/request.ts";
 import { toHex } from "../../support/decoding.ts";
 import { inMessages } from "../../support/oracle/together.ts";
 import { property } from "../../support/property.ts";

@@ -1,6 +1,6 @@
 import fc from "fast-check";
 import { expect } from "vitest";
-import { decodeClaimSeq } from "../../../src/client/claim-seq-response.ts";
+import { decodeClaimSeq } from "../../../src/client/connection/claim-seq-response.ts";
 import { type ClaimedAnswer, ClaimSeqResponse } from "../../../src/gen/tsoracle/node/v1/node.ts";
 import { property } from "../../support/property.ts";
 

@@ -1,9 +1,9 @@
 /** Callers with claims that share requests. */
 import { expect, test } from "vitest";
-import { FreshBlocks } from "../../../src/client/claim-seq-response.ts";
+import { FreshBlocks } from "../../../src/client/connection/claim-seq-response.ts";
+import type { Transport } from "../../../src/client/connection/transport.ts";
 import { OracleClient } from "../../../src/client/oracle-client.ts";
-import type { SequenceOptions } from "../../../src/client/sequence-options.ts";
-import type { Transport } from "../../../src/client/transport.ts";
+import type { SequenceOptions } from "../../../src/client/sequences/options.ts";
 import { ClaimSeqRequest } from "../../../src/gen/tsoracle/node/v1/node.ts";
 import { ScriptedWorld } from "../../support/client/client-world.ts";
 

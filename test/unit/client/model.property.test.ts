@@ -4,7 +4,7 @@ import { expect } from "vitest";
 import { OracleError } from "../../../src/base/errors.ts";
 import { createPrng } from "../../../src/base/prng.ts";
 import { OracleClient } from "../../../src/client/oracle-client.ts";
-import type { SequenceOptions } from "../../../src/client/sequence-options.ts";
+import type { SequenceOptions } from "../../../src/client/sequences/options.ts";
 import {
   type Behaviour,
   type Conduct,

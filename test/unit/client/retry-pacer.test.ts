@@ -1,8 +1,8 @@
 /** How calls that find no leader take turns, and wake each other. */
 import { status } from "@grpc/grpc-js";
 import { expect, test } from "vitest";
+import type { Transport } from "../../../src/client/connection/transport.ts";
 import { OracleClient } from "../../../src/client/oracle-client.ts";
-import type { Transport } from "../../../src/client/transport.ts";
 import { ScriptedWorld } from "../../support/client/client-world.ts";
 
 const NODES = ["a:1", "b:1", "c:1"];

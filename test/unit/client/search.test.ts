@@ -3,10 +3,14 @@ import fc from "fast-check";
 import { expect, test } from "vitest";
 import { type Epoch, epoch } from "../../../src/base/epoch.ts";
 import { createPrng } from "../../../src/base/prng.ts";
-import { type Leader, LeaderCache } from "../../../src/client/leader-cache.ts";
 import type { ClientMetrics } from "../../../src/client/metrics.ts";
-import { REDIRECTS_PER_PASS, REDIRECTS_PER_SEARCH, Search } from "../../../src/client/search.ts";
-import { judge, type Verdict } from "../../../src/client/verdict.ts";
+import { type Leader, LeaderCache } from "../../../src/client/routing/leader-cache.ts";
+import {
+  REDIRECTS_PER_PASS,
+  REDIRECTS_PER_SEARCH,
+  Search,
+} from "../../../src/client/routing/search.ts";
+import { judge, type Verdict } from "../../../src/client/routing/verdict.ts";
 import { LeaderHint } from "../../../src/gen/tsoracle/v1/tso.ts";
 import { property } from "../../support/property.ts";
 

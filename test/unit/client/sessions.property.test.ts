@@ -5,7 +5,7 @@ import type { OracleError } from "../../../src/base/errors.ts";
 import { createPrng } from "../../../src/base/prng.ts";
 import { OracleClient } from "../../../src/client/oracle-client.ts";
 import type { SequenceBlock } from "../../../src/client/results.ts";
-import type { SequenceOptions } from "../../../src/client/sequence-options.ts";
+import type { SequenceOptions } from "../../../src/client/sequences/options.ts";
 import { type Behaviour, ScriptedWorld } from "../../support/client/client-world.ts";
 import { property } from "../../support/property.ts";
 

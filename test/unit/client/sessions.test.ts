@@ -2,8 +2,8 @@
 import { expect, test } from "vitest";
 import type { LogFields } from "../../../src/base/logger.ts";
 import { createPrng } from "../../../src/base/prng.ts";
-import { readLostRequest, textOf } from "../../../src/client/lost-request.ts";
 import { OracleClient } from "../../../src/client/oracle-client.ts";
+import { readLostRequest, textOf } from "../../../src/client/sequences/lost-request.ts";
 import { Status } from "../../../src/grpc/core/status.ts";
 import { ScriptedWorld } from "../../support/client/client-world.ts";
 

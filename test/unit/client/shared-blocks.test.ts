@@ -3,9 +3,9 @@ import { status } from "@grpc/grpc-js";
 import fc from "fast-check";
 import { expect, test } from "vitest";
 import { OracleError } from "../../../src/base/errors.ts";
+import type { Transport } from "../../../src/client/connection/transport.ts";
 import { OracleClient } from "../../../src/client/oracle-client.ts";
 import type { SequenceBlock } from "../../../src/client/results.ts";
-import type { Transport } from "../../../src/client/transport.ts";
 import { type Behaviour, type Conduct, ScriptedWorld } from "../../support/client/client-world.ts";
 import { property } from "../../support/property.ts";
 

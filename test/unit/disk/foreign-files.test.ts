@@ -1,7 +1,7 @@
 /** Files in a data directory that no server wrote, for a single server and for a node. */
 import { describe, expect, test } from "vitest";
 import { listSegments, segmentName } from "../../../src/disk/recovery.ts";
-import { findOriginal } from "../../../src/oracle/drivers/original-directory.ts";
+import { findOriginal } from "../../../src/oracle/drivers/rust/directory.ts";
 import { findDirectory } from "../../../src/paxos/storage/directory.ts";
 import { FaultyDisk } from "../../../src/testing/faulty-disk.ts";
 

@@ -4,7 +4,7 @@
  */
 import fc from "fast-check";
 import { expect } from "vitest";
-import { encodeUtf8 } from "../../../src/base/bytes.ts";
+import { encodeUtf8 } from "../../../src/base/encoding/bytes.ts";
 import { epoch } from "../../../src/base/epoch.ts";
 import { messageOf, OracleError } from "../../../src/base/errors.ts";
 import { slot } from "../../../src/base/ids.ts";

@@ -1,5 +1,5 @@
 import { describe, expect, test } from "vitest";
-import { decodeUtf8Strict, encodeUtf8 } from "../../../src/base/bytes.ts";
+import { decodeUtf8Strict, encodeUtf8 } from "../../../src/base/encoding/bytes.ts";
 import { epoch } from "../../../src/base/epoch.ts";
 import { slot } from "../../../src/base/ids.ts";
 import { InvariantViolation } from "../../../src/base/invariant.ts";

@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { encodeUtf8 } from "../../../src/base/bytes.ts";
+import { encodeUtf8 } from "../../../src/base/encoding/bytes.ts";
 import { epoch } from "../../../src/base/epoch.ts";
 import { slot } from "../../../src/base/ids.ts";
 import { CHUNK_BYTES_MAX } from "../../../src/disk/snapshot-format.ts";

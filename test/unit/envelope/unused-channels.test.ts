@@ -3,7 +3,7 @@
  * long as that machine was not used, and never skips entries that it should have applied.
  */
 import { describe, expect, test } from "vitest";
-import { encodeUtf8 } from "../../../src/base/bytes.ts";
+import { encodeUtf8 } from "../../../src/base/encoding/bytes.ts";
 import { epoch } from "../../../src/base/epoch.ts";
 import type { Slot } from "../../../src/base/ids.ts";
 import { envelope } from "../../../src/envelope/envelope.ts";

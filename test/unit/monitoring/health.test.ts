@@ -1,7 +1,7 @@
 import { expect, test } from "vitest";
 import { liveness, type NodeState, readiness } from "../../../src/monitoring/health.ts";
-import type { LogStatus } from "../../../src/server/log-status.ts";
-import { readingsOf, type ServerReadings } from "../../../src/server/readings.ts";
+import { readingsOf, type ServerReadings } from "../../../src/server/rpc/readings.ts";
+import type { LogStatus } from "../../../src/server/shared/log-status.ts";
 import { runServing } from "../../support/oracle/serving.ts";
 
 const { serving } = runServing();

@@ -2,7 +2,7 @@ import { expect, test } from "vitest";
 import { epoch } from "../../../src/base/epoch.ts";
 import { DURATION_BOUNDS_S, Histogram } from "../../../src/base/measures.ts";
 import { History } from "../../../src/monitoring/history.ts";
-import type { ServerReadings } from "../../../src/server/readings.ts";
+import type { ServerReadings } from "../../../src/server/rpc/readings.ts";
 import {
   followerReadings,
   logStatus,

@@ -2,7 +2,7 @@ import { expect, test } from "vitest";
 import { epochFromParts } from "../../../src/base/epoch.ts";
 import type { NodeId } from "../../../src/base/ids.ts";
 import { epochNumber } from "../../../src/monitoring/leader.ts";
-import { epochOf } from "../../../src/paxos/core/ballot.ts";
+import { epochOf } from "../../../src/paxos/core/model/ballot.ts";
 
 test("the number of an epoch is a cluster's round, and grows with each start of a restored server", () => {
   expect(epochNumber(epochOf({ round: 7, prio: 3, node: 2 as NodeId }))).toBe("7");

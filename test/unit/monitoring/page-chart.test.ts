@@ -1,9 +1,9 @@
 import { expect, test } from "vitest";
 import type { Leadership } from "../../../src/monitoring/history.ts";
-import type { PageDocument } from "../../../src/monitoring/page-browser.ts";
-import { Chart } from "../../../src/monitoring/page-chart.ts";
-import { Elements } from "../../../src/monitoring/page-elements.ts";
-import { Texts } from "../../../src/monitoring/page-texts.ts";
+import type { PageDocument } from "../../../src/monitoring/page/browser.ts";
+import { Chart } from "../../../src/monitoring/page/chart.ts";
+import { Elements } from "../../../src/monitoring/page/elements.ts";
+import { Texts } from "../../../src/monitoring/page/texts.ts";
 import { START_MS } from "../../support/readings.ts";
 
 function leadership(node: number, fromMinute: number, throughMinute?: number): Leadership {

@@ -1,6 +1,6 @@
 import { afterEach, expect, test, vi } from "vitest";
 import { StatusWatch } from "../../../src/monitoring/status-watch.ts";
-import { readingsOf } from "../../../src/server/readings.ts";
+import { readingsOf } from "../../../src/server/rpc/readings.ts";
 import { runServing, settle } from "../../support/oracle/serving.ts";
 
 afterEach(() => void vi.useRealTimers());

@@ -1,7 +1,7 @@
 import { expect, test } from "vitest";
 import { History } from "../../../src/monitoring/history.ts";
 import { type Status, statusOf } from "../../../src/monitoring/status.ts";
-import type { ServerReadings } from "../../../src/server/readings.ts";
+import type { ServerReadings } from "../../../src/server/rpc/readings.ts";
 import {
   followerReadings,
   logStatus,

@@ -2,11 +2,11 @@
 import { expect, test } from "vitest";
 import { readiness } from "../../../src/monitoring/health.ts";
 import { History } from "../../../src/monitoring/history.ts";
+import { STORE_SERIES } from "../../../src/monitoring/metrics/store-series.ts";
 import { type Status, statusOf } from "../../../src/monitoring/status.ts";
-import { STORE_SERIES } from "../../../src/monitoring/store-series.ts";
 import type { StoreMember, StoreStatus } from "../../../src/oracle/store-status.ts";
-import { readinessOf } from "../../../src/server/readiness.ts";
-import type { ServerReadings } from "../../../src/server/readings.ts";
+import { readinessOf } from "../../../src/server/rpc/readiness.ts";
+import type { ServerReadings } from "../../../src/server/rpc/readings.ts";
 import { processReadings, START_MS, serverReadings } from "../../support/readings.ts";
 
 const MEMBER: StoreMember = {

@@ -1,7 +1,7 @@
 import { describe, expect, test } from "vitest";
 import { DURATION_BOUNDS_S, Histogram } from "../../../src/base/measures.ts";
 import { type Signs, type Warning, warningsOf } from "../../../src/monitoring/warnings.ts";
-import { readingsOf } from "../../../src/server/readings.ts";
+import { readingsOf } from "../../../src/server/rpc/readings.ts";
 import { DAY_MS, LEASE, settle, startServing, value } from "../../support/oracle/serving.ts";
 import {
   followerReadings,

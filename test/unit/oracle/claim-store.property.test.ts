@@ -1,9 +1,9 @@
 import fc from "fast-check";
 import { expect, test } from "vitest";
-import type { Frozen } from "../../../src/base/frozen-views.ts";
-import type { Claim, ClaimChange } from "../../../src/oracle/rules/claim-state.ts";
-import { type ClaimName, ClaimStore } from "../../../src/oracle/rules/claim-store.ts";
-import { AllGranted, AllTaken } from "../../../src/oracle/rules/together.ts";
+import type { Frozen } from "../../../src/base/collections/frozen-views.ts";
+import type { Claim, ClaimChange } from "../../../src/oracle/rules/claims/state.ts";
+import { type ClaimName, ClaimStore } from "../../../src/oracle/rules/claims/store.ts";
+import { AllGranted, AllTaken } from "../../../src/oracle/rules/claims/together.ts";
 import { claimsTogether } from "../../support/oracle/together.ts";
 import { property } from "../../support/property.ts";
 

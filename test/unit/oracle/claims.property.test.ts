@@ -1,8 +1,8 @@
 import fc from "fast-check";
 import { expect, test } from "vitest";
 import { epoch } from "../../../src/base/epoch.ts";
-import type { ClaimAnswer, ClaimRequest } from "../../../src/oracle/rules/claim-command.ts";
-import { isOld, SESSION_MS } from "../../../src/oracle/rules/claims.ts";
+import type { ClaimAnswer, ClaimRequest } from "../../../src/oracle/rules/claims/commands.ts";
+import { isOld, SESSION_MS } from "../../../src/oracle/rules/claims/rules.ts";
 import { commandCodec, outcomeCodec } from "../../../src/oracle/rules/codec.ts";
 import type { OracleCommand, OracleOutcome } from "../../../src/oracle/rules/command.ts";
 import { DEFAULT_LIMITS } from "../../../src/oracle/rules/limits.ts";

@@ -3,11 +3,11 @@
  * different releases exchange them: changing a row changes the format, and needs a new version.
  */
 import { describe, expect, test } from "vitest";
+import type { Codec } from "../../../src/base/encoding/shape.ts";
 import { epoch } from "../../../src/base/epoch.ts";
 import { OracleError } from "../../../src/base/errors.ts";
-import type { Codec } from "../../../src/base/shape.ts";
-import type { ClaimCommand, ClaimOutcome } from "../../../src/oracle/rules/claim-command.ts";
-import type { ClaimChange } from "../../../src/oracle/rules/claim-state.ts";
+import type { ClaimCommand, ClaimOutcome } from "../../../src/oracle/rules/claims/commands.ts";
+import type { ClaimChange } from "../../../src/oracle/rules/claims/state.ts";
 import { changesCodec, commandCodec, outcomeCodec } from "../../../src/oracle/rules/codec.ts";
 import type { OracleCommand, OracleOutcome } from "../../../src/oracle/rules/command.ts";
 import { DEFAULT_LIMITS } from "../../../src/oracle/rules/limits.ts";

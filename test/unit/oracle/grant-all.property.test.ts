@@ -2,10 +2,10 @@ import { isDeepStrictEqual } from "node:util";
 import fc from "fast-check";
 import { expect } from "vitest";
 import { epoch } from "../../../src/base/epoch.ts";
-import { UNDATED } from "../../../src/oracle/rules/claim-dates.ts";
+import { UNDATED } from "../../../src/oracle/rules/claims/dates.ts";
+import { TogetherCommand } from "../../../src/oracle/rules/claims/together.ts";
 import type { OracleCommand } from "../../../src/oracle/rules/command.ts";
 import { OracleMachine } from "../../../src/oracle/rules/machine.ts";
-import { TogetherCommand } from "../../../src/oracle/rules/together.ts";
 import { claimsTogether } from "../../support/oracle/together.ts";
 import { property } from "../../support/property.ts";
 

@@ -1,7 +1,7 @@
 import fc from "fast-check";
 import { expect } from "vitest";
-import { ClaimDraft } from "../../../src/oracle/rules/claim-draft.ts";
-import { type ClaimChange, ClaimTables } from "../../../src/oracle/rules/claim-state.ts";
+import { ClaimDraft } from "../../../src/oracle/rules/claims/draft.ts";
+import { type ClaimChange, ClaimTables } from "../../../src/oracle/rules/claims/state.ts";
 import { property } from "../../support/property.ts";
 
 const IDS = [1, 2];

@@ -1,14 +1,18 @@
 import fc from "fast-check";
 import { expect, test } from "vitest";
+import { hashOfUtf8 } from "../../../src/base/collections/hash.ts";
+import { U64_MAX } from "../../../src/base/encoding/u64.ts";
 import { epoch } from "../../../src/base/epoch.ts";
-import { hashOfUtf8 } from "../../../src/base/hash.ts";
-import { U64_MAX } from "../../../src/base/u64.ts";
 import { frameOf } from "../../../src/oracle/drivers/file-ops.ts";
-import { DATE_MAX, UNDATED } from "../../../src/oracle/rules/claim-dates.ts";
+import { DATE_MAX, UNDATED } from "../../../src/oracle/rules/claims/dates.ts";
+import {
+  AllGranted,
+  AllTaken,
+  TogetherCommand,
+} from "../../../src/oracle/rules/claims/together.ts";
 import { commandCodec, outcomeCodec } from "../../../src/oracle/rules/codec.ts";
 import { DEFAULT_LIMITS } from "../../../src/oracle/rules/limits.ts";
 import { OracleMachine } from "../../../src/oracle/rules/machine.ts";
-import { AllGranted, AllTaken, TogetherCommand } from "../../../src/oracle/rules/together.ts";
 import { checkDecoder, damaged, fromHex, toHex } from "../../support/decoding.ts";
 import { replayed } from "../../support/formats.ts";
 import { at, snapshotOf } from "../../support/oracle/oracle-life.ts";

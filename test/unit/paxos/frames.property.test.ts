@@ -3,8 +3,8 @@
  */
 import fc from "fast-check";
 import { describe, expect, test } from "vitest";
+import { joined } from "../../../src/base/encoding/pieces.ts";
 import type { NodeId } from "../../../src/base/ids.ts";
-import { joined } from "../../../src/base/pieces.ts";
 import {
   type Claim,
   ConnectRequest,

@@ -4,7 +4,7 @@ import { mkdtemp, readdir, readFile, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterEach, beforeEach, describe, expect, test, vi } from "vitest";
-import { encodeUtf8 } from "../../../src/base/bytes.ts";
+import { encodeUtf8 } from "../../../src/base/encoding/bytes.ts";
 import { epoch } from "../../../src/base/epoch.ts";
 import { InvariantViolation } from "../../../src/base/invariant.ts";
 import { PaxosReplica } from "../../../src/paxos/core/replica.ts";

@@ -5,8 +5,8 @@
 import { afterEach, describe, expect, test, vi } from "vitest";
 import { createPrng } from "../../../src/base/prng.ts";
 import { restoreCheckpoint, takeCheckpoint } from "../../../src/paxos/core/checkpoint.ts";
-import type { Effects, Input } from "../../../src/paxos/core/effects.ts";
-import type { CoreOptions } from "../../../src/paxos/core/options.ts";
+import type { Effects, Input } from "../../../src/paxos/core/model/effects.ts";
+import type { CoreOptions } from "../../../src/paxos/core/model/options.ts";
 import { PaxosReplica } from "../../../src/paxos/core/replica.ts";
 import {
   decodeRun,

@@ -1,6 +1,6 @@
 /** Disks that answer, but slowly, under more load than they can take: the leader stays (Q4). */
 import { afterEach, expect, test } from "vitest";
-import { resolveCoreOptions } from "../../../src/paxos/core/options.ts";
+import { resolveCoreOptions } from "../../../src/paxos/core/model/options.ts";
 import { FaultyDisk } from "../../../src/testing/faulty-disk.ts";
 import { NodeWorld } from "../../support/paxos/node-world.ts";
 

@@ -1,7 +1,7 @@
 /** The messages that are encoded and decoded by hand, compared with the generated code. */
 import fc from "fast-check";
 import { expect } from "vitest";
-import { encodeUtf8 } from "../../../src/base/bytes.ts";
+import { encodeUtf8 } from "../../../src/base/encoding/bytes.ts";
 import { epoch, epochParts } from "../../../src/base/epoch.ts";
 import { ClaimSeqRequest } from "../../../src/gen/tsoracle/node/v1/node.ts";
 import { GetSeqRequest, GetTsRequest, GetTsResponse } from "../../../src/gen/tsoracle/v1/tso.ts";
@@ -10,10 +10,10 @@ import {
   LOGICAL_MAX,
   PHYSICAL_MS_MAX,
 } from "../../../src/oracle/rules/timestamp.ts";
-import { readClaimSeq } from "../../../src/server/claim-request.ts";
-import { readGetSeq } from "../../../src/server/get-seq.ts";
-import { AnswerWriter, readGetTs } from "../../../src/server/get-ts.ts";
-import { strictly } from "../../../src/server/request.ts";
+import { readClaimSeq } from "../../../src/server/rpc/claim-request.ts";
+import { readGetSeq } from "../../../src/server/rpc/get-seq.ts";
+import { AnswerWriter, readGetTs } from "../../../src/server/rpc/get-ts.ts";
+import { strictly } from "../../../src/server/rpc/request.ts";
 import { inMessages } from "../../support/oracle/together.ts";
 import { property } from "../../support/property.ts";
 

@@ -3,10 +3,10 @@ import { expect, test } from "vitest";
 import { ListClaimsRequest, ListClaimsResponse } from "../../../src/gen/tsoracle/node/v1/node.ts";
 import type { UnaryCall } from "../../../src/grpc/core/service.ts";
 import { memoryDriver } from "../../../src/oracle/drivers/memory.ts";
-import type { StoredClaim } from "../../../src/oracle/rules/claim-state.ts";
+import type { StoredClaim } from "../../../src/oracle/rules/claims/state.ts";
 import { OracleTables } from "../../../src/oracle/rules/state.ts";
-import { ClaimPages, KEPT_MS } from "../../../src/server/claim-pages.ts";
-import { claimMethods } from "../../../src/server/claim-service.ts";
+import { ClaimPages, KEPT_MS } from "../../../src/server/listing/claim-pages.ts";
+import { claimMethods } from "../../../src/server/rpc/claim-service.ts";
 import { ManualTimers, startServing } from "../../support/oracle/serving.ts";
 
 /** Reads all pages of a sequence `a` that has these claims, in this order. */

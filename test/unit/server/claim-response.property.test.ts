@@ -2,9 +2,9 @@ import fc from "fast-check";
 import { expect } from "vitest";
 import { epoch, epochParts } from "../../../src/base/epoch.ts";
 import { ClaimSeqResponse } from "../../../src/gen/tsoracle/node/v1/node.ts";
-import type { ClaimAnswer } from "../../../src/oracle/rules/claim-command.ts";
-import { AllGranted } from "../../../src/oracle/rules/together.ts";
-import { encodeAnswers } from "../../../src/server/claim-response.ts";
+import type { ClaimAnswer } from "../../../src/oracle/rules/claims/commands.ts";
+import { AllGranted } from "../../../src/oracle/rules/claims/together.ts";
+import { encodeAnswers } from "../../../src/server/rpc/claim-response.ts";
 import { property } from "../../support/property.ts";
 
 /** Numbers of every length. */

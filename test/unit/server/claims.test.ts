@@ -1,6 +1,6 @@
 /** What a server puts on record for claims, and when. */
 import { expect, test } from "vitest";
-import type { ClaimRequest } from "../../../src/oracle/rules/claim-command.ts";
+import type { ClaimRequest } from "../../../src/oracle/rules/claims/commands.ts";
 import { commandCodec } from "../../../src/oracle/rules/codec.ts";
 import { START_MS } from "../../support/oracle/served.ts";
 import {

@@ -1,6 +1,6 @@
 import fc from "fast-check";
 import { expect } from "vitest";
-import { clockOfTakeOver, LeaseClock } from "../../../src/server/leader-clocks.ts";
+import { clockOfTakeOver, LeaseClock } from "../../../src/server/leader/clocks.ts";
 import {
   checkLeaseClock,
   type LeaseClockReading,

@@ -1,11 +1,11 @@
 /**
  * The services as a connection calls them, with encoded messages. The answers of each method are
- * tested in `test/process/wire-rows.test.ts`.
+ * tested in `test/process/wire/rows.test.ts`.
  */
 import { describe, expect, test } from "vitest";
 import { Status } from "../../../src/grpc/core/status.ts";
-import { nodeMethods } from "../../../src/server/node-service.ts";
-import { tsoMethods } from "../../../src/server/tso-service.ts";
+import { nodeMethods } from "../../../src/server/rpc/node-service.ts";
+import { tsoMethods } from "../../../src/server/rpc/tso-service.ts";
 import { applied, type ServingWorld, startServing } from "../../support/oracle/serving.ts";
 import { callMethod } from "../../support/wire/fake-call.ts";
 import { decode, encodeRequest, type Fields, METHODS } from "../../support/wire/raw-client.ts";

@@ -8,11 +8,11 @@ import {
   ServerReflectionResponse,
 } from "../../../src/gen/grpc/reflection/v1/reflection.ts";
 import { Status } from "../../../src/grpc/core/status.ts";
-import { HealthStates } from "../../../src/server/health.ts";
-import { healthMethods } from "../../../src/server/health-service.ts";
-import { nodeMethods } from "../../../src/server/node-service.ts";
-import { Reflection } from "../../../src/server/reflection-service.ts";
-import { tsoMethods } from "../../../src/server/tso-service.ts";
+import { HealthStates } from "../../../src/server/rpc/health.ts";
+import { healthMethods } from "../../../src/server/rpc/health-service.ts";
+import { nodeMethods } from "../../../src/server/rpc/node-service.ts";
+import { Reflection } from "../../../src/server/rpc/reflection-service.ts";
+import { tsoMethods } from "../../../src/server/rpc/tso-service.ts";
 import { ManualTimers, startServing } from "../../support/oracle/serving.ts";
 import { prefixed, type Said, ServedRaw } from "../../support/wire/grpc-wire.ts";
 import { four, frame, joined, settings } from "../../support/wire/http2-wire.ts";

@@ -3,7 +3,7 @@ import { expect, test } from "vitest";
 import { epoch } from "../../../src/base/epoch.ts";
 import { ListSeqsResponse } from "../../../src/gen/tsoracle/node/v1/node.ts";
 import { OracleTables } from "../../../src/oracle/rules/state.ts";
-import { SequencePages } from "../../../src/server/sequence-page.ts";
+import { SequencePages } from "../../../src/server/listing/sequence-page.ts";
 import { property } from "../../support/property.ts";
 
 function add(tables: OracleTables, keys: Iterable<string>): void {

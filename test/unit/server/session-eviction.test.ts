@@ -1,6 +1,6 @@
 import { expect, test } from "vitest";
-import { ANSWERS_MAX, SESSION_ANSWERS_MAX } from "../../../src/oracle/rules/claims.ts";
-import { readingsOf } from "../../../src/server/readings.ts";
+import { ANSWERS_MAX, SESSION_ANSWERS_MAX } from "../../../src/oracle/rules/claims/rules.ts";
+import { readingsOf } from "../../../src/server/rpc/readings.ts";
 import {
   runServing,
   type ServingWorld,

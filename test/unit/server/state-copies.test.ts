@@ -3,8 +3,8 @@ import { expect, test } from "vitest";
 import { Status } from "../../../src/grpc/core/status.ts";
 import { copyBytes, type ExportHead, ExportReader } from "../../../src/oracle/portable.ts";
 import { OracleTables } from "../../../src/oracle/rules/state.ts";
-import { ok } from "../../../src/server/answer.ts";
-import { KEPT_MS, StateCopies } from "../../../src/server/state-copies.ts";
+import { KEPT_MS, StateCopies } from "../../../src/server/listing/state-copies.ts";
+import { ok } from "../../../src/server/shared/answer.ts";
 import { ManualTimers } from "../../support/oracle/serving.ts";
 
 const KEYS = 2_500;

@@ -8,7 +8,7 @@ import { silentLogger } from "../../../src/base/logger.ts";
 import { createPrng } from "../../../src/base/prng.ts";
 import type { ConsensusDriver } from "../../../src/oracle/driver.ts";
 import { storeDriver } from "../../../src/oracle/drivers/store.ts";
-import type { ClaimRequest } from "../../../src/oracle/rules/claim-command.ts";
+import type { ClaimRequest } from "../../../src/oracle/rules/claims/commands.ts";
 import type { OracleCommand, OracleOutcome } from "../../../src/oracle/rules/command.ts";
 import { DEFAULT_LIMITS } from "../../../src/oracle/rules/limits.ts";
 import { fenceCodec } from "../../../src/stores/etcd/keys.ts";

@@ -1,9 +1,9 @@
 /** Claims and sessions on an etcd in memory. */
 import fc from "fast-check";
 import { afterAll, beforeAll, expect, test, vi } from "vitest";
+import { createCodec, NewerFormat } from "../../../src/base/encoding/shape.ts";
 import { type Epoch, epoch } from "../../../src/base/epoch.ts";
 import { createPrng } from "../../../src/base/prng.ts";
-import { createCodec, NewerFormat } from "../../../src/base/shape.ts";
 import type { OracleCommand } from "../../../src/oracle/rules/command.ts";
 import { DEFAULT_LIMITS } from "../../../src/oracle/rules/limits.ts";
 import { OracleMachine } from "../../../src/oracle/rules/machine.ts";

@@ -1,9 +1,9 @@
 import { describe, expect, test } from "vitest";
 import { type NodeId, slot } from "../../../src/base/ids.ts";
 import { createPrng } from "../../../src/base/prng.ts";
-import { createEntry, type Entry } from "../../../src/paxos/core/entry.ts";
-import type { Image, PersistBatch, PersistOp } from "../../../src/paxos/core/image.ts";
-import { resolveCoreOptions } from "../../../src/paxos/core/options.ts";
+import { createEntry, type Entry } from "../../../src/paxos/core/model/entry.ts";
+import type { Image, PersistBatch, PersistOp } from "../../../src/paxos/core/model/image.ts";
+import { resolveCoreOptions } from "../../../src/paxos/core/model/options.ts";
 import { genesisOf } from "../../../src/paxos/forming/genesis.ts";
 import { type DiskSettings, SimulatedDisk } from "../../../src/testing/cluster/disk.ts";
 import { encodeCommand, ListMachine } from "../../../src/testing/cluster/machine.ts";

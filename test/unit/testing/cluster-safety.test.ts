@@ -1,13 +1,13 @@
 import { describe, expect, test } from "vitest";
 import { type NodeId, type Slot, slot } from "../../../src/base/ids.ts";
-import { type Ballot, epochOf } from "../../../src/paxos/core/ballot.ts";
-import type { RequestNumber } from "../../../src/paxos/core/effects.ts";
-import { createEntry, type Entry } from "../../../src/paxos/core/entry.ts";
-import type { Image } from "../../../src/paxos/core/image.ts";
-import type { PaxosMessage } from "../../../src/paxos/core/messages.ts";
-import { resolveCoreOptions } from "../../../src/paxos/core/options.ts";
+import { type Ballot, epochOf } from "../../../src/paxos/core/model/ballot.ts";
+import type { RequestNumber } from "../../../src/paxos/core/model/effects.ts";
+import { createEntry, type Entry } from "../../../src/paxos/core/model/entry.ts";
+import type { Image } from "../../../src/paxos/core/model/image.ts";
+import type { PaxosMessage } from "../../../src/paxos/core/model/messages.ts";
+import { resolveCoreOptions } from "../../../src/paxos/core/model/options.ts";
+import type { LogPoint, SnapshotMeta } from "../../../src/paxos/core/model/snapshot.ts";
 import type { ReplicaView } from "../../../src/paxos/core/replica.ts";
-import type { LogPoint, SnapshotMeta } from "../../../src/paxos/core/snapshot.ts";
 import { genesisOf } from "../../../src/paxos/forming/genesis.ts";
 import type { Actions } from "../../../src/paxos/turn/actions.ts";
 import {
@@ -15,7 +15,7 @@ import {
   type ObservedVotes,
   Violation,
 } from "../../../src/testing/cluster/observed.ts";
-import { SafetyChecker } from "../../../src/testing/cluster/safety.ts";
+import { SafetyChecker } from "../../../src/testing/cluster/safety/safety.ts";
 
 const node = (id: number): NodeId => id as NodeId;
 const request = (id: number): RequestNumber => id as RequestNumber;

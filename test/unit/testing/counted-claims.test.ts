@@ -1,8 +1,8 @@
 /** What a leader must remember of a follower's disk (I3), as the simulator checks it. */
 import { expect, test } from "vitest";
 import type { NodeId, Slot } from "../../../src/base/ids.ts";
-import type { Ballot } from "../../../src/paxos/core/ballot.ts";
-import { assertCountedIsClaimed } from "../../../src/testing/cluster/safety-votes.ts";
+import type { Ballot } from "../../../src/paxos/core/model/ballot.ts";
+import { assertCountedIsClaimed } from "../../../src/testing/cluster/safety/votes.ts";
 
 const ballot: Ballot = { round: 2, prio: 0, node: 2 as NodeId };
 const follower = 4 as NodeId;

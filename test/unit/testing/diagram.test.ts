@@ -1,7 +1,7 @@
 import { describe, expect, test } from "vitest";
 import { slot } from "../../../src/base/ids.ts";
 import { simulateCluster } from "../../../src/testing/cluster/simulation.ts";
-import { TraceRecorder } from "../../../src/testing/cluster/trace.ts";
+import { TraceRecorder } from "../../../src/testing/cluster/trace/trace.ts";
 import { traceDiagram } from "../../../src/testing/diagram/diagram.ts";
 import { type Filter, Layout } from "../../../src/testing/diagram/layout.ts";
 import { type DiagramData, diagramOf } from "../../../src/testing/diagram/model.ts";

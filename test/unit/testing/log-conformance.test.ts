@@ -3,11 +3,11 @@
  */
 import { setImmediate as turn } from "node:timers/promises";
 import { describe, expect, test } from "vitest";
-import { decodeUtf8Strict, encodeUtf8, isBytes } from "../../../src/base/bytes.ts";
+import { decodeUtf8Strict, encodeUtf8, isBytes } from "../../../src/base/encoding/bytes.ts";
 import { type Epoch, epoch } from "../../../src/base/epoch.ts";
 import { slot } from "../../../src/base/ids.ts";
 import type { Leadership, ProposalOutcome, ReplicatedLog, StateMachine } from "../../../src/log.ts";
-import { type Ballot, epochOf } from "../../../src/paxos/core/ballot.ts";
+import { type Ballot, epochOf } from "../../../src/paxos/core/model/ballot.ts";
 import type { PaxosNode } from "../../../src/paxos/node/node.ts";
 import { logConformance } from "../../../src/testing/conformance/log.ts";
 import type { MakeLogs } from "../../../src/testing/conformance/log-fixture.ts";

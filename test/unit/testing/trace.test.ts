@@ -7,7 +7,7 @@ import {
   SimulationFailure,
   simulateCluster,
 } from "../../../src/testing/cluster/simulation.ts";
-import { type TraceEvent, TraceRecorder } from "../../../src/testing/cluster/trace.ts";
+import { type TraceEvent, TraceRecorder } from "../../../src/testing/cluster/trace/trace.ts";
 import { traceText } from "../../../src/testing/diagram/trace-text.ts";
 import { accepted, HandMadeTrace, node } from "../../support/paxos/traces.ts";
 

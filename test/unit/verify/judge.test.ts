@@ -1,7 +1,7 @@
 /** The judgement of `tsoracle verify`: nothing that a correct deployment can answer is broken. */
 import fc from "fast-check";
 import { describe, expect, test } from "vitest";
-import type { Messages, Reply } from "../../../src/client/transport.ts";
+import type { Messages, Reply } from "../../../src/client/connection/transport.ts";
 import { LeaderHint } from "../../../src/gen/tsoracle/v1/tso.ts";
 import { Status } from "../../../src/grpc/core/status.ts";
 import { blockSizes } from "../../../src/verify/rules/block-sizes.ts";

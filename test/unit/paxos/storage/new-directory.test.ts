@@ -6,7 +6,7 @@ import { afterAll, describe, expect, test } from "vitest";
 import { type NodeId, slot } from "../../../../src/base/ids.ts";
 import { type Disk, listIfExists } from "../../../../src/disk/disk.ts";
 import { nodeDisk } from "../../../../src/disk/node-disk.ts";
-import { createEntry } from "../../../../src/paxos/core/entry.ts";
+import { createEntry } from "../../../../src/paxos/core/model/entry.ts";
 import { membersOf } from "../../../../src/paxos/forming/charter.ts";
 import { genesisOf } from "../../../../src/paxos/forming/genesis.ts";
 import {
@@ -14,7 +14,7 @@ import {
   completeDirectory,
   isIncomplete,
   type NewDirectory,
-} from "../../../../src/paxos/storage/new-directory.ts";
+} from "../../../../src/paxos/storage/offline/new-directory.ts";
 import { openWal } from "../../../../src/paxos/storage/wal.ts";
 import { FaultyDisk } from "../../../../src/testing/faulty-disk.ts";
 import { isDeath } from "../../../support/disk/crashes.ts";

@@ -7,26 +7,26 @@ import { mkdirSync, mkdtempSync, readdirSync, rmSync, writeFileSync } from "node
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { describe, expect, onTestFinished, test } from "vitest";
-import { encodeUtf8 } from "../../../../src/base/bytes.ts";
+import { encodeUtf8 } from "../../../../src/base/encoding/bytes.ts";
 import type { Epoch } from "../../../../src/base/epoch.ts";
 import { slot } from "../../../../src/base/ids.ts";
 import { createPrng } from "../../../../src/base/prng.ts";
 import type { Disk } from "../../../../src/disk/disk.ts";
 import { nodeDisk } from "../../../../src/disk/node-disk.ts";
-import { epochOf } from "../../../../src/paxos/core/ballot.ts";
-import { createEntry } from "../../../../src/paxos/core/entry.ts";
-import type { Image } from "../../../../src/paxos/core/image.ts";
+import { epochOf } from "../../../../src/paxos/core/model/ballot.ts";
+import { createEntry } from "../../../../src/paxos/core/model/entry.ts";
+import type { Image } from "../../../../src/paxos/core/model/image.ts";
 import { readLineage } from "../../../../src/paxos/storage/lineage.ts";
 import type { SnapshotMeta } from "../../../../src/paxos/storage/log-storage.ts";
-import { loneVoter } from "../../../../src/paxos/storage/lone-voter.ts";
+import { loneVoter } from "../../../../src/paxos/storage/offline/lone-voter.ts";
 import {
   cancelReplacement,
   finishReplacement,
   oldPlace,
   prepareReplacement,
   replaceDirectory,
-} from "../../../../src/paxos/storage/replaced-directory.ts";
-import { withStoppedWal } from "../../../../src/paxos/storage/stopped-wal.ts";
+} from "../../../../src/paxos/storage/offline/replaced-directory.ts";
+import { withStoppedWal } from "../../../../src/paxos/storage/offline/stopped-wal.ts";
 import { openWal } from "../../../../src/paxos/storage/wal.ts";
 import { FaultyDisk } from "../../../../src/testing/faulty-disk.ts";
 import { isDeath } from "../../../support/disk/crashes.ts";

@@ -1,13 +1,13 @@
 /** The wal refuses logs that no node can have written, although every checksum is right. */
 import { beforeEach, describe, expect, test } from "vitest";
-import { encodeUtf8 } from "../../../../src/base/bytes.ts";
+import { encodeUtf8 } from "../../../../src/base/encoding/bytes.ts";
 import { OracleError } from "../../../../src/base/errors.ts";
 import { type NodeId, type Slot, slot } from "../../../../src/base/ids.ts";
-import type { Ballot } from "../../../../src/paxos/core/ballot.ts";
-import { createEntry, type Entry } from "../../../../src/paxos/core/entry.ts";
-import type { Image } from "../../../../src/paxos/core/image.ts";
+import type { Ballot } from "../../../../src/paxos/core/model/ballot.ts";
+import { createEntry, type Entry } from "../../../../src/paxos/core/model/entry.ts";
+import type { Image } from "../../../../src/paxos/core/model/image.ts";
 import type { LogStorage } from "../../../../src/paxos/storage/log-storage.ts";
-import { inspectWal } from "../../../../src/paxos/storage/stopped-wal.ts";
+import { inspectWal } from "../../../../src/paxos/storage/offline/stopped-wal.ts";
 import { openWal } from "../../../../src/paxos/storage/wal.ts";
 import { formAlone } from "../../../../src/testing/conformance/storage-batches.ts";
 import { FaultyDisk } from "../../../../src/testing/faulty-disk.ts";

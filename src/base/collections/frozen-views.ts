@@ -1,0 +1,133 @@
+/**
+ * Views of a collection at one moment, while it goes on changing: it saves the old value of an
+ * entry for the views that have not read it yet.
+ */
+
+import { OracleError } from "../errors.ts";
+import { invariant } from "../invariant.ts";
+import { DividedMap } from "./divided-map.ts";
+import { MinHeap } from "./min-heap.ts";
+
+export interface Entry<T> {
+  readonly item: T;
+  /** How many were added before this one. */
+  readonly order: number;
+}
+
+/** The items at one moment, in insertion order. It can be read once. */
+export interface Frozen<T> extends Iterable<T> {
+  /**
+   * Frees the memory of the view. Reading it afterwards throws `TSO_CLOSED`, also in a loop that
+   * has already begun, so that a part of the items is never mistaken for all of them.
+   */
+  release(): void;
+}
+
+/** The entries at the time of `freeze`. */
+export interface FrozenEntries<K, V> extends Frozen<[K, V]> {}
+
+export class FrozenViews<T> {
+  /** Those that are neither read to the end nor released. */
+  #open: readonly View<T>[] = [];
+
+  /**
+   * @param entries in order; those that are added meanwhile come last
+   * @param added how many were added so far
+   */
+  open(entries: IterableIterator<Entry<T>>, added: number): Frozen<T> {
+    const view: View<T> = new View(entries, added, () => {
+      this.#open = this.#open.filter((each) => each !== view);
+    });
+    this.#open = [...this.#open, view];
+    return view;
+  }
+
+  get areOpen(): boolean {
+    return this.#open.length > 0;
+  }
+
+  /** Whether a change of this entry must be preceded by `keep`. */
+  need(order: number): boolean {
+    return this.#open.some((view) => view.needs(order));
+  }
+
+  keep(entry: Entry<T>): void {
+    for (const view of this.#open) view.keep(entry);
+  }
+}
+
+class View<T> implements Frozen<T> {
+  /** Entries from this one on were added later. */
+  readonly #end: number;
+  readonly #onEnd: () => void;
+  #rest: IterableIterator<Entry<T>> | undefined;
+  /** The order of the last entry that was read. */
+  #read = -1;
+  /** By order: the old entries of those that changed, or were deleted, before they were read. */
+  readonly #kept = new DividedMap<number, Entry<T>>();
+  /** The keys of `#kept`. Deleted entries are found only here, and must be merged back in order. */
+  readonly #keptOrders = new MinHeap();
+  #begun = false;
+
+  constructor(entries: IterableIterator<Entry<T>>, end: number, onEnd: () => void) {
+    this.#end = end;
+    this.#onEnd = onEnd;
+    this.#rest = entries;
+  }
+
+  needs(order: number): boolean {
+    return order > this.#read && order < this.#end && !this.#kept.has(order);
+  }
+
+  keep(entry: Entry<T>): void {
+    if (!this.needs(entry.order)) return;
+    this.#kept.add(entry.order, entry);
+    this.#keptOrders.add(entry.order);
+  }
+
+  *[Symbol.iterator](): Iterator<T> {
+    invariant(!this.#begun, "a frozen map is read once");
+    this.#begun = true;
+    try {
+      let live = this.#nextLive();
+      for (;;) {
+        const next = this.#takeKept(live?.order ?? this.#end) ?? live;
+        if (next === undefined) return;
+        this.#read = next.order;
+        yield next.item;
+        if (this.#rest === undefined) throw released();
+        if (next.order === live?.order) live = this.#nextLive();
+      }
+    } finally {
+      this.release();
+    }
+  }
+
+  release(): void {
+    this.#rest = undefined;
+    this.#kept.clear();
+    this.#keptOrders.clear();
+    this.#onEnd();
+  }
+
+  /** The next entry that the collection still has, unless it is newer than the view. */
+  #nextLive(): Entry<T> | undefined {
+    if (this.#rest === undefined) throw released();
+    const next = this.#rest.next();
+    return next.done === true || next.value.order >= this.#end ? undefined : next.value;
+  }
+
+  /** Removes and returns the first of the saved entries, unless its order is above `through`. */
+  #takeKept(through: number): Entry<T> | undefined {
+    const order = this.#keptOrders.least;
+    if (order === undefined || order > through) return undefined;
+    const entry = this.#kept.get(order);
+    this.#kept.delete(order);
+    this.#keptOrders.removeLeast();
+    return entry;
+  }
+}
+
+function released(): OracleError {
+  return new OracleError("TSO_CLOSED", "a frozen view was released before it was read to the end");
+}

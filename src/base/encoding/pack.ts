@@ -1,0 +1,86 @@
+/**
+ * Encodes what shapes write as msgpack, with the same bytes as msgpackr, but in pieces: long values
+ * are not copied.
+ */
+import { invariant } from "../invariant.ts";
+import { type Pieces, PiecesWriter } from "./pieces.ts";
+
+/** A value that was packed before. */
+export class Packed {
+  readonly pieces: Pieces;
+
+  constructor(value: unknown) {
+    this.pieces = pack(value);
+  }
+}
+
+export function pack(value: unknown): Pieces {
+  const out = new PiecesWriter();
+  write(out, value);
+  return out.take();
+}
+
+function write(out: PiecesWriter, value: unknown): void {
+  if (typeof value === "number") return writeNumber(out, value);
+  if (value === null) return out.uint8(0xc0);
+  if (typeof value === "boolean") return out.uint8(value ? 0xc3 : 0xc2);
+  if (value instanceof Packed) return out.pieces(value.pieces);
+  if (typeof value === "bigint") {
+    out.uint8(value > 0x7fff_ffff_ffff_ffffn ? 0xcf : 0xd3);
+    out.uint32(Number(value >> 32n));
+    return out.uint32(Number(value & 0xffff_ffffn));
+  }
+  if (value instanceof Uint8Array) {
+    writeHead(out, value.length, BYTES);
+    return out.bytes(value);
+  }
+  invariant(
+    Array.isArray(value),
+    "a shape writes lists, whole numbers, bytes, true, false and null",
+  );
+  writeHead(out, value.length, LIST);
+  for (const item of value) write(out, item);
+}
+
+/** Used again for each number. */
+const float = new DataView(new ArrayBuffer(8));
+
+function writeNumber(out: PiecesWriter, value: number): void {
+  if (!(Number.isInteger(value) && value >= 0 && value <= 0xffff_ffff)) {
+    out.uint8(0xcb);
+    float.setFloat64(0, value);
+    out.uint32(float.getUint32(0));
+    return out.uint32(float.getUint32(4));
+  }
+  if (value < 0x80) return out.uint8(value);
+  if (value <= 0xff) {
+    out.uint8(0xcc);
+    return out.uint8(value);
+  }
+  out.uint8(value <= 0xffff ? 0xcd : 0xce);
+  if (value <= 0xffff) out.uint16(value);
+  else out.uint32(value);
+}
+
+/** The first octets of a value with a length: the shortest that fits is used. */
+interface Heads {
+  /** For lengths below 16, which are added to it. */
+  readonly fixed: number | undefined;
+  readonly uint8: number | undefined;
+  readonly uint16: number;
+  readonly uint32: number;
+}
+
+const BYTES: Heads = { fixed: undefined, uint8: 0xc4, uint16: 0xc5, uint32: 0xc6 };
+const LIST: Heads = { fixed: 0x90, uint8: undefined, uint16: 0xdc, uint32: 0xdd };
+
+function writeHead(out: PiecesWriter, length: number, heads: Heads): void {
+  if (heads.fixed !== undefined && length < 16) return out.uint8(heads.fixed + length);
+  if (heads.uint8 !== undefined && length <= 0xff) {
+    out.uint8(heads.uint8);
+    return out.uint8(length);
+  }
+  out.uint8(length <= 0xffff ? heads.uint16 : heads.uint32);
+  if (length <= 0xffff) out.uint16(length);
+  else out.uint32(length);
+}

@@ -1,0 +1,311 @@
+/**
+ * A shape describes a type that is stored or sent, and provides both its encoding and its decoding.
+ * `write` turns a value into plain arrays, numbers, texts and bytes for msgpack. `read` checks its
+ * whole input, so a decoded value always has the right type.
+ */
+import { Unpackr } from "msgpackr";
+import { type Epoch, epochFromParts, epochParts } from "../epoch.ts";
+import { OracleError } from "../errors.ts";
+import { decodeUtf8Strict, encodeUtf8, isBytes } from "./bytes.ts";
+import { Packed, pack } from "./pack.ts";
+import { joined, type Pieces } from "./pieces.ts";
+import { U64_MAX } from "./u64.ts";
+
+export interface Shape<T> {
+  /**
+   * @throws OracleError TSO_WRONG_FORMAT for a value that `read` would refuse, so nothing
+   * unreadable is stored
+   */
+  write(value: T): unknown;
+  /** @throws OracleError TSO_WRONG_FORMAT */
+  read(raw: unknown): T;
+}
+
+/** Encodes one kind of value on its own, as `[version, value]`. */
+export interface Codec<T> {
+  encode(value: T): Uint8Array;
+  /** The same bytes. Long values in them are not copied, so `value` must not change any more. */
+  encodePieces(value: T): Pieces;
+  /**
+   * @throws OracleError TSO_WRONG_FORMAT, naming what was expected; NewerFormat for a version that
+   * only later releases know
+   */
+  decode(bytes: Uint8Array): T;
+}
+
+/**
+ * Only a later release can read the value. It must not be treated as malformed: replicas that run
+ * the later release accept it, and the states would differ.
+ */
+export class NewerFormat extends OracleError {
+  constructor(what: string, found: number, known: number) {
+    super("TSO_WRONG_FORMAT", `${what} has format ${found}, and this release reads up to ${known}`);
+  }
+}
+
+// `structuredClone: false`: no references, with which a few bytes could decode to gigabytes.
+const unpacker = new Unpackr({ useRecords: false, int64AsType: "bigint", structuredClone: false });
+
+export function createCodec<T>(what: string, version: number, shape: Shape<T>): Codec<T> {
+  return createFormatsCodec(what, new Map([[version, shape]]), () => version);
+}
+
+/**
+ * A codec for values that came with different releases. Each kind of value has one format for good,
+ * so its bytes stay the same. A release that does not know a format refuses its values with
+ * NewerFormat; as a new case of a format that it knows, it would take them for malformed.
+ * @param shapes by format
+ * @param formatOf returns the format of a value, which is a key of `shapes`
+ */
+export function createFormatsCodec<T>(
+  what: string,
+  shapes: ReadonlyMap<number, Shape<T>>,
+  formatOf: (value: T) => number,
+): Codec<T> {
+  const newest = Math.max(...shapes.keys());
+  const packed = (value: T): Pieces => {
+    const format = formatOf(value);
+    const shape = shapes.get(format) ?? fail("a known format", format);
+    return pack([format, shape.write(value)]);
+  };
+  return {
+    encode: (value) => {
+      const pieces = packed(value);
+      // the writer's memory is shared by many values
+      return pieces.length === 1 ? joined(pieces).slice() : joined(pieces);
+    },
+    encodePieces: packed,
+    decode: (bytes) => {
+      const raw = unpack(what, bytes);
+      const [found, value] = Array.isArray(raw) && raw.length === 2 ? raw : [];
+      if (Number.isSafeInteger(found) && found > newest) throw new NewerFormat(what, found, newest);
+      const shape = shapes.get(found);
+      if (shape === undefined) throw malformed(what);
+      try {
+        return shape.read(value);
+      } catch (error) {
+        if (!(error instanceof OracleError)) throw error;
+        throw malformed(what, error);
+      }
+    },
+  };
+}
+
+/** An integer from `min` to `max`. A decoded -0 becomes 0. */
+export function whole(max: number = Number.MAX_SAFE_INTEGER, min = 0): Shape<number> {
+  const shape = checked(
+    (raw): raw is number =>
+      typeof raw === "number" && Number.isSafeInteger(raw) && raw >= min && raw <= max,
+    `a whole number from ${min} to ${max}`,
+  );
+  return { write: shape.write, read: (raw) => shape.read(raw) + 0 };
+}
+
+export const boolean: Shape<boolean> = checked(
+  (raw): raw is boolean => typeof raw === "boolean",
+  "true or false",
+);
+
+/** An unsigned 64-bit integer. */
+export const u64: Shape<bigint> = checked(
+  (raw): raw is bigint => typeof raw === "bigint" && raw >= 0n && raw <= U64_MAX,
+  "an unsigned 64-bit number",
+);
+
+/**
+ * Well-formed text, stored as bytes. The strings of msgpack are decoded leniently, so two different
+ * ones could become equal.
+ */
+export const text: Shape<string> = {
+  write: (value: unknown) =>
+    typeof value === "string" && value.isWellFormed()
+      ? encodeUtf8(value)
+      : fail("well-formed text", value),
+  read: (raw) =>
+    (raw instanceof Uint8Array ? decodeUtf8Strict(raw) : undefined) ??
+    fail("well-formed text", raw),
+};
+
+/**
+ * Bytes, decoded as a copy: a small value must not keep a large buffer in memory. The copy is never
+ * a `Buffer`. A `Uint8Array` of another realm is copied before encoding, because msgpack would take
+ * it for an object.
+ */
+export const bytes: Shape<Uint8Array> = {
+  write: (value: unknown) =>
+    value instanceof Uint8Array
+      ? value
+      : isBytes(value)
+        ? new Uint8Array(value)
+        : fail("bytes", value),
+  read: (raw) => (raw instanceof Uint8Array ? new Uint8Array(raw) : fail("bytes", raw)),
+};
+
+/**
+ * Bytes, decoded as a copy only if they are the smaller part of the buffer that they are in. For
+ * long values in a buffer that nothing else will write to.
+ */
+export const longBytes: Shape<Uint8Array> = {
+  write: bytes.write,
+  read: (raw) =>
+    raw instanceof Uint8Array && 2 * raw.length >= raw.buffer.byteLength
+      ? new Uint8Array(raw.buffer, raw.byteOffset, raw.length)
+      : bytes.read(raw),
+};
+
+export const epochShape: Shape<Epoch> = {
+  write: (value) => {
+    const { hi, lo } = epochParts(value);
+    return [hi, lo];
+  },
+  read: (raw) => {
+    const [hi, lo] = tuple(raw, 2);
+    return epochFromParts(u64.read(hi), u64.read(lo));
+  },
+};
+
+export function optional<T>(shape: Shape<T>): Shape<T | undefined> {
+  return {
+    write: (value) => (value === undefined ? null : shape.write(value)),
+    read: (raw) => (raw === null ? undefined : shape.read(raw)),
+  };
+}
+
+export function oneOf<T extends string>(names: readonly T[]): Shape<T> {
+  return {
+    write: (value) => names.indexOf(value),
+    read: (raw) =>
+      (typeof raw === "number" ? names[raw] : undefined) ??
+      fail(`an index into ${names.join(", ")}`, raw),
+  };
+}
+
+/** A list of at most `max` values. A longer one is refused before any value is decoded. */
+export function list<T>(shape: Shape<T>, max = Number.POSITIVE_INFINITY): Shape<readonly T[]> {
+  const check = <Item>(values: readonly Item[]): readonly Item[] =>
+    values.length <= max ? values : fail(`a list of at most ${max}`, values);
+  return {
+    write: (values) => check(values).map((value) => shape.write(value)),
+    read: (raw) =>
+      Array.isArray(raw) ? check(raw).map((value) => shape.read(value)) : fail("a list", raw),
+  };
+}
+
+/**
+ * An object, stored as the array of its fields in the order given here. Adding a field therefore
+ * needs a new format version.
+ */
+export function record<T extends object>(
+  fields: { readonly [Name in keyof T]-?: Shape<T[Name]> },
+): Shape<T> {
+  const shapes = Object.entries(fields) as [keyof T, Shape<T[keyof T]>][];
+  return {
+    write: (value) => shapes.map(([name, shape]) => shape.write(value[name])),
+    read: (raw) => {
+      const values = tuple(raw, shapes.length);
+      const result: Partial<T> = {};
+      shapes.forEach(([name, shape], index) => {
+        const value = shape.read(values[index]);
+        if (value !== undefined) result[name] = value;
+      });
+      return result as T;
+    },
+  };
+}
+
+/**
+ * A union whose cases differ in `discriminator`. Each case has a number in the encoding, which must
+ * never be reused.
+ */
+export function union<T extends object, K extends keyof T & string>(
+  discriminator: K,
+  cases: {
+    readonly [Name in T[K] & string]: readonly [
+      tag: number,
+      shape: Shape<Omit<Extract<T, Record<K, Name>>, K>>,
+    ];
+  },
+): Shape<T> {
+  const byName = cases as Readonly<Record<string, readonly [number, Shape<object>]>>;
+  const byTag = new Map(
+    Object.entries(byName).map(([name, [tag, shape]]) => [tag, { name, shape }]),
+  );
+  return {
+    write: (value) => {
+      const [tag, shape] =
+        byName[value[discriminator] as string] ?? fail("a known case", value[discriminator]);
+      return [tag, shape.write(value)];
+    },
+    read: (raw) => {
+      const [tag, fields] = tuple(raw, 2);
+      const found = byTag.get(tag as number) ?? fail("a known tag", tag);
+      return { [discriminator]: found.name, ...found.shape.read(fields) } as unknown as T;
+    },
+  };
+}
+
+/**
+ * `shape`, with an additional check of how the parts of a value fit together. `fault` returns what
+ * was expected and what was found, or `undefined` if the value is valid.
+ */
+export function refined<T>(shape: Shape<T>, fault: (value: T) => string | undefined): Shape<T> {
+  const check = (value: T): T => {
+    const found = fault(value);
+    if (found !== undefined) throw new OracleError("TSO_WRONG_FORMAT", found);
+    return value;
+  };
+  return { write: (value) => shape.write(check(value)), read: (raw) => check(shape.read(raw)) };
+}
+
+/** `shape`, for an immutable value that is encoded again and again: it is packed only once. */
+export function packedOnce<T extends object>(shape: Shape<T>): Shape<T> {
+  let last: { readonly value: T; readonly packed: Packed } | undefined;
+  return {
+    write: (value) => {
+      if (last?.value !== value) last = { value, packed: new Packed(shape.write(value)) };
+      return last.packed;
+    },
+    read: (raw) => shape.read(raw),
+  };
+}
+
+/** An object without fields. */
+export const empty: Shape<object> = record({});
+
+/** A shape that encodes a value as it is, and applies the same check in both directions. */
+function checked<T>(fits: (raw: unknown) => raw is T, expected: string): Shape<T> {
+  const check = (raw: unknown): T => (fits(raw) ? raw : fail(expected, raw));
+  return { write: check, read: check };
+}
+
+function tuple(raw: unknown, length: number): readonly unknown[] {
+  return Array.isArray(raw) && raw.length === length ? raw : fail(`a list of ${length}`, raw);
+}
+
+function unpack(what: string, packed: Uint8Array): unknown {
+  try {
+    return unpacker.unpack(packed);
+  } catch (error) {
+    // msgpackr throws many kinds of errors for bytes that are not msgpack
+    throw malformed(what, error);
+  }
+}
+
+/**
+ * The message does not quote the input or the cause: replicas send it as a result, and all of them
+ * must send the same.
+ */
+function malformed(what: string, cause?: unknown): OracleError {
+  return new OracleError("TSO_WRONG_FORMAT", `${what} is malformed`, { cause });
+}
+
+function fail(expected: string, raw: unknown): never {
+  throw new OracleError("TSO_WRONG_FORMAT", `expected ${expected}, got ${describe(raw)}`);
+}
+
+function describe(raw: unknown): string {
+  if (Array.isArray(raw)) return `a list of ${raw.length}`;
+  if (raw instanceof Uint8Array) return `${raw.length} bytes`;
+  if (typeof raw === "string") return JSON.stringify(raw.slice(0, 40));
+  return typeof raw === "object" && raw !== null ? "an object" : String(raw);
+}

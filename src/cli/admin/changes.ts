@@ -1,0 +1,219 @@
+/**
+ * The commands of `tsoracle admin` that change members. One ends with `EXIT.notApplied` only if
+ * nothing that it asked for has taken effect or still can.
+ */
+import { messageOf, OracleError } from "../../base/errors.ts";
+import type { NodeId } from "../../base/ids.ts";
+import type { MemberChange } from "../../paxos/core/model/configuration.ts";
+import type { Answer, RefusalKind } from "../../paxos/joining/messages.ts";
+import { CliError, EXIT } from "../io/exit-codes.ts";
+import { type ClusterView, isLeadersView, type MemberView } from "../remote/cluster-view.ts";
+import { type AdminCluster, AGAIN_MS, awaitView } from "./cluster.ts";
+
+/** What a command prints: `value` as JSON, or `line`. */
+export interface ChangeReport {
+  readonly value: object;
+  readonly line: string;
+}
+
+/** Time for a node to show that it answers, before the next one is asked for a change, ms. */
+const REACH_MS = 1_000;
+
+export async function changeMember(
+  cluster: AdminCluster,
+  type: "promote" | "demote" | "remove",
+  node: number,
+): Promise<ChangeReport> {
+  await change(cluster, { type, id: node as NodeId }, await awaitView(cluster));
+  const done = { promote: "votes", demote: "is a learner", remove: "is no member" };
+  return { value: { node, done: type }, line: `node ${node} ${done[type]}` };
+}
+
+export async function setAddress(
+  cluster: AdminCluster,
+  node: number,
+  address: string,
+): Promise<ChangeReport> {
+  const view = await awaitView(cluster);
+  await change(cluster, { type: "set-address", id: node as NodeId, address }, view);
+  if ((await clusterAt(cluster, address).catch(() => undefined)) === undefined)
+    cluster.say(
+      `node ${node} does not answer at ${address} yet: start it with --peer-listen ${address}`,
+    );
+  return { value: { node, address }, line: `the other nodes reach node ${node} at ${address}` };
+}
+
+/** Names the members to a node that waits for them, and waits until it has joined. */
+export async function addLearner(cluster: AdminCluster, address: string): Promise<ChangeReport> {
+  const view = await awaitView(cluster);
+  const own = await clusterAt(cluster, address, cluster.timeoutMs).catch((error: unknown) => {
+    throw new CliError(
+      EXIT.notApplied,
+      `${reasonOf(error)}. Start the new node with \`tsoracle serve paxos --join wait\``,
+    );
+  });
+  if (own !== undefined && own !== view.clusterId)
+    throw new CliError(
+      EXIT.notApplied,
+      `the node at ${address} belongs to cluster ${own}, and this is cluster ${view.clusterId}`,
+    );
+  if (own === undefined) await invite(cluster, address, view);
+  const { id, isVoter } = await awaitJoined(cluster, address, own === undefined).catch(
+    (error: unknown) => {
+      if (own !== undefined) throw error;
+      throw new CliError(
+        EXIT.unknown,
+        `the node at ${address} was told to join, and may still: ${messageOf(error)}`,
+      );
+    },
+  );
+  return {
+    value: { node: id, address },
+    line: `node ${id} has joined as a ${isVoter ? "voter" : "learner"}`,
+  };
+}
+
+async function invite(cluster: AdminCluster, address: string, view: ClusterView): Promise<void> {
+  const members = view.members.map((each) => each.address);
+  const answer = await cluster
+    .ask(address, { type: "invite", members }, cluster.timeoutMs)
+    .catch((error: unknown) => {
+      throw new CliError(
+        EXIT.unknown,
+        `the node may have been told to join: ${reasonOf(error)}. The command can be repeated`,
+      );
+    });
+  if (answer.type !== "refused") return;
+  // An earlier invitation may have taken effect just now.
+  if ((await clusterAt(cluster, address).catch(() => undefined)) !== view.clusterId)
+    throw new CliError(EXIT.notApplied, answer.detail);
+}
+
+/** @param isInvited whether the node belonged to no cluster when the command began */
+async function awaitJoined(
+  cluster: AdminCluster,
+  address: string,
+  isInvited: boolean,
+): Promise<MemberView> {
+  const deadline = cluster.now() + cluster.timeoutMs;
+  for (;;) {
+    // Before the node has joined, a member at its address is one whose disk was lost.
+    const hasJoined =
+      !isInvited || (await clusterAt(cluster, address, cluster.timeoutMs)) !== undefined;
+    const view = await awaitView(cluster);
+    const member = view.members.findLast((each) => each.address === address);
+    if (hasJoined && member?.isConnected) return member;
+    if (hasJoined && member === undefined && isLeadersView(view))
+      throw new CliError(
+        EXIT.notApplied,
+        `the node belongs to a cluster, but no member has the address ${address}: it was removed, or \`tsoracle admin members\` shows it under another address`,
+      );
+    if (cluster.now() > deadline)
+      throw new CliError(
+        EXIT.unknown,
+        hasJoined
+          ? `the node has joined, but node ${view.seenBy} is not connected to it: ${member?.problem ?? "no reason is known yet"}`
+          : "it is not a member yet, and its log says why",
+      );
+    await cluster.pause(AGAIN_MS);
+  }
+}
+
+/**
+ * Asks the leader for a change, and repeats the question where that helps: every change can be
+ * repeated.
+ * @throws RefusedChange if the leader refuses it; CliError if no leader answers in time
+ */
+export async function change(
+  cluster: AdminCluster,
+  wanted: MemberChange,
+  { members, clusterId }: ClusterView,
+): Promise<void> {
+  const others = members
+    .toSorted((a, b) => Number(b.leads) - Number(a.leads))
+    .map(({ address }) => address);
+  // The only voter of a cluster leads at its new address before the members name it.
+  if (wanted.type === "set-address" && members.some(({ id, leads }) => leads && id === wanted.id))
+    others.push(wanted.address);
+  const deadline = cluster.now() + cluster.timeoutMs;
+  let problem = "no time for a question";
+  let mayHaveChanged = false;
+  for (let address = others.shift(); cluster.now() < deadline; ) {
+    let answer: Answer | undefined;
+    const at = address ?? "";
+    let isAsked = false;
+    try {
+      // Only a node that has answered once may have read the question for a change.
+      isAsked = (await clusterAt(cluster, at)) === clusterId;
+      if (!isAsked)
+        problem = `the node at ${at} is starting, or does not belong to cluster ${clusterId}`;
+      else answer = await cluster.ask(at, { type: "change", change: wanted }, cluster.timeoutMs);
+    } catch (error) {
+      problem = reasonOf(error);
+      mayHaveChanged ||= isAsked;
+    }
+    if (answer?.type === "changed") return;
+    if (answer?.type === "refused") {
+      if (answer.kind === "final" || answer.kind === "later")
+        throw new RefusedChange(answer, mayHaveChanged);
+      mayHaveChanged ||= answer.kind === "unknown";
+      problem = answer.detail;
+    }
+    if (answer?.type === "elsewhere") {
+      address = answer.leader;
+      continue;
+    }
+    // each in turn: another may lead by now
+    others.push(at);
+    address = others.shift();
+    await cluster.pause(AGAIN_MS);
+  }
+  throw new FailedChange(`${problem}. The command can be repeated`, mayHaveChanged);
+}
+
+const MAY_HAVE_CHANGED = "the members may have changed, or may still";
+
+/** A change is not known to be complete. */
+export class FailedChange extends CliError {
+  /** The message without its claim about what has changed. */
+  readonly reason: string;
+
+  constructor(reason: string, mayHaveChanged: boolean) {
+    super(
+      mayHaveChanged ? EXIT.unknown : EXIT.notApplied,
+      `${mayHaveChanged ? MAY_HAVE_CHANGED : "nothing was changed"}: ${reason}`,
+    );
+    this.reason = reason;
+  }
+}
+
+/** The leader has refused a change. */
+export class RefusedChange extends CliError {
+  readonly kind: RefusalKind;
+
+  /** @param mayHaveChanged whether the outcome of an earlier attempt is unknown */
+  constructor({ kind, detail }: Extract<Answer, { type: "refused" }>, mayHaveChanged: boolean) {
+    super(
+      mayHaveChanged ? EXIT.unknown : EXIT.notApplied,
+      mayHaveChanged ? `${MAY_HAVE_CHANGED}; a second attempt was refused: ${detail}` : detail,
+    );
+    this.kind = kind;
+  }
+}
+
+/**
+ * The cluster of the node at `address`; undefined if it belongs to none.
+ * @throws OracleError if no node answers there
+ */
+async function clusterAt(
+  cluster: AdminCluster,
+  address: string,
+  timeoutMs = Math.min(REACH_MS, cluster.timeoutMs),
+): Promise<string | undefined> {
+  const answer = await cluster.ask(address, { type: "member" }, timeoutMs);
+  return answer.type === "member" ? answer.clusterId : undefined;
+}
+
+function reasonOf(error: unknown): string {
+  return error instanceof OracleError ? error.detail : messageOf(error);
+}

@@ -1,0 +1,73 @@
+/** What `tsoracle admin members` and `tsoracle admin capabilities` print. */
+
+import { aligned } from "../io/columns.ts";
+import { print } from "../io/print.ts";
+import { type ClusterView, isLeadersView, type MemberView } from "../remote/cluster-view.ts";
+import type { AdminFlags } from "./admin.ts";
+import { awaitView, clusterOf } from "./cluster.ts";
+
+export async function showMembers(flags: AdminFlags): Promise<void> {
+  const { seenBy, clusterId, members } = await readView(flags);
+  const rows = members.map((member) => [
+    member.leads ? "*" : "",
+    `${member.id}`,
+    member.isVoter ? "voter" : "learner",
+    member.address,
+    member.endpoint ?? "-",
+    stateOf(member),
+  ]);
+  await print(flags, { clusterId, seenBy, members }, [
+    ...aligned(["", "NODE", "ROLE", "PEERS", "CLIENTS", `SEEN BY NODE ${seenBy}`], rows),
+    ...lostMembers(members),
+  ]);
+}
+
+export async function showCapabilities(flags: AdminFlags): Promise<void> {
+  const { members, seenBy } = await readView(flags);
+  const common = commonFormat(members);
+  const rows = members.map(({ id, formats, problem }) =>
+    formats === undefined
+      ? [`${id}`, problem ?? "has not said yet"]
+      : [`${id}`, formats.join(", "), ""],
+  );
+  await print(flags, { seenBy, members, common }, [
+    ...aligned(["NODE", "READS FORMATS", ""], rows),
+    common === undefined
+      ? "a member has not said what it reads: only format 1 is written"
+      : `every member reads format ${common}, so entries may have it`,
+  ]);
+}
+
+async function readView(flags: AdminFlags): Promise<ClusterView> {
+  const cluster = clusterOf(flags);
+  const view = await awaitView(cluster);
+  if (!isLeadersView(view))
+    cluster.say(`no leader could be asked: what node ${view.seenBy} knows may be out of date`);
+  return view;
+}
+
+/** The highest format that all members read; undefined where one has not said so. */
+function commonFormat(members: ClusterView["members"]): number | undefined {
+  const [first = [], ...others] = members.map(({ formats }) => formats ?? []);
+  const common = first.filter((format) => others.every((formats) => formats.includes(format)));
+  return common.length === 0 ? undefined : Math.max(...common);
+}
+
+function stateOf({ isConnected, problem, lag, leads }: MemberView): string {
+  if (leads) return "leads";
+  if (!isConnected) return `not connected${problem === undefined ? "" : `: ${problem}`}`;
+  if (lag === undefined) return "connected";
+  return lag === 0 ? "has the whole log" : `lacks ${lag} entries`;
+}
+
+/** A learner at the address of a member that does not answer has replaced its disk. */
+function lostMembers(members: ClusterView["members"]): readonly string[] {
+  return members.flatMap(({ id, address, isVoter }) => {
+    const lost = members.find(
+      (each) => each.id !== id && each.address === address && !each.isConnected,
+    );
+    return isVoter || lost === undefined
+      ? []
+      : [`If the disk of node ${lost.id} is lost: tsoracle admin replace ${lost.id} ${id}`];
+  });
+}

@@ -1,0 +1,128 @@
+/**
+ * `tsoracle bench`: a closed-loop load test. Each caller sends its next call when the last one has
+ * ended. A line every second goes to stderr, and the report to stdout.
+ */
+import { setTimeout as delay } from "node:timers/promises";
+import { type Command, Option } from "commander";
+import { GRANT_COUNT_MAX } from "../../oracle/rules/timestamp.ts";
+import { CliError, EXIT, usageError } from "../io/exit-codes.ts";
+import { print } from "../io/print.ts";
+import { parseDurationBetween, parseWhole } from "../options/values.ts";
+import { addConnectionOptions, withClient } from "../remote/connection.ts";
+import { checkNames } from "../remote/garbled-names.ts";
+import { type BenchFlags, callOf, Load, MODES } from "./load.ts";
+import { LiveLine, reportOf, textOf } from "./report.ts";
+
+export function addBench(program: Command): void {
+  addConnectionOptions(program.command("bench"))
+    .description("measure throughput, latency and errors of a server")
+    .addOption(
+      new Option(
+        "--mode <mode>",
+        "what a call gets: a timestamp (ts), --batch timestamps (batch), or a value of the sequence --key, which is used up (seq)",
+      )
+        .choices(MODES)
+        .default("ts"),
+    )
+    .addOption(
+      new Option("--batch <n>", "timestamps per call, with --mode batch")
+        .argParser(parseWhole(1, GRANT_COUNT_MAX))
+        .default(100),
+    )
+    .option("--key <key>", "sequence that --mode seq takes values from", "tsoracle-bench")
+    .addOption(
+      new Option("--callers <n>", "number of concurrent callers, each with one call at a time")
+        .argParser(parseWhole(1, 10_000))
+        .default(64),
+    )
+    .addOption(
+      new Option("--duration <time>", "how long to measure")
+        .argParser(parseDurationBetween("100ms", "1d"))
+        .default(10_000, "10s"),
+    )
+    .addOption(
+      new Option("--warmup <time>", "how long to run before measuring")
+        .argParser(parseDurationBetween("0s", "1h"))
+        .default(1_000, "1s"),
+    )
+    .action(async (flags: BenchFlags, command: Command) => {
+      for (const [name, mode] of [
+        ["batch", "batch"],
+        ["key", "seq"],
+      ] as const) {
+        if (flags.mode === mode || command.getOptionValueSource(name) !== "cli") continue;
+        throw usageError(
+          `--${name} ${flags[name]} needs --mode ${mode}, but the mode is ${flags.mode}`,
+        );
+      }
+      await checkNames(flags, flags.key);
+      await bench(flags);
+    });
+}
+
+async function bench(flags: BenchFlags): Promise<void> {
+  const stop = new AbortController();
+  const interrupt = (): void => stop.abort();
+  process.once("SIGINT", interrupt); // a second SIGINT ends the process
+  const load = new Load();
+  let interrupted = false;
+  try {
+    await withClient(
+      flags,
+      async (client) => {
+        await run(load, callOf(client, flags), flags, stop.signal);
+        interrupted = stop.signal.aborted;
+      },
+      { callsMax: flags.callers },
+    );
+  } finally {
+    stop.abort();
+    process.off("SIGINT", interrupt);
+  }
+  const report = reportOf(load, flags, interrupted);
+  await print(flags, report, textOf(report));
+  if (!report.succeeded)
+    throw new CliError(EXIT.notApplied, `no call succeeded${load.lastFailure}`);
+}
+
+/**
+ * Runs the callers through warm-up and measured time. Returns when the last call has ended: calls
+ * that are answered after the measured time are counted separately.
+ */
+async function run(
+  load: Load,
+  call: () => Promise<unknown>,
+  { callers, duration, warmup }: BenchFlags,
+  signal: AbortSignal,
+): Promise<void> {
+  const phases = async (): Promise<void> => {
+    if (!(await pause(warmup, signal))) return;
+    load.measure();
+    await pause(duration, signal);
+  };
+  const live = new LiveLine(load);
+  try {
+    const calling = Promise.all(Array.from({ length: callers }, () => load.keepCalling(call)));
+    // `calling` settles first only if a call was refused as invalid
+    await Promise.race([calling, phases()]);
+    load.end();
+    await calling;
+  } finally {
+    load.end();
+    live.end();
+  }
+}
+
+/** Returns false if `signal` is aborted before `ms` have passed. */
+async function pause(ms: number, signal: AbortSignal): Promise<boolean> {
+  const until = performance.now() + ms;
+  try {
+    // A timer may be a millisecond early.
+    for (let left = ms; left > 0; left = until - performance.now())
+      await delay(Math.ceil(left), undefined, { signal });
+    return true;
+  } catch (error) {
+    if (!signal.aborted) throw error;
+    return false;
+  }
+}

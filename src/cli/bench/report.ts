@@ -1,0 +1,213 @@
+/** What `tsoracle bench` prints: a live line on stderr, and the report on stdout. */
+import { arch, cpus, release, type } from "node:os";
+import type { RecordableHistogram } from "node:perf_hooks";
+import { VERSION } from "../../base/version.ts";
+import { formatDuration } from "../options/values.ts";
+import type { BenchFlags, Load } from "./load.ts";
+
+/** Prints a line every second on stderr, with the rate and latencies since the last line. */
+export class LiveLine {
+  readonly #load: Load;
+  readonly #timer: NodeJS.Timeout;
+  readonly #startedAt = performance.now();
+  #writtenAt = performance.now();
+
+  constructor(load: Load) {
+    this.#load = load;
+    this.#timer = setInterval(() => this.#write(), 1_000);
+  }
+
+  end(): void {
+    clearInterval(this.#timer);
+    if (process.stderr.isTTY && this.#writtenAt > this.#startedAt) process.stderr.write("\n");
+  }
+
+  #write(): void {
+    const { recent, errors, phase } = this.#load;
+    const now = performance.now();
+    const perSecond = recent.count / ((now - this.#writtenAt) / 1_000);
+    const latencies = ([50, 99, 99.9] as const).map(
+      (each) => `p${String(each).replace(".", "")} ${microseconds(recent.percentile(each))}`,
+    );
+    const line = [
+      `${Math.round((now - this.#startedAt) / 1_000)} s ${phase}`,
+      `${formatInteger(perSecond)} calls/s`,
+      `errors ${formatInteger(sum(errors.values()))}`,
+      ...(recent.count === 0 ? [] : latencies),
+    ].join("  ");
+    const { isTTY, columns } = process.stderr;
+    // on a terminal the line is cut: one that wraps could not be overwritten
+    process.stderr.write(
+      isTTY ? `\r${line.slice(0, Math.max(40, columns) - 1)}\u001b[K` : `${line}\n`,
+    );
+    this.#writtenAt = now;
+    recent.reset();
+  }
+}
+
+/** The output of --json. `batch` and `key` are present only in the modes that use them. */
+interface Report {
+  /** The command line that repeats this run, with all defaults. */
+  readonly command: string;
+  readonly version: string;
+  readonly node: string;
+  readonly os: string;
+  readonly cpus: { readonly count: number; readonly model: string };
+  readonly endpoints: readonly string[];
+  readonly mode: string;
+  readonly batch?: number;
+  readonly key?: string;
+  readonly callers: number;
+  readonly durationMs: number;
+  readonly warmupMs: number;
+  readonly timeoutMs: number;
+  /** Whether any call of the run succeeded, measured or not. */
+  readonly succeeded: boolean;
+  readonly interrupted: boolean;
+  readonly elapsedMs: number;
+  readonly calls: number;
+  readonly values: number;
+  readonly callsPerSecond: number;
+  readonly valuesPerSecond: number;
+  readonly latency?: {
+    readonly p50Us: number;
+    readonly p90Us: number;
+    readonly p99Us: number;
+    readonly p999Us: number;
+    readonly maxUs: number;
+  };
+  readonly unmeasured: { readonly calls: number; readonly values: number };
+  readonly errors: Readonly<Record<string, number>>;
+}
+
+export function reportOf(
+  { measured, unmeasured, errors, elapsedMs }: Load,
+  flags: BenchFlags,
+  interrupted: boolean,
+): Report {
+  const { mode, batch, key } = flags;
+  const perCall = mode === "batch" ? batch : 1;
+  const calls = measured.count;
+  const callsPerSecond = elapsedMs === 0 ? 0 : calls / (elapsedMs / 1_000);
+  const machine = cpus();
+  return {
+    command: commandOf(flags),
+    version: VERSION,
+    node: process.version,
+    os: `${type()} ${release()} ${arch()}`,
+    cpus: { count: machine.length, model: machine[0]?.model ?? "unknown" },
+    endpoints: flags.endpoints,
+    mode,
+    ...(mode === "batch" ? { batch } : {}),
+    ...(mode === "seq" ? { key } : {}),
+    callers: flags.callers,
+    durationMs: flags.duration,
+    warmupMs: flags.warmup,
+    timeoutMs: flags.timeout,
+    succeeded: calls + unmeasured > 0,
+    interrupted,
+    elapsedMs: Math.round(elapsedMs),
+    calls,
+    values: calls * perCall,
+    callsPerSecond: Math.round(callsPerSecond),
+    valuesPerSecond: Math.round(callsPerSecond * perCall),
+    ...(calls === 0 ? {} : { latency: latencyOf(measured) }),
+    unmeasured: { calls: unmeasured, values: unmeasured * perCall },
+    errors: Object.fromEntries([...errors].sort(([, a], [, b]) => b - a)),
+  };
+}
+
+function latencyOf(measured: RecordableHistogram): NonNullable<Report["latency"]> {
+  const [p50Us, p90Us, p99Us, p999Us] = [
+    measured.percentile(50),
+    measured.percentile(90),
+    measured.percentile(99),
+    measured.percentile(99.9),
+  ];
+  return { p50Us, p90Us, p99Us, p999Us, maxUs: measured.max };
+}
+
+function commandOf(flags: BenchFlags): string {
+  const {
+    mode,
+    batch,
+    key,
+    callers,
+    duration,
+    warmup,
+    timeout,
+    endpoints,
+    clientTlsCa,
+    clientTlsCert,
+    clientTlsKey,
+    json,
+  } = flags;
+  const words: readonly (readonly [name: string, value: string | number | undefined])[] = [
+    ["endpoints", endpoints.join(",")],
+    ["mode", mode],
+    ["batch", mode === "batch" ? batch : undefined],
+    ["key", mode === "seq" ? key : undefined],
+    ["callers", callers],
+    ["duration", formatDuration(duration)],
+    ["warmup", formatDuration(warmup)],
+    ["timeout", formatDuration(timeout)],
+    ["client-tls-ca", clientTlsCa],
+    ["client-tls-cert", clientTlsCert],
+    ["client-tls-key", clientTlsKey],
+  ];
+  const given = words.flatMap(([name, value]) =>
+    value === undefined ? [] : [`--${name} ${quoted(String(value))}`],
+  );
+  return ["tsoracle bench", ...given, ...(json === true ? ["--json"] : [])].join(" ");
+}
+
+/** Quoted for a shell if it needs to be. */
+function quoted(word: string): string {
+  return /^[\w./:,[\]@%+=-]+$/.test(word) ? word : `'${word.replaceAll("'", "'\\''")}'`;
+}
+
+/** The report for people. */
+export function textOf(report: Report): readonly string[] {
+  const { latency, errors, unmeasured } = report;
+  return [
+    report.command,
+    `versions      tsoracle ${report.version}, node ${report.node}`,
+    `machine       ${report.os}, ${report.cpus.count} x ${report.cpus.model}`,
+    `endpoints     ${report.endpoints.join(", ")}`,
+    `measured      ${(report.elapsedMs / 1_000).toFixed(2)} s${report.interrupted ? ", ended early by SIGINT" : ""}`,
+    `calls         ${formatInteger(report.calls)}, ${formatInteger(report.callsPerSecond)}/s`,
+    `values        ${formatInteger(report.values)}, ${formatInteger(report.valuesPerSecond)}/s`,
+    `latency       ${latency === undefined ? "-" : shownLatency(latency)}`,
+    `not measured  ${formatInteger(unmeasured.calls)} calls, ${formatInteger(unmeasured.values)} values: during warm-up, or answered after the end`,
+    `errors        ${Object.keys(errors).length === 0 ? "none" : ""}`.trimEnd(),
+    ...Object.entries(errors).map(([code, count]) => `  ${code} ${formatInteger(count)}`),
+    ...(report.succeeded ? [] : ["NO CALL SUCCEEDED"]),
+  ];
+}
+
+function shownLatency({
+  p50Us,
+  p90Us,
+  p99Us,
+  p999Us,
+  maxUs,
+}: NonNullable<Report["latency"]>): string {
+  const all = { p50: p50Us, p90: p90Us, p99: p99Us, p999: p999Us, max: maxUs };
+  return Object.entries(all)
+    .map(([name, us]) => `${name} ${microseconds(us)}`)
+    .join("  ");
+}
+
+function microseconds(us: number): string {
+  return us < 1_000 ? `${us} µs` : `${(us / 1_000).toFixed(2)} ms`;
+}
+
+function formatInteger(value: number): string {
+  return Math.round(value).toLocaleString("en-US");
+}
+
+function sum(values: Iterable<number>): number {
+  let total = 0;
+  for (const value of values) total += value;
+  return total;
+}

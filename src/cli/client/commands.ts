@@ -1,0 +1,152 @@
+/** The commands that talk to a server: timestamps, sequences, leases and the frontier. */
+import { type Command, Option } from "commander";
+import { EPOCH_ZERO, type Epoch, epochParts } from "../../base/epoch.ts";
+import type { LeaseGrant } from "../../client/index.ts";
+import {
+  GRANT_COUNT_MAX,
+  logicalOf,
+  physicalMsOf,
+  timestamp,
+} from "../../oracle/rules/timestamp.ts";
+import { print } from "../io/print.ts";
+import { parseDuration, parseU64, parseWhole, valuesOf } from "../options/values.ts";
+import { addConnectionOptions, type ConnectionFlags, withClient } from "../remote/connection.ts";
+import { warnIfGarbled } from "../remote/garbled-names.ts";
+import { addStatus } from "../status/status.ts";
+import { addSequences } from "./sequence-commands.ts";
+
+/** The last time that a `Date` can hold. */
+const DATE_MS_MAX = 8_640_000_000_000_000;
+const FRONTIER_HELP = `
+The safe frontier is the lowest upper bound of all live leases and of the
+timestamp window. It never goes down.`;
+
+export function addClientCommands(program: Command): void {
+  addTimestamps(program);
+  addSequences(program);
+  addLeases(program);
+  addFrontier(program);
+  addStatus(program);
+}
+
+function addTimestamps(program: Command): void {
+  addConnectionOptions(program.command("ts"))
+    .description("get timestamps; each is higher than all that were granted before")
+    .addOption(
+      new Option("-n, --count <n>", "number of timestamps")
+        .argParser(parseWhole(1, 10_000_000))
+        .default(1),
+    )
+    .action(async (flags: ConnectionFlags & { readonly count: number }) => {
+      await withClient(flags, async (client) => {
+        const timestamps: bigint[] = [];
+        let epoch: Epoch = EPOCH_ZERO;
+        while (timestamps.length < flags.count) {
+          const range = await client.getTsRange(
+            Math.min(flags.count - timestamps.length, GRANT_COUNT_MAX),
+          );
+          for (const value of valuesOf(range.first, range.count)) timestamps.push(value);
+          epoch = range.epoch;
+        }
+        await print(flags, { timestamps, epoch: epochParts(epoch) }, timestamps);
+      });
+    });
+  program
+    .command("decode")
+    .description("show the time and the counter in a timestamp; contacts no server")
+    .argument("<timestamp>", "a decimal number", parseU64)
+    .option("--json", "print JSON; 64-bit numbers are strings")
+    .action(async (value: bigint, flags: { readonly json?: boolean }) => {
+      const parts = timestamp(value);
+      const physicalMs = physicalMsOf(parts);
+      const time = physicalMs <= DATE_MS_MAX ? new Date(physicalMs).toISOString() : undefined;
+      await print(flags, { timestamp: value, physicalMs, logical: logicalOf(parts), time }, [
+        `physical ms  ${physicalMs}`,
+        `time         ${time ?? "beyond the last date"}`,
+        `logical      ${logicalOf(parts)}`,
+      ]);
+    });
+}
+
+function addLeases(program: Command): void {
+  const lease = program
+    .command("lease")
+    .description("leases: the right to stamp records with times up to a bound");
+  const id = ["<id>", "id of the lease", parseU64] as const;
+  addConnectionOptions(lease.command("acquire"))
+    .description("acquire a lease, or return the one this holder already has")
+    .argument("<holder>", "name of the holder, 1 to 128 bytes")
+    .addOption(
+      new Option("--holder-epoch <n>", "replaces a lease that this holder has with a lower epoch")
+        .argParser(parseU64)
+        .default(0n, "0"),
+    )
+    .addOption(
+      new Option("--ttl <time>", "time until the lease expires, if it is not renewed")
+        .argParser(parseDuration)
+        .default(10_000, "10s"),
+    )
+    .action(
+      async (
+        holder: string,
+        flags: ConnectionFlags & { readonly holderEpoch: bigint; readonly ttl: number },
+      ) => {
+        warnIfGarbled("the holder", holder);
+        await withClient(flags, async (client) => {
+          const granted = await client.acquireLease(holder, {
+            holderEpoch: flags.holderEpoch,
+            ttlMs: flags.ttl,
+          });
+          await print(flags, { leaseId: granted.id, ...wireOf(granted) }, [
+            `lease id     ${granted.id}`,
+            ...boundsOf(granted),
+          ]);
+        });
+      },
+    );
+  addConnectionOptions(lease.command("renew"))
+    .description("extend a lease by its time to live")
+    .argument(...id)
+    .action(async (leaseId: bigint, flags: ConnectionFlags) => {
+      await withClient(flags, async (client) => {
+        const renewed = await client.renewLease(leaseId);
+        await print(flags, wireOf(renewed), boundsOf(renewed));
+      });
+    });
+  addConnectionOptions(lease.command("release"))
+    .description("end a lease; an unknown id is no error")
+    .argument(...id)
+    .action(async (leaseId: bigint, flags: ConnectionFlags) => {
+      await withClient(flags, async (client) => {
+        await client.releaseLease(leaseId);
+        await print(flags, { released: leaseId }, [`released ${leaseId}`]);
+      });
+    });
+}
+
+function boundsOf({ upperBoundMs, expiresAtMs }: LeaseGrant): readonly string[] {
+  return [`upper bound  ${upperBoundMs} ms`, `expires at   ${expiresAtMs} ms`];
+}
+
+/** The grant as JSON, with the names and types of the protocol. */
+function wireOf({ upperBoundMs, expiresAtMs, epoch }: LeaseGrant): object {
+  return {
+    tsUpperBound: BigInt(upperBoundMs),
+    expiresAtMs: BigInt(expiresAtMs),
+    epoch: epochParts(epoch),
+  };
+}
+
+function addFrontier(program: Command): void {
+  addConnectionOptions(program.command("frontier"))
+    .description("print the safe frontier, in ms since 1970")
+    .addHelpText("after", FRONTIER_HELP)
+    .action(async (flags: ConnectionFlags) => {
+      await withClient(flags, async (client) => {
+        const { physicalMs, epoch } = await client.getSafeFrontier();
+        await print(flags, { frontierPhysicalMs: BigInt(physicalMs), epoch: epochParts(epoch) }, [
+          physicalMs,
+        ]);
+      });
+    });
+}

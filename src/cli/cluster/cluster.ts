@@ -1,0 +1,47 @@
+/**
+ * `tsoracle cluster`: three nodes on this machine, each in its own process, to try out a cluster.
+ */
+import { type Command, InvalidArgumentError } from "commander";
+import { acceptClockJump, type ClockFlags, maxClockJump } from "../options/clock-options.ts";
+import { option } from "../options/config.ts";
+import { parseWhole } from "../options/values.ts";
+import { planCluster } from "./plan.ts";
+import { runCluster } from "./run.ts";
+
+interface ClusterFlags extends ClockFlags {
+  readonly dataDir: string;
+  readonly ports?: readonly number[];
+}
+
+export function addCluster(program: Command): void {
+  program
+    .command("cluster")
+    .description(
+      "run three nodes on this machine, to try out a cluster; the next start continues with their data",
+    )
+    .addOption(
+      option(
+        "--data-dir <dir>",
+        "directory for the nodes' data and log files; created if missing",
+      ).default("./tsoracle-cluster"),
+    )
+    .addOption(
+      option(
+        "--ports <a,b,c>",
+        "ports for clients, on 127.0.0.1 (default: as at the last start; the first start takes 50551 to 50553, or others if one is in use)",
+      )
+        // without the second argument, the value of an earlier use of the flag: the last one counts
+        .argParser((text) => parsePorts(text)),
+    )
+    .addOption(maxClockJump())
+    .addOption(acceptClockJump())
+    .action(async ({ dataDir, ports, ...clock }: ClusterFlags) =>
+      runCluster(await planCluster(dataDir, ports), clock),
+    );
+}
+
+function parsePorts(text: string): readonly number[] {
+  const ports = text.split(",").map(parseWhole(1, 65_535));
+  if (ports.length === 3 && new Set(ports).size === 3) return ports;
+  throw new InvalidArgumentError(`"${text}" is not three different ports, like 50551,50552,50553.`);
+}

@@ -1,0 +1,208 @@
+/**
+ * Runs the processes of `tsoracle cluster`: restarts a killed node, and stops all nodes together.
+ */
+import { type ChildProcess, spawn } from "node:child_process";
+import { once } from "node:events";
+import { closeSync, openSync, writeSync } from "node:fs";
+import { readFile } from "node:fs/promises";
+import { join } from "node:path";
+import { createInterface } from "node:readline";
+import { setTimeout as delay } from "node:timers/promises";
+import { fileURLToPath } from "node:url";
+import { CliError, EXIT } from "../io/exit-codes.ts";
+import { onReloadSignal, onStopSignals } from "../io/signals.ts";
+import { say } from "../io/standard-streams.ts";
+import { type ClockFlags, clockArguments } from "../options/clock-options.ts";
+import type { ClusterPlan } from "./plan.ts";
+
+const COMMAND = fileURLToPath(new URL("../../../bin/tsoracle.js", import.meta.url));
+const IDS = [1, 2, 3] as const;
+/**
+ * Delay before a killed node is restarted: long enough to see that the other nodes continue without
+ * it.
+ */
+const RESTART_DELAY_MS = 5_000;
+/**
+ * A module that each node loads first. It ends the node when this process ends, even if this
+ * process was killed and could not send a signal.
+ */
+const END_TOGETHER =
+  'data:text/javascript,process.on("disconnect",()=>process.kill(process.pid,"SIGTERM"));process.channel.unref()';
+
+/**
+ * Returns when a signal has stopped all nodes.
+ * @throws CliError if two nodes have failed: the third alone has no majority, and cannot serve.
+ */
+export async function runCluster(plan: ClusterPlan, clock: ClockFlags): Promise<void> {
+  const cluster = new Cluster(plan, clock);
+  const stop = (signal: NodeJS.Signals): void => {
+    say(`${signal}: stopping; a second signal kills all nodes`);
+    cluster.stop();
+  };
+  onStopSignals({ stop, force: () => cluster.kill() });
+  onReloadSignal(() => say("SIGHUP: the nodes go on; SIGTERM stops them"));
+  await cluster.run();
+  say(`stopped; the next start continues with the data in ${plan.directory}`);
+}
+
+class Cluster {
+  readonly #plan: ClusterPlan;
+  readonly #clock: ClockFlags;
+  readonly #nodes = new Map<number, ChildProcess>();
+  readonly #stopping = new AbortController();
+  /** Why nodes have failed, one text each. */
+  readonly #faults: string[] = [];
+  #hasLed = false;
+
+  constructor(plan: ClusterPlan, clock: ClockFlags) {
+    this.#plan = plan;
+    this.#clock = clock;
+  }
+
+  async run(): Promise<void> {
+    say(`three nodes with their data in ${this.#plan.directory}\n`);
+    const running = IDS.map((id) => this.#keepRunning(id));
+    try {
+      await Promise.all(running);
+    } catch (error) {
+      this.stop(); // the other nodes would keep running without a supervisor
+      await Promise.allSettled(running);
+      throw error;
+    }
+    if (this.#faults.length > 1)
+      throw new CliError(
+        EXIT.failed,
+        `two of three nodes have failed, and one alone cannot serve: ${this.#faults.join("; ")}`,
+      );
+  }
+
+  /** Stops all nodes with SIGTERM, as a supervisor does. */
+  stop(): void {
+    this.#stopping.abort();
+    for (const node of this.#nodes.values()) node.kill("SIGTERM");
+  }
+
+  kill(): void {
+    for (const node of this.#nodes.values()) node.kill("SIGKILL");
+  }
+
+  /** Starts a node, and restarts it after it was killed or stopped, but not after it has failed. */
+  async #keepRunning(id: number): Promise<void> {
+    const { signal } = this.#stopping;
+    for (let isFirst = true; !signal.aborted; isFirst = false) {
+      const node = this.#start(id, isFirst);
+      const ended = once(node, "close"); // once its log is complete
+      say(
+        isFirst
+          ? `  node ${id}  ${this.#endpoint(id)}  pid ${node.pid}  log ${this.#logOf(id)}  metrics ${this.#metricsOf(id)}`
+          : `node ${id} is back (pid ${node.pid})`,
+      );
+      const [code, killedBy] = await ended;
+      if (signal.aborted) return;
+      if (code > 0) return this.#onFault(id, await reasonIn(this.#logOf(id)));
+      say(
+        `node ${id} was ${killedBy === null ? "stopped" : `killed by ${killedBy}`}; restarting it in ${RESTART_DELAY_MS / 1_000} s`,
+      );
+      await delay(RESTART_DELAY_MS, undefined, { signal }).catch(() => undefined);
+    }
+  }
+
+  /** A clock is accepted once, at the node's first start. */
+  #start(id: number, isFirst: boolean): ChildProcess {
+    const { maxClockJump } = this.#clock;
+    const { directory, clients, peers } = this.#plan;
+    const listOf = (ports: readonly number[]): string =>
+      ports.map((port, index) => `${index + 1}=127.0.0.1:${port}`).join(",");
+    const args = [
+      "--node-id",
+      `${id}`,
+      "--peers",
+      listOf(peers),
+      "--tso-peers",
+      listOf(clients),
+      "--data-dir",
+      join(directory, `${id}`),
+      "--metrics-listen",
+      this.#metricsOf(id),
+      ...clockArguments(isFirst ? this.#clock : { maxClockJump }),
+    ];
+    const log = openSync(this.#logOf(id), "a");
+    const node = spawn(
+      process.execPath,
+      ["--import", END_TOGETHER, COMMAND, "serve", "paxos", ...args],
+      {
+        stdio: ["ignore", "ignore", "pipe", "ipc"],
+        // Ctrl-C signals the whole process group of a terminal. The signal from `stop` would then
+        // be the node's second one, which ends it without a clean close.
+        detached: true,
+        env: Object.fromEntries(
+          Object.entries(process.env).filter(([name]) => !name.startsWith("TSORACLE_")),
+        ),
+      },
+    );
+    this.#follow(id, node, log);
+    this.#nodes.set(id, node);
+    return node;
+  }
+
+  /** Writes what the node logs to its file, which it closes, and tells when the node leads. */
+  #follow(id: number, node: ChildProcess, log: number): void {
+    const { stderr } = node;
+    if (stderr === null) return;
+    stderr.on("data", (bytes: Uint8Array) => {
+      try {
+        writeSync(log, bytes);
+      } catch {
+        // a full disk: the node goes on without its log
+      }
+    });
+    stderr.once("close", () => closeSync(log));
+    createInterface({ input: stderr }).on("line", (line) => {
+      if (line.includes('"event":"serving"')) this.#onLeader(id, node);
+    });
+  }
+
+  #onLeader(id: number, { pid }: ChildProcess): void {
+    say(`${this.#hasLed ? "" : "\n"}node ${id} leads (pid ${pid})`);
+    if (this.#hasLed) return;
+    this.#hasLed = true;
+    const endpoints = IDS.map((each) => this.#endpoint(each)).join(",");
+    say(`
+In another terminal, in this directory:
+  npx tsoracle ts --endpoints ${endpoints}
+  npx tsoracle status --endpoints ${endpoints}
+  kill -9 ${pid}    # kills the leader: another node takes over, and this one is restarted
+In a browser, the status of the cluster: http://${this.#metricsOf(id)}/
+Ctrl-C stops all three.
+`);
+  }
+
+  #onFault(id: number, reason: string): void {
+    say(`node ${id} has failed and is not restarted: ${reason}`);
+    this.#faults.push(`node ${id}: ${reason}`);
+    if (this.#faults.length > 1) this.stop();
+  }
+
+  #endpoint(id: number): string {
+    return `127.0.0.1:${this.#plan.clients[id - 1]}`;
+  }
+
+  #metricsOf(id: number): string {
+    return `127.0.0.1:${this.#plan.metrics[id - 1]}`;
+  }
+
+  #logOf(id: number): string {
+    return join(this.#plan.directory, `${id}.log`);
+  }
+}
+
+/** The last line of a node's log says why it ended. */
+async function reasonIn(log: string): Promise<string> {
+  return (
+    (await readFile(log, "utf8"))
+      .trimEnd()
+      .split("\n")
+      .at(-1)
+      ?.replace(/^error: /, "") ?? ""
+  );
+}

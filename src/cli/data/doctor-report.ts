@@ -1,0 +1,171 @@
+/** Reads the files of a stopped node for `tsoracle doctor`. */
+import { messageOf, OracleError } from "../../base/errors.ts";
+import { nodeDisk } from "../../disk/node-disk.ts";
+import { inspectFileDirectory } from "../../oracle/drivers/file.ts";
+import { ballotText } from "../../paxos/core/model/ballot.ts";
+import { membersOf } from "../../paxos/node/member-addresses.ts";
+import { checkFinished, isLogDirectory } from "../../paxos/storage/directory.ts";
+import { findSuperseded } from "../../paxos/storage/lineage.ts";
+import type { StoppedLog } from "../../paxos/storage/log-storage.ts";
+import { type NewAddresses, newAddressesIn } from "../../paxos/storage/new-addresses.ts";
+import { withStoppedLog } from "../../paxos/storage/offline/stopped-log.ts";
+import type { StoppedWal } from "../../paxos/storage/offline/stopped-wal.ts";
+import { Progress } from "../io/progress.ts";
+import { holdsText, placeText, readStoppedState } from "../state/stopped-state.ts";
+import { unusableText } from "./snapshot-report.ts";
+
+export interface Inspection {
+  /** For JSON. */
+  readonly report: object;
+  /** For people: a row each. */
+  readonly lines: Readonly<Record<string, string>>;
+  /** What is wrong although the files could be read. */
+  readonly fault?: string | undefined;
+}
+
+export async function inspectNode(directory: string): Promise<Inspection> {
+  await checkFinished(nodeDisk, directory);
+  return (await isLogDirectory(nodeDisk, directory))
+    ? inspectClusterNode(directory)
+    : inspectSingleNode(directory);
+}
+
+async function inspectClusterNode(directory: string): Promise<Inspection> {
+  const progress = new Progress("reading snapshots");
+  return withStoppedLog(directory, progress.update, (stopped) => {
+    progress.end();
+    return inspectStoppedNode(directory, stopped);
+  });
+}
+
+async function inspectStoppedNode(
+  directory: string,
+  stopped: StoppedLog | StoppedWal,
+): Promise<Inspection> {
+  const { engine, node, storageId, boot, image, founding, snapshots, unusable } = stopped;
+  const cluster = founding.type === "unformed" ? undefined : founding.charter.clusterId;
+  const { newAddresses, fault } = await inspectAddresses(cluster, directory);
+  const superseded = await findSuperseded(nodeDisk, directory);
+  const state = image && (await inspectState(stopped));
+  const log = image && {
+    from: image.compactedThrough + 1,
+    through: image.last,
+    decidedThrough: image.decidedThrough,
+  };
+  const ballots = image && {
+    promised: ballotText(image.promised),
+    accepted: ballotText(image.accepted),
+  };
+  const members =
+    image &&
+    membersOf(image.configuration, newAddresses).map(({ id, address }) => `${id}=${address}`);
+  return {
+    report: {
+      kind: "node of the log",
+      engine,
+      node,
+      storageId,
+      boot,
+      founding: founding.type,
+      cluster,
+      superseded: superseded?.path,
+      members,
+      log,
+      state: state?.report,
+      ...ballots,
+      ...("frames" in stopped ? filesOf(stopped) : {}),
+      snapshots,
+      unusable,
+    },
+    lines: {
+      kind: `node of a cluster, engine ${engine}`,
+      node: `${node}, disk ${storageId}, boot ${boot}`,
+      cluster:
+        cluster === undefined
+          ? "none yet"
+          : `${cluster}, ${founding.type === "pledged" ? "not formed yet" : `members ${members?.join(", ")}`}`,
+      ...(superseded && { superseded: `${superseded.path} keeps this node from starting` }),
+      log:
+        log === undefined
+          ? "none yet"
+          : `entries ${log.from} to ${log.through}, decided through ${log.decidedThrough}`,
+      ...(state === undefined ? {} : { state: state.line }),
+      ...(ballots === undefined
+        ? {}
+        : { promised: `${ballots.promised}, accepted ${ballots.accepted}` }),
+      ...("frames" in stopped ? fileRows(stopped) : {}),
+      snapshots:
+        [
+          ...snapshots.map(({ id, slot, bytes }) => `${id} through entry ${slot}, ${bytes} bytes`),
+          ...unusable,
+        ].join("; ") || "none",
+    },
+    fault: superseded?.detail ?? fault ?? unusableText(snapshots, unusable),
+  };
+}
+
+function filesOf({ entries, frames, segments, torn }: StoppedWal): object {
+  return { entries, frames, segments, torn };
+}
+
+/** The addresses that `set-addresses` has written, if there are any. */
+async function inspectAddresses(
+  cluster: string | undefined,
+  directory: string,
+): Promise<{ readonly newAddresses?: NewAddresses | undefined; readonly fault?: string }> {
+  try {
+    return { newAddresses: await newAddressesIn(cluster, nodeDisk, directory) };
+  } catch (error) {
+    return { fault: messageOf(error) };
+  }
+}
+
+/** An application of its own may use the log: that is no damage. */
+async function inspectState(
+  stopped: StoppedLog,
+): Promise<{ readonly report: object; readonly line: string }> {
+  try {
+    const state = await readStoppedState(stopped);
+    const { through, undecided, tables } = state;
+    const { highWater, sequenceCount: sequences, leaseCount: leases } = tables;
+    return {
+      report: { through, undecided, highWater, sequences, leases },
+      line: `${holdsText(tables)}, ${placeText(state)}`,
+    };
+  } catch (error) {
+    if (!(error instanceof OracleError)) throw error;
+    return { report: { problem: error.detail }, line: `unknown: ${error.detail}` };
+  }
+}
+
+async function inspectSingleNode(directory: string): Promise<Inspection> {
+  const report = await inspectFileDirectory({ directory });
+  const { epoch, highWater, sequences, leases, ...files } = report;
+  return {
+    report: { kind: "single node", ...report },
+    lines: {
+      kind: "single node",
+      epoch: `${epoch}`,
+      "high water": `${highWater} ms`,
+      holds: `${sequences} sequences, ${leases} leases`,
+      ...fileRows(files),
+    },
+  };
+}
+
+function fileRows({
+  frames,
+  segments,
+  torn,
+}: {
+  readonly frames: number;
+  readonly segments: { readonly first: number; readonly last: number };
+  readonly torn: boolean;
+}): Readonly<Record<string, string>> {
+  return {
+    files: `${frames} frames, in ${segments.first === segments.last ? `segment ${segments.first}` : `segments ${segments.first} to ${segments.last}`}`,
+    end: torn
+      ? "an unfinished write, left by a crash: the next start removes it. It was never acknowledged"
+      : "clean",
+  };
+}

@@ -1,0 +1,123 @@
+/** Verifies snapshots and exported files for `tsoracle snapshot inspect`. */
+import { createHash } from "node:crypto";
+import { OracleError } from "../../base/errors.ts";
+import { nodeDisk } from "../../disk/node-disk.ts";
+import { SnapshotReader } from "../../disk/snapshot-format.ts";
+import { ExportReader } from "../../oracle/portable.ts";
+import { isLogDirectory } from "../../paxos/storage/directory.ts";
+import { withStoppedLog } from "../../paxos/storage/offline/stopped-log.ts";
+import { usageError } from "../io/exit-codes.ts";
+import { readPieces, statInput } from "../io/input-files.ts";
+import { Progress } from "../io/progress.ts";
+
+interface Inspection {
+  /** For JSON. */
+  readonly report: object;
+  /** For people. */
+  readonly lines: readonly string[];
+  /** What is damaged. */
+  readonly fault?: string | undefined;
+}
+
+/** `path` is a snapshot, an exported file, or the directory of a stopped node. */
+export async function inspectSnapshots(path: string): Promise<Inspection> {
+  const found = await statInput(path);
+  return found.isDirectory() ? inspectDirectory(path) : inspectFile(path);
+}
+
+async function inspectDirectory(directory: string): Promise<Inspection> {
+  if (!(await isLogDirectory(nodeDisk, directory)))
+    throw usageError(
+      `${directory} is not the directory of a node of a cluster, so it has no snapshots`,
+    );
+  const progress = new Progress("reading snapshots");
+  const { node, snapshots, unusable, image } = await withStoppedLog(
+    directory,
+    progress.update,
+    async (log) => log,
+  );
+  progress.end();
+  const lines = snapshots.map(
+    ({ id, slot, bytes, configuration, sha256 }) =>
+      `${id}  through entry ${slot}, configuration ${configuration.version}, ${bytes} bytes, sha256 ${sha256}`,
+  );
+  const begins =
+    image === undefined ? "no log yet" : `the log begins after entry ${image.compactedThrough}`;
+  return {
+    report: {
+      kind: "snapshots of a node",
+      node,
+      snapshots,
+      unusable,
+      compactedThrough: image?.compactedThrough,
+    },
+    lines: [`node ${node}: ${snapshots.length} snapshots, ${begins}`, ...lines, ...unusable],
+    fault: unusableText(snapshots, unusable),
+  };
+}
+
+/** `undefined` if all snapshots can be used. `unusable` has a reason for each that cannot. */
+export function unusableText(
+  usable: readonly unknown[],
+  unusable: readonly string[],
+): string | undefined {
+  return unusable.length === 0
+    ? undefined
+    : `${unusable.length} of ${unusable.length + usable.length} snapshots cannot be used: ${unusable[0]}`;
+}
+
+/**
+ * `path` is a snapshot or an exported file. Both have the same format, but different contents in
+ * their chunks.
+ */
+async function inspectFile(path: string): Promise<Inspection> {
+  const hash = createHash("sha256");
+  const reader = new SnapshotReader();
+  const exported = new ExportReader();
+  let [bytes, largest] = [0, 0];
+  let isExport = true;
+  await readPieces(path, (piece) => {
+    hash.update(piece);
+    bytes += piece.length;
+    for (const chunk of reader.push(piece)) largest = Math.max(largest, chunk.length);
+    if (isExport) isExport = accepts(() => exported.push(piece));
+  });
+  reader.end();
+  const sha256 = hash.digest("hex");
+  const { chunks } = reader;
+  if (!isExport || !accepts(() => exported.finish())) {
+    return {
+      report: { kind: "snapshot", bytes, chunks, largest, sha256 },
+      lines: [
+        `a snapshot: ${chunks} chunks, the largest has ${largest} bytes, ${bytes} bytes in all`,
+        `sha256 ${sha256}`,
+        "ok: the checksum of every chunk is right",
+      ],
+    };
+  }
+  const { head } = exported.finish();
+  const { running } = head;
+  const entry = running?.entry === undefined ? "" : `, after entry ${running.entry}`;
+  return {
+    report: {
+      kind: running === undefined ? "exported oracle" : "backup",
+      ...{ ...head, bytes, chunks, sha256 },
+    },
+    lines: [
+      `${running === undefined ? "an exported state" : "a backup of a running server"}: ${head.sequences} sequences, ${head.leases} leases, high water ${head.highWater} ms`,
+      `exported at ${new Date(head.exportedAtMs).toISOString()}${entry}, ${bytes} bytes, sha256 ${sha256}`,
+      "ok: the whole file can be read",
+    ],
+  };
+}
+
+/** Whether `read` succeeds. */
+function accepts(read: () => unknown): boolean {
+  try {
+    read();
+    return true;
+  } catch (error) {
+    if (!(error instanceof OracleError)) throw error;
+    return false;
+  }
+}

@@ -1,0 +1,119 @@
+/** Writes an export or a backup to a new file, or to standard output. */
+import { existsSync, fdatasyncSync, fstatSync, writeFileSync } from "node:fs";
+import { type FileHandle, open } from "node:fs/promises";
+import { dirname } from "node:path";
+import { isatty } from "node:tty";
+import { messageOf } from "../../base/errors.ts";
+import { isErrno } from "../../disk/disk.ts";
+import { nodeDisk } from "../../disk/node-disk.ts";
+import { CliError, EXIT, usageError } from "./exit-codes.ts";
+import { jsonOf, print } from "./print.ts";
+
+const STDOUT = 1;
+/**
+ * Bytes that are collected before the first one goes to standard output. Most states are smaller,
+ * so a slow reader does not hold the server's copy, and a copy that fails can begin again.
+ */
+const READ_AHEAD_BYTES = 64 * 1024 * 1024;
+
+type Pieces = Iterable<Uint8Array> | AsyncIterable<Uint8Array>;
+
+/** The name of an output for messages. */
+export function outputName(path: string): string {
+  return path === "-" ? "standard output" : path;
+}
+
+/** @throws CliError for wrong usage if `path` is `-`, and standard output is a terminal. */
+export function checkOutput(path: string): void {
+  if (path === "-" && isatty(STDOUT))
+    throw usageError("standard output is a terminal: redirect it, or name a file instead of -");
+}
+
+/**
+ * Creates the file at `path` atomically and durably, or writes to standard output for `-`.
+ * @returns the size in bytes.
+ * @throws a CliError of `pieces` itself only if no output remains, so that it can be tried again.
+ */
+export function writeOutput(path: string, pieces: Pieces): Promise<number> {
+  return path === "-" ? writeStream(pieces) : writeNew(path, pieces);
+}
+
+/** As `print`, but on standard error if the data has gone to standard output. */
+export async function printAlongside(
+  path: string,
+  ...[flags, value, lines]: Parameters<typeof print>
+): Promise<void> {
+  if (path !== "-") return print(flags, value, lines);
+  process.stderr.write(`${flags.json === true ? jsonOf(value) : [...lines].join("\n")}\n`);
+}
+
+async function writeStream(pieces: Pieces): Promise<number> {
+  let [bytes, hasBegun] = [0, false];
+  async function* readAhead(): AsyncIterable<Uint8Array> {
+    const held: Uint8Array[] = [];
+    for await (const piece of pieces) {
+      bytes += piece.length;
+      held.push(new Uint8Array(piece));
+      hasBegun ||= bytes > READ_AHEAD_BYTES;
+      if (hasBegun) yield* held.splice(0);
+    }
+    hasBegun = true;
+    yield* held;
+  }
+  try {
+    if (fstatSync(STDOUT).isFile()) {
+      // `process.stdout` ignores a partial write to a file, as on a full disk
+      for await (const piece of readAhead()) writeFileSync(STDOUT, piece);
+      fdatasyncSync(STDOUT);
+    } else await writePipe(readAhead());
+    return bytes;
+  } catch (error) {
+    if (!hasBegun) throw error;
+    const reason = isErrno(error, "EPIPE") ? "its reader has closed the pipe" : messageOf(error);
+    throw new CliError(
+      EXIT.failed,
+      `standard output is incomplete, and cannot be imported: ${reason}`,
+    );
+  }
+}
+
+/** Returns when the system has taken the last byte. */
+async function writePipe(pieces: AsyncIterable<Uint8Array>): Promise<void> {
+  process.stdout.on("error", () => undefined); // the callback of the write gets it
+  for await (const piece of pieces)
+    await new Promise<void>((resolve, reject) => {
+      process.stdout.write(piece, (error) => (error ? reject(error) : resolve()));
+    });
+}
+
+/** Never overwrites a file. */
+async function writeNew(path: string, pieces: Pieces): Promise<number> {
+  const unfinished = `${path}.tmp`;
+  let file: FileHandle | undefined;
+  try {
+    // found at the end otherwise, after all the work
+    if (existsSync(path)) throw usageError(`${path} already exists and is not overwritten`);
+    file = await open(unfinished, "wx");
+    let bytes = 0;
+    for await (const piece of pieces) {
+      await file.writeFile(piece);
+      bytes += piece.length;
+    }
+    await file.datasync();
+    await nodeDisk.link(unfinished, path);
+    await nodeDisk.syncDirectory(dirname(path));
+    return bytes;
+  } catch (error) {
+    if (error instanceof CliError) throw error;
+    if (isErrno(error, "EEXIST"))
+      throw usageError(
+        `${file === undefined ? unfinished : path} already exists and is not overwritten`,
+      );
+    if (isErrno(error, "ENOENT"))
+      throw usageError(`cannot create ${path}: there is no directory ${dirname(path)}`);
+    throw new CliError(EXIT.failed, `cannot write ${path}: ${messageOf(error)}`);
+  } finally {
+    await file?.close();
+    if (file !== undefined) await nodeDisk.remove(unfinished).catch(() => undefined);
+  }
+}

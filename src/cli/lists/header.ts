@@ -1,0 +1,94 @@
+/**
+ * Tells the titles and the header of a list from its data. A data row that is skipped by mistake
+ * lets its sequence repeat numbers, so a row that could be either is refused.
+ */
+import { type Problem, type Row, SEPARATORS, type Table } from "./table.ts";
+
+export interface Sections {
+  readonly titles: readonly Row[];
+  readonly header: Row | undefined;
+  readonly data: readonly Row[];
+}
+
+/** What databases, spreadsheets and people write in place of a value. */
+const PLACEHOLDER =
+  /^(?:\P{L}*|#.*[!?]|\\N|\W*(?:null|nil|none|nan?|n\/[av]|n\.a|inf|infinity|tbd|todo|unknown)\W*)$/iu;
+const NEXT_NAME = /next|\?column\?/i;
+const FIRST_NAME = /first|start|begin|initial|^min/i;
+const USUAL_NAME = /^(?:key|name|sequence|value|number|first|start)$/i;
+/** Names of columns that usually hold the highest value in use. */
+const USED_NAME = /max|last|highest|latest|current|count(?!er)/i;
+
+/** @throws what `problem` creates, for a title or a header that is ambiguous. */
+export function findSections({ rows, separator }: Table, problem: Problem): Sections {
+  const firstData = rows.findIndex(isData);
+  const before = firstData < 0 ? rows : rows.slice(0, firstData);
+  const headerAt = before.findLastIndex((row) => widthOf(row) > 1);
+  const header = before[headerAt];
+  const titles = header === undefined ? before : before.slice(0, headerAt);
+  for (const title of titles) {
+    if (!couldBeData(title, header)) continue;
+    throw problem(
+      title.line,
+      title.cells.length > 1
+        ? `${JSON.stringify(title.text)} has no number as its value: give it one, or delete the line if it is a title`
+        : `${JSON.stringify(title.text)} has no ${firstData < 0 ? "tabs, commas, semicolons or bars" : SEPARATORS.get(separator)} between a key and a value: separate them, or delete the line if it is a title`,
+    );
+  }
+  const data = rows.slice(header === undefined ? titles.length : headerAt + 1);
+  if (header !== undefined) checkHeader(header, problem);
+  return { titles, header, data };
+}
+
+/** The number of cells without the empty ones at the end. */
+export function widthOf({ cells }: Row): number {
+  return cells.findLastIndex((cell) => cell.trim() !== "") + 1;
+}
+
+/** Warns of a header that may be data, and of `max(number)` in place of `max(number) + 1`. */
+export function warningsOfHeader(header: Row | undefined): readonly string[] {
+  const name = header?.cells[widthOf(header) - 1] ?? "";
+  if (header === undefined || isNextName(name)) return [];
+  if (USED_NAME.test(name))
+    return [
+      `line ${header.line}: the column ${JSON.stringify(name)} is read as the next value to grant. If it holds the highest value in use, that value will be granted again: add 1`,
+    ];
+  if (header.cells.some((cell) => USUAL_NAME.test(cell.trim()))) return [];
+  return [
+    `line ${header.line}: it is skipped as the header. If ${JSON.stringify(header.cells[0])} is a sequence, replace ${JSON.stringify(name)} with its next value`,
+  ];
+}
+
+function isData({ cells: [key = "", ...values] }: Row): boolean {
+  const filled = values.map((value) => value.trim()).filter((value) => value !== "");
+  if (filled.length > 0 && /^\s*\d+\s*$/.test(key)) return true;
+  return filled.some((value) => /\p{N}/u.test(value) || PLACEHOLDER.test(value));
+}
+
+/** Whether a line above the table may be a row that lacks its value, or has another separator. */
+function couldBeData(title: Row, header: Row | undefined): boolean {
+  const text = title.cells[0]?.trim() ?? "";
+  if (header === undefined) return title.cells.length > 1 || /\d"?$/.test(text);
+  if (/[\t,;|]"?\d+"?$/.test(text)) return true;
+  // Of two rows without numbers, the second may be data.
+  const isSetApart = header.line > title.line + 1 && !title.cells.some(isNextName);
+  return widthOf(title) > 1 && !isSetApart && !header.cells.some(isNextName);
+}
+
+function isNextName(name: string): boolean {
+  return NEXT_NAME.test(name);
+}
+
+function checkHeader(header: Row, problem: Problem): void {
+  const names = header.cells.slice(0, widthOf(header));
+  const [key = "", second = ""] = names;
+  const last = names.at(-1) ?? "";
+  const columns = `the columns are ${names.map((name) => JSON.stringify(name)).join(", ")}`;
+  if (names.length > 3 || (names.length === 3 && !FIRST_NAME.test(second)))
+    throw problem(
+      header.line,
+      `${columns}, not "key", "next" or "key", "first", "next": join the parts of a key into one column, and remove other columns`,
+    );
+  if (!isNextName(last) && (names.some(isNextName) || /^(?:max|last)\b/i.test(key)))
+    throw problem(header.line, `${columns}: the key must come first, and the next value last`);
+}

@@ -1,0 +1,176 @@
+/**
+ * Splits a list of sequences into rows of cells: finds the separator, and removes what `psql`,
+ * `mysql` and spreadsheets draw around a table.
+ */
+import { CsvError, parse } from "csv-parse/sync";
+import { LIMIT_RANGES } from "../../oracle/rules/limits.ts";
+import { INCOMPLETE } from "./lines.ts";
+
+export interface Line {
+  /** The number of the line in the file, from 1. */
+  readonly line: number;
+  readonly text: string;
+}
+
+export interface Row extends Line {
+  readonly cells: readonly string[];
+}
+
+export interface Table {
+  readonly separator: string;
+  /** Whether a `sep=` line names the separator. */
+  readonly isDeclared: boolean;
+  /** Titles, the header and the data, without empty rows. */
+  readonly rows: readonly Row[];
+  /** The number of rows according to the footer of a database client. */
+  readonly footer: { readonly line: number; readonly count: number } | undefined;
+  /** The number of the file's last line, which is empty if the file ends with a line end. */
+  readonly lastLine: number;
+}
+
+/** Creates the error for a line of the file. */
+export type Problem = (line: number, what: string) => Error;
+
+/** The names of the separators. The last one is the bar of tables that are drawn in Unicode. */
+export const SEPARATORS: ReadonlyMap<string, string> = new Map([
+  ["\t", "tabs"],
+  [",", "commas"],
+  [";", "semicolons"],
+  ["|", "bars"],
+  ["\u2502", "bars"],
+]);
+
+export const SEQUENCES_MAX: number = LIMIT_RANGES.maxKeys.through;
+/** Titles, the header, rules and the footer. */
+const OTHER_LINES_MAX = 100;
+/** The longest key with escapes, and all 16,384 columns of a spreadsheet. */
+const LINE_LENGTH_MAX = 20_000;
+/** How many lines decide on the separator. */
+const SAMPLE_LINES = 200;
+/**
+ * Lines for one call of the parser. It is ten times slower for each row that has another number of
+ * cells than the first, which after a title would be all of them.
+ */
+const BATCH_LINES = 1_000;
+
+// None of these matches a line that has a tab and a number after it.
+const EMPTY_ROW = /^(?:[\s,;|]|"")*$/;
+const RULE = /^(?=.*[-=\u2500\u2550]{2})[-=+|: \u2500-\u257f]+$/;
+const DECLARATION = /^"?sep=([\t,;|])"?[\t,;|]*$/i;
+/** `(2 rows)` of psql, in any language, and `2 rows in set (0.00 sec)` of mysql. */
+const FOOTER = /^(?:\((\d+) [\p{L} ]+\)|(\d+) rows? in set(?:, \d+ warnings?)?(?: \([^\t]*\))?)$/u;
+
+/** @throws what `problem` creates, if the text is not a complete table. */
+export function readTable(text: string, problem: Problem): Table {
+  const all = text.split(/\r\n|\n|\r/);
+  const lines = linesWithContent(all, problem);
+  const declared = DECLARATION.exec(lines[0]?.text ?? "")?.[1];
+  if (declared !== undefined) lines.shift();
+  const footer = footerOf(lines.at(-1));
+  if (footer !== undefined) lines.pop();
+  const content = lines.filter(({ text }) => !RULE.test(text));
+  const separator = declared ?? findSeparator(content.slice(0, SAMPLE_LINES));
+  const isBar = SEPARATORS.get(separator) === "bars";
+  const isDrawn = isBar && content.length < lines.length;
+  if (isDrawn) checkBoxIsClosed(lines, problem);
+  const inner = isBar ? content.map((line) => withoutBorders(line, separator)) : content;
+  // Programs that draw tables print values as they are, so quotation marks belong to the key.
+  const dialect = { separator, hasQuoting: !isDrawn };
+  const rows: Row[] = [];
+  for (let at = 0; at < inner.length; at += BATCH_LINES)
+    rows.push(...splitCells(inner.slice(at, at + BATCH_LINES), dialect, problem));
+  return { separator, isDeclared: declared !== undefined, rows, footer, lastLine: all.length };
+}
+
+function linesWithContent(all: readonly string[], problem: Problem): Line[] {
+  const lines: Line[] = [];
+  for (const [index, text] of all.entries()) {
+    const line = index + 1;
+    if (text.length > LINE_LENGTH_MAX)
+      throw problem(line, `it has ${text.length} characters, more than ${LINE_LENGTH_MAX}`);
+    if (EMPTY_ROW.test(text)) continue;
+    if (text.endsWith("\0"))
+      throw problem(line, "there are zero bytes between the characters: save the file as UTF-8");
+    if (text.startsWith(INCOMPLETE) && !text.includes("\t"))
+      throw problem(
+        line,
+        `the list is incomplete (${text.slice(INCOMPLETE.length)}): list the sequences again`,
+      );
+    if (/^[-+\u2500-\u257f]+\[ RECORD \d+ \][^\t]*$/.test(text))
+      throw problem(line, "this is the expanded output of psql: run the query without -x or \\x");
+    if (lines.length === SEQUENCES_MAX + OTHER_LINES_MAX)
+      throw problem(line, `a batch holds at most ${SEQUENCES_MAX} sequences`);
+    lines.push({ line, text });
+  }
+  return lines;
+}
+
+function footerOf(last: Line | undefined): Table["footer"] {
+  const [, psql, mysql] = FOOTER.exec(last?.text.trim() ?? "") ?? [];
+  const count = psql ?? mysql;
+  if (last === undefined || count === undefined) return undefined;
+  return { line: last.line, count: Number(count) };
+}
+
+/**
+ * The separator is the one that divides the most lines. Keys may contain the others, so a tie goes
+ * to the tab, and then to the one that is closest to the value of the last line.
+ */
+function findSeparator(lines: readonly Line[]): string {
+  const unquoted = lines.map(({ text }) => text.replace(/"[^"\t]*"/g, "_").trim());
+  const last = unquoted.at(-1)?.replace(/(?<=[^\s,;|])[\s,;|]+$/, "") ?? "";
+  const ranked = [...SEPARATORS.keys()].map((separator) => ({
+    separator,
+    count: unquoted.filter((text) => text.includes(separator)).length,
+    place: separator === "\t" ? LINE_LENGTH_MAX : last.lastIndexOf(separator),
+  }));
+  ranked.sort((a, b) => b.count - a.count || b.place - a.place);
+  return ranked[0]?.separator ?? "\t";
+}
+
+function checkBoxIsClosed(lines: readonly Line[], problem: Problem): void {
+  const last = lines.at(-1);
+  const isBox = lines.some(({ text }) => /^[+\u250c\u2554]/.test(text) && RULE.test(text));
+  if (isBox && last !== undefined && !RULE.test(last.text))
+    throw problem(
+      last.line,
+      "the table does not end with its bottom border, so it may have been cut off: export it again",
+    );
+}
+
+function withoutBorders({ line, text }: Line, bar: string): Line {
+  const trimmed = text.trim();
+  const hasBorders = trimmed.startsWith(bar) && trimmed.endsWith(bar);
+  return { line, text: hasBorders ? trimmed.slice(1, -1) : text };
+}
+
+const UNCLOSED_QUOTE =
+  'a quoted cell does not end at a separator in this line. In a list with tabs, write \\" for a quotation mark that begins a key, and \\n for a line feed';
+
+/** A cell never spans lines: a stray quotation mark would swallow the rows after it. */
+function splitCells(
+  lines: readonly Line[],
+  { separator, hasQuoting }: { readonly separator: string; readonly hasQuoting: boolean },
+  problem: Problem,
+): readonly Row[] {
+  const unclosed = (index: number): Error => problem(lines[index]?.line ?? 0, UNCLOSED_QUOTE);
+  let records: readonly (readonly string[])[];
+  try {
+    records = parse(lines.map(({ text }) => `${text}\n`).join(""), {
+      delimiter: separator,
+      record_delimiter: "\n",
+      quote: hasQuoting,
+      relax_quotes: true,
+      relax_column_count: true,
+      // `seq list` prints the spaces that a key has
+      trim: separator !== "\t",
+    });
+  } catch (error) {
+    throw error instanceof CsvError ? unclosed(Number(error["records"])) : error;
+  }
+  return lines.map(({ line, text }, index) => {
+    const cells = records[index];
+    if (cells === undefined || cells.some((cell) => cell.includes("\n"))) throw unclosed(index);
+    return { line, text, cells };
+  });
+}

@@ -1,0 +1,63 @@
+/** The lists of nodes on a command line, and the address that a node serves its peers on. */
+import { messageOf } from "../../base/errors.ts";
+import type { NodeId } from "../../base/ids.ts";
+import { bareHost } from "../../net/host.ts";
+import { resolvePeerList } from "../../paxos/forming/member-list.ts";
+import type { ListedNode } from "../../paxos/forming/messages.ts";
+import { isLoopback, isUnspecified } from "../../paxos/transport/address-kinds.ts";
+import { usageError } from "../io/exit-codes.ts";
+import type { PeerTlsFlags } from "./peer-tls.ts";
+
+/**
+ * Reads `1=HOST:PORT,2=HOST:PORT`, ascending by id.
+ * @throws CliError if it is no such list, `node` is not in it, or an address cannot be reached.
+ */
+export function readNodeList(flag: string, text: string, node: NodeId): readonly ListedNode[] {
+  let list: readonly ListedNode[];
+  try {
+    list = resolvePeerList(text, node);
+  } catch (error) {
+    throw usageError(`${flag}: ${messageOf(error)}`);
+  }
+  // A node that connects to such an address reaches itself, and the addresses in --peers become
+  // part of the cluster's configuration.
+  const unspecified = list.find(({ address }) => isUnspecified(address));
+  if (unspecified === undefined) return list;
+  const { id, address } = unspecified;
+  const listenFlag = flag === "--peers" ? "--peer-listen" : "--listen";
+  throw usageError(
+    `${flag}: node ${id} cannot be reached at ${address}. Give its own address here, and ${listenFlag} ${address} to listen on all addresses`,
+  );
+}
+
+export function addressOf(list: readonly ListedNode[], node: NodeId): string {
+  return list.find(({ id }) => id === node)?.address ?? "";
+}
+
+/** The host of HOST:PORT, without the brackets of an IPv6 address. */
+export function hostOf(address: string): string {
+  return bareHost(address.slice(0, address.lastIndexOf(":")));
+}
+
+/** @throws CliError if strangers could connect to `peerListen` and impersonate a node. */
+export function checkPeerListen(
+  peerListen: string,
+  {
+    peerTlsCert,
+    peerTlsOptional: isTlsOptional = false,
+    allowInsecurePeer = false,
+  }: PeerTlsFlags & { readonly allowInsecurePeer?: boolean },
+): void {
+  const isSecure = peerTlsCert !== undefined && !isTlsOptional;
+  if (allowInsecurePeer || isSecure || isLoopback(peerListen)) return;
+  const reason = isTlsOptional
+    ? "--peer-tls-optional accepts nodes without TLS"
+    : "there is no TLS between nodes";
+  const remedy = isTlsOptional
+    ? ""
+    : "Give each node a certificate with --peer-tls-cert, --peer-tls-key and --peer-tls-ca. ";
+  throw usageError(
+    `--peer-listen ${peerListen} can be reached from other machines, and ${reason}: anyone who can connect can impersonate a node. ` +
+      `${remedy}If only the other nodes can reach this address, add --allow-insecure-peer`,
+  );
+}

@@ -1,0 +1,95 @@
+/** Takes renewed certificates into use while a server runs, and warns before one expires. */
+import { X509Certificate } from "node:crypto";
+import type { Logger } from "../../base/logger.ts";
+import { WatchedFiles, type WatchedFilesOptions } from "../../net/watched-files.ts";
+
+const DAY_MS = 86_400_000;
+/** How often the files are checked for changes, ms. */
+const CHECK_MS = 10_000;
+
+export interface Renewal extends Pick<WatchedFilesOptions, "files"> {
+  /** The path of the certificate, which is one of `files`. */
+  readonly cert: string;
+  /** Uses the changed files for new connections. Throws if they cannot be used. */
+  readonly use: WatchedFilesOptions["onChange"];
+  readonly logger: Logger;
+  /** Of the log lines: `<event>-renewed` names the certificate as `<option>`. */
+  readonly event: string;
+  readonly option: string;
+  readonly renewed: string;
+  readonly refused: string;
+}
+
+/** The certificates that this process uses now, with their files. */
+const inUse = new Set<{ readonly path: string; readonly files: WatchedFiles }>();
+
+/** Reads the certificates again at once, and logs what came of it: SIGHUP asks for that. */
+export async function renewNow(logger: Logger): Promise<void> {
+  const checks = await Promise.all(
+    [...inUse].map(async ({ path, files }) => ({ path, check: await files.checkAgain() })),
+  );
+  const pathsOf = (type: "changed" | "unchanged"): readonly string[] =>
+    checks.flatMap(({ path, check }) => (check.type === type ? path : []));
+  const refused = checks.flatMap(({ path, check }) =>
+    check.type === "trouble" ? { path, details: check.details } : [],
+  );
+  const fields = { event: "reload", renewed: pathsOf("changed"), unchanged: pathsOf("unchanged") };
+  if (refused.length > 0)
+    logger.warn(
+      { ...fields, refused },
+      "SIGHUP: read the certificates again; some cannot be used, and the server keeps the earlier ones",
+    );
+  else if (checks.length > 0) logger.info(fields, "SIGHUP: read the certificates again");
+  else
+    logger.info(
+      fields,
+      "SIGHUP: there are no certificates to read again; the server goes on, and SIGTERM stops it",
+    );
+}
+
+/** Returns a function that stops the checks. */
+export function useRenewals(renewal: Renewal): () => void {
+  const { files, cert, use, logger, event, option, renewed, refused } = renewal;
+  let current = files.get(cert) ?? new Uint8Array();
+  const watched = new WatchedFiles({
+    files,
+    everyMs: CHECK_MS,
+    onChange: (contentsOf) => {
+      const next = contentsOf(cert);
+      const expired = expiryWarning(cert, next, Date.now(), 0);
+      if (expired !== undefined) throw new Error(expired);
+      use(contentsOf);
+      current = next;
+      logger.info({ event: `${event}-renewed`, [option]: cert }, renewed);
+    },
+    onTrouble: (details) => logger.warn({ event: `${event}-renewal-failed`, details }, refused),
+  });
+  const used = { path: cert, files: watched };
+  inUse.add(used);
+  const warnOfExpiry = (): void => {
+    const warning = expiryWarning(cert, current, Date.now());
+    if (warning !== undefined) logger.warn({ event: "certificate-expires", path: cert }, warning);
+  };
+  warnOfExpiry();
+  const timer = setInterval(warnOfExpiry, DAY_MS).unref();
+  return () => {
+    inUse.delete(used);
+    watched.stop();
+    clearInterval(timer);
+  };
+}
+
+/** `undefined` if the certificate is valid for more than `days`. */
+export function expiryWarning(
+  path: string,
+  cert: Uint8Array,
+  nowMs: number,
+  days = 7,
+): string | undefined {
+  const { validTo } = new X509Certificate(cert);
+  const left = (Date.parse(validTo) - nowMs) / DAY_MS;
+  if (left > days) return undefined;
+  if (left <= 0) return `${path} has expired: ${validTo}`;
+  const whole = Math.floor(left);
+  return `${path} expires in ${whole} day${whole === 1 ? "" : "s"}: ${validTo}`;
+}

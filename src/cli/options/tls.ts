@@ -1,0 +1,94 @@
+/** The PEM files that `--tls-*` and `--client-tls-*` name. */
+import { readFile } from "node:fs/promises";
+import { createSecureContext } from "node:tls";
+import { messageOf } from "../../base/errors.ts";
+import type { Logger } from "../../base/logger.ts";
+import type { OracleServer, TlsOptions } from "../../server/server.ts";
+import { usageError } from "../io/exit-codes.ts";
+import { useRenewals } from "./renewal.ts";
+
+export interface ServerTlsFlags {
+  readonly tlsCert?: string;
+  readonly tlsKey?: string;
+  readonly tlsClientCa?: string;
+}
+
+/**
+ * Reads the server's certificate. Returns `undefined` if no flag turns TLS on.
+ * @throws CliError naming flag and file.
+ */
+export async function readTls({
+  tlsCert,
+  tlsKey,
+  tlsClientCa,
+}: ServerTlsFlags): Promise<TlsOptions | undefined> {
+  if (tlsCert === undefined && tlsKey === undefined) {
+    if (tlsClientCa !== undefined)
+      throw usageError("--tls-client-ca needs --tls-cert and --tls-key");
+    return undefined;
+  }
+  if (tlsCert === undefined || tlsKey === undefined)
+    throw usageError("--tls-cert and --tls-key go together");
+  const [cert, key, clientCa] = await Promise.all([
+    readPem("--tls-cert", tlsCert),
+    readPem("--tls-key", tlsKey),
+    tlsClientCa === undefined ? undefined : readPem("--tls-client-ca", tlsClientCa),
+  ]);
+  checkPair(`--tls-cert ${tlsCert}, --tls-key ${tlsKey}`, { cert, key });
+  return { cert, key, clientCa };
+}
+
+/**
+ * Watches the TLS files. When they change, `server` uses them for new connections, without a
+ * restart. Also warns before the certificate expires. Returns a function that stops both.
+ */
+export function reloadTlsOnChange(
+  { tlsCert, tlsKey, tlsClientCa }: ServerTlsFlags,
+  tls: TlsOptions,
+  server: OracleServer,
+  logger: Logger,
+): () => void {
+  if (tlsCert === undefined || tlsKey === undefined) return () => undefined;
+  const files = new Map<string, Uint8Array>([
+    [tlsCert, tls.cert],
+    [tlsKey, tls.key],
+  ]);
+  if (tlsClientCa !== undefined && tls.clientCa !== undefined) files.set(tlsClientCa, tls.clientCa);
+  return useRenewals({
+    files,
+    cert: tlsCert,
+    use: (contentsOf) => {
+      const read = (path: string): Buffer => Buffer.from(contentsOf(path));
+      server.renewTls({
+        cert: read(tlsCert),
+        key: read(tlsKey),
+        clientCa: tlsClientCa === undefined ? undefined : read(tlsClientCa),
+      });
+    },
+    logger,
+    event: "tls",
+    option: "tlsCert",
+    renewed: "new connections use the renewed certificate",
+    refused: "the TLS files have changed but cannot be used; the server keeps the earlier ones",
+  });
+}
+
+/** @throws CliError with `files` if the certificate and the key do not belong together. */
+export function checkPair(
+  files: string,
+  { cert, key }: { readonly cert: Buffer; readonly key: Buffer },
+): void {
+  try {
+    createSecureContext({ cert, key });
+  } catch (error) {
+    throw usageError(`TSO_INVALID_OPTION: ${files}: ${messageOf(error)}`);
+  }
+}
+
+export async function readPem(flag: string, path: string): Promise<Buffer> {
+  try {
+    return await readFile(path);
+  } catch (error) {
+    throw usageError(`${flag} ${path}: ${messageOf(error)}`);
+  }
+}

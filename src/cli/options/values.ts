@@ -1,0 +1,108 @@
+/**
+ * Parsers for the values of options and arguments, from wherever they come. Each error names the
+ * value and what is expected.
+ */
+import { InvalidArgumentError } from "commander";
+import { U64_MAX } from "../../base/encoding/u64.ts";
+
+/** A time before the year 2000 was probably given in the wrong unit. */
+export const EARLIEST_MS: number = Date.UTC(2000);
+
+const MS_NS = 1_000_000n;
+const SECOND_NS = 1_000n * MS_NS;
+/** The units of `humantime`, a Rust library, with the lengths that it gives months and years. */
+const UNITS: readonly (readonly [names: string, ns: bigint])[] = [
+  ["ns nsec nanos", 1n],
+  ["us usec \u00b5s", 1_000n],
+  ["ms msec millis", MS_NS],
+  ["s sec secs second seconds", SECOND_NS],
+  ["m min mins minute minutes", 60n * SECOND_NS],
+  ["h hr hrs hour hours", 3_600n * SECOND_NS],
+  ["d day days", 86_400n * SECOND_NS],
+  ["w wk wks week weeks", 7n * 86_400n * SECOND_NS],
+  ["M month months", 2_630_016n * SECOND_NS],
+  ["y yr yrs year years", 31_557_600n * SECOND_NS],
+];
+const UNIT_NS = new Map(
+  UNITS.flatMap(([names, ns]) => names.split(" ").map((name) => [name, ns] as const)),
+);
+
+/** `250ms`, `3s`, `2min`, `1m 30s`, `1h`, `1d` as milliseconds. */
+export function parseDuration(text: string): number {
+  let ns = 0n;
+  const rest = text.replace(
+    /(\d{1,12})\s*([a-zA-Z\u00b5]+)\s*/g,
+    (part, digits: string, unit: string) => {
+      const unitNs = UNIT_NS.get(unit);
+      if (unitNs === undefined) return part;
+      ns += BigInt(digits) * unitNs;
+      return "";
+    },
+  );
+  if (text === "0") return 0;
+  if (text.trim() === "" || rest.trim() !== "")
+    throw new InvalidArgumentError(
+      `"${text}" is not a duration: whole numbers with a unit (ms, s, m, h or d), like 250ms or 3s.`,
+    );
+  if (ns % MS_NS !== 0n)
+    throw new InvalidArgumentError(`"${text}" is not a whole number of milliseconds.`);
+  return Number(ns / MS_NS);
+}
+
+/** In the form that `parseDuration` reads. */
+export function formatDuration(ms: number): string {
+  return ms % 1_000 === 0 ? `${ms / 1_000}s` : `${ms}ms`;
+}
+
+/** A parser for durations within bounds, both inclusive and written like `250ms`. */
+export function parseDurationBetween(from: string, through: string): (text: string) => number {
+  const [fromMs, throughMs] = [parseDuration(from), parseDuration(through)];
+  return (text) => {
+    const ms = parseDuration(text);
+    if (ms >= fromMs && ms <= throughMs) return ms;
+    throw new InvalidArgumentError(`"${text}" must be from ${from} to ${through}.`);
+  };
+}
+
+/** A duration for a timer: at most a day, since Node's timers overflow after 24.8 days. */
+export const parseWait: (text: string) => number = parseDurationBetween("0s", "1d");
+
+export function parseWhole(from: number, through: number): (text: string) => number {
+  return (text) => {
+    const value = /^\d{1,16}$/.test(text) ? Number(text) : Number.NaN;
+    if (Number.isSafeInteger(value) && value >= from && value <= through) return value;
+    throw new InvalidArgumentError(`"${text}" is not a whole number from ${from} to ${through}.`);
+  };
+}
+
+/** An unsigned 64-bit number, in decimal. */
+export function parseU64(text: string): bigint {
+  const value = /^\d{1,20}$/.test(text) ? BigInt(text) : undefined;
+  if (value === undefined || value > U64_MAX)
+    throw new InvalidArgumentError(`"${text}" is not a whole number from 0 to 2^64-1.`);
+  return value;
+}
+
+/** A date as ISO 8601, or ms since 1970. */
+export function parseTime(text: string): Date {
+  const time = new Date(/^\d{5,16}$/.test(text) ? Number(text) : text);
+  if (text.trim() !== "" && !Number.isNaN(time.getTime())) return time;
+  throw new InvalidArgumentError(
+    `"${text}" is not a time, like 2026-12-24T12:00Z or ms since 1970.`,
+  );
+}
+
+/** `HOST:PORT`, without a scheme. An IPv6 host is in brackets. */
+export function parseAddress(text: string): string {
+  const [, port] = /^(?:\[[0-9a-fA-F:.]+\]|[^\s:/[\]]+):(\d{1,5})$/.exec(text) ?? [];
+  if (port === undefined || Number(port) > 65_535)
+    throw new InvalidArgumentError(
+      `"${text}" is not HOST:PORT, like 127.0.0.1:50551, with a port up to 65535.`,
+    );
+  return text;
+}
+
+/** The `count` numbers from `start` on. */
+export function* valuesOf(start: bigint, count: number): Iterable<bigint> {
+  for (let i = 0; i < count; i++) yield start + BigInt(i);
+}

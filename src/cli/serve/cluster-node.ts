@@ -1,0 +1,159 @@
+/** Runs a node of a cluster for `tsoracle serve paxos`. */
+import { messageOf, OracleError } from "../../base/errors.ts";
+import { failpoint, failpointsArmed } from "../../base/failpoints.ts";
+import type { NodeId } from "../../base/ids.ts";
+import type { Logger } from "../../base/logger.ts";
+import { channel } from "../../channels/channel.ts";
+import { isErrno } from "../../disk/disk.ts";
+import { nodeDisk } from "../../disk/node-disk.ts";
+import { envelope } from "../../envelope/envelope.ts";
+import { logDriver } from "../../oracle/drivers/log.ts";
+import { OracleMachine } from "../../oracle/rules/machine.ts";
+import { membersOn } from "../../paxos/node/member-addresses.ts";
+import { PaxosNode } from "../../paxos/node/node.ts";
+import { isLogDirectory } from "../../paxos/storage/directory.ts";
+import type { LogStorage } from "../../paxos/storage/log-storage.ts";
+import { openRocksdb } from "../../paxos/storage/rocksdb.ts";
+import { openWal } from "../../paxos/storage/wal.ts";
+import { grpcTransport } from "../../paxos/transport/grpc.ts";
+import type { LogStatus } from "../../server/shared/log-status.ts";
+import { CliError, exitCodeOf } from "../io/exit-codes.ts";
+import { addressOf, checkPeerListen, hostOf } from "../options/node-addresses.ts";
+import { type PeerTlsFiles, readPeerTls, reloadPeerTlsOnChange } from "../options/peer-tls.ts";
+import { withAdminPort } from "./admin-port.ts";
+import { listedEndpoint, type Membership, resolveMembership } from "./membership.ts";
+import type { ServePaxosFlags } from "./paxos.ts";
+import { type Backend, runServer } from "./run-server.ts";
+
+const ENGINES = { wal: openWal, rocksdb: openRocksdb } as const;
+
+/** Returns after SIGINT or SIGTERM, once everything is closed. */
+export async function runNode(flags: ServePaxosFlags): Promise<void> {
+  const membership = resolveMembership(flags);
+  await runServer({ ...flags, listen: membership.listen }, (logger) =>
+    withAdminPort(flags, logger, () => openNode(flags, membership, logger)),
+  );
+}
+
+async function openNode(
+  flags: ServePaxosFlags,
+  membership: Membership,
+  logger: Logger,
+): Promise<Backend> {
+  const { peers, endpoints, endpoint, join, dataDir } = membership;
+  const machine = new OracleMachine();
+  const { storage, peerListen, tls } = await openStorage(flags, membership, logger);
+  const transport = grpcTransport({
+    listen: peerListen,
+    tls: tls?.tls,
+    tlsOptional: flags.peerTlsOptional,
+  });
+  const node = await PaxosNode.start({
+    storage,
+    transport,
+    machine: envelope({ oracle: machine }),
+    peers: peers.length === 0 ? undefined : peers,
+    join,
+    endpoint,
+    init: flags.init,
+    core: { tickMs: flags.tickInterval },
+    dumpDirectory: dataDir,
+    logger,
+  }).catch((error: unknown) => {
+    if (flags.peerListen !== undefined || !hasMoved(error)) throw error;
+    throw new CliError(
+      exitCodeOf(error),
+      `${messageOf(error)}. The other nodes reach this one there. If the nodes have new addresses, stop all of them and run \`tsoracle set-addresses\` on each; if only this machine listens elsewhere, add --peer-listen`,
+    );
+  });
+  const stopReloading = tls && reloadPeerTlsOnChange(tls, transport, logger);
+  const endpointOf = (peer: NodeId): string | undefined =>
+    node.endpointOf(peer) ?? endpoints.get(peer);
+  const driver = logDriver({
+    log: channel(node, "oracle"),
+    machine,
+    endpointOf,
+  });
+  const close = async (): Promise<void> => {
+    stopReloading?.();
+    await driver.close();
+    await node.close();
+    await node.done; // rejects with the reason if the node had failed
+  };
+  const handOver = async (): Promise<void> => {
+    if (node.status().members.length === 1) return; // there is no other node to take over
+    if (failpointsArmed()) await failpoint("handover/before");
+    let outcome = await node.transferLeadership();
+    // The chosen successor was lost, and this node was elected again.
+    while (outcome.type === "transferred" && outcome.leader === node.node)
+      outcome = await node.transferLeadership();
+    if (failpointsArmed()) await failpoint("handover/after");
+    if (outcome.type === "transferred")
+      logger.info({ event: "handover", leader: outcome.leader }, "leadership was handed over");
+    else if (outcome.reason !== "not-leader")
+      logger.warn(
+        { event: "handover-failed", reason: outcome.reason },
+        "no node took over leadership; an election follows",
+      );
+  };
+  const logStatus = (): LogStatus => {
+    const { members, ...status } = node.status();
+    return {
+      ...status,
+      members: members.map((member) => ({
+        ...member,
+        endpoint: member.endpoint ?? listedEndpoint(membership, member),
+      })),
+    };
+  };
+  return { driver, logStatus, handOver, close };
+}
+
+/**
+ * Opens the data directory, and finds the address for the other nodes. They reach a member at its
+ * address in the cluster, whatever --peers says.
+ */
+async function openStorage(
+  flags: ServePaxosFlags,
+  membership: Membership,
+  logger: Logger,
+): Promise<{ readonly storage: LogStorage } & PeerPort> {
+  const { node, address, join, dataDir } = membership;
+  // flags that are wrong create no directory
+  if (!(await isLogDirectory(nodeDisk, dataDir))) await peerPort(flags, address);
+  if (flags.moveFrom !== undefined) {
+    const { moveFrom } = await import("./move-from.ts");
+    await moveFrom({ from: flags.moveFrom, membership, engine: flags.storage, logger });
+  }
+  const storage = await ENGINES[flags.storage]({
+    directory: dataDir,
+    node,
+    join: join !== undefined,
+  });
+  for (const repair of storage.repairs)
+    logger.warn({ event: "storage-opened", directory: dataDir }, repair);
+  try {
+    const known = addressOf(membersOn(storage) ?? [], storage.node);
+    return { storage, ...(await peerPort(flags, known === "" ? address : known)) };
+  } catch (error) {
+    await storage.close();
+    throw error;
+  }
+}
+
+/** Whether a node cannot listen at its address because this machine does not have it. */
+function hasMoved(error: unknown): boolean {
+  return error instanceof OracleError && isErrno(error.cause, "EADDRNOTAVAIL");
+}
+
+interface PeerPort {
+  readonly peerListen: string;
+  readonly tls: PeerTlsFiles | undefined;
+}
+
+/** @throws CliError if the other nodes would not accept this one there, or strangers could. */
+async function peerPort(flags: ServePaxosFlags, address: string): Promise<PeerPort> {
+  const { peerListen = address } = flags;
+  checkPeerListen(peerListen, flags);
+  return { peerListen, tls: await readPeerTls(flags, hostOf(address)) };
+}

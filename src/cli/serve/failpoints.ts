@@ -1,0 +1,111 @@
+/** `--enable-failpoints`: lets a server of a staging cluster fail on purpose. */
+import { randomInt } from "node:crypto";
+import { messageOf, OracleError } from "../../base/errors.ts";
+import type { Logger } from "../../base/logger.ts";
+import { usageError } from "../io/exit-codes.ts";
+import { FAILPOINTS, FAILPOINTS_SEED } from "../options/config.ts";
+import { parseWhole } from "../options/values.ts";
+
+const SEED_MAX = 2 ** 32 - 1;
+/** Time between reminders in the log, if heartbeats are turned off. */
+const REMINDER_MS = 10_000;
+
+export interface FailpointFlags {
+  readonly enableFailpoints?: boolean;
+  readonly heartbeatInterval: number;
+}
+
+/**
+ * Arms the failures in TSORACLE_FAILPOINTS if the flag is set. Call it before the backend is
+ * opened, whose first write can be made to fail, too.
+ * @returns a function that disarms them, and releases everything that they have stalled.
+ * @throws CliError for a schedule that is missing or cannot be read.
+ */
+export async function enableFailpoints(
+  { enableFailpoints, heartbeatInterval }: FailpointFlags,
+  logger: Logger,
+): Promise<() => void> {
+  const text = process.env[FAILPOINTS]?.trim() ?? "";
+  if (enableFailpoints !== true) {
+    if (text !== "")
+      logger.warn(
+        { event: "failpoints-ignored" },
+        `${FAILPOINTS} is ignored without --enable-failpoints`,
+      );
+    return () => undefined;
+  }
+  if (text === "")
+    throw usageError(
+      `--enable-failpoints needs a schedule in ${FAILPOINTS}, like journal/after-write=kill@100 (docs/failpoints.md)`,
+    );
+  const seed = readSeed();
+  const { failuresText, parseFailures } = await import("../../testing/failpoints/schedule.ts");
+  const { armFailures } = await import("../../testing/failpoints/arm.ts");
+  const failures = readVariable(FAILPOINTS, () => parseFailures(text));
+  const armed = armFailures(failures, {
+    seed,
+    onFailure: (failure) => {
+      const { site, action } = failure;
+      const hint = action === "stall" ? ` until SIGUSR2 (kill -USR2 ${process.pid})` : "";
+      logger.warn(
+        { event: "failpoint", failure: failuresText([failure]), visit: armed.reached.get(site) },
+        `failpoint: ${action}${hint}`,
+      );
+    },
+  });
+  const schedule = { failures: failuresText(failures), seed };
+  logger.warn(
+    { event: "failpoints-armed", ...schedule },
+    "FAILPOINTS ARE ARMED: this server fails on purpose. Never use it in production",
+  );
+
+  const sites = [...new Set(failures.map(({ site }) => site))];
+  const remind = (): void => {
+    const countsOf = (counts: typeof armed.reached) =>
+      Object.fromEntries(sites.map((site) => [site, counts.get(site) ?? 0]));
+    logger.warn(
+      {
+        event: "failpoints-still-armed",
+        ...schedule,
+        reached: countsOf(armed.reached),
+        happened: countsOf(armed.happened),
+      },
+      "failpoints are still armed",
+    );
+  };
+  const reminder = setInterval(
+    remind,
+    heartbeatInterval === 0 ? REMINDER_MS : heartbeatInterval,
+  ).unref();
+  const release = (): void => {
+    logger.warn({ event: "failpoints-released" }, "SIGUSR2: stalled failpoints continue");
+    armed.release();
+  };
+  process.on("SIGUSR2", release);
+  return () => {
+    clearInterval(reminder);
+    process.off("SIGUSR2", release);
+    armed.disarm();
+  };
+}
+
+/**
+ * Random unless TSORACLE_FAILPOINTS_SEED is set, so that a server that is restarted does not fail
+ * at the same moment each time.
+ */
+function readSeed(): number {
+  const text = process.env[FAILPOINTS_SEED] ?? "";
+  return text === ""
+    ? randomInt(SEED_MAX)
+    : readVariable(FAILPOINTS_SEED, () => parseWhole(0, SEED_MAX)(text));
+}
+
+function readVariable<T>(name: string, read: () => T): T {
+  try {
+    return read();
+  } catch (error) {
+    throw usageError(
+      `environment variable ${name}: ${error instanceof OracleError ? error.detail : messageOf(error)}`,
+    );
+  }
+}

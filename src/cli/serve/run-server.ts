@@ -1,0 +1,158 @@
+/** Runs a server: from opening its backend until a signal or a failure ends it. */
+import { setTimeout as delay } from "node:timers/promises";
+import { messageOf } from "../../base/errors.ts";
+import type { Logger } from "../../base/logger.ts";
+import type { ConsensusDriver } from "../../oracle/driver.ts";
+import { OracleServer, type TlsOptions } from "../../server/server.ts";
+import type { LogStatus } from "../../server/shared/log-status.ts";
+import { EXIT } from "../io/exit-codes.ts";
+import { createLogger } from "../io/logger.ts";
+import { exitBy, onReloadSignal, onStopSignals } from "../io/signals.ts";
+import { say } from "../io/standard-streams.ts";
+import { renewNow } from "../options/renewal.ts";
+import { readTls, reloadTlsOnChange } from "../options/tls.ts";
+import { enableFailpoints } from "./failpoints.ts";
+import { leaveRoomForBuffers } from "./heap.ts";
+import { type Monitoring, openMonitoring } from "./monitoring.ts";
+import type { ServeFlags } from "./options.ts";
+
+/** Time limit for handing leadership over, and the shortest time limit for closing the backend. */
+const CLOSING_MS = 5_000;
+
+/**
+ * What a server runs on: a data directory for `serve file`, a node of the log for `serve paxos`.
+ */
+export interface Backend {
+  readonly driver: ConsensusDriver;
+  readonly logStatus?: (() => LogStatus) | undefined;
+  /** Moves leadership to another node, if one can take it. Called before the server closes. */
+  readonly handOver?: (() => Promise<void>) | undefined;
+  /** Called after the server has closed. Rejects with the reason if the backend had failed. */
+  close(): Promise<void>;
+}
+
+interface Setup {
+  readonly flags: ServeFlags;
+  readonly tls: TlsOptions | undefined;
+  readonly monitoring: Monitoring | undefined;
+  readonly logger: Logger;
+}
+
+/**
+ * Returns after SIGINT or SIGTERM, or when the terminal was closed, once everything is closed.
+ * @throws the failure that ended the server, once everything is closed.
+ */
+export async function runServer(
+  flags: ServeFlags,
+  openBackend: (logger: Logger) => Promise<Backend>,
+): Promise<void> {
+  leaveRoomForBuffers();
+  const logger = createLogger(flags.log.level, flags.log.ignored);
+  onReloadSignal(() => void renewNow(logger));
+  const tls = await readTls(flags);
+  const monitoring = await openMonitoring(flags, logger);
+  try {
+    const disarm = await enableFailpoints(flags, logger);
+    try {
+      const backend = await openBackend(logger);
+      try {
+        await serve(backend, { flags, tls, monitoring, logger });
+      } finally {
+        await closeBackend(backend, flags.shutdownGrace, logger);
+      }
+    } finally {
+      disarm();
+    }
+  } finally {
+    monitoring?.close();
+  }
+}
+
+async function serve(backend: Backend, { flags, tls, monitoring, logger }: Setup): Promise<void> {
+  const server = await OracleServer.start({
+    driver: backend.driver,
+    logStatus: backend.logStatus,
+    listen: flags.listen,
+    reflection: flags.reflection,
+    tls,
+    windowAheadMs: flags.windowAhead,
+    failoverAdvanceMs: flags.failoverAdvance,
+    maxClockJumpMs: flags.maxClockJump,
+    acceptClockJump: flags.acceptClockJump,
+    leaseTtlFloorMs: flags.leaseTtlFloor,
+    leaseTtlCeilingMs: flags.leaseTtlCeiling,
+    limits: {
+      maxKeys: flags.maxSeqKeys,
+      maxCount: flags.maxSeqCount,
+      maxBatchKeys: flags.maxSeqBatchKeys,
+      maxLeases: flags.maxLeases,
+    },
+    claims: {
+      max: flags.claimsMax,
+      retentionMs: flags.claimRetention,
+      maxSessions: flags.sessionsMax,
+    },
+    heartbeatMs: flags.heartbeatInterval,
+    logger,
+  });
+  monitoring?.watch(server);
+  const stopReloading =
+    tls === undefined ? undefined : reloadTlsOnChange(flags, tls, server, logger);
+  await runUntilEnd(server, backend, { graceMs: flags.shutdownGrace, monitoring, logger });
+  stopReloading?.();
+}
+
+async function runUntilEnd(
+  server: OracleServer,
+  { handOver }: Backend,
+  {
+    graceMs,
+    monitoring,
+    logger,
+  }: { readonly graceMs: number } & Pick<Setup, "monitoring" | "logger">,
+): Promise<void> {
+  const stop = (signal: NodeJS.Signals): void => {
+    logger.info(
+      { event: "shutdown", signal, graceMs },
+      "shutting down; a second signal exits at once",
+    );
+    monitoring?.stopping();
+    void (async () => {
+      const handedOver = handOver?.().catch((error: unknown) =>
+        logger.warn(
+          { event: "handover-failed", error: messageOf(error) },
+          "no node took over leadership; an election follows",
+        ),
+      );
+      // The log limits a hand-over in ticks, and --tick-interval may make ticks long.
+      await Promise.race([handedOver, delay(CLOSING_MS, undefined, { ref: false })]);
+      await server.close({ graceMs });
+    })();
+  };
+  const onClosing = onStopSignals({ stop, force: exitBy });
+  try {
+    // One of several servers may never lead, and names the leader to clients. A single one prints
+    // its address once it can answer.
+    const isAlone = handOver === undefined;
+    if (!isAlone) say(`serving on ${server.address}`);
+    for await (const state of server.states())
+      if (isAlone && state.type === "serving") say(`serving on ${server.address}`);
+    await server.done;
+  } finally {
+    onClosing();
+    await server.close({ graceMs });
+  }
+}
+
+/** Closes the backend. If the disk hangs, the process exits without a clean close. */
+async function closeBackend(backend: Backend, graceMs: number, logger: Logger): Promise<void> {
+  const late = Symbol("late");
+  const timeoutMs = Math.max(graceMs, CLOSING_MS);
+  const ended = await Promise.race([backend.close(), delay(timeoutMs, late, { ref: false })]);
+  if (ended !== late) return;
+  logger.error(
+    { event: "close-timeout", timeoutMs },
+    "the disk did not respond in time; exiting without a clean close",
+  );
+  process.exit(EXIT.failed);
+}

@@ -1,0 +1,142 @@
+/**
+ * Reads the receipt of a stopped server of the original tsoracle: one JSON object, which its
+ * command `export file` prints. Its numbers go up to 2^64-1, and `JSON.parse` would round them.
+ */
+
+import { U64_MAX } from "../../base/encoding/u64.ts";
+import { messageOf, OracleError } from "../../base/errors.ts";
+import type { OriginalLease, OriginalState } from "../../oracle/drivers/rust/state.ts";
+import { DEFAULT_LIMITS } from "../../oracle/rules/limits.ts";
+import { isSequenceKey } from "../../oracle/rules/sequence.ts";
+import { PHYSICAL_MS_MAX } from "../../oracle/rules/timestamp.ts";
+
+const SCHEMA = "tsoracle.stopped-file-state";
+const VERSION = 1n;
+/** A string, which is left as it is, or a number. */
+const STRING_OR_NUMBER = /"[^"\\]*(?:\\.[^"\\]*)*"|-?\d[\d.eE+-]*/g;
+
+/** @throws OracleError TSO_WRONG_FORMAT, naming `path` and the field */
+export function decodeReceipt(path: string, text: string): OriginalState {
+  const receipt = new Field(path, "", parse(path, text));
+  const schema = receipt.get("schema").text();
+  if (schema !== SCHEMA)
+    throw receipt.wrong(`has the schema "${schema}", and must have "${SCHEMA}"`);
+  const version = receipt.get("schema_version").number();
+  if (version !== VERSION)
+    throw receipt.wrong(`has version ${version} of its schema, and this release reads ${VERSION}`);
+  const next = receipt.get("dense_next_unallocated").all();
+  return {
+    highWater: receipt.get("committed_reservation_high_water_physical_ms").ms(),
+    sequences: {
+      maxKeys: receipt.get("dense_cardinality_cap").number(),
+      next: new Map(next.map(nextOf)),
+    },
+    leases: receipt.get("leases").items().map(leaseOf),
+  };
+}
+
+function nextOf([key, value]: readonly [string, Field]): readonly [string, bigint] {
+  if (!isSequenceKey(key, DEFAULT_LIMITS))
+    throw value.wrong(`is no key: it must have 1 to ${DEFAULT_LIMITS.maxKeyBytes} bytes of UTF-8`);
+  return [key, value.number()];
+}
+
+function leaseOf(lease: Field): OriginalLease {
+  return {
+    id: lease.get("lease_id").ms(),
+    holder: lease.get("holder_hex").bytes(),
+    holderEpoch: lease.get("holder_epoch").number(),
+    ttlMs: lease.get("ttl_ms").ms(),
+    bound: lease.get("ts_upper_bound_physical_ms").ms(),
+    expiresAtMs: lease.get("expires_at_unix_ms").ms(),
+    isSuperseded: lease.get("superseded").flag(),
+  };
+}
+
+/** Numbers become strings of their digits. */
+function parse(path: string, text: string): unknown {
+  try {
+    JSON.parse(text); // for its error, which names the position
+  } catch (error) {
+    throw new OracleError(
+      "TSO_WRONG_FORMAT",
+      `${path} is damaged or cut off: ${messageOf(error)}`,
+      { cause: error },
+    );
+  }
+  return JSON.parse(
+    text.replace(STRING_OR_NUMBER, (token) => (token.startsWith('"') ? token : `"${token}"`)),
+  );
+}
+
+/** A value in the receipt, and its place for errors. */
+class Field {
+  readonly #path: string;
+  readonly #place: string;
+  readonly #value: unknown;
+
+  constructor(path: string, place: string, value: unknown) {
+    this.#path = path;
+    this.#place = place;
+    this.#value = value;
+  }
+
+  wrong(what: string): OracleError {
+    return new OracleError("TSO_WRONG_FORMAT", `${this.#path}${this.#place} ${what}`);
+  }
+
+  /** A field of an object; the value is undefined where it is missing. */
+  get(name: string): Field {
+    const entry = this.#entries().find(([key]) => key === name);
+    return new Field(this.#path, `${this.#place || ":"} ${name}`, entry?.[1]);
+  }
+
+  all(): readonly (readonly [string, Field])[] {
+    return this.#entries().map(([key, value]) => [
+      key,
+      new Field(this.#path, `${this.#place} ${JSON.stringify(key)}`, value),
+    ]);
+  }
+
+  items(): readonly Field[] {
+    if (!Array.isArray(this.#value)) throw this.wrong("must be a list");
+    return this.#value.map(
+      (value, at) => new Field(this.#path, `${this.#place} ${at + 1}:`, value),
+    );
+  }
+
+  text(): string {
+    if (typeof this.#value !== "string") throw this.wrong("must be a text");
+    return this.#value;
+  }
+
+  number(): bigint {
+    const digits = typeof this.#value === "string" ? this.#value : "";
+    const value = /^\d{1,20}$/.test(digits) ? BigInt(digits) : U64_MAX + 1n;
+    if (value > U64_MAX) throw this.wrong("must be a whole number from 0 to 2^64-1");
+    return value;
+  }
+
+  ms(): number {
+    const value = this.number();
+    if (value > BigInt(PHYSICAL_MS_MAX)) throw this.wrong(`is ${value} ms, which is above 2^46-1`);
+    return Number(value);
+  }
+
+  bytes(): Uint8Array {
+    const hex = this.text();
+    if (!/^(?:[0-9a-f]{2})+$/i.test(hex)) throw this.wrong("must be bytes in hex");
+    return new Uint8Array(Buffer.from(hex, "hex"));
+  }
+
+  flag(): boolean {
+    if (typeof this.#value !== "boolean") throw this.wrong("must be true or false");
+    return this.#value;
+  }
+
+  #entries(): readonly (readonly [string, unknown])[] {
+    if (typeof this.#value !== "object" || this.#value === null)
+      throw this.wrong("must be an object");
+    return Object.entries(this.#value);
+  }
+}

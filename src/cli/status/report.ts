@@ -1,0 +1,178 @@
+/** A cluster's status as text and as JSON. */
+import type { Epoch } from "../../gen/tsoracle/node/v1/node.ts";
+import {
+  LogStatus_DiskRoom,
+  LogStatus_Role,
+  SnapshotWork_Type,
+  type StatusResponse,
+  StatusResponse_Role,
+  type StoreMember,
+  type StoreStatus,
+  StoreWarning_Severity,
+} from "../../gen/tsoracle/node/v1/node.ts";
+import { aligned } from "../io/columns.ts";
+import {
+  type ClusterReport,
+  isWaiting,
+  type NodeReport,
+  type SeenStore,
+} from "../remote/status-health.ts";
+
+/** The whole report, with the field names of the protocol. */
+export function reportDocument({ health, summary, findings, nodes }: ClusterReport): object {
+  return { health, summary, findings, nodes: nodes.map(nodeDocument) };
+}
+
+function nodeDocument({ response, node, leads, lag }: NodeReport): object {
+  const { endpoint } = response;
+  if (response.type === "unreachable") return { endpoint, node, problem: response.problem };
+  const { role, log, store, ...status } = response.status;
+  return {
+    endpoint,
+    node,
+    role: nameIn(StatusResponse_Role, role),
+    leads,
+    lag,
+    ...status,
+    log: log && logDocument(log),
+    store: store && storeDocument(store),
+  };
+}
+
+function storeDocument({ warnings, ...store }: StoreStatus): object {
+  return {
+    ...store,
+    warnings: warnings.map((each) => ({
+      ...each,
+      severity: nameIn(StoreWarning_Severity, each.severity),
+    })),
+  };
+}
+
+function logDocument(log: NonNullable<StatusResponse["log"]>): object {
+  return {
+    ...log,
+    role: nameIn(LogStatus_Role, log.role),
+    diskRoom: nameIn(LogStatus_DiskRoom, log.diskRoom),
+    work: log.work.map((each) => ({ ...each, type: nameIn(SnapshotWork_Type, each.type) })),
+  };
+}
+
+/** The name of an enum's value: `follower` for ROLE_FOLLOWER. */
+function nameIn(names: Readonly<Record<string, number>>, value: number): string {
+  const name = Object.keys(names).find((each) => names[each] === value) ?? "UNRECOGNIZED";
+  return name.slice(name.lastIndexOf("_") + 1).toLowerCase();
+}
+
+/**
+ * The summary, the findings, a table with a row per node, and what else there is to say of a node:
+ * its last fault, and limits that are not in force yet. Those are no finding: an operator who
+ * updates one node after the other waits until there is none.
+ */
+export function reportLines({ summary, findings, nodes, store }: ClusterReport): readonly string[] {
+  const remarks = nodes.flatMap(({ response, node }) => {
+    if (response.type === "unreachable") return [];
+    const name = node === undefined ? response.endpoint : `node ${node}`;
+    const { lastFault, waitingLimits } = response.status;
+    return [
+      ...(lastFault === "" ? [] : [`last fault of ${name}: ${lastFault}`]),
+      ...(waitingLimits === undefined ? [] : [`limits of ${name}: ${waitingLimits}`]),
+    ];
+  });
+  return [
+    summary,
+    ...findings.map((each) => `  ${each}`),
+    "",
+    ...tableOf(nodes),
+    ...(store === undefined ? [] : ["", ...storeLines(store)]),
+    ...(remarks.length === 0 ? [] : ["", ...remarks]),
+  ];
+}
+
+/** Columns for nodes that responded. A column is left out if no node has a value for it. */
+const COLUMNS: readonly (readonly [
+  title: string,
+  cell: (node: NodeReport, status: StatusResponse) => string | undefined,
+])[] = [
+  [
+    "ROLE",
+    (_, { role, log }) =>
+      log === undefined ? nameIn(StatusResponse_Role, role) : nameIn(LogStatus_Role, log.role),
+  ],
+  [
+    "SERVES",
+    (_, status) => {
+      if (status.serving) return "yes";
+      if (isWaiting(status)) return "waits";
+      return status.role === StatusResponse_Role.ROLE_FOLLOWER ? undefined : "no";
+    },
+  ],
+  ["EPOCH", (_, { epoch, log }) => log?.ballot ?? epochText(epoch)],
+  ["DECIDED", (_, { log }) => log?.decidedThrough.toLocaleString("en-US")],
+  ["APPLIED", (_, { log }) => log?.appliedThrough.toLocaleString("en-US")],
+  ["LAG", ({ lag }) => lag?.toLocaleString("en-US")],
+  [
+    "HIGH WATER",
+    (_, { highWaterMs }) =>
+      highWaterMs === 0n ? undefined : new Date(Number(highWaterMs)).toISOString(),
+  ],
+  ["UP", (_, { uptimeSeconds }) => ageText(uptimeSeconds)],
+];
+
+function tableOf(nodes: readonly NodeReport[]): readonly string[] {
+  const columns = COLUMNS.filter(([, cell]) =>
+    nodes.some(
+      (node) =>
+        node.response.type === "responded" && cell(node, node.response.status) !== undefined,
+    ),
+  );
+  const numbered = nodes.some(({ node }) => node !== undefined);
+  const rows = nodes.map((report): readonly string[] => {
+    const { response, node, leads } = report;
+    const start = [
+      leads ? "*" : "",
+      ...(numbered ? [node === undefined ? "-" : `${node}`] : []),
+      response.endpoint,
+    ];
+    if (response.type === "unreachable") return [...start, response.problem];
+    return [...start, ...columns.map(([, cell]) => cell(report, response.status) ?? "-")];
+  });
+  const titles = [
+    "",
+    ...(numbered ? ["NODE"] : []),
+    "ENDPOINT",
+    ...columns.map(([title]) => title),
+  ];
+  return aligned(titles, rows);
+}
+
+function storeLines({ kind, seenBy, members, warnings }: SeenStore): readonly string[] {
+  const rows = members.map((member) => {
+    const { endpoint, problem, leads, version = "-" } = member;
+    const start = [leads === true ? "*" : "", endpoint];
+    return problem === undefined ? [...start, version, sizeText(member)] : [...start, problem];
+  });
+  const notes = warnings.filter(({ severity }) => severity === StoreWarning_Severity.SEVERITY_NOTE);
+  return [
+    `${kind}, as ${seenBy} sees it:`,
+    ...aligned(["", "MEMBER", "VERSION", "DATABASE"], rows),
+    ...notes.map(({ problem, advice }) => `${problem}. ${advice}`),
+  ];
+}
+
+function sizeText({ sizeBytes, quotaBytes, isQuotaAssumed }: StoreMember): string {
+  if (sizeBytes === undefined) return "-";
+  const mib = (bytes: bigint): string => `${(bytes >> 20n).toLocaleString("en-US")} MiB`;
+  if (quotaBytes === undefined) return mib(sizeBytes);
+  return `${mib(sizeBytes)} of ${mib(quotaBytes)}${isQuotaAssumed ? ", if the quota is the default" : ""}`;
+}
+
+function epochText(epoch: Epoch | undefined): string | undefined {
+  return epoch && (epoch.hi === 0n ? `${epoch.lo}` : `${epoch.hi}.${epoch.lo}`);
+}
+
+function ageText(seconds: number): string {
+  if (seconds < 60) return `${Math.floor(seconds)}s`;
+  if (seconds < 3_600) return `${Math.floor(seconds / 60)}m`;
+  return seconds < 86_400 ? `${Math.floor(seconds / 3_600)}h` : `${Math.floor(seconds / 86_400)}d`;
+}

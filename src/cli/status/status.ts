@@ -1,0 +1,79 @@
+/**
+ * `tsoracle status`: requests the status of all nodes at once, and reports the cluster's health.
+ */
+import { setTimeout as delay } from "node:timers/promises";
+import { type Command, Option } from "commander";
+import { CliError, EXIT } from "../io/exit-codes.ts";
+import { print, printEach } from "../io/print.ts";
+import { addConnectionOptions, type ConnectionFlags, readSecurity } from "../remote/connection.ts";
+import { fetchStatus } from "../remote/fetch-status.ts";
+import { type ClusterReport, readCluster } from "../remote/status-health.ts";
+import { reportDocument, reportLines } from "./report.ts";
+
+const HELP = `
+Exit codes:
+  0  all nodes that were asked answered, and their clients are served
+  1  otherwise; stderr says why
+
+A probe may ask a single node: a follower that can reach the leader counts as
+served. With --watch the exit code is 0 after SIGINT.`;
+
+const WATCH_INTERVAL_MS = 1_000;
+
+interface StatusFlags extends ConnectionFlags {
+  readonly watch?: boolean;
+  readonly writeOut: "table" | "json";
+}
+
+export function addStatus(program: Command): void {
+  addConnectionOptions(program.command("status"))
+    .description("show each node's status and the cluster's health")
+    .addOption(
+      new Option("-w, --write-out <format>", "output format; --json is the same as -w json")
+        .choices(["table", "json"])
+        .default("table"),
+    )
+    .option("--watch", "repeat every second until SIGINT; --timeout is then at most 1s")
+    .addHelpText("after", HELP)
+    .action(async (flags: StatusFlags) => {
+      const json = flags.json === true || flags.writeOut === "json";
+      if (flags.watch === true) {
+        process.once("SIGINT", () => process.exit(EXIT.done));
+        return printEach({ json }, watch(flags));
+      }
+      const report = await readStatus(flags, flags.timeout);
+      await print({ json }, reportDocument(report), reportLines(report));
+      const unreachable = report.nodes.flatMap(({ response }) =>
+        response.type === "unreachable" ? [response.endpoint] : [],
+      );
+      if (unreachable.length > 0)
+        throw new CliError(EXIT.failed, `no answer from ${unreachable.join(", ")}`);
+      if (report.health === "down")
+        throw new CliError(EXIT.failed, "clients of these nodes are not served");
+    });
+}
+
+/** Yields a report every second. On a terminal, each report replaces the one before. */
+async function* watch(
+  flags: StatusFlags,
+): AsyncIterable<{ readonly value: object; readonly lines: readonly string[] }> {
+  const clear = process.stdout.isTTY ? "\u001b[H\u001b[J" : "";
+  for (;;) {
+    const next = delay(WATCH_INTERVAL_MS);
+    const report = await readStatus(flags, Math.min(flags.timeout, WATCH_INTERVAL_MS));
+    const time = new Date().toISOString();
+    yield {
+      value: { time, ...reportDocument(report) },
+      lines: [`${clear}${time}`, ...reportLines(report), ""],
+    };
+    await next;
+  }
+}
+
+async function readStatus(flags: ConnectionFlags, timeoutMs: number): Promise<ClusterReport> {
+  const tls = await readSecurity(flags);
+  const endpoints = [...new Set(flags.endpoints)];
+  return readCluster(
+    await Promise.all(endpoints.map((endpoint) => fetchStatus(endpoint, tls, timeoutMs))),
+  );
+}

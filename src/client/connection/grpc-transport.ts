@@ -1,0 +1,175 @@
+/** The real network: a channel for each endpoint, kept until the client is closed. */
+import { messageOf } from "../../base/errors.ts";
+import { NodeServiceDefinition } from "../../gen/tsoracle/node/v1/node.ts";
+import { TsoServiceDefinition } from "../../gen/tsoracle/v1/tso.ts";
+import type { CallEnd } from "../../grpc/core/client-call.ts";
+import { Status } from "../../grpc/core/status.ts";
+import { type MethodCodec, methodCodecs } from "../../grpc/method-codec.ts";
+import type { Endpoint } from "../../net/endpoint.ts";
+import { type ClientSecurity, type ClientTls, clientSecurity } from "../../net/tls.ts";
+import type { Channel, ConnectOptions } from "./channel.ts";
+import { channelTo } from "./channel-to.ts";
+import { encodeClaimSeq } from "./claim-seq-request.ts";
+import { decodeClaimSeq } from "./claim-seq-response.ts";
+import { hintIn } from "./leader-hint.ts";
+import type { Cancel, Connected, Messages, Method, Reply, Transport } from "./transport.ts";
+
+export interface GrpcTransportOptions {
+  readonly tls: ClientTls | undefined;
+  /** Channels to other endpoints are closed when there are more than `HINTED_CHANNELS_MAX`. */
+  readonly configured: readonly Endpoint[];
+  /** How long a connection may take, ms. */
+  readonly connectTimeoutMs: number;
+  readonly keepaliveMs: number;
+  /** How long a connection stays open without a call, ms. @defaultValue 1800000, half an hour */
+  readonly idleMs?: number | undefined;
+}
+
+/** Channels to endpoints that are not configured, but were named by leader hints. */
+export const HINTED_CHANNELS_MAX = 32;
+
+const IDLE_MS = 1_800_000;
+
+export class GrpcTransport implements Transport {
+  readonly #options: GrpcTransportOptions;
+  readonly #security: ClientSecurity | undefined;
+  readonly #configured: ReadonlySet<Endpoint>;
+  /** In order of creation. */
+  readonly #channels = new Map<Endpoint, Channel>();
+  #closed = false;
+
+  /** @throws OracleError TSO_INVALID_OPTION where the PEM texts of `tls` cannot be used. */
+  constructor(options: GrpcTransportOptions) {
+    this.#options = options;
+    this.#security = options.tls === undefined ? undefined : clientSecurity(options.tls);
+    this.#configured = new Set(options.configured);
+  }
+
+  isReady(endpoint: Endpoint, options?: ConnectOptions): boolean {
+    return this.#channels.get(endpoint)?.isReady(options) ?? false;
+  }
+
+  connect(endpoint: Endpoint, done: (result: Connected) => void, options?: ConnectOptions): Cancel {
+    const channel = this.#channel(endpoint);
+    if (channel === undefined) {
+      const refusing = setImmediate(() => done({ type: "silent", details: this.#noRoom }));
+      return () => clearImmediate(refusing);
+    }
+    const stop = channel.connect(done, options);
+    return (connection) => {
+      stop();
+      if (connection === "drop") this.#drop(endpoint, channel);
+    };
+  }
+
+  send<M extends Method>(
+    endpoint: Endpoint,
+    method: M,
+    request: Messages[M]["request"],
+    done: (reply: Reply<Messages[M]["response"]>) => void,
+  ): Cancel {
+    const channel = this.#channel(endpoint);
+    if (channel === undefined) {
+      const refusing = setImmediate(() =>
+        done({ type: "lost", sent: false, reason: "connect_failure", details: this.#noRoom }),
+      );
+      return () => clearImmediate(refusing);
+    }
+    const { path, encodeRequest, decodeResponse } = codecOf(method);
+    const cancel = channel.call(path, encodeRequest(request), (end, message) =>
+      done(replyOf(end, message, decodeResponse)),
+    );
+    return (connection) => {
+      cancel();
+      if (connection === "drop") this.#drop(endpoint, channel);
+    };
+  }
+
+  close(): void {
+    this.#closed = true;
+    for (const channel of this.#channels.values()) channel.close();
+    this.#channels.clear();
+  }
+
+  get #noRoom(): string {
+    return this.#closed
+      ? "the client is closed"
+      : `${HINTED_CHANNELS_MAX} connections to endpoints that are not configured are being opened already`;
+  }
+
+  #channel(endpoint: Endpoint): Channel | undefined {
+    const known = this.#channels.get(endpoint);
+    if (known !== undefined) return known;
+    if (this.#closed || !this.#makeRoom(endpoint)) return undefined;
+    const { connectTimeoutMs, keepaliveMs, idleMs = IDLE_MS } = this.#options;
+    const channel = channelTo(endpoint, this.#security, { connectTimeoutMs, keepaliveMs, idleMs });
+    this.#channels.set(endpoint, channel);
+    return channel;
+  }
+
+  /**
+   * Limits the channels that hints can make this client open: closes the oldest one that no caller
+   * is waiting for. Returns whether there is room for a channel to `endpoint`.
+   */
+  #makeRoom(endpoint: Endpoint): boolean {
+    if (this.#configured.has(endpoint)) return true;
+    const hinted = [...this.#channels].filter(([each]) => !this.#configured.has(each));
+    if (hinted.length < HINTED_CHANNELS_MAX) return true;
+    const [oldest] = hinted.filter(([, channel]) => !channel.isAwaited);
+    if (oldest === undefined) return false;
+    this.#drop(...oldest);
+    return true;
+  }
+
+  /** Closes `channel`, if it is still the one of `endpoint`. Its calls in flight continue. */
+  #drop(endpoint: Endpoint, channel: Channel): void {
+    if (this.#channels.get(endpoint) !== channel) return;
+    this.#channels.delete(endpoint);
+    channel.close();
+  }
+}
+
+type Codec<M extends Method> = MethodCodec<Messages[M]["request"], Messages[M]["response"]>;
+
+const { claimSeq, openSession, closeSession } = methodCodecs(NodeServiceDefinition);
+const METHODS: { readonly [M in Method]: Codec<M> } = {
+  ...methodCodecs(TsoServiceDefinition),
+  claimSeq: { ...claimSeq, encodeRequest: encodeClaimSeq, decodeResponse: decodeClaimSeq },
+  openSession,
+  closeSession,
+};
+
+export function codecOf<M extends Method>(method: M): Codec<M> {
+  return METHODS[method];
+}
+
+/** Translates the end of a call into the reply that the client judges. */
+export function replyOf<T>(
+  end: CallEnd,
+  message: Uint8Array | undefined,
+  read: (bytes: Uint8Array) => T,
+): Reply<T> {
+  if (end.type === "lost") {
+    const { isUnprocessed, isUnreadable, reason: details } = end;
+    return {
+      type: "lost",
+      sent: !isUnprocessed,
+      reason: isUnprocessed ? "connect_failure" : isUnreadable ? "decode_error" : "transport",
+      details,
+    };
+  }
+  const hint = hintIn(end.trailers);
+  if (end.code !== Status.OK || message === undefined)
+    return { type: "status", code: end.code, details: end.details, hint };
+  try {
+    return { type: "answer", value: read(message), hint };
+  } catch (error) {
+    // the generated decoder throws plain errors for invalid bytes
+    return {
+      type: "lost",
+      sent: true,
+      reason: "decode_error",
+      details: `the answer cannot be read: ${messageOf(error)}`,
+    };
+  }
+}

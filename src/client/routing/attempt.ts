@@ -1,0 +1,147 @@
+import { failpoint, isDropped } from "../../base/failpoints.ts";
+import type { Endpoint } from "../../net/endpoint.ts";
+import type {
+  Cancel,
+  Connected,
+  LossReason,
+  Messages,
+  Method,
+  Reply,
+  Transport,
+} from "../connection/transport.ts";
+import type { ClientMetrics } from "../metrics.ts";
+import type { ClientTimers } from "../timers.ts";
+import { REPEATS } from "./verdict.ts";
+
+export interface Attempt<T> {
+  /** Never rejects. */
+  readonly reply: Promise<Reply<T>>;
+  readonly endpoint: Endpoint;
+  readonly startedAt: number;
+  /**
+   * Ends the attempt now, with a reply of type "lost". "drop" also closes the connection, so that
+   * the next attempt opens a new one.
+   */
+  abandon(why: string, connection: "keep" | "drop"): void;
+}
+
+export interface AttemptContext {
+  readonly transport: Transport;
+  readonly timers: ClientTimers;
+  readonly metrics: ClientMetrics;
+  /** How long the node may take to answer, ms. */
+  readonly timeoutMs: number;
+}
+
+/**
+ * Sends one request to one node, once. Without a connection it connects first. If that fails, the
+ * request is never sent, so its outcome is known. `request` is called when the connection is ready.
+ * After `expiresAt` nothing is sent.
+ */
+export function attempt<M extends Method>(
+  context: AttemptContext,
+  endpoint: Endpoint,
+  method: M,
+  request: () => Messages[M]["request"],
+  expiresAt: number,
+): Attempt<Messages[M]["response"]> {
+  return new RunningAttempt(context, endpoint, method, request, expiresAt);
+}
+
+class RunningAttempt<M extends Method> implements Attempt<Messages[M]["response"]> {
+  readonly endpoint: Endpoint;
+  readonly startedAt: number;
+  readonly reply: Promise<Reply<Messages[M]["response"]>>;
+  readonly #context: AttemptContext;
+  readonly #method: M;
+  readonly #request: () => Messages[M]["request"];
+  readonly #expiresAt: number;
+  // Undefined once the reply is known: the network layer keeps the callback of a call for a while,
+  // and would keep alive everything that the callback refers to.
+  #settle: ((reply: Reply<Messages[M]["response"]>) => void) | undefined;
+  #cancel: Cancel | undefined;
+  #stopTimer: (() => void) | undefined;
+  #sent = false;
+
+  constructor(
+    context: AttemptContext,
+    endpoint: Endpoint,
+    method: M,
+    request: () => Messages[M]["request"],
+    expiresAt: number,
+  ) {
+    this.endpoint = endpoint;
+    this.startedAt = context.timers.now();
+    this.#context = context;
+    this.#method = method;
+    this.#request = request;
+    this.#expiresAt = expiresAt;
+    this.reply = new Promise((resolve) => {
+      this.#settle = resolve;
+    });
+    // A lost request costs its caller the number, or the whole timeout where it can be repeated.
+    const isProven = REPEATS[method] === "once" || method === "claimSeq";
+    if (context.transport.isReady(endpoint, { isProven })) this.#send();
+    else this.#connect(isProven);
+  }
+
+  abandon(why: string, connection: "keep" | "drop"): void {
+    // an attempt to connect has a timeout of its own, and later requests can use the connection
+    this.#lose(this.#sent ? connection : "keep", "abandoned", why);
+  }
+
+  #connect(isProven: boolean): void {
+    const { transport, timers, metrics } = this.#context;
+    const onConnected = (result: Connected): void => {
+      metrics.observe(
+        "tsoracle_client_connect_duration_seconds",
+        (timers.now() - this.startedAt) / 1000,
+      );
+      if (result.type === "ready") return this.#send();
+      metrics.add("tsoracle_client_connect_failures_total", 1);
+      const details = result.details ?? "the connection was refused";
+      this.#end({ type: "lost", sent: false, reason: "connect_failure", details });
+    };
+    this.#cancel = transport.connect(this.endpoint, onConnected, { isProven });
+  }
+
+  #send(): void {
+    const { transport, timers, timeoutMs } = this.#context;
+    const leftMs = this.#expiresAt - timers.now();
+    if (leftMs <= 0)
+      return this.#end({
+        type: "lost",
+        sent: false,
+        reason: "abandoned",
+        details: "the deadline passed before the request was sent",
+      });
+    // The timeout is not for a request that must not be sent twice: its outcome would be unknown.
+    // Such an attempt lasts until the caller abandons it at the deadline.
+    if (REPEATS[this.#method] !== "once" && timeoutMs < leftMs) {
+      this.#stopTimer = timers.after(timeoutMs, true, () =>
+        this.#lose("drop", "deadline_exceeded", `no answer within ${timeoutMs} ms`),
+      );
+    }
+    this.#sent = true;
+    const request = this.#request();
+    if (isDropped("client/before-send")) return;
+    this.#cancel = transport.send(this.endpoint, this.#method, request, (reply) => {
+      if (!isDropped("client/before-delivery")) this.#end(reply);
+    });
+    void failpoint("client/after-send");
+  }
+
+  #lose(connection: "keep" | "drop", reason: LossReason, details: string): void {
+    if (this.#settle === undefined) return;
+    this.#cancel?.(connection);
+    this.#end({ type: "lost", sent: this.#sent, reason, details });
+  }
+
+  #end(reply: Reply<Messages[M]["response"]>): void {
+    const settle = this.#settle;
+    this.#settle = undefined;
+    this.#cancel = undefined;
+    this.#stopTimer?.();
+    settle?.(reply);
+  }
+}

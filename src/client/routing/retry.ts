@@ -1,0 +1,115 @@
+/**
+ * How a client finds the leader and retries. Used by the queue for timestamps
+ * (`timestamp-queue.ts`) and by all other calls (`calls.ts`).
+ */
+import type { Aborts } from "../../base/aborts.ts";
+import { OracleError } from "../../base/errors.ts";
+import type { Logger } from "../../base/logger.ts";
+import type { Endpoint } from "../../net/endpoint.ts";
+import type { Transport } from "../connection/transport.ts";
+import type { ResolvedOptions } from "../options.ts";
+import type { ClientTimers } from "../timers.ts";
+import type { Attempt, AttemptContext } from "./attempt.ts";
+import { type Leader, LeaderCache } from "./leader-cache.ts";
+import { RetryPacer } from "./retry-pacer.ts";
+import { Search } from "./search.ts";
+
+/** Network, time and randomness, which tests replace. */
+export interface ClientWorld {
+  readonly transport: Transport;
+  readonly timers: ClientTimers;
+  /** In [0, 1). */
+  readonly random: () => number;
+}
+
+/** One for each client: all its calls share what they learn about the leader. */
+export interface RetryContext extends AttemptContext {
+  readonly aborts: Aborts;
+  readonly logger: Logger;
+  readonly leaders: LeaderCache;
+  readonly pacer: RetryPacer;
+  readonly newSearch: () => Search;
+}
+
+/**
+ * `onLeaderChange` is called whenever the client believes in another leader, in another epoch of
+ * the same one, or in none.
+ */
+export function createRetryContext(
+  options: ResolvedOptions,
+  world: ClientWorld,
+  aborts: Aborts,
+  onLeaderChange: (leader: Leader | undefined) => void,
+): RetryContext {
+  const { endpoints, metrics } = options;
+  const pacer = new RetryPacer(world.timers);
+  /** The endpoint of the last believed leader, also after the leader was forgotten. */
+  let lastLeader: Endpoint | undefined;
+  const leaders = new LeaderCache({
+    configured: endpoints,
+    ttlMs: options.leaderTtlMs,
+    onChange: (leader) => {
+      if (leader !== undefined) {
+        if (lastLeader !== undefined && lastLeader !== leader.endpoint)
+          metrics.add("tsoracle_client_leader_pivots_total", 1);
+        lastLeader = leader.endpoint;
+      }
+      onLeaderChange(leader);
+    },
+    onAnswer: (isNewEpoch) => pacer.wakeAll(isNewEpoch),
+  });
+  const search = {
+    endpoints,
+    secure: options.tls !== undefined,
+    leaders,
+    metrics,
+    backoff: options.backoff,
+    random: world.random,
+  };
+  return {
+    transport: world.transport,
+    timers: world.timers,
+    metrics,
+    timeoutMs: options.attemptTimeoutMs,
+    aborts,
+    logger: options.logger,
+    leaders,
+    pacer,
+    newSearch: () => new Search(search, world.timers.now()),
+  };
+}
+
+/**
+ * Ends a pass of `search`, waits, and begins the next pass. The wait ends early when another call
+ * finds a leader; `onPause` receives a function that ends it at once. If another pass would not
+ * help, returns the error without waiting.
+ */
+export async function nextPass(
+  search: Search,
+  { timers, pacer }: RetryContext,
+  onPause: (end: () => void) => void,
+): Promise<OracleError | undefined> {
+  const pause = search.endPass(timers.now());
+  if (pause instanceof OracleError) return pause;
+  const isCutShort = await new Promise<boolean>((resolve) => {
+    const { lastWaitCutShort } = search;
+    onPause(pacer.pause({ ms: pause, lastWaitCutShort }, resolve));
+  });
+  search.resume(timers.now(), isCutShort);
+  return undefined;
+}
+
+/**
+ * Records that an attempt was abandoned before there was an answer. Returns what to do with its
+ * connection: "drop" if the node is presumed dead, because it had the whole attempt timeout to
+ * answer or because several attempts in a row were abandoned.
+ */
+export function recordAbandoned(
+  { endpoint, startedAt }: Attempt<unknown>,
+  { leaders, timers, timeoutMs }: RetryContext,
+): "keep" | "drop" {
+  const now = timers.now();
+  if (now - startedAt < timeoutMs) return leaders.recordAbandoned(endpoint, now) ? "drop" : "keep";
+  leaders.forget(endpoint);
+  return "drop";
+}

@@ -1,0 +1,209 @@
+/**
+ * One search for the leader: which node to ask next, and when to give up. Pure: no clock, timers or
+ * network. A search consists of passes. A pass asks the believed leader, then every other
+ * configured endpoint once. The first pass starts at a random endpoint, each later one at the next.
+ * A node that a leader hint names is asked before the rest of the pass. Between two passes the
+ * caller waits (`nextPass` in `retry.ts`).
+ */
+import { epochFromParts } from "../../base/epoch.ts";
+import { OracleError } from "../../base/errors.ts";
+import { LeaderHint } from "../../gen/tsoracle/v1/tso.ts";
+import { type Endpoint, parseEndpoint } from "../../net/endpoint.ts";
+import type { ClientMetrics } from "../metrics.ts";
+import type { Leader, LeaderCache } from "./leader-cache.ts";
+import type { Verdict } from "./verdict.ts";
+
+/** Hints followed at most, in a pass and in a search: hints can be wrong, and can form a circle. */
+export const REDIRECTS_PER_PASS = 16;
+export const REDIRECTS_PER_SEARCH = 64;
+
+export interface SearchContext {
+  readonly endpoints: readonly Endpoint[];
+  /** Whether connections are encrypted. No hint can change that. */
+  readonly secure: boolean;
+  readonly leaders: LeaderCache;
+  readonly metrics: ClientMetrics;
+  readonly backoff: { readonly baseMs: number; readonly maxMs: number };
+  /** In [0, 1). */
+  readonly random: () => number;
+}
+
+export class Search {
+  readonly #context: SearchContext;
+  /** Endpoints that this pass has not asked yet, in order. */
+  #remaining: Endpoint[];
+  readonly #asked = new Set<Endpoint>();
+  /** Index of the configured endpoint at which the next pass starts. */
+  #startAt: number;
+  #passes = 0;
+  #redirectsInPass = 0;
+  #redirects = 0;
+  #lastWaitCutShort = false;
+  /**
+   * A node answered that it does not lead, so another one does or soon will. Never reset: the
+   * search must outlast an election.
+   */
+  #expectsLeader = false;
+  /** The latest failure that a node reported, and the latest request without a usable answer. */
+  #failure: string | undefined;
+  #loss: string | undefined;
+
+  constructor(context: SearchContext, now: number) {
+    this.#context = context;
+    this.#startAt = Math.floor(context.random() * context.endpoints.length);
+    this.#remaining = this.#newPass(now);
+  }
+
+  /** The endpoint to ask next; `undefined` at the end of the pass. */
+  next(): Endpoint | undefined {
+    const endpoint = this.#remaining.shift();
+    if (endpoint !== undefined) this.#asked.add(endpoint);
+    return endpoint;
+  }
+
+  /**
+   * Learns from a failed attempt at `endpoint`. Returns the error if every other node would refuse
+   * the request as well; `undefined` if the search goes on.
+   */
+  learn(endpoint: Endpoint, verdict: Verdict, now: number): OracleError | undefined {
+    const { leaders, metrics } = this.#context;
+    switch (verdict.type) {
+      case "final":
+        return verdict.error;
+      case "not-leader":
+        this.#expectsLeader = true;
+        leaders.forget(endpoint);
+        this.#followHint(verdict.hint, now);
+        metrics.add("tsoracle_client_not_leader_total", 1);
+        metrics.add("tsoracle_client_retries_total", 1, { reason: "not_leader" });
+        return undefined;
+      case "stale":
+        this.#expectsLeader = true;
+        leaders.forget(endpoint);
+        this.#loss = `${endpoint}: answered in epoch ${verdict.epoch}, and an answer of epoch ${leaders.epoch} was seen before`;
+        metrics.add("tsoracle_client_stale_answers_total", 1);
+        return undefined;
+      case "lost":
+        // `recordAbandoned` has already judged the node, if it was asked
+        if (verdict.reason === "abandoned") return undefined;
+        leaders.forget(endpoint);
+        this.#loss = `${endpoint}: ${verdict.detail}`;
+        metrics.add("tsoracle_client_retries_total", 1, { reason: verdict.reason });
+        return undefined;
+      case "failed":
+        this.#failure = `${endpoint}: ${verdict.detail}`;
+        metrics.add("tsoracle_client_retries_total", 1, { reason: verdict.reason });
+        return undefined;
+      default:
+        return verdict satisfies never;
+    }
+  }
+
+  /**
+   * Ends a pass that brought no answer, and prepares the next pass. Returns how long to wait before
+   * that, ms, or the error if another pass would not help.
+   */
+  endPass(now: number): number | OracleError {
+    // a node reported a failure, and none showed that another one leads or soon will
+    if (this.#failure !== undefined && !this.#expectsLeader)
+      return new OracleError("TSO_SERVER_ERROR", this.#failure);
+    const { baseMs, maxMs } = this.#context.backoff;
+    const longestMs = Math.min(maxMs, baseMs * 2 ** this.#passes);
+    this.#passes += 1;
+    this.#remaining = this.#newPass(now);
+    // full jitter: clients that lost the same leader must not return at the same moment
+    return Math.max(1, this.#context.random() * longestMs);
+  }
+
+  /** Whether the last wait between passes ended early, because another call had found a leader. */
+  get lastWaitCutShort(): boolean {
+    return this.#lastWaitCutShort;
+  }
+
+  /**
+   * Begins the pass that `endPass` prepared, with the leader if one was found meanwhile.
+   * `isCutShort`: whether the wait before this pass ended early.
+   */
+  resume(now: number, isCutShort: boolean): void {
+    this.#lastWaitCutShort = isCutShort;
+    const leader = this.#context.leaders.leader(now)?.endpoint;
+    if (leader !== undefined) this.#remaining = withFirst(leader, this.#remaining);
+  }
+
+  /** Whether the search knows a reason why there is no answer. */
+  get hasReason(): boolean {
+    return this.#expectsLeader || this.#failure !== undefined || this.#loss !== undefined;
+  }
+
+  /**
+   * The error for a caller whose deadline has passed. It names the most useful reason: first a
+   * failure that a node reported, then the lack of a leader, then the lack of any answer.
+   */
+  timeoutError(allowedMs: number): OracleError {
+    const within = `within ${Math.round(allowedMs)} ms`;
+    if (this.#failure !== undefined)
+      return new OracleError("TSO_SERVER_ERROR", `no answer ${within}; ${this.#failure}`);
+    const reason = this.#loss === undefined ? "" : `; ${this.#loss}`;
+    return this.#expectsLeader
+      ? new OracleError("TSO_NO_LEADER", `no leader ${within}${reason}`)
+      : new OracleError("TSO_DEADLINE", `no answer ${within}${reason}`);
+  }
+
+  #newPass(now: number): Endpoint[] {
+    const { endpoints, leaders } = this.#context;
+    this.#asked.clear();
+    this.#redirectsInPass = 0;
+    const leader = leaders.leader(now)?.endpoint;
+    const rotated = [...endpoints.slice(this.#startAt), ...endpoints.slice(0, this.#startAt)];
+    this.#startAt = (this.#startAt + 1) % endpoints.length;
+    return leader === undefined ? rotated : withFirst(leader, rotated);
+  }
+
+  #followHint(trailer: Uint8Array | undefined, now: number): void {
+    const { leaders, metrics } = this.#context;
+    const hint = this.#readHint(trailer);
+    if (hint === undefined || this.#asked.has(hint.endpoint)) return;
+    if (this.#redirects >= REDIRECTS_PER_SEARCH)
+      return metrics.add("tsoracle_client_leader_redirect_total_cap_total", 1);
+    if (this.#redirectsInPass >= REDIRECTS_PER_PASS)
+      return metrics.add("tsoracle_client_leader_redirect_cap_total", 1);
+    if (!leaders.acceptHint(hint, now))
+      return metrics.add("tsoracle_client_leader_hint_stale_total", 1);
+    this.#redirectsInPass += 1;
+    this.#redirects += 1;
+    this.#remaining = withFirst(hint.endpoint, this.#remaining);
+  }
+
+  /**
+   * The leader that a hint names. `undefined` if it names none, as during an election, or if the
+   * endpoint is not `host:port` or has a scheme that would turn encryption on or off.
+   */
+  #readHint(trailer: Uint8Array | undefined): Leader | undefined {
+    if (trailer === undefined) return undefined;
+    let hint: LeaderHint;
+    try {
+      hint = LeaderHint.decode(trailer);
+    } catch {
+      return this.#unusableHint(); // not protobuf: damaged, or not from a tsoracle server
+    }
+    const { leaderEndpoint, leaderEpoch } = hint;
+    if (leaderEndpoint === undefined || leaderEndpoint === "") return undefined;
+    const parsed = parseEndpoint(leaderEndpoint);
+    if (parsed === undefined) return this.#unusableHint();
+    const { endpoint, scheme } = parsed;
+    if (scheme !== undefined && (scheme === "https") !== this.#context.secure)
+      return this.#unusableHint();
+    return {
+      endpoint,
+      epoch: leaderEpoch === undefined ? undefined : epochFromParts(leaderEpoch.hi, leaderEpoch.lo),
+    };
+  }
+
+  #unusableHint(): undefined {
+    this.#context.metrics.add("tsoracle_client_leader_hint_decode_failures_total", 1);
+  }
+}
+
+function withFirst(first: Endpoint, others: readonly Endpoint[]): Endpoint[] {
+  return [first, ...others.filter((each) => each !== first)];
+}

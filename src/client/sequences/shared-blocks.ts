@@ -1,0 +1,114 @@
+/**
+ * Lets callers that ask for values of the same sequence in one turn of the event loop share a
+ * request. Each gets its part of the block, in the order of the calls. No caller waits for a timer
+ * or for the answer to an earlier request. All callers in a request share its outcome and deadline,
+ * so a call with its own deadline or signal is sent separately.
+ */
+import { OracleError } from "../../base/errors.ts";
+import { DEFAULT_LIMITS } from "../../oracle/rules/limits.ts";
+import type { BlockRequest } from "../arguments.ts";
+import type { SequenceBlock } from "../results.ts";
+import type { ClientTimers } from "../timers.ts";
+import { forPart } from "./lost-request.ts";
+
+interface Caller {
+  readonly count: number;
+  readonly resolve: (block: SequenceBlock) => void;
+  readonly reject: (reason: unknown) => void;
+}
+
+export interface SharedBlocksContext {
+  readonly timers: ClientTimers;
+  readonly deadlineMs: number;
+  readonly request: (request: BlockRequest, deadlineMs: number) => Promise<SequenceBlock>;
+}
+
+export class SharedBlocks {
+  readonly #context: SharedBlocksContext;
+  /** Callers that arrive before the next `process.nextTick` callback, by key. */
+  #arrivals = new Map<string, Caller[]>();
+  /**
+   * Maximum number of values in one request. It starts at what servers grant by default, and is
+   * halved when a server refuses a sum.
+   */
+  #sumMax = DEFAULT_LIMITS.maxCount;
+
+  constructor(context: SharedBlocksContext) {
+    this.#context = context;
+  }
+
+  /** Returns the next `count` values of `key`. Rejects with the error of the request. */
+  next(key: string, count: number): Promise<SequenceBlock> {
+    return new Promise((resolve, reject) => {
+      if (this.#arrivals.size === 0) process.nextTick(() => this.#requestAll());
+      const callers = this.#arrivals.get(key);
+      const caller = { count, resolve, reject };
+      if (callers === undefined) this.#arrivals.set(key, [caller]);
+      else callers.push(caller);
+    });
+  }
+
+  #requestAll(): void {
+    const arrivals = this.#arrivals;
+    this.#arrivals = new Map();
+    const { deadlineMs } = this.#context;
+    for (const [key, callers] of arrivals) {
+      let batch: Caller[] = [];
+      let sum = 0;
+      for (const caller of callers) {
+        if (batch.length > 0 && sum + caller.count > this.#sumMax) {
+          void this.#request(key, batch, deadlineMs);
+          batch = [];
+          sum = 0;
+        }
+        batch.push(caller);
+        sum += caller.count;
+      }
+      void this.#request(key, batch, deadlineMs);
+    }
+  }
+
+  /** Settles all `callers`. Returns whether any of them got a block. */
+  async #request(key: string, callers: readonly Caller[], deadlineMs: number): Promise<boolean> {
+    const { timers, request } = this.#context;
+    const startedAt = timers.now();
+    const sum = callers.reduce((total, { count }) => total + count, 0);
+    try {
+      const { start, epoch } = await request({ key, count: sum }, deadlineMs);
+      let next = start;
+      for (const { count, resolve } of callers) {
+        resolve({ key, start: next, count, epoch });
+        next += BigInt(count);
+      }
+      return true;
+    } catch (error) {
+      if (callers.length > 1 && mayBeTheSum(error)) {
+        const leftMs = Math.max(1, Math.floor(deadlineMs - (timers.now() - startedAt)));
+        const granted = await Promise.all(
+          callers.map((caller) => this.#request(key, [caller], leftMs)),
+        );
+        // The server accepts the key, so it had refused the sum.
+        if (error.code === "TSO_INVALID_ARGUMENT" && granted.includes(true))
+          this.#sumMax = Math.min(this.#sumMax, Math.floor(sum / 2));
+        return granted.includes(true);
+      }
+      let skip = 0;
+      for (const { count, reject } of callers) {
+        reject(forPart(error, { skip, count }));
+        skip += count;
+      }
+      return false;
+    }
+  }
+}
+
+/**
+ * Whether the request did nothing, and smaller ones may succeed: a server can be configured to
+ * grant fewer values at a time, and a sequence can be near its end.
+ */
+function mayBeTheSum(error: unknown): error is OracleError {
+  return (
+    error instanceof OracleError &&
+    (error.code === "TSO_INVALID_ARGUMENT" || error.code === "TSO_LIMIT_REACHED")
+  );
+}

@@ -1,0 +1,206 @@
+/** Puts the series of a server into a registry of `prom-client`. */
+
+import { OracleError } from "../../base/errors.ts";
+import { Histogram, RecentValues } from "../../base/measures.ts";
+import { mustHave } from "../../base/options.ts";
+import type { OracleServer } from "../../server/server.ts";
+import { warnOfUnknownOptions } from "../../unknown-options.ts";
+import { ProcessWatch } from "../process-readings.ts";
+import { PROCESS_SERIES } from "./process-series.ts";
+import { type Labelled, type Readings, SERIES, type Series, type Value } from "./series.ts";
+
+/** What is used of a `Registry` of `prom-client`, whichever copy of the package it comes from. */
+export interface MetricsRegistry {
+  readonly contentType: string;
+  registerMetric(metric: object): void;
+  getSingleMetric(name: string): unknown;
+  removeSingleMetric(name: string): void;
+}
+
+export interface MetricsOptions {
+  readonly server: Pick<OracleServer, "readings">;
+  /** A `Registry` of `prom-client`; its `register` is one. */
+  readonly registry: MetricsRegistry;
+  /**
+   * Added to every series of this server. Servers that share a registry need different ones:
+   * `{ oracle: "orders" }`.
+   * @defaultValue none
+   */
+  readonly labels?: Readonly<Record<string, string>> | undefined;
+  /** Lines of this process's log that were dropped. @defaultValue none are */
+  readonly logLinesDropped?: (() => number) | undefined;
+}
+
+/** One server in a registry. */
+interface Source {
+  readonly labels: Readonly<Record<string, string>>;
+  readonly read: () => Readings;
+}
+
+/** The servers of each registry. */
+const registered = new WeakMap<object, Set<Source>>();
+
+/**
+ * Adds the metrics of `server` to `registry`. They are read when the registry is. A series of the
+ * process that the registry has already, from `collectDefaultMetrics`, stays as it is.
+ *
+ * @returns removes them again.
+ * @throws OracleError TSO_INVALID_OPTION if the registry has the metrics of another server with the
+ * same labels, or another metric of the same name; or if a label cannot be used.
+ */
+export function registerMetrics(options: MetricsOptions): () => void {
+  warnOfUnknownOptions("registerMetrics", options, {
+    server: true,
+    registry: true,
+    labels: true,
+    logLinesDropped: true,
+  });
+  const { server, registry, labels = {}, logLinesDropped } = options;
+  mustHave("server", server, ["readings"], "an OracleServer");
+  mustHave(
+    "registry",
+    registry,
+    ["registerMetric", "getSingleMetric", "removeSingleMetric"],
+    "a Registry of prom-client",
+  );
+  for (const name of Object.keys(labels)) checkLabel(name);
+  const sources = registered.get(registry) ?? new Set<Source>();
+  for (const other of sources)
+    if (textOf(other.labels) === textOf(labels))
+      throw new OracleError(
+        "TSO_INVALID_OPTION",
+        `the registry has the metrics of another server with the labels ${textOf(labels)} ` +
+          'already: pass each server different labels, such as { oracle: "orders" }',
+      );
+  if (sources.size === 0) addMetrics(registry, sources);
+  const watch = new ProcessWatch({ logLinesDropped });
+  const source = {
+    labels,
+    read: oncePerScrape(() => ({ server: server.readings(), process: watch.read() })),
+  };
+  registered.set(registry, sources.add(source));
+  return () => {
+    watch.close();
+    if (!sources.delete(source) || sources.size > 0) return;
+    for (const { name } of SERIES)
+      if (registry.getSingleMetric(name) instanceof OracleMetric) registry.removeSingleMetric(name);
+  };
+}
+
+const OWN_LABELS = new Set(["le", "quantile", ...SERIES.flatMap(({ labels = [] }) => labels)]);
+
+function checkLabel(name: string): void {
+  if (!/^(?!__)[a-zA-Z_][a-zA-Z0-9_]*$/.test(name) || OWN_LABELS.has(name))
+    throw new OracleError(
+      "TSO_INVALID_OPTION",
+      `labels.${name}: a label has letters, digits and _, and is none of ` +
+        `${[...OWN_LABELS].join(", ")}, which the series have already`,
+    );
+}
+
+function addMetrics(registry: MetricsRegistry, sources: ReadonlySet<Source>): void {
+  const isTaken = ({ name }: Series): boolean => registry.getSingleMetric(name) !== undefined;
+  const conflict = SERIES.find((series) => series.name.startsWith("tsoracle_") && isTaken(series));
+  if (conflict !== undefined)
+    throw new OracleError(
+      "TSO_INVALID_OPTION",
+      `the registry has another metric with the name ${conflict.name}`,
+    );
+  for (const series of SERIES)
+    if (!isTaken(series)) registry.registerMetric(new OracleMetric(series, registry, sources));
+}
+
+/** One line of the output. */
+interface Sample {
+  /** @defaultValue the name of the metric */
+  readonly metricName?: string;
+  readonly labels: Readonly<Record<string, string>>;
+  readonly value: number;
+}
+
+const QUANTILES = [0, 0.5, 0.9, 0.95, 0.99, 0.999, 1];
+
+/** A metric as a registry uses it. */
+class OracleMetric {
+  /** A registry in the format of OpenMetrics removes `_total`, and adds it again to each line. */
+  name: string;
+  readonly help: string;
+  readonly #series: Series;
+  readonly #registry: MetricsRegistry;
+  readonly #sources: ReadonlySet<Source>;
+
+  constructor(series: Series, registry: MetricsRegistry, sources: ReadonlySet<Source>) {
+    this.name = series.name;
+    this.help = series.help;
+    this.#series = series;
+    this.#registry = registry;
+    this.#sources = sources;
+  }
+
+  get type(): string {
+    const { type } = this.#series;
+    const isOpenMetrics = this.#registry.contentType.startsWith("application/openmetrics-text");
+    return type === "untyped" && isOpenMetrics ? "unknown" : type;
+  }
+
+  async get(): Promise<object> {
+    const { name, help, type } = this;
+    return { name, help, type, aggregator: "sum", values: this.#samples() };
+  }
+
+  /** For `registry.resetMetrics()`: a server's counts go on until it ends. */
+  reset(): void {}
+
+  #samples(): readonly Sample[] {
+    const { name, read } = this.#series;
+    const sources = [...this.#sources];
+    if (PROCESS_SERIES.includes(this.#series))
+      return sources.slice(0, 1).flatMap((source) => samplesOf(name, read(source.read()), {}));
+    return sources.flatMap((source) => samplesOf(name, read(source.read()), source.labels));
+  }
+}
+
+function samplesOf(name: string, value: Value, labels: Labelled["labels"]): readonly Sample[] {
+  if (value === undefined) return [];
+  if (typeof value === "number") return [{ labels, value }];
+  const totals = ({ sum, count }: Histogram | RecentValues): readonly Sample[] => [
+    { metricName: `${name}_sum`, labels, value: sum },
+    { metricName: `${name}_count`, labels, value: count },
+  ];
+  if (value instanceof Histogram) {
+    let below = 0;
+    const buckets = value.counts.map((count, index) => {
+      below += count;
+      const le = String(value.bounds[index] ?? "+Inf");
+      return { metricName: `${name}_bucket`, labels: { ...labels, le }, value: below };
+    });
+    return [...buckets, ...totals(value)];
+  }
+  if (value instanceof RecentValues) {
+    const quantiles = value.quantiles(QUANTILES).map((each, index) => ({
+      labels: { ...labels, quantile: String(QUANTILES[index]) },
+      value: each,
+    }));
+    return [...quantiles, ...totals(value)];
+  }
+  return value.map((each) => ({ labels: { ...labels, ...each.labels }, value: each.value }));
+}
+
+/** A registry reads all metrics in one go: they share one reading. */
+function oncePerScrape(read: () => Readings): () => Readings {
+  let current: Readings | undefined;
+  return () => {
+    if (current === undefined) {
+      current = read();
+      queueMicrotask(() => {
+        current = undefined;
+      });
+    }
+    return current;
+  };
+}
+
+function textOf(labels: Labelled["labels"]): string {
+  const names = Object.keys(labels).toSorted();
+  return `{${names.map((name) => `${name}="${labels[name]}"`).join(",")}}`;
+}

@@ -1,0 +1,241 @@
+import type { Status } from "../status.ts";
+import type { PageDocument } from "./browser.ts";
+import type { Chart } from "./chart.ts";
+import type { Elements } from "./elements.ts";
+import type { Texts } from "./texts.ts";
+
+type Figure = readonly [label: string, value: string, unit: string, more: string];
+
+/**
+ * Shows the status of a node, or that it does not answer. The page contains this class as text, so
+ * it may use nothing from outside but types.
+ */
+export class View {
+  readonly #document: PageDocument;
+  readonly #elements: Elements;
+  readonly #texts: Texts;
+  readonly #chart: Chart;
+  #hasStatus = false;
+
+  constructor(document: PageDocument, elements: Elements, texts: Texts, chart: Chart) {
+    this.#document = document;
+    this.#elements = elements;
+    this.#texts = texts;
+    this.#chart = chart;
+  }
+
+  show(status: Status): void {
+    const { node, health, leader, warnings, nowMs } = status;
+    const summary = this.#texts.sentence(status.summary);
+    this.#hasStatus = true;
+    this.#document.body.setAttribute("data-health", health);
+    this.#document.title = `${health === "ok" ? "" : "(!) "}${this.#texts.capitalized(status.summary)} - tsoracle`;
+    this.#elements.setText("name", node === undefined ? "" : `node ${node}`);
+    this.#elements.setText("updated", `Updated ${this.#texts.time(nowMs)}`);
+    this.#elements.setText("summary", summary);
+    this.#elements.setText("about", this.#about(status));
+    this.#showWarnings(status);
+    this.#showFigures(status);
+    this.#showNodes(status);
+    this.#showStore(status);
+    this.#showHour(status);
+    this.#showDetails(status);
+
+    // Read aloud by screen readers: only what matters, not every number that changes.
+    const matters = warnings.filter(({ severity }) => severity !== "note");
+    const news = matters.map(({ problem }) => this.#texts.sentence(problem)).join(" ");
+    this.#elements.fill("said", [health, leader?.name, matters.length], () => [
+      matters.some(({ problem }) => problem === status.summary) ? news : `${summary} ${news}`,
+    ]);
+  }
+
+  showStarting(): void {
+    this.#document.body.setAttribute("data-health", "waiting");
+    this.#document.title = "Starting - tsoracle";
+    this.#elements.setText("summary", "This node is starting.");
+    this.#elements.setText("about", "It reads its data first, which can take minutes.");
+    this.#elements.setText("said", "This node is starting.");
+  }
+
+  /** @param sinceMs time of the last answer, by the reader's clock, as is `nowMs` */
+  showNoAnswer(sinceMs: number, nowMs: number): void {
+    const since = this.#texts.time(sinceMs - this.#texts.clockOffsetMs);
+    const older = this.#hasStatus ? " Everything below is from before." : "";
+    this.#document.body.setAttribute("data-health", "lost");
+    this.#document.title = "(!) No answer - tsoracle";
+    this.#elements.setText("updated", `Last answer ${since}`);
+    this.#elements.setText("summary", "This node does not answer.");
+    this.#elements.setText(
+      "about",
+      `There has been no answer since ${since}, for ${this.#texts.elapsed(nowMs - sinceMs)}.${older} The page keeps asking.`,
+    );
+    this.#elements.setText("said", `This node has not answered since ${since}.`);
+  }
+
+  #about(status: Status): string {
+    const { serving, leader, leaderships, nodes } = status;
+    const trouble = status.warnings.find(({ problem }) => problem === status.summary);
+    if (trouble !== undefined) return trouble.advice;
+    const last = leaderships.at(-1);
+    if (leader === undefined || last === undefined) return "";
+    const epoch = leader.epoch === undefined ? "" : ` Its epoch is ${leader.epoch}.`;
+    const { sinceMs } = last;
+    const verb = nodes.length === 0 ? "served" : "led";
+    const since = sinceMs === undefined ? "" : `It has ${verb} since ${this.#texts.time(sinceMs)}.`;
+    if (serving && nodes.length === 0) return `${since}${epoch}`;
+    const reach = leader.endpoint === undefined ? "" : ` Clients reach it at ${leader.endpoint}.`;
+    const there = serving ? "" : " Its own status page has the rates and the lag of each node.";
+    return `${since}${epoch}${reach}${there}`.trim();
+  }
+
+  /** But for the one that is the summary. */
+  #showWarnings({ warnings: all, summary }: Status): void {
+    const warnings = all.filter(({ problem }) => problem !== summary);
+    this.#elements.show("attention", warnings.length > 0);
+    this.#elements.fill("warnings", warnings, () =>
+      warnings.map(({ severity, problem, advice }) => {
+        const item = this.#elements.create("li", severity);
+        item.append(
+          this.#elements.create("span", "kind", severity),
+          this.#elements.create("strong", "", this.#texts.sentence(problem)),
+          this.#elements.create("p", "", advice),
+        );
+        return item;
+      }),
+    );
+  }
+
+  #showFigures({ rates, serving, latencies }: Status): void {
+    const perSecond = (label: string, value: number): Figure => [
+      label,
+      this.#texts.count(value),
+      "/s",
+      "",
+    ];
+    const figures: Figure[] =
+      rates === undefined || !serving
+        ? []
+        : [perSecond("Timestamps", rates.timestamps), perSecond("Sequence numbers", rates.numbers)];
+    for (const [label, latency] of [
+      ["Flush to disk", latencies.flush],
+      ["Commit", latencies.commit],
+    ] as const)
+      if (latency !== undefined)
+        figures.push([
+          label,
+          this.#texts.ms(latency.median),
+          "ms",
+          `99 % within ${this.#texts.ms(latency.p99)} ms`,
+        ]);
+    this.#elements.show("now", figures.length > 0);
+    this.#elements.fill("figures", figures, () =>
+      figures.map(([label, value, unit, more]) => {
+        const figure = this.#elements.create("div");
+        const number = this.#elements.create("dd", "", value);
+        number.append(" ", this.#elements.create("span", "unit", unit));
+        figure.append(this.#elements.create("dt", "", label), number);
+        if (more !== "") figure.append(this.#elements.create("dd", "more", more));
+        return figure;
+      }),
+    );
+  }
+
+  #showNodes({ nodes }: Status): void {
+    this.#elements.show("nodes", nodes.length > 0);
+    this.#elements.fill("members", nodes, () =>
+      nodes.map(({ node, role, isThisNode, address, state, isFine, lag }) => {
+        const row = this.#elements.create("tr");
+        const name = this.#elements.create("th", "", `Node ${node}`);
+        name.setAttribute("scope", "row");
+        if (isThisNode) name.append(" ", this.#elements.create("span", "here", "this node"));
+        name.append(" ", this.#elements.create("small", "", address));
+        const health = this.#elements.create("td", isFine ? "fine" : "off", state);
+        if (isFine && lag !== undefined)
+          health.append(
+            " ",
+            this.#elements.create("small", "", `${this.#texts.count(lag)} behind`),
+          );
+        row.append(
+          name,
+          this.#elements.create("td", role === "leader" ? "leads" : "", role),
+          health,
+        );
+        return row;
+      }),
+    );
+  }
+
+  #showStore({ store }: Status): void {
+    this.#elements.show("store", store !== undefined);
+    if (store === undefined) return;
+    this.#elements.setText("store-title", `Members of ${store.kind}`);
+    this.#elements.fill("store-members", store.members, () =>
+      store.members.map(({ endpoint, leads, state, isFine }) => {
+        const row = this.#elements.create("tr");
+        const name = this.#elements.create("th", "", endpoint);
+        name.setAttribute("scope", "row");
+        row.append(
+          name,
+          this.#elements.create("td", leads ? "leads" : "", leads ? "leader" : ""),
+          this.#elements.create("td", isFine ? "fine" : "off", state),
+        );
+        return row;
+      }),
+    );
+  }
+
+  #showHour(status: Status): void {
+    const { leaderships, nowMs, startedAtMs } = status;
+    const isWhole = nowMs - startedAtMs >= 3_600_000;
+    const rows = this.#chart.rows(status);
+    const changes = this.#chart.changes(leaderships);
+    const shown = changes.slice(0, 10);
+    const latest = changes.length > shown.length ? `; the latest ${shown.length}` : "";
+    this.#elements.show("hour", rows.length > 0);
+    this.#elements.setText(
+      "hour-title",
+      isWhole ? "The last hour" : `Since the start at ${this.#texts.time(startedAtMs, "minutes")}`,
+    );
+    this.#elements.fill("chart", nowMs, () => rows);
+    this.#elements.setText(
+      "changes-title",
+      changes.length === 0
+        ? `No leader change ${isWhole ? "in this hour" : `since ${this.#texts.time(startedAtMs)}`}.`
+        : `${changes.length} leader ${changes.length === 1 ? "change" : "changes"}${latest}:`,
+    );
+    this.#elements.fill("changes", shown, () =>
+      shown.map((change) => this.#elements.create("li", "", change)),
+    );
+  }
+
+  #showDetails({ version, startedAtMs, nowMs, serving, details }: Status): void {
+    const count = (value: number): string => this.#texts.count(value);
+    const bytes = (value: number | undefined): string | undefined =>
+      value === undefined ? undefined : this.#texts.bytes(value);
+    const of = (value: number, most: number | undefined): string =>
+      most === undefined ? count(value) : `${count(value)} of ${count(most)}`;
+    const { freeBytes, residentBytes, openDescriptors, maxDescriptors } = details;
+    const rows: readonly (readonly [label: string, value: string | undefined])[] = [
+      ["Version", version],
+      ["Running for", this.#texts.elapsed(nowMs - startedAtMs)],
+      ["Connections", count(details.connections)],
+      ["Waiting requests", serving ? count(details.pending) : undefined],
+      ["Sequences", of(details.sequences, details.maxSequences)],
+      ["Leases", count(details.leases)],
+      ["Free disk", bytes(freeBytes)],
+      ["Memory", bytes(residentBytes)],
+      [
+        "Open files",
+        openDescriptors === undefined ? undefined : of(openDescriptors, maxDescriptors),
+      ],
+    ];
+    this.#elements.fill("details", rows, () =>
+      rows.flatMap(([label, value]) => {
+        if (value === undefined) return [];
+        const row = this.#elements.create("div");
+        row.append(this.#elements.create("dt", "", label), this.#elements.create("dd", "", value));
+        return [row];
+      }),
+    );
+  }
+}

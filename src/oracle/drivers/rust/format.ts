@@ -1,0 +1,152 @@
+/**
+ * The files of the original tsoracle, which is written in Rust: what its single server keeps in a
+ * directory. Numbers are little-endian. The last four bytes of each file are the CRC-32C of all
+ * bytes before them.
+ *
+ *     state   'TSOR' | 1 u8 | high water u64
+ *     dense   'TSOD' | 1 u8 | most keys u64 | count u32
+ *             | count x (key length u16 | key in UTF-8 | next value u64)
+ *     leases  'TSOO' | 1 u8 | count u32
+ *             | count x (id u64 | holder length u16 | holder | holder epoch u64 | ttl u64
+ *             | bound u64 | expires at u64 | superseded u8)
+ *
+ * Times are in ms. Keys and ids ascend.
+ */
+import { compareUtf8, decodeUtf8Strict } from "../../../base/encoding/bytes.ts";
+import { OracleError } from "../../../base/errors.ts";
+import { crc32c } from "../../../disk/crc32c.ts";
+import { damaged } from "../../../disk/recovery.ts";
+import { PHYSICAL_MS_MAX } from "../../rules/timestamp.ts";
+import type { OriginalLease, OriginalSequences } from "./state.ts";
+
+const FORMAT = 1;
+const HEAD_BYTES = 5;
+const CRC_BYTES = 4;
+/** Of a key and of a holder. */
+const NAME_BYTES_MAX = 128;
+
+/** Each function throws OracleError TSO_STORAGE for damage, with `path` and the offset. */
+export function decodeState(path: string, bytes: Uint8Array): number {
+  const fields = new Fields(path, bytes, "TSOR");
+  const highWater = fields.ms("high water");
+  fields.end();
+  return highWater;
+}
+
+export function decodeDense(path: string, bytes: Uint8Array): OriginalSequences {
+  const fields = new Fields(path, bytes, "TSOD");
+  const maxKeys = fields.u64();
+  const next = new Map<string, bigint>();
+  let last = "";
+  for (let left = fields.u32(); left > 0; left--) {
+    const { at } = fields;
+    const key = decodeUtf8Strict(fields.name("key"));
+    if (key === undefined) throw fields.wrong(at, "its key is not UTF-8");
+    if (compareUtf8(key, last) <= 0) throw fields.wrong(at, "its keys do not ascend");
+    next.set(key, fields.u64());
+    last = key;
+  }
+  fields.end();
+  return { maxKeys, next };
+}
+
+export function decodeLeases(path: string, bytes: Uint8Array): readonly OriginalLease[] {
+  const fields = new Fields(path, bytes, "TSOO");
+  const leases: OriginalLease[] = [];
+  for (let left = fields.u32(); left > 0; left--) {
+    const { at } = fields;
+    const lease: OriginalLease = {
+      id: fields.ms("lease id"),
+      holder: fields.name("holder"),
+      holderEpoch: fields.u64(),
+      ttlMs: fields.ms("ttl"),
+      bound: fields.ms("bound"),
+      expiresAtMs: fields.ms("expiry"),
+      isSuperseded: fields.flag(),
+    };
+    if (lease.id <= (leases.at(-1)?.id ?? -1))
+      throw fields.wrong(at, "its lease ids do not ascend");
+    if (lease.ttlMs === 0 || lease.id > lease.bound)
+      throw fields.wrong(at, `lease ${lease.id} has a ttl of 0, or a bound below its id`);
+    leases.push(lease);
+  }
+  fields.end();
+  return leases;
+}
+
+/** Reads the fields of one file, whose checksum is verified first. */
+class Fields {
+  readonly #path: string;
+  readonly #bytes: Uint8Array;
+  readonly #view: DataView;
+  /** Offset of the checksum. */
+  readonly #end: number;
+  /** Offset of the next field. */
+  at = HEAD_BYTES;
+
+  constructor(path: string, bytes: Uint8Array, magic: string) {
+    this.#path = path;
+    this.#bytes = bytes;
+    this.#view = new DataView(bytes.buffer, bytes.byteOffset, bytes.length);
+    this.#end = bytes.length - CRC_BYTES;
+    if (this.#end < HEAD_BYTES) throw this.wrong(bytes.length, "it is cut off");
+    if (String.fromCharCode(...bytes.subarray(0, magic.length)) !== magic)
+      throw this.wrong(0, `it does not begin with ${magic}`);
+    if (this.#view.getUint32(this.#end, true) !== crc32c(bytes.subarray(0, this.#end)))
+      throw this.wrong(this.#end, "its checksum is wrong: the file is damaged or cut off");
+    const format = this.#view.getUint8(HEAD_BYTES - 1);
+    if (format !== FORMAT)
+      throw new OracleError(
+        "TSO_WRONG_FORMAT",
+        `${path} has format ${format} of the original tsoracle, and this release reads ${FORMAT}`,
+      );
+  }
+
+  wrong(at: number, what: string): OracleError {
+    return damaged(this.#path, at, what);
+  }
+
+  u32(): number {
+    return this.#view.getUint32(this.#take(4), true);
+  }
+
+  u64(): bigint {
+    return this.#view.getBigUint64(this.#take(8), true);
+  }
+
+  ms(name: string): number {
+    const { at } = this;
+    const value = this.u64();
+    if (value > BigInt(PHYSICAL_MS_MAX))
+      throw this.wrong(at, `its ${name}, ${value} ms, is above 2^46-1`);
+    return Number(value);
+  }
+
+  flag(): boolean {
+    const { at } = this;
+    const value = this.#view.getUint8(this.#take(1));
+    if (value > 1) throw this.wrong(at, `its flag is ${value}, and must be 0 or 1`);
+    return value === 1;
+  }
+
+  name(what: string): Uint8Array {
+    const { at } = this;
+    const length = this.#view.getUint16(this.#take(2), true);
+    if (length < 1 || length > NAME_BYTES_MAX)
+      throw this.wrong(at, `its ${what} has ${length} bytes, and must have 1 to ${NAME_BYTES_MAX}`);
+    const from = this.#take(length);
+    return new Uint8Array(this.#bytes.subarray(from, from + length));
+  }
+
+  end(): void {
+    if (this.at < this.#end)
+      throw this.wrong(this.at, `${this.#end - this.at} bytes follow its last field`);
+  }
+
+  #take(length: number): number {
+    const { at } = this;
+    if (at + length > this.#end) throw this.wrong(at, "a field is cut off");
+    this.at += length;
+    return at;
+  }
+}

@@ -1,0 +1,178 @@
+import { HashSet } from "../../../base/collections/hash-set.ts";
+import { unreachable } from "../../../base/invariant.ts";
+import type { GroupOutcome } from "../blocks.ts";
+import { SessionAnswers } from "./session-answers.ts";
+import type { Claim, ClaimChange, ClaimSettings, ClaimState, Session } from "./state.ts";
+import type { AllTaken, ClaimsTogether } from "./together.ts";
+
+/** What a draft has changed of one session. */
+interface ChangedSession {
+  /** `undefined`: there is none. */
+  session: Session | undefined;
+  /** Those that the draft has added. */
+  readonly added: SessionAnswers;
+  /** How many answers are kept, with those of the base. */
+  kept: number;
+}
+
+/** Changes on top of a state: see `OracleDraft`. */
+export class ClaimDraft implements ClaimState {
+  readonly #base: ClaimState;
+  settings: ClaimSettings | undefined;
+  undatedUntilMs: number;
+  forgottenMs: number;
+  sessionsOpened: number;
+  count: number;
+  sessionCount: number;
+  answerCount: number;
+  /** By sequence, then by name. */
+  readonly #claims = new Map<string, Map<string, Claim | undefined>>();
+  /** The claim that was looked up last: what changes was looked up just before. */
+  readonly #latest = { key: "", name: "", claim: undefined as Claim | undefined };
+  /** Those that came together, and are not in `#claims` yet: mostly nobody asks for them. */
+  #together: AllTaken[] = [];
+  /** The hashes of their names, by sequence. */
+  readonly #hashes = new Map<string, HashSet>();
+  readonly #sessions = new Map<number, ChangedSession>();
+
+  constructor(base: ClaimState) {
+    this.#base = base;
+    this.settings = base.settings;
+    this.undatedUntilMs = base.undatedUntilMs;
+    this.forgottenMs = base.forgottenMs;
+    this.sessionsOpened = base.sessionsOpened;
+    this.count = base.count;
+    this.sessionCount = base.sessionCount;
+    this.answerCount = base.answerCount;
+  }
+
+  claim(key: string, name: string): Claim | undefined {
+    const latest = this.#latest;
+    if (latest.name === name && latest.key === key) return latest.claim;
+    if (this.#together.length > 0) this.#indexEach();
+    const own = this.#claims.get(key);
+    const claim = own?.has(name) === true ? own.get(name) : this.#base.claim(key, name);
+    return this.#note(key, name, claim);
+  }
+
+  areNew(key: string, claims: ClaimsTogether): boolean {
+    if (this.#claims.has(key)) return false;
+    const hashes = this.#hashes.get(key) ?? new HashSet(claims.length);
+    this.#hashes.set(key, hashes);
+    for (const hash of claims.hashes) if (!hashes.add(hash)) return false;
+    return this.#base.areNew(key, claims);
+  }
+
+  /** For claims that `areNew` has passed. */
+  takeAll(taken: AllTaken): void {
+    this.count += taken.claims.length;
+    this.#together.push(taken);
+    this.#note("", "", undefined); // it may be one of them
+  }
+
+  session(id: number): Session | undefined {
+    const changed = this.#sessions.get(id);
+    return changed === undefined ? this.#base.session(id) : changed.session;
+  }
+
+  answersOf(id: number): number {
+    return this.#sessions.get(id)?.kept ?? this.#base.answersOf(id);
+  }
+
+  answersBetween(id: number, after: number, through: number): number {
+    const from = Math.max(after, this.session(id)?.done ?? Number.POSITIVE_INFINITY);
+    return (
+      this.#base.answersBetween(id, from, through) +
+      (this.#sessions.get(id)?.added.countBetween(from, through) ?? 0)
+    );
+  }
+
+  answer(id: number, serial: number): GroupOutcome | undefined {
+    if (serial <= (this.session(id)?.done ?? Number.POSITIVE_INFINITY)) return undefined;
+    return this.#sessions.get(id)?.added.get(serial) ?? this.#base.answer(id, serial);
+  }
+
+  change(change: ClaimChange): void {
+    switch (change.type) {
+      case "claim-settings":
+        this.settings = change.settings;
+        this.undatedUntilMs = change.undatedUntilMs;
+        return;
+      case "claim":
+        if (this.claim(change.key, change.name) === undefined) this.count += 1;
+        return this.#setClaim(change.key, change.name, change.claim);
+      case "claim-dropped":
+        if (this.claim(change.key, change.name) !== undefined) this.count -= 1;
+        return this.#setClaim(change.key, change.name, undefined);
+      case "claims-forgotten":
+        this.forgottenMs = change.throughMs;
+        return;
+      case "sessions-opened":
+        this.sessionsOpened = change.through;
+        return;
+      case "session": {
+        const { id, session } = change;
+        const changed = this.#changed(id);
+        const before = changed.session;
+        if (before === undefined) this.sessionCount += 1;
+        else this.#countAnswers(changed, -this.answersBetween(id, before.done, session.done));
+        changed.session = session;
+        return;
+      }
+      case "session-answer": {
+        const changed = this.#changed(change.id);
+        if (this.answer(change.id, change.serial) === undefined) this.#countAnswers(changed, 1);
+        return changed.added.set(change);
+      }
+      case "session-dropped": {
+        const changed = this.#changed(change.id);
+        if (changed.session === undefined) return;
+        this.sessionCount -= 1;
+        this.#countAnswers(changed, -changed.kept);
+        changed.session = undefined;
+        return;
+      }
+      default:
+        return unreachable(change);
+    }
+  }
+
+  #changed(id: number): ChangedSession {
+    const known = this.#sessions.get(id);
+    if (known !== undefined) return known;
+    const base = this.#base;
+    const changed = {
+      session: base.session(id),
+      added: new SessionAnswers(),
+      kept: base.answersOf(id),
+    };
+    this.#sessions.set(id, changed);
+    return changed;
+  }
+
+  #countAnswers(changed: ChangedSession, more: number): void {
+    changed.kept += more;
+    this.answerCount += more;
+  }
+
+  #indexEach(): void {
+    const together = this.#together;
+    this.#together = [];
+    for (const taken of together)
+      for (const { key, name, claim } of taken.apart()) this.#setClaim(key, name, claim);
+  }
+
+  #setClaim(key: string, name: string, claim: Claim | undefined): void {
+    const own = this.#claims.get(key);
+    if (own === undefined) this.#claims.set(key, new Map([[name, claim]]));
+    else own.set(name, claim);
+    this.#note(key, name, claim);
+  }
+
+  #note(key: string, name: string, claim: Claim | undefined): Claim | undefined {
+    this.#latest.key = key;
+    this.#latest.name = name;
+    this.#latest.claim = claim;
+    return claim;
+  }
+}

@@ -1,0 +1,188 @@
+/** The memory of a `ClaimStore`: the names and blocks of some thousand claims. */
+
+import { lastingMemory } from "../../../base/collections/lasting-memory.ts";
+import { encodeUtf8 } from "../../../base/encoding/bytes.ts";
+import { putAscii } from "../../../base/encoding/octets.ts";
+import { textOfUtf8 } from "../../../base/encoding/utf8.ts";
+import { CLAIM_BYTES_MAX } from "../limits.ts";
+import { UNDATED } from "./dates.ts";
+import { ClaimRuns } from "./runs.ts";
+import type { Claim } from "./state.ts";
+import type { AllTaken, ClaimRecorded } from "./together.ts";
+
+/**
+ * A page is kept until all of its claims are dropped. With many small ones, V8 would collect the
+ * whole heap several times a second from some millions of claims on.
+ */
+export const PAGE_CLAIMS = 4_096;
+/** Added to the run of a claim that was dropped. */
+const GONE = 0x8000;
+/** What the first page has room for before it grows. */
+const FIRST = { octets: 131_072, runs: 16 };
+
+/** Neighbours in the order in which they were recorded. */
+export class Page {
+  /** Their names as UTF-8, one after the other. */
+  #octets: Uint8Array;
+  #view: DataView;
+  /** Where the name of each ends. */
+  readonly #ends: Uint32Array;
+  readonly #runs: ClaimRuns;
+  /** The run of each. */
+  readonly #runOf: Uint16Array;
+  /** The date of each, or `UNDATED`. Absent until one has a date: most pages need none. */
+  #dates: Float64Array | undefined;
+  /** Those that were recorded again with another block, by place. No rule does that. */
+  readonly #rewritten = new Map<number, Claim>();
+  #length = 0;
+  #dropped = 0;
+
+  /** It has room for claims like those of the page `before`, and a little more. */
+  constructor(before: Page | undefined) {
+    const octets = before?.octets ?? FIRST.octets;
+    const runs = before === undefined ? FIRST.runs : before.#runs.length;
+    this.#octets = new Uint8Array(lastingMemory(Math.ceil(1.0625 * octets) + CLAIM_BYTES_MAX));
+    this.#view = new DataView(this.#octets.buffer);
+    this.#runs = new ClaimRuns(Math.min(2 * runs, PAGE_CLAIMS));
+    const numbers = lastingMemory(PAGE_CLAIMS * (4 + 2)); // one, as each costs time
+    this.#ends = new Uint32Array(numbers, 0, PAGE_CLAIMS);
+    this.#runOf = new Uint16Array(numbers, 4 * PAGE_CLAIMS, PAGE_CLAIMS);
+  }
+
+  get length(): number {
+    return this.#length;
+  }
+
+  /** Of its names. */
+  get octets(): number {
+    return this.#startOf(this.#length);
+  }
+
+  /** Whether no claim is there, and none will be. */
+  get isOver(): boolean {
+    return this.#dropped === PAGE_CLAIMS;
+  }
+
+  add(key: number, { name, claim }: ClaimRecorded): void {
+    const at = this.#length++;
+    this.#runOf[at] = this.#runs.add(at, key, claim);
+    this.#ends[at] = this.#append(name, this.#startOf(at));
+    if (claim.sinceMs !== undefined) this.#datesOfAll()[at] = claim.sinceMs;
+  }
+
+  /** Adds as many as fit, after the first `skipped` ones. Returns how many. */
+  addAll(key: number, { claims, granted, atMs }: AllTaken, skipped: number): number {
+    const from = this.#length;
+    const added = Math.min(claims.length - skipped, PAGE_CLAIMS - from);
+    const { count } = granted;
+    const first = granted.first + BigInt(count * skipped);
+    this.#runOf.fill(this.#runs.add(from, key, { first, count, atMs }), from, from + added);
+    if (claims.dates !== undefined) {
+      const dates = this.#datesOfAll(); // its `set` would need a slice, and take twice as long
+      for (let at = 0; at < added; at++) dates[from + at] = claims.dates[skipped + at] as number;
+    }
+    let end = this.octets;
+    this.#length += added;
+    for (let at = from; at < from + added; at++) {
+      this.#makeRoom(end + CLAIM_BYTES_MAX);
+      end = claims.copyName(skipped + at - from, this.#view, end);
+      this.#ends[at] = end;
+    }
+    return added;
+  }
+
+  /** For a claim that is there: a journal may have its change twice. */
+  write(at: number, claim: Claim): void {
+    const isSameDate = (this.#dates?.[at] ?? UNDATED) === (claim.sinceMs ?? UNDATED);
+    if (isSameDate && this.#runs.has(this.#runAt(at), at, claim)) this.#rewritten.delete(at);
+    else this.#rewritten.set(at, claim);
+  }
+
+  drop(at: number): void {
+    this.#runOf[at] = this.#runAt(at) + GONE;
+    this.#dropped += 1;
+  }
+
+  isGone(at: number): boolean {
+    return (this.#runOf[at] ?? 0) >= GONE;
+  }
+
+  keyNumber(at: number): number {
+    return this.#runs.keyOf(this.#runAt(at));
+  }
+
+  claim(at: number): Claim {
+    const rewritten = this.#rewritten.get(at);
+    if (rewritten !== undefined) return rewritten;
+    const block = this.#runs.claim(this.#runAt(at), at);
+    const sinceMs = this.#dates?.[at] ?? UNDATED;
+    if (sinceMs === UNDATED) return block;
+    return { first: block.first, count: block.count, atMs: block.atMs, sinceMs };
+  }
+
+  name(at: number): string {
+    return textOfUtf8(this.#octets.subarray(this.#startOf(at), this.#ends[at]));
+  }
+
+  copyName(at: number, octets: DataView, to: number): number {
+    const own = this.#view;
+    const end = this.#ends[at] ?? 0;
+    let from = this.#startOf(at);
+    let next = to;
+    for (; from + 4 <= end; from += 4, next += 4) octets.setInt32(next, own.getInt32(from));
+    for (; from < end; from++, next++) octets.setUint8(next, own.getUint8(from));
+    return next;
+  }
+
+  isAt(at: number, key: number, name: string): boolean {
+    const from = this.#startOf(at);
+    const length = (this.#ends[at] ?? 0) - from;
+    if (this.isGone(at) || this.keyNumber(at) !== key || length < name.length) return false;
+    if (length > name.length) return isEqual(this.#octets.subarray(from, from + length), name);
+    for (let index = 0; index < length; index++) {
+      const unit = name.charCodeAt(index);
+      // as many octets as characters: all of them are ASCII
+      if (unit >= 0x80 || unit !== this.#octets[from + index]) return false;
+    }
+    return true;
+  }
+
+  #datesOfAll(): Float64Array {
+    this.#dates ??= new Float64Array(lastingMemory(8 * PAGE_CLAIMS)).fill(UNDATED);
+    return this.#dates;
+  }
+
+  #runAt(at: number): number {
+    return (this.#runOf[at] ?? 0) & (GONE - 1);
+  }
+
+  #startOf(at: number): number {
+    return at === 0 ? 0 : (this.#ends[at - 1] ?? 0);
+  }
+
+  /** Returns where the name ends. */
+  #append(name: string, from: number): number {
+    this.#makeRoom(from + name.length);
+    const end = putAscii(this.#octets, from, name);
+    return end < 0 ? this.#appendEncoded(encodeUtf8(name), from) : end;
+  }
+
+  #appendEncoded(octets: Uint8Array, from: number): number {
+    this.#makeRoom(from + octets.length);
+    this.#octets.set(octets, from);
+    return from + octets.length;
+  }
+
+  #makeRoom(end: number): void {
+    if (end <= this.#octets.length) return;
+    const larger = new Uint8Array(lastingMemory(2 * end));
+    larger.set(this.#octets);
+    this.#octets = larger;
+    this.#view = new DataView(larger.buffer);
+  }
+}
+
+function isEqual(octets: Uint8Array, text: string): boolean {
+  const others = encodeUtf8(text);
+  return octets.length === others.length && octets.every((octet, at) => octet === others[at]);
+}

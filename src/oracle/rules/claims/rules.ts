@@ -1,0 +1,244 @@
+/**
+ * Numbers exactly once: a repeated request gets the blocks of the first one, even much later and
+ * from another leader. One command grants them and records the claim.
+ */
+import { encodeUtf8 } from "../../../base/encoding/bytes.ts";
+import type { GroupOutcome, SequenceGroup } from "../blocks.ts";
+import { CLAIM_BYTES_MAX, type OracleLimits } from "../limits.ts";
+import { grantGroup, grantValidGroup, validateGroup } from "../sequence.ts";
+import type { OracleDraft } from "../state.ts";
+import type {
+  ClaimAnswer,
+  ClaimOutcome,
+  ClaimRefusal,
+  ClaimRequest,
+  TidyCommand,
+} from "./commands.ts";
+import type { Claim, ClaimSettings, ClaimState } from "./state.ts";
+
+/** Requests of one session that may be in flight, and of all. A part of the rules. */
+export const SESSION_ANSWERS_MAX = 8_192;
+export const ANSWERS_MAX = 1_000_000;
+/** A session that was not used for so long is dropped, ms. A part of the rules. */
+export const SESSION_MS = 2 * 60 * 60 * 1_000;
+/** The shortest time for which claims are kept, ms. */
+export const RETENTION_MS_MIN = 60 * 60 * 1_000;
+
+type ClaimedBlocks = Extract<ClaimRequest, { type: "claim" }>;
+type SessionBlocks = Extract<ClaimRequest, { type: "session" }>;
+
+export function changeSettings(draft: OracleDraft, settings: ClaimSettings): ClaimOutcome {
+  const { claims } = draft;
+  const before = claims.settings;
+  if (!areSameSettings(before, settings)) {
+    const beginsToForget = settings.retentionMs > 0 && (before?.retentionMs ?? 0) === 0;
+    const undatedUntilMs = beginsToForget ? latestMs(draft) : claims.undatedUntilMs;
+    draft.change({ type: "claim-settings", settings, undatedUntilMs });
+  }
+  return { type: "claim-settings", settings };
+}
+
+export function areSameSettings(a: ClaimSettings | undefined, b: ClaimSettings): boolean {
+  return (
+    a?.maxClaims === b.maxClaims &&
+    a.retentionMs === b.retentionMs &&
+    a.maxSessions === b.maxSessions
+  );
+}
+
+export function grantClaim(
+  draft: OracleDraft,
+  limits: OracleLimits,
+  request: ClaimRequest,
+): ClaimAnswer {
+  const { settings } = draft.claims;
+  if (settings === undefined) return refused({ reason: "claims-off" });
+  return request.type === "claim"
+    ? grantOnce(draft, limits, settings, request)
+    : grantInSession(draft, limits, request);
+}
+
+/** Creates as few objects as possible: thousands of claims may come at once. */
+function grantOnce(
+  draft: OracleDraft,
+  limits: OracleLimits,
+  settings: ClaimSettings,
+  { blocks, name, sinceMs }: ClaimedBlocks,
+): ClaimAnswer {
+  if (!isClaim(name)) return refused({ reason: "invalid-claim", max: CLAIM_BYTES_MAX });
+  // Limits only go up, so this refuses no blocks that the claim has.
+  const refusal = validateGroup(limits, blocks);
+  if (refusal !== undefined) return { type: "refused", refusal };
+  const known = knownClaims(draft, blocks, name);
+  if (known !== undefined) return answerOfKnown(blocks, known);
+  const unusable = refusalOfNew(draft, settings, blocks.length, sinceMs);
+  if (unusable !== undefined) return refused(unusable);
+
+  const outcome = grantValidGroup(draft, limits, blocks);
+  if (outcome.type === "refused") return outcome;
+  const { starts } = outcome;
+  let at = 0;
+  for (const { key, count } of blocks) {
+    const claim = { first: starts[at++] ?? 0n, count, atMs: draft.clock, sinceMs };
+    draft.change({ type: "claim", key, name, claim });
+  }
+  return { type: "granted", starts, isRepeated: false };
+}
+
+/** One for each block; `undefined` where none of them was taken with this name. */
+function knownClaims(
+  draft: OracleDraft,
+  blocks: SequenceGroup,
+  name: string,
+): readonly (Claim | undefined)[] | undefined {
+  for (const { key } of blocks)
+    if (draft.claims.claim(key, name) !== undefined)
+      return blocks.map((block) => draft.claims.claim(block.key, name));
+  return undefined;
+}
+
+/** The same blocks again, or the first one that the claim has where others are asked for. */
+function answerOfKnown(blocks: SequenceGroup, known: readonly (Claim | undefined)[]): ClaimAnswer {
+  if (blocks.every(({ count }, index) => known[index]?.count === count))
+    return { type: "granted", starts: known.map((claim) => claim?.first ?? 0n), isRepeated: true };
+  const index = known.findIndex((claim) => claim !== undefined);
+  const { first, count } = known[index] ?? { first: 0n, count: 0 };
+  return refused({ reason: "claim-differs", key: blocks[index]?.key ?? "", first, count });
+}
+
+/**
+ * Why a claim that is not on record cannot be used. It may have been forgotten: then its date
+ * tells, because `forgottenMs` reaches that when the claim is dropped.
+ */
+export function refusalOfNew(
+  draft: OracleDraft,
+  { maxClaims, retentionMs }: ClaimSettings,
+  count: number,
+  sinceMs: number | undefined,
+): ClaimRefusal | undefined {
+  const { forgottenMs } = draft.claims;
+  const latest = latestMs(draft) + Math.floor(Math.max(retentionMs, RETENTION_MS_MIN) / 2);
+  if (sinceMs !== undefined && sinceMs > latest)
+    return { reason: "claim-from-future", sinceMs, latestMs: latest };
+  if (retentionMs > 0 || forgottenMs > 0) {
+    if (sinceMs === undefined) return { reason: "claim-undated" };
+    if (sinceMs <= forgottenMs) return { reason: "claim-too-old", forgottenMs };
+  }
+  return draft.claims.count + count > maxClaims
+    ? { reason: "claim-limit", limit: maxClaims }
+    : undefined;
+}
+
+function grantInSession(
+  draft: OracleDraft,
+  limits: OracleLimits,
+  { blocks, id, serial, done }: SessionBlocks,
+): ClaimAnswer {
+  const { claims } = draft;
+  const session = claims.session(id);
+  if (session === undefined) return refused({ reason: "unknown-session", id });
+  if (serial <= session.done) return refused({ reason: "serial-done", serial, done: session.done });
+  const known = claims.answer(id, serial);
+  if (known !== undefined) return answerOf(known, true);
+  const doneNow = Math.max(session.done, Math.min(done, serial - 1));
+  const kept = claims.answersOf(id) - claims.answersBetween(id, session.done, doneNow);
+  if (kept >= SESSION_ANSWERS_MAX)
+    return refused({ reason: "answer-limit", limit: SESSION_ANSWERS_MAX });
+  if (claims.answerCount >= ANSWERS_MAX)
+    return refused({ reason: "answer-limit", limit: ANSWERS_MAX });
+
+  draft.change({ type: "session", id, session: { done: doneNow, usedAtMs: draft.clock } });
+  const outcome = grantGroup(draft, limits, blocks);
+  // A refusal too: a late copy could be granted after its caller was told that nothing happened.
+  draft.change({ type: "session-answer", id, serial, outcome });
+  return answerOf(outcome, false);
+}
+
+function answerOf(outcome: GroupOutcome, isRepeated: boolean): ClaimAnswer {
+  if (outcome.type === "refused") return outcome;
+  return { type: "granted", starts: outcome.starts, isRepeated };
+}
+
+export function openSession(draft: OracleDraft): ClaimOutcome {
+  const { settings, sessionCount, sessionsOpened } = draft.claims;
+  if (settings === undefined) return { type: "claims-refused", refusal: { reason: "claims-off" } };
+  const { maxSessions: limit } = settings;
+  if (sessionCount >= limit)
+    return { type: "claims-refused", refusal: { reason: "session-limit", limit } };
+  const id = sessionsOpened + 1;
+  draft.change({ type: "sessions-opened", through: id });
+  draft.change({ type: "session", id, session: { done: 0, usedAtMs: draft.clock } });
+  return { type: "session-opened", id };
+}
+
+/** Closing an unknown session is no error: it may just have been dropped. */
+export function closeSession(draft: OracleDraft, id: number): ClaimOutcome {
+  if (draft.claims.session(id) !== undefined) draft.change({ type: "session-dropped", id });
+  return { type: "session-closed" };
+}
+
+export function tidyClaims(draft: OracleDraft, command: TidyCommand): ClaimOutcome {
+  const { claims, clock } = draft;
+  const retentionMs = claims.settings?.retentionMs ?? 0;
+  let forgottenMs = claims.forgottenMs;
+  let dropped = 0;
+  for (const { key, name } of command.claims) {
+    const claim = claims.claim(key, name);
+    if (claim === undefined || !isOld(claim, { clock, retentionMs })) continue;
+    const bounds = forgottenBounds(claim, { clock, retentionMs }, claims);
+    forgottenMs = Math.max(forgottenMs, bounds.byDate, bounds.byClock);
+    draft.change({ type: "claim-dropped", key, name });
+    dropped += 1;
+  }
+  if (forgottenMs > claims.forgottenMs)
+    draft.change({ type: "claims-forgotten", throughMs: forgottenMs });
+  const unused = [...new Set(command.sessions)].filter((id) => {
+    const session = claims.session(id);
+    return session !== undefined && clock - session.usedAtMs >= SESSION_MS;
+  });
+  for (const id of unused) draft.change({ type: "session-dropped", id });
+  return { type: "tidied", claims: dropped, sessions: unused.length };
+}
+
+/**
+ * The times to which dropping a claim raises `forgottenMs`. `byDate` covers a caller who retries
+ * with the same date. `byClock` covers one who gives a later date, as long as the clocks differ by
+ * less than half of the retention.
+ */
+export function forgottenBounds(
+  { sinceMs }: Claim,
+  { clock, retentionMs }: { readonly clock: number; readonly retentionMs: number },
+  { undatedUntilMs }: Pick<ClaimState, "undatedUntilMs">,
+): { readonly byDate: number; readonly byClock: number } {
+  return { byDate: sinceMs ?? undatedUntilMs, byClock: Math.floor(clock - retentionMs / 2) };
+}
+
+/** Whether a claim can be dropped. */
+export function isOld(
+  claim: Claim,
+  { clock, retentionMs }: { readonly clock: number; readonly retentionMs: number },
+): boolean {
+  return retentionMs > 0 && clock - claim.atMs >= retentionMs;
+}
+
+/** Whether `name` may be a claim: 1 to `CLAIM_BYTES_MAX` bytes of well-formed text. */
+export function isClaim(name: string): boolean {
+  return (
+    name.length > 0 &&
+    name.length <= CLAIM_BYTES_MAX &&
+    name.isWellFormed() &&
+    (3 * name.length <= CLAIM_BYTES_MAX || encodeUtf8(name).length <= CLAIM_BYTES_MAX)
+  );
+}
+
+/**
+ * The latest time on record, ms since 1970. The high water follows the leaders' wall clocks, while
+ * the clock on record stands still without a leader.
+ */
+function latestMs({ highWater, clock }: OracleDraft): number {
+  return Math.max(highWater, clock);
+}
+
+function refused(refusal: ClaimRefusal): ClaimAnswer {
+  return { type: "claim-refused", refusal };
+}

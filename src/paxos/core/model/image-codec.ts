@@ -1,0 +1,40 @@
+/**
+ * Encoding of the image. Every frame of the log on disk contains a whole image, so the newest good
+ * frame is enough to recover everything but the entries.
+ */
+import {
+  type Codec,
+  createCodec,
+  packedOnce,
+  record,
+  type Shape,
+  whole,
+} from "../../../base/encoding/shape.ts";
+import { ballotShape } from "./ballot.ts";
+import { configurationShape, slotShape } from "./configuration.ts";
+import { chainShape } from "./entry.ts";
+import type { Image } from "./image.ts";
+
+/** A value of `Image.cut`. */
+export const cutShape: Shape<number> = whole(0xffff_ffff);
+
+/**
+ * Checks each field by itself. The storage verifies, when it is opened, that the fields match each
+ * other and the entries.
+ */
+export const imageShape: Shape<Image> = record<Image>({
+  promised: ballotShape,
+  accepted: ballotShape,
+  last: slotShape,
+  lastOrigin: ballotShape,
+  lastChain: chainShape,
+  decidedThrough: slotShape,
+  configuration: packedOnce(configurationShape),
+  cut: cutShape,
+  compactedThrough: slotShape,
+  compactedOrigin: ballotShape,
+  compactedChain: chainShape,
+});
+
+/** An image with its format version. A decoded image shares no memory with its bytes. */
+export const imageCodec: Codec<Image> = createCodec("an image", 1, imageShape);

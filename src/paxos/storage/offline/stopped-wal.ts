@@ -1,0 +1,96 @@
+/** Reads the directory of a stopped node, and changes nothing. */
+import { join } from "node:path";
+import { OracleError } from "../../../base/errors.ts";
+import type { Disk } from "../../../disk/disk.ts";
+import { inspectLocked } from "../../../disk/journal.ts";
+import { nodeDisk } from "../../../disk/node-disk.ts";
+import { guardStorage } from "../../../disk/storage-error.ts";
+import { findDirectory, type LogDirectory } from "../directory.ts";
+import { JournalReader, readEntries, WAY_OUT } from "../journal-reader.ts";
+import type { StoppedLog } from "../log-storage.ts";
+import { SnapshotFiles } from "../snapshot-files.ts";
+import type { Progress } from "../snapshot-metas.ts";
+
+export interface StoppedWal extends StoppedLog {
+  readonly entries: number;
+  readonly frames: number;
+  readonly segments: { readonly first: number; readonly last: number };
+  /** Whether the next start will remove a write that a crash interrupted. */
+  readonly torn: boolean;
+}
+
+export interface StoppedWalOptions {
+  readonly directory: string;
+  /** @defaultValue this machine's file system */
+  readonly disk?: Disk | undefined;
+  /** Called while snapshots are checked. */
+  readonly onProgress?: Progress | undefined;
+}
+
+/**
+ * Checks everything that a start would, and every byte of the snapshots. Changes nothing.
+ * @throws OracleError as `openWal` does, and TSO_WRONG_FORMAT if the directory is missing or empty.
+ */
+export function inspectWal(
+  options: StoppedWalOptions,
+): Promise<Omit<StoppedWal, "read" | "readSnapshot">> {
+  return withStoppedWal(options, async (wal) => wal);
+}
+
+/** As `inspectWal`. The directory stays locked until `use` has ended, and then `last`. */
+export async function withStoppedWal<T>(
+  { directory, disk = nodeDisk, onProgress }: StoppedWalOptions,
+  use: (wal: StoppedWal) => Promise<T>,
+  last?: (result: T) => Promise<void>,
+): Promise<T> {
+  const parts = await guardStorage(directory, () => findDirectory(disk, directory, "wal"));
+  if (parts === undefined)
+    throw new OracleError("TSO_WRONG_FORMAT", `${directory} does not hold the data of a node`);
+  const lock = await guardStorage(parts.log, () => disk.lock(parts.log));
+  try {
+    const wal = await guardStorage(directory, () => readWal({ disk, parts, onProgress }));
+    const result = await use(wal);
+    await last?.(result);
+    return result;
+  } finally {
+    await lock.release();
+  }
+}
+
+/**
+ * Reads and checks the parts of a directory, whose log the caller has locked.
+ * @throws OracleError as `openWal` does.
+ */
+export async function readWal({
+  disk,
+  parts,
+  onProgress,
+}: {
+  readonly disk: Disk;
+  readonly parts: LogDirectory;
+  readonly onProgress?: Progress | undefined;
+}): Promise<StoppedWal> {
+  const reading = new JournalReader();
+  const found = await inspectLocked({
+    disk,
+    directory: parts.log,
+    wayOut: WAY_OUT,
+    replay: (frame) => reading.frame(frame),
+    verify: () => reading.verify(),
+  });
+  const { node, boot, founding, image } = reading.state;
+  const { usable, unusable } = await SnapshotFiles.inspect(disk, parts.snapshots, onProgress);
+  const { frames, firstSegment, lastSegment, torn } = found;
+  const files = { disk, directory: parts.log, extents: reading.replay.extents };
+  return {
+    engine: "wal",
+    ...{ node, boot, founding, image, frames, torn, unusable },
+    storageId: Buffer.from(found.storageId).toString("hex"),
+    entries: reading.replay.entriesRead,
+    segments: { first: firstSegment, last: lastSegment },
+    snapshots: usable,
+    read: (range) => readEntries(files, range, image?.last),
+    readSnapshot: (id, position, length) =>
+      disk.readPart(join(parts.snapshots, `${id}.data`), position, length),
+  };
+}

@@ -1,0 +1,181 @@
+/**
+ * Runs RocksDB in a worker thread and sends it requests, after checking once that its native
+ * binding works on this machine.
+ */
+import { execFile } from "node:child_process";
+import { once } from "node:events";
+import { createRequire } from "node:module";
+import { promisify } from "node:util";
+import { Worker } from "node:worker_threads";
+import { messageOf, OracleError } from "../../../base/errors.ts";
+
+export type RocksRequest =
+  | { readonly type: "open" | "close" }
+  /** Atomic, and durable before the response. */
+  | {
+      readonly type: "write";
+      readonly puts: readonly (readonly [key: Uint8Array, value: Uint8Array])[];
+    }
+  /**
+   * The response alternates keys and values, in the order of the keys: as many pairs as have
+   * `maxBytes` of values, but at least one if there is one.
+   */
+  | {
+      readonly type: "read";
+      readonly from: Uint8Array;
+      readonly before: Uint8Array;
+      readonly maxBytes: number;
+    }
+  | { readonly type: "clear"; readonly from: Uint8Array; readonly before: Uint8Array };
+
+export interface RocksResponse {
+  readonly number: number;
+  readonly values?: readonly Uint8Array[];
+  readonly error?: string;
+}
+
+const PACKAGE = "@nxtedition/rocksdb";
+const PROBE_MS = 60_000;
+
+/**
+ * Opens a database in a temporary directory. It runs in a child process, because a binding that was
+ * built for another processor can crash its process.
+ */
+const PROBE = `
+const { mkdtempSync, rmSync } = require("node:fs");
+const { RocksLevel } = require(process.argv[1]);
+const directory = mkdtempSync(require("node:path").join(require("node:os").tmpdir(), "tsoracle-probe-"));
+(async () => {
+  const db = new RocksLevel(directory, { keyEncoding: "buffer", valueEncoding: "buffer" });
+  await db.open({ createIfMissing: true });
+  await db.batch([{ type: "put", key: Buffer.from("a"), value: Buffer.from("b") }], { sync: true });
+  const value = await db.get(Buffer.from("a"));
+  await db.close();
+  rmSync(directory, { recursive: true });
+  process.stdout.write(String(value));
+})();`;
+
+let probed: Promise<string> | undefined;
+
+/**
+ * The path of the RocksDB binding, which is tried out in a child process at the first call.
+ * @throws OracleError TSO_INVALID_OPTION if it is not installed, or does not work on this machine.
+ */
+export function findRocksBinding(): Promise<string> {
+  probed ??= probe().catch((error: unknown) => {
+    probed = undefined; // the next call tries again: it may have been installed
+    throw error;
+  });
+  return probed;
+}
+
+async function probe(): Promise<string> {
+  let binding: string;
+  try {
+    binding = createRequire(import.meta.url).resolve(PACKAGE);
+  } catch (error) {
+    throw new OracleError(
+      "TSO_INVALID_OPTION",
+      `the engine rocksdb needs the package ${PACKAGE}, which is not installed: npm install ${PACKAGE}, or use the wal`,
+      {
+        cause: error,
+      },
+    );
+  }
+  try {
+    const { stdout } = await promisify(execFile)(process.execPath, ["-e", PROBE, binding], {
+      timeout: PROBE_MS,
+    });
+    if (stdout !== "b") throw new Error(`it printed ${JSON.stringify(stdout)}`);
+  } catch (error) {
+    throw new OracleError(
+      "TSO_INVALID_OPTION",
+      `the engine rocksdb does not work on this machine: ${firstLine(error)}; use the wal`,
+      {
+        cause: error,
+      },
+    );
+  }
+  return binding;
+}
+
+function firstLine(error: unknown): string {
+  const { signal, code } = error as { readonly signal?: string | null; readonly code?: unknown };
+  if (signal !== null && signal !== undefined) return `${PACKAGE} ended its process with ${signal}`;
+  return `${PACKAGE} failed (${String(code)}): ${
+    messageOf(error)
+      .split("\n")
+      .find((line) => line.includes("Error")) ?? messageOf(error)
+  }`;
+}
+
+interface OpenRequest {
+  readonly resolve: (values: readonly Uint8Array[]) => void;
+  readonly reject: (error: Error) => void;
+}
+
+export class RocksThread {
+  readonly #worker: Worker;
+  readonly #open = new Map<number, OpenRequest>();
+  /** The number of the latest request. */
+  #requests = 0;
+  /** Why the thread has ended. */
+  #exitReason: Error | undefined;
+
+  private constructor(worker: Worker) {
+    this.#worker = worker;
+    worker.on("message", ({ number, values = [], error }: RocksResponse) => {
+      const request = this.#open.get(number);
+      this.#open.delete(number);
+      if (error === undefined) request?.resolve(values);
+      else request?.reject(new Error(error));
+    });
+    worker.on("error", (error) => this.#onExit(error));
+    worker.on("exit", (code) =>
+      this.#onExit(new Error(`the thread of RocksDB has ended with code ${code}`)),
+    );
+    worker.unref(); // only an open request keeps the process alive: see `call`
+  }
+
+  /** @throws Error if the database cannot be opened. */
+  static async open(location: string, binding: string): Promise<RocksThread> {
+    const thread = new RocksThread(
+      new Worker(new URL("./worker.js", import.meta.url), {
+        workerData: { location, binding },
+      }),
+    );
+    try {
+      await thread.call({ type: "open" });
+      return thread;
+    } catch (error) {
+      await thread.#worker.terminate();
+      throw error;
+    }
+  }
+
+  call(request: RocksRequest): Promise<readonly Uint8Array[]> {
+    if (this.#exitReason !== undefined) return Promise.reject(this.#exitReason);
+    this.#requests += 1;
+    const number = this.#requests;
+    this.#worker.ref();
+    return new Promise<readonly Uint8Array[]>((resolve, reject) => {
+      this.#open.set(number, { resolve, reject });
+      this.#worker.postMessage({ number, request });
+    }).finally(() => {
+      if (this.#open.size === 0) this.#worker.unref();
+    });
+  }
+
+  async close(): Promise<void> {
+    await this.call({ type: "close" });
+    const ended = once(this.#worker, "exit");
+    await this.#worker.terminate();
+    await ended.catch(() => undefined);
+  }
+
+  #onExit(error: Error): void {
+    this.#exitReason ??= error;
+    for (const { reject } of this.#open.values()) reject(this.#exitReason);
+    this.#open.clear();
+  }
+}

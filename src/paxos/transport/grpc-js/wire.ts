@@ -1,0 +1,232 @@
+/**
+ * Peer streams over grpc-js, for transports that were given credentials of grpc-js. Every dialled
+ * stream has a channel, and so a connection, of its own.
+ */
+import type { Socket } from "node:net";
+import {
+  type ChannelCredentials,
+  type ChannelOptions,
+  Client,
+  Metadata,
+  type MethodDefinition,
+  type Server,
+  type ServerDuplexStream,
+  type StatusObject,
+  status,
+} from "@grpc/grpc-js";
+import { joined, type Pieces } from "../../../base/encoding/pieces.ts";
+import { VERSION } from "../../../base/version.ts";
+import { PeerServiceDefinition } from "../../../gen/tsoracle/paxos/v1/peer.ts";
+import { forAddresses, withKnownSockets } from "../../../grpc/connections.ts";
+import { bufferOf, FRAME_BYTES_MAX } from "../frames.ts";
+import type { PeerTransportSettings } from "../options.ts";
+import type { Accept, PeerStream, StreamEnd, StreamHandler } from "../wire.ts";
+
+/**
+ * Streams that a peer may open on one connection. Nodes open one stream per connection. The others
+ * leave room for a client that opens a new stream before the last one has ended.
+ */
+const STREAMS_PER_CONNECTION = 4;
+/** A connection without a stream is closed after this time, ms. */
+const IDLE_CONNECTION_MS = 30_000;
+
+/** grpc-js passes the bytes on as they are: `frames.ts` encodes and decodes them. */
+const asIs = (bytes: Buffer): Buffer => bytes;
+export const connectMethod = {
+  path: `/${PeerServiceDefinition.fullName}/${PeerServiceDefinition.methods.connect.name}`,
+  requestStream: true,
+  responseStream: true,
+  requestSerialize: asIs,
+  requestDeserialize: asIs,
+  responseSerialize: asIs,
+  responseDeserialize: asIs,
+} satisfies MethodDefinition<Buffer, Buffer>;
+
+/** Options of both ends. */
+function commonOptions({ keepaliveMs, keepaliveTimeoutMs }: PeerTransportSettings): ChannelOptions {
+  return {
+    "grpc.max_receive_message_length": FRAME_BYTES_MAX,
+    "grpc.max_send_message_length": FRAME_BYTES_MAX,
+    "grpc.keepalive_time_ms": keepaliveMs,
+    "grpc.keepalive_timeout_ms": keepaliveTimeoutMs,
+    "grpc.enable_channelz": 0,
+  };
+}
+
+/** Options of the channel of a dialled stream. */
+export function channelOptions(settings: PeerTransportSettings): ChannelOptions {
+  return {
+    ...commonOptions(settings),
+    "grpc.primary_user_agent": `tsoracle-node/${VERSION}`,
+    "grpc.use_local_subchannel_pool": 1, // a connection of its own
+    "grpc.keepalive_permit_without_calls": 1,
+    "grpc.service_config_disable_resolution": 1, // ignore service configuration in the DNS
+    "grpc.enable_http_proxy": 0, // ignore proxies in the environment
+    "grpc.enable_retries": 0,
+    // grpc-js buffers up to 1 MB for retries even if they are disabled, and reports room for more
+    // meanwhile
+    "grpc.per_rpc_retry_buffer_size": 0,
+  };
+}
+
+/** Options of the server that accepts streams. */
+export function serverOptions(settings: PeerTransportSettings): ChannelOptions {
+  return {
+    ...commonOptions(settings),
+    "grpc.max_concurrent_streams": STREAMS_PER_CONNECTION,
+    "grpc.max_connection_idle_ms": IDLE_CONNECTION_MS,
+  };
+}
+
+/** Connects to `address`, with a channel of its own. */
+export function dialCall(
+  address: string,
+  credentials: ChannelCredentials,
+  options: ChannelOptions,
+  handler: StreamHandler,
+): PeerStream {
+  return new DialledCall(address, credentials, options, handler);
+}
+
+/**
+ * Passes the streams that peers open on `server` to `accept`.
+ * @param disconnect destroys the connection from an address, as grpc-js names it: ADDRESS:PORT.
+ */
+export function acceptCalls(
+  server: Server,
+  accept: Accept,
+  disconnect: (peer: string) => void,
+): void {
+  server.addService(
+    { connect: connectMethod },
+    { connect: (call: ServerDuplexStream<Buffer, Buffer>) => acceptCall(call, accept, disconnect) },
+  );
+}
+
+/**
+ * A stream that this node opened. Creates the call on the client's channel, because the client's
+ * own methods add an emitter and interceptors.
+ */
+class DialledCall implements PeerStream {
+  readonly #client: Client;
+  readonly #sockets = new Set<Socket>();
+  #hasEnded = false;
+  readonly #call: ReturnType<ReturnType<Client["getChannel"]>["createCall"]>;
+  readonly #handler: StreamHandler;
+
+  constructor(
+    address: string,
+    credentials: ChannelCredentials,
+    options: ChannelOptions,
+    handler: StreamHandler,
+  ) {
+    this.#handler = handler;
+    const known = withKnownSockets(forAddresses(credentials), (socket) => this.#onSocket(socket));
+    // Without `dns:///`, grpc-js would read the host `unix` in `unix:7000` as a URL scheme.
+    this.#client = new Client(`dns:///${address}`, known, options);
+    this.#call = this.#client
+      .getChannel()
+      .createCall(connectMethod.path, Number.POSITIVE_INFINITY, undefined, null, undefined);
+    this.#call.start(new Metadata(), {
+      onReceiveMetadata: () => undefined,
+      onReceiveMessage: (message: Buffer | null) => {
+        if (message === null) return;
+        handler.onFrame(message);
+        this.#call.startRead();
+      },
+      onReceiveStatus: (ended) => this.#onStatus(ended),
+    });
+    this.#call.startRead();
+  }
+
+  write(frame: Pieces, done: () => void): void {
+    this.#call.sendMessageWithContext({ callback: () => done() }, bufferOf(joined(frame)));
+  }
+
+  end(): void {
+    this.#call.halfClose();
+  }
+
+  destroy(): void {
+    this.#call.cancelWithStatus(status.CANCELLED, "given up");
+  }
+
+  #onSocket(socket: Socket): void {
+    if (this.#hasEnded) socket.destroy(); // connected too late
+    this.#sockets.add(socket);
+    socket.once("close", () => this.#sockets.delete(socket));
+  }
+
+  /**
+   * Destroys the sockets, because closing a channel ends neither an unfinished handshake nor a
+   * connection whose other end does not answer.
+   */
+  #onStatus({ code, details }: StatusObject): void {
+    this.#hasEnded = true;
+    this.#client.close();
+    setImmediate(() => {
+      // by now grpc-js has written the end of the stream
+      for (const socket of this.#sockets) socket.destroy();
+    });
+    this.#handler.onEnd(endOf(code, details));
+  }
+}
+
+/** In the details of a status that grpc-js makes of a system error. */
+const REFUSED = /\bECONNREFUSED\b/;
+
+function endOf(code: status, raw: string): StreamEnd {
+  const details = raw
+    .replaceAll(/\s+/g, " ")
+    .replace(/\. Resolution note:\s*$/, "")
+    .trim();
+  if (code === status.OK)
+    return { detail: "the other end closed the stream", refused: false, malformed: false };
+  return {
+    detail: details === "" ? (status[code] ?? `status ${code}`) : details,
+    refused: code === status.UNAVAILABLE && REFUSED.test(details),
+    // RESOURCE_EXHAUSTED: a frame above the limit. UNIMPLEMENTED: a server without this method.
+    // INTERNAL, UNKNOWN: mostly answers that are not gRPC.
+    malformed: [
+      status.RESOURCE_EXHAUSTED,
+      status.UNIMPLEMENTED,
+      status.INTERNAL,
+      status.UNKNOWN,
+    ].includes(code),
+  };
+}
+
+function acceptCall(
+  call: ServerDuplexStream<Buffer, Buffer>,
+  accept: Accept,
+  disconnect: (peer: string) => void,
+): void {
+  let ended = false;
+  const handler = accept({
+    isUnverified: true, // the credentials may accept clients without a certificate
+    write: (frame, done) => {
+      if (!ended && call.writable) call.write(bufferOf(joined(frame)), () => done());
+    },
+    end: () => {
+      call.end();
+    },
+    destroy: () => {
+      // `call.destroy()` ends neither the HTTP/2 stream nor the connection
+      disconnect(call.getPeer());
+      call.destroy();
+    },
+  });
+  const end = (detail: string): void => {
+    if (ended) return;
+    ended = true;
+    handler.onEnd({ detail, refused: false, malformed: false });
+    call.end();
+  };
+  call.on("data", (bytes: Buffer) => {
+    if (!ended) handler.onFrame(bytes);
+  });
+  call.on("end", () => end("the other end closed the stream"));
+  call.on("cancelled", () => end("the connection was lost"));
+  call.on("error", (error: Error) => end(error.message));
+  call.on("close", () => end("the stream was closed"));
+}

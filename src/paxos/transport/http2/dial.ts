@@ -1,0 +1,238 @@
+/** A stream that this node opens to a peer, over HTTP/2 on a connection of its own. */
+import type { Socket } from "node:net";
+import { connect as connectTls, type SecureContext } from "node:tls";
+import { domainToASCII } from "node:url";
+import { VERSION } from "../../../base/version.ts";
+import type { CallEnd } from "../../../grpc/core/client-call.ts";
+import { ClientConnection } from "../../../grpc/core/client-connection.ts";
+import type { ClientStream } from "../../../grpc/core/client-stream.ts";
+import { requestBlock } from "../../../grpc/core/request-block.ts";
+import { Status, statusName } from "../../../grpc/core/status.ts";
+import { ErrorCode } from "../../../http2/codes.ts";
+import { dial } from "../../../net/dial.ts";
+import { bareHost } from "../../../net/host.ts";
+import { NO_PROTOCOL, reasonOf } from "../../../net/reasons.ts";
+import { serverNames } from "../../../net/tls.ts";
+import { FrameRoom } from "../frame-room.ts";
+import { FRAME_BYTES_MAX } from "../frames.ts";
+import type { PeerTransportSettings } from "../options.ts";
+import { authorityFault, nameFault } from "../peer-certificate.ts";
+import type { PeerStream, StreamEnd, StreamHandler } from "../wire.ts";
+import { ALLOWANCE, CONNECT_PATH, sayFarewell } from "./common.ts";
+import { PeerSocket } from "./peer-socket.ts";
+
+export interface DialSecurity {
+  readonly context: SecureContext;
+  /** Connect without TLS to a peer that cannot be reached with it. */
+  readonly isOptional: boolean;
+}
+
+export interface Http2DialOptions {
+  /** HOST:PORT */
+  readonly address: string;
+  /** `undefined` for a connection without TLS. */
+  readonly security: DialSecurity | undefined;
+  readonly settings: PeerTransportSettings;
+  readonly handler: StreamHandler;
+  /** Receives the reason if the connection is made without TLS although there is a certificate. */
+  readonly onPlain: (reason: string) => void;
+}
+
+/** In the text of a system error, which has a part for each address of a name. */
+const REFUSED = /\bECONNREFUSED\b/;
+/** The connection broke: that says nothing about TLS. */
+const LOST = /\bECONNRESET\b|\bEPIPE\b|closed the connection$/;
+/** gRPC codes with which a server answers bytes that a peer never sends, or answers no peer. */
+const MALFORMED: readonly number[] = [
+  Status.RESOURCE_EXHAUSTED,
+  Status.UNIMPLEMENTED,
+  Status.INTERNAL,
+  Status.UNKNOWN,
+];
+
+export class Http2Dial implements PeerStream {
+  readonly #options: Http2DialOptions;
+  readonly #host: string;
+  readonly #port: number;
+  readonly #room = new FrameRoom();
+  /** Frames that a second attempt would have to repeat; `undefined` once the peer has answered. */
+  #early: (readonly Uint8Array[])[] | undefined = [];
+  #stream: ClientStream | undefined;
+  #socket: PeerSocket | undefined;
+  /** Why this attempt does not use TLS although there is a certificate. */
+  #tlsFault: string | undefined;
+  /** Gives up the connection attempt. */
+  #cancel: () => void = () => undefined;
+  #isHalfClosed = false;
+  #hasEnded = false;
+
+  constructor(options: Http2DialOptions) {
+    this.#options = options;
+    const at = options.address.lastIndexOf(":");
+    this.#host = options.address.slice(0, at);
+    this.#port = Number(options.address.slice(at + 1));
+    this.#connect(options.security);
+  }
+
+  get isUnverified(): boolean {
+    return this.#tlsFault !== undefined;
+  }
+
+  write(frame: readonly Uint8Array[], done: () => void): void {
+    if (this.#hasEnded) return;
+    this.#early?.push(frame);
+    this.#room.wrote(this.#stream?.send(...frame) ?? false, done);
+  }
+
+  end(): void {
+    this.#isHalfClosed = true;
+    this.#stream?.halfClose();
+  }
+
+  destroy(): void {
+    // never within this call
+    process.nextTick(() => this.#end({ detail: "given up", refused: false, malformed: false }));
+    this.#release("given up");
+  }
+
+  #connect(security: DialSecurity | undefined): void {
+    this.#cancel = dial(
+      { host: this.#host, port: this.#port, tls: undefined, proxy: undefined },
+      (result) => {
+        if (result.type === "failed") this.#fail(result.details, undefined);
+        else if (security === undefined) this.#open(result.socket, undefined);
+        else this.#secure(result.socket, security);
+      },
+    );
+  }
+
+  #secure(socket: Socket, security: DialSecurity): void {
+    const { sent } = serverNames(this.#host, undefined);
+    const secured = connectTls({
+      socket,
+      secureContext: security.context,
+      ALPNProtocols: ["h2"],
+      // both checks are made below, so that the other end is told the reason
+      rejectUnauthorized: false,
+      checkServerIdentity: () => undefined,
+      ...(sent === undefined ? {} : { servername: sent }),
+    });
+    /** Whether the handshake has ended: "error" and "close" can both follow. */
+    let isOver = false;
+    const fail = (reason: string): void => {
+      if (isOver) return;
+      isOver = true;
+      this.#fail(reason, security);
+    };
+    this.#cancel = () => secured.destroy();
+    secured.on("error", (error) => fail(reasonOf(error)));
+    secured.on("close", () => fail("it closed the connection"));
+    secured.once("secureConnect", () => {
+      isOver = true;
+      const fault =
+        authorityFault(secured) ??
+        nameFault(secured, bareHost(this.#host)) ??
+        (secured.alpnProtocol === "h2" ? undefined : NO_PROTOCOL);
+      if (fault === undefined) return this.#open(secured, security);
+      refuseServer(secured, fault);
+      this.#fail(fault, security);
+    });
+  }
+
+  #open(socket: Socket, security: DialSecurity | undefined): void {
+    const { settings, handler } = this.#options;
+    const connection = new ClientConnection({
+      messageMax: FRAME_BYTES_MAX,
+      allowance: ALLOWANCE,
+      onOutput: () => this.#socket?.schedule(),
+      onReady: () => undefined,
+      onGoaway: () => undefined,
+      onProof: () => undefined,
+    });
+    const head = requestBlock({
+      isSecure: security !== undefined,
+      authority: domainToASCII(this.#host) || this.#host,
+      path: CONNECT_PATH,
+      userAgent: `tsoracle-node/${VERSION}`,
+    });
+    const stream = connection.stream(head, {
+      onMessage: (bytes) => {
+        if (this.#early !== undefined && this.#tlsFault !== undefined)
+          this.#options.onPlain(this.#tlsFault);
+        this.#early = undefined;
+        handler.onFrame(bytes);
+      },
+      onSent: () => {
+        this.#room.onPassed();
+        this.#socket?.schedule();
+      },
+      onEnd: (end) => {
+        if (end.type === "lost") this.#fail(end.reason, security, end.isUnreadable);
+        else this.#end(endOf(end));
+      },
+    });
+    this.#stream = stream;
+    this.#cancel = () => undefined;
+    this.#socket = new PeerSocket(socket, connection, {
+      ...settings,
+      onRoom: () => this.#room.onRoom(),
+      onClosed: () => undefined, // the stream has ended
+    });
+    for (const frame of this.#early ?? []) stream.send(...frame);
+    if (this.#isHalfClosed) stream.halfClose();
+  }
+
+  /** `security`: that of the failed connection. */
+  #fail(reason: string, security: DialSecurity | undefined, malformed = false): void {
+    if (this.#hasEnded) return;
+    const refused = reason.split("; ").every((each) => REFUSED.test(each));
+    if (security?.isOptional !== true || this.#early === undefined || refused || LOST.test(reason))
+      return this.#end({ detail: this.#withTlsFault(reason), refused, malformed });
+    this.#release(reason);
+    this.#tlsFault = reason;
+    this.#connect(undefined);
+  }
+
+  /** The first attempt says more than one without TLS, which most nodes refuse. */
+  #withTlsFault(reason: string): string {
+    return this.#tlsFault === undefined ? reason : `${this.#tlsFault}; without TLS: ${reason}`;
+  }
+
+  #end(end: StreamEnd): void {
+    if (this.#hasEnded) return;
+    this.#hasEnded = true;
+    this.#release(end.detail);
+    this.#options.handler.onEnd(end);
+  }
+
+  #release(reason: string): void {
+    this.#cancel();
+    this.#stream?.cancel();
+    this.#socket?.destroy(reason);
+    this.#stream = undefined;
+    this.#socket = undefined;
+  }
+}
+
+function endOf({ code, details }: Extract<CallEnd, { type: "status" }>): StreamEnd {
+  if (code === Status.OK)
+    return { detail: "the other end closed the stream", refused: false, malformed: false };
+  return {
+    detail: details === "" ? statusName(code) : details,
+    refused: false,
+    malformed: MALFORMED.includes(code),
+  };
+}
+
+/** Closes the connection, and tells the server the reason. */
+function refuseServer(socket: Socket, reason: string): void {
+  const { http } = new ClientConnection({
+    messageMax: 0,
+    onOutput: () => undefined,
+    onReady: () => undefined,
+    onGoaway: () => undefined,
+    onProof: () => undefined,
+  });
+  http.fail(ErrorCode.INADEQUATE_SECURITY, reason);
+  sayFarewell(socket, http.take());
+}

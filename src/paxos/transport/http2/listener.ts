@@ -1,0 +1,214 @@
+/**
+ * The port on which a node accepts its peers over HTTP/2, with TLS, without it, or both: a TLS
+ * connection begins with another octet than one of HTTP/2.
+ */
+import type { Server, Socket } from "node:net";
+import {
+  createServer as createTlsServer,
+  type SecureContextOptions,
+  type TLSSocket,
+  type Server as TlsServer,
+} from "node:tls";
+import { ReceiveBudget } from "../../../grpc/core/message-reader.ts";
+import { ServerConnection } from "../../../grpc/core/server-connection.ts";
+import type { ServerStream, ServerStreamEvents } from "../../../grpc/core/service.ts";
+import { ErrorCode } from "../../../http2/codes.ts";
+import { reasonOf } from "../../../net/reasons.ts";
+import { FRAME_BYTES_MAX } from "../frames.ts";
+import type { PeerTransportSettings } from "../options.ts";
+import { authorityFault } from "../peer-certificate.ts";
+import type { Accept } from "../wire.ts";
+import { AcceptedCall } from "./accept.ts";
+import { ALLOWANCE, CONNECT_PATH, sayFarewell } from "./common.ts";
+import { PeerSocket } from "./peer-socket.ts";
+
+export interface ListenSecurity extends SecureContextOptions {
+  /** Also accept connections without TLS. */
+  readonly isOptional: boolean;
+}
+
+export interface Http2ListenerOptions {
+  readonly settings: PeerTransportSettings;
+  readonly security: ListenSecurity | undefined;
+  readonly accept: Accept;
+  /** A connection from `host` was refused before its other end said which node it is. */
+  readonly onStranger: (host: string, reason: string) => void;
+  /** The process at `host` has refused this node. */
+  readonly onRefused: (host: string, reason: string) => void;
+}
+
+/** The first octet of a TLS connection. */
+const TLS_HANDSHAKE = 0x16;
+/**
+ * Streams that a peer may open on one connection. Nodes open one. The others leave room for a
+ * client that opens a new stream before the last one has ended.
+ */
+const STREAMS_PER_CONNECTION = 4;
+/** Bytes of frames that have arrived in part, on all connections together. */
+const INCOMPLETE_FRAMES_MAX = 256 * 1024 * 1024;
+
+export class Http2Listener {
+  readonly #server: Server;
+  readonly #options: Http2ListenerOptions;
+  readonly #tls: TlsServer | undefined;
+  readonly #sockets = new Set<Socket>();
+  readonly #budget = new ReceiveBudget(INCOMPLETE_FRAMES_MAX);
+
+  constructor(server: Server, options: Http2ListenerOptions) {
+    this.#server = server;
+    this.#options = options;
+    this.#tls = options.security && this.#tlsServer(options.security);
+    server.on("connection", (socket) => this.#onSocket(socket));
+  }
+
+  /** Uses another certificate for new connections. */
+  renew(context: SecureContextOptions): void {
+    this.#tls?.setSecureContext(context);
+  }
+
+  close(): void {
+    this.#server.close();
+    for (const socket of this.#sockets) socket.destroy();
+  }
+
+  /** It never listens: `#onSocket` passes it the connections that begin with a TLS handshake. */
+  #tlsServer({ isOptional: _, ...context }: ListenSecurity): TlsServer {
+    return createTlsServer({
+      ...context,
+      ALPNProtocols: ["h2"],
+      requestCert: true,
+      rejectUnauthorized: false, // `#onSecure` checks it, and tells the other end the reason
+      handshakeTimeout: this.#options.settings.connectTimeoutMs,
+    })
+      .on("secureConnection", (socket) => this.#onSecure(socket))
+      .on("tlsClientError", (error: Error & { readonly code?: string }, socket) => {
+        // a process that ends in the middle of a handshake is no reason to warn
+        if (error.code !== "ECONNRESET") this.#options.onStranger(hostOf(socket), reasonOf(error));
+        socket.destroy();
+      });
+  }
+
+  #onSocket(socket: Socket): void {
+    this.#sockets.add(socket);
+    const timer = setTimeout(() => socket.destroy(), this.#options.settings.connectTimeoutMs);
+    socket.on("error", () => undefined);
+    socket.once("close", () => {
+      this.#sockets.delete(socket);
+      clearTimeout(timer);
+    });
+    const onReadable = (): void => {
+      const first: Buffer | null = socket.read();
+      if (first === null) return;
+      clearTimeout(timer);
+      socket.off("readable", onReadable);
+      socket.unshift(first); // for its next reader
+      this.#onFirst(socket, first[0] === TLS_HANDSHAKE);
+    };
+    socket.on("readable", onReadable);
+  }
+
+  #onFirst(socket: Socket, isTls: boolean): void {
+    const { security, onStranger } = this.#options;
+    if (isTls && this.#tls !== undefined) {
+      this.#tls.emit("connection", socket);
+      return;
+    }
+    const reason = isTls
+      ? "it speaks TLS, and this node has no certificate"
+      : security?.isOptional === false
+        ? "it does not speak TLS"
+        : undefined;
+    if (reason === undefined) return this.#serve(socket, undefined);
+    onStranger(hostOf(socket), reason);
+    this.#refuse(socket, reason);
+  }
+
+  /** The certificate is checked against the node that it claims to be once that is known. */
+  #onSecure(socket: TLSSocket): void {
+    const fault = authorityFault(socket);
+    if (fault === undefined) return this.#serve(socket, socket);
+    this.#options.onStranger(hostOf(socket), fault);
+    this.#refuse(socket, fault);
+  }
+
+  /** Closes the connection, and tells the client the reason. */
+  #refuse(socket: Socket, reason: string): void {
+    const { http } = this.#connection({ open: ignoreStream, onOutput: ignore, onGoaway: ignore });
+    http.fail(ErrorCode.INADEQUATE_SECURITY, `${hostOf(socket)} is refused: ${reason}`);
+    sayFarewell(socket, http.take());
+  }
+
+  #serve(socket: Socket, secured: TLSSocket | undefined): void {
+    const { settings, accept, onRefused } = this.#options;
+    const hasTls = this.#tls !== undefined;
+    const streams = new Set<AcceptedCall>();
+    const host = hostOf(socket);
+    const { http } = this.#connection({
+      open: (stream) => {
+        clearTimeout(timer);
+        for (const each of streams) if (each.hasEnded) streams.delete(each);
+        const call = new AcceptedCall(stream, driver, { secured, hasTls }, accept);
+        streams.add(call);
+        return call;
+      },
+      onOutput: () => driver.schedule(),
+      onGoaway: (reason, code) => {
+        // it does not accept this node's certificate
+        if (code === ErrorCode.INADEQUATE_SECURITY) onRefused(host, reason);
+      },
+    });
+    const connection = {
+      http,
+      receive: (bytes: Uint8Array) => http.receive(bytes),
+      lose: (reason: string) => http.lose(ErrorCode.CANCEL, reason),
+    };
+    const driver: PeerSocket = new PeerSocket(socket, connection, {
+      ...settings,
+      onRoom: () => {
+        for (const call of streams) call.room.onRoom();
+      },
+      onClosed: (reason) => {
+        clearTimeout(timer);
+        for (const call of streams) call.onClosed(reason);
+      },
+    });
+    const timer = setTimeout(
+      () => driver.destroy("it opened no stream"),
+      settings.connectTimeoutMs,
+    ).unref();
+  }
+
+  #connection({
+    open,
+    onOutput,
+    onGoaway,
+  }: {
+    readonly open: (stream: ServerStream) => ServerStreamEvents;
+    readonly onOutput: () => void;
+    readonly onGoaway: (reason: string, code: number) => void;
+  }): ServerConnection {
+    return new ServerConnection({
+      methods: new Map([[CONNECT_PATH, { path: CONNECT_PATH, open }]]),
+      callsMax: STREAMS_PER_CONNECTION,
+      messageMax: FRAME_BYTES_MAX,
+      allowance: ALLOWANCE,
+      budget: this.#budget,
+      onOutput,
+      onGoaway,
+    });
+  }
+}
+
+const ignore = (): void => undefined;
+
+/** For a connection that is refused before it can open a stream. */
+const ignoreStream = (): ServerStreamEvents => ({
+  onMessage: ignore,
+  onSent: ignore,
+  onHalfClosed: ignore,
+  onLost: ignore,
+});
+
+function hostOf({ remoteAddress }: Socket): string {
+  return remoteAddress ?? "an address that is gone";
+}

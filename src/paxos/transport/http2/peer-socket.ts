@@ -1,0 +1,148 @@
+/**
+ * Drives an HTTP/2 connection between two nodes on its socket: everything that is sent in one turn
+ * of the event loop leaves in one write, and a connection whose other end is silent is closed.
+ */
+import type { Socket } from "node:net";
+import { ReusedBuffers } from "../../../base/encoding/reused-buffers.ts";
+import { reasonOf } from "../../../net/reasons.ts";
+import type { PeerTransportSettings } from "../options.ts";
+
+/** The connection without its socket: the client's or the server's end of src/grpc/core. */
+export interface PeerConnection {
+  readonly http: {
+    readonly fault: { readonly reason: string } | undefined;
+    readonly streams: { readonly size: number };
+    /** Whether `take` would return something. */
+    readonly hasOutput: boolean;
+    take(): readonly Uint8Array[];
+    tick(): void;
+    probe(): void;
+  };
+  receive(bytes: Uint8Array): void;
+  /** The socket is closed: ends the streams that are still open. */
+  lose(reason: string): void;
+}
+
+export interface PeerSocketOptions
+  extends Pick<PeerTransportSettings, "keepaliveMs" | "keepaliveTimeoutMs"> {
+  /** The socket takes more: what was written before has left, or will soon. */
+  readonly onRoom: () => void;
+  /** The last call: the socket is closed. */
+  readonly onClosed: (reason: string) => void;
+}
+
+/** Bytes that may wait in the socket's buffer before `onRoom` is held back. */
+const WAITING_MAX = 256 * 1024;
+const TICK_MS = 1_000;
+/** Time for the other end to close its side after this one has closed, ms. */
+const CLOSE_MS = 500;
+
+export class PeerSocket {
+  readonly #socket: Socket;
+  readonly #connection: PeerConnection;
+  readonly #options: PeerSocketOptions;
+  readonly #ticks: NodeJS.Timeout;
+  #watch: NodeJS.Timeout;
+  #isFlushDue = false;
+  /** Close once no stream is open. */
+  #isRetired = false;
+  #readAt = performance.now();
+  #reason = "the other end closed the connection";
+
+  /** `socket` is connected, and nothing else uses it from now on. */
+  constructor(socket: Socket, connection: PeerConnection, options: PeerSocketOptions) {
+    this.#socket = socket;
+    this.#connection = connection;
+    this.#options = options;
+    socket.setNoDelay(true);
+    socket.on("data", (bytes: Uint8Array) => this.#onData(bytes));
+    socket.on("drain", () => options.onRoom());
+    socket.on("error", (error) => {
+      this.#reason = reasonOf(error);
+    });
+    // the rest of what waits for a peer that is gone would hold back "close"
+    socket.on("end", () => socket.destroy());
+    socket.on("close", () => this.#onClose());
+    this.#ticks = setInterval(() => this.#tick(), TICK_MS).unref();
+    this.#watch = this.#awaitSilence(options.keepaliveMs);
+    this.schedule();
+  }
+
+  /** To be called when the connection has something to send. */
+  schedule(): void {
+    if (this.#isFlushDue) return;
+    this.#isFlushDue = true;
+    process.nextTick(this.#flush);
+  }
+
+  /** Closes the connection once its streams have ended, and what they sent has left. */
+  retire(): void {
+    this.#isRetired = true;
+    this.schedule();
+  }
+
+  destroy(reason: string): void {
+    this.#reason = reason;
+    this.#socket.destroy();
+  }
+
+  #onData(bytes: Uint8Array): void {
+    this.#readAt = performance.now();
+    this.#connection.receive(bytes);
+    if (this.#connection.http.hasOutput || this.#isRetired) this.schedule();
+  }
+
+  readonly #flush = (): void => {
+    this.#isFlushDue = false;
+    const { http } = this.#connection;
+    const parts = http.take();
+    if (!this.#socket.writable) return;
+    if (parts.length > 1) this.#socket.cork();
+    for (const part of parts) this.#socket.write(part);
+    const reused = ReusedBuffers.endsOf(parts);
+    if (reused.length > 0)
+      this.#socket.write("", (error) => {
+        if (error == null) ReusedBuffers.written(reused);
+      });
+    if (parts.length > 1) this.#socket.uncork();
+    if (http.fault !== undefined) this.#reason = http.fault.reason;
+    if (http.fault !== undefined || (this.#isRetired && http.streams.size === 0)) this.#close();
+    else if (this.#socket.writableLength <= WAITING_MAX) this.#options.onRoom();
+  };
+
+  #close(): void {
+    this.#socket.end();
+    setTimeout(() => this.#socket.destroy(), CLOSE_MS).unref();
+  }
+
+  #onClose(): void {
+    clearInterval(this.#ticks);
+    clearTimeout(this.#watch);
+    this.#connection.lose(this.#reason);
+    this.#options.onClosed(this.#reason);
+  }
+
+  #tick(): void {
+    this.#connection.http.tick();
+    this.schedule();
+  }
+
+  /** Sends a PING after `keepaliveMs` of silence. */
+  #awaitSilence(ms: number): NodeJS.Timeout {
+    return setTimeout(() => {
+      const left = this.#options.keepaliveMs - (performance.now() - this.#readAt);
+      this.#watch = left > 0 ? this.#awaitSilence(left) : this.#awaitAnswer();
+    }, ms).unref();
+  }
+
+  #awaitAnswer(): NodeJS.Timeout {
+    const { keepaliveMs, keepaliveTimeoutMs } = this.#options;
+    const askedAt = performance.now();
+    this.#connection.http.probe();
+    this.schedule();
+    return setTimeout(() => {
+      if (this.#readAt > askedAt) this.#watch = this.#awaitSilence(keepaliveMs);
+      else this.destroy(`the other end did not answer a PING within ${keepaliveTimeoutMs} ms`);
+    }, keepaliveTimeoutMs).unref();
+  }
+}

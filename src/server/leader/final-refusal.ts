@@ -1,0 +1,50 @@
+import { OracleError } from "../../base/errors.ts";
+import { invariant } from "../../base/invariant.ts";
+import type { Refusal } from "../../oracle/rules/refusal.ts";
+import { PHYSICAL_MS_MAX } from "../../oracle/rules/timestamp.ts";
+import { DAY_MS } from "../shared/options.ts";
+
+/** The last time that a `Date` can represent, ms since 1970. */
+const DATE_MS_MAX = 8_640_000_000_000_000;
+
+/**
+ * The error that stops the server: a take-over or a clock reading was refused, and no retry can
+ * resolve that.
+ */
+export function finalRefusal(refusal: Refusal): OracleError {
+  switch (refusal.reason) {
+    case "limits-differ":
+      return new OracleError(
+        "TSO_STORAGE",
+        `the driver refuses ${refusal.name} ${refusal.asked}, although it has said ` +
+          "that this is on record",
+      );
+    case "clock-too-far":
+      return new OracleError(
+        "TSO_LIMIT_REACHED",
+        `the clock reads ${isoTime(refusal.now)}, more than ${spanOf(refusal.maxClockJumpMs)} ` +
+          `beyond the latest recorded time ${isoTime(refusal.highWater)}: ` +
+          "using it would skip all timestamps between them for good. " +
+          "Correct the clock, or accept it once with --accept-clock-jump (acceptClockJump)",
+      );
+    case "out-of-range":
+      return new OracleError(
+        "TSO_LIMIT_REACHED",
+        `physical ms ${refusal.value} exceeds the 46-bit timestamp field ` +
+          `(at most ${PHYSICAL_MS_MAX}): check the clock`,
+      );
+    default:
+      invariant(false, "a take-over is refused for its limits, its clock or its range", {
+        refusal: refusal.reason,
+      });
+  }
+}
+
+/** A time as text, ms since 1970 where it is no date. */
+export function isoTime(physicalMs: number): string {
+  return physicalMs <= DATE_MS_MAX ? new Date(physicalMs).toISOString() : `${physicalMs} ms`;
+}
+
+function spanOf(ms: number): string {
+  return ms >= DAY_MS && ms % DAY_MS === 0 ? `${ms / DAY_MS} days` : `${ms} ms`;
+}

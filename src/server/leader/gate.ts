@@ -1,0 +1,387 @@
+/**
+ * Decides whether this node may answer requests. On every leadership that the driver announces, it
+ * raises the fence in the store before it serves; on every loss of leadership it stops serving at
+ * once.
+ */
+import type { Epoch } from "../../base/epoch.ts";
+import { messageOf, OracleError } from "../../base/errors.ts";
+import { failpoint, failpointsArmed } from "../../base/failpoints.ts";
+import { Watched } from "../../base/watched.ts";
+import type { ConfirmOptions, ServedLeadership } from "../../oracle/driver.ts";
+import { type Hint, notApplied, notLeader, type Refused } from "../shared/answer.ts";
+import { type Counters, zeroCounters } from "../shared/counters.ts";
+import type { Measures } from "../shared/measures.ts";
+import type { ServingOptions } from "../shared/options.ts";
+import type { Timers } from "../shared/timers.ts";
+import { ClockLimit } from "./clock-limit.ts";
+import type { LeaseClock } from "./clocks.ts";
+import { finalRefusal } from "./final-refusal.ts";
+import { type TakeOverResult, takeOver } from "./take-over.ts";
+import { Window } from "./window.ts";
+
+/** Delay before a failed take-over is retried, ms: it doubles from `first` to `last`. */
+const FENCE_RETRY_MS = { first: 25, last: 250 };
+
+export type ServingState =
+  | { readonly type: "serving"; readonly epoch: Epoch }
+  /** `role` is "leader" while the take-over is under way. */
+  | { readonly type: "not-serving"; readonly role: ServedLeadership["role"]; readonly hint: Hint };
+
+/**
+ * A leadership whose take-over has succeeded, so that this node may answer. Compared by identity,
+ * because the same epoch may be announced again after it was lost.
+ */
+export interface ActiveLeadership {
+  readonly epoch: Epoch;
+  readonly window: Window;
+  /** The clock that this leadership's commands carry. Leases expire by it. */
+  readonly leaseClock: LeaseClock;
+  /**
+   * Ends this leadership because a command was refused for its epoch. `by` is the epoch that has
+   * taken over, if one has and it is known.
+   */
+  readonly stepDown: (by: Epoch | undefined) => void;
+  /** Whether a command that drops expired leases is in flight. */
+  isExpiringLeases: boolean;
+}
+
+/** A leadership that the driver announced; its take-over may still be under way. */
+interface AnnouncedLeadership {
+  readonly epoch: Epoch;
+  /** When it was announced, by the server's timers. */
+  readonly since: number;
+  readonly ended: AbortController;
+}
+
+export class Gate {
+  readonly counters: Counters = zeroCounters();
+  /** The latest failure; cleared by a successful take-over. */
+  lastFault: string | undefined;
+  #lastTransitionAt: number;
+  readonly #options: ServingOptions;
+  readonly #timers: Timers;
+  readonly #measures: Measures;
+  readonly #state: Watched<ServingState>;
+  readonly #stopping = new AbortController();
+  /** No node can serve, here or elsewhere, because the disks are full. */
+  #isDiskLow = false;
+  #announced: AnnouncedLeadership | undefined;
+  /** Set once the take-over of `#announced` has succeeded. */
+  #leadership: ActiveLeadership | undefined;
+  /** The last epoch under which this server has served. */
+  #servedEpoch: Epoch | undefined;
+  readonly #clockLimit: ClockLimit;
+  #acceptClockJump: boolean;
+  #failure: Error | undefined;
+  #ended = false;
+
+  constructor(options: ServingOptions, timers: Timers, measures: Measures) {
+    this.#options = options;
+    this.#timers = timers;
+    this.#measures = measures;
+    this.#clockLimit = new ClockLimit(options);
+    this.#acceptClockJump = options.acceptClockJump;
+    this.#state = new Watched<ServingState>({ type: "not-serving", role: "unknown", hint: {} });
+    this.#lastTransitionAt = options.clock();
+  }
+
+  get state(): ServingState {
+    return this.#state.value;
+  }
+
+  /** The current state first, then changes, newest wins. Ends when serving ends. */
+  states(signal?: AbortSignal): AsyncIterable<ServingState> {
+    return this.#state.values(signal);
+  }
+
+  /**
+   * The leadership under which this node may answer. A newer one may have begun elsewhere without
+   * this node knowing: see `confirmed`.
+   */
+  get leadership(): ActiveLeadership | undefined {
+    return this.#leadership;
+  }
+
+  /**
+   * The current leadership, if it is proven that no newer one had begun when this was called;
+   * otherwise `undefined`.
+   * Every answer from memory needs this check: a window makes timestamps unique, but a leader that
+   * was paused could still grant timestamps below those of its successor. An answer that reads the
+   * driver's view passes `view: true`.
+   */
+  async confirmed(options?: ConfirmOptions): Promise<ActiveLeadership | undefined> {
+    const leadership = this.#leadership;
+    if (leadership === undefined) return undefined;
+    if (failpointsArmed()) await failpoint("server/before-confirm");
+    const confirmed = await this.#options.driver.confirm(leadership.epoch, options);
+    if (failpointsArmed()) await failpoint("server/after-confirm");
+    return confirmed && this.#leadership === leadership ? leadership : undefined;
+  }
+
+  /** Time since it last started or stopped serving, in ms of its own clock. */
+  get lastTransitionAgeMs(): number {
+    return (this.now() ?? this.#lastTransitionAt) - this.#lastTransitionAt;
+  }
+
+  /** What is known about the leader, where this node does not serve. */
+  get hint(): Hint {
+    const { value } = this.#state;
+    return value.type === "not-serving" ? value.hint : {};
+  }
+
+  /**
+   * Follows the driver's leadership until `stop()`.
+   * @throws the driver's failure, or a refused take-over that no retry can resolve.
+   */
+  async run(): Promise<void> {
+    try {
+      for await (const event of this.#options.driver.leadership({
+        signal: this.#stopping.signal,
+      })) {
+        if (this.#failure !== undefined) break;
+        this.#onLeadership(event);
+      }
+      if (this.#failure === undefined && !this.#stopping.signal.aborted) {
+        throw new OracleError(
+          "TSO_CLOSED",
+          "the driver stopped reporting who leads, so this server must stop serving",
+        );
+      }
+    } catch (error) {
+      this.#failure ??= asError(error);
+      this.lastFault = messageOf(error);
+    } finally {
+      this.#stopServing({ role: "unknown" });
+      this.#ended = true;
+      this.#state.end();
+    }
+    if (this.#failure !== undefined) throw this.#failure;
+  }
+
+  /**
+   * Refuses a request, naming the leader if it is known, and counts the refusal. If the disk is the
+   * reason, another node could not serve either, so the caller is told.
+   */
+  refuse(): Refused {
+    if (this.#isDiskLow)
+      return notApplied(
+        {
+          type: "not-applied",
+          reason: "disk-low",
+          detail: "no node can serve until there is room",
+        },
+        "",
+      );
+    this.counters.notLeader += 1;
+    return notLeader(this.hint);
+  }
+
+  stop(): void {
+    this.#stopping.abort();
+  }
+
+  /**
+   * The clock reading, ms since 1970, for use in memory; `undefined` where reading it failed, which
+   * stops the server.
+   */
+  now(): number | undefined {
+    try {
+      return this.#options.clock();
+    } catch (error) {
+      // a clock passed as an option may throw, or return a value that is refused
+      this.#fail(asError(error));
+      return undefined;
+    }
+  }
+
+  /**
+   * The clock reading for a command that reserves timestamps up to it, or grants a lease from it;
+   * `undefined` where the reading is implausibly far ahead, which stops the server.
+   */
+  clockToRecord(): number | undefined {
+    const now = this.now();
+    return now !== undefined && this.#mayRecord(now) ? now : undefined;
+  }
+
+  /**
+   * Rejects a reading too far beyond the high water: recording it would skip all timestamps up to
+   * it for good.
+   */
+  #mayRecord(now: number): boolean {
+    const refusal = this.#clockLimit.refusal(now, this.#leadership?.window.highWater ?? 0);
+    if (refusal !== undefined) this.#fail(finalRefusal(refusal));
+    return refusal === undefined;
+  }
+
+  /**
+   * Acts on the newest event at once, even if a take-over for the previous one is still under way.
+   */
+  #onLeadership(event: ServedLeadership): void {
+    if (event.role === "leader" && this.#announced?.epoch === event.epoch) return;
+    this.#measures.leadershipChanges += 1;
+    this.#stopServing(event);
+    this.#options.logger.info({ event: "leadership", ...event }, "leadership");
+    if (event.role !== "leader") return;
+    void failpoint("server/elected");
+    const announced: AnnouncedLeadership = {
+      epoch: event.epoch,
+      since: this.#timers.now(),
+      ended: new AbortController(),
+    };
+    this.#announced = announced;
+    void this.#takeOver(announced).catch((error: unknown) => this.#fail(asError(error)));
+  }
+
+  /**
+   * Closes the window first and publishes "not-serving" second, so that an observer of that state
+   * never sees another grant.
+   */
+  #stopServing(event: ServedLeadership): void {
+    const hasServed = this.#leadership !== undefined;
+    if (hasServed) void failpoint("server/deposed");
+    this.#announced?.ended.abort();
+    this.#announced = undefined;
+    this.#leadership?.window.close();
+    this.#leadership = undefined;
+    if (hasServed) void failpoint("server/window-closed");
+    this.#isDiskLow = event.role === "unknown" && event.reason === "disk-low";
+    const hint: Hint = event.role === "follower" && event.leader !== undefined ? event.leader : {};
+    this.#publish({ type: "not-serving", role: event.role, hint });
+    if (hasServed) void failpoint("server/not-serving");
+  }
+
+  /**
+   * Ends a leadership because a command was refused for its epoch, without waiting for the driver
+   * to announce the loss. Without `by` there may be no newer leader: this one may have lost its
+   * quorum.
+   */
+  #stepDown(announced: AnnouncedLeadership, by: Epoch | undefined): void {
+    if (this.#announced !== announced) return;
+    const { epoch } = announced;
+    this.lastFault =
+      by === undefined ? `epoch ${epoch} has ended` : `epoch ${epoch} was fenced by epoch ${by}`;
+    this.#options.logger.warn(
+      { event: "fenced", epoch, by },
+      by === undefined
+        ? "this node no longer leads in this epoch"
+        : "this node stopped serving: a newer leader has taken over",
+    );
+    this.#stopServing({ role: "follower", leader: by === undefined ? undefined : { epoch: by } });
+  }
+
+  #publish(state: ServingState): void {
+    const isTransition = this.#state.value.type !== state.type;
+    this.#state.set(state);
+    if (!isTransition) return;
+    this.counters.transitions += 1;
+    // after the state was set: a clock that fails publishes "not-serving", which must stay
+    this.#lastTransitionAt = this.now() ?? this.#lastTransitionAt;
+  }
+
+  /** Takes over, with retries while this leadership lasts, and begins to serve. */
+  async #takeOver(announced: AnnouncedLeadership): Promise<void> {
+    const { logger } = this.#options;
+    const { epoch } = announced;
+    let retryMs: number = FENCE_RETRY_MS.first;
+    for (let times = 1; this.#announced === announced; times++) {
+      const result = await takeOver({
+        epoch,
+        serving: this.#options,
+        timers: this.#timers,
+        clockLimit: this.#clockLimit,
+        acceptClockJump: this.#acceptClockJump,
+        hasServed: this.#servedEpoch === epoch,
+        signal: announced.ended.signal,
+      });
+      if (this.#announced !== announced) return;
+      if (result.type === "taken-over") return this.#startServing(announced, result);
+      if (result.type === "impossible") throw result.error;
+      if (result.type === "fenced") return this.#stepDown(announced, result.by);
+      if (
+        result.type === "not-applied" &&
+        (result.reason === "not-leader" || result.reason === "epoch-differs")
+      ) {
+        return this.#stepDown(announced, undefined);
+      }
+      this.counters.fenceRetries += 1;
+      this.lastFault = `take-over: ${result.detail ?? result.reason}`;
+      const { reason, detail } = result;
+      this.#isDiskLow = reason === "disk-low";
+      if (shouldLog(times))
+        logger.warn(
+          { event: "take-over-failed", epoch, reason, detail, times },
+          "take-over failed temporarily; retrying",
+        );
+      await this.#timers.wait(retryMs, announced.ended.signal);
+      retryMs = Math.min(retryMs * 2, FENCE_RETRY_MS.last);
+    }
+  }
+
+  #startServing(
+    announced: AnnouncedLeadership,
+    { floor, highWater, leaseClock }: Extract<TakeOverResult, { type: "taken-over" }>,
+  ): void {
+    const { driver, logger } = this.#options;
+    const { epoch } = announced;
+    this.#acceptClockJump = false;
+    this.#servedEpoch = epoch;
+    this.#isDiskLow = false;
+    const window = new Window({
+      epoch,
+      floor,
+      highWater,
+      driver,
+      serving: this.#options,
+      leaseClock,
+      counters: this.counters,
+      measures: this.#measures,
+      timers: this.#timers,
+      currentEpoch: () => this.#leadership?.epoch,
+      mayRecord: (now) => this.#mayRecord(now),
+      stepDown: (by) => this.#stepDown(announced, by),
+      onExtensionFailed: (detail, times) => {
+        this.lastFault = detail;
+        if (shouldLog(times))
+          logger.warn(
+            { event: "window-extension-failed", epoch, detail, times },
+            "the timestamp window could not be extended; retrying",
+          );
+      },
+    });
+    this.#leadership = {
+      epoch,
+      window,
+      leaseClock,
+      stepDown: (by) => this.#stepDown(announced, by),
+      isExpiringLeases: false,
+    };
+    this.lastFault = undefined;
+    this.#measures.takeOvers.observe((this.#timers.now() - announced.since) / 1000);
+    void failpoint("server/window-seeded");
+    logger.info({ event: "serving", epoch, floorMs: floor, highWaterMs: highWater }, "serving");
+    this.#publish({ type: "serving", epoch });
+    void failpoint("server/serving");
+  }
+
+  /** Stops the server for good, and logs why. */
+  #fail(error: Error): void {
+    if (this.#failure !== undefined || this.#ended) return;
+    this.#failure = error;
+    this.lastFault = error.message;
+    this.#stopServing({ role: "unknown" });
+    this.#options.logger.error(
+      { event: "server-failed", error: error.message },
+      "the server can no longer serve and stops",
+    );
+    this.#stopping.abort();
+  }
+}
+
+/** Logs the first, the 8th and then every 20th failure in a row. */
+function shouldLog(times: number): boolean {
+  return times === 1 || times === 8 || times % 20 === 0;
+}
+
+function asError(error: unknown): Error {
+  return error instanceof Error ? error : new Error(messageOf(error));
+}

@@ -1,0 +1,162 @@
+/**
+ * Raises the limits on record. A server serves with those, whatever its own options say. If an
+ * option was given and is higher, the leader raises that limit, once every member can execute the
+ * command. An option that is lower changes nothing.
+ */
+import { messageOf } from "../../base/errors.ts";
+import type { NodeId } from "../../base/ids.ts";
+import type { Logger } from "../../base/logger.ts";
+import type { ConsensusDriver } from "../../oracle/driver.ts";
+import { formatOf } from "../../oracle/rules/codec.ts";
+import { type GivenLimits, LIMIT_NAMES, type OracleLimits } from "../../oracle/rules/limits.ts";
+import { LIMIT_OPTIONS } from "../shared/limit-options.ts";
+import type { Timers } from "../shared/timers.ts";
+import type { Gate } from "./gate.ts";
+
+/** Interval at which a leader looks again whether the members can execute the command. */
+const CHECK_EVERY_MS = 1_000;
+/**
+ * Checks in one leadership before it is logged that a limit waits: a new leader has heard only a
+ * quorum at first.
+ */
+const CHECKS_BEFORE_LOG = 3;
+const FORMAT = formatOf({ type: "raise-limits" });
+
+export interface LimitRaiserParts {
+  readonly gate: Gate;
+  readonly driver: ConsensusDriver;
+  readonly given: GivenLimits;
+  readonly timers: Timers;
+  readonly logger: Logger;
+}
+
+export class LimitRaiser {
+  readonly #parts: LimitRaiserParts;
+  #isRaising = false;
+  /** Checks in the present leadership that found a limit to raise. */
+  #checks = 0;
+  /** Why the last attempt in this leadership had no effect. */
+  #trouble: string | undefined;
+  readonly #logged = new Set<string>();
+
+  constructor(parts: LimitRaiserParts) {
+    this.#parts = parts;
+  }
+
+  /** Raises limits at the beginning of each leadership, and later if that was not possible. */
+  start(): () => void {
+    const { given } = this.#parts;
+    if (LIMIT_NAMES.every((name) => given[name] === undefined)) return () => undefined;
+    void this.#followLeadership();
+    return this.#parts.timers.every(CHECK_EVERY_MS, () => this.#check());
+  }
+
+  /**
+   * Which limits were given but are not in force yet, and why; `undefined` if there is none. For
+   * people.
+   */
+  get waiting(): string | undefined {
+    const { driver, given } = this.#parts;
+    const { limits } = driver.view();
+    const higher = limits === undefined ? [] : higherThan(limits, given);
+    if (limits === undefined || higher.length === 0) return undefined;
+    const values = higher.map(
+      (name) => `${LIMIT_OPTIONS[name]} ${given[name]} waits, and ${limits[name]} is in force`,
+    );
+    return `${values.join("; ")}: ${this.#whyWaiting()}`;
+  }
+
+  async #followLeadership(): Promise<void> {
+    for await (const { type } of this.#parts.gate.states()) {
+      this.#checks = 0;
+      this.#trouble = undefined;
+      if (type === "serving") this.#check();
+    }
+  }
+
+  #check(): void {
+    const { gate, driver, given } = this.#parts;
+    const { limits } = driver.view();
+    if (limits === undefined) return;
+    this.#warnOfLower(limits);
+    if (gate.leadership === undefined || higherThan(limits, given).length === 0) return;
+    this.#checks += 1;
+    if (!this.#isRaising && this.#obstacle() === undefined) void this.#raise(limits);
+    else if (this.#checks >= CHECKS_BEFORE_LOG) this.#logWaiting();
+  }
+
+  /** Raises all of them in one command. The state machine never lowers one. */
+  async #raise(limits: OracleLimits): Promise<void> {
+    const { gate, driver, given, logger } = this.#parts;
+    const { leadership } = gate;
+    if (leadership === undefined) return;
+    const raised = Object.fromEntries(higherThan(limits, given).map((name) => [name, given[name]]));
+    this.#isRaising = true;
+    const submitted = await driver.submit({
+      type: "raise-limits",
+      epoch: leadership.epoch,
+      limits: { ...limits, ...raised },
+    });
+    this.#isRaising = false;
+    if (submitted.type === "fenced") return leadership.stepDown(submitted.by);
+    if (submitted.type === "applied" && submitted.outcome.type === "limits-raised") {
+      this.#trouble = undefined;
+      logger.info({ event: "limits-raised", ...raised }, "limits were raised");
+      return;
+    }
+    this.#trouble =
+      submitted.type === "applied"
+        ? `the driver answered with ${submitted.outcome.type}`
+        : (submitted.detail ?? submitted.reason);
+    if (this.#checks >= CHECKS_BEFORE_LOG) this.#logWaiting();
+  }
+
+  #whyWaiting(): string {
+    if (this.#parts.gate.leadership === undefined) return "this node does not lead";
+    return this.#obstacle() ?? this.#trouble ?? "it is being raised";
+  }
+
+  /** Why the command cannot be submitted; `undefined` if it can. */
+  #obstacle(): string | undefined {
+    const { driver } = this.#parts;
+    if (driver.notReading === undefined) return "this driver cannot raise limits";
+    let nodes: readonly NodeId[];
+    try {
+      nodes = driver.notReading(FORMAT);
+    } catch (error) {
+      return `the driver failed: ${messageOf(error)}`; // a host's own may throw
+    }
+    if (nodes.length === 0) return undefined;
+    return nodes.length === 1
+      ? `node ${nodes[0]} cannot be reached, or runs a release that cannot raise limits`
+      : `nodes ${nodes.join(", ")} cannot be reached, or run a release that cannot raise limits`;
+  }
+
+  #logWaiting(): void {
+    const { waiting } = this;
+    if (waiting !== undefined) this.#warnOnce("limits-wait", waiting);
+  }
+
+  #warnOfLower(limits: OracleLimits): void {
+    const { given } = this.#parts;
+    for (const name of LIMIT_NAMES) {
+      const value = given[name];
+      if (value !== undefined && value < limits[name])
+        this.#warnOnce(
+          "limit-ignored",
+          `${LIMIT_OPTIONS[name]} ${value} is ignored: ${limits[name]} is on record, and a limit can only be raised`,
+        );
+    }
+  }
+
+  #warnOnce(event: string, text: string): void {
+    if (this.#logged.has(text)) return;
+    this.#logged.add(text);
+    this.#parts.logger.warn({ event }, text);
+  }
+}
+
+/** The limits that were given and are higher than those on record. */
+function higherThan(limits: OracleLimits, given: GivenLimits): readonly (keyof OracleLimits)[] {
+  return LIMIT_NAMES.filter((name) => (given[name] ?? 0) > limits[name]);
+}

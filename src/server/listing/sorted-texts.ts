@@ -1,0 +1,82 @@
+/** Many texts in the order of their UTF-8 bytes, to which more can be added at any time. */
+import { compareUtf8 } from "../../base/encoding/bytes.ts";
+
+/** Texts in a run, at most: sorting them is the longest piece of work without a pause. */
+const RUN_TEXTS = 256;
+
+/** Neighbouring texts, sorted when they are read. */
+interface Run {
+  /** None of its texts is below this one. */
+  readonly from: string;
+  texts: string[];
+  isSorted: boolean;
+}
+
+export class SortedTexts {
+  /** In ascending order; the first one begins with the empty text. */
+  readonly #runs: Run[] = [{ from: "", texts: [], isSorted: true }];
+
+  /** A text that was added twice is there twice. */
+  add(text: string): void {
+    const at = this.#runOf(text);
+    const run = this.#runs[at];
+    if (run === undefined) return;
+    run.texts.push(text);
+    run.isSorted = false;
+    if (run.texts.length <= RUN_TEXTS) return;
+    const texts = this.#sorted(at);
+    const upper = texts.slice(texts.length / 2);
+    run.texts = texts.slice(0, texts.length / 2);
+    this.#runs.splice(at + 1, 0, { from: upper[0] ?? "", texts: upper, isSorted: true });
+  }
+
+  /** The `count` smallest texts above `after`, ascending. */
+  above(after: string, count: number): readonly string[] {
+    const found: string[] = [];
+    for (let at = this.#runOf(after); at < this.#runs.length && found.length < count; at++)
+      found.push(...this.#sorted(at).filter((text) => compareUtf8(text, after) > 0));
+    return found.slice(0, count);
+  }
+
+  /** The index of the run to which `text` belongs. */
+  #runOf(text: string): number {
+    const compare = comparatorOf(text);
+    let [from, to] = [0, this.#runs.length - 1];
+    while (from < to) {
+      const middle = (from + to + 1) >>> 1;
+      if (compare(text, this.#runs[middle]?.from ?? "") < 0) to = middle - 1;
+      else from = middle;
+    }
+    return from;
+  }
+
+  #sorted(at: number): readonly string[] {
+    const run = this.#runs[at];
+    if (run === undefined) return [];
+    if (!run.isSorted) {
+      if (run.texts.some((text) => SORTS_DIFFERENTLY.test(text))) run.texts.sort(compareUtf8);
+      else run.texts.sort(); // by UTF-16 units, and faster than with any function
+      run.isSorted = true;
+    }
+    return run.texts;
+  }
+}
+
+/** Compares `text`, as the first argument, with others in the order of UTF-8. */
+export function comparatorOf(text: string): (text: string, other: string) => number {
+  return SORTS_DIFFERENTLY.test(text) ? compareUtf8 : compareUnits;
+}
+
+/**
+ * Matches UTF-16 surrogates and the units above them: only with these do UTF-16 and UTF-8 sort
+ * differently.
+ */
+const SORTS_DIFFERENTLY = /[\ud800-\uffff]/;
+
+/**
+ * Sorts as UTF-8 does unless both strings match `SORTS_DIFFERENTLY`; ten times as fast as comparing
+ * bytes.
+ */
+function compareUnits(a: string, b: string): number {
+  return a < b ? -1 : a > b ? 1 : 0;
+}

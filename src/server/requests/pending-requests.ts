@@ -1,0 +1,50 @@
+import type { Submitted } from "../../oracle/driver.ts";
+
+export type NotApplied = Extract<Submitted, { type: "not-applied" }>;
+
+/** Bounds how many requests wait for the driver: beyond `max`, a request is refused at once. */
+export class PendingRequests {
+  readonly #max: number;
+  #count = 0;
+
+  constructor(max: number) {
+    this.#max = max;
+  }
+
+  get count(): number {
+    return this.#count;
+  }
+
+  /** Why one more request must be refused; `undefined` where there is room for it. */
+  overload(): NotApplied | undefined {
+    if (this.#count < this.#max) return undefined;
+    return {
+      type: "not-applied",
+      reason: "overloaded",
+      detail: `${this.#count} requests wait for the log (limit ${this.#max})`,
+    };
+  }
+
+  add(): void {
+    this.#count += 1;
+  }
+
+  remove(count = 1): void {
+    this.#count -= count;
+  }
+
+  /**
+   * Runs `request` and counts it until it settles, or refuses it without running it. Callers tell a
+   * refusal by its `type`, where their results have none.
+   */
+  async run<T>(request: () => Promise<T>): Promise<T | NotApplied> {
+    const overload = this.overload();
+    if (overload !== undefined) return overload;
+    this.add();
+    try {
+      return await request();
+    } finally {
+      this.remove();
+    }
+  }
+}

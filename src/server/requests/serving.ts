@@ -1,0 +1,474 @@
+/**
+ * What the gRPC services call, whichever transport carries them: it checks a request, submits what
+ * must be decided, and answers with a value or with a status of `docs/wire.md`.
+ */
+import type { Epoch } from "../../base/epoch.ts";
+import { messageOf } from "../../base/errors.ts";
+import type { DiskReadings } from "../../base/measures.ts";
+import { Status } from "../../grpc/core/status.ts";
+import type { OracleView, Submitted } from "../../oracle/driver.ts";
+import type { Grant } from "../../oracle/rules/allocator.ts";
+import type { SequenceGroup } from "../../oracle/rules/blocks.ts";
+import type { OracleCommand, OracleOutcome } from "../../oracle/rules/command.ts";
+import type { OracleLimits } from "../../oracle/rules/limits.ts";
+import { isSequenceKey, validateGroup } from "../../oracle/rules/sequence.ts";
+import type { Lease, SequenceState } from "../../oracle/rules/state.ts";
+import { PHYSICAL_MS_MAX } from "../../oracle/rules/timestamp.ts";
+import type { StoreStatus } from "../../oracle/store-status.ts";
+import { type ActiveLeadership, Gate, type ServingState } from "../leader/gate.ts";
+import { LimitRaiser } from "../leader/limit-raiser.ts";
+import {
+  type Answer,
+  type Failure,
+  failed,
+  type Hint,
+  isNotLeader,
+  notApplied,
+  ok,
+  type Refused,
+  refusedBy,
+} from "../shared/answer.ts";
+import type { Counters } from "../shared/counters.ts";
+import type { LogStatus } from "../shared/log-status.ts";
+import { type MeasuredDriver, measuredDriver } from "../shared/measured-driver.ts";
+import { Measures, type MethodMeter } from "../shared/measures.ts";
+import type { ServingOptions } from "../shared/options.ts";
+import { realTimers, type Timers } from "../shared/timers.ts";
+import { startClaimUpkeep } from "./claim-upkeep.ts";
+import { Claims } from "./claims.ts";
+import { PendingRequests } from "./pending-requests.ts";
+import { type GroupAnswer, SequenceBatcher } from "./sequence-batcher.ts";
+import { TimestampBatcher, type TimestampRequest } from "./timestamp-batcher.ts";
+import { startUpkeep } from "./upkeep.ts";
+
+/**
+ * Asks for blocks of sequences, all or none. Exactly one of `granted` and `failed` is called, once.
+ */
+export interface BlocksRequest {
+  readonly group: SequenceGroup;
+  /** Whether the caller still waits for the answer. */
+  readonly isAwaited: boolean;
+  /** The one of its method. */
+  readonly meter: MethodMeter;
+  /** The first value of each block. */
+  granted(starts: readonly bigint[], leadership: ActiveLeadership): void;
+  failed(failure: Failure): void;
+}
+
+export interface GrantedTimestamps {
+  readonly grant: Grant;
+  readonly epoch: Epoch;
+}
+
+export interface GrantedLease {
+  /** As it is on record, where the clock of the leases counts. */
+  readonly lease: Lease;
+  /** When it ends by this node's wall clock, ms since 1970, unless that clock jumps. */
+  readonly expiresAtMs: number;
+  readonly epoch: Epoch;
+}
+
+export interface GrantedBlocks {
+  readonly starts: readonly bigint[];
+  readonly epoch: Epoch;
+}
+
+export class Serving {
+  readonly measures = new Measures();
+  readonly #options: ServingOptions;
+  readonly #driver: MeasuredDriver;
+  readonly #timers: Timers;
+  readonly #gate: Gate;
+  readonly #pending: PendingRequests;
+  readonly #timestamps: TimestampBatcher;
+  readonly #sequences: SequenceBatcher;
+  readonly #limitRaiser: LimitRaiser;
+  /** Requests that are granted once. */
+  readonly claims: Claims;
+
+  constructor(options: ServingOptions, timers: Timers = realTimers) {
+    const driver = measuredDriver(options.driver, this.measures, timers);
+    this.#options = options;
+    this.#driver = driver;
+    this.#timers = timers;
+    this.#gate = new Gate({ ...options, driver }, timers, this.measures);
+    this.#pending = new PendingRequests(options.pendingMax);
+    this.#timestamps = new TimestampBatcher({
+      gate: this.#gate,
+      pending: this.#pending,
+      reportBug: (error) => this.reportBug(error),
+    });
+    this.#sequences = new SequenceBatcher(driver, timers);
+    this.claims = new Claims({
+      gate: this.#gate,
+      driver,
+      pending: this.#pending,
+      settings: options.claims,
+      timers,
+      logger: options.logger,
+    });
+    this.#limitRaiser = new LimitRaiser({
+      gate: this.#gate,
+      driver,
+      given: options.givenLimits,
+      timers,
+      logger: options.logger,
+    });
+  }
+
+  get counters(): Counters {
+    return this.#gate.counters;
+  }
+
+  /** How many requests wait for the driver. */
+  get pending(): number {
+    return this.#pending.count;
+  }
+
+  /** For how long the oldest command that is under way has been, ms; 0 if there is none. */
+  get oldestCommitMs(): number {
+    return this.#driver.oldestCommitMs;
+  }
+
+  get disk(): DiskReadings | undefined {
+    return this.#driver.disk?.() ?? this.log?.readings?.disk;
+  }
+
+  /** What the store says of itself, if other machines run it. */
+  get store(): StoreStatus | undefined {
+    return this.#driver.storeStatus?.();
+  }
+
+  /** How far this node can grant timestamps from memory, ms. */
+  get windowLeftMs(): number {
+    const window = this.#gate.leadership?.window;
+    const now = window && this.#gate.now();
+    return window === undefined || now === undefined ? 0 : window.remainingMs(now);
+  }
+
+  get state(): ServingState {
+    return this.#gate.state;
+  }
+
+  /** The current state first, then changes, newest wins. Ends when serving ends. */
+  states(signal?: AbortSignal): AsyncIterable<ServingState> {
+    return this.#gate.states(signal);
+  }
+
+  get lastTransitionAgeMs(): number {
+    return this.#gate.lastTransitionAgeMs;
+  }
+
+  /** The latest failure; cleared by a successful take-over. */
+  get lastFault(): string | undefined {
+    return this.#gate.lastFault;
+  }
+
+  get log(): LogStatus | undefined {
+    return this.#options.logStatus();
+  }
+
+  /** What is known about the leader, where this node does not serve. */
+  get hint(): Hint {
+    return this.#gate.hint;
+  }
+
+  get view(): OracleView {
+    return this.#driver.view();
+  }
+
+  /** Limits that were given but are not in force yet, with the reason. */
+  get waitingLimits(): string | undefined {
+    return this.#limitRaiser.waiting;
+  }
+
+  /** The limits on record, whatever the options of this server say. */
+  get #limits(): OracleLimits {
+    return this.#driver.view().limits ?? this.#options.limits;
+  }
+
+  /**
+   * Serves until `stop()`.
+   * @throws the driver's failure, or a refused take-over that no retry can resolve.
+   */
+  async run(): Promise<void> {
+    const stopUpkeep = startUpkeep({
+      gate: this.#gate,
+      driver: this.#driver,
+      timers: this.#timers,
+      claims: this.claims,
+      windowAheadMs: this.#options.windowAheadMs,
+    });
+    const stopRaising = this.#limitRaiser.start();
+    const stopTidying = startClaimUpkeep({
+      gate: this.#gate,
+      driver: this.#driver,
+      timers: this.#timers,
+      claims: this.claims,
+      logger: this.#options.logger,
+    });
+    try {
+      await this.#gate.run();
+    } finally {
+      stopTidying();
+      stopRaising();
+      stopUpkeep();
+    }
+  }
+
+  /** Logs an error that only a bug can cause. Returns the details that the client receives. */
+  reportBug(error: unknown): string {
+    this.#gate.lastFault = messageOf(error);
+    this.#options.logger.error(
+      {
+        event: "request-bug",
+        error: error instanceof Error ? (error.stack ?? error.message) : String(error),
+      },
+      "a request met a bug",
+    );
+    return `internal error: ${messageOf(error)}`;
+  }
+
+  /** Stops serving. Requests that wait for the driver already are still answered. */
+  stop(): void {
+    this.#gate.stop();
+  }
+
+  /** For callers in this process. */
+  getTs(count: number): Promise<Answer<GrantedTimestamps>> {
+    return new Promise((settle) => {
+      this.takeTimestamps({
+        count,
+        granted: (grant, { epoch }) => settle(ok({ grant, epoch })),
+        failed: (failure) => settle({ ok: false, failure }),
+      });
+    });
+  }
+
+  takeTimestamps(request: TimestampRequest): void {
+    this.#timestamps.submit(request);
+  }
+
+  /**
+   * A physical ms below every timestamp granted after the reply; `undefined` where this node does
+   * not serve, or too many requests wait: the method has no error for either.
+   */
+  async safePoint(): Promise<{ readonly physicalMs: number; readonly epoch: Epoch } | undefined> {
+    const leadership = await this.#pending.run(() => this.#gate.confirmed());
+    const now = this.#gate.now();
+    if (
+      now === undefined ||
+      leadership === undefined ||
+      "type" in leadership ||
+      this.#gate.leadership !== leadership // it may have ended since it was confirmed
+    )
+      return undefined;
+    return { physicalMs: leadership.window.safePoint(now), epoch: leadership.epoch };
+  }
+
+  /**
+   * The safe frontier (`OracleView.frontier`), in physical ms; `undefined` as for `safePoint`.
+   */
+  async frontier(): Promise<{ readonly physicalMs: number; readonly epoch: Epoch } | undefined> {
+    const leadership = await this.#pending.run(() => this.#gate.confirmed({ view: true }));
+    return leadership === undefined || "type" in leadership
+      ? undefined
+      : { physicalMs: this.#driver.view().frontier, epoch: leadership.epoch };
+  }
+
+  /**
+   * The safe point from memory alone, for `status`: the leadership is not confirmed, and the next
+   * grant is not moved up to the clock.
+   */
+  unconfirmedSafePoint(): number {
+    return this.#gate.leadership?.window.safePoint(0) ?? 0;
+  }
+
+  getBlocks(group: SequenceGroup): Promise<Answer<GrantedBlocks>> {
+    const meter = this.measures.meterOf("GetSeqBatch");
+    return new Promise((settle) => {
+      this.takeBlocks({
+        group,
+        isAwaited: true,
+        meter,
+        granted: (starts, { epoch }) => settle(ok({ starts, epoch })),
+        failed: (failure) => settle({ ok: false, failure }),
+      });
+    });
+  }
+
+  /** Requests that arrive in one turn of the event loop share a command: see `SequenceBatcher`. */
+  takeBlocks(request: BlocksRequest): void {
+    const { leadership } = this.#gate;
+    if (leadership === undefined) return request.failed(this.#gate.refuse().failure);
+    const refusal = validateGroup(this.#limits, request.group);
+    if (refusal !== undefined) return request.failed(refusedBy(refusal).failure);
+    const overload = this.#pending.overload();
+    if (overload !== undefined) return request.failed(notApplied(overload, "").failure);
+    this.#pending.add();
+    this.#sequences.submit({
+      epoch: leadership.epoch,
+      request,
+      settle: (answer) => {
+        this.#pending.remove();
+        try {
+          this.#answerBlocks(request, leadership, answer);
+        } catch (error) {
+          request.failed({ code: Status.INTERNAL, details: this.reportBug(error) });
+        }
+      },
+    });
+  }
+
+  #answerBlocks(request: BlocksRequest, leadership: ActiveLeadership, answer: GroupAnswer): void {
+    switch (answer.type) {
+      case "granted":
+        for (const { count } of request.group) {
+          this.counters.sequenceValuesIssued += count;
+          request.meter.values += count;
+        }
+        return request.granted(answer.starts, leadership);
+      case "refused":
+        if (answer.refusal.reason === "key-limit") request.meter.keyLimit += 1;
+        return request.failed(refusedBy(answer.refusal).failure);
+      default:
+        return request.failed(this.#notApplied(answer, "").failure);
+    }
+  }
+
+  /** Whether `key` may name a sequence here. */
+  acceptsKey(key: string): boolean {
+    return isSequenceKey(key, this.#limits);
+  }
+
+  async initSequence(
+    key: string,
+    first: bigint,
+  ): Promise<Answer<{ readonly sequence: SequenceState; readonly epoch: Epoch }>> {
+    const { leadership } = this.#gate;
+    if (leadership === undefined) return this.#gate.refuse();
+    if (!this.acceptsKey(key)) return refusedBy({ reason: "invalid-key" });
+    const answer = await this.#decide(
+      { type: "sequence-init", epoch: leadership.epoch, key, first },
+      "sequence-ready",
+      "",
+    );
+    return answer.ok ? ok({ sequence: answer.value.sequence, epoch: leadership.epoch }) : answer;
+  }
+
+  /** Reads state that is at least as new as the call. */
+  async readView(): Promise<Answer<{ readonly view: OracleView; readonly epoch: Epoch }>> {
+    const leadership = await this.#pending.run(() => this.#gate.confirmed({ view: true }));
+    if (leadership !== undefined && "type" in leadership) return notApplied(leadership, "");
+    return leadership === undefined
+      ? this.#gate.refuse()
+      : ok({ view: this.#driver.view(), epoch: leadership.epoch });
+  }
+
+  async acquireLease(request: {
+    readonly holder: Uint8Array;
+    readonly holderEpoch: bigint;
+    readonly ttlMs: bigint;
+  }): Promise<Answer<GrantedLease>> {
+    const { leadership } = this.#gate;
+    if (leadership === undefined) return this.#gate.refuse();
+    const { holder, holderEpoch } = request;
+    const { leaseTtlFloorMs, leaseTtlCeilingMs } = this.#options;
+    const { maxHolderBytes: max } = this.#limits;
+    if (holder.length < 1 || holder.length > max)
+      return refusedBy({ reason: "invalid-holder", length: holder.length, max });
+    if (request.ttlMs < leaseTtlFloorMs || request.ttlMs > leaseTtlCeilingMs) {
+      return failed(
+        Status.INVALID_ARGUMENT,
+        `ttl_ms ${request.ttlMs} outside server bounds [${leaseTtlFloorMs}, ${leaseTtlCeilingMs}]`,
+      );
+    }
+    const ttlMs = Number(request.ttlMs);
+    return this.#lease(leadership, ttlMs, (now) => ({
+      type: "lease-acquire",
+      epoch: leadership.epoch,
+      now,
+      holder: new Uint8Array(holder), // a decoded one may be a part of a large buffer
+      holderEpoch,
+      ttlMs,
+    }));
+  }
+
+  async renewLease(id: bigint): Promise<Answer<GrantedLease>> {
+    const { leadership } = this.#gate;
+    if (leadership === undefined) return this.#gate.refuse();
+    if (id > PHYSICAL_MS_MAX) return failed(Status.NOT_FOUND, `unknown lease id ${id}`);
+    const { ttlMs } = this.#driver.view().lease(Number(id)) ?? { ttlMs: 0 };
+    return this.#lease(leadership, ttlMs, (now) => ({
+      type: "lease-renew",
+      epoch: leadership.epoch,
+      now,
+      id: Number(id),
+    }));
+  }
+
+  async releaseLease(id: bigint): Promise<Answer<object>> {
+    const { leadership } = this.#gate;
+    if (leadership === undefined) return this.#gate.refuse();
+    // ids are physical ms, so this one was never granted; releasing an unknown lease is no error
+    if (id > PHYSICAL_MS_MAX) return ok({});
+    if (this.#gate.clockToRecord() === undefined) return this.#gate.refuse();
+    const { epoch, leaseClock } = leadership;
+    return this.#decide(
+      { type: "lease-release", epoch, now: leaseClock.now(), id: Number(id) },
+      "released",
+      "persist leases: ",
+    );
+  }
+
+  /**
+   * A lease's bound reaches `ttlMs` beyond the clock that its command carries. Where that clock is
+   * behind the wall clock, which timestamps follow, the high water is raised first.
+   */
+  async #lease(
+    leadership: ActiveLeadership,
+    ttlMs: number,
+    command: (now: number) => OracleCommand,
+  ): Promise<Answer<GrantedLease>> {
+    const { epoch, window, leaseClock } = leadership;
+    const now = this.#gate.clockToRecord();
+    if (now === undefined) return this.#gate.refuse();
+    const behindMs = leaseClock.behind(now);
+    if (behindMs > 0) {
+      const reached = await this.#pending.run(() => window.reach(now + ttlMs, now));
+      if ("type" in reached) return this.#notApplied(reached, "persist leases: ");
+      // the gate may know the new leader, which the window does not
+      if (!reached.ok) return isNotLeader(reached.failure) ? this.#gate.refuse() : reached;
+    }
+    const answer = await this.#decide(command(leaseClock.now()), "lease", "persist leases: ");
+    if (!answer.ok) return answer;
+    const { lease, highWater } = answer.value;
+    window.raise(highWater);
+    return ok({ lease, expiresAtMs: lease.expiresAtMs + behindMs, epoch });
+  }
+
+  /**
+   * Submits a command. Answers with its outcome if that has the type `wanted`, otherwise with the
+   * status that says why not.
+   */
+  async #decide<Type extends OracleOutcome["type"]>(
+    command: OracleCommand,
+    wanted: Type,
+    prefix: string,
+  ): Promise<Answer<Extract<OracleOutcome, { type: Type }>>> {
+    const submitted = await this.#pending.run(() => this.#driver.submit(command));
+    if (submitted.type !== "applied") return this.#notApplied(submitted, prefix);
+    const { outcome } = submitted;
+    if (outcome.type === "refused") return refusedBy(outcome.refusal);
+    if (outcome.type !== wanted)
+      return failed(Status.INTERNAL, `the driver answered ${command.type} with ${outcome.type}`);
+    return ok(outcome as Extract<OracleOutcome, { type: Type }>);
+  }
+
+  /** The refusal of a command that was not applied, or may not have been. */
+  #notApplied(submitted: Exclude<Submitted, { type: "applied" }>, prefix: string): Refused {
+    const refused = notApplied(submitted, prefix);
+    if (isNotLeader(refused.failure)) this.counters.notLeader += 1;
+    return refused;
+  }
+}

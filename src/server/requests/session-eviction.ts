@@ -1,0 +1,126 @@
+/**
+ * Keeps room for new sessions and their answers. A client leaves its session behind whenever a call
+ * ends with an unknown outcome, so without eviction one client that aborts its calls would fill
+ * both tables for everyone. Closing a session is always safe: its requests are refused from then
+ * on, and its id is never used again.
+ */
+import type { Logger } from "../../base/logger.ts";
+import type { ConsensusDriver } from "../../oracle/driver.ts";
+import { ANSWERS_MAX } from "../../oracle/rules/claims/rules.ts";
+import type { ClaimView } from "../../oracle/rules/claims/state.ts";
+import { NEARLY_FULL } from "../../oracle/rules/limits.ts";
+import type { ActiveLeadership, Gate } from "../leader/gate.ts";
+import type { Timers } from "../shared/timers.ts";
+
+/** Commands in flight at a time: a quarter of a channel's default window. */
+const BATCH = 256;
+const WARN_EVERY_MS = 600_000;
+const ANSWERS_KEPT = NEARLY_FULL * ANSWERS_MAX;
+
+export interface SessionEvictionParts {
+  readonly gate: Gate;
+  readonly driver: ConsensusDriver;
+  readonly maxSessions: number;
+  readonly timers: Timers;
+  readonly logger: Logger;
+}
+
+interface Candidate {
+  readonly id: number;
+  readonly usedAtMs: number;
+}
+
+export class SessionEviction {
+  readonly #parts: SessionEvictionParts;
+  readonly #sessionsKept: number;
+  /**
+   * The sessions of the last scan, the least recently used last. One that was used since then is
+   * skipped, so each scan is paid for by as many evictions or requests as it has entries.
+   */
+  #candidates: Candidate[] = [];
+  #running: Promise<void> | undefined;
+  #warnedAt = Number.NEGATIVE_INFINITY;
+
+  constructor(parts: SessionEvictionParts) {
+    const { maxSessions } = parts;
+    this.#parts = parts;
+    // With sessions turned off no new one needs room, and the remaining ones expire.
+    this.#sessionsKept =
+      maxSessions === 0
+        ? Number.POSITIVE_INFINITY
+        : Math.max(1, Math.floor(NEARLY_FULL * maxSessions));
+  }
+
+  /**
+   * Closes the least recently used sessions until both tables are at most 80 % full, with `opening`
+   * more sessions. Returns `undefined` if they already are. The promise also resolves when a
+   * command fails; the next call then tries again.
+   */
+  makeRoom(leadership: ActiveLeadership, opening = 0): Promise<void> | undefined {
+    if (this.#running === undefined && this.#crowdedView(opening) !== undefined)
+      this.#running = this.#evict(leadership, opening).finally(() => {
+        this.#running = undefined;
+      });
+    return this.#running;
+  }
+
+  async #evict({ epoch, stepDown }: ActiveLeadership, opening: number): Promise<void> {
+    const { gate, driver } = this.#parts;
+    for (let claims = this.#crowdedView(opening); claims; claims = this.#crowdedView(opening)) {
+      this.#warn(claims);
+      const ids = this.#chooseBatch(claims, opening);
+      const results = await Promise.all(
+        ids.map((id) => driver.submit({ type: "session-close", epoch, id })),
+      );
+      const closed = ids.filter((id) => driver.view().claims?.session(id) === undefined).length;
+      gate.counters.sessionsEvicted += closed;
+      if (closed > 0 && closed === ids.length) continue;
+      this.#candidates = []; // the sessions that are still open are no longer among them
+      for (const result of results) if (result.type === "fenced") return stepDown(result.by);
+      return;
+    }
+  }
+
+  /** The state, if either table is too full. */
+  #crowdedView(opening: number): ClaimView | undefined {
+    const { claims } = this.#parts.driver.view();
+    return claims && this.#isCrowded(claims.sessionCount + opening, claims.answerCount)
+      ? claims
+      : undefined;
+  }
+
+  #isCrowded(sessions: number, answers: number): boolean {
+    return sessions > this.#sessionsKept || answers > ANSWERS_KEPT;
+  }
+
+  #chooseBatch(claims: ClaimView, opening: number): number[] {
+    const ids: number[] = [];
+    let [sessions, answers] = [claims.sessionCount + opening, claims.answerCount];
+    while (ids.length < BATCH && this.#isCrowded(sessions, answers)) {
+      if (this.#candidates.length === 0 && ids.length === 0) this.#candidates = scan(claims);
+      const candidate = this.#candidates.pop();
+      if (candidate === undefined) break;
+      if (claims.session(candidate.id)?.usedAtMs !== candidate.usedAtMs) continue;
+      ids.push(candidate.id);
+      sessions -= 1;
+      answers -= claims.answersOf(candidate.id);
+    }
+    return ids;
+  }
+
+  #warn({ sessionCount: sessions, answerCount: answers }: ClaimView): void {
+    const { maxSessions, timers, logger } = this.#parts;
+    if (timers.now() - this.#warnedAt < WARN_EVERY_MS) return;
+    this.#warnedAt = timers.now();
+    logger.warn(
+      { event: "sessions-nearly-full", sessions, maxSessions, answers, maxAnswers: ANSWERS_MAX },
+      `${sessions} of at most ${maxSessions} sessions hold ${answers} of at most ${ANSWERS_MAX} answers, so the least recently used sessions are closed and error.claim expires sooner. Look for a client that aborts many calls, or raise --sessions-max`,
+    );
+  }
+}
+
+function scan(claims: ClaimView): Candidate[] {
+  return Array.from(claims.sessions(), ([id, { usedAtMs }]) => ({ id, usedAtMs })).sort(
+    (a, b) => b.usedAtMs - a.usedAtMs || b.id - a.id,
+  );
+}

@@ -1,0 +1,55 @@
+/** What a leader does between requests. */
+import type { ConsensusDriver, OracleView } from "../../oracle/driver.ts";
+import type { Gate } from "../leader/gate.ts";
+import type { Timers } from "../shared/timers.ts";
+import type { Claims } from "./claims.ts";
+
+/** Bounds how long an expired lease holds the safe frontier back, ms. */
+const INTERVAL_MS_MAX = 500;
+/**
+ * While there are leases, the clock on record is at most this far behind the leader's, ms. The next
+ * leader goes on from it, so each change of leader lets leases last longer by up to this much.
+ */
+const CLOCK_LAG_MS_MAX = 2_000;
+
+export interface UpkeepOptions {
+  readonly gate: Gate;
+  readonly driver: ConsensusDriver;
+  readonly timers: Timers;
+  readonly claims: Claims;
+  readonly windowAheadMs: number;
+}
+
+/**
+ * Keeps the timestamp window ahead of the clock, so that the first request after a quiet hour need
+ * not wait for an extension, and drops expired leases. Returns the function that stops it.
+ */
+export function startUpkeep(options: UpkeepOptions): () => void {
+  const { gate, driver, timers, claims, windowAheadMs } = options;
+  const intervalMs = Math.max(1, Math.min(INTERVAL_MS_MAX, Math.floor(windowAheadMs / 4)));
+  return timers.every(intervalMs, () => {
+    const { leadership } = gate;
+    if (leadership === undefined) return;
+    const now = gate.clockToRecord();
+    if (now === undefined) return;
+    leadership.window.extendAhead(now);
+    claims.enableIfRefused(leadership);
+    const leaseNow = leadership.leaseClock.now();
+    if (leadership.isExpiringLeases || !isExpiryDue(driver.view(), leaseNow)) return;
+    leadership.isExpiringLeases = true;
+    const { epoch } = leadership;
+    void driver.submit({ type: "expire", epoch, now: leaseNow }).then((submitted) => {
+      leadership.isExpiringLeases = false;
+      if (submitted.type === "fenced") leadership.stepDown(submitted.by);
+    });
+  });
+}
+
+/** Whether a lease has expired, or the clock on record must follow. */
+function isExpiryDue(view: OracleView, leaseNow: number): boolean {
+  if (view.leaseCount === 0) return false;
+  if (leaseNow - view.clock >= CLOCK_LAG_MS_MAX) return true;
+  const clock = Math.max(leaseNow, view.clock); // as the state machine will
+  for (const lease of view.leases()) if (lease.expiresAtMs <= clock) return true;
+  return false;
+}

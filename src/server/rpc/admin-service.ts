@@ -1,0 +1,180 @@
+/**
+ * `tsoracle.admin.v1.MembershipAdmin`, for tools that were made for tsoracle in Rust. It only
+ * reads: a request for a change is answered with the command that makes it.
+ */
+import {
+  ActivateFormatRequest,
+  AddLearnerRequest,
+  AdminErrorKind,
+  CapabilityReport,
+  ChangeResponse,
+  ListMembersRequest,
+  type MemberCapabilities,
+  type MemberEntry,
+  MemberRole,
+  MembershipView,
+  PromoteRequest,
+  RemoveNodeRequest,
+  ReportCapabilitiesRequest,
+} from "../../gen/tsoracle/admin/v1/admin.ts";
+import type { UnaryMethod } from "../../grpc/core/service.ts";
+import { Status } from "../../grpc/core/status.ts";
+import { type Answer, failed, ok } from "../shared/answer.ts";
+import type { LogStatus } from "../shared/log-status.ts";
+import { strictly } from "./request.ts";
+import { immediate } from "./unary.ts";
+
+const SERVICE = "/tsoracle.admin.v1.MembershipAdmin";
+/** tsoracle in Rust has one octet for the number of a format. */
+const FORMAT_MAX = 255;
+
+/** The decoder for the requests of each method. */
+export const adminRequests = {
+  ListMembers: strictly(ListMembersRequest),
+  AddLearner: strictly(AddLearnerRequest, undefined, "address"),
+  Promote: strictly(PromoteRequest),
+  RemoveNode: strictly(RemoveNodeRequest),
+  ActivateFormat: strictly(ActivateFormatRequest),
+  ReportCapabilities: strictly(ReportCapabilitiesRequest),
+};
+
+/** @param read the status of this node; returns `undefined` while the node opens its data. */
+export function adminMethods(read: () => LogStatus | undefined): readonly UnaryMethod[] {
+  const withLog = <Response>(answer: (log: LogStatus) => Response): Answer<Response> => {
+    const log = read();
+    return log === undefined
+      ? failed(Status.UNAVAILABLE, "this node is opening its data")
+      : ok(answer(log));
+  };
+  return [
+    immediate({
+      path: `${SERVICE}/ListMembers`,
+      request: adminRequests.ListMembers,
+      response: MembershipView,
+      answer: () => withLog((log) => ({ members: log.members.map(entryOf), ...leaderOf(log) })),
+    }),
+    immediate({
+      path: `${SERVICE}/AddLearner`,
+      request: adminRequests.AddLearner,
+      response: ChangeResponse,
+      answer: ({ id, raftAddr, serviceEndpoint }) =>
+        withLog(({ members }) => {
+          const join = `--join ${listOf(members.map(({ address }) => address))}`;
+          const listens = `--peer-listen ${given(raftAddr)} --listen ${given(serviceEndpoint)}`;
+          return unsupported(
+            `the cluster gives a new node its id, ${id} or another: start it with`,
+            `serve paxos ${join} ${listens} --data-dir DIR`,
+          );
+        }),
+    }),
+    immediate({
+      path: `${SERVICE}/Promote`,
+      request: adminRequests.Promote,
+      response: ChangeResponse,
+      answer: ({ id }) =>
+        withLog((log) => unsupported(ELSEWHERE, `admin promote ${id} ${endpointsOf(log)}`)),
+    }),
+    immediate({
+      path: `${SERVICE}/RemoveNode`,
+      request: adminRequests.RemoveNode,
+      response: ChangeResponse,
+      answer: ({ id }) =>
+        withLog((log) => unsupported(ELSEWHERE, `admin remove ${id} ${endpointsOf(log)}`)),
+    }),
+    immediate({
+      path: `${SERVICE}/ActivateFormat`,
+      request: adminRequests.ActivateFormat,
+      response: ChangeResponse,
+      answer: ({ target }) =>
+        target > FORMAT_MAX
+          ? failed(
+              Status.INVALID_ARGUMENT,
+              `target ${target} does not fit in u8 (0..=${FORMAT_MAX})`,
+            )
+          : withLog((log) =>
+              unsupported(
+                `format ${target} is used as soon as every member reads it; who reads it is shown by`,
+                `admin capabilities ${endpointsOf(log)}`,
+              ),
+            ),
+    }),
+    immediate({
+      path: `${SERVICE}/ReportCapabilities`,
+      request: adminRequests.ReportCapabilities,
+      response: CapabilityReport,
+      answer: () =>
+        withLog((log) => ({
+          members: log.members.map((member) => capabilitiesOf(member, log)),
+          ...leaderOf(log),
+        })),
+    }),
+  ];
+}
+
+const ELSEWHERE = "this service changes no members: run";
+
+function unsupported(why: string, command: string): ChangeResponse {
+  return {
+    ok: false,
+    error: AdminErrorKind.ADMIN_ERROR_KIND_UNSUPPORTED,
+    leaderAdminEndpoint: "",
+    message: `${why} \`tsoracle ${command}\``,
+  };
+}
+
+function endpointsOf({ members }: LogStatus): string {
+  return `--endpoints ${listOf(members.flatMap(({ endpoint }) => endpoint ?? []))}`;
+}
+
+function listOf(addresses: readonly string[]): string {
+  return addresses.length === 0 ? "HOST:PORT,..." : addresses.join(",");
+}
+
+/** An address of the request, which may be anything. */
+function given(address: string): string {
+  return /^[\w.:[\]-]{1,255}:\d{1,5}$/.test(address) ? address : "HOST:PORT";
+}
+
+function leaderOf({ leader }: LogStatus): { readonly hasLeader: boolean; readonly leader: bigint } {
+  return { hasLeader: leader !== undefined, leader: BigInt(leader ?? 0) };
+}
+
+function entryOf({ id, role, address, endpoint }: LogStatus["members"][number]): MemberEntry {
+  return {
+    id: BigInt(id),
+    role: role === "voter" ? MemberRole.MEMBER_ROLE_VOTER : MemberRole.MEMBER_ROLE_LEARNER,
+    raftAddr: address,
+    serviceEndpoint: endpoint ?? "",
+    adminEndpoint: "",
+  };
+}
+
+/** What this node knows of the formats that a member reads: its claim lists them. */
+function capabilitiesOf(
+  member: LogStatus["members"][number],
+  { node, peers, readings }: LogStatus,
+): MemberCapabilities {
+  const entry = entryOf(member);
+  const written = readings?.formats.common ?? 0;
+  const reads = (min: number, max: number): MemberCapabilities => ({
+    ...entry,
+    reachable: true,
+    minReadableVersion: min,
+    maxReadableVersion: max,
+    activeWriteVersion: written,
+    unreachableDetail: "",
+  });
+  if (member.id === node && readings !== undefined)
+    return reads(readings.formats.min, readings.formats.max);
+  const peer = peers.find((each) => each.node === member.id);
+  if (peer?.connected === true && peer.formats !== undefined)
+    return reads(Math.min(...peer.formats), Math.max(...peer.formats));
+  return {
+    ...entry,
+    reachable: false,
+    minReadableVersion: 0,
+    maxReadableVersion: 0,
+    activeWriteVersion: 0,
+    unreachableDetail: peer?.problem ?? `node ${node} has no connection to node ${member.id}`,
+  };
+}

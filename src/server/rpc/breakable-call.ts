@@ -1,0 +1,33 @@
+/** Failpoints that drop a request or its answer, around every method of `TsoService`. */
+import { failpointsArmed, isDropped } from "../../base/failpoints.ts";
+import type { UnaryCall, UnaryMethod } from "../../grpc/core/service.ts";
+
+export function withFailpoints(method: UnaryMethod): UnaryMethod {
+  return {
+    path: method.path,
+    handle: (request, call) => {
+      if (!failpointsArmed()) return method.handle(request, call);
+      if (!isDropped("server/request")) method.handle(request, new BreakableCall(call));
+    },
+  };
+}
+
+class BreakableCall implements UnaryCall {
+  readonly #call: UnaryCall;
+
+  constructor(call: UnaryCall) {
+    this.#call = call;
+  }
+
+  get isAwaited(): boolean {
+    return this.#call.isAwaited;
+  }
+
+  reply(...answer: Parameters<UnaryCall["reply"]>): void {
+    if (!isDropped("server/before-answer")) this.#call.reply(...answer);
+  }
+
+  fail(...failure: Parameters<UnaryCall["fail"]>): void {
+    if (!isDropped("server/before-refusal")) this.#call.fail(...failure);
+  }
+}

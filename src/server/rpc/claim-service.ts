@@ -1,0 +1,94 @@
+/** The methods of `tsoracle.node.v1` for claims and sessions. */
+import { epochParts } from "../../base/epoch.ts";
+import {
+  CloseSessionRequest,
+  CloseSessionResponse,
+  ListClaimsRequest,
+  ListClaimsResponse,
+  OpenSessionRequest,
+  OpenSessionResponse,
+} from "../../gen/tsoracle/node/v1/node.ts";
+import type { UnaryMethod } from "../../grpc/core/service.ts";
+import { Status } from "../../grpc/core/status.ts";
+import { ClaimPages } from "../listing/claim-pages.ts";
+import { Paced } from "../listing/paced.ts";
+import type { Serving } from "../requests/serving.ts";
+import { failed, ok, refusedBy } from "../shared/answer.ts";
+import { realTimers } from "../shared/timers.ts";
+import { readClaimSeq } from "./claim-request.ts";
+import { claimSeqMethod } from "./claim-seq.ts";
+import { strictly } from "./request.ts";
+import { unary } from "./unary.ts";
+
+const SERVICE = "/tsoracle.node.v1.NodeService";
+const PAGE_DEFAULT = 100;
+const PAGE_MAX = 1_000;
+/** A page may have to look at every claim, in short slices. */
+const PAGES_WAITING_MAX = 16;
+
+/** The decoder for the requests of each method. */
+export const claimRequests = {
+  OpenSession: strictly(OpenSessionRequest),
+  CloseSession: strictly(CloseSessionRequest),
+  ClaimSeq: readClaimSeq,
+  ListClaims: strictly(ListClaimsRequest),
+};
+
+export function claimMethods(serving: Serving): readonly UnaryMethod[] {
+  const paced = new Paced({ everyMs: 0, max: PAGES_WAITING_MAX });
+  const pages = new ClaimPages(realTimers);
+  return [
+    claimSeqMethod(`${SERVICE}/ClaimSeq`, serving),
+    unary(serving, {
+      path: `${SERVICE}/OpenSession`,
+      request: claimRequests.OpenSession,
+      response: OpenSessionResponse,
+      answer: async () => {
+        const answer = await serving.claims.openSession();
+        if (!answer.ok) return answer;
+        const { id, epoch } = answer.value;
+        return ok({ id: BigInt(id), epoch: epochParts(epoch) });
+      },
+    }),
+    unary(serving, {
+      path: `${SERVICE}/CloseSession`,
+      request: claimRequests.CloseSession,
+      response: CloseSessionResponse,
+      answer: async ({ id }) => {
+        const answer = await serving.claims.closeSession(Number(id));
+        return answer.ok ? ok({ epoch: epochParts(answer.value.epoch) }) : answer;
+      },
+    }),
+    unary(serving, {
+      path: `${SERVICE}/ListClaims`,
+      request: claimRequests.ListClaims,
+      response: ListClaimsResponse,
+      answer: async ({ key, number, pageSize, pageToken }) => {
+        if (!serving.acceptsKey(key)) return refusedBy({ reason: "invalid-key" });
+        if (pageSize > PAGE_MAX)
+          return failed(Status.INVALID_ARGUMENT, `page_size ${pageSize} outside [0, ${PAGE_MAX}]`);
+        const page = await paced.run(async () => {
+          const result = await serving.readView();
+          if (!result.ok) return result;
+          const { view, epoch } = result.value;
+          const size = pageSize === 0 ? PAGE_DEFAULT : pageSize;
+          const wanted = { key, number, after: pageToken, count: size + 1 };
+          const found = view.claims === undefined ? [] : await pages.read(view.claims, wanted);
+          const claims = found.slice(0, size);
+          return ok({
+            claims: claims.map(({ name: claim, first, count }) => ({ claim, first, count })),
+            nextPageToken: found.length > size ? (claims.at(-1)?.name ?? "") : "",
+            epoch: epochParts(epoch),
+          });
+        });
+        return (
+          page ??
+          failed(
+            Status.RESOURCE_EXHAUSTED,
+            `overloaded: ${paced.max} requests for a page of claims wait already`,
+          )
+        );
+      },
+    }),
+  ];
+}

@@ -1,0 +1,74 @@
+/** GetSeq, the second most frequent call. The usual form of its request is decoded by hand. */
+import { epochParts } from "../../base/epoch.ts";
+import { GetSeqRequest, GetSeqResponse } from "../../gen/tsoracle/v1/tso.ts";
+import type { UnaryCall, UnaryMethod } from "../../grpc/core/service.ts";
+import type { ActiveLeadership } from "../leader/gate.ts";
+import type { BlocksRequest, Serving } from "../requests/serving.ts";
+import { type Failure, invalid } from "../shared/answer.ts";
+import type { MethodMeter } from "../shared/measures.ts";
+import { lastNumber, type Received, strictly } from "./request.ts";
+import { encode } from "./unary.ts";
+
+const TAG = { key: 0x0a, count: 0x10 };
+
+export function getSeqMethod(path: string, serving: Serving): UnaryMethod {
+  const meter = serving.measures.meterOf(path);
+  return {
+    path,
+    handle: (bytes, call) => {
+      serving.counters.requests += 1;
+      const received = readGetSeq(bytes);
+      if (received.type === "malformed") return meter.fail(call, invalid(received.reason));
+      meter.requests += 1;
+      serving.takeBlocks(new GetSeqCall(received.request, call, meter));
+    },
+  };
+}
+
+const readGenerated = strictly(GetSeqRequest);
+
+/**
+ * Decodes an ASCII key followed by a count, with the result that the generated code would give.
+ * Every other request goes to the generated code.
+ */
+export function readGetSeq(bytes: Uint8Array): Received<GetSeqRequest> {
+  const length = bytes[1] ?? 0;
+  const end = 2 + length;
+  if (bytes[0] !== TAG.key || length >= 0x80 || bytes[end] !== TAG.count)
+    return readGenerated(bytes);
+  const count = lastNumber(bytes, end + 1);
+  if (count === undefined) return readGenerated(bytes);
+  const units = new Array<number>(length);
+  for (let at = 0; at < length; at++) {
+    const octet = bytes[2 + at] ?? 0;
+    if (octet >= 0x80) return readGenerated(bytes);
+    units[at] = octet;
+  }
+  return { type: "read", request: { key: String.fromCharCode.apply(undefined, units), count } };
+}
+
+class GetSeqCall implements BlocksRequest {
+  readonly group: readonly [GetSeqRequest];
+  readonly meter: MethodMeter;
+  readonly #call: UnaryCall;
+
+  constructor(request: GetSeqRequest, call: UnaryCall, meter: MethodMeter) {
+    this.group = [request];
+    this.meter = meter;
+    this.#call = call;
+  }
+
+  get isAwaited(): boolean {
+    return this.#call.isAwaited;
+  }
+
+  granted([start = 0n]: readonly bigint[], { epoch }: ActiveLeadership): void {
+    const [{ key, count }] = this.group;
+    const message = encode(GetSeqResponse, { key, start, count, epoch: epochParts(epoch) });
+    this.meter.reply(this.#call, message);
+  }
+
+  failed(failure: Failure): void {
+    this.meter.fail(this.#call, failure);
+  }
+}

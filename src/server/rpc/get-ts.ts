@@ -1,0 +1,137 @@
+/**
+ * GetTs. Its messages are encoded and decoded by hand, because the generated code would take most
+ * of the time of a call.
+ */
+import { epochParts } from "../../base/epoch.ts";
+import { GetTsRequest, GetTsResponse } from "../../gen/tsoracle/v1/tso.ts";
+import type { UnaryCall, UnaryMethod } from "../../grpc/core/service.ts";
+import type { Grant } from "../../oracle/rules/allocator.ts";
+import type { ActiveLeadership } from "../leader/gate.ts";
+import type { Serving } from "../requests/serving.ts";
+import type { TimestampRequest } from "../requests/timestamp-batcher.ts";
+import { type Failure, invalid, timestampFailure } from "../shared/answer.ts";
+import type { MethodMeter } from "../shared/measures.ts";
+import { lastNumber, type Received, strictly } from "./request.ts";
+
+/** Field tags. */
+const TAG = { count: 0x08, physicalMs: 0x08, logicalStart: 0x10, grantedCount: 0x18 };
+/** Five tags, and at most 7, 3, 3, 10 and 10 octets for their numbers. */
+const ANSWER_OCTETS_MAX = 38;
+
+export function getTsMethod(path: string, serving: Serving): UnaryMethod {
+  const meter = serving.measures.meterOf(path);
+  const method = { meter, writer: new AnswerWriter() };
+  return {
+    path,
+    handle: (bytes, call) => {
+      serving.counters.requests += 1;
+      const received = readGetTs(bytes);
+      if (received.type === "malformed") return meter.fail(call, invalid(received.reason));
+      const { count } = received.request;
+      if (count === 0) return meter.fail(call, invalid("count must be >= 1"));
+      meter.requests += 1;
+      serving.takeTimestamps(new GetTsCall(count, call, method));
+    },
+  };
+}
+
+const readGenerated = strictly(GetTsRequest);
+
+/**
+ * Decodes a request that has only a count below 2^28. Every other request goes to the generated
+ * code.
+ */
+export function readGetTs(bytes: Uint8Array): Received<GetTsRequest> {
+  const count = bytes[0] === TAG.count ? lastNumber(bytes, 1) : undefined;
+  return count === undefined ? readGenerated(bytes) : { type: "read", request: { count } };
+}
+
+/** What all its calls use. */
+interface GetTsMethod {
+  readonly meter: MethodMeter;
+  readonly writer: AnswerWriter;
+}
+
+class GetTsCall implements TimestampRequest {
+  readonly count: number;
+  readonly #call: UnaryCall;
+  readonly #method: GetTsMethod;
+
+  constructor(count: number, call: UnaryCall, method: GetTsMethod) {
+    this.count = count;
+    this.#call = call;
+    this.#method = method;
+  }
+
+  granted(grant: Grant, leadership: ActiveLeadership): void {
+    const { meter, writer } = this.#method;
+    meter.reply(this.#call, writer.write(grant, leadership));
+  }
+
+  failed(failure: Failure): void {
+    this.#method.meter.fail(this.#call, timestampFailure(failure));
+  }
+}
+
+/** Encodes the same bytes as the generated code. All answers share one buffer. */
+export class AnswerWriter {
+  readonly #octets = new Uint8Array(ANSWER_OCTETS_MAX);
+  /**
+   * A view for each possible length, made in advance: creating a view takes longer than encoding an
+   * answer.
+   */
+  readonly #views = Array.from({ length: ANSWER_OCTETS_MAX + 1 }, (_, length) =>
+    this.#octets.subarray(0, length),
+  );
+  /**
+   * The leadership whose epoch is encoded in `#epoch`: those fields come last, and only change with
+   * it.
+   */
+  #leadership: Pick<ActiveLeadership, "epoch"> | undefined;
+  #epoch = new Uint8Array();
+
+  /** The returned view is valid until the next call. */
+  write(
+    { physicalMs, logicalStart, count }: Grant,
+    leadership: Pick<ActiveLeadership, "epoch">,
+  ): Uint8Array {
+    if (leadership !== this.#leadership) this.#begin(leadership);
+    const octets = this.#octets;
+    let end = 0;
+    if (physicalMs !== 0) {
+      octets[end++] = TAG.physicalMs;
+      end = writeNumber(octets, end, physicalMs);
+    }
+    if (logicalStart !== 0) {
+      octets[end++] = TAG.logicalStart;
+      end = writeNumber(octets, end, logicalStart);
+    }
+    octets[end++] = TAG.grantedCount;
+    end = writeNumber(octets, end, count);
+    for (const octet of this.#epoch) octets[end++] = octet;
+    return this.#views[end] ?? octets.subarray(0, end);
+  }
+
+  #begin(leadership: Pick<ActiveLeadership, "epoch">): void {
+    const { hi, lo } = epochParts(leadership.epoch);
+    this.#epoch = GetTsResponse.encode({
+      physicalMs: 0n,
+      logicalStart: 0,
+      count: 0,
+      epochHi: hi,
+      epochLo: lo,
+    }).finish(); // fields that are zero are omitted
+    this.#leadership = leadership;
+  }
+}
+
+/** Writes a varint of at most 53 bits. Returns the position after it. */
+function writeNumber(octets: Uint8Array, at: number, value: number): number {
+  let end = at;
+  let rest = value;
+  // `>>>` works on 32 bits only
+  for (; rest >= 2 ** 32; rest = Math.floor(rest / 128)) octets[end++] = (rest & 0x7f) | 0x80;
+  for (; rest >= 0x80; rest >>>= 7) octets[end++] = rest | 0x80;
+  octets[end++] = rest;
+  return end;
+}

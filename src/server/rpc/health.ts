@@ -1,0 +1,185 @@
+/** The states that `grpc.health.v1` reports, and the callers that watch them. */
+import {
+  HealthCheckResponse,
+  HealthCheckResponse_ServingStatus,
+} from "../../gen/grpc/health/v1/health.ts";
+import type { ServerStream } from "../../grpc/core/service.ts";
+import { Status } from "../../grpc/core/status.ts";
+import type { Timers } from "../shared/timers.ts";
+import { encode } from "./unary.ts";
+
+export type Health = HealthCheckResponse_ServingStatus;
+
+const { SERVING, NOT_SERVING, SERVICE_UNKNOWN } = HealthCheckResponse_ServingStatus;
+
+/** What the states follow from. */
+export interface NodeHealth {
+  /** Whether this node answers, or knows who does. */
+  readonly isReady: boolean;
+  /** Whether this node answers, because it leads. */
+  readonly isServing: boolean;
+}
+
+/** The services, and when each is `SERVING` while the node runs. `""` is the node itself. */
+const SERVICES = new Map<string, (node: NodeHealth) => boolean>([
+  ["", () => true],
+  ["tsoracle.v1.TsoService", ({ isReady }) => isReady],
+  ["tsoracle.node.v1.NodeService", () => true],
+  ["tsoracle.leader", ({ isServing }) => isServing],
+]);
+export const SERVICE_NAMES = [...SERVICES.keys()];
+
+/** Calls of Watch on all connections. Each takes about 3 KB. */
+export const WATCHERS_MAX = 20_000;
+/** How many watchers are told in one turn of the event loop: calls must not wait for all. */
+const WATCHERS_AT_A_TIME = 200;
+/** How often the states are compared while there are watchers, ms: a write may take too long. */
+const COMPARE_MS = 1_000;
+
+const MESSAGES: ReadonlyMap<Health, Uint8Array> = new Map(
+  [SERVING, NOT_SERVING, SERVICE_UNKNOWN].map((status) => [
+    status,
+    encode(HealthCheckResponse, { status }),
+  ]),
+);
+
+/** One call of Watch. It has no queue: a slow client misses states, never the newest one. */
+export class Watcher {
+  readonly service: string | undefined;
+  readonly stream: ServerStream;
+  sent: Health | undefined;
+  isBlocked = false;
+
+  constructor(service: string | undefined, stream: ServerStream) {
+    this.service = service;
+    this.stream = stream;
+  }
+}
+
+export class HealthStates {
+  readonly #read: () => NodeHealth;
+  readonly #timers: Timers;
+  readonly #watchers = new Set<Watcher>();
+  #states: ReadonlyMap<string, Health> = new Map();
+  #hasEnded = false;
+  #isClosed = false;
+  /** Whether watchers are being told; then, whether the states have changed meanwhile. */
+  #telling: "no" | "yes" | "again" = "no";
+  #stopComparing: (() => void) | undefined;
+
+  constructor(read: () => NodeHealth, timers: Timers) {
+    this.#read = read;
+    this.#timers = timers;
+  }
+
+  /** `undefined` for a service that is not known. */
+  of(service: string): Health | undefined {
+    return this.all().get(service);
+  }
+
+  all(): ReadonlyMap<string, Health> {
+    this.compare();
+    return this.#states;
+  }
+
+  /** Compares the states at each of `changes`. When these end, the node has stopped. */
+  async follow(changes: AsyncIterable<unknown>): Promise<void> {
+    for await (const _ of changes) this.compare();
+    this.end();
+  }
+
+  /** Reads the states again, and tells the watchers where they have changed. */
+  compare(): void {
+    const states = this.#statesNow();
+    if (SERVICE_NAMES.every((name) => states.get(name) === this.#states.get(name))) return;
+    this.#states = states;
+    this.#tellAll();
+  }
+
+  /** This node has stopped by itself, or is about to close. */
+  end(): void {
+    this.#hasEnded = true;
+    this.compare();
+  }
+
+  /** Ends all calls of Watch, after a last message: NOT_SERVING. */
+  close(): void {
+    this.#isClosed = true;
+    this.end();
+    this.#tellAll();
+  }
+
+  /** Sends the state of `service`, and later each change. */
+  watch(service: string, stream: ServerStream): Watcher {
+    // the name of an unknown service is not kept: it may be long
+    const watcher = new Watcher(SERVICES.has(service) ? service : undefined, stream);
+    if (this.#watchers.size >= WATCHERS_MAX) {
+      stream.end(Status.RESOURCE_EXHAUSTED, `overloaded: ${WATCHERS_MAX} calls of Watch are open`);
+      return watcher;
+    }
+    this.#watchers.add(watcher);
+    this.#stopComparing ??= this.#timers.every(COMPARE_MS, () => this.compare());
+    this.compare();
+    this.#tell(watcher);
+    return watcher;
+  }
+
+  /** The client has read what was sent to `watcher`. */
+  onSent(watcher: Watcher): void {
+    watcher.isBlocked = false;
+    if (this.#watchers.has(watcher)) this.#tell(watcher);
+  }
+
+  remove(watcher: Watcher): void {
+    this.#watchers.delete(watcher);
+    if (this.#watchers.size > 0) return;
+    this.#stopComparing?.();
+    this.#stopComparing = undefined;
+  }
+
+  #statesNow(): ReadonlyMap<string, Health> {
+    const node = this.#hasEnded ? undefined : this.#read();
+    return new Map(
+      [...SERVICES].map(([name, isServing]) => [
+        name,
+        node !== undefined && isServing(node) ? SERVING : NOT_SERVING,
+      ]),
+    );
+  }
+
+  #tellAll(): void {
+    if (this.#telling !== "no") {
+      this.#telling = "again";
+      return;
+    }
+    this.#telling = "yes";
+    const left = this.#watchers.values();
+    const tellSome = (): void => {
+      for (let count = 0; count < WATCHERS_AT_A_TIME; count++) {
+        const { done, value } = left.next();
+        if (done === true) {
+          const isChanged = this.#telling === "again";
+          this.#telling = "no";
+          if (isChanged) this.#tellAll();
+          return;
+        }
+        this.#tell(value);
+      }
+      this.#timers.soon(tellSome);
+    };
+    tellSome();
+  }
+
+  #tell(watcher: Watcher): void {
+    const { service, stream } = watcher;
+    const state = service === undefined ? SERVICE_UNKNOWN : this.#states.get(service);
+    const message = state !== undefined && MESSAGES.get(state);
+    if (message && state !== watcher.sent && (!watcher.isBlocked || this.#isClosed)) {
+      watcher.sent = state;
+      watcher.isBlocked = !stream.send(message);
+    }
+    if (!this.#isClosed) return;
+    this.remove(watcher);
+    stream.end(Status.UNAVAILABLE, "the server is shutting down");
+  }
+}

@@ -1,0 +1,184 @@
+/** `tsoracle.node.v1.NodeService`: this node's status, and administration of sequences. */
+import type { BinaryWriter } from "@bufbuild/protobuf/wire";
+import { epochParts } from "../../base/epoch.ts";
+import {
+  CopyStateRequest,
+  CopyStateResponse,
+  InitSeqRequest,
+  InitSeqResponse,
+  ListSeqsRequest,
+  PeekSeqRequest,
+  PeekSeqResponse,
+  StatusRequest,
+  StatusResponse,
+  StatusResponse_Role,
+} from "../../gen/tsoracle/node/v1/node.ts";
+import type { UnaryMethod } from "../../grpc/core/service.ts";
+import { Status } from "../../grpc/core/status.ts";
+import { Paced } from "../listing/paced.ts";
+import { SequencePages } from "../listing/sequence-page.ts";
+import { type Captured, StateCopies } from "../listing/state-copies.ts";
+import type { Serving } from "../requests/serving.ts";
+import { type Answer, failed, ok, refusedBy } from "../shared/answer.ts";
+import { logMessage } from "../shared/log-status.ts";
+import { realTimers } from "../shared/timers.ts";
+import { claimMethods, claimRequests } from "./claim-service.ts";
+import { strictly } from "./request.ts";
+import { storeMessage } from "./store-message.ts";
+import { unary } from "./unary.ts";
+
+const SERVICE = "/tsoracle.node.v1.NodeService";
+const PAGE_DEFAULT = 100;
+const PAGE_MAX = 1_000;
+/**
+ * Pause between two pages, ms. A page of large keys takes about 2 ms of processor time, and more
+ * where there are more sequences.
+ */
+const PAGE_EVERY_MS = 20;
+const PAGES_WAITING_MAX = 64;
+
+/** The decoder for the requests of each method. */
+export const nodeRequests = {
+  Status: strictly(StatusRequest),
+  InitSeq: strictly(InitSeqRequest),
+  PeekSeq: strictly(PeekSeqRequest),
+  ListSeqs: strictly(ListSeqsRequest),
+  CopyState: strictly(CopyStateRequest),
+  ...claimRequests,
+};
+
+export interface NodeInfo {
+  readonly version: string;
+  readonly startedAtMs: number;
+}
+
+export function nodeMethods(serving: Serving, info: NodeInfo): readonly UnaryMethod[] {
+  const paced = new Paced({ everyMs: PAGE_EVERY_MS, max: PAGES_WAITING_MAX });
+  const pages = new SequencePages();
+  const copies = new StateCopies(realTimers, () => captured(serving));
+  return [
+    unary(serving, {
+      path: `${SERVICE}/Status`,
+      request: nodeRequests.Status,
+      response: StatusResponse,
+      answer: async () => ok(statusOf(serving, info)),
+    }),
+    unary(serving, {
+      path: `${SERVICE}/InitSeq`,
+      request: nodeRequests.InitSeq,
+      response: InitSeqResponse,
+      answer: async ({ key, first }) => {
+        const result = await serving.initSequence(key, first);
+        if (!result.ok) return result;
+        const { sequence, epoch } = result.value;
+        return ok({ sequence: { key, ...sequence }, epoch: epochParts(epoch) });
+      },
+    }),
+    unary(serving, {
+      path: `${SERVICE}/PeekSeq`,
+      request: nodeRequests.PeekSeq,
+      response: PeekSeqResponse,
+      answer: async ({ key }) => {
+        const result = await serving.readView();
+        if (!result.ok) return result;
+        if (!serving.acceptsKey(key)) return refusedBy({ reason: "invalid-key" });
+        const { view, epoch } = result.value;
+        const sequence = view.sequence(key);
+        if (sequence === undefined) return failed(Status.NOT_FOUND, `unknown sequence: ${key}`);
+        return ok({ sequence: { key, ...sequence }, epoch: epochParts(epoch) });
+      },
+    }),
+    unary(serving, {
+      path: `${SERVICE}/ListSeqs`,
+      request: nodeRequests.ListSeqs,
+      response: alreadyEncoded,
+      answer: async ({ pageSize, pageToken }) => {
+        if (pageSize > PAGE_MAX)
+          return failed(
+            Status.INVALID_ARGUMENT,
+            `page_size ${pageSize} must be at most ${PAGE_MAX}`,
+          );
+        const size = pageSize === 0 ? PAGE_DEFAULT : pageSize;
+        const page = await paced.run(async () => {
+          const result = await serving.readView();
+          return result.ok
+            ? ok(await pages.read(result.value, { after: pageToken, size }))
+            : result;
+        });
+        if (page !== undefined) return page;
+        return failed(
+          Status.RESOURCE_EXHAUSTED,
+          `overloaded: ${paced.max} requests for a page of sequences wait already`,
+        );
+      },
+    }),
+    ...claimMethods(serving),
+    unary(serving, {
+      path: `${SERVICE}/CopyState`,
+      request: nodeRequests.CopyState,
+      response: CopyStateResponse,
+      answer: async (request) =>
+        (await paced.run(() => copies.read(request))) ??
+        failed(
+          Status.RESOURCE_EXHAUSTED,
+          `overloaded: ${paced.max} requests for a part of the state wait already`,
+        ),
+    }),
+  ];
+}
+
+async function captured(serving: Serving): Promise<Answer<Captured>> {
+  const result = await serving.readView();
+  if (!result.ok) return result;
+  const { view } = result.value;
+  if (view.capture === undefined)
+    return failed(Status.UNIMPLEMENTED, "the driver of this server cannot copy its state");
+  const { log } = serving;
+  const facts = {
+    atMs: BigInt(Date.now()),
+    entry: log?.appliedThrough === undefined ? undefined : BigInt(log.appliedThrough),
+    clusterId: log?.clusterId,
+    highWaterMs: BigInt(view.highWater),
+    sequences: view.sequenceCount,
+    leases: view.leaseCount,
+  };
+  return ok({ facts, state: view.capture() });
+}
+
+/** The encoder for a response that is encoded already. */
+const alreadyEncoded = {
+  encode: (message: Uint8Array, writer: BinaryWriter): BinaryWriter => writer.raw(message),
+};
+
+function statusOf(serving: Serving, { version, startedAtMs }: NodeInfo): StatusResponse {
+  const { state, view, log, store } = serving;
+  const { claims } = view;
+  const leads = state.type === "serving";
+  // a leader that is still taking over has no hint; the log knows its epoch
+  const epoch = leads ? state.epoch : (state.hint.epoch ?? log?.epoch);
+  return {
+    version,
+    role: leads || state.role === "leader" ? StatusResponse_Role.ROLE_LEADER : ROLES[state.role],
+    serving: leads,
+    epoch: epoch === undefined ? undefined : epochParts(epoch),
+    leaderEndpoint: leads ? undefined : state.hint.endpoint,
+    highWaterMs: BigInt(view.highWater),
+    clockMs: BigInt(view.clock),
+    frontierMs: BigInt(view.frontier),
+    safePointMs: BigInt(serving.unconfirmedSafePoint()),
+    sequences: view.sequenceCount,
+    leases: view.leaseCount,
+    uptimeSeconds: (Date.now() - startedAtMs) / 1000,
+    lastFault: log?.lastFault ?? serving.lastFault ?? "",
+    log: log && logMessage(log),
+    maxSequences: view.limits?.maxKeys,
+    waitingLimits: serving.waitingLimits,
+    store: store && storeMessage(store),
+    ...(claims?.settings && { claims: claims.count, maxClaims: claims.settings.maxClaims }),
+  };
+}
+
+const ROLES = {
+  follower: StatusResponse_Role.ROLE_FOLLOWER,
+  unknown: StatusResponse_Role.ROLE_UNKNOWN,
+} as const;

@@ -1,0 +1,97 @@
+import { BinaryReader, WireType } from "@bufbuild/protobuf/wire";
+import { decodeUtf8Strict } from "../../base/encoding/bytes.ts";
+import { messageOf } from "../../base/errors.ts";
+
+/** A decoded request, or the reason why it cannot be decoded. */
+export type Received<T> =
+  | { readonly type: "read"; readonly request: T }
+  | { readonly type: "malformed"; readonly reason: string };
+
+/** The decoded request shares no memory with `bytes`: the generated decoders copy. */
+export type ReadRequest<T> = (bytes: Uint8Array) => Received<T>;
+
+interface Decoder<T> {
+  decode(input: BinaryReader): T;
+}
+
+class InvalidText extends Error {}
+
+/**
+ * Decodes requests strictly: text that is not UTF-8 is refused. The usual decoders replace invalid
+ * bytes by U+FFFD, which would merge different keys into one sequence. `nested` is the number of
+ * the field that holds messages, if there is one; `texts` says what the texts are.
+ */
+export function strictly<Request>(
+  decoder: Decoder<Request>,
+  nested?: number,
+  texts = "sequence key",
+): ReadRequest<Request> {
+  return (bytes) => {
+    try {
+      checkFields(bytes, nested);
+      return { type: "read", request: decoder.decode(new BinaryReader(bytes, strictText)) };
+    } catch (error) {
+      // the reader throws errors of many classes for malformed bytes
+      return {
+        type: "malformed",
+        reason:
+          error instanceof InvalidText
+            ? `invalid ${texts}`
+            : `malformed request: ${messageOf(error)}`,
+      };
+    }
+  };
+}
+
+/**
+ * The varint from `at` to the end of the message, for requests decoded by hand; `undefined` where
+ * those bytes are not exactly one varint of at most 28 bits.
+ */
+export function lastNumber(bytes: Uint8Array, at: number): number | undefined {
+  const last = bytes.length - 1;
+  if (last < at || last > at + 3) return undefined;
+  let number = 0;
+  for (let place = at; place <= last; place++) {
+    const octet = bytes[place] ?? 0;
+    if (octet < 0x80 !== (place === last)) return undefined;
+    number |= (octet & 0x7f) << (7 * (place - at));
+  }
+  return number;
+}
+
+/**
+ * Throws where a field does not end where it should. The generated decoders stop at a field that
+ * they take for the end of a group, and read past the end of a nested message, so other decoders
+ * would see another request in the same bytes.
+ */
+function checkFields(bytes: Uint8Array, nested: number | undefined): void {
+  const reader = new BinaryReader(bytes);
+  const groups: number[] = [];
+  while (reader.pos < reader.len) {
+    const [field, type] = reader.tag();
+    if (type === WireType.LengthDelimited) checkLength(reader);
+    if (type === WireType.StartGroup) groups.push(field);
+    else if (type === WireType.EndGroup) {
+      if (groups.pop() !== field)
+        throw new RangeError(`group ${field} ends where it did not begin`);
+    } else if (field === nested && type === WireType.LengthDelimited && groups.length === 0)
+      checkFields(reader.bytes(), undefined);
+    else reader.skip(type, field);
+  }
+  if (groups.length > 0) throw new RangeError(`group ${groups[0]} has no end`);
+}
+
+/** Checked here because the reader takes lengths modulo 2^32. */
+function checkLength(reader: BinaryReader): void {
+  const at = reader.pos;
+  const length = BigInt(reader.uint64());
+  if (length > BigInt(reader.len - reader.pos))
+    throw new RangeError("a length reaches beyond the end");
+  reader.pos = at;
+}
+
+function strictText(bytes: Uint8Array): string {
+  const text = decodeUtf8Strict(bytes);
+  if (text === undefined) throw new InvalidText();
+  return text;
+}

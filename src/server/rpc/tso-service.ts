@@ -1,0 +1,134 @@
+/**
+ * `tsoracle.v1.TsoService`. Statuses, messages and the order of checks are fixed by `docs/wire.md`.
+ */
+import { epochParts } from "../../base/epoch.ts";
+import {
+  AcquireLeaseRequest,
+  AcquireLeaseResponse,
+  GetCurrentMaxSafeRequest,
+  GetCurrentMaxSafeResponse,
+  GetSafeFrontierRequest,
+  GetSafeFrontierResponse,
+  GetSeqBatchRequest,
+  GetSeqBatchResponse,
+  ReleaseLeaseRequest,
+  ReleaseLeaseResponse,
+  RenewLeaseRequest,
+  RenewLeaseResponse,
+} from "../../gen/tsoracle/v1/tso.ts";
+import type { UnaryMethod } from "../../grpc/core/service.ts";
+import type { Serving } from "../requests/serving.ts";
+import { ok, okWithHint } from "../shared/answer.ts";
+import { withFailpoints } from "./breakable-call.ts";
+import { getSeqMethod, readGetSeq } from "./get-seq.ts";
+import { getTsMethod, readGetTs } from "./get-ts.ts";
+import { strictly } from "./request.ts";
+import { unary } from "./unary.ts";
+
+const SERVICE = "/tsoracle.v1.TsoService";
+
+/** The decoder for the requests of each method. */
+export const tsoRequests = {
+  GetTs: readGetTs,
+  GetCurrentMaxSafe: strictly(GetCurrentMaxSafeRequest),
+  GetSeq: readGetSeq,
+  GetSeqBatch: strictly(GetSeqBatchRequest, 1),
+  AcquireLease: strictly(AcquireLeaseRequest),
+  RenewLease: strictly(RenewLeaseRequest),
+  ReleaseLease: strictly(ReleaseLeaseRequest),
+  GetSafeFrontier: strictly(GetSafeFrontierRequest),
+};
+
+export function tsoMethods(serving: Serving): readonly UnaryMethod[] {
+  return methodsOf(serving).map(withFailpoints);
+}
+
+function methodsOf(serving: Serving): readonly UnaryMethod[] {
+  return [
+    getTsMethod(`${SERVICE}/GetTs`, serving),
+    unary(serving, {
+      path: `${SERVICE}/GetCurrentMaxSafe`,
+      request: tsoRequests.GetCurrentMaxSafe,
+      response: GetCurrentMaxSafeResponse,
+      answer: async () => {
+        const point = await serving.safePoint();
+        if (point === undefined)
+          return okWithHint({ maxSafePhysicalMs: 0n, epochHi: 0n, epochLo: 0n }, serving.hint);
+        const { hi, lo } = epochParts(point.epoch);
+        return ok({ maxSafePhysicalMs: BigInt(point.physicalMs), epochHi: hi, epochLo: lo });
+      },
+    }),
+    getSeqMethod(`${SERVICE}/GetSeq`, serving),
+    unary(serving, {
+      path: `${SERVICE}/GetSeqBatch`,
+      request: tsoRequests.GetSeqBatch,
+      response: GetSeqBatchResponse,
+      answer: async ({ entries }) => {
+        serving.measures.batchKeys.observe(entries.length);
+        const answer = await serving.getBlocks(entries);
+        if (!answer.ok) return answer;
+        const { starts, epoch } = answer.value;
+        return ok({
+          grants: entries.map(({ key, count }, index) => ({
+            key,
+            start: starts[index] ?? 0n,
+            count,
+          })),
+          epoch: epochParts(epoch),
+        });
+      },
+    }),
+    unary(serving, {
+      path: `${SERVICE}/AcquireLease`,
+      request: tsoRequests.AcquireLease,
+      response: AcquireLeaseResponse,
+      answer: async ({ holder, holderEpoch, ttlMs }) => {
+        const answer = await serving.acquireLease({ holder, holderEpoch, ttlMs });
+        if (!answer.ok) return answer;
+        const { lease, expiresAtMs, epoch } = answer.value;
+        return ok({
+          leaseId: BigInt(lease.id),
+          tsUpperBound: BigInt(lease.bound),
+          expiresAtMs: BigInt(expiresAtMs),
+          epoch: epochParts(epoch),
+        });
+      },
+    }),
+    unary(serving, {
+      path: `${SERVICE}/RenewLease`,
+      request: tsoRequests.RenewLease,
+      response: RenewLeaseResponse,
+      answer: async ({ leaseId }) => {
+        const answer = await serving.renewLease(leaseId);
+        if (!answer.ok) return answer;
+        const { lease, expiresAtMs, epoch } = answer.value;
+        return ok({
+          tsUpperBound: BigInt(lease.bound),
+          expiresAtMs: BigInt(expiresAtMs),
+          epoch: epochParts(epoch),
+        });
+      },
+    }),
+    unary(serving, {
+      path: `${SERVICE}/ReleaseLease`,
+      request: tsoRequests.ReleaseLease,
+      response: ReleaseLeaseResponse,
+      answer: async ({ leaseId }) => {
+        const answer = await serving.releaseLease(leaseId);
+        return answer.ok ? ok({}) : answer;
+      },
+    }),
+    unary(serving, {
+      path: `${SERVICE}/GetSafeFrontier`,
+      request: tsoRequests.GetSafeFrontier,
+      response: GetSafeFrontierResponse,
+      answer: async () => {
+        const frontier = await serving.frontier();
+        if (frontier === undefined)
+          return okWithHint({ frontierPhysicalMs: 0n, epochHi: 0n, epochLo: 0n }, serving.hint);
+        const { hi, lo } = epochParts(frontier.epoch);
+        return ok({ frontierPhysicalMs: BigInt(frontier.physicalMs), epochHi: hi, epochLo: lo });
+      },
+    }),
+  ];
+}

@@ -1,0 +1,221 @@
+/** The answer to an RPC: a value, or the gRPC status that `docs/wire.md` lists for the case. */
+import { type Epoch, epochParts } from "../../base/epoch.ts";
+import { unreachable } from "../../base/invariant.ts";
+import { LEADER_HINT_TRAILER } from "../../base/leader-hint.ts";
+import { LeaderHint } from "../../gen/tsoracle/v1/tso.ts";
+import type { Field } from "../../grpc/core/service.ts";
+import { Status } from "../../grpc/core/status.ts";
+import type { Submitted } from "../../oracle/driver.ts";
+import type { Refusal } from "../../oracle/rules/refusal.ts";
+import { LIMIT_OPTIONS } from "./limit-options.ts";
+
+/**
+ * Characters of a status message. It travels in a header, and proxies allow 8 KiB for all headers;
+ * a client that receives more may stop reading the whole connection.
+ */
+const DETAILS_MAX = 800;
+
+export interface Failure {
+  readonly code: Status;
+  readonly details: string;
+  /** Present only for "not leader": see `isNotLeader`. */
+  readonly trailers?: readonly Field[];
+}
+
+export type Answer<T> =
+  | { readonly ok: true; readonly value: T; readonly trailers?: readonly Field[] }
+  | Refused;
+
+export interface Refused {
+  readonly ok: false;
+  readonly failure: Failure;
+}
+
+/** What is known about the leader. */
+export interface Hint {
+  /** host:port, without a scheme. */
+  readonly endpoint?: string | undefined;
+  readonly epoch?: Epoch | undefined;
+}
+
+export function ok<T>(value: T): Answer<T> {
+  return { ok: true, value };
+}
+
+/**
+ * For the methods that never fail: the value is empty, and the trailer names the leader if known.
+ */
+export function okWithHint<T>(value: T, hint: Hint): Answer<T> {
+  return { ok: true, value, trailers: hintTrailers(hint) };
+}
+
+export function failed(code: Status, details: string): Refused {
+  return {
+    ok: false,
+    failure: {
+      code,
+      details:
+        details.length <= DETAILS_MAX
+          ? details
+          : `${details.slice(0, DETAILS_MAX).toWellFormed()}...`,
+    },
+  };
+}
+
+/** For a request that is malformed. */
+export function invalid(details: string): Failure {
+  return failed(Status.INVALID_ARGUMENT, details).failure;
+}
+
+/** The trailer is present, and empty where nothing is known about the leader. */
+export function notLeader(hint: Hint = {}): Refused {
+  return {
+    ok: false,
+    failure: {
+      code: Status.FAILED_PRECONDITION,
+      details: "not leader",
+      trailers: hintTrailers(hint),
+    },
+  };
+}
+
+/**
+ * What GetTs answers with. If it is not known where the leader is, the trailer is left out: clients
+ * written in Rust then wait until a leader is elected, and fail at once if it is there without an
+ * address. Other methods need it, because their FAILED_PRECONDITION can have other reasons.
+ */
+export function timestampFailure(failure: Failure): Failure {
+  const { code, details, trailers: [[, hint = ""] = []] = [] } = failure;
+  const { leaderEndpoint } = LeaderHint.decode(Buffer.from(hint, "base64"));
+  return leaderEndpoint === undefined ? { code, details } : failure;
+}
+
+/** Other failures can have the same status, so clients recognise this one by its trailer, too. */
+export function isNotLeader({ trailers }: Failure): boolean {
+  return trailers !== undefined;
+}
+
+function hintTrailers({ endpoint: leaderEndpoint, epoch }: Hint): readonly Field[] {
+  const leaderEpoch = epoch === undefined ? undefined : epochParts(epoch);
+  const hint = LeaderHint.encode({ leaderEndpoint, leaderEpoch }).finish();
+  return [[LEADER_HINT_TRAILER, Buffer.from(hint).toString("base64").replace(/=+$/, "")]];
+}
+
+/** A request that the oracle's rules refuse. Nothing has changed, and there is no trailer. */
+export function refusedBy(refusal: Refusal): Refused {
+  return failed(...refusalStatus(refusal));
+}
+
+function refusalStatus(refusal: Refusal): readonly [Status, string] {
+  switch (refusal.reason) {
+    case "invalid-key":
+      return [Status.INVALID_ARGUMENT, "invalid sequence key"];
+    case "invalid-count":
+      return [
+        Status.INVALID_ARGUMENT,
+        refusal.count <= refusal.max
+          ? "count must be between 1 and the maximum"
+          : `count must be between 1 and the maximum, ${refusal.max}; ` +
+            `raise it with ${LIMIT_OPTIONS.maxCount}`,
+      ];
+    case "empty-group":
+      return [Status.INVALID_ARGUMENT, "batch must contain at least one entry"];
+    case "too-many-keys":
+      return [
+        Status.INVALID_ARGUMENT,
+        `batch has ${refusal.count} entries; the maximum is ${refusal.max}; ` +
+          `raise it with ${LIMIT_OPTIONS.maxBatchKeys}`,
+      ];
+    case "duplicate-key":
+      return [Status.INVALID_ARGUMENT, `duplicate key in batch: ${refusal.key}`];
+    case "key-limit":
+      return [
+        Status.RESOURCE_EXHAUSTED,
+        `dense key cardinality cap ${refusal.limit} reached; raise it with ${LIMIT_OPTIONS.maxKeys}`,
+      ];
+    case "sequence-overflow":
+      return [Status.FAILED_PRECONDITION, "dense counter overflow"];
+    case "already-granted":
+      return [
+        Status.FAILED_PRECONDITION,
+        `sequence ${refusal.key} has granted [${refusal.first}, ${refusal.next}); its first value is fixed`,
+      ];
+    case "invalid-holder":
+      return [
+        Status.INVALID_ARGUMENT,
+        `lease holder must be 1..=${refusal.max} bytes, got ${refusal.length}`,
+      ];
+    case "stale-holder-epoch":
+      return [
+        Status.FAILED_PRECONDITION,
+        `holder epoch ${refusal.asked} is not above the active lease's epoch ${refusal.active}`,
+      ];
+    case "lease-expired":
+      return [
+        Status.FAILED_PRECONDITION,
+        `lease ${refusal.id} expired at ${refusal.expiresAtMs} ms; acquire a new lease`,
+      ];
+    case "lease-superseded":
+      return [
+        Status.FAILED_PRECONDITION,
+        `lease ${refusal.id} was superseded by holder epoch ${refusal.by}`,
+      ];
+    case "unknown-lease":
+      return [Status.NOT_FOUND, `unknown lease id ${refusal.id}`];
+    case "lease-limit":
+      return [
+        Status.RESOURCE_EXHAUSTED,
+        `lease cap ${refusal.limit} reached; raise it with ${LIMIT_OPTIONS.maxLeases}`,
+      ];
+    case "out-of-range":
+      return [
+        Status.INTERNAL,
+        `persist: high-water advance ${refusal.value} exceeds the 46-bit physical_ms maximum`,
+      ];
+    case "no-limits":
+    case "limits-differ":
+    case "clock-too-far":
+    case "malformed":
+      return [Status.INTERNAL, `the driver refused what only a bug submits: ${refusal.reason}`];
+    default:
+      return unreachable(refusal);
+  }
+}
+
+/**
+ * The status for a command that was not applied, or whose outcome is unknown. `prefix` begins the
+ * message; clients of the protocol expect the one of each method.
+ */
+export function notApplied(
+  submitted: Exclude<Submitted, { type: "applied" }>,
+  prefix: string,
+): Refused {
+  if (submitted.type === "fenced") return notLeader({ epoch: submitted.by });
+  const detail = `${prefix}${submitted.detail ?? submitted.reason}`;
+  if (submitted.type === "unknown") {
+    return failed(
+      submitted.reason === "storage" ? Status.INTERNAL : Status.UNAVAILABLE,
+      `${detail} (the outcome is unknown)`,
+    );
+  }
+  switch (submitted.reason) {
+    case "not-leader":
+    case "epoch-differs":
+    case "superseded":
+    case "transferring":
+      return notLeader();
+    case "overloaded":
+      return failed(Status.RESOURCE_EXHAUSTED, `overloaded: ${detail}`);
+    case "disk-low":
+      return failed(Status.RESOURCE_EXHAUSTED, `overloaded: the disk is nearly full: ${detail}`);
+    case "too-large":
+      return failed(Status.RESOURCE_EXHAUSTED, `too large for the log: ${detail}`);
+    case "aborted":
+    case "channel-unknown":
+    case "closed":
+    case "unavailable":
+      return failed(Status.UNAVAILABLE, detail);
+    default:
+      return unreachable(submitted);
+  }
+}

@@ -1,0 +1,136 @@
+/**
+ * The status of a replicated log, for `tsoracle.node.v1`. `PaxosNode.status()` returns one; the
+ * server itself does not depend on a log.
+ */
+import type { Epoch } from "../../base/epoch.ts";
+import type { LogReadings } from "../../base/measures.ts";
+import {
+  type LogStatus as LogMessage,
+  LogStatus_DiskRoom,
+  LogStatus_Role,
+  SnapshotWork_Type,
+} from "../../gen/tsoracle/node/v1/node.ts";
+
+export interface LogStatus {
+  readonly node: number;
+  readonly clusterId: string | undefined;
+  readonly role: keyof typeof ROLES;
+  /** The ballot that it leads, campaigns with or follows. */
+  readonly ballot: string | undefined;
+  readonly epoch: Epoch | undefined;
+  readonly leader: number | undefined;
+  readonly last: number | undefined;
+  readonly durableThrough: number | undefined;
+  readonly decidedThrough: number | undefined;
+  readonly appliedThrough: number | undefined;
+  readonly compactedThrough: number | undefined;
+  readonly diskRoom: keyof typeof DISK_ROOMS;
+  readonly members: readonly LogMemberStatus[];
+  readonly peers: readonly LogPeerStatus[];
+  /** Why the cluster is not formed yet. */
+  readonly problems: readonly string[];
+  readonly work: readonly LogWorkStatus[];
+  /** Why it stopped. */
+  readonly lastFault: string | undefined;
+  /** The newest snapshot on this disk, and its size. */
+  readonly snapshot?: { readonly slot: number; readonly bytes: number } | undefined;
+  /** Number of messages that this node ignored, by reason. */
+  readonly dropped?: Readonly<Record<string, number>> | undefined;
+  readonly readings?: LogReadings | undefined;
+  /** Formats of entries that this node reads. */
+  readonly formats?: readonly number[] | undefined;
+}
+
+interface LogMemberStatus {
+  readonly id: number;
+  readonly role: "voter" | "learner";
+  readonly address: string;
+  /** Where clients reach it, HOST:PORT, if known. */
+  readonly endpoint?: string | undefined;
+}
+
+interface LogPeerStatus {
+  readonly node: number;
+  readonly connected: boolean;
+  readonly problem: string | undefined;
+  readonly lag: number | undefined;
+  readonly lacking: readonly string[];
+  /** Formats of entries that it reads, if known. */
+  readonly formats?: readonly number[] | undefined;
+  /** Bytes that wait to be sent to it. */
+  readonly queuedBytes?: number | undefined;
+  /** Messages to it that were dropped. */
+  readonly dropped?: number | undefined;
+}
+
+interface LogWorkStatus {
+  readonly type: keyof typeof WORK;
+  readonly peer: number | undefined;
+  readonly slot: number;
+  readonly bytes: number;
+  readonly of: number | undefined;
+}
+
+const ROLES = {
+  forming: LogStatus_Role.ROLE_FORMING,
+  follower: LogStatus_Role.ROLE_FOLLOWER,
+  candidate: LogStatus_Role.ROLE_CANDIDATE,
+  leader: LogStatus_Role.ROLE_LEADER,
+  stopped: LogStatus_Role.ROLE_STOPPED,
+} as const;
+
+const DISK_ROOMS = {
+  enough: LogStatus_DiskRoom.DISK_ROOM_ENOUGH,
+  low: LogStatus_DiskRoom.DISK_ROOM_LOW,
+  none: LogStatus_DiskRoom.DISK_ROOM_NONE,
+} as const;
+
+const WORK = {
+  taking: SnapshotWork_Type.TYPE_TAKING,
+  restoring: SnapshotWork_Type.TYPE_RESTORING,
+  receiving: SnapshotWork_Type.TYPE_RECEIVING,
+  sending: SnapshotWork_Type.TYPE_SENDING,
+} as const;
+
+export function logMessage(log: LogStatus): LogMessage {
+  return {
+    node: log.node,
+    clusterId: log.clusterId,
+    role: ROLES[log.role],
+    ballot: log.ballot,
+    leader: log.leader,
+    last: BigInt(log.last ?? 0),
+    durableThrough: BigInt(log.durableThrough ?? 0),
+    decidedThrough: BigInt(log.decidedThrough ?? 0),
+    appliedThrough: BigInt(log.appliedThrough ?? 0),
+    compactedThrough: BigInt(log.compactedThrough ?? 0),
+    diskRoom: DISK_ROOMS[log.diskRoom],
+    members: log.members.map(({ id, role, address, endpoint }) => ({
+      node: id,
+      voter: role === "voter",
+      address,
+      endpoint,
+    })),
+    peers: log.peers.map(({ node, connected, problem, lag, lacking, formats = [] }) => ({
+      node,
+      connected,
+      problem,
+      lag: optional(lag),
+      lacking: [...lacking],
+      formats: [...formats],
+    })),
+    problems: [...log.problems],
+    formats: [...(log.formats ?? [])],
+    work: log.work.map(({ type, peer, slot, bytes, of }) => ({
+      type: WORK[type],
+      peer,
+      slot: BigInt(slot),
+      bytes: BigInt(bytes),
+      of: optional(of),
+    })),
+  };
+}
+
+function optional(value: number | undefined): bigint | undefined {
+  return value === undefined ? undefined : BigInt(value);
+}

@@ -1,0 +1,239 @@
+/**
+ * Checks that a node's messages claim nothing that its disk does not hold when they are sent
+ * (INV-8), and that a disk never goes back to an earlier state (INV-5, rule I3).
+ */
+import type { NodeId, Slot } from "../../../base/ids.ts";
+import {
+  BALLOT_ZERO,
+  type Ballot,
+  ballotText,
+  compareBallots,
+  sameBallot,
+} from "../../../paxos/core/model/ballot.ts";
+import type { Image } from "../../../paxos/core/model/image.ts";
+import type {
+  DiskClaims,
+  HeartbeatReplyMessage,
+  LogState,
+} from "../../../paxos/core/model/messages.ts";
+import { type ObservedDisk, type ObservedProcess, Violation } from "../observed.ts";
+import { ancestorAt, entryText, type LogNode } from "./log.ts";
+import type { ChosenLog, LeadershipRecord } from "./votes.ts";
+
+/** What the checker records about one disk, across all processes that have used it. */
+export interface DiskHistory {
+  readonly node: NodeId;
+  readonly storageId: string;
+  boot: number;
+  image: Image;
+  /**
+   * The image before the newest write. Messages may describe it until the process is notified that
+   * the write is complete.
+   */
+  before: Image;
+  /** End of the log on the disk. */
+  log: LogNode;
+  /** A fault has damaged the disk, so its next image may be older than `image`. */
+  damaged: boolean;
+}
+
+/** @throws Violation if `after` takes back anything that the disk held before */
+export function assertRises({ node, storageId, image: held }: DiskHistory, after: Image): void {
+  const fail = (claim: string, details: Readonly<Record<string, unknown>>): never => {
+    throw new Violation("mono", claim, { node, storageId, ...details });
+  };
+  const accepted = compareBallots(after.accepted, held.accepted);
+  if (compareBallots(after.promised, held.promised) < 0)
+    fail("a disk's promise never goes down", {
+      before: ballotText(held.promised),
+      after: ballotText(after.promised),
+    });
+  if (accepted < 0)
+    fail("a disk's accepted ballot never goes down", {
+      before: ballotText(held.accepted),
+      after: ballotText(after.accepted),
+    });
+  if (compareBallots(after.accepted, after.promised) > 0)
+    fail("nothing is accepted above the promise", {
+      accepted: ballotText(after.accepted),
+      promised: ballotText(after.promised),
+    });
+  if (after.decidedThrough < held.decidedThrough)
+    fail("the decided entries on a disk stay decided", {
+      before: held.decidedThrough,
+      after: after.decidedThrough,
+    });
+  if (after.decidedThrough > after.last)
+    fail("a decided entry is in the log", {
+      decidedThrough: after.decidedThrough,
+      last: after.last,
+    });
+  if (
+    accepted === 0 &&
+    (after.cut < held.cut || (after.cut === held.cut && after.last < held.last))
+  )
+    fail("(accepted, cut, last) never goes down", {
+      before: [held.cut, held.last],
+      after: [after.cut, after.last],
+    });
+}
+
+/** Whether a disk holds less than it has claimed in earlier messages (rule I3). */
+export function wentBack(disk: Image, { promised, accepted, cut, last }: DiskClaims): boolean {
+  const order = compareBallots(accepted, disk.accepted);
+  const isMore = cut > disk.cut || (cut === disk.cut && last > disk.last);
+  return compareBallots(promised, disk.promised) > 0 || order > 0 || (order === 0 && isMore);
+}
+
+/** A node sends a prepare, sync, accept or promise only once its disk has promised that ballot. */
+export function assertPromiseDurable(
+  process: ObservedProcess,
+  message: string,
+  ballot: Ballot,
+): void {
+  const { promised } = process.disk.image;
+  if (!sameBallot(promised, ballot))
+    throw new Violation(
+      "ack-durable",
+      `a ${message} is sent only after the sender's disk has promised its ballot`,
+      {
+        node: process.node,
+        ballot: ballotText(ballot),
+        promised: ballotText(promised),
+      },
+    );
+}
+
+/** A promise or a sync-request must describe the log as it is on the disk. */
+export function assertStateDurable(
+  process: ObservedProcess,
+  disk: DiskHistory,
+  chosen: ChosenLog,
+  message: LogState & { readonly type: string },
+): void {
+  const { image } = process.disk;
+  const { decidedThrough } = message;
+  const fail = (claim: string, claimed: unknown, has: unknown): never => {
+    throw new Violation("ack-durable", `${claim} in a ${message.type} is that of the disk`, {
+      node: process.node,
+      claimed,
+      has,
+    });
+  };
+  if (decidedThrough !== image.decidedThrough)
+    fail("the last decided slot", decidedThrough, image.decidedThrough);
+  // Such a sync-request claims decided entries only, and asks the leader to begin after them (A2).
+  const isDecidedOnly =
+    message.type === "sync-request" &&
+    sameBallot(message.accepted, BALLOT_ZERO) &&
+    message.last === decidedThrough;
+  if (!isDecidedOnly) {
+    if (!sameBallot(message.accepted, image.accepted))
+      fail("the accepted ballot", ballotText(message.accepted), ballotText(image.accepted));
+    if (message.last !== image.last) fail("the end of the log", message.last, image.last);
+  }
+  const last = ancestorAt(disk.log, message.last);
+  if (!sameBallot(message.lastOrigin, last.origin))
+    fail("the origin of the last entry", ballotText(message.lastOrigin), ballotText(last.origin));
+  if (message.cut !== image.cut) fail("`cut`", message.cut, image.cut);
+  const decided = ancestorAt(disk.log, decidedThrough);
+  if (chosen.at(decidedThrough) !== decided)
+    fail("the last decided slot", entryText(decided), "not chosen");
+  if (!sameBallot(message.decidedOrigin, decided.origin))
+    fail(
+      "the origin of the last decided entry",
+      ballotText(message.decidedOrigin),
+      ballotText(decided.origin),
+    );
+}
+
+/**
+ * An acknowledgement, in an accepted message or in a heartbeat-reply, claims that the log on the
+ * disk equals the leader's log through `through`. Until the process is notified of a write, it may
+ * describe the disk as it was before that: its `cut` tells.
+ */
+export function assertAcceptedDurable(
+  process: ObservedProcess,
+  { before }: Pick<DiskHistory, "before">,
+  leadership: LeadershipRecord | undefined,
+  {
+    ballot,
+    through,
+    cut,
+  }: { readonly ballot: Ballot; readonly through: Slot; readonly cut: number },
+): asserts leadership is LeadershipRecord {
+  const { node, disk } = process;
+  const isNow = disk.image.cut === cut;
+  const image = isNow ? disk.image : before;
+  if (!sameBallot(image.accepted, ballot))
+    throw new Violation(
+      "ack-durable",
+      "a node acknowledges only the ballot that its disk has accepted",
+      {
+        node,
+        ballot: ballotText(ballot),
+        accepted: ballotText(image.accepted),
+      },
+    );
+  if (image.last < through)
+    throw new Violation("ack-durable", "a node acknowledges only entries that are on its disk", {
+      node,
+      through,
+      last: image.last,
+    });
+  if (image.cut !== cut)
+    throw new Violation("ack-durable", "an acknowledgement has the `cut` of its disk", {
+      node,
+      cut,
+      has: image.cut,
+    });
+  if (leadership === undefined)
+    throw new Violation("ack-durable", "a node acknowledges only a ballot that has a leader", {
+      node,
+      ballot: ballotText(ballot),
+    });
+  if (leadership.tip.slot < through)
+    throw new Violation("ack-durable", "a node acknowledges no more entries than the leader has", {
+      node,
+      through,
+      last: entryText(leadership.tip),
+    });
+  const chain = isNow ? chainOf(disk, through) : undefined;
+  if (chain !== undefined && chain !== ancestorAt(leadership.tip, through).chain)
+    throw new Violation("ack-durable", "a node acknowledges only entries of the leader's log", {
+      node,
+      through,
+      leader: entryText(ancestorAt(leadership.tip, through)),
+    });
+}
+
+/** A heartbeat-reply may describe the disk as it was before the newest write. */
+export function assertReplyDurable(
+  process: ObservedProcess,
+  disk: DiskHistory,
+  { decidedThrough, last }: HeartbeatReplyMessage,
+): void {
+  const { node } = process;
+  const { image } = process.disk;
+  if (decidedThrough > image.decidedThrough)
+    throw new Violation(
+      "ack-durable",
+      "a heartbeat-reply claims only decided entries that the disk knows to be decided",
+      {
+        node,
+        decidedThrough,
+        has: image.decidedThrough,
+      },
+    );
+  if (last > image.last && last > disk.before.last)
+    throw new Violation("ack-durable", "a heartbeat-reply claims no longer log than the disk has", {
+      node,
+      last,
+      has: image.last,
+    });
+}
+
+/** @returns undefined if the entry was compacted */
+function chainOf(disk: ObservedDisk, at: Slot): number | undefined {
+  return disk.entry(at)?.chain;
+}

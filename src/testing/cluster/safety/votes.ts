@@ -1,0 +1,321 @@
+/**
+ * Finds the chosen entries by counting votes: an entry is chosen once a quorum of voters has
+ * acknowledged it at one ballot. Votes are checked against the disks, and no node's own count is
+ * used. A vote for a slot includes all slots before it, so one number for each voter and ballot is
+ * enough.
+ */
+import type { NodeId, Slot } from "../../../base/ids.ts";
+import {
+  type Ballot,
+  ballotText,
+  compareBallots,
+  sameBallot,
+} from "../../../paxos/core/model/ballot.ts";
+import {
+  type Configuration,
+  configurationCodec,
+  isVoter,
+  quorumOf,
+} from "../../../paxos/core/model/configuration.ts";
+import { type ObservedProcess, type ObservedVotes, Violation } from "../observed.ts";
+import { ancestorAt, entryText, hasEntry, type LogNode, type LogTree } from "./log.ts";
+
+/** What a leader counts of a peer: its newest acknowledgement, and the `cut` that came with it. */
+const counted = new WeakMap<object, { readonly match: Slot; readonly cut: number }>();
+
+/**
+ * I3. What a leader remembers of a follower's disk is never below what it counts, in the order of
+ * claims: ballot, cut, last. Otherwise the follower would not notice that its disk has lost those
+ * entries.
+ */
+export function assertCountedIsClaimed(node: NodeId, { role, claims }: ObservedVotes): void {
+  if (role.type !== "leader") return;
+  for (const peer of role.peers.values()) {
+    const { id, state, match } = peer;
+    if (state !== "streaming") continue;
+    const claimed = claims.get(id);
+    let before = counted.get(peer);
+    if (before?.match !== match) {
+      before = { match, cut: claimed?.cut ?? 0 };
+      counted.set(peer, before);
+    }
+    const order =
+      claimed === undefined
+        ? -1
+        : compareBallots(claimed.accepted, role.ballot) ||
+          claimed.cut - before.cut ||
+          claimed.last - match;
+    if (order < 0)
+      throw new Violation("counted-claimed", "a leader remembers each acknowledgement it counts", {
+        node,
+        follower: id,
+        counted: match,
+        ballot: ballotText(role.ballot),
+        claimed: claimed && `${claimed.last}@${ballotText(claimed.accepted)}`,
+      });
+  }
+}
+
+/** What one disk has acknowledged to one leader. */
+interface Votes {
+  readonly node: NodeId;
+  readonly storageId: string;
+  through: Slot;
+}
+
+/** One leadership: its ballot, the leader's log, which only grows, and the votes for that log. */
+export interface LeadershipRecord {
+  readonly ballot: Ballot;
+  /** Undefined for genesis, which no node led. */
+  readonly leader: ObservedProcess | undefined;
+  readonly votes: Votes[];
+  /**
+   * The configuration whose voters choose what follows `chosen`, and their votes: the last one that
+   * was decided.
+   */
+  configuration: Configuration;
+  voters: readonly Votes[];
+  quorum: number;
+  /** End of the leader's log when it was last looked at. */
+  tip: LogNode;
+  /** The last entry that a quorum voted for at this ballot. */
+  chosen: LogNode;
+}
+
+export class ChosenLog {
+  readonly #tree: LogTree;
+  readonly #onChosen: (entry: LogNode) => void;
+  /** By slot. */
+  readonly #chosen: LogNode[];
+  /** All leaderships, in the order of their ballots. */
+  readonly #leaderships: LeadershipRecord[] = [];
+  readonly #byNode = new Map<NodeId, LeadershipRecord[]>();
+  /** Reused by `#quorumThrough`, which runs for every vote. */
+  #scratch: number[] = [];
+
+  constructor(tree: LogTree, onChosen: (entry: LogNode) => void) {
+    this.#tree = tree;
+    this.#onChosen = onChosen;
+    this.#chosen = [tree.root];
+  }
+
+  /** The last entry that is chosen. */
+  get tip(): LogNode {
+    return this.#chosen[this.#chosen.length - 1] ?? this.#tree.root;
+  }
+
+  at(slot: Slot): LogNode | undefined {
+    return this.#chosen[slot];
+  }
+
+  /** The configuration in force at a chosen slot. */
+  configurationAt(slot: Slot): Configuration {
+    const entry = this.#chosen[slot]?.config;
+    if (entry?.kind === "config") return configurationCodec.decode(entry.payload);
+    throw new Violation("config-lemma", "a cluster begins with a configuration", { slot });
+  }
+
+  /** The leadership with the highest ballot so far. */
+  get newest(): LeadershipRecord | undefined {
+    return this.#leaderships[this.#leaderships.length - 1];
+  }
+
+  leadershipWith(ballot: Ballot): LeadershipRecord | undefined {
+    const own = this.#byNode.get(ballot.node);
+    if (own === undefined) return undefined;
+    for (let i = own.length - 1; i >= 0; i--) if (sameBallot(own[i]?.ballot, ballot)) return own[i];
+    return undefined;
+  }
+
+  /** The log with which every disk of a new cluster begins, decided from the start (rule I7). */
+  genesis(ballot: Ballot, tip: LogNode, decidedThrough: Slot, configuration: Configuration): void {
+    const leadership = this.#add(ballot, undefined, tip, configuration);
+    this.#choose(leadership, ancestorAt(tip, decidedThrough));
+  }
+
+  /** `process` begins to lead with `ballot`. `tip` is the last entry of its log. */
+  begin(
+    ballot: Ballot,
+    process: ObservedProcess,
+    tip: LogNode,
+    configuration: Configuration,
+  ): LeadershipRecord {
+    const { node, storageId, boot } = process;
+    const details = { ballot: ballotText(ballot), node, boot };
+    const earlier = this.leadershipWith(ballot);
+    if (earlier !== undefined)
+      throw new Violation("one-leader-per-ballot", "a ballot has one leader, once", {
+        ...details,
+        earlier: earlier.leader?.node,
+        earlierBoot: earlier.leader?.boot,
+      });
+    if (ballot.node !== node)
+      throw new Violation(
+        "one-leader-per-ballot",
+        "a node leads only with its own ballots",
+        details,
+      );
+    if (!sameBallot(process.disk.image.promised, ballot))
+      throw new Violation("ack-durable", "a leader has promised its ballot on its own disk", {
+        ...details,
+        promised: ballotText(process.disk.image.promised),
+      });
+    if (!isVoter(configuration, node, storageId))
+      throw new Violation(
+        "identity",
+        "a leader is a voter of its configuration, on the disk named there",
+        details,
+      );
+    for (const leadership of this.#leaderships) {
+      if (compareBallots(leadership.ballot, ballot) < 0)
+        assertComplete(tip, ballot, leadership.chosen, leadership.ballot);
+    }
+    return this.#add(ballot, process, tip, configuration);
+  }
+
+  /** The leader's log has grown. `tip` is its last entry now. */
+  extend(leadership: LeadershipRecord, tip: LogNode): void {
+    if (tip === leadership.tip) return;
+    if (!hasEntry(tip, leadership.tip))
+      throw new Violation("prefix", "a leader's log only grows", {
+        ballot: ballotText(leadership.ballot),
+        before: entryText(leadership.tip),
+        after: entryText(tip),
+      });
+    leadership.tip = tip;
+  }
+
+  /**
+   * The disk of `node` holds the leader's log up to and including `through`. The vote counts only
+   * for entries that are decided by a configuration which names this disk for a voter (rules I1 and
+   * M3).
+   */
+  vote(leadership: LeadershipRecord, node: NodeId, storageId: string, through: Slot): void {
+    const votes = votesOf(leadership, node, storageId);
+    if (through <= votes.through) return;
+    votes.through = through;
+    if (through > leadership.chosen.slot && leadership.voters.includes(votes))
+      this.#count(leadership);
+  }
+
+  /**
+   * Chooses what a quorum has voted for. A configuration on the way is chosen by the voters of the
+   * one before it, and what follows it by its own.
+   */
+  #count(leadership: LeadershipRecord): void {
+    for (;;) {
+      const through = this.#quorumThrough(leadership);
+      if (through <= leadership.chosen.slot) return;
+      const last = ancestorAt(leadership.tip, through);
+      const change = configAfter(last, leadership.configuration.slot);
+      this.#choose(leadership, change ?? last);
+      if (change === undefined) return;
+      elect(leadership, configurationCodec.decode(change.payload));
+    }
+  }
+
+  /** The last slot that a quorum has acknowledged: the quorum-th largest vote. */
+  #quorumThrough({ voters, quorum }: LeadershipRecord): Slot {
+    const sorted = this.#scratch;
+    sorted.length = 0;
+    for (const { through } of voters) {
+      let place = sorted.length;
+      while (place > 0 && (sorted[place - 1] ?? 0) < through) {
+        sorted[place] = sorted[place - 1] ?? 0;
+        place -= 1;
+      }
+      sorted[place] = through;
+    }
+    return (sorted[quorum - 1] ?? 0) as Slot;
+  }
+
+  #choose(leadership: LeadershipRecord, node: LogNode): void {
+    if (node.slot <= leadership.chosen.slot) return;
+    const before = this.tip;
+    const agrees =
+      node.slot <= before.slot ? this.#chosen[node.slot] === node : hasEntry(node, before);
+    if (!agrees) {
+      const other = this.#chosen[Math.min(node.slot, before.slot)] ?? before;
+      throw new Violation("agreement", "only one entry is chosen for a slot", {
+        ballot: ballotText(leadership.ballot),
+        chosen: entryText(other),
+        now: entryText(ancestorAt(node, other.slot)),
+      });
+    }
+    leadership.chosen = node;
+    for (let i = this.#leaderships.length - 1; i >= 0; i--) {
+      const later = this.#leaderships[i];
+      if (later === undefined || compareBallots(later.ballot, leadership.ballot) <= 0) break;
+      assertComplete(later.tip, later.ballot, node, leadership.ballot);
+    }
+    for (let at = node; at.slot > before.slot; at = at.parent) this.#chosen[at.slot] = at;
+    for (let at = before.slot + 1; at <= node.slot; at++) {
+      const chosen = this.#chosen[at];
+      if (chosen !== undefined) this.#onChosen(chosen);
+    }
+  }
+
+  #add(
+    ballot: Ballot,
+    leader: ObservedProcess | undefined,
+    tip: LogNode,
+    configuration: Configuration,
+  ): LeadershipRecord {
+    const leadership: LeadershipRecord = {
+      ballot,
+      leader,
+      votes: [],
+      configuration,
+      voters: [],
+      quorum: 0,
+      tip,
+      chosen: this.#tree.root,
+    };
+    elect(leadership, configuration);
+    const place =
+      this.#leaderships.findLastIndex((other) => compareBallots(other.ballot, ballot) < 0) + 1;
+    this.#leaderships.splice(place, 0, leadership);
+    const own = this.#byNode.get(ballot.node);
+    if (own === undefined) this.#byNode.set(ballot.node, [leadership]);
+    else own.push(leadership);
+    return leadership;
+  }
+}
+
+function votesOf({ votes }: LeadershipRecord, node: NodeId, storageId: string): Votes {
+  for (const known of votes) if (known.node === node && known.storageId === storageId) return known;
+  const added = { node, storageId, through: 0 as Slot };
+  votes.push(added);
+  return added;
+}
+
+/** From now on the voters of this configuration choose. */
+function elect(leadership: LeadershipRecord, configuration: Configuration): void {
+  leadership.configuration = configuration;
+  leadership.voters = configuration.members
+    .filter(({ role }) => role === "voter")
+    .map(({ id, storageId }) => votesOf(leadership, id, storageId));
+  leadership.quorum = quorumOf(configuration);
+}
+
+/** The first configuration after slot `after` in the log that ends with `last`. */
+function configAfter(last: LogNode, after: Slot): LogNode | undefined {
+  let config = last.config;
+  if (config.slot <= after) return undefined;
+  while (config.parent.config.slot > after) config = config.parent.config;
+  return config;
+}
+
+function assertComplete(tip: LogNode, ballot: Ballot, chosen: LogNode, chosenAt: Ballot): void {
+  if (hasEntry(tip, chosen)) return;
+  throw new Violation(
+    "completeness",
+    "a leader's log has everything that was chosen at a lower ballot",
+    {
+      ballot: ballotText(ballot),
+      last: entryText(tip),
+      chosen: entryText(chosen),
+      chosenAt: ballotText(chosenAt),
+    },
+  );
+}

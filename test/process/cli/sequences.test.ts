@@ -1,0 +1,255 @@
+/** Moving many sequences: `seq list` on one server, `seq init --from` on another. */
+import { writeFileSync } from "node:fs";
+import { join } from "node:path";
+import { afterAll, describe, expect, test } from "vitest";
+import { epoch } from "../../../src/base/epoch.ts";
+import { OracleClient } from "../../../src/client/index.ts";
+import { addressOf, granted, serve as serveHere } from "../../support/oracle/served.ts";
+import { OracleCluster } from "../../support/processes/oracle-cluster.ts";
+import { type Ended, Processes, type Server } from "../../support/processes/server-process.ts";
+import { until } from "../../support/until.ts";
+import { RawClient } from "../../support/wire/raw-client.ts";
+
+const processes = new Processes();
+const ends: (() => unknown)[] = [];
+afterAll(async () => {
+  for (const end of ends.splice(0)) await end();
+  await processes.end();
+});
+
+const MANY = 5_000;
+
+const serve = (args: readonly string[] = []): Promise<Server> =>
+  processes.serve(processes.directory(), args);
+
+function fileOf(text: string): string {
+  const path = join(processes.directory(), "sequences");
+  writeFileSync(path, text);
+  return path;
+}
+
+function seq(args: readonly string[], endpoints: string | readonly string[]): Promise<Ended> {
+  const [verb = "", ...rest] = args;
+  return processes.run(["seq", verb, "--endpoints", [endpoints].flat().join(","), ...rest]);
+}
+
+async function listOf(endpoints: string | readonly string[]): Promise<string> {
+  const { code, stdout, stderr } = await seq(["list"], endpoints);
+  expect({ code, stderr }).toEqual({ code: 0, stderr: "" });
+  return stdout;
+}
+
+describe("a file of sequences", () => {
+  test("moves them to another server, once, whatever they grant there", async () => {
+    const [old, next] = [await serve(), await serve()];
+    const keys = ["orders", "-late", "a\tb\\n\r\n", "münchen"];
+    for (const key of keys) {
+      await seq(["init", "--first", "7", "--", key], old.address);
+      await seq(["next", "-n", "5", "--", key], old.address);
+    }
+    const listed = await listOf(old.address);
+    expect(listed).toBe(
+      ["-late\t7\t12", "a\\tb\\\\n\\r\\n\t7\t12", "münchen\t7\t12", "orders\t7\t12", ""].join("\n"),
+    );
+    const from = ["init", "--from", fileOf(listed)];
+    expect(await seq(from, next.address)).toMatchObject({
+      code: 0,
+      stdout: "4 sequences: 4 set, 0 had begun there before\n",
+    });
+    expect(await listOf(next.address)).toBe(listed.replaceAll("\t7\t", "\t12\t"));
+    expect(await seq(["next", "orders"], next.address)).toMatchObject({ stdout: "12\n" });
+    expect(await seq([...from, "--json"], next.address)).toMatchObject({
+      code: 0,
+      stdout: '{"sequences":4,"set":0,"before":4}\n',
+    });
+    expect(await seq(["peek", "orders"], next.address)).toMatchObject({ stdout: "13\n" });
+  });
+
+  test("changes nothing if one line cannot be carried out", async () => {
+    const server = await serve(["--max-seq-keys", "3"]);
+    await seq(["next", "used", "-n", "3"], server.address);
+    await seq(["next", "taken"], server.address);
+    const before = await listOf(server.address);
+    const refused = async (text: string, code: number, reason: RegExp): Promise<void> => {
+      expect(await seq(["init", "--from", fileOf(text)], server.address)).toMatchObject({
+        code,
+        stdout: "",
+        stderr: expect.stringMatching(reason),
+      });
+      expect(await listOf(server.address)).toBe(before);
+    };
+    await refused(
+      "new\t5\nused\t9\ntaken\t2\n",
+      3,
+      /line 2: "used" has granted \[0, 3\), so it cannot begin at 9\n.* line 3: "taken" .*\n2 of 3 lines were refused, and nothing was changed\n$/,
+    );
+    await refused("new\t5\nnewer\t5\n", 3, /2 new sequences, .* 2 of at most 3 \(--max-seq-keys\)/);
+    await refused(
+      `new\t5\n${"k".repeat(129)}\t5\n`,
+      2,
+      /line 2: .*: invalid sequence key.* 129 bytes; the limit is 128/,
+    );
+    await refused("new\t5\nnewer\n", 2, /line 2: it has 1 column, and line 1 has 2/);
+  });
+
+  test("is checked against the limit of the leader, although a follower was asked", async () => {
+    const leader = await serveHere({ limits: { maxKeys: 3 } });
+    const follower = await serveHere({ memory: { leads: false } });
+    ends.push(leader.close, follower.close);
+    const endpoint = addressOf(leader.server);
+    for (const key of ["a", "b"]) await seq(["next", key], endpoint);
+    follower.driver.follow({ epoch: epoch(1n), endpoint });
+    const from = ["init", "--from", fileOf("c\t5\nd\t5\n")];
+    expect(await seq(from, addressOf(follower.server))).toMatchObject({
+      code: 3,
+      stderr: expect.stringMatching(/2 new sequences, .* 2 of at most 3 .* Nothing was changed/),
+    });
+    expect(leader.driver.view().sequenceCount).toBe(2);
+  });
+
+  test("is read from standard input, too", async () => {
+    const { address } = await serve();
+    const wrapper = ["sh", "-c", 'printf "a\\t5\\n" | "$0" "$@"'];
+    const args = ["seq", "init", "--from", "-", "--endpoints", address];
+    expect(await processes.start(args, { wrapper }).ended).toMatchObject({
+      code: 0,
+      stdout: "1 sequences: 1 set, 0 had begun there before\n",
+    });
+  });
+
+  test("ends whole when the command is run again after the server was killed in the middle", async () => {
+    const directory = processes.directory();
+    const server = await processes.serve(directory);
+    const text = Array.from({ length: MANY }, (_, index) => `key ${index}\t${index + 1}\n`).join(
+      "",
+    );
+    const from = ["init", "--from", fileOf(text), "--timeout", "1s"];
+    const first = seq(from, server.address);
+    await sequencesOf(server.address, 1);
+    await server.kill();
+    expect(await first).toMatchObject({
+      code: 4,
+      stdout: "",
+      stderr: expect.stringContaining(
+        `of ${MANY} sequences were set: the same command, run again,`,
+      ),
+    });
+    const again = await processes.serve(directory);
+    const { code, stdout } = await seq(from, again.address);
+    const [, set, before] = / sequences: (\d+) set, (\d+) had begun/.exec(stdout) ?? [];
+    expect({ code, sum: Number(set) + Number(before) }).toEqual({ code: 0, sum: MANY });
+    expect(Number(before)).toBeGreaterThan(0);
+    expect(Number(set)).toBeGreaterThan(0);
+    const lines = new Set((await listOf(again.address)).trimEnd().split("\n"));
+    expect(lines.size).toBe(MANY);
+    for (let index = 0; index < MANY; index++)
+      expect(lines).toContain(`key ${index}\t${index + 1}\t${index + 1}`);
+  });
+
+  test("is carried out by the next leader if the first one is killed in the middle", async () => {
+    const cluster = await OracleCluster.start();
+    ends.push(() => cluster.end());
+    await cluster.inStep();
+    const text = Array.from({ length: MANY }, (_, index) => `key ${index}\t5\n`).join("");
+    const moving = seq(["init", "--from", fileOf(text), "--timeout", "30s"], cluster.endpoints);
+    const leader = await until("a node leads", () => cluster.leader());
+    await until("the first sequence is set", async () =>
+      ((await cluster.status(leader))?.sequences ?? 0) > 0 ? true : undefined,
+    );
+    cluster.signal(leader, "SIGKILL");
+    expect(await moving).toMatchObject({
+      code: 0,
+      stdout: `${MANY} sequences: ${MANY} set, 0 had begun there before\n`,
+    });
+    const lines = (await listOf(cluster.endpoints)).trimEnd().split("\n");
+    expect(lines).toHaveLength(MANY);
+    expect(lines.every((line) => line.endsWith("\t5\t5"))).toBe(true);
+  });
+});
+
+test("a list that could not be read to its end says so, and is refused", async () => {
+  const server = await serve();
+  // pages that are longer than a pipe holds, so that the command waits for its reader
+  const text = Array.from({ length: 3_000 }, (_, index) => `${"k".repeat(100)}${index}\t1\n`);
+  expect(await seq(["init", "--from", fileOf(text.join(""))], server.address)).toMatchObject({
+    code: 0,
+  });
+  const reader = `{ read -r first; echo "$first"; kill -9 ${server.pid}; cat; }`;
+  const wrapper = ["sh", "-c", `"$0" "$@" | ${reader}`];
+  const args = ["seq", "list", "--endpoints", server.address, "--timeout", "1s"];
+  const { stdout, stderr } = await processes.start(args, { wrapper }).ended;
+  expect(stderr).toMatch(/^error: /);
+  expect(stdout).toMatch(/^k+0\t1\t1\n.*\t1\t1\nincomplete list: [^\n]*\n$/s);
+  const other = await serve();
+  expect(await seq(["init", "--from", fileOf(stdout)], other.address)).toMatchObject({
+    code: 2,
+    stderr: expect.stringContaining("the list is incomplete ("),
+  });
+  expect(await listOf(other.address)).toBe("");
+});
+
+/** Waits until the server has that many. */
+async function sequencesOf(address: string, count: number): Promise<void> {
+  const client = new RawClient(address);
+  await until(`there are ${count} sequences`, async () =>
+    Number(granted(await client.call("Status"))["sequences"]) >= count ? true : undefined,
+  );
+  client.close();
+}
+
+describe("a mistake in a name or a time", () => {
+  const garbled = "M\ufffdller-1";
+
+  test("U+FFFD is refused in every new key and claim, and nothing is created", async () => {
+    const { address } = await serve();
+    // The shell passes the byte itself, as a terminal in Latin-1 does.
+    const wrapper = ["sh", "-c", `"$0" "$@" "$(printf 'M\\374ller-1')"`];
+    for (const args of [
+      ["seq", "next", "--endpoints", address],
+      ["seq", "next", "--endpoints", address, "invoices", "--claim"],
+      ["seq", "init", "--endpoints", address, "--first", "5"],
+      ["bench", "--endpoints", address, "--mode", "seq", "--key"],
+    ])
+      expect(await processes.start(args, { wrapper }).ended).toMatchObject({
+        code: 2,
+        stderr: expect.stringContaining(`"${garbled}" contains U+FFFD`),
+      });
+    expect(await seq(["init", "--from", fileOf(`a\t1\n${garbled}\t5\n`)], address)).toMatchObject({
+      code: 2,
+      stderr: expect.stringContaining(`line 2: the new key "${garbled}" contains U+FFFD`),
+    });
+    expect(await listOf(address)).toBe("");
+  });
+
+  test("a key and a claim that are stored with U+FFFD stay usable", async () => {
+    const { address } = await serve();
+    const client = OracleClient.connect([address]);
+    ends.push(() => client.close());
+    for (const claim of ["A", "M\ufffdller-0", garbled, "N"])
+      await client.getSeq(garbled, 1, { claim });
+    expect(await seq(["next", garbled, "--claim", garbled], address)).toMatchObject({
+      code: 0,
+      stdout: "2\n",
+      stderr: expect.stringContaining(`warning: the claim "${garbled}" contains U+FFFD`),
+    });
+    expect(await seq(["next", garbled, "--claim", `${garbled}0`], address)).toMatchObject({
+      code: 2,
+    });
+    expect(await seq(["init", "--from", fileOf(`${garbled},0\n`)], address)).toMatchObject({
+      code: 0,
+      stderr: expect.stringContaining("separated by commas; no header"),
+    });
+  });
+
+  test("--since in seconds gets a warning, and in milliseconds none", async () => {
+    const { address } = await serve();
+    const next = (since: number): Promise<Ended> =>
+      seq(["next", "invoices", "--claim", "order-1", "--since", `${since}`], address);
+    expect(await next(1_700_000_000)).toMatchObject({
+      code: 0,
+      stdout: "0\n",
+      stderr: expect.stringMatching(/^warning: --since is 1970-01-20T.* not seconds/),
+    });
+    expect(await next(1_700_000_000_000)).toMatchObject({ code: 0, stdout: "0\n", stderr: "" });
+  });
+});

@@ -1,0 +1,366 @@
+/** `tsoracle verify` on real servers, and in front of them what no correct server does. */
+import { status } from "@grpc/grpc-js";
+import { afterAll, afterEach, beforeAll, describe, expect, test } from "vitest";
+import { NODES, OracleCluster } from "../../support/processes/oracle-cluster.ts";
+import { type Ended, Processes, type Server } from "../../support/processes/server-process.ts";
+import { until } from "../../support/until.ts";
+import { type Alterations, AlteringProxy } from "../../support/wire/altering-proxy.ts";
+import { originalNode } from "../../support/wire/original-node.ts";
+
+interface Report {
+  readonly holds: boolean;
+  readonly interrupted: boolean;
+  readonly promises: readonly {
+    readonly name: string;
+    readonly result: string;
+    readonly evidence: string;
+    readonly violations: readonly string[];
+  }[];
+}
+
+const PROMISES = [
+  ...["order", "leaders", "sequences", "batches", "leases"],
+  ...["frontier", "answers", "nodes", "clock"],
+];
+const processes = new Processes();
+let server: Server;
+let proxy: AlteringProxy | undefined;
+beforeAll(async () => {
+  server = await processes.serve(processes.directory());
+});
+afterEach(() => proxy?.close());
+afterAll(() => processes.end());
+
+const verify = (endpoints: string, ...args: readonly string[]): Promise<Ended> =>
+  processes.run(["verify", "--endpoints", endpoints, "--duration", "2s", ...args]);
+
+async function reported(endpoints: string, ...args: readonly string[]) {
+  const { code, stdout, stderr } = await verify(endpoints, "--json", ...args);
+  const report: Report = JSON.parse(stdout || `{"nothing": ${JSON.stringify(stderr)}}`);
+  const results = Object.fromEntries(report.promises.map(({ name, result }) => [name, result]));
+  return { code, stderr, report, results, text: JSON.stringify(report, undefined, 1) };
+}
+
+const all = (result: string, but: Readonly<Record<string, string>> = {}) => ({
+  ...Object.fromEntries(PROMISES.map((name) => [name, result])),
+  ...but,
+});
+
+test("0: every promise of a correct server holds, and has a line", async () => {
+  const { code, stdout, stderr } = await verify(server.address);
+  expect({ code, stderr }).toEqual({
+    code: 0,
+    stderr: expect.stringMatching(
+      /^asks one node about 100 times .*\nleaves behind: .*tsoracle-verify\/1 to .*\/8.*\ntakes leases: /,
+    ),
+  });
+  const lines = stdout.trimEnd().split("\n");
+  expect(lines.map((line) => line.split(/ +/).slice(0, 2))).toEqual(
+    PROMISES.map((name) => ["ok", name]),
+  );
+  expect(lines[0]).toMatch(/timestamps in \d+ calls .* over \d+ connections? of \d process/);
+});
+
+test("two runs at once take nothing for a gap, and use the same eight sequences", async () => {
+  const runs = await Promise.all([reported(server.address), reported(server.address)]);
+  for (const { code, results, text } of runs)
+    expect({ code, results }, text).toEqual({ code: 0, results: all("holds") });
+  expect(runs[0].text).toContain("as other runs of this command take them");
+  const { stdout } = await processes.run(["seq", "list", "--endpoints", server.address]);
+  expect(stdout.match(/^\S+/gm)).toEqual(
+    [1, 2, 3, 4, 5, 6, 7, 8].map((number) => `tsoracle-verify/${number}`),
+  );
+});
+
+test("SIGINT ends it early, with what it found, and with its lease released", async () => {
+  const live = new Set<bigint>();
+  let isWaiting = false;
+  proxy = await AlteringProxy.open(server.address, {
+    acquireLease: async (request, ask) => {
+      const lease = await ask(request);
+      live.add(lease.leaseId);
+      return lease;
+    },
+    renewLease: async (request, ask) => {
+      if (live.size > 0) isWaiting = true;
+      await until("it was interrupted", () => !live.has(request.leaseId) || stopped || undefined);
+      return ask(request);
+    },
+    releaseLease: async (request, ask) => {
+      live.delete(request.leaseId);
+      return ask(request);
+    },
+  });
+  let stopped = false;
+  const args = ["verify", "--json", "--duration", "30m", "--endpoints", proxy.address];
+  const running = processes.start(args);
+  await until("it has a lease", () => isWaiting || undefined);
+  running.signal("SIGINT");
+  stopped = true;
+  const { code, stdout } = await running.ended;
+  expect(JSON.parse(stdout)).toMatchObject({ interrupted: true });
+  expect([0, 3]).toContain(code); // too few answers for some promise
+  expect([...live]).toEqual([]);
+});
+
+test("--no-leases asks for none", async () => {
+  proxy = await AlteringProxy.open(server.address);
+  const { code, results } = await reported(proxy.address, "--no-leases");
+  expect({ code, results }).toEqual({ code: 0, results: all("holds", { leases: "absent" }) });
+  expect([...proxy.calls.keys()].filter((method) => method.endsWith("Lease"))).toEqual([]);
+});
+
+describe("a server of tsoracle in Rust", () => {
+  test("0: every promise holds", async () => {
+    proxy = await AlteringProxy.open(server.address, originalNode());
+    const { code, results, text } = await reported(proxy.address);
+    expect({ code, results }, text).toEqual({ code: 0, results: all("holds") });
+  });
+
+  test("0: leases have put the timestamps an hour ahead of its clock", async () => {
+    proxy = await AlteringProxy.open(server.address, originalNode({ aheadMs: 3_600_000n }));
+    const { code, results, text } = await reported(proxy.address);
+    expect({ code, results }, text).toEqual({ code: 0, results: all("holds") });
+    expect(text).toMatch(/3\d{3}\.\d s ahead of .* clock; the server's own clock was \d+ ms off/);
+  });
+});
+
+test("a server without sequences and leases keeps what it promises", async () => {
+  const refuse = (): never => {
+    throw Object.assign(new Error("x"), {
+      code: status.UNIMPLEMENTED,
+      details: "not supported by this consensus driver",
+    });
+  };
+  const unsupported = async () => refuse();
+  proxy = await AlteringProxy.open(server.address, {
+    getSeq: unsupported,
+    getSeqBatch: unsupported,
+    acquireLease: unsupported,
+    // of tsoracle in Rust: ahead of the timestamps while there is any lease
+    getCurrentMaxSafe: async (request, ask) => {
+      const answer = await ask(request);
+      return { ...answer, maxSafePhysicalMs: answer.maxSafePhysicalMs + 2_000n };
+    },
+  });
+  const { code, results, text } = await reported(proxy.address);
+  expect({ code, results }, text).toEqual({
+    code: 0,
+    results: all("holds", { sequences: "absent", batches: "absent", leases: "absent" }),
+  });
+});
+
+test("3: a node that cannot be reached has its line; 3 as well if there is no other", async () => {
+  const { code, results, text } = await reported(`${server.address},127.0.0.1:1`);
+  expect({ code, results }).toEqual({ code: 3, results: all("holds", { nodes: "unchecked" }) });
+  expect(text).toContain("127.0.0.1:1: No connection established: connect ECONNREFUSED");
+  expect(await verify("127.0.0.1:1")).toMatchObject({
+    code: 3,
+    stdout: "",
+    stderr: expect.stringMatching(/\nerror: TSO_NO_LEADER: 127\.0\.0\.1:1: .*ECONNREFUSED/),
+  });
+});
+
+test("nothing is broken while the leader is killed and comes back", async () => {
+  const cluster = await OracleCluster.start();
+  try {
+    await cluster.inStep();
+    const endpoints = cluster.endpoints.join(",");
+    const running = processes.start([
+      ...["verify", "--json", "--duration", "10m", "--timeout", "1s", "--endpoints", endpoints],
+    ]);
+    const rounds = (): number => running.stderr.match(/calls so far/g)?.length ?? 0;
+    await running.until("it makes calls", () => rounds() > 0 || undefined);
+    const leader = (await cluster.leader()) ?? NODES[0];
+    cluster.signal(leader, "SIGKILL");
+    await cluster.ended(leader);
+    cluster.restart(leader);
+    await cluster.inStep();
+    const before = rounds();
+    await running.until("it has asked every node again", () => rounds() > before || undefined);
+    running.signal("SIGINT");
+    const { code, stdout } = await running.ended;
+    const report: Report = JSON.parse(stdout);
+    expect({ code, promises: report.promises }, stdout).toMatchObject({
+      code: 0,
+      promises: PROMISES.map((name) => ({ name, result: "holds" })),
+    });
+    expect(stdout).toContain("1 change of leader meanwhile");
+    expect(stdout).toContain("refers to");
+  } finally {
+    await cluster.end();
+  }
+});
+
+describe("2: refused", () => {
+  const refused: readonly (readonly [reason: RegExp, args: readonly string[]])[] = [
+    [/"127\.0\.0\.1" is not HOST:PORT/, ["--endpoints", "127.0.0.1"]],
+    [/endpoints must be 1 to 64, not 65/, ["--endpoints", Array(65).fill("a:1").join(",")]],
+    [/"0s" must be from 1s to 1d/, ["--duration", "0s"]],
+    [/"1001" is not a whole number from 1 to 1000/, ["--rate", "1001"]],
+    [/makes 8640000 calls, and at most 200000 can be checked/, ["--duration", "1d"]],
+  ];
+  test.each(refused)("%s", async (reason, args) => {
+    const { code, stdout, stderr } = await processes.run(["verify", ...args]);
+    expect(stderr).toMatch(reason);
+    expect({ code, stdout }).toEqual({ code: 2, stdout: "" });
+  });
+});
+
+describe("1: finds what no correct server does", () => {
+  let asked = 0;
+  /** Calls `now` every third time, and returns what it returns. */
+  const sometimes = <T>(now: () => T): T | undefined => (++asked % 3 === 0 ? now() : undefined);
+  const notLeader = { code: status.FAILED_PRECONDITION, details: "not leader" };
+  let last: { readonly physicalMs: bigint; readonly logicalStart: number } | undefined;
+  let frontier = 0n;
+
+  const planted: readonly (readonly [
+    name: string,
+    what: string,
+    alterations: Alterations,
+    violation: RegExp,
+  ])[] = [
+    [
+      "order",
+      "timestamps are answered again",
+      {
+        getTs: async (request, ask) => {
+          const answer = await ask(request);
+          if (request.count > 1) return answer;
+          const repeated = sometimes(() => last);
+          last ??= answer;
+          return { ...answer, ...repeated };
+        },
+      },
+      /granted twice: \d+ by 127/,
+    ],
+    [
+      "leaders",
+      "an earlier leader answers",
+      {
+        getTs: async (request, ask) => {
+          const answer = await ask(request);
+          return { ...answer, epochLo: sometimes(() => 0n) ?? answer.epochLo };
+        },
+      },
+      /answered in epoch 0, asked .* later than/,
+    ],
+    [
+      "sequences",
+      "a call is repeated, so its first values are lost",
+      {
+        getSeq: async (request, ask) => {
+          if (request.count > 1) await sometimes(() => ask(request));
+          return ask(request);
+        },
+      },
+      /blocks? of \d+ values taken for this run and never answered/,
+    ],
+    [
+      "sequences",
+      "a value is skipped",
+      {
+        getSeq: async (request, ask) => {
+          if (request.count > 1) await sometimes(() => ask({ ...request, count: 1 }));
+          return ask(request);
+        },
+      },
+      /: \d+ skipped/,
+    ],
+    [
+      "sequences",
+      "values are answered twice",
+      {
+        getSeq: async (request, ask) => {
+          const answer = await ask(request);
+          const start = sometimes(() => answer.start - 1n) ?? answer.start;
+          return { ...answer, start };
+        },
+      },
+      /some values twice/,
+    ],
+    [
+      "batches",
+      "a refused batch takes its first block",
+      {
+        getSeqBatch: async (request, ask) => {
+          const [first, second] = request.entries;
+          if (first !== undefined && second?.count === 0) await ask({ entries: [first] });
+          return ask(request);
+        },
+      },
+      /one took a part of its blocks/,
+    ],
+    [
+      "leases",
+      "a renewal lowers the bound",
+      {
+        renewLease: async (request, ask) => {
+          const answer = await ask(request);
+          return { ...answer, tsUpperBound: answer.tsUpperBound - 60_000n };
+        },
+      },
+      /the bound of a lease was lowered/,
+    ],
+    [
+      "frontier",
+      "an old answer comes late",
+      {
+        getSafeFrontier: async (request, ask) => {
+          const answer = await ask(request);
+          const { frontierPhysicalMs } = answer;
+          const late = sometimes(() => frontier) ?? frontierPhysicalMs;
+          if (frontier === 0n) frontier = frontierPhysicalMs - 1n;
+          return { ...answer, frontierPhysicalMs: late === 0n ? frontierPhysicalMs : late };
+        },
+      },
+      /the safe frontier went down/,
+    ],
+    [
+      "answers",
+      "another status refuses a wrong request",
+      {
+        getTs: async (request, ask) => {
+          if (request.count === 0) throw Object.assign(new Error("x"), { code: status.INTERNAL });
+          return ask(request);
+        },
+      },
+      /answered GetTs \{"count":0\} with INTERNAL instead of INVALID_ARGUMENT/,
+    ],
+    [
+      "nodes",
+      "a node refuses without the trailer",
+      {
+        getSeq: async (request, ask) => {
+          if (request.count > 1) throw Object.assign(new Error("x"), notLeader);
+          return ask(request);
+        },
+      },
+      /refused getSeq as "not leader" without the trailer/,
+    ],
+    [
+      "clock",
+      "the clock is an hour ahead",
+      {
+        getTs: async (request, ask) => {
+          const answer = await ask(request);
+          return { ...answer, physicalMs: answer.physicalMs + 3_600_000n };
+        },
+        acquireLease: async (request, ask) => {
+          const answer = await ask(request);
+          const tsUpperBound = answer.tsUpperBound + 3_600_000n;
+          return { ...answer, tsUpperBound, expiresAtMs: answer.expiresAtMs + 3_600_000n };
+        },
+      },
+      /up to 3\d{3}\.\d s ahead of .* own clock was 3\d{3}\.\d s off, and the limit is 360\.0 s/,
+    ],
+  ];
+  test.each(planted)("%s: %s", async (name, _, alterations, violation) => {
+    proxy = await AlteringProxy.open(server.address, alterations);
+    const { code, report, text } = await reported(proxy.address, "--rate", "300");
+    const found = report.promises.find((promise) => promise.name === name);
+    expect({ code, result: found?.result }, text).toEqual({ code: 1, result: "broken" });
+    expect(found?.violations.join("\n")).toMatch(violation);
+  });
+});

@@ -1,0 +1,209 @@
+/**
+ * Data that earlier builds have stored, in a folder for each commit that brought a format. Every
+ * later build opens it, and grants nothing again.
+ */
+import { execFileSync } from "node:child_process";
+import { mkdtempSync, rmSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { fileURLToPath } from "node:url";
+import { afterEach, expect, test } from "vitest";
+import { channel } from "../../../src/channels/channel.ts";
+import { exportState, importState } from "../../../src/cli/state/exported-state.ts";
+import { OracleClient } from "../../../src/client/index.ts";
+import { envelope } from "../../../src/envelope/envelope.ts";
+import type { ConsensusDriver } from "../../../src/oracle/driver.ts";
+import { fileDriver } from "../../../src/oracle/drivers/file.ts";
+import { logDriver } from "../../../src/oracle/drivers/log.ts";
+import { OracleMachine } from "../../../src/oracle/rules/machine.ts";
+import { PaxosNode } from "../../../src/paxos/node/node.ts";
+import { openWal } from "../../../src/paxos/storage/wal.ts";
+import { MemoryNetwork } from "../../../src/paxos/transport/memory.ts";
+import { OracleServer } from "../../../src/server/index.ts";
+
+const FIXTURES = fileURLToPath(new URL("../../fixtures/released/", import.meta.url));
+const RELEASED = join(FIXTURES, "4bad028");
+/** The last timestamp that a client of each has received. */
+const LAST_TIMESTAMP = { single: 471233474356838400n, cluster: 471233476164583424n };
+/** What each sequence had to grant next. */
+const NEXT = { invoices: 42n, "Rechnungen/2026 Köln": 7n, ledger: 9007199254740994n };
+
+const cleanups: (() => unknown)[] = [];
+afterEach(async () => {
+  for (const clean of cleanups.splice(0).reverse()) await clean();
+});
+
+function unpacked(name: string, folder = RELEASED): string {
+  const directory = emptyDirectory();
+  execFileSync("tar", ["-xzf", join(folder, `${name}.tar.gz`), "-C", directory]);
+  return join(directory, name);
+}
+
+function emptyDirectory(): string {
+  const directory = mkdtempSync(join(tmpdir(), "released-"));
+  cleanups.push(() => rmSync(directory, { recursive: true }));
+  return directory;
+}
+
+async function endpointOf(driver: ConsensusDriver): Promise<string> {
+  const server = await OracleServer.start({
+    driver,
+    listen: "127.0.0.1:0",
+    heartbeatMs: 0,
+  });
+  cleanups.push(() => server.close({ graceMs: 0 }));
+  return server.address ?? "";
+}
+
+async function expectContinues(
+  endpoints: readonly string[],
+  lastTimestamp: bigint,
+  nextValues: Readonly<Record<string, bigint>> = NEXT,
+): Promise<void> {
+  const client = OracleClient.connect(endpoints, { deadlineMs: 60_000 });
+  cleanups.push(() => client.close());
+  expect(await client.getTs()).toBeGreaterThan(lastTimestamp);
+  for (const [key, next] of Object.entries(nextValues))
+    expect(await client.getSeq(key), key).toMatchObject({ start: next, count: 1 });
+}
+
+test("the directory of a single server", async () => {
+  const driver = await fileDriver({ directory: unpacked("single"), create: false });
+  cleanups.push(() => driver.close());
+  await expectContinues([await endpointOf(driver)], LAST_TIMESTAMP.single);
+});
+
+test("the directory of a single server that has claims, of commit 285217d", async () => {
+  const directory = unpacked("single", join(FIXTURES, "285217d"));
+  const driver = await fileDriver({ directory, create: false });
+  cleanups.push(() => driver.close());
+  const client = OracleClient.connect(await endpointOf(driver), { deadlineMs: 60_000 });
+  cleanups.push(() => client.close());
+  expect(await client.getSeq("invoices", 2, { claim: "order-1" })).toMatchObject({ start: 0n });
+  expect(await client.getSeq("invoices", 1, { claim: "order-2" })).toMatchObject({ start: 3n });
+  expect(await client.getSeq("invoices")).toMatchObject({ start: 4n });
+});
+
+test("an exported state", async () => {
+  const directory = join(emptyDirectory(), "new");
+  await importState({ directory }, join(RELEASED, "oracle.export"));
+  const driver = await fileDriver({ directory, create: false });
+  cleanups.push(() => driver.close());
+  await expectContinues([await endpointOf(driver)], LAST_TIMESTAMP.single);
+});
+
+test("a backup of a running cluster, of commit ed4c497", async () => {
+  const directory = join(emptyDirectory(), "new");
+  const file = join(FIXTURES, "ed4c497", "oracle.backup");
+  const flags = { skip: 10, leaseTtlCeiling: 300_000, windowAhead: 3_000 };
+  await importState({ directory }, file, flags);
+  const driver = await fileDriver({ directory, create: false });
+  cleanups.push(() => driver.close());
+  await expectContinues([await endpointOf(driver)], 471354760010661888n, {
+    invoices: 52n,
+    "Rechnungen/2026 Köln": 17n,
+  });
+});
+
+test("the receipt of a takeover, of commit 91224df", async () => {
+  const directory = join(emptyDirectory(), "new");
+  await importState({ directory }, join(FIXTURES, "91224df", "takeover.receipt"));
+  const driver = await fileDriver({ directory, create: false });
+  cleanups.push(() => driver.close());
+  await expectContinues([await endpointOf(driver)], 1_798_075_774_108n << 18n, {
+    invoices: 42n,
+    "Rechnungen/2026 Köln": 7n,
+  });
+});
+
+test("the directories of a cluster's three nodes", async () => {
+  const directory = unpacked("cluster");
+  const network = new MemoryNetwork();
+  // the addresses that the cluster was formed with; here they are only names
+  const peers = [1, 2, 3].map((id) => ({ id, address: `127.0.0.1:${21_100 + id}` }));
+  const endpoints = await Promise.all(
+    peers.map(async ({ id, address }) => {
+      const machine = new OracleMachine();
+      const node = await PaxosNode.start({
+        storage: await openWal({ directory: join(directory, `${id}`), node: id }),
+        machine: envelope({ oracle: machine }),
+        peers,
+        transport: network.transport(address),
+      });
+      cleanups.push(() => node.close());
+      const driver = logDriver({ log: channel(node, "oracle"), machine });
+      cleanups.push(() => driver.close());
+      return endpointOf(driver);
+    }),
+  );
+  await expectContinues(endpoints, LAST_TIMESTAMP.cluster);
+});
+
+test("the directory of one node of a cluster, carried to a single server", async () => {
+  const exported = join(emptyDirectory(), "oracle.export");
+  const { stopped } = await exportState({ directory: join(unpacked("cluster"), "2") }, exported);
+  expect(stopped).toMatchObject({ through: 11, undecided: 0 });
+  const directory = join(emptyDirectory(), "new");
+  await importState({ directory }, exported);
+  const driver = await fileDriver({ directory, create: false });
+  cleanups.push(() => driver.close());
+  await expectContinues([await endpointOf(driver)], LAST_TIMESTAMP.cluster);
+});
+
+test("a node whose limits were raised and whose address was changed, of commit 27ef0b3", async () => {
+  const directory = unpacked("node", join(FIXTURES, "27ef0b3"));
+  const storage = await openWal({ directory, node: 1 });
+  const machine = new OracleMachine();
+  const node = await PaxosNode.start({
+    storage,
+    machine: envelope({ oracle: machine }),
+    peers: "1=127.0.0.1:35000", // not used: the directory knows better
+    transport: new MemoryNetwork().transport("one"),
+  });
+  cleanups.push(() => node.close());
+  const driver = logDriver({ log: channel(node, "oracle"), machine });
+  cleanups.push(() => driver.close());
+  const next = { invoices: 43n, orders: 1n };
+  await expectContinues([await endpointOf(driver)], 471349381549522944n, next);
+  expect(machine.state.limits?.maxKeys).toBe(20_000);
+  expect(node.status().members).toMatchObject([{ id: 1, address: "127.0.0.1:37439" }]);
+});
+
+const SINCE_MS = 1_798_156_800_000;
+
+test.each([
+  { commit: "5bd963d", name: "single", dates: [] },
+  { commit: "5bd963d", name: "node", port: 45647, dates: [] },
+  { commit: "2674743", name: "single", dates: [SINCE_MS, SINCE_MS + 2] },
+  { commit: "2674743", name: "node", port: 44079, dates: [SINCE_MS, SINCE_MS + 2] },
+  { commit: "bc0d1f6", name: "single", word: "pièce", dates: [SINCE_MS, SINCE_MS + 2] },
+  { commit: "bc0d1f6", name: "node", word: "pièce", port: 37351, dates: [SINCE_MS, SINCE_MS + 2] },
+])("claims that came together, of commit $commit: $name", async (fixture) => {
+  const { commit, name, word = "order", port, dates } = fixture;
+  const directory = unpacked(name, join(FIXTURES, commit));
+  const driver =
+    port === undefined
+      ? await fileDriver({ directory, create: false })
+      : await driverOfLoneNode(directory, `1=127.0.0.1:${port}`);
+  cleanups.push(() => driver.close());
+  const client = OracleClient.connect(await endpointOf(driver), { deadlineMs: 60_000 });
+  cleanups.push(() => client.close());
+  const starts = [];
+  for (const claim of [`${word}-1`, `${word}-100`, `${word}-99`, "first", `${word}-10`])
+    starts.push((await client.getSeq("invoices", 2, { claim })).start);
+  expect(starts).toEqual([6n, 4n, 2n, 0n, 8n]);
+  const kept = [...(driver.view().claims?.claims() ?? [])];
+  expect(kept.flatMap(({ sinceMs }) => sinceMs ?? [])).toEqual(dates);
+});
+
+async function driverOfLoneNode(directory: string, peers: string): Promise<ConsensusDriver> {
+  const machine = new OracleMachine();
+  const node = await PaxosNode.start({
+    storage: await openWal({ directory, node: 1 }),
+    machine: envelope({ oracle: machine }),
+    peers,
+    transport: new MemoryNetwork().transport("one"),
+  });
+  cleanups.push(() => node.close());
+  return logDriver({ log: channel(node, "oracle"), machine });
+}

@@ -1,0 +1,205 @@
+/** `tsoracle backup` of running servers, and what `import` makes of it. */
+import { existsSync, readdirSync, readFileSync, writeFileSync } from "node:fs";
+import { join } from "node:path";
+import { afterAll, expect, test } from "vitest";
+import { withLeader } from "../../../src/cli/remote/leader-calls.ts";
+import { backUpState } from "../../../src/cli/state/exported-state.ts";
+import { OracleClient } from "../../../src/client/index.ts";
+import { readFileDirectory } from "../../../src/oracle/drivers/file.ts";
+import { ExportReader } from "../../../src/oracle/portable.ts";
+import { runInstead, unpackReleasedBuild } from "../../support/processes/released-build.ts";
+import { type Ended, Processes, type Server } from "../../support/processes/server-process.ts";
+import { StatusCluster } from "../../support/status-cluster.ts";
+
+const processes = new Processes();
+afterAll(() => processes.end());
+
+const run = (...args: readonly string[]): Promise<Ended> => processes.run(args);
+const inNew = (name: string): string => join(processes.directory(), name);
+
+async function next(server: Server, key: string, count = 1): Promise<string> {
+  const { stdout } = await run(
+    ...["seq", "next", key, "-n", `${count}`],
+    ...["--endpoints", server.address],
+  );
+  return stdout.split("\n")[0] ?? "";
+}
+
+async function backup(server: Server): Promise<string> {
+  const file = inNew("oracle.backup");
+  expect(await run("backup", file, "--endpoints", server.address)).toMatchObject({
+    code: 0,
+    stdout: expect.stringMatching(/^backed up .*: 2 sequences, 1 leases, .*\nthe state at 20/),
+    stderr: "",
+  });
+  return file;
+}
+
+test("a single server is restored from a backup, above what it granted later", async () => {
+  const old = await processes.serve(processes.directory());
+  await next(old, "invoices", 7);
+  await next(old, "orders", 3);
+  await run("lease", "acquire", "holder", "--ttl", "60s", "--endpoints", old.address);
+  const file = await backup(old);
+  expect(await next(old, "invoices", 5)).toBe("7");
+  await next(old, "new", 4);
+  const { stdout: latest } = await run("ts", "--endpoints", old.address);
+  await old.kill();
+
+  const directory = inNew("restored");
+  const restore = (...args: readonly string[]): Promise<Ended> =>
+    run("import", file, "--data-dir", directory, ...args);
+  expect(await restore()).toMatchObject({
+    code: 2,
+    stdout: "",
+    stderr: expect.stringMatching(
+      /is a backup of a running server, and lacks .*--sequences FILE.*--skip N.*Nothing was changed/,
+    ),
+  });
+  expect(existsSync(directory)).toBe(false);
+
+  const records = inNew("records");
+  writeFileSync(records, "Invoices\t12\n");
+  expect(await restore("--sequences", records, "--skip", "1")).toMatchObject({
+    code: 2,
+    stderr: expect.stringContaining('line 1: "Invoices" is not stored, but "invoices" is'),
+  });
+  expect(existsSync(directory)).toBe(false);
+
+  writeFileSync(records, "invoices\t12\nnew\t4\n");
+  const restored = await restore("--sequences", records);
+  expect(restored).toMatchObject({ code: 0, stderr: "" });
+  expect(restored.stdout).toContain(
+    'raised (1):\n  "invoices" from 7 to 12\nnew (1):\n  "new" begins at 4\nnot in the list (1):\n  "orders" continues at 3\n',
+  );
+  expect(restored.stdout).toMatch(/^warning: claims that were made after the backup are lost/m);
+  expect(restored.stdout).toMatch(/^warning: if you use leases, wait until 20\S+Z/m);
+  expect(restored.stdout).toMatch(/\ninvoices\t0\t12\norders\t0\t3\nnew\t4\t4\n$/);
+  // the same again, and further
+  expect((await restore("--sequences", records, "--skip", "10")).stdout).toMatch(
+    /\ninvoices\t0\t17\norders\t0\t13\n$/,
+  );
+
+  const fresh = await processes.serve(directory, ["--require-data"]);
+  expect([await next(fresh, "invoices"), await next(fresh, "orders")]).toEqual(["17", "13"]);
+  expect(await next(fresh, "new")).toBe("4");
+  const { stdout: first } = await run("ts", "--endpoints", fresh.address);
+  // above the longest lease, too, that the old server can have granted
+  expect((BigInt(first) - BigInt(latest)) >> 18n).toBeGreaterThan(300_000n);
+});
+
+test("a backup goes through pipes completely, or the command fails", async () => {
+  const server = await processes.serve(processes.directory());
+  await run("seq", "next", "invoices", "--claim", "order-1", "--endpoints", server.address);
+  const cwd = processes.directory();
+  /** Runs a script in which "$@" is the command. */
+  const shell = (script: string): Promise<Ended> =>
+    processes.run([], {
+      wrapper: ["bash", "-o", "pipefail", "-c", `cd ${cwd}; ${script}`, "bash"],
+      env: { TSORACLE_ENDPOINTS: server.address },
+    });
+
+  expect(await shell('"$@" backup - | "$@" import - --data-dir new --skip 5')).toMatchObject({
+    code: 0,
+    stdout: expect.stringMatching(/^imported standard input into new: .*\ninvoices\t0\t6\n$/s),
+    stderr: expect.stringMatching(/^backed up \S+ to standard output: 1 sequences/),
+  });
+  const saved = await shell('"$@" backup - --json > saved');
+  expect(JSON.parse(saved.stderr).bytes).toBe(readFileSync(join(cwd, "saved")).length);
+  const copied = '"$@" import <("$@" export - --data-dir new) --data-dir copy';
+  expect(await shell(copied)).toMatchObject({ code: 0 });
+  const claims = [...(await readFileDirectory({ directory: join(cwd, "copy") })).claims.claims()];
+  expect(claims).toMatchObject([{ key: "invoices", name: "order-1", first: 0n }]);
+
+  expect(await shell('head -c -1 saved | "$@" import - --data-dir cut --skip 5')).toMatchObject({
+    code: 1,
+    stderr: expect.stringContaining("standard input is not an exported state, or is damaged"),
+  });
+  expect(await shell('"$@" import - --data-dir cut --sequences - < saved')).toMatchObject({
+    code: 2,
+    stderr: expect.stringContaining("cannot both be standard input"),
+  });
+  // the reader has ended before the command starts
+  expect(await shell('exec 3> >(true); wait $!; "$@" backup - >&3')).toMatchObject({
+    code: 1,
+    stderr: expect.stringMatching(/^error: standard output is incomplete.*closed the pipe\n$/),
+  });
+  expect(readdirSync(cwd).sort()).toEqual(["copy", "new", "saved"]);
+});
+
+test("a backup is never taken for an export, also by the first release", async () => {
+  const server = await processes.serve(processes.directory());
+  await next(server, "invoices");
+  await next(server, "orders");
+  await run("lease", "acquire", "holder", "--endpoints", server.address);
+  const file = await backup(server);
+  const released = runInstead(unpackReleasedBuild(processes.directory()));
+  const directory = inNew("new");
+  expect(
+    await processes.run(["import", file, "--data-dir", directory], { wrapper: released }),
+  ).toMatchObject({ code: 1, stderr: expect.stringMatching(/oracle.*format 2/) });
+  expect(existsSync(directory)).toBe(false);
+  expect(await run("snapshot", "inspect", file)).toMatchObject({
+    code: 0,
+    stdout: expect.stringMatching(/^a backup of a running server: 2 sequences, 1 leases/),
+  });
+});
+
+test("a backup is written as a whole, or not at all, and overwrites nothing", async () => {
+  const directory = processes.directory();
+  const file = join(directory, "oracle.backup");
+  const [refused] = await Promise.all([
+    run("backup", file, "--endpoints", "127.0.0.1:1", "--timeout", "500ms"),
+  ]);
+  expect(refused).toMatchObject({ code: 3, stderr: expect.stringContaining("127.0.0.1:1") });
+  expect(readdirSync(directory)).toEqual([]);
+  writeFileSync(file, "mine");
+  const server = await processes.serve(processes.directory());
+  expect(await run("backup", file, "--endpoints", server.address)).toMatchObject({
+    code: 2,
+    stderr: expect.stringContaining(`${file} already exists and is not overwritten`),
+  });
+  expect(readFileSync(file, "utf8")).toBe("mine");
+  expect(readdirSync(directory)).toEqual(["oracle.backup"]);
+});
+
+test("a cluster is backed up as of one entry, while it grants and its leader changes", async () => {
+  const cluster = await StatusCluster.start(processes.directory());
+  const client = OracleClient.connect(cluster.endpoints, { deadlineMs: 60_000 });
+  const flags = { endpoints: cluster.endpoints, timeout: 60_000 };
+  let isOver = false;
+  try {
+    // more than one part, and pairs that are always granted together
+    const keys = Array.from({ length: 1_500 }, (_, at) => `key ${at}`);
+    for (let at = 0; at < keys.length; at += 100)
+      await client.getSeqBatch(keys.slice(at, at + 100).map((key) => ({ key, count: 1 })));
+    const pairs = (async () => {
+      while (!isOver)
+        await client
+          .getSeqBatch([
+            { key: "key 0", count: 1 },
+            { key: "key 1499", count: 1 },
+          ])
+          .catch(() => undefined); // a leader change may leave its outcome open
+    })();
+    for (const change of [false, true]) {
+      const file = inNew("oracle.backup");
+      const stopped = change ? cluster.stop(cluster.leader ?? 0) : undefined;
+      const { head } = await withLeader(flags, (calls) => backUpState(calls, file));
+      await stopped;
+      expect(head.running?.entry).toBeGreaterThan(0);
+      expect(head.running?.clusterId).toMatch(/./);
+      const reader = new ExportReader();
+      reader.push(readFileSync(file));
+      const { tables } = reader.finish();
+      expect(tables.sequenceCount).toBe(keys.length);
+      expect(tables.sequence("key 0")).toEqual(tables.sequence("key 1499"));
+    }
+    isOver = true;
+    await pairs;
+  } finally {
+    isOver = true;
+    await client.close();
+    await cluster.close();
+  }
+});

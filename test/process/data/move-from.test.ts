@@ -1,0 +1,145 @@
+/** A server with a directory of its own becomes the first node of a cluster; its clients go on. */
+import { mkdirSync, writeFileSync } from "node:fs";
+import { join } from "node:path";
+import { afterAll, expect, test } from "vitest";
+import { OracleClient } from "../../../src/client/index.ts";
+import { denseFile, stateFile } from "../../support/oracle/original-server.ts";
+import { CallLoad } from "../../support/processes/call-load.ts";
+import { reservePorts } from "../../support/processes/ports.ts";
+import { runInstead, unpackReleasedBuild } from "../../support/processes/released-build.ts";
+import { Processes } from "../../support/processes/server-process.ts";
+
+const processes = new Processes();
+const clients: OracleClient[] = [];
+/** The build of commit 4bad028. */
+const released = { wrapper: runInstead(unpackReleasedBuild(processes.directory())) };
+afterAll(async () => {
+  for (const client of clients) await client.close();
+  await processes.end();
+});
+
+interface Places {
+  readonly old: string;
+  readonly endpoint: string;
+  readonly single: readonly string[];
+  /** The one command line for the first start of the cluster, and all later ones. */
+  readonly node: readonly string[];
+}
+
+async function places(name = "new"): Promise<Places> {
+  const root = processes.directory();
+  const [peer, port] = await reservePorts(2);
+  const [old, endpoint] = [join(root, "old"), `127.0.0.1:${port}`];
+  const node = ["serve", "paxos", "--node-id", "1", "--peers", `1=127.0.0.1:${peer}`];
+  return {
+    old,
+    endpoint,
+    single: ["serve", "file", "--listen", endpoint, "--state-dir", old],
+    node: [
+      ...node,
+      ...["--tso-peers", `1=${endpoint}`, "--data-dir", join(root, name), "--move-from", old],
+    ],
+  };
+}
+
+function connect(endpoint: string): OracleClient {
+  const client = OracleClient.connect([endpoint], { deadlineMs: 60_000 });
+  clients.push(client);
+  return client;
+}
+
+test("clients go on at the same address: no gap, no duplicate, higher timestamps and epochs", async () => {
+  const { old, endpoint, single, node } = await places();
+  const first = processes.start([...single, "--max-seq-keys", "2"]);
+  await first.serving();
+  const client = connect(endpoint);
+  await client.getSeq("other");
+  const load = new CallLoad(client, 3);
+  await load.progress(50);
+  await first.stop();
+  const second = processes.start([...single, "--max-seq-keys", "3"]);
+  await second.serving();
+  await load.progress(50);
+  const lease = await client.acquireLease("holder", { ttlMs: 60_000, holderEpoch: 7n });
+  const before = await client.getTs();
+  expect(client.epoch).toBe(2n);
+
+  expect(await second.stop()).toMatchObject({ code: 0 });
+  const started = processes.start(node);
+  await started.logged(`the data of ${old} was moved to ${join(old, "../new")}`);
+  await load.progress(50);
+  expect(client.epoch).toBeGreaterThanOrEqual(1n << 64n);
+  expect(await client.getTs()).toBeGreaterThan(before);
+  expect((await client.renewLease(lease.id)).id).toBe(lease.id);
+  await expect(client.getSeq("other")).resolves.toMatchObject({ start: 1n });
+  await client.getSeq("third");
+  await expect(client.getSeq("fourth"), "limits are kept").rejects.toThrow("cap 3 reached");
+
+  await started.stop();
+  const again = processes.start(node);
+  await again.serving();
+  await load.progress(50);
+  expect(await load.end()).toEqual([]);
+  process.stdout.write(`moved under load: ${load.figures()}\n`);
+  await again.stop();
+
+  expect(await processes.run(single)).toMatchObject({
+    code: 1,
+    stderr: expect.stringContaining(`the data in ${old} was moved to ${join(old, "../new")}`),
+  });
+  expect(await processes.run(single, released)).toMatchObject({
+    code: 1,
+    stderr: expect.stringContaining(
+      `${join(old, "MOVED-TO-CLUSTER")} is not a file of this program`,
+    ),
+  });
+});
+
+test.each([
+  ["move/built", "new", true],
+  ["move/sealed", "new", false],
+  ["move/completed", "new", false],
+  // for services that may write to one directory only
+  ["move/built", "old/node", false],
+  ["move/completed", "old/node", false],
+])("killed at %s of %s, the same command finishes", async (site, name, canServe) => {
+  const { endpoint, single, node } = await places(name);
+  const first = processes.start(single, released);
+  await first.serving();
+  const client = connect(endpoint);
+  expect(await client.getSeq("orders")).toMatchObject({ start: 0n });
+  await first.stop();
+
+  const env = { TSORACLE_FAILPOINTS: `${site}=kill` };
+  const killed = await processes.run([...node, "--enable-failpoints"], { env });
+  expect(killed).toMatchObject({ signal: "SIGKILL", stdout: "" });
+  const old = processes.start(single);
+  if (canServe) {
+    await old.serving();
+    expect(await client.getSeq("orders")).toMatchObject({ start: 1n });
+    await old.stop();
+  } else expect(await old.ended).toMatchObject({ code: 1, stdout: "" });
+
+  await processes.start(node).serving();
+  expect(await client.getSeq("orders")).toMatchObject({ start: canServe ? 2n : 1n });
+});
+
+test("a directory that is in use is refused, and serves on", async () => {
+  const { old, endpoint, single, node } = await places();
+  await processes.start(single).serving();
+  expect(await processes.run(node)).toMatchObject({
+    code: 1,
+    stderr: expect.stringContaining(`${old} is in use by another process`),
+  });
+  expect(await connect(endpoint).getSeq("orders")).toMatchObject({ start: 0n });
+});
+
+test("a directory of the original tsoracle is taken over on the way", async () => {
+  const { old, endpoint, node } = await places();
+  mkdirSync(old);
+  writeFileSync(join(old, "LOCK"), "");
+  writeFileSync(join(old, "state"), stateFile(Date.now()));
+  writeFileSync(join(old, "dense"), denseFile([["orders", 40n]]));
+  await processes.start(node).serving();
+  expect(await connect(endpoint).getSeq("orders")).toMatchObject({ start: 40n });
+});

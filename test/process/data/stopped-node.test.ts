@@ -1,0 +1,52 @@
+/** What commands read from one stopped node of a cluster, without the others. */
+import { execFileSync } from "node:child_process";
+import { readdirSync, readFileSync } from "node:fs";
+import { join } from "node:path";
+import { fileURLToPath } from "node:url";
+import { afterAll, expect, test } from "vitest";
+import { Processes } from "../../support/processes/server-process.ts";
+
+/** Commit 4bad028 has stored it. */
+const CLUSTER = fileURLToPath(
+  new URL("../../fixtures/released/4bad028/cluster.tar.gz", import.meta.url),
+);
+const HOLDS = "3 sequences, 1 leases, high water 1797613352324 ms";
+const PLACE = "after entry 11; other nodes may have later ones";
+
+const processes = new Processes();
+afterAll(() => processes.end());
+
+function contentsOf(directory: string): readonly string[] {
+  return readdirSync(directory, { recursive: true, withFileTypes: true })
+    .filter((entry) => entry.isFile())
+    .map(({ parentPath, name }) => join(parentPath, name))
+    .map((path) => `${path} ${readFileSync(path, "base64")}`);
+}
+
+test.each([1, 2, 3])(
+  "node %s: its sequences, leases and high water, and of which entry they are",
+  async (node) => {
+    const root = processes.directory();
+    execFileSync("tar", ["-xzf", CLUSTER, "-C", root]);
+    const directory = join(root, "cluster", `${node}`);
+    const before = contentsOf(directory);
+
+    const doctor = await processes.run(["doctor", "--data-dir", directory]);
+    expect(doctor.stdout).toContain(`\nstate        ${HOLDS}, ${PLACE}\n`);
+    expect(await processes.run(["seq", "list", "--data-dir", directory])).toMatchObject({
+      code: 0,
+      stdout: [
+        "Rechnungen/2026 Köln\t0\t7",
+        "invoices\t0\t42",
+        "ledger\t9007199254740993\t9007199254740994",
+        "",
+      ].join("\n"),
+      stderr: `the state ${PLACE}\n`,
+    });
+    const file = join(root, "oracle.export");
+    const exported = await processes.run(["export", "--data-dir", directory, file]);
+    expect(exported.stdout).toMatch(new RegExp(`: ${HOLDS}, \\d+ bytes\nthe state ${PLACE}\n$`));
+
+    expect(contentsOf(directory)).toEqual(before);
+  },
+);

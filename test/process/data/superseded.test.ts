@@ -1,0 +1,28 @@
+/** An old node of `serve paxos` comes back after `tsoracle recover`. */
+import { join } from "node:path";
+import { expect, onTestFinished, test } from "vitest";
+import { Machines } from "../../support/processes/machines.ts";
+
+test("an old node ends, does not start again, and its data can still be read", async () => {
+  const cluster = await Machines.of(2);
+  onTestFinished(() => cluster.end());
+  const [survivor, old] = [cluster.machine(1), cluster.machine(2)];
+  cluster.found(2);
+  await cluster.leader();
+  await Promise.all([survivor.kill(), old.kill()]);
+  const recovery = await cluster.run(["recover", "--data-dir", survivor.directory, "--skip", "9"]);
+  expect(recovery.code, recovery.stderr).toBe(0);
+  survivor.start();
+  const marker = join(old.directory, "SUPERSEDED");
+  for (const _ of ["it meets the survivor", "it finds the marker"]) {
+    expect(await old.startInVain()).toMatchObject({
+      code: 2,
+      stderr: expect.stringContaining(`${marker} keeps the node from starting`),
+    });
+    await survivor.kill();
+  }
+  const doctor = await cluster.run(["doctor", "--data-dir", old.directory]);
+  expect(doctor).toMatchObject({ code: 1, stdout: expect.stringContaining(marker) });
+  const exported = await cluster.run(["export", "-", "--data-dir", old.directory]);
+  expect(exported.code, exported.stderr).toBe(0);
+});

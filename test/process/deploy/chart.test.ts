@@ -1,0 +1,74 @@
+/** The Helm chart: what it refuses, and what it renders. `npm run check:deploy` has the rest. */
+import { readFileSync } from "node:fs";
+import { describe, expect, test } from "vitest";
+import { HELM_NOTE, hasHelm, render, renderUpgrade } from "../../support/processes/helm.ts";
+
+const repository = new URL("../../../", import.meta.url);
+const contentOf = (file: string): string => readFileSync(new URL(file, repository), "utf8");
+
+test("the chart runs the image of this release", () => {
+  const { version } = JSON.parse(contentOf("package.json"));
+  expect(contentOf("deploy/helm/tsoracle/Chart.yaml")).toContain(`appVersion: "${version}"`);
+});
+
+describe.skipIf(!hasHelm)(`the chart${HELM_NOTE}`, () => {
+  const tls = ["--set", "tls.enabled=true,tls.secretName=oracle-tls"];
+
+  test("gives the nodes names before they are ready, and starts all at once", () => {
+    const { text } = render(...tls);
+    expect(text).toContain("publishNotReadyAddresses: true");
+    expect(text).toContain("podManagementPolicy: Parallel");
+    expect(text).toContain("enableServiceLinks: false");
+    expect(text).toContain("secretName: oracle-tls");
+  });
+
+  test.each([
+    ["a cluster without TLS", [], "set tls.enabled and tls.secretName"],
+    ["TLS without a Secret", ["--set", "tls.enabled=true"], "tls.enabled needs tls.secretName"],
+    ["four nodes", [...tls, "--set", "replicas=4"], "replicas is 4, but must be 1, 3, 5 or 7"],
+    ["an unknown driver", ["--set", "driver=etcd"], 'driver is "etcd"'],
+    [
+      "the image of the original",
+      [...tls, "--set", "image.repository=ghcr.io/prisma-risk/tsoracle"],
+      "the image of another program",
+    ],
+    [
+      "too little time to stop",
+      [...tls, "--set", "terminationGracePeriodSeconds=20"],
+      "must be at least 21",
+    ],
+  ])("refuses %s", (_, args, message) => {
+    expect(render(...args).error).toContain(message);
+  });
+
+  test("stops no pods whose nodes may still be members", async () => {
+    const { error } = await renderUpgrade({ pods: 5 }, ...tls, "--set", "replicas=3");
+    expect(error).toContain(
+      "5 pods run, and 2 would stop, whose nodes may still have votes. First run `tsoracle admin remove ID` for each node on oracle-3 and above",
+    );
+    // none: they were stopped for maintenance
+    for (const pods of [0, 1, 3])
+      expect((await renderUpgrade({ pods }, ...tls)).text).toContain("replicas: 3");
+  });
+
+  test("replaces a single node before others join it", async () => {
+    const single = { pods: 1, driver: "file" } as const;
+    const { error } = await renderUpgrade(single, ...tls, "--set", "replicas=3");
+    expect(error).toContain("upgrade with replicas=1 first, and then with replicas=3");
+    expect((await renderUpgrade(single, ...tls, "--set", "replicas=1")).text).toContain(
+      "replicas: 1",
+    );
+  });
+
+  test("brings the alert rules and the dashboard", () => {
+    const { text } = render(...tls, "--set", "prometheusRule.enabled=true,dashboard.enabled=true");
+    expect(text).toContain("alert: TsoracleNotServing");
+    expect(text).toContain('grafana_dashboard: "1"');
+  });
+
+  test("takes a values file of the original", () => {
+    const { text } = render("--values", "deploy/helm/values/from-rust.yaml");
+    expect(text).toContain("replicas: 5");
+    expect(text).toContain("oracle-4.oracle-peer.prod.svc.cluster.local:50551");
+  });
+});

@@ -1,0 +1,109 @@
+/** The pods of the Helm chart: one command line for each start, whatever the volume has. */
+import { afterEach, beforeEach, describe, expect, test } from "vitest";
+import { HELM_NOTE, hasHelm } from "../../support/processes/helm.ts";
+import { Pods } from "../../support/processes/pods.ts";
+import { logLines, type Running } from "../../support/processes/server-process.ts";
+import { until } from "../../support/until.ts";
+
+let pods: Pods;
+beforeEach(async () => {
+  pods = await Pods.open();
+});
+afterEach(() => pods.end());
+
+const FOUNDERS = [0, 1, 2];
+
+/** `kubectl exec`, which must succeed. */
+async function run(replicas: number, ...args: readonly string[]): Promise<string> {
+  const { code, stdout, stderr } = await pods.exec(replicas, ...args);
+  if (code !== 0) throw new Error(`${args.join(" ")} ended with ${code}: ${stderr}`);
+  return stdout;
+}
+
+async function members(replicas: number): Promise<readonly string[]> {
+  return JSON.parse(await run(replicas, "admin", "members", "--json")).members.map(
+    ({ id, isVoter }: { id: number; isVoter: boolean }) => `${id} ${isVoter ? "votes" : "learns"}`,
+  );
+}
+
+const ready = (pod: number): Promise<true> =>
+  until(`pod ${pod} is ready`, async () =>
+    (await pods.readiness(pod).catch(() => "")).startsWith("200") ? true : undefined,
+  );
+
+/** The command that the node tells an operator to run. */
+const advice = (node: Running): Promise<readonly string[]> =>
+  node.until("it named a command", () => {
+    const line = logLines(node.stderr).find(({ event }) => event === "disk-replaced");
+    return /`tsoracle (.*)`/.exec(String(line?.["msg"]))?.[1]?.split(" ");
+  });
+
+describe.skipIf(!hasHelm)(`pods of the chart${HELM_NOTE}`, () => {
+  test("one that lost its volume joins with the same command line, and one command replaces its node", async () => {
+    for (const pod of FOUNDERS) pods.start(pod, 3);
+    await Promise.all(FOUNDERS.map(ready));
+    expect(await run(3, "seq", "next", "orders")).toBe("0\n");
+
+    await pods.loseVolume(1);
+    const again = pods.start(1, 3);
+    const command = await advice(again);
+    expect(command).toEqual(["admin", "replace", "2", "4"]);
+    // so that Kubernetes stops no other pod meanwhile
+    await until("the probe says why", async () =>
+      (await pods.readiness(1)).startsWith(
+        "503 the disk of node 2 was lost here: run `tsoracle admin replace 2 4`",
+      )
+        ? true
+        : undefined,
+    );
+    await run(3, ...command);
+    expect(await members(3)).toEqual(["1 votes", "3 votes", "4 votes"]);
+    await ready(1);
+
+    await again.stop();
+    pods.start(1, 3);
+    await ready(1);
+    expect(await run(3, "seq", "next", "orders")).toBe("1\n");
+  });
+
+  test("further ones join, vote once they are promoted, and leave before they are stopped", async () => {
+    for (const pod of FOUNDERS) pods.start(pod, 3);
+    await Promise.all(FOUNDERS.map(ready));
+    // by `kubectl scale`, which changes no variable, and by `helm upgrade`
+    const fourth = pods.start(3, 3);
+    await ready(3);
+    pods.start(4, 5);
+    await ready(4);
+    expect(await members(5)).toEqual(["1 votes", "2 votes", "3 votes", "4 learns", "5 learns"]);
+    for (const id of ["4", "5"]) await run(5, "admin", "promote", id);
+    await fourth.stop();
+    pods.start(3, 5);
+    await ready(3);
+    for (const id of ["5", "4"]) await run(5, "admin", "remove", id);
+    expect(await members(3)).toEqual(["1 votes", "2 votes", "3 votes"]);
+  });
+
+  test("a single one becomes the first of a cluster, and begins no new one on an empty volume", async () => {
+    const next = () => run(3, "seq", "next", "orders");
+    const single = pods.start(0, 1, "file");
+    await ready(0);
+    expect(await next()).toBe("0\n");
+    await single.stop();
+    const alone = pods.start(0, 1);
+    await ready(0);
+    for (const pod of [1, 2]) pods.start(pod, 3);
+    await Promise.all([1, 2].map(ready));
+    for (const id of ["2", "3"]) await run(3, "admin", "promote", id);
+    // the upgrade to three replicas replaces this pod last
+    await alone.stop();
+    pods.start(0, 3);
+    await ready(0);
+    expect(await next()).toBe("1\n");
+
+    await pods.loseVolume(0);
+    const first = pods.start(0, 3);
+    await run(3, ...(await advice(first)));
+    expect(await members(3)).toEqual(["2 votes", "3 votes", "4 votes"]);
+    expect(await next()).toBe("2\n");
+  });
+});

@@ -1,0 +1,69 @@
+import { afterAll, beforeAll, describe, test } from "vitest";
+import type { ConsensusDriver } from "../../../src/oracle/driver.ts";
+import { storeDriver } from "../../../src/oracle/drivers/store.ts";
+import { type EtcdStore, etcdStore } from "../../../src/stores/etcd/index.ts";
+import { fenceCodec, Keys } from "../../../src/stores/etcd/keys.ts";
+import { Members } from "../../../src/stores/etcd/members.ts";
+import { get, put, readBy, transaction } from "../../../src/stores/etcd/transactions.ts";
+import { GrpcMember, METHODS } from "../../../src/stores/etcd/wire.ts";
+import {
+  type DriverUnderTest,
+  driverConformance,
+} from "../../../src/testing/conformance/driver.ts";
+import { EtcdCluster, hasEtcd } from "../../support/etcd/etcd-cluster.ts";
+
+describe.skipIf(!hasEtcd)("the oracle on three members of etcd", () => {
+  let etcd: EtcdCluster;
+  let oracles = 0;
+
+  beforeAll(async () => {
+    etcd = await EtcdCluster.start();
+  });
+  afterAll(() => etcd.close());
+
+  /**
+   * Raises the fence, as another server does that has campaigned. That one never leads, so the
+   * store under test takes over again when its lease has ended.
+   */
+  async function depose(prefix: string): Promise<void> {
+    const { fence } = new Keys(prefix);
+    const members = new Members(
+      etcd.endpoints.map((endpoint) => new GrpcMember(endpoint, undefined)),
+      undefined,
+    );
+    const ask = (operation: Parameters<typeof transaction>[1][number]) =>
+      members.ask(METHODS.txn, transaction([], [operation], []), { timeoutMs: 10_000 });
+    const value = readBy(await ask(get(fence)), 0)?.value;
+    if (value === undefined) throw new Error("nobody has led yet");
+    const reign = fenceCodec.decode(value).reign + 1n;
+    await ask(put(fence, fenceCodec.encode({ reign, instance: "another" })));
+    members.close();
+  }
+
+  async function make(): Promise<DriverUnderTest> {
+    oracles += 1;
+    const prefix = `/oracle-${oracles}/`;
+    const open = (): { readonly store: EtcdStore; readonly driver: ConsensusDriver } => {
+      const store = etcdStore({
+        endpoints: etcd.endpoints,
+        advertise: "127.0.0.1:1",
+        prefix,
+        leaseSeconds: 2,
+      });
+      return { store, driver: storeDriver(store) };
+    };
+    let { driver } = open();
+    return {
+      driver,
+      reopen: async () => {
+        await driver.close();
+        ({ driver } = open());
+        return driver;
+      },
+      depose: () => depose(prefix),
+      lead: () => undefined,
+    };
+  }
+
+  for (const { name, run } of driverConformance(make)) test(name, run);
+});

@@ -1,0 +1,366 @@
+/**
+ * `serve paxos` as its operators meet it: what it refuses and with which exit code, where its
+ * options come from, what a second start finds.
+ */
+import { copyFileSync, mkdirSync, writeFileSync } from "node:fs";
+import { join } from "node:path";
+import { fileURLToPath } from "node:url";
+import { afterAll, beforeAll, describe, expect, test } from "vitest";
+import { reservePorts } from "../../support/processes/ports.ts";
+import {
+  type Ended,
+  Processes,
+  type Running,
+  type StartOptions,
+} from "../../support/processes/server-process.ts";
+
+const processes = new Processes();
+afterAll(() => processes.end());
+
+const PEERS = "1=127.0.0.1:7001,2=127.0.0.1:7002,3=127.0.0.1:7003";
+const CLIENTS = "1=127.0.0.1:5001,2=127.0.0.1:5002,3=127.0.0.1:5003";
+
+const fixture = (file: string): string =>
+  fileURLToPath(new URL(`../../fixtures/tls/nodes/${file}`, import.meta.url));
+const TLS = {
+  "peer-tls-cert": fixture("node.pem"),
+  "peer-tls-key": fixture("node.key"),
+  "peer-tls-ca": fixture("authority.pem"),
+};
+
+type Flags = Readonly<Record<string, string | undefined>>;
+
+/**
+ * A node of three that would start, but for what `flags` say otherwise; `undefined` leaves one out.
+ */
+function argsOf(flags: Flags): readonly string[] {
+  const all: Flags = {
+    "node-id": "1",
+    peers: PEERS,
+    "tso-peers": CLIENTS,
+    "data-dir": "/nonexistent/by/far",
+    ...flags,
+  };
+  return [
+    "serve",
+    "paxos",
+    ...Object.entries(all).flatMap(([name, value]) =>
+      value === undefined ? [] : [`--${name}`, ...(value === "" ? [] : [value])],
+    ),
+  ];
+}
+
+/** A cluster of one node, complete but for `--init`. */
+async function alone(): Promise<{ readonly flags: Flags; readonly endpoint: string }> {
+  const [peer, client] = await reservePorts(2);
+  const endpoint = `127.0.0.1:${client}`;
+  return {
+    endpoint,
+    flags: {
+      peers: `1=127.0.0.1:${peer}`,
+      "tso-peers": `1=${endpoint}`,
+      "data-dir": processes.directory(),
+    },
+  };
+}
+
+const start = (flags: Flags, args: readonly string[] = [], options?: StartOptions): Running =>
+  processes.start([...argsOf(flags), ...args], options);
+const run = (args: readonly string[]): Promise<Ended> => processes.run(args);
+
+describe.concurrent("wrong usage is refused before anything is touched, with 2 and the reason", () => {
+  const insecure = (address: string): string =>
+    `--peer-listen ${address} can be reached from other machines, and there is no TLS between nodes: anyone who can connect can impersonate a node. ` +
+    "Give each node a certificate with --peer-tls-cert, --peer-tls-key and --peer-tls-ca. " +
+    "If only the other nodes can reach this address, add --allow-insecure-peer";
+  test.each<readonly [string, Flags, string]>([
+    ["no --node-id", { "node-id": undefined }, "--node-id <n> is missing: `serve paxos` needs it"],
+    [
+      "no --peers",
+      { peers: undefined },
+      "--peers 1=HOST:PORT,2=HOST:PORT,3=HOST:PORT is missing: `serve paxos` needs it",
+    ],
+    [
+      "no --tso-peers",
+      { "tso-peers": undefined },
+      "--tso-peers 1=HOST:PORT,2=HOST:PORT,3=HOST:PORT is missing: `serve paxos` needs it",
+    ],
+    [
+      "no --data-dir",
+      { "data-dir": undefined },
+      "--data-dir <dir> is missing: `serve paxos` needs it",
+    ],
+    [
+      "a node that is not in the list",
+      { "node-id": "4" },
+      `--peers: TSO_INVALID_OPTION: peers does not have this node, 4: ${PEERS}`,
+    ],
+    [
+      "lists that name other nodes",
+      { "tso-peers": "1=127.0.0.1:5001,2=127.0.0.1:5002" },
+      "--peers has nodes 1, 2, 3, but --tso-peers has 1, 2: both must list the same nodes",
+    ],
+    [
+      "a part that names no address",
+      { peers: "1=127.0.0.1:7001,2" },
+      '--peers: TSO_INVALID_OPTION: peers has "2", which is not ID=HOST:PORT',
+    ],
+    [
+      "one address for two nodes",
+      { "tso-peers": "1=127.0.0.1:5001,2=127.0.0.1:5001,3=127.0.0.1:5003" },
+      "--tso-peers: TSO_INVALID_OPTION: nodes 1 and 2 have one address, 127.0.0.1:5001",
+    ],
+    [
+      "an address of its own that others reach",
+      { peers: PEERS.replace("127.0.0.1", "10.0.0.1") },
+      insecure("10.0.0.1:7001"),
+    ],
+    [
+      "TLS for others to reach that takes plain connections, too",
+      {
+        peers: PEERS.replace("127.0.0.1", "10.0.0.1"),
+        ...TLS,
+        "peer-tls-optional": "",
+      },
+      "--peer-listen 10.0.0.1:7001 can be reached from other machines, and --peer-tls-optional accepts nodes without TLS: anyone who can connect can impersonate a node. If only the other nodes can reach this address, add --allow-insecure-peer",
+    ],
+    [
+      "a certificate without its key",
+      { ...TLS, "peer-tls-key": undefined },
+      "--peer-tls-cert, --peer-tls-key and --peer-tls-ca go together",
+    ],
+    [
+      "the certificate of another host",
+      {
+        ...TLS,
+        "peer-tls-cert": fixture("elsewhere.pem"),
+        "peer-tls-key": fixture("elsewhere.key"),
+      },
+      `--peer-tls-cert ${fixture("elsewhere.pem")} is a certificate for DNS:elsewhere.example, but must name 127.0.0.1, the host at which the other nodes reach this one`,
+    ],
+    [
+      "peers at no address",
+      { peers: "1=0.0.0.0:7001,2=127.0.0.1:7002,3=127.0.0.1:7003" },
+      "--peers: node 1 cannot be reached at 0.0.0.0:7001. Give its own address here, and --peer-listen 0.0.0.0:7001 to listen on all addresses",
+    ],
+    [
+      "clients sent to no address",
+      { "tso-peers": "1=127.0.0.1:5001,2=[::]:5002,3=127.0.0.1:5003" },
+      "--tso-peers: node 2 cannot be reached at [::]:5002. Give its own address here, and --listen [::]:5002 to listen on all addresses",
+    ],
+    [
+      "a --peer-listen that others reach",
+      { "peer-listen": "0.0.0.0:7001" },
+      insecure("0.0.0.0:7001"),
+    ],
+    ["the same in IPv6", { "peer-listen": "[::]:7001" }, insecure("[::]:7001")],
+    ["a name, which may stand for anything", { "peer-listen": "db-1:7001" }, insecure("db-1:7001")],
+  ])("%s", async (_, flags, reason) => {
+    expect(await run(argsOf(flags))).toEqual({
+      code: 2,
+      signal: undefined,
+      stdout: "",
+      stderr: `error: ${reason}\n`,
+    });
+  });
+
+  test.each<readonly [string, Flags, string]>([
+    [
+      "a node id that no founder can have",
+      { "node-id": "0" },
+      '"0" is not a whole number from 1 to 4294967294.',
+    ],
+    ["an engine that does not exist", { storage: "sqlite" }, "Allowed choices are wal, rocksdb."],
+    ["a tick that is too long", { "tick-interval": "2s" }, '"2s" must be from 1ms to 1s.'],
+  ])("%s", async (_, flags, reason) => {
+    expect(await run(argsOf(flags))).toMatchObject({
+      code: 2,
+      stdout: "",
+      stderr: expect.stringContaining(reason),
+    });
+  });
+
+  test("a list of one node forms no cluster unless --init says so: a directory that was lost must not become an empty oracle", async () => {
+    const { flags } = await alone();
+    expect(await run([...argsOf(flags), "--log", "error"])).toMatchObject({
+      code: 2,
+      stdout: "",
+      stderr: expect.stringContaining(
+        "TSO_INVALID_OPTION: the list of peers has node 1 alone, and its disk belongs to no cluster",
+      ),
+    });
+  });
+});
+
+describe("a cluster of one node", () => {
+  let flags: Flags;
+  let endpoint: string;
+  beforeAll(async () => {
+    ({ flags, endpoint } = await alone());
+  });
+  const next = (): Promise<Ended> =>
+    run(["seq", "next", "orders", "--endpoint", endpoint, "--timeout", "30s"]);
+
+  test("serves where --tso-peers says, and goes on at its second start with the same command line", async () => {
+    const first = start(flags, ["--init"]);
+    expect(await first.leading()).toBe(endpoint);
+    expect(await next()).toMatchObject({ code: 0, stdout: "0\n" });
+    expect(await first.stop()).toMatchObject({ code: 0, stdout: `serving on ${endpoint}\n` });
+    const second = start(flags, ["--init"]);
+    expect(await second.leading()).toBe(endpoint);
+    expect(await next()).toMatchObject({ code: 0, stdout: "1\n" });
+    await second.kill();
+  });
+
+  test("once it is formed, needs no --init; the configuration file says the rest", async () => {
+    const path = join(processes.directory(), "node.json");
+    writeFileSync(path, JSON.stringify({ "node-id": 1, ...flags, log: "warn" }));
+    const third = processes.start(["serve", "paxos", "--config", path]);
+    expect(await third.serving()).toBe(endpoint);
+    expect(await next()).toMatchObject({ code: 0, stdout: "2\n" });
+    expect(await third.stop()).toMatchObject({ code: 0, stderr: "" });
+  });
+
+  test("takes its options from the environment as well, and a flag wins over it", async () => {
+    const [port] = await reservePorts(1);
+    const env = {
+      TSORACLE_NODE_ID: "1",
+      TSORACLE_PEERS: flags["peers"] ?? "",
+      TSORACLE_TSO_PEERS: flags["tso-peers"] ?? "",
+      TSORACLE_DATA_DIR: flags["data-dir"] ?? "",
+      TSORACLE_LISTEN: "127.0.0.1:1",
+    };
+    const fourth = processes.start(["serve", "paxos", "--listen", `127.0.0.1:${port}`], { env });
+    expect(await fourth.leading()).toBe(`127.0.0.1:${port}`);
+    await fourth.stop();
+  });
+
+  test.each<readonly [string, Flags, string]>([
+    [
+      "as another node",
+      { "node-id": "2" },
+      "belongs to node 1, and this is node 2: use the directory of this node",
+    ],
+    [
+      "by another engine",
+      { storage: "rocksdb" },
+      "is kept by the engine wal, and this node is to use rocksdb",
+    ],
+  ])(
+    "its directory is refused to a start %s, with 1, and left as it is",
+    async (_, other, reason) => {
+      const id = other["node-id"] ?? "1";
+      const lists = {
+        peers: flags["peers"]?.replace("1=", `${id}=`),
+        "tso-peers": flags["tso-peers"]?.replace("1=", `${id}=`),
+      };
+      expect(await run(argsOf({ ...flags, ...lists, ...other }))).toMatchObject({
+        code: 1,
+        stdout: "",
+        stderr: expect.stringMatching(new RegExp(`^error: TSO_WRONG_FORMAT: .* ${reason}\n$`)),
+      });
+      const again = start(flags);
+      await again.leading();
+      expect(await next()).toMatchObject({ code: 0 });
+      await again.stop();
+    },
+  );
+
+  test("a limit lower than that on record is ignored with a warning, a higher one raises it", async () => {
+    const { "tso-peers": own = "" } = flags;
+    const accepts = async (count: number, limit: string): Promise<Ended> => {
+      const node = start(flags, ["--max-seq-count", limit]);
+      await node.leading();
+      const endpoint = own.slice("1=".length);
+      const asked = await run(["seq", "next", "b", "-n", `${count}`, "--endpoints", endpoint]);
+      expect(asked).toMatchObject({ code: 0 });
+      return node.stop();
+    };
+    expect((await accepts(65_536, "7")).stderr).toContain("7 is ignored: 65536 is on record");
+    expect((await accepts(65_537, "65537")).stderr).toContain("limits were raised");
+  });
+
+  test("the directory of a single node is refused, and the other way round", async () => {
+    const single = processes.directory();
+    await (await processes.serve(single)).stop();
+    const refused = {
+      code: 1,
+      stdout: "",
+      stderr: expect.stringContaining("error: TSO_WRONG_FORMAT"),
+    };
+    expect(await run(argsOf({ ...flags, "data-dir": single }))).toMatchObject(refused);
+    expect(
+      await run([
+        "serve",
+        "file",
+        "--listen",
+        "127.0.0.1:0",
+        "--state-dir",
+        flags["data-dir"] ?? "",
+      ]),
+    ).toMatchObject(refused);
+  });
+
+  test("an address of peers that is taken is refused, by name", async () => {
+    const first = start(flags);
+    await first.leading();
+    const other = { ...flags, "data-dir": processes.directory(), "tso-peers": "1=127.0.0.1:1" };
+    const { code, stderr } = await run([...argsOf(other), "--init", "--log", "error"]);
+    expect({ code, stderr }).toEqual({
+      code: 2,
+      stderr: expect.stringContaining(
+        `TSO_INVALID_OPTION: cannot listen on ${flags["peers"]?.slice(2)}: `,
+      ),
+    });
+    await first.stop();
+  });
+});
+
+test("--allow-insecure-peer lets it listen where others may reach it", async () => {
+  const { flags, endpoint } = await alone();
+  const port = flags["peers"]?.split(":")[1];
+  const node = start({ ...flags, "peer-listen": `127.1:${port}` }, [
+    "--init",
+    "--allow-insecure-peer",
+  ]); // 127.0.0.1, in a form that is no address to the check
+  expect(await node.leading()).toBe(endpoint);
+  expect(await node.stop()).toMatchObject({ code: 0 });
+  expect(await run(argsOf({ ...flags, "peer-listen": `127.1:${port}` }))).toMatchObject({
+    code: 2,
+  });
+});
+
+test("a renewed certificate for the other nodes is used without a restart, once its key is there", async () => {
+  const folder = processes.directory();
+  mkdirSync(folder, { recursive: true });
+  const [cert, key] = [join(folder, "node.pem"), join(folder, "node.key")];
+  copyFileSync(fixture("node.pem"), cert);
+  copyFileSync(fixture("node.key"), key);
+  const { flags } = await alone();
+  const node = start({ ...flags, ...TLS, "peer-tls-cert": cert, "peer-tls-key": key }, ["--init"]);
+  await node.leading();
+  copyFileSync(fixture("renewed.pem"), cert);
+  await node.logged(
+    "the files of --peer-tls-* have changed but cannot be used; the node keeps the earlier ones",
+  );
+  copyFileSync(fixture("renewed.key"), key);
+  await node.logged("new connections between nodes use the renewed certificate");
+  expect(await node.stop()).toMatchObject({ code: 0 });
+});
+
+test("--storage rocksdb keeps the state, too, over a kill", async () => {
+  const { flags, endpoint } = await alone();
+  for (const value of ["0", "1"]) {
+    const node = start({ ...flags, storage: "rocksdb" }, ["--init"]);
+    await node.leading();
+    expect(await run(["seq", "next", "orders", "--endpoint", endpoint])).toMatchObject({
+      code: 0,
+      stdout: `${value}\n`,
+    });
+    await node.kill();
+  }
+  expect(await run(argsOf(flags))).toMatchObject({
+    code: 1,
+    stderr: expect.stringContaining("is kept by the engine rocksdb, and this node is to use wal"),
+  });
+});

@@ -1,0 +1,109 @@
+/**
+ * A process of clients that is broken at a failpoint. It writes each request for blocks down before
+ * it makes it: one without an answer when the process dies is as uncertain as one that was given
+ * up. It ends when it is asked to, and its calls have ended.
+ */
+import { writeSync } from "node:fs";
+import { setTimeout as delay } from "node:timers/promises";
+import { serialize } from "node:v8";
+import { messageOf, OracleError } from "../../../../src/base/errors.ts";
+import { createPrng } from "../../../../src/base/prng.ts";
+import { OracleClient } from "../../../../src/client/index.ts";
+import { armFailures } from "../../../../src/testing/failpoints/arm.ts";
+import { ownKey } from "../client-history.ts";
+import type { ClientNews, FailingClientOptions, Sequence } from "./failing-client-news.ts";
+
+const DEADLINE_MS = 3_000;
+/** Up to so long a caller waits between two calls. */
+const THINK_MS = 50;
+
+/** Synchronously: the process may be gone before anything else can leave it. */
+function say(news: ClientNews): void {
+  writeSync(1, `${serialize(news).toString("base64")}\n`);
+}
+
+async function getTs(client: OracleClient): Promise<void> {
+  const invokedAt = process.hrtime.bigint();
+  const first = await client.getTs({ deadlineMs: DEADLINE_MS }).catch(orExpected);
+  if (typeof first === "bigint")
+    say({
+      type: "timestamp",
+      grant: { first, count: 1, invokedAt, respondedAt: process.hrtime.bigint() },
+    });
+}
+
+async function getSeqBatch(
+  client: OracleClient,
+  caller: number,
+  blocks: Sequence["blocks"],
+): Promise<void> {
+  const request = { blocks, caller, invokedAt: process.hrtime.bigint() };
+  say({ type: "asks", request });
+  const answer = await client.getSeqBatch(blocks, { deadlineMs: DEADLINE_MS }).catch(orExpected);
+  const now = process.hrtime.bigint();
+  if (answer instanceof OracleError)
+    return say({
+      type: "told",
+      request: { ...request, endedAt: now },
+      isRefused: answer.outcome !== "unknown",
+    });
+  const starts = answer.map(({ start }) => start);
+  say({
+    type: "told",
+    request: { ...request, epoch: answer[0]?.epoch, answer: { starts, respondedAt: now } },
+    isRefused: false,
+  });
+}
+
+/** Time that ran out, and outcomes that are unknown. */
+function orExpected(error: unknown): OracleError {
+  if (!(error instanceof OracleError)) throw error;
+  if (!["TSO_DEADLINE", "TSO_NO_LEADER", "TSO_OUTCOME_UNKNOWN"].includes(error.code))
+    say({ type: "wrong", detail: messageOf(error) });
+  return error;
+}
+
+async function run({
+  endpoints,
+  keys,
+  callers,
+  firstCaller,
+  failures,
+  seed,
+}: FailingClientOptions): Promise<void> {
+  let isOver = false;
+  process.once("SIGTERM", () => {
+    isOver = true;
+  });
+  // In the words of `failing-node.js`.
+  const tell = (failpoints: string, what: object): number =>
+    writeSync(2, `${JSON.stringify({ failpoints, ...what })}\n`);
+  const armed = armFailures(failures, {
+    seed,
+    onFailure: ({ site }) => tell("happened", { reached: armed.reached.get(site) }),
+  });
+  const client = OracleClient.connect(endpoints);
+  const call = async (caller: number): Promise<void> => {
+    const random = createPrng(seed + caller);
+    while (!isOver) {
+      await delay(random.below(THINK_MS));
+      if (random.chance(0.5)) await getTs(client);
+      else {
+        // counts that differ tell many batches apart
+        const shared = { key: random.pick(keys), count: 1 + random.below(2_000) };
+        await getSeqBatch(client, caller, [{ key: ownKey(caller), count: 1 }, shared]);
+      }
+    }
+  };
+  await Promise.all(Array.from({ length: callers }, (_, index) => call(firstCaller + index)));
+  armed.disarm();
+  await client.close();
+  tell("counted", {
+    counts: [...armed.reached].map(([site, reached]) => ({
+      reached,
+      happened: armed.happened.get(site) ?? 0,
+    })),
+  });
+}
+
+await run(JSON.parse(process.argv[2] ?? "{}"));

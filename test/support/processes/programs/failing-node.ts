@@ -1,0 +1,117 @@
+/**
+ * Failpoints of a process that was started with `fails: true`: what `failing-node.js` does there is
+ * asked for, and read, here.
+ */
+import type { FailpointName } from "../../../../src/base/failpoint-sites.ts";
+import {
+  failuresText,
+  type ScheduledFailure,
+} from "../../../../src/testing/failpoints/schedule.ts";
+import { logLines, type Running } from "../server-process.ts";
+
+export interface ArmOrder {
+  readonly type: "arm";
+  /** As `parseFailures` reads them. */
+  readonly failures: string;
+  readonly seed: number;
+  /** Only from the moment on that this site is reached. */
+  readonly after?: FailpointName | undefined;
+  /**
+   * From then on, the next frame of the journal begins a new segment, as if the last one were full.
+   */
+  readonly rolls?: boolean | undefined;
+}
+
+export type NodeOrder = ArmOrder | { readonly type: "release" | "disarm" };
+
+export interface SiteCount {
+  readonly reached: number;
+  readonly happened: number;
+}
+
+/** One schedule of failures in one process. */
+export class ArmedNode {
+  readonly running: Running;
+  readonly failure: ScheduledFailure;
+  readonly #from: number;
+
+  private constructor(running: Running, failure: ScheduledFailure, from: number) {
+    this.running = running;
+    this.failure = failure;
+    this.#from = from;
+  }
+
+  /** Returns when it is armed. */
+  static async arm(
+    running: Running,
+    failure: ScheduledFailure,
+    options: Omit<ArmOrder, "type" | "failures">,
+  ): Promise<ArmedNode> {
+    const armed = new ArmedNode(running, failure, nextLine(running));
+    await armed.order({ type: "arm", failures: failuresText([failure]), ...options });
+    return armed;
+  }
+
+  /** For a process that is about to start. */
+  static atStart(
+    failure: ScheduledFailure,
+    options: Omit<ArmOrder, "type" | "failures">,
+  ): Readonly<Record<string, string>> {
+    return {
+      FAILPOINTS_AT_START: JSON.stringify({ failures: failuresText([failure]), ...options }),
+    };
+  }
+
+  static startedWith(running: Running, failure: ScheduledFailure): ArmedNode {
+    return new ArmedNode(running, failure, 0);
+  }
+
+  /** Returns when it was carried out, or the process is gone. */
+  async order(order: NodeOrder): Promise<void> {
+    const { running } = this;
+    const from = nextLine(running);
+    if (running.isOver || !running.child.connected) return;
+    running.child.send(order, () => undefined); // one that has just died is told nothing
+    await running.until(
+      `it did: ${order.type}`,
+      () =>
+        running.isOver ||
+        this.#lines(from).some(({ failpoints }) => failpoints === order.type) ||
+        undefined,
+    );
+  }
+
+  get hasHappened(): boolean {
+    return this.#lines().some(({ failpoints }) => failpoints === "happened");
+  }
+
+  /** Whether the process ends, or has ended, because something went wrong that it cannot mend. */
+  get isEnding(): boolean {
+    return (
+      this.running.isOver ||
+      this.#lines().some(
+        ({ msg }) => msg === "the node stops" || msg === "this server cannot serve",
+      )
+    );
+  }
+
+  /** As far as the process could tell. */
+  get count(): SiteCount {
+    const lines = this.#lines();
+    const counts = lines.flatMap(({ failpoints, counts }) =>
+      failpoints === "counted" ? (counts as readonly SiteCount[]) : [],
+    );
+    const last = counts.at(-1);
+    if (last !== undefined) return last;
+    const happened = lines.filter(({ failpoints }) => failpoints === "happened");
+    return { reached: Number(happened.at(-1)?.["reached"] ?? 0), happened: happened.length };
+  }
+
+  #lines(from = this.#from): ReturnType<typeof logLines> {
+    return logLines(this.running.stderr.slice(from));
+  }
+}
+
+function nextLine({ stderr }: Running): number {
+  return stderr.lastIndexOf("\n") + 1;
+}

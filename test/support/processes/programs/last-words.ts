@@ -1,0 +1,25 @@
+/**
+ * Logs more than a pipe holds, all at once, and ends in the way that its argument names. On stdout:
+ * when the lines are written.
+ */
+import { createLogger } from "../../../../src/cli/io/logger.ts";
+import { complain, say } from "../../../../src/cli/io/standard-streams.ts";
+
+const LINES = 5_000;
+
+const logger = createLogger("info");
+for (let line = 1; line <= LINES; line++) logger.info({ line }, "x".repeat(100));
+say("written");
+complain("error: the last words");
+switch (process.argv[2]) {
+  case "exit":
+    process.exit(3);
+    break;
+  case "throw":
+    throw new Error("thrown at the end");
+  case "reject":
+    void Promise.reject(new Error("thrown at the end"));
+    break;
+  default:
+    process.exitCode = 3;
+}

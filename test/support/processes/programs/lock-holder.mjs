@@ -1,0 +1,34 @@
+/**
+ * A process that tries to take a directory, once for each line on stdin, and prints `holds` or the
+ * code of its error. It keeps what it took until it is killed or stdin ends.
+ */
+import { createInterface } from "node:readline";
+
+const [how, directory] = process.argv.slice(2);
+
+const take = {
+  lock: async () => {
+    const { lockDirectory } = await import("../../../../dist/disk/lock.js");
+    return () => lockDirectory(directory);
+  },
+  // only the lock that is in the directory, as in a network namespace of its own
+  inside: async () => {
+    const { lockInside } = await import("../../../../dist/disk/lock-inside.js");
+    return () => lockInside(directory);
+  },
+  driver: async () => {
+    const { fileDriver } = await import("../../../../dist/oracle/drivers/file.js");
+    return () => fileDriver({ directory, segmentBytes: 4096 });
+  },
+};
+
+const attempt = await take[how]();
+process.stdout.write("ready\n");
+for await (const _ of createInterface(process.stdin)) {
+  try {
+    await attempt();
+    process.stdout.write("holds\n");
+  } catch (error) {
+    process.stdout.write(`${error.code ?? error}\n`);
+  }
+}

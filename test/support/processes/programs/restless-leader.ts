@@ -1,0 +1,33 @@
+/**
+ * A server whose leadership changes as fast as it can serve, with all of its log. On stdout: how
+ * often, and how many lines of the log were dropped.
+ */
+import { setImmediate as turn } from "node:timers/promises";
+import { createLogger } from "../../../../src/cli/io/logger.ts";
+import { droppedLogLines, say } from "../../../../src/cli/io/standard-streams.ts";
+import { memoryDriver } from "../../../../src/oracle/drivers/memory.ts";
+import { OracleServer } from "../../../../src/server/index.ts";
+
+/** Fills the log sooner than the lines of the server alone. */
+const FILLER = "x".repeat(500);
+
+const logger = createLogger("debug");
+const driver = memoryDriver();
+const server = await OracleServer.start({
+  driver,
+  listen: "127.0.0.1:0",
+  heartbeatMs: 0,
+  logger,
+});
+say(`serving on ${server.address}`);
+process.on("SIGTERM", () => void server.close({ graceMs: 0 }));
+let changes = 0;
+for await (const { type } of server.states()) {
+  if (type !== "serving") continue;
+  changes += 1;
+  logger.debug({ changes, filler: FILLER }, "changed");
+  if (changes % 500 === 0) say(`changes ${changes} dropped ${droppedLogLines()}`);
+  await turn();
+  driver.lead();
+}
+say(`in all: changes ${changes} dropped ${droppedLogLines()}`);

@@ -1,0 +1,11 @@
+/** The command, on a disk of which a copy is kept that has only what was synced. */
+import { main } from "../../../../src/cli/main.ts";
+import { nodeDisk } from "../../../../src/disk/node-disk.ts";
+import { withSyncedCopy } from "../../disk/synced-copy.ts";
+
+const args = process.argv.slice(2);
+Object.assign(
+  nodeDisk,
+  withSyncedCopy({ ...nodeDisk }, args[args.indexOf("--data-dir") + 1] ?? ""),
+);
+await main(args);

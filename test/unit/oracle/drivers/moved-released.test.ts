@@ -1,0 +1,19 @@
+/** The record of a move, as commit c04ea74 has written it, keeps the old directory sealed. */
+import { fileURLToPath } from "node:url";
+import { expect, test } from "vitest";
+import { nodeDisk } from "../../../../src/disk/node-disk.ts";
+import { MOVED_TO, readMove, refuseMoved } from "../../../../src/oracle/drivers/moved.ts";
+
+const directory = fileURLToPath(new URL("../../../fixtures/released/c04ea74", import.meta.url));
+
+test("a directory that the first build with moves has sealed stays sealed", async () => {
+  expect(await readMove(nodeDisk, directory, MOVED_TO)).toEqual({
+    clusterId: "0123456789abcdef0123456789abcdef",
+    node: 1,
+    from: "/var/lib/tsoracle/single",
+    to: "/var/lib/tsoracle/node",
+  });
+  await expect(refuseMoved(nodeDisk, directory)).rejects.toThrow(
+    /TSO_WRONG_FORMAT.*was moved to \/var\/lib\/tsoracle\/node, the directory of node 1/,
+  );
+});

@@ -1,0 +1,155 @@
+/** Directories of the original tsoracle that are not as a stopped server leaves them. */
+import fc from "fast-check";
+import { beforeEach, describe, expect, test } from "vitest";
+import { encodeUtf8 } from "../../../../src/base/encoding/bytes.ts";
+import { OracleError } from "../../../../src/base/errors.ts";
+import type { DirectoryLock } from "../../../../src/disk/disk.ts";
+import { fileDriver, readFileDirectory } from "../../../../src/oracle/drivers/file.ts";
+import { takeOverOriginal } from "../../../../src/oracle/drivers/rust/migration.ts";
+import { HIGH_WATER_MIN } from "../../../../src/oracle/drivers/rust/state.ts";
+import type { OracleTables } from "../../../../src/oracle/rules/state.ts";
+import { PHYSICAL_MS_MAX } from "../../../../src/oracle/rules/timestamp.ts";
+import { FaultyDisk } from "../../../../src/testing/faulty-disk.ts";
+import { denseFile, replaceFile, stateFile } from "../../../support/oracle/original-server.ts";
+import { property } from "../../../support/property.ts";
+
+const directory = "/data";
+const HIGH_WATER = Date.UTC(2026, 0, 1);
+const SEGMENT = "wal-0000000000000001.seg";
+let disk: FaultyDisk;
+
+const lockFile = async (): Promise<DirectoryLock> => ({ release: async () => undefined });
+const takeOver = () => takeOverOriginal({ directory, disk, lockFile });
+const write = (name: string, bytes: Uint8Array) => replaceFile(disk, directory, name, bytes);
+
+async function taken(): Promise<OracleTables> {
+  await takeOver();
+  return readFileDirectory({ directory, disk });
+}
+
+async function contents(): Promise<unknown> {
+  const names = await disk.list(directory);
+  return Promise.all(names.map(async (name) => [name, await disk.read(`${directory}/${name}`)]));
+}
+
+/** Refused with this reason, by `serve file` and by the driver, and left as it was. */
+async function expectRefused(reason: string): Promise<void> {
+  const before = await contents();
+  await expect(takeOver()).rejects.toThrow(reason);
+  await expect(fileDriver({ directory, disk })).rejects.toThrow(OracleError);
+  expect(await contents()).toEqual(before);
+}
+
+beforeEach(async () => {
+  disk = new FaultyDisk();
+  await disk.makeDirectory(directory);
+  await write("state", stateFile(HIGH_WATER));
+  await write("dense", denseFile([["a", 7n]]));
+});
+
+test("what a crash has left of a write counts if it is whole, and never lowers anything", async () => {
+  await write("x", stateFile(HIGH_WATER + 400));
+  await disk.rename(`${directory}/x`, `${directory}/state.tmp`);
+  await write(
+    "x",
+    denseFile([
+      ["a", 6n],
+      ["b", 3n],
+    ]),
+  );
+  await disk.rename(`${directory}/x`, `${directory}/dense.tmp`);
+  await write("x", encodeUtf8("TSOO"));
+  await disk.rename(`${directory}/x`, `${directory}/leases.tmp`);
+  const tables = await taken();
+  expect(tables.highWater).toBe(HIGH_WATER + 400);
+  expect(Object.fromEntries(tables.sequences())).toEqual({
+    a: { first: 0n, next: 7n },
+    b: { first: 0n, next: 3n },
+  });
+});
+
+const u64 = fc.bigInt({ min: 0n, max: 2n ** 64n - 1n });
+const keys = fc
+  .string({ unit: "binary", minLength: 1, maxLength: 42 })
+  .filter((key) => Buffer.byteLength(key) <= 128);
+
+property(
+  "every sequence goes on with its next value, and timestamps above the high water",
+  fc.asyncProperty(
+    fc.uniqueArray(fc.tuple(keys, u64), { selector: ([key]) => key, maxLength: 200 }),
+    fc.integer({ min: 0, max: PHYSICAL_MS_MAX }),
+    async (next, highWater) => {
+      disk = new FaultyDisk();
+      await disk.makeDirectory(directory);
+      await write("state", stateFile(highWater));
+      await write("dense", denseFile(next));
+      const tables = await taken();
+      expect(tables.highWater).toBe(Math.max(highWater, HIGH_WATER_MIN));
+      expect(new Map(tables.sequences())).toEqual(
+        new Map(next.map(([key, value]) => [key, { first: 0n, next: value }])),
+      );
+    },
+  ),
+  { runs: 30 },
+);
+
+test("the driver alone never begins at 0 beside the files of the original", async () => {
+  await expect(fileDriver({ directory, disk })).rejects.toThrow(
+    "`tsoracle serve file --state-dir /data` takes it over",
+  );
+});
+
+test("a server that runs keeps it", async () => {
+  const before = await contents();
+  const held = async () => {
+    throw new OracleError("TSO_LOCKED", "/data/LOCK is locked by another process");
+  };
+  await expect(takeOverOriginal({ directory, disk, lockFile: held })).rejects.toThrow(
+    "TSO_LOCKED: /data/LOCK is locked by another process: stop the server of the original tsoracle",
+  );
+  expect(await contents()).toEqual(before);
+  expect((await taken()).highWater).toBe(HIGH_WATER);
+});
+
+describe("refused, and left as it is:", () => {
+  test("a file named `state` that is somebody else's", async () => {
+    await write("state", encodeUtf8("mine"));
+    await expectRefused("/data/state at byte 0: it is no file of the original tsoracle");
+  });
+
+  test("one without `state`", async () => {
+    await disk.remove(`${directory}/state`);
+    await expectRefused("/data/state is missing: it says what was granted, so bring it back");
+  });
+
+  test("one with a foreign file", async () => {
+    await write("notes.txt", encodeUtf8("mine"));
+    await expectRefused("/data/notes.txt is not a file of this program");
+  });
+
+  test("one on a disk without room for the journal", async () => {
+    disk.capacityBytes = 500_000;
+    await expectRefused("free bytes, and taking over its data needs");
+  });
+
+  test("one in which the original was started again, with its old `state`", async () => {
+    await takeOver();
+    await write("state", stateFile(HIGH_WATER + 100));
+    await expectRefused("both may have granted values since");
+  });
+
+  test("one that was taken over, and whose journal is gone", async () => {
+    await takeOver();
+    await disk.remove(`${directory}/${SEGMENT}`);
+    await expectRefused("/data/dense is missing: it says what was granted, so bring it back");
+  });
+});
+
+test("the way back: with its old files and without our journal, the original's data is taken over anew", async () => {
+  await takeOver();
+  for (const name of ["state", "dense"])
+    await disk.rename(`${directory}/${name}.before-takeover`, `${directory}/${name}`);
+  await disk.remove(`${directory}/${SEGMENT}`);
+  await write("dense", denseFile([["a", 9n]]));
+  expect((await taken()).sequence("a")).toEqual({ first: 0n, next: 9n });
+});

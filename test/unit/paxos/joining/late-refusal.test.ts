@@ -1,0 +1,44 @@
+/** A disk that refuses a piece of a snapshot only after its pull was given up (S1). */
+import { afterEach, expect, test } from "vitest";
+import { NodeWorld } from "../../../support/paxos/node-world.ts";
+
+let world: NodeWorld;
+afterEach(() => world.end());
+
+const core = {
+  snapshotEntries: 10,
+  snapshotChunkBytes: 64,
+  snapshotWindowBytes: 256,
+  cacheBytes: 0,
+} as const;
+
+test.each([
+  ["newer", 20, 300],
+  ["same", 3, 0],
+])("the node goes on with the %s snapshot that it pulls by then", async (_, later, pauseMs) => {
+  world = new NodeWorld();
+  for (const id of world.ids) await world.start(id, { core });
+  await world.apply("first");
+  const leader = (await world.leader()).node.node;
+  const away = world.ids.find((id) => id !== leader) ?? 0;
+  world.crash(away);
+  for (let each = 1; each <= 60; each++) await world.apply(`command ${each}`);
+  await world.pass(2_000);
+
+  let failed = 0;
+  world.disk(away).before = async ({ name, path }) => {
+    if (name !== "write" || !path.startsWith("/data/snapshots/") || failed > 0) return;
+    failed += 1;
+    await new Promise<void>((resolve) => {
+      world.timers.after(8_000, resolve);
+    });
+    throw Object.assign(new Error("EIO: i/o error, write"), { code: "EIO" });
+  };
+  const { machine } = await world.start(away, { core });
+  for (let each = 1; each <= later; each++) {
+    await world.apply(`later ${each}`);
+    await world.pass(pauseMs);
+  }
+  await world.until("it has caught up", () => machine.commands.length === 61 + later);
+  expect(failed).toBe(1);
+});

@@ -1,0 +1,191 @@
+/**
+ * Releases that read different formats in one cluster: a leader may use a format only once every
+ * member has said that it reads it.
+ */
+import { afterEach, beforeEach, expect, test } from "vitest";
+import { channel } from "../../../../src/channels/channel.ts";
+import { envelope } from "../../../../src/envelope/envelope.ts";
+import { logDriver } from "../../../../src/oracle/drivers/log.ts";
+import { AllGranted, TogetherCommand } from "../../../../src/oracle/rules/claims/together.ts";
+import { DEFAULT_LIMITS } from "../../../../src/oracle/rules/limits.ts";
+import { OracleMachine } from "../../../../src/oracle/rules/machine.ts";
+import type { PaxosNodeOptions } from "../../../../src/paxos/node/options.ts";
+import type { OpenTransport } from "../../../../src/paxos/transport/transport.ts";
+import { claimsTogether } from "../../../support/oracle/together.ts";
+import { NodeWorld } from "../../../support/paxos/node-world.ts";
+
+let world: NodeWorld;
+beforeEach(() => {
+  world = new NodeWorld();
+});
+afterEach(() => world.end());
+
+/** Starts a node whose hello lists no formats, as that of commit 4bad028. */
+async function startOld(id: number, options: Partial<PaxosNodeOptions> = {}): Promise<void> {
+  await world.start(id, { ...options, transport: transportOfOld(id) });
+}
+
+function transportOfOld(id: number, formats?: readonly number[]): OpenTransport {
+  const open = world.network.transport(`node-${id}:7000`);
+  return (claim, receiver) => open({ ...claim, formats }, receiver);
+}
+
+/** Who does not read format 2, according to the leader. */
+async function notReading(): Promise<readonly number[]> {
+  return (await world.leader()).node.notReading(2);
+}
+
+test("an old member is named until a new release has said on its disk what it reads", async () => {
+  await world.start(1);
+  await world.start(2);
+  await startOld(3);
+  await world.apply("one");
+  await world.pass(5_000);
+  expect(await notReading()).toEqual([3]);
+  expect((await world.leader()).node.notReading(1), "every release reads format 1").toEqual([]);
+
+  world.crash(3);
+  await world.pass(5_000);
+  expect(await notReading(), "its last hello counts while it is away").toEqual([3]);
+  await world.start(3);
+  await world.until("all read it", () =>
+    [1, 2].every((id) => world.running(id).node.notReading(2).length === 0),
+  );
+
+  world.crash(3);
+  await startOld(3);
+  await world.until("its return is noticed", () =>
+    [1, 2].some((id) => world.running(id).node.notReading(2).length > 0),
+  );
+});
+
+test("a member that this node has not heard counts as one that does not read it", async () => {
+  await world.startAll();
+  await world.apply("one");
+  for (const id of world.ids) world.crash(id);
+  await world.start(1);
+  await world.start(2);
+  await world.apply("two");
+  expect(await notReading()).toEqual([3]);
+});
+
+test("a learner counts like a voter", async () => {
+  await world.startAll();
+  const join = { through: ["node-1:7000"], address: "node-4:7000" };
+  await world.join(4, { join, transport: transportOfOld(4) });
+  await world.until("it has joined", () => world.running(4).node.node === 4);
+  await world.pass(5_000);
+  expect(await notReading()).toEqual([4]);
+  expect((await world.leader()).node.status().peers).toContainEqual(
+    expect.objectContaining({ node: 4, formats: [1] }),
+  );
+
+  world.crash(4);
+  await world.join(4, { join });
+  await world.until("it says what it reads", async () => (await notReading()).length === 0);
+});
+
+test("each node reports which formats the others read", async () => {
+  await world.start(1);
+  await world.start(2);
+  await startOld(3);
+  await world.apply("one");
+  const reported = (id: number) => {
+    const { peers, readings } = world.running(id).node.status();
+    return [...peers.map(({ node, formats }) => [node, formats]), readings?.formats.common];
+  };
+  await world.until("all have heard each other", () =>
+    world.ids.every((id) =>
+      world
+        .running(id)
+        .node.status()
+        .peers.every(({ formats }) => formats !== undefined),
+    ),
+  );
+  expect(reported(1)).toEqual([[2, [1, 2, 3, 4, 5, 6]], [3, [1]], 1]);
+  expect(reported(2)).toEqual([[1, [1, 2, 3, 4, 5, 6]], [3, [1]], 1]);
+});
+
+test("a driver on a channel names the members, and applies no command that one cannot read", async () => {
+  const oracles = new Map<number, OracleMachine>();
+  const withOracle = (id: number): Partial<PaxosNodeOptions> => {
+    const oracle = new OracleMachine();
+    oracles.set(id, oracle);
+    // the old node does not lead first, so that its replacement changes no leader
+    return {
+      machine: envelope({ oracle }),
+      ...(id === 3 ? { core: { electionTicks: 1_000 } } : {}),
+    };
+  };
+  await world.start(1, withOracle(1));
+  await world.start(2, withOracle(2));
+  await startOld(3, withOracle(3));
+  const { node } = await world.leader();
+  const machine = oracles.get(node.node) ?? expect.fail("each node has an oracle");
+  const driver = logDriver({ log: channel(node, "oracle"), machine });
+  const epoch = node.status().epoch ?? expect.fail("it leads");
+  const window = { now: 1_000, failoverAdvanceMs: 1_000, maxClockJumpMs: 0 };
+  await driver.submit({ type: "take-over", epoch, ...window, limits: DEFAULT_LIMITS });
+  const limits = { ...DEFAULT_LIMITS, maxKeys: 20_000 };
+  const raise = { type: "raise-limits", epoch, limits } as const;
+  expect(driver.notReading?.(2)).toEqual([3]);
+  expect(await driver.submit(raise)).toEqual({
+    type: "not-applied",
+    reason: "unavailable",
+    detail: "members that are not known to read format 2: 3",
+  });
+
+  world.crash(3);
+  await world.start(3, withOracle(3));
+  await world.until("it has said what it reads", () => driver.notReading?.(2).length === 0);
+  expect(await driver.submit(raise)).toEqual({
+    type: "applied",
+    outcome: { type: "limits-raised", limits },
+  });
+  expect(driver.view().limits).toEqual(limits);
+});
+
+test.each([4, 5, 6])(
+  "claims that came together have format 3 until all read %i",
+  async (format) => {
+    const all = [1, 2, 3, 4, 5, 6];
+    const machines = new Map<number, OracleMachine>();
+    const start = (id: number, formats: readonly number[]) => {
+      const oracle = new OracleMachine();
+      machines.set(id, oracle);
+      const core = id === 1 ? {} : { electionTicks: 1_000 }; // so that node 1 leads
+      const transport = transportOfOld(id, formats);
+      return world.start(id, { machine: envelope({ oracle }), transport, core });
+    };
+    for (const id of world.ids) await start(id, id === 3 ? all.slice(0, format - 1) : all);
+    const { node } = await world.leader();
+    await world.until("all have been heard", () => node.notReading(3).length === 0);
+    const machine = machines.get(node.node) ?? expect.fail("each node has an oracle");
+    const driver = logDriver({ log: channel(node, "oracle"), machine });
+    const under = { epoch: node.status().epoch ?? expect.fail("it leads"), now: 1_000 };
+    const window = { failoverAdvanceMs: 1_000, maxClockJumpMs: 0, limits: DEFAULT_LIMITS };
+    await driver.submit({ type: "take-over", ...under, ...window });
+    const settings = { maxClaims: 10, retentionMs: 0, maxSessions: 10 };
+    await driver.submit({ type: "claim-settings", ...under, settings });
+    const take = async (...names: readonly string[]) => {
+      const claims = claimsTogether(
+        [{ key: "page", count: 1 }],
+        names.map((name) => (format === 6 ? `é${name}` : name)),
+        format === 5 ? names.map(() => 9) : undefined,
+      );
+      const submitted = await driver.submit(new TogetherCommand(claims, under));
+      if (submitted.type !== "applied" || submitted.outcome.type !== "claimed") return submitted;
+      const { outcome } = submitted;
+      const starts = outcome.answers.flatMap((answer) => ("starts" in answer ? answer.starts : []));
+      return { format: outcome instanceof AllGranted ? format : 3, starts };
+    };
+    await take("a");
+    expect(await take("b", "c")).toEqual({ format: 3, starts: [1n, 2n] });
+
+    world.crash(3);
+    await start(3, all);
+    await world.until("all read it", () => node.notReading(format).length === 0);
+    expect(await take("d", "e")).toEqual({ format, starts: [3n, 4n] });
+    expect(await take("c", "e", "f")).toMatchObject({ starts: [2n, 4n, 5n] });
+  },
+);

@@ -131,12 +131,12 @@ export class GrpcTransport implements Transport {
 
 type Codec<M extends Method> = MethodCodec<Messages[M]["request"], Messages[M]["response"]>;
 
-const { claimSeq, openSession, closeSession } = methodCodecs(NodeServiceDefinition);
+const { claimSeq, ...nodeMethods } = methodCodecs(NodeServiceDefinition);
 const METHODS: { readonly [M in Method]: Codec<M> } = {
   ...methodCodecs(TsoServiceDefinition),
   claimSeq: { ...claimSeq, encodeRequest: encodeClaimSeq, decodeResponse: decodeClaimSeq },
-  openSession,
-  closeSession,
+  ...nodeMethods,
+  ensureSeq: nodeMethods.initSeq,
 };
 
 export function codecOf<M extends Method>(method: M): Codec<M> {

@@ -2,6 +2,7 @@
  * The network as the client sees it: connections to nodes, and one request to one node. The real
  * one is in `grpc-transport.ts`; tests use a scripted one.
  */
+import type * as node from "../../gen/tsoracle/node/v1/node.ts";
 import type {
   ClaimSeqResponse,
   CloseSessionRequest,
@@ -31,8 +32,25 @@ import type { Endpoint } from "../../net/endpoint.ts";
 import type { RetryReason } from "../metrics.ts";
 import type { ClaimSeqCall } from "./claim-seq-request.ts";
 
+interface Exchange<Request, Response> {
+  readonly request: Request;
+  readonly response: Response;
+}
+
+/** The methods of `tsoracle.node.v1` that only the `tsoracle` command calls. */
+export interface AdminMessages {
+  readonly status: Exchange<node.StatusRequest, node.StatusResponse>;
+  readonly peekSeq: Exchange<node.PeekSeqRequest, node.PeekSeqResponse>;
+  readonly listSeqs: Exchange<node.ListSeqsRequest, node.ListSeqsResponse>;
+  readonly listClaims: Exchange<node.ListClaimsRequest, node.ListClaimsResponse>;
+  readonly copyState: Exchange<node.CopyStateRequest, node.CopyStateResponse>;
+  readonly initSeq: Exchange<node.InitSeqRequest, node.InitSeqResponse>;
+  /** InitSeq with retries, for a caller that reads the sequence after a refusal. */
+  readonly ensureSeq: AdminMessages["initSeq"];
+}
+
 /** The request and the response of each method. */
-export interface Messages {
+export interface Messages extends AdminMessages {
   readonly getTs: { readonly request: GetTsRequest; readonly response: GetTsResponse };
   readonly getCurrentMaxSafe: {
     readonly request: GetCurrentMaxSafeRequest;

@@ -11,7 +11,7 @@ import type { CallLimits } from "../limits.ts";
 import { type Attempt, attempt } from "./attempt.ts";
 import { nextPass, type RetryContext, recordAbandoned } from "./retry.ts";
 import type { Search } from "./search.ts";
-import { judge, REPEATS, type Verdict } from "./verdict.ts";
+import { isFromLeader, judge, REPEATS, type Verdict } from "./verdict.ts";
 
 export class Calls {
   readonly #context: RetryContext;
@@ -208,6 +208,9 @@ class Call {
     reply: Reply<Response>,
     read: (response: Response, mayBeDone: boolean) => Reading<T>,
   ): { readonly type: "value"; readonly value: T } | Verdict {
+    const { leaders, timers } = this.#context;
+    if (isFromLeader(this.#method, reply))
+      leaders.acceptHint({ endpoint, epoch: undefined }, timers.now());
     if (reply.type !== "answer") return judge(this.#method, endpoint, reply);
     const isRead = REPEATS[this.#method] === "read";
     const reading = read(reply.value, this.#uncertainty !== undefined);
@@ -217,7 +220,6 @@ class Call {
       return { type: "failed", reason: "transport", detail, mayBeApplied: !isRead };
     }
     const { epoch } = reading;
-    const { leaders, timers } = this.#context;
     const isStale = epoch !== undefined && !leaders.recordAnswer(endpoint, epoch, timers.now());
     // What was applied stays applied, whichever node leads now. Only what was read can be outdated.
     return isStale && isRead ? { type: "stale", epoch } : reading;
@@ -234,7 +236,7 @@ class Call {
       const cause = this.#stopReason?.();
       throw new OracleError(
         "TSO_OUTCOME_UNKNOWN",
-        `the block may be used up; ${detail}`,
+        `${this.#method === "initSeq" ? "the first value may be set" : "the block may be used up"}; ${detail}`,
         cause === undefined ? {} : { cause },
       );
     }

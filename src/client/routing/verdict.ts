@@ -6,7 +6,7 @@ import type { Epoch } from "../../base/epoch.ts";
 import { type ErrorCode, OracleError } from "../../base/errors.ts";
 import { Status, statusName } from "../../grpc/core/status.ts";
 import type { Endpoint } from "../../net/endpoint.ts";
-import type { LossReason, Method, Reply } from "../connection/transport.ts";
+import type { AdminMessages, LossReason, Method, Reply } from "../connection/transport.ts";
 
 /**
  * Whether a request that may have been applied can be sent again. "read": yes, it changes nothing.
@@ -14,7 +14,18 @@ import type { LossReason, Method, Reply } from "../connection/transport.ts";
  */
 export type Repeats = "read" | "repeatable" | "once";
 
+const ADMIN_REPEATS: Readonly<Record<keyof AdminMessages, Repeats>> = {
+  status: "read",
+  peekSeq: "read",
+  listSeqs: "read",
+  listClaims: "read",
+  copyState: "read",
+  initSeq: "once", // a second attempt is refused if the sequence was used after the first
+  ensureSeq: "repeatable",
+};
+
 export const REPEATS: Readonly<Record<Method, Repeats>> = {
+  ...ADMIN_REPEATS,
   getTs: "read", // timestamps that no caller receives are only holes in the order
   getCurrentMaxSafe: "read",
   getSafeFrontier: "read",
@@ -53,6 +64,27 @@ export type Verdict =
   /** The node did nothing, and every node would refuse the same. */
   | { readonly type: "final"; readonly error: OracleError };
 
+type StatusReply = Extract<Reply<unknown>, { type: "status" }>;
+
+/** A final status for a method of `AdminMessages`. The caller decides what it means. */
+export class AdminRefusal extends OracleError {
+  readonly reply: StatusReply;
+
+  constructor(endpoint: Endpoint, reply: StatusReply) {
+    super("TSO_SERVER_ERROR", `${endpoint}: ${reply.details} (${statusName(reply.code)})`);
+    this.reply = reply;
+  }
+}
+
+/**
+ * Whether a reply to a method of `AdminMessages` shows that its sender leads. Unlike other replies,
+ * these need not contain an epoch. Every node answers `status`.
+ */
+export function isFromLeader(method: Method, reply: Reply<unknown>): boolean {
+  if (!(method in ADMIN_REPEATS) || method === "status") return false;
+  return reply.type === "answer" || (reply.type === "status" && reply.code === Status.NOT_FOUND);
+}
+
 export function judge(
   method: Method,
   endpoint: Endpoint,
@@ -67,6 +99,11 @@ export function judge(
   if (reply.code === Status.FAILED_PRECONDITION && reply.hint !== undefined)
     return { type: "not-leader", hint: reply.hint };
   const code = definiteCode(method, reply.code, reply.details);
+  // The command has no caller that could slow down, so it waits for the end of an overload.
+  if (method in ADMIN_REPEATS && reply.code !== Status.UNAVAILABLE)
+    return code === "TSO_OVERLOADED"
+      ? { type: "lost", reason: "transport", detail: reply.details, mayBeApplied: false }
+      : { type: "final", error: new AdminRefusal(endpoint, reply) };
   if (code !== undefined) {
     const hint = reply.code === Status.UNIMPLEMENTED && method === "claimSeq" ? WITHOUT_CLAIMS : "";
     return { type: "final", error: new OracleError(code, `${endpoint}: ${reply.details}${hint}`) };

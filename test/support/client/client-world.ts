@@ -415,7 +415,7 @@ export class ScriptedWorld implements ClientWorld {
       case "getCurrentMaxSafe":
         return { maxSafePhysicalMs: this.#bound(leadership), ...flat };
       default:
-        return method satisfies never;
+        throw new TypeError(`these nodes do not have the method ${method}`);
     }
   }
 

@@ -36,6 +36,7 @@ export default defineConfig({
       // Two files share two cores, on machines that others use as well: here, too, only a hang
       // meets a deadline. Files share a process one after the other: to load the sources anew for
       // each took a third of the time.
+      project("lint", { ...withoutPorts, testTimeout: 60_000, isolate: false }),
       project("unit", { ...withoutPorts, testTimeout: 60_000, isolate: false }),
       project("sim", { ...withoutPorts, testTimeout: 60_000, isolate: false }),
       project("process", { ...processes, exclude: ALONE }),

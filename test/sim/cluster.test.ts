@@ -1,7 +1,7 @@
 import { describe, expect, test } from "vitest";
 import { drawSettings, PROFILES } from "../../src/testing/cluster/settings.ts";
 import { SimulationFailure, simulateCluster } from "../../src/testing/cluster/simulation.ts";
-import { readModule, readSource, sourceFiles } from "../support/modules.ts";
+import { readModule, readSource, sourceFiles } from "../lint/modules.ts";
 
 const SEEDS = [1, 2, 3, 4, 5, 6];
 

@@ -8,7 +8,7 @@ import {
   parseFailures,
   type ScheduledFailure,
 } from "../../../src/testing/failpoints/schedule.ts";
-import { readSource, sourceFiles } from "../../support/modules.ts";
+import { readSource, sourceFiles } from "../../lint/modules.ts";
 
 const SITES = Object.keys(FAILPOINT_SITES) as FailpointName[];
 

@@ -1,7 +1,7 @@
 import fc from "fast-check";
 import { expect, test } from "vitest";
-import { readModule, readSource, sourceFiles, tokenize } from "../support/modules.ts";
 import { property } from "../support/property.ts";
+import { readModule, readSource, sourceFiles, tokenize } from "./modules.ts";
 
 const targets = (source: string): readonly (string | undefined)[] =>
   readModule(source).imports.map(({ specifier }) => specifier);

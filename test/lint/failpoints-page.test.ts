@@ -1,7 +1,7 @@
 import { readFileSync } from "node:fs";
 import { expect, test } from "vitest";
-import { parseFailures } from "../../../src/testing/failpoints/schedule.ts";
-import { COMMAND, PAGE, withTable } from "../../support/failpoint-table.ts";
+import { parseFailures } from "../../src/testing/failpoints/schedule.ts";
+import { COMMAND, PAGE, withTable } from "../support/failpoint-table.ts";
 
 const page = readFileSync(PAGE, "utf8");
 

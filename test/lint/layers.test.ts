@@ -1,6 +1,6 @@
 import { readFileSync } from "node:fs";
 import { describe, expect, test } from "vitest";
-import { type House, readModule, readSource, sourceFiles, violations } from "../support/modules.ts";
+import { type House, readModule, readSource, sourceFiles, violations } from "./modules.ts";
 
 const root = new URL("../../", import.meta.url);
 const src = new URL("src/", root);

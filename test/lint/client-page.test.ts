@@ -1,10 +1,10 @@
 import { readFileSync } from "node:fs";
 import { describe, expect, test } from "vitest";
-import { OracleClient } from "../../../src/client/index.ts";
-import { resolveClientOptions } from "../../../src/client/options.ts";
+import { OracleClient } from "../../src/client/index.ts";
+import { resolveClientOptions } from "../../src/client/options.ts";
 
 const read = (path: string): string =>
-  readFileSync(new URL(`../../../${path}`, import.meta.url), "utf8");
+  readFileSync(new URL(`../../${path}`, import.meta.url), "utf8");
 const docs = read("docs/client.md");
 const rowsOf = (heading: string): string[][] => {
   const section = docs.split(`\n## ${heading}\n`)[1]?.split("\n## ")[0] ?? "";

@@ -2,15 +2,15 @@
 import { readFileSync } from "node:fs";
 import { fileURLToPath } from "node:url";
 import { describe, expect, test } from "vitest";
-import { ALERT_CASES } from "../../../scripts/monitoring/alert-cases.ts";
-import { ALERTS } from "../../../scripts/monitoring/alerts.ts";
-import { unknownNames } from "../../../scripts/monitoring/check-names.ts";
-import { generatedFiles } from "../../../scripts/monitoring/generated-files.ts";
-import { ROWS } from "../../../scripts/monitoring/panels.ts";
-import { narrow } from "../../../scripts/monitoring/promql.ts";
-import { hasPrometheus, promtool, SKIPPED } from "../../support/promtool.ts";
+import { ALERT_CASES } from "../../scripts/monitoring/alert-cases.ts";
+import { ALERTS } from "../../scripts/monitoring/alerts.ts";
+import { unknownNames } from "../../scripts/monitoring/check-names.ts";
+import { generatedFiles } from "../../scripts/monitoring/generated-files.ts";
+import { ROWS } from "../../scripts/monitoring/panels.ts";
+import { narrow } from "../../scripts/monitoring/promql.ts";
+import { hasPrometheus, promtool, SKIPPED } from "../support/promtool.ts";
 
-const root = new URL("../../../", import.meta.url);
+const root = new URL("../../", import.meta.url);
 
 test.each(Object.entries(generatedFiles()))(
   "%s is what `npm run generate:monitoring` writes",

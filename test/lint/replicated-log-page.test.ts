@@ -4,11 +4,11 @@
  */
 import { readFileSync } from "node:fs";
 import { expect, test } from "vitest";
-import { resolveCoreOptions } from "../../../../src/paxos/core/model/options.ts";
-import { resolvePeerTransportOptions } from "../../../../src/paxos/transport/options.ts";
-import { NodeWorld } from "../../../support/paxos/node-world.ts";
+import { resolveCoreOptions } from "../../src/paxos/core/model/options.ts";
+import { resolvePeerTransportOptions } from "../../src/paxos/transport/options.ts";
+import { NodeWorld } from "../support/paxos/node-world.ts";
 
-const page = readFileSync(new URL("../../../../docs/replicated-log.md", import.meta.url), "utf8");
+const page = readFileSync(new URL("../../docs/replicated-log.md", import.meta.url), "utf8");
 
 /** Name and default in each row of the table that follows a text. */
 function optionsAfter(text: string): Readonly<Record<string, number>> {

@@ -2,7 +2,7 @@ import { readFileSync } from "node:fs";
 import { describe, expect, test } from "vitest";
 
 const read = (path: string): string =>
-  readFileSync(new URL(`../../../${path}`, import.meta.url), "utf8");
+  readFileSync(new URL(`../../${path}`, import.meta.url), "utf8");
 const docs = read("docs/piggyback.md");
 const linesOf = (text: string): string[] => text.split("\n").map((line) => line.trim());
 

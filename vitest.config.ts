@@ -7,7 +7,7 @@ const project = (name: string, extra: object = {}) => ({
 /**
  * Process tests that need the machine for themselves: they kill and pause nodes under load, or
  * start a process again on a port that is not reserved, which another test could take meanwhile.
- * They take longer than all others: `npm run test:alone` runs them, and `npm run verify`.
+ * They take longer than all others: `npm run verify` runs them.
  */
 const ALONE = [
   ...["bench", "cli/cluster", "serve-paxos", "serve-file", "cli/status", "client"],

@@ -38,7 +38,6 @@ const steps: readonly Step[] = [
   step("package", "npm", "run", "check:package", BUILT),
   simulation("simulation", "scripts/sim.ts", 40),
   simulation("whole stack", "scripts/stack.ts", 20),
-  tests("tests that run alone", "test:alone"),
   tests("tests", "test"),
 ];
 

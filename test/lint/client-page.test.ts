@@ -56,6 +56,9 @@ describe("docs/client.md", () => {
   test("speaks of codes that exist", () => {
     const codes = [...docs.matchAll(/TSO_[A-Z_]+/g)].map(([code]) => code);
     const known = read("docs/errors.md");
-    for (const code of codes) expect(known).toContain(`| \`${code}\` |`);
+    const warnings = read("src/unknown-options.ts");
+    const exists = (code: string): boolean =>
+      known.includes(`| \`${code}\` |`) || warnings.includes(`"${code}"`);
+    expect(codes.filter((code) => !exists(code))).toEqual([]);
   });
 });

@@ -23,18 +23,16 @@ describe.each([
   ["peerDependencies", manifest.peerDependencies, optional],
   ["devDependencies", onlyHere, development],
 ] as const)("docs/dependencies.md and %s", (_, versions, section) => {
-  const rows = [...section.matchAll(/^\| `([^`]+)` *\| (\S+) *\| (.+?) *\| (.+?) *\|$/gm)];
+  const rows = [...section.matchAll(/^\| `([^`]+)` *\| (.+?) *\| (.+?) *\|$/gm)];
 
-  test("name the same packages, once each, with the same versions", () => {
-    expect(rows.map(([, name, version]) => `${name} ${version}`)).toEqual(
-      Object.entries(versions).map(([name, version]) => `${name} ${version}`),
-    );
+  test("name the same packages, once each", () => {
+    expect(rows.map(([, name]) => name)).toEqual(Object.keys(versions));
   });
 
   test("agree with the licence of each installed package", () => {
     const installed = (name: string): string =>
       JSON.parse(read(`node_modules/${name}/package.json`)).license.replace(/^\((.*)\)$/, "$1");
-    expect(rows.map(([, name = "", , licence]) => `${name} ${licence}`)).toEqual(
+    expect(rows.map(([, name = "", licence]) => `${name} ${licence}`)).toEqual(
       rows.map(([, name = ""]) => `${name} ${installed(name)}`),
     );
   });

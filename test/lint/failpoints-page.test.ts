@@ -1,9 +1,30 @@
 import { readFileSync } from "node:fs";
 import { expect, test } from "vitest";
+import { FAILPOINT_SITES } from "../../src/base/failpoint-sites.ts";
 import { parseFailures } from "../../src/testing/failpoints/schedule.ts";
 import { COMMAND, PAGE, withTable } from "../support/failpoint-table.ts";
+import { readSource, sourceFiles } from "./modules.ts";
 
+const SITES = Object.keys(FAILPOINT_SITES);
 const page = readFileSync(PAGE, "utf8");
+
+test("the table has all failpoints of the code, and no others", () => {
+  const src = new URL("../../src/", import.meta.url);
+  const files = sourceFiles(src).filter((file) => !/^(testing\/|base\/failpoint)/.test(file));
+  const named = files.flatMap((file) =>
+    [...readSource(src, file).matchAll(/"([a-z]+\/[a-z-]+)"/g)].map(([, name]) => name),
+  );
+  const found = SITES.filter((site) => named.includes(site));
+  expect(found).toEqual(SITES);
+  // The compiler refuses names that are not in the table; this catches calls that bypass it.
+  const calls = files.flatMap((file) =>
+    [...readSource(src, file).matchAll(/\b(?:failpoint|isDropped)\("([^"]+)"\)/g)].map(
+      ([, name]) => name ?? "",
+    ),
+  );
+  expect(calls.length).toBeGreaterThan(30);
+  expect(calls.filter((name) => !(name in FAILPOINT_SITES))).toEqual([]);
+});
 
 test("the table in docs/failpoints.md is up to date", () => {
   expect(page, `the table is out of date: run \`${COMMAND}\``).toBe(withTable(page));

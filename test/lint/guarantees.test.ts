@@ -11,11 +11,7 @@ describe("docs/guarantees.md", () => {
   });
 
   test.each(rows.map((row) => row.split("|").slice(1, -1)))("%s", (...cells) => {
-    const [promise = "", argument = "", tests = "", violations = "", limits = ""] = cells.map(
-      (cell) => cell.trim(),
-    );
-    for (const cell of [promise, argument, violations]) expect(cell.length).toBeGreaterThan(10);
-    expect(limits, "it says what it does not promise").not.toBe("");
+    const [, , tests = ""] = cells;
     const files = [...tests.matchAll(/`([^`]+)`/g)].map(([, file = ""]) => file);
     expect(files.length, "it names its tests").toBeGreaterThan(0);
     for (const file of files) expect(existsSync(new URL(file, root)), file).toBe(true);

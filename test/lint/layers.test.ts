@@ -1,6 +1,13 @@
 import { readFileSync } from "node:fs";
 import { describe, expect, test } from "vitest";
-import { type House, readModule, readSource, sourceFiles, violations } from "./modules.ts";
+import {
+  findCycles,
+  type House,
+  readModule,
+  readSource,
+  sourceFiles,
+  violations,
+} from "./modules.ts";
 
 const root = new URL("../../", import.meta.url);
 const src = new URL("src/", root);
@@ -135,6 +142,13 @@ describe("src keeps to the house", () => {
   }
 });
 
+test("the files of src form no import cycle, not even through types or import()", () => {
+  const modules = sourceFiles(src).map(
+    (file) => [file, readModule(readSource(src, file))] as const,
+  );
+  expect(findCycles(new Map(modules))).toEqual([]);
+});
+
 test("the arrows name units of the house and never come back", () => {
   const below = (unit: string, path: readonly string[]): string[] => {
     expect(HOUSE.units, "an arrow ends in a unit").toHaveProperty([unit]);
@@ -153,7 +167,7 @@ test("only two files of the CLI load testing", () => {
 
 test("the log reads no wall clock, so that none can mislead it", () => {
   const readsIt = (source: string): boolean =>
-    readModule(source).tokens.some(({ type, text }) => type === "word" && text === "Date");
+    readModule(source).names.some(({ text }) => text === "Date");
   expect(readsIt("const now = () => Date.now();")).toBe(true);
   const log = sourceFiles(src).filter((file) => file.startsWith("paxos/"));
   expect(log.length).toBeGreaterThan(30);
@@ -260,6 +274,8 @@ describe("the check catches what it is there for", () => {
       "export async function step() {}",
       /paxos\/core is synchronous: line 1: async/,
     ],
+    ["paxos/core/x.ts", "for await (const input of inbox);", /await/],
+    ["paxos/core/x.ts", "class Core { async step() {} }", /async/],
     ["paxos/core/x.ts", "function step(): Promise<void> {}", /Promise/],
     ["index.ts", 'export * from "./log.ts";', /index\.ts exports explicit names only/],
     ["index.ts", 'export * as log from "./log.ts";', /index\.ts exports explicit names only/],

@@ -1,31 +1,28 @@
-/**
- * What a module imports and which names it uses, read from its tokens, so that words in comments
- * and texts do not count: TypeScript 7 has no parser to call. Source that this tokenizer cannot
- * read is an error, never a silent gap.
- */
+/** What a module imports and which names it uses, and the rules that these must keep. */
 import { existsSync, readdirSync, readFileSync } from "node:fs";
 import { posix } from "node:path";
+import { type Argument, parseSync, type Span, Visitor } from "oxc-parser";
 
-export interface Token {
-  /** A template comes in parts, with the tokens of its `${}` between them. */
-  readonly type: "word" | "number" | "string" | "template" | "regex" | "punctuator";
-  /**
-   * Strings and templates without their quotes, escapes as written. Private names with their `#`.
-   */
+export interface Name {
   readonly text: string;
+  /** It follows a dot, as `process` does in `entry.process`. */
+  readonly isMember: boolean;
+  /** The name after its dot, as `floor` is for `Math` in `Math.floor`. */
+  readonly member: string | undefined;
   readonly line: number;
 }
 
 export interface ImportTarget {
   /** `undefined` where it is not a literal: nobody can tell what such an `import()` loads. */
   readonly specifier: string | undefined;
-  /** "dynamic" is `import()`, in types too; "re-export" is `export ... from`. */
-  readonly how: "static" | "re-export" | "dynamic";
+  /** `import()`, in types too, or `require()`. */
+  readonly isDynamic: boolean;
   readonly line: number;
 }
 
 export interface Module {
-  readonly tokens: readonly Token[];
+  /** Identifiers, and the keywords `async` and `await`. */
+  readonly names: readonly Name[];
   /** Type-only imports count: they are arrows as well. */
   readonly imports: readonly ImportTarget[];
   /** The lines of `export *` and `export default`. */
@@ -86,20 +83,88 @@ export function unitOf(file: string, house: House): string | undefined {
   return fitting.sort((a, b) => b.length - a.length)[0];
 }
 
+/** @throws where the source has a syntax error. */
 export function readModule(source: string): Module {
-  const tokens = tokenize(source);
+  const { program, errors } = parseSync("module.ts", source, { sourceType: "module" });
+  if (errors.length > 0) throw new SyntaxError(errors.map(({ message }) => message).join("\n"));
+  const lineOf = ({ start }: Span): number => source.slice(0, start).split("\n").length;
   const imports: ImportTarget[] = [];
   const unnamedExports: number[] = [];
-  for (const [at, token] of tokens.entries()) {
-    if (token.type !== "word" || isProperty(tokens, at)) continue;
-    if (token.text === "import" || token.text === "require") imports.push(...importAt(tokens, at));
-    if (token.text === "export") {
-      if (isStarExport(tokens, at) || tokens[at + 1]?.text === "default")
-        unnamedExports.push(token.line);
-      imports.push(...reExportAt(tokens, at));
+  /** By position: a shorthand such as `{ a }` is visited as key and as value. */
+  const names = new Map<number, Name>();
+  const memberStarts = new Set<number>();
+  const memberAfter = new Map<number, string>();
+
+  const addImport = (target: Argument, isDynamic: boolean): void => {
+    imports.push({ specifier: literalText(target), isDynamic, line: lineOf(target) });
+  };
+  const addName = (text: string, node: Span): void => {
+    const [isMember, member] = [memberStarts.has(node.start), memberAfter.get(node.end)];
+    names.set(node.start, { text, isMember, member, line: lineOf(node) });
+  };
+  const addDot = (left: Span, right: Span & { readonly name: string }): void => {
+    memberStarts.add(right.start);
+    memberAfter.set(left.end, right.name);
+  };
+  const addAsync = (node: Span & { readonly async: boolean }): void => {
+    if (node.async) addName("async", node);
+  };
+  new Visitor({
+    ImportDeclaration: (node) => addImport(node.source, false),
+    ImportExpression: (node) => addImport(node.source, true),
+    TSImportType: (node) => addImport(node.source, true),
+    CallExpression({ callee, arguments: [target] }) {
+      if (callee.type === "Identifier" && callee.name === "require" && target !== undefined)
+        addImport(target, true);
+    },
+    ExportNamedDeclaration(node) {
+      if (node.source !== null) addImport(node.source, false);
+    },
+    ExportAllDeclaration(node) {
+      addImport(node.source, false);
+      unnamedExports.push(lineOf(node));
+    },
+    ExportDefaultDeclaration: (node) => void unnamedExports.push(lineOf(node)),
+    MemberExpression(node) {
+      if (!node.computed) addDot(node.object, node.property);
+    },
+    TSQualifiedName: (node) => addDot(node.left, node.right),
+    Identifier: (node) => addName(node.name, node),
+    FunctionDeclaration: addAsync,
+    FunctionExpression: addAsync,
+    ArrowFunctionExpression: addAsync,
+    AwaitExpression: (node) => addName("await", node),
+    ForOfStatement(node) {
+      if (node.await) addName("await", node);
+    },
+  }).visit(program);
+  return { names: [...names.values()], imports, unnamedExports };
+}
+
+function literalText(node: Argument): string | undefined {
+  if (node.type === "TemplateLiteral" && node.expressions.length === 0)
+    return node.quasis[0]?.value.raw;
+  return node.type === "Literal" && typeof node.value === "string" ? node.value : undefined;
+}
+
+/**
+ * Import cycles among modules, each as the path from a file back to itself. Type-only and dynamic
+ * imports count. The result is empty only if there is no cycle, but it may not list every cycle.
+ */
+export function findCycles(modules: ReadonlyMap<string, Module>): string[] {
+  const cycles = new Set<string>();
+  const visited = new Set<string>();
+  const visit = (file: string, path: readonly string[]): void => {
+    if (path.includes(file)) cycles.add([...path.slice(path.indexOf(file)), file].join(" -> "));
+    if (visited.has(file)) return;
+    visited.add(file);
+    for (const { specifier } of modules.get(file)?.imports ?? []) {
+      if (specifier?.startsWith(".") === true)
+        visit(posix.join(posix.dirname(file), specifier), [...path, file]);
     }
-  }
-  return { tokens, imports, unnamedExports };
+  };
+  for (const file of modules.keys()) visit(file, []);
+  return [...cycles];
 }
 
 const IMPURE = new Set([
@@ -124,16 +189,13 @@ const WAITING = new Set(["async", "await", "Promise"]);
  * from this check.
  */
 export function impureNames(module: Module, purity: "pure" | "synchronous"): string[] {
-  const { tokens } = module;
-  return tokens.flatMap((token, at) => {
-    if (token.type !== "word" || isProperty(tokens, at)) return [];
-    const impure =
-      IMPURE.has(token.text) ||
-      (purity === "synchronous" && WAITING.has(token.text)) ||
-      (token.text === "Math" && !isPureMath(tokens, at));
-    return impure
-      ? [`line ${token.line}: ${token.text}${token.text === "Math" ? ".random" : ""}`]
-      : [];
+  return module.names.flatMap(({ text, isMember, member, line }) => {
+    if (isMember) return [];
+    // `Math[name]` and a copy of `Math` may be `Math.random` too
+    if (text === "Math")
+      return (member ?? "random") === "random" ? [`line ${line}: Math.random`] : [];
+    const isImpure = IMPURE.has(text) || (purity === "synchronous" && WAITING.has(text));
+    return isImpure ? [`line ${line}: ${text}`] : [];
   });
 }
 
@@ -176,185 +238,10 @@ function importFault(
   if (to === undefined) return `${specifier} has no place in the house`;
   if (to === unit || rules.imports.includes(to)) return undefined;
   const lazy = house.lazy[file]?.includes(to) === true;
-  if (lazy && target.how === "dynamic") return undefined;
+  if (lazy && target.isDynamic) return undefined;
   return `${unit} must not import ${to}${lazy ? " but by import()" : ""}`;
 }
 
 function packageOf(specifier: string): string {
   return specifier.split("/", specifier.startsWith("@") ? 2 : 1).join("/");
-}
-
-function isProperty(tokens: readonly Token[], at: number): boolean {
-  const before = tokens[at - 1];
-  return before?.type === "punctuator" && (before.text === "." || before.text === "?.");
-}
-
-/** `Math.floor` is; `Math.random`, `Math[name]` and a copy of `Math` are not. */
-function isPureMath(tokens: readonly Token[], at: number): boolean {
-  return isProperty(tokens, at + 2) && tokens[at + 2]?.text !== "random";
-}
-
-function isPunctuator(token: Token | undefined, text: string): boolean {
-  return token?.type === "punctuator" && token.text === text;
-}
-
-function importAt(tokens: readonly Token[], at: number): ImportTarget[] {
-  const line = tokens[at]?.line ?? 0;
-  const next = tokens[at + 1];
-  if (isPunctuator(next, "(")) {
-    const argument = tokens[at + 2];
-    const isLiteral =
-      (argument?.type === "string" || argument?.type === "template") &&
-      [")", ","].includes(tokens[at + 3]?.text ?? "");
-    return [{ specifier: isLiteral ? argument.text : undefined, how: "dynamic", line }];
-  }
-  const isDeclaration =
-    tokens[at]?.text === "import" &&
-    (next?.type === "word" ||
-      next?.type === "string" ||
-      isPunctuator(next, "{") ||
-      isPunctuator(next, "*"));
-  if (!isDeclaration) return []; // `import.meta`, a key called `import`
-  // The target is the first string outside the braces: names in there may be strings too.
-  let depth = 0;
-  for (const token of tokens.slice(at + 1)) {
-    if (isPunctuator(token, "{")) depth++;
-    if (isPunctuator(token, "}")) depth--;
-    if (token.type === "string" && depth === 0)
-      return [{ specifier: token.text, how: "static", line }];
-    if (isPunctuator(token, ";")) break;
-  }
-  throw new Error(`line ${line}: an import without a target`);
-}
-
-function isStarExport(tokens: readonly Token[], at: number): boolean {
-  const first = tokens[at + 1]?.text === "type" ? at + 2 : at + 1;
-  return isPunctuator(tokens[first], "*");
-}
-
-function reExportAt(tokens: readonly Token[], at: number): ImportTarget[] {
-  const first = tokens[at + 1]?.text === "type" ? at + 2 : at + 1;
-  let end = first;
-  if (isPunctuator(tokens[first], "{"))
-    end = tokens.findIndex((token, i) => i > first && isPunctuator(token, "}"));
-  else if (!isPunctuator(tokens[first], "*")) return [];
-  else if (tokens[first + 1]?.text === "as") end = first + 2;
-  const target = tokens[end + 2];
-  if (tokens[end + 1]?.text !== "from" || target?.type !== "string") return [];
-  return [{ specifier: target.text, how: "re-export", line: tokens[at]?.line ?? 0 }];
-}
-
-const HASHBANG = /#![^\n]*/y;
-const SKIPPED = /(?:\s|\/\/[^\n]*|\/\*[\s\S]*?\*\/)*/y;
-const WORD = /#?[\p{ID_Start}$_][\p{ID_Continue}$]*/uy;
-const NUMBER =
-  /(?:0[xXbBoO][\da-fA-F_]+|(?:\d[\d_]*(?:\.[\d_]*)?|\.\d[\d_]*)(?:[eE][+-]?\d[\d_]*)?)n?/y;
-const STRING = /"(?:[^"\\\n]|\\[\s\S])*"|'(?:[^'\\\n]|\\[\s\S])*'/y;
-const TEMPLATE_PART = /(?:[^`\\$]|\\[\s\S]|\$(?!\{))*(?:`|\$\{)/y;
-const REGEX = /\/(?:[^/\\[\n]|\\[^\n]|\[(?:[^\]\\\n]|\\[^\n])*\])+\/[a-z]*/y;
-const PUNCTUATOR = /\.\.\.|\?\.|=>|\+\+|--|[{}()[\];,<>+\-*/%&|^!~?:=@.]/y;
-
-const BEFORE_EXPRESSION = new Set(
-  "await case delete do else extends in instanceof new of return throw typeof void yield".split(
-    " ",
-  ),
-);
-const BEFORE_CONDITION = new Set(["if", "while", "for", "with"]);
-
-/** @throws where it meets something that it cannot read. */
-export function tokenize(source: string): Token[] {
-  const tokenizer = new Tokenizer(source);
-  tokenizer.run();
-  return tokenizer.tokens;
-}
-
-class Tokenizer {
-  readonly tokens: Token[] = [];
-  private readonly source: string;
-  /** What is open: "(", "if (", "[", "{" or "${". */
-  private readonly open: string[] = [];
-  private at = 0;
-  private line = 1;
-  private regexMayFollow = true;
-
-  constructor(source: string) {
-    this.source = source;
-  }
-
-  run(): void {
-    if (this.source.startsWith("#!")) this.take(HASHBANG);
-    for (this.take(SKIPPED); this.at < this.source.length; this.take(SKIPPED)) this.next();
-    if (this.open.length > 0) throw new Error(`${this.open.join(" ")} without an end`);
-  }
-
-  private next(): void {
-    const first = this.source.charAt(this.at);
-    if (first === "`") {
-      this.at++;
-      this.templatePart();
-    } else if (first === '"' || first === "'") {
-      this.emit("string", this.take(STRING).slice(1, -1), false);
-    } else if (/\d/.test(first) || (first === "." && /\d/.test(this.source.charAt(this.at + 1)))) {
-      this.emit("number", this.take(NUMBER), false);
-    } else if (first === "/" && this.regexMayFollow) {
-      this.emit("regex", this.take(REGEX), false);
-    } else if (/[\p{ID_Start}$_#]/u.test(first)) {
-      const word = this.take(WORD);
-      this.emit(
-        "word",
-        word,
-        BEFORE_EXPRESSION.has(word) && !isProperty(this.tokens, this.tokens.length),
-      );
-    } else {
-      this.punctuator();
-    }
-  }
-
-  private templatePart(): void {
-    const part = this.take(TEMPLATE_PART);
-    const goesOn = part.endsWith("${");
-    if (goesOn) this.open.push("${");
-    this.emit("template", part.slice(0, goesOn ? -2 : -1), goesOn);
-  }
-
-  private punctuator(): void {
-    const text = this.take(PUNCTUATOR);
-    if (text === "(") this.open.push(this.isBeforeCondition() ? "if (" : "(");
-    else if (text === "[" || text === "{") this.open.push(text);
-    const closed = text === ")" || text === "]" || text === "}" ? this.open.pop() : undefined;
-    if (closed === "${") {
-      this.templatePart();
-      return;
-    }
-    // What follows a "}" would be a division only behind an object literal or a function
-    // expression, and nobody divides those.
-    const mayFollow = text === ")" ? closed === "if (" : !["]", "++", "--"].includes(text);
-    this.emit("punctuator", text, mayFollow);
-  }
-
-  private isBeforeCondition(): boolean {
-    const [before, last] = [this.tokens.at(-2), this.tokens.at(-1)];
-    return (
-      last?.type === "word" &&
-      (BEFORE_CONDITION.has(last.text) || (last.text === "await" && before?.text === "for"))
-    );
-  }
-
-  private take(pattern: RegExp): string {
-    pattern.lastIndex = this.at;
-    const text = pattern.exec(this.source)?.[0];
-    if (text === undefined)
-      throw new Error(
-        `line ${this.line}: cannot read ${JSON.stringify(this.source.slice(this.at, this.at + 20))}`,
-      );
-    this.at += text.length;
-    this.line += text.split("\n").length - 1;
-    return text;
-  }
-
-  /** The line of a token is the one it ends on. */
-  private emit(type: Token["type"], text: string, regexMayFollow: boolean): void {
-    this.tokens.push({ type, text, line: this.line });
-    this.regexMayFollow = regexMayFollow;
-  }
 }

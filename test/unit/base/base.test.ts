@@ -172,3 +172,15 @@ test("an error tells whether the work may still take effect, and its message beg
   ]);
   expect(messageOf("no error at all")).toBe("no error at all");
 });
+
+test("an error says all of itself in JSON", () => {
+  const error = new OracleError("TSO_LIMIT_REACHED", "key cap 3 reached");
+  expect(JSON.parse(JSON.stringify({ error }))).toEqual({
+    error: {
+      name: "OracleError",
+      code: "TSO_LIMIT_REACHED",
+      outcome: "not-applied",
+      detail: "key cap 3 reached",
+    },
+  });
+});

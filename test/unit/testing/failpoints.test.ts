@@ -1,5 +1,4 @@
 import { describe, expect, test } from "vitest";
-import { FAILPOINT_SITES, type FailpointName } from "../../../src/base/failpoint-sites.ts";
 import { failpoint, failpointsArmed, isDropped } from "../../../src/base/failpoints.ts";
 import { armFailures } from "../../../src/testing/failpoints/arm.ts";
 import {
@@ -8,27 +7,6 @@ import {
   parseFailures,
   type ScheduledFailure,
 } from "../../../src/testing/failpoints/schedule.ts";
-import { readSource, sourceFiles } from "../../lint/modules.ts";
-
-const SITES = Object.keys(FAILPOINT_SITES) as FailpointName[];
-
-test("the table has all failpoints of the code, and no others", () => {
-  const src = new URL("../../../src/", import.meta.url);
-  const files = sourceFiles(src).filter((file) => !/^(testing\/|base\/failpoint)/.test(file));
-  const named = files.flatMap((file) =>
-    [...readSource(src, file).matchAll(/"([a-z]+\/[a-z-]+)"/g)].map(([, name]) => name),
-  );
-  const found = SITES.filter((site) => named.includes(site));
-  expect(found).toEqual(SITES);
-  // The compiler refuses names that are not in the table; this catches calls that bypass it.
-  const calls = files.flatMap((file) =>
-    [...readSource(src, file).matchAll(/\b(?:failpoint|isDropped)\("([^"]+)"\)/g)].map(
-      ([, name]) => name ?? "",
-    ),
-  );
-  expect(calls.length).toBeGreaterThan(30);
-  expect(calls.filter((name) => !(name in FAILPOINT_SITES))).toEqual([]);
-});
 
 describe("a schedule", () => {
   test("is parsed from text, and written as the same text", () => {

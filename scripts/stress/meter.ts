@@ -1,5 +1,5 @@
 /** Throughput and latency by second, from what clients were told so far. */
-import type { Answered } from "../../src/testing/checkers/oracle.ts";
+import type { Answered } from "../../src/checkers/oracle.ts";
 import type { Seen } from "../../test/support/processes/client-history.ts";
 import { quantile } from "../sim/distribution.ts";
 

@@ -11,20 +11,19 @@ export {
 export { armFailpoint, type FailpointResult, type Failure } from "../base/failpoints.ts";
 export { countMarks, MARKS, type Mark } from "../base/marks.ts";
 export { createPrng, type Prng } from "../base/prng.ts";
-export { grantedBlocks } from "../oracle/blocks.ts";
 export {
   checkDeadlines,
   type DeadlineRules,
   type DeadlineViolation,
   type Standstill,
   type TimedCall,
-} from "./checkers/deadlines.ts";
+} from "../checkers/deadlines.ts";
 export {
   checkLinearizability,
   historyText,
   type KeyOperation,
   type LinearizabilityVerdict,
-} from "./checkers/linearizability.ts";
+} from "../checkers/linearizability.ts";
 export {
   type Answered,
   checkLeases,
@@ -44,7 +43,7 @@ export {
   type TimestampGrant,
   type TimestampViolation,
   type UnknownLease,
-} from "./checkers/oracle.ts";
+} from "../checkers/oracle.ts";
 export {
   type Assigned,
   checkSequence,
@@ -54,7 +53,8 @@ export {
   type SequenceRequest,
   type SequenceSummary,
   type SequenceViolation,
-} from "./checkers/sequences.ts";
+} from "../checkers/sequences.ts";
+export { grantedBlocks } from "../oracle/blocks.ts";
 export type { Fault, ScheduledFault } from "./cluster/fault.ts";
 export {
   type MachineReport,

@@ -4,10 +4,10 @@
  * the oracle's mistakes.
  */
 import type { Prng } from "../base/prng.ts";
+import type { Answered, LeaseGrant } from "../checkers/oracle.ts";
 import type { OracleView } from "../oracle/driver.ts";
 import type { GrantedLease, GrantedTimestamps, Serving } from "../server/requests/serving.ts";
 import type { Answer } from "../server/shared/answer.ts";
-import type { Answered, LeaseGrant } from "./checkers/oracle.ts";
 import { OracleHistory } from "./oracle-history.ts";
 
 /** What a client knows about one of its calls. All times of a history come from one clock. */

@@ -100,12 +100,13 @@ const HOUSE: House = {
       ],
       packages: [...WIRE, "commander", "csv-parse", "pino", "fastest-levenshtein"],
     },
+    checkers: { imports: ["base"], purity: "pure" },
     // `tsoracle verify`; only its judgement needs the checkers
     verify: {
       imports: ["base", "oracle/rules", "net", "grpc/core", "client", "verify/rules"],
     },
     "verify/rules": {
-      imports: ["base", "oracle/rules", "net", "grpc/core", "client", "gen", "testing"],
+      imports: ["base", "oracle/rules", "net", "grpc/core", "client", "gen", "checkers"],
       purity: "pure",
     },
     testing: {
@@ -120,6 +121,7 @@ const HOUSE: House = {
         "grpc/core",
         "server",
         "client",
+        "checkers",
         "gen",
       ],
       packages: Object.keys(dependencies), // what a user has installed: no test runner

@@ -4,8 +4,8 @@
  */
 
 import { messageOf } from "../../base/errors.ts";
+import { checkLinearizability, historyText } from "../../checkers/linearizability.ts";
 import { warnOfUnknownOptions } from "../../unknown-options.ts";
-import { checkLinearizability, historyText } from "../checkers/linearizability.ts";
 import type { ScheduledFault } from "./fault.ts";
 import { type ClusterObserver, Violation } from "./observed.ts";
 import { Run, type RunReport } from "./run.ts";

@@ -4,9 +4,9 @@
  * result. `operations` returns that history for the linearizability checker.
  */
 import type { Prng } from "../../base/prng.ts";
+import type { KeyOperation } from "../../checkers/linearizability.ts";
 import type { RequestNumber } from "../../paxos/core/model/effects.ts";
 import type { Answered, Settled } from "../../paxos/turn/actions.ts";
-import type { KeyOperation } from "../checkers/linearizability.ts";
 import type { Cluster } from "./cluster.ts";
 import { encodeCommand, ListMachine } from "./machine.ts";
 import { drawBetween } from "./network.ts";

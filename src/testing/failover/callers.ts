@@ -1,9 +1,9 @@
 /** Makes calls through several clients, and records the answers for the checkers. */
 import { OracleError } from "../../base/errors.ts";
+import type { Answered } from "../../checkers/oracle.ts";
+import type { SequenceRequest } from "../../checkers/sequences.ts";
 import type { OracleClient } from "../../client/oracle-client.ts";
 import type { LeaseGrant as ClientLease, SequenceBlock } from "../../client/results.ts";
-import type { Answered } from "../checkers/oracle.ts";
-import type { SequenceRequest } from "../checkers/sequences.ts";
 import { OracleHistory } from "../oracle-history.ts";
 
 export const CALL_KINDS = [

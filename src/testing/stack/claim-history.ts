@@ -2,10 +2,11 @@
  * What clients were answered to requests that are granted once, and its judgement. A claim here is
  * whatever identifies a request: copies of it must get the same blocks.
  */
+
+import { type ClaimedBlock, checkClaims, type RefusedClaim } from "../../checkers/claims.ts";
+import type { Answered } from "../../checkers/oracle.ts";
+import { checkSequence, type SequenceRequest } from "../../checkers/sequences.ts";
 import type { OracleView } from "../../oracle/driver.ts";
-import { type ClaimedBlock, checkClaims, type RefusedClaim } from "../checkers/claims.ts";
-import type { Answered } from "../checkers/oracle.ts";
-import { checkSequence, type SequenceRequest } from "../checkers/sequences.ts";
 
 export interface ClaimHistoryOptions {
   /** Only the requests in this history take numbers of these sequences. */

@@ -4,13 +4,13 @@
  * claim. This file must not know any rule of claims, or it could repeat the mistakes of the oracle.
  */
 import type { Prng } from "../../base/prng.ts";
+import type { Answered } from "../../checkers/oracle.ts";
 import { ClaimSeqRequest } from "../../gen/tsoracle/node/v1/node.ts";
 import type { SequenceGroup } from "../../oracle/rules/blocks.ts";
 import type { ClaimAnswer, ClaimRequest } from "../../oracle/rules/claims/commands.ts";
 import type { Asked } from "../../oracle/rules/claims/together.ts";
 import { readClaimSeq } from "../../server/rpc/claim-request.ts";
 import type { Answer } from "../../server/shared/answer.ts";
-import type { Answered } from "../checkers/oracle.ts";
 import type { Call, CallResult } from "../oracle-callers.ts";
 import { ClaimHistory } from "./claim-history.ts";
 import { START_MS } from "./clock.ts";

@@ -1,11 +1,11 @@
 /** Records the clock that the leaders of a simulated stack put on record, for its checker. */
 import type { Epoch } from "../../base/epoch.ts";
+import { checkLeaseClock, type LeaseClockReading } from "../../checkers/lease-clock.ts";
 import { frameCodec } from "../../envelope/frame.ts";
 import type { ConsensusDriver } from "../../oracle/driver.ts";
 import { commandCodec } from "../../oracle/rules/codec.ts";
 import type { OracleCommand } from "../../oracle/rules/command.ts";
 import type { OracleState } from "../../oracle/rules/state.ts";
-import { checkLeaseClock, type LeaseClockReading } from "../checkers/lease-clock.ts";
 
 /** An entry that was applied. */
 export interface AppliedEntry {

@@ -4,9 +4,9 @@
  * any rule of sessions, or it could repeat the mistakes of the oracle.
  */
 import type { Prng } from "../../base/prng.ts";
+import type { Answered } from "../../checkers/oracle.ts";
 import type { SequenceGroup } from "../../oracle/rules/blocks.ts";
 import type { ClaimAnswer } from "../../oracle/rules/claims/commands.ts";
-import type { Answered } from "../checkers/oracle.ts";
 import type { Call } from "../oracle-callers.ts";
 import { ClaimHistory } from "./claim-history.ts";
 import { mayHaveTakenEffect } from "./claimants.ts";

@@ -1,4 +1,13 @@
 /** Reads the answers of a history: what was granted, and which answers break the protocol. */
+
+import type {
+  LeaseGrant,
+  ReignAnswer,
+  Release,
+  SafePointRead,
+  TimestampGrant,
+} from "../../checkers/oracle.ts";
+import type { SequenceRequest } from "../../checkers/sequences.ts";
 import {
   type Reading,
   readBatch,
@@ -8,14 +17,6 @@ import {
   readTimestamps,
 } from "../../client/answers.ts";
 import { judge } from "../../client/routing/verdict.ts";
-import type {
-  LeaseGrant,
-  ReignAnswer,
-  Release,
-  SafePointRead,
-  TimestampGrant,
-} from "../../testing/checkers/oracle.ts";
-import type { SequenceRequest } from "../../testing/checkers/sequences.ts";
 import type { Call, CallOf } from "./history.ts";
 
 /** Something that was read from the answer to `call`. */

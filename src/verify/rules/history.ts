@@ -1,9 +1,9 @@
 /** What `tsoracle verify` asked of the nodes, and how they answered. */
 
+import type { Answered } from "../../checkers/oracle.ts";
 import type { Messages, Reply } from "../../client/connection/transport.ts";
 import { bigintsAsText } from "../../client/timestamps.ts";
 import type { Endpoint } from "../../net/endpoint.ts";
-import type { Answered } from "../../testing/checkers/oracle.ts";
 import type { BlockSizes } from "./block-sizes.ts";
 
 /** The methods of `tsoracle.v1`. */

@@ -7,8 +7,8 @@ import {
   checkSafePoint,
   type LeaseGrant,
   type LeaseViolation,
-} from "../../testing/checkers/oracle.ts";
-import { type Span, stepsBack } from "../../testing/checkers/real-time.ts";
+} from "../../checkers/oracle.ts";
+import { type Span, stepsBack } from "../../checkers/real-time.ts";
 import { type Facts, mayHaveRun } from "./facts.ts";
 import {
   type Call,

@@ -2,7 +2,7 @@
  * What is promised of sequences. Other runs of this command may take from the same ones at any
  * time, so a gap counts only if no other run can have made it.
  */
-import { checkSequence, type SequenceViolation } from "../../testing/checkers/sequences.ts";
+import { checkSequence, type SequenceViolation } from "../../checkers/sequences.ts";
 import { takerOf } from "./block-sizes.ts";
 import type { BlocksTaken, Facts } from "./facts.ts";
 import { BATCH_KEYS, counted, type Finding, finding, type History } from "./history.ts";

@@ -1,9 +1,5 @@
 /** What is promised of timestamps, and of the leaders that grant them. */
-import {
-  checkReigns,
-  checkTimestampOrder,
-  type TimestampGrant,
-} from "../../testing/checkers/oracle.ts";
+import { checkReigns, checkTimestampOrder, type TimestampGrant } from "../../checkers/oracle.ts";
 import type { Facts } from "./facts.ts";
 import { type Call, counted, type Finding, finding, type History, later } from "./history.ts";
 import { withoutAnswers } from "./without-answers.ts";

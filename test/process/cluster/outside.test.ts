@@ -6,8 +6,8 @@ import { setTimeout as delay } from "node:timers/promises";
 import { status } from "@grpc/grpc-js";
 import { afterEach, expect, test } from "vitest";
 import { clusterClient, packed, type RawClient } from "../../../examples/raw-client.ts";
-import { checkTimestampOrder, type TimestampGrant } from "../../../src/testing/checkers/oracle.ts";
-import { checkSequence, type SequenceRequest } from "../../../src/testing/checkers/sequences.ts";
+import { checkTimestampOrder, type TimestampGrant } from "../../../src/checkers/oracle.ts";
+import { checkSequence, type SequenceRequest } from "../../../src/checkers/sequences.ts";
 import { reservePorts } from "../../support/processes/ports.ts";
 import { Processes, type Running } from "../../support/processes/server-process.ts";
 

@@ -4,10 +4,7 @@
  */
 import { afterAll, expect, test } from "vitest";
 import { createPrng } from "../../../src/base/prng.ts";
-import {
-  checkLinearizability,
-  historyText,
-} from "../../../src/testing/checkers/linearizability.ts";
+import { checkLinearizability, historyText } from "../../../src/checkers/linearizability.ts";
 import { MapCluster, MapLoad } from "../../support/processes/map-cluster.ts";
 
 const ROUNDS = Number(process.env["ROUNDS"] ?? 6);

@@ -5,7 +5,6 @@
 import { type Client, type ServiceError, status } from "@grpc/grpc-js";
 import { LEADER_HINT_TRAILER } from "../../../src/base/leader-hint.ts";
 import { createPrng, type Prng } from "../../../src/base/prng.ts";
-import { packTimestamp } from "../../../src/oracle/rules/timestamp.ts";
 import type {
   FrontierRead,
   HighWaterRead,
@@ -14,8 +13,9 @@ import type {
   SafePointRead,
   TimestampGrant,
   UnknownLease,
-} from "../../../src/testing/checkers/oracle.ts";
-import type { SequenceRead, SequenceRequest } from "../../../src/testing/checkers/sequences.ts";
+} from "../../../src/checkers/oracle.ts";
+import type { SequenceRead, SequenceRequest } from "../../../src/checkers/sequences.ts";
+import { packTimestamp } from "../../../src/oracle/rules/timestamp.ts";
 import { type Answer, Stubs, timesOf } from "../processes/stubs.ts";
 import type { Method } from "../wire/grpc-js-services.ts";
 

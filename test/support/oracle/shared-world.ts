@@ -3,12 +3,7 @@
  * and a record of everything that their clients asked and received. A script controls what happens;
  * checkers judge the history.
  */
-import { Status } from "../../../src/grpc/core/status.ts";
-import type { ConsensusDriver } from "../../../src/oracle/driver.ts";
-import { storeDriver } from "../../../src/oracle/drivers/store.ts";
-import { Serving } from "../../../src/server/requests/serving.ts";
-import type { Answer } from "../../../src/server/shared/answer.ts";
-import { resolveServerOptions } from "../../../src/server/shared/options.ts";
+
 import {
   type Answered,
   checkLeases,
@@ -20,12 +15,18 @@ import {
   type SafePointRead,
   type TimestampGrant,
   type UnknownLease,
-} from "../../../src/testing/checkers/oracle.ts";
+} from "../../../src/checkers/oracle.ts";
 import {
   checkSequence,
   type SequenceRead,
   type SequenceRequest,
-} from "../../../src/testing/checkers/sequences.ts";
+} from "../../../src/checkers/sequences.ts";
+import { Status } from "../../../src/grpc/core/status.ts";
+import type { ConsensusDriver } from "../../../src/oracle/driver.ts";
+import { storeDriver } from "../../../src/oracle/drivers/store.ts";
+import { Serving } from "../../../src/server/requests/serving.ts";
+import type { Answer } from "../../../src/server/shared/answer.ts";
+import { resolveServerOptions } from "../../../src/server/shared/options.ts";
 import { type Deferred, deferred } from "../deferred.ts";
 import { START_MS } from "./served.ts";
 import { ManualTimers, settle } from "./serving.ts";

@@ -1,7 +1,8 @@
 /** Callers of one client that ask again as soon as they are answered, and what they were told. */
+
+import { checkTimestampOrder } from "../../../src/checkers/oracle.ts";
+import { checkSequence } from "../../../src/checkers/sequences.ts";
 import type { OracleClient } from "../../../src/client/index.ts";
-import { checkTimestampOrder } from "../../../src/testing/checkers/oracle.ts";
-import { checkSequence } from "../../../src/testing/checkers/sequences.ts";
 import { until } from "../until.ts";
 
 const KINDS = ["getTs", "getSeq"] as const;

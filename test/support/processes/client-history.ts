@@ -1,6 +1,6 @@
 /** What callers of one process, or of many, asked and were told. */
 
-import type { Standstill, TimedCall } from "../../../src/testing/checkers/deadlines.ts";
+import type { Standstill, TimedCall } from "../../../src/checkers/deadlines.ts";
 import type {
   FrontierRead,
   LeaseGrant,
@@ -10,8 +10,8 @@ import type {
   SafePointRead,
   TimestampGrant,
   UnknownLease,
-} from "../../../src/testing/checkers/oracle.ts";
-import type { SequenceRequest } from "../../../src/testing/checkers/sequences.ts";
+} from "../../../src/checkers/oracle.ts";
+import type { SequenceRequest } from "../../../src/checkers/sequences.ts";
 
 /**
  * Of leases there are two definite answers more: it has ended, or a higher epoch of its holder has

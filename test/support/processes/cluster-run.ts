@@ -7,15 +7,15 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { serialize } from "node:v8";
 import { OracleError } from "../../../src/base/errors.ts";
-import { OracleClient } from "../../../src/client/index.ts";
-import { checkDeadlines } from "../../../src/testing/checkers/deadlines.ts";
+import { checkDeadlines } from "../../../src/checkers/deadlines.ts";
 import {
   checkLeases,
   checkReigns,
   checkSafePoint,
   checkTimestampOrder,
-} from "../../../src/testing/checkers/oracle.ts";
-import { checkSequence } from "../../../src/testing/checkers/sequences.ts";
+} from "../../../src/checkers/oracle.ts";
+import { checkSequence } from "../../../src/checkers/sequences.ts";
+import { OracleClient } from "../../../src/client/index.ts";
 import { until } from "../until.ts";
 import { ownKey, Seen } from "./client-history.ts";
 import { ClientProcesses } from "./client-processes.ts";

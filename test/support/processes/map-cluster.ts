@@ -16,7 +16,7 @@ import {
   type ServiceError,
   status,
 } from "@grpc/grpc-js";
-import type { KeyOperation } from "../../../src/testing/checkers/linearizability.ts";
+import type { KeyOperation } from "../../../src/checkers/linearizability.ts";
 import { reservePorts } from "./ports.ts";
 
 const EXAMPLE = fileURLToPath(new URL("../../../examples/replicated-map.ts", import.meta.url));

@@ -6,6 +6,7 @@ import { afterEach, beforeEach, expect, test, vi } from "vitest";
 import type { Epoch } from "../../../src/base/epoch.ts";
 import { silentLogger } from "../../../src/base/logger.ts";
 import { createPrng } from "../../../src/base/prng.ts";
+import { checkSequence, type SequenceRequest } from "../../../src/checkers/sequences.ts";
 import type { ConsensusDriver } from "../../../src/oracle/driver.ts";
 import { storeDriver } from "../../../src/oracle/drivers/store.ts";
 import type { ClaimRequest } from "../../../src/oracle/rules/claims/commands.ts";
@@ -15,7 +16,6 @@ import { fenceCodec } from "../../../src/stores/etcd/keys.ts";
 import { Members } from "../../../src/stores/etcd/members.ts";
 import { StoreOnEtcd } from "../../../src/stores/etcd/store.ts";
 import type { Version } from "../../../src/stores/etcd/versions.ts";
-import { checkSequence, type SequenceRequest } from "../../../src/testing/checkers/sequences.ts";
 import { FakeEtcd, type Troubles } from "../../support/etcd/fake-etcd.ts";
 
 const SEEDS = Number(process.env["SEEDS"] ?? 8);

@@ -11,14 +11,14 @@ import {
   judgeRecovery,
   type RecoveryHistory,
 } from "../../../scripts/stress/recovery.ts";
-import { checkDeadlines } from "../../../src/testing/checkers/deadlines.ts";
+import { checkDeadlines } from "../../../src/checkers/deadlines.ts";
 import {
   checkLeases,
   checkReigns,
   checkSafePoint,
   checkTimestampOrder,
-} from "../../../src/testing/checkers/oracle.ts";
-import { checkSequence } from "../../../src/testing/checkers/sequences.ts";
+} from "../../../src/checkers/oracle.ts";
+import { checkSequence } from "../../../src/checkers/sequences.ts";
 import { Seen } from "../../support/processes/client-history.ts";
 
 const FAULT: FaultTimes = {

@@ -8,13 +8,13 @@ import {
   type LeaseGrant,
   type LeaseHistory,
   type TimestampGrant,
-} from "../../../src/testing/checkers/oracle.ts";
+} from "../../../src/checkers/oracle.ts";
 import {
   checkSequence,
   type SequenceRead,
   type SequenceReport,
   type SequenceRequest,
-} from "../../../src/testing/checkers/sequences.ts";
+} from "../../../src/checkers/sequences.ts";
 import { property } from "../../support/property.ts";
 
 const during = (invokedAt: number, respondedAt: number) => ({

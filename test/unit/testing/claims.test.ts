@@ -1,6 +1,6 @@
 /** The checker finds claims with two blocks, and numbers that two of them have. */
 import { expect, test } from "vitest";
-import { type ClaimedBlock, checkClaims } from "../../../src/testing/checkers/claims.ts";
+import { type ClaimedBlock, checkClaims } from "../../../src/checkers/claims.ts";
 
 /** `claim key first count`, one after the other; the claim `-` is none. */
 function blocks(text: string): ClaimedBlock[] {

@@ -1,9 +1,6 @@
 /** The checker finds leases that end early or last too long, and nothing else. */
 import { expect, test } from "vitest";
-import {
-  checkLeaseClock,
-  type LeaseClockReading,
-} from "../../../src/testing/checkers/lease-clock.ts";
+import { checkLeaseClock, type LeaseClockReading } from "../../../src/checkers/lease-clock.ts";
 
 /** `time clock`; `*` is a take-over, `-` carries no clock, and `0` finds no lease on record. */
 function readings(text: string): LeaseClockReading[] {

@@ -5,7 +5,7 @@ import {
   checkLinearizability,
   historyText,
   type KeyOperation,
-} from "../../../src/testing/checkers/linearizability.ts";
+} from "../../../src/checkers/linearizability.ts";
 import { property } from "../../support/property.ts";
 
 const write = (value: string, invokedAt: number, returnedAt?: number): KeyOperation => ({

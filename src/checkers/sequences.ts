@@ -4,7 +4,7 @@
  * request without an answer. So there must be an exact assignment of the missing values to such
  * requests, in which each request took all of its blocks or none, and which agrees with real time.
  */
-import { invariant } from "../../base/invariant.ts";
+import { invariant } from "../base/invariant.ts";
 import { assignGaps, type Claim, type Gap } from "./gap-assignment.ts";
 import { compare, overlaps, type Span, stepsBack } from "./real-time.ts";
 

@@ -9,7 +9,7 @@
  * list as one state, "unseen". It tries an update without an answer only where a remaining read
  * needs the resulting list.
  */
-import { invariant } from "../../base/invariant.ts";
+import { invariant } from "../base/invariant.ts";
 
 export interface KeyOperation {
   readonly key: string;

@@ -100,10 +100,10 @@ function copyOfSources(name: string): string {
   return folder;
 }
 
-/** Everywhere but in the checkers of `src/testing`. */
+/** Everywhere but in `src/checkers` and `src/testing`. */
 function silenceAssertions(folder: string): void {
   for (const name of readdirSync(join(folder, "src"), { recursive: true, encoding: "utf8" })) {
-    if (!name.endsWith(".ts") || name.startsWith("testing")) continue;
+    if (!name.endsWith(".ts") || /^(testing|checkers)/.test(name)) continue;
     const path = join(folder, "src", name);
     writeFileSync(path, readFileSync(path, "utf8").replaceAll(ASSERTION.find, ASSERTION.replace));
   }

@@ -23,6 +23,7 @@
  * Ends with 1 where something is wrong, and with 2 for options that cannot be read. With an
  * injected violation it ends with 1, too, and with 3 where a checker did not find it.
  */
+
 import { spawnSync } from "node:child_process";
 import { mkdirSync, readFileSync, writeFileSync } from "node:fs";
 import { cpus } from "node:os";
@@ -30,7 +31,7 @@ import { dirname, join } from "node:path";
 import { fileURLToPath } from "node:url";
 import { inspect, parseArgs } from "node:util";
 import { messageOf } from "../src/base/errors.ts";
-import { counted } from "../src/verify/rules/history.ts";
+import { counted } from "../src/format.ts";
 import { exitWithUsageError } from "./sim/options.ts";
 import { clock } from "./stress/chart.ts";
 import { INJECTIONS, isFound } from "./stress/injections.ts";

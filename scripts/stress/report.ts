@@ -1,6 +1,7 @@
 /** The report of a run, as one HTML page that needs nothing else. Pure. */
+
 import { inspect } from "node:util";
-import { counted } from "../../src/verify/rules/history.ts";
+import { counted } from "../../src/format.ts";
 import { chart, clock, escaped } from "./chart.ts";
 import type { Happened, StressResult } from "./run.ts";
 

@@ -1,4 +1,4 @@
-import type { ClientTimers } from "./timers.ts";
+import type { ClientTimers } from "../timers.ts";
 
 /** Minimum time from setting the timer until it fires, ms: deadlines are at most this late. */
 const DELAY_MIN_MS = 20;
@@ -26,7 +26,7 @@ export class DeadlineTimer {
     this.#firesFor = deadline;
     // timers can fire a millisecond early
     const delayMs = Math.max(DELAY_MIN_MS, deadline - this.#timers.now() + 1);
-    this.#cancel = this.#timers.after(delayMs, false, () => {
+    this.#cancel = this.#timers.after(delayMs, () => {
       this.#firesFor = Number.POSITIVE_INFINITY;
       this.add(this.#expire(this.#timers.now()));
     });

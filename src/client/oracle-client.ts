@@ -4,6 +4,7 @@ import { OracleError } from "../base/errors.ts";
 import { integerArgument } from "../base/options.ts";
 import { Watched } from "../base/watched.ts";
 import { GRANT_COUNT_MAX, PHYSICAL_MS_MAX, type Timestamp } from "../oracle/rules/timestamp.ts";
+import { realTimers } from "../timers.ts";
 import { warnOfUnknownOptions } from "../unknown-options.ts";
 import { readBound, readLease } from "./answers.ts";
 import { holderBytes, u64Argument } from "./arguments.ts";
@@ -18,7 +19,6 @@ import type { SequenceOptions } from "./sequences/options.ts";
 import { Sequences } from "./sequences/sequences.ts";
 import { Sessions } from "./sequences/sessions.ts";
 import { captureSettlers, latestReject, latestResolve } from "./settlers.ts";
-import { realTimers } from "./timers.ts";
 import { TimestampQueue } from "./timestamp-queue.ts";
 import { type HeldLease, holdLease, type WithLeaseOptions } from "./with-lease.ts";
 

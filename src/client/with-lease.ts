@@ -8,10 +8,10 @@ import { messageOf, OracleError } from "../base/errors.ts";
 import type { Logger } from "../base/logger.ts";
 import { integerArgument } from "../base/options.ts";
 import type { Timestamp } from "../oracle/rules/timestamp.ts";
+import type { ClientTimers } from "../timers.ts";
 import { warnOfUnknownOptions } from "../unknown-options.ts";
 import { CALL_OPTIONS, type CallOptions } from "./limits.ts";
 import { HOUR_MS } from "./options.ts";
-import type { ClientTimers } from "./timers.ts";
 
 export interface WithLeaseOptions extends CallOptions {
   /**
@@ -236,8 +236,9 @@ class LeaseKeeper {
     if (this.#ended.signal.aborted) return;
     // This timer keeps the process running. Otherwise a process that only waits for the signal
     // would exit without releasing the lease.
-    this.#stopChecking = this.#context.timers.after(Math.min(this.#leftMs(), CHECK_MS), true, () =>
-      this.#keepChecking(),
+    this.#stopChecking = this.#context.timers.afterKeepingAlive(
+      Math.min(this.#leftMs(), CHECK_MS),
+      () => this.#keepChecking(),
     );
   }
 
@@ -279,7 +280,7 @@ class LeaseKeeper {
     const { signal } = this.#ended;
     return new Promise((resolve) => {
       if (signal.aborted) return resolve(false);
-      const stop = this.#context.timers.after(Math.max(0, ms), false, () => {
+      const stop = this.#context.timers.after(Math.max(0, ms), () => {
         signal.removeEventListener("abort", onEnd);
         resolve(true);
       });

@@ -2,7 +2,9 @@
  * What the status page needs from the past: who led in the last hour, and how fast this node's
  * counters grew. Times are in ms since 1970, and never go back.
  */
+
 import type { Histogram } from "../base/measures.ts";
+import { HOUR_MS } from "../format.ts";
 import type { ServerReadings } from "../server/rpc/readings.ts";
 import { epochNumber, knownLeader } from "./leader.ts";
 import type { Readings } from "./metrics/series-types.ts";
@@ -45,7 +47,6 @@ export interface Latency {
 }
 
 const MINUTE_MS = 60_000;
-const HOUR_MS = 60 * MINUTE_MS;
 const RATES_MS = 10_000;
 const POINT_MS = 20_000;
 /** An election is usually over by then. */

@@ -1,5 +1,7 @@
 /** The data of the status page, `/status.json`: what one node knows, ready to be shown. */
+
 import { DURATION_BOUNDS_S } from "../base/measures.ts";
+import { formatCount, formatSize } from "../format.ts";
 import type { StoreMember } from "../oracle/store-status.ts";
 import type { ServerReadings } from "../server/rpc/readings.ts";
 import type { LogStatus } from "../server/shared/log-status.ts";
@@ -194,18 +196,17 @@ function stateOf(
   }
   if (lag === undefined) return { state: "connected", isFine: true };
   return lag > IN_SYNC_ENTRIES
-    ? { state: `${lag.toLocaleString("en-US")} entries behind`, isFine: false }
+    ? { state: `${formatCount(lag)} entries behind`, isFine: false }
     : { state: "in sync", isFine: true };
 }
 
 function storeMember(member: StoreMember): StoreMemberStatus {
   const { endpoint, problem, version, leads = false, sizeBytes, quotaBytes } = member;
   if (problem !== undefined) return { endpoint, leads, state: problem, isFine: false };
-  const mib = (bytes: number): string => Math.round(bytes / 2 ** 20).toLocaleString("en-US");
   const size =
     sizeBytes === undefined || quotaBytes === undefined
       ? "answers"
-      : `${mib(sizeBytes)} of ${mib(quotaBytes)} MiB`;
+      : `${formatCount(sizeBytes / 2 ** 20)} of ${formatSize(quotaBytes)}`;
   const state = version === undefined ? size : `${size}, release ${version}`;
   return { endpoint, leads, state, isFine: true };
 }

@@ -2,6 +2,7 @@
  * What is wrong with a node, or will be soon, and what to do about it. Each text is one sentence
  * without its full stop, or a few.
  */
+import { formatCount, formatElapsed } from "../format.ts";
 import { NEARLY_FULL } from "../oracle/rules/limits.ts";
 import type { ServerReadings } from "../server/rpc/readings.ts";
 import type { Latency } from "./history.ts";
@@ -142,14 +143,14 @@ function aboutDisk({ server: { disk, log, oldestCommitMs }, flushes }: Signs): r
   if (writingForMs > LONG_WRITE_MS)
     found.push({
       severity: writingForMs > HANGING_WRITE_MS ? "urgent" : "warning",
-      problem: `a write to the disk has been under way for ${duration(writingForMs)}`,
+      problem: `a write to the disk has been under way for ${formatElapsed(writingForMs)}`,
       advice:
         "Look for errors of the disk in the system's log, and for other programs that write to it. If the write does not end, stop this node: the others continue without it.",
     });
   else if (oldestCommitMs > LONG_WRITE_MS)
     found.push(
       warning(
-        `a command has been waiting for ${duration(oldestCommitMs)} to become durable`,
+        `a command has been waiting for ${formatElapsed(oldestCommitMs)} to become durable`,
         "Look at the connections between the nodes, and at the flushes on the others.",
       ),
     );
@@ -159,7 +160,7 @@ function aboutDisk({ server: { disk, log, oldestCommitMs }, flushes }: Signs): r
   if (slowMs > SLOW_FLUSH_MS)
     found.push(
       warning(
-        `writes to the disk are slow: ${share} took ${duration(slowMs)} or more in the last minute`,
+        `writes to the disk are slow: ${share} took ${formatElapsed(slowMs)} or more in the last minute`,
         "Sequence numbers wait for such a write. Give the data directory a faster disk, or one that no other program uses.",
       ),
     );
@@ -214,7 +215,7 @@ function aboutState({ server, nowMs }: Signs): readonly Warning[] {
   if (sequences >= SEQUENCES_SHARE * maxSequences)
     found.push(
       warning(
-        `${count(sequences)} of at most ${count(maxSequences)} sequences exist, and no new ones are created beyond that`,
+        `${formatCount(sequences)} of at most ${formatCount(maxSequences)} sequences exist, and no new ones are created beyond that`,
         "Start the nodes with a higher --max-seq-keys, one after the other.",
       ),
     );
@@ -230,7 +231,7 @@ function aboutState({ server, nowMs }: Signs): readonly Warning[] {
   if (aheadMs > AHEAD_MS)
     found.push(
       warning(
-        `timestamps are ${count(aheadMs / 3_600_000)} hours ahead of this machine's clock`,
+        `timestamps are ${formatCount(aheadMs / 3_600_000)} hours ahead of this machine's clock`,
         "They stay unique and keep rising. A new leader begins above the longest lease; if none is that long, the clock of a node is wrong, or was.",
       ),
     );
@@ -244,7 +245,7 @@ function aboutClaims({ server, sessionsEvicted }: Signs): readonly Warning[] {
   if (claims >= NEARLY_FULL * maxClaims)
     found.push({
       severity: claims >= maxClaims ? "urgent" : "warning",
-      problem: `${count(claims)} of at most ${count(maxClaims)} claims exist, and new ones are refused at the limit`,
+      problem: `${formatCount(claims)} of at most ${formatCount(maxClaims)} claims exist, and new ones are refused at the limit`,
       advice: "Raise --claims-max, or let old claims expire with --claim-retention.",
     });
   const areCrowded =
@@ -253,7 +254,7 @@ function aboutClaims({ server, sessionsEvicted }: Signs): readonly Warning[] {
   if (areCrowded || sessionsEvicted > 0)
     found.push(
       warning(
-        `${count(sessions)} of at most ${count(maxSessions)} sessions hold ${count(answers)} of at most ${count(maxAnswers)} answers, and ${count(sessionsEvicted)} were evicted in the last hour`,
+        `${formatCount(sessions)} of at most ${formatCount(maxSessions)} sessions hold ${formatCount(answers)} of at most ${formatCount(maxAnswers)} answers, and ${formatCount(sessionsEvicted)} were evicted in the last hour`,
         "Calls are still served, but error.claim expires sooner. Look for a client that aborts many calls, or raise --sessions-max.",
       ),
     );
@@ -268,28 +269,28 @@ function aboutProcess(signs: Signs): readonly Warning[] {
   if (connectionsRefused > 0)
     found.push(
       warning(
-        `${count(connectionsRefused)} connections of clients were refused in the last hour, because too many were open`,
+        `${formatCount(connectionsRefused)} connections of clients were refused in the last hour, because too many were open`,
         `${raise} A client needs one connection for all of its calls.`,
       ),
     );
   if (openDescriptors >= DESCRIPTORS_SHARE * maxDescriptors)
     found.push(
       warning(
-        `${count(openDescriptors)} of at most ${count(maxDescriptors)} file descriptors are in use`,
+        `${formatCount(openDescriptors)} of at most ${formatCount(maxDescriptors)} file descriptors are in use`,
         `${raise} Without a free one, connections are refused.`,
       ),
     );
   if (logLinesDropped > 0)
     found.push(
       warning(
-        `${count(logLinesDropped)} lines of the log were dropped in the last hour`,
+        `${formatCount(logLinesDropped)} lines of the log were dropped in the last hour`,
         "The program that reads the output of this process is too slow, or hangs. Calls are answered all the same.",
       ),
     );
   if (lateMs > LATE_MS)
     found.push(
       warning(
-        `this process stood still for ${duration(lateMs)} in the last minute, and every call waited`,
+        `this process stood still for ${formatElapsed(lateMs)} in the last minute, and every call waited`,
         "Give it a processor core of its own, or look for a limit of processor time on its container.",
       ),
     );
@@ -314,12 +315,4 @@ function urgent(problem: string, advice: string): Warning {
 
 function warning(problem: string, advice: string): Warning {
   return { severity: "warning", problem, advice };
-}
-
-function duration(ms: number): string {
-  return ms < 1_000 ? `${Math.round(ms)} ms` : `${Math.round(ms / 1_000)} s`;
-}
-
-function count(value: number): string {
-  return Math.round(value).toLocaleString("en-US");
 }

@@ -1,4 +1,5 @@
 /** Findings about a cluster, in the words of `tsoracle status` and of the status page. */
+import { formatCount } from "../format.ts";
 
 /**
  * A follower with at most this lag is in sync. The limit is not 0, because nodes respond at
@@ -26,7 +27,7 @@ export function cutOff(from: readonly string[], node: number, problem: string | 
 }
 
 export function behind(node: number, entries: number | bigint): string {
-  return `node ${node} is ${entries.toLocaleString("en-US")} entries behind`;
+  return `node ${node} is ${formatCount(entries)} entries behind`;
 }
 
 export function lacksChannels(node: number, channels: readonly string[]): string {

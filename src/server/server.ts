@@ -9,26 +9,25 @@ import { Listener } from "../grpc/listener.ts";
 import { descriptorRoom } from "../net/descriptors.ts";
 import { bareHost, hostPort } from "../net/host.ts";
 import { LIMIT_RANGES } from "../oracle/rules/limits.ts";
+import { realTimers, timersOf } from "../timers.ts";
 import { warnOfUnknownOptions } from "../unknown-options.ts";
 import type { ServingState } from "./leader/gate.ts";
 import { Serving } from "./requests/serving.ts";
 import { mountOnGrpcJs } from "./rpc/grpc-js.ts";
 import { HealthStates } from "./rpc/health.ts";
 import { healthMethods } from "./rpc/health-service.ts";
-import { metered } from "./rpc/metered.ts";
 import { nodeMethods } from "./rpc/node-service.ts";
 import { nodeHealth } from "./rpc/readiness.ts";
 import { readingsOf, type ServerReadings } from "./rpc/readings.ts";
 import { Reflection } from "./rpc/reflection-service.ts";
 import { tsoMethods } from "./rpc/tso-service.ts";
-import type { Measures } from "./shared/measures.ts";
+import { type Measures, metered } from "./shared/measures.ts";
 import {
   type OracleServerOptions,
   resolveServerOptions,
   SERVER_OPTIONS,
   type ServingOptions,
 } from "./shared/options.ts";
-import { realTimers, timersOf } from "./shared/timers.ts";
 
 export interface ListenOptions {
   /**

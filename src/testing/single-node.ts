@@ -4,18 +4,19 @@
  * cut at a random operation of the disk. Checkers then judge the answers that clients got. The same
  * seed gives the same run.
  */
+
 import { createHash } from "node:crypto";
 import { createPrng, type Prng } from "../base/prng.ts";
+import { DAY_MS } from "../format.ts";
 import type { ConsensusDriver } from "../oracle/driver.ts";
 import { fileDriver } from "../oracle/drivers/file.ts";
 import { Serving } from "../server/requests/serving.ts";
 import { resolveServerOptions } from "../server/shared/options.ts";
-import type { Timers } from "../server/shared/timers.ts";
+import type { ServerTimers } from "../timers.ts";
 import { FaultyDisk, type PowerCut } from "./faulty-disk.ts";
 import { type CallResult, OracleCallers, sampleState } from "./oracle-callers.ts";
 
 const DIRECTORY = "/data";
-const DAY_MS = 86_400_000;
 const JUMPS_MS = [0, 1, 50, 5_000, DAY_MS, 30 * DAY_MS, -1, -100, -10_000, -30 * DAY_MS] as const;
 
 /** Drawn from the seed. Limits are tiny, so that rare cases become common. */
@@ -258,7 +259,7 @@ class Simulation {
 }
 
 /** Repeated work runs when the simulation calls `fire`; other waits end at once. */
-class VirtualTimers implements Timers {
+class VirtualTimers implements ServerTimers {
   readonly #repeating = new Set<() => void>();
   readonly now: () => number;
   readonly soon = setImmediate;

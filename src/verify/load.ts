@@ -1,7 +1,8 @@
 /** The load of one process: callers that ask again and again, at random moments. */
-import { setTimeout as delay } from "node:timers/promises";
+
 import type { Endpoint } from "../net/endpoint.ts";
 import type { ClientTls } from "../net/tls.ts";
+import { pause } from "../timers.ts";
 import { Caller } from "./caller.ts";
 import { BATCH_KEYS, type Call, SINGLE_KEYS } from "./rules/history.ts";
 
@@ -60,10 +61,4 @@ export function batchOf(count: number): { readonly key: string; readonly count: 
 
 function pick<T>(items: readonly [T, ...T[]]): T {
   return items[Math.floor(Math.random() * items.length)] ?? items[0];
-}
-
-/** Returns false if `signal` is aborted before `ms` have passed. */
-export async function pause(ms: number, signal: AbortSignal): Promise<boolean> {
-  await delay(ms, undefined, { signal }).catch(() => undefined); // it was aborted
-  return !signal.aborted;
 }

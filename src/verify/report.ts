@@ -1,5 +1,6 @@
 /** What `tsoracle verify` prints. */
-import { counted, type Finding } from "./rules/history.ts";
+import { counted } from "../format.ts";
+import type { Finding } from "./rules/history.ts";
 
 const RESULTS: Readonly<Record<Finding["result"], string>> = {
   holds: "ok",

@@ -1,11 +1,13 @@
 /** Runs `tsoracle verify`: the load, the probes beside it, and the judgement of it all. */
+
 import { OracleError } from "../base/errors.ts";
 import { Status } from "../grpc/core/status.ts";
 import type { Endpoint } from "../net/endpoint.ts";
 import type { ClientTls } from "../net/tls.ts";
+import { pause } from "../timers.ts";
 import { Caller } from "./caller.ts";
 import { LeaseProbe } from "./lease-probe.ts";
-import { type LoadPlan, pause } from "./load.ts";
+import type { LoadPlan } from "./load.ts";
 import { LoadProcesses } from "./load-processes.ts";
 import { probeNode, probeRefusals } from "./probes.ts";
 import { type BlockSizes, blockSizes, largestBlock } from "./rules/block-sizes.ts";

@@ -16,8 +16,8 @@ const { dependencies }: { dependencies: Record<string, string> } = JSON.parse(
 );
 
 const JOINT = ["base", "log.ts"];
-/** For the parts that users call with options: it emits process warnings, so it is not pure. */
-const API = [...JOINT, "unknown-options.ts"];
+/** Shared like `base`, but not pure: process warnings, real timers and dates. */
+const API = [...JOINT, "unknown-options.ts", "timers.ts", "format.ts"];
 const PAXOS = [
   "paxos/core",
   "paxos/forming",
@@ -37,6 +37,8 @@ const HOUSE: House = {
     base: { imports: [], packages: ["msgpackr"], purity: "pure", node: ["node:zlib"] },
     "log.ts": { imports: ["base"], purity: "pure" },
     "unknown-options.ts": { imports: [] },
+    "timers.ts": { imports: [] },
+    "format.ts": { imports: [] },
     disk: { imports: JOINT },
 
     "paxos/core": { imports: JOINT, purity: "synchronous", node: ["node:zlib"] }, // for its crc32
@@ -85,7 +87,7 @@ const HOUSE: House = {
       imports: [
         "stores/etcd",
         "monitoring",
-        ...JOINT,
+        ...API,
         "disk",
         ...PAXOS,
         "envelope",
@@ -103,10 +105,19 @@ const HOUSE: House = {
     checkers: { imports: ["base"], purity: "pure" },
     // `tsoracle verify`; only its judgement needs the checkers
     verify: {
-      imports: ["base", "oracle/rules", "net", "grpc/core", "client", "verify/rules"],
+      imports: [...API, "oracle/rules", "net", "grpc/core", "client", "verify/rules"],
     },
     "verify/rules": {
-      imports: ["base", "oracle/rules", "net", "grpc/core", "client", "gen", "checkers"],
+      imports: [
+        "base",
+        "format.ts",
+        "oracle/rules",
+        "net",
+        "grpc/core",
+        "client",
+        "gen",
+        "checkers",
+      ],
       purity: "pure",
     },
     testing: {

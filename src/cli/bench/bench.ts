@@ -2,9 +2,10 @@
  * `tsoracle bench`: a closed-loop load test. Each caller sends its next call when the last one has
  * ended. A line every second goes to stderr, and the report to stdout.
  */
-import { setTimeout as delay } from "node:timers/promises";
+
 import { type Command, Option } from "commander";
 import { GRANT_COUNT_MAX } from "../../oracle/rules/timestamp.ts";
+import { pause } from "../../timers.ts";
 import { CliError, EXIT, usageError } from "../io/exit-codes.ts";
 import { print } from "../io/print.ts";
 import { parseDurationBetween, parseWhole } from "../options/values.ts";
@@ -96,9 +97,9 @@ async function run(
   signal: AbortSignal,
 ): Promise<void> {
   const phases = async (): Promise<void> => {
-    if (!(await pause(warmup, signal))) return;
+    if (!(await pauseAtLeast(warmup, signal))) return;
     load.measure();
-    await pause(duration, signal);
+    await pauseAtLeast(duration, signal);
   };
   const live = new LiveLine(load);
   try {
@@ -113,16 +114,10 @@ async function run(
   }
 }
 
-/** Returns false if `signal` is aborted before `ms` have passed. */
-async function pause(ms: number, signal: AbortSignal): Promise<boolean> {
+/** Like `pause`, but never returns early: a timer may fire a millisecond too soon. */
+async function pauseAtLeast(ms: number, signal: AbortSignal): Promise<boolean> {
   const until = performance.now() + ms;
-  try {
-    // A timer may be a millisecond early.
-    for (let left = ms; left > 0; left = until - performance.now())
-      await delay(Math.ceil(left), undefined, { signal });
-    return true;
-  } catch (error) {
-    if (!signal.aborted) throw error;
-    return false;
-  }
+  for (let left = ms; left > 0; left = until - performance.now())
+    if (!(await pause(Math.ceil(left), signal))) return false;
+  return true;
 }

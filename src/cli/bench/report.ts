@@ -1,7 +1,9 @@
 /** What `tsoracle bench` prints: a live line on stderr, and the report on stdout. */
+
 import { arch, cpus, release, type } from "node:os";
 import type { RecordableHistogram } from "node:perf_hooks";
 import { VERSION } from "../../base/version.ts";
+import { formatCount } from "../../format.ts";
 import { formatDuration } from "../options/values.ts";
 import type { BenchFlags, Load } from "./load.ts";
 
@@ -31,8 +33,8 @@ export class LiveLine {
     );
     const line = [
       `${Math.round((now - this.#startedAt) / 1_000)} s ${phase}`,
-      `${formatInteger(perSecond)} calls/s`,
-      `errors ${formatInteger(sum(errors.values()))}`,
+      `${formatCount(perSecond)} calls/s`,
+      `errors ${formatCount(sum(errors.values()))}`,
       ...(recent.count === 0 ? [] : latencies),
     ].join("  ");
     const { isTTY, columns } = process.stderr;
@@ -175,12 +177,12 @@ export function textOf(report: Report): readonly string[] {
     `machine       ${report.os}, ${report.cpus.count} x ${report.cpus.model}`,
     `endpoints     ${report.endpoints.join(", ")}`,
     `measured      ${(report.elapsedMs / 1_000).toFixed(2)} s${report.interrupted ? ", ended early by SIGINT" : ""}`,
-    `calls         ${formatInteger(report.calls)}, ${formatInteger(report.callsPerSecond)}/s`,
-    `values        ${formatInteger(report.values)}, ${formatInteger(report.valuesPerSecond)}/s`,
+    `calls         ${formatCount(report.calls)}, ${formatCount(report.callsPerSecond)}/s`,
+    `values        ${formatCount(report.values)}, ${formatCount(report.valuesPerSecond)}/s`,
     `latency       ${latency === undefined ? "-" : shownLatency(latency)}`,
-    `not measured  ${formatInteger(unmeasured.calls)} calls, ${formatInteger(unmeasured.values)} values: during warm-up, or answered after the end`,
+    `not measured  ${formatCount(unmeasured.calls)} calls, ${formatCount(unmeasured.values)} values: during warm-up, or answered after the end`,
     `errors        ${Object.keys(errors).length === 0 ? "none" : ""}`.trimEnd(),
-    ...Object.entries(errors).map(([code, count]) => `  ${code} ${formatInteger(count)}`),
+    ...Object.entries(errors).map(([code, count]) => `  ${code} ${formatCount(count)}`),
     ...(report.succeeded ? [] : ["NO CALL SUCCEEDED"]),
   ];
 }
@@ -200,10 +202,6 @@ function shownLatency({
 
 function microseconds(us: number): string {
   return us < 1_000 ? `${us} µs` : `${(us / 1_000).toFixed(2)} ms`;
-}
-
-function formatInteger(value: number): string {
-  return Math.round(value).toLocaleString("en-US");
 }
 
 function sum(values: Iterable<number>): number {

@@ -1,7 +1,9 @@
 /** The commands that talk to a server: timestamps, sequences, leases and the frontier. */
+
 import { type Command, Option } from "commander";
 import { EPOCH_ZERO, type Epoch, epochParts } from "../../base/epoch.ts";
 import type { LeaseGrant } from "../../client/index.ts";
+import { DATE_MS_MAX } from "../../format.ts";
 import {
   GRANT_COUNT_MAX,
   logicalOf,
@@ -15,8 +17,6 @@ import { warnIfGarbled } from "../remote/garbled-names.ts";
 import { addStatus } from "../status/status.ts";
 import { addSequences } from "./sequence-commands.ts";
 
-/** The last time that a `Date` can hold. */
-const DATE_MS_MAX = 8_640_000_000_000_000;
 const FRONTIER_HELP = `
 The safe frontier is the lowest upper bound of all live leases and of the
 timestamp window. It never goes down.`;

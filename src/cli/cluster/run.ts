@@ -1,14 +1,15 @@
 /**
  * Runs the processes of `tsoracle cluster`: restarts a killed node, and stops all nodes together.
  */
+
 import { type ChildProcess, spawn } from "node:child_process";
 import { once } from "node:events";
 import { closeSync, openSync, writeSync } from "node:fs";
 import { readFile } from "node:fs/promises";
 import { join } from "node:path";
 import { createInterface } from "node:readline";
-import { setTimeout as delay } from "node:timers/promises";
 import { fileURLToPath } from "node:url";
+import { pause } from "../../timers.ts";
 import { CliError, EXIT } from "../io/exit-codes.ts";
 import { onReloadSignal, onStopSignals } from "../io/signals.ts";
 import { say } from "../io/standard-streams.ts";
@@ -103,7 +104,7 @@ class Cluster {
       say(
         `node ${id} was ${killedBy === null ? "stopped" : `killed by ${killedBy}`}; restarting it in ${RESTART_DELAY_MS / 1_000} s`,
       );
-      await delay(RESTART_DELAY_MS, undefined, { signal }).catch(() => undefined);
+      await pause(RESTART_DELAY_MS, signal);
     }
   }
 

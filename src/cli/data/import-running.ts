@@ -3,9 +3,9 @@
  * sequence begins with its next value. Timestamps need no change once the clock has passed those of
  * the old server. A run that is cut off can be repeated.
  */
+import { isoTime } from "../../format.ts";
 import type { OracleTables } from "../../oracle/rules/state.ts";
 import { physicalMsOf } from "../../oracle/rules/timestamp.ts";
-import { isoTime } from "../../server/leader/final-refusal.ts";
 import { CliError, EXIT, usageError } from "../io/exit-codes.ts";
 import { inputName } from "../io/input-files.ts";
 import { type ConnectionFlags, withClient } from "../remote/connection.ts";

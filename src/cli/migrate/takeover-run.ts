@@ -1,10 +1,11 @@
 /** Asks an old cluster for all that a new one must know to go on after it. */
+
 import { randomUUID } from "node:crypto";
 import { EPOCH_ZERO, type Epoch, epochParts } from "../../base/epoch.ts";
 import { OracleError } from "../../base/errors.ts";
 import type { OracleClient } from "../../client/index.ts";
+import { isoTime } from "../../format.ts";
 import { physicalMsOf } from "../../oracle/rules/timestamp.ts";
-import { isoTime } from "../../server/leader/final-refusal.ts";
 import { CliError, EXIT, usageError } from "../io/exit-codes.ts";
 import { print } from "../io/print.ts";
 import { Progress } from "../io/progress.ts";

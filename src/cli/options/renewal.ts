@@ -1,9 +1,10 @@
 /** Takes renewed certificates into use while a server runs, and warns before one expires. */
+
 import { X509Certificate } from "node:crypto";
 import type { Logger } from "../../base/logger.ts";
+import { DAY_MS } from "../../format.ts";
 import { WatchedFiles, type WatchedFilesOptions } from "../../net/watched-files.ts";
 
-const DAY_MS = 86_400_000;
 /** How often the files are checked for changes, ms. */
 const CHECK_MS = 10_000;
 

@@ -5,7 +5,7 @@ import { type Member, votersOf } from "../../paxos/core/model/configuration.ts";
 import { membersOf } from "../../paxos/node/member-addresses.ts";
 import type { StoppedLog } from "../../paxos/storage/log-storage.ts";
 import { newAddressesIn } from "../../paxos/storage/new-addresses.ts";
-import { whoListens } from "../../paxos/transport/identity.ts";
+import { whoListens } from "../../paxos/transport/outside.ts";
 import { CliError, EXIT, usageError } from "../io/exit-codes.ts";
 import { hostOf } from "../options/node-addresses.ts";
 import { readPeerTls } from "../options/peer-tls.ts";

@@ -10,7 +10,7 @@ import { FIRST_VERSION } from "../../paxos/node/member-addresses.ts";
 import type { StoppedLog } from "../../paxos/storage/log-storage.ts";
 import { readNewAddresses, writeNewAddresses } from "../../paxos/storage/new-addresses.ts";
 import { withStoppedLog } from "../../paxos/storage/offline/stopped-log.ts";
-import { whoListens } from "../../paxos/transport/identity.ts";
+import { whoListens } from "../../paxos/transport/outside.ts";
 import { CliError, EXIT, usageError } from "../io/exit-codes.ts";
 import { Progress } from "../io/progress.ts";
 import { addressOf, hostOf, readNodeList } from "../options/node-addresses.ts";

@@ -1,5 +1,5 @@
 /** What `tsoracle recover` prints. */
-import { isoTime } from "../../server/leader/final-refusal.ts";
+import { isoTime } from "../../format.ts";
 import { type Report, type Restored, reportOfRestore } from "../state/restore-report.ts";
 import { holdsText } from "../state/stopped-state.ts";
 import type { Survivor } from "../state/survivor.ts";

@@ -1,14 +1,15 @@
 /** Writes a state to a file, and merges such a file into a single node, or into etcd. */
+
 import { createHash, type Hash } from "node:crypto";
 import { join } from "node:path";
 import { EPOCH_ZERO } from "../../base/epoch.ts";
 import { OracleError } from "../../base/errors.ts";
 import { nodeDisk } from "../../disk/node-disk.ts";
+import { isoTime } from "../../format.ts";
 import { importIntoFileDirectory, readImportTarget } from "../../oracle/drivers/file.ts";
 import { copyBytes, type ExportHead, ExportReader, exportBytes } from "../../oracle/portable.ts";
 import type { OracleChange, OracleTables } from "../../oracle/rules/state.ts";
 import { isLogDirectory } from "../../paxos/storage/directory.ts";
-import { isoTime } from "../../server/leader/final-refusal.ts";
 import { type CliError, usageError } from "../io/exit-codes.ts";
 import { inputName, isStream, readPieces } from "../io/input-files.ts";
 import { writeOutput } from "../io/output-files.ts";

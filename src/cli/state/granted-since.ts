@@ -2,8 +2,10 @@
  * A backup, or the last disk of a cluster, lacks what was granted after it was written. This plans
  * how far `import` and `recover` raise such a state, from what the operator knows.
  */
+
 import { encodeUtf8 } from "../../base/encoding/bytes.ts";
 import { U64_MAX } from "../../base/encoding/u64.ts";
+import { isoTime } from "../../format.ts";
 import {
   DEFAULT_LIMITS,
   higherLimits,
@@ -12,7 +14,6 @@ import {
 } from "../../oracle/rules/limits.ts";
 import type { OracleState, SequenceState } from "../../oracle/rules/state.ts";
 import { physicalMsOf, timestamp } from "../../oracle/rules/timestamp.ts";
-import { isoTime } from "../../server/leader/final-refusal.ts";
 import { usageError } from "../io/exit-codes.ts";
 import { type NamedLines, readSequenceFile } from "../lists/file.ts";
 import { CLOCK_JUMP_MS } from "../options/clock-options.ts";

@@ -1,6 +1,6 @@
 /** What `import` and `recover` both print after they have raised a state. */
+import { isoTime } from "../../format.ts";
 import type { Lease } from "../../oracle/rules/state.ts";
-import { isoTime } from "../../server/leader/final-refusal.ts";
 import type { RestorePlan } from "./granted-since.ts";
 
 export interface Report {

@@ -1,6 +1,7 @@
 /** A cluster's status as text and as JSON. */
-import type { Epoch } from "../../gen/tsoracle/node/v1/node.ts";
+import { formatSize } from "../../format.ts";
 import {
+  type Epoch,
   LogStatus_DiskRoom,
   LogStatus_Role,
   SnapshotWork_Type,
@@ -162,9 +163,8 @@ function storeLines({ kind, seenBy, members, warnings }: SeenStore): readonly st
 
 function sizeText({ sizeBytes, quotaBytes, isQuotaAssumed }: StoreMember): string {
   if (sizeBytes === undefined) return "-";
-  const mib = (bytes: bigint): string => `${(bytes >> 20n).toLocaleString("en-US")} MiB`;
-  if (quotaBytes === undefined) return mib(sizeBytes);
-  return `${mib(sizeBytes)} of ${mib(quotaBytes)}${isQuotaAssumed ? ", if the quota is the default" : ""}`;
+  if (quotaBytes === undefined) return formatSize(sizeBytes);
+  return `${formatSize(sizeBytes)} of ${formatSize(quotaBytes)}${isQuotaAssumed ? ", if the quota is the default" : ""}`;
 }
 
 function epochText(epoch: Epoch | undefined): string | undefined {

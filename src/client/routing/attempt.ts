@@ -1,5 +1,6 @@
 import { failpoint, isDropped } from "../../base/failpoints.ts";
 import type { Endpoint } from "../../net/endpoint.ts";
+import type { ClientTimers } from "../../timers.ts";
 import type {
   Cancel,
   Connected,
@@ -10,7 +11,6 @@ import type {
   Transport,
 } from "../connection/transport.ts";
 import type { ClientMetrics } from "../metrics.ts";
-import type { ClientTimers } from "../timers.ts";
 import { REPEATS } from "./verdict.ts";
 
 export interface Attempt<T> {
@@ -118,7 +118,7 @@ class RunningAttempt<M extends Method> implements Attempt<Messages[M]["response"
     // The timeout is not for a request that must not be sent twice: its outcome would be unknown.
     // Such an attempt lasts until the caller abandons it at the deadline.
     if (REPEATS[this.#method] !== "once" && timeoutMs < leftMs) {
-      this.#stopTimer = timers.after(timeoutMs, true, () =>
+      this.#stopTimer = timers.afterKeepingAlive(timeoutMs, () =>
         this.#lose("drop", "deadline_exceeded", `no answer within ${timeoutMs} ms`),
       );
     }

@@ -139,7 +139,7 @@ class Call {
     const { deadlineMs, givenMs = deadlineMs, signal } = limits;
     this.#expiresAt = timers.now() + deadlineMs;
     this.#releases.push(
-      timers.after(deadlineMs, true, () =>
+      timers.afterKeepingAlive(deadlineMs, () =>
         this.#abandon(() => this.#search.timeoutError(givenMs), `no answer within ${givenMs} ms`),
       ),
     );

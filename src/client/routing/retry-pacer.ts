@@ -3,7 +3,7 @@
  * node again and again, the load could keep an election from succeeding. So the calls take turns,
  * and the first call that finds the leader wakes all others.
  */
-import type { ClientTimers } from "../timers.ts";
+import type { ClientTimers } from "../../timers.ts";
 
 /** Between two turns, ms. However many calls wait, some call looks for the leader this often. */
 const TURN_MS = 10;
@@ -55,7 +55,7 @@ export class RetryPacer {
       if (this.#pauses.delete(pause)) resume(leaderFound);
     };
     const pause: Pause = { lastWaitCutShort, leaderFound: false, end };
-    const stopTimer = this.#timers.after(ms, true, () => {
+    const stopTimer = this.#timers.afterKeepingAlive(ms, () => {
       if (pause.leaderFound) return end(true);
       this.#queue.add(pause);
       this.#takeTurn();
@@ -85,7 +85,7 @@ export class RetryPacer {
     }
     if (this.#queue.size === 0) return;
     this.#isTurnScheduled = true;
-    this.#timers.after(this.#nextTurnAt - now, true, () => {
+    this.#timers.afterKeepingAlive(this.#nextTurnAt - now, () => {
       this.#isTurnScheduled = false;
       this.#takeTurn();
     });

@@ -118,7 +118,7 @@ class SharedAttempt {
     if (deadlineMs <= timeoutMs) {
       const why = `no answer within ${givenMs} ms`;
       const expire = (): void => this.#giveUp(index, new OracleError("TSO_DEADLINE", why), why);
-      this.#releases.push(timers.after(deadlineMs, true, expire));
+      this.#releases.push(timers.afterKeepingAlive(deadlineMs, expire));
     }
     if (signal !== undefined)
       this.#releases.push(

@@ -1,5 +1,6 @@
 /** Calls for values of sequences: with a claim, in a session, or for servers that keep neither. */
 import { OracleError } from "../../base/errors.ts";
+import type { ClientTimers } from "../../timers.ts";
 import { readBatch, readBlock } from "../answers.ts";
 import { type BlockRequest, checkBatch, checkBlock, shownBatch, shownBlock } from "../arguments.ts";
 import { type CallLimits, callLimits } from "../limits.ts";
@@ -7,7 +8,6 @@ import type { SequenceBlock } from "../results.ts";
 import type { Calls } from "../routing/calls.ts";
 import type { RetryContext } from "../routing/retry.ts";
 import { captureSettlers, latestReject, latestResolve } from "../settlers.ts";
-import type { ClientTimers } from "../timers.ts";
 import { ClaimedBlocks, checkClaim, resolveWith, type Settle } from "./claimed-blocks.ts";
 import { readLostRequest } from "./lost-request.ts";
 import { checkBatchFields, checkSequenceOptions, type SequenceOptions } from "./options.ts";

@@ -196,7 +196,9 @@ export class Sessions {
     const request = { id: BigInt(session.id) };
     const endsAt = timers.now() + 2 * CLOSE_MS;
     const closing = attempt(this.#context, leader, "closeSession", () => request, endsAt);
-    const stop = timers.after(CLOSE_MS, true, () => closing.abandon("the client ends", "keep"));
+    const stop = timers.afterKeepingAlive(CLOSE_MS, () =>
+      closing.abandon("the client ends", "keep"),
+    );
     await closing.reply;
     stop();
   }
@@ -281,7 +283,7 @@ export class Sessions {
     const { timers, aborts } = this.#context;
     return new Promise((resolve, reject) => {
       const late = new OracleError("TSO_DEADLINE", `no session within ${Math.ceil(givenMs)} ms`);
-      const stops = [timers.after(Math.max(1, deadlineMs), true, () => reject(late))];
+      const stops = [timers.afterKeepingAlive(Math.max(1, deadlineMs), () => reject(late))];
       if (signal !== undefined) stops.push(aborts.on(signal, () => reject(signal.reason)));
       const done = (): void => {
         for (const stop of stops) stop();

@@ -6,9 +6,9 @@
  */
 import { OracleError } from "../../base/errors.ts";
 import { DEFAULT_LIMITS } from "../../oracle/rules/limits.ts";
+import type { ClientTimers } from "../../timers.ts";
 import type { BlockRequest } from "../arguments.ts";
 import type { SequenceBlock } from "../results.ts";
-import type { ClientTimers } from "../timers.ts";
 import { forPart } from "./lost-request.ts";
 
 interface Caller {

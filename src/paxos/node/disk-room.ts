@@ -3,12 +3,13 @@
  * stops taking entries while there is still room for its votes. A limit counts as passed again only
  * with a quarter more free: otherwise a disk at the limit would move leadership back and forth.
  */
+
 import { messageOf } from "../../base/errors.ts";
 import type { Logger } from "../../base/logger.ts";
 import { integerOption } from "../../base/options.ts";
+import type { PeerTimers } from "../../timers.ts";
 import type { DiskRoom } from "../core/model/effects.ts";
 import type { LogStorage } from "../storage/log-storage.ts";
-import type { PeerTimers } from "../transport/wire.ts";
 
 /** How much free space a node needs. */
 export interface DiskRoomOptions {

@@ -8,6 +8,7 @@ import { type Logger, silentLogger } from "../../base/logger.ts";
 import { mustHave } from "../../base/options.ts";
 import { createPrng, type Prng } from "../../base/prng.ts";
 import type { StateMachine } from "../../log.ts";
+import { type PeerTimers, realTimers } from "../../timers.ts";
 import { warnOfUnknownOptions } from "../../unknown-options.ts";
 import { ADDRESS_LENGTH_MAX } from "../core/model/configuration.ts";
 import { type CoreOptions, resolveCoreOptions } from "../core/model/options.ts";
@@ -20,7 +21,6 @@ import {
   CHANNELS_MAX,
   type OpenTransport,
 } from "../transport/transport.ts";
-import { type PeerTimers, realTimers } from "../transport/wire.ts";
 import { type DiskRoomLimits, type DiskRoomOptions, resolveDiskRoom } from "./disk-room.ts";
 
 /** Options of `PaxosNode.start`. */

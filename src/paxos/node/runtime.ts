@@ -4,6 +4,7 @@
  * its write, which runs off the JavaScript thread. Any failure of a turn or a write stops the node,
  * because its memory is then ahead of its disk.
  */
+
 import { Aborts } from "../../base/aborts.ts";
 import type { Epoch } from "../../base/epoch.ts";
 import { messageOf, OracleError } from "../../base/errors.ts";
@@ -14,6 +15,7 @@ import type { Logger } from "../../base/logger.ts";
 import { DiskMeter, type DiskReadings } from "../../base/measures.ts";
 import type { Prng } from "../../base/prng.ts";
 import type { Leadership, ProposalOutcome, StateMachine } from "../../log.ts";
+import type { PeerTimers } from "../../timers.ts";
 import { preventsLeader } from "../core/low-disk.ts";
 import { ballotText } from "../core/model/ballot.ts";
 import type { Configuration } from "../core/model/configuration.ts";
@@ -33,7 +35,6 @@ import type { PaxosMessage } from "../core/model/messages.ts";
 import type { CoreOptions } from "../core/model/options.ts";
 import type { ChangeOutcome } from "../joining/admission.ts";
 import type { LogStorage } from "../storage/log-storage.ts";
-import type { PeerTimers } from "../transport/wire.ts";
 import type { Answered, Begun, Finished, ReadFailure, TurnInput } from "../turn/actions.ts";
 import { Turn } from "../turn/turn.ts";
 import { type DiskRoomLimits, RoomWatch } from "./disk-room.ts";

@@ -2,6 +2,7 @@
  * One stream that a peer opened to this node: checks the peer's frames, and assembles and delivers
  * the messages in them.
  */
+import type { PeerTimers } from "../../timers.ts";
 import { MESSAGE_BYTES_MAX } from "../core/model/options.ts";
 import { checksumOf } from "./checksum.ts";
 import { LINGER_MS } from "./dialled-stream.ts";
@@ -17,7 +18,7 @@ import type { Ending } from "./lost-connections.ts";
 import type { PeerTransportSettings } from "./options.ts";
 import type { Reception, Refusal } from "./reception.ts";
 import type { PeerClaim } from "./transport.ts";
-import type { PeerStream, PeerTimers, StreamEnd, StreamHandler } from "./wire.ts";
+import type { PeerStream, StreamEnd, StreamHandler } from "./wire.ts";
 
 export interface AcceptContext {
   readonly timers: PeerTimers;

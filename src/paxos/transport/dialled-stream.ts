@@ -2,6 +2,7 @@
 
 import type { Pieces } from "../../base/encoding/pieces.ts";
 import type { NodeId } from "../../base/ids.ts";
+import type { PeerTimers } from "../../timers.ts";
 import {
   decodeResponse,
   encodeRequest,
@@ -13,7 +14,7 @@ import type { Ending } from "./lost-connections.ts";
 import type { PeerTransportSettings } from "./options.ts";
 import type { Reception } from "./reception.ts";
 import type { Lane, PeerClaim, PeerFault } from "./transport.ts";
-import type { PeerStream, PeerTimers, StreamEnd, StreamHandler, Wire } from "./wire.ts";
+import type { PeerStream, StreamEnd, StreamHandler, Wire } from "./wire.ts";
 
 export interface DialContext {
   readonly wire: Wire;

@@ -2,9 +2,10 @@
  * Decides when the end of a connection means that a peer's process has died (rule E6), so that its
  * followers can elect another leader without an election timeout.
  */
+
 import type { NodeId } from "../../base/ids.ts";
+import type { PeerTimers } from "../../timers.ts";
 import type { SessionClaim } from "./sessions.ts";
-import type { PeerTimers } from "./wire.ts";
 
 /**
  * How a control stream ended. `bye`: one end closed it on purpose. `given-up`: this node closed it,

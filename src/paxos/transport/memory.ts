@@ -4,19 +4,12 @@ import { AsyncResource } from "node:async_hooks";
 import { joined } from "../../base/encoding/pieces.ts";
 import { OracleError } from "../../base/errors.ts";
 import { createPrng, type Prng } from "../../base/prng.ts";
+import { type PeerTimers, realTimers } from "../../timers.ts";
 import { warnOfUnknownOptions } from "../../unknown-options.ts";
 import { type PeerTransportOptions, resolvePeerTransportOptions } from "./options.ts";
 import { StreamTransport } from "./stream-transport.ts";
 import type { OpenTransport, PeerClaim, PeerTransport, TransportReceiver } from "./transport.ts";
-import {
-  type Accept,
-  type PeerStream,
-  type PeerTimers,
-  realTimers,
-  type StreamEnd,
-  type StreamHandler,
-  type Wire,
-} from "./wire.ts";
+import type { Accept, PeerStream, StreamEnd, StreamHandler, Wire } from "./wire.ts";
 
 /** Options of a `MemoryNetwork`. */
 export interface MemoryNetworkOptions {

@@ -1,5 +1,6 @@
 import { OracleError } from "../../base/errors.ts";
 import { integerOption } from "../../base/options.ts";
+import { HOUR_MS } from "../../format.ts";
 
 const KIB = 1024;
 const MIB = 1024 * KIB;
@@ -50,7 +51,6 @@ export type PeerTransportOptions = {
   readonly [Name in keyof PeerTransportSettings]?: number | undefined;
 };
 
-const HOUR_MS = 3_600_000;
 const GIB = 1024 * MIB;
 
 /**

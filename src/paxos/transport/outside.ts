@@ -1,12 +1,27 @@
-/** Connections to nodes from a process that is none. */
+/**
+ * Questions to a node from a process that is not a member, such as a machine that wants to join or
+ * an operator's command. Each question uses a separate stream.
+ */
+
+import { OracleError } from "../../base/errors.ts";
+import type { NodeId } from "../../base/ids.ts";
+import { dial } from "../../net/dial.ts";
+import { type PeerTimers, realTimers } from "../../timers.ts";
+import { decodeResponse, encodeRequest, PEER_PROTOCOL_VERSION } from "./frames.ts";
 import { Http2Dial } from "./http2/dial.ts";
 import { resolvePeerTransportOptions } from "./options.ts";
 import { type PeerTls, peerContext } from "./peer-certificate.ts";
-import { askPeer, type PeerQuestion } from "./question.ts";
-import { realTimers, type Wire } from "./wire.ts";
+import {
+  type DiskIdentity,
+  FORMATS,
+  type Listener,
+  type PeerClaim,
+  type PeerQuestion,
+} from "./transport.ts";
+import type { PeerStream, StreamHandler, Wire } from "./wire.ts";
 
 /** @param tls needed to reach a node that accepts only TLS. */
-export function outsideDial(tls: PeerTls | undefined): Wire["dial"] {
+function outsideDial(tls: PeerTls | undefined): Wire["dial"] {
   // as a node in a cluster that moves to TLS, or back
   const security = tls && { context: peerContext(tls), isOptional: true };
   const settings = resolvePeerTransportOptions();
@@ -20,4 +35,162 @@ export function outsideDial(tls: PeerTls | undefined): Wire["dial"] {
  */
 export function askNode(question: PeerQuestion, tls: PeerTls | undefined): Promise<Uint8Array> {
   return askPeer({ dial: outsideDial(tls), timers: realTimers }, question);
+}
+
+export interface QuestionContext {
+  readonly dial: Wire["dial"];
+  readonly timers: PeerTimers;
+}
+
+/**
+ * @returns the answer
+ * @throws OracleError TSO_NO_LEADER with the reason if there is none. A change that was asked for
+ * may have been made nevertheless.
+ */
+export function askPeer(
+  { dial, timers }: QuestionContext,
+  { address, bytes, timeoutMs }: PeerQuestion,
+): Promise<Uint8Array> {
+  return new Promise((resolve, reject) => {
+    let stream: PeerStream | undefined;
+    let isSettled = false;
+    const settle = (end: () => void): void => {
+      if (isSettled) return;
+      isSettled = true;
+      cancel();
+      end();
+      stream?.destroy();
+    };
+    const fail = (reason: string): void =>
+      settle(() =>
+        reject(new OracleError("TSO_NO_LEADER", `no answer from ${address}: ${reason}`)),
+      );
+    const cancel = timers.after(timeoutMs, () => fail(`it took more than ${timeoutMs} ms`));
+    const handler: StreamHandler = {
+      onFrame: (frame) => {
+        const response = decodeResponse(frame);
+        if (response?.type === "answer") settle(() => resolve(response.bytes));
+        else if (response?.type !== "refusal") fail("it is stopping");
+        else if (response.fault === "malformed") fail(`${response.detail}. ${OLD_RELEASE}`);
+        else fail(response.detail);
+      },
+      onEnd: ({ detail }) => fail(detail),
+    };
+    stream = dial(address, "transfer", handler);
+    stream.write([encodeRequest({ type: "question", bytes })], () => undefined);
+  });
+}
+
+const OLD_RELEASE = "A node of an earlier release cannot be asked: update it first";
+
+/**
+ * The same at every call, so that the other end remembers one stranger at most. No member has this
+ * id: founders have lower ones.
+ */
+const STRANGER: PeerClaim = {
+  node: 0xffff_ffff as NodeId,
+  storageId: "0".repeat(32),
+  boot: 1,
+  nonce: 0,
+  clusterId: undefined,
+  channels: [],
+  formats: FORMATS,
+};
+
+/** Time for a connection, and for the answer, ms. */
+const PATIENCE_MS = 3_000;
+
+/**
+ * Asks which node listens at an address. A second process in a node's own name would be taken for a
+ * copy of its disk, and both would be refused: so this asks in the name of no node, as one that
+ * belongs to no cluster yet.
+ * @param tls needed to ask a node that accepts only TLS.
+ */
+export function whoListens(
+  address: string,
+  asked: DiskIdentity,
+  tls?: PeerTls | undefined,
+): Promise<Listener> {
+  const wire = { dial: outsideDial(tls), isOpen: isPortOpen };
+  return identify({ wire, timers: realTimers }, address, asked);
+}
+
+interface IdentifyContext {
+  readonly wire: Pick<Wire, "dial" | "isOpen">;
+  readonly timers: PeerTimers;
+}
+
+/** As `whoListens`, over any wire. */
+export async function identify(
+  context: IdentifyContext,
+  address: string,
+  asked: DiskIdentity,
+): Promise<Listener> {
+  return (await context.wire.isOpen(address)) ? ask(context, address, asked) : { type: "nobody" };
+}
+
+/** `Wire.isOpen` for TCP. */
+export function isPortOpen(address: string): Promise<boolean> {
+  const at = address.lastIndexOf(":");
+  const [host, port] = [address.slice(0, at), Number(address.slice(at + 1))];
+  return new Promise((resolve) => {
+    const cancel = dial({ host, port, tls: undefined, proxy: undefined }, (result) => {
+      clearTimeout(timer);
+      if (result.type === "connected") result.socket.on("error", () => undefined).destroy();
+      resolve(result.type === "connected");
+    });
+    const timer = setTimeout(() => {
+      cancel();
+      resolve(false);
+    }, PATIENCE_MS);
+  });
+}
+
+function ask(
+  { wire, timers }: IdentifyContext,
+  address: string,
+  asked: DiskIdentity,
+): Promise<Listener> {
+  return new Promise((resolve) => {
+    const finish = (listener: Listener): void => {
+      cancel();
+      resolve(listener);
+      stream.destroy();
+    };
+    const stream = wire.dial(address, "transfer", {
+      onFrame: (bytes) => finish(listenerFrom(bytes, asked)),
+      onEnd: ({ detail }) => finish({ type: "unknown", reason: detail }),
+    });
+    const cancel = timers.after(PATIENCE_MS, () =>
+      finish({ type: "unknown", reason: `no answer within ${PATIENCE_MS} ms` }),
+    );
+    const hello = {
+      type: "hello",
+      version: PEER_PROTOCOL_VERSION,
+      claim: STRANGER,
+      toNode: asked.node,
+      lane: "transfer", // the end of a control stream could count as the death of a process
+    } as const;
+    stream.write([encodeRequest(hello)], () => undefined);
+  });
+}
+
+function listenerFrom(bytes: Uint8Array, { node, storageId }: DiskIdentity): Listener {
+  const frame = decodeResponse(bytes);
+  if (frame?.type === "welcome") {
+    const { claim } = frame;
+    return claim.storageId === storageId ? { type: "same" } : another(claim.node, claim.storageId);
+  }
+  if (frame?.type !== "refusal") return { type: "unknown", reason: "it is stopping" };
+  // With TLS, strangers are refused. Every refusal names the disk that refuses (`reception.ts`).
+  const names = [...frame.detail.matchAll(/node (\d+) \(disk ([0-9a-f]{8}),/g)];
+  const [, id, disk] = names.find((name) => Number(name[1]) !== STRANGER.node) ?? [];
+  if (disk === undefined) return { type: "another", who: "a node that has not joined a cluster" };
+  return Number(id) === node && storageId.startsWith(disk)
+    ? { type: "same" }
+    : another(Number(id), disk);
+}
+
+function another(node: number, storageId: string): Listener {
+  return { type: "another", who: `node ${node} (disk ${storageId.slice(0, 8)})` };
 }

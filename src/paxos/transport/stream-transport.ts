@@ -2,10 +2,12 @@
  * The transport of a node, over any wire. It dials one stream to each peer on each lane, accepts
  * the streams that peers dial, and reports messages, problems and lost connections to the node.
  */
+
 import { messageOf, OracleError } from "../../base/errors.ts";
 import { failpoint, isDropped } from "../../base/failpoints.ts";
 import type { NodeId } from "../../base/ids.ts";
 import { invariant } from "../../base/invariant.ts";
+import { type PeerTimers, realTimers } from "../../timers.ts";
 import { NO_NODE } from "../core/model/configuration.ts";
 import { messageCodec } from "../core/model/message-codec.ts";
 import type { PaxosMessage } from "../core/model/messages.ts";
@@ -14,29 +16,25 @@ import { AcceptedStream, type AcceptOwner } from "./accepted-stream.ts";
 import { DialledLane, type LaneContext, type LaneOwner } from "./dialled-lane.ts";
 import type { DialledEnd, DialledStream } from "./dialled-stream.ts";
 import type { HelloFrame } from "./frames.ts";
-import { type DiskIdentity, identify, type Listener } from "./identity.ts";
 import { type Ending, LostConnections } from "./lost-connections.ts";
 import { MessageEncoder } from "./message-encoder.ts";
 import type { PeerTransportSettings } from "./options.ts";
-import { askPeer, type PeerQuestion } from "./question.ts";
+import { askPeer, identify } from "./outside.ts";
 import { Reception, type Refusal } from "./reception.ts";
 import {
+  type DiskIdentity,
   LANES,
   type Lane,
+  type Listener,
   laneOf,
   type PeerClaim,
   type PeerLink,
   type PeerProblem,
+  type PeerQuestion,
   type PeerTransport,
   type TransportReceiver,
 } from "./transport.ts";
-import {
-  type PeerStream,
-  type PeerTimers,
-  realTimers,
-  type StreamHandler,
-  type Wire,
-} from "./wire.ts";
+import type { PeerStream, StreamHandler, Wire } from "./wire.ts";
 
 export interface StreamTransportContext {
   readonly claim: PeerClaim;

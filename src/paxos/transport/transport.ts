@@ -3,8 +3,6 @@ import type { NodeId } from "../../base/ids.ts";
 import { unreachable } from "../../base/invariant.ts";
 import type { PaxosMessage } from "../core/model/messages.ts";
 import type { FormingMessage } from "../forming/messages.ts";
-import type { DiskIdentity, Listener } from "./identity.ts";
-import type { PeerQuestion } from "./question.ts";
 import type { SessionClaim } from "./sessions.ts";
 
 /** How a process identifies itself to its peers, on every stream. */
@@ -235,3 +233,27 @@ export type OpenTransport = (
   claim: PeerClaim,
   receiver: TransportReceiver,
 ) => Promise<PeerTransport>;
+
+/** A disk, and the node that it belongs to. */
+export interface DiskIdentity {
+  readonly node: NodeId;
+  readonly storageId: string;
+}
+
+export type Listener =
+  /** Nothing takes connections there, or the address cannot be reached. */
+  | { readonly type: "nobody" }
+  /** A node on the disk that was asked for. */
+  | { readonly type: "same" }
+  /** `who` describes it for a message, as in "node 3 (disk 1a2b3c4d)". */
+  | { readonly type: "another"; readonly who: string }
+  /** It takes connections, and does not say who it is. */
+  | { readonly type: "unknown"; readonly reason: string };
+
+export interface PeerQuestion {
+  /** HOST:PORT where a node listens for its peers. */
+  readonly address: string;
+  readonly bytes: Uint8Array;
+  /** Time for a connection and the answer. */
+  readonly timeoutMs: number;
+}

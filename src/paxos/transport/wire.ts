@@ -1,7 +1,7 @@
 /**
  * What carries the transport's streams: frames of bytes, in order, until the stream ends.
- * `http2-dial.ts` and `http2-listener.ts` do it over the network, `grpc-js-wire.ts` with the
- * credentials of grpc-js, `memory.ts` within one process.
+ * `http2/` does it over the network, `grpc-js/` with the credentials of grpc-js, and `memory.ts`
+ * within one process.
  */
 import type { Pieces } from "../../base/encoding/pieces.ts";
 import type { Lane } from "./transport.ts";
@@ -60,27 +60,3 @@ export interface Wire {
 
 /** Called for every stream that a peer opens to this node. */
 export type Accept = (stream: PeerStream) => StreamHandler;
-
-/** A clock with timers: the system's, or a simulation's. */
-export interface PeerTimers {
-  /** Milliseconds of a clock that never goes back. */
-  now(): number;
-  /**
-   * Calls `run` once after `ms` milliseconds. Does not keep the process alive.
-   * @returns a function that cancels it.
-   */
-  after(ms: number, run: () => void): () => void;
-  /** Calls `run` in a later turn of the event loop. */
-  soon(run: () => void): void;
-}
-
-export const realTimers: PeerTimers = {
-  now: () => performance.now(),
-  after: (ms, run) => {
-    const timer = setTimeout(run, Math.max(1, ms)).unref(); // Node warns of a negative time
-    return () => clearTimeout(timer);
-  },
-  soon: (run) => {
-    setImmediate(run);
-  },
-};

@@ -1,8 +1,8 @@
 /** Judges wall clock readings that are far beyond the durable high water. */
+
 import type { Logger } from "../../base/logger.ts";
+import { DAY_MS, isoTime } from "../../format.ts";
 import type { Refusal } from "../../oracle/rules/refusal.ts";
-import { DAY_MS } from "../shared/options.ts";
-import { isoTime } from "./final-refusal.ts";
 
 export class ClockLimit {
   readonly #maxClockJumpMs: number;

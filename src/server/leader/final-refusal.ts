@@ -1,11 +1,8 @@
 import { OracleError } from "../../base/errors.ts";
 import { invariant } from "../../base/invariant.ts";
+import { DAY_MS, isoTime } from "../../format.ts";
 import type { Refusal } from "../../oracle/rules/refusal.ts";
 import { PHYSICAL_MS_MAX } from "../../oracle/rules/timestamp.ts";
-import { DAY_MS } from "../shared/options.ts";
-
-/** The last time that a `Date` can represent, ms since 1970. */
-const DATE_MS_MAX = 8_640_000_000_000_000;
 
 /**
  * The error that stops the server: a take-over or a clock reading was refused, and no retry can
@@ -38,11 +35,6 @@ export function finalRefusal(refusal: Refusal): OracleError {
         refusal: refusal.reason,
       });
   }
-}
-
-/** A time as text, ms since 1970 where it is no date. */
-export function isoTime(physicalMs: number): string {
-  return physicalMs <= DATE_MS_MAX ? new Date(physicalMs).toISOString() : `${physicalMs} ms`;
 }
 
 function spanOf(ms: number): string {

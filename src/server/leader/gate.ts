@@ -8,11 +8,10 @@ import { messageOf, OracleError } from "../../base/errors.ts";
 import { failpoint, failpointsArmed } from "../../base/failpoints.ts";
 import { Watched } from "../../base/watched.ts";
 import type { ConfirmOptions, ServedLeadership } from "../../oracle/driver.ts";
+import type { ServerTimers } from "../../timers.ts";
 import { type Hint, notApplied, notLeader, type Refused } from "../shared/answer.ts";
-import { type Counters, zeroCounters } from "../shared/counters.ts";
-import type { Measures } from "../shared/measures.ts";
+import { Counters, type Measures } from "../shared/measures.ts";
 import type { ServingOptions } from "../shared/options.ts";
-import type { Timers } from "../shared/timers.ts";
 import { ClockLimit } from "./clock-limit.ts";
 import type { LeaseClock } from "./clocks.ts";
 import { finalRefusal } from "./final-refusal.ts";
@@ -54,12 +53,12 @@ interface AnnouncedLeadership {
 }
 
 export class Gate {
-  readonly counters: Counters = zeroCounters();
+  readonly counters = new Counters();
   /** The latest failure; cleared by a successful take-over. */
   lastFault: string | undefined;
   #lastTransitionAt: number;
   readonly #options: ServingOptions;
-  readonly #timers: Timers;
+  readonly #timers: ServerTimers;
   readonly #measures: Measures;
   readonly #state: Watched<ServingState>;
   readonly #stopping = new AbortController();
@@ -75,7 +74,7 @@ export class Gate {
   #failure: Error | undefined;
   #ended = false;
 
-  constructor(options: ServingOptions, timers: Timers, measures: Measures) {
+  constructor(options: ServingOptions, timers: ServerTimers, measures: Measures) {
     this.#options = options;
     this.#timers = timers;
     this.#measures = measures;

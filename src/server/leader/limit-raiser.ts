@@ -9,8 +9,8 @@ import type { Logger } from "../../base/logger.ts";
 import type { ConsensusDriver } from "../../oracle/driver.ts";
 import { formatOf } from "../../oracle/rules/codec.ts";
 import { type GivenLimits, LIMIT_NAMES, type OracleLimits } from "../../oracle/rules/limits.ts";
+import type { ServerTimers } from "../../timers.ts";
 import { LIMIT_OPTIONS } from "../shared/limit-options.ts";
-import type { Timers } from "../shared/timers.ts";
 import type { Gate } from "./gate.ts";
 
 /** Interval at which a leader looks again whether the members can execute the command. */
@@ -26,7 +26,7 @@ export interface LimitRaiserParts {
   readonly gate: Gate;
   readonly driver: ConsensusDriver;
   readonly given: GivenLimits;
-  readonly timers: Timers;
+  readonly timers: ServerTimers;
   readonly logger: Logger;
 }
 

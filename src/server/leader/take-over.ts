@@ -6,9 +6,9 @@ import type { ConsensusDriver, Submitted } from "../../oracle/driver.ts";
 import type { OracleOutcome, TakeOverCommand } from "../../oracle/rules/command.ts";
 import { LIMIT_NAMES } from "../../oracle/rules/limits.ts";
 import { PHYSICAL_MS_MAX } from "../../oracle/rules/timestamp.ts";
+import type { ServerTimers } from "../../timers.ts";
 import { whyNoClaims } from "../requests/claims.ts";
 import type { ServingOptions } from "../shared/options.ts";
-import type { Timers } from "../shared/timers.ts";
 import type { ClockLimit } from "./clock-limit.ts";
 import { clockOfTakeOver, LeaseClock } from "./clocks.ts";
 import { finalRefusal } from "./final-refusal.ts";
@@ -16,7 +16,7 @@ import { finalRefusal } from "./final-refusal.ts";
 export interface TakeOverOptions {
   readonly epoch: Epoch;
   readonly serving: ServingOptions;
-  readonly timers: Timers;
+  readonly timers: ServerTimers;
   readonly clockLimit: ClockLimit;
   /** Accepts a wall clock however far it is beyond the high water. */
   readonly acceptClockJump: boolean;

@@ -9,6 +9,7 @@ import { Status } from "../../grpc/core/status.ts";
 import type { ConsensusDriver } from "../../oracle/driver.ts";
 import { Allocator, type Grant, type GrantOutcome } from "../../oracle/rules/allocator.ts";
 import { PHYSICAL_MS_MAX } from "../../oracle/rules/timestamp.ts";
+import type { ServerTimers } from "../../timers.ts";
 import {
   type Answer,
   failed,
@@ -18,10 +19,8 @@ import {
   ok,
   refusedBy,
 } from "../shared/answer.ts";
-import type { Counters } from "../shared/counters.ts";
-import type { Measures } from "../shared/measures.ts";
+import type { Counters, Measures } from "../shared/measures.ts";
 import type { ServingOptions } from "../shared/options.ts";
-import type { Timers } from "../shared/timers.ts";
 import type { LeaseClock } from "./clocks.ts";
 
 export interface WindowOptions {
@@ -35,7 +34,7 @@ export interface WindowOptions {
   readonly leaseClock: LeaseClock;
   readonly counters: Counters;
   readonly measures: Pick<Measures, "extensions" | "extensionsIgnored">;
-  readonly timers: Pick<Timers, "now">;
+  readonly timers: Pick<ServerTimers, "now">;
   /** Of the leadership under which this node serves: not this one, if that has ended. */
   readonly currentEpoch: () => Epoch | undefined;
   /**

@@ -3,8 +3,8 @@
  * slices, and the event loop serves other requests between them.
  */
 import type { ClaimView, StoredClaim } from "../../oracle/rules/claims/state.ts";
+import type { ServerTimers } from "../../timers.ts";
 import { TimeSlice } from "../shared/time-slice.ts";
-import type { Timers } from "../shared/timers.ts";
 import { comparatorOf, SortedTexts } from "./sorted-texts.ts";
 
 export interface WantedClaims {
@@ -24,12 +24,12 @@ const NEW_CLAIMS_MAX = 10_000;
 export const KEPT_MS = 10_000;
 
 export class ClaimPages {
-  readonly #timers: Pick<Timers, "every">;
+  readonly #timers: Pick<ServerTimers, "every">;
   /** That of the list which was read last. */
   #order: ClaimOrder | undefined;
   #forgetLater: (() => void) | undefined;
 
-  constructor(timers: Pick<Timers, "every">) {
+  constructor(timers: Pick<ServerTimers, "every">) {
     this.#timers = timers;
   }
 

@@ -6,9 +6,9 @@ import type { CopyStateRequest, CopyStateResponse } from "../../gen/tsoracle/nod
 import { Status } from "../../grpc/core/status.ts";
 import { snapshotChunks } from "../../oracle/rules/snapshot.ts";
 import type { CapturedState } from "../../oracle/rules/state.ts";
+import type { ServerTimers } from "../../timers.ts";
 import { type Answer, failed, ok } from "../shared/answer.ts";
 import { TimeSlice } from "../shared/time-slice.ts";
-import type { Timers } from "../shared/timers.ts";
 
 /** Changes in one chunk, which is encoded without a pause. */
 const CHUNK_CHANGES = 50;
@@ -36,12 +36,12 @@ interface Copy extends Captured {
 }
 
 export class StateCopies {
-  readonly #timers: Pick<Timers, "every">;
+  readonly #timers: Pick<ServerTimers, "every">;
   readonly #capture: () => Promise<Answer<Captured>>;
   #copy: Copy | undefined;
   #forgetLater: (() => void) | undefined;
 
-  constructor(timers: Pick<Timers, "every">, capture: () => Promise<Answer<Captured>>) {
+  constructor(timers: Pick<ServerTimers, "every">, capture: () => Promise<Answer<Captured>>) {
     this.#timers = timers;
     this.#capture = capture;
   }

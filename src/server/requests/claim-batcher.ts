@@ -11,8 +11,8 @@ import {
   eachOf,
   TogetherCommand,
 } from "../../oracle/rules/claims/together.ts";
+import type { ServerTimers } from "../../timers.ts";
 import type { ActiveLeadership } from "../leader/gate.ts";
-import type { Timers } from "../shared/timers.ts";
 import { type EntrySize, inEntries } from "./entries.ts";
 
 /** The requests of one call. */
@@ -30,10 +30,10 @@ export interface Waiting {
 /** Combines the calls that arrive in one turn of the event loop, as `SequenceBatcher` does. */
 export class ClaimBatcher {
   readonly #driver: ConsensusDriver;
-  readonly #timers: Timers;
+  readonly #timers: ServerTimers;
   #waiting: Waiting[] = [];
 
-  constructor(driver: ConsensusDriver, timers: Timers) {
+  constructor(driver: ConsensusDriver, timers: ServerTimers) {
     this.#driver = driver;
     this.#timers = timers;
   }

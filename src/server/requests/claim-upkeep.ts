@@ -1,13 +1,14 @@
 /** Drops the claims and sessions that are old enough, a part at a time, while others are served. */
+
 import type { Logger } from "../../base/logger.ts";
+import { isoTime } from "../../format.ts";
 import type { ConsensusDriver } from "../../oracle/driver.ts";
 import type { TidyCommand } from "../../oracle/rules/claims/commands.ts";
 import { forgottenBounds, isOld, SESSION_MS } from "../../oracle/rules/claims/rules.ts";
 import type { Claim, ClaimView } from "../../oracle/rules/claims/state.ts";
-import { isoTime } from "../leader/final-refusal.ts";
+import type { ServerTimers } from "../../timers.ts";
 import type { Gate } from "../leader/gate.ts";
 import { TimeSlice } from "../shared/time-slice.ts";
-import type { Timers } from "../shared/timers.ts";
 import type { Claims } from "./claims.ts";
 
 /** Also how often the clock is recorded while there is something that it ends, ms. */
@@ -28,7 +29,7 @@ const WARN_EVERY_MS = 3_600_000;
 export interface ClaimUpkeepParts {
   readonly gate: Gate;
   readonly driver: ConsensusDriver;
-  readonly timers: Timers;
+  readonly timers: ServerTimers;
   readonly claims: Claims;
   readonly logger: Logger;
 }

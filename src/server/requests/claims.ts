@@ -19,9 +19,9 @@ import { AllGranted, type Asked, eachOf } from "../../oracle/rules/claims/togeth
 import { formatOf } from "../../oracle/rules/codec.ts";
 import { NEARLY_FULL } from "../../oracle/rules/limits.ts";
 import { OracleDraft, type OracleState } from "../../oracle/rules/state.ts";
+import type { ServerTimers } from "../../timers.ts";
 import type { ActiveLeadership, Gate } from "../leader/gate.ts";
 import { type Answer, failed, notApplied, ok } from "../shared/answer.ts";
-import type { Timers } from "../shared/timers.ts";
 import { ClaimBatcher, type Waiting } from "./claim-batcher.ts";
 import type { PendingRequests } from "./pending-requests.ts";
 import { SessionEviction } from "./session-eviction.ts";
@@ -33,7 +33,7 @@ export interface ClaimParts {
   readonly driver: ConsensusDriver;
   readonly pending: PendingRequests;
   readonly settings: ClaimSettings;
-  readonly timers: Timers;
+  readonly timers: ServerTimers;
   readonly logger: Logger;
 }
 

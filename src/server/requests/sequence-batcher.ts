@@ -3,7 +3,7 @@ import { failpoint, failpointsArmed } from "../../base/failpoints.ts";
 import type { ConsensusDriver, Submitted } from "../../oracle/driver.ts";
 import type { GroupOutcome, SequenceGroup } from "../../oracle/rules/blocks.ts";
 import type { OracleOutcome } from "../../oracle/rules/command.ts";
-import type { Timers } from "../shared/timers.ts";
+import type { ServerTimers } from "../../timers.ts";
 import { type EntrySize, inEntries } from "./entries.ts";
 
 export type GroupAnswer = GroupOutcome | Exclude<Submitted, { type: "applied" }>;
@@ -22,10 +22,10 @@ export interface WaitingGroup {
  */
 export class SequenceBatcher {
   readonly #driver: ConsensusDriver;
-  readonly #timers: Timers;
+  readonly #timers: ServerTimers;
   #waiting: WaitingGroup[] = [];
 
-  constructor(driver: ConsensusDriver, timers: Timers) {
+  constructor(driver: ConsensusDriver, timers: ServerTimers) {
     this.#driver = driver;
     this.#timers = timers;
   }

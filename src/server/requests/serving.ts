@@ -15,6 +15,7 @@ import { isSequenceKey, validateGroup } from "../../oracle/rules/sequence.ts";
 import type { Lease, SequenceState } from "../../oracle/rules/state.ts";
 import { PHYSICAL_MS_MAX } from "../../oracle/rules/timestamp.ts";
 import type { StoreStatus } from "../../oracle/store-status.ts";
+import { realTimers, type ServerTimers } from "../../timers.ts";
 import { type ActiveLeadership, Gate, type ServingState } from "../leader/gate.ts";
 import { LimitRaiser } from "../leader/limit-raiser.ts";
 import {
@@ -28,12 +29,15 @@ import {
   type Refused,
   refusedBy,
 } from "../shared/answer.ts";
-import type { Counters } from "../shared/counters.ts";
 import type { LogStatus } from "../shared/log-status.ts";
-import { type MeasuredDriver, measuredDriver } from "../shared/measured-driver.ts";
-import { Measures, type MethodMeter } from "../shared/measures.ts";
+import {
+  type Counters,
+  type MeasuredDriver,
+  Measures,
+  type MethodMeter,
+  measuredDriver,
+} from "../shared/measures.ts";
 import type { ServingOptions } from "../shared/options.ts";
-import { realTimers, type Timers } from "../shared/timers.ts";
 import { startClaimUpkeep } from "./claim-upkeep.ts";
 import { Claims } from "./claims.ts";
 import { PendingRequests } from "./pending-requests.ts";
@@ -77,7 +81,7 @@ export class Serving {
   readonly measures = new Measures();
   readonly #options: ServingOptions;
   readonly #driver: MeasuredDriver;
-  readonly #timers: Timers;
+  readonly #timers: ServerTimers;
   readonly #gate: Gate;
   readonly #pending: PendingRequests;
   readonly #timestamps: TimestampBatcher;
@@ -86,7 +90,7 @@ export class Serving {
   /** Requests that are granted once. */
   readonly claims: Claims;
 
-  constructor(options: ServingOptions, timers: Timers = realTimers) {
+  constructor(options: ServingOptions, timers: ServerTimers = realTimers) {
     const driver = measuredDriver(options.driver, this.measures, timers);
     this.#options = options;
     this.#driver = driver;

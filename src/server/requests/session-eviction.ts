@@ -9,8 +9,8 @@ import type { ConsensusDriver } from "../../oracle/driver.ts";
 import { ANSWERS_MAX } from "../../oracle/rules/claims/rules.ts";
 import type { ClaimView } from "../../oracle/rules/claims/state.ts";
 import { NEARLY_FULL } from "../../oracle/rules/limits.ts";
+import type { ServerTimers } from "../../timers.ts";
 import type { ActiveLeadership, Gate } from "../leader/gate.ts";
-import type { Timers } from "../shared/timers.ts";
 
 /** Commands in flight at a time: a quarter of a channel's default window. */
 const BATCH = 256;
@@ -21,7 +21,7 @@ export interface SessionEvictionParts {
   readonly gate: Gate;
   readonly driver: ConsensusDriver;
   readonly maxSessions: number;
-  readonly timers: Timers;
+  readonly timers: ServerTimers;
   readonly logger: Logger;
 }
 

@@ -1,7 +1,7 @@
 /** What a leader does between requests. */
 import type { ConsensusDriver, OracleView } from "../../oracle/driver.ts";
+import type { ServerTimers } from "../../timers.ts";
 import type { Gate } from "../leader/gate.ts";
-import type { Timers } from "../shared/timers.ts";
 import type { Claims } from "./claims.ts";
 
 /** Bounds how long an expired lease holds the safe frontier back, ms. */
@@ -15,7 +15,7 @@ const CLOCK_LAG_MS_MAX = 2_000;
 export interface UpkeepOptions {
   readonly gate: Gate;
   readonly driver: ConsensusDriver;
-  readonly timers: Timers;
+  readonly timers: ServerTimers;
   readonly claims: Claims;
   readonly windowAheadMs: number;
 }

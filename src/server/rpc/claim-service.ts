@@ -10,11 +10,11 @@ import {
 } from "../../gen/tsoracle/node/v1/node.ts";
 import type { UnaryMethod } from "../../grpc/core/service.ts";
 import { Status } from "../../grpc/core/status.ts";
+import { realTimers } from "../../timers.ts";
 import { ClaimPages } from "../listing/claim-pages.ts";
 import { Paced } from "../listing/paced.ts";
 import type { Serving } from "../requests/serving.ts";
 import { failed, ok, refusedBy } from "../shared/answer.ts";
-import { realTimers } from "../shared/timers.ts";
 import { readClaimSeq } from "./claim-request.ts";
 import { claimSeqMethod } from "./claim-seq.ts";
 import { strictly } from "./request.ts";

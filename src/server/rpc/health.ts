@@ -5,7 +5,7 @@ import {
 } from "../../gen/grpc/health/v1/health.ts";
 import type { ServerStream } from "../../grpc/core/service.ts";
 import { Status } from "../../grpc/core/status.ts";
-import type { Timers } from "../shared/timers.ts";
+import type { ServerTimers } from "../../timers.ts";
 import { encode } from "./unary.ts";
 
 export type Health = HealthCheckResponse_ServingStatus;
@@ -58,7 +58,7 @@ export class Watcher {
 
 export class HealthStates {
   readonly #read: () => NodeHealth;
-  readonly #timers: Timers;
+  readonly #timers: ServerTimers;
   readonly #watchers = new Set<Watcher>();
   #states: ReadonlyMap<string, Health> = new Map();
   #hasEnded = false;
@@ -67,7 +67,7 @@ export class HealthStates {
   #telling: "no" | "yes" | "again" = "no";
   #stopComparing: (() => void) | undefined;
 
-  constructor(read: () => NodeHealth, timers: Timers) {
+  constructor(read: () => NodeHealth, timers: ServerTimers) {
     this.#read = read;
     this.#timers = timers;
   }

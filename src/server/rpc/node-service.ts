@@ -15,13 +15,13 @@ import {
 } from "../../gen/tsoracle/node/v1/node.ts";
 import type { UnaryMethod } from "../../grpc/core/service.ts";
 import { Status } from "../../grpc/core/status.ts";
+import { realTimers } from "../../timers.ts";
 import { Paced } from "../listing/paced.ts";
 import { SequencePages } from "../listing/sequence-page.ts";
 import { type Captured, StateCopies } from "../listing/state-copies.ts";
 import type { Serving } from "../requests/serving.ts";
 import { type Answer, failed, ok, refusedBy } from "../shared/answer.ts";
 import { logMessage } from "../shared/log-status.ts";
-import { realTimers } from "../shared/timers.ts";
 import { claimMethods, claimRequests } from "./claim-service.ts";
 import { strictly } from "./request.ts";
 import { storeMessage } from "./store-message.ts";

@@ -1,13 +1,13 @@
 /** What a server has counted and measured since its start, as plain numbers. */
+
 import type { Epoch } from "../../base/epoch.ts";
 import type { DiskReadings, Histogram, RecentValues } from "../../base/measures.ts";
 import type { Listener } from "../../grpc/listener.ts";
 import { ANSWERS_MAX } from "../../oracle/rules/claims/rules.ts";
 import type { StoreStatus } from "../../oracle/store-status.ts";
 import type { Serving } from "../requests/serving.ts";
-import type { Counters } from "../shared/counters.ts";
 import type { LogStatus } from "../shared/log-status.ts";
-import type { ExtensionsIgnored, Measures } from "../shared/measures.ts";
+import type { CallCount, Counters, ExtensionsIgnored, Measures } from "../shared/measures.ts";
 
 /** The objects in it go on counting: copy what you want to keep. */
 export interface ServerReadings {
@@ -85,13 +85,6 @@ export interface RequestCounts {
   /** Requests that were refused because there are as many sequences as the limit allows. */
   readonly seqKeyLimit: number;
   readonly batchKeyLimit: number;
-}
-
-/** Calls that have ended, by method, `GetTs`, and gRPC status, `OK`. */
-export interface CallCount {
-  readonly method: string;
-  readonly status: string;
-  readonly count: number;
 }
 
 export interface ReadingsParts {

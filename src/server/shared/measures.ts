@@ -1,9 +1,47 @@
-/** What a server measures beside its `Counters`, for monitoring. */
+/** What a server counts and times. `rpc/readings.ts` reports it. */
+
+import { messageOf } from "../../base/errors.ts";
 import { DURATION_BOUNDS_S, Histogram, RecentValues } from "../../base/measures.ts";
-import type { Field, UnaryCall } from "../../grpc/core/service.ts";
+import type {
+  Field,
+  Method,
+  ServerStream,
+  ServerStreamEvents,
+  StreamMethod,
+  UnaryCall,
+  UnaryMethod,
+} from "../../grpc/core/service.ts";
 import { Status, statusName } from "../../grpc/core/status.ts";
-import type { CallCount } from "../rpc/readings.ts";
+import type { ConsensusDriver } from "../../oracle/driver.ts";
+import type { ServerTimers } from "../../timers.ts";
 import type { Failure } from "./answer.ts";
+
+/** Counts since the start, as the heartbeat log line reports them. */
+export class Counters {
+  requests = 0;
+  timestampsIssued = 0;
+  sequenceValuesIssued = 0;
+  notLeader = 0;
+  transitions = 0;
+  fenceRetries = 0;
+  extensions = 0;
+  /**
+   * Requests that waited for an extension of the window. It stays 0 while the window is extended
+   * ahead of need.
+   */
+  waitedForExtension = 0;
+  /** Extensions that returned after their leadership had ended, or did not raise the high water. */
+  extensionsIgnored = 0;
+  /** Sessions that this node closed to keep room for others. */
+  sessionsEvicted = 0;
+}
+
+/** Calls that have ended, by method, `GetTs`, and gRPC status, `OK`. */
+export interface CallCount {
+  readonly method: string;
+  readonly status: string;
+  readonly count: number;
+}
 
 /** Answers and counts the calls of one method. */
 export class MethodMeter {
@@ -93,5 +131,169 @@ export class Measures {
 
   get calls(): readonly CallCount[] {
     return [...this.#methods.values()].flatMap(({ calls }) => calls);
+  }
+}
+
+/** Counts the calls of methods that do not count them themselves, by the status that ends them. */
+export function metered(methods: readonly Method[], measures: Measures): readonly Method[] {
+  return methods.map((method) => {
+    const meter = measures.meterOf(method.path);
+    return "open" in method ? meteredStream(method, meter) : meteredUnary(method, meter);
+  });
+}
+
+function meteredUnary(method: UnaryMethod, meter: MethodMeter): UnaryMethod {
+  return {
+    path: method.path,
+    handle: (request, call) =>
+      method.handle(request, {
+        get isAwaited() {
+          return call.isAwaited;
+        },
+        reply: (message, trailers) => meter.reply(call, message, trailers),
+        fail: (code, details, trailers) =>
+          meter.fail(call, { code, details, ...(trailers && { trailers }) }),
+      }),
+  };
+}
+
+function meteredStream({ path, open }: StreamMethod, meter: MethodMeter): StreamMethod {
+  return {
+    path,
+    open: (stream) => {
+      const metered = new MeteredStream(stream, meter);
+      const events = open(metered);
+      return {
+        onMessage: (message) => events.onMessage(message),
+        onSent: () => events.onSent(),
+        onHalfClosed: () => events.onHalfClosed(),
+        onLost: (reason) => {
+          metered.count(Status.CANCELLED);
+          events.onLost(reason);
+        },
+      } satisfies ServerStreamEvents;
+    },
+  };
+}
+
+class MeteredStream implements ServerStream {
+  readonly #stream: ServerStream;
+  readonly #meter: MethodMeter;
+  #isCounted = false;
+
+  constructor(stream: ServerStream, meter: MethodMeter) {
+    this.#stream = stream;
+    this.#meter = meter;
+  }
+
+  get headers(): ServerStream["headers"] {
+    return this.#stream.headers;
+  }
+
+  count(status: Status): void {
+    if (!this.#isCounted) this.#meter.count(status);
+    this.#isCounted = true;
+  }
+
+  send(...parts: readonly Uint8Array[]): boolean {
+    return this.#stream.send(...parts);
+  }
+
+  end(...[code, ...rest]: Parameters<ServerStream["end"]>): void {
+    this.count(code);
+    this.#stream.end(code, ...rest);
+  }
+
+  pause(): void {
+    this.#stream.pause();
+  }
+
+  resume(): void {
+    this.#stream.resume();
+  }
+}
+
+/** A driver as the server uses it: it never rejects, and its work is measured. */
+export interface MeasuredDriver extends ConsensusDriver {
+  /** For how long the oldest command that is under way has been, ms; 0 if there is none. */
+  readonly oldestCommitMs: number;
+}
+
+/**
+ * By contract a driver never rejects. This keeps a host's own driver that does from ending the
+ * process with an unhandled rejection.
+ */
+export function measuredDriver(
+  driver: ConsensusDriver,
+  { commits, confirmations }: Pick<Measures, "commits" | "confirmations">,
+  timers: ServerTimers,
+): MeasuredDriver {
+  const underWay = new UnderWay();
+  return {
+    get oldestCommitMs() {
+      const { oldest } = underWay;
+      return oldest === undefined ? 0 : timers.now() - oldest.since;
+    },
+    leadership: (options) => driver.leadership(options),
+    submit: (command) => {
+      const since = timers.now();
+      const submitted = driver.submit(command);
+      const work = underWay.add(since);
+      return submitted.then(
+        (result) => {
+          underWay.remove(work);
+          if (result.type === "applied") commits.observe((timers.now() - since) / 1000);
+          return result;
+        },
+        (error: unknown) => {
+          underWay.remove(work);
+          return { type: "unknown", reason: "storage", detail: messageOf(error) };
+        },
+      );
+    },
+    confirm: (epoch, options) => {
+      const since = timers.now();
+      return driver.confirm(epoch, options).then(
+        (confirmed) => {
+          if (confirmed) confirmations.observe((timers.now() - since) / 1000);
+          return confirmed;
+        },
+        () => false,
+      );
+    },
+    view: () => driver.view(),
+    notReading: driver.notReading?.bind(driver),
+    claims: driver.claims,
+    hasRefusedClaim: driver.hasRefusedClaim?.bind(driver),
+    disk: driver.disk?.bind(driver),
+    storeStatus: driver.storeStatus?.bind(driver),
+    close: () => driver.close(),
+  };
+}
+
+interface Work {
+  readonly since: number;
+  older: Work | undefined;
+  newer: Work | undefined;
+}
+
+/** The commands under way, in the order of their submission: a `Set` takes longer than all else. */
+class UnderWay {
+  oldest: Work | undefined;
+  #newest: Work | undefined;
+
+  add(since: number): Work {
+    const work: Work = { since, older: this.#newest, newer: undefined };
+    if (this.#newest === undefined) this.oldest = work;
+    else this.#newest.newer = work;
+    this.#newest = work;
+    return work;
+  }
+
+  remove({ older, newer }: Work): void {
+    if (older === undefined) this.oldest = newer;
+    else older.newer = newer;
+    if (newer === undefined) this.#newest = older;
+    else newer.older = older;
   }
 }

@@ -1,5 +1,6 @@
 import { type Logger, silentLogger } from "../../base/logger.ts";
 import { integerOption, mustHave } from "../../base/options.ts";
+import { DAY_MS, HOUR_MS } from "../../format.ts";
 import type { ConsensusDriver } from "../../oracle/driver.ts";
 import { RETENTION_MS_MIN } from "../../oracle/rules/claims/rules.ts";
 import type { ClaimSettings } from "../../oracle/rules/claims/state.ts";
@@ -126,9 +127,6 @@ export const SERVER_OPTIONS: OptionNames<OracleServerOptions> = {
   logger: true,
   logStatus: true,
 };
-
-const HOUR_MS = 3_600_000;
-export const DAY_MS = 24 * HOUR_MS;
 
 /**
  * Fills in defaults and validates the values and how they relate. @throws OracleError

@@ -7,13 +7,13 @@
 import { type Epoch, epoch } from "../../base/epoch.ts";
 import type { Logger } from "../../base/logger.ts";
 import type { ServedLeadership } from "../../oracle/driver.ts";
+import { pause, within } from "../../timers.ts";
 import { EtcdError } from "./failures.ts";
 import type { History } from "./history.ts";
 import { KeptLease } from "./kept-lease.ts";
 import { type Fence, fenceCodec, type Keys, type Leader, leaderCodec } from "./keys.ts";
 import type { Members } from "./members.ts";
 import { get, lastWrittenAt, missing, put, readBy, transaction } from "./transactions.ts";
-import { pause, within } from "./waits.ts";
 import { METHODS } from "./wire.ts";
 
 /** The time under which this process leads. */

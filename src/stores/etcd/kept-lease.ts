@@ -1,6 +1,6 @@
 import type { LeaseKeepAliveResponse } from "../../gen/etcdserverpb/rpc.ts";
+import { pause, within } from "../../timers.ts";
 import type { Members } from "./members.ts";
-import { pause, within } from "./waits.ts";
 import { METHODS } from "./wire.ts";
 
 /** Pause after a member did not answer, ms. */

@@ -2,8 +2,10 @@
  * Looks at the members of etcd every minute, beside all calls: which one leads, whether their
  * releases can be trusted, and what operators should know.
  */
+
 import { messageOf, OracleError } from "../../base/errors.ts";
 import type { Logger } from "../../base/logger.ts";
+import { DAY_MS, HOUR_MS } from "../../format.ts";
 import type { StatusResponse } from "../../gen/etcdserverpb/rpc.ts";
 import type { StoreMember, StoreStatus, StoreWarning } from "../../oracle/store-status.ts";
 import { EtcdError } from "./failures.ts";
@@ -19,8 +21,6 @@ const EVERY_MS = 60_000;
 const ANSWER_MS = 2_000;
 /** As long a server that has just started waits for the releases before it serves, ms. */
 const RELEASES_MS = 500;
-const HOUR_MS = 3_600_000;
-const DAY_MS = 24 * HOUR_MS;
 /** The default of every release: before 3.6, etcd does not tell its quota. */
 const QUOTA_BYTES = 2 * 2 ** 30;
 

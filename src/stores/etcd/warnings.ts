@@ -2,6 +2,7 @@
  * What is wrong with an etcd cluster, or will be soon, and what to do about it. Each text is one
  * sentence without its full stop, or a few.
  */
+import { formatSize } from "../../format.ts";
 import type { StoreMember, StoreWarning } from "../../oracle/store-status.ts";
 import {
   hasTrueLeases,
@@ -110,7 +111,7 @@ function aboutSize({ members, revision }: Findings): readonly StoreWarning[] {
   const isFull = large.some((member) => shareOf(member) >= FULL);
   const sizes = large.map(
     ({ endpoint, sizeBytes = 0, quotaBytes = 0, isQuotaAssumed }) =>
-      `${mib(sizeBytes)} of ${mib(quotaBytes)}${isQuotaAssumed ? " (the default quota)" : ""} on ${endpoint}`,
+      `${formatSize(sizeBytes)} of ${formatSize(quotaBytes)}${isQuotaAssumed ? " (the default quota)" : ""} on ${endpoint}`,
   );
   return warn(isFull ? "urgent" : "warning", "quota", large, () => ({
     problem: `the database of etcd is nearly full, and then it refuses every write: ${sizes.join(", ")}`,
@@ -129,7 +130,7 @@ function aboutHistory({ history, members }: Findings): readonly StoreWarning[] {
       members: [],
       problem:
         `auto-compaction of etcd seems to be off, or to keep too much: revision ${revision} is still kept after ` +
-        `${Math.floor(ageMs / 3_600_000)} h and ${followed} later ones${size === 0 ? "" : `, and the database has ${mib(size)}`}`,
+        `${Math.floor(ageMs / 3_600_000)} h and ${followed} later ones${size === 0 ? "" : `, and the database has ${formatSize(size)}`}`,
       advice: `Start each member of etcd with ${COMPACTION_FLAGS}. Otherwise its database grows with every commit until it is full.`,
     },
   ];
@@ -195,8 +196,4 @@ function makeRoom(members: readonly StoreMember[], revision: bigint): string {
 
 function shareOf({ sizeBytes = 0, quotaBytes = 0 }: StoreMember): number {
   return quotaBytes === 0 ? 0 : sizeBytes / quotaBytes;
-}
-
-function mib(bytes: number): string {
-  return `${Math.round(bytes / 2 ** 20).toLocaleString("en-US")} MiB`;
 }

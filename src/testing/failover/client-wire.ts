@@ -2,6 +2,7 @@
  * The client's transport in virtual time: it connects to the simulated nodes of this process.
  * Connections and calls break when their node ends.
  */
+
 import { AsyncResource } from "node:async_hooks";
 import { codecOf, replyOf } from "../../client/connection/grpc-transport.ts";
 import type {
@@ -16,7 +17,7 @@ import type { CallEnd } from "../../grpc/core/client-call.ts";
 import type { Field, UnaryCall, UnaryMethod } from "../../grpc/core/service.ts";
 import { Status } from "../../grpc/core/status.ts";
 import type { Endpoint } from "../../net/endpoint.ts";
-import type { PeerTimers } from "../../paxos/transport/wire.ts";
+import type { PeerTimers } from "../../timers.ts";
 import type { VirtualProcess } from "./virtual-process.ts";
 
 /** A node that accepts connections of clients. */

@@ -26,9 +26,8 @@ import { warnOfUnknownOptions } from "../../unknown-options.ts";
 import { FailurePlan, parseFailures, type ScheduledFailure } from "../failpoints/schedule.ts";
 import { FaultyDisk } from "../faulty-disk.ts";
 import { ClientWire, type ListeningNode } from "./client-wire.ts";
-import { clientTimers, serverTimers, WALL_MS } from "./clocks.ts";
 import { ProcessFailures } from "./failures.ts";
-import { IdleTimers } from "./idle-timers.ts";
+import { extendTimers, IdleTimers, WALL_MS } from "./idle-timers.ts";
 import {
   endpointOf,
   type FailoverNode,
@@ -229,7 +228,7 @@ export class FailoverCluster<
     });
     const world = {
       transport: wire,
-      timers: clientTimers(this.#timers),
+      timers: extendTimers(this.#timers),
       random: () => this.#prng.next(),
     };
     const client = OracleClient.inWorld(ids.map(endpointOf), options, world);
@@ -410,7 +409,7 @@ export class FailoverCluster<
         driver,
         clock,
       }),
-      serverTimers(process.timers(this.#timers)),
+      extendTimers(process.timers(this.#timers)),
     );
     serving.run().catch((error: unknown) => this.#onFault(id, process, error));
     process.onEnd(() => serving.stop());

@@ -1,5 +1,5 @@
 import { AsyncResource } from "node:async_hooks";
-import type { PeerTimers } from "../../paxos/transport/wire.ts";
+import { type PeerTimers, type Timers, waitWith } from "../../timers.ts";
 
 interface Timer {
   readonly at: number;
@@ -61,4 +61,28 @@ export class IdleTimers implements PeerTimers {
     this.#now = Math.max(this.#now, first.at);
     first.context.runInAsyncScope(first.run);
   }
+}
+
+/** The date at which virtual time begins, ms since 1970. */
+export const WALL_MS = 1_800_000_000_000;
+
+/** Derives the timers of a server and of a client from the virtual ones of a node. */
+export function extendTimers(timers: PeerTimers): Timers {
+  const after: Timers["after"] = (ms, run) => timers.after(ms, run);
+  return {
+    now: () => timers.now(),
+    wall: () => WALL_MS + timers.now(),
+    soon: (run) => timers.soon(run),
+    after,
+    afterKeepingAlive: after,
+    every: (ms, run) => {
+      const next = (): void => {
+        stop = after(ms, next);
+        run();
+      };
+      let stop = after(ms, next);
+      return () => stop();
+    },
+    wait: (ms, signal) => waitWith(after, ms, signal),
+  };
 }

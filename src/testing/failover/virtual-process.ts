@@ -2,11 +2,12 @@
  * Simulated processes within one real process. The async context tells which of them the running
  * code belongs to, so that a failpoint can fail in one of them alone.
  */
+
 import { AsyncLocalStorage } from "node:async_hooks";
 import { OracleError } from "../../base/errors.ts";
 import { FAILPOINT_SITES, type FailpointName } from "../../base/failpoint-sites.ts";
 import { armFailpoint, type FailpointResult } from "../../base/failpoints.ts";
-import type { PeerTimers } from "../../paxos/transport/wire.ts";
+import type { PeerTimers } from "../../timers.ts";
 
 /** Decides what happens when a process reaches a failpoint. */
 export type Visit = (

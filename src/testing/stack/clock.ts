@@ -2,14 +2,15 @@
  * A node's clock: fast or slow, ahead or behind, standing still or jumping. It keeps running while
  * the node is down.
  */
+
 import type { Prng } from "../../base/prng.ts";
+import { HOUR_MS } from "../../format.ts";
 
 export const CLOCKS = ["steady", "skewed", "frozen", "wild"] as const;
 export type ClockKind = (typeof CLOCKS)[number];
 
 /** What a steady clock reads when the simulation begins, ms since 1970. */
 export const START_MS = 1_800_000_000_000;
-const HOUR_MS = 3_600_000;
 const YEAR_MS = 365 * 24 * HOUR_MS;
 /** How far a clock may run ahead. A server refuses larger jumps (`maxClockJumpMs`, 10 years). */
 const AHEAD_MS_MAX = 9 * YEAR_MS;

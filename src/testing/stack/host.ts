@@ -8,7 +8,7 @@ import { logDriver } from "../../oracle/drivers/log.ts";
 import type { GivenLimits } from "../../oracle/rules/limits.ts";
 import { Serving } from "../../server/requests/serving.ts";
 import { type ClaimOptions, resolveServerOptions } from "../../server/shared/options.ts";
-import type { Timers } from "../../server/shared/timers.ts";
+import type { ServerTimers } from "../../timers.ts";
 import type { Cluster } from "../cluster/cluster.ts";
 import { SimulatedLog } from "../cluster/log.ts";
 import type { SimulatedProcess } from "../cluster/process.ts";
@@ -133,7 +133,7 @@ export class Host {
   }
 }
 
-class HostTimers implements Timers {
+class HostTimers implements ServerTimers {
   readonly #time: StackTime;
   readonly #tasks: VirtualTasks;
   readonly #deliver: (run: () => void) => void;

@@ -5,6 +5,7 @@
  */
 
 import { createPrng } from "../../base/prng.ts";
+import { HOUR_MS } from "../../format.ts";
 import { warnOfUnknownOptions } from "../../unknown-options.ts";
 import type { ClusterObserver } from "../cluster/observed.ts";
 import { Run, type RunReport } from "../cluster/run.ts";
@@ -134,8 +135,6 @@ function drawStack(seed: number, settings: ClusterSettings): StackSettings {
     })),
   };
 }
-
-const HOUR_MS = 3_600_000;
 
 /**
  * Claims are forgotten in some runs. In some of these only some nodes are told so. Their clocks are

@@ -93,11 +93,6 @@ export function finding(name: string, violations: readonly string[], evidence: s
   };
 }
 
-/** `3 calls`, `1 call`. */
-export function counted(count: number | bigint, one: string, many = `${one}s`): string {
-  return `${count.toLocaleString("en-US")} ${BigInt(count) === 1n ? one : many}`;
-}
-
 /** How long after the answer to `earlier` the request of `later` was sent, for people. */
 export function later(earlier: Answered, { invokedAt }: Answered): string {
   return `${(Number(invokedAt - earlier.respondedAt) / 1e6).toFixed(1)} ms later`;

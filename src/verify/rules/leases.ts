@@ -2,6 +2,7 @@
  * What is promised of leases and of the safe frontier. Times are those of this machine: a lease
  * lasts at least for its ttl after the request for it was sent.
  */
+
 import {
   checkLeases,
   checkSafePoint,
@@ -9,16 +10,9 @@ import {
   type LeaseViolation,
 } from "../../checkers/oracle.ts";
 import { type Span, stepsBack } from "../../checkers/real-time.ts";
+import { counted } from "../../format.ts";
 import { type Facts, mayHaveRun } from "./facts.ts";
-import {
-  type Call,
-  type CallOf,
-  counted,
-  type Finding,
-  finding,
-  type History,
-  later,
-} from "./history.ts";
+import { type Call, type CallOf, type Finding, finding, type History, later } from "./history.ts";
 import { withoutAnswers } from "./without-answers.ts";
 
 /** Above every timestamp and every bound. */

@@ -1,4 +1,5 @@
 /** What is promised of each answer and each node: statuses, fields, and who leads. */
+import { counted } from "../../format.ts";
 import { Status, statusName } from "../../grpc/core/status.ts";
 import type { Endpoint } from "../../net/endpoint.ts";
 import { dueStatus } from "./due-status.ts";
@@ -7,7 +8,6 @@ import { readHint } from "./hint.ts";
 import {
   type Call,
   type CallOf,
-  counted,
   type Finding,
   finding,
   type History,

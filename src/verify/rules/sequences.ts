@@ -2,10 +2,12 @@
  * What is promised of sequences. Other runs of this command may take from the same ones at any
  * time, so a gap counts only if no other run can have made it.
  */
+
 import { checkSequence, type SequenceViolation } from "../../checkers/sequences.ts";
+import { counted } from "../../format.ts";
 import { takerOf } from "./block-sizes.ts";
 import type { BlocksTaken, Facts } from "./facts.ts";
-import { BATCH_KEYS, counted, type Finding, finding, type History } from "./history.ts";
+import { BATCH_KEYS, type Finding, finding, type History } from "./history.ts";
 import { withoutAnswers } from "./without-answers.ts";
 
 /** No value of a sequence is granted twice, and none is skipped. */

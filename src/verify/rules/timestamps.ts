@@ -1,7 +1,9 @@
 /** What is promised of timestamps, and of the leaders that grant them. */
+
 import { checkReigns, checkTimestampOrder, type TimestampGrant } from "../../checkers/oracle.ts";
+import { counted, formatElapsed } from "../../format.ts";
 import type { Facts } from "./facts.ts";
-import { type Call, counted, type Finding, finding, type History, later } from "./history.ts";
+import { type Call, type Finding, finding, type History, later } from "./history.ts";
 import { withoutAnswers } from "./without-answers.ts";
 
 /** Timestamps rise in real time, over all connections, and none is granted twice. */
@@ -96,6 +98,5 @@ function aheadMs(ms: number, { clockMs, invokedAt, respondedAt }: Call): number 
 }
 
 function durationOf(distanceMs: number): string {
-  const ms = Math.abs(distanceMs);
-  return ms < 1_000 ? `${ms} ms` : `${(ms / 1_000).toFixed(1)} s`;
+  return formatElapsed(Math.abs(distanceMs), 1);
 }

@@ -2,6 +2,7 @@
  * A node whose writes the system itself refuses, as on a disk without a byte left: they go to
  * `/dev/full`.
  */
+
 import { existsSync } from "node:fs";
 import { open } from "node:fs/promises";
 import { afterAll, expect, test } from "vitest";
@@ -11,7 +12,7 @@ import { nodeDisk } from "../../../src/disk/node-disk.ts";
 import { PaxosNode } from "../../../src/paxos/node/node.ts";
 import { openWal } from "../../../src/paxos/storage/wal.ts";
 import { MemoryNetwork } from "../../../src/paxos/transport/memory.ts";
-import { realTimers } from "../../../src/paxos/transport/wire.ts";
+import { realTimers } from "../../../src/timers.ts";
 import { ListMachine } from "../../support/paxos/node-world.ts";
 import { Processes } from "../../support/processes/server-process.ts";
 

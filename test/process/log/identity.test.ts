@@ -5,7 +5,7 @@ import { type AddressInfo, createServer } from "node:net";
 import { afterEach, expect, test } from "vitest";
 import type { NodeId } from "../../../src/base/ids.ts";
 import { type GrpcPeerOptions, grpcTransport } from "../../../src/paxos/transport/grpc.ts";
-import { whoListens } from "../../../src/paxos/transport/identity.ts";
+import { whoListens } from "../../../src/paxos/transport/outside.ts";
 import type { PeerTls } from "../../../src/paxos/transport/peer-certificate.ts";
 import type { PeerTransport } from "../../../src/paxos/transport/transport.ts";
 import { reservePorts } from "../../support/processes/ports.ts";

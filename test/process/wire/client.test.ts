@@ -2,6 +2,7 @@
  * The client over real connections: what grpc-js does, and what nodes do that are killed, stopped,
  * silent or wrong.
  */
+
 import { spawn } from "node:child_process";
 import { once } from "node:events";
 import { readFileSync } from "node:fs";
@@ -38,6 +39,7 @@ import {
 import { resolveEndpoints } from "../../../src/net/endpoint.ts";
 import { memoryDriver } from "../../../src/oracle/drivers/memory.ts";
 import { OracleServer } from "../../../src/server/index.ts";
+import { realTimers } from "../../../src/timers.ts";
 import { onRequest } from "../../support/client/without-sessions.ts";
 import { Processes } from "../../support/processes/server-process.ts";
 import { grpcJsService } from "../../support/wire/grpc-js-services.ts";
@@ -178,15 +180,11 @@ function idleClient(address: string): {
     keepaliveMs: 1_000,
     idleMs: 1_000,
   });
-  const timers = {
-    now: () => performance.now(),
-    wall: () => Date.now(),
-    after: (ms: number, _: boolean, run: () => void) => {
-      const timer = setTimeout(run, ms);
-      return () => clearTimeout(timer);
-    },
-  };
-  const client = OracleClient.inWorld([address], {}, { transport, timers, random: Math.random });
+  const client = OracleClient.inWorld(
+    [address],
+    {},
+    { transport, timers: realTimers, random: Math.random },
+  );
   ends.push(() => client.close());
   return { client, transport };
 }

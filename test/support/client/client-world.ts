@@ -13,9 +13,9 @@ import type {
   Transport,
 } from "../../../src/client/connection/transport.ts";
 import type { ClientWorld } from "../../../src/client/routing/retry.ts";
-import type { ClientTimers } from "../../../src/client/timers.ts";
 import { LeaderHint } from "../../../src/gen/tsoracle/v1/tso.ts";
 import type { Endpoint } from "../../../src/net/endpoint.ts";
+import type { ClientTimers } from "../../../src/timers.ts";
 import { Agenda, type ScriptedEvent } from "./agenda.ts";
 import { type Flaw, spoil } from "./flawed-answer.ts";
 
@@ -137,11 +137,14 @@ export class ScriptedWorld implements ClientWorld {
     this.#nodes = options.nodes;
     this.#script = options.script;
     this.random = options.random;
+    // up to a millisecond early, as in Node
+    const after: ClientTimers["after"] = (ms, run) =>
+      this.at(this.#now + Math.max(1, Math.trunc(ms)), run);
     this.timers = {
       now: () => this.#now,
       wall: () => 1_800_000_000_000 + this.#now,
-      // up to a millisecond early, as in Node
-      after: (ms, _, run) => this.at(this.#now + Math.max(1, Math.trunc(ms)), run),
+      after,
+      afterKeepingAlive: after,
     };
     this.transport = {
       isReady: (endpoint) => this.#connected.has(endpoint),

@@ -18,7 +18,7 @@ import {
   type OracleServerOptions,
   resolveServerOptions,
 } from "../../../src/server/shared/options.ts";
-import type { Timers } from "../../../src/server/shared/timers.ts";
+import type { ServerTimers } from "../../../src/timers.ts";
 import { type Hint, packed, readHint, START_MS } from "./served.ts";
 
 export const DAY_MS = 86_400_000;
@@ -116,8 +116,8 @@ export function runServing({ memory, on, ...options }: ServingWorldOptions = {})
   };
 }
 
-/** Timers that the test advances. */
-export class ManualTimers implements Timers {
+/** ServerTimers that the test advances. */
+export class ManualTimers implements ServerTimers {
   readonly soon = setImmediate;
   #now = 0;
   readonly #due = new Set<{ at: number; readonly run: () => void; readonly everyMs?: number }>();

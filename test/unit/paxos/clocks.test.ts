@@ -2,8 +2,9 @@
  * Nodes whose clocks differ, jump or stop. The order of entries never depends on that, and the
  * leader changes only if a process stands still for long (rules Q0 and F5).
  */
+
 import { afterEach, beforeEach, describe, expect, test } from "vitest";
-import type { PeerTimers } from "../../../src/paxos/transport/wire.ts";
+import type { PeerTimers } from "../../../src/timers.ts";
 import { NodeWorld } from "../../support/paxos/node-world.ts";
 
 /** The clock of one node. */

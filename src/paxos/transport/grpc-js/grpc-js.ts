@@ -1,7 +1,7 @@
 /** A transport whose connections are those of grpc-js, with its credentials. */
 import { type ChannelCredentials, Server, type ServerCredentials } from "@grpc/grpc-js";
-import { isPortOpen } from "../identity.ts";
 import type { PeerTransportSettings } from "../options.ts";
+import { isPortOpen } from "../outside.ts";
 import { StreamTransport } from "../stream-transport.ts";
 import type { PeerClaim, PeerTransport, TransportReceiver } from "../transport.ts";
 import { Listener } from "./listener.ts";

@@ -39,6 +39,7 @@ export default defineConfig({
       project("lint", { ...withoutPorts, testTimeout: 60_000, isolate: false }),
       project("unit", { ...withoutPorts, testTimeout: 60_000, isolate: false }),
       project("sim", { ...withoutPorts, testTimeout: 60_000, isolate: false }),
+      project("smoke", processes),
       project("process", { ...processes, exclude: ALONE }),
       project("process-alone", {
         ...processes,

@@ -37,18 +37,30 @@ const USAGE_HINT = "(--help shows the usage)";
 
 /** Runs the command line, and sets the exit code of the process. */
 export async function main(args: readonly string[]): Promise<void> {
+  process.exitCode = await runCommand(args, complain);
+  handleSignalsUntilExit();
+}
+
+/** Runs the command line, and returns its exit code. `report` receives warnings and the error. */
+export async function runCommand(
+  args: readonly string[],
+  report: (line: string) => void,
+): Promise<number> {
   const program = createProgram();
   try {
     for (const each of unknownVariables(program, Object.keys(process.env)))
-      complain(`warning: ${each}`);
+      report(`warning: ${each}`);
     const instead = commandInstead(args);
     if (instead !== undefined) throw usageError(instead);
     checkCommand(program, args[0]);
     await program.parseAsync(args, { from: "user" });
+    return EXIT.done;
   } catch (error) {
-    process.exitCode = report(error);
+    // commander has already printed the error, or the help
+    if (error instanceof CommanderError) return error.exitCode === 0 ? EXIT.done : EXIT.usage;
+    report(`error: ${messageOf(error)}`);
+    return exitCodeOf(error);
   }
-  handleSignalsUntilExit();
 }
 
 /** The command with all its subcommands and options. */
@@ -93,12 +105,4 @@ function checkCommand(program: Command, word: string | undefined): void {
 
 function withSubcommands(command: Command): readonly Command[] {
   return [command, ...command.commands.flatMap((inner) => withSubcommands(inner as Command))];
-}
-
-/** Returns the exit code. */
-function report(error: unknown): number {
-  // commander has already printed the error, or the help
-  if (error instanceof CommanderError) return error.exitCode === 0 ? EXIT.done : EXIT.usage;
-  complain(`error: ${messageOf(error)}`);
-  return exitCodeOf(error);
 }

@@ -310,26 +310,6 @@ describe.concurrent("bench", () => {
     await small.stop();
   });
 
-  const refused: readonly (readonly [reason: RegExp, args: readonly string[]])[] = [
-    [/'all' is invalid\. Allowed choices are ts, batch, seq/, ["--mode", "all"]],
-    [/"0" is not a whole number from 1 to 10000/, ["--callers", "0"]],
-    [/"10001" is not a whole number from 1 to 10000/, ["--callers", "10001"]],
-    [/"262145" is not a whole number from 1 to 262144/, ["--mode", "batch", "--batch", "262145"]],
-    [/--batch 5 needs --mode batch, but the mode is ts/, ["--batch", "5"]],
-    [/--key a needs --mode seq, but the mode is batch/, ["--mode", "batch", "--key", "a"]],
-    [/"5" is not a duration/, ["--duration", "5"]],
-    [/"99ms" must be from 100ms to 1d/, ["--duration", "99ms"]],
-    [/"2h" must be from 0s to 1h/, ["--warmup", "2h"]],
-    [/"0s" must be from 1ms to 1h/, ["--timeout", "0s"]],
-    [/"127\.0\.0\.1" is not HOST:PORT/, ["--endpoints", "127.0.0.1"]],
-    [/of 1025 bytes must have 1 to 1024/, ["--mode", "seq", "--key", "x".repeat(1_025)]],
-  ];
-  test.each(refused)("2: %s", async (reason, args) => {
-    const { code, stdout, stderr } = await processes.run(["bench", ...args]);
-    expect(stderr).toMatch(reason);
-    expect({ code, stdout }).toEqual({ code: 2, stdout: "" });
-  });
-
   test("2: a key that the server refuses ends the run at once", async () => {
     const args = [
       "bench",

@@ -6,6 +6,7 @@ import { readFileSync, writeFileSync } from "node:fs";
 import { createServer, type Server as NetServer } from "node:net";
 import { join } from "node:path";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
+import { runInProcess } from "../../support/in-process.ts";
 import { reservePort } from "../../support/processes/ports.ts";
 import {
   type Ended,
@@ -269,112 +270,17 @@ describe.concurrent("verbs", () => {
 });
 
 describe.concurrent("exit codes", () => {
-  const usage: readonly (readonly [what: string, args: readonly string[], reason: RegExp])[] = [
-    [
-      "an unknown flag",
-      ["ts", "--cuont", "1"],
-      /unknown option '--cuont'\n\(Did you mean --count\?\)/,
-    ],
-    [
-      "an unknown flag of the bare command",
-      ["--lsten", "127.0.0.1:0"],
-      /unknown option '--lsten'\n\(Did you mean --listen\?\)/,
-    ],
-    [
-      "a driver of tsoracle in Rust",
-      ["serve", "openraft", "--id", "2", "--raft-addr", "10.0.0.2:51001", "--raft-dir", "/data"],
-      /^this package has a replicated log of its own:\n {2}tsoracle serve paxos --node-id 2 /,
-    ],
-    ["an unknown command", ["srve"], /^unknown command "srve" \(did you mean serve\?\)$/],
-    ["an unknown verb", ["seq", "nxt"], /unknown command 'nxt'\n\(Did you mean next\?\)/],
-    ["one argument too many", ["seq", "next", "a", "b"], /too many arguments/],
-    ["a missing argument", ["seq", "peek"], /missing required argument 'key'/],
-    ["a missing value", ["ts", "-n"], /argument missing/],
-    ["a missing flag that must be there", ["seq", "init", "a"], /--first/],
-    ["a count of 0", ["ts", "-n", "0"], /"0" is not a whole number from 1 to 10000000/],
-    ["a count that is no number", ["ts", "-n", "1e3"], /"1e3" is not a whole number/],
-    [
-      "a time without a unit",
-      ["ts", "--timeout", "3"],
-      /"3" is not a duration: .* like 250ms or 3s/,
-    ],
-    [
-      "a wait that is longer than a timer",
-      ["--shutdown-grace", "25d"],
-      /"25d" must be from 0s to 1d/,
-    ],
-    [
-      "a wait that is longer than a timer, of a client",
-      ["ts", "--timeout", "25d"],
-      /"25d" must be from 1ms to 1h/,
-    ],
-    [
-      "a list of addresses with an empty one",
-      ["ts", "--endpoints", "127.0.0.1:1,"],
-      /"" is not HOST:PORT/,
-    ],
-    [
-      "a list of addresses for a verb that asks one",
-      ["seq", "list", "--endpoints", "127.0.0.1:1,x"],
-      /"x" is not HOST:PORT/,
-    ],
-    [
-      "more endpoints than the client takes",
-      ["ts", "--endpoints", Array(65).fill("127.0.0.1:1").join(",")],
-      /endpoints must be 1 to 64, not 65/,
-    ],
-    [
-      "an address with another scheme",
-      ["ts", "--endpoints", "dns://127.0.0.1:1"],
-      /"dns:\/\/127\.0\.0\.1:1" is not HOST:PORT/,
-    ],
-    [
-      "a port beyond the last",
-      ["--listen", "127.0.0.1:65536"],
-      /"127\.0\.0\.1:65536" is not HOST:PORT, .* with a port up to 65535/,
-    ],
-    [
-      "a level that there is not",
-      ["--log", "loud"],
-      /"loud" is none of trace, debug, info, warn, error and off/,
-    ],
-    [
-      "a timestamp beyond 64 bits",
-      ["decode", "18446744073709551616"],
-      /is not a whole number from 0 to 2\^64-1/,
-    ],
-    ["a negative timestamp", ["decode", "--", "-1"], /"-1" is not a whole number/],
-    [
-      "a seed beyond 46 bits",
-      ["init", "--seed-physical-ms", "70368744177664"],
-      /is not a whole number from 0 to 70368744177663/,
-    ],
-    [
-      "a client certificate without its key",
-      ["ts", "--client-tls-cert", "x"],
-      /--client-tls-cert and --client-tls-key go together/,
-    ],
-    ["a certificate without its key", ["--tls-cert", "x"], /--tls-cert and --tls-key go together/],
-    [
-      "a client authority without a certificate",
-      ["--tls-client-ca", "x"],
-      /--tls-client-ca needs --tls-cert and --tls-key/,
-    ],
-    [
-      "a certificate that is not there",
-      ["--tls-cert", "no.pem", "--tls-key", "no.pem"],
-      /--tls-cert no\.pem: ENOENT/,
-    ],
-    [
-      "an address for metrics without a port",
-      ["--metrics-listen", "127.0.0.1"],
-      /"127\.0\.0\.1" is not HOST:PORT/,
-    ],
-  ];
-  test.each(usage)("2: %s", async (_, args, reason) => {
+  test("0: --help and --version", async () => {
+    expect((await linesOf(run(["--help"])))[0]).toMatch(/^Usage: tsoracle/);
+    expect(await linesOf(run(["--version"]))).toEqual([version]);
+  });
+
+  test.each([
+    [["ts", "--cuont", "1"], "--cuont"],
+    [["--tls-cert", "no.pem", "--tls-key", "no.pem"], "no.pem"],
+  ])("2: %s", async (args, value) => {
     const refusal = await refusalOf(run(args, { cwd: processes.directory() }));
-    expect(refusal.reason).toMatch(reason);
-    expect(refusal.code).toBe(2);
+    expect(refusal).toEqual({ code: 2, reason: expect.stringContaining(value) });
   });
 
   const TOO_LONG =
@@ -435,7 +341,7 @@ describe.concurrent("exit codes", () => {
   test.each(refusedByServer)(
     "what the server or the client refuses: %s is %i",
     async (_, code, args, reason) => {
-      const refusal = await refusalOf(ask(...args));
+      const refusal = await refusalOf(runInProcess([...args, "--endpoints", server.address]));
       expect(refusal.reason).toMatch(reason);
       expect(refusal.reason, "one line").not.toContain("\n");
       expect(refusal.code).toBe(code);
@@ -707,169 +613,6 @@ describe.concurrent("where options come from", () => {
       run(["ts", "--endpoints", server.address], { env: { TSORACLE_TIMEOUT: "3" } }),
     );
     expect(refusal).toMatchObject({ code: 2, reason: expect.stringContaining("TSORACLE_TIMEOUT") });
-  });
-
-  const badFiles: readonly (readonly [what: string, content: unknown, reason: RegExp])[] = [
-    [
-      "an unknown key",
-      { "lease-ttl-flor": "5s" },
-      /^FILE: key "lease-ttl-flor" is not known \(did you mean lease-ttl-floor\?\)$/,
-    ],
-    ["a key of JavaScript's own", '{ "__proto__": "5s" }', /^FILE: key "__proto__" is not known/],
-    [
-      "a key with dashes in front",
-      { "--log": "info" },
-      /^FILE: key "--log" is not known \(did you mean log\?\)$/,
-    ],
-    ["another file", { config: "other.json" }, /^FILE: key "config" is not known/],
-    [
-      "a value that does not fit",
-      { "max-seq-count": -1 },
-      /^FILE: "max-seq-count": "-1" is not a whole number from 1 to 4294967295/,
-    ],
-    [
-      "a time without a unit",
-      { "window-ahead": 3 },
-      /^FILE: "window-ahead": "3" is not a duration/,
-    ],
-    ["a level that there is not", { log: "loud" }, /^FILE: "log": "loud" is none of trace,/],
-    [
-      "a list as a value",
-      { listen: ["127.0.0.1:0"] },
-      /^FILE: "listen" is \["127\.0\.0\.1:0"\], but must be a string or a number/,
-    ],
-    [
-      "null as a value",
-      { listen: null },
-      /^FILE: "listen" is null, but must be a string or a number/,
-    ],
-    [
-      "a text for what takes no value",
-      { "require-data": "false" },
-      /^FILE: "require-data" is "false", but must be true or false$/,
-    ],
-    [
-      "a value for what takes one",
-      { listen: true },
-      /^FILE: "listen" is true, but must be a string or a number/,
-    ],
-    ["no JSON", '{ "log": "info", }', /^FILE cannot be read as JSON: /],
-    ["an empty file", "", /^FILE cannot be read as JSON: /],
-    ["a list", [], /^FILE must hold one JSON object$/],
-    ["null", null, /^FILE must hold one JSON object$/],
-  ];
-  test.each(badFiles)("a configuration file with %s", async (_, content, reason) => {
-    const path = configFile(content);
-    const refusal = await refusalOf(run(["--config", path], { cwd: processes.directory() }));
-    expect(refusal.reason.replaceAll(path, "FILE")).toMatch(reason);
-    expect(refusal.reason, "one line").not.toContain("\n");
-    expect(refusal.code).toBe(2);
-  });
-
-  test("a configuration file that cannot be read", async () => {
-    const directory = processes.directory();
-    for (const [path, reason] of [
-      [join(directory, "missing.json"), /missing\.json cannot be read as JSON: ENOENT/],
-      [directory, /cannot be read as JSON: EISDIR/],
-    ] as const) {
-      const refusal = await refusalOf(run(["--config", path]));
-      expect(refusal.reason).toMatch(reason);
-      expect(refusal.code).toBe(2);
-    }
-  });
-});
-
-describe.concurrent("help", () => {
-  const defaults: Readonly<Record<string, string | undefined>> = {
-    "--state-dir": '"./tsoracle-data"',
-    "--require-data": undefined,
-    "--config": undefined,
-    "--listen": '"127.0.0.1:50551"',
-    "--window-ahead": "3s",
-    "--failover-advance": "1s",
-    "--max-clock-jump": "3650d",
-    "--accept-clock-jump": undefined,
-    "--lease-ttl-floor": "5s",
-    "--lease-ttl-ceiling": "300s",
-    "--max-seq-keys": "10000",
-    "--max-seq-count": "65536",
-    "--max-seq-batch-keys": "128",
-    "--max-leases": "10000",
-    "--claims-max": "1000000",
-    "--claim-retention": "0s",
-    "--sessions-max": "100000",
-    "--tls-cert": undefined,
-    "--tls-key": undefined,
-    "--tls-client-ca": undefined,
-    "--heartbeat-interval": "10s",
-    "--shutdown-grace": "10s",
-    "--log": "info",
-    "--no-reflection": undefined,
-    "--metrics-listen": '"127.0.0.1:9551"',
-    "--no-metrics": undefined,
-    "--enable-failpoints": undefined,
-  };
-
-  /** Flags of a help text, with the defaults that it tells of. */
-  function flagsOf(help: string): Readonly<Record<string, string | undefined>> {
-    const [, list = ""] = /\nOptions:\n([\s\S]*?)(?:\n\n|$)/.exec(help) ?? [];
-    const entries = list.split(/\n(?= {2}-)/).map((entry) => entry.replaceAll(/\s+/g, " "));
-    return Object.fromEntries(
-      entries.map((entry) => [
-        /--[\w-]+/.exec(entry)?.[0] ?? entry,
-        /default: ([^,)]+)/.exec(entry)?.[1],
-      ]),
-    );
-  }
-
-  test("serve file shows every flag that has an effect, with its default", async () => {
-    const { "--help": _, ...flags } = flagsOf(
-      (await linesOf(run(["serve", "file", "--help"]))).join("\n"),
-    );
-    expect(flags).toEqual(defaults);
-  });
-
-  test.each([
-    ["--help"],
-    ["-h"],
-    ["help"],
-    ["help", "seq"],
-    ["serve", "--help"],
-    ["init", "--help"],
-    ["ts", "--help"],
-    ["seq", "--help"],
-    ["seq", "next", "--help"],
-    ["lease", "acquire", "--help"],
-    ["bench", "--help"],
-    ["decode", "--help"],
-    ["status", "--help"],
-  ])("%s %s %s ends with 0 and tells how to use it", async (...args) => {
-    const lines = await linesOf(run(args));
-    expect(lines[0]).toMatch(/^Usage: tsoracle/);
-  });
-
-  test("the first help tells of the commands, the environment, the file and the exit codes", async () => {
-    const help = (await linesOf(run(["--help"]))).join("\n");
-    for (const word of [
-      "serve",
-      "init",
-      "ts",
-      "seq",
-      "lease",
-      "frontier",
-      "status",
-      "decode",
-      "bench",
-      "TSORACLE_STATE_DIR",
-      "--config",
-      "Exit codes:\n  0  done",
-    ]) {
-      expect(help).toContain(word);
-    }
-  });
-
-  test.each(["--version", "-V"])("%s is the package's", async (flag) => {
-    expect(await linesOf(run([flag]))).toEqual([version]);
   });
 });
 

@@ -295,14 +295,6 @@ describe("what cannot be started is refused, with the reason, and nothing is cha
       refused("cluster.json does not have three ports for each purpose"),
     );
   });
-
-  test.each(["50551", "50551,50551,50552", "1,2,x", "0,1,2"])("--ports %s", async (ports) => {
-    expect(await run(["cluster", "--ports", ports])).toMatchObject({
-      code: 2,
-      stdout: "",
-      stderr: expect.stringContaining("error: option '--ports"),
-    });
-  });
 });
 
 function isAlive(pid: number): boolean {

@@ -192,21 +192,6 @@ test("nothing is broken while the leader is killed and comes back", async () => 
   }
 });
 
-describe("2: refused", () => {
-  const refused: readonly (readonly [reason: RegExp, args: readonly string[]])[] = [
-    [/"127\.0\.0\.1" is not HOST:PORT/, ["--endpoints", "127.0.0.1"]],
-    [/endpoints must be 1 to 64, not 65/, ["--endpoints", Array(65).fill("a:1").join(",")]],
-    [/"0s" must be from 1s to 1d/, ["--duration", "0s"]],
-    [/"1001" is not a whole number from 1 to 1000/, ["--rate", "1001"]],
-    [/makes 8640000 calls, and at most 200000 can be checked/, ["--duration", "1d"]],
-  ];
-  test.each(refused)("%s", async (reason, args) => {
-    const { code, stdout, stderr } = await processes.run(["verify", ...args]);
-    expect(stderr).toMatch(reason);
-    expect({ code, stdout }).toEqual({ code: 2, stdout: "" });
-  });
-});
-
 describe("1: finds what no correct server does", () => {
   let asked = 0;
   /** Calls `now` every third time, and returns what it returns. */

@@ -19,6 +19,7 @@ import { join } from "node:path";
 import { crc32 } from "node:zlib";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
 import { copyDirectory } from "../../support/disk/copy-directory.ts";
+import { runInProcess } from "../../support/in-process.ts";
 import {
   COMMAND,
   type Ended,
@@ -387,7 +388,9 @@ describe.concurrent("a directory that cannot be used", () => {
         statSync(join(directory, name)).isFile(),
       );
       const before = names.map((name) => readFileSync(join(directory, name)).toString("base64"));
-      const refusal = await refusalOf(serve(directory));
+      const refusal = await refusalOf(
+        runInProcess(["--listen", "127.0.0.1:0", "--state-dir", directory, "--log", "silent"]),
+      );
       expect(
         refusal.reason.replaceAll(join(directory, segment), "FILE").replaceAll(directory, "DIR"),
       ).toMatch(reason);

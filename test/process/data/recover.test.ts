@@ -5,6 +5,7 @@ import { afterAll, beforeAll, describe, expect, test } from "vitest";
 import { readOracle } from "../../../src/cli/state/stopped-state.ts";
 import { OracleClient } from "../../../src/client/index.ts";
 import { copyDirectory } from "../../support/disk/copy-directory.ts";
+import { runInProcess } from "../../support/in-process.ts";
 import { reservePorts } from "../../support/processes/ports.ts";
 import { type Ended, Processes, type Running } from "../../support/processes/server-process.ts";
 
@@ -127,7 +128,7 @@ describe("wrong input changes nothing", () => {
       /stands at \d+, and would go on 999999999999999 later/,
     ],
   ] as const)("%s", async (_, args, message) => {
-    const { code, stderr } = await recover(dataDir(1), ...args);
+    const { code, stderr } = await runInProcess(["recover", "--data-dir", dataDir(1), ...args]);
     expect({ code, stderr }).toEqual({ code: 2, stderr: expect.stringMatching(message) });
     expect(readFileSync(join(dataDir(1), "ENGINE"), "utf8")).toContain("engine wal");
   });

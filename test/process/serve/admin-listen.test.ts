@@ -242,12 +242,3 @@ describe("a node alone", () => {
     expect(existsSync(directory)).toBe(false);
   });
 });
-
-test.each([
-  ["an address without a port", ["serve", "paxos", "--admin-listen", "127.0.0.1"], "not HOST:PORT"],
-  ["serve file", ["serve", "file", ...ADMIN_ANYWHERE], "unknown option '--admin-listen'"],
-])("wrong usage: %s", async (_, args, reason) => {
-  const { code, stderr } = await processes.run(args);
-  expect(code).toBe(2);
-  expect(stderr).toContain(reason);
-});

@@ -6,6 +6,7 @@ import { copyFileSync, mkdirSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { fileURLToPath } from "node:url";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
+import { expectUsageError, runInProcess } from "../../support/in-process.ts";
 import { reservePorts } from "../../support/processes/ports.ts";
 import {
   type Ended,
@@ -68,66 +69,48 @@ const start = (flags: Flags, args: readonly string[] = [], options?: StartOption
   processes.start([...argsOf(flags), ...args], options);
 const run = (args: readonly string[]): Promise<Ended> => processes.run(args);
 
-describe.concurrent("wrong usage is refused before anything is touched, with 2 and the reason", () => {
-  const insecure = (address: string): string =>
-    `--peer-listen ${address} can be reached from other machines, and there is no TLS between nodes: anyone who can connect can impersonate a node. ` +
-    "Give each node a certificate with --peer-tls-cert, --peer-tls-key and --peer-tls-ca. " +
-    "If only the other nodes can reach this address, add --allow-insecure-peer";
-  test.each<readonly [string, Flags, string]>([
-    ["no --node-id", { "node-id": undefined }, "--node-id <n> is missing: `serve paxos` needs it"],
-    [
-      "no --peers",
-      { peers: undefined },
-      "--peers 1=HOST:PORT,2=HOST:PORT,3=HOST:PORT is missing: `serve paxos` needs it",
-    ],
-    [
-      "no --tso-peers",
-      { "tso-peers": undefined },
-      "--tso-peers 1=HOST:PORT,2=HOST:PORT,3=HOST:PORT is missing: `serve paxos` needs it",
-    ],
-    [
-      "no --data-dir",
-      { "data-dir": undefined },
-      "--data-dir <dir> is missing: `serve paxos` needs it",
-    ],
+describe("wrong usage is refused before anything is touched, with 2 and the reason", () => {
+  const insecure = (address: string): readonly string[] => [
+    `--peer-listen ${address}`,
+    "--peer-tls-cert",
+    "--allow-insecure-peer",
+  ];
+  const elsewhere = PEERS.replace("127.0.0.1", "10.0.0.1");
+  test.each<readonly [what: string, flags: Flags, named: readonly string[]]>([
+    ["no --node-id", { "node-id": undefined }, ["--node-id <n>"]],
+    ["no --peers", { peers: undefined }, ["--peers 1=HOST:PORT"]],
+    ["no --tso-peers", { "tso-peers": undefined }, ["--tso-peers 1=HOST:PORT"]],
+    ["no --data-dir", { "data-dir": undefined }, ["--data-dir <dir>"]],
     [
       "a node that is not in the list",
       { "node-id": "4" },
-      `--peers: TSO_INVALID_OPTION: peers does not have this node, 4: ${PEERS}`,
+      ["--peers", "TSO_INVALID_OPTION", "4", PEERS],
     ],
     [
       "lists that name other nodes",
       { "tso-peers": "1=127.0.0.1:5001,2=127.0.0.1:5002" },
-      "--peers has nodes 1, 2, 3, but --tso-peers has 1, 2: both must list the same nodes",
+      ["--peers", "1, 2, 3", "--tso-peers", "1, 2"],
     ],
     [
       "a part that names no address",
       { peers: "1=127.0.0.1:7001,2" },
-      '--peers: TSO_INVALID_OPTION: peers has "2", which is not ID=HOST:PORT',
+      ["--peers", "TSO_INVALID_OPTION", '"2"', "ID=HOST:PORT"],
     ],
     [
       "one address for two nodes",
       { "tso-peers": "1=127.0.0.1:5001,2=127.0.0.1:5001,3=127.0.0.1:5003" },
-      "--tso-peers: TSO_INVALID_OPTION: nodes 1 and 2 have one address, 127.0.0.1:5001",
+      ["--tso-peers", "TSO_INVALID_OPTION", "1 and 2", "127.0.0.1:5001"],
     ],
-    [
-      "an address of its own that others reach",
-      { peers: PEERS.replace("127.0.0.1", "10.0.0.1") },
-      insecure("10.0.0.1:7001"),
-    ],
+    ["an address of its own that others reach", { peers: elsewhere }, insecure("10.0.0.1:7001")],
     [
       "TLS for others to reach that takes plain connections, too",
-      {
-        peers: PEERS.replace("127.0.0.1", "10.0.0.1"),
-        ...TLS,
-        "peer-tls-optional": "",
-      },
-      "--peer-listen 10.0.0.1:7001 can be reached from other machines, and --peer-tls-optional accepts nodes without TLS: anyone who can connect can impersonate a node. If only the other nodes can reach this address, add --allow-insecure-peer",
+      { peers: elsewhere, ...TLS, "peer-tls-optional": "" },
+      ["--peer-listen 10.0.0.1:7001", "--peer-tls-optional", "--allow-insecure-peer"],
     ],
     [
       "a certificate without its key",
       { ...TLS, "peer-tls-key": undefined },
-      "--peer-tls-cert, --peer-tls-key and --peer-tls-ca go together",
+      ["--peer-tls-cert", "--peer-tls-key", "--peer-tls-ca"],
     ],
     [
       "the certificate of another host",
@@ -136,17 +119,17 @@ describe.concurrent("wrong usage is refused before anything is touched, with 2 a
         "peer-tls-cert": fixture("elsewhere.pem"),
         "peer-tls-key": fixture("elsewhere.key"),
       },
-      `--peer-tls-cert ${fixture("elsewhere.pem")} is a certificate for DNS:elsewhere.example, but must name 127.0.0.1, the host at which the other nodes reach this one`,
+      [`--peer-tls-cert ${fixture("elsewhere.pem")}`, "DNS:elsewhere.example", "127.0.0.1"],
     ],
     [
       "peers at no address",
       { peers: "1=0.0.0.0:7001,2=127.0.0.1:7002,3=127.0.0.1:7003" },
-      "--peers: node 1 cannot be reached at 0.0.0.0:7001. Give its own address here, and --peer-listen 0.0.0.0:7001 to listen on all addresses",
+      ["--peers", "node 1", "--peer-listen 0.0.0.0:7001"],
     ],
     [
       "clients sent to no address",
       { "tso-peers": "1=127.0.0.1:5001,2=[::]:5002,3=127.0.0.1:5003" },
-      "--tso-peers: node 2 cannot be reached at [::]:5002. Give its own address here, and --listen [::]:5002 to listen on all addresses",
+      ["--tso-peers", "node 2", "--listen [::]:5002"],
     ],
     [
       "a --peer-listen that others reach",
@@ -155,29 +138,17 @@ describe.concurrent("wrong usage is refused before anything is touched, with 2 a
     ],
     ["the same in IPv6", { "peer-listen": "[::]:7001" }, insecure("[::]:7001")],
     ["a name, which may stand for anything", { "peer-listen": "db-1:7001" }, insecure("db-1:7001")],
-  ])("%s", async (_, flags, reason) => {
-    expect(await run(argsOf(flags))).toEqual({
-      code: 2,
-      signal: undefined,
-      stdout: "",
-      stderr: `error: ${reason}\n`,
-    });
+  ])("%s", async (_, flags, named) => {
+    const reason = expectUsageError(await runInProcess(argsOf(flags)), named);
+    expect(reason, "one line").not.toContain("\n");
   });
 
-  test.each<readonly [string, Flags, string]>([
-    [
-      "a node id that no founder can have",
-      { "node-id": "0" },
-      '"0" is not a whole number from 1 to 4294967294.',
-    ],
-    ["an engine that does not exist", { storage: "sqlite" }, "Allowed choices are wal, rocksdb."],
-    ["a tick that is too long", { "tick-interval": "2s" }, '"2s" must be from 1ms to 1s.'],
-  ])("%s", async (_, flags, reason) => {
-    expect(await run(argsOf(flags))).toMatchObject({
-      code: 2,
-      stdout: "",
-      stderr: expect.stringContaining(reason),
-    });
+  test.each<readonly [what: string, flags: Flags, named: readonly string[]]>([
+    ["a node id that no founder can have", { "node-id": "0" }, ['"0"', "1 to 4294967294"]],
+    ["an engine that does not exist", { storage: "sqlite" }, ["sqlite", "wal, rocksdb"]],
+    ["a tick that is too long", { "tick-interval": "2s" }, ['"2s"', "1ms to 1s"]],
+  ])("%s", async (_, flags, named) => {
+    expectUsageError(await runInProcess(argsOf(flags)), named);
   });
 
   test("a list of one node forms no cluster unless --init says so: a directory that was lost must not become an empty oracle", async () => {

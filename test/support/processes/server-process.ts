@@ -90,7 +90,7 @@ export class Running {
     this.child = spawn(file, rest, {
       cwd,
       uid,
-      env: { ...cleanEnvironment(), ...env },
+      env: { ...commandEnvironment(), ...env },
       stdio: ["ignore", stdout, "pipe", ...(preloaded.length > 0 ? (["ipc"] as const) : [])],
       // a group of its own, so that the wrapper does not leave the command behind
       detached: wrapper.length > 0,
@@ -292,7 +292,8 @@ export function logLines(stderr: string): readonly Readonly<Record<string, unkno
     .flatMap((line) => (line.startsWith("{") && line.endsWith("}") ? [JSON.parse(line)] : []));
 }
 
-function cleanEnvironment(): Record<string, string | undefined> {
+/** The environment of the tests, without the variables that are meant for the command. */
+export function commandEnvironment(): Record<string, string | undefined> {
   const ours = Object.entries(process.env).filter(
     ([name]) => !/^(TSORACLE_|NODE_|VITEST)/.test(name),
   );

@@ -10,14 +10,14 @@ import { join } from "node:path";
 import { U64_MAX } from "../src/base/encoding/u64.ts";
 import { OracleError } from "../src/base/errors.ts";
 import { CliError, EXIT } from "../src/cli/io/exit-codes.ts";
-import { decodeText } from "../src/cli/io/text-encoding.ts";
-import { readSequenceLines } from "../src/cli/lists/reader.ts";
-import { decodeReceipt } from "../src/cli/state/original-receipt.ts";
-import { readReceipt } from "../src/cli/state/takeover-receipt.ts";
 import { decodeDense, decodeLeases, decodeState } from "../src/oracle/drivers/rust/format.ts";
 import { tablesOfOriginal } from "../src/oracle/drivers/rust/state.ts";
 import type { OracleTables } from "../src/oracle/rules/state.ts";
 import { PHYSICAL_MS_MAX } from "../src/oracle/rules/timestamp.ts";
+import { readSequenceLines } from "../src/recovery/lists/reader.ts";
+import { decodeText } from "../src/recovery/lists/text-encoding.ts";
+import { decodeReceipt } from "../src/recovery/rust/export-receipt.ts";
+import { readReceipt } from "../src/recovery/rust/takeover-receipt.ts";
 import {
   denseFile,
   leasesFile,

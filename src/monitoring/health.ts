@@ -1,8 +1,8 @@
 /** What the node answers to its supervisor, and to a load balancer. */
 
+import { cutOff, NOT_FORMED } from "../server/rpc/diagnosis.ts";
 import { readinessOf } from "../server/rpc/readiness.ts";
 import type { ServerReadings } from "../server/rpc/readings.ts";
-import { cutOff, NOT_FORMED } from "./words.ts";
 
 export interface NodeState {
   /** Absent while the node opens its data. */

@@ -3,13 +3,13 @@
 import { DURATION_BOUNDS_S } from "../base/measures.ts";
 import { formatCount, formatSize } from "../format.ts";
 import type { StoreMember } from "../oracle/store-status.ts";
+import { IN_SYNC_ENTRIES, inSync } from "../server/rpc/diagnosis.ts";
 import type { ServerReadings } from "../server/rpc/readings.ts";
 import type { LogStatus } from "../server/shared/log-status.ts";
 import type { History, Latency, Leadership, Rates, TrafficPoint } from "./history.ts";
 import { epochNumber, knownLeader } from "./leader.ts";
 import type { ProcessReadings } from "./process-readings.ts";
 import { type Warning, warningsOf, whyDown } from "./warnings.ts";
-import { IN_SYNC_ENTRIES, inSync } from "./words.ts";
 
 /** Times are in ms since 1970, by this node's clock. What does not apply to the node is absent. */
 export interface Status {

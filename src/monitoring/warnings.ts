@@ -4,10 +4,6 @@
  */
 import { formatCount, formatElapsed } from "../format.ts";
 import { NEARLY_FULL } from "../oracle/rules/limits.ts";
-import type { ServerReadings } from "../server/rpc/readings.ts";
-import type { Latency } from "./history.ts";
-import { knownLeader } from "./leader.ts";
-import type { ProcessReadings } from "./process-readings.ts";
 import {
   behind,
   cutOff,
@@ -18,7 +14,11 @@ import {
   lacksChannels,
   NOT_FORMED,
   noQuorum,
-} from "./words.ts";
+} from "../server/rpc/diagnosis.ts";
+import type { ServerReadings } from "../server/rpc/readings.ts";
+import type { Latency } from "./history.ts";
+import { knownLeader } from "./leader.ts";
+import type { ProcessReadings } from "./process-readings.ts";
 
 export interface Warning {
   /**

@@ -109,7 +109,7 @@ export const NODE_MUTANTS: readonly Mutant[] = [
     name: "move: the new directory can serve before the old one is sealed",
     edits: [
       {
-        file: "src/cli/serve/move-from.ts",
+        file: "src/recovery/move-from.ts",
         find: "  await writeMove(disk, from, MOVED_TO, move);\n",
         replace:
           "  await completeDirectory(disk, to);\n  await writeMove(disk, from, MOVED_TO, move);\n",
@@ -121,7 +121,7 @@ export const NODE_MUTANTS: readonly Mutant[] = [
     name: "move: a seal that a killed run has left is not flushed",
     edits: [
       {
-        file: "src/cli/serve/move-from.ts",
+        file: "src/recovery/move-from.ts",
         find: "    await disk.syncDirectory(from);",
         replace: "",
       },

@@ -1,4 +1,4 @@
-import type { GrantedSince } from "../../src/cli/state/granted-since.ts";
+import type { GrantedSince } from "../../src/recovery/plan.ts";
 
 interface Said extends Partial<Omit<GrantedSince, "list" | "skip">> {
   /** Next values by key. */

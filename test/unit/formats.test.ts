@@ -9,9 +9,6 @@ import { expect, test } from "vitest";
 import { encodeUtf8 } from "../../src/base/encoding/bytes.ts";
 import { epoch } from "../../src/base/epoch.ts";
 import { type NodeId, slot } from "../../src/base/ids.ts";
-import { sequenceLine } from "../../src/cli/lists/lines.ts";
-import { readSequenceLines } from "../../src/cli/lists/reader.ts";
-import { Receipt, readReceipt } from "../../src/cli/state/takeover-receipt.ts";
 import { readLostRequest, textOf } from "../../src/client/sequences/lost-request.ts";
 import { baseFrameOf, frameOf, imageCodec } from "../../src/oracle/drivers/file-ops.ts";
 import { MOVED_TO, readMove, writeMove } from "../../src/oracle/drivers/moved.ts";
@@ -36,6 +33,9 @@ import {
   encodeResponse,
 } from "../../src/paxos/transport/frames.ts";
 import type { PeerClaim } from "../../src/paxos/transport/transport.ts";
+import { sequenceLine } from "../../src/recovery/lists/lines.ts";
+import { readSequenceLines } from "../../src/recovery/lists/reader.ts";
+import { Receipt, readReceipt } from "../../src/recovery/rust/takeover-receipt.ts";
 import {
   encodeItem,
   fenceCodec,

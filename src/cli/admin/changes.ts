@@ -7,8 +7,8 @@ import type { NodeId } from "../../base/ids.ts";
 import type { MemberChange } from "../../paxos/core/model/configuration.ts";
 import type { Answer, RefusalKind } from "../../paxos/joining/messages.ts";
 import { CliError, EXIT } from "../io/exit-codes.ts";
-import { type ClusterView, isLeadersView, type MemberView } from "../remote/cluster-view.ts";
 import { type AdminCluster, AGAIN_MS, awaitView } from "./cluster.ts";
+import { type ClusterView, isLeadersView, type MemberView } from "./cluster-view.ts";
 
 /** What a command prints: `value` as JSON, or `line`. */
 export interface ChangeReport {

@@ -8,8 +8,8 @@ import {
 } from "../../paxos/joining/messages.ts";
 import { askNode } from "../../paxos/transport/outside.ts";
 import { readOutsideTls } from "../options/peer-tls.ts";
-import { type ClusterView, NodesStarting, viewCluster } from "../remote/cluster-view.ts";
 import type { AdminFlags } from "./admin.ts";
+import { type ClusterView, NodesStarting, viewCluster } from "./cluster-view.ts";
 
 export interface AdminCluster {
   /** Time limit of each step of a command, retries included, ms. */

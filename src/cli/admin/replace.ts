@@ -7,9 +7,9 @@ import type { NodeId } from "../../base/ids.ts";
 import { invariant } from "../../base/invariant.ts";
 import { VOTERS_MAX } from "../../paxos/core/model/configuration.ts";
 import { CliError, EXIT, exitCodeOf, usageError } from "../io/exit-codes.ts";
-import { type ClusterView, isLeadersView, type MemberView } from "../remote/cluster-view.ts";
 import { type ChangeReport, change, FailedChange, RefusedChange } from "./changes.ts";
 import { type AdminCluster, awaitView } from "./cluster.ts";
+import { type ClusterView, isLeadersView, type MemberView } from "./cluster-view.ts";
 
 interface Replacement {
   readonly old: number;

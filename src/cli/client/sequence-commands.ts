@@ -7,10 +7,10 @@ import { epochParts } from "../../base/epoch.ts";
 import { messageOf, OracleError } from "../../base/errors.ts";
 import { keySize } from "../../client/arguments.ts";
 import type { Sequence } from "../../gen/tsoracle/node/v1/node.ts";
+import { claimLine, incompleteLine, sequenceLine } from "../../recovery/lists/lines.ts";
+import { readSequenceFile } from "../data/granted-since.ts";
 import { CliError, EXIT, usageError } from "../io/exit-codes.ts";
 import { print, printList, printOnce } from "../io/print.ts";
-import { readSequenceFile } from "../lists/file.ts";
-import { claimLine, incompleteLine, sequenceLine } from "../lists/lines.ts";
 import { EARLIEST_MS, parseTime, parseU64, parseWhole, valuesOf } from "../options/values.ts";
 import { listClaims } from "../remote/claim-list.ts";
 import {
@@ -22,8 +22,8 @@ import {
 import { checkListedKeys, checkNames } from "../remote/garbled-names.ts";
 import { withLeader } from "../remote/leader-calls.ts";
 import { NODE_METHODS } from "../remote/node-caller.ts";
-import { initSequences } from "../remote/sequence-batch.ts";
 import { listSequences } from "../remote/sequence-list.ts";
+import { initSequences } from "../remote/sequences.ts";
 import { addEtcdOptions, type EtcdFlags } from "../serve/etcd.ts";
 
 const INIT_HELP = `
@@ -220,7 +220,7 @@ function addList(seq: Command): void {
         throw usageError("--data-dir and --etcd-endpoints name two places: give one of them");
       if (dataDir === undefined && etcdEndpoints === undefined)
         return withLeader(flags, (calls) => printed(listSequences(calls, flags)));
-      const { storedSequences } = await import("../state/stored-sequences.ts");
+      const { storedSequences } = await import("../../recovery/state/place.ts");
       const place = dataDir === undefined ? { etcd: flags } : { directory: dataDir };
       await printed(storedSequences(place, flags));
     });

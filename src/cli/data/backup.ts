@@ -22,7 +22,7 @@ export function addBackup(program: Command): void {
       const { checkOutput, outputName, printAlongside } = await import("../io/output-files.ts");
       checkOutput(file);
       const { withLeader } = await import("../remote/leader-calls.ts");
-      const { backUpState } = await import("../state/exported-state.ts");
+      const { backUpState } = await import("../../recovery/import.ts");
       const { head, bytes, sha256 } = await withLeader(flags, (calls) => backUpState(calls, file));
       const { exportedAtMs, running, ...holds } = head;
       const at = new Date(exportedAtMs).toISOString();

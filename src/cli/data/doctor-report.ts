@@ -10,8 +10,8 @@ import type { StoppedLog } from "../../paxos/storage/log-storage.ts";
 import { type NewAddresses, newAddressesIn } from "../../paxos/storage/new-addresses.ts";
 import { withStoppedLog } from "../../paxos/storage/offline/stopped-log.ts";
 import type { StoppedWal } from "../../paxos/storage/offline/stopped-wal.ts";
+import { holdsText, placeText, readStoppedState } from "../../recovery/state/stopped-node.ts";
 import { Progress } from "../io/progress.ts";
-import { holdsText, placeText, readStoppedState } from "../state/stopped-state.ts";
 import { unusableText } from "./snapshot-report.ts";
 
 export interface Inspection {

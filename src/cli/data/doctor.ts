@@ -10,7 +10,7 @@ import {
   existingPlace,
   type PlaceFlags,
   type StatePlace,
-} from "../state/place.ts";
+} from "../options/place.ts";
 import type { Inspection } from "./doctor-report.ts";
 
 interface DoctorFlags extends PlaceFlags {
@@ -38,7 +38,7 @@ export function addDoctor(program: Command): void {
 
 async function inspect(place: StatePlace): Promise<Inspection> {
   if ("etcd" in place) {
-    const { inspectEtcd } = await import("../state/etcd-state.ts");
+    const { inspectEtcd } = await import("../../recovery/state/etcd.ts");
     return inspectEtcd(place.etcd);
   }
   const { inspectNode } = await import("./doctor-report.ts");

@@ -1,20 +1,20 @@
 /** `tsoracle export` and `import`: move the state of a node to a single one, or into etcd. */
 import type { Command } from "commander";
+import type { Imported } from "../../recovery/import.ts";
+import { sequenceLine } from "../../recovery/lists/lines.ts";
+import { type Report, type Restored, reportOfRestore } from "../../recovery/report.ts";
 import { usageError } from "../io/exit-codes.ts";
 import { inputName } from "../io/input-files.ts";
 import { print } from "../io/print.ts";
-import { sequenceLine } from "../lists/lines.ts";
 import { addMissingOptions, type MissingFlags } from "../options/missing-options.ts";
-import { addConnectionOptions, type ConnectionFlags } from "../remote/connection.ts";
-import type { Imported } from "../state/exported-state.ts";
 import {
   addPlaceOptions,
   existingPlace,
   type PlaceFlags,
   placeOf,
   type StatePlace,
-} from "../state/place.ts";
-import { type Report, type Restored, reportOfRestore } from "../state/restore-report.ts";
+} from "../options/place.ts";
+import { addConnectionOptions, type ConnectionFlags } from "../remote/connection.ts";
 
 const EXPORT_HELP = `
 Of a node of a cluster: the state after the last entry of the log that this node
@@ -63,8 +63,8 @@ export function addExport(program: Command): void {
       const place = await existingPlace(command, flags);
       const { checkOutput, outputName, printAlongside } = await import("../io/output-files.ts");
       checkOutput(file);
-      const { exportState } = await import("../state/exported-state.ts");
-      const { holdsText, placeText } = await import("../state/stopped-state.ts");
+      const { exportState } = await import("../../recovery/import.ts");
+      const { holdsText, placeText } = await import("../../recovery/state/stopped-node.ts");
       const { tables, bytes, stopped } = await exportState(place, file, flags);
       const { highWater, sequenceCount: sequences, leaseCount: leases } = tables;
       const through = stopped && { through: stopped.through, undecided: stopped.undecided };
@@ -102,7 +102,7 @@ export function addImport(program: Command): void {
         return importRunning(file, flags);
       }
       const place = placeOf(command, flags);
-      const { importState } = await import("../state/exported-state.ts");
+      const { importState } = await import("../../recovery/import.ts");
       const imported = await importState(place, file, flags);
       const { changes, restored } = imported;
       const sequences = changes.filter((change) => change.type === "sequence");

@@ -6,12 +6,12 @@
 import { isoTime } from "../../format.ts";
 import type { OracleTables } from "../../oracle/rules/state.ts";
 import { physicalMsOf } from "../../oracle/rules/timestamp.ts";
+import { readImportable } from "../../recovery/import.ts";
 import { CliError, EXIT, usageError } from "../io/exit-codes.ts";
 import { inputName } from "../io/input-files.ts";
 import { type ConnectionFlags, withClient } from "../remote/connection.ts";
 import { withLeader } from "../remote/leader-calls.ts";
-import { type BatchResult, initSequences } from "../remote/sequence-batch.ts";
-import { readImportable } from "../state/exported-state.ts";
+import { type BatchResult, initSequences } from "../remote/sequences.ts";
 
 const NEW_CLUSTER =
   "Import it into a new directory instead (--data-dir), and begin the cluster with `tsoracle serve paxos --move-from`";

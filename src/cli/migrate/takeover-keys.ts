@@ -1,9 +1,9 @@
 /** The keys for which `tsoracle takeover` asks: one a line. */
 import { encodeUtf8 } from "../../base/encoding/bytes.ts";
+import { unescaped } from "../../recovery/lists/lines.ts";
+import { decodeText } from "../../recovery/lists/text-encoding.ts";
 import { usageError } from "../io/exit-codes.ts";
 import { readInput } from "../io/input-files.ts";
-import { decodeText } from "../io/text-encoding.ts";
-import { unescaped } from "../lists/lines.ts";
 
 /** The most that a server of the original keeps. */
 const KEYS_MAX = 10_000;

@@ -1,16 +1,16 @@
 /** Asks an old cluster for all that a new one must know to go on after it. */
 
+import { isoTime } from "../../format.ts";
 import { randomUUID } from "node:crypto";
 import { EPOCH_ZERO, type Epoch, epochParts } from "../../base/epoch.ts";
 import { OracleError } from "../../base/errors.ts";
 import type { OracleClient } from "../../client/index.ts";
-import { isoTime } from "../../format.ts";
 import { physicalMsOf } from "../../oracle/rules/timestamp.ts";
+import { type Answers, type OldBound, Receipt } from "../../recovery/rust/takeover-receipt.ts";
 import { CliError, EXIT, usageError } from "../io/exit-codes.ts";
 import { print } from "../io/print.ts";
 import { Progress } from "../io/progress.ts";
 import { withClient } from "../remote/connection.ts";
-import { type Answers, type OldBound, Receipt } from "../state/takeover-receipt.ts";
 import type { TakeoverFlags } from "./takeover.ts";
 import { readKeys } from "./takeover-keys.ts";
 

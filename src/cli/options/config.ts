@@ -6,8 +6,8 @@ import { readFile } from "node:fs/promises";
 import { type Command, InvalidArgumentError, Option } from "commander";
 import { closest, distance } from "fastest-levenshtein";
 import { messageOf } from "../../base/errors.ts";
+import { decodeText } from "../../recovery/lists/text-encoding.ts";
 import { CliError, usageError } from "../io/exit-codes.ts";
-import { decodeText } from "../io/text-encoding.ts";
 
 const PREFIX = "TSORACLE_";
 /**

@@ -46,7 +46,7 @@ export function addSetAddresses(program: Command): void {
     .option("--json", "print JSON")
     .action(async (flags: SetAddressesFlags) => {
       await checkDataDir(flags.dataDir);
-      const { setAddresses } = await import("./new-addresses.ts");
+      const { setAddresses } = await import("../../recovery/set-addresses.ts");
       const { node, clusterId, version, members } = await setAddresses(flags);
       await print(flags, { node, cluster: clusterId, configuration: version, members }, [
         `node ${node} of cluster ${clusterId} reaches the others at ${members}`,

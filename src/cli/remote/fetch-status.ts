@@ -2,8 +2,8 @@
 import { statusName } from "../../grpc/core/status.ts";
 import type { ClientSecurity } from "../../net/tls.ts";
 import { formatDuration } from "../options/values.ts";
+import type { NodeResponse } from "../status/health.ts";
 import { NODE_METHODS, NodeCaller } from "./node-caller.ts";
-import type { NodeResponse } from "./status-health.ts";
 
 /**
  * Returns at once if the node refuses the connection, else within `timeoutMs`.

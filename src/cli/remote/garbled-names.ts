@@ -4,8 +4,8 @@
  * same number. Such names are not created. Those that are already stored stay usable.
  */
 import { Status } from "../../grpc/core/status.ts";
+import type { NamedLines } from "../data/granted-since.ts";
 import { usageError } from "../io/exit-codes.ts";
-import type { NamedLines } from "../lists/file.ts";
 import { listClaims } from "./claim-list.ts";
 import { type ConnectionFlags, withClient } from "./connection.ts";
 import { type LeaderCalls, withLeader } from "./leader-calls.ts";

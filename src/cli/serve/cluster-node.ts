@@ -122,7 +122,7 @@ async function openStorage(
   // flags that are wrong create no directory
   if (!(await isLogDirectory(nodeDisk, dataDir))) await peerPort(flags, address);
   if (flags.moveFrom !== undefined) {
-    const { moveFrom } = await import("./move-from.ts");
+    const { moveFrom } = await import("../../recovery/move-from.ts");
     await moveFrom({ from: flags.moveFrom, membership, engine: flags.storage, logger });
   }
   const storage = await ENGINES[flags.storage]({

@@ -12,12 +12,7 @@ import {
   StoreWarning_Severity,
 } from "../../gen/tsoracle/node/v1/node.ts";
 import { aligned } from "../io/columns.ts";
-import {
-  type ClusterReport,
-  isWaiting,
-  type NodeReport,
-  type SeenStore,
-} from "../remote/status-health.ts";
+import { type ClusterReport, isWaiting, type NodeReport, type SeenStore } from "./health.ts";
 
 /** The whole report, with the field names of the protocol. */
 export function reportDocument({ health, summary, findings, nodes }: ClusterReport): object {

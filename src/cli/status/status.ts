@@ -7,7 +7,7 @@ import { CliError, EXIT } from "../io/exit-codes.ts";
 import { print, printEach } from "../io/print.ts";
 import { addConnectionOptions, type ConnectionFlags, readSecurity } from "../remote/connection.ts";
 import { fetchStatus } from "../remote/fetch-status.ts";
-import { type ClusterReport, readCluster } from "../remote/status-health.ts";
+import { type ClusterReport, readCluster } from "./health.ts";
 import { reportDocument, reportLines } from "./report.ts";
 
 const HELP = `

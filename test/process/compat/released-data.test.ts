@@ -9,7 +9,6 @@ import { join } from "node:path";
 import { fileURLToPath } from "node:url";
 import { afterEach, expect, test } from "vitest";
 import { channel } from "../../../src/channels/channel.ts";
-import { exportState, importState } from "../../../src/cli/state/exported-state.ts";
 import { OracleClient } from "../../../src/client/index.ts";
 import { envelope } from "../../../src/envelope/envelope.ts";
 import type { ConsensusDriver } from "../../../src/oracle/driver.ts";
@@ -19,6 +18,7 @@ import { OracleMachine } from "../../../src/oracle/rules/machine.ts";
 import { PaxosNode } from "../../../src/paxos/node/node.ts";
 import { openWal } from "../../../src/paxos/storage/wal.ts";
 import { MemoryNetwork } from "../../../src/paxos/transport/memory.ts";
+import { exportState, importState } from "../../../src/recovery/import.ts";
 import { OracleServer } from "../../../src/server/index.ts";
 
 const FIXTURES = fileURLToPath(new URL("../../fixtures/released/", import.meta.url));

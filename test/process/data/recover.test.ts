@@ -2,8 +2,8 @@
 import { chownSync, cpSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
-import { readOracle } from "../../../src/cli/state/stopped-state.ts";
 import { OracleClient } from "../../../src/client/index.ts";
+import { readOracle } from "../../../src/recovery/state/stopped-node.ts";
 import { copyDirectory } from "../../support/disk/copy-directory.ts";
 import { runInProcess } from "../../support/in-process.ts";
 import { reservePorts } from "../../support/processes/ports.ts";

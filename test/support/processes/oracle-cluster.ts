@@ -7,7 +7,7 @@ import {
   type ClusterReport,
   type NodeResponse,
   readCluster,
-} from "../../../src/cli/remote/status-health.ts";
+} from "../../../src/cli/status/health.ts";
 import type { StatusResponse } from "../../../src/gen/tsoracle/node/v1/node.ts";
 import { loseUnsynced } from "../disk/synced-copy.ts";
 import { until } from "../until.ts";

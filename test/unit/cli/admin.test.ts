@@ -3,8 +3,8 @@ import { afterEach, expect, test } from "vitest";
 import type { NodeId } from "../../../src/base/ids.ts";
 import { addLearner, changeMember, setAddress } from "../../../src/cli/admin/changes.ts";
 import type { AdminCluster } from "../../../src/cli/admin/cluster.ts";
+import { bestView } from "../../../src/cli/admin/cluster-view.ts";
 import { replaceMember } from "../../../src/cli/admin/replace.ts";
-import { bestView } from "../../../src/cli/remote/cluster-view.ts";
 import {
   type Answer,
   answerCodec,

@@ -1,6 +1,6 @@
 /** `tsoracle status` of servers that keep their state in etcd. */
 import { describe, expect, test } from "vitest";
-import { type NodeResponse, readCluster } from "../../../src/cli/remote/status-health.ts";
+import { type NodeResponse, readCluster } from "../../../src/cli/status/health.ts";
 import { reportDocument, reportLines } from "../../../src/cli/status/report.ts";
 import {
   type StatusResponse,

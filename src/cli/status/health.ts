@@ -1,0 +1,401 @@
+/**
+ * Derives the health of a cluster from the responses of its nodes: which node leads, which
+ * followers are in sync, and what is wrong. Pure: no calls, and no clock.
+ */
+import { type Epoch, epochFromParts } from "../../base/epoch.ts";
+import {
+  type LogMember,
+  type LogStatus,
+  LogStatus_DiskRoom,
+  LogStatus_Role,
+  type StatusResponse,
+  StatusResponse_Role,
+  type StoreStatus,
+  StoreWarning_Severity,
+} from "../../gen/tsoracle/node/v1/node.ts";
+import { NEARLY_FULL } from "../../oracle/rules/limits.ts";
+import {
+  behind,
+  cutOff,
+  DISK_FULL,
+  DISK_LOW,
+  ELECTION,
+  IN_SYNC_ENTRIES,
+  inSync,
+  lacksChannels,
+  list,
+  NOT_FORMED,
+  noQuorum,
+} from "../../server/rpc/diagnosis.ts";
+
+/** The response of a node to a request for its status, or the reason why there is none. */
+export type NodeResponse = Responded | Unreachable;
+
+interface Responded {
+  readonly type: "responded";
+  readonly endpoint: string;
+  readonly status: StatusResponse;
+}
+
+interface Unreachable {
+  readonly type: "unreachable";
+  readonly endpoint: string;
+  /** Why the node did not respond. */
+  readonly problem: string;
+}
+
+export interface ClusterReport {
+  /**
+   * `ok`: clients of these nodes are served, and nothing is wrong. `degraded`: clients are served,
+   * but something is wrong. `down`: clients are not served.
+   */
+  readonly health: "ok" | "degraded" | "down";
+  readonly summary: string;
+  /** One sentence for each problem that neither the summary nor the table of nodes shows. */
+  readonly findings: readonly string[];
+  /** In the order in which the endpoints were given. */
+  readonly nodes: readonly NodeReport[];
+  /** Where the servers keep their state in a store that other machines run. */
+  readonly store?: SeenStore | undefined;
+}
+
+/** A store, and the endpoint of the server that describes it. */
+export interface SeenStore extends StoreStatus {
+  readonly seenBy: string;
+}
+
+export interface NodeReport {
+  readonly response: NodeResponse;
+  /** The node's id in the cluster. `undefined` if it is not known, or if the server has no log. */
+  readonly node: number | undefined;
+  readonly leads: boolean;
+  /** Number of entries that the leader knew to be decided, but that this node had not applied. */
+  readonly lag: bigint | undefined;
+}
+
+/** The leader with the highest epoch that any node reports. */
+interface Leader {
+  readonly epoch: Epoch;
+  readonly node: number | undefined;
+  readonly endpoint: string | undefined;
+}
+
+/** The responses of all nodes, and what follows from them. */
+interface Cluster {
+  readonly responded: readonly Responded[];
+  readonly unreachable: readonly Unreachable[];
+  readonly leader: Leader | undefined;
+  /** The leader's own response, if it was asked and has responded. */
+  readonly leaderResponse: Responded | undefined;
+  readonly members: readonly LogMember[];
+}
+
+/** `responses` has one element for each node that was asked. */
+export function readCluster(responses: readonly NodeResponse[]): ClusterReport {
+  const responded = responses.filter((response) => response.type === "responded");
+  const unreachable = responses.filter((response) => response.type === "unreachable");
+  const clusters = clustersOf(responded);
+  if (clusters.length > 1) {
+    // leaders and lags of different clusters cannot be compared
+    const nodes = responses.map((response) => ({
+      response,
+      node: nodeIdOf(response),
+      leads: false,
+      lag: undefined,
+    }));
+    return {
+      health: "down",
+      summary: `down: these nodes do not form one cluster: ${clusters.join("; ")}`,
+      findings: [],
+      nodes,
+    };
+  }
+  const reported = newestLeader(responded);
+  const leaderResponse =
+    reported &&
+    responded.find((response) => isLeader(reported, response.endpoint, response.status.log?.node));
+  const leader =
+    leaderResponse === undefined && isLeaderCutOff(responded, reported) ? undefined : reported;
+  const members =
+    (leaderResponse ?? responded.find(({ status }) => status.log?.members.length))?.status.log
+      ?.members ?? [];
+  const cluster: Cluster = { responded, unreachable, leader, leaderResponse, members };
+
+  const trouble = whyDown(cluster);
+  const store = storeOf(cluster);
+  const findings = [
+    ...allFindings(cluster),
+    ...(store?.warnings ?? [])
+      .filter(({ severity }) => severity !== StoreWarning_Severity.SEVERITY_NOTE)
+      .map(({ problem, advice }) => `${problem}. ${advice}`),
+  ];
+  const health =
+    trouble !== undefined
+      ? "down"
+      : unreachable.length > 0 || findings.length > 0
+        ? "degraded"
+        : "ok";
+  const nodes = responses.map((response): NodeReport => {
+    const node =
+      nodeIdOf(response) ?? members.find(({ endpoint }) => endpoint === response.endpoint)?.node;
+    return {
+      response,
+      node,
+      leads: leader !== undefined && isLeader(leader, response.endpoint, node),
+      lag: node === undefined ? undefined : lagOf(cluster, node),
+    };
+  });
+  const summary = `${health}: ${trouble ?? servedBy(cluster)}`;
+  return { health, summary, findings, nodes, store };
+}
+
+/** As the leader sees it, or else the server that has asked last. */
+function storeOf({ responded, leaderResponse }: Cluster): SeenStore | undefined {
+  const seen = responded.flatMap(({ endpoint, status: { store } }) =>
+    store === undefined ? [] : [{ ...store, seenBy: endpoint }],
+  );
+  const newest = seen.sort((a, b) => Number(b.askedAtMs - a.askedAtMs))[0];
+  return seen.find(({ seenBy }) => seenBy === leaderResponse?.endpoint) ?? newest;
+}
+
+function nodeIdOf(response: NodeResponse): number | undefined {
+  return response.type === "responded" ? response.status.log?.node : undefined;
+}
+
+/**
+ * Leaders and followers report the leader that they know, with its epoch. The highest epoch belongs
+ * to the newest leader.
+ */
+function newestLeader(responded: readonly Responded[]): Leader | undefined {
+  let newest: Leader | undefined;
+  for (const { endpoint, status } of responded) {
+    const epoch = epochOf(status);
+    if (epoch === undefined) continue;
+    const named = claimsToLead(status)
+      ? { node: status.log?.node, endpoint }
+      : { node: status.log?.leader, endpoint: status.leaderEndpoint };
+    if (named.node === undefined && named.endpoint === undefined) continue;
+    // its own answer counts more than another name for it
+    const isNewer =
+      newest === undefined ||
+      epoch > newest.epoch ||
+      (epoch === newest.epoch && claimsToLead(status));
+    if (isNewer) newest = { epoch, ...named };
+  }
+  return newest;
+}
+
+function epochOf({ epoch }: StatusResponse): Epoch | undefined {
+  return epoch && epochFromParts(epoch.hi, epoch.lo);
+}
+
+function claimsToLead({ role }: StatusResponse): boolean {
+  return role === StatusResponse_Role.ROLE_LEADER;
+}
+
+function isLeader(leader: Leader, endpoint: string, node: number | undefined): boolean {
+  return node === undefined ? endpoint === leader.endpoint : node === leader.node;
+}
+
+/**
+ * Whether no follower has a connection to the leader. Without a quorum no new leader is elected,
+ * and followers keep reporting the last one. So their reports count only while one of them is
+ * connected to it.
+ */
+function isLeaderCutOff(responded: readonly Responded[], leader: Leader | undefined): boolean {
+  const links = responded.flatMap(
+    ({ status }) => status.log?.peers.filter(({ node }) => node === leader?.node) ?? [],
+  );
+  return links.length > 0 && !links.some(({ connected }) => connected);
+}
+
+/** Why clients of these nodes are not served; `undefined` if they are. */
+function whyDown(cluster: Cluster): string | undefined {
+  const { responded, unreachable, leader, leaderResponse } = cluster;
+  if (responded.length === 0)
+    return unreachable.length === 1
+      ? `${unreachable[0]?.endpoint} does not answer`
+      : `none of the ${unreachable.length} nodes answers`;
+  if (leader === undefined) return whyNoLeader(cluster);
+  if (leaderResponse !== undefined)
+    return leaderResponse.status.serving
+      ? undefined
+      : `${nameOf(leaderResponse)} leads but does not serve yet`;
+  const isLeaderUnreachable = unreachable.some(
+    ({ endpoint }) => endpoint === endpointOf(cluster, leader),
+  );
+  return isLeaderUnreachable
+    ? `${nameOfLeader(leader)} leads, according to ${list(responded.map(nameOf))}, but does not answer`
+    : undefined;
+}
+
+/**
+ * Describes each cluster that the nodes belong to. A server without a log is a cluster of its own
+ * if it serves.
+ */
+function clustersOf(responded: readonly Responded[]): readonly string[] {
+  const members = new Map<string, string[]>();
+  for (const response of responded) {
+    const id = response.status.log?.clusterId;
+    if (id !== undefined) members.set(id, [...(members.get(id) ?? []), nameOf(response)]);
+  }
+  const alone = responded.filter(({ status }) => status.log === undefined && status.serving);
+  return [
+    ...[...members].map(([id, names]) => `${list(names)} in ${id}`),
+    ...alone.map(({ endpoint }) => `${endpoint} alone`),
+  ];
+}
+
+function whyNoLeader({ responded, members }: Cluster): string {
+  if (members.length === 0)
+    return responded.some(({ status }) => status.log !== undefined)
+      ? NOT_FORMED
+      : "no leader is known";
+  const voters = members.filter(({ voter }) => voter);
+  const present = voters.filter(({ node }) =>
+    responded.some(
+      ({ status: { log } }) =>
+        log?.node === node || log?.peers.some((peer) => peer.node === node && peer.connected),
+    ),
+  );
+  return noQuorum(present.length, voters.length) ?? ELECTION;
+}
+
+/** The summary of a cluster that serves. */
+function servedBy(cluster: Cluster): string {
+  const { leader, leaderResponse, members, responded } = cluster;
+  if (leaderResponse === undefined)
+    return `${nameOfLeader(leader)} leads, according to ${list(responded.map(nameOf))}`;
+  if (members.length === 0) {
+    const waiting = responded.filter(({ status }) => isWaiting(status)).length;
+    const others = waiting === 0 ? "" : `, ${waiting} ${waiting === 1 ? "waits" : "wait"}`;
+    return `${nameOf(leaderResponse)} serves${others}`;
+  }
+  const synced = members.filter(({ node }) => isInSync(cluster, node));
+  return inSync(nameOf(leaderResponse), synced.length, members.length);
+}
+
+/** Whether it takes over when the server that serves from the same store is gone. */
+export function isWaiting({ store, serving, leaderEndpoint }: StatusResponse): boolean {
+  return store !== undefined && !serving && leaderEndpoint !== undefined;
+}
+
+function isInSync(cluster: Cluster, node: number): boolean {
+  const isDisconnected = cluster.leaderResponse?.status.log?.peers.some(
+    (peer) => peer.node === node && !peer.connected,
+  );
+  const lag = lagOf(cluster, node);
+  return !isDisconnected && lag !== undefined && lag <= IN_SYNC_ENTRIES;
+}
+
+/** The lag of `node`, from its own response, or from the leader's if the node was not asked. */
+function lagOf(
+  { responded, unreachable, leaderResponse, members }: Cluster,
+  node: number,
+): bigint | undefined {
+  const own = responded.find(({ status }) => status.log?.node === node)?.status.log;
+  if (own !== undefined) {
+    if (own.role === LogStatus_Role.ROLE_STOPPED) return undefined;
+    const decided =
+      leaderResponse?.status.log?.decidedThrough ??
+      highest(responded.map(({ status }) => status.log?.decidedThrough ?? 0n));
+    return decided > own.appliedThrough ? decided - own.appliedThrough : 0n;
+  }
+  const endpoint = members.find((member) => member.node === node)?.endpoint;
+  // If the member's endpoint is unknown, any endpoint that did not respond could be this node.
+  const mayBeUnreachable = unreachable.some(
+    (each) => endpoint === undefined || each.endpoint === endpoint,
+  );
+  const peer = leaderResponse?.status.log?.peers.find((each) => each.node === node);
+  return mayBeUnreachable || !peer?.connected ? undefined : peer.lag;
+}
+
+function allFindings(cluster: Cluster): readonly string[] {
+  const logs = cluster.responded.flatMap(({ status }) => status.log ?? []);
+  const nodes = new Set(
+    [...cluster.members, ...logs, ...logs.flatMap(({ peers }) => peers)].map(({ node }) => node),
+  );
+  return [
+    ...cluster.responded.flatMap((response) => selfReportedProblems(cluster, response)),
+    ...[...nodes].sort((a, b) => a - b).flatMap((node) => problemsSeenByPeers(cluster, logs, node)),
+    ...fullClaims(cluster),
+  ];
+}
+
+/** All nodes have the same claims, so one finding is enough: by the leader, if it was asked. */
+function fullClaims({ responded, leaderResponse }: Cluster): readonly string[] {
+  const { claims, maxClaims } = (leaderResponse ?? responded[0])?.status ?? {};
+  if (claims === undefined || maxClaims === undefined || claims < NEARLY_FULL * maxClaims)
+    return [];
+  const [count, max] = [claims, maxClaims].map((each) => each.toLocaleString("en-US"));
+  return [
+    `${count} of at most ${max} claims exist, and no new ones are taken beyond that: raise --claims-max, or let old ones be forgotten with --claim-retention`,
+  ];
+}
+
+/** Problems that follow from what a node reports about itself. */
+function selfReportedProblems({ leader }: Cluster, response: Responded): readonly string[] {
+  const name = nameOf(response);
+  const { log } = response.status;
+  const epoch = epochOf(response.status);
+  const isDeposed =
+    claimsToLead(response.status) &&
+    leader !== undefined &&
+    epoch !== undefined &&
+    epoch < leader.epoch;
+  return [
+    ...(isDeposed ? [`${name} has been replaced as leader, but has not noticed yet`] : []),
+    ...(log?.role === LogStatus_Role.ROLE_STOPPED ? [`${name} has stopped`] : []),
+    ...(log?.problems ?? []).map((problem) => `${name}: ${problem}`),
+    ...(log?.diskRoom === LogStatus_DiskRoom.DISK_ROOM_LOW ? [`${name}: ${DISK_LOW}`] : []),
+    ...(log?.diskRoom === LogStatus_DiskRoom.DISK_ROOM_NONE ? [`${name}: ${DISK_FULL}`] : []),
+  ];
+}
+
+/** Problems with `node` that its peers report. */
+function problemsSeenByPeers(
+  cluster: Cluster,
+  logs: readonly LogStatus[],
+  node: number,
+): readonly string[] {
+  const links = logs.flatMap((log) =>
+    log.peers
+      .filter((peer) => peer.node === node)
+      .map((peer) => ({ ...peer, from: `node ${log.node}` })),
+  );
+  const cut = links.filter(({ connected }) => !connected);
+  const why = cut.find(({ problem }) => problem !== undefined)?.problem;
+  const lacking = new Set(links.flatMap((link) => link.lacking));
+  const lag = lagOf(cluster, node) ?? 0n;
+  return [
+    ...(cut.length > 0
+      ? [
+          cutOff(
+            cut.map(({ from }) => from),
+            node,
+            why,
+          ),
+        ]
+      : []),
+    ...(lag > IN_SYNC_ENTRIES ? [behind(node, lag)] : []),
+    ...(lacking.size > 0 ? [lacksChannels(node, [...lacking])] : []),
+  ];
+}
+
+function endpointOf({ members }: Cluster, { node, endpoint }: Leader): string | undefined {
+  return endpoint ?? members.find((member) => member.node === node)?.endpoint;
+}
+
+function nameOf({ endpoint, status: { log } }: Responded): string {
+  return log === undefined ? endpoint : `node ${log.node}`;
+}
+
+function nameOfLeader(leader: Leader | undefined): string {
+  return leader?.node === undefined ? (leader?.endpoint ?? "no node") : `node ${leader.node}`;
+}
+
+function highest(values: readonly bigint[]): bigint {
+  let found = 0n;
+  for (const value of values) if (value > found) found = value;
+  return found;
+}

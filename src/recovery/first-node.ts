@@ -1,0 +1,71 @@
+import { randomBytes } from "node:crypto";
+import { epochParts } from "../base/epoch.ts";
+import { type NodeId, slot } from "../base/ids.ts";
+import { oracleSnapshot } from "../cli/state/oracle-snapshot.ts";
+import { encodeSnapshot } from "../disk/snapshot-format.ts";
+import type { OracleTables } from "../oracle/rules/state.ts";
+import type { Ballot } from "../paxos/core/model/ballot.ts";
+import { createEntry } from "../paxos/core/model/entry.ts";
+import { type Charter, membersOf } from "../paxos/forming/charter.ts";
+import { genesisOf } from "../paxos/forming/genesis.ts";
+import type { NewDirectory } from "../paxos/storage/offline/new-directory.ts";
+
+export interface FirstNode {
+  readonly clusterId: string;
+  readonly node: NodeId;
+  /** HOST:PORT at which other nodes will reach this one. */
+  readonly address: string;
+}
+
+/**
+ * What the disk of a cluster's only node holds if the cluster begins with this state. The log
+ * begins after entry 2: a machine that joins has entry 1 from the start, and with entry 2 as its
+ * next it would get the log from there, and never the snapshot.
+ */
+export function firstNode(
+  { clusterId, node, address }: FirstNode,
+  tables: OracleTables,
+): NewDirectory {
+  const storageId = randomId();
+  const charter: Charter = { clusterId, founders: [{ id: node, storageId, address }] };
+  const { image } = genesisOf(membersOf(charter));
+  // the epochs of a single node are lower, unless its state was imported from a cluster
+  const origin: Ballot = { round: Number(epochParts(tables.fence).hi) + 1, prio: 0, node };
+  const { slot: last, chain } = createEntry({
+    slot: slot(image.last + 1),
+    origin,
+    kind: "start",
+    payload: new Uint8Array(),
+    previousChain: image.lastChain,
+  });
+  return {
+    node,
+    storageId,
+    charter,
+    image: {
+      ...image,
+      promised: origin,
+      accepted: origin,
+      last,
+      lastOrigin: origin,
+      lastChain: chain,
+      decidedThrough: last,
+      compactedThrough: last,
+      compactedOrigin: origin,
+      compactedChain: chain,
+    },
+    entries: [],
+    snapshots: [
+      {
+        id: randomId(),
+        about: { slot: last, origin, chain, configuration: image.configuration },
+        pieces: encodeSnapshot(oracleSnapshot(tables).chunks()),
+      },
+    ],
+  };
+}
+
+/** 128 random bits in hex. */
+export function randomId(): string {
+  return randomBytes(16).toString("hex");
+}

@@ -1,0 +1,193 @@
+/** Reads a list of sequences, as `seq list`, a database client or a spreadsheet writes it. */
+import { encodeUtf8 } from "../../base/encoding/bytes.ts";
+import { U64_MAX } from "../../base/encoding/u64.ts";
+import { usageError } from "../../cli/io/exit-codes.ts";
+import { LIMIT_RANGES } from "../../oracle/rules/limits.ts";
+import { DoubtfulKeys } from "./doubts.ts";
+import { findSections, type Sections, warningsOfHeader, widthOf } from "./header.ts";
+import { type SequenceLine, unescaped } from "./lines.ts";
+import {
+  type Problem,
+  type Row,
+  readTable,
+  SEPARATORS,
+  SEQUENCES_MAX,
+  type Table,
+} from "./table.ts";
+import { decodeText } from "./text-encoding.ts";
+
+export interface SequenceFile {
+  readonly sequences: readonly SequenceLine[];
+  /** Names the separator and the skipped lines; `undefined` for tabs and nothing but sequences. */
+  readonly layout: string | undefined;
+  /** About what may not be what was meant, although it is valid. */
+  readonly warnings: readonly string[];
+}
+
+interface List extends Table, Sections {
+  /** The header or the first row: all rows have as many columns. */
+  readonly model: Row;
+  readonly width: number;
+  /** Whether it has the form that `seq list` prints: three columns with tabs, and no header. */
+  readonly isListing: boolean;
+}
+
+const KEY_BYTES_MAX = LIMIT_RANGES.maxKeyBytes.through;
+/** Skipped titles that the layout quotes. */
+const NAMED_MAX = 5;
+const YEAR = /^(?:19|20)\d\d,/;
+
+/**
+ * Reads rows of a key and a next value, or of a key, a first value and a next value, in UTF-8, or
+ * in UTF-16 with a byte order mark.
+ * @throws CliError for wrong usage, with the name of the file, the line and the cause.
+ */
+export function readSequenceLines(name: string, bytes: Uint8Array): SequenceFile {
+  const problem: Problem = (line, what) => usageError(`${name} line ${line}: ${what}`);
+  const table = readTable(decodeText(name, bytes), problem);
+  const sections = findSections(table, problem);
+  const { header, data } = sections;
+  const [first] = data;
+  if (first === undefined) {
+    const why = table.rows.length === 0 ? "" : ": no row has a key and then a number";
+    throw usageError(`${name} has no sequences${why}`);
+  }
+  const model = header ?? first;
+  const width = widthOf(model);
+  const isListing = table.separator === "\t" && header === undefined && width === 3;
+  const list = { ...table, ...sections, model, width, isListing };
+  checkIsComplete(list, problem);
+  if (header === undefined) checkIsUnambiguous(list, problem);
+  const lineOf = new Map<string, number>();
+  const doubts = new DoubtfulKeys(list);
+  const sequences = data.map((row) => {
+    const sequence = sequenceOf(row, list, (what) => problem(row.line, what));
+    const earlier = lineOf.get(sequence.key);
+    if (earlier !== undefined)
+      throw problem(
+        row.line,
+        `the key ${JSON.stringify(sequence.key)} stands in line ${earlier} already`,
+      );
+    if (lineOf.size === SEQUENCES_MAX)
+      throw problem(row.line, `a batch holds at most ${SEQUENCES_MAX} sequences`);
+    lineOf.set(sequence.key, row.line);
+    doubts.check(row, sequence.key);
+    return sequence;
+  });
+  const warnings = [...warningsOfHeader(header), ...warningsOfYears(list), ...doubts.warnings];
+  return {
+    sequences,
+    layout: layoutOf(name, list),
+    warnings: warnings.map((text) => `${name} ${text}`),
+  };
+}
+
+function checkIsComplete(list: List, problem: Problem): void {
+  const { data, footer, lastLine, model, separator } = list;
+  if (footer !== undefined && footer.count !== data.length)
+    throw problem(
+      footer.line,
+      `it counts ${footer.count} rows, but ${data.length} were read as sequences: export the list again, or delete this line if you have edited the list`,
+    );
+  // `seq list` ends each line. Lists of two columns are also written by hand.
+  const endsInFirstLine = separator === "\t" && model.line === lastLine && model.cells.length === 3;
+  if ((list.isListing && data.at(-1)?.line === lastLine) || endsInFirstLine)
+    throw problem(
+      lastLine,
+      "it has no line end, so the list may have been cut off: list the sequences again, or end the line if it is whole",
+    );
+}
+
+/** Refuses the lists that need a header to have only one meaning. */
+function checkIsUnambiguous(list: List, problem: Problem): void {
+  const { data, separator, model, width } = list;
+  if (separator === "," && !list.isDeclared) {
+    const row = data.find(({ text }) => /[\t;|] *[\d.']+(?:,\d+)+[\s,;|]*$/.test(text));
+    if (row !== undefined)
+      throw problem(
+        row.line,
+        `the comma in ${JSON.stringify(row.text)} may separate columns or be part of the number: write numbers as digits only, or add the header key,next`,
+      );
+  }
+  if (width !== 3 || list.isListing) return;
+  const orAddHeader = `or add the header ${["key", "first", "next"].join(separator)}`;
+  if (separator === "," && allValuesMatch(list, /^[1-9]\d{0,2},\d{3}$/))
+    throw problem(
+      model.line,
+      `${JSON.stringify(model.cells.slice(1, 3).join())} may be one number with a thousands separator, or a first and a next value: write numbers as digits only, ${orAddHeader}`,
+    );
+  if (allValuesMatch(list, YEAR))
+    throw problem(
+      model.line,
+      `${model.cells[1]} may be a year that belongs to the key, or a first value: join the parts of a key into one column, ${orAddHeader}`,
+    );
+}
+
+/** Tests the first and the next value of each row, joined by a comma. */
+function allValuesMatch({ data }: List, pattern: RegExp): boolean {
+  return data.every((row) => widthOf(row) < 3 || pattern.test(row.cells.slice(1, 3).join()));
+}
+
+/** `seq list` may print such a list, too, so it cannot be refused. */
+function warningsOfYears(list: List): readonly string[] {
+  if (!list.isListing || !allValuesMatch(list, YEAR)) return [];
+  return [
+    `line ${list.model.line}: ${list.model.cells[1]} is read as a first value. If it is a year that belongs to the key, join the parts of the key into one column`,
+  ];
+}
+
+function sequenceOf(row: Row, list: List, problem: (what: string) => Error): SequenceLine {
+  const { width, model, separator } = list;
+  const count = widthOf(row);
+  const columns = `${count} ${count === 1 ? "column" : "columns"}`;
+  if (width > 3)
+    throw problem(
+      `it has ${columns} between ${SEPARATORS.get(separator)}, not 2 (key, next value) or 3 (key, first value, next value)`,
+    );
+  if (count > width || row.cells.length < width)
+    throw problem(
+      `it has ${columns}, and line ${model.line} has ${width}: all lines must have the same`,
+    );
+  const [cell = "", ...numbers] = row.cells.slice(0, width);
+  const values = numbers.map((text) => wholeNumber(text, adviceFor(row, list), problem));
+  const [first = 0n, next = first] = values;
+  if (next < first) throw problem(`the next value ${next} is below the first value ${first}`);
+  // Of the programs that write lists, only those that use tabs escape with backslashes.
+  const key = separator === "\t" ? unescaped(cell, problem) : cell;
+  if (key === "") throw problem("the key is empty");
+  if (encodeUtf8(key).length > KEY_BYTES_MAX)
+    throw problem(`the key has more than ${KEY_BYTES_MAX} bytes`);
+  return { line: row.line, key, next };
+}
+
+function wholeNumber(text: string, advice: string, problem: (what: string) => Error): bigint {
+  const digits = text.trim();
+  if (digits === "") throw problem("a value is missing");
+  const value = /^\d{1,20}$/.test(digits) ? BigInt(digits) : undefined;
+  if (value === undefined || value > U64_MAX)
+    throw problem(`${JSON.stringify(digits)} is not a whole number from 0 to 2^64-1${advice}`);
+  return value;
+}
+
+/** What to do if a value of this row is not a number. */
+function adviceFor(row: Row, { model, width }: List): string {
+  if (/^\s*\d+\s*$/.test(row.cells[0] ?? "") && /\p{L}/u.test(row.cells[1] ?? ""))
+    return ". The key must come first, and the next value last";
+  if (row === model && /\p{L}{2}/u.test(row.cells[width - 1] ?? ""))
+    return '. If this line is a header, name its last column "next"; if it is a title, delete it';
+  return "";
+}
+
+function layoutOf(name: string, list: List): string | undefined {
+  const { separator, titles, header, width } = list;
+  const hasEmptyColumn = width === 2 && list.model.cells.length > width;
+  if (separator === "\t" && header === undefined && titles.length === 0 && !hasEmptyColumn)
+    return undefined;
+  const quote = ({ line, text }: Row): string => `line ${line} (${JSON.stringify(text.trim())})`;
+  return [
+    `${name}: read as ${width === 2 ? "key and next value" : "key, first value and next value"}, separated by ${SEPARATORS.get(separator)}`,
+    header === undefined ? "no header" : `${quote(header)} is the header`,
+    ...titles.slice(0, NAMED_MAX).map((title) => `${quote(title)} is a title`),
+    ...(titles.length > NAMED_MAX ? [`${titles.length - NAMED_MAX} more lines are titles`] : []),
+  ].join("; ");
+}

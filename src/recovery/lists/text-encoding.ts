@@ -1,0 +1,40 @@
+/** Text files as editors, shells and spreadsheets save them. */
+import { usageError } from "../../cli/io/exit-codes.ts";
+
+/**
+ * Decodes a file, whose encoding is that of its byte order mark, or else UTF-8. The mark is not
+ * part of the result.
+ * @throws CliError for wrong usage, with the name of the file, and the line that is not UTF-8.
+ */
+export function decodeText(name: string, bytes: Uint8Array): string {
+  const encoding =
+    bytes[0] === 0xff && bytes[1] === 0xfe
+      ? "utf-16le"
+      : bytes[0] === 0xfe && bytes[1] === 0xff
+        ? "utf-16be"
+        : "utf-8";
+  try {
+    return new TextDecoder(encoding, { fatal: true }).decode(bytes);
+  } catch {
+    if (encoding !== "utf-8") throw usageError(`${name} is not valid ${encoding.toUpperCase()}`);
+    throw usageError(
+      `${name} line ${firstBadLine(bytes)}: it is not UTF-8: save the file as UTF-8`,
+    );
+  }
+}
+
+function firstBadLine(bytes: Uint8Array): number {
+  const decoder = new TextDecoder("utf-8", { fatal: true });
+  let line = 1;
+  for (let from = 0; from < bytes.length; line++) {
+    const newline = bytes.indexOf(0x0a, from);
+    const end = newline === -1 ? bytes.length : newline + 1;
+    try {
+      decoder.decode(bytes.subarray(from, end));
+    } catch {
+      return line;
+    }
+    from = end;
+  }
+  return line;
+}

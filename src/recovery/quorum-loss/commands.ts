@@ -1,0 +1,153 @@
+/** The oracle's commands that carry out the plan of a recovery. */
+import { encodeUtf8 } from "../../base/encoding/bytes.ts";
+import { NewerFormat } from "../../base/encoding/shape.ts";
+import type { Epoch } from "../../base/epoch.ts";
+import { OracleError } from "../../base/errors.ts";
+import { CliError, EXIT, usageError } from "../../cli/io/exit-codes.ts";
+import { frameCodec } from "../../envelope/frame.ts";
+import type { BlockRequest } from "../../oracle/rules/blocks.ts";
+import { commandCodec } from "../../oracle/rules/codec.ts";
+import type { OracleCommand } from "../../oracle/rules/command.ts";
+import { DEFAULT_LIMITS, differingLimit } from "../../oracle/rules/limits.ts";
+import { OracleMachine } from "../../oracle/rules/machine.ts";
+import type { OracleTables } from "../../oracle/rules/state.ts";
+import { PHYSICAL_MS_MAX } from "../../oracle/rules/timestamp.ts";
+import type { RestorePlan } from "../plan.ts";
+import type { Restored } from "../report.ts";
+
+/**
+ * A command takes blocks of at most `maxCount` values. More blocks than this would slow down every
+ * start, and a step that needs them is more likely a wrong line.
+ */
+const BLOCKS_MAX = 1_000_000;
+/** Blocks in one command. */
+const COMMAND_BLOCKS = 1_000;
+
+/** The holder of the lease that holds the safe frontier back. */
+const HOLDER = encodeUtf8("tsoracle:recover");
+
+export class RecoveryCommands {
+  readonly #tables: OracleTables;
+  readonly #plan: RestorePlan;
+
+  constructor(tables: OracleTables, plan: RestorePlan) {
+    this.#tables = tables;
+    this.#plan = plan;
+  }
+
+  /**
+   * Executes the commands on the tables. Call it once.
+   * @returns the payloads of their entries, in order.
+   * @throws CliError for wrong usage if a sequence cannot be raised as planned.
+   */
+  readonly execute = (epoch: Epoch): readonly Uint8Array[] => {
+    const commands = commandsOf(this.#tables, this.#plan, epoch);
+    executeAll(this.#tables, commands, epoch);
+    return commands.map((command) =>
+      frameCodec.encode([{ channel: "oracle", command: commandCodec.encode(command) }]),
+    );
+  };
+
+  /** The result of `execute`. */
+  get restored(): Restored {
+    const { highWater } = this.#tables;
+    return { ...this.#plan, highWater, hold: this.#tables.leaseOf(HOLDER) };
+  }
+}
+
+function commandsOf(tables: OracleTables, plan: RestorePlan, epoch: Epoch): OracleCommand[] {
+  const { limits, highWater, raised, created } = plan;
+  const now = tables.clock; // leases last by it, so it stays where it is
+  const known = tables.limits ?? DEFAULT_LIMITS;
+  const unused = [...raised, ...created].filter(({ first, next }) => first === next);
+  return [
+    {
+      ...{ type: "take-over", epoch, now, limits: known },
+      ...{ failoverAdvanceMs: 0, maxClockJumpMs: PHYSICAL_MS_MAX },
+    },
+    ...holdCommands(tables, plan, epoch),
+    { type: "advance", epoch, now, atLeast: highWater },
+    ...(differingLimit(known, limits) === undefined
+      ? []
+      : [{ type: "raise-limits", epoch, limits } as const]),
+    ...unused.map(({ key, first }) => ({ type: "sequence-init", key, first }) as const),
+    ...inCommands(blocksOf(plan)),
+  ];
+}
+
+/**
+ * A lease cannot have a bound below the high water, or below the clock plus its duration. So it is
+ * acquired before the high water is raised, and a shorter lost lease may still have a lower bound.
+ */
+function holdCommands(
+  tables: OracleTables,
+  { limits, leaseTtlMs: ttlMs }: RestorePlan,
+  epoch: Epoch,
+): readonly OracleCommand[] {
+  const { clock: now, leaseCount } = tables;
+  const earlier = tables.leaseOf(HOLDER);
+  if (earlier !== undefined && earlier.expiresAtMs >= now + ttlMs) return [];
+  if (leaseCount >= limits.maxLeases || HOLDER.length > limits.maxHolderBytes) return [];
+  // a superseded lease keeps holding the frontier until it expires
+  const holderEpoch = (earlier?.holderEpoch ?? 0n) + 1n;
+  return [{ type: "lease-acquire", epoch, now, holder: HOLDER, holderEpoch, ttlMs }];
+}
+
+/** Executes all commands, or none. */
+function executeAll(tables: OracleTables, commands: readonly OracleCommand[], epoch: Epoch): void {
+  const transaction = new OracleMachine(tables).begin({ epoch });
+  for (const command of commands) {
+    const outcome = transaction.apply(command);
+    const refused =
+      outcome.type === "sequence"
+        ? outcome.groups.find(({ type }) => type === "refused")
+        : outcome.type === "refused" || outcome.type === "fenced"
+          ? outcome
+          : undefined;
+    if (refused === undefined) continue;
+    transaction.abandon();
+    throw new CliError(
+      EXIT.failed,
+      `the oracle refuses ${command.type}: ${JSON.stringify(refused, (_, value) => (typeof value === "bigint" ? `${value}` : value))}`,
+    );
+  }
+  transaction.commit();
+}
+
+/** The keys of the sequences that a command takes blocks of; none if it is another command. */
+export function sequencesIn(command: Uint8Array): readonly string[] {
+  try {
+    const decoded = commandCodec.decode(command);
+    if (decoded.type === "claim-blocks")
+      return decoded.requests.flatMap(({ blocks }) => blocks.map(({ key }) => key));
+    return decoded.type === "sequence" ? decoded.groups.flat().map(({ key }) => key) : [];
+  } catch (error) {
+    if (error instanceof OracleError && !(error instanceof NewerFormat)) return []; // refused by all
+    throw error;
+  }
+}
+
+/** The blocks that use up the values which the lost nodes may have granted. */
+function blocksOf({ raised, limits: { maxCount } }: RestorePlan): readonly BlockRequest[] {
+  const blocks: BlockRequest[] = [];
+  for (const { key, from, first, next } of raised) {
+    if (first === next) continue;
+    const count = next - from;
+    if (BigInt(blocks.length) + count / BigInt(maxCount) >= BLOCKS_MAX)
+      throw usageError(
+        `the sequence ${JSON.stringify(key)} stands at ${from}, and would go on ${count} later: all sequences together can go on ${BLOCKS_MAX} blocks of ${maxCount} later (--max-seq-count)`,
+      );
+    for (let left = count; left > 0n; left -= BigInt(maxCount))
+      blocks.push({ key, count: Number(left < maxCount ? left : BigInt(maxCount)) });
+  }
+  return blocks;
+}
+
+/** Each block is a group of its own: the blocks of a group must be of different sequences. */
+function* inCommands(blocks: readonly BlockRequest[]): Iterable<OracleCommand> {
+  for (let at = 0; at < blocks.length; at += COMMAND_BLOCKS)
+    yield {
+      type: "sequence",
+      groups: blocks.slice(at, at + COMMAND_BLOCKS).map((block) => [block]),
+    };
+}

@@ -1,0 +1,41 @@
+/** The oracle on the only disk that is left of a cluster. */
+import { LEADERSHIPS_MAX } from "../../base/epoch.ts";
+import type { OracleTables, SequenceState } from "../../oracle/rules/state.ts";
+import type { StoppedLog } from "../../paxos/storage/log-storage.ts";
+import { readStoppedState, type StoppedState } from "../state/stopped-node.ts";
+import { sequencesIn } from "./commands.ts";
+
+type Sequences = ReadonlyMap<string, SequenceState>;
+
+export interface Survivor extends StoppedState {
+  /** See `OutdatedState`. */
+  readonly uncertain: ReadonlySet<string>;
+  /** Those of `tables`, and the uncertain ones. */
+  readonly sequences: Sequences;
+  /** The sequences before the last recovery, unless a snapshot has been taken since. */
+  readonly beforeRecovery: Sequences | undefined;
+}
+
+/** Reads all entries, undecided ones too: callers may have been answered from them. */
+export async function readSurvivor(log: StoppedLog): Promise<Survivor> {
+  const uncertain = new Set<string>();
+  const sequencesOf = (tables: OracleTables): Sequences => {
+    const sequences = new Map(tables.sequences());
+    for (const key of uncertain)
+      if (!sequences.has(key)) sequences.set(key, { first: 0n, next: 0n });
+    return sequences;
+  };
+  let beforeRecovery: Sequences | undefined;
+  const state = await readStoppedState(log, {
+    withUndecided: true,
+    onShared: (command) => {
+      for (const key of sequencesIn(command)) uncertain.add(key);
+    },
+    beforeEntry: ({ kind, origin }, previous, tables) => {
+      // only a recovery begins a ballot with a configuration, and skips that many rounds
+      if (kind === "config" && origin.round - previous.round >= LEADERSHIPS_MAX)
+        beforeRecovery = sequencesOf(tables);
+    },
+  });
+  return { ...state, uncertain, sequences: sequencesOf(state.tables), beforeRecovery };
+}

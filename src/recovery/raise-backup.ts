@@ -1,0 +1,78 @@
+/** Raises the state of a backup above what the running oracle granted after it. */
+import { encodeUtf8 } from "../base/encoding/bytes.ts";
+import {
+  EPOCH_ZERO,
+  type Epoch,
+  epochFromParts,
+  epochParts,
+  leadershipAfterLoss,
+} from "../base/epoch.ts";
+import type { Lease, OracleTables, SequenceState } from "../oracle/rules/state.ts";
+import { type GrantedSince, planRestore, type RestorePlan } from "./plan.ts";
+import type { Restored } from "./report.ts";
+
+/**
+ * The lease that holds the safe frontier back. The ids of granted leases are times, so none has
+ * this one, and a repeated import finds it again.
+ */
+const HOLD = { id: 1, holder: encodeUtf8("tsoracle:import"), holderEpoch: 0n } as const;
+
+/**
+ * Changes `backup`, which can then be merged into `target`.
+ * @param target the state that is imported into, which an earlier import may have raised
+ * @throws CliError for wrong usage if a sequence cannot be raised as asked.
+ */
+export function raiseBackup(
+  backup: OracleTables,
+  target: OracleTables,
+  since: GrantedSince,
+  nowMs: number,
+): Restored {
+  const original = new Map(backup.sequences());
+  const sequences = new Map(original);
+  for (const [key, stored] of target.sequences())
+    sequences.set(key, laterSequence(original.get(key), stored));
+  const plan = planRestore({ tables: backup, sequences, original }, since, nowMs);
+  const hold = holdOf(backup, target, plan);
+
+  for (const [key, merged] of sequences) backup.change({ type: "sequence", key, ...merged });
+  for (const { key, first, next } of [...plan.raised, ...plan.created])
+    backup.change({ type: "sequence", key, first, next });
+  if (plan.created.length > 0) backup.change({ type: "limits", limits: plan.limits });
+  const highWater = Math.max(plan.highWater, target.highWater);
+  backup.change({ type: "high-water", highWater });
+  backup.change({ type: "lease", lease: hold });
+  if (backup.fence !== EPOCH_ZERO)
+    backup.change({ type: "fence", fence: laterEpoch(backup.fence, nowMs) });
+  return { ...plan, highWater, hold };
+}
+
+/**
+ * The higher next value, with the first value of a state that has granted any. If both have, and
+ * began differently, the merge refuses them.
+ */
+function laterSequence(backup: SequenceState | undefined, target: SequenceState): SequenceState {
+  if (backup === undefined) return target;
+  const { next } = backup.next > target.next ? backup : target;
+  const used = [backup, target].find((each) => each.next > each.first);
+  return { first: used?.first ?? next, next };
+}
+
+/**
+ * Every lease that was granted or renewed after the backup has a bound of at least its high water.
+ * The frontier of a target that has served does not go back for it.
+ */
+function holdOf(backup: OracleTables, target: OracleTables, plan: RestorePlan): Lease {
+  const lowest = backup.lease(HOLD.id)?.bound ?? backup.highWater;
+  const { leaseTtlMs: ttlMs } = plan;
+  const bound = Math.max(HOLD.id, lowest, target.frontier);
+  return { ...HOLD, ttlMs, bound, expiresAtMs: backup.clock + ttlMs };
+}
+
+/**
+ * A cluster counts its leaders in the upper half of an epoch, a single server in the lower. The
+ * upper half is raised for both, because a single server may have become a cluster since.
+ */
+function laterEpoch(fence: Epoch, nowMs: number): Epoch {
+  return epochFromParts(BigInt(leadershipAfterLoss(Number(epochParts(fence).hi), nowMs)), 0n);
+}

@@ -1,0 +1,66 @@
+/** What `import` and `recover` both print after they have raised a state. */
+import { isoTime } from "../format.ts";
+import type { Lease } from "../oracle/rules/state.ts";
+import type { RestorePlan } from "./plan.ts";
+
+export interface Report {
+  /** For JSON. */
+  readonly value: object;
+  readonly lines: readonly string[];
+}
+
+export interface Restored extends RestorePlan {
+  /** Holds the safe frontier back for the lost leases. Absent if the limits leave no room. */
+  readonly hold: Lease | undefined;
+}
+
+/** @param source what the state was restored from, as in "the backup" */
+export function reportOfRestore(restored: Restored, source: string): Report {
+  const { raised, created, unlisted, highWater, leasesEnd, hold } = restored;
+  const warnings = warningsOf(restored, source);
+  const keysOf = (sequences: readonly { readonly key: string }[]) =>
+    sequences.map(({ key }) => key);
+  return {
+    value: {
+      highWater,
+      created: created.length,
+      keys: { raised: keysOf(raised), created: keysOf(created), unlisted: keysOf(unlisted) },
+      leasesEnd,
+      frontierLease: hold && { id: hold.id, boundMs: hold.bound, ttlMs: hold.ttlMs },
+      warnings,
+    },
+    lines: [
+      ...section("raised", raised, ({ from, next }) => `from ${from} to ${next}`),
+      ...section("new", created, ({ next }) => `begins at ${next}`),
+      ...section("not in the list", unlisted, ({ next }) => `continues at ${next}`),
+      hold === undefined
+        ? "the safe frontier is not held back: the limits on leases leave no room"
+        : `lease ${hold.id} holds the safe frontier at ${isoTime(hold.bound)} for the first ${Math.ceil(hold.ttlMs / 1_000)} s of service`,
+      ...warnings.map((warning) => `warning: ${warning}`),
+    ],
+  };
+}
+
+function section<T extends { readonly key: string }>(
+  title: string,
+  sequences: readonly T[],
+  describe: (sequence: T) => string,
+): readonly string[] {
+  if (sequences.length === 0) return [];
+  const lines = sequences.map((each) => `  ${JSON.stringify(each.key)} ${describe(each)}`);
+  return [`${title} (${sequences.length}):`, ...lines];
+}
+
+function warningsOf({ unlisted, leasesEnd }: Restored, source: string): readonly string[] {
+  const unraised = unlisted.filter(({ isSkipped }) => !isSkipped).length;
+  return [
+    ...(unraised === 0
+      ? []
+      : [
+          `${unraised} of the sequences that are not in the list were not raised. If they have granted more, repeat this command with a complete list before you start the server`,
+        ]),
+    `a sequence that was created after ${source}, and is not in the list, begins at 0`,
+    `claims that were made after ${source} are lost: a request that repeats one gets a second number. Check such orders against your own records`,
+    `if you use leases, wait until ${isoTime(leasesEnd)} before you start the server: leases that were granted or renewed after ${source} may be live until then`,
+  ];
+}

@@ -1,0 +1,60 @@
+/**
+ * What `tsoracle import` takes from the original tsoracle: the directory of a stopped server, or
+ * the receipt for it.
+ */
+import { open, stat } from "node:fs/promises";
+import { OracleError } from "../../base/errors.ts";
+import { readInput } from "../../cli/io/input-files.ts";
+import { nodeDisk } from "../../disk/node-disk.ts";
+import { findOriginal, lockOriginal, readOriginal } from "../../oracle/drivers/rust/directory.ts";
+import { tablesOfOriginal } from "../../oracle/drivers/rust/state.ts";
+import type { OracleTables } from "../../oracle/rules/state.ts";
+import { decodeText } from "../lists/text-encoding.ts";
+import { decodeReceipt } from "./export-receipt.ts";
+
+const RECEIPT_BYTES_MAX = 256 * 1024 * 1024;
+
+/**
+ * Returns undefined for a file that is not of the original. Changes nothing.
+ * @throws OracleError if a server uses the directory, or anything in it is damaged
+ */
+export async function readOriginalInput(path: string): Promise<OracleTables | undefined> {
+  if ((await stat(path)).isDirectory()) return readDirectory(path);
+  if (!(await isJson(path))) return undefined;
+  const text = decodeText(path, await readInput(path, RECEIPT_BYTES_MAX));
+  return tablesOfOriginal(decodeReceipt(path, text), Date.now());
+}
+
+async function readDirectory(directory: string): Promise<OracleTables> {
+  const place = { disk: nodeDisk, directory };
+  const { stage } = await findOriginal(nodeDisk, directory);
+  if (stage !== "original" && stage !== "sealed")
+    throw new OracleError(
+      "TSO_WRONG_FORMAT",
+      `${directory} is no directory of the original tsoracle: write the state of a node of this one to a file with \`tsoracle export\``,
+    );
+  const lock = await lockOriginal(nodeDisk, directory);
+  try {
+    const found = await findOriginal(nodeDisk, directory);
+    const tables = await readOriginal(place, found, Date.now());
+    process.stderr.write(
+      `note: never start the original tsoracle on ${directory} again: it would grant the same values\n`,
+    );
+    return tables;
+  } finally {
+    await lock.release();
+  }
+}
+
+/** Whether it begins with a brace, in any encoding. Files of this program do not. */
+async function isJson(path: string): Promise<boolean> {
+  const file = await open(path, "r");
+  try {
+    const { bytesRead, buffer } = await file.read(new Uint8Array(64), 0, 64, 0);
+    return /^[\s\0\xef\xbb\xbf\xff\xfe]*\{/.test(
+      Buffer.from(buffer.subarray(0, bytesRead)).toString("latin1"),
+    );
+  } finally {
+    await file.close();
+  }
+}

@@ -1,0 +1,123 @@
+/** The plan that `import` and `recover` share. */
+import fc from "fast-check";
+import { describe, expect, test } from "vitest";
+import { OracleTables } from "../../../src/oracle/rules/state.ts";
+import { packTimestamp } from "../../../src/oracle/rules/timestamp.ts";
+import { type GrantedSince, planRestore } from "../../../src/recovery/plan.ts";
+import { grantedSince } from "../../support/granted-since.ts";
+import { property } from "../../support/property.ts";
+
+const DAY = 86_400_000;
+const NOW = Date.UTC(2026, 0, 1);
+
+/** Each stored sequence stands at 10. */
+function plan(keys: readonly string[], since: GrantedSince, tables = new OracleTables()) {
+  const sequences = new Map(keys.map((key) => [key, { first: 0n, next: 10n }]));
+  return planRestore({ tables, sequences, original: sequences }, since, NOW);
+}
+
+const listing = (...keys: readonly string[]): GrantedSince =>
+  grantedSince({ list: Object.fromEntries(keys.map((key) => [key, 42n])) });
+
+test("raised, new and unlisted sequences are told apart, also with a distance", () => {
+  const list = { high: 42n, low: 11n, fresh: 3n };
+  expect(plan(["high", "low", "absent"], grantedSince({ list, skip: 5 }))).toMatchObject({
+    raised: [
+      { key: "high", from: 10n, next: 42n },
+      { key: "low", from: 10n, next: 15n },
+      { key: "absent", from: 10n, next: 15n },
+    ],
+    created: [{ key: "fresh", first: 3n, next: 3n }],
+    unlisted: [{ key: "absent", next: 15n, isSkipped: true }],
+  });
+});
+
+describe("a listed key that is not stored", () => {
+  const changes: readonly ((key: string) => string)[] = [
+    (key) => key.toUpperCase(),
+    (key) => key.toLowerCase(),
+    (key) => `${key}   `,
+    (key) => `\u00a0${key}`,
+    (key) => `\ufeff${key}\u200b`,
+    (key) => `"${key.replaceAll('"', '""')}"`,
+    (key) => `'${key}'`,
+    (key) => `“${key}”`,
+    (key) => key.normalize("NFD"),
+    (key) => key.replace(/(?<!\d)0+(?=\d)/, ""),
+    (key) => key.replace(/\d+/, "00$&"),
+  ];
+
+  property(
+    "is refused if any combination of changes of spelling makes it from an unlisted one",
+    fc.property(
+      fc.constantFrom("Invoices", "007", "INV-0042", "müller", "Straße", 'a "b", inc', "ΟΔΟΣ", "0"),
+      fc.array(fc.constantFrom(...changes), { minLength: 1, maxLength: 4 }),
+      (stored, applied) => {
+        const key = applied.reduce<string>((text, change) => change(text), stored);
+        fc.pre(key !== stored);
+        expect(() => plan([stored], listing(key))).toThrow("--allow-similar-keys");
+        const allowed = plan([stored], { ...listing(key), allowSimilarKeys: true });
+        expect(allowed.created).toMatchObject([{ key }]);
+      },
+    ),
+  );
+
+  test.each([
+    ["007", '="007"', 'list line 1: "=\\"007\\"" is not stored, but "007" is'],
+    ["müller", "mu\u0308ller", '"mu\\u0308ller" is not stored, but "m\\u00fcller" is'],
+  ])("is named with %s, so that the difference can be seen", (stored, key, message) => {
+    expect(() => plan([stored], listing(key))).toThrow(message);
+  });
+
+  test.each([
+    ["100", "10"],
+    ["a-101", "a-11"],
+    ["müller", "muller"],
+    ["a b", "ab"],
+  ])("is new if it differs from %s as %s does", (stored, key) => {
+    expect(plan([stored], listing(key)).created).toMatchObject([{ key }]);
+  });
+
+  test("is new if the similar key is listed, too", () => {
+    expect(plan(["a"], listing("a", "A")).created).toMatchObject([{ key: "A" }]);
+  });
+});
+
+describe("timestamps continue above", () => {
+  const highWater = (stored: number, above?: number): number => {
+    const tables = new OracleTables();
+    tables.change({ type: "high-water", highWater: stored });
+    const known =
+      above === undefined ? {} : { above: packTimestamp({ physicalMs: above, logical: 3 }) };
+    return plan([], grantedSince(known), tables).highWater;
+  };
+
+  test("what a leader could reserve by now, what the disk has, and what is known", () => {
+    expect(highWater(NOW - DAY)).toBe(NOW + 303_000);
+    expect(highWater(NOW + DAY)).toBe(NOW + DAY);
+    expect(highWater(NOW - DAY, NOW + 2 * DAY)).toBe(NOW + 2 * DAY);
+  });
+
+  test("a lease that lasts longer than new ones may", () => {
+    const tables = new OracleTables();
+    const holder = new Uint8Array(1);
+    const lease = { id: 1, holder, holderEpoch: 0n, ttlMs: DAY, bound: 1, expiresAtMs: 1 };
+    tables.change({ type: "lease", lease });
+    expect(plan([], grantedSince({}), tables)).toMatchObject({
+      leasesEnd: NOW + DAY,
+      highWater: NOW + DAY + 3_000,
+    });
+  });
+
+  test("a clock that is far from the data is refused", () => {
+    expect(() => highWater(NOW - 3_651 * DAY)).toThrow(
+      /the clock of this machine reads 2026-01-01/,
+    );
+  });
+});
+
+test("a listed key with U+FFFD is refused unless it is stored", () => {
+  const key = "m\ufffdller";
+  expect(() => plan(["other"], listing(key))).toThrow(/line 1: the new key .* contains U\+FFFD/);
+  expect(plan([key], listing(key)).raised).toMatchObject([{ key, next: 42n }]);
+});

@@ -1,0 +1,178 @@
+import fc from "fast-check";
+import { describe, expect, test } from "vitest";
+import { U64_MAX } from "../../../src/base/encoding/u64.ts";
+import { claimLine, incompleteLine, sequenceLine } from "../../../src/recovery/lists/lines.ts";
+import { readSequenceLines } from "../../../src/recovery/lists/reader.ts";
+import { property } from "../../support/property.ts";
+
+const utf8 = (text: string): Uint8Array => new TextEncoder().encode(text);
+
+/** Keys and next values of a file. */
+function read(file: string | Uint8Array): readonly (readonly [string, bigint])[] {
+  const { sequences } = readSequenceLines("FILE", typeof file === "string" ? utf8(file) : file);
+  return sequences.map(({ key, next }) => [key, next]);
+}
+
+function refusal(file: string | Uint8Array): string {
+  try {
+    read(file);
+  } catch (error) {
+    expect(error).toMatchObject({ exitCode: 2 });
+    return error instanceof Error ? error.message : "";
+  }
+  throw new Error("the file was read");
+}
+
+const ORDERS = [
+  ["orders", 4_712n],
+  ["invoices/2026", 7n],
+] as const;
+
+const character = fc.oneof(
+  fc.constantFrom(...'\t\n\r\\ "-,;nrt\0\ufeff'),
+  fc.string({ unit: "grapheme", minLength: 1, maxLength: 1 }),
+);
+
+property(
+  "what seq list prints is read again, whatever the keys are",
+  fc.property(
+    fc.uniqueArray(
+      fc.tuple(
+        fc.string({ unit: character, minLength: 1, maxLength: 20 }),
+        fc.bigInt(0n, U64_MAX / 2n),
+        fc.bigInt(0n, U64_MAX / 2n),
+      ),
+      { selector: ([key]) => key, minLength: 1 },
+    ),
+    (sequences) => {
+      const lines = sequences.map(([key, first, granted], index) =>
+        sequenceLine(key, first, first + granted, index === 0),
+      );
+      const expected = sequences.map(([key, first, granted]) => [key, first + granted]);
+      expect(read(`${lines.join("\n")}\n`)).toEqual(expected);
+    },
+  ),
+);
+
+test("a key without special characters is written as it is", () => {
+  expect(sequenceLine("-münchen 1", 0n, 7n)).toBe("-münchen 1\t0\t7");
+  expect(sequenceLine("a\tb\\n\r\n", 1n, 2n)).toBe("a\\tb\\\\n\\r\\n\t1\t2");
+});
+
+test("a quotation mark that begins a key is escaped, and one that begins a claim is not", () => {
+  expect(sequenceLine('"a"', 0n, 7n)).toBe('\\"a"\t0\t7');
+  expect(read('\\"a"\t0\t7\n')).toEqual([['"a"', 7n]]);
+  expect(claimLine('"a"', 0n, 7n, true)).toBe('"a"\t0\t7');
+});
+
+describe("files as people save them are read:", () => {
+  const text = "orders\t0\t4712\ninvoices/2026\t7\t7\n";
+  const utf16 = Buffer.from(`\ufeff${text}`, "utf16le");
+  test.each<readonly [string, string | Uint8Array]>([
+    ["three columns", text],
+    ["two columns", "orders\t4712\ninvoices/2026\t7\n"],
+    ["a byte order mark", `\ufeff${text}`],
+    ["UTF-16", utf16],
+    ["UTF-16, high bytes first", Buffer.from(utf16).swap16()],
+    ["Windows line ends", text.replaceAll("\n", "\r\n")],
+    ["old Mac line ends", text.replaceAll("\n", "\r")],
+    ["two columns, and no end of the last line", "orders\t4712\ninvoices/2026\t7"],
+    ["blank lines, and rows of empty columns", `\n  \n${text}\t\t\n\n`],
+    ["spaces around the numbers", "orders\t 4712  \ninvoices/2026\t7 \n"],
+    ["an empty column at the end", "orders\t0\t4712\t\ninvoices/2026\t7\t7\t\n"],
+    ["every value in quotation marks", '"orders"\t"0"\t"4712"\n"invoices/2026"\t"7"\t"7"\n'],
+  ])("%s", (_, file) => {
+    expect(read(file)).toEqual(ORDERS);
+  });
+
+  test("a key that begins with a hyphen", () => {
+    expect(read("--first\t18446744073709551615\n")).toEqual([["--first", U64_MAX]]);
+  });
+
+  test("a key that may not be what was meant is reported", () => {
+    const { warnings } = readSequenceLines("FILE", utf8('a\t1\n b\t1\nc,d"\t1\ne\u200b\t1\n'));
+    expect(warnings).toEqual([
+      'FILE line 2: the key " b" has a space or quotation mark at an end, or an invisible character, and is used as it is (and 2 more such lines)',
+    ]);
+  });
+
+  test.each([
+    ["C:\\new", "\\n in the key stands for a line feed"],
+    ["CORP\\tom", "\\t in the key stands for a tab"],
+    ["a\\\\b\\red", "\\r in the key stands for a carriage return"],
+  ])("the key %s of a list of the first release is reported, with the remedy", (key, what) => {
+    const { warnings } = readSequenceLines("FILE", utf8(`a\\\\new\t0\t1\n${key}\t0\t500\n`));
+    expect(warnings).toEqual([
+      `FILE line 2: ${what}. Lists of the first release have backslashes as they are: in those, write \\${what.slice(0, 2)}`,
+    ]);
+  });
+
+  test("a key that begins with a byte order mark, in the first line of a list", () => {
+    const line = sequenceLine("\ufeffa", 0n, 5n, true);
+    expect(read(`${line}\n`)).toEqual([["\ufeffa", 5n]]);
+  });
+});
+
+describe("a list that was cut off is refused:", () => {
+  test.each(["b", "b\t", "b\t0", "b\t0\t", "b\t0\t12"])("its last line is %j", (last) => {
+    expect(refusal(`a\t0\t5\n${last}`)).toMatch(/^FILE line 2: .* cut off/);
+  });
+
+  test("its only line has no end", () => {
+    expect(refusal("b\t0\t12")).toMatch(/^FILE line 1: .* cut off/);
+  });
+
+  test("seq list said so", () => {
+    const last = incompleteLine(new Error("no answer\nfrom a:1,\tb:1"));
+    expect(last).toBe("incomplete list: no answer from a:1, b:1");
+    expect(refusal(`a\t0\t5\n${last}\n`)).toBe(
+      "FILE line 2: the list is incomplete (no answer from a:1, b:1): list the sequences again",
+    );
+  });
+});
+
+test.each<readonly [string, string | Uint8Array, RegExp]>([
+  ["nothing", "", /^FILE has no sequences$/],
+  ["only blank lines", "\n \n", /^FILE has no sequences$/],
+  ["a tab in a key", "a\tb\t0\t7\n", /^FILE line 1: it has 4 columns between tabs, not 2/],
+  ["a missing last column", "a\t1\t2\norders\t0\t\n", /^FILE line 2: a value is missing$/],
+  [
+    "a line of fewer columns",
+    "a\t0\t5\n\nb\t7\n",
+    /^FILE line 3: it has 2 columns, and line 1 has 3: all lines must have the same$/,
+  ],
+  ["only a header", "key\tfirst\tnext\n", /^FILE has no sequences: no row has a key and then a/],
+  ["a number of a spreadsheet", "a\t4.7E+03\n", /^FILE line 1: "4\.7E\+03" is not a whole number/],
+  [
+    "a number beyond 64 bits",
+    "a\t18446744073709551616\n",
+    /"18446744073709551616" is not .* 2\^64-1/,
+  ],
+  ["a number below zero", "a\t-1\n", /^FILE line 1: "-1" is not a whole number/],
+  ["exchanged columns", "a\t9\t5\n", /^FILE line 1: the next value 5 is below the first value 9$/],
+  ["no key", "a\t1\n\t5\n", /^FILE line 2: the key is empty$/],
+  [
+    "a key that is too long",
+    `${"ä".repeat(513)}\t5\n`,
+    /^FILE line 1: the key has more than 1024 b/,
+  ],
+  [
+    "a key that comes twice",
+    "a\t1\nb\t1\n\na\t1\n",
+    /^FILE line 4: the key "a" stands in line 1 al/,
+  ],
+  [
+    "another escape",
+    "a\t1\nC:\\new\\data\t1\n",
+    /^FILE line 2: "\\d" in the key is none of \\t, \\n/,
+  ],
+  ["a backslash at the end", "a\\\t1\n", /^FILE line 1: "\\" in the key is none of/],
+  ["Latin-1", Buffer.from("a\t1\nmünchen\t1\n", "latin1"), /^FILE line 2: it is not UTF-8/],
+  [
+    "UTF-16 without a byte order mark",
+    Buffer.from("a\t1\n", "utf16le"),
+    /^FILE line 1: there are zero bytes .*: save the file as UTF-8$/,
+  ],
+])("%s is refused, with the line and the cause", (_, file, message) => {
+  expect(refusal(file)).toMatch(message);
+});

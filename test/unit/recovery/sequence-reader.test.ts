@@ -1,0 +1,253 @@
+/** Lists as database clients and spreadsheets write them. */
+import fc from "fast-check";
+import { describe, expect, test } from "vitest";
+import { U64_MAX } from "../../../src/base/encoding/u64.ts";
+import { readSequenceLines, type SequenceFile } from "../../../src/recovery/lists/reader.ts";
+import { property } from "../../support/property.ts";
+
+const read = (file: string | Uint8Array): SequenceFile =>
+  readSequenceLines("FILE", typeof file === "string" ? Buffer.from(file) : file);
+const pairsOf = (file: string | Uint8Array): readonly (readonly [string, bigint])[] =>
+  read(file).sequences.map(({ key, next }) => [key, next]);
+const lines = (...all: readonly string[]): string => `${all.join("\n")}\n`;
+const quoted = (cell: string): string => `"${cell.replaceAll('"', '""')}"`;
+
+/** Keys that look like other parts of a list, but have no space or quotation mark at an end. */
+const anyKey = fc
+  .oneof(
+    fc.string({ unit: fc.constantFrom(...'ab7 ,;|"+-=(ü\\'), minLength: 1, maxLength: 8 }),
+    fc.constantFrom("key", "next", "sep=", "sep=;", "(1 row)", "2 rows in set", "+--+", "NULL"),
+    fc.constantFrom("incomplete list: x", "-[ RECORD 1 ]-", "|a|", "a;1,042", "2026", "042"),
+  )
+  .filter((key) => !/^[\s"]|[\s"]$/.test(key));
+const anyValue = fc.oneof(fc.bigInt(0n, 3_000n), fc.bigInt(0n, U64_MAX / 2n));
+const anyRows = fc.uniqueArray(
+  fc.record({ key: anyKey, first: anyValue, granted: anyValue, isQuoted: fc.boolean() }),
+  { selector: ({ key }) => key, minLength: 1, maxLength: 5 },
+);
+const lineEnd = fc.constantFrom("\n", "\r\n", "\r");
+
+property(
+  "a list with tabs and nothing but sequences has one meaning, whatever its keys resemble",
+  fc.property(
+    anyRows,
+    fc.constantFrom([], ["first"], ["first", ""], ["first", " ", ""]),
+    fc.constantFrom("", " ", "\u00a0"),
+    lineEnd,
+    fc.constantFrom("", " ", "\t\t"),
+    (rows, [hasFirst, ...emptyColumns], padding, end, blank) => {
+      const text = rows.map(({ key, first, granted, isQuoted }) => {
+        const values = hasFirst === undefined ? [first + granted] : [first, first + granted];
+        const cells = [
+          key.replaceAll("\\", "\\\\"),
+          ...values.map((value) => `${padding}${value}`),
+          ...emptyColumns,
+        ];
+        return `${blank}${end}${(isQuoted ? cells.map(quoted) : cells).join("\t")}${end}`;
+      });
+      expect(pairsOf(text.join(""))).toEqual(
+        rows.map(({ key, first, granted }) => [key, first + granted]),
+      );
+    },
+  ),
+  { runs: 1_000 },
+);
+
+property(
+  "CSV with a header is read as it was written, with any separator",
+  fc.property(
+    anyRows,
+    fc.constantFrom(",", ";", "|"),
+    fc.record({ hasTitle: fc.boolean(), hasEmptyColumn: fc.boolean(), end: lineEnd }),
+    (rows, separator, { hasTitle, hasEmptyColumn, end }) => {
+      const table = [
+        ...(hasTitle ? [["Invoices 2026", ""], []] : []),
+        ["key", "next"],
+        ...rows.map(({ key, granted, isQuoted }) => [
+          isQuoted || key.includes(separator) || /["[:]/.test(key) ? quoted(key) : key,
+          `${granted}`,
+        ]),
+      ];
+      const text = table.map((cells) =>
+        [...cells, ...(hasEmptyColumn ? [""] : [])].join(separator),
+      );
+      expect(pairsOf(text.join(end))).toEqual(rows.map(({ key, granted }) => [key, granted]));
+    },
+  ),
+  { runs: 1_000 },
+);
+
+describe("the same two sequences are read from", () => {
+  const box = "+-----------+------+";
+  const boxed = ["| acme/2026 | 1042 |", "| b, c      |    7 |", box];
+  test.each<readonly [string, string | Uint8Array]>([
+    [
+      "psql",
+      lines(
+        "   name    | next ",
+        "-----------+------",
+        " acme/2026 | 1042",
+        " b, c      |    7",
+        "(2 rows)",
+        "",
+      ),
+    ],
+    [
+      "psql in German",
+      lines("name | next", "-----+-----", "acme/2026 | 1042", "b, c | 7", "(2 Zeilen)"),
+    ],
+    ["psql -t", lines(" acme/2026 | 1042", " b, c      |    7", "")],
+    ["psql -A", lines("name|?column?", "acme/2026|1042", "b, c|7", "(2 rows)")],
+    ["psql -At", lines("acme/2026|1042", "b, c|7")],
+    ["psql --csv", lines("name,next", "acme/2026,1042", '"b, c",7')],
+    ["psql with border 2", lines(box, "|   name    | next |", box, ...boxed, "(2 rows)", "")],
+    [
+      "psql in Unicode",
+      lines(
+        "┌──┬──┐",
+        "│ name │ next │",
+        "├──┼──┤",
+        "│ acme/2026 │ 1042 │",
+        "│ b, c │ 7 │",
+        "└──┴──┘",
+      ),
+    ],
+    ["mysql", lines(box, "| name      | next |", box, ...boxed, "2 rows in set (0.00 sec)")],
+    ["mysql -t -N", lines(box, ...boxed)],
+    ["mysql --batch", lines("name\tnext", "acme/2026\t1042", "b, c\t7")],
+    ["Excel with semicolons", "\ufeffSchlüssel;Next\r\nacme/2026;1042\r\nb, c;7\r\n;\r\n"],
+    ["Excel with a sep= line", "sep=;\r\nacme/2026;1042\r\nb, c;7\r\n"],
+    [
+      "Excel's Unicode text",
+      Buffer.from('\ufeffacme/2026\t1042\t\r\n"b, c"\t7\t\r\n\t\t\r\n', "utf16le"),
+    ],
+    [
+      "a sheet with titles",
+      lines(
+        "Numbers, all tenants;;",
+        "As of 2026-12-24;;",
+        ";;",
+        "key;next;",
+        "acme/2026;1042;",
+        "b, c;7;",
+      ),
+    ],
+    ["a title without a header", lines("Our sequences", "acme/2026;1042", "b, c;7")],
+    ["quoted text and bare numbers", lines('"acme/2026"\t1042', '"b, c"\t7')],
+    ["spaces around the cells", lines("acme/2026  , 1042", ' "b, c" , 7 ')],
+    ["three columns", lines("acme/2026;0;1042", "b, c;7;7")],
+    ["three columns with a header", 'key,first,next\nacme/2026,1,1042\n"b, c",1,007'],
+  ])("%s", (_, file) => {
+    expect(pairsOf(file)).toEqual([
+      ["acme/2026", 1_042n],
+      ["b, c", 7n],
+    ]);
+    expect(read(file).warnings).toEqual([]);
+  });
+});
+
+test.each<readonly [string, string, string, bigint]>([
+  ["a header decides that a comma separates", "key,next\nacme|2026,42\n", "acme|2026", 42n],
+  ["a sep= line decides it, too", "sep=,\nacme;2026,42\n", "acme;2026", 42n],
+  ["a header decides that a year is a first value", "key,first,next\na,2026,4711\n", "a", 4_711n],
+  ["a backslash in CSV is part of the key", "CORP\\sales,5\n", "CORP\\sales", 5n],
+  ["quotation marks in a drawn table are part of the key", 'k | next\n--+--\n"a" | 5\n', '"a"', 5n],
+])("%s", (_, file, key, next) => {
+  expect(pairsOf(file)).toEqual([[key, next]]);
+});
+
+test.each([
+  ["a\t1\n", undefined],
+  ["a,1\n", "FILE: read as key and next value, separated by commas; no header"],
+  ["a\t1\t\n", "FILE: read as key and next value, separated by tabs; no header"],
+  ["a|0|1\n", "FILE: read as key, first value and next value, separated by bars; no header"],
+  [
+    "Report\n\nkey;next\na;1\n",
+    'FILE: read as key and next value, separated by semicolons; line 3 ("key;next") is the header; line 1 ("Report") is a title',
+  ],
+])("the layout of %j is reported", (file, layout) => {
+  expect(read(file).layout).toBe(layout);
+});
+
+test.each([
+  ["tenant,max\na,41\n", /^FILE line 1: the column "max" is read as the next value .*: add 1$/],
+  ["invoices,pending\na,41\n", /^FILE line 1: it is skipped as the header. If "invoices" is a seq/],
+  ["a,1\nb,2\nTotal,3\n", /^FILE line 3: the key "Total" is used as a sequence/],
+  ["name\tnext\nNULL\t3\n", /^FILE line 2: the key "NULL" is used as a sequence/],
+  ["acme\t2026\t4711\n", /^FILE line 1: 2026 is read as a first value. If it is a year/],
+  ['"a"\t0\t5\n', /^FILE line 1: the key "a" is read without its quotation marks/],
+  ["a\\\\b,5\n", /^FILE line 1: the key a\\\\b keeps its backslashes/],
+])("%j is read with a warning", (file, warning) => {
+  expect(read(file).warnings).toEqual([expect.stringMatching(warning)]);
+});
+
+describe("a list that could be misread is refused:", () => {
+  test.each([
+    ["invoices,1,042\n", /line 1: "1,042" may be one number with a thousands separator/],
+    ["a,7\ninvoices,1,042\n", /line 2: it has 3 columns, and line 1 has 2/],
+    ["key,next\ninvoices,1,042\n", /line 2: it has 3 columns, and line 1 has 2/],
+    ["invoices,1,042,000\n", /line 1: it has 4 columns between commas/],
+    ['invoices,"1,042"\n', /line 1: "1,042" is not a whole number/],
+    ["invoices;1,042\n", /line 1: the comma in "invoices;1,042" may separate columns or be part/],
+    ["invoices | 1.042,00\n", /line 1: the comma in .* may separate columns/],
+    ["invoices\t1,042\n", /line 1: "1,042" is not a whole number/],
+    ["key;next\ninvoices;1,042\n", /line 2: "1,042" is not a whole number/],
+    ["invoices;1.042\na;7\n", /line 1: "1.042" is not a whole number/],
+    ["invoices;1 042\na;7\n", /line 1: "1 042" is not a whole number/],
+    ["invoices,INV-0042\na,7\n", /line 1: "INV-0042" is not a whole number/],
+    ["invoices,４２\na,7\n", /line 1: "４２" is not a whole number/],
+    ["invoices,\na,7\n", /line 1: "invoices," has no number as its value/],
+    ["key,next\ninvoices,\na,7\n", /line 2: a value is missing/],
+    ["key,next\ninvoices\na,7\n", /line 2: it has 1 column, and line 1 has 2/],
+    ["key,value\ninvoices,open\na,7\n", /line 1: "key,value" has no number as its value/],
+    ["key,next\ninvoices,open\n\na,7\n", /line 1: "key,next" has no number as its value/],
+    ["key,next\n\ninvoices,open\na,7\n", /line 1: "key,next" has no number as its value/],
+    ["key,first,next\ninvoices,0,\n", /line 2: a value is missing/],
+    ["acme|2026|4711\nbeta|2026|3000\n", /line 1: 2026 may be a year that belongs to the key/],
+    [
+      "tenant,series,next\nacme,3,4711\n",
+      /line 1: the columns are "tenant", "series", "next", not/,
+    ],
+    ["key,next,first\na,5,5\n", /line 1: the columns are "key", "next", "first", not/],
+    ["next,tenant\n42,7\n", /line 1: .* the key must come first, and the next value last/],
+    ["42,invoices\n7,orders\n", /line 1: "invoices" is not .* The key must come first/],
+    [
+      "name\tMAX(number)+1\na\t7\n",
+      /line 1: "MAX\(number\)\+1" is not .* name its last column "next"/,
+    ],
+    ["invoices 42\na\t7\n", /line 1: "invoices 42" has no tabs between a key and a value/],
+    ["invoices 42\n", /line 1: "invoices 42" has no tabs, commas, semicolons or bars/],
+    ["invoices;42\nkey,next\na,7\n", /line 1: "invoices;42" has no commas between a key and a/],
+    ["a,1\nb,2\nc;3\n", /line 3: it has 1 column, and line 1 has 2/],
+    ["key,next\na,1\nkey,next\nb,2\n", /line 3: "next" is not a whole number/],
+    ["|42\n", /line 1: the key is empty/],
+    ['a,1\n\n"b,2\nc",3\n', /line 3: a quoted cell does not end at a separator in this line/],
+    ['a,1\n"b,2\nc,3\n', /line 2: a quoted cell does not end at a separator in this line/],
+    ["key|next\na|1\n(2 rows)\n", /line 3: it counts 2 rows, but 1 were read as sequences/],
+    ["+---+---+\n| a | 1 |\n| b | 2", /line 3: the table does not end with its bottom border/],
+    ["-[ RECORD 1 ]--\nname | a\nnext | 42\n", /line 1: this is the expanded output of psql/],
+  ])("%j", (file, message) => {
+    expect(() => read(file)).toThrow(message);
+  });
+
+  test.each(["NULL", "null", "\\N", "(null)", "n/a", "#N/A", "#VALUE!", "NaN", "None", "-", "?"])(
+    "the first row has the value %s",
+    (value) => {
+      expect(() => read(`invoices,${value}\norders,7\n`)).toThrow(
+        `FILE line 1: ${JSON.stringify(value)} is not a whole number`,
+      );
+    },
+  );
+});
+
+test("a line that is longer than any row of a list is refused", () => {
+  expect(() => read(`a,1${",".repeat(20_000)}\n`)).toThrow("20003 characters, more than 20000");
+});
+
+test("a long list keeps all its rows and their line numbers", () => {
+  const rows = Array.from({ length: 2_500 }, (_, at) => `"key-${at}",${at}`);
+  const { sequences } = read(lines("Title", "", "key,next", ...rows));
+  expect(sequences).toEqual(
+    rows.map((_, at) => ({ line: at + 4, key: `key-${at}`, next: BigInt(at) })),
+  );
+});

@@ -1,0 +1,173 @@
+/** The state of the oracle, read from the disk of a stopped node. */
+import { afterEach, describe, expect, test } from "vitest";
+import { encodeUtf8 } from "../../../src/base/encoding/bytes.ts";
+import type { Slot } from "../../../src/base/ids.ts";
+import { channel } from "../../../src/channels/channel.ts";
+import { envelope } from "../../../src/envelope/envelope.ts";
+import type { StateMachine } from "../../../src/log.ts";
+import { takeBlocks } from "../../../src/oracle/blocks.ts";
+import { commandCodec } from "../../../src/oracle/rules/codec.ts";
+import { DEFAULT_LIMITS } from "../../../src/oracle/rules/limits.ts";
+import { OracleMachine } from "../../../src/oracle/rules/machine.ts";
+import type { PaxosNode } from "../../../src/paxos/node/node.ts";
+import { withStoppedWal } from "../../../src/paxos/storage/offline/stopped-wal.ts";
+import {
+  readStoppedState,
+  type StoppedState,
+  type StoppedStateOptions,
+} from "../../../src/recovery/state/stopped-node.ts";
+import type { FaultyDisk } from "../../../src/testing/faulty-disk.ts";
+import { ListMachine, NodeWorld } from "../../support/paxos/node-world.ts";
+
+let world: NodeWorld;
+afterEach(() => world.end());
+
+/** By entry, what every node's machine holds after it. */
+const contents = new Map<Slot, readonly unknown[]>();
+
+/** An oracle that notes its state after each entry. */
+function noting(): StateMachine {
+  const oracle = new OracleMachine();
+  const machine = envelope({ oracle });
+  return {
+    channels: machine.channels,
+    apply: (command, at) => {
+      const result = machine.apply(command, at);
+      contents.set(at.slot, [...oracle.state.capture()]);
+      return result;
+    },
+    capture: () => machine.capture(),
+    stage: () => machine.stage(),
+  };
+}
+
+async function start(id: number, snapshotEntries: number): Promise<void> {
+  const core = { snapshotEntries, snapshotBytes: 2 ** 30 };
+  await world.start(id, { machine: noting(), init: true, core });
+}
+
+async function startOracles(nodes: number, snapshotEntries: number): Promise<void> {
+  contents.clear();
+  world = new NodeWorld(nodes);
+  for (const id of world.ids) await start(id, snapshotEntries);
+  await takeOver();
+}
+
+/** Without it an oracle grants nothing. */
+async function takeOver(): Promise<void> {
+  const { node } = await world.leader();
+  const { epoch } = node.status();
+  if (epoch === undefined) throw new Error("it leads no more");
+  const timing = { now: 1_000, failoverAdvanceMs: 1_000, maxClockJumpMs: 1_000 };
+  const command = commandCodec.encode({
+    type: "take-over",
+    epoch,
+    ...timing,
+    limits: DEFAULT_LIMITS,
+  });
+  await channel(node, "oracle").propose(command);
+}
+
+async function takeNumbers(count: number): Promise<void> {
+  const { node } = await world.leader();
+  const log = channel(node, "oracle");
+  for (let at = 0; at < count; at++) {
+    const outcome = await log.propose(takeBlocks({ key: `key ${at % 5}`, count: at + 1 }));
+    expect(outcome.type).toBe("applied");
+  }
+}
+
+function stateOn(disk: FaultyDisk, options?: StoppedStateOptions): Promise<StoppedState> {
+  return withStoppedWal({ directory: "/data", disk }, (wal) => readStoppedState(wal, options));
+}
+
+const contentsOf = ({ tables }: StoppedState): readonly unknown[] => [...tables.capture()];
+
+/** A machine of an application, which takes any command. */
+class Orders extends ListMachine {
+  check(): undefined {}
+}
+
+describe("an application that has a machine of its own beside the oracle", () => {
+  const startOne = async (snapshotEntries: number): Promise<PaxosNode> => {
+    world = new NodeWorld(1);
+    const machine = envelope({ oracle: new OracleMachine(), orders: new Orders() });
+    const core = { snapshotEntries, snapshotBytes: 2 ** 30 };
+    return (await world.start(1, { machine, init: true, core })).node;
+  };
+  const stateOf = async (node: PaxosNode): Promise<StoppedState> => {
+    await world.pass(1_000);
+    await node.close();
+    world.forget(1);
+    return stateOn(world.disk(1));
+  };
+  const order = encodeUtf8("an order");
+
+  test.each([100_000, 7])(
+    "has its sequences, with a snapshot after %s entries",
+    async (entries) => {
+      const node = await startOne(entries);
+      await takeOver();
+      for (let at = 0; at < 10; at++) {
+        await channel(node, "orders").propose(order);
+        await channel(node, "oracle").propose(takeBlocks({ key: "numbers", count: 3 }));
+      }
+      const { tables } = await stateOf(node);
+      expect(tables.sequence("numbers")?.next).toBe(30n);
+    },
+  );
+
+  test("an entry for both can be read only by the application", async () => {
+    const node = await startOne(100_000);
+    await takeOver();
+    const number = { channel: "oracle", command: takeBlocks({ key: "numbers", count: 3 }) };
+    const outcome = await channel(node, "orders").proposeTogether([number], order);
+    expect(outcome.type).toBe("applied");
+    await expect(stateOf(node)).rejects.toThrow(
+      /^TSO_WRONG_FORMAT: entry 4 is for oracle and orders together, and only the application that has both can tell what it did: start that, and ask it$/,
+    );
+  });
+
+  test("without an entry for the oracle, there is no state of one", async () => {
+    const node = await startOne(100_000);
+    await world.leader();
+    await channel(node, "orders").propose(order);
+    await expect(stateOf(node)).rejects.toThrow("no entry is for an oracle: all are for orders");
+  });
+});
+
+describe.each([100_000, 7])("with a snapshot after %s entries", (snapshotEntries) => {
+  test("each of three nodes: what the machines held after the entry that it names", async () => {
+    await startOracles(3, snapshotEntries);
+    for (const id of world.ids) {
+      await takeNumbers(12);
+      world.crash(id);
+      const state = await stateOn(world.disk(id));
+      expect(state.through).toBeGreaterThan(8);
+      expect(contentsOf(state)).toEqual(contents.get(state.through));
+      await start(id, snapshotEntries);
+    }
+  });
+
+  test("all nodes at their end: with the last entries, one of them has all that was granted", async () => {
+    await startOracles(3, snapshotEntries);
+    await takeNumbers(20);
+    for (const id of world.ids) world.crash(id);
+    const granted = [...contents.values()].at(-1);
+    const states = await Promise.all(
+      world.ids.map((id) => stateOn(world.disk(id), { withUndecided: true })),
+    );
+    const [longest] = states.toSorted((a, b) => b.through - a.through);
+    expect(longest && contentsOf(longest)).toEqual(granted);
+  });
+
+  test("a node that is the whole cluster: everything that it has granted", async () => {
+    await startOracles(1, snapshotEntries);
+    await takeNumbers(20);
+    await world.running(1).node.close();
+    world.forget(1);
+    const state = await stateOn(world.disk(1));
+    expect(state).toMatchObject({ undecided: 0, hasPeers: false });
+    expect(state.tables.sequence("key 4")?.next).toBe(5n + 10n + 15n + 20n);
+  });
+});

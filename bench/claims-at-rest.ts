@@ -14,7 +14,7 @@ import { setTimeout as delay } from "node:timers/promises";
 import { fileURLToPath } from "node:url";
 import { parseArgs } from "node:util";
 import { freePorts } from "../examples/free-ports.ts";
-import { fetchStatus } from "../src/cli/remote/fetch-status.ts";
+import { fetchStatus } from "../src/cli/remote/leader-calls.ts";
 import { OracleClient } from "../src/client/index.ts";
 import type { LongestCalls } from "./claims-caller.ts";
 import { startChild } from "./served.ts";

@@ -6,7 +6,7 @@
  */
 import { setTimeout as delay } from "node:timers/promises";
 import { type CallOptions, OracleClient, OracleError } from "tsoracle/client";
-import { NODE_METHODS, NodeCaller } from "../src/cli/remote/node-caller.ts";
+import { GrpcTransport } from "../src/client/connection/grpc-transport.ts";
 import { readLostRequest } from "../src/client/sequences/lost-request.ts";
 
 /** What a caller wants. */
@@ -86,10 +86,12 @@ async function endSession(address: string, error: unknown): Promise<void> {
   const claim = error instanceof OracleError ? error.claim : undefined;
   const session = readLostRequest(claim)?.session;
   if (session === undefined) return;
-  const node = new NodeCaller(address, undefined, PATIENCE_MS);
-  await node.connect();
-  await node.call(NODE_METHODS.closeSession, { id: BigInt(session) }, PATIENCE_MS);
-  node.close();
+  const times = { connectTimeoutMs: PATIENCE_MS, keepaliveMs: PATIENCE_MS };
+  const transport = new GrpcTransport({ tls: undefined, configured: [address], ...times });
+  await new Promise((resolve) => {
+    transport.send(address, "closeSession", { id: BigInt(session) }, resolve);
+  });
+  transport.close();
 }
 
 function oneOf<T>(list: readonly T[]): T {

@@ -3,8 +3,8 @@
  * is refused with a reason that names the file, or read as a value that the option allows.
  */
 import { Command, InvalidArgumentError } from "commander";
+import { EXIT, ExitError } from "../src/base/exit-codes.ts";
 import type { NodeId } from "../src/base/ids.ts";
-import { CliError, EXIT } from "../src/cli/io/exit-codes.ts";
 import { applyConfigFile } from "../src/cli/options/config.ts";
 import { readNodeList } from "../src/cli/options/node-addresses.ts";
 import {
@@ -128,7 +128,7 @@ async function checkFile(
     await applyConfigFile(command, PATH, () => Promise.resolve(content));
   } catch (error) {
     if (
-      !(error instanceof CliError) ||
+      !(error instanceof ExitError) ||
       error.exitCode !== EXIT.usage ||
       !error.message.startsWith(PATH)
     )
@@ -171,7 +171,7 @@ function readValue(parse: (text: string) => unknown, text: string): void {
     if (typeof value === "number" && !(Number.isFinite(value) && value >= 0))
       throw new Error(`${JSON.stringify(text)} was read as ${value}`);
   } catch (error) {
-    const isRefusal = error instanceof InvalidArgumentError || error instanceof CliError;
+    const isRefusal = error instanceof InvalidArgumentError || error instanceof ExitError;
     if (!isRefusal) throw error;
   }
 }

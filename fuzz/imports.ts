@@ -9,7 +9,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { U64_MAX } from "../src/base/encoding/u64.ts";
 import { OracleError } from "../src/base/errors.ts";
-import { CliError, EXIT } from "../src/cli/io/exit-codes.ts";
+import { EXIT, ExitError } from "../src/base/exit-codes.ts";
 import { decodeDense, decodeLeases, decodeState } from "../src/oracle/drivers/rust/format.ts";
 import { tablesOfOriginal } from "../src/oracle/drivers/rust/state.ts";
 import type { OracleTables } from "../src/oracle/rules/state.ts";
@@ -141,7 +141,7 @@ function unlessRefused<T>(read: () => T): T | undefined {
     return read();
   } catch (error) {
     const isRefusal =
-      (error instanceof CliError && error.exitCode === EXIT.usage) ||
+      (error instanceof ExitError && error.exitCode === EXIT.usage) ||
       (error instanceof OracleError && ["TSO_WRONG_FORMAT", "TSO_STORAGE"].includes(error.code));
     if (!isRefusal || !error.message.includes(NAME)) throw error;
     return undefined;

@@ -1,23 +1,21 @@
 /** The `tsoracle` command: puts the subcommands together, and turns errors into exit codes. */
 import { Command, CommanderError } from "commander";
 import { messageOf } from "../base/errors.ts";
+import { EXIT, usageError } from "../base/exit-codes.ts";
 import { VERSION } from "../base/version.ts";
 import { addAdmin } from "./admin/admin.ts";
 import { addBench } from "./bench/bench.ts";
 import { addClientCommands } from "./client/commands.ts";
 import { addCluster } from "./cluster/cluster.ts";
-import { addBackup } from "./data/backup.ts";
-import { addDoctor } from "./data/doctor.ts";
-import { addExport, addImport } from "./data/export.ts";
-import { addRecover } from "./data/recover.ts";
-import { addSnapshots } from "./data/snapshots.ts";
-import { EXIT, exitCodeOf, usageError } from "./io/exit-codes.ts";
+import { addDoctor, addSnapshots } from "./data/doctor.ts";
+import { addBackup, addExport, addImport } from "./data/export.ts";
+import { addRecover, addSetAddresses } from "./data/recover.ts";
+import { exitCodeOf } from "./io/exit-codes.ts";
 import { handleSignalsUntilExit } from "./io/signals.ts";
 import { complain } from "./io/standard-streams.ts";
 import { commandInstead } from "./migrate/original-commands.ts";
 import { addTakeover } from "./migrate/takeover.ts";
 import { serviceHint, suggestion, unknownVariables } from "./options/config.ts";
-import { addSetAddresses } from "./recover/set-addresses.ts";
 import { addInit, addServe } from "./serve/serve.ts";
 import { addVerify } from "./verify.ts";
 

@@ -5,13 +5,13 @@
  */
 import { type Command, Option } from "commander";
 import { OracleError } from "../base/errors.ts";
+import { EXIT, ExitError, usageError } from "../base/exit-codes.ts";
 import { resolveEndpoints } from "../net/endpoint.ts";
-import { clientSecurity } from "../net/tls.ts";
-import { CliError, EXIT, exitCodeOfCall, usageError } from "./io/exit-codes.ts";
+import { exitCodeOfCall } from "./io/exit-codes.ts";
 import { print } from "./io/print.ts";
 import { formatDuration, parseDurationBetween, parseWhole } from "./options/values.ts";
 import { addConnectionOptions, type ConnectionFlags, readClientTls } from "./remote/connection.ts";
-import { fetchStatus } from "./remote/fetch-status.ts";
+import { fetchStatus } from "./remote/leader-calls.ts";
 
 const HELP = `
 Each promise has a line with its result and what this is based on:
@@ -73,9 +73,8 @@ async function run(flags: VerifyFlags): Promise<void> {
   const tls = await readClientTls(flags);
   const [first = "", ...others] = resolveEndpoints(flags.endpoints, tls !== undefined).endpoints;
   const endpoints = [first, ...others] as const;
-  const security = tls === undefined ? undefined : clientSecurity(tls);
   const statuses = await Promise.all(
-    endpoints.map((each) => fetchStatus(each, security, Math.min(STATUS_MS, flags.timeout))),
+    endpoints.map((each) => fetchStatus(each, tls, Math.min(STATUS_MS, flags.timeout))),
   );
   process.stderr.write(noticeOf(flags, endpoints.length));
 
@@ -112,11 +111,13 @@ async function run(flags: VerifyFlags): Promise<void> {
       promises: findings,
     };
     await print(flags, report, findingLines(findings));
-    if (broken.length > 0) throw new CliError(EXIT.failed, `broken: ${broken.join(", ")}`);
+    if (broken.length > 0) throw new ExitError(EXIT.failed, `broken: ${broken.join(", ")}`);
     if (unchecked.length > 0)
-      throw new CliError(EXIT.notApplied, `could not be checked: ${unchecked.join(", ")}`);
+      throw new ExitError(EXIT.notApplied, `could not be checked: ${unchecked.join(", ")}`);
   } catch (error) {
-    throw error instanceof OracleError ? new CliError(exitCodeOfCall(error), error.message) : error;
+    throw error instanceof OracleError
+      ? new ExitError(exitCodeOfCall(error), error.message)
+      : error;
   } finally {
     for (const signal of ["SIGINT", "SIGTERM"] as const) process.off(signal, interrupt);
   }

@@ -81,7 +81,7 @@ export function guardedMetrics(metrics: ClientMetrics | undefined, logger: Logge
   };
 }
 
-const NO_METRICS: ClientMetrics = {
+export const NO_METRICS: ClientMetrics = {
   add: () => undefined,
   set: () => undefined,
   observe: () => undefined,

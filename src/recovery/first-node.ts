@@ -1,8 +1,10 @@
 import { randomBytes } from "node:crypto";
 import { epochParts } from "../base/epoch.ts";
 import { type NodeId, slot } from "../base/ids.ts";
-import { oracleSnapshot } from "../cli/state/oracle-snapshot.ts";
 import { encodeSnapshot } from "../disk/snapshot-format.ts";
+import { captureSections } from "../envelope/snapshot.ts";
+import type { SnapshotView } from "../log.ts";
+import { OracleMachine } from "../oracle/rules/machine.ts";
 import type { OracleTables } from "../oracle/rules/state.ts";
 import type { Ballot } from "../paxos/core/model/ballot.ts";
 import { createEntry } from "../paxos/core/model/entry.ts";
@@ -68,4 +70,15 @@ export function firstNode(
 /** 128 random bits in hex. */
 export function randomId(): string {
   return randomBytes(16).toString("hex");
+}
+
+/** The channel of the oracle on the log of `serve paxos`. */
+const CHANNEL = "oracle";
+
+/**
+ * An oracle's state as the snapshot that `envelope({ oracle })` restores. The channel counts as
+ * used, so a program without an oracle refuses the snapshot, and never skips the state.
+ */
+export function oracleSnapshot(tables: OracleTables): SnapshotView {
+  return captureSections(new Map([[CHANNEL, new OracleMachine(tables)]]), new Set([CHANNEL]));
 }

@@ -1,75 +1,30 @@
-/** Writes a state to a file, and merges such a file into a single node, or into etcd. */
+/** Merges an export, a backup or the state of Rust tsoracle into a single node, or into etcd. */
 
-import { isoTime } from "../format.ts";
-import { createHash, type Hash } from "node:crypto";
+import { createHash } from "node:crypto";
 import { join } from "node:path";
 import { EPOCH_ZERO } from "../base/epoch.ts";
 import { OracleError } from "../base/errors.ts";
-import { type CliError, usageError } from "../cli/io/exit-codes.ts";
-import { inputName, isStream, readPieces } from "../cli/io/input-files.ts";
-import { writeOutput } from "../cli/io/output-files.ts";
-import type { MissingFlags } from "../cli/options/missing-options.ts";
-import type { StatePlace } from "../cli/options/place.ts";
-import type { LeaderCalls } from "../cli/remote/leader-calls.ts";
+import { type ExitError, usageError } from "../base/exit-codes.ts";
 import { nodeDisk } from "../disk/node-disk.ts";
+import { isoTime } from "../format.ts";
 import { importIntoFileDirectory, readImportTarget } from "../oracle/drivers/file.ts";
-import { copyBytes, type ExportHead, ExportReader, exportBytes } from "../oracle/portable.ts";
+import { type ExportHead, ExportReader, exportBytes } from "../oracle/portable.ts";
 import type { OracleChange, OracleTables } from "../oracle/rules/state.ts";
 import { isLogDirectory } from "../paxos/storage/directory.ts";
-import { CopyLost, readLiveState } from "./backup.ts";
-import { readGrantedSince } from "./plan.ts";
+import type { GrantedSince, Restored } from "./plan.ts";
 import { raiseBackup } from "./raise-backup.ts";
-import type { Restored } from "./report.ts";
+import { type Reporter, silentReporter } from "./reporter.ts";
 import { readOriginalInput } from "./rust/input.ts";
 import { readReceipt } from "./rust/takeover-receipt.ts";
-import { readOracle, type StoppedStateOptions, type StoredOracle } from "./state/stopped-node.ts";
+import type { StatePlace } from "./state/place.ts";
 
-/** @param file see `writeOutput` */
-export async function exportState(
-  place: StatePlace,
-  file: string,
-  options?: StoppedStateOptions,
-): Promise<StoredOracle & { readonly bytes: number }> {
-  const stored = await readPlace(place, options);
-  return { ...stored, bytes: await writeOutput(file, exportBytes(stored.tables, Date.now())) };
-}
-
-/** How often a copy is begun again, after the leader has changed. */
-const ATTEMPTS = 3;
-
-export interface Backup {
-  readonly head: ExportHead;
-  readonly bytes: number;
-  /** Of the whole file. */
-  readonly sha256: string;
-}
-
-/** Writes the state of a running server or cluster. @param file see `writeOutput` */
-export async function backUpState(calls: Pick<LeaderCalls, "call">, file: string): Promise<Backup> {
-  for (let attempt = 1; ; attempt++) {
-    const { head, chunks } = await readLiveState(calls);
-    const hash = createHash("sha256");
-    try {
-      const bytes = await writeOutput(file, hashed(copyBytes(head, chunks), hash));
-      return { head, bytes, sha256: hash.digest("hex") };
-    } catch (error) {
-      if (!(error instanceof CopyLost) || attempt === ATTEMPTS) throw error;
-    }
-  }
-}
-
-async function* hashed(pieces: AsyncIterable<Uint8Array>, hash: Hash): AsyncIterable<Uint8Array> {
-  for await (const piece of pieces) {
-    hash.update(piece);
-    yield piece;
-  }
-}
-
-async function readPlace(place: StatePlace, options?: StoppedStateOptions): Promise<StoredOracle> {
-  if ("directory" in place) return readOracle(place.directory, options);
-  const { readStoppedEtcd } = await import("./state/etcd.ts");
-  const { tables } = await readStoppedEtcd(place.etcd);
-  return { tables };
+export interface ImportSource {
+  /** For messages. */
+  readonly name: string;
+  /** The file or directory; `undefined` for a stream, which can be read only once. */
+  readonly path: string | undefined;
+  /** Passes all bytes to `take`, in order. */
+  read(take: (chunk: Uint8Array) => void): Promise<void>;
 }
 
 export interface Imported {
@@ -82,23 +37,20 @@ export interface Imported {
 }
 
 /**
- * @param flags what the file lacks. Needed for a backup only.
- * @throws CliError for a backup without them. Nothing is changed then.
+ * @param since what the source lacks. A backup needs its `list` or `skip`.
+ * @throws ExitError for a backup without them. Nothing is changed then.
  */
 export async function importState(
   place: StatePlace,
-  file: string,
-  flags?: MissingFlags,
+  source: ImportSource,
+  since?: GrantedSince,
+  reporter: Reporter = silentReporter,
 ): Promise<Imported> {
   if ("directory" in place) await refuseClusterNode(place.directory);
-  if (file === "-" && flags?.sequences === "-")
-    throw usageError("the file and --sequences cannot both be standard input: name a file for one");
-  const isRaised = flags?.sequences !== undefined || flags?.skip !== undefined;
-  const since = isRaised ? await readGrantedSince(flags) : undefined;
-  const { tables, digest, backup } = await readImportable(file);
-  if (since === undefined) {
-    if (backup !== undefined) throw lacksNumbers(inputName(file), backup);
-    if (flags?.above !== undefined)
+  const { tables, digest, backup } = await readImportable(source, reporter);
+  if (since?.list === undefined && since?.skip === undefined) {
+    if (backup !== undefined) throw lacksNumbers(source.name, backup);
+    if (since?.above !== undefined)
       throw usageError("--above goes together with --sequences FILE or --skip N");
     return { changes: await merge(place, tables, digest) };
   }
@@ -125,11 +77,17 @@ interface Importable {
 }
 
 /** Reads any file, or directory, that can be imported. A stream must be an export or a backup. */
-export async function readImportable(file: string): Promise<Importable> {
-  const isFile = !(await isStream(file));
-  const old = isFile ? ((await readOriginalInput(file)) ?? (await readReceipt(file))) : undefined;
+export async function readImportable(
+  source: ImportSource,
+  reporter: Reporter,
+): Promise<Importable> {
+  const { path } = source;
+  const old =
+    path === undefined
+      ? undefined
+      : ((await readOriginalInput(path, reporter)) ?? (await readReceipt(path)));
   if (old !== undefined) return { tables: old, digest: digestOf(old) };
-  const { head, tables, digest } = await readExport(file, isFile);
+  const { head, tables, digest } = await readExport(source);
   if (head.running !== undefined) return { tables, digest, backup: head };
   // commit 4bad028 can open the directory then: it cannot serve in epochs that were raised
   tables.change({ type: "fence", fence: EPOCH_ZERO });
@@ -153,7 +111,7 @@ async function merge(
   return importIntoEtcd(place.etcd, tables, digest, restoredAtMs);
 }
 
-function lacksNumbers(file: string, { exportedAtMs }: ExportHead): CliError {
+function lacksNumbers(file: string, { exportedAtMs }: ExportHead): ExitError {
   return usageError(
     `${file} is a backup of a running server, and lacks what was granted after ${isoTime(exportedAtMs)}. ` +
       "Give --sequences FILE, with the next value of each sequence from your own records, " +
@@ -170,17 +128,12 @@ async function refuseClusterNode(directory: string): Promise<void> {
 }
 
 async function readExport(
-  file: string,
-  isFile: boolean,
-): Promise<{
-  readonly head: ExportHead;
-  readonly tables: OracleTables;
-  readonly digest: string;
-}> {
+  source: ImportSource,
+): Promise<Importable & { readonly head: ExportHead }> {
   const reader = new ExportReader();
   const hash = createHash("sha256");
   try {
-    await readPieces(file, (piece) => {
+    await source.read((piece) => {
       hash.update(piece);
       reader.push(piece);
     });
@@ -189,7 +142,7 @@ async function readExport(
     if (error instanceof OracleError)
       throw new OracleError(
         "TSO_WRONG_FORMAT",
-        `${inputName(file)} is not an exported state, or is damaged: ${error.detail}${isFile ? "" : ". Only a complete export or backup can be read from a pipe"}`,
+        `${source.name} is not an exported state, or is damaged: ${error.detail}${source.path !== undefined ? "" : ". Only a complete export or backup can be read from a pipe"}`,
         { cause: error },
       );
     throw error;

@@ -5,13 +5,13 @@
  * and can. A run that finds the old directory unsealed begins anew, because a single node may have
  * granted more on it since. One that finds it sealed does the last step.
  */
+
 import { realpath } from "node:fs/promises";
 import { basename, dirname, join, relative, resolve } from "node:path";
+import { EXIT, ExitError, usageError } from "../base/exit-codes.ts";
 import { failpoint, failpointsArmed } from "../base/failpoints.ts";
 import type { NodeId } from "../base/ids.ts";
 import type { Logger } from "../base/logger.ts";
-import { CliError, EXIT, usageError } from "../cli/io/exit-codes.ts";
-import type { Membership } from "../cli/serve/membership.ts";
 import {
   type Disk,
   isErrno,
@@ -31,7 +31,9 @@ import {
 } from "../oracle/drivers/moved.ts";
 import { findOriginal } from "../oracle/drivers/rust/directory.ts";
 import { takeOverOriginal } from "../oracle/drivers/rust/migration.ts";
+import type { ListedNode } from "../paxos/forming/messages.ts";
 import { resolveDiskRoom } from "../paxos/node/disk-room.ts";
+import type { JoinOptions } from "../paxos/node/options.ts";
 import { findDirectory, isLogDirectory } from "../paxos/storage/directory.ts";
 import type { StorageEngine } from "../paxos/storage/log-storage.ts";
 import {
@@ -48,7 +50,14 @@ export interface MoveOptions {
   /** The directory of the single node: `--move-from`. */
   readonly from: string;
   /** The new node. For the move it must be the only one in `--peers`. */
-  readonly membership: Pick<Membership, "node" | "peers" | "address" | "join" | "dataDir">;
+  readonly membership: {
+    readonly node: NodeId | undefined;
+    readonly peers: readonly ListedNode[];
+    /** Where the other nodes will reach it. */
+    readonly address: string;
+    readonly join: JoinOptions | undefined;
+    readonly dataDir: string;
+  };
   /** `--storage`. */
   readonly engine: StorageEngine;
   readonly logger: Logger;
@@ -70,7 +79,7 @@ interface Places {
 /**
  * Returns once the node can be started with the data of `from`. Does nothing if that was moved
  * before.
- * @throws CliError or OracleError if `from` has no data, is in use or damaged, or was moved
+ * @throws ExitError or OracleError if `from` has no data, is in use or damaged, or was moved
  * elsewhere, or if the node's own directory has other data
  */
 export async function moveFrom(options: MoveOptions): Promise<void> {
@@ -107,7 +116,7 @@ export async function moveFrom(options: MoveOptions): Promise<void> {
   logger.info({ event: "data-moved", from, to }, `the data of ${from} was moved to ${to}`);
 }
 
-/** @throws CliError unless the node begins a cluster of its own */
+/** @throws ExitError unless the node begins a cluster of its own */
 function onlyNode({ node, peers, join }: MoveOptions["membership"]): NodeId {
   if (node !== undefined && peers.length === 1 && join === undefined) return node;
   throw usageError(
@@ -131,13 +140,13 @@ async function buildAndSeal(places: Places, membership: MoveOptions["membership"
   await writeMove(disk, from, MOVED_TO, move);
 }
 
-/** @throws CliError if the new node would find its disk nearly full, and the old one were sealed */
+/** @throws ExitError if the new node would find its disk nearly full, and the old one were sealed */
 async function checkRoom(disk: Disk, to: string): Promise<void> {
   const free = await freeBytesFor(disk, to);
   const { lowBytes } = resolveDiskRoom();
   if (free >= lowBytes) return;
   const mebibytes = (bytes: number): number => Math.floor(bytes / 1024 / 1024);
-  throw new CliError(
+  throw new ExitError(
     EXIT.failed,
     `the disk of --data-dir ${to} has ${mebibytes(free)} MiB free, and a node needs ${mebibytes(lowBytes)}. Nothing was changed`,
   );
@@ -197,7 +206,7 @@ async function checkEarlierMove({ disk, from, to, beside }: Places): Promise<voi
   );
 }
 
-/** @throws CliError if there is nothing to move */
+/** @throws ExitError if there is nothing to move */
 async function checkPlaces({ disk, from }: Places): Promise<void> {
   const names = await listIfExists(disk, from).catch((error: unknown) => {
     if (isErrno(error, "ENOTDIR")) return [];
@@ -210,7 +219,7 @@ async function checkPlaces({ disk, from }: Places): Promise<void> {
   );
 }
 
-/** @throws CliError if both are the same directory */
+/** @throws ExitError if both are the same directory */
 async function namesInside(from: string, to: string): Promise<ReadonlySet<string>> {
   const [name = ""] = relative(await realPathOf(from), await realPathOf(to)).split("/");
   if (name === "")

@@ -2,28 +2,34 @@
  * A backup, or the last disk of a cluster, lacks what was granted after it was written. This plans
  * how far `import` and `recover` raise such a state, from what the operator knows.
  */
-import { isoTime } from "../format.ts";
+
 import { encodeUtf8 } from "../base/encoding/bytes.ts";
 import { U64_MAX } from "../base/encoding/u64.ts";
-import { type NamedLines, readSequenceFile } from "../cli/data/granted-since.ts";
-import { usageError } from "../cli/io/exit-codes.ts";
-import { CLOCK_JUMP_MS } from "../cli/options/clock-options.ts";
-import type { MissingFlags } from "../cli/options/missing-options.ts";
-import { EARLIEST_MS } from "../cli/options/values.ts";
-import { refuseGarbledKeys } from "../cli/remote/garbled-names.ts";
+import { usageError } from "../base/exit-codes.ts";
+import { isoTime } from "../format.ts";
 import {
   DEFAULT_LIMITS,
   higherLimits,
   LIMIT_RANGES,
   type OracleLimits,
 } from "../oracle/rules/limits.ts";
-import type { OracleState, SequenceState } from "../oracle/rules/state.ts";
+import type { Lease, OracleState, SequenceState } from "../oracle/rules/state.ts";
 import { physicalMsOf, timestamp } from "../oracle/rules/timestamp.ts";
-import { refuseSimilarKeys } from "./lists/keys.ts";
+import { refuseGarbledKeys, refuseSimilarKeys } from "./lists/keys.ts";
+import type { NamedLines } from "./lists/lines.ts";
+import { CLOCK_JUMP_MS, EARLIEST_MS } from "./times.ts";
 
-/** What the operator knows: the flags, with the contents of `--sequences`. */
-export interface GrantedSince extends Omit<MissingFlags, "sequences"> {
+/** What the operator knows about the lost servers. Each field has a flag of the same name. */
+export interface GrantedSince {
+  /** The contents of `--sequences`. */
   readonly list?: NamedLines | undefined;
+  readonly skip?: number;
+  readonly allowSimilarKeys?: boolean;
+  readonly above?: bigint;
+  /** In ms. */
+  readonly leaseTtlCeiling: number;
+  /** In ms. */
+  readonly windowAhead: number;
 }
 
 /** The state that is to be raised. */
@@ -62,19 +68,15 @@ export interface RestorePlan {
   readonly leasesEnd: number;
 }
 
-/** @throws CliError for wrong usage if the list cannot be read. */
-export async function readGrantedSince(flags: MissingFlags): Promise<GrantedSince> {
-  const { sequences } = flags;
-  return {
-    ...flags,
-    list: sequences === undefined ? undefined : await readSequenceFile(sequences),
-  };
+export interface Restored extends RestorePlan {
+  /** Holds the safe frontier back for the lost leases. Absent if the limits leave no room. */
+  readonly hold: Lease | undefined;
 }
 
 /**
  * Each sequence continues at the highest of its stored value, its line and its skipped value.
  * @param nowMs a time after which the lost servers grant nothing
- * @throws CliError for wrong usage if the state cannot be raised as asked.
+ * @throws ExitError for wrong usage if the state cannot be raised as asked.
  */
 export function planRestore(state: OutdatedState, since: GrantedSince, nowMs: number): RestorePlan {
   if (since.list !== undefined) refuseGarbledKeys(since.list, state.sequences);
@@ -145,7 +147,7 @@ function limitsFor(
 
 /**
  * @returns the time of `above`, ms; 0 without it.
- * @throws CliError if `above` is not a timestamp, or a time is implausibly far ahead.
+ * @throws ExitError if `above` is not a timestamp, or a time is implausibly far ahead.
  */
 function checkTimes({ tables }: OutdatedState, above: bigint | undefined, nowMs: number): number {
   const latest = Math.max(tables.highWater, tables.clock);

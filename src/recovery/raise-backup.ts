@@ -8,8 +8,7 @@ import {
   leadershipAfterLoss,
 } from "../base/epoch.ts";
 import type { Lease, OracleTables, SequenceState } from "../oracle/rules/state.ts";
-import { type GrantedSince, planRestore, type RestorePlan } from "./plan.ts";
-import type { Restored } from "./report.ts";
+import { type GrantedSince, planRestore, type Restored, type RestorePlan } from "./plan.ts";
 
 /**
  * The lease that holds the safe frontier back. The ids of granted leases are times, so none has
@@ -20,7 +19,7 @@ const HOLD = { id: 1, holder: encodeUtf8("tsoracle:import"), holderEpoch: 0n } a
 /**
  * Changes `backup`, which can then be merged into `target`.
  * @param target the state that is imported into, which an earlier import may have raised
- * @throws CliError for wrong usage if a sequence cannot be raised as asked.
+ * @throws ExitError for wrong usage if a sequence cannot be raised as asked.
  */
 export function raiseBackup(
   backup: OracleTables,

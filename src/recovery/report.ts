@@ -1,17 +1,11 @@
 /** What `import` and `recover` both print after they have raised a state. */
 import { isoTime } from "../format.ts";
-import type { Lease } from "../oracle/rules/state.ts";
-import type { RestorePlan } from "./plan.ts";
+import type { Restored } from "./plan.ts";
 
 export interface Report {
   /** For JSON. */
   readonly value: object;
   readonly lines: readonly string[];
-}
-
-export interface Restored extends RestorePlan {
-  /** Holds the safe frontier back for the lost leases. Absent if the limits leave no room. */
-  readonly hold: Lease | undefined;
 }
 
 /** @param source what the state was restored from, as in "the backup" */

@@ -4,11 +4,8 @@
  * second running copy of a disk can: so nothing is written while one answers.
  */
 
-import { CliError, EXIT, usageError } from "../cli/io/exit-codes.ts";
-import { Progress } from "../cli/io/progress.ts";
-import { addressOf, hostOf, readNodeList } from "../cli/options/node-addresses.ts";
-import { readPeerTls } from "../cli/options/peer-tls.ts";
-import type { SetAddressesFlags } from "../cli/recover/set-addresses.ts";
+import { EXIT, ExitError, usageError } from "../base/exit-codes.ts";
+import type { NodeId } from "../base/ids.ts";
 import { nodeDisk } from "../disk/node-disk.ts";
 import { listOf, listText } from "../paxos/forming/member-list.ts";
 import type { ListedNode } from "../paxos/forming/messages.ts";
@@ -17,19 +14,28 @@ import type { StoppedLog } from "../paxos/storage/log-storage.ts";
 import { readNewAddresses, writeNewAddresses } from "../paxos/storage/new-addresses.ts";
 import { withStoppedLog } from "../paxos/storage/offline/stopped-log.ts";
 import { whoListens } from "../paxos/transport/outside.ts";
+import { type ProbeOptions, unknownListener } from "./probe.ts";
+import type { Reporter } from "./reporter.ts";
+
+export interface SetAddressesOptions extends ProbeOptions {
+  readonly dataDir: string;
+  /** Reads the new addresses of all members, ascending by id. `node` must be among them. */
+  readonly readList: (node: NodeId) => readonly ListedNode[];
+  readonly reporter: Reporter;
+}
 
 /**
- * @throws CliError if the list does not name exactly the members, or another process may be running
+ * @throws ExitError if the list does not name exactly the members, or another process may be running
  * on a copy of this disk. Nothing is changed then.
  */
-export async function setAddresses(flags: SetAddressesFlags): Promise<{
+export async function setAddresses(options: SetAddressesOptions): Promise<{
   readonly node: number;
   readonly clusterId: string;
   readonly version: number;
   readonly members: string;
 }> {
-  const { dataDir } = flags;
-  const progress = new Progress("reading snapshots");
+  const { dataDir, readList, reporter } = options;
+  const progress = reporter.progress("reading snapshots");
   return withStoppedLog(dataDir, progress.update, async (stopped) => {
     progress.end();
     const { node, founding, image } = stopped;
@@ -38,13 +44,18 @@ export async function setAddresses(flags: SetAddressesFlags): Promise<{
       throw usageError(
         `${dataDir} belongs to no cluster yet: start the node with the new list in --peers`,
       );
-    const list = readNodeList("--peers", flags.peers, node);
+    const list = readList(node);
     const stored = configuration?.members ?? listOf(founding.charter);
     checkMembers(list, stored);
     // a damaged file is replaced
     const earlier = await readNewAddresses(nodeDisk, dataDir).catch(() => undefined);
     const lists = [stored, earlier?.list ?? [], list];
-    await refuseCopy(flags, stopped, lists.map((each) => addressOf(each, node)).filter(Boolean));
+    const own = lists.flat().filter(({ id, address }) => id === node && address !== "");
+    await refuseCopy(
+      options,
+      stopped,
+      own.map(({ address }) => address),
+    );
     const { clusterId } = founding.charter;
     const version = configuration?.version ?? FIRST_VERSION;
     await writeNewAddresses(nodeDisk, dataDir, { clusterId, version, list });
@@ -60,25 +71,23 @@ function checkMembers(list: readonly ListedNode[], members: readonly ListedNode[
     );
 }
 
-/** @throws CliError if a process on a copy of this disk listens at one of these addresses. */
+/** @throws ExitError if a process on a copy of this disk listens at one of these addresses. */
 async function refuseCopy(
-  flags: SetAddressesFlags,
+  { readTls, oldMachinesAreOff }: ProbeOptions,
   disk: Pick<StoppedLog, "node" | "storageId">,
   addresses: readonly string[],
 ): Promise<void> {
-  const tls = await readPeerTls(flags, hostOf(addresses.at(-1) ?? ""));
+  const tls = await readTls(addresses.at(-1) ?? "");
   for (const address of new Set(addresses)) {
-    const listener = await whoListens(address, disk, tls?.tls);
+    const listener = await whoListens(address, disk, tls);
     if (listener.type === "same")
-      throw new CliError(
+      throw new ExitError(
         EXIT.failed,
         `node ${disk.node} answers at ${address}, with the id of this disk: it runs on another copy of this directory. Stop it for good, and go on with its directory instead of this one. Nothing was changed`,
       );
-    if (listener.type === "unknown" && flags.oldMachinesAreOff !== true)
-      throw new CliError(
-        EXIT.failed,
-        `something answers at ${address}, and does not say whether it is a copy of this node: ${listener.reason}. ` +
-          "If the nodes use TLS, add --peer-tls-cert, --peer-tls-key and --peer-tls-ca. If it is no node, add --old-machines-are-off. Nothing was changed",
+    if (listener.type === "unknown" && !oldMachinesAreOff)
+      throw unknownListener(
+        `something answers at ${address}, and does not say whether it is a copy of this node: ${listener.reason}`,
       );
   }
 }

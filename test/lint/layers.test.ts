@@ -83,8 +83,24 @@ const HOUSE: House = {
       imports: [...API, "oracle", "oracle/rules", "net", "server"],
       packages: ["prom-client"],
     },
+    // backups, restores and recovery; it prints nothing, and reports through a `Reporter`
+    recovery: {
+      imports: [
+        ...API,
+        "disk",
+        ...PAXOS,
+        "envelope",
+        ...ORACLE,
+        "stores/etcd",
+        "grpc/core",
+        "server",
+        "gen",
+      ],
+      packages: ["csv-parse"],
+    },
     cli: {
       imports: [
+        "recovery",
         "stores/etcd",
         "monitoring",
         ...API,
@@ -100,7 +116,7 @@ const HOUSE: House = {
         "client",
         "gen",
       ],
-      packages: [...WIRE, "commander", "csv-parse", "pino", "fastest-levenshtein"],
+      packages: [...WIRE, "commander", "pino", "fastest-levenshtein"],
     },
     checkers: { imports: ["base"], purity: "pure" },
     // `tsoracle verify`; only its judgement needs the checkers

@@ -1,20 +1,17 @@
 /** `tsoracle admin`: the members of a running cluster. */
 import type { Command } from "commander";
 import { print } from "../io/print.ts";
-import { option } from "../options/config.ts";
-import type { PeerTlsFlags } from "../options/peer-tls.ts";
+import { addPeerTlsOptions } from "../options/tls.ts";
 import { parseAddress, parseWhole } from "../options/values.ts";
-import { addConnectionOptions, type ConnectionFlags } from "../remote/connection.ts";
+import { addConnectionOptions } from "../remote/connection.ts";
 import type { ChangeReport } from "./changes.ts";
-import type { AdminCluster } from "./cluster.ts";
+import type { AdminCluster, AdminFlags } from "./cluster.ts";
 
 const HELP = `
 Changes go to the port on which the nodes reach each other: run them where that
 port can be reached, on one of the nodes for example. Each can be repeated, also
 after it was interrupted. A new machine joins by itself: tsoracle serve paxos
 --join HOST:PORT,...`;
-
-export interface AdminFlags extends ConnectionFlags, PeerTlsFlags {}
 
 export function addAdmin(program: Command): void {
   const admin = program
@@ -82,8 +79,8 @@ async function run(
 
 /** The options of a command that changes something. */
 function changing(command: Command): Command {
-  return addConnectionOptions(command)
-    .addOption(option("--peer-tls-cert <file>", "PEM certificate of a node, if the nodes use TLS"))
-    .addOption(option("--peer-tls-key <file>", "PEM key of --peer-tls-cert"))
-    .addOption(option("--peer-tls-ca <file>", "PEM authorities of the nodes' certificates"));
+  return addPeerTlsOptions(
+    addConnectionOptions(command),
+    "PEM certificate of a node, if the nodes use TLS",
+  );
 }

@@ -3,10 +3,10 @@
  * nothing that it asked for has taken effect or still can.
  */
 import { messageOf, OracleError } from "../../base/errors.ts";
+import { EXIT, ExitError } from "../../base/exit-codes.ts";
 import type { NodeId } from "../../base/ids.ts";
 import type { MemberChange } from "../../paxos/core/model/configuration.ts";
 import type { Answer, RefusalKind } from "../../paxos/joining/messages.ts";
-import { CliError, EXIT } from "../io/exit-codes.ts";
 import { type AdminCluster, AGAIN_MS, awaitView } from "./cluster.ts";
 import { type ClusterView, isLeadersView, type MemberView } from "./cluster-view.ts";
 
@@ -47,13 +47,13 @@ export async function setAddress(
 export async function addLearner(cluster: AdminCluster, address: string): Promise<ChangeReport> {
   const view = await awaitView(cluster);
   const own = await clusterAt(cluster, address, cluster.timeoutMs).catch((error: unknown) => {
-    throw new CliError(
+    throw new ExitError(
       EXIT.notApplied,
       `${reasonOf(error)}. Start the new node with \`tsoracle serve paxos --join wait\``,
     );
   });
   if (own !== undefined && own !== view.clusterId)
-    throw new CliError(
+    throw new ExitError(
       EXIT.notApplied,
       `the node at ${address} belongs to cluster ${own}, and this is cluster ${view.clusterId}`,
     );
@@ -61,7 +61,7 @@ export async function addLearner(cluster: AdminCluster, address: string): Promis
   const { id, isVoter } = await awaitJoined(cluster, address, own === undefined).catch(
     (error: unknown) => {
       if (own !== undefined) throw error;
-      throw new CliError(
+      throw new ExitError(
         EXIT.unknown,
         `the node at ${address} was told to join, and may still: ${messageOf(error)}`,
       );
@@ -78,7 +78,7 @@ async function invite(cluster: AdminCluster, address: string, view: ClusterView)
   const answer = await cluster
     .ask(address, { type: "invite", members }, cluster.timeoutMs)
     .catch((error: unknown) => {
-      throw new CliError(
+      throw new ExitError(
         EXIT.unknown,
         `the node may have been told to join: ${reasonOf(error)}. The command can be repeated`,
       );
@@ -86,7 +86,7 @@ async function invite(cluster: AdminCluster, address: string, view: ClusterView)
   if (answer.type !== "refused") return;
   // An earlier invitation may have taken effect just now.
   if ((await clusterAt(cluster, address).catch(() => undefined)) !== view.clusterId)
-    throw new CliError(EXIT.notApplied, answer.detail);
+    throw new ExitError(EXIT.notApplied, answer.detail);
 }
 
 /** @param isInvited whether the node belonged to no cluster when the command began */
@@ -104,12 +104,12 @@ async function awaitJoined(
     const member = view.members.findLast((each) => each.address === address);
     if (hasJoined && member?.isConnected) return member;
     if (hasJoined && member === undefined && isLeadersView(view))
-      throw new CliError(
+      throw new ExitError(
         EXIT.notApplied,
         `the node belongs to a cluster, but no member has the address ${address}: it was removed, or \`tsoracle admin members\` shows it under another address`,
       );
     if (cluster.now() > deadline)
-      throw new CliError(
+      throw new ExitError(
         EXIT.unknown,
         hasJoined
           ? `the node has joined, but node ${view.seenBy} is not connected to it: ${member?.problem ?? "no reason is known yet"}`
@@ -122,7 +122,7 @@ async function awaitJoined(
 /**
  * Asks the leader for a change, and repeats the question where that helps: every change can be
  * repeated.
- * @throws RefusedChange if the leader refuses it; CliError if no leader answers in time
+ * @throws RefusedChange if the leader refuses it; ExitError if no leader answers in time
  */
 export async function change(
   cluster: AdminCluster,
@@ -174,7 +174,7 @@ export async function change(
 const MAY_HAVE_CHANGED = "the members may have changed, or may still";
 
 /** A change is not known to be complete. */
-export class FailedChange extends CliError {
+export class FailedChange extends ExitError {
   /** The message without its claim about what has changed. */
   readonly reason: string;
 
@@ -188,7 +188,7 @@ export class FailedChange extends CliError {
 }
 
 /** The leader has refused a change. */
-export class RefusedChange extends CliError {
+export class RefusedChange extends ExitError {
   readonly kind: RefusalKind;
 
   /** @param mayHaveChanged whether the outcome of an earlier attempt is unknown */

@@ -1,14 +1,13 @@
 /** The members of a running cluster, as its leader sees them. */
 import { setTimeout as delay } from "node:timers/promises";
+import { EXIT, ExitError, usageError } from "../../base/exit-codes.ts";
 import {
   type LogStatus,
   LogStatus_Role,
   type StatusResponse,
 } from "../../gen/tsoracle/node/v1/node.ts";
-import { CliError, EXIT, usageError } from "../io/exit-codes.ts";
-import { type ConnectionFlags, readSecurity } from "../remote/connection.ts";
-import { fetchStatus } from "../remote/fetch-status.ts";
-import type { NodeResponse } from "../status/health.ts";
+import { type ConnectionFlags, readClientTls } from "../remote/connection.ts";
+import { fetchStatus, type NodeResponse } from "../remote/leader-calls.ts";
 
 export interface MemberView {
   readonly id: number;
@@ -39,10 +38,10 @@ const LEADER_MS = 1_000;
 /**
  * Asks the given nodes, and then the leader that they name. No node that hangs is waited for once
  * others have answered: it is often the reason for the question.
- * @throws CliError if none answers, or they belong to no cluster
+ * @throws ExitError if none answers, or they belong to no cluster
  */
 export async function viewCluster(flags: ConnectionFlags): Promise<ClusterView> {
-  const tls = await readSecurity(flags);
+  const tls = await readClientTls(flags);
   const done = new AbortController();
   const ask = (endpoint: string, timeoutMs = flags.timeout): Promise<NodeResponse> =>
     fetchStatus(endpoint, tls, timeoutMs, done.signal);
@@ -72,7 +71,7 @@ export async function viewCluster(flags: ConnectionFlags): Promise<ClusterView> 
 
 /**
  * The view of the leader, or else of the node that knows most of the log.
- * @throws CliError if none of the nodes knows members
+ * @throws ExitError if none of the nodes knows members
  */
 export function bestView(answered: readonly Pick<StatusResponse, "log">[]): ClusterView {
   const logs = answered.flatMap(({ log }) => log ?? []);
@@ -87,11 +86,11 @@ export function bestView(answered: readonly Pick<StatusResponse, "log">[]): Clus
     throw usageError("this server is no node of `serve paxos`, and has no members");
   throw logs.some(({ clusterId }) => clusterId !== undefined)
     ? new NodesStarting()
-    : new CliError(EXIT.notApplied, "the nodes that answer do not belong to a cluster yet");
+    : new ExitError(EXIT.notApplied, "the nodes that answer do not belong to a cluster yet");
 }
 
 /** The nodes that answer belong to a cluster, and have not loaded their state yet. */
-export class NodesStarting extends CliError {
+export class NodesStarting extends ExitError {
   constructor() {
     super(EXIT.notApplied, "the nodes that answer are still starting: repeat the command later");
   }
@@ -132,14 +131,14 @@ function leaderEndpoint({ leader, members }: LogStatus): string | undefined {
   return members.find(({ node }) => node === leader)?.endpoint;
 }
 
-function noAnswer(responses: readonly { readonly type: string }[]): CliError {
-  const problems = responses.map((each) =>
-    "problem" in each && "endpoint" in each ? `${each.endpoint}: ${each.problem}` : "",
+function noAnswer(responses: readonly NodeResponse[]): ExitError {
+  const problems = responses.flatMap((each) =>
+    each.type === "unreachable" ? `${each.endpoint}: ${each.problem}` : [],
   );
   // the port of --admin-listen, which the commands of tsoracle in Rust ask
   const isOther = problems.some((each) => each.includes("(UNIMPLEMENTED)"));
   const hint = isOther ? ". Name the port for clients: no other answers these commands" : "";
-  return new CliError(EXIT.notApplied, `no node answers: ${problems.join("; ")}${hint}`);
+  return new ExitError(EXIT.notApplied, `no node answers: ${problems.join("; ")}${hint}`);
 }
 
 function viewOf({

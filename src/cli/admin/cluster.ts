@@ -7,9 +7,13 @@ import {
   questionCodec,
 } from "../../paxos/joining/messages.ts";
 import { askNode } from "../../paxos/transport/outside.ts";
+import { stderrReporter } from "../io/progress.ts";
 import { readOutsideTls } from "../options/peer-tls.ts";
-import type { AdminFlags } from "./admin.ts";
+import type { PeerTlsFlags } from "../options/tls.ts";
+import type { ConnectionFlags } from "../remote/connection.ts";
 import { type ClusterView, NodesStarting, viewCluster } from "./cluster-view.ts";
+
+export interface AdminFlags extends ConnectionFlags, PeerTlsFlags {}
 
 export interface AdminCluster {
   /** Time limit of each step of a command, retries included, ms. */
@@ -42,7 +46,7 @@ export function clusterOf(flags: AdminFlags): AdminCluster {
     },
     now: () => performance.now(),
     pause: (ms) => delay(ms),
-    say: (line) => void process.stderr.write(`${line}\n`),
+    say: stderrReporter.note,
   };
 }
 

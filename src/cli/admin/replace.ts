@@ -3,10 +3,11 @@
  * be repeated after it was interrupted.
  */
 import { messageOf } from "../../base/errors.ts";
+import { EXIT, ExitError, usageError } from "../../base/exit-codes.ts";
 import type { NodeId } from "../../base/ids.ts";
 import { invariant } from "../../base/invariant.ts";
 import { VOTERS_MAX } from "../../paxos/core/model/configuration.ts";
-import { CliError, EXIT, exitCodeOf, usageError } from "../io/exit-codes.ts";
+import { exitCodeOf } from "../io/exit-codes.ts";
 import { type ChangeReport, change, FailedChange, RefusedChange } from "./changes.ts";
 import { type AdminCluster, awaitView } from "./cluster.ts";
 import { type ClusterView, isLeadersView, type MemberView } from "./cluster-view.ts";
@@ -35,7 +36,7 @@ interface Progress {
   isUncertain: boolean;
 }
 
-/** @throws CliError with `EXIT.unknown` if it fails after a step was taken, or may have been */
+/** @throws ExitError with `EXIT.unknown` if it fails after a step was taken, or may have been */
 export async function replaceMember(
   cluster: AdminCluster,
   wanted: Replacement,
@@ -50,7 +51,7 @@ export async function replaceMember(
     if (progress.done.length === 0 && !progress.isUncertain) throw error;
     const uncertain = progress.isUncertain ? ["a step may have been taken, or may still be"] : [];
     const reason = error instanceof FailedChange ? error.reason : messageOf(error);
-    throw new CliError(
+    throw new ExitError(
       EXIT.unknown,
       `the replacement is not complete (${[...progress.done, ...uncertain].join("; ")}): ${reason}`,
     );
@@ -108,7 +109,7 @@ async function takeSteps(
 /**
  * A node without a leader may know old members. A follower may too, so only the leader's view
  * proves that a node is not a member.
- * @throws CliError if there is no such view in time, or the new node is not a member
+ * @throws ExitError if there is no such view in time, or the new node is not a member
  */
 async function awaitCurrentView(
   cluster: AdminCluster,
@@ -126,7 +127,7 @@ async function awaitCurrentView(
     if (leader !== undefined && missing === undefined) return view;
     if (isLeadersView(view) && missing !== fresh) return view;
     if (isLeadersView(view))
-      throw new CliError(
+      throw new ExitError(
         EXIT.notApplied,
         `node ${missing} is no member: \`tsoracle admin members\` shows them. A new machine joins with \`tsoracle serve paxos --join\``,
       );

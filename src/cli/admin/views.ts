@@ -2,8 +2,7 @@
 
 import { aligned } from "../io/columns.ts";
 import { print } from "../io/print.ts";
-import type { AdminFlags } from "./admin.ts";
-import { awaitView, clusterOf } from "./cluster.ts";
+import { type AdminFlags, awaitView, clusterOf } from "./cluster.ts";
 import { type ClusterView, isLeadersView, type MemberView } from "./cluster-view.ts";
 
 export async function showMembers(flags: AdminFlags): Promise<void> {

@@ -4,9 +4,9 @@
  */
 
 import { type Command, Option } from "commander";
+import { EXIT, ExitError, usageError } from "../../base/exit-codes.ts";
 import { GRANT_COUNT_MAX } from "../../oracle/rules/timestamp.ts";
 import { pause } from "../../timers.ts";
-import { CliError, EXIT, usageError } from "../io/exit-codes.ts";
 import { print } from "../io/print.ts";
 import { parseDurationBetween, parseWhole } from "../options/values.ts";
 import { addConnectionOptions, withClient } from "../remote/connection.ts";
@@ -83,7 +83,7 @@ async function bench(flags: BenchFlags): Promise<void> {
   const report = reportOf(load, flags, interrupted);
   await print(flags, report, textOf(report));
   if (!report.succeeded)
-    throw new CliError(EXIT.notApplied, `no call succeeded${load.lastFailure}`);
+    throw new ExitError(EXIT.notApplied, `no call succeeded${load.lastFailure}`);
 }
 
 /**

@@ -5,26 +5,21 @@
 import { type Command, Option } from "commander";
 import { epochParts } from "../../base/epoch.ts";
 import { messageOf, OracleError } from "../../base/errors.ts";
+import { EXIT, ExitError, usageError } from "../../base/exit-codes.ts";
 import { keySize } from "../../client/arguments.ts";
 import type { Sequence } from "../../gen/tsoracle/node/v1/node.ts";
 import { claimLine, incompleteLine, sequenceLine } from "../../recovery/lists/lines.ts";
-import { readSequenceFile } from "../data/granted-since.ts";
-import { CliError, EXIT, usageError } from "../io/exit-codes.ts";
+import { EARLIEST_MS } from "../../recovery/times.ts";
+import { readSequenceFile } from "../io/input-files.ts";
 import { print, printList, printOnce } from "../io/print.ts";
-import { EARLIEST_MS, parseTime, parseU64, parseWhole, valuesOf } from "../options/values.ts";
-import { listClaims } from "../remote/claim-list.ts";
-import {
-  addConnectionOptions,
-  type ConnectionFlags,
-  withClient,
-  withNode,
-} from "../remote/connection.ts";
+import { stderrReporter } from "../io/progress.ts";
+import { addEtcdOptions, type EtcdFlags } from "../options/etcd-options.ts";
+import { existingPlace } from "../options/place.ts";
+import { parseTime, parseU64, parseWhole, valuesOf } from "../options/values.ts";
+import { addConnectionOptions, type ConnectionFlags, withClient } from "../remote/connection.ts";
 import { checkListedKeys, checkNames } from "../remote/garbled-names.ts";
 import { withLeader } from "../remote/leader-calls.ts";
-import { NODE_METHODS } from "../remote/node-caller.ts";
-import { listSequences } from "../remote/sequence-list.ts";
-import { initSequences } from "../remote/sequences.ts";
-import { addEtcdOptions, type EtcdFlags } from "../serve/etcd.ts";
+import { initSequences, listClaims, listSequences } from "../remote/sequences.ts";
 
 const INIT_HELP = `
 FILE has a row for each sequence: the key and the next value, which is one more
@@ -86,8 +81,8 @@ export function addSequences(program: Command): void {
     .description("show the next value without taking it")
     .argument(...key)
     .action(async (name: string, flags: ConnectionFlags) => {
-      await withNode(flags, async ({ read }) => {
-        const { sequence } = await sized(name, read(NODE_METHODS.peekSeq, { key: name }));
+      await withLeader(flags, async (calls) => {
+        const { sequence } = await sized(name, calls.value("peekSeq", { key: name }));
         await print(flags, { ...sequence }, [sequence?.next]);
       });
     });
@@ -132,19 +127,19 @@ function withNextStep(error: unknown): unknown {
 function lostBlock(
   { key, start, count }: { readonly key: string; readonly start: bigint; readonly count: number },
   reason: unknown,
-): CliError {
+): ExitError {
   const of = `of ${JSON.stringify(key)}`;
   const what =
     count === 1
       ? `value ${start} ${of} is used up, but was not printed`
       : `values ${start} to ${start + BigInt(count) - 1n} ${of} are used up, but not all were printed`;
-  return new CliError(EXIT.unknown, `${what}: ${messageOf(reason)}`);
+  return new ExitError(EXIT.unknown, `${what}: ${messageOf(reason)}`);
 }
 
 /** Adds the size of the key to the server's refusal, which does not say what is wrong with it. */
 async function sized<T>(key: string, reply: Promise<T>): Promise<T> {
   return reply.catch((error: unknown) => {
-    if (!(error instanceof CliError) || error.exitCode !== EXIT.usage) throw error;
+    if (!(error instanceof ExitError) || error.exitCode !== EXIT.usage) throw error;
     throw usageError(`${error.message}: the key has ${keySize(key)}`);
   });
 }
@@ -168,8 +163,8 @@ function addInit(seq: Command): void {
       if (key === undefined || first === undefined || from !== undefined)
         throw usageError("seq init needs either a KEY and --first N, or --from FILE");
       await checkNames(flags, key);
-      await withNode(flags, async ({ change }) => {
-        const { sequence } = await sized(key, change(NODE_METHODS.initSeq, { key, first }));
+      await withLeader(flags, async (calls) => {
+        const { sequence } = await sized(key, calls.value("initSeq", { key, first }));
         await print(flags, { ...sequence }, [sequence?.next]);
       });
     });
@@ -197,7 +192,7 @@ interface ListFlags extends ConnectionFlags, EtcdFlags {
 }
 
 function addList(seq: Command): void {
-  const command = addConnectionOptions(seq.command("list"))
+  const command: Command = addConnectionOptions(seq.command("list"))
     .description("list the sequences: key, first value, next value")
     .addOption(
       new Option("--limit <n>", "maximum number of sequences").argParser(parseWhole(1, 1_000_000)),
@@ -216,13 +211,11 @@ function addList(seq: Command): void {
           lineOf: ({ key, first, next }, isFirst) => sequenceLine(key, first, next, isFirst),
           incompleteLine,
         });
-      if (dataDir !== undefined && etcdEndpoints !== undefined)
-        throw usageError("--data-dir and --etcd-endpoints name two places: give one of them");
       if (dataDir === undefined && etcdEndpoints === undefined)
         return withLeader(flags, (calls) => printed(listSequences(calls, flags)));
       const { storedSequences } = await import("../../recovery/state/place.ts");
-      const place = dataDir === undefined ? { etcd: flags } : { directory: dataDir };
-      await printed(storedSequences(place, flags));
+      const place = await existingPlace(command, flags);
+      await printed(storedSequences(place, { ...flags, reporter: stderrReporter }));
     });
   // without a variable, too
   addEtcdOptions(command, new Option("--etcd-endpoints <list>", LISTED_IN_ETCD));

@@ -8,9 +8,9 @@ import { type AddressInfo, createServer } from "node:net";
 import { join } from "node:path";
 import { isDeepStrictEqual } from "node:util";
 import { messageOf, OracleError } from "../../base/errors.ts";
+import { EXIT, ExitError, usageError } from "../../base/exit-codes.ts";
 import { isErrno, listIfExists } from "../../disk/disk.ts";
 import { nodeDisk } from "../../disk/node-disk.ts";
-import { CliError, EXIT, usageError } from "../io/exit-codes.ts";
 
 interface Ports {
   /** Ports of nodes 1, 2 and 3 for clients. */
@@ -39,7 +39,7 @@ const ANY = [0, 0, 0] as const;
 /**
  * Chooses the ports. If they are not those of the last start, writes them to the data directory,
  * which it creates. `clientPorts` are those that the user asked for.
- * @throws OracleError for a directory that holds something else; CliError for a port that cannot be
+ * @throws OracleError for a directory that holds something else; ExitError for a port that cannot be
  * used, or if the ports cannot be written.
  */
 export async function planCluster(
@@ -77,7 +77,7 @@ async function writePorts(directory: string, ports: Ports): Promise<void> {
     await rename(unfinished, path);
     await nodeDisk.syncDirectory(directory);
   } catch (error) {
-    throw new CliError(EXIT.failed, `cannot write ${path}: ${messageOf(error)}`);
+    throw new ExitError(EXIT.failed, `cannot write ${path}: ${messageOf(error)}`);
   }
 }
 
@@ -107,7 +107,7 @@ async function readPorts(directory: string): Promise<LastPorts | undefined> {
 
 /**
  * The first of `choices` whose ports are free, as `freePorts` returns it.
- * @throws CliError about the last one, if none is
+ * @throws ExitError about the last one, if none is
  */
 async function firstFree(choices: readonly (readonly number[])[]): Promise<readonly number[]> {
   const [choice = [], ...others] = choices;
@@ -117,7 +117,7 @@ async function firstFree(choices: readonly (readonly number[])[]): Promise<reado
 
 /**
  * `ports`, with a free port for each 0.
- * @throws CliError naming a port that is in use, or that this user may not use.
+ * @throws ExitError naming a port that is in use, or that this user may not use.
  */
 async function freePorts(ports: readonly number[]): Promise<readonly number[]> {
   const servers = ports.map((port) => createServer().listen(port, "127.0.0.1"));

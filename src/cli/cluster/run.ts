@@ -9,8 +9,8 @@ import { readFile } from "node:fs/promises";
 import { join } from "node:path";
 import { createInterface } from "node:readline";
 import { fileURLToPath } from "node:url";
+import { EXIT, ExitError } from "../../base/exit-codes.ts";
 import { pause } from "../../timers.ts";
-import { CliError, EXIT } from "../io/exit-codes.ts";
 import { onReloadSignal, onStopSignals } from "../io/signals.ts";
 import { say } from "../io/standard-streams.ts";
 import { type ClockFlags, clockArguments } from "../options/clock-options.ts";
@@ -32,7 +32,7 @@ const END_TOGETHER =
 
 /**
  * Returns when a signal has stopped all nodes.
- * @throws CliError if two nodes have failed: the third alone has no majority, and cannot serve.
+ * @throws ExitError if two nodes have failed: the third alone has no majority, and cannot serve.
  */
 export async function runCluster(plan: ClusterPlan, clock: ClockFlags): Promise<void> {
   const cluster = new Cluster(plan, clock);
@@ -71,7 +71,7 @@ class Cluster {
       throw error;
     }
     if (this.#faults.length > 1)
-      throw new CliError(
+      throw new ExitError(
         EXIT.failed,
         `two of three nodes have failed, and one alone cannot serve: ${this.#faults.join("; ")}`,
       );

@@ -11,7 +11,7 @@ import { type NewAddresses, newAddressesIn } from "../../paxos/storage/new-addre
 import { withStoppedLog } from "../../paxos/storage/offline/stopped-log.ts";
 import type { StoppedWal } from "../../paxos/storage/offline/stopped-wal.ts";
 import { holdsText, placeText, readStoppedState } from "../../recovery/state/stopped-node.ts";
-import { Progress } from "../io/progress.ts";
+import { Progress, stderrReporter } from "../io/progress.ts";
 import { unusableText } from "./snapshot-report.ts";
 
 export interface Inspection {
@@ -125,7 +125,7 @@ async function inspectState(
   stopped: StoppedLog,
 ): Promise<{ readonly report: object; readonly line: string }> {
   try {
-    const state = await readStoppedState(stopped);
+    const state = await readStoppedState(stopped, { reporter: stderrReporter });
     const { through, undecided, tables } = state;
     const { highWater, sequenceCount: sequences, leaseCount: leases } = tables;
     return {

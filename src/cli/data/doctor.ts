@@ -1,16 +1,9 @@
-/**
- * `tsoracle doctor`: reads a stopped node's files as its next start would, or what etcd holds, and
- * reports it. It changes nothing.
- */
+/** `tsoracle doctor` and `snapshot inspect`: verify stored data and describe it. Both only read. */
 import type { Command } from "commander";
-import { CliError, EXIT } from "../io/exit-codes.ts";
+import { EXIT, ExitError } from "../../base/exit-codes.ts";
+import type { StatePlace } from "../../recovery/state/place.ts";
 import { print } from "../io/print.ts";
-import {
-  addPlaceOptions,
-  existingPlace,
-  type PlaceFlags,
-  type StatePlace,
-} from "../options/place.ts";
+import { addPlaceOptions, existingPlace, type PlaceFlags } from "../options/place.ts";
 import type { Inspection } from "./doctor-report.ts";
 
 interface DoctorFlags extends PlaceFlags {
@@ -32,13 +25,13 @@ export function addDoctor(program: Command): void {
       const verdict =
         fault === undefined ? ["ok: every record can be read; nothing was changed"] : [];
       await print(flags, { ...named, ...report }, [...rows({ ...named, ...lines }), ...verdict]);
-      if (fault !== undefined) throw new CliError(EXIT.failed, fault);
+      if (fault !== undefined) throw new ExitError(EXIT.failed, fault);
     });
 }
 
 async function inspect(place: StatePlace): Promise<Inspection> {
   if ("etcd" in place) {
-    const { inspectEtcd } = await import("../../recovery/state/etcd.ts");
+    const { inspectEtcd } = await import("./etcd-report.ts");
     return inspectEtcd(place.etcd);
   }
   const { inspectNode } = await import("./doctor-report.ts");
@@ -47,4 +40,22 @@ async function inspect(place: StatePlace): Promise<Inspection> {
 
 function rows(lines: Readonly<Record<string, string>>): readonly string[] {
   return Object.entries(lines).map(([name, value]) => `${name.padEnd(12)} ${value}`);
+}
+
+export function addSnapshots(program: Command): void {
+  program
+    .command("snapshot")
+    .description("verify snapshots")
+    .command("inspect")
+    .description(
+      "verify a snapshot, an exported file, or all snapshots of a stopped node; changes nothing",
+    )
+    .argument("<path>", "a file, or the directory of a stopped node of a cluster")
+    .option("--json", "print JSON")
+    .action(async (path: string, flags: { readonly json?: boolean }) => {
+      const { inspectSnapshots } = await import("./snapshot-report.ts");
+      const { report, lines, fault } = await inspectSnapshots(path);
+      await print(flags, { path, ...report }, lines);
+      if (fault !== undefined) throw new ExitError(EXIT.failed, fault);
+    });
 }

@@ -1,20 +1,23 @@
-/** `tsoracle export` and `import`: move the state of a node to a single one, or into etcd. */
+/** The commands `export`, `import` and `backup`. */
 import type { Command } from "commander";
+import { usageError } from "../../base/exit-codes.ts";
 import type { Imported } from "../../recovery/import.ts";
 import { sequenceLine } from "../../recovery/lists/lines.ts";
-import { type Report, type Restored, reportOfRestore } from "../../recovery/report.ts";
-import { usageError } from "../io/exit-codes.ts";
-import { inputName } from "../io/input-files.ts";
+import type { Restored } from "../../recovery/plan.ts";
+import { type Report, reportOfRestore } from "../../recovery/report.ts";
+import type { StatePlace } from "../../recovery/state/place.ts";
+import { inputName, openImport } from "../io/input-files.ts";
+import { checkOutput, outputName, printAlongside, writeOutput } from "../io/output-files.ts";
 import { print } from "../io/print.ts";
-import { addMissingOptions, type MissingFlags } from "../options/missing-options.ts";
+import { stderrReporter } from "../io/progress.ts";
 import {
-  addPlaceOptions,
-  existingPlace,
-  type PlaceFlags,
-  placeOf,
-  type StatePlace,
-} from "../options/place.ts";
+  addMissingOptions,
+  type MissingFlags,
+  readGrantedSince,
+} from "../options/missing-options.ts";
+import { addPlaceOptions, existingPlace, type PlaceFlags, placeOf } from "../options/place.ts";
 import { addConnectionOptions, type ConnectionFlags } from "../remote/connection.ts";
+import { withLeader } from "../remote/leader-calls.ts";
 
 const EXPORT_HELP = `
 Of a node of a cluster: the state after the last entry of the log that this node
@@ -61,11 +64,12 @@ export function addExport(program: Command): void {
     .option("--json", "print JSON")
     .action(async (file: string, flags: ExportFlags) => {
       const place = await existingPlace(command, flags);
-      const { checkOutput, outputName, printAlongside } = await import("../io/output-files.ts");
       checkOutput(file);
-      const { exportState } = await import("../../recovery/import.ts");
+      const { exportBytes } = await import("../../oracle/portable.ts");
+      const { readStopped } = await import("../../recovery/state/place.ts");
       const { holdsText, placeText } = await import("../../recovery/state/stopped-node.ts");
-      const { tables, bytes, stopped } = await exportState(place, file, flags);
+      const { tables, stopped } = await readStopped(place, { ...flags, reporter: stderrReporter });
+      const bytes = await writeOutput(file, exportBytes(tables, Date.now()));
       const { highWater, sequenceCount: sequences, leaseCount: leases } = tables;
       const through = stopped && { through: stopped.through, undecided: stopped.undecided };
       await printAlongside(file, flags, { file, bytes, highWater, sequences, leases, ...through }, [
@@ -101,13 +105,18 @@ export function addImport(program: Command): void {
           );
         return importRunning(file, flags);
       }
-      const place = placeOf(command, flags);
+      const place = await placeOf(command, flags);
+      if (file === "-" && flags.sequences === "-")
+        throw usageError(
+          "the file and --sequences cannot both be standard input: name a file for one",
+        );
+      const since = await readGrantedSince(flags);
       const { importState } = await import("../../recovery/import.ts");
-      const imported = await importState(place, file, flags);
+      const imported = await importState(place, await openImport(file), since, stderrReporter);
       const { changes, restored } = imported;
       const sequences = changes.filter((change) => change.type === "sequence");
       const leases = changes.filter(({ type }) => type === "lease").length;
-      const named = "directory" in place ? place : { prefix: place.etcd.etcdPrefix };
+      const named = "directory" in place ? place : { prefix: place.etcd.prefix };
       const counts = { changes: changes.length, sequences: sequences.length, leases };
       const report = restored && restoredReport(place, imported, restored, sequences);
       await print(flags, { file, ...named, ...counts, ...report?.value }, [
@@ -155,5 +164,41 @@ function restoredReport(
 }
 
 function nameOf(place: StatePlace): string {
-  return "directory" in place ? place.directory : `etcd ${place.etcd.etcdPrefix}`;
+  return "directory" in place ? place.directory : `etcd ${place.etcd.prefix}`;
+}
+
+const BACKUP_HELP = `
+The copy is complete as of one moment. It lacks what is granted afterwards, so
+\`tsoracle import\` takes it only together with the highest numbers in use, or with
+a distance to skip: see \`tsoracle import --help\`. Record both with your backups.
+
+With -, the report goes to standard error. Check the exit code: after a failure,
+the output is incomplete, and \`tsoracle import\` refuses it.
+
+It is for the loss of all disks. A node of a cluster that has lost its disk gets
+its data from the others; never give it a copy.`;
+
+export function addBackup(program: Command): void {
+  addConnectionOptions(program.command("backup"))
+    .description("copy the state of a running server or cluster to a file")
+    .addHelpText("after", BACKUP_HELP)
+    .argument("<file>", "file to create, or - for standard output")
+    .action(async (file: string, flags: ConnectionFlags) => {
+      checkOutput(file);
+      const { backUpState } = await import("../../recovery/backup.ts");
+      const { head, bytes, sha256 } = await withLeader(flags, (calls) =>
+        backUpState(
+          (request) => calls.call("copyState", request),
+          (chunks) => writeOutput(file, chunks),
+          stderrReporter,
+        ),
+      );
+      const { exportedAtMs, running, ...holds } = head;
+      const at = new Date(exportedAtMs).toISOString();
+      await printAlongside(file, flags, { file, at, ...running, ...holds, bytes, sha256 }, [
+        `backed up ${flags.endpoints.join(", ")} to ${outputName(file)}: ${holds.sequences} sequences, ${holds.leases} leases, high water ${holds.highWater} ms, ${bytes} bytes`,
+        `the state ${running?.entry === undefined ? "" : `after entry ${running.entry} of cluster ${running.clusterId}, `}at ${at}`,
+        `sha256 ${sha256}`,
+      ]);
+    });
 }

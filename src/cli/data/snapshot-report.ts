@@ -1,12 +1,12 @@
 /** Verifies snapshots and exported files for `tsoracle snapshot inspect`. */
 import { createHash } from "node:crypto";
 import { OracleError } from "../../base/errors.ts";
+import { usageError } from "../../base/exit-codes.ts";
 import { nodeDisk } from "../../disk/node-disk.ts";
 import { SnapshotReader } from "../../disk/snapshot-format.ts";
 import { ExportReader } from "../../oracle/portable.ts";
 import { isLogDirectory } from "../../paxos/storage/directory.ts";
 import { withStoppedLog } from "../../paxos/storage/offline/stopped-log.ts";
-import { usageError } from "../io/exit-codes.ts";
 import { readPieces, statInput } from "../io/input-files.ts";
 import { Progress } from "../io/progress.ts";
 

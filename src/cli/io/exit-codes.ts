@@ -1,40 +1,12 @@
+/** Chooses the exit code for an error. */
 import { OracleError } from "../../base/errors.ts";
+import { EXIT, type ExitCode, ExitError } from "../../base/exit-codes.ts";
 import { isErrno } from "../../disk/disk.ts";
 import { Status } from "../../grpc/core/status.ts";
 
-/** The exit codes of all commands: scripts branch on them. */
-export const EXIT = {
-  done: 0,
-  /** Any other failure: a server that cannot continue, a damaged directory. */
-  failed: 1,
-  /** The command line, the environment, the configuration file or an argument is wrong. */
-  usage: 2,
-  /** The request did not take effect and never will: it is safe to try again. */
-  notApplied: 3,
-  /** The request may have taken effect, or may still: a block of a sequence may be used up. */
-  unknown: 4,
-} as const;
-
-export type ExitCode = (typeof EXIT)[keyof typeof EXIT];
-
-/** Ends the command: the message goes to stderr. */
-export class CliError extends Error {
-  override readonly name = "CliError";
-  readonly exitCode: ExitCode;
-
-  constructor(exitCode: ExitCode, message: string) {
-    super(message);
-    this.exitCode = exitCode;
-  }
-}
-
-export function usageError(message: string): CliError {
-  return new CliError(EXIT.usage, message);
-}
-
 /** The exit code for any thrown value. */
 export function exitCodeOf(error: unknown): ExitCode {
-  if (error instanceof CliError) return error.exitCode;
+  if (error instanceof ExitError) return error.exitCode;
   const isForPerson = error instanceof OracleError && isUsage(error) && !mayPass(error.cause);
   return isForPerson ? EXIT.usage : EXIT.failed;
 }

@@ -4,13 +4,17 @@ import { stat } from "node:fs/promises";
 import { basename } from "node:path";
 import { isatty } from "node:tty";
 import { messageOf } from "../../base/errors.ts";
+import { usageError } from "../../base/exit-codes.ts";
 import { isErrno } from "../../disk/disk.ts";
-import { usageError } from "./exit-codes.ts";
+import type { ImportSource } from "../../recovery/import.ts";
+import type { NamedLines } from "../../recovery/lists/lines.ts";
 import { Progress } from "./progress.ts";
 
 const PIECE_BYTES = 1024 * 1024;
+/** The size limit of a list: a million of the longest keys that the default limit allows. */
+const LIST_BYTES_MAX = 256 * 1024 * 1024;
 
-/** @throws CliError for wrong usage if `--data-dir` does not name a directory. */
+/** @throws ExitError for wrong usage if `--data-dir` does not name a directory. */
 export async function checkDataDir(directory: string): Promise<void> {
   const found = await stat(directory).catch((error: unknown) => {
     throw isErrno(error, "ENOENT")
@@ -22,7 +26,7 @@ export async function checkDataDir(directory: string): Promise<void> {
 
 /**
  * `stat`.
- * @throws CliError for wrong usage if `path` does not exist.
+ * @throws ExitError for wrong usage if `path` does not exist.
  */
 export async function statInput(path: string): ReturnType<typeof stat> {
   return stat(path).catch((error: unknown) => {
@@ -32,7 +36,7 @@ export async function statInput(path: string): ReturnType<typeof stat> {
 
 /**
  * Reads a small file, or standard input for `-`.
- * @throws CliError for wrong usage if it cannot be read, or is longer than `max` bytes.
+ * @throws ExitError for wrong usage if it cannot be read, or is longer than `max` bytes.
  */
 export async function readInput(path: string, max: number): Promise<Uint8Array> {
   const pieces: Uint8Array[] = [];
@@ -57,9 +61,9 @@ export function inputName(path: string): string {
 
 /**
  * Whether `path` can be read only once: standard input for `-`, or a pipe.
- * @throws CliError for wrong usage if it does not exist, or is standard input on a terminal.
+ * @throws ExitError for wrong usage if it does not exist, or is standard input on a terminal.
  */
-export async function isStream(path: string): Promise<boolean> {
+async function isStream(path: string): Promise<boolean> {
   if (path === "-" && isatty(0))
     throw usageError("standard input is a terminal: redirect it, or name a file instead of -");
   if (path === "-") return true;
@@ -88,11 +92,37 @@ export async function readPieces(path: string, take: (piece: Uint8Array) => void
   }
 }
 
-/** @throws CliError if the node could not use files that this process makes. */
+/** @throws ExitError as `isStream` does. */
+export async function openImport(path: string): Promise<ImportSource> {
+  return {
+    name: inputName(path),
+    path: (await isStream(path)) ? undefined : path,
+    read: (take) => readPieces(path, take),
+  };
+}
+
+/** @throws ExitError if the node could not use files that this process makes. */
 export async function checkOwner(directory: string): Promise<void> {
   const { uid } = await stat(directory);
   if (process.getuid?.() !== 0 || uid === 0) return;
   throw usageError(
     `${directory} belongs to user ${uid}, who could not use what root makes there: run this as that user, as with sudo -u '#${uid}'`,
   );
+}
+
+/**
+ * Reads a list of sequences from a file, or from standard input for `-`. Prints how it was read,
+ * and warnings about doubtful lines, on stderr.
+ * @throws ExitError for wrong usage, naming the line.
+ */
+export async function readSequenceFile(path: string): Promise<NamedLines> {
+  const name = inputName(path);
+  const { readSequenceLines } = await import("../../recovery/lists/reader.ts"); // loads the CSV library
+  const { sequences, layout, warnings } = readSequenceLines(
+    name,
+    await readInput(path, LIST_BYTES_MAX),
+  );
+  if (layout !== undefined) process.stderr.write(`${layout}\n`);
+  for (const warning of warnings) process.stderr.write(`warning: ${warning}\n`);
+  return { name, sequences };
 }

@@ -4,9 +4,9 @@ import { type FileHandle, open } from "node:fs/promises";
 import { dirname } from "node:path";
 import { isatty } from "node:tty";
 import { messageOf } from "../../base/errors.ts";
+import { EXIT, ExitError, usageError } from "../../base/exit-codes.ts";
 import { isErrno } from "../../disk/disk.ts";
 import { nodeDisk } from "../../disk/node-disk.ts";
-import { CliError, EXIT, usageError } from "./exit-codes.ts";
 import { jsonOf, print } from "./print.ts";
 
 const STDOUT = 1;
@@ -23,7 +23,7 @@ export function outputName(path: string): string {
   return path === "-" ? "standard output" : path;
 }
 
-/** @throws CliError for wrong usage if `path` is `-`, and standard output is a terminal. */
+/** @throws ExitError for wrong usage if `path` is `-`, and standard output is a terminal. */
 export function checkOutput(path: string): void {
   if (path === "-" && isatty(STDOUT))
     throw usageError("standard output is a terminal: redirect it, or name a file instead of -");
@@ -32,7 +32,7 @@ export function checkOutput(path: string): void {
 /**
  * Creates the file at `path` atomically and durably, or writes to standard output for `-`.
  * @returns the size in bytes.
- * @throws a CliError of `pieces` itself only if no output remains, so that it can be tried again.
+ * @throws a ExitError of `pieces` itself only if no output remains, so that it can be tried again.
  */
 export function writeOutput(path: string, pieces: Pieces): Promise<number> {
   return path === "-" ? writeStream(pieces) : writeNew(path, pieces);
@@ -70,7 +70,7 @@ async function writeStream(pieces: Pieces): Promise<number> {
   } catch (error) {
     if (!hasBegun) throw error;
     const reason = isErrno(error, "EPIPE") ? "its reader has closed the pipe" : messageOf(error);
-    throw new CliError(
+    throw new ExitError(
       EXIT.failed,
       `standard output is incomplete, and cannot be imported: ${reason}`,
     );
@@ -104,14 +104,14 @@ async function writeNew(path: string, pieces: Pieces): Promise<number> {
     await nodeDisk.syncDirectory(dirname(path));
     return bytes;
   } catch (error) {
-    if (error instanceof CliError) throw error;
+    if (error instanceof ExitError) throw error;
     if (isErrno(error, "EEXIST"))
       throw usageError(
         `${file === undefined ? unfinished : path} already exists and is not overwritten`,
       );
     if (isErrno(error, "ENOENT"))
       throw usageError(`cannot create ${path}: there is no directory ${dirname(path)}`);
-    throw new CliError(EXIT.failed, `cannot write ${path}: ${messageOf(error)}`);
+    throw new ExitError(EXIT.failed, `cannot write ${path}: ${messageOf(error)}`);
   } finally {
     await file?.close();
     if (file !== undefined) await nodeDisk.remove(unfinished).catch(() => undefined);

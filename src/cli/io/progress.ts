@@ -1,3 +1,5 @@
+import type { ProgressMeter, Reporter } from "../../recovery/reporter.ts";
+
 /** Time between two lines, ms. */
 const EVERY_MS = 5_000;
 const ON_TERMINAL_MS = 200;
@@ -6,7 +8,7 @@ const ON_TERMINAL_MS = 200;
  * Shows the progress of long work on stderr: on a terminal a line that is overwritten, elsewhere a
  * new line every few seconds. Work that takes less time shows nothing.
  */
-export class Progress {
+export class Progress implements ProgressMeter {
   readonly #label: string;
   readonly #items: string | undefined;
   readonly #began = performance.now();
@@ -40,6 +42,11 @@ export class Progress {
     if (this.#wrote && process.stderr.isTTY) process.stderr.write("\n");
   }
 }
+
+export const stderrReporter: Reporter = {
+  progress: (label, items) => new Progress(label, items),
+  note: (line) => void process.stderr.write(`${line}\n`),
+};
 
 function mebibytes(bytes: number): string {
   return (bytes / 1024 / 1024).toFixed(1);

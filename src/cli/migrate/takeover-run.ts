@@ -1,18 +1,20 @@
 /** Asks an old cluster for all that a new one must know to go on after it. */
 
-import { isoTime } from "../../format.ts";
 import { randomUUID } from "node:crypto";
+import { encodeUtf8 } from "../../base/encoding/bytes.ts";
 import { EPOCH_ZERO, type Epoch, epochParts } from "../../base/epoch.ts";
 import { OracleError } from "../../base/errors.ts";
+import { EXIT, ExitError, usageError } from "../../base/exit-codes.ts";
 import type { OracleClient } from "../../client/index.ts";
+import { isoTime } from "../../format.ts";
 import { physicalMsOf } from "../../oracle/rules/timestamp.ts";
+import { unescaped } from "../../recovery/lists/lines.ts";
+import { decodeText } from "../../recovery/lists/text-encoding.ts";
 import { type Answers, type OldBound, Receipt } from "../../recovery/rust/takeover-receipt.ts";
-import { CliError, EXIT, usageError } from "../io/exit-codes.ts";
+import { inputName, readInput } from "../io/input-files.ts";
 import { print } from "../io/print.ts";
 import { Progress } from "../io/progress.ts";
-import { withClient } from "../remote/connection.ts";
-import type { TakeoverFlags } from "./takeover.ts";
-import { readKeys } from "./takeover-keys.ts";
+import { type ConnectionFlags, withClient } from "../remote/connection.ts";
 
 /** How often one sequence is asked for, if answers are lost. */
 const ATTEMPTS = 3;
@@ -21,6 +23,19 @@ const LEASE_TTL_MS = 5_000;
 const NAMED_MAX = 10;
 /** A run that was cut off is repeated soon: an older receipt may be that of a rehearsal. */
 const AGE_MAX_MS = 3_600_000;
+/** The most that a server of the original keeps. */
+const KEYS_MAX = 10_000;
+const KEY_BYTES_MAX = 128;
+/** All keys of the greatest length, with every byte escaped. */
+const FILE_MAX = 4 * 1024 * 1024;
+
+export interface TakeoverFlags extends ConnectionFlags {
+  readonly keys?: string;
+  /** False for `--no-sequences`. */
+  readonly sequences: boolean;
+  readonly receipt: string;
+  readonly callersAreStopped?: boolean;
+}
 
 export async function takeOver(flags: TakeoverFlags): Promise<void> {
   const keys = await keysOf(flags);
@@ -93,7 +108,7 @@ async function ask(client: OracleClient, receipt: Receipt, keys: readonly string
 
 /**
  * Takes one number, which nobody else gets then: the new sequence begins with it.
- * @throws CliError if the cluster refuses, or answers are lost again and again
+ * @throws ExitError if the cluster refuses, or answers are lost again and again
  */
 async function numberOf(
   client: OracleClient,
@@ -111,13 +126,13 @@ async function numberOf(
       if (error.outcome === "not-applied") {
         receipt.add({ refused: key });
         const isRefused = error.code === "TSO_LIMIT_REACHED" || error.code === "TSO_SERVER_ERROR";
-        throw new CliError(
+        throw new ExitError(
           EXIT.notApplied,
           `sequence ${name}: ${error.message}. The receipt has the answers so far: run this again to go on${isRefused ? ". If the cluster has no such sequence, leave it out; if it has none at all, give --no-sequences" : ""}`,
         );
       }
       if (attempt === ATTEMPTS)
-        throw new CliError(
+        throw new ExitError(
           EXIT.unknown,
           `sequence ${name}: ${error.message}. ${ATTEMPTS} answers were lost, so up to ${ATTEMPTS} of its numbers may be unused: run this again to go on`,
         );
@@ -190,4 +205,32 @@ async function report(
 function namesOf(keys: readonly string[]): string {
   const named = keys.slice(0, NAMED_MAX).map((key) => JSON.stringify(key));
   return `${named.join(", ")}${keys.length > NAMED_MAX ? ` and ${keys.length - NAMED_MAX} others` : ""}`;
+}
+
+/**
+ * Reads the keys to ask for, one a line.
+ * @throws ExitError for wrong usage, with the line.
+ */
+async function readKeys(path: string): Promise<readonly string[]> {
+  const name = inputName(path);
+  const lineOf = new Map<string, number>();
+  let line = 0;
+  for (const text of decodeText(name, await readInput(path, FILE_MAX)).split(/\r\n|\n|\r/)) {
+    line += 1;
+    if (text.trim() === "") continue;
+    const problem = (what: string) => usageError(`${name} line ${line}: ${what}`);
+    if (text.includes("\t"))
+      throw problem("it has a tab: give one key a line, and write \\t for a tab in a key");
+    const key = unescaped(text, problem);
+    if (encodeUtf8(key).length > KEY_BYTES_MAX)
+      throw problem(`the key has more than ${KEY_BYTES_MAX} bytes`);
+    const earlier = lineOf.get(key);
+    if (earlier !== undefined)
+      throw problem(`the key ${JSON.stringify(key)} stands in line ${earlier} already`);
+    if (lineOf.size === KEYS_MAX)
+      throw problem(`there are more than ${KEYS_MAX} keys, which is all that such a server has`);
+    lineOf.set(key, line);
+  }
+  if (lineOf.size === 0) throw usageError(`${name} has no keys`);
+  return [...lineOf.keys()];
 }

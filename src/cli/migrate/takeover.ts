@@ -1,6 +1,7 @@
 /** `tsoracle takeover`: a new server or cluster goes on after one of the original tsoracle. */
 import type { Command } from "commander";
-import { addConnectionOptions, type ConnectionFlags } from "../remote/connection.ts";
+import { addConnectionOptions } from "../remote/connection.ts";
+import type { TakeoverFlags } from "./takeover-run.ts";
 
 const HELP = `
 For clusters of tsoracle in Rust, which cannot export their state. This asks for
@@ -14,14 +15,6 @@ cluster must never serve anybody after the first question, and all its callers
 must be stopped, those that hold leases, too.
 
 The cluster cannot list its sequences: one that is not in FILE begins at 0.`;
-
-export interface TakeoverFlags extends ConnectionFlags {
-  readonly keys?: string;
-  /** False for `--no-sequences`. */
-  readonly sequences: boolean;
-  readonly receipt: string;
-  readonly callersAreStopped?: boolean;
-}
 
 export function addTakeover(program: Command): void {
   addConnectionOptions(program.command("takeover"), { from: true })

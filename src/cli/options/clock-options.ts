@@ -1,12 +1,8 @@
 /** The options for clocks far ahead of the data. `serve` and `cluster` share them. */
 import { Option } from "commander";
+import { CLOCK_JUMP_MS } from "../../recovery/times.ts";
 import { option } from "./config.ts";
-import { formatDuration, parseDuration, parseDurationBetween } from "./values.ts";
-
-/** Ten years: whatever was off, or asleep, goes on. */
-const STANDARD = "3650d";
-/** The default of --max-clock-jump. */
-export const CLOCK_JUMP_MS: number = parseDuration(STANDARD);
+import { formatDuration, parseDurationBetween } from "./values.ts";
 
 export interface ClockFlags {
   /** ms. */
@@ -20,7 +16,7 @@ export function maxClockJump(): Option {
     "refuse to serve if the clock is further than this ahead of the last reserved timestamp; more than a day ahead is logged as a warning",
   )
     .argParser(parseDurationBetween("1s", "36500d"))
-    .default(CLOCK_JUMP_MS, STANDARD);
+    .default(CLOCK_JUMP_MS, "3650d");
 }
 
 export function acceptClockJump(): Option {

@@ -6,8 +6,8 @@ import { readFile } from "node:fs/promises";
 import { type Command, InvalidArgumentError, Option } from "commander";
 import { closest, distance } from "fastest-levenshtein";
 import { messageOf } from "../../base/errors.ts";
+import { ExitError, usageError } from "../../base/exit-codes.ts";
 import { decodeText } from "../../recovery/lists/text-encoding.ts";
-import { CliError, usageError } from "../io/exit-codes.ts";
 
 const PREFIX = "TSORACLE_";
 /**
@@ -100,7 +100,7 @@ export function serviceHint(error: string): string {
 /**
  * Sets the options that neither a flag nor the environment has set from a JSON file. Its keys are
  * the flags' names without the leading dashes.
- * @throws CliError naming the file, and the key if it is unknown or its value does not fit.
+ * @throws ExitError naming the file, and the key if it is unknown or its value does not fit.
  */
 export async function applyConfigFile(
   command: Command,
@@ -163,7 +163,7 @@ async function readObject(
       );
     parsed = JSON.parse(text);
   } catch (error) {
-    if (error instanceof CliError) throw error;
+    if (error instanceof ExitError) throw error;
     throw usageError(`${path} cannot be read as JSON: ${messageOf(error)}`);
   }
   if (typeof parsed !== "object" || parsed === null || Array.isArray(parsed))

@@ -1,15 +1,56 @@
-/** What the `--etcd-` options say, as options of a store. */
+/** The `--etcd-` options. */
+
 import { readFile } from "node:fs/promises";
+import type { Command, Option } from "commander";
 import { messageOf } from "../../base/errors.ts";
+import { usageError } from "../../base/exit-codes.ts";
+import type { EtcdPlace } from "../../recovery/state/etcd.ts";
 import type { EtcdAccess } from "../../stores/etcd/options.ts";
-import { usageError } from "../io/exit-codes.ts";
 import { readInput } from "../io/input-files.ts";
-import type { EtcdFlags } from "../serve/etcd.ts";
+import { option } from "./config.ts";
+
+/** How to reach etcd. Commands that only read its keys have these, too. */
+export interface EtcdFlags {
+  readonly etcdEndpoints?: string;
+  readonly etcdPrefix: string;
+  readonly etcdUser?: string;
+  readonly etcdPasswordFile?: string;
+  readonly etcdCa?: string;
+  readonly etcdCert?: string;
+  readonly etcdKey?: string;
+}
+
+/** Describes `--etcd-endpoints`. */
+const ENDPOINTS =
+  "client addresses of all members of the etcd cluster: HOST:PORT,HOST:PORT,HOST:PORT";
 
 const PASSWORD_MAX = 4_096;
 
-/** @throws CliError naming the option */
-export async function etcdOptions(flags: EtcdFlags): Promise<EtcdAccess> {
+export function addEtcdOptions(
+  command: Command,
+  endpoints: Option = option("--etcd-endpoints <list>", ENDPOINTS),
+): Command {
+  return command
+    .addOption(endpoints)
+    .addOption(
+      option(
+        "--etcd-prefix <prefix>",
+        "what the oracle's keys begin with; nothing else may write below it",
+      ).default("/tsoracle/"),
+    )
+    .addOption(
+      option("--etcd-user <name>", "user of etcd, who may read and write below the prefix"),
+    )
+    .addOption(option("--etcd-password-file <file>", "file with that user's password"))
+    .addOption(
+      option("--etcd-ca <file>", "PEM authorities to trust for etcd; turns TLS to etcd on"),
+    )
+    .addOption(option("--etcd-cert <file>", "PEM certificate for etcd, if it asks for one"))
+    .addOption(option("--etcd-key <file>", "PEM key of --etcd-cert"));
+}
+
+/** @throws ExitError naming the option */
+export async function etcdOptions(flags: EtcdFlags): Promise<EtcdPlace> {
   const { etcdEndpoints, etcdPrefix, etcdUser, etcdPasswordFile } = flags;
   if (etcdEndpoints === undefined)
     throw usageError("--etcd-endpoints HOST:PORT,HOST:PORT,HOST:PORT is missing");

@@ -3,16 +3,13 @@
  * or a backup.
  */
 import { type Command, Option } from "commander";
+import type { GrantedSince } from "../../recovery/plan.ts";
+import { readSequenceFile } from "../io/input-files.ts";
 import { option } from "./config.ts";
 import { parseDurationBetween, parseU64, parseWhole } from "./values.ts";
 
-export interface MissingFlags {
+export interface MissingFlags extends Omit<GrantedSince, "list"> {
   readonly sequences?: string;
-  readonly skip?: number;
-  readonly allowSimilarKeys?: boolean;
-  readonly above?: bigint;
-  readonly leaseTtlCeiling: number;
-  readonly windowAhead: number;
 }
 
 export function addMissingOptions(command: Command): Command {
@@ -43,4 +40,13 @@ export function addMissingOptions(command: Command): Command {
         .argParser(parseDurationBetween("1ms", "1h"))
         .default(3_000, "3s"),
     );
+}
+
+/** @throws ExitError for wrong usage if the list cannot be read. */
+export async function readGrantedSince(flags: MissingFlags): Promise<GrantedSince> {
+  const { sequences } = flags;
+  return {
+    ...flags,
+    list: sequences === undefined ? undefined : await readSequenceFile(sequences),
+  };
 }

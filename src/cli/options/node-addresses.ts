@@ -1,16 +1,16 @@
 /** The lists of nodes on a command line, and the address that a node serves its peers on. */
 import { messageOf } from "../../base/errors.ts";
+import { usageError } from "../../base/exit-codes.ts";
 import type { NodeId } from "../../base/ids.ts";
 import { bareHost } from "../../net/host.ts";
 import { resolvePeerList } from "../../paxos/forming/member-list.ts";
 import type { ListedNode } from "../../paxos/forming/messages.ts";
 import { isLoopback, isUnspecified } from "../../paxos/transport/address-kinds.ts";
-import { usageError } from "../io/exit-codes.ts";
-import type { PeerTlsFlags } from "./peer-tls.ts";
+import type { PeerTlsFlags } from "./tls.ts";
 
 /**
  * Reads `1=HOST:PORT,2=HOST:PORT`, ascending by id.
- * @throws CliError if it is no such list, `node` is not in it, or an address cannot be reached.
+ * @throws ExitError if it is no such list, `node` is not in it, or an address cannot be reached.
  */
 export function readNodeList(flag: string, text: string, node: NodeId): readonly ListedNode[] {
   let list: readonly ListedNode[];
@@ -39,7 +39,7 @@ export function hostOf(address: string): string {
   return bareHost(address.slice(0, address.lastIndexOf(":")));
 }
 
-/** @throws CliError if strangers could connect to `peerListen` and impersonate a node. */
+/** @throws ExitError if strangers could connect to `peerListen` and impersonate a node. */
 export function checkPeerListen(
   peerListen: string,
   {

@@ -2,23 +2,16 @@
 import { X509Certificate } from "node:crypto";
 import { isIP } from "node:net";
 import { messageOf } from "../../base/errors.ts";
+import { usageError } from "../../base/exit-codes.ts";
 import type { Logger } from "../../base/logger.ts";
 import { serverNames } from "../../net/tls.ts";
 import type { GrpcTransport } from "../../paxos/transport/grpc.ts";
 import { type PeerTls, peerContext } from "../../paxos/transport/peer-certificate.ts";
-import { usageError } from "../io/exit-codes.ts";
 import { useRenewals } from "./renewal.ts";
-import { readPem } from "./tls.ts";
+import { type PeerTlsFlags, readPem } from "./tls.ts";
 
 /** The extended key usages serverAuth and clientAuth. */
 const USAGES = ["1.3.6.1.5.5.7.3.1", "1.3.6.1.5.5.7.3.2"];
-
-export interface PeerTlsFlags {
-  readonly peerTlsCert?: string;
-  readonly peerTlsKey?: string;
-  readonly peerTlsCa?: string;
-  readonly peerTlsOptional?: boolean;
-}
 
 /** The certificate in use, and where it came from. */
 export interface PeerTlsFiles {
@@ -31,7 +24,7 @@ export interface PeerTlsFiles {
 /**
  * Returns `undefined` if the nodes do not use TLS.
  * @param host that the certificate must name
- * @throws CliError naming flag and file.
+ * @throws ExitError naming flag and file.
  */
 export async function readPeerTls(
   { peerTlsCert: cert, peerTlsKey: key, peerTlsCa: ca, peerTlsOptional }: PeerTlsFlags,
@@ -61,7 +54,7 @@ export async function readPeerTls(
 
 /**
  * The certificate with which a command asks nodes. Any that they accept will do.
- * @throws CliError as `readPeerTls`
+ * @throws ExitError as `readPeerTls`
  */
 export async function readOutsideTls(flags: PeerTlsFlags): Promise<PeerTls | undefined> {
   return (await readPeerTls(flags, undefined))?.tls;

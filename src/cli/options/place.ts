@@ -1,15 +1,14 @@
 /** Where `doctor`, `export` and `import` find an oracle's state: in a directory, or in etcd. */
 import type { Command } from "commander";
-import { usageError } from "../io/exit-codes.ts";
+import { usageError } from "../../base/exit-codes.ts";
+import type { StatePlace } from "../../recovery/state/place.ts";
 import { checkDataDir } from "../io/input-files.ts";
-import { addEtcdOptions, type EtcdFlags } from "../serve/etcd.ts";
 import { option } from "./config.ts";
+import { addEtcdOptions, type EtcdFlags, etcdOptions } from "./etcd-options.ts";
 
 export interface PlaceFlags extends EtcdFlags {
   readonly dataDir?: string;
 }
-
-export type StatePlace = { readonly directory: string } | { readonly etcd: EtcdFlags };
 
 export function addPlaceOptions(command: Command, ofDirectory: string): Command {
   return addEtcdOptions(command.addOption(option("--data-dir <dir>", ofDirectory)));
@@ -17,23 +16,23 @@ export function addPlaceOptions(command: Command, ofDirectory: string): Command 
 
 /**
  * A flag takes precedence over the environment, as everywhere.
- * @throws CliError where none of the two places is given, or both
+ * @throws ExitError where none of the two places is given, or both
  */
-export function placeOf(command: Command, flags: PlaceFlags): StatePlace {
+export async function placeOf(command: Command, flags: PlaceFlags): Promise<StatePlace> {
   const { dataDir, etcdEndpoints } = flags;
   const isFlag = (name: keyof PlaceFlags): boolean => command.getOptionValueSource(name) === "cli";
   if (dataDir === undefined && etcdEndpoints === undefined)
     throw usageError("give --data-dir DIR, or --etcd-endpoints HOST:PORT,HOST:PORT,HOST:PORT");
-  if (dataDir === undefined) return { etcd: flags };
-  if (etcdEndpoints === undefined) return { directory: dataDir };
-  if (isFlag("dataDir") === isFlag("etcdEndpoints"))
+  const hasBoth = dataDir !== undefined && etcdEndpoints !== undefined;
+  if (hasBoth && isFlag("dataDir") === isFlag("etcdEndpoints"))
     throw usageError("--data-dir and --etcd-endpoints name two places: give one of them");
-  return isFlag("dataDir") ? { directory: dataDir } : { etcd: flags };
+  const isEtcd = dataDir === undefined || (hasBoth && isFlag("etcdEndpoints"));
+  return isEtcd ? { etcd: await etcdOptions(flags) } : { directory: dataDir };
 }
 
-/** @throws CliError for a directory that does not exist */
+/** @throws ExitError for a directory that does not exist */
 export async function existingPlace(command: Command, flags: PlaceFlags): Promise<StatePlace> {
-  const place = placeOf(command, flags);
+  const place = await placeOf(command, flags);
   if ("directory" in place) await checkDataDir(place.directory);
   return place;
 }

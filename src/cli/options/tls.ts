@@ -1,10 +1,13 @@
-/** The PEM files that `--tls-*` and `--client-tls-*` name. */
+/** The options for TLS, and the PEM files that `--tls-*` and `--client-tls-*` name. */
+
 import { readFile } from "node:fs/promises";
 import { createSecureContext } from "node:tls";
+import type { Command } from "commander";
 import { messageOf } from "../../base/errors.ts";
+import { usageError } from "../../base/exit-codes.ts";
 import type { Logger } from "../../base/logger.ts";
 import type { OracleServer, TlsOptions } from "../../server/server.ts";
-import { usageError } from "../io/exit-codes.ts";
+import { option } from "./config.ts";
 import { useRenewals } from "./renewal.ts";
 
 export interface ServerTlsFlags {
@@ -13,9 +16,24 @@ export interface ServerTlsFlags {
   readonly tlsClientCa?: string;
 }
 
+export interface PeerTlsFlags {
+  readonly peerTlsCert?: string;
+  readonly peerTlsKey?: string;
+  readonly peerTlsCa?: string;
+  readonly peerTlsOptional?: boolean;
+}
+
+/** @param cert describes `--peer-tls-cert` */
+export function addPeerTlsOptions(command: Command, cert: string): Command {
+  return command
+    .addOption(option("--peer-tls-cert <file>", cert))
+    .addOption(option("--peer-tls-key <file>", "PEM key of --peer-tls-cert"))
+    .addOption(option("--peer-tls-ca <file>", "PEM CA certificates that the nodes trust"));
+}
+
 /**
  * Reads the server's certificate. Returns `undefined` if no flag turns TLS on.
- * @throws CliError naming flag and file.
+ * @throws ExitError naming flag and file.
  */
 export async function readTls({
   tlsCert,
@@ -73,7 +91,7 @@ export function reloadTlsOnChange(
   });
 }
 
-/** @throws CliError with `files` if the certificate and the key do not belong together. */
+/** @throws ExitError with `files` if the certificate and the key do not belong together. */
 export function checkPair(
   files: string,
   { cert, key }: { readonly cert: Buffer; readonly key: Buffer },

@@ -5,9 +5,6 @@
 import { InvalidArgumentError } from "commander";
 import { U64_MAX } from "../../base/encoding/u64.ts";
 
-/** A time before the year 2000 was probably given in the wrong unit. */
-export const EARLIEST_MS: number = Date.UTC(2000);
-
 const MS_NS = 1_000_000n;
 const SECOND_NS = 1_000n * MS_NS;
 /** The units of `humantime`, a Rust library, with the lengths that it gives months and years. */

@@ -1,26 +1,13 @@
-/**
- * How commands connect to a server: the options for this, and calls to the leader or to a given
- * node.
- */
+/** The options with which commands connect to a server, and the client that they describe. */
 import { type Command, Option } from "commander";
 import { OracleError } from "../../base/errors.ts";
+import { EXIT, type ExitCode, ExitError, usageError } from "../../base/exit-codes.ts";
 import { type ClientOptions, OracleClient } from "../../client/index.ts";
-import { LeaderHint } from "../../gen/tsoracle/v1/tso.ts";
-import { statusName } from "../../grpc/core/status.ts";
-import type { MethodCodec } from "../../grpc/method-codec.ts";
-import { type ClientSecurity, clientSecurity } from "../../net/tls.ts";
-import {
-  CliError,
-  EXIT,
-  type ExitCode,
-  exitCodeOfCall,
-  exitCodeOfStatus,
-  usageError,
-} from "../io/exit-codes.ts";
+import { clientSecurity } from "../../net/tls.ts";
+import { exitCodeOfCall } from "../io/exit-codes.ts";
 import { option } from "../options/config.ts";
 import { checkPair, readPem } from "../options/tls.ts";
 import { parseAddress, parseDurationBetween } from "../options/values.ts";
-import { NodeCaller, type NodeReply } from "./node-caller.ts";
 
 export interface ConnectionFlags {
   /** HOST:PORT, without a scheme. */
@@ -104,7 +91,7 @@ function parseEndpoints(text: string, previous: readonly string[] | undefined): 
 
 /**
  * Runs `use` with a client of the cluster, which finds the leader, and closes the client.
- * @throws CliError with the exit code for the client's error.
+ * @throws ExitError with the exit code for the client's error.
  */
 export async function withClient<T>(
   flags: ConnectionFlags,
@@ -123,95 +110,11 @@ export async function withClient<T>(
   }
 }
 
-function errorOfCall(error: OracleError, endpoints: readonly string[]): CliError {
+export function errorOfCall(error: OracleError, endpoints: readonly string[]): ExitError {
   const exitCode = exitCodeOfCall(error);
   const isNamed = endpoints.some((endpoint) => error.message.includes(endpoint.toLowerCase()));
   const where = isNamed ? "" : ` (endpoint ${endpoints.join(", ")})`;
-  return new CliError(exitCode, `${error.message}${where}${outcomeHint(exitCode)}`);
-}
-
-interface NodeConnection {
-  /**
-   * Calls a method that changes no durable state.
-   * @throws CliError with the exit code for the failure.
-   */
-  read<Request, Response>(
-    method: MethodCodec<Request, Response>,
-    request: Request,
-  ): Promise<Response>;
-  /**
-   * Calls a method that changes durable state.
-   * @throws CliError with the exit code for the failure: `EXIT.unknown` if the change may have been
-   * made nevertheless.
-   */
-  change<Request, Response>(
-    method: MethodCodec<Request, Response>,
-    request: Request,
-  ): Promise<Response>;
-}
-
-/**
- * Runs `use` with a connection to the leading node, for methods that `OracleClient` does not have.
- * It connects before it sends a request, so if the node cannot be reached, the request has
- * certainly not taken effect.
- */
-export async function withNode<T>(
-  flags: ConnectionFlags,
-  use: (connection: NodeConnection) => Promise<T>,
-): Promise<T> {
-  const deadline = performance.now() + flags.timeout;
-  const { endpoint, node } = await connectToLeader(flags);
-  try {
-    const call =
-      (changes: boolean) =>
-      async <Request, Response>(
-        method: MethodCodec<Request, Response>,
-        request: Request,
-      ): Promise<Response> => {
-        const reply = await node.call(method, request, deadline - performance.now());
-        if (reply.type === "value") return reply.value;
-        throw errorOf(reply, endpoint, changes);
-      };
-    return await use({ read: call(false), change: call(true) });
-  } finally {
-    node.close();
-  }
-}
-
-export interface ConnectedNode {
-  readonly endpoint: string;
-  readonly node: NodeCaller;
-}
-
-/** @throws CliError with `EXIT.notApplied` if there is no leader, or no connection to it. */
-export async function connectToLeader(flags: ConnectionFlags): Promise<ConnectedNode> {
-  const endpoint = await leadingEndpoint(flags);
-  const node = new NodeCaller(endpoint, await readSecurity(flags), flags.timeout);
-  if ((await node.connect()).type === "ready") return { endpoint, node };
-  node.close();
-  throw new CliError(
-    EXIT.notApplied,
-    `cannot connect to ${endpoint}, so no request was sent. Is a server running there?`,
-  );
-}
-
-/**
- * The node that grants a timestamp is the leader. A single endpoint is used as it is: if that node
- * does not lead, its response names the leader.
- */
-async function leadingEndpoint(flags: ConnectionFlags): Promise<string> {
-  const [first = "", ...others] = flags.endpoints;
-  if (others.length === 0) return first;
-  return withClient(flags, async (client) => {
-    await client.getTs();
-    return client.cachedLeader?.endpoint ?? first;
-  });
-}
-
-/** The TLS settings of a call that is made without `OracleClient`. */
-export async function readSecurity(flags: ConnectionFlags): Promise<ClientSecurity | undefined> {
-  const tls = await readClientTls(flags);
-  return tls === undefined ? undefined : clientSecurity(tls);
+  return new ExitError(exitCode, `${error.message}${where}${outcomeHint(exitCode)}`);
 }
 
 interface TlsFiles {
@@ -220,7 +123,10 @@ interface TlsFiles {
   readonly key: Buffer | undefined;
 }
 
-/** The files as they are, for a process that cannot be given a `ClientSecurity`. */
+/**
+ * Reads and checks the files; `undefined` without TLS.
+ * @throws ExitError or OracleError for wrong usage.
+ */
 export async function readClientTls({
   tls = false,
   clientTlsCa,
@@ -252,41 +158,12 @@ export async function readClientTls({
       cert,
       key,
     });
+  clientSecurity({ ca, cert, key }); // throws now what would otherwise fail each connection
   return { ca, cert, key };
 }
 
-/** The error for a reply without a value. `changes`: whether the method changes durable state. */
-export function errorOf(
-  reply: Exclude<NodeReply<unknown>, { type: "value" }>,
-  endpoint: string,
-  changes: boolean,
-): CliError {
-  if (reply.type === "lost") {
-    const exitCode = changes && reply.mayHaveRun ? EXIT.unknown : EXIT.notApplied;
-    return new CliError(exitCode, `${endpoint}: ${reply.reason}${outcomeHint(exitCode)}`);
-  }
-  const exitCode = exitCodeOfStatus(reply.code, changes);
-  return new CliError(
-    exitCode,
-    `${endpoint}: ${reply.details} (${statusName(reply.code)})${leaderHint(reply.hint)}${outcomeHint(exitCode)}`,
-  );
-}
-
-function outcomeHint(exitCode: ExitCode): string {
+export function outcomeHint(exitCode: ExitCode): string {
   return exitCode === EXIT.unknown
     ? ": the outcome is unknown, the request may have taken effect or may still"
     : "";
-}
-
-function leaderHint(hint: Uint8Array | undefined): string {
-  if (hint === undefined) return "";
-  let leaderEndpoint: string | undefined;
-  try {
-    ({ leaderEndpoint } = LeaderHint.decode(hint));
-  } catch {
-    return ", and its leader hint cannot be decoded"; // from some other kind of server
-  }
-  return leaderEndpoint === undefined
-    ? "; no leader is known"
-    : `; the leader is ${leaderEndpoint}`;
 }

@@ -4,47 +4,33 @@
  * same number. Such names are not created. Those that are already stored stay usable.
  */
 import { Status } from "../../grpc/core/status.ts";
-import type { NamedLines } from "../data/granted-since.ts";
-import { usageError } from "../io/exit-codes.ts";
-import { listClaims } from "./claim-list.ts";
-import { type ConnectionFlags, withClient } from "./connection.ts";
+import { GARBLED, garbledError, isGarbled } from "../../recovery/lists/keys.ts";
+import type { NamedLines } from "../../recovery/lists/lines.ts";
+import type { ConnectionFlags } from "./connection.ts";
 import { type LeaderCalls, withLeader } from "./leader-calls.ts";
-import { NODE_METHODS } from "./node-caller.ts";
-
-const GARBLED = "contains U+FFFD, which replaces bytes that are not UTF-8";
+import { listClaims } from "./sequences.ts";
 
 /**
  * Checks the arguments of a command that may create a sequence or a claim. Calls the server only if
  * one of them is garbled.
- * @throws CliError for wrong usage if that one is not stored yet.
+ * @throws ExitError for wrong usage if that one is not stored yet.
  */
 export async function checkNames(flags: ConnectionFlags, key: string, claim = ""): Promise<void> {
   if (!isGarbled(key) && !isGarbled(claim)) return;
-  // Unlike `withLeader`, the client also finds a leader that is not among the endpoints.
-  const endpoints = await withClient(flags, async (client) => {
-    await client.getTs();
-    return client.cachedLeader === undefined ? flags.endpoints : [client.cachedLeader.endpoint];
-  });
-  await withLeader({ ...flags, endpoints }, async (calls) => {
-    if (isGarbled(key) && (await isNewKey(calls, key))) throw refusal("the new key", key);
+  await withLeader(flags, async (calls) => {
+    if (isGarbled(key) && (await isNewKey(calls, key))) throw garbledError("the new key", key);
     if (isGarbled(claim) && (await isNewClaim(calls, key, claim)))
-      throw refusal("the new claim", claim);
+      throw garbledError("the new claim", claim);
   });
   warnIfGarbled("the key", key);
   warnIfGarbled("the claim", claim);
 }
 
-/** @throws CliError for wrong usage if the list has a garbled key that the server does not have. */
+/** @throws ExitError for wrong usage if the list has a garbled key that the server does not have. */
 export async function checkListedKeys(calls: LeaderCalls, list: NamedLines): Promise<void> {
   for (const { line, key } of list.sequences)
     if (isGarbled(key) && (await isNewKey(calls, key)))
-      throw refusal(`${list.name} line ${line}: the new key`, key);
-}
-
-/** @throws CliError for wrong usage if the list has a garbled key that is not among `stored`. */
-export function refuseGarbledKeys(list: NamedLines, stored: ReadonlyMap<string, unknown>): void {
-  const found = list.sequences.find(({ key }) => isGarbled(key) && !stored.has(key));
-  if (found !== undefined) throw refusal(`${list.name} line ${found.line}: the new key`, found.key);
+      throw garbledError(`${list.name} line ${line}: the new key`, key);
 }
 
 /** For a name that is used although it may stand for several others. */
@@ -55,19 +41,9 @@ export function warnIfGarbled(what: string, name: string): void {
   );
 }
 
-function isGarbled(name: string): boolean {
-  return name.includes("\ufffd");
-}
-
-function refusal(what: string, name: string): Error {
-  return usageError(
-    `${what} ${JSON.stringify(name)} ${GARBLED}, so different names would become the same: convert it to UTF-8 at its source. Nothing was changed`,
-  );
-}
-
 /** False for a server that cannot tell, such as Rust tsoracle: its keys must stay usable. */
 async function isNewKey(calls: LeaderCalls, key: string): Promise<boolean> {
-  const reply = await calls.call(NODE_METHODS.peekSeq, { key });
+  const reply = await calls.call("peekSeq", { key });
   return reply.type === "status" && reply.code === Status.NOT_FOUND;
 }
 

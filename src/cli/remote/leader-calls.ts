@@ -1,134 +1,174 @@
 /**
- * Many calls to the leading node, whichever that is meanwhile: a call that meets a change of
- * leader, a lost connection or an overload is repeated.
+ * Calls the administrative methods of `tsoracle.node.v1`, which `OracleClient` does not offer. The
+ * leader search and the retries are those of the client.
  */
-import { setTimeout as delay } from "node:timers/promises";
-import { Status } from "../../grpc/core/status.ts";
-import type { MethodCodec } from "../../grpc/method-codec.ts";
-import { CliError } from "../io/exit-codes.ts";
-import {
-  type ConnectedNode,
-  type ConnectionFlags,
-  connectToLeader,
-  errorOf,
-  withClient,
-} from "./connection.ts";
-import type { NodeReply } from "./node-caller.ts";
 
-/** Pause before a call is repeated, ms. */
-const PAUSE_MS = 50;
+import { Aborts } from "../../base/aborts.ts";
+import { OracleError } from "../../base/errors.ts";
+import { EXIT, ExitError } from "../../base/exit-codes.ts";
+import { GrpcTransport } from "../../client/connection/grpc-transport.ts";
+import type {
+  AdminMessages,
+  Connected,
+  Messages,
+  Reply,
+  Transport,
+} from "../../client/connection/transport.ts";
+import { NO_METRICS } from "../../client/metrics.ts";
+import { type ResolvedOptions, resolveClientOptions } from "../../client/options.ts";
+import { attempt } from "../../client/routing/attempt.ts";
+import { Calls } from "../../client/routing/calls.ts";
+import { createRetryContext } from "../../client/routing/retry.ts";
+import { AdminRefusal, REPEATS } from "../../client/routing/verdict.ts";
+import { DAY_MS } from "../../format.ts";
+import type { StatusResponse } from "../../gen/tsoracle/node/v1/node.ts";
+import { statusName } from "../../grpc/core/status.ts";
+import type { ClientTls } from "../../net/tls.ts";
+import { realTimers } from "../../timers.ts";
+import { exitCodeOfStatus } from "../io/exit-codes.ts";
+import { formatDuration } from "../options/values.ts";
+import { type ConnectionFlags, errorOfCall, outcomeHint, readClientTls } from "./connection.ts";
 
-/** Runs `use` with calls to the leader, and closes their connection. */
+type AdminMethod = keyof AdminMessages;
+
+/**
+ * Runs `use` with calls to the leader, and closes their connections.
+ * @throws ExitError immediately if there is only one endpoint, and no connection to it.
+ */
 export async function withLeader<T>(
   flags: ConnectionFlags,
   use: (calls: LeaderCalls) => Promise<T>,
 ): Promise<T> {
-  const calls = new LeaderCalls(flags, await connectToLeader(flags));
+  const options = resolveClientOptions(flags.endpoints, { tls: await readClientTls(flags) });
+  const [first = "", ...others] = options.endpoints;
+  const isAlone = others.length === 0;
+  const transport = openTransport(options, isAlone ? flags.timeout : options.attemptTimeoutMs);
+  const context = createRetryContext(
+    // a page of a large state may take long, and would take as long again
+    { ...options, attemptTimeoutMs: flags.timeout },
+    { transport, timers: realTimers, random: Math.random },
+    new Aborts(),
+    () => undefined,
+  );
+  const calls = new Calls(context, options.callsMax);
   try {
-    return await use(calls);
+    if (isAlone && (await connect(transport, first)).type !== "ready")
+      throw new ExitError(
+        EXIT.notApplied,
+        `cannot connect to ${first}, so no request was sent. Is a server running there?`,
+      );
+    return await use(new LeaderCalls(calls, flags));
   } finally {
-    await calls.close();
+    calls.close(new OracleError("TSO_CLOSED", "the command has ended"));
+    transport.close();
   }
 }
 
 export class LeaderCalls {
+  readonly #calls: Calls;
   readonly #flags: ConnectionFlags;
-  #leader: Promise<ConnectedNode>;
 
-  constructor(flags: ConnectionFlags, leader: ConnectedNode) {
+  constructor(calls: Calls, flags: ConnectionFlags) {
+    this.#calls = calls;
     this.#flags = flags;
-    this.#leader = Promise.resolve(leader);
   }
 
   /**
-   * Calls a method for which twice is the same as once. The time limit of the flags is for each
-   * call, with its repetitions. Returns the status of a refusal that a repetition would not change.
-   * @throws CliError once the time is over, with the exit code for the last failure.
+   * Returns the response, or a status that a retry would not change. `--timeout` limits each call
+   * with its retries.
+   * @throws ExitError with `EXIT.unknown` if a change may have been made, else `EXIT.notApplied`.
    */
-  async call<Request, Response>(
-    method: MethodCodec<Request, Response>,
-    request: Request,
-    { changes = false }: { readonly changes?: boolean } = {},
-  ): Promise<Exclude<NodeReply<Response>, { type: "lost" }>> {
-    const deadline = performance.now() + this.#flags.timeout;
-    for (;;) {
-      const leader = this.#leader;
-      const reply = await this.#ask(leader, method, request, deadline - performance.now());
-      if (reply.type === "value" || (reply.type === "status" && isFinal(reply))) return reply;
-      if (performance.now() + PAUSE_MS >= deadline) throw await this.#errorOf(reply, changes);
-      await delay(PAUSE_MS);
-      if (this.#leader === leader && !isOverload(reply)) this.#renew();
-    }
+  async call<M extends AdminMethod>(
+    method: M,
+    request: Messages[M]["request"],
+  ): Promise<Extract<Reply<Messages[M]["response"]>, { type: "answer" }> | AdminRefusal["reply"]> {
+    const result = await this.#run(method, request);
+    return result instanceof AdminRefusal ? result.reply : { type: "answer", value: result };
   }
 
-  /** As `call`, for a response that must come. @throws CliError also for a refusal. */
-  async value<Request, Response>(
-    method: MethodCodec<Request, Response>,
-    request: Request,
-  ): Promise<Response> {
-    const reply = await this.call(method, request);
-    if (reply.type === "value") return reply.value;
-    throw await this.#errorOf(reply, false);
+  /** As `call`, but a status is thrown too, with its exit code. */
+  async value<M extends AdminMethod>(
+    method: M,
+    request: Messages[M]["request"],
+  ): Promise<Messages[M]["response"]> {
+    const result = await this.#run(method, request);
+    if (!(result instanceof AdminRefusal)) return result;
+    const exitCode = exitCodeOfStatus(result.reply.code, REPEATS[method] !== "read");
+    throw new ExitError(exitCode, `${result.detail}${outcomeHint(exitCode)}`);
   }
 
-  async close(): Promise<void> {
-    const leader = await this.#leader.catch(() => undefined);
-    leader?.node.close();
-  }
-
-  async #ask<Request, Response>(
-    leader: Promise<ConnectedNode>,
-    method: MethodCodec<Request, Response>,
-    request: Request,
-    timeoutMs: number,
-  ): Promise<NodeReply<Response>> {
+  async #run<M extends AdminMethod>(
+    method: M,
+    request: Messages[M]["request"],
+  ): Promise<Messages[M]["response"] | AdminRefusal> {
+    const limits = { deadlineMs: this.#flags.timeout, signal: undefined };
     try {
-      return await (await leader).node.call(method, request, timeoutMs);
+      return await this.#calls.run(method, request, limits, (value) => ({
+        type: "value",
+        value,
+        epoch: undefined,
+      }));
     } catch (error) {
-      if (!(error instanceof CliError)) throw error;
-      return { type: "lost", mayHaveRun: false, isTimeout: false, reason: error.message };
+      if (!(error instanceof OracleError)) throw error;
+      // After a lost attempt of `ensureSeq`, the refusal is the cause of an unknown outcome.
+      const refusal = [error, error.cause].find((each) => each instanceof AdminRefusal);
+      if (refusal === undefined) throw errorOfCall(error, this.#flags.endpoints);
+      return refusal;
     }
   }
-
-  async #errorOf(
-    reply: Exclude<NodeReply<unknown>, { type: "value" }>,
-    changes: boolean,
-  ): Promise<CliError> {
-    const leader = await this.#leader.catch(() => undefined);
-    return errorOf(reply, leader?.endpoint ?? this.#flags.endpoints.join(", "), changes);
-  }
-
-  #renew(): void {
-    this.#leader = this.#findAgain();
-    this.#leader.catch(() => undefined); // each call that waits for it reports the failure
-  }
-
-  /** Lets a client search, which follows hints and asks every endpoint. */
-  async #findAgain(): Promise<ConnectedNode> {
-    const before = await this.#leader.catch(() => undefined);
-    before?.node.close();
-    const endpoint = await withClient(this.#flags, async (client) => {
-      await client.getTs();
-      return client.cachedLeader?.endpoint;
-    });
-    return connectToLeader({
-      ...this.#flags,
-      endpoints: endpoint === undefined ? this.#flags.endpoints : [endpoint],
-    });
-  }
 }
 
-type StatusReply = Extract<NodeReply<unknown>, { type: "status" }>;
+/** The response of a node to a request for its status, or the reason why there is none. */
+export type NodeResponse =
+  | { readonly type: "responded"; readonly endpoint: string; readonly status: StatusResponse }
+  | { readonly type: "unreachable"; readonly endpoint: string; readonly problem: string };
 
-/** Whether the leader has refused the request, so that it would refuse the same one again. */
-function isFinal(reply: StatusReply): boolean {
-  return reply.hint === undefined && reply.code !== Status.UNAVAILABLE && !isOverload(reply);
+/**
+ * Asks one given node, once. Returns immediately if it refuses the connection or `signal` aborts,
+ * else within `timeoutMs`.
+ */
+export async function fetchStatus(
+  endpoint: string,
+  tls: ClientTls | undefined,
+  timeoutMs: number,
+  signal?: AbortSignal,
+): Promise<NodeResponse> {
+  // one timer limits the connection and the answer together
+  const transport = openTransport({ endpoints: [endpoint], tls }, DAY_MS);
+  const context = { transport, timers: realTimers, metrics: NO_METRICS, timeoutMs: DAY_MS };
+  const asking = attempt(context, endpoint, "status", () => ({}), realTimers.now() + timeoutMs);
+  const giveUp = (): void => asking.abandon("the time is over", "drop");
+  const timer = setTimeout(giveUp, timeoutMs);
+  signal?.addEventListener("abort", giveUp);
+  const reply = await asking.reply;
+  signal?.removeEventListener("abort", giveUp);
+  clearTimeout(timer);
+  transport.close();
+  return reply.type === "answer"
+    ? { type: "responded", endpoint, status: reply.value }
+    : { type: "unreachable", endpoint, problem: describeFailure(reply, timeoutMs) };
 }
 
-function isOverload(reply: NodeReply<unknown>): boolean {
-  return (
-    reply.type === "status" &&
-    reply.code === Status.RESOURCE_EXHAUSTED &&
-    reply.details.startsWith("overloaded")
-  );
+function describeFailure(
+  reply: Exclude<Reply<unknown>, { type: "answer" }>,
+  timeoutMs: number,
+): string {
+  if (reply.type === "status") return `${reply.details} (${statusName(reply.code)})`;
+  if (reply.reason === "abandoned")
+    return `no ${reply.sent ? "answer" : "connection"} within ${formatDuration(timeoutMs)}`;
+  return reply.details.replace(/^No connection established: /, "");
+}
+
+/** Sends no pings: a server that is busy with a call must not be dropped for a late answer. */
+function openTransport(
+  { endpoints, tls }: Pick<ResolvedOptions, "endpoints" | "tls">,
+  connectTimeoutMs: number,
+): Transport {
+  return new GrpcTransport({ tls, configured: endpoints, connectTimeoutMs, keepaliveMs: DAY_MS });
+}
+
+function connect(transport: Transport, endpoint: string): Promise<Connected> {
+  return new Promise((resolve) => {
+    transport.connect(endpoint, resolve);
+  });
 }

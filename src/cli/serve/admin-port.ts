@@ -8,8 +8,7 @@ import { adminMethods } from "../../server/rpc/admin-service.ts";
 import { Reflection } from "../../server/rpc/reflection-service.ts";
 import type { LogStatus } from "../../server/shared/log-status.ts";
 import { hostOf } from "../options/node-addresses.ts";
-import type { AdminListenFlags } from "./admin-listen.ts";
-import type { ServeFlags } from "./options.ts";
+import type { ServePaxosFlags } from "./options.ts";
 import type { Backend } from "./run-server.ts";
 
 /** As in tsoracle in Rust. */
@@ -26,7 +25,7 @@ const CLOSING_MS = 1_000;
  * @throws OracleError TSO_INVALID_OPTION if it cannot listen there
  */
 export async function withAdminPort(
-  { adminListen, reflection }: AdminListenFlags & Pick<ServeFlags, "reflection">,
+  { adminListen, reflection }: Pick<ServePaxosFlags, "adminListen" | "reflection">,
   logger: Logger,
   open: () => Promise<Backend>,
 ): Promise<Backend> {

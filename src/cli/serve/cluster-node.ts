@@ -1,5 +1,6 @@
 /** Runs a node of a cluster for `tsoracle serve paxos`. */
 import { messageOf, OracleError } from "../../base/errors.ts";
+import { ExitError } from "../../base/exit-codes.ts";
 import { failpoint, failpointsArmed } from "../../base/failpoints.ts";
 import type { NodeId } from "../../base/ids.ts";
 import type { Logger } from "../../base/logger.ts";
@@ -17,12 +18,12 @@ import { openRocksdb } from "../../paxos/storage/rocksdb.ts";
 import { openWal } from "../../paxos/storage/wal.ts";
 import { grpcTransport } from "../../paxos/transport/grpc.ts";
 import type { LogStatus } from "../../server/shared/log-status.ts";
-import { CliError, exitCodeOf } from "../io/exit-codes.ts";
+import { exitCodeOf } from "../io/exit-codes.ts";
 import { addressOf, checkPeerListen, hostOf } from "../options/node-addresses.ts";
 import { type PeerTlsFiles, readPeerTls, reloadPeerTlsOnChange } from "../options/peer-tls.ts";
 import { withAdminPort } from "./admin-port.ts";
 import { listedEndpoint, type Membership, resolveMembership } from "./membership.ts";
-import type { ServePaxosFlags } from "./paxos.ts";
+import type { ServePaxosFlags } from "./options.ts";
 import { type Backend, runServer } from "./run-server.ts";
 
 const ENGINES = { wal: openWal, rocksdb: openRocksdb } as const;
@@ -61,7 +62,7 @@ async function openNode(
     logger,
   }).catch((error: unknown) => {
     if (flags.peerListen !== undefined || !hasMoved(error)) throw error;
-    throw new CliError(
+    throw new ExitError(
       exitCodeOf(error),
       `${messageOf(error)}. The other nodes reach this one there. If the nodes have new addresses, stop all of them and run \`tsoracle set-addresses\` on each; if only this machine listens elsewhere, add --peer-listen`,
     );
@@ -151,7 +152,7 @@ interface PeerPort {
   readonly tls: PeerTlsFiles | undefined;
 }
 
-/** @throws CliError if the other nodes would not accept this one there, or strangers could. */
+/** @throws ExitError if the other nodes would not accept this one there, or strangers could. */
 async function peerPort(flags: ServePaxosFlags, address: string): Promise<PeerPort> {
   const { peerListen = address } = flags;
   checkPeerListen(peerListen, flags);

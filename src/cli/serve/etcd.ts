@@ -1,25 +1,13 @@
 /** `tsoracle serve etcd`: one of several servers whose state is in an etcd cluster. */
-import type { Command, Option } from "commander";
+
+import type { Command } from "commander";
+import { usageError } from "../../base/exit-codes.ts";
 import { option } from "../options/config.ts";
+import { addEtcdOptions, type EtcdFlags, etcdOptions } from "../options/etcd-options.ts";
 import { parseAddress, parseDurationBetween } from "../options/values.ts";
 import { addServeOptions, readServeFlags, type ServeFlags } from "./options.ts";
 
-/** How to reach etcd. Commands that only read its keys have these, too. */
-export interface EtcdFlags {
-  readonly etcdEndpoints?: string;
-  readonly etcdPrefix: string;
-  readonly etcdUser?: string;
-  readonly etcdPasswordFile?: string;
-  readonly etcdCa?: string;
-  readonly etcdCert?: string;
-  readonly etcdKey?: string;
-}
-
-/** Describes `--etcd-endpoints`. */
-const ENDPOINTS =
-  "client addresses of all members of the etcd cluster: HOST:PORT,HOST:PORT,HOST:PORT";
-
-export interface ServeEtcdFlags extends ServeFlags, EtcdFlags {
+interface ServeEtcdFlags extends ServeFlags, EtcdFlags {
   readonly advertise?: string;
   readonly etcdLease: number;
 }
@@ -49,32 +37,39 @@ export function addServeEtcd(serveCommand: Command): void {
   const listen = option("--listen <host:port>", "address to serve clients on");
   addServeOptions(command, listen.default("127.0.0.1:50551")).action(
     async (_: unknown, command: Command) => {
-      const flags = await readServeFlags<ServeEtcdFlags>(command);
-      const { runEtcdServer } = await import("./etcd-server.ts");
-      await runEtcdServer(flags);
+      await runEtcdServer(await readServeFlags<ServeEtcdFlags>(command));
     },
   );
 }
 
-export function addEtcdOptions(
-  command: Command,
-  endpoints: Option = option("--etcd-endpoints <list>", ENDPOINTS),
-): Command {
-  return command
-    .addOption(endpoints)
-    .addOption(
-      option(
-        "--etcd-prefix <prefix>",
-        "what the oracle's keys begin with; nothing else may write below it",
-      ).default("/tsoracle/"),
-    )
-    .addOption(
-      option("--etcd-user <name>", "user of etcd, who may read and write below the prefix"),
-    )
-    .addOption(option("--etcd-password-file <file>", "file with that user's password"))
-    .addOption(
-      option("--etcd-ca <file>", "PEM authorities to trust for etcd; turns TLS to etcd on"),
-    )
-    .addOption(option("--etcd-cert <file>", "PEM certificate for etcd, if it asks for one"))
-    .addOption(option("--etcd-key <file>", "PEM key of --etcd-cert"));
+async function runEtcdServer(flags: ServeEtcdFlags): Promise<void> {
+  const options = await etcdOptions(flags);
+  const advertise = flags.advertise ?? flags.listen;
+  if (flags.advertise === undefined && /^(?:0\.0\.0\.0|\[[0:]+\]):/.test(advertise))
+    throw usageError(
+      `--listen ${advertise} is no address that clients can connect to: add --advertise HOST:PORT with this machine's name`,
+    );
+  if (/:0+$/.test(advertise))
+    throw usageError(
+      `port 0 in ${advertise}: the other servers refer clients to it, so name a port`,
+    );
+  const { storeDriver } = await import("../../oracle/drivers/store.ts");
+  const { etcdStore } = await import("../../stores/etcd/store.ts");
+  const { runServer } = await import("./run-server.ts");
+  await runServer(flags, async (logger) => {
+    const store = etcdStore({
+      ...options,
+      advertise,
+      leaseSeconds: Math.ceil(flags.etcdLease / 1_000),
+      logger,
+    });
+    try {
+      await store.check();
+    } catch (error) {
+      await store.close();
+      throw error;
+    }
+    const driver = storeDriver(store);
+    return { driver, handOver: () => store.resign(), close: () => driver.close() };
+  });
 }

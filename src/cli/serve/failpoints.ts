@@ -1,8 +1,8 @@
 /** `--enable-failpoints`: lets a server of a staging cluster fail on purpose. */
 import { randomInt } from "node:crypto";
 import { messageOf, OracleError } from "../../base/errors.ts";
+import { usageError } from "../../base/exit-codes.ts";
 import type { Logger } from "../../base/logger.ts";
-import { usageError } from "../io/exit-codes.ts";
 import { FAILPOINTS, FAILPOINTS_SEED } from "../options/config.ts";
 import { parseWhole } from "../options/values.ts";
 
@@ -19,7 +19,7 @@ export interface FailpointFlags {
  * Arms the failures in TSORACLE_FAILPOINTS if the flag is set. Call it before the backend is
  * opened, whose first write can be made to fail, too.
  * @returns a function that disarms them, and releases everything that they have stalled.
- * @throws CliError for a schedule that is missing or cannot be read.
+ * @throws ExitError for a schedule that is missing or cannot be read.
  */
 export async function enableFailpoints(
   { enableFailpoints, heartbeatInterval }: FailpointFlags,

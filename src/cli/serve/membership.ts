@@ -1,13 +1,13 @@
 /** The place of a node in its cluster, as the flags of `tsoracle serve paxos` describe it. */
 import { messageOf } from "../../base/errors.ts";
+import { usageError } from "../../base/exit-codes.ts";
 import type { NodeId } from "../../base/ids.ts";
 import type { ListedNode } from "../../paxos/forming/messages.ts";
 import type { JoinOptions } from "../../paxos/node/options.ts";
 import { isUnspecified } from "../../paxos/transport/address-kinds.ts";
-import { usageError } from "../io/exit-codes.ts";
 import { addressOf, readNodeList } from "../options/node-addresses.ts";
 import { parseAddress } from "../options/values.ts";
-import type { ServePaxosFlags } from "./paxos.ts";
+import type { ServePaxosFlags } from "./options.ts";
 
 export interface Membership {
   /** As which founder it forms a cluster. Absent for a node that can only join one. */
@@ -30,7 +30,7 @@ export interface Membership {
 /** In place of members to join: an operator names them later. */
 const WAIT = "wait";
 
-/** @throws CliError for a flag that is missing, or lists that do not name the same nodes. */
+/** @throws ExitError for a flag that is missing, or lists that do not name the same nodes. */
 export function resolveMembership(flags: ServePaxosFlags): Membership {
   const through = flags.join === undefined ? undefined : readMembers(flags.join);
   const isFounder = flags.peers !== undefined || flags.nodeId !== undefined || !through;
@@ -116,7 +116,7 @@ function isReachable(address: string): boolean {
   return !isUnspecified(address) && !/:0+$/.test(address);
 }
 
-/** @throws CliError for an address that other machines cannot use */
+/** @throws ExitError for an address that other machines cannot use */
 function reachable(flag: string, address: string): string {
   if (isReachable(address)) return address;
   throw usageError(

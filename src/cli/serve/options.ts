@@ -1,13 +1,15 @@
 /** The options that `serve file` and `serve paxos` share. */
+
 import { type Command, InvalidArgumentError, Option } from "commander";
+import { usageError } from "../../base/exit-codes.ts";
 import { RETENTION_MS_MIN } from "../../oracle/rules/claims/rules.ts";
 import { DEFAULT_LIMITS, LIMIT_RANGES, type OracleLimits } from "../../oracle/rules/limits.ts";
-import { usageError } from "../io/exit-codes.ts";
+import type { StorageEngine } from "../../paxos/storage/log-storage.ts";
 import { type LogFilter, parseLogFilter } from "../io/log-filter.ts";
 import { keepStopSignals } from "../io/signals.ts";
 import { acceptClockJump, type ClockFlags, maxClockJump } from "../options/clock-options.ts";
 import { applyConfigFile, option, readSwitches } from "../options/config.ts";
-import type { ServerTlsFlags } from "../options/tls.ts";
+import type { PeerTlsFlags, ServerTlsFlags } from "../options/tls.ts";
 import { parseAddress, parseDurationBetween, parseWait, parseWhole } from "../options/values.ts";
 import type { FailpointFlags } from "./failpoints.ts";
 
@@ -32,6 +34,24 @@ export interface ServeFlags extends ClockFlags, ServerTlsFlags, FailpointFlags {
   readonly reflection: boolean;
   readonly metrics: boolean;
   readonly metricsListen: string;
+}
+
+export interface ServePaxosFlags extends Omit<ServeFlags, "listen">, PeerTlsFlags {
+  readonly adminListen?: string;
+  readonly listen?: string;
+  readonly nodeId?: number;
+  readonly peerListen?: string;
+  readonly peers?: string;
+  readonly tsoPeers?: string;
+  readonly dataDir?: string;
+  readonly init?: boolean;
+  readonly moveFrom?: string;
+  readonly join?: string;
+  readonly advertise?: string;
+  readonly peerAdvertise?: string;
+  readonly tickInterval: number;
+  readonly storage: Exclude<StorageEngine, "memory">;
+  readonly allowInsecurePeer?: boolean;
 }
 
 export const METRICS_LISTEN_DEFAULT = "127.0.0.1:9551";
@@ -159,7 +179,7 @@ export function addServeOptions(command: Command, listen: Option): Command {
 /**
  * The flags of a command with the shared options, complemented from the environment and the
  * configuration file.
- * @throws CliError for a value that does not fit, or flags that contradict each other.
+ * @throws ExitError for a value that does not fit, or flags that contradict each other.
  */
 export async function readServeFlags<Flags extends Omit<ServeFlags, "listen">>(
   command: Command,

@@ -2,32 +2,9 @@
 import { type Command, Option } from "commander";
 import { FOUNDER_ID_MAX } from "../../base/ids.ts";
 import { option } from "../options/config.ts";
-import type { PeerTlsFlags } from "../options/peer-tls.ts";
+import { addPeerTlsOptions } from "../options/tls.ts";
 import { parseAddress, parseDurationBetween, parseWhole } from "../options/values.ts";
-import { type AdminListenFlags, adminListen } from "./admin-listen.ts";
-import { addServeOptions, readServeFlags, type ServeFlags } from "./options.ts";
-
-const ENGINES = ["wal", "rocksdb"] as const;
-
-export interface ServePaxosFlags
-  extends Omit<ServeFlags, "listen">,
-    PeerTlsFlags,
-    AdminListenFlags {
-  readonly listen?: string;
-  readonly nodeId?: number;
-  readonly peerListen?: string;
-  readonly peers?: string;
-  readonly tsoPeers?: string;
-  readonly dataDir?: string;
-  readonly init?: boolean;
-  readonly moveFrom?: string;
-  readonly join?: string;
-  readonly advertise?: string;
-  readonly peerAdvertise?: string;
-  readonly tickInterval: number;
-  readonly storage: (typeof ENGINES)[number];
-  readonly allowInsecurePeer?: boolean;
-}
+import { addServeOptions, readServeFlags, type ServePaxosFlags } from "./options.ts";
 
 export function addServePaxos(serveCommand: Command): void {
   const command = serveCommand
@@ -75,7 +52,12 @@ export function addServePaxos(serveCommand: Command): void {
         "address at which clients reach this node (default: its address in --tso-peers, or --listen)",
       ).argParser(parseAddress),
     )
-    .addOption(adminListen())
+    .addOption(
+      option(
+        "--admin-listen <host:port>",
+        "address to serve tsoracle.admin.v1 on, for tools made for tsoracle in Rust. It only reads, but has no TLS and no password: only administrators should be able to reach it",
+      ).argParser(parseAddress),
+    )
     .addOption(
       option(
         "--tick-interval <time>",
@@ -86,7 +68,7 @@ export function addServePaxos(serveCommand: Command): void {
     )
     .addOption(
       option("--storage <engine>", "storage engine of the log; cannot change after the first start")
-        .choices(ENGINES)
+        .choices(["wal", "rocksdb"])
         .default("wal"),
     )
     .addOption(
@@ -95,17 +77,11 @@ export function addServePaxos(serveCommand: Command): void {
         "begin a cluster with the data of a stopped `serve file`: its --state-dir, which can never serve again; ignored once this is done",
       ),
     )
-    .addOption(new Option("--init", "let a --peers list of one node form a new cluster"))
-    .addOption(
-      option(
-        "--peer-tls-cert <file>",
-        "PEM certificate of this node, for connections between nodes; it must name the host of its address in --peers",
-      ),
-    )
-    .addOption(option("--peer-tls-key <file>", "PEM key of --peer-tls-cert"))
-    .addOption(
-      option("--peer-tls-ca <file>", "PEM authorities whose certificates the other nodes may have"),
-    )
+    .addOption(new Option("--init", "let a --peers list of one node form a new cluster"));
+  addPeerTlsOptions(
+    command,
+    "PEM certificate of this node, for connections between nodes; it must name the host of its address in --peers",
+  )
     .addOption(
       option(
         "--peer-tls-optional",

@@ -1,20 +1,22 @@
 /** Runs a server: from opening its backend until a signal or a failure ends it. */
+
 import { setTimeout as delay } from "node:timers/promises";
 import { messageOf } from "../../base/errors.ts";
+import { EXIT, ExitError } from "../../base/exit-codes.ts";
 import type { Logger } from "../../base/logger.ts";
+import type { MonitoringPort } from "../../monitoring/port.ts";
 import type { ConsensusDriver } from "../../oracle/driver.ts";
 import { OracleServer, type TlsOptions } from "../../server/server.ts";
 import type { LogStatus } from "../../server/shared/log-status.ts";
-import { EXIT } from "../io/exit-codes.ts";
+import { exitCodeOf } from "../io/exit-codes.ts";
 import { createLogger } from "../io/logger.ts";
 import { exitBy, onReloadSignal, onStopSignals } from "../io/signals.ts";
-import { say } from "../io/standard-streams.ts";
+import { droppedLogLines, say } from "../io/standard-streams.ts";
 import { renewNow } from "../options/renewal.ts";
 import { readTls, reloadTlsOnChange } from "../options/tls.ts";
 import { enableFailpoints } from "./failpoints.ts";
 import { leaveRoomForBuffers } from "./heap.ts";
-import { type Monitoring, openMonitoring } from "./monitoring.ts";
-import type { ServeFlags } from "./options.ts";
+import { METRICS_LISTEN_DEFAULT, type ServeFlags } from "./options.ts";
 
 /** Time limit for handing leadership over, and the shortest time limit for closing the backend. */
 const CLOSING_MS = 5_000;
@@ -155,4 +157,36 @@ async function closeBackend(backend: Backend, graceMs: number, logger: Logger): 
     "the disk did not respond in time; exiting without a clean close",
   );
   process.exit(EXIT.failed);
+}
+
+type Monitoring = Pick<MonitoringPort, "watch" | "stopping" | "close">;
+
+/**
+ * Returns `undefined` where there are no metrics: with --no-metrics, or because the default address
+ * is not available. A second server on a machine must start without a flag for this, and also where
+ * a script names the default.
+ * @throws ExitError if another address is not available
+ */
+async function openMonitoring(
+  { metrics, metricsListen }: Pick<ServeFlags, "metrics" | "metricsListen">,
+  logger: Logger,
+): Promise<Monitoring | undefined> {
+  if (!metrics) return undefined;
+  const { MonitoringPort } = await import("../../monitoring/port.ts");
+  try {
+    const port = await MonitoringPort.listen({
+      listen: metricsListen,
+      logLinesDropped: droppedLogLines,
+    });
+    logger.info({ event: "metrics", address: port.address }, `metrics on http://${port.address}/`);
+    return port;
+  } catch (error) {
+    if (metricsListen !== METRICS_LISTEN_DEFAULT)
+      throw new ExitError(exitCodeOf(error), `--metrics-listen: ${messageOf(error)}`);
+    logger.warn(
+      { event: "metrics-off", address: metricsListen, error: messageOf(error) },
+      "there are no metrics, because the default port is not available; choose one with --metrics-listen, or turn them off with --no-metrics",
+    );
+    return undefined;
+  }
 }

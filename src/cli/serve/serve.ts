@@ -1,6 +1,6 @@
 import { type Command, Option } from "commander";
 import { PHYSICAL_MS_MAX } from "../../oracle/rules/timestamp.ts";
-import { CLOCK_JUMP_MS } from "../options/clock-options.ts";
+import { CLOCK_JUMP_MS } from "../../recovery/times.ts";
 import { option } from "../options/config.ts";
 import { parseWhole } from "../options/values.ts";
 import { addServeEtcd } from "./etcd.ts";

@@ -27,22 +27,10 @@ import {
   NOT_FORMED,
   noQuorum,
 } from "../../server/rpc/diagnosis.ts";
+import type { NodeResponse } from "../remote/leader-calls.ts";
 
-/** The response of a node to a request for its status, or the reason why there is none. */
-export type NodeResponse = Responded | Unreachable;
-
-interface Responded {
-  readonly type: "responded";
-  readonly endpoint: string;
-  readonly status: StatusResponse;
-}
-
-interface Unreachable {
-  readonly type: "unreachable";
-  readonly endpoint: string;
-  /** Why the node did not respond. */
-  readonly problem: string;
-}
+type Responded = Extract<NodeResponse, { type: "responded" }>;
+type Unreachable = Extract<NodeResponse, { type: "unreachable" }>;
 
 export interface ClusterReport {
   /**

@@ -3,10 +3,10 @@
  */
 import { setTimeout as delay } from "node:timers/promises";
 import { type Command, Option } from "commander";
-import { CliError, EXIT } from "../io/exit-codes.ts";
+import { EXIT, ExitError } from "../../base/exit-codes.ts";
 import { print, printEach } from "../io/print.ts";
-import { addConnectionOptions, type ConnectionFlags, readSecurity } from "../remote/connection.ts";
-import { fetchStatus } from "../remote/fetch-status.ts";
+import { addConnectionOptions, type ConnectionFlags, readClientTls } from "../remote/connection.ts";
+import { fetchStatus } from "../remote/leader-calls.ts";
 import { type ClusterReport, readCluster } from "./health.ts";
 import { reportDocument, reportLines } from "./report.ts";
 
@@ -47,9 +47,9 @@ export function addStatus(program: Command): void {
         response.type === "unreachable" ? [response.endpoint] : [],
       );
       if (unreachable.length > 0)
-        throw new CliError(EXIT.failed, `no answer from ${unreachable.join(", ")}`);
+        throw new ExitError(EXIT.failed, `no answer from ${unreachable.join(", ")}`);
       if (report.health === "down")
-        throw new CliError(EXIT.failed, "clients of these nodes are not served");
+        throw new ExitError(EXIT.failed, "clients of these nodes are not served");
     });
 }
 
@@ -71,7 +71,7 @@ async function* watch(
 }
 
 async function readStatus(flags: ConnectionFlags, timeoutMs: number): Promise<ClusterReport> {
-  const tls = await readSecurity(flags);
+  const tls = await readClientTls(flags);
   const endpoints = [...new Set(flags.endpoints)];
   return readCluster(
     await Promise.all(endpoints.map((endpoint) => fetchStatus(endpoint, tls, timeoutMs))),

@@ -1,14 +1,33 @@
-/** Finds keys in a list that a spreadsheet or a database export has probably changed. */
+/** Finds keys that a spreadsheet, a database export or a wrong encoding has probably changed. */
 
-import type { NamedLines } from "../../cli/data/granted-since.ts";
-import { usageError } from "../../cli/io/exit-codes.ts";
+import { usageError } from "../../base/exit-codes.ts";
+import type { NamedLines } from "./lines.ts";
+
+export const GARBLED = "contains U+FFFD, which replaces bytes that are not UTF-8";
 
 /** Pairs of keys that an error names. */
 const NAMED_MAX = 10;
 
+/** @throws ExitError for wrong usage if the list has a garbled key that is not among `stored`. */
+export function refuseGarbledKeys(list: NamedLines, stored: ReadonlyMap<string, unknown>): void {
+  const found = list.sequences.find(({ key }) => isGarbled(key) && !stored.has(key));
+  if (found !== undefined)
+    throw garbledError(`${list.name} line ${found.line}: the new key`, found.key);
+}
+
+export function isGarbled(name: string): boolean {
+  return name.includes("\ufffd");
+}
+
+export function garbledError(what: string, name: string): Error {
+  return usageError(
+    `${what} ${JSON.stringify(name)} ${GARBLED}, so different names would become the same: convert it to UTF-8 at its source. Nothing was changed`,
+  );
+}
+
 /**
  * Such a line would create a second sequence, and the intended one would repeat its numbers.
- * @throws CliError for wrong usage if a listed key is not stored, and is similar to a stored key
+ * @throws ExitError for wrong usage if a listed key is not stored, and is similar to a stored key
  * that is not listed.
  */
 export function refuseSimilarKeys(

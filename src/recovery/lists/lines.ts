@@ -10,6 +10,12 @@ export interface SequenceLine {
   readonly next: bigint;
 }
 
+export interface NamedLines {
+  /** The name of the file, for errors. */
+  readonly name: string;
+  readonly sequences: readonly SequenceLine[];
+}
+
 export const ESCAPES: Readonly<Record<string, string>> = {
   "\t": "t",
   "\n": "n",

@@ -1,7 +1,7 @@
 /** Reads a list of sequences, as `seq list`, a database client or a spreadsheet writes it. */
 import { encodeUtf8 } from "../../base/encoding/bytes.ts";
 import { U64_MAX } from "../../base/encoding/u64.ts";
-import { usageError } from "../../cli/io/exit-codes.ts";
+import { usageError } from "../../base/exit-codes.ts";
 import { LIMIT_RANGES } from "../../oracle/rules/limits.ts";
 import { DoubtfulKeys } from "./doubts.ts";
 import { findSections, type Sections, warningsOfHeader, widthOf } from "./header.ts";
@@ -40,7 +40,7 @@ const YEAR = /^(?:19|20)\d\d,/;
 /**
  * Reads rows of a key and a next value, or of a key, a first value and a next value, in UTF-8, or
  * in UTF-16 with a byte order mark.
- * @throws CliError for wrong usage, with the name of the file, the line and the cause.
+ * @throws ExitError for wrong usage, with the name of the file, the line and the cause.
  */
 export function readSequenceLines(name: string, bytes: Uint8Array): SequenceFile {
   const problem: Problem = (line, what) => usageError(`${name} line ${line}: ${what}`);

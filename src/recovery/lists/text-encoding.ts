@@ -1,10 +1,10 @@
 /** Text files as editors, shells and spreadsheets save them. */
-import { usageError } from "../../cli/io/exit-codes.ts";
+import { usageError } from "../../base/exit-codes.ts";
 
 /**
  * Decodes a file, whose encoding is that of its byte order mark, or else UTF-8. The mark is not
  * part of the result.
- * @throws CliError for wrong usage, with the name of the file, and the line that is not UTF-8.
+ * @throws ExitError for wrong usage, with the name of the file, and the line that is not UTF-8.
  */
 export function decodeText(name: string, bytes: Uint8Array): string {
   const encoding =

@@ -3,7 +3,7 @@ import { encodeUtf8 } from "../../base/encoding/bytes.ts";
 import { NewerFormat } from "../../base/encoding/shape.ts";
 import type { Epoch } from "../../base/epoch.ts";
 import { OracleError } from "../../base/errors.ts";
-import { CliError, EXIT, usageError } from "../../cli/io/exit-codes.ts";
+import { EXIT, ExitError, usageError } from "../../base/exit-codes.ts";
 import { frameCodec } from "../../envelope/frame.ts";
 import type { BlockRequest } from "../../oracle/rules/blocks.ts";
 import { commandCodec } from "../../oracle/rules/codec.ts";
@@ -12,8 +12,7 @@ import { DEFAULT_LIMITS, differingLimit } from "../../oracle/rules/limits.ts";
 import { OracleMachine } from "../../oracle/rules/machine.ts";
 import type { OracleTables } from "../../oracle/rules/state.ts";
 import { PHYSICAL_MS_MAX } from "../../oracle/rules/timestamp.ts";
-import type { RestorePlan } from "../plan.ts";
-import type { Restored } from "../report.ts";
+import type { Restored, RestorePlan } from "../plan.ts";
 
 /**
  * A command takes blocks of at most `maxCount` values. More blocks than this would slow down every
@@ -38,7 +37,7 @@ export class RecoveryCommands {
   /**
    * Executes the commands on the tables. Call it once.
    * @returns the payloads of their entries, in order.
-   * @throws CliError for wrong usage if a sequence cannot be raised as planned.
+   * @throws ExitError for wrong usage if a sequence cannot be raised as planned.
    */
   readonly execute = (epoch: Epoch): readonly Uint8Array[] => {
     const commands = commandsOf(this.#tables, this.#plan, epoch);
@@ -106,7 +105,7 @@ function executeAll(tables: OracleTables, commands: readonly OracleCommand[], ep
           : undefined;
     if (refused === undefined) continue;
     transaction.abandon();
-    throw new CliError(
+    throw new ExitError(
       EXIT.failed,
       `the oracle refuses ${command.type}: ${JSON.stringify(refused, (_, value) => (typeof value === "bigint" ? `${value}` : value))}`,
     );

@@ -1,15 +1,13 @@
 /** The members of a cluster that has lost a majority of its disks. None of them may run. */
 import { LEADERSHIPS_MAX } from "../../base/epoch.ts";
-import type { RecoverFlags } from "../../cli/data/recover.ts";
-import { CliError, EXIT, usageError } from "../../cli/io/exit-codes.ts";
-import { hostOf } from "../../cli/options/node-addresses.ts";
-import { readPeerTls } from "../../cli/options/peer-tls.ts";
+import { EXIT, ExitError, usageError } from "../../base/exit-codes.ts";
 import { nodeDisk } from "../../disk/node-disk.ts";
 import { type Member, votersOf } from "../../paxos/core/model/configuration.ts";
 import { membersOf } from "../../paxos/node/member-addresses.ts";
 import type { StoppedLog } from "../../paxos/storage/log-storage.ts";
 import { newAddressesIn } from "../../paxos/storage/new-addresses.ts";
 import { whoListens } from "../../paxos/transport/outside.ts";
+import { type ProbeOptions, unknownListener } from "../probe.ts";
 
 export interface LostCluster {
   readonly clusterId: string;
@@ -21,7 +19,7 @@ export interface LostCluster {
 }
 
 /**
- * @throws CliError if this node is none of them, or needs no help.
+ * @throws ExitError if this node is none of them, or needs no help.
  */
 export async function membersOn(
   dataDir: string,
@@ -49,27 +47,25 @@ export async function membersOn(
 /**
  * Another disk at a member's address counts, too: it may have replaced that member, in a
  * configuration that this disk does not know.
- * @throws CliError if something answers at the address of a member.
+ * @throws ExitError if something answers at the address of a member.
  */
 export async function refuseMembers(
-  flags: RecoverFlags,
+  { readTls, oldMachinesAreOff }: ProbeOptions,
   members: readonly Member[],
   own: string,
 ): Promise<void> {
-  const tls = await readPeerTls(flags, hostOf(own));
+  const tls = await readTls(own);
   await Promise.all(
     members.map(async ({ id: node, storageId, address }) => {
-      const listener = await whoListens(address, { node, storageId }, tls?.tls);
+      const listener = await whoListens(address, { node, storageId }, tls);
       if (listener.type === "same" || listener.type === "another")
-        throw new CliError(
+        throw new ExitError(
           EXIT.failed,
           `a node answers at ${address}, the address of node ${node}: if its data is still there, the cluster may need no recovery; otherwise stop it. Nothing was changed`,
         );
-      if (listener.type === "unknown" && flags.oldMachinesAreOff !== true)
-        throw new CliError(
-          EXIT.failed,
-          `something answers at ${address}, the address of node ${node}, and does not say what it is: ${listener.reason}. ` +
-            "If the nodes use TLS, add --peer-tls-cert, --peer-tls-key and --peer-tls-ca. If it is no node, add --old-machines-are-off. Nothing was changed",
+      if (listener.type === "unknown" && !oldMachinesAreOff)
+        throw unknownListener(
+          `something answers at ${address}, the address of node ${node}, and does not say what it is: ${listener.reason}`,
         );
     }),
   );

@@ -5,11 +5,7 @@
  */
 import { existsSync } from "node:fs";
 import { messageOf } from "../../base/errors.ts";
-import type { RecoverFlags } from "../../cli/data/recover.ts";
-import { CliError, EXIT, usageError } from "../../cli/io/exit-codes.ts";
-import { checkOwner } from "../../cli/io/input-files.ts";
-import { print } from "../../cli/io/print.ts";
-import { Progress } from "../../cli/io/progress.ts";
+import { EXIT, ExitError, usageError } from "../../base/exit-codes.ts";
 import { nodeDisk } from "../../disk/node-disk.ts";
 import type { StoppedLog } from "../../paxos/storage/log-storage.ts";
 import { appendAsLoneVoter } from "../../paxos/storage/offline/lone-append.ts";
@@ -24,36 +20,36 @@ import {
 } from "../../paxos/storage/offline/replaced-directory.ts";
 import { withStoppedLog } from "../../paxos/storage/offline/stopped-log.ts";
 import { openWal } from "../../paxos/storage/wal.ts";
-import { type GrantedSince, planRestore, readGrantedSince } from "../plan.ts";
+import { type GrantedSince, planRestore } from "../plan.ts";
+import type { ProbeOptions } from "../probe.ts";
 import type { Report } from "../report.ts";
+import type { Reporter } from "../reporter.ts";
 import { RecoveryCommands } from "./commands.ts";
 import { type LostCluster, membersOn, refuseMembers } from "./members.ts";
 import { nextSteps, reportOfDisk, reportOfSuccessor } from "./report.ts";
 import { readSurvivor } from "./survivor.ts";
 
-/** @throws CliError if the cluster may not continue from here. Nothing is changed then. */
-export async function recover(flags: RecoverFlags): Promise<void> {
-  const { dataDir } = flags;
-  const since = await readAnswer(flags);
-  await checkOwner(dataDir);
+export interface RecoverOptions extends ProbeOptions {
+  readonly dataDir: string;
+  /** What the disk lacks. Without it, only an interrupted run is completed. */
+  readonly since: GrantedSince | undefined;
+  /** Receives what the disk holds, before anything is changed. */
+  readonly onDisk: (found: Report) => Promise<void>;
+  readonly reporter: Reporter;
+}
+
+/** @throws ExitError if the cluster may not continue from here. Nothing is changed then. */
+export async function recover(options: RecoverOptions): Promise<Report> {
+  const { dataDir, since } = options;
   const lock = await nodeDisk.lock(dataDir);
   try {
     const resumed = await finishReplacement(nodeDisk, dataDir);
     const { value, lines } =
-      resumed && since === undefined ? reportOfResumed(dataDir) : await raise(flags, since);
-    await print(flags, { ...(resumed && { resumed }), ...value }, lines);
+      resumed && since === undefined ? reportOfResumed(dataDir) : await raise(options);
+    return { value: { ...(resumed && { resumed }), ...value }, lines };
   } finally {
     await lock.release();
   }
-}
-
-/** What the operator says that the disk lacks; `undefined` if nothing is said. */
-async function readAnswer(flags: RecoverFlags): Promise<GrantedSince | undefined> {
-  const isMissing = flags.sequences !== undefined || flags.skip !== undefined;
-  const isComplete = flags.nothingIsMissing === true;
-  if (isMissing && isComplete)
-    throw usageError("--nothing-is-missing contradicts --sequences FILE and --skip N");
-  return isMissing || isComplete ? readGrantedSince(flags) : undefined;
 }
 
 function reportOfResumed(dataDir: string): Report {
@@ -67,12 +63,12 @@ function reportOfResumed(dataDir: string): Report {
   };
 }
 
-async function raise(flags: RecoverFlags, since: GrantedSince | undefined): Promise<Report> {
-  const { dataDir } = flags;
-  const progress = new Progress("reading snapshots");
+async function raise(options: RecoverOptions): Promise<Report> {
+  const { dataDir, reporter } = options;
+  const progress = reporter.progress("reading snapshots");
   const prepare = async (log: StoppedLog): Promise<Outcome> => {
     progress.end();
-    const recovery = await planRecovery(flags, log, since);
+    const recovery = await planRecovery(options, log);
     return recovery.cluster.isRecovered
       ? { append: () => append(dataDir, log, recovery) }
       : { report: await prepareSuccessor(dataDir, log, recovery) };
@@ -87,7 +83,7 @@ async function raise(flags: RecoverFlags, since: GrantedSince | undefined): Prom
       await cancelReplacement(nodeDisk, dataDir);
       throw error;
     }
-    throw new CliError(
+    throw new ExitError(
       EXIT.failed,
       `${messageOf(error)}. The old files are sealed already: run this command again to go on`,
     );
@@ -105,18 +101,14 @@ interface Recovery {
   report(clusterId: string, oldFiles: string | undefined): Report;
 }
 
-/** Prints what the disk holds, and checks everything. Changes nothing. */
-async function planRecovery(
-  flags: RecoverFlags,
-  log: StoppedLog,
-  since: GrantedSince | undefined,
-): Promise<Recovery> {
-  const { dataDir, json = false } = flags;
+/** Reports what the disk holds, and checks everything. Changes nothing. */
+async function planRecovery(options: RecoverOptions, log: StoppedLog): Promise<Recovery> {
+  const { dataDir, since, onDisk, reporter } = options;
   const cluster = await membersOn(dataDir, log);
   const { members, self, isRecovered } = cluster;
-  const survivor = await readSurvivor(log);
+  const survivor = await readSurvivor(log, reporter);
   const found = reportOfDisk(log.node, survivor);
-  if (!json || since === undefined) await print(flags, found.value, found.lines);
+  await onDisk(found);
   if (since === undefined)
     throw usageError(
       isRecovered
@@ -128,7 +120,7 @@ async function planRecovery(
     throw usageError(
       `--skip ${since.skip} counts from the values before the recovery, and the log of node ${log.node} no longer has them: give the next values with --sequences FILE alone. Nothing was changed`,
     );
-  if (!isRecovered) await refuseMembers(flags, members, self.address);
+  if (!isRecovered) await refuseMembers(options, members, self.address);
   const nowMs = Date.now(); // the lost nodes grant nothing from here on
   const plan = planRestore({ ...survivor, original: original ?? new Map() }, since, nowMs);
   const commands = new RecoveryCommands(survivor.tables, plan);
@@ -164,7 +156,10 @@ async function append(
   const storage = await openWal({ directory: dataDir, node });
   try {
     if (storage.boot !== boot + 1)
-      throw new CliError(EXIT.failed, `node ${node} was started meanwhile: run this command again`);
+      throw new ExitError(
+        EXIT.failed,
+        `node ${node} was started meanwhile: run this command again`,
+      );
     await appendAsLoneVoter(storage, nowMs, commands.execute);
   } finally {
     await storage.close();

@@ -1,6 +1,7 @@
 /** What `tsoracle recover` prints. */
 import { isoTime } from "../../format.ts";
-import { type Report, type Restored, reportOfRestore } from "../report.ts";
+import type { Restored } from "../plan.ts";
+import { type Report, reportOfRestore } from "../report.ts";
 import { holdsText } from "../state/stopped-node.ts";
 import type { Survivor } from "./survivor.ts";
 

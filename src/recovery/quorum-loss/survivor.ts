@@ -2,6 +2,7 @@
 import { LEADERSHIPS_MAX } from "../../base/epoch.ts";
 import type { OracleTables, SequenceState } from "../../oracle/rules/state.ts";
 import type { StoppedLog } from "../../paxos/storage/log-storage.ts";
+import type { Reporter } from "../reporter.ts";
 import { readStoppedState, type StoppedState } from "../state/stopped-node.ts";
 import { sequencesIn } from "./commands.ts";
 
@@ -17,7 +18,7 @@ export interface Survivor extends StoppedState {
 }
 
 /** Reads all entries, undecided ones too: callers may have been answered from them. */
-export async function readSurvivor(log: StoppedLog): Promise<Survivor> {
+export async function readSurvivor(log: StoppedLog, reporter?: Reporter): Promise<Survivor> {
   const uncertain = new Set<string>();
   const sequencesOf = (tables: OracleTables): Sequences => {
     const sequences = new Map(tables.sequences());
@@ -28,6 +29,7 @@ export async function readSurvivor(log: StoppedLog): Promise<Survivor> {
   let beforeRecovery: Sequences | undefined;
   const state = await readStoppedState(log, {
     withUndecided: true,
+    reporter,
     onShared: (command) => {
       for (const key of sequencesIn(command)) uncertain.add(key);
     },

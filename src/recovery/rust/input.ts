@@ -2,14 +2,15 @@
  * What `tsoracle import` takes from the original tsoracle: the directory of a stopped server, or
  * the receipt for it.
  */
-import { open, stat } from "node:fs/promises";
+import { open, readFile, stat } from "node:fs/promises";
 import { OracleError } from "../../base/errors.ts";
-import { readInput } from "../../cli/io/input-files.ts";
+import { usageError } from "../../base/exit-codes.ts";
 import { nodeDisk } from "../../disk/node-disk.ts";
 import { findOriginal, lockOriginal, readOriginal } from "../../oracle/drivers/rust/directory.ts";
 import { tablesOfOriginal } from "../../oracle/drivers/rust/state.ts";
 import type { OracleTables } from "../../oracle/rules/state.ts";
 import { decodeText } from "../lists/text-encoding.ts";
+import type { Reporter } from "../reporter.ts";
 import { decodeReceipt } from "./export-receipt.ts";
 
 const RECEIPT_BYTES_MAX = 256 * 1024 * 1024;
@@ -18,14 +19,20 @@ const RECEIPT_BYTES_MAX = 256 * 1024 * 1024;
  * Returns undefined for a file that is not of the original. Changes nothing.
  * @throws OracleError if a server uses the directory, or anything in it is damaged
  */
-export async function readOriginalInput(path: string): Promise<OracleTables | undefined> {
-  if ((await stat(path)).isDirectory()) return readDirectory(path);
+export async function readOriginalInput(
+  path: string,
+  reporter: Reporter,
+): Promise<OracleTables | undefined> {
+  const found = await stat(path);
+  if (found.isDirectory()) return readDirectory(path, reporter);
   if (!(await isJson(path))) return undefined;
-  const text = decodeText(path, await readInput(path, RECEIPT_BYTES_MAX));
+  if (found.size > RECEIPT_BYTES_MAX)
+    throw usageError(`${path} is longer than ${RECEIPT_BYTES_MAX} bytes`);
+  const text = decodeText(path, await readFile(path));
   return tablesOfOriginal(decodeReceipt(path, text), Date.now());
 }
 
-async function readDirectory(directory: string): Promise<OracleTables> {
+async function readDirectory(directory: string, reporter: Reporter): Promise<OracleTables> {
   const place = { disk: nodeDisk, directory };
   const { stage } = await findOriginal(nodeDisk, directory);
   if (stage !== "original" && stage !== "sealed")
@@ -37,8 +44,8 @@ async function readDirectory(directory: string): Promise<OracleTables> {
   try {
     const found = await findOriginal(nodeDisk, directory);
     const tables = await readOriginal(place, found, Date.now());
-    process.stderr.write(
-      `note: never start the original tsoracle on ${directory} again: it would grant the same values\n`,
+    reporter.note(
+      `note: never start the original tsoracle on ${directory} again: it would grant the same values`,
     );
     return tables;
   } finally {

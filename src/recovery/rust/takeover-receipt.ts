@@ -8,7 +8,7 @@ import { dirname } from "node:path";
 import { U64_MAX } from "../../base/encoding/u64.ts";
 import { type Epoch, epoch } from "../../base/epoch.ts";
 import { messageOf, OracleError } from "../../base/errors.ts";
-import { CliError, EXIT } from "../../cli/io/exit-codes.ts";
+import { EXIT, ExitError } from "../../base/exit-codes.ts";
 import { isErrno } from "../../disk/disk.ts";
 import { nodeDisk } from "../../disk/node-disk.ts";
 import { DEFAULT_LIMITS } from "../../oracle/rules/limits.ts";
@@ -116,7 +116,7 @@ export class Receipt {
   /** Creates the file, or goes on with the one of an earlier run. */
   static async open(path: string): Promise<Receipt> {
     const file = await open(path, "a+").catch((error: unknown) => {
-      throw new CliError(EXIT.failed, `cannot write ${path}: ${messageOf(error)}`);
+      throw new ExitError(EXIT.failed, `cannot write ${path}: ${messageOf(error)}`);
     });
     try {
       const { mtimeMs } = await file.stat();
@@ -146,7 +146,7 @@ export class Receipt {
     this.#waiting = "";
     const { size } = await this.#file.stat();
     if (size !== this.#bytes)
-      throw new CliError(
+      throw new ExitError(
         EXIT.failed,
         `another process has written to ${this.#path}: let only one run use it`,
       );
@@ -154,7 +154,7 @@ export class Receipt {
       await this.#file.appendFile(text);
       await this.#file.datasync();
     } catch (error) {
-      throw new CliError(
+      throw new ExitError(
         EXIT.unknown,
         `cannot write ${this.#path}: ${messageOf(error)}. The last answer is lost: run this again once there is room`,
       );

@@ -1,9 +1,15 @@
-/** `seq list --data-dir`, or `--etcd-endpoints`: the sequences where no server can be asked. */
+/** Reads the state of an oracle without a server. The client for etcd is loaded only if needed. */
 import { compareUtf8 } from "../../base/encoding/bytes.ts";
-import { checkDataDir } from "../../cli/io/input-files.ts";
-import type { StatePlace } from "../../cli/options/place.ts";
 import type { OracleTables, SequenceState } from "../../oracle/rules/state.ts";
-import { placeText, readOracle, type StoppedStateOptions } from "./stopped-node.ts";
+import type { EtcdPlace } from "./etcd.ts";
+import {
+  placeText,
+  readOracle,
+  type StoppedStateOptions,
+  type StoredOracle,
+} from "./stopped-node.ts";
+
+export type StatePlace = { readonly directory: string } | { readonly etcd: EtcdPlace };
 
 interface StoredSequence extends SequenceState {
   readonly key: string;
@@ -11,7 +17,20 @@ interface StoredSequence extends SequenceState {
 
 const PAGE = 4_096;
 
-/** Yields them in the order in which a server lists them. */
+/**
+ * Reads the complete state.
+ * @throws if a server still uses it: what that server grants next would be missing.
+ */
+export async function readStopped(
+  place: StatePlace,
+  options?: StoppedStateOptions,
+): Promise<StoredOracle> {
+  if ("directory" in place) return readOracle(place.directory, options);
+  const { readStoppedEtcd } = await import("./etcd.ts");
+  return { tables: (await readStoppedEtcd(place.etcd)).tables };
+}
+
+/** Yields the sequences in the order in which a server lists them. Servers on etcd may be running. */
 export async function* storedSequences(
   place: StatePlace,
   {
@@ -20,7 +39,7 @@ export async function* storedSequences(
     ...options
   }: StoppedStateOptions & { readonly after: string; readonly limit?: number },
 ): AsyncIterable<readonly StoredSequence[]> {
-  const tables = await readPlace(place, options);
+  const tables = await readTables(place, options);
   const listed = [...tables.sequences()]
     .filter(([key]) => compareUtf8(key, after) > 0)
     .sort(([a], [b]) => compareUtf8(a, b))
@@ -29,14 +48,12 @@ export async function* storedSequences(
     yield listed.slice(at, at + PAGE).map(([key, { first, next }]) => ({ key, first, next }));
 }
 
-async function readPlace(place: StatePlace, options: StoppedStateOptions): Promise<OracleTables> {
+async function readTables(place: StatePlace, options: StoppedStateOptions): Promise<OracleTables> {
   if ("etcd" in place) {
     const { readEtcd } = await import("./etcd.ts");
     return (await readEtcd(place.etcd)).tables;
   }
-  await checkDataDir(place.directory);
   const { tables, stopped } = await readOracle(place.directory, options);
-  // not on stdout, which may go to `seq init --from -`
-  if (stopped !== undefined) process.stderr.write(`the state ${placeText(stopped)}\n`);
+  if (stopped !== undefined) options.reporter?.note(`the state ${placeText(stopped)}`);
   return tables;
 }

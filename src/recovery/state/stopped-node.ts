@@ -4,7 +4,6 @@
  */
 import { OracleError } from "../../base/errors.ts";
 import { type Slot, slot } from "../../base/ids.ts";
-import { Progress } from "../../cli/io/progress.ts";
 import { nodeDisk } from "../../disk/node-disk.ts";
 import { SnapshotReader } from "../../disk/snapshot-format.ts";
 import { envelopePart } from "../../envelope/envelope.ts";
@@ -19,6 +18,7 @@ import type { SnapshotMeta } from "../../paxos/core/model/snapshot.ts";
 import { checkFinished, isLogDirectory } from "../../paxos/storage/directory.ts";
 import type { StoppedLog } from "../../paxos/storage/log-storage.ts";
 import { withStoppedLog } from "../../paxos/storage/offline/stopped-log.ts";
+import { type Reporter, silentReporter } from "../reporter.ts";
 
 export interface StoppedState {
   readonly tables: OracleTables;
@@ -59,6 +59,7 @@ export interface StoppedStateOptions {
   readonly onShared?: ((command: Uint8Array) => void) | undefined;
   /** Called for each entry after the snapshot; `previous` is the origin of the one before it. */
   readonly beforeEntry?: (entry: Entry, previous: Ballot, tables: OracleTables) => void;
+  readonly reporter?: Reporter | undefined;
 }
 
 /** What a directory holds: of a single node, or of a node of a cluster. */
@@ -76,12 +77,12 @@ const READ_BYTES = 4 * 1024 * 1024;
  */
 export async function readOracle(
   directory: string,
-  options?: StoppedStateOptions,
+  options: StoppedStateOptions = {},
 ): Promise<StoredOracle> {
   await checkFinished(nodeDisk, directory);
   if (!(await isLogDirectory(nodeDisk, directory)))
     return { tables: await readFileDirectory({ directory }) };
-  const progress = new Progress("checking snapshots");
+  const progress = (options.reporter ?? silentReporter).progress("checking snapshots");
   return withStoppedLog(directory, progress.update, async (log) => {
     progress.end();
     const stopped = await readStoppedState(log, options).catch((error: unknown) => {
@@ -99,7 +100,12 @@ export async function readOracle(
  */
 export async function readStoppedState(
   log: StoppedLog,
-  { withUndecided = false, onShared, beforeEntry }: StoppedStateOptions = {},
+  {
+    withUndecided = false,
+    onShared,
+    beforeEntry,
+    reporter = silentReporter,
+  }: StoppedStateOptions = {},
 ): Promise<StoppedState> {
   const { image, snapshots } = log;
   if (image === undefined)
@@ -122,7 +128,7 @@ export async function readStoppedState(
   const snapshot = snapshots.findLast(
     (each) => each.slot >= image.compactedThrough && each.slot <= through,
   );
-  if (snapshot !== undefined) await restore(machine, snapshot, log);
+  if (snapshot !== undefined) await restore(machine, snapshot, log, reporter);
   else if (image.compactedThrough > 0)
     throw new OracleError(
       "TSO_STORAGE",
@@ -148,8 +154,13 @@ function isAlone({ node, storageId }: StoppedLog, configuration: Configuration):
   return votersOf(configuration).length === 1 && isVoter(configuration, node, storageId);
 }
 
-async function restore(machine: StateMachine, meta: SnapshotMeta, log: StoppedLog): Promise<void> {
-  const progress = new Progress("reading the newest snapshot");
+async function restore(
+  machine: StateMachine,
+  meta: SnapshotMeta,
+  log: StoppedLog,
+  reporter: Reporter,
+): Promise<void> {
+  const progress = reporter.progress("reading the newest snapshot");
   const sink = machine.stage();
   const reader = new SnapshotReader();
   for (let at = 0; at < meta.bytes; at += READ_BYTES) {

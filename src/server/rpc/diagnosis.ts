@@ -1,5 +1,5 @@
 /** Findings about a cluster, in the words of `tsoracle status` and of the status page. */
-import { formatCount } from "../format.ts";
+import { formatCount } from "../../format.ts";
 
 /**
  * A follower with at most this lag is in sync. The limit is not 0, because nodes respond at

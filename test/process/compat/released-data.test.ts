@@ -2,6 +2,7 @@
  * Data that earlier builds have stored, in a folder for each commit that brought a format. Every
  * later build opens it, and grants nothing again.
  */
+
 import { execFileSync } from "node:child_process";
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
@@ -9,16 +10,20 @@ import { join } from "node:path";
 import { fileURLToPath } from "node:url";
 import { afterEach, expect, test } from "vitest";
 import { channel } from "../../../src/channels/channel.ts";
+import { openImport } from "../../../src/cli/io/input-files.ts";
+import { writeOutput } from "../../../src/cli/io/output-files.ts";
 import { OracleClient } from "../../../src/client/index.ts";
 import { envelope } from "../../../src/envelope/envelope.ts";
 import type { ConsensusDriver } from "../../../src/oracle/driver.ts";
 import { fileDriver } from "../../../src/oracle/drivers/file.ts";
 import { logDriver } from "../../../src/oracle/drivers/log.ts";
+import { exportBytes } from "../../../src/oracle/portable.ts";
 import { OracleMachine } from "../../../src/oracle/rules/machine.ts";
 import { PaxosNode } from "../../../src/paxos/node/node.ts";
 import { openWal } from "../../../src/paxos/storage/wal.ts";
 import { MemoryNetwork } from "../../../src/paxos/transport/memory.ts";
-import { exportState, importState } from "../../../src/recovery/import.ts";
+import { importState } from "../../../src/recovery/import.ts";
+import { readStopped } from "../../../src/recovery/state/place.ts";
 import { OracleServer } from "../../../src/server/index.ts";
 
 const FIXTURES = fileURLToPath(new URL("../../fixtures/released/", import.meta.url));
@@ -86,7 +91,7 @@ test("the directory of a single server that has claims, of commit 285217d", asyn
 
 test("an exported state", async () => {
   const directory = join(emptyDirectory(), "new");
-  await importState({ directory }, join(RELEASED, "oracle.export"));
+  await importState({ directory }, await openImport(join(RELEASED, "oracle.export")));
   const driver = await fileDriver({ directory, create: false });
   cleanups.push(() => driver.close());
   await expectContinues([await endpointOf(driver)], LAST_TIMESTAMP.single);
@@ -96,7 +101,7 @@ test("a backup of a running cluster, of commit ed4c497", async () => {
   const directory = join(emptyDirectory(), "new");
   const file = join(FIXTURES, "ed4c497", "oracle.backup");
   const flags = { skip: 10, leaseTtlCeiling: 300_000, windowAhead: 3_000 };
-  await importState({ directory }, file, flags);
+  await importState({ directory }, await openImport(file), flags);
   const driver = await fileDriver({ directory, create: false });
   cleanups.push(() => driver.close());
   await expectContinues([await endpointOf(driver)], 471354760010661888n, {
@@ -107,7 +112,7 @@ test("a backup of a running cluster, of commit ed4c497", async () => {
 
 test("the receipt of a takeover, of commit 91224df", async () => {
   const directory = join(emptyDirectory(), "new");
-  await importState({ directory }, join(FIXTURES, "91224df", "takeover.receipt"));
+  await importState({ directory }, await openImport(join(FIXTURES, "91224df", "takeover.receipt")));
   const driver = await fileDriver({ directory, create: false });
   cleanups.push(() => driver.close());
   await expectContinues([await endpointOf(driver)], 1_798_075_774_108n << 18n, {
@@ -141,10 +146,11 @@ test("the directories of a cluster's three nodes", async () => {
 
 test("the directory of one node of a cluster, carried to a single server", async () => {
   const exported = join(emptyDirectory(), "oracle.export");
-  const { stopped } = await exportState({ directory: join(unpacked("cluster"), "2") }, exported);
+  const { tables, stopped } = await readStopped({ directory: join(unpacked("cluster"), "2") });
+  await writeOutput(exported, exportBytes(tables, Date.now()));
   expect(stopped).toMatchObject({ through: 11, undecided: 0 });
   const directory = join(emptyDirectory(), "new");
-  await importState({ directory }, exported);
+  await importState({ directory }, await openImport(exported));
   const driver = await fileDriver({ directory, create: false });
   cleanups.push(() => driver.close());
   await expectContinues([await endpointOf(driver)], LAST_TIMESTAMP.cluster);

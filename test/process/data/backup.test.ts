@@ -2,11 +2,12 @@
 import { existsSync, readdirSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { afterAll, expect, test } from "vitest";
+import { writeOutput } from "../../../src/cli/io/output-files.ts";
 import { withLeader } from "../../../src/cli/remote/leader-calls.ts";
 import { OracleClient } from "../../../src/client/index.ts";
 import { readFileDirectory } from "../../../src/oracle/drivers/file.ts";
 import { ExportReader } from "../../../src/oracle/portable.ts";
-import { backUpState } from "../../../src/recovery/import.ts";
+import { backUpState } from "../../../src/recovery/backup.ts";
 import { runInstead, unpackReleasedBuild } from "../../support/processes/released-build.ts";
 import { type Ended, Processes, type Server } from "../../support/processes/server-process.ts";
 import { StatusCluster } from "../../support/status-cluster.ts";
@@ -185,7 +186,12 @@ test("a cluster is backed up as of one entry, while it grants and its leader cha
     for (const change of [false, true]) {
       const file = inNew("oracle.backup");
       const stopped = change ? cluster.stop(cluster.leader ?? 0) : undefined;
-      const { head } = await withLeader(flags, (calls) => backUpState(calls, file));
+      const { head } = await withLeader(flags, (calls) =>
+        backUpState(
+          (request) => calls.call("copyState", request),
+          (chunks) => writeOutput(file, chunks),
+        ),
+      );
       await stopped;
       expect(head.running?.entry).toBeGreaterThan(0);
       expect(head.running?.clusterId).toMatch(/./);

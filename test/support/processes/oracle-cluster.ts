@@ -3,11 +3,8 @@ import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { fileURLToPath } from "node:url";
 import { status } from "@grpc/grpc-js";
-import {
-  type ClusterReport,
-  type NodeResponse,
-  readCluster,
-} from "../../../src/cli/status/health.ts";
+import type { NodeResponse } from "../../../src/cli/remote/leader-calls.ts";
+import { type ClusterReport, readCluster } from "../../../src/cli/status/health.ts";
 import type { StatusResponse } from "../../../src/gen/tsoracle/node/v1/node.ts";
 import { loseUnsynced } from "../disk/synced-copy.ts";
 import { until } from "../until.ts";

@@ -1,6 +1,6 @@
 import { expect, test } from "vitest";
 import { listedEndpoint, resolveMembership } from "../../../src/cli/serve/membership.ts";
-import type { ServePaxosFlags } from "../../../src/cli/serve/paxos.ts";
+import type { ServePaxosFlags } from "../../../src/cli/serve/options.ts";
 
 const FOUNDER = {
   nodeId: 2,

@@ -7,8 +7,7 @@ import { expect, test } from "vitest";
 import { createProgram } from "../../../src/cli/main.ts";
 import { commandInstead } from "../../../src/cli/migrate/original-commands.ts";
 import { resolveMembership } from "../../../src/cli/serve/membership.ts";
-import { readServeFlags } from "../../../src/cli/serve/options.ts";
-import type { ServePaxosFlags } from "../../../src/cli/serve/paxos.ts";
+import { readServeFlags, type ServePaxosFlags } from "../../../src/cli/serve/options.ts";
 
 const HERE = Symbol("parsed, and not run");
 

@@ -1,7 +1,8 @@
 import { describe, expect, test } from "vitest";
 import { epochParts } from "../../../src/base/epoch.ts";
 import type { NodeId } from "../../../src/base/ids.ts";
-import { type NodeResponse, readCluster } from "../../../src/cli/status/health.ts";
+import type { NodeResponse } from "../../../src/cli/remote/leader-calls.ts";
+import { readCluster } from "../../../src/cli/status/health.ts";
 import { reportLines } from "../../../src/cli/status/report.ts";
 import {
   type LogStatus,

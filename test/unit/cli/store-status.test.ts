@@ -1,6 +1,7 @@
 /** `tsoracle status` of servers that keep their state in etcd. */
 import { describe, expect, test } from "vitest";
-import { type NodeResponse, readCluster } from "../../../src/cli/status/health.ts";
+import type { NodeResponse } from "../../../src/cli/remote/leader-calls.ts";
+import { readCluster } from "../../../src/cli/status/health.ts";
 import { reportDocument, reportLines } from "../../../src/cli/status/report.ts";
 import {
   type StatusResponse,

@@ -1,12 +1,13 @@
 /** A backup while the leader changes. */
+
 import { mkdtempSync, readdirSync, readFileSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { expect, onTestFinished, test, vi } from "vitest";
-import type { LeaderCalls } from "../../../src/cli/remote/leader-calls.ts";
+import { writeOutput } from "../../../src/cli/io/output-files.ts";
 import { ExportReader } from "../../../src/oracle/portable.ts";
 import { OracleTables } from "../../../src/oracle/rules/state.ts";
-import { backUpState } from "../../../src/recovery/import.ts";
+import { type Backup, backUpState, type CopyState } from "../../../src/recovery/backup.ts";
 import { KEPT_MS, StateCopies } from "../../../src/server/listing/state-copies.ts";
 import { ok } from "../../../src/server/shared/answer.ts";
 import { ManualTimers } from "../../support/oracle/serving.ts";
@@ -25,18 +26,20 @@ function leader(next: bigint): StateCopies {
 }
 
 /** Calls that go to the node which leads at this moment: `leaderAt` gets the number of the call. */
-function callsTo(leaderAt: (call: number) => StateCopies): Pick<LeaderCalls, "call"> {
+function callsTo(leaderAt: (call: number) => StateCopies): CopyState {
   let count = 0;
-  return {
-    call: async (_, request) => {
-      const copies = leaderAt(count);
-      count += 1;
-      const answer = await Reflect.apply(copies.read, copies, [request]);
-      return answer.ok
-        ? { type: "value", value: answer.value }
-        : { type: "status", ...answer.failure, hint: undefined };
-    },
+  return async (request) => {
+    const copies = leaderAt(count);
+    count += 1;
+    const answer = await copies.read(request);
+    return answer.ok
+      ? { type: "answer", value: answer.value }
+      : { type: "status", ...answer.failure };
   };
+}
+
+function backUp(copyState: CopyState, file: string): Promise<Backup> {
+  return backUpState(copyState, (chunks) => writeOutput(file, chunks));
 }
 
 function directory(): string {
@@ -49,7 +52,7 @@ test("a copy is begun again at the new leader, and never put together from two",
   const file = join(directory(), "backup");
   const [first, second] = [leader(1n), leader(9n)];
   // a copy has three parts
-  const { head } = await backUpState(
+  const { head } = await backUp(
     callsTo((call) => (call < 2 ? first : second)),
     file,
   );
@@ -63,7 +66,7 @@ test("a copy is begun again at the new leader, and never put together from two",
 test("while no leader lasts, the backup ends with the reason, and leaves nothing behind", async () => {
   const path = directory();
   const calls = callsTo((call) => leader(BigInt(call)));
-  await expect(backUpState(calls, join(path, "backup"))).rejects.toMatchObject({
+  await expect(backUp(calls, join(path, "backup"))).rejects.toMatchObject({
     exitCode: 3,
     message: expect.stringContaining("the leader changed while its state was read"),
   });
@@ -78,6 +81,6 @@ test("a copy whose last part took so long that the server may have released it i
     if (call === 2) vi.advanceTimersByTime(KEPT_MS);
     return call < 3 ? first : second;
   });
-  const { head } = await backUpState(calls, join(directory(), "backup"));
+  const { head } = await backUp(calls, join(directory(), "backup"));
   expect(head.running?.entry).toBe(9);
 });

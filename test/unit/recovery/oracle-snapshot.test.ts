@@ -1,11 +1,11 @@
 import fc from "fast-check";
 import { expect, test } from "vitest";
-import { oracleSnapshot } from "../../../src/cli/state/oracle-snapshot.ts";
 import { encodeSnapshot, SnapshotReader } from "../../../src/disk/snapshot-format.ts";
 import { envelope } from "../../../src/envelope/envelope.ts";
 import type { StateMachine } from "../../../src/log.ts";
 import { OracleMachine } from "../../../src/oracle/rules/machine.ts";
 import type { OracleTables } from "../../../src/oracle/rules/state.ts";
+import { oracleSnapshot } from "../../../src/recovery/first-node.ts";
 import { applyBytes, OracleLife, observe, snapshotOf } from "../../support/oracle/oracle-life.ts";
 import { anyLife } from "../../support/oracle/oracle-steps.ts";
 import { ListMachine } from "../../support/paxos/node-world.ts";

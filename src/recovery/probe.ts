@@ -1,0 +1,19 @@
+/** Checks who listens at the address of a node, before a procedure that needs that node stopped. */
+
+import { EXIT, ExitError } from "../base/exit-codes.ts";
+import type { PeerTls } from "../paxos/transport/peer-certificate.ts";
+
+export interface ProbeOptions {
+  /** Reads the certificate of the node at `address`; `undefined` if the nodes do not use TLS. */
+  readonly readTls: (address: string) => Promise<PeerTls | undefined>;
+  /** Whether a listener that does not identify itself may be ignored. */
+  readonly oldMachinesAreOff: boolean;
+}
+
+/** The error for a listener that does not identify itself. */
+export function unknownListener(problem: string): ExitError {
+  return new ExitError(
+    EXIT.failed,
+    `${problem}. If the nodes use TLS, add --peer-tls-cert, --peer-tls-key and --peer-tls-ca. If it is no node, add --old-machines-are-off. Nothing was changed`,
+  );
+}

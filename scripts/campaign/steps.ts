@@ -103,7 +103,7 @@ export function campaignSteps(minutes: number, seed: string, executions?: string
     // in parts, because a campaign that was stopped goes on with the first step that is missing
     ...Array.from({ length: CLAIM_PARTS }, (_, part) => ({
       name: `claims ${part + 1} of ${CLAIM_PARTS}`,
-      args: vitest("test/process/serve/claims.test.ts"),
+      args: vitest("test/smoke/claims.test.ts"),
       env: { KILLS: perMinute(1, 10, 50), SEED: `${Number(seed) + part}` },
       lines: 8,
     })),

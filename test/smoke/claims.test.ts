@@ -1,13 +1,13 @@
 /** Numbers exactly once, by their claims: `getSeq(key, count, { claim })`. */
 import { setTimeout as delay } from "node:timers/promises";
 import { afterAll, describe, expect, test } from "vitest";
-import { createPrng } from "../../../src/base/prng.ts";
-import { OracleClient } from "../../../src/client/index.ts";
-import { Claimants } from "../../support/client/claimants.ts";
-import { CuttingProxy } from "../../support/client/cutting-proxy.ts";
-import { serve } from "../../support/oracle/served.ts";
-import { type Ended, Processes, type Server } from "../../support/processes/server-process.ts";
-import { until } from "../../support/until.ts";
+import { createPrng } from "../../src/base/prng.ts";
+import { OracleClient } from "../../src/client/index.ts";
+import { Claimants } from "../support/client/claimants.ts";
+import { CuttingProxy } from "../support/client/cutting-proxy.ts";
+import { serve } from "../support/oracle/served.ts";
+import { type Ended, Processes, type Server } from "../support/processes/server-process.ts";
+import { until } from "../support/until.ts";
 
 /** `npm run nightly` has more. */
 const KILLS = Number(process.env["KILLS"] ?? 12);

@@ -13,7 +13,7 @@ import {
   encodeResponse,
   PEER_PROTOCOL_VERSION as version,
 } from "../src/paxos/transport/frames.ts";
-import type { PeerClaim } from "../src/paxos/transport/transport.ts";
+import type { PeerIdentity } from "../src/paxos/transport/transport.ts";
 import { fromHex, toHex } from "../test/support/decoding.ts";
 import { checkPaxosDecoder } from "../test/support/paxos/paxos-values.ts";
 import { main } from "./harness.ts";
@@ -27,7 +27,7 @@ const claim = {
   channels: ["oracle", "ledger"],
   formats: [1, 2, 3],
   address: "10.0.0.2:7000",
-} as unknown as PeerClaim;
+} as unknown as PeerIdentity;
 const parts = [new Uint8Array([1, 2, 3]), new Uint8Array(), new Uint8Array(200)];
 
 await main({

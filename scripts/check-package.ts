@@ -3,10 +3,12 @@
  * in an empty folder, imports everything that it exports and runs its command. Then it compiles,
  * bundles and runs a program that uses it. `check-installs.ts` tries other package managers.
  */
+
 import { spawnSync } from "node:child_process";
 import { existsSync, mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
-import { join } from "node:path";
+import { join, relative } from "node:path";
+import { findUnexportedTypes } from "./package/exported-types.ts";
 import { manifest, pack, root, run, TOOLS, writeFiles, writeProgram } from "./package/user.ts";
 
 /**
@@ -14,9 +16,6 @@ import { manifest, pack, root, run, TOOLS, writeFiles, writeProgram } from "./pa
  * fail for a top-level await.
  */
 const IMPORTS = `
-import { existsSync } from "node:fs";
-import { createRequire } from "node:module";
-import { fileURLToPath } from "node:url";
 
 const require = createRequire(import.meta.url);
 for (const specifier of process.argv.slice(2)) {
@@ -44,6 +43,8 @@ try {
     "is not packed",
   );
 
+  checkExportedTypes();
+
   writeFiles(folder, {
     "package.json": JSON.stringify({ name: "user", private: true, type: "module" }),
     "imports.js": IMPORTS,
@@ -67,6 +68,21 @@ try {
   process.exitCode = 1;
 } finally {
   rmSync(folder, { recursive: true });
+}
+
+/** Users must be able to import every type that a public signature names. */
+function checkExportedTypes(): void {
+  const main = join(root, "dist/index.d.ts");
+  const others = Object.values(manifest.typesVersions["*"]).flat();
+  expectNone(
+    [main, ...others.map((path) => join(root, path))].flatMap((entry) =>
+      findUnexportedTypes(entry, main).map(
+        ({ file, name }) =>
+          `${sourceOf(relative(root, entry))}: ${name} of ${sourceOf(relative(root, file))}`,
+      ),
+    ),
+    "appears in a public signature, but is not exported",
+  );
 }
 
 /** A program of CommonJS, compiled by TypeScript 5 and bundled by esbuild. */

@@ -1,23 +1,58 @@
 /**
- * The package `tsoracle`: timestamps, sequences, leases, and the replicated log that they are on.
- * `tsoracle/client`, `tsoracle/server` and `tsoracle/testing` are entry points of their own.
+ * The package `tsoracle`: the client, the server, its drivers and the replicated log. A program
+ * that needs only the client loads less code from `tsoracle/client`.
  */
 
-export type { FrozenEntries } from "./base/collections/frozen-views.ts";
+export type { Frozen, FrozenEntries } from "./base/collections/frozen-views.ts";
 export { SnapshotMap } from "./base/collections/snapshot-map.ts";
+export type { Pieces } from "./base/encoding/pieces.ts";
+export type { Codec } from "./base/encoding/shape.ts";
 export { type Epoch, epoch, epochFromParts, epochParts } from "./base/epoch.ts";
 export { ERROR_OUTCOMES, type ErrorCode, OracleError, type Outcome } from "./base/errors.ts";
-export type { NodeId, Slot } from "./base/ids.ts";
+export type { Brand, NodeId, Slot } from "./base/ids.ts";
+export type { Details } from "./base/invariant.ts";
 export { InvariantViolation } from "./base/invariant.ts";
 export { type LogFields, type Logger, silentLogger } from "./base/logger.ts";
+export type { DiskReadings, Histogram, LogReadings, RecentValues } from "./base/measures.ts";
+export type { Prng } from "./base/prng.ts";
 export { VERSION } from "./base/version.ts";
+export type { ProposeOptions } from "./channels/channel.ts";
 export {
   type Channel,
   type ChannelOptions,
   type CompoundOutcome,
   channel,
 } from "./channels/channel.ts";
-export type { DirectoryLock, Disk, DiskFile, DurableFile, RemoveOptions } from "./disk/disk.ts";
+export {
+  type AcquireLeaseOptions,
+  type CallOptions,
+  type ClaimOptions,
+  type ClientCounter,
+  type ClientGauge,
+  type ClientHistogram,
+  type ClientMetrics,
+  type ClientOptions,
+  type ClientTls,
+  type HeldLease,
+  type Leader,
+  type LeaseGrant,
+  OracleClient,
+  type RetryReason,
+  type SequenceBlock,
+  type SequenceOptions,
+  type TimeBound,
+  type TimestampRange,
+  Timestamps,
+  type WithLeaseOptions,
+} from "./client/index.ts";
+export type {
+  DirectoryLock,
+  Disk,
+  DiskFile,
+  DurableFile,
+  RemoveOptions,
+  ReplacingDisk,
+} from "./disk/disk.ts";
 export { nodeDisk } from "./disk/node-disk.ts";
 export { envelope } from "./envelope/envelope.ts";
 export type { Part } from "./envelope/frame.ts";
@@ -34,8 +69,18 @@ export type {
   StateMachine,
   UnknownReason,
 } from "./log.ts";
-export { blockStarts, refusalText, type TakenBlock, takeBlocks } from "./oracle/blocks.ts";
+export type { Endpoint } from "./net/endpoint.ts";
+export {
+  blockStarts,
+  describeRefusal,
+  /** @deprecated Use `describeRefusal`. */
+  describeRefusal as refusalText,
+  type TakenBlock,
+  takeBlocks,
+} from "./oracle/blocks.ts";
 export type {
+  Committed,
+  ConfirmOptions,
   ConsensusDriver,
   FencedStore,
   OracleView,
@@ -52,11 +97,55 @@ export {
 } from "./oracle/drivers/memory.ts";
 export { type StoreDriverOptions, storeDriver } from "./oracle/drivers/store.ts";
 export type { BlockRequest, GroupOutcome, SequenceGroup } from "./oracle/rules/blocks.ts";
+export type {
+  ClaimAnswer,
+  ClaimBlocksCommand,
+  ClaimCommand,
+  ClaimOutcome,
+  ClaimRefusal,
+  ClaimRequest,
+  ClaimSettingsCommand,
+  CloseSessionCommand,
+  OpenSessionCommand,
+  TidyCommand,
+} from "./oracle/rules/claims/commands.ts";
+export type { Names } from "./oracle/rules/claims/names.ts";
+export type { SessionAnswer } from "./oracle/rules/claims/session-answers.ts";
+export type {
+  Claim,
+  ClaimChange,
+  ClaimSettings,
+  ClaimState,
+  ClaimTables,
+  ClaimView,
+  Session,
+  StoredClaim,
+} from "./oracle/rules/claims/state.ts";
+export type {
+  AllGranted,
+  AllTaken,
+  ClaimRecorded,
+  ClaimsTogether,
+} from "./oracle/rules/claims/together.ts";
 export { changesCodec } from "./oracle/rules/codec.ts";
-export type { OracleCommand, OracleOutcome } from "./oracle/rules/command.ts";
+export type {
+  AdvanceCommand,
+  ExpireCommand,
+  LeaseAcquireCommand,
+  LeaseReleaseCommand,
+  LeaseRenewCommand,
+  OracleCommand,
+  OracleOutcome,
+  RaiseLimitsCommand,
+  SequenceCommand,
+  SequenceInitCommand,
+  TakeOverCommand,
+} from "./oracle/rules/command.ts";
+export type { GivenLimits } from "./oracle/rules/limits.ts";
 export { DEFAULT_LIMITS, type OracleLimits } from "./oracle/rules/limits.ts";
 export { OracleMachine, type Transaction } from "./oracle/rules/machine.ts";
 export type { Refusal } from "./oracle/rules/refusal.ts";
+export type { CapturedState, DraftChange } from "./oracle/rules/state.ts";
 export {
   type Lease,
   type OracleChange,
@@ -75,19 +164,118 @@ export {
   timestamp,
 } from "./oracle/rules/timestamp.ts";
 export type { StoreMember, StoreStatus, StoreWarning } from "./oracle/store-status.ts";
-export type { Configuration, Member } from "./paxos/core/model/configuration.ts";
+export type { Ballot } from "./paxos/core/model/ballot.ts";
+export type { Configuration, Member, MemberChange } from "./paxos/core/model/configuration.ts";
+export type {
+  ChangeRefusal,
+  DiskRoom,
+  OriginRun,
+  Recovered,
+  TransferFailure,
+} from "./paxos/core/model/effects.ts";
+export type { Entry, EntryKind } from "./paxos/core/model/entry.ts";
+export type { Image, PersistBatch, PersistOp } from "./paxos/core/model/image.ts";
+export type {
+  AcceptedMessage,
+  AcceptMessage,
+  CatchupHintMessage,
+  DecideMessage,
+  DiskClaims,
+  FetchProblem,
+  FetchReplyMessage,
+  FetchRequestMessage,
+  HeartbeatMessage,
+  HeartbeatReplyMessage,
+  LogState,
+  NackMessage,
+  PaxosMessage,
+  PrepareMessage,
+  PromiseMessage,
+  ProtocolMessage,
+  ReadReplyMessage,
+  ReadRequestMessage,
+  RejectMessage,
+  RejectReason,
+  RequestId,
+  SnapshotChunkMessage,
+  SnapshotMessage,
+  SnapshotRequestMessage,
+  SyncMessage,
+  SyncRequestMessage,
+  TimeoutNowMessage,
+  TransferRefusedMessage,
+} from "./paxos/core/model/messages.ts";
+export type { CoreOptions } from "./paxos/core/model/options.ts";
+export type { LogPoint } from "./paxos/core/model/snapshot.ts";
+export type { Charter, Founder } from "./paxos/forming/charter.ts";
+export type { Founding } from "./paxos/forming/founding.ts";
 export type { PeerList } from "./paxos/forming/member-list.ts";
+export type {
+  ConflictMessage,
+  FormedMessage,
+  FormHelloMessage,
+  FormingMessage,
+  FormPledgeMessage,
+  ListedNode,
+  PledgedMessage,
+} from "./paxos/forming/messages.ts";
+export type { ChangeOutcome } from "./paxos/joining/admission.ts";
 export type { DiskRoomOptions } from "./paxos/node/disk-room.ts";
 export { PaxosNode, type TransferOutcome } from "./paxos/node/node.ts";
-export type { PaxosNodeOptions } from "./paxos/node/options.ts";
-export type { NodeStatus, PeerStatus } from "./paxos/node/status.ts";
-export type { LogStorage, SnapshotMeta, SnapshotSink } from "./paxos/storage/log-storage.ts";
+export type { JoinOptions, PaxosNodeOptions } from "./paxos/node/options.ts";
+export type {
+  MemberStatus,
+  NodeStatus,
+  PeerStatus,
+  SnapshotWorkStatus,
+} from "./paxos/node/status.ts";
+export type { Lineage } from "./paxos/storage/lineage.ts";
+export type {
+  EntryRange,
+  LogStorage,
+  NewSnapshot,
+  SnapshotMeta,
+  SnapshotSink,
+  StorageEngine,
+} from "./paxos/storage/log-storage.ts";
 export { MemoryVolume, openMemory } from "./paxos/storage/memory.ts";
+export type { NewAddresses } from "./paxos/storage/new-addresses.ts";
+export type { NodeIdOptions } from "./paxos/storage/node-id.ts";
 export { openWal, type WalOptions } from "./paxos/storage/wal.ts";
 export {
   type GrpcPeerOptions,
   type GrpcTransport,
   grpcTransport,
 } from "./paxos/transport/grpc.ts";
+export type { MemoryTransportOptions } from "./paxos/transport/memory.ts";
 export { MemoryNetwork, type MemoryNetworkOptions } from "./paxos/transport/memory.ts";
+export type { PeerTransportOptions, PeerTransportSettings } from "./paxos/transport/options.ts";
 export type { PeerTls } from "./paxos/transport/peer-certificate.ts";
+export type { ProcessIdentity } from "./paxos/transport/sessions.ts";
+export type {
+  DiskIdentity,
+  Lane,
+  Listener,
+  OpenTransport,
+  PeerFault,
+  PeerIdentity,
+  PeerLink,
+  PeerProblem,
+  PeerQuestion,
+  PeerTransport,
+  TransportReceiver,
+} from "./paxos/transport/transport.ts";
+export type { ServingState } from "./server/leader/gate.ts";
+export type { ClaimReadings, RequestCounts, ServerReadings } from "./server/rpc/readings.ts";
+export type { CloseOptions, ListenOptions, TlsOptions } from "./server/server.ts";
+export { OracleServer } from "./server/server.ts";
+export type { Hint } from "./server/shared/answer.ts";
+export type {
+  LogMemberStatus,
+  LogPeerStatus,
+  LogStatus,
+  LogWorkStatus,
+} from "./server/shared/log-status.ts";
+export type { CallCount, Counters, ExtensionsIgnored } from "./server/shared/measures.ts";
+export type { OracleServerOptions, ServerClaimOptions } from "./server/shared/options.ts";
+export type { PeerTimers } from "./timers.ts";

@@ -71,8 +71,8 @@ export interface StateMachine {
   refuses?(command: Uint8Array): string | undefined;
   /**
    * If this is an envelope, the names of the state machines inside it. Read when the node starts,
-   * and sent to the other members (see `ReplicatedLog.lacking`). Without it, the state machine has
-   * no channels.
+   * and sent to the other members (see `ReplicatedLog.membersWithoutChannel`). Without it, the
+   * state machine has no channels.
    */
   readonly channels?: readonly string[] | undefined;
 }
@@ -212,6 +212,8 @@ export interface ReplicatedLog {
    * for the channel, unless a member later returns to a release without it. A log whose members
    * always run the same release can omit this method.
    */
+  membersWithoutChannel?(channel: string): readonly NodeId[];
+  /** @deprecated Use `membersWithoutChannel`. A log may have either name. */
   lacking?(channel: string): readonly NodeId[];
   /**
    * The members, this node included, that have not said that they read this format of entries. A
@@ -221,6 +223,8 @@ export interface ReplicatedLog {
    * A log without this method takes entries of format 1 only. One whose members always run the
    * same release can return an empty list.
    */
+  readonly membersWithoutFormat?: ((format: number) => readonly NodeId[]) | undefined;
+  /** @deprecated Use `membersWithoutFormat`. A log may have either name. */
   readonly notReading?: ((format: number) => readonly NodeId[]) | undefined;
 }
 

@@ -1,6 +1,6 @@
 /** Finds what a query names and no server reports: Prometheus would answer with nothing. */
 import { status } from "@grpc/grpc-js";
-import { SERIES, type Series } from "../../src/monitoring/metrics/series.ts";
+import { METRICS, type Series } from "../../src/monitoring/metrics/series.ts";
 import { type Matcher, namesIn, type Selector } from "./promql.ts";
 
 /** Added by Prometheus, or by the configuration that most use. */
@@ -45,7 +45,7 @@ function valuesOf({ operator, value }: Matcher): readonly string[] {
 /** `undefined` if there is no such series. */
 function labelsOf({ series: name }: Selector): readonly string[] | undefined {
   if (name === UP) return TARGET_LABELS;
-  const series = SERIES.find((each) => namesOf(each).includes(name));
+  const series = METRICS.find((each) => namesOf(each).includes(name));
   if (series === undefined) return undefined;
   const own = name.endsWith("_bucket") ? ["le"] : series.type === "summary" ? ["quantile"] : [];
   return [...TARGET_LABELS, ...(series.labels ?? []), ...own];

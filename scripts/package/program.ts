@@ -2,7 +2,7 @@
  * What a user writes: a program that needs the types of every entry point, starts a server and gets
  * a timestamp. The checks of the package compile, bundle and run it as their users do.
  */
-import { memoryDriver } from "tsoracle";
+import * as root from "tsoracle";
 import { OracleClient, OracleError, Timestamps } from "tsoracle/client";
 import type { MonitoringOptions } from "tsoracle/monitoring";
 import { OracleServer } from "tsoracle/server";
@@ -24,7 +24,7 @@ export const typed: readonly [
 export const done: Promise<void> = main();
 
 async function main(): Promise<void> {
-  const driver = memoryDriver();
+  const driver = root.memoryDriver();
   const server = await OracleServer.start({ driver, listen: "127.0.0.1:0" });
   const client = OracleClient.connect([server.address ?? ""]);
   const timestamp: bigint = await client.getTs();
@@ -33,6 +33,8 @@ async function main(): Promise<void> {
   await client.close();
   await server.close();
   await driver.close();
+  if (root.OracleClient !== OracleClient || root.OracleServer !== OracleServer)
+    throw new Error("the root entry point lacks the client or the server");
   if (!(refused instanceof OracleError)) throw refused;
   if (Timestamps.toDate(timestamp).getUTCFullYear() < 2026 || start !== 0n)
     throw new Error(`timestamp ${timestamp}, and the first invoice is ${start}`);

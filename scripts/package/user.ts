@@ -10,6 +10,7 @@ export const manifest: {
   readonly name: string;
   readonly version: string;
   readonly exports: Readonly<Record<string, unknown>>;
+  readonly typesVersions: { readonly "*": Readonly<Record<string, readonly string[]>> };
 } = JSON.parse(readFileSync(join(root, "package.json"), "utf8"));
 
 /** What compiles and bundles `program.ts`: not this project's versions, but common ones. */

@@ -11,7 +11,7 @@ import {
 import { SimulationFailure, simulateCluster } from "../../src/testing/cluster/simulation.ts";
 import { type TraceEvent, TraceRecorder } from "../../src/testing/cluster/trace/trace.ts";
 import { traceDiagram } from "../../src/testing/diagram/diagram.ts";
-import { traceText } from "../../src/testing/diagram/trace-text.ts";
+import { formatTraceEvent } from "../../src/testing/diagram/trace-text.ts";
 import { readFailureFile } from "./failure-file.ts";
 import { exitWithUsageError } from "./options.ts";
 
@@ -34,7 +34,7 @@ function replayCluster(file: string, { html, maxEvents }: ReplayOptions): void {
   const recorder = new TraceRecorder({ maxEvents });
   const trace =
     html === undefined
-      ? (event: TraceEvent): void => console.log(traceText(event))
+      ? (event: TraceEvent): void => console.log(formatTraceEvent(event))
       : recorder.trace;
   try {
     console.log(JSON.stringify(simulateCluster({ seed, profile, settings, trace }), undefined, 2));

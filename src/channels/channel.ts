@@ -8,6 +8,7 @@ import { isBytes, kindOf } from "../base/encoding/bytes.ts";
 import type { Epoch } from "../base/epoch.ts";
 import { OracleError } from "../base/errors.ts";
 import { InvariantViolation, unreachable } from "../base/invariant.ts";
+import { bindChannelCheck, bindFormatCheck } from "../base/member-checks.ts";
 import { integerOption, mustHave } from "../base/options.ts";
 import {
   checkChannelName,
@@ -51,7 +52,7 @@ export interface ChannelOptions {
   readonly maxReads?: number | undefined;
 }
 
-type ProposeOptions = NonNullable<Parameters<ReplicatedLog["propose"]>[1]>;
+export type ProposeOptions = NonNullable<Parameters<ReplicatedLog["propose"]>[1]>;
 
 export type CompoundOutcome =
   /**
@@ -156,7 +157,8 @@ interface Admitted extends ProposeOptions {
 }
 
 class LogChannel implements Channel {
-  readonly notReading: ReplicatedLog["notReading"];
+  readonly membersWithoutFormat: ReplicatedLog["membersWithoutFormat"];
+  readonly notReading: ReplicatedLog["membersWithoutFormat"];
   readonly #log: ReplicatedLog;
   readonly #name: string;
   readonly #options: { readonly [Name in keyof ChannelOptions]-?: number };
@@ -179,7 +181,8 @@ class LogChannel implements Channel {
     name: string,
     options: { readonly [Name in keyof ChannelOptions]-?: number },
   ) {
-    this.notReading = log.notReading?.bind(log);
+    this.membersWithoutFormat = bindFormatCheck(log);
+    this.notReading = this.membersWithoutFormat;
     this.#log = log;
     this.#name = name;
     this.#options = options;
@@ -267,7 +270,7 @@ class LogChannel implements Channel {
     try {
       if (signal?.aborted === true) return { type: "not-applied", reason: "aborted" };
       for (const { channel } of parts) {
-        const lacking = this.#log.lacking?.(channel) ?? [];
+        const lacking = bindChannelCheck(this.#log)?.(channel) ?? [];
         if (lacking.length > 0)
           return {
             type: "not-applied",

@@ -71,7 +71,7 @@ export function checkLinearizability(
 }
 
 /** Formats a history with one line for each operation. */
-export function historyText(operations: readonly KeyOperation[]): string {
+export function formatHistory(operations: readonly KeyOperation[]): string {
   return operations
     .map(({ key, type, value, result, invokedAt, returnedAt }) => {
       const what = type === "read" ? `read -> [${result?.join(", ") ?? "?"}]` : `${type} ${value}`;

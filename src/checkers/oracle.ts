@@ -51,7 +51,7 @@ export function checkTimestampOrder<G extends TimestampGrant>(
 }
 
 /** An answer that names the epoch of the leader that gave it. A "reign" is one leadership. */
-export interface ReignAnswer extends Answered {
+export interface EpochAnswer extends Answered {
   readonly epoch: bigint;
 }
 
@@ -59,7 +59,7 @@ export interface ReignAnswer extends Answered {
  * `later` was requested after `earlier` had been answered, but comes from a leader with a lower
  * epoch. "older-reign" means an older leadership.
  */
-export interface ReignViolation<A> {
+export interface EpochViolation<A> {
   readonly type: "older-reign";
   readonly earlier: A;
   readonly later: A;
@@ -69,9 +69,9 @@ export interface ReignViolation<A> {
  * Finds answers of a leader that had already been replaced: epochs must not go down in real time,
  * across all callers. O(n log n).
  */
-export function checkReigns<A extends ReignAnswer>(
+export function checkEpochOrder<A extends EpochAnswer>(
   answers: readonly A[],
-): readonly ReignViolation<A>[] {
+): readonly EpochViolation<A>[] {
   return stepsBack(
     answers.map((answer) => ({
       ...timesOf(answer),
@@ -125,7 +125,7 @@ export function checkSafePoint<R extends SafePointRead, G extends TimestampGrant
  * An answered AcquireLease or RenewLease. If the holder acquires a lease that it already has, the
  * answer repeats that lease.
  */
-export interface LeaseGrant extends Answered {
+export interface RecordedLeaseGrant extends Answered {
   readonly type: "acquire" | "renew";
   readonly id: bigint;
   /** Identifies the holder together with its epoch, in any form. */
@@ -135,7 +135,7 @@ export interface LeaseGrant extends Answered {
 }
 
 export interface LeaseHistory {
-  readonly grants: readonly LeaseGrant[];
+  readonly grants: readonly RecordedLeaseGrant[];
   /**
    * Every renewal without an answer, or that a client repeated until the lease had ended. It may
    * have taken effect up to `endedAt`, or at any later time if `endedAt` is absent.
@@ -179,19 +179,35 @@ export interface HighWaterRead extends Answered {
 
 export type LeaseViolation =
   /** Two holders, or two epochs of one holder, received the same id. */
-  | { readonly type: "id-twice"; readonly earlier: LeaseGrant; readonly later: LeaseGrant }
+  | {
+      readonly type: "id-twice";
+      readonly earlier: RecordedLeaseGrant;
+      readonly later: RecordedLeaseGrant;
+    }
   /** A lease was acquired or renewed after its release had been answered. */
-  | { readonly type: "came-back"; readonly release: Release; readonly grant: LeaseGrant }
+  | { readonly type: "came-back"; readonly release: Release; readonly grant: RecordedLeaseGrant }
   /** A renewal was refused, as of an unknown or expired lease, although the lease still held. */
-  | { readonly type: "forgotten"; readonly grant: LeaseGrant; readonly answer: UnknownLease }
+  | {
+      readonly type: "forgotten";
+      readonly grant: RecordedLeaseGrant;
+      readonly answer: UnknownLease;
+    }
   /** A later answer for the same lease has a lower bound. */
-  | { readonly type: "bound-fell"; readonly earlier: LeaseGrant; readonly later: LeaseGrant }
+  | {
+      readonly type: "bound-fell";
+      readonly earlier: RecordedLeaseGrant;
+      readonly later: RecordedLeaseGrant;
+    }
   /** The high water was read after a lease was granted, but is below its bound. */
-  | { readonly type: "bound-not-covered"; readonly grant: LeaseGrant; readonly read: HighWaterRead }
+  | {
+      readonly type: "bound-not-covered";
+      readonly grant: RecordedLeaseGrant;
+      readonly read: HighWaterRead;
+    }
   /** The frontier was above the bound of a lease that had neither expired nor been released. */
   | {
       readonly type: "frontier-above-bound";
-      readonly grant: LeaseGrant;
+      readonly grant: RecordedLeaseGrant;
       readonly read: FrontierRead;
     }
   | { readonly type: "frontier-fell"; readonly earlier: FrontierRead; readonly later: FrontierRead }
@@ -229,7 +245,7 @@ export function checkLeases(history: LeaseHistory): readonly LeaseViolation[] {
 /** @param grants all answers with this id */
 function checkOneLease(
   id: bigint,
-  grants: readonly LeaseGrant[],
+  grants: readonly RecordedLeaseGrant[],
   history: LeaseHistory,
 ): readonly LeaseViolation[] {
   const found: LeaseViolation[] = [];
@@ -268,9 +284,9 @@ function checkOneLease(
 }
 
 function answeredBefore(
-  grants: readonly LeaseGrant[],
+  grants: readonly RecordedLeaseGrant[],
   { invokedAt }: Answered,
-): readonly LeaseGrant[] {
+): readonly RecordedLeaseGrant[] {
   return grants.filter(({ respondedAt }) => respondedAt < invokedAt);
 }
 
@@ -279,10 +295,10 @@ function answeredBefore(
  * @returns undefined if the lease may have ended by then, or if its bound is uncertain
  */
 function holding(
-  grants: readonly LeaseGrant[],
+  grants: readonly RecordedLeaseGrant[],
   history: LeaseHistory,
   read: FrontierRead,
-): LeaseGrant | undefined {
+): RecordedLeaseGrant | undefined {
   const answered = answeredBefore(grants, read);
   if (answered.every(({ expiresAtMs }) => expiresAtMs <= read.atMs)) return undefined;
   const asked = grants.filter(({ invokedAt }) => invokedAt < read.respondedAt);
@@ -294,14 +310,14 @@ function holding(
     if (endedAt === undefined || !asked.some(({ invokedAt }) => invokedAt > endedAt))
       return undefined;
   }
-  return asked.reduce<LeaseGrant | undefined>(
+  return asked.reduce<RecordedLeaseGrant | undefined>(
     (highest, grant) => (highest === undefined || grant.bound > highest.bound ? grant : highest),
     undefined,
   );
 }
 
 function checkCovered({ grants, highWaters }: LeaseHistory): readonly LeaseViolation[] {
-  const spans: (Span & { readonly grant?: LeaseGrant; readonly read?: HighWaterRead })[] = [
+  const spans: (Span & { readonly grant?: RecordedLeaseGrant; readonly read?: HighWaterRead })[] = [
     ...grants.map((grant) => ({ ...timesOf(grant), start: HIGHEST, end: grant.bound, grant })),
     ...highWaters.map((read) => ({ ...timesOf(read), start: read.highWaterMs, end: 0n, read })),
   ];
@@ -313,8 +329,10 @@ function checkCovered({ grants, highWaters }: LeaseHistory): readonly LeaseViola
 /** Above every timestamp and every lease's bound. */
 const HIGHEST = 1n << 64n;
 
-function groupById(grants: readonly LeaseGrant[]): ReadonlyMap<bigint, readonly LeaseGrant[]> {
-  const groups = new Map<bigint, LeaseGrant[]>();
+function groupById(
+  grants: readonly RecordedLeaseGrant[],
+): ReadonlyMap<bigint, readonly RecordedLeaseGrant[]> {
+  const groups = new Map<bigint, RecordedLeaseGrant[]>();
   for (const grant of grants) {
     const group = groups.get(grant.id);
     if (group === undefined) groups.set(grant.id, [grant]);

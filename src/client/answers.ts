@@ -12,7 +12,7 @@ import type {
 } from "../gen/tsoracle/v1/tso.ts";
 import { GRANT_COUNT_MAX, PHYSICAL_MS_MAX, packTimestamp } from "../oracle/rules/timestamp.ts";
 import type { BlockRequest } from "./arguments.ts";
-import type { Bound, LeaseGrant, SequenceBlock, TimestampRange } from "./results.ts";
+import type { LeaseGrant, SequenceBlock, TimeBound, TimestampRange } from "./results.ts";
 
 /** What an answer says. */
 export type Reading<T> =
@@ -88,7 +88,11 @@ export function readLease(
   return { type: "value", value, epoch };
 }
 
-export function readBound(physicalMs: bigint, epochHi: bigint, epochLo: bigint): Reading<Bound> {
+export function readBound(
+  physicalMs: bigint,
+  epochHi: bigint,
+  epochLo: bigint,
+): Reading<TimeBound> {
   const epoch = epochFromParts(epochHi, epochLo);
   if (physicalMs === 0n && epoch === 0n) return { type: "not-leader" };
   if (physicalMs > PHYSICAL_MS_MAX)

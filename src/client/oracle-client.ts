@@ -11,7 +11,7 @@ import { holderBytes, u64Argument } from "./arguments.ts";
 import { GrpcTransport } from "./connection/grpc-transport.ts";
 import { CALL_OPTIONS, type CallLimits, type CallOptions, callLimits } from "./limits.ts";
 import { type ClientOptions, type ResolvedOptions, resolveClientOptions } from "./options.ts";
-import type { Bound, LeaseGrant, SequenceBlock, TimestampRange } from "./results.ts";
+import type { LeaseGrant, SequenceBlock, TimeBound, TimestampRange } from "./results.ts";
 import { Calls } from "./routing/calls.ts";
 import type { Leader } from "./routing/leader-cache.ts";
 import { type ClientWorld, createRetryContext, type RetryContext } from "./routing/retry.ts";
@@ -271,7 +271,7 @@ export class OracleClient implements AsyncDisposable {
    * records below it, so it does not prove that all of those records are written.
    * @throws OracleError as `getTs`.
    */
-  async getSafeFrontier(options?: CallOptions): Promise<Bound> {
+  async getSafeFrontier(options?: CallOptions): Promise<TimeBound> {
     return this.#calls.ask(
       "getSafeFrontier",
       {},
@@ -285,7 +285,7 @@ export class OracleClient implements AsyncDisposable {
    * higher physical part.
    * @throws OracleError as `getTs`.
    */
-  async getCurrentMaxSafe(options?: CallOptions): Promise<Bound> {
+  async getCurrentMaxSafe(options?: CallOptions): Promise<TimeBound> {
     return this.#calls.ask(
       "getCurrentMaxSafe",
       {},

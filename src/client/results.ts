@@ -19,7 +19,7 @@ export interface SequenceBlock {
 }
 
 /** A point on the servers' timeline. */
-export interface Bound {
+export interface TimeBound {
   /** ms since 1970. */
   readonly physicalMs: number;
   /** Epoch of the leader that answered. */

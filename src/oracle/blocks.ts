@@ -101,7 +101,7 @@ export function grantedBlocks(...starts: readonly bigint[]): Uint8Array {
  * @throws OracleError TSO_WRONG_FORMAT for a result that no oracle returned: check the outcome's
  * `channel` first
  */
-export function refusalText(result: Uint8Array): string {
+export function describeRefusal(result: Uint8Array): string {
   const outcome = outcomeCodec.decode(result);
   const refusal = refusalIn(outcome);
   if (refusal === undefined) return outcome.type;

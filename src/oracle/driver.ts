@@ -114,6 +114,8 @@ export interface ConsensusDriver {
    * applied while there are any. Absent: it takes commands of format 1 only, which are all but
    * `raise-limits` and those about claims.
    */
+  readonly membersWithoutFormat?: ((format: number) => readonly NodeId[]) | undefined;
+  /** @deprecated Use `membersWithoutFormat`. A driver may have either name. */
   readonly notReading?: ((format: number) => readonly NodeId[]) | undefined;
   /** Whether it can keep claims and sessions. @defaultValue false */
   readonly claims?: boolean | undefined;

@@ -81,7 +81,11 @@ export class FaultyDisk implements ReplacingDisk {
   #operations = 0;
   #crashed = false;
 
-  constructor(options: FaultyDiskOptions = {}, directories: Map<string, Directory> = new Map()) {
+  constructor(
+    options: FaultyDiskOptions = {},
+    /** @internal */
+    directories: Map<string, Directory> = new Map(),
+  ) {
     warnOfUnknownOptions("FaultyDisk", options, { capacityBytes: true, before: true });
     this.before = options.before;
     this.capacityBytes = options.capacityBytes ?? Number.POSITIVE_INFINITY;

@@ -2,6 +2,8 @@
  * The entry point `tsoracle/testing`: conformance suites and checkers, simulated clusters and
  * disks, and failures at chosen moments.
  */
+
+export type { Epoch } from "../base/epoch.ts";
 export {
   FAILPOINT_SITES,
   type FailpointAction,
@@ -9,8 +11,10 @@ export {
   type FailpointSite,
 } from "../base/failpoint-sites.ts";
 export { armFailpoint, type FailpointResult, type Failure } from "../base/failpoints.ts";
+export type { Brand, NodeId, Slot } from "../base/ids.ts";
 export { countMarks, MARKS, type Mark } from "../base/marks.ts";
 export { createPrng, type Prng } from "../base/prng.ts";
+export type { Channel } from "../channels/channel.ts";
 export {
   checkDeadlines,
   type DeadlineRules,
@@ -18,25 +22,39 @@ export {
   type Standstill,
   type TimedCall,
 } from "../checkers/deadlines.ts";
+export type { Gap } from "../checkers/gap-assignment.ts";
+export type { LinearizabilityOptions } from "../checkers/linearizability.ts";
 export {
   checkLinearizability,
-  historyText,
+  formatHistory,
+  /** @deprecated Use `formatHistory`. */
+  formatHistory as historyText,
   type KeyOperation,
   type LinearizabilityVerdict,
 } from "../checkers/linearizability.ts";
+export type {
+  /** @deprecated Use `EpochAnswer`. */
+  EpochAnswer as ReignAnswer,
+  /** @deprecated Use `EpochViolation`. */
+  EpochViolation as ReignViolation,
+  /** @deprecated Use `RecordedLeaseGrant`. */
+  RecordedLeaseGrant as LeaseGrant,
+} from "../checkers/oracle.ts";
 export {
   type Answered,
+  checkEpochOrder,
+  /** @deprecated Use `checkEpochOrder`. */
+  checkEpochOrder as checkReigns,
   checkLeases,
-  checkReigns,
   checkSafePoint,
   checkTimestampOrder,
+  type EpochAnswer,
+  type EpochViolation,
   type FrontierRead,
   type HighWaterRead,
-  type LeaseGrant,
   type LeaseHistory,
   type LeaseViolation,
-  type ReignAnswer,
-  type ReignViolation,
+  type RecordedLeaseGrant,
   type Release,
   type SafePointRead,
   type SafePointViolation,
@@ -54,28 +72,120 @@ export {
   type SequenceSummary,
   type SequenceViolation,
 } from "../checkers/sequences.ts";
+export type { ClientOptions } from "../client/options.ts";
+export type { OracleClient } from "../client/oracle-client.ts";
+export type { DirectoryLock, DiskFile, DurableFile, ReplacingDisk } from "../disk/disk.ts";
+export type {
+  Leadership,
+  Prepared,
+  ProposalOutcome,
+  ReplicatedLog,
+  SnapshotView,
+  StateMachine,
+} from "../log.ts";
 export { grantedBlocks } from "../oracle/blocks.ts";
-export type { Fault, ScheduledFault } from "./cluster/fault.ts";
+export type { ConsensusDriver } from "../oracle/driver.ts";
+export type { GivenLimits } from "../oracle/rules/limits.ts";
+export type { OracleMachine } from "../oracle/rules/machine.ts";
+export type { Ballot } from "../paxos/core/model/ballot.ts";
+export type { Configuration, MemberChange } from "../paxos/core/model/configuration.ts";
+export type {
+  ChangeRefusal,
+  ChangeRequest,
+  ChangeResult,
+  CoreEvent,
+  DiskRoom,
+  DropReason,
+  Effects,
+  FactsToServe,
+  Input,
+  OriginRun,
+  ProposalResult,
+  ReadResult,
+  RefusalReason,
+  RequestNumber,
+  RoleReason,
+  SnapshotToPull,
+  TransferFailure,
+  TransferResult,
+} from "../paxos/core/model/effects.ts";
+export type { Entry } from "../paxos/core/model/entry.ts";
+export type { Image, PersistBatch } from "../paxos/core/model/image.ts";
+export type {
+  DiskClaims,
+  Outgoing,
+  PaxosMessage,
+  ProtocolMessage,
+  RequestId,
+} from "../paxos/core/model/messages.ts";
+export type { CoreOptions } from "../paxos/core/model/options.ts";
+export type { LogPoint, SnapshotMeta } from "../paxos/core/model/snapshot.ts";
+export type { ReplicaView } from "../paxos/core/replica.ts";
+export type { PeerState } from "../paxos/core/role-state.ts";
+export type { PaxosNode } from "../paxos/node/node.ts";
+export type { PaxosNodeOptions } from "../paxos/node/options.ts";
+export type { LogStorage } from "../paxos/storage/log-storage.ts";
+export type { PeerTransportOptions } from "../paxos/transport/options.ts";
+export type {
+  PeerIdentity,
+  PeerTransport,
+  TransportReceiver,
+} from "../paxos/transport/transport.ts";
+export type {
+  Actions,
+  Answered as TurnAnswered,
+  Begun,
+  Capture,
+  Finished,
+  ReadFailure,
+  Settled,
+  SnapshotInput,
+  SnapshotRefusal,
+  TurnInput,
+} from "../paxos/turn/actions.ts";
+export type { SnapshotPiece, SnapshotWork } from "../paxos/turn/snapshot-transfer.ts";
+export type { OracleServerOptions, ServerClaimOptions } from "../server/shared/options.ts";
+export type { DiskSettings } from "./cluster/disk.ts";
+export type { Fault, FaultKind, FaultSettings, ScheduledFault } from "./cluster/fault.ts";
 export {
   type MachineReport,
   type MachineSimulationOptions,
   simulateMachine,
 } from "./cluster/machine-simulation.ts";
+export type { Link, NetworkSettings } from "./cluster/network.ts";
+export type { ObservedTurn, ObservedVotes } from "./cluster/observed.ts";
 export {
   type ClusterObserver,
   type ObservedDisk,
   type ObservedProcess,
   Violation,
 } from "./cluster/observed.ts";
+export type { Counts, RunReport } from "./cluster/run.ts";
+export type { WorkloadSettings } from "./cluster/settings.ts";
 export { type ClusterSettings, drawSettings, PROFILES, type Profile } from "./cluster/settings.ts";
 export { type ShrinkOptions, type Shrunk, shrinkFailure } from "./cluster/shrink.ts";
+export type { FailureParts } from "./cluster/simulation.ts";
 export {
   type ClusterReport,
   SimulationFailure,
   type SimulationOptions,
   simulateCluster,
 } from "./cluster/simulation.ts";
+export type { Topology } from "./cluster/topology.ts";
+export type {
+  Arrival,
+  MessageFate,
+  RecorderOptions,
+  TracedHappening,
+  TracedImage,
+  TracedInput,
+  TracedNumber,
+  TracedRole,
+  TracedState,
+  TracePlace,
+} from "./cluster/trace/trace.ts";
 export { type Trace, type TraceEvent, TraceRecorder } from "./cluster/trace/trace.ts";
+export type { ConformanceTest } from "./conformance/conformance-test.ts";
 export { type DriverUnderTest, driverConformance } from "./conformance/driver.ts";
 export { type LogConformanceTest, logConformance } from "./conformance/log.ts";
 export type { LogPower, LogsUnderTest, MakeLogs } from "./conformance/log-fixture.ts";
@@ -83,7 +193,12 @@ export { type StoragePlace, storageConformance } from "./conformance/storage.ts"
 export { type TransportConformanceTest, transportConformance } from "./conformance/transport.ts";
 export type { TransportNetwork, TransportProcess } from "./conformance/transport-fixture.ts";
 export { type DiagramOptions, traceDiagram } from "./diagram/diagram.ts";
-export { traceText } from "./diagram/trace-text.ts";
+export {
+  formatTraceEvent,
+  /** @deprecated Use `formatTraceEvent`. */
+  formatTraceEvent as traceText,
+} from "./diagram/trace-text.ts";
+export type { CallKind } from "./failover/callers.ts";
 export { FailoverCluster, type FailoverOptions, type FailurePlace } from "./failover/cluster.ts";
 export type { FailoverNode } from "./failover/node.ts";
 export {
@@ -92,9 +207,21 @@ export {
   failoverCommand,
   simulateFailover,
 } from "./failover/simulation.ts";
-export { type FailoverStep, parseSteps, stepsText } from "./failover/steps.ts";
+export {
+  type FailoverStep,
+  formatSteps,
+  /** @deprecated Use `formatSteps`. */
+  formatSteps as stepsText,
+  parseSteps,
+} from "./failover/steps.ts";
 export { type ArmedFailures, type ArmOptions, armFailures } from "./failpoints/arm.ts";
-export { failuresText, parseFailures, type ScheduledFailure } from "./failpoints/schedule.ts";
+export {
+  formatFailures,
+  /** @deprecated Use `formatFailures`. */
+  formatFailures as failuresText,
+  parseFailures,
+  type ScheduledFailure,
+} from "./failpoints/schedule.ts";
 export {
   DiskCrashed,
   FaultyDisk,
@@ -108,4 +235,9 @@ export {
   type SingleNodeSettings,
   simulateSingleNode,
 } from "./single-node.ts";
+export type { ClaimantSettings } from "./stack/claimants.ts";
+export type { ClockKind } from "./stack/clock.ts";
+export type { HostSettings } from "./stack/host.ts";
+export type { HostsSettings } from "./stack/hosts.ts";
 export { type StackOptions, type StackReport, simulateStack } from "./stack/simulation.ts";
+export type { StackSettings } from "./stack/users.ts";

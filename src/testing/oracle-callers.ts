@@ -4,7 +4,7 @@
  * the oracle's mistakes.
  */
 import type { Prng } from "../base/prng.ts";
-import type { Answered, LeaseGrant } from "../checkers/oracle.ts";
+import type { Answered, RecordedLeaseGrant } from "../checkers/oracle.ts";
 import type { OracleView } from "../oracle/driver.ts";
 import type { GrantedLease, GrantedTimestamps, Serving } from "../server/requests/serving.ts";
 import type { Answer } from "../server/shared/answer.ts";
@@ -189,7 +189,11 @@ export class OracleCallers {
       leases.frontiers.push({ frontierMs: BigInt(answer.frontier.physicalMs), atMs, ...times });
   }
 
-  #recordLease(type: LeaseGrant["type"], { lease, epoch }: GrantedLease, times: Answered): void {
+  #recordLease(
+    type: RecordedLeaseGrant["type"],
+    { lease, epoch }: GrantedLease,
+    times: Answered,
+  ): void {
     this.#note(type, lease.id, lease.bound);
     const grant = {
       type,

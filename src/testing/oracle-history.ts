@@ -3,13 +3,13 @@
  */
 import {
   type Answered,
+  checkEpochOrder,
   checkLeases,
-  checkReigns,
   checkSafePoint,
   checkTimestampOrder,
-  type LeaseGrant,
+  type EpochAnswer,
   type LeaseHistory,
-  type ReignAnswer,
+  type RecordedLeaseGrant,
   type SafePointRead,
   type TimestampGrant,
 } from "../checkers/oracle.ts";
@@ -22,7 +22,7 @@ type Growing<History> = {
 export class OracleHistory {
   readonly timestamps: TimestampGrant[] = [];
   /** The epoch of each answer. */
-  readonly epochs: ReignAnswer[] = [];
+  readonly epochs: EpochAnswer[] = [];
   readonly safePoints: SafePointRead[] = [];
   readonly sequences: (SequenceRequest & { endedAt?: bigint | undefined })[] = [];
   readonly sequenceReads: SequenceRead[] = [];
@@ -36,7 +36,7 @@ export class OracleHistory {
   };
 
   addTimestamps(
-    { first, count, epoch }: Omit<TimestampGrant, keyof Answered> & Pick<ReignAnswer, "epoch">,
+    { first, count, epoch }: Omit<TimestampGrant, keyof Answered> & Pick<EpochAnswer, "epoch">,
     { invokedAt, respondedAt }: Answered,
   ): void {
     this.timestamps.push({ first, count, invokedAt, respondedAt });
@@ -53,7 +53,7 @@ export class OracleHistory {
   }
 
   addLease(
-    grant: Omit<LeaseGrant, keyof Answered>,
+    grant: Omit<RecordedLeaseGrant, keyof Answered>,
     epoch: bigint,
     { invokedAt, respondedAt }: Answered,
   ): void {
@@ -75,7 +75,7 @@ export class OracleHistory {
     return [
       ...checkTimestampOrder(timestamps),
       ...checkSafePoint(safePoints, timestamps),
-      ...checkReigns(epochs),
+      ...checkEpochOrder(epochs),
       ...checkSequence({ requests: sequences, reads: sequenceReads }).violations,
       ...checkLeases(leases),
     ];

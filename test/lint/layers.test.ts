@@ -155,7 +155,17 @@ const HOUSE: House = {
     },
     gen: { imports: [], packages: WIRE },
     "index.ts": {
-      imports: [...JOINT, "disk", ...PAXOS, "envelope", "channels", ...ORACLE, "server", "client"],
+      imports: [
+        ...API,
+        "disk",
+        "net",
+        ...PAXOS,
+        "envelope",
+        "channels",
+        ...ORACLE,
+        "server",
+        "client",
+      ],
       explicitExports: true,
     },
   },

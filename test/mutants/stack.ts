@@ -253,7 +253,7 @@ export const STACK_MUTANTS: readonly Mutant[] = [
       {
         file: RAISER,
         find: "this.#obstacle() === undefined",
-        replace: "driver.notReading !== undefined",
+        replace: "driver.membersWithoutFormat !== undefined",
       },
       {
         file: LOG_DRIVER,
@@ -377,7 +377,7 @@ export const STACK_MUTANTS: readonly Mutant[] = [
     name: "stack: a claim is accepted though a member has not said that it reads the command",
     edits: [
       {
-        file: "src/server/requests/claims.ts",
+        file: "src/server/leader/take-over.ts",
         find: "    if (members.length === 0) return undefined;\n",
         replace: "    if (members.length >= 0) return undefined;\n",
       },

@@ -1,6 +1,6 @@
 /** The first entry of an application that takes a number with a claim. */
 import { expect, test } from "vitest";
-import { blockStarts, refusalText, takeBlocks } from "../../src/oracle/blocks.ts";
+import { blockStarts, describeRefusal, takeBlocks } from "../../src/oracle/blocks.ts";
 import { FailoverCluster } from "../../src/testing/failover/cluster.ts";
 
 const EMPTY = new Uint8Array();
@@ -18,7 +18,7 @@ async function takeFirst(cluster: FailoverCluster<ReturnType<typeof machines>>) 
   const log = cluster.node(await cluster.serves()).channel("ledger");
   const outcome = await log.proposeTogether([{ channel: "oracle", command }], EMPTY);
   if (outcome.type === "applied") return blockStarts(outcome.earlier[0]);
-  return outcome.type === "refused" ? refusalText(outcome.result) : outcome.type;
+  return outcome.type === "refused" ? describeRefusal(outcome.result) : outcome.type;
 }
 
 test.each([1, 3, 5])("a new cluster of %d takes it as soon as it serves", async (nodes) => {

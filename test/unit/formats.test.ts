@@ -32,7 +32,7 @@ import {
   encodeRequest,
   encodeResponse,
 } from "../../src/paxos/transport/frames.ts";
-import type { PeerClaim } from "../../src/paxos/transport/transport.ts";
+import type { PeerIdentity } from "../../src/paxos/transport/transport.ts";
 import { sequenceLine } from "../../src/recovery/lists/lines.ts";
 import { readSequenceLines } from "../../src/recovery/lists/reader.ts";
 import { Receipt, readReceipt } from "../../src/recovery/rust/takeover-receipt.ts";
@@ -87,7 +87,7 @@ const image: Image = {
   ...{ decidedThrough: slot(6), configuration, cut: 1 },
   ...{ compactedThrough: slot(4), compactedOrigin: low, compactedChain: 7 },
 };
-const claim: PeerClaim = {
+const claim: PeerIdentity = {
   ...{ node: TWO, storageId: DISK_2, boot: 7, nonce: 99, clusterId: CLUSTER },
   ...{ channels: ["oracle"], formats: [1, 2, 3], address: "b:1", endpoint: "b:2" },
 };

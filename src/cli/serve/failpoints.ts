@@ -39,7 +39,7 @@ export async function enableFailpoints(
       `--enable-failpoints needs a schedule in ${FAILPOINTS}, like journal/after-write=kill@100 (docs/failpoints.md)`,
     );
   const seed = readSeed();
-  const { failuresText, parseFailures } = await import("../../testing/failpoints/schedule.ts");
+  const { formatFailures, parseFailures } = await import("../../testing/failpoints/schedule.ts");
   const { armFailures } = await import("../../testing/failpoints/arm.ts");
   const failures = readVariable(FAILPOINTS, () => parseFailures(text));
   const armed = armFailures(failures, {
@@ -48,12 +48,12 @@ export async function enableFailpoints(
       const { site, action } = failure;
       const hint = action === "stall" ? ` until SIGUSR2 (kill -USR2 ${process.pid})` : "";
       logger.warn(
-        { event: "failpoint", failure: failuresText([failure]), visit: armed.reached.get(site) },
+        { event: "failpoint", failure: formatFailures([failure]), visit: armed.reached.get(site) },
         `failpoint: ${action}${hint}`,
       );
     },
   });
-  const schedule = { failures: failuresText(failures), seed };
+  const schedule = { failures: formatFailures(failures), seed };
   logger.warn(
     { event: "failpoints-armed", ...schedule },
     "FAILPOINTS ARE ARMED: this server fails on purpose. Never use it in production",

@@ -7,7 +7,7 @@ import type { OracleServer } from "../../server/server.ts";
 import { warnOfUnknownOptions } from "../../unknown-options.ts";
 import { ProcessWatch } from "../process-readings.ts";
 import { PROCESS_SERIES } from "./process-series.ts";
-import { type Labelled, type Readings, SERIES, type Series, type Value } from "./series.ts";
+import { type Labelled, METRICS, type Readings, type Series, type Value } from "./series.ts";
 
 /** What is used of a `Registry` of `prom-client`, whichever copy of the package it comes from. */
 export interface MetricsRegistry {
@@ -82,12 +82,12 @@ export function registerMetrics(options: MetricsOptions): () => void {
   return () => {
     watch.close();
     if (!sources.delete(source) || sources.size > 0) return;
-    for (const { name } of SERIES)
+    for (const { name } of METRICS)
       if (registry.getSingleMetric(name) instanceof OracleMetric) registry.removeSingleMetric(name);
   };
 }
 
-const OWN_LABELS = new Set(["le", "quantile", ...SERIES.flatMap(({ labels = [] }) => labels)]);
+const OWN_LABELS = new Set(["le", "quantile", ...METRICS.flatMap(({ labels = [] }) => labels)]);
 
 function checkLabel(name: string): void {
   if (!/^(?!__)[a-zA-Z_][a-zA-Z0-9_]*$/.test(name) || OWN_LABELS.has(name))
@@ -100,13 +100,13 @@ function checkLabel(name: string): void {
 
 function addMetrics(registry: MetricsRegistry, sources: ReadonlySet<Source>): void {
   const isTaken = ({ name }: Series): boolean => registry.getSingleMetric(name) !== undefined;
-  const conflict = SERIES.find((series) => series.name.startsWith("tsoracle_") && isTaken(series));
+  const conflict = METRICS.find((series) => series.name.startsWith("tsoracle_") && isTaken(series));
   if (conflict !== undefined)
     throw new OracleError(
       "TSO_INVALID_OPTION",
       `the registry has another metric with the name ${conflict.name}`,
     );
-  for (const series of SERIES)
+  for (const series of METRICS)
     if (!isTaken(series)) registry.registerMetric(new OracleMetric(series, registry, sources));
 }
 

@@ -11,7 +11,7 @@ import { STORE_SERIES } from "./store-series.ts";
 
 export type { Labelled, Readings, Series, Value } from "./series-types.ts";
 
-export const SERIES: readonly Series[] = [
+export const METRICS: readonly Series[] = [
   ...SERVER_SERIES,
   ...LOG_SERIES,
   ...STORE_SERIES,

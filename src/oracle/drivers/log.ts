@@ -7,6 +7,7 @@ import { Aborts } from "../../base/aborts.ts";
 import type { Epoch } from "../../base/epoch.ts";
 import { messageOf, OracleError } from "../../base/errors.ts";
 import type { NodeId } from "../../base/ids.ts";
+import { bindFormatCheck } from "../../base/member-checks.ts";
 import { mustHave } from "../../base/options.ts";
 import type { Leadership, NotAppliedReason, ReplicatedLog } from "../../log.ts";
 import { warnOfUnknownOptions } from "../../unknown-options.ts";
@@ -80,7 +81,8 @@ export function logDriver(options: LogDriverOptions): ConsensusDriver {
 }
 
 class LogDriver implements ConsensusDriver {
-  readonly notReading: ConsensusDriver["notReading"];
+  readonly membersWithoutFormat: ConsensusDriver["membersWithoutFormat"];
+  readonly notReading: ConsensusDriver["membersWithoutFormat"];
   readonly claims: boolean;
   readonly hasRefusedClaim = (): boolean => this.#machine.hasRefusedClaim;
   readonly #log: ReplicatedLog;
@@ -92,9 +94,10 @@ class LogDriver implements ConsensusDriver {
   #failure: OracleError | undefined;
 
   constructor({ log, machine, endpointOf = () => undefined }: LogDriverOptions) {
-    const notReading = log.notReading?.bind(log);
-    this.notReading = notReading && ((format) => (this.#isInUse(format) ? [] : notReading(format)));
-    this.claims = notReading !== undefined;
+    const check = bindFormatCheck(log);
+    this.membersWithoutFormat = check && ((format) => (this.#isInUse(format) ? [] : check(format)));
+    this.notReading = this.membersWithoutFormat;
+    this.claims = check !== undefined;
     this.#log = log;
     this.#machine = machine;
     this.#endpointOf = endpointOf;
@@ -229,8 +232,9 @@ class LogDriver implements ConsensusDriver {
   /** A member that does not read an entry's format stops at it, so none must be left. */
   #whyUnread(format: number): string | undefined {
     if (format === 1) return undefined;
-    if (this.notReading === undefined) return `this log takes no entries of format ${format}`;
-    const members = this.notReading(format);
+    if (this.membersWithoutFormat === undefined)
+      return `this log takes no entries of format ${format}`;
+    const members = this.membersWithoutFormat(format);
     return members.length === 0
       ? undefined
       : `members that are not known to read format ${format}: ${members.join(", ")}`;

@@ -81,6 +81,7 @@ export function memoryDriver(options: MemoryDriverOptions = {}): MemoryDriver {
         ? !store.isFenced(epoch) && driver.confirm(epoch, choices)
         : memory.confirms(epoch),
     view: () => driver.view(),
+    membersWithoutFormat: () => [],
     notReading: () => [],
     claims: true,
     close: () => driver.close(),

@@ -198,9 +198,8 @@ class StoreDriver implements ConsensusDriver {
   }
 
   /** A store holds changes, not commands, and every release reads all of those. */
-  notReading(): readonly NodeId[] {
-    return [];
-  }
+  readonly membersWithoutFormat = (): readonly NodeId[] => [];
+  readonly notReading = this.membersWithoutFormat;
 
   disk(): DiskReadings | undefined {
     return this.#store.disk?.();

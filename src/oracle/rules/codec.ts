@@ -56,9 +56,10 @@ import type { DraftChange, Lease, OracleChange, SequenceState } from "./state.ts
 const FORMAT = 1;
 /**
  * The format of the commands, and of their outcomes, that came later. A release without it stops at
- * such a command, so a leader proposes one only once every member reads it: see `notReading`. Once
- * a release has this format, a further command needs the next one, and an entry in `FORMATS` of the
- * nodes: as an unknown command of this format, that release would skip it.
+ * such a command, so a leader proposes one only once every member reads it: see
+ * `membersWithoutFormat`. Once a release has this format, a further command needs the next one, and
+ * an entry in `FORMATS` of the nodes: as an unknown command of this format, that release would skip
+ * it.
  */
 const FORMAT_2 = 2;
 /** That of claims and sessions. */

@@ -8,7 +8,7 @@ import type { Configuration } from "../core/model/configuration.ts";
 import type { Charter } from "../forming/charter.ts";
 import type { FormingMessage } from "../forming/messages.ts";
 import type { LogStorage } from "../storage/log-storage.ts";
-import type { PeerClaim, PeerTransport } from "../transport/transport.ts";
+import type { PeerIdentity, PeerTransport } from "../transport/transport.ts";
 import { FormingRunner } from "./forming-runner.ts";
 import { type Introduction, JoinRunner } from "./join-runner.ts";
 import type { ResolvedNodeOptions } from "./options.ts";
@@ -93,7 +93,7 @@ export class Entrance {
     this.#forming?.start(transport);
   }
 
-  onForming(from: PeerClaim, message: FormingMessage): void {
+  onForming(from: PeerIdentity, message: FormingMessage): void {
     this.#forming?.onMessage(from, message);
   }
 

@@ -13,7 +13,7 @@ import { listText } from "../forming/member-list.ts";
 import type { FormingMessage } from "../forming/messages.ts";
 import type { FormingProblem } from "../forming/problems.ts";
 import type { LogStorage } from "../storage/log-storage.ts";
-import type { PeerClaim, PeerTransport } from "../transport/transport.ts";
+import type { PeerIdentity, PeerTransport } from "../transport/transport.ts";
 import { membersOn } from "./member-addresses.ts";
 import type { ResolvedNodeOptions } from "./options.ts";
 
@@ -93,7 +93,7 @@ export class FormingRunner {
   }
 
   /** Messages that come before `start` are dropped; peers repeat them. */
-  onMessage(from: PeerClaim, message: FormingMessage): void {
+  onMessage(from: PeerIdentity, message: FormingMessage): void {
     if (this.#transport !== undefined) this.#step({ type: "message", from, message });
   }
 

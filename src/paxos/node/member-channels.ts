@@ -1,15 +1,16 @@
 /**
  * Knows which channels each member's state machine has, and which formats each member reads: see
- * `ReplicatedLog.lacking` and `notReading`. Every message comes with its sender's claim, which
- * lists both. So a new leader knows them for at least the quorum that promised to follow it.
+ * `ReplicatedLog.membersWithoutChannel` and `membersWithoutFormat`. Every message comes with its
+ * sender's claim, which lists both. So a new leader knows them for at least the quorum that
+ * promised to follow it.
  */
 import type { NodeId } from "../../base/ids.ts";
 import type { Logger } from "../../base/logger.ts";
 import type { Member } from "../core/model/configuration.ts";
-import { FORMATS, type PeerClaim } from "../transport/transport.ts";
+import { FORMATS, type PeerIdentity } from "../transport/transport.ts";
 
 type ChannelClaim = Pick<
-  PeerClaim,
+  PeerIdentity,
   "node" | "storageId" | "boot" | "channels" | "formats" | "endpoint"
 >;
 
@@ -67,7 +68,7 @@ export class MemberChannels {
   }
 
   /** The members that are known not to have `channel`. */
-  lacking(
+  membersWithoutChannel(
     channel: string,
     members: readonly Pick<Member, "id" | "storageId">[],
   ): readonly NodeId[] {
@@ -83,7 +84,7 @@ export class MemberChannels {
   }
 
   /** The members that are not known to read `format`. */
-  notReading(
+  membersWithoutFormat(
     format: number,
     members: readonly Pick<Member, "id" | "storageId">[],
   ): readonly NodeId[] {
@@ -96,7 +97,7 @@ export class MemberChannels {
   commonFormat(members: readonly Pick<Member, "id" | "storageId">[]): number {
     return Math.max(
       ...FIRST_FORMATS,
-      ...FORMATS.filter((format) => this.notReading(format, members).length === 0),
+      ...FORMATS.filter((format) => this.membersWithoutFormat(format, members).length === 0),
     );
   }
 }

@@ -27,7 +27,7 @@ import { type AnsweringMember, answerQuestion, type ChangeOutcome } from "../joi
 import type { LogStorage } from "../storage/log-storage.ts";
 import {
   FORMATS,
-  type PeerClaim,
+  type PeerIdentity,
   type PeerTransport,
   PREDECESSORS_MAX,
   type TransportReceiver,
@@ -90,7 +90,7 @@ export class PaxosNode implements ReplicatedLog {
   readonly #options: ResolvedNodeOptions;
   readonly #aborts = new Aborts();
   readonly #leadership = new Watched<Leadership>({ role: "unknown" });
-  readonly #claim: PeerClaim;
+  readonly #claim: PeerIdentity;
   readonly #channels: MemberChannels;
   readonly #lineage: LineageKeeper;
   #transport: PeerTransport | undefined;
@@ -323,17 +323,28 @@ export class PaxosNode implements ReplicatedLog {
 
   /**
    * Members whose state machine does not have `channel`, as far as this node knows; see
-   * `ReplicatedLog.lacking`.
+   * `ReplicatedLog.membersWithoutChannel`.
    */
-  lacking(channel: string): readonly NodeId[] {
-    return this.#channels.lacking(channel, this.#members);
+  membersWithoutChannel(channel: string): readonly NodeId[] {
+    return this.#channels.membersWithoutChannel(channel, this.#members);
   }
 
   /**
-   * Members that are not known to read entries of `format`; see `ReplicatedLog.notReading`.
+   * Members that are not known to read entries of `format`; see
+   * `ReplicatedLog.membersWithoutFormat`.
    */
+  membersWithoutFormat(format: number): readonly NodeId[] {
+    return this.#channels.membersWithoutFormat(format, this.#members);
+  }
+
+  /** @deprecated Use `membersWithoutChannel`. */
+  lacking(channel: string): readonly NodeId[] {
+    return this.membersWithoutChannel(channel);
+  }
+
+  /** @deprecated Use `membersWithoutFormat`. */
   notReading(format: number): readonly NodeId[] {
-    return this.#channels.notReading(format, this.#members);
+    return this.membersWithoutFormat(format);
   }
 
   /** This node alone until it has a configuration. */
@@ -443,7 +454,7 @@ export class PaxosNode implements ReplicatedLog {
   }
 
   /** A member answers nodes that are still forming a cluster, so that they join or stop. */
-  #onForming(from: PeerClaim, message: FormingMessage): void {
+  #onForming(from: PeerIdentity, message: FormingMessage): void {
     const { founding } = this.#options.storage;
     if (this.#runtime === undefined) return this.#entrance?.onForming(from, message);
     if (founding.type !== "formed") return;
@@ -542,7 +553,7 @@ export class PaxosNode implements ReplicatedLog {
   }
 
   /** M10. The node stops serving immediately, and reports that once the marker is durable. */
-  #onSuperseded(successor: PeerClaim): void {
+  #onSuperseded(successor: PeerIdentity): void {
     if (this.#isStopping) return;
     const { storage, logger } = this.#options;
     const reason = `cluster ${clusterIdOf(storage)} of node ${this.node} was replaced by cluster ${successor.clusterId}, which \`tsoracle recover\` made from one of its disks, as node ${successor.node} of that cluster has reported`;
@@ -624,7 +635,7 @@ export class PaxosNode implements ReplicatedLog {
 }
 
 /** How this process identifies itself to its peers. */
-function claimOf({ storage, machine, peers, join, endpoint }: ResolvedNodeOptions): PeerClaim {
+function claimOf({ storage, machine, peers, join, endpoint }: ResolvedNodeOptions): PeerIdentity {
   const { node, storageId, boot } = storage;
   const address = (membersOn(storage) ?? peers).find(({ id }) => id === node)?.address;
   const clusterId = clusterIdOf(storage);

@@ -73,7 +73,7 @@ export interface NodeStatus {
   readonly readings?: LogReadings | undefined;
 }
 
-interface MemberStatus extends Member {
+export interface MemberStatus extends Member {
   /** HOST:PORT where clients reach it. Absent until its process has said so (`endpoint`). */
   readonly endpoint?: string | undefined;
 }

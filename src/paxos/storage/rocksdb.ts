@@ -40,6 +40,9 @@ import {
 import { findRocksBinding, type RocksRequest, type RocksThread } from "./rocksdb/thread.ts";
 import { SnapshotFiles } from "./snapshot-files.ts";
 
+export type { LogStorage } from "./log-storage.ts";
+export type { NodeIdOptions } from "./node-id.ts";
+
 /** Options of `openRocksdb`. */
 export interface RocksdbOptions extends NodeIdOptions {
   /** A directory for this node's files alone. Created if it is missing. */

@@ -17,7 +17,7 @@ import {
 import type { Ending } from "./lost-connections.ts";
 import type { PeerTransportSettings } from "./options.ts";
 import type { Reception, Refusal } from "./reception.ts";
-import type { PeerClaim } from "./transport.ts";
+import type { PeerIdentity } from "./transport.ts";
 import type { PeerStream, StreamEnd, StreamHandler } from "./wire.ts";
 
 export interface AcceptContext {
@@ -31,7 +31,7 @@ export interface AcceptOwner {
    * Why the other end of `stream` is not the node that it claims to be, according to its
    * certificate.
    */
-  impostorFault(claim: PeerClaim, stream: PeerStream): string | undefined;
+  impostorFault(claim: PeerIdentity, stream: PeerStream): string | undefined;
   /** Called before the welcome is sent. */
   onAccepted(stream: AcceptedStream, hello: HelloFrame): void;
   /** @param bytes of one complete message. */
@@ -183,7 +183,7 @@ export class AcceptedStream implements StreamHandler {
   }
 
   /** Whether the other end has the certificate of a node at its address, or needs none. */
-  #isVerified({ address }: PeerClaim): boolean {
+  #isVerified({ address }: PeerIdentity): boolean {
     const { certificateFault, isUnverified } = this.#stream;
     if (certificateFault === undefined) return isUnverified !== true;
     return address !== undefined && certificateFault(address) === undefined;

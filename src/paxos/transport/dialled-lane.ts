@@ -11,7 +11,7 @@ import {
   type DialTarget,
 } from "./dialled-stream.ts";
 import { LaneBuffer } from "./lane-buffer.ts";
-import type { Lane, PeerClaim } from "./transport.ts";
+import type { Lane, PeerIdentity } from "./transport.ts";
 
 export interface LaneContext extends DialContext {
   /** A number in [0, 1), for the pauses between connection attempts. */
@@ -19,7 +19,7 @@ export interface LaneContext extends DialContext {
 }
 
 export interface LaneOwner {
-  onLaneOpen(lane: DialledLane, stream: DialledStream, claim: PeerClaim): void;
+  onLaneOpen(lane: DialledLane, stream: DialledStream, claim: PeerIdentity): void;
   /**
    * Called once for each stream, also for a replaced one, as soon as it is known why it ends.
    * @param current whether this was the lane's current stream. If so, the lane is no longer open.
@@ -112,7 +112,7 @@ export class DialledLane implements DialOwner {
   }
 
   /** The process at the other end, while the lane is open. */
-  get claim(): PeerClaim | undefined {
+  get claim(): PeerIdentity | undefined {
     return this.#isOpen ? this.#stream?.claim : undefined;
   }
 
@@ -183,7 +183,7 @@ export class DialledLane implements DialOwner {
     stream?.abandon();
   }
 
-  onOpen(stream: DialledStream, claim: PeerClaim): void {
+  onOpen(stream: DialledStream, claim: PeerIdentity): void {
     if (stream !== this.#stream) return stream.sayBye();
     this.#failures = 0;
     this.#isOpen = true;

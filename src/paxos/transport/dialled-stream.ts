@@ -13,7 +13,7 @@ import {
 import type { Ending } from "./lost-connections.ts";
 import type { PeerTransportSettings } from "./options.ts";
 import type { Reception } from "./reception.ts";
-import type { Lane, PeerClaim, PeerFault } from "./transport.ts";
+import type { Lane, PeerFault, PeerIdentity } from "./transport.ts";
 import type { PeerStream, StreamEnd, StreamHandler, Wire } from "./wire.ts";
 
 export interface DialContext {
@@ -31,7 +31,7 @@ export interface DialTarget {
 
 export interface DialledEnd {
   /** The process that the stream was open to; absent if it was never open. */
-  readonly claim: PeerClaim | undefined;
+  readonly claim: PeerIdentity | undefined;
   readonly ending: Ending;
   readonly fault: PeerFault;
   /** A sentence that names both sides. */
@@ -43,7 +43,7 @@ export interface DialledEnd {
 }
 
 export interface DialOwner {
-  onOpen(stream: DialledStream, claim: PeerClaim): void;
+  onOpen(stream: DialledStream, claim: PeerIdentity): void;
   /** Called once, as soon as it is known why the stream ends. */
   onClosing(stream: DialledStream, end: DialledEnd): void;
   /** The last call, made exactly once. */
@@ -60,7 +60,7 @@ export class DialledStream implements StreamHandler {
   readonly #target: DialTarget;
   readonly #owner: DialOwner;
   readonly #stream: PeerStream;
-  #claim: PeerClaim | undefined;
+  #claim: PeerIdentity | undefined;
   #isClosing = false;
   #isSilent = false;
   #cancelTimer: () => void;
@@ -89,7 +89,7 @@ export class DialledStream implements StreamHandler {
   }
 
   /** The process at the other end, once the stream is open. */
-  get claim(): PeerClaim | undefined {
+  get claim(): PeerIdentity | undefined {
     return this.#claim;
   }
 

@@ -19,8 +19,8 @@ import {
   areChannelNames,
   FORMATS_MAX,
   type Lane,
-  type PeerClaim,
   type PeerFault,
+  type PeerIdentity,
   PREDECESSORS_MAX,
 } from "./transport.ts";
 
@@ -44,7 +44,7 @@ export const PART_OVERHEAD = 10;
 export interface HelloFrame {
   readonly type: "hello";
   readonly version: number;
-  readonly claim: PeerClaim;
+  readonly claim: PeerIdentity;
   readonly toNode: number;
   readonly lane: Lane;
 }
@@ -69,7 +69,7 @@ export type RequestFrame =
 export interface WelcomeFrame {
   readonly type: "welcome";
   readonly version: number;
-  readonly claim: PeerClaim;
+  readonly claim: PeerIdentity;
 }
 
 export type RefusalFault = Exclude<PeerFault, "unreachable">;
@@ -79,7 +79,7 @@ export interface RefusalFrame {
   readonly fault: RefusalFault;
   readonly detail: string;
   /** The process that refuses, if its cluster was recovered from that of the refused one. */
-  readonly successor?: PeerClaim | undefined;
+  readonly successor?: PeerIdentity | undefined;
 }
 
 export type ResponseFrame =
@@ -317,7 +317,7 @@ function claimTo({
   address = "",
   endpoint = "",
   predecessors = [],
-}: PeerClaim): Claim {
+}: PeerIdentity): Claim {
   invariant(
     ID.test(storageId) && (clusterId === "" || ID.test(clusterId)),
     "ids of disks and clusters are 32 hex digits",
@@ -340,7 +340,7 @@ function claimTo({
   };
 }
 
-function claimFrom(raw: Claim | undefined): PeerClaim | undefined {
+function claimFrom(raw: Claim | undefined): PeerIdentity | undefined {
   if (raw === undefined) return undefined;
   const { node, storageId, clusterId, channels, formats, address, endpoint, predecessors } = raw;
   const [boot, nonce] = [Number(raw.boot), Number(raw.nonce)];

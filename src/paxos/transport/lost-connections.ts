@@ -5,7 +5,7 @@
 
 import type { NodeId } from "../../base/ids.ts";
 import type { PeerTimers } from "../../timers.ts";
-import type { SessionClaim } from "./sessions.ts";
+import type { ProcessIdentity } from "./sessions.ts";
 
 /**
  * How a control stream ended. `bye`: one end closed it on purpose. `given-up`: this node closed it,
@@ -48,7 +48,7 @@ export class LostConnections {
   }
 
   /** This process was admitted, on any lane. */
-  seen(claim: SessionClaim): void {
+  seen(claim: ProcessIdentity): void {
     const known = this.#byDisk.get(diskOf(claim));
     if (known === undefined) return;
     if (known.boot === claim.boot) this.#stopProbe(known);
@@ -56,7 +56,7 @@ export class LostConnections {
   }
 
   /** A control stream was opened, in either direction, after `seen`. */
-  opened(stream: object, claim: SessionClaim): void {
+  opened(stream: object, claim: ProcessIdentity): void {
     const session = this.#byDisk.get(diskOf(claim)) ?? {
       node: claim.node,
       boot: claim.boot,
@@ -70,7 +70,7 @@ export class LostConnections {
   }
 
   /** To be called as soon as it is known how a control stream ends. */
-  closed(stream: object, claim: SessionClaim, ending: Ending): void {
+  closed(stream: object, claim: ProcessIdentity, ending: Ending): void {
     const session = this.#byDisk.get(diskOf(claim));
     if (session === undefined || !session.streams.delete(stream)) return;
     if (ending === "broken") session.hasBroken = true;
@@ -117,6 +117,6 @@ export class LostConnections {
   }
 }
 
-function diskOf({ node, storageId }: SessionClaim): string {
+function diskOf({ node, storageId }: ProcessIdentity): string {
   return `${node} ${storageId}`;
 }

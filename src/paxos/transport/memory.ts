@@ -8,7 +8,7 @@ import { type PeerTimers, realTimers } from "../../timers.ts";
 import { warnOfUnknownOptions } from "../../unknown-options.ts";
 import { type PeerTransportOptions, resolvePeerTransportOptions } from "./options.ts";
 import { StreamTransport } from "./stream-transport.ts";
-import type { OpenTransport, PeerClaim, PeerTransport, TransportReceiver } from "./transport.ts";
+import type { OpenTransport, PeerIdentity, PeerTransport, TransportReceiver } from "./transport.ts";
 import type { Accept, PeerStream, StreamEnd, StreamHandler, Wire } from "./wire.ts";
 
 /** Options of a `MemoryNetwork`. */
@@ -33,7 +33,7 @@ export interface MemoryNetworkOptions {
 
 export interface MemoryTransportOptions extends PeerTransportOptions {
   /** Of this process; its boot count is durable already. */
-  readonly claim: PeerClaim;
+  readonly claim: PeerIdentity;
   readonly receiver: TransportReceiver;
   /** Any text that no other transport of the network uses. */
   readonly address: string;

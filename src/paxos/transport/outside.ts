@@ -15,7 +15,7 @@ import {
   type DiskIdentity,
   FORMATS,
   type Listener,
-  type PeerClaim,
+  type PeerIdentity,
   type PeerQuestion,
 } from "./transport.ts";
 import type { PeerStream, StreamHandler, Wire } from "./wire.ts";
@@ -87,7 +87,7 @@ const OLD_RELEASE = "A node of an earlier release cannot be asked: update it fir
  * The same at every call, so that the other end remembers one stranger at most. No member has this
  * id: founders have lower ones.
  */
-const STRANGER: PeerClaim = {
+const STRANGER: PeerIdentity = {
   node: 0xffff_ffff as NodeId,
   storageId: "0".repeat(32),
   boot: 1,

@@ -11,15 +11,15 @@ import {
   type RefusalFault,
   type WelcomeFrame,
 } from "./frames.ts";
-import { SESSIONS_MAX, type SessionClaim, Sessions } from "./sessions.ts";
-import type { PeerClaim, TransportReceiver } from "./transport.ts";
+import { type ProcessIdentity, SESSIONS_MAX, Sessions } from "./sessions.ts";
+import type { PeerIdentity, TransportReceiver } from "./transport.ts";
 
 export interface Refusal {
   readonly fault: RefusalFault;
   /** A sentence that names both sides. */
   readonly detail: string;
   /** This process, if its cluster was recovered from that of the refused one. */
-  readonly successor?: PeerClaim | undefined;
+  readonly successor?: PeerIdentity | undefined;
 }
 
 type LineageEvents = Pick<TransportReceiver, "onSuperseded" | "onPredecessors">;
@@ -27,9 +27,9 @@ type LineageEvents = Pick<TransportReceiver, "onSuperseded" | "onPredecessors">;
 export class Reception {
   readonly #sessions = new Sessions();
   readonly #events: LineageEvents;
-  #self: PeerClaim;
+  #self: PeerIdentity;
 
-  constructor(self: PeerClaim, events: LineageEvents = {}) {
+  constructor(self: PeerIdentity, events: LineageEvents = {}) {
     this.#self = self;
     this.#events = events;
   }
@@ -40,7 +40,7 @@ export class Reception {
   }
 
   /** How this node identifies itself. */
-  get self(): PeerClaim {
+  get self(): PeerIdentity {
     return this.#self;
   }
 
@@ -52,7 +52,7 @@ export class Reception {
    * M10. Takes note of the clusters that another process says its own was recovered from.
    * @param claim of a process that has proved to be a node, as far as this node requires that
    */
-  noteLineage(claim: PeerClaim): void {
+  noteLineage(claim: PeerIdentity): void {
     const { clusterId, predecessors: known = [] } = this.#self;
     const { predecessors = [] } = claim;
     if (succeeds(claim, this.#self)) return this.#events.onSuperseded?.(claim);
@@ -63,7 +63,7 @@ export class Reception {
   }
 
   /** M10. Refuses a node of another cluster that shares a history with this one. */
-  refusalOfRelative(claim: PeerClaim): Refusal | undefined {
+  refusalOfRelative(claim: PeerIdentity): Refusal | undefined {
     const self = this.#self;
     if (succeeds(self, claim))
       return {
@@ -100,7 +100,7 @@ export class Reception {
   }
 
   /** @param fault why a process that dialled this node is not the node that it claims to be. */
-  refusalOfImpostor(claim: PeerClaim, fault: string): Refusal {
+  refusalOfImpostor(claim: PeerIdentity, fault: string): Refusal {
     return {
       fault: "wrong-node",
       detail: `${nameOf(this.#self)} refuses ${nameOf(claim)}: ${fault}`,
@@ -122,7 +122,7 @@ export class Reception {
   }
 
   /** Checks a process again after it was accepted. @returns undefined if it still is. */
-  refusalOf(claim: SessionClaim): Refusal | undefined {
+  refusalOf(claim: ProcessIdentity): Refusal | undefined {
     const admission = this.#sessions.admit(claim);
     switch (admission) {
       case "accepted":
@@ -151,12 +151,12 @@ export class Reception {
   }
 
   /** Whether the process belongs to this node's cluster, so that its log messages are accepted. */
-  sharesCluster({ clusterId }: PeerClaim): boolean {
+  sharesCluster({ clusterId }: PeerIdentity): boolean {
     return clusterId !== undefined && clusterId === this.#self.clusterId;
   }
 
   /** `refusalOf` comes last, because it records the process as the newest on its disk. */
-  #refusal(claim: PeerClaim): Refusal | undefined {
+  #refusal(claim: PeerIdentity): Refusal | undefined {
     const self = this.#self;
     if (claim.node === self.node)
       return { fault: "wrong-node", detail: `${nameOf(claim)} has the same id as ${nameOf(self)}` };
@@ -173,7 +173,7 @@ export class Reception {
 }
 
 /** Whether the cluster of `later` was recovered from that of `earlier`, directly or not. */
-function succeeds(later: PeerClaim, { clusterId }: PeerClaim): boolean {
+function succeeds(later: PeerIdentity, { clusterId }: PeerIdentity): boolean {
   return (
     clusterId !== undefined &&
     clusterId !== later.clusterId &&
@@ -181,11 +181,16 @@ function succeeds(later: PeerClaim, { clusterId }: PeerClaim): boolean {
   );
 }
 
-function nameOf({ node, storageId, boot }: SessionClaim): string {
+function nameOf({ node, storageId, boot }: ProcessIdentity): string {
   return `node ${node} (disk ${storageId.slice(0, 8)}, process ${boot})`;
 }
 
-function wrongVersion(claim: PeerClaim, theirs: number, self: PeerClaim, ours: number): Refusal {
+function wrongVersion(
+  claim: PeerIdentity,
+  theirs: number,
+  self: PeerIdentity,
+  ours: number,
+): Refusal {
   const detail = `${nameOf(claim)} uses version ${theirs} of the peer protocol, but ${nameOf(self)} version ${ours}`;
   return { fault: "wrong-version", detail };
 }

@@ -6,7 +6,7 @@ import type { NodeId } from "../../base/ids.ts";
 import { mark } from "../../base/marks.ts";
 
 /** How a process identifies itself. */
-export interface SessionClaim {
+export interface ProcessIdentity {
   readonly node: NodeId;
   /** The id of its disk. */
   readonly storageId: string;
@@ -48,7 +48,7 @@ export class Sessions {
   changes = 0;
 
   /** An accepted process may be refused later, once another one was seen on its disk. */
-  admit({ node, storageId, boot, nonce }: SessionClaim): Admission {
+  admit({ node, storageId, boot, nonce }: ProcessIdentity): Admission {
     const disk = diskOf(node, storageId);
     const known = this.#byDisk.get(disk);
     if (known === undefined && this.#byDisk.size >= SESSIONS_MAX) return "too-many-disks";
@@ -70,7 +70,9 @@ export class Sessions {
   accepted({
     node,
     storageId,
-  }: Pick<SessionClaim, "node" | "storageId">): Pick<SessionClaim, "boot" | "nonce"> | undefined {
+  }: Pick<ProcessIdentity, "node" | "storageId">):
+    | Pick<ProcessIdentity, "boot" | "nonce">
+    | undefined {
     const known = this.#byDisk.get(diskOf(node, storageId));
     return known === undefined || known.disputed ? undefined : known;
   }

@@ -27,7 +27,7 @@ import {
   type Lane,
   type Listener,
   laneOf,
-  type PeerClaim,
+  type PeerIdentity,
   type PeerLink,
   type PeerProblem,
   type PeerQuestion,
@@ -37,7 +37,7 @@ import {
 import type { PeerStream, StreamHandler, Wire } from "./wire.ts";
 
 export interface StreamTransportContext {
-  readonly claim: PeerClaim;
+  readonly claim: PeerIdentity;
   readonly receiver: TransportReceiver;
   readonly settings: PeerTransportSettings;
   /** @defaultValue real time */
@@ -236,7 +236,7 @@ export class StreamTransport implements PeerTransport, LaneOwner, AcceptOwner {
     await this.close();
   }
 
-  onLaneOpen(lane: DialledLane, stream: DialledStream, claim: PeerClaim): void {
+  onLaneOpen(lane: DialledLane, stream: DialledStream, claim: PeerIdentity): void {
     if (isDropped("peers/opened")) return lane.reopen();
     this.#admitted(claim);
     if (lane.lane !== "control") return;
@@ -275,7 +275,7 @@ export class StreamTransport implements PeerTransport, LaneOwner, AcceptOwner {
   }
 
   impostorFault(
-    { node, address: claimed }: PeerClaim,
+    { node, address: claimed }: PeerIdentity,
     { certificateFault }: PeerStream,
   ): string | undefined {
     if (certificateFault === undefined || !this.#hasList) return undefined;
@@ -369,7 +369,7 @@ export class StreamTransport implements PeerTransport, LaneOwner, AcceptOwner {
    * Connects to a process that this node does not know as a member, where it says that it listens:
    * to one of its own cluster, or to one that forms a cluster and must hear that there is one.
    */
-  #meetStranger({ node, address, clusterId }: PeerClaim): void {
+  #meetStranger({ node, address, clusterId }: PeerIdentity): void {
     const own = this.#reception.self.clusterId;
     const isOfCluster = own !== undefined && (clusterId ?? own) === own;
     if (!isOfCluster || !this.#hasList || address === undefined || this.#peers.has(node)) return;
@@ -399,7 +399,7 @@ export class StreamTransport implements PeerTransport, LaneOwner, AcceptOwner {
     for (const lane of lanes.values()) this.#end(lane);
   }
 
-  #admitted(claim: PeerClaim): void {
+  #admitted(claim: PeerIdentity): void {
     this.#lost.seen(claim); // before the streams of an earlier process are ended here
     this.#endSuperseded(claim);
   }
@@ -408,7 +408,7 @@ export class StreamTransport implements PeerTransport, LaneOwner, AcceptOwner {
    * Ends the streams of processes that `claim` shows to be invalid: an earlier process on its disk,
    * or two processes on copies of it.
    */
-  #endSuperseded(claim: PeerClaim): void {
+  #endSuperseded(claim: PeerIdentity): void {
     for (const stream of this.#accepted.values()) {
       if (stream.hello?.claim.storageId !== claim.storageId) continue;
       const refusal = this.#reception.refusalOf(stream.hello.claim);
@@ -478,7 +478,7 @@ export class StreamTransport implements PeerTransport, LaneOwner, AcceptOwner {
   }
 
   /** An invalid message is dropped and reported; the stream stays open. */
-  #read<T>(claim: PeerClaim, decode: () => T): T | undefined {
+  #read<T>(claim: PeerIdentity, decode: () => T): T | undefined {
     try {
       return decode();
     } catch (error) {

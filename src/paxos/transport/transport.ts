@@ -3,13 +3,16 @@ import type { NodeId } from "../../base/ids.ts";
 import { unreachable } from "../../base/invariant.ts";
 import type { PaxosMessage } from "../core/model/messages.ts";
 import type { FormingMessage } from "../forming/messages.ts";
-import type { SessionClaim } from "./sessions.ts";
+import type { ProcessIdentity } from "./sessions.ts";
 
 /** How a process identifies itself to its peers, on every stream. */
-export interface PeerClaim extends SessionClaim {
+export interface PeerIdentity extends ProcessIdentity {
   /** Absent while it belongs to no cluster (rule I7). */
   readonly clusterId: string | undefined;
-  /** Channels of its state machine: see `ReplicatedLog.lacking`. They satisfy `areChannelNames`. */
+  /**
+   * Channels of its state machine: see `ReplicatedLog.membersWithoutChannel`. They satisfy
+   * `areChannelNames`.
+   */
   readonly channels: readonly string[];
   /**
    * Formats of the log and of snapshots that it reads, at most `FORMATS_MAX`. Absent: only format
@@ -33,7 +36,7 @@ export interface PeerClaim extends SessionClaim {
 /** Largest number of predecessors in a claim. */
 export const PREDECESSORS_MAX = 64;
 
-/** The formats that this build reads: see `ReplicatedLog.notReading`. */
+/** The formats that this build reads: see `ReplicatedLog.membersWithoutFormat`. */
 export const FORMATS: readonly number[] = [1, 2, 3, 4, 5, 6];
 /** Largest number of formats in a claim. */
 export const FORMATS_MAX = 64;
@@ -87,8 +90,8 @@ export interface PeerProblem {
 /** Called from the event loop, never from within a call of the transport's own methods. */
 export interface TransportReceiver {
   /** @param from a process that was admitted (rule I2) and belongs to this node's cluster. */
-  onMessage(from: PeerClaim, message: PaxosMessage): void;
-  onForming(from: PeerClaim, message: FormingMessage): void;
+  onMessage(from: PeerIdentity, message: PaxosMessage): void;
+  onForming(from: PeerIdentity, message: FormingMessage): void;
   /**
    * The connection to this process of a peer broke without a `bye`, and the process has not come
    * back (rule E6): it is probably dead.
@@ -99,14 +102,14 @@ export interface TransportReceiver {
   /** Called when a problem begins, not at every attempt. */
   onProblem(problem: PeerProblem): void;
   /** A message of this process was dropped, because its checksum did not match. */
-  onDamaged?(from: PeerClaim): void;
+  onDamaged?(from: PeerIdentity): void;
   /**
    * Something about the connections that people should know, and that concerns no known peer: a
    * connection was refused before its other end said which node it is, or was made without TLS.
    */
   onNotice?(detail: string): void;
   /** The cluster of this process was recovered from this node's, which must stop (rule M10). */
-  onSuperseded?(successor: PeerClaim): void;
+  onSuperseded?(successor: PeerIdentity): void;
   /** A member has told this node which clusters theirs was recovered from (rule M10). */
   onPredecessors?(clusterId: string, predecessors: readonly string[]): void;
   /**
@@ -126,7 +129,7 @@ export interface PeerLink {
   readonly node: NodeId;
   readonly address: string;
   /** The connected process; absent while the control lane is not open. */
-  readonly claim: PeerClaim | undefined;
+  readonly claim: PeerIdentity | undefined;
   /** Lanes that can send now. */
   readonly open: readonly Lane[];
   /** Bytes that wait to be sent, on all lanes. */
@@ -230,7 +233,7 @@ export function laneOf(message: PaxosMessage): Lane {
  * @throws OracleError TSO_INVALID_OPTION if the address is not available.
  */
 export type OpenTransport = (
-  claim: PeerClaim,
+  claim: PeerIdentity,
   receiver: TransportReceiver,
 ) => Promise<PeerTransport>;
 

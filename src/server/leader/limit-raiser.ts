@@ -119,10 +119,10 @@ export class LimitRaiser {
   /** Why the command cannot be submitted; `undefined` if it can. */
   #obstacle(): string | undefined {
     const { driver } = this.#parts;
-    if (driver.notReading === undefined) return "this driver cannot raise limits";
+    if (driver.membersWithoutFormat === undefined) return "this driver cannot raise limits";
     let nodes: readonly NodeId[];
     try {
-      nodes = driver.notReading(FORMAT);
+      nodes = driver.membersWithoutFormat(FORMAT);
     } catch (error) {
       return `the driver failed: ${messageOf(error)}`; // a host's own may throw
     }

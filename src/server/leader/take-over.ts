@@ -1,13 +1,14 @@
 /** How a new leader takes over: it raises the fence, and gets its first window and its clocks. */
+
 import type { Epoch } from "../../base/epoch.ts";
-import { OracleError } from "../../base/errors.ts";
+import { messageOf, OracleError } from "../../base/errors.ts";
 import { failpoint, failpointsArmed } from "../../base/failpoints.ts";
 import type { ConsensusDriver, Submitted } from "../../oracle/driver.ts";
+import { formatOf } from "../../oracle/rules/codec.ts";
 import type { OracleOutcome, TakeOverCommand } from "../../oracle/rules/command.ts";
 import { LIMIT_NAMES } from "../../oracle/rules/limits.ts";
 import { PHYSICAL_MS_MAX } from "../../oracle/rules/timestamp.ts";
 import type { ServerTimers } from "../../timers.ts";
-import { whyNoClaims } from "../requests/claims.ts";
 import type { ServingOptions } from "../shared/options.ts";
 import type { ClockLimit } from "./clock-limit.ts";
 import { clockOfTakeOver, LeaseClock } from "./clocks.ts";
@@ -171,4 +172,16 @@ function withoutWindow({ type }: Pick<OracleOutcome, "type">): TakeOverResult {
       `the driver answered a take-over with "${type}", which has no valid window`,
     ),
   );
+}
+
+/** Why claims cannot be stored now; `undefined` if they can. */
+export function whyNoClaims(driver: ConsensusDriver): string | undefined {
+  if (driver.claims !== true) return "the store behind this server cannot keep claims";
+  try {
+    const members = driver.membersWithoutFormat?.(formatOf({ type: "claim-blocks" })) ?? [];
+    if (members.length === 0) return undefined;
+    return `the first claim needs every member, and these cannot be reached, or run a release without claims: node ${members.join(", node ")}`;
+  } catch (error) {
+    return `the driver failed: ${messageOf(error)}`; // a host's own may throw
+  }
 }

@@ -3,8 +3,8 @@
  * `oracle/rules/claims.ts`. Until the first such request nothing of this is on record, so a server
  * whose callers use no claims can go back to an earlier release.
  */
+
 import type { Epoch } from "../../base/epoch.ts";
-import { messageOf } from "../../base/errors.ts";
 import type { Logger } from "../../base/logger.ts";
 import { Status } from "../../grpc/core/status.ts";
 import type { ConsensusDriver, OracleView, Submitted } from "../../oracle/driver.ts";
@@ -16,17 +16,15 @@ import type {
 import { areSameSettings, grantClaim } from "../../oracle/rules/claims/rules.ts";
 import type { ClaimSettings } from "../../oracle/rules/claims/state.ts";
 import { AllGranted, type Asked, eachOf } from "../../oracle/rules/claims/together.ts";
-import { formatOf } from "../../oracle/rules/codec.ts";
 import { NEARLY_FULL } from "../../oracle/rules/limits.ts";
 import { OracleDraft, type OracleState } from "../../oracle/rules/state.ts";
 import type { ServerTimers } from "../../timers.ts";
 import type { ActiveLeadership, Gate } from "../leader/gate.ts";
+import { whyNoClaims } from "../leader/take-over.ts";
 import { type Answer, failed, notApplied, ok } from "../shared/answer.ts";
 import { ClaimBatcher, type Waiting } from "./claim-batcher.ts";
 import type { PendingRequests } from "./pending-requests.ts";
 import { SessionEviction } from "./session-eviction.ts";
-
-const FORMAT = formatOf({ type: "claim-blocks" });
 
 export interface ClaimParts {
   readonly gate: Gate;
@@ -243,18 +241,6 @@ export class Claims {
         `there are ${count} claims, and new ones are refused from ${settings.maxClaims} on: raise --claims-max, or let old ones be forgotten with --claim-retention`,
       );
     }
-  }
-}
-
-/** Why claims cannot be stored now; `undefined` if they can. */
-export function whyNoClaims(driver: ConsensusDriver): string | undefined {
-  if (driver.claims !== true) return "the store behind this server cannot keep claims";
-  try {
-    const members = driver.notReading?.(FORMAT) ?? [];
-    if (members.length === 0) return undefined;
-    return `the first claim needs every member, and these cannot be reached, or run a release without claims: node ${members.join(", node ")}`;
-  } catch (error) {
-    return `the driver failed: ${messageOf(error)}`; // a host's own may throw
   }
 }
 

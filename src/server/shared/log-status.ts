@@ -41,7 +41,7 @@ export interface LogStatus {
   readonly formats?: readonly number[] | undefined;
 }
 
-interface LogMemberStatus {
+export interface LogMemberStatus {
   readonly id: number;
   readonly role: "voter" | "learner";
   readonly address: string;
@@ -49,7 +49,7 @@ interface LogMemberStatus {
   readonly endpoint?: string | undefined;
 }
 
-interface LogPeerStatus {
+export interface LogPeerStatus {
   readonly node: number;
   readonly connected: boolean;
   readonly problem: string | undefined;
@@ -63,7 +63,7 @@ interface LogPeerStatus {
   readonly dropped?: number | undefined;
 }
 
-interface LogWorkStatus {
+export interface LogWorkStatus {
   readonly type: keyof typeof WORK;
   readonly peer: number | undefined;
   readonly slot: number;

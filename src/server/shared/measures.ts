@@ -2,6 +2,7 @@
 
 import { messageOf } from "../../base/errors.ts";
 import { DURATION_BOUNDS_S, Histogram, RecentValues } from "../../base/measures.ts";
+import { bindFormatCheck } from "../../base/member-checks.ts";
 import type {
   Field,
   Method,
@@ -214,7 +215,7 @@ class MeteredStream implements ServerStream {
 }
 
 /** A driver as the server uses it: it never rejects, and its work is measured. */
-export interface MeasuredDriver extends ConsensusDriver {
+export interface MeasuredDriver extends Omit<ConsensusDriver, "notReading"> {
   /** For how long the oldest command that is under way has been, ms; 0 if there is none. */
   readonly oldestCommitMs: number;
 }
@@ -262,7 +263,7 @@ export function measuredDriver(
       );
     },
     view: () => driver.view(),
-    notReading: driver.notReading?.bind(driver),
+    membersWithoutFormat: bindFormatCheck(driver),
     claims: driver.claims,
     hasRefusedClaim: driver.hasRefusedClaim?.bind(driver),
     disk: driver.disk?.bind(driver),

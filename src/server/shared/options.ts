@@ -52,7 +52,7 @@ export interface OracleServerOptions {
    */
   readonly limits?: GivenLimits | undefined;
   /** Claims: `getSeq(key, count, { claim })`. */
-  readonly claims?: ClaimOptions | undefined;
+  readonly claims?: ServerClaimOptions | undefined;
   /**
    * Requests that may wait for the driver; more are refused at once.
    * @defaultValue 16384
@@ -75,7 +75,7 @@ export interface OracleServerOptions {
   readonly logStatus?: (() => LogStatus | undefined) | undefined;
 }
 
-export interface ClaimOptions {
+export interface ServerClaimOptions {
   /**
    * New claims are refused while there are so many, 1 to 10000000. With a million, a server takes
    * 200 to 400 MiB of memory.
@@ -192,7 +192,11 @@ export function resolveServerOptions(options: OracleServerOptions): ServingOptio
   };
 }
 
-function claimSettings({ max, retentionMs = 0, maxSessions }: ClaimOptions = {}): ClaimSettings {
+function claimSettings({
+  max,
+  retentionMs = 0,
+  maxSessions,
+}: ServerClaimOptions = {}): ClaimSettings {
   const from = retentionMs === 0 ? 0 : RETENTION_MS_MIN;
   return {
     maxClaims: integerOption("claims.max", max ?? 1_000_000, { from: 1, through: 10_000_000 }),

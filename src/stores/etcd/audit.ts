@@ -84,7 +84,7 @@ export class Audit {
       if (item !== undefined) tables.change(item.value);
     }
     this.#checkOrder();
-    this.#checkReigns();
+    this.#checkEpochOrder();
     if (head !== undefined) this.#checkState(tables, head.value.reign);
     const more = this.#faultCount - this.#faults.length;
     const faults = more > 0 ? [...this.#faults, `and ${more} more`] : this.#faults;
@@ -103,7 +103,7 @@ export class Audit {
       );
   }
 
-  #checkReigns(): void {
+  #checkEpochOrder(): void {
     const [leader, fence, head] = [this.#leader, this.#fence, this.#head];
     if (fence === undefined) {
       if (head !== undefined || leader !== undefined)

@@ -13,7 +13,7 @@ import type { SimulatedProcess } from "./process.ts";
 import type { RequestWatcher } from "./workload.ts";
 
 export class SimulatedLog implements ReplicatedLog {
-  readonly notReading: ReplicatedLog["notReading"];
+  readonly membersWithoutFormat: ReplicatedLog["membersWithoutFormat"];
   readonly #cluster: Cluster;
   readonly #process: SimulatedProcess;
   readonly #watcher: RequestWatcher;
@@ -22,14 +22,14 @@ export class SimulatedLog implements ReplicatedLog {
   readonly #leadership = new Watched<Leadership>({ role: "unknown" });
   #requests = 0;
 
-  /** @param notReading as that of a `ReplicatedLog` */
+  /** @param membersWithoutFormat as that of a `ReplicatedLog` */
   constructor(
     cluster: Cluster,
     process: SimulatedProcess,
     watcher: RequestWatcher,
-    notReading?: ReplicatedLog["notReading"],
+    membersWithoutFormat?: ReplicatedLog["membersWithoutFormat"],
   ) {
-    this.notReading = notReading;
+    this.membersWithoutFormat = membersWithoutFormat;
     this.#cluster = cluster;
     this.#process = process;
     this.#watcher = watcher;

@@ -8,10 +8,9 @@ import type { RequestNumber } from "../../paxos/core/model/effects.ts";
 import type { Entry } from "../../paxos/core/model/entry.ts";
 import type { Image } from "../../paxos/core/model/image.ts";
 import type { DiskClaims } from "../../paxos/core/model/messages.ts";
-import type { PaxosReplica } from "../../paxos/core/replica.ts";
-import type { Peer } from "../../paxos/core/role-state.ts";
+import type { ReplicaView } from "../../paxos/core/replica.ts";
+import type { PeerState } from "../../paxos/core/role-state.ts";
 import type { Actions } from "../../paxos/turn/actions.ts";
-import type { Turn } from "../../paxos/turn/turn.ts";
 
 /** The durable state of a node: what a power cut at this moment would leave. */
 export interface ObservedDisk {
@@ -27,14 +26,17 @@ export interface ObservedVotes {
     | {
         readonly type: "leader";
         readonly ballot: Ballot;
-        readonly peers: ReadonlyMap<NodeId, Pick<Peer, "id" | "state" | "match">>;
+        readonly peers: ReadonlyMap<NodeId, { readonly id: NodeId; state: PeerState; match: Slot }>;
       };
   readonly claims: ReadonlyMap<NodeId, DiskClaims>;
 }
 
 /** The part of a `Turn` that observers use. Their tests can provide just this. */
-export interface ObservedTurn extends Pick<Turn, "appliedThrough"> {
-  readonly replica: Pick<PaxosReplica, "inspect" | "cachedEntry"> & {
+export interface ObservedTurn {
+  readonly appliedThrough: Slot;
+  readonly replica: {
+    inspect(): ReplicaView;
+    cachedEntry(at: Slot): Entry | undefined;
     readonly state: ObservedVotes;
   };
 }

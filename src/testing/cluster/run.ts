@@ -81,6 +81,9 @@ export interface RunReport {
   readonly traceHash: string;
 }
 
+/** How often each outcome occurred in a run. */
+export type Counts<Name extends string> = Record<Name, number>;
+
 // All but the last are in election timeouts of the slowest node.
 /** How long a healed quorum may take without any progress. */
 const SETTLES_WITHIN = 60;

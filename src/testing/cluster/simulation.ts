@@ -4,11 +4,11 @@
  */
 
 import { messageOf } from "../../base/errors.ts";
-import { checkLinearizability, historyText } from "../../checkers/linearizability.ts";
+import { checkLinearizability, formatHistory } from "../../checkers/linearizability.ts";
 import { warnOfUnknownOptions } from "../../unknown-options.ts";
 import type { ScheduledFault } from "./fault.ts";
 import { type ClusterObserver, Violation } from "./observed.ts";
-import { Run, type RunReport } from "./run.ts";
+import { type Counts, Run, type RunReport } from "./run.ts";
 import { type ClusterSettings, drawSettings, type Profile } from "./settings.ts";
 import type { Trace } from "./trace/trace.ts";
 import { Workload } from "./workload.ts";
@@ -29,12 +29,12 @@ export interface ClusterReport extends RunReport {
   readonly seed: number;
   readonly profile: Profile;
   readonly settings: ClusterSettings;
-  readonly requests: Workload["counts"];
+  readonly requests: Counts<"ok" | "notApplied" | "unknown" | "readsFailed">;
   /** How many keys have a history for which the linearizability checker reached its limit. */
   readonly undecidedKeys: number;
 }
 
-interface FailureParts {
+export interface FailureParts {
   readonly seed: number;
   readonly profile: Profile;
   readonly settings: ClusterSettings;
@@ -109,7 +109,7 @@ function checkHistory({ users, processes }: Run<Workload>): number {
   if (verdict.type === "violation")
     throw new Violation(
       "linearizability",
-      `some order of these operations explains their results:\n${historyText(verdict.excerpt)}`,
+      `some order of these operations explains their results:\n${formatHistory(verdict.excerpt)}`,
       { key: verdict.key },
     );
   return verdict.type === "undecided" ? verdict.keys.length : 0;

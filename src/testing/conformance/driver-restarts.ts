@@ -1,6 +1,8 @@
 /** The driver tests in which the process restarts, or another node takes over. */
+
 import assert from "node:assert/strict";
 import type { Epoch } from "../../base/epoch.ts";
+import { bindFormatCheck } from "../../base/member-checks.ts";
 import { DEFAULT_LIMITS, type OracleLimits } from "../../oracle/rules/limits.ts";
 import { assertEqual } from "./assertions.ts";
 import {
@@ -104,7 +106,7 @@ export async function windowOverRestart(fixture: DriverFixture): Promise<void> {
 
 export async function raisedLimits(fixture: DriverFixture): Promise<void> {
   const epoch = await fixture.takeOver();
-  const missing = fixture.driver.notReading?.(2);
+  const missing = bindFormatCheck(fixture.driver)?.(2);
   if (missing === undefined || missing.length > 0) return; // it takes no such command now
   const limits = { ...DEFAULT_LIMITS, maxKeys: DEFAULT_LIMITS.maxKeys + 1 };
   const asked = { ...limits, maxLeases: 1 };

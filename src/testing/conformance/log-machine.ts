@@ -16,7 +16,7 @@ export interface RecordedEntry {
 /** Commands on which the machine misbehaves, as one with a bug does. */
 export const THROWS = "throw";
 export const RETURNS_NO_BYTES = "return no bytes";
-/** The channel that this machine reports; the suite asks `lacking()` about it. */
+/** The channel that this machine reports; the suite asks `membersWithoutChannel()` about it. */
 export const CHANNEL = "witness";
 
 const ENTRIES_PER_CHUNK = 8;

@@ -2,10 +2,12 @@
  * The conformance suite for `ReplicatedLog`, as data for any test runner. A log that passes can
  * carry an oracle (`logDriver`), or any other `StateMachine`.
  */
+
 import assert from "node:assert/strict";
 import { setImmediate as turn } from "node:timers/promises";
 import { encodeUtf8 } from "../../base/encoding/bytes.ts";
 import { epoch } from "../../base/epoch.ts";
+import { bindChannelCheck } from "../../base/member-checks.ts";
 import type { Leadership } from "../../log.ts";
 import { assertEqual, assertRejection } from "./assertions.ts";
 import { LogFixture, type LogPower, type LogTest, type MakeLogs } from "./log-fixture.ts";
@@ -325,16 +327,16 @@ async function abortedSubscriber(fixture: LogFixture): Promise<void> {
 
 async function lacksChannel(fixture: LogFixture): Promise<void> {
   const { node } = await fixture.leader();
-  const log = fixture.log(node);
+  const check = bindChannelCheck(fixture.log(node));
   assertEqual(
-    log.lacking?.(CHANNEL) ?? [],
+    check?.(CHANNEL) ?? [],
     [],
-    `nodes in lacking("${CHANNEL}"), a channel that every machine has`,
+    `nodes in membersWithoutChannel("${CHANNEL}"), a channel that every machine has`,
   );
-  if (log.lacking !== undefined)
+  if (check !== undefined)
     assert.ok(
-      log.lacking("nobody-has-it").length > 0,
-      "lacking() must name this node for a channel that its machine does not have, but it named none",
+      check("nobody-has-it").length > 0,
+      "membersWithoutChannel() must name this node for a channel that its machine does not have, but it named none",
     );
 }
 

@@ -11,7 +11,7 @@ import type {
 import type { FormingMessage } from "../../paxos/forming/messages.ts";
 import type { PeerTransportOptions } from "../../paxos/transport/options.ts";
 import type {
-  PeerClaim,
+  PeerIdentity,
   PeerLink,
   PeerProblem,
   PeerTransport,
@@ -21,7 +21,7 @@ import type {
 /** A process that opens a transport. `place` stands for its address: one running process each. */
 export interface TransportProcess {
   readonly place: string;
-  readonly claim: PeerClaim;
+  readonly claim: PeerIdentity;
   readonly receiver: TransportReceiver;
   readonly options?: PeerTransportOptions | undefined;
 }
@@ -129,7 +129,7 @@ export class TransportFixture {
   }: PeerOptions): Promise<TestPeer> {
     const clusterId = "clusterId" in rest ? rest.clusterId : CLUSTER;
     const events = new ReceivedEvents();
-    const claim: PeerClaim = {
+    const claim: PeerIdentity = {
       node: node as NodeId,
       storageId,
       boot,
@@ -192,17 +192,17 @@ export class TransportFixture {
 
 /** Everything that a transport has reported to its receiver, by kind and in order. */
 class ReceivedEvents implements TransportReceiver {
-  readonly received: { readonly from: PeerClaim; readonly message: PaxosMessage }[] = [];
-  readonly forming: { readonly from: PeerClaim; readonly message: FormingMessage }[] = [];
+  readonly received: { readonly from: PeerIdentity; readonly message: PaxosMessage }[] = [];
+  readonly forming: { readonly from: PeerIdentity; readonly message: FormingMessage }[] = [];
   readonly lost: { readonly node: number; readonly boot: number }[] = [];
   readonly blocked: boolean[] = [];
   readonly problems: PeerProblem[] = [];
 
-  onMessage(from: PeerClaim, message: PaxosMessage): void {
+  onMessage(from: PeerIdentity, message: PaxosMessage): void {
     this.received.push({ from, message });
   }
 
-  onForming(from: PeerClaim, message: FormingMessage): void {
+  onForming(from: PeerIdentity, message: FormingMessage): void {
     this.forming.push({ from, message });
   }
 
@@ -222,7 +222,7 @@ class ReceivedEvents implements TransportReceiver {
 interface PeerParts {
   readonly network: TransportNetwork;
   readonly place: string;
-  readonly claim: PeerClaim;
+  readonly claim: PeerIdentity;
   readonly transport: PeerTransport;
   readonly events: ReceivedEvents;
 }
@@ -230,7 +230,7 @@ interface PeerParts {
 /** One process with its transport, and everything that the transport has reported to it. */
 export class TestPeer {
   readonly place: string;
-  readonly claim: PeerClaim;
+  readonly claim: PeerIdentity;
   readonly transport: PeerTransport;
   readonly received: ReceivedEvents["received"];
   readonly forming: ReceivedEvents["forming"];

@@ -19,7 +19,7 @@ export interface TraceWords {
  * One line: time in ms, the event's number, the node (with a prime for an impostor), what happened,
  * and details as JSON.
  */
-export function traceText(event: TraceEvent): string {
+export function formatTraceEvent(event: TraceEvent): string {
   const { what, details } = traceWords(event);
   const node = `${event.node ?? "-"}${event.impostor ? "'" : ""}`;
   const rest = details === undefined ? "" : ` ${JSON.stringify(details)}`;

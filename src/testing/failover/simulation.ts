@@ -9,7 +9,7 @@ import { Ledger, ledgerCommandCodec } from "../stack/ledger.ts";
 import { Orders } from "../stack/orders.ts";
 import { ClientCallers, TTL_MS } from "./callers.ts";
 import { FailoverCluster } from "./cluster.ts";
-import { type FailoverStep, parseSteps, stepsText } from "./steps.ts";
+import { type FailoverStep, formatSteps, parseSteps } from "./steps.ts";
 
 export interface FailoverSimulationOptions {
   /**
@@ -135,7 +135,7 @@ export function failoverCommand(
   steps: readonly FailoverStep[],
   { seed = 0, keeps = "log" }: FailoverSimulationOptions = {},
 ): string {
-  return `npm run failover -- --seed ${seed}${keeps === "file" ? " --single-node" : ""} '${stepsText(steps)}'`;
+  return `npm run failover -- --seed ${seed}${keeps === "file" ? " --single-node" : ""} '${formatSteps(steps)}'`;
 }
 
 const CUSTOMER = 1;

@@ -3,7 +3,7 @@
  * run failover` runs it again.
  */
 import { OracleError } from "../../base/errors.ts";
-import { failuresText, parseFailures, type ScheduledFailure } from "../failpoints/schedule.ts";
+import { formatFailures, parseFailures, type ScheduledFailure } from "../failpoints/schedule.ts";
 import { CALL_KINDS, type CallKind } from "./callers.ts";
 
 export type FailoverStep =
@@ -38,14 +38,14 @@ export type FailoverStep =
  * Writes steps as text, separated by `;`, such as `ask block; leader journal/after-write=kill@2;
  * pass 300; hand over; restart`.
  */
-export function stepsText(steps: readonly FailoverStep[]): string {
+export function formatSteps(steps: readonly FailoverStep[]): string {
   return steps
     .map((step) => {
       switch (step.type) {
         case "ask":
           return `ask ${step.what}`;
         case "fail":
-          return `${step.on} ${failuresText([step.failure])}`;
+          return `${step.on} ${formatFailures([step.failure])}`;
         case "kill":
           return `kill ${step.on}`;
         case "sleep":

@@ -91,7 +91,7 @@ function checkFailure(failure: ScheduledFailure): ScheduledFailure {
 }
 
 /** Writes failures as the text that `parseFailures` reads. */
-export function failuresText(failures: readonly ScheduledFailure[]): string {
+export function formatFailures(failures: readonly ScheduledFailure[]): string {
   return failures
     .map(({ site, action, code, ms, nth, chance }) => {
       const argument =

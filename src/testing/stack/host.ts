@@ -7,7 +7,7 @@ import type { ReplicatedLog } from "../../log.ts";
 import { logDriver } from "../../oracle/drivers/log.ts";
 import type { GivenLimits } from "../../oracle/rules/limits.ts";
 import { Serving } from "../../server/requests/serving.ts";
-import { type ClaimOptions, resolveServerOptions } from "../../server/shared/options.ts";
+import { resolveServerOptions, type ServerClaimOptions } from "../../server/shared/options.ts";
 import type { ServerTimers } from "../../timers.ts";
 import type { Cluster } from "../cluster/cluster.ts";
 import { SimulatedLog } from "../cluster/log.ts";
@@ -38,9 +38,9 @@ export interface HostParts {
   readonly watcher: RequestWatcher;
   readonly settings: HostSettings;
   readonly limits: GivenLimits | undefined;
-  readonly claims: ClaimOptions | undefined;
-  /** As `ReplicatedLog.notReading`; absent in an old release. */
-  readonly notReading: ReplicatedLog["notReading"];
+  readonly claims: ServerClaimOptions | undefined;
+  /** As `ReplicatedLog.membersWithoutFormat`; absent in an old release. */
+  readonly membersWithoutFormat: ReplicatedLog["membersWithoutFormat"];
   readonly clock: () => number;
   readonly leaseClock: LeaseClockRecord;
   /** Time from a change of leadership until the server learns of it. */
@@ -70,7 +70,7 @@ export class Host {
     settings,
     limits,
     claims,
-    notReading,
+    membersWithoutFormat,
     clock,
     leaseClock,
     newsUs,
@@ -79,7 +79,7 @@ export class Host {
     this.newsUs = newsUs;
     this.process = process;
     this.machine = machine;
-    this.log = new SimulatedLog(cluster, process, watcher, notReading);
+    this.log = new SimulatedLog(cluster, process, watcher, membersWithoutFormat);
     this.ledger = channel(this.log, "ledger");
     this.#timers = new HostTimers({ time, tasks, deliver: (run) => this.deliver(run) });
     const driver = logDriver({

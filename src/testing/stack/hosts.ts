@@ -7,7 +7,7 @@ import { createPrng, type Prng } from "../../base/prng.ts";
 import type { Leadership } from "../../log.ts";
 import type { GivenLimits } from "../../oracle/rules/limits.ts";
 import type { Settled, Answered as TurnAnswered } from "../../paxos/turn/actions.ts";
-import type { ClaimOptions } from "../../server/shared/options.ts";
+import type { ServerClaimOptions } from "../../server/shared/options.ts";
 import type { Cluster } from "../cluster/cluster.ts";
 import { drawBetween } from "../cluster/network.ts";
 import type { SimulatedProcess } from "../cluster/process.ts";
@@ -34,7 +34,7 @@ export interface HostsSettings extends HostSettings {
   /** The limits that each node is given. */
   readonly limits: readonly GivenLimits[];
   /** How each node keeps claims. */
-  readonly claims: readonly ClaimOptions[];
+  readonly claims: readonly ServerClaimOptions[];
 }
 
 interface HostsParts {
@@ -87,7 +87,9 @@ export class Hosts {
     const host = new Host({
       limits: settings.limits[index],
       claims: settings.claims[index],
-      notReading: isOld ? undefined : (format) => this.#releases.notReading(process, format),
+      membersWithoutFormat: isOld
+        ? undefined
+        : (format) => this.#releases.membersWithoutFormat(process, format),
       cluster,
       time,
       tasks,

@@ -1,5 +1,7 @@
 /** Records the clock that the leaders of a simulated stack put on record, for its checker. */
+
 import type { Epoch } from "../../base/epoch.ts";
+import { bindFormatCheck } from "../../base/member-checks.ts";
 import { checkLeaseClock, type LeaseClockReading } from "../../checkers/lease-clock.ts";
 import { frameCodec } from "../../envelope/frame.ts";
 import type { ConsensusDriver } from "../../oracle/driver.ts";
@@ -43,7 +45,7 @@ export class LeaseClockRecord {
       },
       confirm: (epoch, options) => driver.confirm(epoch, options),
       view: () => driver.view(),
-      notReading: driver.notReading?.bind(driver),
+      membersWithoutFormat: bindFormatCheck(driver),
       claims: driver.claims,
       close: () => driver.close(),
     };

@@ -7,10 +7,10 @@
 import type { NodeId } from "../../base/ids.ts";
 import { silentLogger } from "../../base/logger.ts";
 import { MemberChannels } from "../../paxos/node/member-channels.ts";
-import { FORMATS, type PeerClaim } from "../../paxos/transport/transport.ts";
+import { FORMATS, type PeerIdentity } from "../../paxos/transport/transport.ts";
 import type { ProcessName, SimulatedProcess } from "../cluster/process.ts";
 
-type Claim = Pick<PeerClaim, "node" | "storageId" | "boot" | "channels" | "formats">;
+type Claim = Pick<PeerIdentity, "node" | "storageId" | "boot" | "channels" | "formats">;
 
 export class Releases {
   readonly #oldBoots: readonly number[];
@@ -31,11 +31,11 @@ export class Releases {
     return FORMATS.slice(0, -1 - (process.index % 3));
   }
 
-  /** As `ReplicatedLog.notReading`, for the log of `process`. */
-  notReading(process: SimulatedProcess, format: number): readonly NodeId[] {
+  /** As `ReplicatedLog.membersWithoutFormat`, for the log of `process`. */
+  membersWithoutFormat(process: SimulatedProcess, format: number): readonly NodeId[] {
     const members = new MemberChannels(this.#claimOf(process), silentLogger);
     for (const other of process.heard.values()) members.noteClaim(this.#claimOf(other));
-    return members.notReading(format, process.turn.replica.state.configuration.members);
+    return members.membersWithoutFormat(format, process.turn.replica.state.configuration.members);
   }
 
   #claimOf(process: ProcessName): Claim {

@@ -8,7 +8,7 @@ import { createPrng } from "../../base/prng.ts";
 import { HOUR_MS } from "../../format.ts";
 import { warnOfUnknownOptions } from "../../unknown-options.ts";
 import type { ClusterObserver } from "../cluster/observed.ts";
-import { Run, type RunReport } from "../cluster/run.ts";
+import { type Counts, Run, type RunReport } from "../cluster/run.ts";
 import { type ClusterSettings, drawSettings, type Profile } from "../cluster/settings.ts";
 import { SimulationFailure } from "../cluster/simulation.ts";
 import type { Trace } from "../cluster/trace/trace.ts";
@@ -30,11 +30,11 @@ export interface StackReport extends RunReport {
   readonly settings: ClusterSettings;
   readonly stack: StackSettings;
   /** What clients were granted. `uncertain` counts requests whose outcome they do not know. */
-  readonly granted: StackUsers["callers"]["counts"];
-  readonly invoices: StackUsers["invoices"];
+  readonly granted: Counts<"timestamps" | "sequences" | "leases" | "uncertain">;
+  readonly invoices: Counts<"written" | "refused" | "unknown">;
   /** Answers to requests with claims. */
-  readonly claims: StackUsers["claimants"]["counts"];
-  readonly sessions: StackUsers["sessions"]["counts"];
+  readonly claims: Counts<"granted" | "repeated" | "differing" | "tooOld" | "refused">;
+  readonly sessions: Counts<"opened" | "granted" | "repeated" | "refused">;
   /** How often limits on record were raised. */
   readonly raises: number;
   /** False where it took too long to tell whether a sequence has a gap. */

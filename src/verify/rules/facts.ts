@@ -1,8 +1,8 @@
 /** Reads the answers of a history: what was granted, and which answers break the protocol. */
 
 import type {
-  LeaseGrant,
-  ReignAnswer,
+  EpochAnswer,
+  RecordedLeaseGrant,
   Release,
   SafePointRead,
   TimestampGrant,
@@ -34,14 +34,14 @@ export interface Frontier {
 export interface Facts {
   readonly timestamps: From<TimestampGrant, CallOf<"getTs">>[];
   /** Of every answer that names one. */
-  readonly epochs: From<ReignAnswer>[];
+  readonly epochs: From<EpochAnswer>[];
   readonly safePoints: From<SafePointRead>[];
   readonly frontiers: Frontier[];
   /** Requests for blocks with an answer. */
   readonly blocks: BlocksTaken[];
   /** Requests for blocks that may have taken some, or still may. */
   readonly openBlocks: Omit<BlocksTaken, "answer">[];
-  readonly leases: From<LeaseGrant, CallOf<"acquireLease"> | CallOf<"renewLease">>[];
+  readonly leases: From<RecordedLeaseGrant, CallOf<"acquireLease"> | CallOf<"renewLease">>[];
   readonly releases: Release[];
   /** Answers that are not what was asked for, or out of range. */
   readonly malformed: { readonly call: Call; readonly detail: string }[];

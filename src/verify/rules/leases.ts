@@ -6,8 +6,8 @@
 import {
   checkLeases,
   checkSafePoint,
-  type LeaseGrant,
   type LeaseViolation,
+  type RecordedLeaseGrant,
 } from "../../checkers/oracle.ts";
 import { type Span, stepsBack } from "../../checkers/real-time.ts";
 import { counted } from "../../format.ts";
@@ -95,7 +95,7 @@ function leaseViolations(
   for (const { id, call } of leases)
     if (call.method === "acquireLease" && !acquired.has(id)) acquired.set(id, call.request);
   // a tenth less, for clocks that do not run alike
-  const grants = leases.map((lease): LeaseGrant => {
+  const grants = leases.map((lease): RecordedLeaseGrant => {
     const { holder, ttlMs = 0n } = acquired.get(lease.id) ?? {};
     const asked = lease.call.method === "acquireLease" ? lease.call.request.holder : holder;
     return {

@@ -1,6 +1,10 @@
 /** What is promised of timestamps, and of the leaders that grant them. */
 
-import { checkReigns, checkTimestampOrder, type TimestampGrant } from "../../checkers/oracle.ts";
+import {
+  checkEpochOrder,
+  checkTimestampOrder,
+  type TimestampGrant,
+} from "../../checkers/oracle.ts";
 import { counted, formatElapsed } from "../../format.ts";
 import type { Facts } from "./facts.ts";
 import { type Call, type Finding, finding, type History, later } from "./history.ts";
@@ -31,7 +35,7 @@ function spanOf({ first, count }: TimestampGrant): string {
 /** No leader answers after a later one has answered. */
 export function judgeLeaders({ epochs }: Facts, { calls }: History): Finding {
   if (epochs.length < 2) return withoutAnswers("leaders", calls, ["getTs"]);
-  const violations = checkReigns(epochs).map(
+  const violations = checkEpochOrder(epochs).map(
     ({ earlier, later: second }) =>
       `${second.call.endpoint} answered in epoch ${second.epoch}, asked ${later(earlier, second)} than ${earlier.call.endpoint} had answered in epoch ${earlier.epoch}`,
   );

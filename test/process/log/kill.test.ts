@@ -4,7 +4,7 @@
  */
 import { afterAll, expect, test } from "vitest";
 import { createPrng } from "../../../src/base/prng.ts";
-import { checkLinearizability, historyText } from "../../../src/checkers/linearizability.ts";
+import { checkLinearizability, formatHistory } from "../../../src/checkers/linearizability.ts";
 import { MapCluster, MapLoad } from "../../support/processes/map-cluster.ts";
 
 const ROUNDS = Number(process.env["ROUNDS"] ?? 6);
@@ -83,7 +83,7 @@ test(`${ROUNDS} rounds of kills and pauses leave what clients saw linearizable`,
   const verdict = checkLinearizability(load.history);
   if (verdict.type === "violation")
     throw new Error(
-      `no order explains what clients saw of ${verdict.key}:\n${historyText(verdict.excerpt)}`,
+      `no order explains what clients saw of ${verdict.key}:\n${formatHistory(verdict.excerpt)}`,
     );
   expect(verdict).toEqual({ type: "linearizable" });
   expect(nodes.stderr).toBe("");

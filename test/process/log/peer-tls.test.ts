@@ -10,7 +10,7 @@ import {
   grpcTransport,
 } from "../../../src/paxos/transport/grpc.ts";
 import type { PeerTls } from "../../../src/paxos/transport/peer-certificate.ts";
-import type { PeerClaim, PeerTransport } from "../../../src/paxos/transport/transport.ts";
+import type { PeerIdentity, PeerTransport } from "../../../src/paxos/transport/transport.ts";
 import { until } from "../../support/until.ts";
 import { claimOf, ReceivedLog } from "../../support/wire/peer-raw.ts";
 
@@ -37,7 +37,7 @@ afterEach(async () => {
 async function opened(
   id: number,
   options: Partial<GrpcPeerOptions>,
-  claim: Partial<PeerClaim> = {},
+  claim: Partial<PeerIdentity> = {},
 ): Promise<Node> {
   const open = grpcTransport({ listen: "127.0.0.1:0", reconnectMaxMs: 50, ...options });
   const received = new ReceivedLog();

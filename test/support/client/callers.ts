@@ -8,7 +8,7 @@ import { createPrng, type Prng } from "../../../src/base/prng.ts";
 import type {
   FrontierRead,
   HighWaterRead,
-  LeaseGrant,
+  RecordedLeaseGrant,
   Release,
   SafePointRead,
   TimestampGrant,
@@ -33,7 +33,7 @@ export class Records {
   readonly sequences: RecordedRequest[] = [];
   readonly reads: SequenceRead[] = [];
   readonly leases = {
-    grants: [] as LeaseGrant[],
+    grants: [] as RecordedLeaseGrant[],
     uncertainRenewals: [] as { id: bigint; invokedAt: bigint; endedAt: bigint | undefined }[],
     releases: [] as Release[],
     unknown: [] as UnknownLease[],

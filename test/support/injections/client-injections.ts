@@ -3,7 +3,7 @@
  * number that the process may have taken is passed to the checkers.
  */
 import { fileURLToPath } from "node:url";
-import { failuresText } from "../../../src/testing/failpoints/schedule.ts";
+import { formatFailures } from "../../../src/testing/failpoints/schedule.ts";
 import { Seen } from "../processes/client-history.ts";
 import { type ClusterRun, KEYS } from "../processes/cluster-run.ts";
 import {
@@ -38,7 +38,7 @@ export async function injectIntoClient(
     keys: KEYS,
     callers: CALLERS,
     firstCaller: nextCaller,
-    failures: failuresText([failure]),
+    failures: formatFailures([failure]),
     seed,
   };
   nextCaller += CALLERS;

@@ -5,7 +5,7 @@
 import { createPrng, type Prng } from "../../../src/base/prng.ts";
 import { canWait } from "../../../src/testing/failpoints/arm.ts";
 import {
-  failuresText,
+  formatFailures,
   parseFailures,
   type ScheduledFailure,
 } from "../../../src/testing/failpoints/schedule.ts";
@@ -20,7 +20,7 @@ const CODES = ["EIO", "ENOSPC", "EDQUOT"] as const;
 
 /** `leader:journal/after-write=kill@2` */
 export function injectionText({ role, failure }: Injection): string {
-  return `${role}:${failuresText([failure])}`;
+  return `${role}:${formatFailures([failure])}`;
 }
 
 /**

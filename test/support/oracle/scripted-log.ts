@@ -63,7 +63,7 @@ export class ScriptedLog implements ReplicatedLog {
     yield { role: "leader", epoch: epoch(1n) };
   }
 
-  lacking(channel: string): readonly NodeId[] {
+  membersWithoutChannel(channel: string): readonly NodeId[] {
     return this.unknown.has(channel) ? [2 as NodeId] : [];
   }
 }

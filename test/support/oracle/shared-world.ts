@@ -10,7 +10,7 @@ import {
   checkSafePoint,
   checkTimestampOrder,
   type FrontierRead,
-  type LeaseGrant,
+  type RecordedLeaseGrant,
   type Release,
   type SafePointRead,
   type TimestampGrant,
@@ -100,7 +100,7 @@ export class SharedWorld {
   readonly #safePoints: SafePointRead[] = [];
   readonly #sequences: SequenceRequest[] = [];
   readonly #reads: SequenceRead[] = [];
-  readonly #leases: LeaseGrant[] = [];
+  readonly #leases: RecordedLeaseGrant[] = [];
   readonly #renewals: { id: bigint; invokedAt: bigint; endedAt: bigint }[] = [];
   readonly #releases: Release[] = [];
   readonly #unknown: UnknownLease[] = [];
@@ -342,7 +342,7 @@ export class SharedWorld {
   }
 
   #pushLease(
-    type: LeaseGrant["type"],
+    type: RecordedLeaseGrant["type"],
     holder: string,
     lease: { id: number; bound: number; expiresAtMs: number },
     times: Answered,

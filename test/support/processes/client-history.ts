@@ -2,10 +2,10 @@
 
 import type { Standstill, TimedCall } from "../../../src/checkers/deadlines.ts";
 import type {
+  EpochAnswer,
   FrontierRead,
-  LeaseGrant,
   LeaseHistory,
-  ReignAnswer,
+  RecordedLeaseGrant,
   Release,
   SafePointRead,
   TimestampGrant,
@@ -78,7 +78,7 @@ export class Seen {
     readonly caller: number;
     readonly epoch?: bigint | undefined;
   })[] = [];
-  readonly grants: (LeaseGrant & NamesReign)[] = [];
+  readonly grants: (RecordedLeaseGrant & NamesReign)[] = [];
   /** `endedAt` as of `sequences`. */
   readonly uncertainRenewals: LeaseHistory["uncertainRenewals"][number][] = [];
   readonly releases: Release[] = [];
@@ -112,7 +112,7 @@ export class Seen {
   }
 
   /** All answers that name the reign in which they were given. */
-  get reigns(): readonly ReignAnswer[] {
+  get reigns(): readonly EpochAnswer[] {
     const blocks = this.sequences.flatMap(({ epoch, invokedAt, answer }) =>
       epoch === undefined || answer === undefined
         ? []

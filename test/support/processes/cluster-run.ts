@@ -9,8 +9,8 @@ import { serialize } from "node:v8";
 import { OracleError } from "../../../src/base/errors.ts";
 import { checkDeadlines } from "../../../src/checkers/deadlines.ts";
 import {
+  checkEpochOrder,
   checkLeases,
-  checkReigns,
   checkSafePoint,
   checkTimestampOrder,
 } from "../../../src/checkers/oracle.ts";
@@ -197,7 +197,7 @@ export class ClusterRun<Nodes extends ServedNodes = OracleCluster> {
     return [
       ...all.unexpected,
       ...checkTimestampOrder(all.timestamps),
-      ...checkReigns(all.reigns),
+      ...checkEpochOrder(all.reigns),
       ...checkSafePoint(all.safePoints, all.timestamps),
       ...checkSequence({ requests: all.sequences.map(settled) }).violations,
       ...checkLeases({

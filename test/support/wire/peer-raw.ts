@@ -22,14 +22,14 @@ import {
 import { connectMethod } from "../../../src/paxos/transport/grpc-js/wire.ts";
 import type {
   Lane,
-  PeerClaim,
+  PeerIdentity,
   PeerProblem,
   TransportReceiver,
 } from "../../../src/paxos/transport/transport.ts";
 
 export const CLUSTER = "c1".padEnd(32, "0");
 
-export function claimOf(node: number, boot = 1): PeerClaim {
+export function claimOf(node: number, boot = 1): PeerIdentity {
   return {
     node: node as NodeId,
     storageId: `d${node}`.padEnd(32, "0"),
@@ -107,12 +107,12 @@ export class ReceivedLog implements TransportReceiver {
   /** Called with every message. */
   reply: (message: PaxosMessage) => void = () => undefined;
 
-  onMessage(_: PeerClaim, message: PaxosMessage): void {
+  onMessage(_: PeerIdentity, message: PaxosMessage): void {
     this.messages.push(message);
     this.reply(message);
   }
 
-  onForming(_: PeerClaim, message: FormingMessage): void {
+  onForming(_: PeerIdentity, message: FormingMessage): void {
     this.forming.push(message);
   }
 

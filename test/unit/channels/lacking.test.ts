@@ -10,35 +10,38 @@ import { entryOutcomeCodec } from "../../../src/envelope/frame.ts";
 import type { ReplicatedLog } from "../../../src/log.ts";
 import { deferred } from "../../support/deferred.ts";
 
-test("a member that went back to a release without the channel never receives entries that waited", async () => {
-  const [asked, decided] = [deferred<void>(), deferred<void>()];
-  const lacking: NodeId[] = [];
-  let appended = 0;
-  /** A host's own log, which decides when the test says so. */
-  const log: ReplicatedLog = {
-    propose: async () => {
-      appended += 1;
-      asked.resolve();
-      await decided.promise;
-      const result = entryOutcomeCodec.encode({ type: "applied", results: [new Uint8Array()] });
-      return { type: "applied", slot: appended as Slot, epoch: epoch(1n), result };
-    },
-    barrier: () => Promise.resolve(),
-    confirm: () => Promise.resolve(true),
-    leadership: async function* () {},
-    lacking: () => lacking,
-  };
-  const audit = channel(log, "audit", { windowEntries: 1 });
-  const first = audit.propose(new Uint8Array(1));
-  const second = audit.propose(new Uint8Array(1));
-  await asked.promise;
-  lacking.push(3 as NodeId);
-  decided.resolve();
-  expect(await first).toMatchObject({ type: "applied" });
-  expect(await second).toMatchObject({ type: "not-applied", reason: "channel-unknown" });
-  expect(appended).toBe(1);
-  lacking.pop();
-  expect(await audit.propose(new Uint8Array(1)), "its place is free again").toMatchObject({
-    type: "applied",
-  });
-});
+test.each(["membersWithoutChannel", "lacking"])(
+  "a member that %s begins to list never receives entries that waited",
+  async (name) => {
+    const [asked, decided] = [deferred<void>(), deferred<void>()];
+    const lacking: NodeId[] = [];
+    let appended = 0;
+    /** A host's own log, which decides when the test says so. */
+    const log: ReplicatedLog = {
+      propose: async () => {
+        appended += 1;
+        asked.resolve();
+        await decided.promise;
+        const result = entryOutcomeCodec.encode({ type: "applied", results: [new Uint8Array()] });
+        return { type: "applied", slot: appended as Slot, epoch: epoch(1n), result };
+      },
+      barrier: () => Promise.resolve(),
+      confirm: () => Promise.resolve(true),
+      leadership: async function* () {},
+      [name]: () => lacking,
+    };
+    const audit = channel(log, "audit", { windowEntries: 1 });
+    const first = audit.propose(new Uint8Array(1));
+    const second = audit.propose(new Uint8Array(1));
+    await asked.promise;
+    lacking.push(3 as NodeId);
+    decided.resolve();
+    expect(await first).toMatchObject({ type: "applied" });
+    expect(await second).toMatchObject({ type: "not-applied", reason: "channel-unknown" });
+    expect(appended).toBe(1);
+    lacking.pop();
+    expect(await audit.propose(new Uint8Array(1)), "its place is free again").toMatchObject({
+      type: "applied",
+    });
+  },
+);

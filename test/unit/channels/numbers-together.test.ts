@@ -12,7 +12,7 @@ import type {
   ReplicatedLog,
   StateMachine,
 } from "../../../src/log.ts";
-import { blockStarts, refusalText, takeBlocks } from "../../../src/oracle/blocks.ts";
+import { blockStarts, describeRefusal, takeBlocks } from "../../../src/oracle/blocks.ts";
 import { logDriver } from "../../../src/oracle/drivers/log.ts";
 import { DEFAULT_LIMITS } from "../../../src/oracle/rules/limits.ts";
 import { OracleMachine } from "../../../src/oracle/rules/machine.ts";
@@ -117,7 +117,7 @@ test("the proposer gets the result of its own machine, and those of the earlier 
 test("the outcome names the channel that refused, and no number is used up", async () => {
   const tooEarly = await titles.proposeTogether([numbers], encodeUtf8("Emma"));
   expect(tooEarly).toMatchObject({ type: "refused", channel: "oracle" });
-  expect(tooEarly.type === "refused" && refusalText(tooEarly.result)).toBe("no-limits");
+  expect(tooEarly.type === "refused" && describeRefusal(tooEarly.result)).toBe("no-limits");
   await takeOver();
   expect(await titles.proposeTogether([numbers], new Uint8Array())).toEqual({
     type: "refused",

@@ -2,7 +2,7 @@
 import { describe, expect, test } from "vitest";
 import { Histogram, RecentValues } from "../../../src/base/measures.ts";
 import { Status } from "../../../src/grpc/core/status.ts";
-import { SERIES, type Value } from "../../../src/monitoring/metrics/series.ts";
+import { METRICS, type Value } from "../../../src/monitoring/metrics/series.ts";
 import { readingsOf, type ServerReadings } from "../../../src/server/rpc/readings.ts";
 import { tsoMethods } from "../../../src/server/rpc/tso-service.ts";
 import type { LogStatus } from "../../../src/server/shared/log-status.ts";
@@ -75,7 +75,7 @@ const LOG: LogStatus = {
 function shown({ serving }: ServingWorld): Readonly<Record<string, Value>> {
   const server = readingsOf({ serving, version: "9", startedAtMs: 0 });
   return Object.fromEntries(
-    SERIES.map(({ name, read }) => [name, read({ server, process: PROCESS })]),
+    METRICS.map(({ name, read }) => [name, read({ server, process: PROCESS })]),
   );
 }
 
@@ -85,15 +85,15 @@ async function codeOf(world: ServingWorld, method: string, request: Fields): Pro
 
 describe("every series", () => {
   test("has a name of its own, in the words of Prometheus", () => {
-    expect(new Set(SERIES.map(({ name }) => name)).size).toBe(SERIES.length);
-    for (const { name, type } of SERIES) {
+    expect(new Set(METRICS.map(({ name }) => name)).size).toBe(METRICS.length);
+    for (const { name, type } of METRICS) {
       expect(name).toMatch(/^(tsoracle|process|nodejs)_[a-z0-9_]+$/);
       expect(name.endsWith("_total"), name).toBe(type === "counter");
     }
   });
 
   test("is explained in one sentence", () => {
-    for (const { name, help } of SERIES) expect(help, name).toMatch(/^[A-Z0-9][^.]*[^. ]\.$/);
+    for (const { name, help } of METRICS) expect(help, name).toMatch(/^[A-Z0-9][^.]*[^. ]\.$/);
   });
 
   test.each([
@@ -105,7 +105,7 @@ describe("every series", () => {
     await settle();
     await codeOf(world, "GetTs", { count: 1 });
     const values = { before, after: shown(world) };
-    for (const { name, type, labels = [] } of SERIES)
+    for (const { name, type, labels = [] } of METRICS)
       for (const value of [values.before[name], values.after[name]]) {
         if (value === undefined) continue;
         if (type === "histogram") expect(value, name).toBeInstanceOf(Histogram);
@@ -216,7 +216,7 @@ test("a node of a cluster shows its log and its peers", async () => {
 });
 
 test("a follower names its leader only while it is connected to it", () => {
-  const leaderNode = SERIES.find(({ name }) => name === "tsoracle_leader_node");
+  const leaderNode = METRICS.find(({ name }) => name === "tsoracle_leader_node");
   const shownBy = (server: ServerReadings): Value =>
     leaderNode?.read({ server, process: processReadings() });
   expect(shownBy(followerReadings())).toBe(1);

@@ -7,8 +7,8 @@ import { type EntryOutcome, entryOutcomeCodec, frameCodec } from "../../../src/e
 import type { AppliedAt } from "../../../src/log.ts";
 import {
   blockStarts,
+  describeRefusal,
   grantedBlocks,
-  refusalText,
   type TakenBlock,
   takeBlocks,
 } from "../../../src/oracle/blocks.ts";
@@ -91,7 +91,7 @@ test.each<readonly [string, readonly Uint8Array[], string]>([
   const { register, oracle, apply } = newWorld();
   const outcome = apply(taken, "one");
   expect(outcome).toMatchObject({ type: "refused", part: taken.length - 1 });
-  if (outcome.type === "refused") expect(refusalText(outcome.result)).toBe(text);
+  if (outcome.type === "refused") expect(describeRefusal(outcome.result)).toBe(text);
   expect([register.names, oracle.state.sequenceCount, oracle.state.clock]).toEqual([[], 0, 1_000]);
   expect(
     apply([takeBlocks({ key: "page", count: 1 })], "one"),
@@ -118,7 +118,7 @@ test("a result without numbers is distinguished from one with numbers", () => {
   const { oracle } = newWorld();
   const refused = oracle.apply(takeBlocks({ key: "page", count: 0 }), at(leaderEpoch));
   expect(blockStarts(refused)).toEqual([]);
-  expect(refusalText(refused)).toMatch(/^invalid-count \(count 0, max /);
+  expect(describeRefusal(refused)).toMatch(/^invalid-count \(count 0, max /);
   const granted = oracle.apply(
     takeBlocks({ key: "page", count: 2 }, { key: "line", count: 1 }),
     at(leaderEpoch),
@@ -199,7 +199,7 @@ describe("with a claim", () => {
 /** What the oracle's refusal says, and the blocks in it. */
 function refusalOf(outcome: EntryOutcome): readonly [string, readonly bigint[]] {
   if (outcome.type !== "refused") throw new Error(`the entry was ${outcome.type}`);
-  return [refusalText(outcome.result), blockStarts(outcome.result)];
+  return [describeRefusal(outcome.result), blockStarts(outcome.result)];
 }
 
 function newWorld() {

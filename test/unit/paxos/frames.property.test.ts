@@ -27,7 +27,7 @@ import {
   CHANNELS_MAX,
   FORMATS_MAX,
   LANES,
-  type PeerClaim,
+  type PeerIdentity,
   PREDECESSORS_MAX,
 } from "../../../src/paxos/transport/transport.ts";
 import { property } from "../../support/property.ts";
@@ -36,7 +36,7 @@ const u32 = fc.integer({ min: 1, max: 0xffff_ffff });
 const id = fc.stringMatching(/^[0-9a-f]{32}$/);
 /** Any text; a character may take two of the UTF-16 units that are counted. */
 const name = fc.string({ unit: "binary", minLength: 1, maxLength: CHANNEL_NAME_MAX / 2 });
-const claim: fc.Arbitrary<PeerClaim> = fc.record({
+const claim: fc.Arbitrary<PeerIdentity> = fc.record({
   node: u32.map((node) => node as NodeId),
   storageId: id,
   boot: fc.maxSafeNat(),

@@ -13,8 +13,8 @@ import {
 } from "../../../scripts/stress/recovery.ts";
 import { checkDeadlines } from "../../../src/checkers/deadlines.ts";
 import {
+  checkEpochOrder,
   checkLeases,
-  checkReigns,
   checkSafePoint,
   checkTimestampOrder,
 } from "../../../src/checkers/oracle.ts";
@@ -61,7 +61,7 @@ function cleanHistory(): Seen {
 function violationsOf(seen: Seen, recovery: RecoveryHistory): readonly unknown[] {
   return [
     ...checkTimestampOrder(seen.timestamps),
-    ...checkReigns(seen.reigns),
+    ...checkEpochOrder(seen.reigns),
     ...checkSafePoint(seen.safePoints, seen.timestamps),
     ...checkSequence({ requests: seen.sequences }).violations,
     ...checkLeases({ ...seen, highWaters: [] }),

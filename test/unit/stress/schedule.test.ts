@@ -7,7 +7,7 @@ import {
   QUIET_MS,
   readSchedule,
 } from "../../../scripts/stress/schedule.ts";
-import { failuresText, parseFailures } from "../../../src/testing/failpoints/schedule.ts";
+import { formatFailures, parseFailures } from "../../../src/testing/failpoints/schedule.ts";
 
 const SCENARIOS = [
   ...["burst", "kills", "pauses", "partitions", "connections", "restarts"],
@@ -65,7 +65,7 @@ test.each([
 });
 
 test.each(Object.entries(FAILURES))("%s a node: %s can be armed", (_, failures) => {
-  expect(failuresText(parseFailures(failures))).toBe(failures);
+  expect(formatFailures(parseFailures(failures))).toBe(failures);
 });
 
 test("clients are served during faults of a single node, if they reach the others", () => {

@@ -1,12 +1,12 @@
 import fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import {
+  checkEpochOrder,
   checkLeases,
-  checkReigns,
   checkSafePoint,
   checkTimestampOrder,
-  type LeaseGrant,
   type LeaseHistory,
+  type RecordedLeaseGrant,
   type TimestampGrant,
 } from "../../../src/checkers/oracle.ts";
 import {
@@ -27,8 +27,10 @@ const typesOf = (violations: readonly { readonly type: string }[]): readonly str
 test("finds an answer of an older leader that was requested after a newer one had answered, and no other", () => {
   const answer = (epoch: bigint, from: number, to: number) => ({ epoch, ...during(from, to) });
   const [newer, late] = [answer(3n, 2, 5), answer(2n, 6, 7)];
-  expect(checkReigns([answer(1n, 0, 1), answer(2n, 3, 9), newer, answer(3n, 8, 9)])).toEqual([]);
-  expect(checkReigns([answer(1n, 0, 1), newer, late])).toEqual([
+  expect(checkEpochOrder([answer(1n, 0, 1), answer(2n, 3, 9), newer, answer(3n, 8, 9)])).toEqual(
+    [],
+  );
+  expect(checkEpochOrder([answer(1n, 0, 1), newer, late])).toEqual([
     { type: "older-reign", earlier: newer, later: late },
   ]);
 });
@@ -641,12 +643,12 @@ function isExplained(
 
 describe("leases", () => {
   const lease = (
-    type: LeaseGrant["type"],
+    type: RecordedLeaseGrant["type"],
     bound: number,
     from: number,
     to: number,
-    more: Partial<LeaseGrant> = {},
-  ): LeaseGrant => ({
+    more: Partial<RecordedLeaseGrant> = {},
+  ): RecordedLeaseGrant => ({
     type,
     id: 100n,
     holder: "h/1",

@@ -1,7 +1,7 @@
 import { describe, expect, test } from "vitest";
 import { FailoverCluster } from "../../../src/testing/failover/cluster.ts";
 import { simulateFailover } from "../../../src/testing/failover/simulation.ts";
-import { parseSteps, stepsText } from "../../../src/testing/failover/steps.ts";
+import { formatSteps, parseSteps } from "../../../src/testing/failover/steps.ts";
 import { Ledger } from "../../../src/testing/stack/ledger.ts";
 
 const invalid = (message: RegExp) =>
@@ -74,7 +74,7 @@ describe("steps", () => {
     "ask block; leader journal/after-write=kill@2; kill other; sleep leader 3000; silence other 9000; clock leader 72000000; clock others -5000; pass 300; hand over; release; restart; client client/before-send=drop";
 
   test("are parsed from text, and written as the same text", () => {
-    expect(stepsText(parseSteps(text))).toBe(text);
+    expect(formatSteps(parseSteps(text))).toBe(text);
     expect(parseSteps(` ;\n ask   block ;; pass 5;`)).toEqual([
       { type: "ask", what: "block" },
       { type: "pass", ms: 5 },

@@ -4,7 +4,7 @@ import { failpoint, failpointsArmed, isDropped } from "../../../src/base/failpoi
 import { armFailures } from "../../../src/testing/failpoints/arm.ts";
 import {
   FailurePlan,
-  failuresText,
+  formatFailures,
   parseFailures,
   type ScheduledFailure,
 } from "../../../src/testing/failpoints/schedule.ts";
@@ -20,7 +20,7 @@ describe("a schedule", () => {
       { site: "server/before-confirm", action: "delay", ms: 200 },
     ];
     expect(parseFailures(text)).toEqual(failures);
-    expect(failuresText(failures)).toBe(text);
+    expect(formatFailures(failures)).toBe(text);
     expect(parseFailures(`\n ${text.replaceAll(",", " ;\r\n\t")} \n`)).toEqual(failures);
     expect(parseFailures("log/before-write=delay:2s")).toEqual([
       { site: "log/before-write", action: "delay", ms: 2_000 },

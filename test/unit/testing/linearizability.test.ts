@@ -3,7 +3,7 @@ import { describe, expect, test } from "vitest";
 import { createPrng } from "../../../src/base/prng.ts";
 import {
   checkLinearizability,
-  historyText,
+  formatHistory,
   type KeyOperation,
 } from "../../../src/checkers/linearizability.ts";
 import { property } from "../../support/property.ts";
@@ -210,7 +210,7 @@ describe("linearizability", () => {
       key: "k",
       excerpt: [write("a", 0, 1), append("b", 2, 3), read(["a"], 6, 7)],
     });
-    expect(verdict.type === "violation" && historyText(verdict.excerpt)).toBe(
+    expect(verdict.type === "violation" && formatHistory(verdict.excerpt)).toBe(
       "0 to 1: k write a\n2 to 3: k append b\n6 to 7: k read -> [a]",
     );
   });

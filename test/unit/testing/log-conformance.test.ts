@@ -206,10 +206,10 @@ const VIOLATIONS: Readonly<Record<string, Violation>> = {
     says: /leadership\(\) must end when its signal is aborted/,
     logOf: (log) => but(log, { leadership: () => log.leadership() }),
   },
-  "lacking() names no node": {
+  "membersWithoutChannel() names no node": {
     test: "names this node among those that lack a channel",
-    says: /lacking\(\) must name this node/,
-    logOf: (log) => but(log, { lacking: () => [] }),
+    says: /membersWithoutChannel\(\) must name this node/,
+    logOf: (log) => but(log, { membersWithoutChannel: () => [], lacking: () => [] }),
   },
   "a closed log says that it does not lead": {
     test: "settles open proposals when it is closed, and applies none after",

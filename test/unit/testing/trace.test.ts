@@ -8,7 +8,7 @@ import {
   simulateCluster,
 } from "../../../src/testing/cluster/simulation.ts";
 import { type TraceEvent, TraceRecorder } from "../../../src/testing/cluster/trace/trace.ts";
-import { traceText } from "../../../src/testing/diagram/trace-text.ts";
+import { formatTraceEvent } from "../../../src/testing/diagram/trace-text.ts";
 import { accepted, HandMadeTrace, node } from "../../support/paxos/traces.ts";
 
 function traced(options: Parameters<typeof simulateCluster>[0]): {
@@ -189,7 +189,7 @@ test("an event is formatted as a line with its time, number, node, type and deta
   });
   trace.add(5, 2, { type: "write-ended", write: 1, how: "cut", durable: true });
   trace.add(5, 2, { type: "decided", after: slot(6), through: slot(7) });
-  expect(trace.events.map(traceText)).toEqual([
+  expect(trace.events.map(formatTraceEvent)).toEqual([
     `    12.345 #1 1 start {"boot":2}`,
     `    12.350 #2 1 accepted to 2 (link cut) {"type":"accepted","ballot":"3.0.1","through":7,"cut":0}`,
     `    12.355 #3 2 accepted from 1 (refused: wrong sender) {"type":"accepted","ballot":"3.0.1","through":7,"cut":0}`,

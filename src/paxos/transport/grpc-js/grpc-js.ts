@@ -3,7 +3,7 @@ import { type ChannelCredentials, Server, type ServerCredentials } from "@grpc/g
 import type { PeerTransportSettings } from "../options.ts";
 import { isPortOpen } from "../outside.ts";
 import { StreamTransport } from "../stream-transport.ts";
-import type { PeerClaim, PeerTransport, TransportReceiver } from "../transport.ts";
+import type { PeerIdentity, PeerTransport, TransportReceiver } from "../transport.ts";
 import { Listener } from "./listener.ts";
 import { acceptCalls, channelOptions, dialCall, serverOptions } from "./wire.ts";
 
@@ -11,7 +11,7 @@ export interface GrpcJsTransportOptions {
   readonly listen: string;
   readonly settings: PeerTransportSettings;
   readonly credentials: { readonly dial: ChannelCredentials; readonly accept: ServerCredentials };
-  readonly claim: PeerClaim;
+  readonly claim: PeerIdentity;
   readonly receiver: TransportReceiver;
 }
 

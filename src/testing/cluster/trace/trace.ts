@@ -1,7 +1,7 @@
 /**
- * The trace of a simulated run: all of its events in order, as data. `traceText` formats an event
- * as a line of text, and `traceDiagram` formats all of them as a page. Recording a trace does not
- * change the run.
+ * The trace of a simulated run: all of its events in order, as data. `formatTraceEvent` formats an
+ * event as a line of text, and `traceDiagram` formats all of them as a page. Recording a trace does
+ * not change the run.
  */
 import type { NodeId, Slot } from "../../../base/ids.ts";
 import type { Leadership } from "../../../log.ts";

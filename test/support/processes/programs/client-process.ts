@@ -7,10 +7,10 @@ import { setTimeout as delay } from "node:timers/promises";
 import { OracleError } from "../../../../src/base/errors.ts";
 import { createPrng, type Prng } from "../../../../src/base/prng.ts";
 import {
-  type Bound,
   type LeaseGrant,
   OracleClient,
   type SequenceBlock,
+  type TimeBound,
 } from "../../../../src/client/index.ts";
 import {
   type CallKind,
@@ -299,8 +299,8 @@ class Caller {
 }
 
 function read(
-  { epoch }: Bound,
-  { invokedAt, respondedAt }: Omit<Told<Bound>, "value">,
+  { epoch }: TimeBound,
+  { invokedAt, respondedAt }: Omit<Told<TimeBound>, "value">,
 ): { epoch: bigint; invokedAt: bigint; respondedAt: bigint } {
   return { epoch, invokedAt, respondedAt };
 }

@@ -4,7 +4,7 @@
  */
 import type { FailpointName } from "../../../../src/base/failpoint-sites.ts";
 import {
-  failuresText,
+  formatFailures,
   type ScheduledFailure,
 } from "../../../../src/testing/failpoints/schedule.ts";
 import { logLines, type Running } from "../server-process.ts";
@@ -48,7 +48,7 @@ export class ArmedNode {
     options: Omit<ArmOrder, "type" | "failures">,
   ): Promise<ArmedNode> {
     const armed = new ArmedNode(running, failure, nextLine(running));
-    await armed.order({ type: "arm", failures: failuresText([failure]), ...options });
+    await armed.order({ type: "arm", failures: formatFailures([failure]), ...options });
     return armed;
   }
 
@@ -58,7 +58,7 @@ export class ArmedNode {
     options: Omit<ArmOrder, "type" | "failures">,
   ): Readonly<Record<string, string>> {
     return {
-      FAILPOINTS_AT_START: JSON.stringify({ failures: failuresText([failure]), ...options }),
+      FAILPOINTS_AT_START: JSON.stringify({ failures: formatFailures([failure]), ...options }),
     };
   }
 

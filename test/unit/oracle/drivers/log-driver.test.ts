@@ -407,14 +407,14 @@ test("claims need every member to be heard only before the first one: later, non
     ]);
     await start(3);
     await world.until("all have been heard", () =>
-      [1, 2].every((id) => world.running(id).node.notReading(3).length === 0),
+      [1, 2].every((id) => world.running(id).node.membersWithoutFormat(3).length === 0),
     );
     expect(await submit("claim-settings", "claim-blocks")).toMatchObject([
       { type: "applied" },
       { type: "applied" },
     ]);
     await restartTwo();
-    expect((await world.leader()).node.notReading(3)).toEqual([3]);
+    expect((await world.leader()).node.membersWithoutFormat(3)).toEqual([3]);
     expect(await submit("claim-blocks")).toMatchObject([
       { outcome: { answers: [{ type: "granted", starts: [0n], isRepeated: true }] } },
     ]);

@@ -83,9 +83,11 @@ describe("a channel that one member does not have", () => {
     expect(await propose("app", "one")).toMatchObject({ type: "applied" });
     await applied("app", ["one"]);
     await world.until("both have heard it", () =>
-      [1, 2].every((id) => world.running(id).node.lacking("audit").length > 0),
+      [1, 2].every((id) => world.running(id).node.membersWithoutChannel("audit").length > 0),
     );
-    for (const id of [1, 2]) expect(world.running(id).node.lacking("audit")).toEqual([3]);
+    for (const id of [1, 2])
+      expect(world.running(id).node.membersWithoutChannel("audit")).toEqual([3]);
+    expect(world.running(1).node.lacking("audit"), "its deprecated name").toEqual([3]);
     expect(await propose("audit", "early")).toMatchObject({
       type: "not-applied",
       reason: "channel-unknown",
@@ -95,7 +97,7 @@ describe("a channel that one member does not have", () => {
 
     await replace(3, NEW);
     await world.until("all have heard it", () =>
-      [1, 2].every((id) => world.running(id).node.lacking("audit").length === 0),
+      [1, 2].every((id) => world.running(id).node.membersWithoutChannel("audit").length === 0),
     );
     expect(await propose("audit", "first")).toMatchObject({ type: "applied" });
     await applied("audit", ["first"]);
@@ -214,7 +216,7 @@ describe("a state machine that is not an envelope", () => {
     await world.startAll();
     await world.apply("before");
     const { node, machine } = await world.leader();
-    expect(node.lacking("app")).toEqual(expect.arrayContaining([node.node]));
+    expect(node.membersWithoutChannel("app")).toEqual(expect.arrayContaining([node.node]));
     expect(await channel(node, "app").propose(encodeUtf8("framed"))).toMatchObject({
       type: "not-applied",
       reason: "channel-unknown",
@@ -226,7 +228,7 @@ describe("a state machine that is not an envelope", () => {
   test("has none before the cluster is formed either", async () => {
     const { node } = await world.start(1);
     expect(node.status().founding).toBe("unformed");
-    expect(node.lacking("app")).toEqual([1]);
+    expect(node.membersWithoutChannel("app")).toEqual([1]);
   });
 });
 

@@ -31,8 +31,8 @@ function transportOfOld(id: number, formats?: readonly number[]): OpenTransport 
 }
 
 /** Who does not read format 2, according to the leader. */
-async function notReading(): Promise<readonly number[]> {
-  return (await world.leader()).node.notReading(2);
+async function membersWithoutFormat(): Promise<readonly number[]> {
+  return (await world.leader()).node.membersWithoutFormat(2);
 }
 
 test("an old member is named until a new release has said on its disk what it reads", async () => {
@@ -41,21 +41,25 @@ test("an old member is named until a new release has said on its disk what it re
   await startOld(3);
   await world.apply("one");
   await world.pass(5_000);
-  expect(await notReading()).toEqual([3]);
-  expect((await world.leader()).node.notReading(1), "every release reads format 1").toEqual([]);
+  expect(await membersWithoutFormat()).toEqual([3]);
+  expect((await world.leader()).node.notReading(2), "its deprecated name").toEqual([3]);
+  expect(
+    (await world.leader()).node.membersWithoutFormat(1),
+    "every release reads format 1",
+  ).toEqual([]);
 
   world.crash(3);
   await world.pass(5_000);
-  expect(await notReading(), "its last hello counts while it is away").toEqual([3]);
+  expect(await membersWithoutFormat(), "its last hello counts while it is away").toEqual([3]);
   await world.start(3);
   await world.until("all read it", () =>
-    [1, 2].every((id) => world.running(id).node.notReading(2).length === 0),
+    [1, 2].every((id) => world.running(id).node.membersWithoutFormat(2).length === 0),
   );
 
   world.crash(3);
   await startOld(3);
   await world.until("its return is noticed", () =>
-    [1, 2].some((id) => world.running(id).node.notReading(2).length > 0),
+    [1, 2].some((id) => world.running(id).node.membersWithoutFormat(2).length > 0),
   );
 });
 
@@ -66,7 +70,7 @@ test("a member that this node has not heard counts as one that does not read it"
   await world.start(1);
   await world.start(2);
   await world.apply("two");
-  expect(await notReading()).toEqual([3]);
+  expect(await membersWithoutFormat()).toEqual([3]);
 });
 
 test("a learner counts like a voter", async () => {
@@ -75,14 +79,17 @@ test("a learner counts like a voter", async () => {
   await world.join(4, { join, transport: transportOfOld(4) });
   await world.until("it has joined", () => world.running(4).node.node === 4);
   await world.pass(5_000);
-  expect(await notReading()).toEqual([4]);
+  expect(await membersWithoutFormat()).toEqual([4]);
   expect((await world.leader()).node.status().peers).toContainEqual(
     expect.objectContaining({ node: 4, formats: [1] }),
   );
 
   world.crash(4);
   await world.join(4, { join });
-  await world.until("it says what it reads", async () => (await notReading()).length === 0);
+  await world.until(
+    "it says what it reads",
+    async () => (await membersWithoutFormat()).length === 0,
+  );
 });
 
 test("each node reports which formats the others read", async () => {
@@ -128,7 +135,7 @@ test("a driver on a channel names the members, and applies no command that one c
   await driver.submit({ type: "take-over", epoch, ...window, limits: DEFAULT_LIMITS });
   const limits = { ...DEFAULT_LIMITS, maxKeys: 20_000 };
   const raise = { type: "raise-limits", epoch, limits } as const;
-  expect(driver.notReading?.(2)).toEqual([3]);
+  expect(driver.membersWithoutFormat?.(2)).toEqual([3]);
   expect(await driver.submit(raise)).toEqual({
     type: "not-applied",
     reason: "unavailable",
@@ -137,7 +144,10 @@ test("a driver on a channel names the members, and applies no command that one c
 
   world.crash(3);
   await world.start(3, withOracle(3));
-  await world.until("it has said what it reads", () => driver.notReading?.(2).length === 0);
+  await world.until(
+    "it has said what it reads",
+    () => driver.membersWithoutFormat?.(2).length === 0,
+  );
   expect(await driver.submit(raise)).toEqual({
     type: "applied",
     outcome: { type: "limits-raised", limits },
@@ -159,7 +169,7 @@ test.each([4, 5, 6])(
     };
     for (const id of world.ids) await start(id, id === 3 ? all.slice(0, format - 1) : all);
     const { node } = await world.leader();
-    await world.until("all have been heard", () => node.notReading(3).length === 0);
+    await world.until("all have been heard", () => node.membersWithoutFormat(3).length === 0);
     const machine = machines.get(node.node) ?? expect.fail("each node has an oracle");
     const driver = logDriver({ log: channel(node, "oracle"), machine });
     const under = { epoch: node.status().epoch ?? expect.fail("it leads"), now: 1_000 };
@@ -184,7 +194,7 @@ test.each([4, 5, 6])(
 
     world.crash(3);
     await start(3, all);
-    await world.until("all read it", () => node.notReading(format).length === 0);
+    await world.until("all read it", () => node.membersWithoutFormat(format).length === 0);
     expect(await take("d", "e")).toEqual({ format, starts: [3n, 4n] });
     expect(await take("c", "e", "f")).toMatchObject({ starts: [2n, 4n, 5n] });
   },

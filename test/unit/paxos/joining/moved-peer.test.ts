@@ -5,7 +5,7 @@ import type { Ballot } from "../../../../src/paxos/core/model/ballot.ts";
 import { createEntry } from "../../../../src/paxos/core/model/entry.ts";
 import type { PaxosMessage } from "../../../../src/paxos/core/model/messages.ts";
 import { MemoryNetwork } from "../../../../src/paxos/transport/memory.ts";
-import type { PeerClaim, TransportReceiver } from "../../../../src/paxos/transport/transport.ts";
+import type { PeerIdentity, TransportReceiver } from "../../../../src/paxos/transport/transport.ts";
 import { IdleTimers } from "../../../../src/testing/failover/idle-timers.ts";
 
 const [A, B] = [1 as NodeId, 2 as NodeId];
@@ -54,7 +54,7 @@ test("can be sent entries again, although its lane was blocked", async () => {
   await Promise.all([a.close(), old.close(), moved.close()]);
 });
 
-function claimOf(node: NodeId): PeerClaim {
+function claimOf(node: NodeId): PeerIdentity {
   return {
     node,
     storageId: String(node).repeat(32),

@@ -1,53 +1,71 @@
 import { defineConfig } from "vitest/config";
 
-const project = (name: string, extra: object = {}) => ({
-  test: { name, include: [`test/${name}/**/*.test.ts`], ...extra },
-});
+/** Searches of every state or every crash point: too long for `npm test`. */
+const EXHAUSTIVE = [
+  "scopes",
+  "forming-scopes",
+  "journal-crashes",
+  "wal-crashes",
+  "file-driver-durability",
+].map((name) => `test/sim/${name}.test.ts`);
 
 /**
- * Process tests that need the machine for themselves: they kill and pause nodes under load, or
- * start a process again on a port that is not reserved, which another test could take meanwhile.
- * They take longer than all others: `npm run verify` runs them.
+ * Process tests that run one at a time: they put nodes under load, depend on short time limits, or
+ * restart a process on a port that is not reserved, which another test could take in between.
  */
 const ALONE = [
-  ...["bench", "cli/cluster", "serve-paxos", "serve-file", "cli/status", "client"],
-  ...["closing", "cluster/chaos", "outside", "power", "enable-failpoints"],
-  ...["failpoints", "floods", "kill", "misuse", "log/snapshots", "sequences"],
-  ...["paused-leader", "raised-limits", "rolling-restart", "rolling-tls", "rolling-update"],
-  ...["prometheus", "set-addresses", "etcd/chaos", "etcd/store", "admin", "replace-members"],
-].map((name) => `test/process/**/${name}.test.ts`);
+  ...["cli/bench", "cli/cluster", "cli/sequences"],
+  ...["cluster/chaos", "cluster/outside", "cluster/paused-leader", "cluster/power"],
+  ...["cluster/raised-limits", "cluster/replace-members"],
+  ...["cluster/rolling-restart", "cluster/rolling-tls", "compat/rolling-update"],
+  ...["serve/closing", "serve/failpoints", "serve/floods", "serve/kill", "serve/serve-file"],
+  ...["etcd/chaos", "log/kill", "log/snapshots", "monitoring/prometheus", "wire/client"],
+].map((name) => `test/process/${name}.test.ts`);
 
-/** Real processes share two cores and a disk: only a hang meets these deadlines. */
+/**
+ * The timeouts here and below catch only hangs: two files share two cores of a machine that may be
+ * busy. Files share a process, because loading the sources for each took a third of the time.
+ */
+const inProcess = { testTimeout: 60_000, isolate: false, sequence: { groupOrder: 1 } };
+
 const processes = {
-  globalSetup: "test/support/processes/programs.ts",
   testTimeout: 120_000,
   hookTimeout: 60_000,
   expect: { poll: { timeout: 30_000 } },
 };
+const withPrograms = { ...processes, globalSetup: "test/support/processes/programs.ts" };
 
-/** Examples start nodes again on their ports. Tests without ports may run beside them. */
-const withoutPorts = { sequence: { groupOrder: 1 } };
-
-export default defineConfig({
-  test: {
-    // One for each core of the smallest machine: left alone it would keep a core for itself.
-    maxWorkers: 2,
-    projects: [
-      // Two files share two cores, on machines that others use as well: here, too, only a hang
-      // meets a deadline. Files share a process one after the other: to load the sources anew for
-      // each took a third of the time.
-      project("lint", { ...withoutPorts, testTimeout: 60_000, isolate: false }),
-      project("unit", { ...withoutPorts, testTimeout: 60_000, isolate: false }),
-      project("sim", { ...withoutPorts, testTimeout: 60_000, isolate: false }),
-      project("smoke", processes),
-      project("process", { ...processes, exclude: ALONE }),
-      project("process-alone", {
-        ...processes,
-        include: ALONE,
-        fileParallelism: false,
-        sequence: { groupOrder: 2 },
-      }),
-      project("examples", { ...withoutPorts, testTimeout: 120_000 }),
-    ],
-  },
+/** `npm test` passes `--mode quick`. CONTRIBUTING.md describes the tiers. */
+export default defineConfig(({ mode }) => {
+  const isQuick = mode === "quick";
+  const project = (name: string, options: object) => ({
+    test: {
+      name,
+      include: [`test/${name}/**/*.test.ts`],
+      env: { TEST_TIER: isQuick ? "quick" : "full" },
+      tags: [{ name: "seeded", description: "shorter, and with a fixed seed, in `npm test`" }],
+      ...options,
+    },
+  });
+  const quick = [
+    project("unit", inProcess),
+    project("sim", { ...inProcess, exclude: EXHAUSTIVE }),
+    project("smoke", { ...processes, sequence: { groupOrder: 1 } }),
+  ];
+  // scripts/verify.ts names each project.
+  const others = [
+    project("lint", inProcess),
+    project("exhaustive", { ...inProcess, include: EXHAUSTIVE }),
+    project("process", { ...withPrograms, exclude: ALONE }),
+    // Examples restart nodes on their ports, so they run apart from the process tests.
+    project("examples", { testTimeout: 120_000, sequence: { groupOrder: 1 } }),
+    project("process-alone", {
+      ...withPrograms,
+      include: ALONE,
+      fileParallelism: false,
+      sequence: { groupOrder: 2 },
+    }),
+  ];
+  // One worker for each core of the smallest machine: by default, vitest keeps a core for itself.
+  return { test: { maxWorkers: 2, projects: isQuick ? quick : [...quick, ...others] } };
 });

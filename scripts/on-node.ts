@@ -19,7 +19,7 @@ try {
   const bin = join(folder, `node_modules/node-linux-${process.arch}/bin`);
   const node = join(bin, "node");
   console.log(run(folder, node, ["--version"]).trim());
-  const projects = ["--project", "process", "--project", "process-alone"];
+  const projects = ["--project=smoke", "--project=process*"];
   const { status } = spawnSync(
     node,
     ["node_modules/vitest/vitest.mjs", "run", ...projects, ...chosen],

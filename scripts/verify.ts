@@ -1,10 +1,11 @@
 /**
- * The one check before anything lands: its steps in order, a line each, until the first that fails.
+ * The whole check: runs its steps in order, and prints a line for each, until one fails. It ends
+ * with the slowest test files and the count of all tests.
  */
 import { spawnSync } from "node:child_process";
 import { existsSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
-import { delimiter, join } from "node:path";
+import { delimiter, join, relative } from "node:path";
 import { fileURLToPath } from "node:url";
 
 interface Step {
@@ -15,7 +16,8 @@ interface Step {
 
 const root = fileURLToPath(new URL("../", import.meta.url));
 const scratch = mkdtempSync(join(tmpdir(), "tsoracle-verify-"));
-const reports: string[] = [];
+/** The JSON report of each test run, and which of its tests count. */
+const reports: { readonly path: string; readonly counts: (test: Test) => boolean }[] = [];
 
 /** A commit simulates the same seeds each time, and another commit other ones. */
 const firstSeed = seedOfCommit();
@@ -27,8 +29,15 @@ const step = (name: string, command: string, ...args: readonly string[]): Step =
 });
 /** Runs a script of package.json without the build that stands before it. */
 const BUILT = "--ignore-scripts";
+const vitest = (...projects: readonly string[]): readonly string[] => [
+  ...["vitest", "run"],
+  ...projects.map((name) => `--project=${name}`),
+];
+/** Such a test runs briefly in `npm test`, then in full, and counts only then. */
+const isSeeded = ({ tags }: Test): boolean => tags.includes("seeded");
 const steps: readonly Step[] = [
   step("build", "npm", "run", "build"),
+  tests("npm test", ["npm", "test", BUILT, "--"], (test) => !isSeeded(test)),
   step("format", "biome", "check", "--linter-enabled=false"),
   step("types", "tsc"),
   step("lint", "biome", "lint", "--error-on-warnings"),
@@ -36,17 +45,20 @@ const steps: readonly Step[] = [
   step("generated code", "tsx", "scripts/check-generated.ts"),
   step("unused code", "knip"),
   step("package", "npm", "run", "check:package", BUILT),
+  tests("layers and docs", vitest("lint")),
   simulation("simulation", "scripts/sim.ts", 40),
   simulation("whole stack", "scripts/stack.ts", 20),
-  tests("tests", "test"),
+  tests("all seeds", [...vitest("unit", "sim", "smoke"), "--tagsFilter=seeded"], isSeeded),
+  tests("other tests", vitest("exhaustive", "process", "process-alone", "examples")),
 ];
 
 const TAIL_LINES = 100;
 const NAME_WIDTH = 36;
+const SLOWEST_FILES = 10;
 
 try {
   process.exitCode = steps.every(passes) ? 0 : 1;
-  if (process.exitCode === 0) console.log(countTests());
+  if (process.exitCode === 0) console.log(`\n${slowestFiles()}\n\n${countTests()}`);
 } finally {
   if (process.exitCode === 0) rmSync(scratch, { recursive: true });
 }
@@ -56,11 +68,15 @@ function simulation(name: string, script: string, seconds: number): Step {
   return step(`${name}, from seed ${firstSeed}`, "tsx", ...args);
 }
 
-function tests(name: string, script: string): Step {
-  const report = join(scratch, `${script.replace(":", "-")}.json`);
-  reports.push(report);
-  const reporters = ["--reporter=default", "--reporter=json", `--outputFile.json=${report}`];
-  return step(name, "npm", "run", script, BUILT, "--", ...reporters);
+function tests(
+  name: string,
+  [command = "", ...args]: readonly string[],
+  counts: (test: Test) => boolean = () => true,
+): Step {
+  const path = join(scratch, `report-${reports.length}.json`);
+  reports.push({ path, counts });
+  const reporters = ["--reporter=default", "--reporter=json", `--outputFile.json=${path}`];
+  return step(name, command, ...args, ...reporters);
 }
 
 /** Outside a git checkout, a fixed one. No test of test/sim begins as high as either. */
@@ -106,30 +122,25 @@ function explain(command: string, output: string, end: number | string): void {
   );
 }
 
-interface Counts {
-  readonly numPassedTests: number;
-  readonly numFailedTests: number;
-  readonly numPendingTests: number;
-}
-
-interface Report extends Counts {
-  readonly testResults: readonly TestFile[];
-}
-
 interface TestFile {
   readonly name: string;
   readonly message: string;
-  readonly assertionResults: readonly {
-    readonly status: string;
-    readonly fullName: string;
-    readonly failureMessages: readonly string[];
-  }[];
+  readonly startTime: number;
+  readonly endTime: number;
+  readonly assertionResults: readonly Test[];
+}
+
+interface Test {
+  readonly status: string;
+  readonly fullName: string;
+  readonly tags: readonly string[];
+  readonly failureMessages: readonly string[];
 }
 
 /** Said last: the end of the output may be about what followed from the failure. */
 function failedTests(): string[] {
-  return readReports()
-    .flatMap(({ testResults }) => testResults)
+  return reports
+    .flatMap(({ path }) => readReport(path))
     .flatMap(({ name, message, assertionResults }) => [
       ...(message === "" ? [] : [`FAILED ${name}\n${message}`]),
       ...assertionResults
@@ -141,17 +152,30 @@ function failedTests(): string[] {
     ]);
 }
 
-/** The closing line, in a form that other tools read too. */
-function countTests(): string {
-  const sum = (name: keyof Counts): number =>
-    readReports().reduce((total, counts) => total + counts[name], 0);
-  const skipped = sum("numPendingTests");
-  return `${sum("numPassedTests")} passed, ${sum("numFailedTests")} failed${skipped === 0 ? "" : `, ${skipped} skipped`}`;
+/** The time of a file that ran twice is the sum. */
+function slowestFiles(): string {
+  const times = new Map<string, number>();
+  for (const { name, startTime, endTime } of reports.flatMap(({ path }) => readReport(path)))
+    times.set(name, (times.get(name) ?? 0) + endTime - startTime);
+  const lines = [...times]
+    .sort(([, a], [, b]) => b - a)
+    .slice(0, SLOWEST_FILES)
+    .map(([name, ms]) => `${(ms / 1000).toFixed(1).padStart(7)} s  ${relative(root, name)}`);
+  return ["slowest test files:", ...lines].join("\n");
 }
 
-/** The reports of the test runs that have ended. */
-function readReports(): readonly Report[] {
-  return reports
-    .filter((path) => existsSync(path))
-    .map((path) => JSON.parse(readFileSync(path, "utf8")));
+/** The closing line, in a form that other tools read too. */
+function countTests(): string {
+  const all = reports.flatMap(({ path, counts }) =>
+    readReport(path).flatMap(({ assertionResults }) => assertionResults.filter(counts)),
+  );
+  const count = (wanted: string): number => all.filter(({ status }) => status === wanted).length;
+  const [passed, failed] = [count("passed"), count("failed")];
+  const skipped = all.length - passed - failed;
+  return `${passed} passed, ${failed} failed${skipped === 0 ? "" : `, ${skipped} skipped`}`;
+}
+
+/** Empty for a test run that has not ended. */
+function readReport(path: string): readonly TestFile[] {
+  return existsSync(path) ? JSON.parse(readFileSync(path, "utf8")).testResults : [];
 }

@@ -1,55 +1,6 @@
-import { execFile } from "node:child_process";
-import { readFile } from "node:fs/promises";
-import { fileURLToPath } from "node:url";
-import { promisify } from "node:util";
+/** `test/smoke/three-nodes.test.ts` runs paxos-standalone and paxos-piggyback. */
 import { describe, expect, test } from "vitest";
-import { memoryDriver } from "../../src/oracle/drivers/memory.ts";
-import { OracleServer } from "../../src/server/index.ts";
-
-const root = fileURLToPath(new URL("../../", import.meta.url));
-
-/**
- * Runs an example as its first lines say, and returns what it prints. It fails the test if it exits
- * with anything but 0.
- */
-async function output(name: string, ...args: readonly string[]): Promise<string> {
-  const { stdout } = await promisify(execFile)(
-    process.execPath,
-    ["--import", "tsx", `examples/${name}.ts`, ...args],
-    { cwd: root },
-  );
-  return stdout;
-}
-
-/** The block of the README that begins with `first`, as a stranger would paste it. */
-async function readmeBlock(first: string): Promise<string> {
-  const blocks = (await readFile(`${root}README.md`, "utf8")).matchAll(/```ts\n([\s\S]*?)```/g);
-  const [block] = [...blocks].map(([, text = ""]) => text).filter((text) => text.startsWith(first));
-  if (block === undefined) throw new Error(`the README has no block that begins with ${first}`);
-  return block;
-}
-
-test("the README's client does what it says, in 10 lines", async () => {
-  const block = await readmeBlock("import { OracleClient");
-  expect(block.split("\n").filter((line) => line !== "").length).toBeLessThanOrEqual(10);
-  const driver = memoryDriver();
-  const server = await OracleServer.start({ driver, listen: "127.0.0.1:0", heartbeatMs: 0 });
-  try {
-    const program = block.replace("127.0.0.1:50551", server.address ?? "");
-    expect(program).not.toBe(block);
-    const { stdout } = await promisify(execFile)(
-      process.execPath,
-      ["--input-type=module", "--eval", program],
-      { cwd: root },
-    );
-    expect(stdout).toMatch(
-      /^\d{4}-\d\d-\d\dT[\d:.]+Z: invoices 0 to 2 are mine\nmay stamp records up to \d+ ms\n$/,
-    );
-  } finally {
-    await server.close();
-    await driver.close();
-  }
-});
+import { exampleOutput as output } from "../support/processes/examples.ts";
 
 describe("each example runs, and prints what it is there to show", () => {
   test("embedded-server: a restart loses nothing", async () => {
@@ -91,54 +42,6 @@ describe("each example runs, and prints what it is there to show", () => {
     expect(successor).toBeDefined();
     expect(successor).not.toBe(leader);
     expect(rest).toEqual([""]);
-  });
-
-  test("paxos-standalone: callers go on while a leader is killed, and while the next one is stopped", async () => {
-    const text = await output("paxos-standalone");
-    const [first, second, third] = [
-      ...text.matchAll(/^ {2}node ([123]) leads; the longest wait for a timestamp was \d+ ms$/gm),
-    ].map(([, id]) => id);
-    expect(second).not.toBe(first);
-    expect(third).not.toBe(second);
-    const lines = text.split("\n").filter((line) => !line.startsWith("  "));
-    expect(lines).toEqual([
-      "three processes of `tsoracle serve paxos`, and 20 callers:",
-      `node ${first} is killed with SIGKILL:`,
-      `node ${first} is back. Node ${second} gets SIGTERM, hands over to another node and exits with 0:`,
-      expect.stringMatching(/^\d{4,} timestamps: each caller saw them rise$/),
-      expect.stringMatching(
-        /^order numbers 0 to \d{4,}: 0 duplicates, \d+ missing; \d+ requests had an unknown outcome$/,
-      ),
-      "",
-    ]);
-  });
-
-  test("paxos-piggyback: invoices and their numbers survive a kill together", async () => {
-    const text = await output("paxos-piggyback");
-    const [, killed] = /node ([123]) is killed/.exec(text) ?? [];
-    const [, successor] = /node ([123]) leads now/.exec(text) ?? [];
-    expect(killed).toBeDefined();
-    expect(successor).toBeDefined();
-    expect(successor).not.toBe(killed);
-    expect(text.split("\n")).toEqual([
-      expect.stringMatching(
-        /^three processes share a log, and node [123] leads. The oracle and a ledger of invoices use the log$/,
-      ),
-      "100 invoices are written at the same time, each in one entry with its number",
-      "an invoice for eve is refused: eve is not a customer",
-      "the next invoice has number 100: the refused one used no number",
-      `node ${killed} is killed with SIGKILL while it writes 100 more invoices`,
-      expect.stringMatching(
-        /^invoices without an answer are sent again: \d+ were written already and keep their numbers$/,
-      ),
-      `node ${successor} leads now, and the next invoice has number 201`,
-      expect.stringMatching(
-        `^node ${killed} is back, with [1-9]\\d* invoices from a snapshot and the rest from the log$`,
-      ),
-      "the ledger has 202 invoices, with the numbers 0 to 201",
-      "missing or duplicate numbers: 0; versions of the ledger: 1",
-      "",
-    ]);
   });
 
   test("simulate-your-machine: a correct machine passes, and the wrong answer of a broken one is shown", async () => {
@@ -227,20 +130,5 @@ describe("each example runs, and prints what it is there to show", () => {
       "on all three nodes the next order number is 12",
       "",
     ]);
-  });
-
-  test("bring-your-own-log: the log and what makes it a ReplicatedLog take less than 200 lines", async () => {
-    expect(
-      (await readFile(`${root}examples/bring-your-own-log/log.ts`, "utf8")).split("\n").length,
-    ).toBeLessThan(200);
-  });
-
-  test("custom-driver: the store itself takes less than 60 lines", async () => {
-    const text = await readFile(`${root}examples/custom-driver.ts`, "utf8");
-    const store = text.slice(
-      text.indexOf("function sharedDirectory"),
-      text.indexOf("const directory = "),
-    );
-    expect(store.split("\n").length).toBeLessThan(60);
   });
 });

@@ -1,4 +1,5 @@
 /** The dashboard, the alert rules and the page of metrics agree with the metrics of a server. */
+
 import { readFileSync } from "node:fs";
 import { fileURLToPath } from "node:url";
 import { describe, expect, test } from "vitest";
@@ -8,7 +9,8 @@ import { unknownNames } from "../../scripts/monitoring/check-names.ts";
 import { generatedFiles } from "../../scripts/monitoring/generated-files.ts";
 import { ROWS } from "../../scripts/monitoring/panels.ts";
 import { narrow } from "../../scripts/monitoring/promql.ts";
-import { hasPrometheus, promtool, SKIPPED } from "../support/promtool.ts";
+import { promtool } from "../support/promtool.ts";
+import { isMissing } from "../support/tools.ts";
 
 const root = new URL("../../", import.meta.url);
 
@@ -64,7 +66,7 @@ test("each alert has a case in which it fires", () => {
   expect(ALERTS.filter(({ name }) => !firing.has(name)).map(({ name }) => name)).toEqual([]);
 });
 
-test.skipIf(!hasPrometheus)(`promtool accepts the rules, and their cases hold${SKIPPED}`, () => {
+test.skipIf(isMissing("promtool"))("promtool accepts the rules, and their cases hold", () => {
   const folder = fileURLToPath(new URL("deploy/prometheus/", root));
   expect(promtool(["check", "config", `${folder}prometheus.yml`])).toBe(""); // and the rules
   expect(promtool(["test", "rules", `${folder}rules.test.yml`])).toBe("");

@@ -1,11 +1,10 @@
 import { describe, expect, test } from "vitest";
 import { drawSettings, PROFILES } from "../../src/testing/cluster/settings.ts";
 import { SimulationFailure, simulateCluster } from "../../src/testing/cluster/simulation.ts";
-
-const SEEDS = [1, 2, 3, 4, 5, 6];
+import { SEEDED, seedsUpTo } from "../support/seeds.ts";
 
 describe.each(PROFILES)("profile %s", (profile) => {
-  test.each(SEEDS)("seed %i keeps every promise, and heals", (seed) => {
+  test.each(seedsUpTo(6))("seed %i keeps every promise, and heals", SEEDED, (seed) => {
     const report = simulateCluster({ seed, profile });
     expect(report.events).toBeGreaterThanOrEqual(5_000);
     expect(report.undecidedKeys).toBe(0);

@@ -5,9 +5,10 @@ import {
   runElection,
   shapedLinks,
 } from "../support/paxos/election-world.ts";
+import { isQuick, SEEDED } from "../support/seeds.ts";
 
 /** Those that failed once are the last four. */
-const seeds = [1, 2, 3, 4, 29, 33, 40, 173];
+const seeds = isQuick ? [1] : [1, 2, 3, 4, 29, 33, 40, 173];
 
 const kinds: readonly (readonly [
   name: string,
@@ -24,6 +25,7 @@ const kinds: readonly (readonly [
 describe.each(kinds)("on %s", (_, linksOf, falseHints) => {
   test.each(seeds)(
     "one leader that lasts, if a node reaches a quorum; else no campaign (seed %i; 2,000 by `npm run elections`)",
+    SEEDED,
     (seed) => {
       const report = runElection({ seed, links: linksOf(seed), falseHints });
       expect(report).toMatchObject({

@@ -2,13 +2,16 @@
  * The whole stack on simulated clusters. `test/mutants/stack.ts` has the bugs that its checkers
  * find.
  */
+
 import { describe, expect, test } from "vitest";
 import { PROFILES, type Profile } from "../../src/testing/cluster/settings.ts";
 import { simulateStack } from "../../src/testing/stack/simulation.ts";
+import { SEEDED, seedsUpTo } from "../support/seeds.ts";
 
-test.each(PROFILES)("keeps every guarantee in spite of faults: %s", async (profile) => {
+test.each(PROFILES)("keeps every guarantee in spite of faults: %s", SEEDED, async (profile) => {
   let [sequences, timestamps, invoices] = [0, 0, 0];
-  for (let seed = 1; seed <= 4; seed++) {
+  const seeds = seedsUpTo(4);
+  for (const seed of seeds) {
     const { granted, invoices: asked } = await simulateStack({ seed, profile });
     sequences += granted.sequences;
     timestamps += granted.timestamps;
@@ -17,7 +20,7 @@ test.each(PROFILES)("keeps every guarantee in spite of faults: %s", async (profi
   expect(
     Math.min(sequences, timestamps, invoices),
     "clients received something, all seeds together",
-  ).toBeGreaterThan(4);
+  ).toBeGreaterThan(seeds.length);
 });
 
 test("limits are raised and claims forgotten in some runs, with old and new releases in one cluster", async () => {

@@ -1,4 +1,5 @@
 /** Numbers exactly once, by their claims: `getSeq(key, count, { claim })`. */
+
 import { setTimeout as delay } from "node:timers/promises";
 import { afterAll, describe, expect, test } from "vitest";
 import { createPrng } from "../../src/base/prng.ts";
@@ -7,10 +8,11 @@ import { Claimants } from "../support/client/claimants.ts";
 import { CuttingProxy } from "../support/client/cutting-proxy.ts";
 import { serve } from "../support/oracle/served.ts";
 import { type Ended, Processes, type Server } from "../support/processes/server-process.ts";
+import { isQuick, SEEDED } from "../support/seeds.ts";
 import { until } from "../support/until.ts";
 
 /** `npm run nightly` has more. */
-const KILLS = Number(process.env["KILLS"] ?? 12);
+const KILLS = Number(process.env["KILLS"] ?? (isQuick ? 3 : 12));
 const CUTS = Number(process.env["CUTS"] ?? 9 * KILLS);
 
 const processes = new Processes();
@@ -40,7 +42,7 @@ test("the command: a claim gets the same values again, also after a restart", as
   });
   const differs = await seq(second, "next", "invoices", "--claim", "order-4711");
   expect(differs.code).toBe(3);
-  expect(differs.stderr).toContain('this claim has 2 of "invoices" from 0 on');
+  expect(differs.stderr).toMatch(/TSO_CLAIM_DIFFERS.* 2 .*"invoices".* 0\b/);
   expect(await seq(second, "peek", "invoices")).toMatchObject({ stdout: "4\n" });
   const status = await processes.run(["status", "--json", "--endpoints", second.address]);
   expect(JSON.parse(status.stdout)).toMatchObject({
@@ -95,37 +97,36 @@ describe("the client", () => {
   });
 });
 
-test(
-  `${KILLS} kills and ${CUTS} cut connections: every number belongs to exactly one claim`,
-  async () => {
-    const seed = Number(process.env["SEED"] ?? Date.now() % 1_000_000);
-    const random = createPrng(seed);
-    const directory = processes.directory();
-    let server = await processes.serve(directory);
-    const proxy = await CuttingProxy.open({ target: () => server.address, random, cutShare: 0.1 });
-    const claimants = new Claimants({
-      endpoints: () => proxy.address,
-      key: "invoices",
-      callers: 16,
-      random,
-    });
-    let isOver = false;
-    const running = claimants.run(() => isOver);
-    for (let kill = 1; kill <= KILLS; kill++) {
-      await delay(50 + random.below(200));
-      const cuts = (kill * CUTS) / KILLS;
-      await until(
-        "enough connections are cut, and numbers taken",
-        () => (proxy.cuts >= cuts && claimants.claims > 2 * kill) || undefined,
-      );
-      server.killNow();
-      await server.ended;
-      server = await processes.serve(directory);
-    }
-    isOver = true;
-    await running;
-    proxy.close();
-    expect(claimants.check(), `SEED=${seed}`).toEqual([]);
-  },
-  120_000 + 5_000 * KILLS,
-);
+test(`${KILLS} kills and ${CUTS} cut connections: every number belongs to exactly one claim`, {
+  ...SEEDED,
+  timeout: 120_000 + 5_000 * KILLS,
+}, async () => {
+  const seed = Number(process.env["SEED"] ?? (isQuick ? 1 : Date.now() % 1_000_000));
+  const random = createPrng(seed);
+  const directory = processes.directory();
+  let server = await processes.serve(directory);
+  const proxy = await CuttingProxy.open({ target: () => server.address, random, cutShare: 0.1 });
+  const claimants = new Claimants({
+    endpoints: () => proxy.address,
+    key: "invoices",
+    callers: 16,
+    random,
+  });
+  let isOver = false;
+  const running = claimants.run(() => isOver);
+  for (let kill = 1; kill <= KILLS; kill++) {
+    await delay(50 + random.below(200));
+    const cuts = (kill * CUTS) / KILLS;
+    await until(
+      "enough connections are cut, and numbers taken",
+      () => (proxy.cuts >= cuts && claimants.claims > 2 * kill) || undefined,
+    );
+    server.killNow();
+    await server.ended;
+    server = await processes.serve(directory);
+  }
+  isOver = true;
+  await running;
+  proxy.close();
+  expect(claimants.check(), `SEED=${seed}`).toEqual([]);
+});

@@ -3,7 +3,6 @@
  * later build opens it, and grants nothing again.
  */
 
-import { execFileSync } from "node:child_process";
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
@@ -25,6 +24,7 @@ import { MemoryNetwork } from "../../src/paxos/transport/memory.ts";
 import { importState } from "../../src/recovery/import.ts";
 import { readStopped } from "../../src/recovery/state/place.ts";
 import { OracleServer } from "../../src/server/index.ts";
+import { unpack } from "../support/disk/unpack.ts";
 
 const FIXTURES = fileURLToPath(new URL("../fixtures/released/", import.meta.url));
 const RELEASED = join(FIXTURES, "4bad028");
@@ -40,7 +40,7 @@ afterEach(async () => {
 
 function unpacked(name: string, folder = RELEASED): string {
   const directory = emptyDirectory();
-  execFileSync("tar", ["-xzf", join(folder, `${name}.tar.gz`), "-C", directory]);
+  unpack(join(folder, `${name}.tar.gz`), directory);
   return join(directory, name);
 }
 

@@ -2,8 +2,9 @@
  * Pages in a headless Chromium of the system. playwright-core drives it, and brings none of its
  * own.
  */
-import { existsSync } from "node:fs";
+
 import { createRequire } from "node:module";
+import { CHROMIUM } from "./tools.ts";
 
 /**
  * As much of playwright-core as is used: its own types need the DOM's, which the sources are not
@@ -53,16 +54,13 @@ export interface BrowserPage {
 }
 
 const require = createRequire(import.meta.url);
-const executablePath = process.env["CHROMIUM"] ?? "/usr/bin/chromium";
 const FLAGS = [
   ...["--headless", "--no-sandbox", "--disable-gpu", "--disable-quic", "--no-first-run"],
   ...["--disable-background-networking", "--disable-component-update", "--disable-sync"],
 ];
 
-export const hasChromium = existsSync(executablePath);
-
 /** With an empty profile, which goes when it is closed. */
 export function launchChromium(): Promise<Browser> {
   const { chromium }: Playwright = require("playwright-core");
-  return chromium.launch({ executablePath, args: FLAGS });
+  return chromium.launch({ executablePath: CHROMIUM, args: FLAGS });
 }

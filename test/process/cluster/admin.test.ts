@@ -110,8 +110,11 @@ describe("three founders, and machines that come and go", () => {
     machine(4).join(cluster.addresses(3));
     expect(await machine(4).memberId()).toBe(4);
     machine(5).join("wait");
-    await machine(5).process.logged(
-      `waiting to be added: run \`tsoracle admin add-learner ${machine(5).address}\``,
+    const { process: waiting } = machine(5);
+    const command = `\`tsoracle admin add-learner ${machine(5).address}\``;
+    await waiting.until(
+      "it named the command",
+      () => waiting.stderr.includes(command) || undefined,
     );
     for (const _ of ["the first time", "again"])
       expect(await printed(admin("add-learner", machine(5).address))).toBe(
@@ -139,7 +142,7 @@ describe("three founders, and machines that come and go", () => {
     const listen = ["--listen", machine(5).endpoint, "--peer-listen", address];
     await machine(5)
       .start(["--join", "wait", ...listen])
-      .logged("member of a cluster");
+      .logged("cluster-joined");
     expect(await printed(admin("set-address", "5", address))).toBe(
       `the other nodes reach node 5 at ${address}\n`,
     );

@@ -60,7 +60,7 @@ test("a single node grows to five and shrinks to three under load", {
     const place = ["--listen", endpoint, "--peer-listen", address, "--data-dir", directory];
     const node = processes.start(["serve", "paxos", "--join", first.address, ...place]);
     running.push(node);
-    await node.logged("member of a cluster");
+    await node.logged("cluster-joined");
     await admin("promote", `${id}`);
   }
   await admin("remove", "1");

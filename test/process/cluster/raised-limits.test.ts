@@ -2,11 +2,12 @@
  * An operator raises a limit of a running cluster: one node after the other is started again with
  * the higher flag, while one still runs the build of commit 4bad028.
  */
+
 import { afterAll, expect, test } from "vitest";
 import { OracleClient } from "../../../src/client/index.ts";
 import { NODES, type NodeNumber, OracleCluster } from "../../support/processes/oracle-cluster.ts";
 import { unpackReleasedBuild } from "../../support/processes/released-build.ts";
-import { Processes } from "../../support/processes/server-process.ts";
+import { logLines, Processes } from "../../support/processes/server-process.ts";
 import { until } from "../../support/until.ts";
 
 /** Has the last turn: while it runs the old build, no limit can be raised. */
@@ -47,10 +48,14 @@ test("a limit is raised once every node reads the command; until then the missin
   await nodes.restartInTurn(LAST); // so that an updated node leads
   const leader = (await nodes.leader()) ?? expect.fail("a node leads");
   expect(updated).toContain(leader);
-  const waiting =
-    "--max-seq-keys (limits.maxKeys) 3 waits, and 2 is in force: " +
-    `node ${LAST} cannot be reached, or runs a release that cannot raise limits`;
-  await nodes.process(leader).logged(waiting);
+  // the limit that waits, the one in force, and only the node that holds it back
+  const named = new RegExp(`^--max-seq-keys\\D+3\\D+2\\D+${LAST}\\D*$`);
+  const leading = nodes.process(leader);
+  const { msg: waiting } = await leading.until("it logged that the limit waits", () =>
+    logLines(leading.stderr).find(
+      ({ event, msg }) => event === "limits-wait" && named.test(`${msg}`),
+    ),
+  );
   expect((await nodes.status(leader))?.waitingLimits).toBe(waiting);
   expect((await nodes.report()).health, "the update can go on").toBe("ok");
   await expect(getSeq("c")).rejects.toThrow("cap 2 reached");

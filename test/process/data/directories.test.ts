@@ -136,7 +136,7 @@ describe.concurrent("--require-data", () => {
   test("without it a missing directory is made, and said", async () => {
     const directory = join(processes.directory(), "new");
     const server = await processes.serve(directory);
-    expect(await server.logged("the directory is empty: starting with new data")).toMatchObject({
+    expect(await server.logged("data-created")).toMatchObject({
       directory,
     });
     await server.stop();
@@ -223,9 +223,7 @@ describe.concurrent("limits", () => {
     expect(await granted(4)).toEqual({ code: 2, ...silent });
     expect(await granted(3, "--max-seq-count", "2")).toEqual({
       code: 0,
-      warnings: [
-        "--max-seq-count (limits.maxCount) 2 is ignored: 3 is on record, and a limit can only be raised",
-      ],
+      warnings: [expect.stringMatching(/^--max-seq-count.* 2\b.* 3\b/)],
     });
   });
 

@@ -66,7 +66,7 @@ test("clients go on at the same address: no gap, no duplicate, higher timestamps
 
   expect(await second.stop()).toMatchObject({ code: 0 });
   const started = processes.start(node);
-  await started.logged(`the data of ${old} was moved to ${join(old, "../new")}`);
+  expect(await started.logged("data-moved")).toMatchObject({ from: old, to: join(old, "../new") });
   await load.progress(50);
   expect(client.epoch).toBeGreaterThanOrEqual(1n << 64n);
   expect(await client.getTs()).toBeGreaterThan(before);

@@ -2,7 +2,7 @@
  * `tsoracle recover` on the files of this machine: killed at each step that decides which of the
  * old and the new ones a node can be started on, and repeated; and from the files of RocksDB.
  */
-import { spawnSync } from "node:child_process";
+
 import { cpSync, readFileSync } from "node:fs";
 import { join } from "node:path";
 import { openRocksdb } from "tsoracle/storage/rocksdb";
@@ -17,8 +17,7 @@ import { openWal } from "../../../src/paxos/storage/wal.ts";
 import { ORIGIN, SURVIVOR, writeSurvivor } from "../../support/paxos/survivor.ts";
 import { reservePorts } from "../../support/processes/ports.ts";
 import { Processes } from "../../support/processes/server-process.ts";
-
-const hasStrace = spawnSync("strace", ["-V"]).error === undefined;
+import { isMissing } from "../../support/tools.ts";
 
 const processes = new Processes();
 let root: string;
@@ -49,7 +48,7 @@ async function sequences(directory: string): Promise<string> {
   return stdout;
 }
 
-test.skipIf(!hasStrace).each([
+test.skipIf(isMissing("strace")).each([
   ["link", "ENGINE.sealed", 1, "old"],
   ["unlink", "ENGINE", 1, "old"],
   ["link", "ENGINE.moved", 1, "neither"],

@@ -95,7 +95,7 @@ function fileOf(lines: readonly string[]): string {
 
 test("while another node answers, nothing is changed", async () => {
   const other = start(2);
-  await other.logged("member of a cluster");
+  await other.logged("cluster-joined");
   expect(await recover(dataDir(1), "--nothing-is-missing")).toMatchObject({
     code: 1,
     stderr: expect.stringMatching(
@@ -103,7 +103,7 @@ test("while another node answers, nothing is changed", async () => {
     ),
   });
   const running = start(1);
-  await running.logged("member of a cluster");
+  await running.logged("cluster-joined");
   expect(await recover(dataDir(1), "--skip", "5")).toMatchObject({
     code: 1,
     stderr: expect.stringContaining("TSO_LOCKED"),
@@ -243,7 +243,7 @@ test("the node goes on alone, above all that was received; its old files never r
   // another machine, with its command line of before and an empty disk
   const [, through = ""] = /--join (\S+);/.exec(stdout) ?? [];
   const other = start(2, dataDir(2), "--join", through);
-  await other.logged("member of a cluster");
+  await other.logged("cluster-joined");
   const promote = ["admin", "promote", "4", "--endpoints", address, "--timeout", "60s"];
   await expect.poll(async () => (await processes.run(promote)).code, { timeout: 60_000 }).toBe(0);
   expect(await nextValues()).toEqual(receivedPlus(101n));

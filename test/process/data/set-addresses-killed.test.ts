@@ -1,5 +1,5 @@
 /** `tsoracle set-addresses` is killed before each of its steps on disk, and repeated. */
-import { spawnSync } from "node:child_process";
+
 import { cpSync } from "node:fs";
 import { join } from "node:path";
 import { afterAll, beforeAll, expect, test } from "vitest";
@@ -10,9 +10,9 @@ import { openWal } from "../../../src/paxos/storage/wal.ts";
 import { grpcTransport } from "../../../src/paxos/transport/grpc.ts";
 import type { PeerTransport } from "../../../src/paxos/transport/transport.ts";
 import { Processes } from "../../support/processes/server-process.ts";
+import { isMissing } from "../../support/tools.ts";
 import { claimOf, ReceivedLog } from "../../support/wire/peer-raw.ts";
 
-const hasStrace = spawnSync("strace", ["-V"]).error === undefined;
 const NODE = 1 as NodeId;
 const CLUSTER = "c".repeat(32);
 
@@ -35,7 +35,7 @@ afterAll(async () => {
   await processes.end();
 });
 
-test.skipIf(!hasStrace).each([
+test.skipIf(isMissing("strace")).each([
   ["unlink", "ADDRESSES.tmp", false],
   ["openat", "ADDRESSES.tmp", false],
   ["pwrite64", "ADDRESSES.tmp", false],

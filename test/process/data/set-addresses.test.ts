@@ -144,7 +144,7 @@ describe("three nodes that are stopped", () => {
       return stderr;
     };
     const running = nodes.start(1);
-    await running.logged("member of a cluster");
+    await running.logged("cluster-joined");
     expect(await refusal(nodes.dataDir(1))).toMatch(/TSO_LOCKED/);
     expect(await refusal(original, "--old-machines-are-off")).toContain(
       `node 1 answers at ${nodes.addresses[0]}, with the id of this disk`,

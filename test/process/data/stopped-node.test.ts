@@ -1,9 +1,10 @@
 /** What commands read from one stopped node of a cluster, without the others. */
-import { execFileSync } from "node:child_process";
+
 import { readdirSync, readFileSync } from "node:fs";
 import { join } from "node:path";
 import { fileURLToPath } from "node:url";
 import { afterAll, expect, test } from "vitest";
+import { unpack } from "../../support/disk/unpack.ts";
 import { Processes } from "../../support/processes/server-process.ts";
 
 /** Commit 4bad028 has stored it. */
@@ -27,7 +28,7 @@ test.each([1, 2, 3])(
   "node %s: its sequences, leases and high water, and of which entry they are",
   async (node) => {
     const root = processes.directory();
-    execFileSync("tar", ["-xzf", CLUSTER, "-C", root]);
+    unpack(CLUSTER, root);
     const directory = join(root, "cluster", `${node}`);
     const before = contentsOf(directory);
 

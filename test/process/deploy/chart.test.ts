@@ -1,7 +1,9 @@
 /** The Helm chart: what it refuses, and what it renders. `npm run check:deploy` has the rest. */
+
 import { readFileSync } from "node:fs";
 import { describe, expect, test } from "vitest";
-import { HELM_NOTE, hasHelm, render, renderUpgrade } from "../../support/processes/helm.ts";
+import { render, renderUpgrade } from "../../support/processes/helm.ts";
+import { isMissing } from "../../support/tools.ts";
 
 const repository = new URL("../../../", import.meta.url);
 const contentOf = (file: string): string => readFileSync(new URL(file, repository), "utf8");
@@ -11,7 +13,7 @@ test("the chart runs the image of this release", () => {
   expect(contentOf("deploy/helm/tsoracle/Chart.yaml")).toContain(`appVersion: "${version}"`);
 });
 
-describe.skipIf(!hasHelm)(`the chart${HELM_NOTE}`, () => {
+describe.skipIf(isMissing("helm"))("the chart", () => {
   const tls = ["--set", "tls.enabled=true,tls.secretName=oracle-tls"];
 
   test("gives the nodes names before they are ready, and starts all at once", () => {

@@ -1,8 +1,9 @@
 /** The pods of the Helm chart: one command line for each start, whatever the volume has. */
+
 import { afterEach, beforeEach, describe, expect, test } from "vitest";
-import { HELM_NOTE, hasHelm } from "../../support/processes/helm.ts";
 import { Pods } from "../../support/processes/pods.ts";
 import { logLines, type Running } from "../../support/processes/server-process.ts";
+import { isMissing } from "../../support/tools.ts";
 import { until } from "../../support/until.ts";
 
 let pods: Pods;
@@ -38,7 +39,7 @@ const advice = (node: Running): Promise<readonly string[]> =>
     return /`tsoracle (.*)`/.exec(String(line?.["msg"]))?.[1]?.split(" ");
   });
 
-describe.skipIf(!hasHelm)(`pods of the chart${HELM_NOTE}`, () => {
+describe.skipIf(isMissing("helm"))("pods of the chart", () => {
   test("one that lost its volume joins with the same command line, and one command replaces its node", async () => {
     for (const pod of FOUNDERS) pods.start(pod, 3);
     await Promise.all(FOUNDERS.map(ready));

@@ -3,7 +3,7 @@
  * the order in which they happen. A kill says nothing about this, because the page cache outlives
  * the process.
  */
-import { spawnSync } from "node:child_process";
+
 import { existsSync, readFileSync } from "node:fs";
 import { join } from "node:path";
 import { afterEach, describe, expect, test } from "vitest";
@@ -17,18 +17,17 @@ import {
   TRACED_CALLS,
   trailOf,
 } from "../../support/processes/system-calls.ts";
+import { isMissing } from "../../support/tools.ts";
 
 const processes = new Processes();
 afterEach(() => processes.end());
-
-const hasStrace = spawnSync("strace", ["-V"]).error === undefined;
 
 const SEQUENTIAL = 8;
 const CONCURRENT = 64;
 const LOOPS = { callers: 32, each: 8 };
 
-test.skipIf(!hasStrace)(
-  `no reply to GetSeq leaves before its flush has returned${hasStrace ? "" : " (skipped: strace is not installed)"}`,
+test.skipIf(isMissing("strace"))(
+  "no reply to GetSeq leaves before its flush has returned",
   async () => {
     const { server, trace } = await serveTraced();
     const connections = Array.from({ length: 8 }, () => new Stubs(server.address));
@@ -88,8 +87,8 @@ test.skipIf(!hasStrace)(
   },
 );
 
-test.skipIf(!hasStrace)(
-  `a segment is durable before its name, that before the take-over, and that before "serving on" is said${hasStrace ? "" : " (skipped: strace is not installed)"}`,
+test.skipIf(isMissing("strace"))(
+  'a segment is durable before its name, that before the take-over, and that before "serving on" is said',
   async () => {
     const { server, trace } = await serveTraced();
     process.kill(trace.pid(), "SIGTERM");

@@ -5,13 +5,15 @@
  *
  *     npm run build && ROUNDS=60 npx vitest run test/process/etcd/chaos.test.ts
  */
+
 import { setTimeout as delay } from "node:timers/promises";
 import { afterAll, describe, expect, test } from "vitest";
 import { createPrng } from "../../../src/base/prng.ts";
 import { GrpcMember, METHODS } from "../../../src/stores/etcd/wire.ts";
-import { EtcdCluster, type EtcdMember, hasEtcd } from "../../support/etcd/etcd-cluster.ts";
+import { EtcdCluster, type EtcdMember } from "../../support/etcd/etcd-cluster.ts";
 import { EtcdOracles } from "../../support/etcd/etcd-oracles.ts";
 import { ClusterRun } from "../../support/processes/cluster-run.ts";
+import { isMissing } from "../../support/tools.ts";
 import { until } from "../../support/until.ts";
 
 /** By default each kind of fault once. */
@@ -87,7 +89,7 @@ async function leadsEtcd({ endpoint }: EtcdMember): Promise<boolean> {
   return status?.header !== undefined && status.leader === status.header.memberId;
 }
 
-describe.skipIf(!hasEtcd)("servers on etcd", () => {
+describe.skipIf(isMissing("etcd"))("servers on etcd", () => {
   test(`${ROUNDS} rounds of faults: all that callers were told fits together`, {
     timeout: 120_000 + ROUNDS * 60_000,
   }, async ({ onTestFailed }) => {

@@ -10,9 +10,10 @@ import {
   type DriverUnderTest,
   driverConformance,
 } from "../../../src/testing/conformance/driver.ts";
-import { EtcdCluster, hasEtcd } from "../../support/etcd/etcd-cluster.ts";
+import { EtcdCluster } from "../../support/etcd/etcd-cluster.ts";
+import { isMissing } from "../../support/tools.ts";
 
-describe.skipIf(!hasEtcd)("the oracle on three members of etcd", () => {
+describe.skipIf(isMissing("etcd"))("the oracle on three members of etcd", () => {
   let etcd: EtcdCluster;
   let oracles = 0;
 

@@ -1,4 +1,5 @@
 /** What operators do with servers on a real etcd: look at them, check their state, and move it. */
+
 import { join } from "node:path";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
 import { createPrng } from "../../../src/base/prng.ts";
@@ -7,15 +8,16 @@ import { withEtcd } from "../../../src/stores/etcd/administration.ts";
 import { put, transaction } from "../../../src/stores/etcd/transactions.ts";
 import { GrpcMember, METHODS } from "../../../src/stores/etcd/wire.ts";
 import { Claimants } from "../../support/client/claimants.ts";
-import { EtcdCluster, hasEtcd } from "../../support/etcd/etcd-cluster.ts";
+import { EtcdCluster } from "../../support/etcd/etcd-cluster.ts";
 import { EtcdOracles } from "../../support/etcd/etcd-oracles.ts";
 import { reservePorts } from "../../support/processes/ports.ts";
 import { type Ended, logLines, Processes } from "../../support/processes/server-process.ts";
+import { isMissing } from "../../support/tools.ts";
 import { until } from "../../support/until.ts";
 
 const processes = new Processes();
 
-test.skipIf(!hasEtcd)(
+test.skipIf(isMissing("etcd"))(
   "an etcd whose database is full is named, with the commands that help",
   async () => {
     const quota = ["--quota-backend-bytes", "2000000"];
@@ -47,7 +49,7 @@ test.skipIf(!hasEtcd)(
   },
 );
 
-describe.skipIf(!hasEtcd)("the commands for servers on etcd", () => {
+describe.skipIf(isMissing("etcd"))("the commands for servers on etcd", () => {
   let oracles: EtcdOracles;
   let exported: string;
 

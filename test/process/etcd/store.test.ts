@@ -1,6 +1,7 @@
 /**
  * What a real etcd may do to a server: a full quota, tokens that expire, compaction, few rights.
  */
+
 import { execFile as callExecFile, execFileSync } from "node:child_process";
 import { readFileSync } from "node:fs";
 import { fileURLToPath } from "node:url";
@@ -15,10 +16,11 @@ import {
   etcdStore,
 } from "../../../src/stores/etcd/index.ts";
 import { DriverFixture, NOW } from "../../../src/testing/conformance/driver-fixture.ts";
-import { EtcdCluster, type EtcdClusterOptions, hasEtcd } from "../../support/etcd/etcd-cluster.ts";
+import { EtcdCluster, type EtcdClusterOptions } from "../../support/etcd/etcd-cluster.ts";
+import { isMissing } from "../../support/tools.ts";
 import { until } from "../../support/until.ts";
 
-describe.skipIf(!hasEtcd)("a store on etcd", () => {
+describe.skipIf(isMissing("etcd", "etcdctl"))("a store on etcd", () => {
   const closing: (() => Promise<void>)[] = [];
   afterEach(async () => {
     for (const close of closing.splice(0).reverse()) await close();

@@ -100,7 +100,7 @@ describe("a single node", () => {
       .toMatch(/^503 a write has been under way for 1\d s/);
     await expectAnswers(address);
     running.signal("SIGTERM");
-    await running.logged("shutting down; a second signal exits at once");
+    await running.logged("shutdown");
     expect(await ask(address, "/livez")).toMatch(/^200 /);
     expect(await ask(address, "/readyz")).toBe("503 this node is shutting down\n");
     await caller.kill();

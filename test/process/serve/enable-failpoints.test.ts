@@ -19,8 +19,6 @@ const processes = new Processes();
 afterAll(() => processes.end());
 
 const FLAG = "--enable-failpoints";
-const ARMED = "FAILPOINTS ARE ARMED: this server fails on purpose. Never use it in production";
-const IGNORED = "TSORACLE_FAILPOINTS is ignored without --enable-failpoints";
 
 const environment = (schedule: string, seed = "") => ({
   env: { TSORACLE_FAILPOINTS: schedule, TSORACLE_FAILPOINTS_SEED: seed },
@@ -46,7 +44,12 @@ describe.concurrent("the variable without the flag", () => {
     const { code, stderr } = await server.stop();
     expect(code).toBe(0);
     expect(logLines(stderr).filter(({ level }) => level !== "info")).toEqual([
-      { level: "warn", time: expect.any(String), event: "failpoints-ignored", msg: IGNORED },
+      {
+        level: "warn",
+        time: expect.any(String),
+        event: "failpoints-ignored",
+        msg: expect.stringContaining(FLAG),
+      },
     ]);
   });
 
@@ -123,7 +126,7 @@ describe.concurrent("with both", () => {
   test("kill: the process dies there, after it has said so, and what was durable is", async () => {
     const directory = processes.directory();
     const server = await serve("server/after-sequence=kill@2", [], directory);
-    expect(await server.logged(ARMED)).toMatchObject({
+    expect(await server.logged("failpoints-armed")).toMatchObject({
       level: "warn",
       failures: "server/after-sequence=kill@2",
       seed: expect.any(Number),
@@ -134,7 +137,7 @@ describe.concurrent("with both", () => {
     expect(signal).toBe("SIGKILL");
     expect(logLines(stderr).at(-1)).toMatchObject({
       level: "warn",
-      msg: "failpoint: kill",
+      event: "failpoint",
       failure: "server/after-sequence=kill@2",
       visit: 2,
     });
@@ -160,8 +163,11 @@ describe.concurrent("with both", () => {
   test("stall: nothing goes on there until SIGUSR2", async () => {
     const server = await serve("server/after-sequence=stall@1");
     const asked = next(server);
-    const stalled = `failpoint: stall until SIGUSR2 (kill -USR2 ${server.pid})`;
-    expect(await server.logged(stalled)).toMatchObject({ level: "warn", visit: 1 });
+    expect(await server.logged("failpoint")).toMatchObject({
+      level: "warn",
+      visit: 1,
+      msg: expect.stringContaining(`kill -USR2 ${server.pid}`),
+    });
     expect(
       await processes.run(["ts", "--endpoints", server.address]),
       "the others are served",
@@ -175,7 +181,7 @@ describe.concurrent("with both", () => {
   test("what still stalls does not keep a server that was asked to stop", async () => {
     const server = await serve("server/after-sequence=stall", ["--shutdown-grace", "1ms"]);
     const asked = next(server);
-    await server.logged(`failpoint: stall until SIGUSR2 (kill -USR2 ${server.pid})`);
+    await server.logged("failpoint");
     expect(await server.stop()).toMatchObject({ code: 0 });
     expect(await asked.ended).toMatchObject({ code: 4 });
   });
@@ -190,8 +196,8 @@ describe.concurrent("with both", () => {
     client.close();
     const { stderr } = await server.stop();
     const plan = new FailurePlan(parseFailures(schedule), 7);
-    const happened = logLines(stderr).flatMap(({ msg, visit }) =>
-      msg === "failpoint: delay" ? [visit] : [],
+    const happened = logLines(stderr).flatMap(({ event, visit }) =>
+      event === "failpoint" ? [visit] : [],
     );
     expect(happened).toEqual(visits.filter(() => plan.reach("server/request") !== undefined));
     expect(happened.length).toBeGreaterThan(0);
@@ -205,8 +211,8 @@ describe.concurrent("with both", () => {
     await processes.run(["ts", "--endpoints", server.address]);
     const reminder = await server.until("it counted the request", () =>
       logLines(server.stderr).find(
-        ({ msg, happened }) =>
-          msg === "failpoints are still armed" && JSON.stringify(happened).includes("1"),
+        ({ event, happened }) =>
+          event === "failpoints-still-armed" && JSON.stringify(happened).includes("1"),
       ),
     );
     expect(reminder).toMatchObject({

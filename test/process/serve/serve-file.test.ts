@@ -56,7 +56,7 @@ describe.concurrent("how a server ends", () => {
     async (signal) => {
       const { server, asked } = await busy();
       server.signal(signal);
-      expect(await server.logged("shutting down; a second signal exits at once")).toMatchObject({
+      expect(await server.logged("shutdown")).toMatchObject({
         signal,
         level: "info",
       });
@@ -77,7 +77,7 @@ describe.concurrent("how a server ends", () => {
   ] as const)("%s, then %s: ends at once", async (first, second, code) => {
     const { server, asked } = await busy();
     server.signal(first);
-    await server.logged("shutting down; a second signal exits at once");
+    await server.logged("shutdown");
     server.signal(second);
     const ended = await server.ended;
     expect(
@@ -154,7 +154,7 @@ describe.concurrent("how a server ends", () => {
     let stderr = "";
     server.stderr.setEncoding("utf8").on("data", (text: string) => {
       stderr += text;
-      const serving = logLines(stderr).some(({ msg }) => msg === "serving");
+      const serving = logLines(stderr).some(({ event }) => event === "serving");
       if (serving && !asked) asked = server.kill("SIGTERM"); // a second one would end it at once
     });
     const code = await new Promise((resolve) => server.once("close", resolve));
@@ -273,11 +273,11 @@ describe.concurrent("the log", () => {
     const { stderr } = await server.stop();
     const lines = stderr.trimEnd().split("\n");
     expect(logLines(stderr)).toHaveLength(lines.length);
-    expect(logLines(stderr).map(({ msg }) => msg)).toEqual([
-      "the directory is empty: starting with new data",
+    expect(logLines(stderr).map(({ event }) => event)).toEqual([
+      "data-created",
       "leadership",
       "serving",
-      "shutting down; a second signal exits at once",
+      "shutdown",
     ]);
     for (const line of logLines(stderr)) {
       expect(line).toMatchObject({
@@ -319,7 +319,7 @@ describe.concurrent("the log", () => {
     expect(await ask(server, "ts", "-n", "7")).toMatchObject({ code: 0 });
     const beat = await server.until("a heartbeat told of it", () => {
       return logLines(server.stderr).find(
-        ({ msg, timestampsIssued }) => msg === "heartbeat" && timestampsIssued === 7,
+        ({ event, timestampsIssued }) => event === "heartbeat" && timestampsIssued === 7,
       );
     });
     expect(beat).toEqual({
@@ -456,12 +456,10 @@ describe.concurrent("TLS", () => {
     const server = await start(["--tls-cert", cert, "--tls-key", secret]);
     expect(await shown(server)).toBe("server");
     put("stranger");
-    await server.logged(
-      "the TLS files have changed but cannot be used; the server keeps the earlier ones",
-    );
+    await server.logged("tls-renewal-failed");
     expect(await shown(server)).toBe("server");
     copyFileSync(key("stranger"), secret);
-    await server.logged("new connections use the renewed certificate");
+    await server.logged("tls-renewed");
     expect(await shown(server)).toBe("stranger");
     await server.stop();
   });

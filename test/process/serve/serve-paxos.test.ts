@@ -311,11 +311,9 @@ test("a renewed certificate for the other nodes is used without a restart, once 
   const node = start({ ...flags, ...TLS, "peer-tls-cert": cert, "peer-tls-key": key }, ["--init"]);
   await node.leading();
   copyFileSync(fixture("renewed.pem"), cert);
-  await node.logged(
-    "the files of --peer-tls-* have changed but cannot be used; the node keeps the earlier ones",
-  );
+  await node.logged("peer-tls-renewal-failed");
   copyFileSync(fixture("renewed.key"), key);
-  await node.logged("new connections between nodes use the renewed certificate");
+  await node.logged("peer-tls-renewed");
   expect(await node.stop()).toMatchObject({ code: 0 });
 });
 

@@ -2,6 +2,7 @@
  * The page of a trace in a real browser. Tests look for colours in screenshots, at points that the
  * page itself reports. They read no text from them, so the fonts of the machine do not matter.
  */
+
 import { spawnSync } from "node:child_process";
 import { readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
@@ -12,12 +13,7 @@ import { drawSettings } from "../../../src/testing/cluster/settings.ts";
 import { simulateCluster } from "../../../src/testing/cluster/simulation.ts";
 import { type TraceEvent, TraceRecorder } from "../../../src/testing/cluster/trace/trace.ts";
 import { traceDiagram } from "../../../src/testing/diagram/diagram.ts";
-import {
-  type Browser,
-  type BrowserPage,
-  hasChromium,
-  launchChromium,
-} from "../../support/chromium.ts";
+import { type Browser, type BrowserPage, launchChromium } from "../../support/chromium.ts";
 import {
   accepted,
   BALLOT,
@@ -29,6 +25,7 @@ import {
 } from "../../support/paxos/traces.ts";
 import { type Colour, Picture } from "../../support/png.ts";
 import { Processes } from "../../support/processes/server-process.ts";
+import { isMissing } from "../../support/tools.ts";
 
 const root = new URL("../../../", import.meta.url);
 const processes = new Processes();
@@ -44,278 +41,275 @@ interface Point {
   readonly y: number;
 }
 
-describe.skipIf(!hasChromium)(
-  `a diagram in a browser${hasChromium ? "" : " (skipped: there is no /usr/bin/chromium, and CHROMIUM names none)"}`,
-  () => {
-    beforeAll(async () => {
-      browser = await launchChromium();
-    });
-    afterAll(() => browser.close());
-    beforeEach(() => {
-      complaints = [];
-    });
-    afterEach(async () => {
-      await page.close();
-      expect(complaints).toEqual([]);
-    });
+describe.skipIf(isMissing("chromium"))("a diagram in a browser", () => {
+  beforeAll(async () => {
+    browser = await launchChromium();
+  });
+  afterAll(() => browser.close());
+  beforeEach(() => {
+    complaints = [];
+  });
+  afterEach(async () => {
+    await page.close();
+    expect(complaints).toEqual([]);
+  });
 
-    test.each(["light", "dark"] as const)(
-      "shows roles, messages, writes, decisions and the violation where they are, in %s",
-      async (scheme) => {
-        const { trace, at } = everyKind();
-        await open(trace.events, "", scheme);
-        const { shows, pointOf, arrowsOf, brightness } = await lookAt();
-        if (scheme === "light") expect(brightness).toBeGreaterThan(200);
-        else expect(brightness).toBeLessThan(50);
-        // A lane has the colour of its role between two events.
-        for (const [from, to, role] of [
-          [at.follows, at.campaigns, "follower"],
-          [at.campaigns, at.leads, "candidate"],
-          [at.leads, at.end, "leader"],
-        ] as const) {
-          const [above, below] = [await pointOf(from), await pointOf(to)];
-          for (const share of [0.3, 0.7])
-            expect(
-              shows(role, { x: above.x, y: above.y + share * (below.y - above.y) }, 0),
-              `${role} ${share}`,
-            ).toBe(true);
-        }
-        const [paused, fenced, down] = [
-          await pointOf(at.paused),
-          await pointOf(at.fenced),
-          await pointOf(at.down),
-        ];
-        expect(shows("paused", { x: paused.x, y: paused.y + 10 }, 4), "paused").toBe(true);
-        expect(shows("fenced", { x: fenced.x, y: fenced.y + 12 }, 4), "fenced").toBe(true);
-        expect(shows("leader", { x: down.x, y: down.y + 12 }, 4), "no longer").toBe(false);
-
-        const [arrived] = await arrowsOf(at.sent);
-        for (const share of [0.2, 0.5, 0.8])
-          expect(shows("phase1", along(arrived, share), 1), `an arrow, ${share}`).toBe(true);
-        const [lost] = await arrowsOf(at.lost);
-        expect(shows("phase2", along(lost, 0.5), 1), "a lost message").toBe(true);
-        expect(shows("violation", along(lost, 1), 3), "its cross").toBe(true);
-        expect(along(lost, 1).x, "on its way").toBeLessThan(fenced.x - 30);
-        expect(shows("phase2", along(lost, 1.4), 1), "and nothing beyond").toBe(false);
-        const [cut] = await arrowsOf(at.cut);
-        expect(
-          shows("phase2", { ...along(cut, 1), y: along(cut, 1).y + 5 }, 1),
-          "a bar where the link is cut",
-        ).toBe(true);
-        expect(shows("violation", along(cut, 1), 3)).toBe(false);
-        expect(along(cut, 1).x, "near its sender").toBeGreaterThan(paused.x + 20);
-        const [dead] = await arrowsOf(at.dead);
-        expect(shows("violation", along(dead, 1), 3), "a cross where nothing runs").toBe(true);
-
-        const [begun, ended] = [await pointOf(at.begun), await pointOf(at.ended)];
-        const beside = { x: begun.x - 10, y: (begun.y + ended.y) / 2 };
-        expect(shows("write", beside, 2), "a write").toBe(true);
-        expect(shows("write", { ...beside, y: begun.y - 8 }, 2), "not before").toBe(false);
-        expect(shows("write", { ...beside, y: ended.y + 8 }, 2), "not after").toBe(false);
-
-        const decided = await pointOf(at.decided);
-        expect(shows("ink", { x: decided.x + 9, y: decided.y }, 1), "a decision").toBe(true);
-        const violation = await pointOf(at.violation);
-        expect(shows("violation", violation, 0), "the violation").toBe(true);
-        expect(shows("violation", { x: violation.x - 30, y: violation.y }, 1), "and its line").toBe(
-          true,
-        );
-      },
-    );
-
-    test("opens at the violation, and at the event of a link", async () => {
+  test.each(["light", "dark"] as const)(
+    "shows roles, messages, writes, decisions and the violation where they are, in %s",
+    async (scheme) => {
       const { trace, at } = everyKind();
-      await open(trace.events);
-      expect(await selected()).toBe(at.violation);
-      await expect.poll(address).toBe(`#e=${at.violation}`);
-      expect(await page.textContent("#panel h2")).toBe("VIOLATION planted: all is well");
-      await page.close();
-      await open(trace.events, `#e=${at.lost}`);
-      expect(await selected()).toBe(at.lost);
-      await page.evaluate(`location.hash = "#e=${at.cut}"`);
-      await expect.poll(selected).toBe(at.cut);
-      // a moment later: until then the hash below could be the present one, which is no change
-      await expect.poll(address).toBe(`#e=${at.cut}`);
-      await page.evaluate(
-        `location.hash = "#e=${at.lost}"; history.replaceState(undefined, "", "#e=${at.cut}")`,
-      );
-      await expect.poll(selected).toBe(at.lost); // although the page puts the last event back there
-      await expect.poll(address).toBe(`#e=${at.lost}`);
-      await page.evaluate(`location.hash = "#e=${at.cut}"`);
-      await expect.poll(selected).toBe(at.cut);
-      await page.evaluate(`location.hash = "#e=99999"`);
-      await expect.poll(address).toBe(`#e=${at.cut}`); // of no event: back to where it was
-    });
-
-    test("steps through the shown events, and shows the details of each", async () => {
-      const { trace, at } = everyKind();
-      await open(trace.events, `#e=${at.sent}`);
-      expect(JSON.parse((await page.textContent("#panel pre")) ?? "")).toMatchObject({
-        type: "prepare",
-        ballot: "3.0.1",
-      });
-      expect(await stateOf("role", 1)).toBe("candidate");
-      await page.keyboard.press("m");
-      expect(await selected(), "the other end").toBe(at.received);
-      await page.keyboard.press("m");
-      await page.keyboard.press("ArrowDown");
-      expect(await selected(), "the heartbeat between is not shown").toBe(at.lost);
-      await expect.poll(address).toBe(`#e=${at.lost}`);
-      await page.keyboard.press("ArrowUp");
-      expect(await selected()).toBe(at.sent);
-      await page.keyboard.press("ArrowLeft");
-      expect(await selected(), "the one before it at this node").toBe(at.campaigns);
-      await page.keyboard.press("End");
-      expect(await selected()).toBe(at.violation);
-      await page.click(`#panel tr:has(th:text-is("decided")) td:nth-child(2) button`);
-      expect(await selected(), "where that value comes from").toBe(at.decided);
-      expect(
-        await page.evaluate("document.querySelector('#panel td.new')?.textContent"),
-        "bold",
-      ).toBe("5");
-      const point = await pointOnPage(at.lost);
-      await page.mouse.click(point.x, point.y);
-      expect(await selected(), "by a click").toBe(at.lost);
-    });
-
-    test("filters events by kind, by node and by words", async () => {
-      const { trace, at } = everyKind();
-      await open(trace.events, `#e=${at.violation}`);
-      const before = await shown();
-      await page.click("details:has(#kinds) summary");
-      await page.click(`#kinds label:has-text("heartbeat (")`);
-      expect(await shown()).toBe(before + 1);
-      await page.click(`#kinds label:has-text("heartbeat (")`);
-      await page.click(`#kinds label:has-text("writes (")`);
-      expect(await shown()).toBe(before - 2);
-      await page.click(`#kinds label:has-text("writes (")`);
-      await page.click("details:has(#kinds) summary");
-      await page.click("details:has(#lanes) summary");
-      await page.click(`#lanes label:has-text("node 2")`);
-      expect(await shown()).toBeLessThan(before - 3);
-      const arrowsOf = (number: number): Promise<number> =>
-        page.evaluate<number>(`diagram.arrowsOf(${number}).length`);
-      expect(
-        [await arrowsOf(at.sent), await arrowsOf(at.lost)],
-        "what goes to node 2, and to node 3",
-      ).toEqual([0, 1]);
-      await page.click(`#lanes label:has-text("node 2")`);
-      expect(await shown()).toBe(before);
-      await page.click("details:has(#lanes) summary");
-      await page.keyboard.press("/");
-      await page.keyboard.type("accepted 77");
-      expect(await shown(), "it, and the violation").toBe(2);
-      expect(await page.textContent("#count")).toBe(`2 of ${trace.events.length} events`);
-    });
-
-    test("zooms with keys, buttons and the wheel, by order and by time", async () => {
-      const { trace, at } = everyKind();
-      await open(trace.events, `#e=${at.lost}`);
-      const apart = async (): Promise<number> =>
-        (await pointOf(at.leads)).y - (await pointOf(at.campaigns)).y;
-      const first = await apart();
-      await page.keyboard.press("+");
-      expect(await apart()).toBeCloseTo(first * 1.5);
-      await page.click("#farther");
-      expect(await apart()).toBeCloseTo(first);
-      const place = await pointOnPage(at.lost);
-      await page.mouse.move(place.x, place.y);
-      await page.keyboard.down("Control");
-      await page.mouse.wheel(0, -100);
-      await page.keyboard.up("Control");
-      await expect.poll(apart).toBeGreaterThan(first * 1.1);
-      await page.keyboard.press("0");
-      expect(await apart()).toBeCloseTo(first);
-      await page.keyboard.press("t");
-      // A millisecond of it has the height that it is said to have: nothing else is between them in
-      // time.
-      const [begun, ended] = [await pointOf(at.begun), await pointOf(at.ended)];
-      const [sent, received] = [await pointOf(at.sent), await pointOf(at.received)];
-      expect((ended.y - begun.y) / (received.y - sent.y)).toBeCloseTo(3);
-    });
-
-    test("draws a whole run, and says how many events are missing at its beginning", async () => {
-      const recorder = new TraceRecorder({ maxEvents: 30_000 });
-      const settings = drawSettings(3, "default");
-      simulateCluster({
-        seed: 3,
-        settings: { ...settings, chaosEvents: 20_000 },
-        trace: recorder.trace,
-      });
-      expect(recorder.events).toHaveLength(30_000);
-      await open(recorder.events);
-      expect(await page.textContent("header p")).toMatch(
-        /^The first \d+ events of this run are not here/,
-      );
-      await page.click("details:has(#kinds) summary");
-      for (const kind of ["heartbeat (", "heartbeat-reply (", "clients (", "applied ("])
-        await page.click(`#kinds label:has-text("${kind}")`);
-      expect(await shown()).toBe(30_000);
-      for (const key of ["End", "ArrowUp", "Home", "t", "+", "ArrowDown"]) {
-        await page.keyboard.press(key);
-        await drawn();
-        // A few milliseconds; the limit allows for a busy machine.
-        expect(await page.evaluate<number>("diagram.drawMs"), key).toBeLessThan(1_000);
+      await open(trace.events, "", scheme);
+      const { shows, pointOf, arrowsOf, brightness } = await lookAt();
+      if (scheme === "light") expect(brightness).toBeGreaterThan(200);
+      else expect(brightness).toBeLessThan(50);
+      // A lane has the colour of its role between two events.
+      for (const [from, to, role] of [
+        [at.follows, at.campaigns, "follower"],
+        [at.campaigns, at.leads, "candidate"],
+        [at.leads, at.end, "leader"],
+      ] as const) {
+        const [above, below] = [await pointOf(from), await pointOf(to)];
+        for (const share of [0.3, 0.7])
+          expect(
+            shows(role, { x: above.x, y: above.y + share * (below.y - above.y) }, 0),
+            `${role} ${share}`,
+          ).toBe(true);
       }
-      await page.keyboard.press("Home");
-      await page.evaluate(`{
+      const [paused, fenced, down] = [
+        await pointOf(at.paused),
+        await pointOf(at.fenced),
+        await pointOf(at.down),
+      ];
+      expect(shows("paused", { x: paused.x, y: paused.y + 10 }, 4), "paused").toBe(true);
+      expect(shows("fenced", { x: fenced.x, y: fenced.y + 12 }, 4), "fenced").toBe(true);
+      expect(shows("leader", { x: down.x, y: down.y + 12 }, 4), "no longer").toBe(false);
+
+      const [arrived] = await arrowsOf(at.sent);
+      for (const share of [0.2, 0.5, 0.8])
+        expect(shows("phase1", along(arrived, share), 1), `an arrow, ${share}`).toBe(true);
+      const [lost] = await arrowsOf(at.lost);
+      expect(shows("phase2", along(lost, 0.5), 1), "a lost message").toBe(true);
+      expect(shows("violation", along(lost, 1), 3), "its cross").toBe(true);
+      expect(along(lost, 1).x, "on its way").toBeLessThan(fenced.x - 30);
+      expect(shows("phase2", along(lost, 1.4), 1), "and nothing beyond").toBe(false);
+      const [cut] = await arrowsOf(at.cut);
+      expect(
+        shows("phase2", { ...along(cut, 1), y: along(cut, 1).y + 5 }, 1),
+        "a bar where the link is cut",
+      ).toBe(true);
+      expect(shows("violation", along(cut, 1), 3)).toBe(false);
+      expect(along(cut, 1).x, "near its sender").toBeGreaterThan(paused.x + 20);
+      const [dead] = await arrowsOf(at.dead);
+      expect(shows("violation", along(dead, 1), 3), "a cross where nothing runs").toBe(true);
+
+      const [begun, ended] = [await pointOf(at.begun), await pointOf(at.ended)];
+      const beside = { x: begun.x - 10, y: (begun.y + ended.y) / 2 };
+      expect(shows("write", beside, 2), "a write").toBe(true);
+      expect(shows("write", { ...beside, y: begun.y - 8 }, 2), "not before").toBe(false);
+      expect(shows("write", { ...beside, y: ended.y + 8 }, 2), "not after").toBe(false);
+
+      const decided = await pointOf(at.decided);
+      expect(shows("ink", { x: decided.x + 9, y: decided.y }, 1), "a decision").toBe(true);
+      const violation = await pointOf(at.violation);
+      expect(shows("violation", violation, 0), "the violation").toBe(true);
+      expect(shows("violation", { x: violation.x - 30, y: violation.y }, 1), "and its line").toBe(
+        true,
+      );
+    },
+  );
+
+  test("opens at the violation, and at the event of a link", async () => {
+    const { trace, at } = everyKind();
+    await open(trace.events);
+    expect(await selected()).toBe(at.violation);
+    await expect.poll(address).toBe(`#e=${at.violation}`);
+    expect(await page.textContent("#panel h2")).toBe("VIOLATION planted: all is well");
+    await page.close();
+    await open(trace.events, `#e=${at.lost}`);
+    expect(await selected()).toBe(at.lost);
+    await page.evaluate(`location.hash = "#e=${at.cut}"`);
+    await expect.poll(selected).toBe(at.cut);
+    // a moment later: until then the hash below could be the present one, which is no change
+    await expect.poll(address).toBe(`#e=${at.cut}`);
+    await page.evaluate(
+      `location.hash = "#e=${at.lost}"; history.replaceState(undefined, "", "#e=${at.cut}")`,
+    );
+    await expect.poll(selected).toBe(at.lost); // although the page puts the last event back there
+    await expect.poll(address).toBe(`#e=${at.lost}`);
+    await page.evaluate(`location.hash = "#e=${at.cut}"`);
+    await expect.poll(selected).toBe(at.cut);
+    await page.evaluate(`location.hash = "#e=99999"`);
+    await expect.poll(address).toBe(`#e=${at.cut}`); // of no event: back to where it was
+  });
+
+  test("steps through the shown events, and shows the details of each", async () => {
+    const { trace, at } = everyKind();
+    await open(trace.events, `#e=${at.sent}`);
+    expect(JSON.parse((await page.textContent("#panel pre")) ?? "")).toMatchObject({
+      type: "prepare",
+      ballot: "3.0.1",
+    });
+    expect(await stateOf("role", 1)).toBe("candidate");
+    await page.keyboard.press("m");
+    expect(await selected(), "the other end").toBe(at.received);
+    await page.keyboard.press("m");
+    await page.keyboard.press("ArrowDown");
+    expect(await selected(), "the heartbeat between is not shown").toBe(at.lost);
+    await expect.poll(address).toBe(`#e=${at.lost}`);
+    await page.keyboard.press("ArrowUp");
+    expect(await selected()).toBe(at.sent);
+    await page.keyboard.press("ArrowLeft");
+    expect(await selected(), "the one before it at this node").toBe(at.campaigns);
+    await page.keyboard.press("End");
+    expect(await selected()).toBe(at.violation);
+    await page.click(`#panel tr:has(th:text-is("decided")) td:nth-child(2) button`);
+    expect(await selected(), "where that value comes from").toBe(at.decided);
+    expect(
+      await page.evaluate("document.querySelector('#panel td.new')?.textContent"),
+      "bold",
+    ).toBe("5");
+    const point = await pointOnPage(at.lost);
+    await page.mouse.click(point.x, point.y);
+    expect(await selected(), "by a click").toBe(at.lost);
+  });
+
+  test("filters events by kind, by node and by words", async () => {
+    const { trace, at } = everyKind();
+    await open(trace.events, `#e=${at.violation}`);
+    const before = await shown();
+    await page.click("details:has(#kinds) summary");
+    await page.click(`#kinds label:has-text("heartbeat (")`);
+    expect(await shown()).toBe(before + 1);
+    await page.click(`#kinds label:has-text("heartbeat (")`);
+    await page.click(`#kinds label:has-text("writes (")`);
+    expect(await shown()).toBe(before - 2);
+    await page.click(`#kinds label:has-text("writes (")`);
+    await page.click("details:has(#kinds) summary");
+    await page.click("details:has(#lanes) summary");
+    await page.click(`#lanes label:has-text("node 2")`);
+    expect(await shown()).toBeLessThan(before - 3);
+    const arrowsOf = (number: number): Promise<number> =>
+      page.evaluate<number>(`diagram.arrowsOf(${number}).length`);
+    expect(
+      [await arrowsOf(at.sent), await arrowsOf(at.lost)],
+      "what goes to node 2, and to node 3",
+    ).toEqual([0, 1]);
+    await page.click(`#lanes label:has-text("node 2")`);
+    expect(await shown()).toBe(before);
+    await page.click("details:has(#lanes) summary");
+    await page.keyboard.press("/");
+    await page.keyboard.type("accepted 77");
+    expect(await shown(), "it, and the violation").toBe(2);
+    expect(await page.textContent("#count")).toBe(`2 of ${trace.events.length} events`);
+  });
+
+  test("zooms with keys, buttons and the wheel, by order and by time", async () => {
+    const { trace, at } = everyKind();
+    await open(trace.events, `#e=${at.lost}`);
+    const apart = async (): Promise<number> =>
+      (await pointOf(at.leads)).y - (await pointOf(at.campaigns)).y;
+    const first = await apart();
+    await page.keyboard.press("+");
+    expect(await apart()).toBeCloseTo(first * 1.5);
+    await page.click("#farther");
+    expect(await apart()).toBeCloseTo(first);
+    const place = await pointOnPage(at.lost);
+    await page.mouse.move(place.x, place.y);
+    await page.keyboard.down("Control");
+    await page.mouse.wheel(0, -100);
+    await page.keyboard.up("Control");
+    await expect.poll(apart).toBeGreaterThan(first * 1.1);
+    await page.keyboard.press("0");
+    expect(await apart()).toBeCloseTo(first);
+    await page.keyboard.press("t");
+    // A millisecond of it has the height that it is said to have: nothing else is between them in
+    // time.
+    const [begun, ended] = [await pointOf(at.begun), await pointOf(at.ended)];
+    const [sent, received] = [await pointOf(at.sent), await pointOf(at.received)];
+    expect((ended.y - begun.y) / (received.y - sent.y)).toBeCloseTo(3);
+  });
+
+  test("draws a whole run, and says how many events are missing at its beginning", async () => {
+    const recorder = new TraceRecorder({ maxEvents: 30_000 });
+    const settings = drawSettings(3, "default");
+    simulateCluster({
+      seed: 3,
+      settings: { ...settings, chaosEvents: 20_000 },
+      trace: recorder.trace,
+    });
+    expect(recorder.events).toHaveLength(30_000);
+    await open(recorder.events);
+    expect(await page.textContent("header p")).toMatch(
+      /^The first \d+ events of this run are not here/,
+    );
+    await page.click("details:has(#kinds) summary");
+    for (const kind of ["heartbeat (", "heartbeat-reply (", "clients (", "applied ("])
+      await page.click(`#kinds label:has-text("${kind}")`);
+    expect(await shown()).toBe(30_000);
+    for (const key of ["End", "ArrowUp", "Home", "t", "+", "ArrowDown"]) {
+      await page.keyboard.press(key);
+      await drawn();
+      // A few milliseconds; the limit allows for a busy machine.
+      expect(await page.evaluate<number>("diagram.drawMs"), key).toBeLessThan(1_000);
+    }
+    await page.keyboard.press("Home");
+    await page.evaluate(`{
         globalThis.named = 0;
         const replace = history.replaceState.bind(history);
         history.replaceState = (...how) => (named++, replace(...how));
         for (let step = 0; step < 300; step++) dispatchEvent(new KeyboardEvent("keydown", { key: "ArrowDown" }));
       }`);
-      expect(
-        await page.evaluate("diagram.selected - diagram.data.first"),
-        "a key that is held down",
-      ).toBe(300);
-      await expect.poll(address).toBe(`#e=${await selected()}`);
-      expect(await page.evaluate("named"), "browsers refuse an address that changes so often").toBe(
-        1,
-      );
-    });
+    expect(
+      await page.evaluate("diagram.selected - diagram.data.first"),
+      "a key that is held down",
+    ).toBe(300);
+    await expect.poll(address).toBe(`#e=${await selected()}`);
+    expect(await page.evaluate("named"), "browsers refuse an address that changes so often").toBe(
+      1,
+    );
+  });
 
-    test("is the same page from the sources and from the built package", async () => {
-      const folder = processes.directory();
-      const failure = join(folder, "failure.json");
-      const settings = { ...drawSettings(3, "calm"), chaosEvents: 50 };
-      writeFileSync(failure, JSON.stringify({ seed: 3, profile: "calm", settings }));
-      const replayed = join(folder, "replayed.html");
-      const sim = runNode(
-        "--import",
-        "tsx",
-        "scripts/sim.ts",
-        "--replay",
-        failure,
-        "--html",
-        replayed,
-      );
-      expect(sim.stderr).toBe("");
-      expect(sim.stdout).toMatch(/events drawn: .*replayed\.html\n$/);
-      const built = join(folder, "built.html");
-      const script = `
+  test("is the same page from the sources and from the built package", async () => {
+    const folder = processes.directory();
+    const failure = join(folder, "failure.json");
+    const settings = { ...drawSettings(3, "calm"), chaosEvents: 50 };
+    writeFileSync(failure, JSON.stringify({ seed: 3, profile: "calm", settings }));
+    const replayed = join(folder, "replayed.html");
+    const sim = runNode(
+      "--import",
+      "tsx",
+      "scripts/sim.ts",
+      "--replay",
+      failure,
+      "--html",
+      replayed,
+    );
+    expect(sim.stderr).toBe("");
+    expect(sim.stdout).toMatch(/events drawn: .*replayed\.html\n$/);
+    const built = join(folder, "built.html");
+    const script = `
       import { writeFileSync, readFileSync } from "node:fs";
       import { simulateCluster, TraceRecorder, traceDiagram } from ${JSON.stringify(new URL("dist/testing/index.js", root).href)};
       const recorder = new TraceRecorder();
       simulateCluster({ ...JSON.parse(readFileSync(${JSON.stringify(failure)}, "utf8")), trace: recorder.trace });
       writeFileSync(${JSON.stringify(built)}, traceDiagram(recorder.events, { title: "seed 3, profile calm" }));`;
-      expect(runNode("--input-type=module", "--eval", script)).toMatchObject({
-        status: 0,
-        stderr: "",
-      });
-      const traceIn = (file: string): string | undefined =>
-        /<script id="trace".*?<\/script>/s.exec(readFileSync(file, "utf8"))?.[0];
-      expect(traceIn(replayed)).toBe(traceIn(built));
-      for (const file of [replayed, built]) {
-        await visit(pathToFileURL(file).href);
-        await page.keyboard.press("End");
-        await page.keyboard.press("t");
-        await drawn();
-        expect(await selected()).toBeGreaterThan(100);
-        if (file === replayed) await page.close();
-      }
+    expect(runNode("--input-type=module", "--eval", script)).toMatchObject({
+      status: 0,
+      stderr: "",
     });
-  },
-);
+    const traceIn = (file: string): string | undefined =>
+      /<script id="trace".*?<\/script>/s.exec(readFileSync(file, "utf8"))?.[0];
+    expect(traceIn(replayed)).toBe(traceIn(built));
+    for (const file of [replayed, built]) {
+      await visit(pathToFileURL(file).href);
+      await page.keyboard.press("End");
+      await page.keyboard.press("t");
+      await drawn();
+      expect(await selected()).toBeGreaterThan(100);
+      if (file === replayed) await page.close();
+    }
+  });
+});
 
 test.each([
   ["--html", "a folder", (folder: string) => folder],

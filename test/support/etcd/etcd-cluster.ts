@@ -1,17 +1,14 @@
 /** Real members of etcd on loopback, on ports of the system. */
+
 import { type ChildProcess, spawn } from "node:child_process";
 import { once } from "node:events";
-import { existsSync, mkdtempSync, rmSync } from "node:fs";
+import { mkdtempSync, rmSync } from "node:fs";
 import { connect } from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { setTimeout as delay } from "node:timers/promises";
 import { reservePorts } from "../processes/ports.ts";
-
-const ETCD = process.env["ETCD"] ?? "/usr/bin/etcd";
-
-/** CI installs it: `.ci/run`. */
-export const hasEtcd = existsSync(ETCD);
+import { ETCD } from "../tools.ts";
 
 export interface EtcdClusterOptions {
   /** @defaultValue 3 */

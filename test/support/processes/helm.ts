@@ -1,23 +1,18 @@
 /** Renders the Helm chart, also as an upgrade of a release that runs. */
+
 import { execFile, spawnSync } from "node:child_process";
 import { once } from "node:events";
 import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { createServer } from "node:http";
 import type { AddressInfo } from "node:net";
 import { tmpdir } from "node:os";
-import { delimiter, join } from "node:path";
+import { join } from "node:path";
 import { fileURLToPath } from "node:url";
+import { TOOLS_ENV as env } from "../tools.ts";
 
 const root = fileURLToPath(new URL("../../../", import.meta.url));
 const CHART = "deploy/helm/tsoracle";
-/** Where `npm run check:deploy` has put it, if it was missing. */
-const INSTALLED = `${root}node_modules/.cache/check-deploy/helm/bin`;
-const env = { ...process.env, PATH: [process.env["PATH"], INSTALLED].join(delimiter) };
 const COMMAND = ["template", "oracle", CHART, "--namespace", "prod"];
-
-export const hasHelm = spawnSync("helm", ["version"], { env }).status === 0;
-/** For the title of tests that need it. */
-export const HELM_NOTE = hasHelm ? "" : " (skipped: helm is not installed)";
 
 interface Rendered {
   readonly text: string;

@@ -93,7 +93,7 @@ export class Machine {
 
   /** The id of its node in the cluster, as soon as it belongs to one. */
   async memberId(): Promise<number> {
-    const { node } = await this.process.logged("member of a cluster");
+    const { node } = await this.process.logged("cluster-joined");
     return Number(node);
   }
 

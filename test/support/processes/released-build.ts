@@ -1,8 +1,9 @@
 /** The package of the build that commit 4bad028 has released, to run beside the present build. */
-import { execFileSync } from "node:child_process";
+
 import { existsSync, mkdirSync, readFileSync, symlinkSync } from "node:fs";
 import { dirname, join } from "node:path";
 import { fileURLToPath } from "node:url";
+import { unpack } from "../disk/unpack.ts";
 
 const PACKAGE = fileURLToPath(
   new URL("../../fixtures/released/4bad028/tsoracle.tgz", import.meta.url),
@@ -15,7 +16,7 @@ const INSTALLED = fileURLToPath(new URL("../../../node_modules", import.meta.url
  * @throws Error where one of them is not installed in the version that the build pins.
  */
 export function unpackReleasedBuild(directory: string): string {
-  execFileSync("tar", ["-xzf", PACKAGE, "-C", directory]);
+  unpack(PACKAGE, directory);
   const root = join(directory, "package");
   const { dependencies }: { readonly dependencies: Readonly<Record<string, string>> } = JSON.parse(
     readFileSync(join(root, "package.json"), "utf8"),

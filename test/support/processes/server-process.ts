@@ -196,10 +196,10 @@ export class Running {
     return this.serving();
   }
 
-  /** What it logged with this message, as it comes. */
-  logged(message: string): Promise<Readonly<Record<string, unknown>>> {
-    return this.until(`it logged "${message}"`, () =>
-      logLines(this.stderr).find(({ msg }) => msg === message),
+  /** Waits for the first log line with this `event`. */
+  logged(event: string): Promise<Readonly<Record<string, unknown>>> {
+    return this.until(`it logged the event ${event}`, () =>
+      logLines(this.stderr).find((line) => line["event"] === event),
     );
   }
 

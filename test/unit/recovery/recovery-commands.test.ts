@@ -1,4 +1,5 @@
 /** With what commands the sequences and timestamps of a lost majority are passed. */
+
 import fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import type { Epoch } from "../../../src/base/epoch.ts";
@@ -10,6 +11,7 @@ import { type OracleChange, OracleTables } from "../../../src/oracle/rules/state
 import { type GrantedSince, planRestore } from "../../../src/recovery/plan.ts";
 import { RecoveryCommands } from "../../../src/recovery/quorum-loss/commands.ts";
 import { grantedSince } from "../../support/granted-since.ts";
+import { property } from "../../support/property.ts";
 
 const EPOCH = (1_000_007n << 64n) as Epoch;
 const NOW_MS = 90_000;
@@ -58,34 +60,33 @@ describe("sequences", () => {
     expect([state.sequence("used")?.next, state.sequence("unused")?.next]).toEqual([33n, 29n]);
   });
 
-  test("none continues below its line, the distance, or what the disk has", () => {
-    fc.assert(
-      fc.property(
-        fc.dictionary(fc.constantFrom("a", "b", "c"), fc.tuple(fc.nat(50), fc.nat(50))),
-        fc.dictionary(fc.constantFrom("a", "b", "c", "d"), fc.nat(200)),
-        fc.option(fc.integer({ min: 1, max: 60 }), { nil: undefined }),
-        (stored, wanted, skip) => {
-          const sequences = Object.fromEntries(
-            Object.entries(stored).map(([key, [first, granted]]) => [
-              key,
-              [BigInt(first), BigInt(first + granted)] as const,
-            ]),
-          );
-          const lines = Object.fromEntries(
-            Object.entries(wanted).map(([key, next]) => [key, BigInt(next)]),
-          );
-          const { state } = raised(tablesOf(sequences), grantedSince({ list: lines, skip }));
-          for (const key of ["a", "b", "c", "d"]) {
-            const [, from] = sequences[key] ?? [];
-            const next = from === undefined ? undefined : from + BigInt(skip ?? 0);
-            const line = lines[key];
-            const isRaised = line !== undefined && line > (next ?? -1n);
-            expect(state.sequence(key)?.next).toBe(isRaised ? line : next);
-          }
-        },
-      ),
-    );
-  });
+  property(
+    "none continues below its line, the distance, or what the disk has",
+    fc.property(
+      fc.dictionary(fc.constantFrom("a", "b", "c"), fc.tuple(fc.nat(50), fc.nat(50))),
+      fc.dictionary(fc.constantFrom("a", "b", "c", "d"), fc.nat(200)),
+      fc.option(fc.integer({ min: 1, max: 60 }), { nil: undefined }),
+      (stored, wanted, skip) => {
+        const sequences = Object.fromEntries(
+          Object.entries(stored).map(([key, [first, granted]]) => [
+            key,
+            [BigInt(first), BigInt(first + granted)] as const,
+          ]),
+        );
+        const lines = Object.fromEntries(
+          Object.entries(wanted).map(([key, next]) => [key, BigInt(next)]),
+        );
+        const { state } = raised(tablesOf(sequences), grantedSince({ list: lines, skip }));
+        for (const key of ["a", "b", "c", "d"]) {
+          const [, from] = sequences[key] ?? [];
+          const next = from === undefined ? undefined : from + BigInt(skip ?? 0);
+          const line = lines[key];
+          const isRaised = line !== undefined && line > (next ?? -1n);
+          expect(state.sequence(key)?.next).toBe(isRaised ? line : next);
+        }
+      },
+    ),
+  );
 
   test("limits that the lost nodes must have raised are raised", () => {
     const limits = { ...DEFAULT_LIMITS, maxKeys: 2, maxKeyBytes: 4 };

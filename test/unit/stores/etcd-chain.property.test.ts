@@ -2,6 +2,7 @@
  * Three servers on an etcd that loses answers, carries requests out late and refuses some, in
  * virtual time. Whatever happens, no number is granted twice and none is left out.
  */
+
 import { afterEach, beforeEach, expect, test, vi } from "vitest";
 import type { Epoch } from "../../../src/base/epoch.ts";
 import { silentLogger } from "../../../src/base/logger.ts";
@@ -17,8 +18,9 @@ import { Members } from "../../../src/stores/etcd/members.ts";
 import { StoreOnEtcd } from "../../../src/stores/etcd/store.ts";
 import type { Version } from "../../../src/stores/etcd/versions.ts";
 import { FakeEtcd, type Troubles } from "../../support/etcd/fake-etcd.ts";
+import { isQuick, SEEDED } from "../../support/seeds.ts";
 
-const SEEDS = Number(process.env["SEEDS"] ?? 8);
+const SEEDS = Number(process.env["SEEDS"] ?? (isQuick ? 1 : 8));
 const FIRST = Number(process.env["SEED"] ?? 1);
 /** Virtual time for each seed, ms. */
 const RUN_MS = 30_000;
@@ -211,7 +213,7 @@ const VERSIONS: readonly (readonly [string, Version])[] = [
 
 test.each(VERSIONS)(
   `no number twice and none left out, %s`,
-  { timeout: 300_000 },
+  { ...SEEDED, timeout: 300_000 },
   async (_, version) => {
     let granted = 0;
     let repeated = 0;

@@ -1,0 +1,24 @@
+/** Samples and examples stay short. */
+import { readFileSync } from "node:fs";
+import { expect, test } from "vitest";
+
+const read = (path: string): string =>
+  readFileSync(new URL(`../../${path}`, import.meta.url), "utf8");
+
+test("the README's client takes at most 10 lines", () => {
+  const [, sample] = /```ts\n(import \{ OracleClient[\s\S]*?)```/.exec(read("README.md")) ?? [];
+  expect(sample?.split("\n").filter((line) => line !== "").length).toBeLessThanOrEqual(10);
+});
+
+test("bring-your-own-log: the log and what makes it a ReplicatedLog take less than 200 lines", () => {
+  expect(read("examples/bring-your-own-log/log.ts").split("\n").length).toBeLessThan(200);
+});
+
+test("custom-driver: the store itself takes less than 60 lines", () => {
+  const text = read("examples/custom-driver.ts");
+  const store = text.slice(
+    text.indexOf("function sharedDirectory"),
+    text.indexOf("const directory = "),
+  );
+  expect(store.split("\n").length).toBeLessThan(60);
+});

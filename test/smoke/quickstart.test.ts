@@ -1,0 +1,40 @@
+/** What the README tells a newcomer to run, taken from the README. */
+import { readFileSync } from "node:fs";
+import { afterAll, expect, test } from "vitest";
+import { nodeOutput } from "../support/processes/examples.ts";
+import { Processes } from "../support/processes/server-process.ts";
+
+const readme = readFileSync(new URL("../../README.md", import.meta.url), "utf8");
+
+const processes = new Processes();
+afterAll(() => processes.end());
+
+/** Starts the bare command, as `npm start` does, but on a free port. Returns its address. */
+function start(): Promise<string> {
+  const env = { TSORACLE_LISTEN: "127.0.0.1:0" };
+  return processes.start([], { cwd: processes.directory(), env }).serving();
+}
+
+test("the README's commands do what it says", async () => {
+  const env = { TSORACLE_ENDPOINTS: await start() };
+  const outputs = new Map<string, string>();
+  for (const [, command = ""] of readme.matchAll(/^node bin\/tsoracle\.js (.*?) +#/gm)) {
+    const { code, stdout, stderr } = await processes.run(command.split(" "), { env });
+    expect({ command, code, stderr }).toEqual({ command, code: 0, stderr: "" });
+    outputs.set(command, stdout);
+  }
+  expect(Object.fromEntries(outputs)).toMatchObject({
+    "ts -n 3": expect.stringMatching(/^(\d{18}\n){3}$/),
+    "seq next invoices -n 2": "0\n1\n",
+    status: expect.stringMatching(/^ok/),
+  });
+});
+
+test("the README's client does what it says", async () => {
+  const [, sample = ""] = /```ts\n(import \{ OracleClient[\s\S]*?)```/.exec(readme) ?? [];
+  const program = sample.replace("127.0.0.1:50551", await start());
+  expect(program).not.toBe(sample);
+  expect(await nodeOutput("--input-type=module", "--eval", program)).toMatch(
+    /^\d{4}-\d\d-\d\dT[\d:.]+Z: invoices 0 to 2 are mine\nmay stamp records up to \d+ ms\n$/,
+  );
+});

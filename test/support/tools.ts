@@ -1,0 +1,43 @@
+/** Programs that some tests need besides Node. `.ci/run` installs all of them. */
+import { spawnSync } from "node:child_process";
+import { delimiter } from "node:path";
+import { fileURLToPath } from "node:url";
+
+export const ETCD = process.env["ETCD"] ?? "/usr/bin/etcd";
+export const CHROMIUM = process.env["CHROMIUM"] ?? "/usr/bin/chromium";
+
+/** Where `.ci/run` and `scripts/check-deploy.ts` install helm if the system has none. */
+const HELM_FOLDER = new URL("../../node_modules/.cache/check-deploy/helm/bin", import.meta.url);
+/** An environment in which helm is found. */
+export const TOOLS_ENV = {
+  ...process.env,
+  PATH: [process.env["PATH"], fileURLToPath(HELM_FOLDER)].join(delimiter),
+};
+
+/** For each tool, a command that ends with 0 if it is installed. */
+const PROBES = {
+  chromium: [CHROMIUM, "--version"],
+  etcd: [ETCD, "--version"],
+  etcdctl: ["etcdctl", "--help"],
+  helm: ["helm", "version"],
+  prometheus: ["prometheus", "--version"],
+  promtool: ["promtool", "--version"],
+  strace: ["strace", "-V"],
+} as const;
+
+/**
+ * For `skipIf`: returns whether one of the tools is missing, and then prints its name.
+ * @throws Error instead if `CI` is `true`, so that CI never skips these tests.
+ */
+export function isMissing(...tools: readonly (keyof typeof PROBES)[]): boolean {
+  const missing = tools.filter((tool) => {
+    const [program, flag] = PROBES[tool];
+    return spawnSync(program, [flag], { env: TOOLS_ENV, stdio: "ignore" }).status !== 0;
+  });
+  if (missing.length === 0) return false;
+  const reason = `not installed: ${missing.join(", ")}`;
+  if (process.env["CI"] === "true")
+    throw new Error(`${reason}. With CI=true, tests must not be skipped for a missing tool`);
+  process.stderr.write(`${reason}. The tests that need this are skipped\n`);
+  return true;
+}

@@ -1,5 +1,6 @@
 /** Who leads, as far as one node knows. */
 import { type Epoch, epochParts } from "../base/epoch.ts";
+import { reaches } from "../server/rpc/diagnosis.ts";
 import type { ServerReadings } from "../server/rpc/readings.ts";
 
 export interface KnownLeader {
@@ -12,10 +13,7 @@ export interface KnownLeader {
   readonly epoch: Epoch | undefined;
 }
 
-/**
- * `undefined` where none is known. Without a quorum no new leader is elected, and followers keep
- * naming the last one: it counts only while there is a connection to it.
- */
+/** `undefined` where none is known, or this node does not reach it. */
 export function knownLeader(readings: ServerReadings): KnownLeader | undefined {
   const { serving, role, epoch, leaderEndpoint, log } = readings;
   if (log === undefined) {
@@ -32,12 +30,9 @@ export function knownLeader(readings: ServerReadings): KnownLeader | undefined {
         };
   }
   const node = serving ? log.node : log.leader;
-  if (node === undefined) return undefined;
-  const isThisNode = node === log.node;
-  if (!isThisNode && !log.peers.some((peer) => peer.node === node && peer.connected))
-    return undefined;
+  if (node === undefined || !reaches(log, node)) return undefined;
   const endpoint = log.members.find(({ id }) => id === node)?.endpoint ?? leaderEndpoint;
-  return { name: `node ${node}`, node, isThisNode, endpoint, epoch };
+  return { name: `node ${node}`, node, isThisNode: node === log.node, endpoint, epoch };
 }
 
 /**

@@ -3,13 +3,13 @@
 import { DURATION_BOUNDS_S } from "../base/measures.ts";
 import { formatCount, formatSize } from "../format.ts";
 import type { StoreMember } from "../oracle/store-status.ts";
-import { IN_SYNC_ENTRIES, inSync } from "../server/rpc/diagnosis.ts";
+import { IN_SYNC_ENTRIES, inSync, type Warning } from "../server/rpc/diagnosis.ts";
 import type { ServerReadings } from "../server/rpc/readings.ts";
 import type { LogStatus } from "../server/shared/log-status.ts";
 import type { History, Latency, Leadership, Rates, TrafficPoint } from "./history.ts";
 import { epochNumber, knownLeader } from "./leader.ts";
 import type { ProcessReadings } from "./process-readings.ts";
-import { type Warning, warningsOf, whyDown } from "./warnings.ts";
+import { findOutage, warningsOf } from "./warnings.ts";
 
 /** Times are in ms since 1970, by this node's clock. What does not apply to the node is absent. */
 export interface Status {
@@ -103,7 +103,7 @@ export function statusOf({ server, process, history, nowMs }: StatusParts): Stat
     logLinesDropped: history.lost("logLinesDropped"),
     sessionsEvicted: history.lost("sessionsEvicted"),
   });
-  const trouble = whyDown(server);
+  const trouble = findOutage(server);
   const isFine = warnings.every(({ severity }) => severity === "note");
   const nodes = log === undefined ? [] : nodesOf(log, leader?.node, serving);
   return {

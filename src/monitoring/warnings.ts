@@ -2,32 +2,24 @@
  * What is wrong with a node, or will be soon, and what to do about it. Each text is one sentence
  * without its full stop, or a few.
  */
+
 import { formatCount, formatElapsed } from "../format.ts";
 import { NEARLY_FULL } from "../oracle/rules/limits.ts";
 import {
-  behind,
-  cutOff,
-  DISK_FULL,
-  DISK_LOW,
-  ELECTION,
-  IN_SYNC_ENTRIES,
-  lacksChannels,
-  NOT_FORMED,
-  noQuorum,
+  checkClaims,
+  checkDiskRoom,
+  checkLag,
+  checkPeer,
+  HANGING_WRITE_MS,
+  stoppedWarning,
+  type Warning,
+  warning,
+  whyDown,
 } from "../server/rpc/diagnosis.ts";
 import type { ServerReadings } from "../server/rpc/readings.ts";
 import type { Latency } from "./history.ts";
 import { knownLeader } from "./leader.ts";
 import type { ProcessReadings } from "./process-readings.ts";
-
-export interface Warning {
-  /**
-   * `urgent`: clients are not served, or will not be soon. `note`: nothing may be wrong any more.
-   */
-  readonly severity: "urgent" | "warning" | "note";
-  readonly problem: string;
-  readonly advice: string;
-}
 
 export interface Signs {
   readonly server: ServerReadings;
@@ -48,8 +40,6 @@ const SLOW_FLUSH_MS = 250;
 /** Of fewer writes, one that is slow says little. */
 const MANY_FLUSHES = 100;
 const LONG_WRITE_MS = 2_000;
-/** `/readyz` fails then. */
-const HANGING_WRITE_MS = 10_000;
 const LATE_MS = 250;
 const SEQUENCES_SHARE = 0.9;
 const DESCRIPTORS_SHARE = 0.8;
@@ -59,8 +49,9 @@ const AHEAD_MS = 3_600_000 + 60_000;
 
 /** The most urgent first. */
 export function warningsOf(signs: Signs): readonly Warning[] {
+  const outage = findOutage(signs.server);
   const found = [
-    ...whyNotServed(signs),
+    ...(outage === undefined ? [] : [outage]),
     ...(signs.server.store?.warnings ?? []).map(({ severity, problem, advice }) => ({
       severity,
       problem,
@@ -78,60 +69,24 @@ export function warningsOf(signs: Signs): readonly Warning[] {
   );
 }
 
-/** Why clients have no leader to call; `undefined` if they have one. */
-export function whyDown(readings: ServerReadings): Warning | undefined {
+/** `whyDown`, from what this node knows. */
+export function findOutage(readings: ServerReadings): Warning | undefined {
   const { serving, role, log } = readings;
-  const leader = knownLeader(readings);
   if (serving) return undefined;
-  if (log?.role === "stopped")
-    return urgent(
-      `node ${log.node} has stopped`,
-      "Its last fault and its log say why. Start it again once the cause is removed.",
-    );
-  if (role === "leader")
-    return urgent(
-      `${leader?.name ?? "this node"} leads but does not serve yet`,
-      "It is taking over, which needs one durable write. If this lasts, look for a slow disk or a clock that is wrong.",
-    );
-  if (leader !== undefined) return undefined;
-  if (log === undefined)
-    return urgent(
-      "no leader is known",
-      "The store behind this server names no leader. Check that it can be reached.",
-    );
-  if (log.members.length === 0)
-    return urgent(
-      log.problems.length === 0 ? NOT_FORMED : `${NOT_FORMED}: ${log.problems.join("; ")}`,
-      "It forms once all of its nodes run and reach each other. Start each with the same --peers.",
-    );
-  const voters = log.members.filter((member) => member.role === "voter");
-  const present = voters.filter(
-    ({ id }) => id === log.node || log.peers.some((peer) => peer.node === id && peer.connected),
-  );
-  const lacksQuorum = noQuorum(present.length, voters.length);
-  return lacksQuorum === undefined
-    ? urgent(
-        ELECTION,
-        "It takes a few seconds. If there is no leader after that, compare the logs of the nodes.",
-      )
-    : urgent(
-        lacksQuorum,
-        "Start the nodes that are down, or repair the network between them. Serving resumes by itself, and nothing is lost.",
-      );
-}
-
-function whyNotServed({ server }: Signs): readonly Warning[] {
-  const trouble = whyDown(server);
-  return trouble === undefined ? [] : [trouble];
+  if (log?.role === "stopped") return stoppedWarning(log.node);
+  const isTakingOver = role === "leader";
+  const name = knownLeader(readings)?.name ?? (isTakingOver ? "this node" : undefined);
+  return whyDown({
+    leader: name === undefined ? undefined : { name, isTakingOver },
+    logs: log === undefined ? [] : [log],
+    voters: log?.members.filter((member) => member.role === "voter").map(({ id }) => id) ?? [],
+    problems: log?.problems ?? [],
+  });
 }
 
 function aboutDisk({ server: { disk, log, oldestCommitMs }, flushes }: Signs): readonly Warning[] {
   const found: Warning[] = [];
-  const name = log === undefined ? "this server" : `node ${log.node}`;
-  const makeRoom =
-    "Free space on the disk of its data directory, or enlarge it. The node goes on by itself.";
-  if (log?.diskRoom === "none") found.push(urgent(`${name}: ${DISK_FULL}`, makeRoom));
-  if (log?.diskRoom === "low") found.push(warning(`${name}: ${DISK_LOW}`, makeRoom));
+  if (log !== undefined) found.push(...checkDiskRoom(log.node, log.diskRoom));
   if (log === undefined && disk?.freeBytes !== undefined && disk.freeBytes < FREE_BYTES)
     found.push(
       warning(
@@ -169,44 +124,24 @@ function aboutDisk({ server: { disk, log, oldestCommitMs }, flushes }: Signs): r
 
 function aboutPeers({ server: { log, serving } }: Signs): readonly Warning[] {
   if (log === undefined || log.members.length === 0) return [];
-  const addressOf = (node: number): string =>
-    log.members.find(({ id }) => id === node)?.address ?? "its address in --peers";
-  return log.peers.flatMap(({ node, connected, problem, lag, lacking }) => [
-    ...(connected
-      ? []
-      : [
-          warning(
-            cutOff([`node ${log.node}`], node, problem),
-            `Check that node ${node} runs, and that ${addressOf(node)} can be reached from here.`,
-          ),
-        ]),
-    // only a leader hears regularly how far the others are
-    ...(serving && connected && lag !== undefined && lag > IN_SYNC_ENTRIES
-      ? [
-          warning(
-            behind(node, lag),
-            "It catches up by itself. If the number grows, its disk or its network is too slow: compare the flushes on its own status page.",
-          ),
-        ]
-      : []),
-    ...(lacking.length > 0
-      ? [
-          warning(
-            lacksChannels(node, lacking),
-            `Start node ${node} with the same program as the others.`,
-          ),
-        ]
-      : []),
-  ]);
+  return log.peers.flatMap((peer) =>
+    checkPeer({
+      ...peer,
+      address: log.members.find(({ id }) => id === peer.node)?.address,
+      cutOffFrom: peer.connected ? [] : [`node ${log.node}`],
+      // only a leader hears regularly how far the others are
+      lag: serving && peer.connected ? peer.lag : undefined,
+    }),
+  );
 }
 
 function aboutState({ server, nowMs }: Signs): readonly Warning[] {
   const { log, sequences, maxSequences = Number.POSITIVE_INFINITY } = server;
   const found: Warning[] = [];
   const own = (log?.decidedThrough ?? 0) - (log?.appliedThrough ?? 0);
-  if (log !== undefined && own > IN_SYNC_ENTRIES)
+  if (log !== undefined)
     found.push(
-      warning(behind(log.node, own), "It catches up by itself, unless this machine is too slow."),
+      ...checkLag(log.node, own, "It catches up by itself, unless this machine is too slow."),
     );
   // until the cluster is formed, `whyDown` names them
   if (log !== undefined && log.members.length > 0)
@@ -241,13 +176,7 @@ function aboutState({ server, nowMs }: Signs): readonly Warning[] {
 function aboutClaims({ server, sessionsEvicted }: Signs): readonly Warning[] {
   if (server.claims === undefined) return [];
   const { claims, maxClaims, sessions, maxSessions, answers, maxAnswers } = server.claims;
-  const found: Warning[] = [];
-  if (claims >= NEARLY_FULL * maxClaims)
-    found.push({
-      severity: claims >= maxClaims ? "urgent" : "warning",
-      problem: `${formatCount(claims)} of at most ${formatCount(maxClaims)} claims exist, and new ones are refused at the limit`,
-      advice: "Raise --claims-max, or let old claims expire with --claim-retention.",
-    });
+  const found = [...checkClaims(claims, maxClaims)];
   const areCrowded =
     (maxSessions > 0 && sessions >= NEARLY_FULL * maxSessions) ||
     answers >= NEARLY_FULL * maxAnswers;
@@ -307,12 +236,4 @@ function aboutFaults({ server: { log, lastFault } }: Signs): readonly Warning[] 
       advice: "It may be over. It is shown until this node leads again.",
     },
   ];
-}
-
-function urgent(problem: string, advice: string): Warning {
-  return { severity: "urgent", problem, advice };
-}
-
-function warning(problem: string, advice: string): Warning {
-  return { severity: "warning", problem, advice };
 }

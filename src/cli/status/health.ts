@@ -2,6 +2,7 @@
  * Derives the health of a cluster from the responses of its nodes: which node leads, which
  * followers are in sync, and what is wrong. Pure: no calls, and no clock.
  */
+
 import { type Epoch, epochFromParts } from "../../base/epoch.ts";
 import {
   type LogMember,
@@ -13,19 +14,16 @@ import {
   type StoreStatus,
   StoreWarning_Severity,
 } from "../../gen/tsoracle/node/v1/node.ts";
-import { NEARLY_FULL } from "../../oracle/rules/limits.ts";
 import {
-  behind,
-  cutOff,
-  DISK_FULL,
-  DISK_LOW,
-  ELECTION,
+  checkClaims,
+  checkDiskRoom,
+  checkPeer,
   IN_SYNC_ENTRIES,
   inSync,
-  lacksChannels,
   list,
-  NOT_FORMED,
-  noQuorum,
+  reaches,
+  stoppedWarning,
+  whyDown,
 } from "../../server/rpc/diagnosis.ts";
 import type { NodeResponse } from "../remote/leader-calls.ts";
 
@@ -75,6 +73,7 @@ interface Cluster {
   readonly leader: Leader | undefined;
   /** The leader's own response, if it was asked and has responded. */
   readonly leaderResponse: Responded | undefined;
+  readonly logs: readonly LogStatus[];
   readonly members: readonly LogMember[];
 }
 
@@ -98,18 +97,19 @@ export function readCluster(responses: readonly NodeResponse[]): ClusterReport {
       nodes,
     };
   }
+  const logs = responded.flatMap(({ status }) => status.log ?? []);
   const reported = newestLeader(responded);
   const leaderResponse =
     reported &&
     responded.find((response) => isLeader(reported, response.endpoint, response.status.log?.node));
   const leader =
-    leaderResponse === undefined && isLeaderCutOff(responded, reported) ? undefined : reported;
+    leaderResponse === undefined && isLeaderCutOff(logs, reported) ? undefined : reported;
   const members =
     (leaderResponse ?? responded.find(({ status }) => status.log?.members.length))?.status.log
       ?.members ?? [];
-  const cluster: Cluster = { responded, unreachable, leader, leaderResponse, members };
+  const cluster: Cluster = { responded, unreachable, leader, leaderResponse, logs, members };
 
-  const trouble = whyDown(cluster);
+  const trouble = findOutage(cluster);
   const store = storeOf(cluster);
   const findings = [
     ...allFindings(cluster),
@@ -185,36 +185,33 @@ function isLeader(leader: Leader, endpoint: string, node: number | undefined): b
   return node === undefined ? endpoint === leader.endpoint : node === leader.node;
 }
 
-/**
- * Whether no follower has a connection to the leader. Without a quorum no new leader is elected,
- * and followers keep reporting the last one. So their reports count only while one of them is
- * connected to it.
- */
-function isLeaderCutOff(responded: readonly Responded[], leader: Leader | undefined): boolean {
-  const links = responded.flatMap(
-    ({ status }) => status.log?.peers.filter(({ node }) => node === leader?.node) ?? [],
-  );
-  return links.length > 0 && !links.some(({ connected }) => connected);
+/** Whether the nodes have the leader as a peer, but none of them reaches it. */
+function isLeaderCutOff(logs: readonly LogStatus[], leader: Leader | undefined): boolean {
+  const isPeer = logs.some(({ peers }) => peers.some(({ node }) => node === leader?.node));
+  return isPeer && !logs.some((log) => reaches(log, leader?.node));
 }
 
 /** Why clients of these nodes are not served; `undefined` if they are. */
-function whyDown(cluster: Cluster): string | undefined {
-  const { responded, unreachable, leader, leaderResponse } = cluster;
+function findOutage(cluster: Cluster): string | undefined {
+  const { responded, unreachable, leader, leaderResponse, logs, members } = cluster;
   if (responded.length === 0)
     return unreachable.length === 1
       ? `${unreachable[0]?.endpoint} does not answer`
       : `none of the ${unreachable.length} nodes answers`;
-  if (leader === undefined) return whyNoLeader(cluster);
-  if (leaderResponse !== undefined)
-    return leaderResponse.status.serving
-      ? undefined
-      : `${nameOf(leaderResponse)} leads but does not serve yet`;
-  const isLeaderUnreachable = unreachable.some(
-    ({ endpoint }) => endpoint === endpointOf(cluster, leader),
-  );
-  return isLeaderUnreachable
-    ? `${nameOfLeader(leader)} leads, according to ${list(responded.map(nameOf))}, but does not answer`
-    : undefined;
+  const isSilent =
+    leader !== undefined &&
+    leaderResponse === undefined &&
+    unreachable.some(({ endpoint }) => endpoint === endpointOf(cluster, leader));
+  if (isSilent) return `${servedBy(cluster)}, but does not answer`;
+  return whyDown({
+    leader: leader && {
+      name: nameOfLeader(leader),
+      isTakingOver: leaderResponse?.status.serving === false,
+    },
+    logs,
+    voters: members.filter(({ voter }) => voter).map(({ node }) => node),
+    problems: [], // they are listed as findings, for each node
+  })?.problem;
 }
 
 /**
@@ -232,21 +229,6 @@ function clustersOf(responded: readonly Responded[]): readonly string[] {
     ...[...members].map(([id, names]) => `${list(names)} in ${id}`),
     ...alone.map(({ endpoint }) => `${endpoint} alone`),
   ];
-}
-
-function whyNoLeader({ responded, members }: Cluster): string {
-  if (members.length === 0)
-    return responded.some(({ status }) => status.log !== undefined)
-      ? NOT_FORMED
-      : "no leader is known";
-  const voters = members.filter(({ voter }) => voter);
-  const present = voters.filter(({ node }) =>
-    responded.some(
-      ({ status: { log } }) =>
-        log?.node === node || log?.peers.some((peer) => peer.node === node && peer.connected),
-    ),
-  );
-  return noQuorum(present.length, voters.length) ?? ELECTION;
 }
 
 /** The summary of a cluster that serves. */
@@ -299,25 +281,18 @@ function lagOf(
 }
 
 function allFindings(cluster: Cluster): readonly string[] {
-  const logs = cluster.responded.flatMap(({ status }) => status.log ?? []);
+  const { logs, leaderResponse, responded } = cluster;
+  // all nodes have the same claims, so one finding is enough
+  const { claims, maxClaims } = (leaderResponse ?? responded[0])?.status ?? {};
+  const full =
+    claims === undefined || maxClaims === undefined ? [] : checkClaims(claims, maxClaims);
   const nodes = new Set(
     [...cluster.members, ...logs, ...logs.flatMap(({ peers }) => peers)].map(({ node }) => node),
   );
   return [
-    ...cluster.responded.flatMap((response) => selfReportedProblems(cluster, response)),
-    ...[...nodes].sort((a, b) => a - b).flatMap((node) => problemsSeenByPeers(cluster, logs, node)),
-    ...fullClaims(cluster),
-  ];
-}
-
-/** All nodes have the same claims, so one finding is enough: by the leader, if it was asked. */
-function fullClaims({ responded, leaderResponse }: Cluster): readonly string[] {
-  const { claims, maxClaims } = (leaderResponse ?? responded[0])?.status ?? {};
-  if (claims === undefined || maxClaims === undefined || claims < NEARLY_FULL * maxClaims)
-    return [];
-  const [count, max] = [claims, maxClaims].map((each) => each.toLocaleString("en-US"));
-  return [
-    `${count} of at most ${max} claims exist, and no new ones are taken beyond that: raise --claims-max, or let old ones be forgotten with --claim-retention`,
+    ...responded.flatMap((response) => selfReportedProblems(cluster, response)),
+    ...[...nodes].sort((a, b) => a - b).flatMap((node) => problemsSeenByPeers(cluster, node)),
+    ...full.map(({ problem, advice }) => `${problem}. ${advice}`),
   ];
 }
 
@@ -331,43 +306,36 @@ function selfReportedProblems({ leader }: Cluster, response: Responded): readonl
     leader !== undefined &&
     epoch !== undefined &&
     epoch < leader.epoch;
+  const deposed = isDeposed ? [`${name} has been replaced as leader, but has not noticed yet`] : [];
+  if (log === undefined) return deposed;
   return [
-    ...(isDeposed ? [`${name} has been replaced as leader, but has not noticed yet`] : []),
-    ...(log?.role === LogStatus_Role.ROLE_STOPPED ? [`${name} has stopped`] : []),
-    ...(log?.problems ?? []).map((problem) => `${name}: ${problem}`),
-    ...(log?.diskRoom === LogStatus_DiskRoom.DISK_ROOM_LOW ? [`${name}: ${DISK_LOW}`] : []),
-    ...(log?.diskRoom === LogStatus_DiskRoom.DISK_ROOM_NONE ? [`${name}: ${DISK_FULL}`] : []),
+    ...deposed,
+    ...(log.role === LogStatus_Role.ROLE_STOPPED ? [stoppedWarning(log.node).problem] : []),
+    ...log.problems.map((problem) => `${name}: ${problem}`),
+    ...checkDiskRoom(log.node, DISK_ROOMS[log.diskRoom] ?? "enough").map(({ problem }) => problem),
   ];
 }
 
+const DISK_ROOMS: Readonly<Record<number, "low" | "none">> = {
+  [LogStatus_DiskRoom.DISK_ROOM_LOW]: "low",
+  [LogStatus_DiskRoom.DISK_ROOM_NONE]: "none",
+};
+
 /** Problems with `node` that its peers report. */
-function problemsSeenByPeers(
-  cluster: Cluster,
-  logs: readonly LogStatus[],
-  node: number,
-): readonly string[] {
-  const links = logs.flatMap((log) =>
+function problemsSeenByPeers(cluster: Cluster, node: number): readonly string[] {
+  const links = cluster.logs.flatMap((log) =>
     log.peers
       .filter((peer) => peer.node === node)
       .map((peer) => ({ ...peer, from: `node ${log.node}` })),
   );
   const cut = links.filter(({ connected }) => !connected);
-  const why = cut.find(({ problem }) => problem !== undefined)?.problem;
-  const lacking = new Set(links.flatMap((link) => link.lacking));
-  const lag = lagOf(cluster, node) ?? 0n;
-  return [
-    ...(cut.length > 0
-      ? [
-          cutOff(
-            cut.map(({ from }) => from),
-            node,
-            why,
-          ),
-        ]
-      : []),
-    ...(lag > IN_SYNC_ENTRIES ? [behind(node, lag)] : []),
-    ...(lacking.size > 0 ? [lacksChannels(node, [...lacking])] : []),
-  ];
+  return checkPeer({
+    node,
+    cutOffFrom: cut.map(({ from }) => from),
+    problem: cut.find(({ problem }) => problem !== undefined)?.problem,
+    lag: lagOf(cluster, node),
+    lacking: [...new Set(links.flatMap((link) => link.lacking))],
+  }).map(({ problem }) => problem);
 }
 
 function endpointOf({ members }: Cluster, { node, endpoint }: Leader): string | undefined {

@@ -1,9 +1,7 @@
 import type { Serving } from "../requests/serving.ts";
+import { HANGING_WRITE_MS, reaches } from "./diagnosis.ts";
 import type { NodeHealth } from "./health.ts";
 import type { ServerReadings } from "./readings.ts";
-
-/** A write that takes longer than this keeps the node from being ready, ms. */
-const WRITE_MS_MAX = 10_000;
 
 export type ReadinessReadings = Pick<
   ServerReadings,
@@ -30,17 +28,16 @@ export function readinessOf({
   log,
 }: ReadinessReadings): Readiness {
   const writingMs = Math.max(oldestCommitMs, disk?.writingForMs ?? 0);
-  if (writingMs > WRITE_MS_MAX)
+  if (writingMs > HANGING_WRITE_MS)
     return {
       isReady: false,
-      reason: `a write has been under way for ${Math.floor(writingMs / 1_000)} s; the limit is ${WRITE_MS_MAX / 1_000} s`,
+      reason: `a write has been under way for ${Math.floor(writingMs / 1_000)} s; the limit is ${HANGING_WRITE_MS / 1_000} s`,
     };
   if (serving) return { isReady: true, reason: "this node serves" };
   const misplaced = misplacement(log);
   if (misplaced !== undefined) return { isReady: false, reason: misplaced };
-  const lost = lostLeader(log);
-  if (lost !== undefined)
-    return { isReady: false, reason: `no leader is known since node ${lost} was lost` };
+  if (log?.leader !== undefined && !reaches(log, log.leader))
+    return { isReady: false, reason: `no leader is known since node ${log.leader} was lost` };
   if (leaderEndpoint !== undefined)
     return { isReady: true, reason: `the leader is at ${leaderEndpoint}` };
   // an embedder may not know the addresses of the other nodes
@@ -67,13 +64,6 @@ function misplacement(log: ServerReadings["log"]): string | undefined {
   return self.role === "voter" || lost === undefined
     ? undefined
     : `the disk of node ${lost.id} was lost here: run \`tsoracle admin replace ${lost.id} ${self.id}\``;
-}
-
-/** Without a quorum no new leader is elected, and followers keep naming the last one. */
-function lostLeader(log: ServerReadings["log"]): number | undefined {
-  if (log?.leader === undefined || log.leader === log.node) return undefined;
-  const isReached = log.peers.some(({ node, connected }) => node === log.leader && connected);
-  return isReached ? undefined : log.leader;
 }
 
 /** The same for a server, from memory: health checks may come often. */

@@ -292,7 +292,7 @@ const readings: readonly (readonly [
     [1, 2, 3].map((id) => node(id, { leader: 2, claims: 800_000, maxClaims: 1_000_000 })),
     "degraded: node 2 leads, 3 of 3 in sync",
     [
-      "800,000 of at most 1,000,000 claims exist, and no new ones are taken beyond that: raise --claims-max, or let old ones be forgotten with --claim-retention",
+      "800,000 of at most 1,000,000 claims exist, and new ones are refused at the limit. Raise --claims-max, or let old claims expire with --claim-retention.",
     ],
   ],
   [

@@ -1,6 +1,7 @@
 import { describe, expect, test } from "vitest";
 import { DURATION_BOUNDS_S, Histogram } from "../../../src/base/measures.ts";
-import { type Signs, type Warning, warningsOf } from "../../../src/monitoring/warnings.ts";
+import { type Signs, warningsOf } from "../../../src/monitoring/warnings.ts";
+import type { Warning } from "../../../src/server/rpc/diagnosis.ts";
 import { readingsOf } from "../../../src/server/rpc/readings.ts";
 import { DAY_MS, LEASE, settle, startServing, value } from "../../support/oracle/serving.ts";
 import {

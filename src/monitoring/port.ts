@@ -5,10 +5,9 @@ import { messageOf } from "../base/errors.ts";
 import type { OracleServer } from "../server/server.ts";
 import { warnOfUnknownOptions } from "../unknown-options.ts";
 import { type Health, liveness, type NodeState, readiness } from "./health.ts";
-import { type HttpAnswer, HttpPort, type HttpRequest, textAnswer } from "./http.ts";
+import { type HttpAnswer, HttpPort, type HttpRequest, SharedAnswer, textAnswer } from "./http.ts";
 import { registerMetrics } from "./metrics/prometheus.ts";
 import { STATUS_PAGE } from "./page/page.ts";
-import { SharedAnswer } from "./shared-answer.ts";
 import { StatusWatch } from "./status-watch.ts";
 
 export interface PortOptions {

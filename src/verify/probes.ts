@@ -1,4 +1,6 @@
-/** Calls that are made on purpose, beside the load: to each node, and with wrong requests. */
+/** Calls that are made on purpose alongside the load: to each node, invalid ones, and for leases. */
+import { setTimeout as delay } from "node:timers/promises";
+import { Status } from "../grpc/core/status.ts";
 import type { Endpoint } from "../net/endpoint.ts";
 import { GRANT_COUNT_MAX } from "../oracle/rules/timestamp.ts";
 import type { Caller } from "./caller.ts";
@@ -52,4 +54,86 @@ export async function probeRefusals(
     () => caller.askLeader("renewLease", { leaseId: 0n }),
   ];
   for (const ask of leases ? [...wrong, ...wrongLeases] : wrong) if (!signal.aborted) await ask();
+}
+
+/** No check fits into a shorter lease. */
+const TTL_MIN_MS = 1_000n;
+/** Of a server that does not say what it allows. */
+const TTL_USUAL_MS = 5_000n;
+/** Attempts to release a lease while the leader changes. */
+const RELEASES_MAX = 5;
+const AGAIN_MS = 500;
+
+/** Takes one lease after the other, each only for as long as a few calls last. */
+export class LeaseProbe {
+  readonly #caller: Caller;
+  readonly #signal: AbortSignal;
+  /** Different for each run, so that no run gets another one's lease. */
+  readonly #run = `tsoracle-verify/${process.pid}-${Date.now()}`;
+  #leases = 0;
+  #ttlMs: bigint | undefined;
+  /** No lease is acquired before this time, by `performance.now()`. */
+  #next = 0;
+
+  /** `signal`: from then on leases are only released. */
+  constructor(caller: Caller, signal: AbortSignal) {
+    this.#caller = caller;
+    this.#signal = signal;
+  }
+
+  /**
+   * Acquires a lease, uses it, and releases it. Does nothing if the last one could still last: on
+   * some servers leases that follow one another closely push the timestamps after a restart ahead.
+   */
+  async run(): Promise<void> {
+    if (performance.now() < this.#next) return;
+    const ttlMs = await this.#shortestTtl();
+    if (ttlMs === undefined) return; // nobody leads, or there are no leases
+    this.#next = performance.now() + 2 * Number(ttlMs);
+    this.#leases += 1;
+    const holder = Buffer.from(`${this.#run}/${this.#leases}`);
+    const request = { holder, holderEpoch: 1n, ttlMs };
+    const first = await this.#caller.askLeader("acquireLease", request);
+    if (first.type === "status" && first.code === Status.UNIMPLEMENTED)
+      this.#next = Number.POSITIVE_INFINITY;
+    if (first.type === "status" && first.code !== Status.UNAVAILABLE) return; // there is none
+    // the same lease; also finds one whose answer was lost
+    const second = await this.#caller.askLeader("acquireLease", request);
+    const leaseId = [second, first].flatMap((reply) =>
+      reply.type === "answer" ? [reply.value.leaseId] : [],
+    )[0];
+    if (leaseId === undefined) return; // if there is one, it ends by itself
+    for (const use of [
+      () => this.#caller.askLeader("getSafeFrontier", {}),
+      () => this.#caller.askLeader("renewLease", { leaseId }),
+      () => this.#caller.askLeader("getSafeFrontier", {}),
+    ])
+      if (!this.#signal.aborted) await use();
+    if (await this.#release(leaseId)) await this.#caller.askLeader("renewLease", { leaseId });
+  }
+
+  async #release(leaseId: bigint): Promise<boolean> {
+    for (let left = RELEASES_MAX; left > 0; left--) {
+      const reply = await this.#caller.askLeader("releaseLease", { leaseId });
+      if (reply.type === "answer") return true;
+      await delay(AGAIN_MS);
+    }
+    return false;
+  }
+
+  /** Asks for a lease of no time: the refusal names the bounds. */
+  async #shortestTtl(): Promise<bigint | undefined> {
+    if (this.#ttlMs !== undefined) return this.#ttlMs;
+    const holder = Buffer.from(this.#run);
+    const reply = await this.#caller.askLeader("acquireLease", {
+      holder,
+      holderEpoch: 0n,
+      ttlMs: 0n,
+    });
+    if (reply.type !== "status" || !reply.details.includes("ttl_ms")) return undefined;
+    const [, floor] = /\[(\d+),/.exec(reply.details) ?? [];
+    const shortest = floor === undefined ? TTL_USUAL_MS : BigInt(floor);
+    this.#ttlMs = shortest > TTL_MIN_MS ? shortest : TTL_MIN_MS;
+    return this.#ttlMs;
+  }
 }

@@ -1,7 +1,6 @@
 import type { Leadership, TrafficPoint } from "../history.ts";
 import type { Status } from "../status.ts";
-import type { PageElement } from "./browser.ts";
-import type { Elements } from "./elements.ts";
+import type { Elements, PageElement } from "./elements.ts";
 import type { Texts } from "./texts.ts";
 
 /**

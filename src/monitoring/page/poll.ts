@@ -1,5 +1,5 @@
 import type { Status } from "../status.ts";
-import type { PageWindow } from "./browser.ts";
+import type { PageWindow } from "./elements.ts";
 import type { Texts } from "./texts.ts";
 import type { View } from "./view.ts";
 

@@ -1,7 +1,6 @@
 import type { Status } from "../status.ts";
-import type { PageDocument } from "./browser.ts";
 import type { Chart } from "./chart.ts";
-import type { Elements } from "./elements.ts";
+import type { Elements, PageDocument } from "./elements.ts";
 import type { Texts } from "./texts.ts";
 
 type Figure = readonly [label: string, value: string, unit: string, more: string];

@@ -2,7 +2,6 @@
 import { counted } from "../../format.ts";
 import { Status, statusName } from "../../grpc/core/status.ts";
 import type { Endpoint } from "../../net/endpoint.ts";
-import { dueStatus } from "./due-status.ts";
 import type { Facts } from "./facts.ts";
 import { readHint } from "./hint.ts";
 import {
@@ -13,6 +12,7 @@ import {
   type History,
   requestText,
 } from "./history.ts";
+import { dueStatus } from "./without-answers.ts";
 
 /** Statuses with which a node, or what stands before it, may refuse any request. */
 const TROUBLE: ReadonlySet<number> = new Set([

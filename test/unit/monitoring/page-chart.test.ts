@@ -1,8 +1,7 @@
 import { expect, test } from "vitest";
 import type { Leadership } from "../../../src/monitoring/history.ts";
-import type { PageDocument } from "../../../src/monitoring/page/browser.ts";
 import { Chart } from "../../../src/monitoring/page/chart.ts";
-import { Elements } from "../../../src/monitoring/page/elements.ts";
+import { Elements, type PageDocument } from "../../../src/monitoring/page/elements.ts";
 import { Texts } from "../../../src/monitoring/page/texts.ts";
 import { START_MS } from "../../support/readings.ts";
 

@@ -1,6 +1,5 @@
 import { afterEach, expect, test, vi } from "vitest";
-import { textAnswer } from "../../../src/monitoring/http.ts";
-import { SharedAnswer } from "../../../src/monitoring/shared-answer.ts";
+import { SharedAnswer, textAnswer } from "../../../src/monitoring/http.ts";
 import { settle } from "../../support/oracle/serving.ts";
 
 afterEach(() => void vi.useRealTimers());

@@ -188,6 +188,15 @@ test("the files of src form no import cycle, not even through types or import()"
   expect(findCycles(new Map(modules))).toEqual([]);
 });
 
+test("recovery leaves the standard streams to its caller", () => {
+  const users = sourceFiles(src).filter(
+    (file) =>
+      file.startsWith("recovery/") &&
+      /\bconsole\.|\bprocess\.std(?:in|out|err)\b/.test(readSource(src, file)),
+  );
+  expect(users).toEqual([]);
+});
+
 test("the arrows name units of the house and never come back", () => {
   const below = (unit: string, path: readonly string[]): string[] => {
     expect(HOUSE.units, "an arrow ends in a unit").toHaveProperty([unit]);

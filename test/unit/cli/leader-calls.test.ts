@@ -1,0 +1,108 @@
+/** Which calls of the command are retried, and the exit codes of those that fail. */
+import { afterEach, beforeEach, expect, test, vi } from "vitest";
+import { Aborts } from "../../../src/base/aborts.ts";
+import { LeaderCalls } from "../../../src/cli/remote/leader-calls.ts";
+import type { Reply, Transport } from "../../../src/client/connection/transport.ts";
+import { resolveClientOptions } from "../../../src/client/options.ts";
+import { Calls } from "../../../src/client/routing/calls.ts";
+import { createRetryContext } from "../../../src/client/routing/retry.ts";
+import { Status } from "../../../src/grpc/core/status.ts";
+import { realTimers } from "../../../src/timers.ts";
+
+beforeEach(() => void vi.useFakeTimers());
+afterEach(() => void vi.useRealTimers());
+
+const status = (code: number, details = "", hint?: Uint8Array): Reply<never> => ({
+  type: "status",
+  code,
+  details,
+  hint,
+});
+const lost = (sent: boolean): Reply<never> => ({
+  type: "lost",
+  sent,
+  reason: "transport",
+  details: "reset",
+});
+const ANSWER: Reply<object> = { type: "answer", value: {} };
+const NOT_LEADER = status(Status.FAILED_PRECONDITION, "not leader", new Uint8Array());
+const OVERLOADED = status(Status.RESOURCE_EXHAUSTED, "overloaded: 16384 requests wait");
+const FIXED = status(Status.FAILED_PRECONDITION, "its first value is fixed");
+const INIT = { key: "k", first: 7n };
+
+/** Two nodes that give these replies in order, and then the last one again. */
+function nodesWith(replies: readonly Reply<object>[]): {
+  readonly calls: LeaderCalls;
+  readonly asked: readonly string[];
+} {
+  const flags = { endpoints: ["a:1", "b:1"], timeout: 5_000 };
+  const asked: string[] = [];
+  const transport: Transport = {
+    isReady: () => true,
+    connect: () => () => undefined,
+    send: (endpoint, _method, _request, done) => {
+      const reply = replies[asked.length] ?? replies.at(-1);
+      asked.push(endpoint);
+      queueMicrotask(() => Reflect.apply(done, undefined, [reply]));
+      return () => undefined;
+    },
+    close: () => undefined,
+  };
+  const options = resolveClientOptions(flags.endpoints, {});
+  const world = { transport, timers: realTimers, random: () => 0.4 };
+  const context = createRetryContext(options, world, new Aborts(), () => undefined);
+  return { calls: new LeaderCalls(new Calls(context, 1), flags), asked };
+}
+
+async function settle(call: Promise<unknown>): Promise<unknown> {
+  const ended = call.catch((error: unknown) => error);
+  await vi.runAllTimersAsync();
+  return ended;
+}
+
+test.each([
+  ["was not sent", lost(false)],
+  ["reached a follower", NOT_LEADER],
+  ["met an overload", OVERLOADED],
+])("initSeq is repeated if it %s", async (_, first) => {
+  const { calls, asked } = nodesWith([first, ANSWER]);
+  expect(await settle(calls.value("initSeq", INIT))).toEqual({});
+  expect(asked).toHaveLength(2);
+});
+
+test.each([
+  ["a lost answer", lost(true), 4],
+  ["UNAVAILABLE", status(Status.UNAVAILABLE), 4],
+  ["INTERNAL", status(Status.INTERNAL), 4],
+  ["a refusal", FIXED, 3],
+  ["UNIMPLEMENTED", status(Status.UNIMPLEMENTED), 3],
+  ["INVALID_ARGUMENT", status(Status.INVALID_ARGUMENT), 2],
+])("initSeq is not repeated after %s", async (_, first, exitCode) => {
+  const { calls, asked } = nodesWith([first, ANSWER]);
+  expect(await settle(calls.value("initSeq", INIT))).toMatchObject({ exitCode });
+  expect(asked).toHaveLength(1);
+});
+
+test("ensureSeq is repeated after a lost answer, and returns the refusal that follows", async () => {
+  const { calls } = nodesWith([lost(true), FIXED]);
+  expect(await settle(calls.call("ensureSeq", INIT))).toEqual(FIXED);
+});
+
+test.each([
+  ["ensureSeq", 4],
+  ["peekSeq", 3],
+] as const)("%s without a leader after a lost answer ends with %d", async (method, exitCode) => {
+  const { calls } = nodesWith([lost(true), NOT_LEADER]);
+  expect(await settle(calls.call(method, INIT))).toMatchObject({ exitCode });
+});
+
+test.each([
+  ["a sequence", ANSWER],
+  ["NOT_FOUND", status(Status.NOT_FOUND)],
+])("the status is read from the node that has answered peekSeq with %s", async (_, peeked) => {
+  const { calls, asked } = nodesWith([ANSWER, NOT_LEADER, peeked, ANSWER]);
+  await settle(calls.value("status", {}));
+  await settle(calls.call("peekSeq", { key: "k" }));
+  await settle(calls.value("status", {}));
+  expect(asked).toEqual(["a:1", "a:1", "b:1", "b:1"]);
+});

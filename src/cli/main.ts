@@ -5,7 +5,8 @@ import { EXIT, usageError } from "../base/exit-codes.ts";
 import { VERSION } from "../base/version.ts";
 import { addAdmin } from "./admin/admin.ts";
 import { addBench } from "./bench/bench.ts";
-import { addClientCommands } from "./client/commands.ts";
+import { addFrontier, addLeases, addTimestamps } from "./client/commands.ts";
+import { addSequences } from "./client/sequence-commands.ts";
 import { addCluster } from "./cluster/cluster.ts";
 import { addDoctor, addSnapshots } from "./data/doctor.ts";
 import { addBackup, addExport, addImport } from "./data/export.ts";
@@ -15,15 +16,17 @@ import { handleSignalsUntilExit } from "./io/signals.ts";
 import { complain } from "./io/standard-streams.ts";
 import { commandInstead } from "./migrate/original-commands.ts";
 import { addTakeover } from "./migrate/takeover.ts";
-import { serviceHint, suggestion, unknownVariables } from "./options/config.ts";
+import { addDirectoryAlias, serviceHint, suggestion, unknownVariables } from "./options/config.ts";
 import { addInit, addServe } from "./serve/serve.ts";
+import { addStatus } from "./status/status.ts";
 import { addVerify } from "./verify.ts";
 
 const HELP = `
 Most options can also be set by an environment variable (TSORACLE_STATE_DIR for
 --state-dir), and those of \`serve\` in a JSON file (--config). A flag takes
 precedence over the environment, the environment over the file, and the file
-over the default.
+over the default. Either of --state-dir and --data-dir can be given for the
+other, but only as a flag.
 
 Exit codes:
   0  done
@@ -32,6 +35,18 @@ Exit codes:
   3  not applied: nothing happened, and it is safe to try again
   4  unknown outcome: the request may have taken effect, or may still`;
 const USAGE_HINT = "(--help shows the usage)";
+
+/** The sections of `--help`, with the everyday commands first. */
+const GROUPS: readonly (readonly [
+  heading: string,
+  commands: readonly ((program: Command) => void)[],
+])[] = [
+  ["Run a server:", [addServe, addCluster]],
+  ["Use a server:", [addTimestamps, addSequences, addLeases, addFrontier]],
+  ["Operate a deployment:", [addStatus, addAdmin, addVerify, addBench]],
+  ["Back up, restore and check data:", [addBackup, addExport, addImport, addDoctor, addSnapshots]],
+  ["Recover and migrate:", [addRecover, addSetAddresses, addTakeover, addInit]],
+];
 
 /** Runs the command line, and sets the exit code of the process. */
 export async function main(args: readonly string[]): Promise<void> {
@@ -69,25 +84,17 @@ export function createProgram(): Command {
     .addHelpText("after", HELP)
     .showHelpAfterError(USAGE_HINT)
     .exitOverride();
-  addServe(program);
-  addCluster(program);
-  addInit(program);
-  addDoctor(program);
-  addSetAddresses(program);
-  addAdmin(program);
-  addRecover(program);
-  addTakeover(program);
-  addSnapshots(program);
-  addBackup(program);
-  addExport(program);
-  addImport(program);
-  addClientCommands(program);
-  addBench(program);
-  addVerify(program);
+  for (const [heading, commands] of GROUPS) {
+    program.commandsGroup(heading);
+    for (const add of commands) add(program);
+  }
+  program.commandsGroup("Help:").helpCommand(true);
   const outputError = (text: string, write: (text: string) => void): void =>
     write(text + serviceHint(text));
-  for (const each of withSubcommands(program))
+  for (const each of withSubcommands(program)) {
     each.exitOverride().showHelpAfterError(USAGE_HINT).configureOutput({ outputError });
+    addDirectoryAlias(each);
+  }
   return program;
 }
 

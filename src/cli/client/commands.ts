@@ -1,4 +1,4 @@
-/** The commands that talk to a server: timestamps, sequences, leases and the frontier. */
+/** The commands that talk to a server: timestamps, leases and the frontier. */
 
 import { type Command, Option } from "commander";
 import { EPOCH_ZERO, type Epoch, epochParts } from "../../base/epoch.ts";
@@ -14,22 +14,12 @@ import { print } from "../io/print.ts";
 import { parseDuration, parseU64, parseWhole, valuesOf } from "../options/values.ts";
 import { addConnectionOptions, type ConnectionFlags, withClient } from "../remote/connection.ts";
 import { warnIfGarbled } from "../remote/garbled-names.ts";
-import { addStatus } from "../status/status.ts";
-import { addSequences } from "./sequence-commands.ts";
 
 const FRONTIER_HELP = `
 The safe frontier is the lowest upper bound of all live leases and of the
 timestamp window. It never goes down.`;
 
-export function addClientCommands(program: Command): void {
-  addTimestamps(program);
-  addSequences(program);
-  addLeases(program);
-  addFrontier(program);
-  addStatus(program);
-}
-
-function addTimestamps(program: Command): void {
+export function addTimestamps(program: Command): void {
   addConnectionOptions(program.command("ts"))
     .description("get timestamps; each is higher than all that were granted before")
     .addOption(
@@ -68,7 +58,7 @@ function addTimestamps(program: Command): void {
     });
 }
 
-function addLeases(program: Command): void {
+export function addLeases(program: Command): void {
   const lease = program
     .command("lease")
     .description("leases: the right to stamp records with times up to a bound");
@@ -137,7 +127,7 @@ function wireOf({ upperBoundMs, expiresAtMs, epoch }: LeaseGrant): object {
   };
 }
 
-function addFrontier(program: Command): void {
+export function addFrontier(program: Command): void {
   addConnectionOptions(program.command("frontier"))
     .description("print the safe frontier, in ms since 1970")
     .addHelpText("after", FRONTIER_HELP)

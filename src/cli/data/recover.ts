@@ -47,7 +47,7 @@ interface RecoverFlags extends OfflineFlags, MissingFlags {
 export function addRecover(program: Command): void {
   const command = program
     .command("recover")
-    .description("let a cluster that has lost a majority of its disks go on from one of them")
+    .description("recover from quorum loss using one surviving node")
     .addHelpText("after", RECOVER_HELP);
   addMissingOptions(addOfflineOptions(command))
     .option("--nothing-is-missing", "this disk has everything that was granted")

@@ -18,7 +18,7 @@ The cluster cannot list its sequences: one that is not in FILE begins at 0.`;
 
 export function addTakeover(program: Command): void {
   addConnectionOptions(program.command("takeover"), { from: true })
-    .description("ask a cluster of the original tsoracle for all that a new one must know")
+    .description("export the state of a Rust tsoracle cluster for migration")
     .addHelpText("after", HELP)
     .option("--keys <file>", "the keys of all its sequences, or - for standard input")
     .option("--no-sequences", "it has no sequences, as those with Paxos")

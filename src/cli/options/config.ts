@@ -2,7 +2,9 @@
  * Where options come from: flags take precedence over the environment, the environment over the
  * configuration file, and the file over the defaults. An option has the same name everywhere.
  */
+
 import { readFile } from "node:fs/promises";
+import { resolve } from "node:path";
 import { type Command, InvalidArgumentError, Option } from "commander";
 import { closest, distance } from "fastest-levenshtein";
 import { messageOf } from "../../base/errors.ts";
@@ -65,6 +67,42 @@ export function option(flags: string, description: string): Option {
   return created.env(environmentName(created));
 }
 
+const DIRECTORY_FLAGS = ["--data-dir", "--state-dir"];
+
+/** A second flag for an option. It has no variable, and no key in the configuration file. */
+class Alias extends Option {
+  readonly target: Option;
+
+  constructor(flags: string, target: Option) {
+    super(flags, `the same as ${target.long}`);
+    this.target = target;
+  }
+
+  override attributeName(): string {
+    return this.target.attributeName();
+  }
+}
+
+/**
+ * Lets a command with `--data-dir` or `--state-dir` accept the other flag, too. The variables stay
+ * separate: a machine may set both, for different directories.
+ */
+export function addDirectoryAlias(command: Command): void {
+  const own = command.options.find(({ long = "" }) => DIRECTORY_FLAGS.includes(long));
+  if (own === undefined) return;
+  const alias = new Alias(`${DIRECTORY_FLAGS.find((flag) => flag !== own.long)} <dir>`, own);
+  const given = new Map<Option, string>();
+  for (const each of [own, alias])
+    command.on(`option:${each.name()}`, (directory: string) => given.set(each, directory));
+  command.addOption(alias).hook("preAction", () => {
+    const [first, second] = [given.get(own), given.get(alias)];
+    if (first !== undefined && second !== undefined && resolve(first) !== resolve(second))
+      throw usageError(
+        `${own.long} ${first} and ${alias.long} ${second} name different directories, but are the same option: give one of them`,
+      );
+  });
+}
+
 /**
  * A sentence for each variable that begins with TSORACLE_, belongs to no option and does not look
  * like one of a Kubernetes service.
@@ -114,6 +152,8 @@ export async function applyConfigFile(
   );
   for (const [key, value] of Object.entries(await readObject(path, read))) {
     const known = byName.get(key);
+    if (known instanceof Alias)
+      throw usageError(`${path}: key "${key}" is not known: write "${nameOf(known.target)}"`);
     if (known === undefined) {
       const why = NOT_IN_FILE.includes(`--${key}`)
         ? `: a file cannot set --${key}`

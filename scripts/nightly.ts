@@ -21,13 +21,13 @@
  */
 import { spawn, spawnSync } from "node:child_process";
 import { once } from "node:events";
-import { mkdirSync, readdirSync, rmSync, writeFileSync } from "node:fs";
+import { mkdirSync, rmSync, writeFileSync } from "node:fs";
 import { availableParallelism, cpus } from "node:os";
 import { join } from "node:path";
 import { fileURLToPath } from "node:url";
 import { parseArgs } from "node:util";
 import { countMarks, type Mark } from "../src/base/marks.ts";
-import { runScenario } from "../test/support/data-driven.ts";
+import { listScenarios, runScenario } from "../test/support/data-driven.ts";
 import { PaxosWorld } from "../test/support/paxos/paxos-world.ts";
 import { campaignPage, missingMarks } from "./campaign/report.ts";
 import { type ChunkName, Results } from "./campaign/results.ts";
@@ -186,10 +186,9 @@ function writeReport(): void {
 function marksOfScenarios(): ReadonlyMap<Mark, number> {
   const marks = countMarks();
   try {
-    const scenarios = new URL("../test/sim/scenarios/", import.meta.url);
-    for (const name of readdirSync(scenarios)) {
+    for (const { file } of listScenarios()) {
       const world = new PaxosWorld();
-      runScenario(new URL(name, scenarios), (command) => world.run(command));
+      runScenario(file, (command) => world.run(command));
     }
     return new Map(marks.counts);
   } finally {

@@ -3,11 +3,19 @@
  * `#` for comments. A test runs the commands and compares. With UPDATE=1 the file is rewritten with
  * what was printed: read the difference before it is committed.
  */
-import { readFileSync, writeFileSync } from "node:fs";
+import { readdirSync, readFileSync, writeFileSync } from "node:fs";
 
 interface Block {
   readonly comments: readonly string[];
   readonly commands: readonly string[];
+}
+
+/** All scenarios of `test/sim/scenarios`, by folder and name. */
+export function listScenarios(): readonly { readonly name: string; readonly file: URL }[] {
+  const folder = new URL("../sim/scenarios/", import.meta.url);
+  return readdirSync(folder, { recursive: true, encoding: "utf8" })
+    .filter((path) => path.endsWith(".txt"))
+    .map((path) => ({ name: path.replace(/\.txt$/, ""), file: new URL(path, folder) }));
 }
 
 /** @returns the file as it is, and as it would be if it told of what happens. */

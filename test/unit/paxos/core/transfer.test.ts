@@ -1,6 +1,6 @@
 /**
  * Leadership transfer as the host sees it: which node leads next, and how open proposals end. The
- * rules are in `test/sim/scenarios/leadership-transfer.txt`.
+ * rules are in `test/sim/scenarios/elections/leadership-transfer.txt`.
  */
 import { afterEach, beforeEach, expect, test } from "vitest";
 import { encodeUtf8 } from "../../../../src/base/encoding/bytes.ts";

@@ -1,6 +1,6 @@
 /**
  * Checks the dashboard against the types that Grafana publishes for programs: every field must be
- * known, and none that is required may be missing. Needs Go. `npm run check:dashboard`
+ * known, and none that is required may be missing. Needs Go. `npx tsx scripts/check-dashboard.ts`
  */
 import { spawnSync } from "node:child_process";
 import { mkdtempSync, rmSync, writeFileSync } from "node:fs";

@@ -4,7 +4,7 @@
  * of lost connections that are false. Prints how long the elections took. Ends with 1 where a
  * topology that allows a leader has none in the end, or keeps changing it.
  *
- *     npm run elections -- [--seeds N] [--from S]
+ *     npx tsx scripts/elections.ts [--seeds N] [--from S]
  *
  *     --seeds N    topologies of the model, 2,000 by default, and up to 200 of each other kind
  *     --from S     the first seed, 1 by default

@@ -1,8 +1,8 @@
 /**
  * Tests the HTTP/2 layer with h2spec, a client that violates the protocol on purpose.
  *
- *     npm run h2spec                 all cases
- *     npm run h2spec -- http2/6.9    those of one section
+ *     npx tsx scripts/h2spec.ts              all cases
+ *     npx tsx scripts/h2spec.ts http2/6.9    those of one section
  *
  * h2spec is installed with Go into the system's folder for temporary files, unless `H2SPEC=PATH`
  * names one.

@@ -15,7 +15,7 @@ import { isMissing } from "../support/tools.ts";
 const root = new URL("../../", import.meta.url);
 
 test.each(Object.entries(generatedFiles()))(
-  "%s is what `npm run generate:monitoring` writes",
+  "%s is what `npm run generate` writes",
   (path, text) => {
     expect(readFileSync(new URL(path, root), "utf8")).toBe(text);
   },

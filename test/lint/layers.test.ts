@@ -223,7 +223,7 @@ test("the log reads no wall clock, so that none can mislead it", () => {
 });
 
 test("the baseline of the benchmarks imports nothing of ours", () => {
-  const folder = new URL("bench/baseline/", root);
+  const folder = new URL("bench/support/baseline/", root);
   const ours = sourceFiles(folder).flatMap((file) =>
     readModule(readSource(folder, file)).imports.filter(
       ({ specifier }) => specifier === undefined || /\/src\/|^tsoracle(\/|$)/.test(specifier),

@@ -1,6 +1,6 @@
-/** What `npm run bench:soak` calls flat. */
+/** What `npm run bench -- soak` calls flat. */
 import { expect, test } from "vitest";
-import { growthOf, type Sample } from "../../../bench/soak-growth.ts";
+import { growthOf, type Sample } from "../../../bench/support/soak/growth.ts";
 
 const MIB = 1024 * 1024;
 

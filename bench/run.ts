@@ -1,0 +1,42 @@
+/**
+ * Builds the package and runs one benchmark of `suites/`. Without a name, lists them.
+ *
+ *     npm run bench -- NAME [OPTIONS]
+ */
+import { spawnSync } from "node:child_process";
+
+const SUITES = new Map([
+  ["checkout", "getTs and getSeq, compared with another built checkout"],
+  ["rust", "a single server or a cluster, compared with Rust tsoracle"],
+  ["standalone", "a cluster, compared with a single server and counters in PostgreSQL and etcd"],
+  ["standalone-failover", "how long clients wait after the leader is killed or stopped"],
+  ["etcd", "`tsoracle serve etcd`, compared with the other drivers"],
+  ["sessions", "getSeq with and without client sessions"],
+  ["claims", "getSeq with and without claims"],
+  ["claims-at-rest", "how a million stored claims affect other callers"],
+  ["keys", "time and memory with up to a million sequences"],
+  ["log", "the replicated log, compared with etcd"],
+  ["log-failover", "failover time of the replicated log, compared with etcd"],
+  ["tenants", "latency while an application on the same log misbehaves"],
+  ["floods", "latency while a hostile client floods the server"],
+  ["bounded", "memory and disk use of a cluster with dead and slow followers"],
+  ["soak", "whether memory grows while clients come and go"],
+]);
+
+// The suite parses the remaining arguments.
+const [name] = process.argv.splice(2, 1);
+if (name === undefined || name === "--help") console.log(usage());
+else if (!SUITES.has(name)) {
+  console.error(`there is no benchmark ${JSON.stringify(name)}\n\n${usage()}`);
+  process.exitCode = 2;
+} else {
+  // Standard output is for figures only.
+  const { status } = spawnSync("npm", ["run", "--silent", "build"], { stdio: ["ignore", 2, 2] });
+  if (status === 0) await import(`./suites/${name}.ts`);
+  else process.exitCode = 1;
+}
+
+function usage(): string {
+  const lines = [...SUITES].map(([each, subject]) => `  ${each.padEnd(21)}${subject}`);
+  return ["Usage: npm run bench -- NAME [OPTIONS]", "", ...lines].join("\n");
+}

@@ -1,0 +1,50 @@
+/**
+ * Plain `getTs()` and `getSeq()` of this build, compared with another built checkout. Each side has
+ * its own server and client, and they take turns in one run. Prints JSON lines; `bench/README.md`
+ * explains them.
+ *
+ *     npm run bench -- checkout DIRECTORY [--only seq]
+ */
+import { existsSync } from "node:fs";
+import { join, resolve } from "node:path";
+import { servedBy, startOracleCluster, startSingleOracle } from "../support/oracle-nodes.ts";
+import { type Bench, type Place, runBenches } from "../support/rounds.ts";
+import { remoteSide, type Side } from "../support/sides.ts";
+
+type Subject = `${"" | "cluster-"}${"ts" | "seq"}`;
+type SideName = `${"other" | "this"}-${Subject}`;
+
+const [given = ""] = process.argv.splice(2, 1);
+// npm runs scripts in the package's folder, and INIT_CWD is where it was called.
+const other = resolve(process.env["INIT_CWD"] ?? "", given);
+if (given === "" || !existsSync(join(other, "dist/client/index.js"))) {
+  console.error(`the first argument must be a built checkout, not ${JSON.stringify(given)}`);
+  process.exit(2);
+}
+
+const benches = (subject: Subject, counts: readonly number[]): Bench<SideName>[] =>
+  counts.map((callers) => ({
+    name: `${subject}-${callers}`,
+    parts: [
+      { side: `other-${subject}`, callers },
+      { side: `this-${subject}`, callers },
+    ],
+    warmSeconds: 2,
+  }));
+
+await runBenches(
+  (["", "cluster-"] as const).flatMap((prefix) => [
+    ...benches(`${prefix}ts`, [1, 64, 1_024]),
+    ...benches(`${prefix}seq`, [1, 64, 256]),
+  ]),
+  openSide,
+);
+
+async function openSide(side: SideName, place: Place): Promise<Side> {
+  const checkout = side.startsWith("other") ? other : undefined;
+  const start = side.includes("cluster") ? startOracleCluster : startSingleOracle;
+  const server = { ...servedBy(await start({ ...place, checkout })), profile: place.profile };
+  return side.endsWith("ts")
+    ? remoteSide("timestamps", server, "client", checkout)
+    : remoteSide("numbers", server, "shared", checkout);
+}

@@ -1,0 +1,201 @@
+/**
+ * Memory over time, of a single server, a node of the log and a client process, while callers come
+ * and go. Prints a table, and ends with exit code 1 if something grows with the number of requests;
+ * `bench/README.md` explains it.
+ *
+ *     npm run bench -- soak --minutes 15
+ */
+import { type ChildProcess, spawn } from "node:child_process";
+import { once } from "node:events";
+import { mkdtempSync, rmSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { fileURLToPath } from "node:url";
+import { parseArgs } from "node:util";
+import { OracleClient } from "tsoracle/client";
+import { freePorts } from "../../examples/free-ports.ts";
+import { round3 } from "../support/figures.ts";
+import { growthOf } from "../support/soak/growth.ts";
+
+/** What `soak-probe.js` tells of a process. */
+interface Held {
+  /** Bytes in use after a collection. */
+  readonly heap: number;
+  /** Bytes. */
+  readonly resident: number;
+  readonly descriptors: number;
+  /** Sockets, timers and the like. */
+  readonly handles: number;
+}
+
+interface Server {
+  readonly name: string;
+  readonly process: ChildProcess;
+  readonly address: string;
+  readonly metricsPort: number;
+}
+
+interface Measured {
+  readonly name: string;
+  readonly process: ChildProcess;
+  /** The ports for metrics of the servers that count its requests. */
+  readonly metrics: readonly number[];
+  readonly samples: (Held & { readonly requests: number })[];
+}
+
+const MIB = 1024 * 1024;
+/** The highest growth after the warm-up that still counts as none. */
+const LIMITS: Held = { heap: MIB, resident: 16 * MIB, descriptors: 0.5, handles: 0.5 };
+const FIGURES = Object.keys(LIMITS) as (keyof Held)[];
+/** After each the callers rest, and every process is measured. */
+const ROUNDS = 8;
+/** For calls of the benchmark's own, ms. */
+const PATIENCE_MS = 600_000;
+
+const { values } = parseArgs({
+  options: {
+    minutes: { type: "string", default: "15" },
+    kinds: { type: "string", default: "file,log" },
+  },
+});
+const seconds = (Number(values.minutes) * 60) / ROUNDS;
+if (!(seconds > 0)) throw new RangeError(`--minutes ${values.minutes} is no time`);
+const kinds = values.kinds.split(",");
+if (!kinds.every((kind) => kind === "file" || kind === "log"))
+  throw new RangeError(`--kinds ${values.kinds}: they are file and log`);
+
+const children: ChildProcess[] = [];
+const ended = new AbortController();
+const place = mkdtempSync(join(tmpdir(), "tsoracle-soak-"));
+try {
+  const servers: Server[] = [];
+  for (const kind of kinds) servers.push(await serve(kind));
+  const addresses = servers.map(({ address }) => address);
+  const clients = await run("../support/soak/clients.ts", addresses);
+  const connections = await run("../support/soak/connections.ts", addresses);
+  const metrics = servers.map(({ metricsPort }) => metricsPort);
+  const measured: readonly Measured[] = [
+    ...servers.map(({ name, process: child, metricsPort }) => ({
+      ...{ name, process: child },
+      metrics: [metricsPort],
+      samples: [],
+    })),
+    { name: "clients", process: clients, metrics, samples: [] },
+  ];
+  line(["minutes", "process", "requests", "heap, MiB", "resident, MiB", "descriptors", "handles"]);
+  line(Array(7).fill("---"));
+  const began = performance.now();
+  for (let round = 0; round < ROUNDS; round++) {
+    await Promise.all([ask(clients, { seconds }), ask(connections, { seconds })]);
+    for (const { name, address } of servers) if (name === "log") await replaceCache(address);
+    for (const each of measured) {
+      await sample(each);
+      show((performance.now() - began) / 60_000, each);
+    }
+  }
+  console.log();
+  line(["growth with 1,000 requests", "heap, KiB", "resident, KiB", "descriptors", "handles", ""]);
+  line(Array(6).fill("---"));
+  for (const each of measured) if (!judge(each)) process.exitCode = 1;
+} finally {
+  for (const child of children.reverse()) await stop(child);
+  rmSync(place, { recursive: true, force: true });
+}
+
+/** Starts a single server, `file`, or a cluster of one node, `log`. */
+async function serve(name: string): Promise<Server> {
+  const command = fileURLToPath(new URL("../../bin/tsoracle.js", import.meta.url));
+  const [port, metricsPort = 0, peerPort] = await freePorts(3);
+  const [address, directory] = [`127.0.0.1:${port}`, join(place, name)];
+  const founders = ["--peers", `1=127.0.0.1:${peerPort}`, "--tso-peers", `1=${address}`];
+  const own =
+    name === "file"
+      ? ["file", "--state-dir", directory]
+      : ["paxos", "--data-dir", directory, "--init", "--node-id", "1", ...founders];
+  const ports = ["--listen", address, "--metrics-listen", `127.0.0.1:${metricsPort}`];
+  const child = start([command, "serve", ...own, ...ports, "--log", "error"]);
+  return { name, process: child, address, metricsPort };
+}
+
+async function run(script: string, args: readonly string[]): Promise<ChildProcess> {
+  const path = fileURLToPath(new URL(script, import.meta.url));
+  const child = start([...process.execArgv, path, ...args]);
+  await once(child, "message", { signal: ended.signal }); // it is ready
+  return child;
+}
+
+function start(args: readonly string[]): ChildProcess {
+  const probe = new URL("../support/soak/probe.js", import.meta.url).href;
+  const child = spawn(process.execPath, ["--expose-gc", "--import", probe, ...args], {
+    stdio: ["ignore", "ignore", "inherit", "ipc"],
+  });
+  child.once("exit", (code) => ended.abort(new Error(`${args.join(" ")} ended with ${code}`)));
+  children.push(child);
+  return child;
+}
+
+/** Sends a message, and returns the answer. */
+async function ask<Answer>(child: ChildProcess, message: object | string): Promise<Answer> {
+  const answered = once(child, "message", { signal: ended.signal });
+  child.send(message);
+  const [answer] = await answered;
+  return answer;
+}
+
+/**
+ * A node keeps the last 64 MiB of its log in memory, and for a replay also those of 32 MiB before.
+ * After some hours these are a hundred thousand small entries, and as many objects; here they are
+ * the same few large ones at each measurement.
+ */
+async function replaceCache(address: string): Promise<void> {
+  await using client = OracleClient.connect(address, { deadlineMs: PATIENCE_MS });
+  const claims = Array.from({ length: 1_000 }, (_, index) => `${index} `.padEnd(256, "long "));
+  for (let written = 0; written < 100 * MIB; written += 256 * claims.length)
+    await Promise.all(claims.map((claim) => client.getSeq("long", 1, { claim })));
+}
+
+async function sample({ process: child, metrics, samples }: Measured): Promise<void> {
+  const held = await ask<Held>(child, "measure");
+  let requests = 0;
+  for (const port of metrics) requests += await requestsAt(port);
+  samples.push({ ...held, requests });
+}
+
+/** How many calls have ended at the server, with any status. */
+async function requestsAt(port: number): Promise<number> {
+  const headers = { connection: "close" };
+  const answer = await fetch(`http://127.0.0.1:${port}/metrics`, { headers });
+  const counts = (await answer.text()).matchAll(/^tsoracle_calls_total\{.*\} (\d+)$/gm);
+  return [...counts].reduce((sum, [, count]) => sum + Number(count), 0);
+}
+
+function show(minutes: number, { name, samples }: Measured): void {
+  const last = samples.at(-1);
+  if (last === undefined) return;
+  const { requests, heap, resident, descriptors, handles } = last;
+  const mib = (bytes: number): string => (bytes / MIB).toFixed(2);
+  line([minutes.toFixed(1), name, requests, mib(heap), mib(resident), descriptors, handles]);
+}
+
+/** Prints how much each figure grows, and returns whether none does. */
+function judge({ name, samples }: Measured): boolean {
+  const growth = FIGURES.map((figure) =>
+    growthOf(samples.map((each) => ({ requests: each.requests, value: each[figure] }))),
+  );
+  const [heap = 0, resident = 0, ...counts] = growth.map(({ perRequest }) => 1_000 * perRequest);
+  const isFlat = FIGURES.every((figure, index) => (growth[index]?.inAll ?? 0) <= LIMITS[figure]);
+  const cells = [heap / 1_024, resident / 1_024, ...counts].map(round3);
+  line([name, ...cells, isFlat ? "flat" : "**grows**"]);
+  return isFlat;
+}
+
+function line(cells: readonly unknown[]): void {
+  console.log(`| ${cells.join(" | ")} |`);
+}
+
+async function stop(child: ChildProcess): Promise<void> {
+  if (child.exitCode !== null || child.signalCode !== null) return;
+  const exited = once(child, "exit");
+  child.kill("SIGTERM");
+  await exited;
+}

@@ -1,0 +1,170 @@
+/**
+ * How long a client that calls `getTs()` without pause receives no timestamp after the leader was
+ * killed, or stopped with SIGTERM: three processes of `tsoracle serve paxos`, or two of `tsoracle
+ * serve etcd`, with their defaults. Prints JSON lines; `bench/README.md` explains them.
+ *
+ *     npm run bench -- standalone-failover --rounds 20
+ *     npm run bench -- standalone-failover --driver etcd --signal SIGTERM --sequences 1000
+ */
+import { once } from "node:events";
+import { mkdtempSync, rmSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { setTimeout as delay } from "node:timers/promises";
+import { parseArgs } from "node:util";
+import { Client, credentials, type ServiceError } from "@grpc/grpc-js";
+import { OracleClient } from "tsoracle/client";
+import { type BenchCluster, startEtcd } from "../support/clusters.ts";
+import { median } from "../support/figures.ts";
+import { startOracleCluster, startOraclesOnEtcd } from "../support/oracle-nodes.ts";
+
+/** The highest acceptable median, ms. On etcd, a killed server's lease lasts 3 s. */
+const AIM_MS = {
+  paxos: { SIGKILL: 400, SIGTERM: 400 },
+  etcd: { SIGKILL: 4_000, SIGTERM: 100 },
+} as const;
+/** Pause after the killed node has restarted, before the next one is killed, ms. */
+const REST_MS = 1_500;
+
+/** Calls `getTs()` without pause, and notices when timestamps of a new epoch arrive. */
+class EpochWatcher {
+  readonly #client: OracleClient;
+  readonly #calls: Promise<void>;
+  #epoch = -1n;
+  #onNewEpoch = (): void => undefined;
+  #ended = false;
+
+  constructor(cluster: BenchCluster) {
+    this.#client = OracleClient.connect(cluster.nodes.map(({ address }) => address));
+    this.#calls = this.#call();
+  }
+
+  /** Resolves with the first timestamp of a new epoch. */
+  nextEpoch(): Promise<void> {
+    return new Promise((resolve) => {
+      this.#onNewEpoch = resolve;
+    });
+  }
+
+  async close(): Promise<void> {
+    this.#ended = true;
+    await this.#calls;
+    await this.#client.close();
+  }
+
+  async #call(): Promise<void> {
+    while (!this.#ended) {
+      const { epoch } = await this.#client.getTsRange(1);
+      if (epoch === this.#epoch) continue;
+      this.#epoch = epoch;
+      this.#onNewEpoch();
+    }
+  }
+}
+
+const { values } = parseArgs({
+  options: {
+    rounds: { type: "string", default: "20" },
+    driver: { type: "string", default: "paxos" },
+    signal: { type: "string", default: "SIGKILL" },
+    sequences: { type: "string", default: "0" },
+  },
+});
+const driver = oneOf("driver", values.driver, ["paxos", "etcd"] as const);
+const signal = oneOf("signal", values.signal, ["SIGKILL", "SIGTERM"] as const);
+const rounds = Number(values.rounds);
+if (!(rounds >= 1))
+  throw new RangeError(`--rounds ${values.rounds} is not a number of rounds, from 1 up`);
+const directory = mkdtempSync(join(tmpdir(), "tsoracle-bench-"));
+const members = driver === "etcd" ? await startEtcd(join(directory, "members")) : undefined;
+const place = { directory: join(directory, "nodes") };
+const cluster =
+  members === undefined
+    ? await startOracleCluster(place)
+    : await startOraclesOnEtcd(
+        place,
+        members.nodes.map(({ address }) => address),
+      );
+try {
+  await makeSequences(cluster, Number(values.sequences));
+  const watcher = new EpochWatcher(cluster);
+  await watcher.nextEpoch(); // the first leader
+  const timesMs: number[] = [];
+  for (let round = 1; round <= rounds; round++) {
+    await delay(REST_MS);
+    const killed = await cluster.leader();
+    const next = watcher.nextEpoch();
+    const began = performance.now();
+    cluster.nodes[killed]?.process.kill(signal);
+    await next;
+    const ms = performance.now() - began;
+    timesMs.push(ms);
+    console.log(
+      JSON.stringify({
+        line: "failover",
+        round,
+        killed: cluster.nodes[killed]?.name,
+        ms: Math.round(ms),
+      }),
+    );
+    const { process: ending } = cluster.nodes[killed] ?? {};
+    if (ending?.exitCode === null && ending.signalCode === null) await once(ending, "exit");
+    cluster.restart(killed);
+    await follows(cluster.nodes[killed]?.address ?? "");
+  }
+  await watcher.close();
+  const atMost = AIM_MS[driver][signal];
+  const [medianMs, worstMs] = [median(timesMs), Math.max(...timesMs)];
+  console.log(
+    JSON.stringify({
+      line: "failovers",
+      driver,
+      signal,
+      rounds,
+      medianMs: Math.round(medianMs),
+      worstMs: Math.round(worstMs),
+    }),
+  );
+  console.log(JSON.stringify({ line: "aim", figure: "medianMs", atMost, met: medianMs <= atMost }));
+} finally {
+  await cluster.close();
+  await members?.close();
+  rmSync(directory, { recursive: true });
+}
+
+function oneOf<T extends string>(flag: string, value: string, known: readonly T[]): T {
+  const found = known.find((each) => each === value);
+  if (found === undefined) throw new RangeError(`--${flag} ${value} is not ${known.join(" or ")}`);
+  return found;
+}
+
+async function makeSequences(nodes: BenchCluster, count: number): Promise<void> {
+  const client = OracleClient.connect(nodes.nodes.map(({ address }) => address));
+  for (let at = 0; at < count; at += 100) {
+    const keys = Array.from({ length: Math.min(100, count - at) }, (_, each) => `key ${at + each}`);
+    await client.getSeqBatch(keys.map((key) => ({ key, count: 1 })));
+  }
+  await client.close();
+}
+
+/** Returns once the node at `address` refers callers to a leader. */
+async function follows(address: string): Promise<void> {
+  const client = new Client(address, credentials.createInsecure(), {
+    "grpc.max_reconnect_backoff_ms": 100,
+  });
+  const bytes = (buffer: Buffer): Buffer => buffer;
+  const hint = (): Promise<number> =>
+    new Promise((resolve) => {
+      client.makeUnaryRequest(
+        "/tsoracle.v1.TsoService/GetTs",
+        bytes,
+        bytes,
+        Buffer.of(0x08, 1),
+        (error: ServiceError | null) => {
+          resolve(error?.metadata.get("tsoracle-leader-hint-bin")[0]?.length ?? 0);
+        },
+      );
+    });
+  while ((await hint()) === 0) await delay(20);
+  client.close();
+}

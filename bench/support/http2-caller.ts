@@ -1,0 +1,54 @@
+/**
+ * A client for raw figures on this project's own HTTP/2 layer, for servers that it has no client
+ * library for. Requests are encoded once, and replies are not decoded.
+ */
+
+import { ClientSocket } from "../../src/grpc/client-socket.ts";
+import { requestBlock } from "../../src/grpc/core/request-block.ts";
+import { dial } from "../../src/net/dial.ts";
+import { AwaitingCaller } from "./awaiting-caller.ts";
+import type { Method } from "./raw-caller.ts";
+
+const NEVER_MS = 2 ** 31;
+
+/** Its answers are the numbers of the calls. */
+export function http2Caller(address: string, { path, request }: Method): AwaitingCaller {
+  const head = requestBlock({
+    isSecure: false,
+    authority: address,
+    path,
+    userAgent: "tsoracle-bench",
+  });
+  const connected = connect(address);
+  let calls = 0n;
+  const ask = async (): Promise<bigint> => {
+    const socket = await connected;
+    return new Promise((resolve, reject) => {
+      socket.call(head, request, (end, message) => {
+        calls += 1n;
+        if (message === undefined) reject(new Error(JSON.stringify(end)));
+        else resolve(calls);
+      });
+    });
+  };
+  return new AwaitingCaller(ask, async () => (await connected).destroy());
+}
+
+function connect(address: string): Promise<ClientSocket> {
+  const at = address.lastIndexOf(":");
+  const [host, port] = [address.slice(0, at), Number(address.slice(at + 1))];
+  return new Promise((resolve, reject) => {
+    dial({ host, port, tls: undefined, proxy: undefined }, (result) => {
+      if (result.type === "failed") return reject(new Error(`${address}: ${result.details}`));
+      const socket = new ClientSocket(result.socket, {
+        messageMax: 1024 * 1024,
+        keepaliveMs: NEVER_MS,
+        keepaliveTimeoutMs: NEVER_MS,
+        idleMs: NEVER_MS,
+        onReady: () => resolve(socket),
+        onGone: (reason) => reject(new Error(`${address}: ${reason}`)),
+        onClosed: () => undefined,
+      });
+    });
+  });
+}

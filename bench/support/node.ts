@@ -1,0 +1,46 @@
+import { type ConsensusDriver, type Disk, fileDriver, memoryDriver, nodeDisk } from "tsoracle";
+import { OracleServer } from "tsoracle/server";
+import { answerWithCounters } from "./counters.ts";
+
+interface Counted {
+  readonly driver: ConsensusDriver;
+  readonly flushes: () => number;
+}
+
+const [kind, directory = "", option] = process.argv.slice(2);
+const { driver, flushes } = kind === "memory" ? onMemory() : await onFile();
+const MANY = { max: 10_000_000 };
+const claims = option === "once" ? { ...MANY, maxSessions: 0 } : MANY;
+const server = await OracleServer.start({ driver, claims, listen: "127.0.0.1:0" });
+
+answerWithCounters(flushes);
+
+for await (const state of server.states()) {
+  if (state.type !== "serving") continue;
+  process.send?.({ address: server.address });
+  break;
+}
+
+/** In memory there are no flushes: commits are counted instead. */
+function onMemory(): Counted {
+  const memory = memoryDriver();
+  return { driver: memory, flushes: () => memory.commits };
+}
+
+async function onFile(): Promise<Counted> {
+  let count = 0;
+  const disk: Disk = {
+    ...nodeDisk,
+    createDurable: async (path) => {
+      const file = await nodeDisk.createDurable(path);
+      return {
+        write: (bytes, position) => {
+          count += 1;
+          return file.write(bytes, position);
+        },
+        close: () => file.close(),
+      };
+    },
+  };
+  return { driver: await fileDriver({ directory, disk }), flushes: () => count };
+}

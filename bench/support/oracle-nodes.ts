@@ -1,0 +1,123 @@
+/**
+ * Processes of `tsoracle serve` with its defaults, each with a directory of its own: a cluster of
+ * three, or a single node.
+ */
+import { spawn } from "node:child_process";
+import { mkdirSync } from "node:fs";
+import { join } from "node:path";
+import { createInterface } from "node:readline";
+import { setTimeout as delay } from "node:timers/promises";
+import { fileURLToPath } from "node:url";
+import { freePorts } from "../../examples/free-ports.ts";
+import { type BenchCluster, type ClusterNode, clusterCpuUs, clusterOf } from "./clusters.ts";
+import type { Served } from "./served.ts";
+
+const ROOT = fileURLToPath(new URL("../../", import.meta.url));
+
+export interface OracleNodesOptions {
+  /** A directory that does not exist yet. */
+  readonly directory: string;
+  /** Where each node writes a CPU profile when it ends. */
+  readonly profile?: string | undefined;
+  /** A built checkout whose command runs. @defaultValue this one */
+  readonly checkout?: string | undefined;
+  /** More options of the command. */
+  readonly flags?: readonly string[] | undefined;
+  /**
+   * Receives each line that node `index` logs, with a heartbeat every second.
+   * @defaultValue errors go to stderr
+   */
+  readonly onLog?: ((line: string, index: number) => void) | undefined;
+}
+
+/** Three processes of `tsoracle serve paxos`. */
+export async function startOracleCluster(options: OracleNodesOptions): Promise<BenchCluster> {
+  const ports = await freePorts(6);
+  const list = (from: number): string =>
+    [0, 1, 2].map((index) => `${index + 1}=127.0.0.1:${ports[from + index]}`).join(",");
+  const lists = ["--peers", list(0), "--tso-peers", list(3)];
+  return startNodes("tsoracle serve paxos", options, ports.slice(3), (index) => [
+    ...[
+      "paxos",
+      "--node-id",
+      String(index + 1),
+      ...lists,
+      "--data-dir",
+      join(options.directory, String(index + 1)),
+    ],
+  ]);
+}
+
+/** A process of `tsoracle serve file`. */
+export async function startSingleOracle(options: OracleNodesOptions): Promise<BenchCluster> {
+  return startNodes("tsoracle serve file", options, await freePorts(1), () => [
+    "file",
+    "--state-dir",
+    join(options.directory, "state"),
+  ]);
+}
+
+/** Two processes of `tsoracle serve etcd` on the members at `endpoints`. */
+export async function startOraclesOnEtcd(
+  options: OracleNodesOptions,
+  endpoints: readonly string[],
+): Promise<BenchCluster> {
+  return startNodes("tsoracle serve etcd", options, await freePorts(2), () => [
+    "etcd",
+    "--etcd-endpoints",
+    endpoints.join(","),
+  ]);
+}
+
+/** The cluster as a server for `remoteSide`: its clients know all nodes. */
+export function servedBy(cluster: BenchCluster): Served {
+  return {
+    address: cluster.nodes.map(({ address }) => address).join(","),
+    counters: async () => ({ cpuUs: clusterCpuUs(cluster), flushes: Number.NaN }),
+    close: () => cluster.close(),
+  };
+}
+
+async function startNodes(
+  what: string,
+  { directory, profile, checkout = ROOT, flags = [], onLog }: OracleNodesOptions,
+  ports: readonly number[],
+  args: (index: number) => readonly string[],
+): Promise<BenchCluster> {
+  const profiling = profile === undefined ? [] : ["--cpu-prof", `--cpu-prof-dir=${profile}`];
+  // at info, a node logs that it leads
+  const log =
+    onLog === undefined
+      ? ["--heartbeat-interval", "0s", "--no-metrics"]
+      : ["--heartbeat-interval", "1s"];
+  const leads = { index: -1 };
+  const start = (index: number): ClusterNode => {
+    const address = `127.0.0.1:${ports[index]}`;
+    const command = [
+      ...profiling,
+      join(checkout, "bin/tsoracle.js"),
+      "serve",
+      ...args(index),
+      "--listen",
+      address,
+      ...log,
+      ...flags,
+    ];
+    const child = spawn(process.execPath, command, { stdio: ["ignore", "ignore", "pipe"] });
+    createInterface({ input: child.stderr }).on("line", (line) => {
+      if (line.includes('"event":"serving"')) leads.index = index;
+      if (onLog !== undefined) onLog(line, index);
+      else if (!/"level":"(?:info|warn)"/.test(line)) process.stderr.write(`${line}\n`);
+    });
+    return { name: `node-${index + 1}`, address, process: child };
+  };
+  mkdirSync(directory, { recursive: true });
+  const leader = async (): Promise<number> => {
+    while (leads.index < 0) await delay(5);
+    return leads.index;
+  };
+  return clusterOf(what, start, leader, {
+    count: ports.length,
+    signal: profile === undefined ? "SIGKILL" : "SIGTERM",
+  });
+}

@@ -1,0 +1,214 @@
+/**
+ * Runs benchmarks in rounds, in which both sides take turns, and prints JSON lines.
+ * `bench/README.md` explains the lines and the flags.
+ */
+import { mkdtempSync, rmSync, statfsSync } from "node:fs";
+import { cpus, loadavg, tmpdir } from "node:os";
+import { join } from "node:path";
+import { setTimeout as delay } from "node:timers/promises";
+import { parseArgs } from "node:util";
+import { type Measurement, machineCpuUs, medianRatio, medians, round3 } from "./figures.ts";
+import type { Side } from "./sides.ts";
+
+type Figure = "perSecond" | "p50Us";
+
+/** One side under the load of `callers`. */
+export interface Part<SideName extends string> {
+  readonly side: SideName;
+  readonly callers: number;
+}
+
+export interface Bench<SideName extends string> {
+  readonly name: string;
+  /** The baseline first, then the side that is compared with it. */
+  readonly parts: readonly [Part<SideName>] | readonly [Part<SideName>, Part<SideName>];
+  /** Load on each part before the first round, where its code runs too rarely to be warm, s. */
+  readonly warmSeconds?: number;
+  /** The target for the ratio of the second part to the first. */
+  readonly aim?:
+    | { readonly figure: Figure; readonly atMost: number }
+    | { readonly figure: Figure; readonly atLeast: number };
+}
+
+/** What a side may use during the benchmarks. */
+export interface Place {
+  /** The side's own directory, which does not exist yet. */
+  readonly directory: string;
+  /** Where the side's server writes a CPU profile. */
+  readonly profile: string | undefined;
+}
+
+/** With `--quiet`: cores that other processes may use in a round that counts. */
+const QUIET_CORES = 0.3;
+const QUIET_MS = 500;
+
+interface Settings {
+  readonly seconds: number;
+  readonly rounds: number;
+  readonly quiet: boolean;
+}
+
+/**
+ * Runs the benchmarks that the command line names. `open` creates a side when the first benchmark
+ * needs it; benchmarks with a side that is not available are skipped.
+ */
+export async function runBenches<SideName extends string>(
+  all: readonly Bench<SideName>[],
+  open: (side: SideName, place: Place) => Promise<Side | undefined>,
+): Promise<void> {
+  const { values: flags } = parseArgs({
+    options: {
+      seconds: { type: "string", default: "1" },
+      rounds: { type: "string", default: "9" },
+      only: { type: "string", multiple: true, default: [] },
+      quiet: { type: "boolean", default: false },
+      profile: { type: "string" },
+    },
+  });
+  const settings = {
+    seconds: Number(flags.seconds),
+    rounds: Number(flags.rounds),
+    quiet: flags.quiet,
+  };
+  const { seconds, rounds } = settings;
+  const benches = all.filter(
+    ({ name }) =>
+      flags.only.length === 0 ||
+      flags.only.some((only) => name === only || name.startsWith(`${only}-`)),
+  );
+  if (!(seconds > 0) || !(rounds >= 1) || benches.length === 0)
+    throw new RangeError(`nothing to measure with ${process.argv.slice(2).join(" ")}`);
+
+  const directory = mkdtempSync(join(tmpdir(), "tsoracle-bench-"));
+  const sides = new Map<SideName, Side>();
+  try {
+    const fileSystem = `0x${statfsSync(directory).type.toString(16)}`;
+    print({
+      line: "machine",
+      cores: cpus().length,
+      cpu: cpus()[0]?.model,
+      node: process.version,
+      fileSystem,
+      seconds,
+      rounds,
+    });
+    for (const name of new Set(benches.flatMap(({ parts }) => parts.map(({ side }) => side)))) {
+      const profile = flags.profile === undefined ? undefined : join(flags.profile, name);
+      const side = await open(name, { directory: join(directory, name), profile });
+      if (side !== undefined) sides.set(name, side);
+    }
+    const measured = new Map<Bench<SideName>, Measurement[][]>();
+    for (const bench of benches) {
+      if (bench.parts.every(({ side }) => sides.has(side)))
+        measured.set(bench, await measureRounds(bench, sides, settings));
+    }
+    for (const [bench, found] of measured) conclude(bench, sides, found);
+  } finally {
+    for (const each of sides.values()) await each.close();
+    rmSync(directory, { recursive: true });
+  }
+}
+
+/** Measures each part once per round, in turn. */
+async function measureRounds<SideName extends string>(
+  { name, parts, warmSeconds = 0 }: Bench<SideName>,
+  sides: ReadonlyMap<SideName, Side>,
+  { seconds, rounds, quiet }: Settings,
+): Promise<Measurement[][]> {
+  if (warmSeconds > 0)
+    for (const { side, callers } of parts)
+      await sideOf(sides, side).measure({ callers, seconds: warmSeconds });
+  const measured: Measurement[][] = [];
+  while (measured.length < rounds) {
+    if (quiet) await quietMachine();
+    const found: Measurement[] = [];
+    for (const { side, callers } of parts)
+      found.push(await sideOf(sides, side).measure({ callers, seconds }));
+    const counts = !quiet || found.every(({ otherCores }) => otherCores <= QUIET_CORES);
+    if (counts) measured.push(found);
+    const line = counts ? "measurement" : "disturbed";
+    parts.forEach((part, index) => {
+      const figures = shown(sideOf(sides, part.side), found[index]);
+      print({
+        line,
+        bench: name,
+        ...part,
+        round: measured.length,
+        ...figures,
+        load: round3(loadavg()[0]),
+      });
+    });
+  }
+  return measured;
+}
+
+/** Returns once other processes have left the machine idle for `QUIET_MS`. */
+async function quietMachine(): Promise<void> {
+  for (;;) {
+    const before = machineCpuUs();
+    await delay(QUIET_MS);
+    if (machineCpuUs() - before <= QUIET_CORES * QUIET_MS * 1000) return;
+  }
+}
+
+function conclude<SideName extends string>(
+  { name, parts, aim }: Bench<SideName>,
+  sides: ReadonlyMap<SideName, Side>,
+  measured: readonly (readonly Measurement[])[],
+): void {
+  for (const [index, part] of parts.entries()) {
+    const typical = medians(measured.flatMap((round) => round[index] ?? []));
+    print({ line: "median", bench: name, ...part, ...shown(sideOf(sides, part.side), typical) });
+  }
+  const [over, of] = parts;
+  if (of === undefined) return;
+  const ratio = (figure: keyof Measurement): number | undefined =>
+    round3(medianRatio(figure, measured));
+  const reached = aim === undefined ? undefined : medianRatio(aim.figure, measured);
+  const met =
+    aim === undefined || reached === undefined
+      ? undefined
+      : "atMost" in aim
+        ? reached <= aim.atMost
+        : reached >= aim.atLeast;
+  const named =
+    over.side === of.side
+      ? { of: `${of.side} of ${of.callers}`, over: `${over.side} of ${over.callers}` }
+      : { of: of.side, over: over.side };
+  print({
+    line: "ratio",
+    bench: name,
+    ...named,
+    perSecond: ratio("perSecond"),
+    p50: ratio("p50Us"),
+    clientCpu: ratio("clientCpuUs"),
+    serverCpu: ratio("serverCpuUs"),
+    aim,
+    met,
+  });
+}
+
+function sideOf<SideName extends string>(sides: ReadonlyMap<SideName, Side>, name: SideName): Side {
+  const side = sides.get(name);
+  if (side === undefined) throw new TypeError(`${name} was not opened`);
+  return side;
+}
+
+function shown({ unit }: Side, figures: Measurement | undefined): object {
+  if (figures === undefined) throw new TypeError("every part was measured");
+  const { perSecond, p50Us, p99Us, clientCpuUs, serverCpuUs, flushesPerRequest, otherCores } =
+    figures;
+  return {
+    [`${unit}PerSecond`]: Math.round(perSecond),
+    p50Us: Math.round(p50Us),
+    p99Us: Math.round(p99Us),
+    clientCpuUs: round3(clientCpuUs),
+    serverCpuUs: round3(serverCpuUs),
+    flushesPerRequest: round3(flushesPerRequest),
+    otherCores: round3(otherCores),
+  };
+}
+
+function print(line: object): void {
+  console.log(JSON.stringify(line));
+}

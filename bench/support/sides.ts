@@ -1,0 +1,125 @@
+/** The sides of a ratio: the subject of a benchmark and its baseline. */
+import { type Measurement, machineCpuUs, percentiles, processCpuUs } from "./figures.ts";
+import { type ChildProgram, type Served, start, startChild } from "./served.ts";
+
+export interface Load {
+  /** Each caller has one call at a time. */
+  readonly callers: number;
+  readonly seconds: number;
+}
+
+export interface CallFigures {
+  readonly calls: number;
+  readonly seconds: number;
+  readonly latenciesUs: Float64Array;
+}
+
+/** The figures of a load, measured in the process that made the calls. */
+export interface RunFigures {
+  readonly calls: number;
+  readonly seconds: number;
+  /** CPU time of that process during the load. */
+  readonly cpuUs: number;
+  readonly p50Us: number;
+  readonly p99Us: number;
+}
+
+/** A client in this or in another process. */
+interface Runner {
+  run(load: Load): Promise<RunFigures>;
+  close(): Promise<void>;
+}
+
+/** A client in this process. */
+export interface Caller {
+  run(load: Load): Promise<CallFigures>;
+  close(): Promise<void>;
+}
+
+export interface Side {
+  /** The unit that `perSecond` counts. */
+  readonly unit: "rpc" | "timestamps" | "numbers" | "records" | "entries";
+  measure(load: Load): Promise<Measurement>;
+  close(): Promise<void>;
+}
+
+/** The load before the first measurement, until the JIT compilers of both processes are done. */
+const WARM: Load = { callers: 64, seconds: 2 };
+
+/** Starts a server and calls it from this process. Returns once both are warm. */
+export async function servedSide(
+  unit: Side["unit"],
+  server: ChildProgram | Served,
+  connect: (address: string) => Caller,
+): Promise<Side> {
+  return openSide(unit, "script" in server ? await start(server) : server, async (address) => {
+    const caller = connect(address);
+    return { run: (load) => runCaller(caller, load), close: () => caller.close() };
+  });
+}
+
+export async function runCaller(caller: Caller, load: Load): Promise<RunFigures> {
+  const before = processCpuUs();
+  const { calls, seconds, latenciesUs } = await caller.run(load);
+  return { calls, seconds, cpuUs: processCpuUs() - before, ...percentiles(latenciesUs) };
+}
+
+/**
+ * Starts a server, and the named caller of `caller.ts` in another process. Returns once both are
+ * warm.
+ * @param checkout a built checkout whose client calls; by default this one
+ */
+export async function remoteSide(
+  unit: Side["unit"],
+  server: ChildProgram | (Served & Pick<ChildProgram, "profile">),
+  name: string,
+  checkout = "",
+): Promise<Side> {
+  return openSide(unit, "script" in server ? await start(server) : server, async (address) => {
+    const profile = server.profile === undefined ? undefined : `${server.profile}-caller`;
+    const child = await startChild({
+      script: "caller.ts",
+      args: [name, address, checkout],
+      profile,
+    });
+    return { run: (load) => child.ask<RunFigures>(load), close: () => child.close() };
+  });
+}
+
+async function openSide(
+  unit: Side["unit"],
+  served: Served,
+  connect: (address: string) => Promise<Runner>,
+): Promise<Side> {
+  const caller = await connect(served.address);
+  await caller.run(WARM);
+  return {
+    unit,
+    measure: async (load) => {
+      // the other side's turn has emptied the caches
+      await caller.run({ ...load, seconds: load.seconds / 4 });
+      const before = { server: await served.counters(), machineUs: machineCpuUs() };
+      const { calls, seconds, cpuUs: clientUs, p50Us, p99Us } = await caller.run(load);
+      const after = { machineUs: machineCpuUs(), server: await served.counters() };
+      const serverUs = after.server.cpuUs - before.server.cpuUs;
+      return {
+        perSecond: calls / seconds,
+        p50Us,
+        p99Us,
+        clientCpuUs: clientUs / calls,
+        serverCpuUs: serverUs / calls,
+        flushesPerRequest: (after.server.flushes - before.server.flushes) / calls,
+        otherCores: coresUsed(after.machineUs - before.machineUs - clientUs - serverUs, seconds),
+      };
+    },
+    close: async () => {
+      await caller.close();
+      await served.close();
+    },
+  };
+}
+
+/** Linux counts CPU time in ticks of 10 ms, so a small difference may come out negative. */
+export function coresUsed(cpuUs: number, seconds: number): number {
+  return Math.max(0, cpuUs / (seconds * 1e6));
+}

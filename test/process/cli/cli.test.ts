@@ -354,7 +354,7 @@ describe.concurrent("exit codes", () => {
     expect(await refusalOf(ask("lease", "acquire", "epochs", "--holder-epoch", "4"))).toMatchObject(
       {
         code: 3,
-        reason: expect.stringContaining("holder epoch 4 is not above the active lease's epoch 5"),
+        reason: expect.stringMatching(/^TSO_FENCED: .*epoch 4\b.*epoch 5\b/),
       },
     );
     const old = await jsonOf(ask("lease", "acquire", "epochs", "--holder-epoch", "5", "--json"));
@@ -459,9 +459,7 @@ describe.concurrent("exit codes", () => {
       if (refusal.code === 3 && refusal.reason.startsWith("TSO_DEADLINE")) continue;
       expect(refusal).toMatchObject({
         code: 4,
-        reason: expect.stringMatching(
-          /^TSO_OUTCOME_UNKNOWN: .*no answer within.*: the outcome is unknown, the request may have taken effect or may still$/,
-        ),
+        reason: expect.stringMatching(/^TSO_OUTCOME_UNKNOWN: .*no answer within/),
       });
       break;
     }

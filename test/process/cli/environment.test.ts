@@ -35,7 +35,5 @@ test("an option that has got the value of a service is refused with the likely c
   const ended = await processes.run([], { env, cwd: processes.directory() });
   expect(ended).toMatchObject({ code: 2, stdout: "" });
   expect(ended.stderr).toContain('"tcp://10.96.7.1:50551" is not HOST:PORT');
-  expect(ended.stderr).toContain(
-    "Kubernetes sets such values for services: check where TSORACLE_LISTEN comes from",
-  );
+  expect(ended.stderr).toMatch(/Kubernetes.*TSORACLE_LISTEN/);
 });

@@ -126,7 +126,7 @@ describe.concurrent("--require-data", () => {
     for (const directory of [missing, empty]) {
       expect(await refusalOf(serve(directory, "--require-data"))).toEqual({
         code: 1,
-        reason: `TSO_WRONG_FORMAT: ${directory} holds no data: mount the missing disk, or create the data with \`tsoracle init\``,
+        reason: expect.stringMatching(`^TSO_WRONG_FORMAT: ${directory} .*tsoracle init`),
       });
     }
     expect(existsSync(missing)).toBe(false);

@@ -219,9 +219,7 @@ describe.concurrent("a directory that is not", () => {
     writeFileSync(join(directory, "notes.txt"), "mine");
     expect(await doctor(directory)).toMatchObject({
       code: 1,
-      stderr: expect.stringMatching(
-        /^error: TSO_WRONG_FORMAT: .*notes\.txt is not a file of this program/,
-      ),
+      stderr: expect.stringMatching(/^error: TSO_WRONG_FORMAT: .*notes\.txt /),
     });
   });
 

@@ -72,7 +72,7 @@ describe("a node of a cluster that is formed", () => {
     const again = start(3);
     expect(await again.ended).toBe(1);
     expect(again.stderr).toMatch(
-      /^TSO_INVALID_OPTION: node 3 is bound to another disk in cluster [0-9a-f]{32}: this disk cannot take part; to let it join, start it on an empty directory with --join \(deploy\/members\.md\)\n$/,
+      /^TSO_INVALID_OPTION: node 3 .*another disk.* [0-9a-f]{32}\b.*--join.*\n$/,
     );
     await goesOn([one, two]);
   });

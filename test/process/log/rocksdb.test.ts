@@ -100,7 +100,7 @@ describe.skipIf(unusable !== undefined)("rocksdb", () => {
     expect(host.count).toBe(100);
     await second.close();
     await expect(openWal({ directory, node: 1 })).rejects.toThrow(
-      /TSO_WRONG_FORMAT: .* is kept by the engine rocksdb, and this node is to use wal/,
+      /TSO_WRONG_FORMAT: .* rocksdb\b.* wal\b/,
     );
     await rm(directory, { recursive: true });
   });

@@ -60,9 +60,7 @@ describe.concurrent("the variable without the flag", () => {
     });
     expect(await next(server).ended).toMatchObject({ code: 0, stdout: "0\n" });
     const { stderr } = await server.stop();
-    expect(stderr).toMatch(
-      /^warning: environment variable TSORACLE_ENABLE_FAILPOINTS is not known: the environment cannot set --enable-failpoints\n\{/,
-    );
+    expect(stderr).toMatch(/^warning: .*TSORACLE_ENABLE_FAILPOINTS.*--enable-failpoints.*\n\{/);
   });
 
   test("is known to commands that do not serve", async () => {

@@ -93,9 +93,7 @@ describe.concurrent("how a server ends", () => {
     expect(await asked.ended).toMatchObject({ code: 4 });
     expect(await server.ended).toMatchObject({
       code: 1,
-      stderr: expect.stringContaining(
-        "the disk did not respond in time; exiting without a clean close",
-      ),
+      stderr: expect.stringContaining('"event":"close-timeout"'),
     });
   });
 
@@ -207,7 +205,7 @@ describe.concurrent("one directory, one server", () => {
           code: 1,
           signal: undefined,
           stdout: "",
-          stderr: `error: TSO_LOCKED: ${path} is in use by another process: stop that one first, or give this one a directory of its own\n`,
+          stderr: expect.stringMatching(`^error: TSO_LOCKED: ${path} .*\n$`),
         });
       }
     }

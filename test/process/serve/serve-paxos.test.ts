@@ -330,6 +330,6 @@ test("--storage rocksdb keeps the state, too, over a kill", async () => {
   }
   expect(await run(argsOf(flags))).toMatchObject({
     code: 1,
-    stderr: expect.stringContaining("is kept by the engine rocksdb, and this node is to use wal"),
+    stderr: expect.stringMatching(/TSO_WRONG_FORMAT: .* rocksdb\b.* wal\b/),
   });
 });

@@ -140,7 +140,9 @@ async function buildAndSeal(places: Places, membership: MoveOptions["membership"
   await writeMove(disk, from, MOVED_TO, move);
 }
 
-/** @throws ExitError if the new node would find its disk nearly full, and the old one were sealed */
+/**
+ * @throws ExitError if the new node would find its disk nearly full, and the old one were sealed
+ */
 async function checkRoom(disk: Disk, to: string): Promise<void> {
   const free = await freeBytesFor(disk, to);
   const { lowBytes } = resolveDiskRoom();

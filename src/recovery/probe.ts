@@ -1,4 +1,4 @@
-/** Checks who listens at the address of a node, before a procedure that needs that node stopped. */
+/** What `recover` and `set-addresses` share when they check that no node runs at an address. */
 
 import { EXIT, ExitError } from "../base/exit-codes.ts";
 import type { PeerTls } from "../paxos/transport/peer-certificate.ts";

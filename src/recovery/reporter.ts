@@ -1,4 +1,4 @@
-/** How long procedures inform the operator. The caller decides where that is shown. */
+/** Progress and remarks for the operator. The caller decides where they are shown. */
 export interface Reporter {
   /** Begins a step, such as `reading snapshots`. It is measured in bytes, or in `items`. */
   progress(label: string, items?: string): ProgressMeter;

@@ -25,8 +25,8 @@ export interface SetAddressesOptions extends ProbeOptions {
 }
 
 /**
- * @throws ExitError if the list does not name exactly the members, or another process may be running
- * on a copy of this disk. Nothing is changed then.
+ * @throws ExitError if the list does not name exactly the members, or another process may be
+ * running on a copy of this disk. Nothing is changed then.
  */
 export async function setAddresses(options: SetAddressesOptions): Promise<{
   readonly node: number;

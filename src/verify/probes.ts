@@ -1,4 +1,4 @@
-/** Calls that are made on purpose alongside the load: to each node, invalid ones, and for leases. */
+/** Calls that are made alongside the load: to each node, with invalid requests, and for leases. */
 import { setTimeout as delay } from "node:timers/promises";
 import { Status } from "../grpc/core/status.ts";
 import type { Endpoint } from "../net/endpoint.ts";

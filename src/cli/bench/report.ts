@@ -4,6 +4,7 @@ import { arch, cpus, release, type } from "node:os";
 import type { RecordableHistogram } from "node:perf_hooks";
 import { VERSION } from "../../base/version.ts";
 import { formatCount } from "../../format.ts";
+import { quoteForShell } from "../io/print.ts";
 import { formatDuration } from "../options/values.ts";
 import type { BenchFlags, Load } from "./load.ts";
 
@@ -158,14 +159,9 @@ function commandOf(flags: BenchFlags): string {
     ["client-tls-key", clientTlsKey],
   ];
   const given = words.flatMap(([name, value]) =>
-    value === undefined ? [] : [`--${name} ${quoted(String(value))}`],
+    value === undefined ? [] : [`--${name} ${quoteForShell(String(value))}`],
   );
   return ["tsoracle bench", ...given, ...(json === true ? ["--json"] : [])].join(" ");
-}
-
-/** Quoted for a shell if it needs to be. */
-function quoted(word: string): string {
-  return /^[\w./:,[\]@%+=-]+$/.test(word) ? word : `'${word.replaceAll("'", "'\\''")}'`;
 }
 
 /** The report for people. */

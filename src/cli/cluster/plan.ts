@@ -39,8 +39,8 @@ const ANY = [0, 0, 0] as const;
 /**
  * Chooses the ports. If they are not those of the last start, writes them to the data directory,
  * which it creates. `clientPorts` are those that the user asked for.
- * @throws OracleError for a directory that holds something else; ExitError for a port that cannot be
- * used, or if the ports cannot be written.
+ * @throws OracleError for a directory that holds something else; ExitError for a port that cannot
+ * be used, or if the ports cannot be written.
  */
 export async function planCluster(
   directory: string,

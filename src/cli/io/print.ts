@@ -119,3 +119,8 @@ function* chunksOf(lines: Iterable<unknown>): Iterable<string> {
   }
   yield chunk.join("");
 }
+
+/** Quotes a word only if a shell needs that. */
+export function quoteForShell(word: string): string {
+  return /^[\w./:,[\]@%+=-]+$/.test(word) ? word : `'${word.replaceAll("'", "'\\''")}'`;
+}

@@ -3,6 +3,8 @@
  * the same here.
  */
 
+import { quoteForShell } from "../io/print.ts";
+
 /** The value of each flag that was given, and `undefined` for one without a value. */
 type Flags = ReadonlyMap<string, string | undefined>;
 
@@ -33,7 +35,7 @@ function translated(args: readonly string[]): string | undefined {
       if (!flags.has("--raft-addr")) return undefined;
       return instead(
         "a node that was started with `--join wait` is named by its address",
-        `${command} ${shown(flags.get("--raft-addr") ?? "HOST:PORT")}`,
+        `${command} ${quoteForShell(flags.get("--raft-addr") ?? "HOST:PORT")}`,
         without(flags, ["--id", "--raft-addr", "--service-endpoint", "--admin-endpoint"]),
       );
     case "admin promote":
@@ -41,7 +43,7 @@ function translated(args: readonly string[]): string | undefined {
       if (!flags.has("--id")) return undefined;
       return instead(
         "the member is an argument",
-        `${command} ${shown(flags.get("--id") ?? "ID")}`,
+        `${command} ${quoteForShell(flags.get("--id") ?? "ID")}`,
         without(flags, ["--id"]),
       );
     case "admin activate-format":
@@ -108,18 +110,13 @@ function instead(
   flags: Iterable<readonly [string, string | undefined]>,
 ): string {
   const options = Array.from(flags, ([flag, value]) =>
-    value === undefined ? flag : `${flag} ${shown(value)}`,
+    value === undefined ? flag : `${flag} ${quoteForShell(value)}`,
   );
   return `${why}:\n  ${["tsoracle", command, ...options].join(" ")}`;
 }
 
 function without(flags: Flags, names: readonly string[]): Flags {
   return new Map([...flags].filter(([flag]) => !names.includes(flag)));
-}
-
-/** For a shell. */
-function shown(value: string): string {
-  return /^[\w@%+=:,./[\]-]+$/.test(value) ? value : `'${value.replaceAll("'", "'\\''")}'`;
 }
 
 function flagsOf(args: readonly string[]): Flags {

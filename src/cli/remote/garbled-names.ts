@@ -26,7 +26,9 @@ export async function checkNames(flags: ConnectionFlags, key: string, claim = ""
   warnIfGarbled("the claim", claim);
 }
 
-/** @throws ExitError for wrong usage if the list has a garbled key that the server does not have. */
+/**
+ * @throws ExitError for wrong usage if the list has a garbled key that the server does not have.
+ */
 export async function checkListedKeys(calls: LeaderCalls, list: NamedLines): Promise<void> {
   for (const { line, key } of list.sequences)
     if (isGarbled(key) && (await isNewKey(calls, key)))

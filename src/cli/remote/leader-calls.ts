@@ -22,7 +22,7 @@ import { createRetryContext } from "../../client/routing/retry.ts";
 import { AdminRefusal, REPEATS } from "../../client/routing/verdict.ts";
 import { DAY_MS } from "../../format.ts";
 import type { StatusResponse } from "../../gen/tsoracle/node/v1/node.ts";
-import { statusName } from "../../grpc/core/status.ts";
+import { Status, statusName } from "../../grpc/core/status.ts";
 import type { ClientTls } from "../../net/tls.ts";
 import { realTimers } from "../../timers.ts";
 import { exitCodeOfStatus } from "../io/exit-codes.ts";
@@ -98,6 +98,19 @@ export class LeaderCalls {
   }
 
   async #run<M extends AdminMethod>(
+    method: M,
+    request: Messages[M]["request"],
+  ): Promise<Messages[M]["response"] | AdminRefusal> {
+    const result = await this.#search(method, request);
+    if (!(result instanceof AdminRefusal) || result.reply.code !== Status.UNIMPLEMENTED)
+      return result;
+    // During an upgrade, a follower may lack a method that the leader has. Every release of this
+    // server has PeekSeq, which only the leader answers.
+    await this.#search("peekSeq", { key: "tsoracle" });
+    return this.#search(method, request);
+  }
+
+  async #search<M extends AdminMethod>(
     method: M,
     request: Messages[M]["request"],
   ): Promise<Messages[M]["response"] | AdminRefusal> {

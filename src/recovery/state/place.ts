@@ -30,7 +30,9 @@ export async function readStopped(
   return { tables: (await readStoppedEtcd(place.etcd)).tables };
 }
 
-/** Yields the sequences in the order in which a server lists them. Servers on etcd may be running. */
+/**
+ * Yields the sequences in the order in which a server lists them. Servers on etcd may be running.
+ */
 export async function* storedSequences(
   place: StatePlace,
   {

@@ -75,7 +75,6 @@ test.each([
   ["UNAVAILABLE", status(Status.UNAVAILABLE), 4],
   ["INTERNAL", status(Status.INTERNAL), 4],
   ["a refusal", FIXED, 3],
-  ["UNIMPLEMENTED", status(Status.UNIMPLEMENTED), 3],
   ["INVALID_ARGUMENT", status(Status.INVALID_ARGUMENT), 2],
 ])("initSeq is not repeated after %s", async (_, first, exitCode) => {
   const { calls, asked } = nodesWith([first, ANSWER]);
@@ -105,4 +104,20 @@ test.each([
   await settle(calls.call("peekSeq", { key: "k" }));
   await settle(calls.value("status", {}));
   expect(asked).toEqual(["a:1", "a:1", "b:1", "b:1"]);
+});
+
+test("a method that a follower of an earlier release lacks is called on the leader", async () => {
+  const { calls, asked } = nodesWith([
+    status(Status.UNIMPLEMENTED),
+    NOT_LEADER,
+    status(Status.NOT_FOUND),
+    ANSWER,
+  ]);
+  expect(await settle(calls.call("copyState", { copy: 1n, part: 0 }))).toEqual(ANSWER);
+  expect(asked).toEqual(["a:1", "a:1", "b:1", "b:1"]);
+});
+
+test("a server without tsoracle.node.v1 refuses a change with exit code 3", async () => {
+  const { calls } = nodesWith([status(Status.UNIMPLEMENTED)]);
+  expect(await settle(calls.value("initSeq", INIT))).toMatchObject({ exitCode: 3 });
 });

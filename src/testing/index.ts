@@ -185,7 +185,7 @@ export type {
   TracePlace,
 } from "./cluster/trace/trace.ts";
 export { type Trace, type TraceEvent, TraceRecorder } from "./cluster/trace/trace.ts";
-export type { ConformanceTest } from "./conformance/conformance-test.ts";
+export type { ConformanceTest } from "./conformance/assertions.ts";
 export { type DriverUnderTest, driverConformance } from "./conformance/driver.ts";
 export { type LogConformanceTest, logConformance } from "./conformance/log.ts";
 export type { LogPower, LogsUnderTest, MakeLogs } from "./conformance/log-fixture.ts";

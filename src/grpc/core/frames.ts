@@ -3,10 +3,9 @@ import { LONG_BYTES, lengthOf, type Pieces } from "../../base/encoding/pieces.ts
 import type { Connection } from "../../http2/connection.ts";
 import { encodeFields } from "../../http2/hpack/encoder.ts";
 import type { Stream } from "../../http2/stream.ts";
-import { encodeDetails } from "./details.ts";
 import { PREFIX_BYTES } from "./message-reader.ts";
 import type { Field } from "./service.ts";
-import { Status } from "./status.ts";
+import { encodeDetails, Status } from "./status.ts";
 
 const CONTENT_TYPE: Field = ["content-type", "application/grpc"];
 

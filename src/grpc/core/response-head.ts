@@ -1,8 +1,8 @@
 /** The headers or trailers of a response. */
 import type { HeaderList } from "../../http2/hpack/decoder.ts";
 import { type Decompress, decompressorOf } from "./compression.ts";
-import { decodeDetails } from "./details.ts";
 import type { Field } from "./service.ts";
+import { decodeDetails } from "./status.ts";
 
 export interface ResponseHead {
   readonly fields: readonly Field[];

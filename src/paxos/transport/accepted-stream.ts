@@ -4,7 +4,6 @@
  */
 import type { PeerTimers } from "../../timers.ts";
 import { MESSAGE_BYTES_MAX } from "../core/model/options.ts";
-import { checksumOf } from "./checksum.ts";
 import { LINGER_MS } from "./dialled-stream.ts";
 import {
   decodeRequest,
@@ -15,6 +14,7 @@ import {
   type ResponseFrame,
 } from "./frames.ts";
 import type { Ending } from "./lost-connections.ts";
+import { checksumOf } from "./message-encoder.ts";
 import type { PeerTransportSettings } from "./options.ts";
 import type { Reception, Refusal } from "./reception.ts";
 import type { PeerIdentity } from "./transport.ts";

@@ -12,9 +12,8 @@ import type { ServerTimers } from "../../timers.ts";
 import { type Hint, notApplied, notLeader, type Refused } from "../shared/answer.ts";
 import { Counters, type Measures } from "../shared/measures.ts";
 import type { ServingOptions } from "../shared/options.ts";
-import { ClockLimit } from "./clock-limit.ts";
+import { ClockLimit, finalRefusal } from "./clock-limit.ts";
 import type { LeaseClock } from "./clocks.ts";
-import { finalRefusal } from "./final-refusal.ts";
 import { type TakeOverResult, takeOver } from "./take-over.ts";
 import { Window } from "./window.ts";
 

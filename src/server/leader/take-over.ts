@@ -10,9 +10,8 @@ import { LIMIT_NAMES } from "../../oracle/rules/limits.ts";
 import { PHYSICAL_MS_MAX } from "../../oracle/rules/timestamp.ts";
 import type { ServerTimers } from "../../timers.ts";
 import type { ServingOptions } from "../shared/options.ts";
-import type { ClockLimit } from "./clock-limit.ts";
+import { type ClockLimit, finalRefusal } from "./clock-limit.ts";
 import { clockOfTakeOver, LeaseClock } from "./clocks.ts";
-import { finalRefusal } from "./final-refusal.ts";
 
 export interface TakeOverOptions {
   readonly epoch: Epoch;

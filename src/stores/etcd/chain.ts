@@ -4,18 +4,25 @@
  */
 import type { Epoch } from "../../base/epoch.ts";
 import { OracleError } from "../../base/errors.ts";
-import type { KeyValue, RequestOp } from "../../gen/etcdserverpb/rpc.ts";
+import { unreachable } from "../../base/invariant.ts";
+import type { KeyValue, RequestOp, TxnRequest, TxnResponse } from "../../gen/etcdserverpb/rpc.ts";
 import type { Committed } from "../../oracle/driver.ts";
 import type { OracleChange } from "../../oracle/rules/state.ts";
-import { type Reply, repliesTo, SETTLE_MS } from "./copies.ts";
 import type { Reign } from "./election.ts";
 import { EtcdError } from "./failures.ts";
 import { History } from "./history.ts";
-import { ENDED_MAX, type Head, headCodec, type Keys } from "./keys.ts";
+import { ENDED_MAX, encodeItem, type Head, headCodec, type Keys } from "./keys.ts";
 import type { Members } from "./members.ts";
-import { get, lastWrittenAt, put, readBy, transaction } from "./transactions.ts";
+import {
+  get,
+  lastWrittenAt,
+  put,
+  readBy,
+  remove,
+  removeRange,
+  transaction,
+} from "./transactions.ts";
 import { METHODS } from "./wire.ts";
-import { writesOf } from "./writes.ts";
 
 /** For one copy of the write that begins a reign, ms; it is sent again. */
 const ATTEMPT_MS = 1_000;
@@ -216,4 +223,175 @@ function lastCommitOf(reign: bigint, head: Head | undefined): number | undefined
   return head?.reign === reign
     ? head.commit
     : head?.ended.find((ended) => ended.reign === reign)?.commit;
+}
+
+// What the changes of one commit write.
+
+interface Writes {
+  /** What stands in the head after them. */
+  readonly inHead: readonly OracleChange[];
+  /** Those of the other keys. */
+  readonly writes: readonly RequestOp[];
+}
+
+/** @param before what stood in the head */
+export function writesOf(
+  keys: Keys,
+  changes: readonly OracleChange[],
+  before: readonly OracleChange[],
+): Writes {
+  const inHead = new Map(before.map((change) => [change.type, change]));
+  // by key: one transaction may not write a key twice
+  const writes = new Map<string, RequestOp>();
+  const answers: Extract<OracleChange, { readonly type: "session-answer" }>[] = [];
+  /** The serial through which the answers of a session are dropped. */
+  const dropped = new Map<number, number>();
+  for (const change of changes) {
+    switch (change.type) {
+      case "limits":
+      case "clock":
+      case "high-water":
+      case "fence":
+      case "claim-settings":
+      case "claims-forgotten":
+      case "sessions-opened":
+        inHead.set(change.type, change);
+        break;
+      case "sequence":
+        writes.set(`s${change.key}`, put(keys.sequence(change.key), encodeItem(change)));
+        break;
+      case "lease":
+        writes.set(`l${change.lease.id}`, put(keys.lease(change.lease.id), encodeItem(change)));
+        break;
+      case "lease-dropped":
+        writes.set(`l${change.id}`, remove(keys.lease(change.id)));
+        break;
+      case "claim": {
+        const key = keys.claim(change.key, change.name);
+        writes.set(`c${key}`, put(key, encodeItem(change)));
+        break;
+      }
+      case "claim-dropped": {
+        const key = keys.claim(change.key, change.name);
+        writes.set(`c${key}`, remove(key));
+        break;
+      }
+      case "session":
+        writes.set(`i${change.id}`, put(keys.session(change.id), encodeItem(change)));
+        dropped.set(change.id, change.session.done);
+        break;
+      case "session-answer":
+        answers.push(change);
+        break;
+      case "session-dropped": // for good: no id is used again
+        writes.set(
+          `i${change.id}`,
+          removeRange(keys.session(change.id), keys.endOfSession(change.id)),
+        );
+        dropped.set(change.id, Number.POSITIVE_INFINITY);
+        break;
+      default:
+        // a later release may bring more, and what is not stored would be lost
+        return unreachable(change);
+    }
+  }
+  for (const answer of answers) {
+    const { id, serial } = answer;
+    if (serial > (dropped.get(id) ?? 0))
+      writes.set(`a${id}/${serial}`, put(keys.answer(id, serial), encodeItem(answer)));
+  }
+  for (const [id, through] of dropped)
+    if (through > 0 && Number.isFinite(through))
+      writes.set(`d${id}`, removeRange(keys.answer(id, 0), keys.answer(id, through + 1)));
+  return { inHead: [...inHead.values()], writes: [...writes.values()] };
+}
+
+// Sends a write to etcd until its outcome is known.
+
+/** After this time the outcome stays unknown, ms. */
+export const SETTLE_MS = 10_000;
+/**
+ * A further copy is sent to the next member if none was answered for so long, ms. The earlier ones
+ * stay under way: a busy etcd may need longer, and their answers count as well.
+ */
+const NEXT_COPY_MS = 1_000;
+const PAUSE_MS = { first: 5, last: 200 };
+
+export type Reply =
+  | { readonly type: "answer"; readonly answer: TxnResponse }
+  | {
+      readonly type: "error";
+      readonly error: EtcdError;
+      readonly member: number;
+      /** Whether another copy may be carried out after this answer. */
+      readonly mayFollow: boolean;
+    };
+
+interface Copy {
+  readonly member: number;
+  readonly reply: Promise<TxnResponse | EtcdError>;
+}
+
+/**
+ * The replies to copies of `request`, which may take effect only once. Ends when the time is over;
+ * time in which this process stood still does not count.
+ */
+export async function* repliesTo(
+  members: Members,
+  request: TxnRequest,
+): AsyncGenerator<Reply, void, void> {
+  const underWay = new Set<Copy>();
+  let isLost = false;
+  let pauseMs = PAUSE_MS.first;
+  for (let leftMs = SETTLE_MS; leftMs > 0; ) {
+    const began = performance.now();
+    const copy = send(members, request, leftMs);
+    underWay.add(copy);
+    const next = await nextOf(underWay);
+    if (next === undefined) members.leave(copy.member);
+    else {
+      underWay.delete(next.copy);
+      const { found } = next;
+      if (!(found instanceof EtcdError)) {
+        yield { type: "answer", answer: found };
+        return;
+      }
+      const { member } = next.copy;
+      yield { type: "error", error: found, member, mayFollow: isLost || underWay.size > 0 };
+      // the caller asks for more only if it could not find out what became of this copy
+      if (found.fate !== "refused") isLost = true;
+      members.leave(member);
+      await new Promise((resolve) => setTimeout(resolve, pauseMs));
+      pauseMs = Math.min(pauseMs * 2, PAUSE_MS.last);
+    }
+    leftMs -= Math.min(performance.now() - began, NEXT_COPY_MS + pauseMs);
+  }
+}
+
+function send(members: Members, request: TxnRequest, timeoutMs: number): Copy {
+  const member = members.preferred;
+  const reply = members
+    .call(METHODS.txn, request, { timeoutMs, member })
+    .catch((error: unknown) => {
+      if (error instanceof EtcdError) return error;
+      throw error;
+    });
+  reply.catch(() => undefined); // only a bug rejects it: `nextOf` reports that, unless it has ended
+  return { member, reply };
+}
+
+/** Absent if there is none in time. */
+async function nextOf(
+  underWay: ReadonlySet<Copy>,
+): Promise<{ readonly copy: Copy; readonly found: TxnResponse | EtcdError } | undefined> {
+  let timer: NodeJS.Timeout | undefined;
+  const silence = new Promise<undefined>((resolve) => {
+    timer = setTimeout(() => resolve(undefined), NEXT_COPY_MS);
+  });
+  const replies = [...underWay].map(async (copy) => ({ copy, found: await copy.reply }));
+  try {
+    return await Promise.race([...replies, silence]);
+  } finally {
+    clearTimeout(timer);
+  }
 }

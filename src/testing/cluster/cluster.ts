@@ -13,8 +13,7 @@ import { type CoreOptions, resolveCoreOptions } from "../../paxos/core/model/opt
 import { type Genesis, genesisOf } from "../../paxos/forming/genesis.ts";
 import type { Actions, Answered, Settled, TurnInput } from "../../paxos/turn/actions.ts";
 import { SimulatedDisk } from "./disk.ts";
-import { EventQueue } from "./event-queue.ts";
-import type { ClusterEvent, NodeEvent } from "./events.ts";
+import { type ClusterEvent, EventQueue, type NodeEvent } from "./events.ts";
 import type { RestorableMachine } from "./machine.ts";
 import { type Arrivals, Network } from "./network.ts";
 import type { ClusterObserver } from "./observed.ts";

@@ -1,4 +1,4 @@
-/** Assertions that say what was expected of the code under test and what it did instead. */
+/** What the conformance suites share: the shape of a test, and assertions with clear messages. */
 import assert from "node:assert/strict";
 import { inspect, isDeepStrictEqual } from "node:util";
 import { messageOf, OracleError } from "../../base/errors.ts";
@@ -51,4 +51,17 @@ function textOf(value: unknown): string {
     compact: true,
     maxArrayLength: 20,
   });
+}
+
+/** One test of a conformance suite for drivers or storages, for any test runner. */
+export interface ConformanceTest {
+  /** The behaviour that is tested. */
+  readonly name: string;
+  /**
+   * The optional method that what is under test must offer for this test. Leave the test out where
+   * it does not: `run` would fail.
+   */
+  readonly needs?: "reopen" | "depose" | undefined;
+  /** Rejects if the code under test breaks the rule. It may also never settle: set a time limit. */
+  run(): Promise<void>;
 }

@@ -8,8 +8,7 @@ import type { OracleView } from "../../oracle/driver.ts";
 import type { BlockRequest } from "../../oracle/rules/blocks.ts";
 import type { OracleCommand } from "../../oracle/rules/command.ts";
 import { DEFAULT_LIMITS } from "../../oracle/rules/limits.ts";
-import { assertEqual, assertRejects } from "./assertions.ts";
-import type { ConformanceTest } from "./conformance-test.ts";
+import { assertEqual, assertRejects, type ConformanceTest } from "./assertions.ts";
 import {
   acquireCommand,
   comparable,

@@ -9,8 +9,7 @@ import { InvariantViolation } from "../../base/invariant.ts";
 import { createPrng } from "../../base/prng.ts";
 import { configurationCodec } from "../../paxos/core/model/configuration.ts";
 import type { LogStorage, SnapshotMeta } from "../../paxos/storage/log-storage.ts";
-import { assertEqual, assertRejects } from "./assertions.ts";
-import type { ConformanceTest } from "./conformance-test.ts";
+import { assertEqual, assertRejects, type ConformanceTest } from "./assertions.ts";
 import {
   assertHolds,
   assertRecovered,

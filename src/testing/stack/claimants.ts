@@ -13,8 +13,7 @@ import { readClaimSeq } from "../../server/rpc/claim-request.ts";
 import type { Answer } from "../../server/shared/answer.ts";
 import type { Call, CallResult } from "../oracle-callers.ts";
 import { ClaimHistory } from "./claim-history.ts";
-import { START_MS } from "./clock.ts";
-import type { StackTime } from "./time.ts";
+import { START_MS, type StackTime } from "./clock.ts";
 
 /** Only these clients take numbers of these sequences. */
 const KEYS = ["seats", "rooms"] as const;

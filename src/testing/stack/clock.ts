@@ -5,6 +5,7 @@
 
 import type { Prng } from "../../base/prng.ts";
 import { HOUR_MS } from "../../format.ts";
+import type { Cluster } from "../cluster/cluster.ts";
 
 export const CLOCKS = ["steady", "skewed", "frozen", "wild"] as const;
 export type ClockKind = (typeof CLOCKS)[number];
@@ -44,5 +45,30 @@ export class NodeClock {
 
   #jump(): void {
     this.#offsetMs = Math.min(AHEAD_MS_MAX, this.#offsetMs + this.#prng.pick(JUMPS_MS));
+  }
+}
+
+// The time that passes for the servers and clients of a simulated stack. It runs with that of the
+// cluster, and can skip hours, as if all machines had slept: what lasts for hours then ends within
+// a run of seconds.
+
+export class StackTime {
+  readonly #cluster: Pick<Cluster, "now">;
+  #skippedUs = 0;
+
+  constructor(cluster: Pick<Cluster, "now">) {
+    this.#cluster = cluster;
+  }
+
+  get nowUs(): number {
+    return this.#cluster.now + this.#skippedUs;
+  }
+
+  get nowMs(): number {
+    return this.nowUs / 1000;
+  }
+
+  skip(ms: number): void {
+    this.#skippedUs += ms * 1000;
   }
 }

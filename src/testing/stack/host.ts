@@ -14,9 +14,9 @@ import { SimulatedLog } from "../cluster/log.ts";
 import type { SimulatedProcess } from "../cluster/process.ts";
 import type { VirtualTasks } from "../cluster/virtual-tasks.ts";
 import type { RequestWatcher } from "../cluster/workload.ts";
+import type { StackTime } from "./clock.ts";
 import type { LeaseClockRecord } from "./lease-clock.ts";
 import type { StackMachine } from "./machine.ts";
-import type { StackTime } from "./time.ts";
 
 export interface HostSettings {
   readonly windowAheadMs: number;

@@ -10,7 +10,7 @@ import type { ClaimAnswer } from "../../oracle/rules/claims/commands.ts";
 import type { Call } from "../oracle-callers.ts";
 import { ClaimHistory } from "./claim-history.ts";
 import { mayHaveTakenEffect } from "./claimants.ts";
-import type { StackTime } from "./time.ts";
+import type { StackTime } from "./clock.ts";
 
 /** Only these clients take numbers of this sequence. */
 const KEY = "desks";

@@ -23,6 +23,7 @@ import {
   sampleState,
 } from "../oracle-callers.ts";
 import { type ClaimantSettings, Claimants } from "./claimants.ts";
+import { StackTime } from "./clock.ts";
 import type { Host } from "./host.ts";
 import { Hosts, type HostsSettings } from "./hosts.ts";
 import { type AppliedEntry, LeaseClockRecord } from "./lease-clock.ts";
@@ -30,7 +31,6 @@ import { type LedgerCommand, ledgerCommandCodec } from "./ledger.ts";
 import { MachineChecker, StackMachine, stateText } from "./machine.ts";
 import { Orders } from "./orders.ts";
 import { SessionClients } from "./session-clients.ts";
-import { StackTime } from "./time.ts";
 
 export interface StackSettings extends HostsSettings {
   /** Probability that a request goes to a random node, not to the one that leads or led last. */

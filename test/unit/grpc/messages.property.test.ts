@@ -2,13 +2,12 @@ import { deflateSync, gzipSync } from "node:zlib";
 import fc from "fast-check";
 import { expect, test } from "vitest";
 import { decompressorOf } from "../../../src/grpc/core/compression.ts";
-import { decodeDetails, encodeDetails } from "../../../src/grpc/core/details.ts";
 import {
   MessageReader,
   ReceiveBudget,
   type Unreadable,
 } from "../../../src/grpc/core/message-reader.ts";
-import { Status } from "../../../src/grpc/core/status.ts";
+import { decodeDetails, encodeDetails, Status } from "../../../src/grpc/core/status.ts";
 import { property } from "../../support/property.ts";
 import { cutAt } from "../../support/wire/grpc-octets.ts";
 import { prefixed } from "../../support/wire/grpc-wire.ts";

@@ -1,5 +1,5 @@
 import { describe, expect, test } from "vitest";
-import { ANSWER_MAX, readConnectAnswer } from "../../../src/net/tunnel.ts";
+import { ANSWER_MAX, readConnectAnswer } from "../../../src/net/dial.ts";
 
 const read = (text: string) => {
   const answer = readConnectAnswer(Buffer.from(text, "latin1"));

@@ -1,6 +1,6 @@
 import fc from "fast-check";
 import { expect, test } from "vitest";
-import { ddmin } from "../../../src/testing/cluster/ddmin.ts";
+import { ddmin } from "../../../src/testing/cluster/shrink.ts";
 import { property } from "../../support/property.ts";
 
 /**

@@ -1,10 +1,15 @@
 /** Reads the directory of a stopped node, whichever engine keeps it. */
+
+import { join } from "node:path";
 import { OracleError } from "../../../base/errors.ts";
+import { minSlot } from "../../../base/ids.ts";
 import { nodeDisk } from "../../../disk/node-disk.ts";
-import { isLogDirectory, readEngine } from "../directory.ts";
+import { findDirectory, isLogDirectory, type LogDirectory, readEngine } from "../directory.ts";
 import type { StoppedLog } from "../log-storage.ts";
+import { contiguous, openThread, Rocks, readLog, readState } from "../rocksdb/reader.ts";
+import { findRocksBinding } from "../rocksdb/thread.ts";
+import { SnapshotFiles } from "../snapshot-files.ts";
 import type { Progress } from "../snapshot-metas.ts";
-import { withStoppedRocksdb } from "./stopped-rocksdb.ts";
 import { type StoppedWal, withStoppedWal } from "./stopped-wal.ts";
 
 /**
@@ -24,4 +29,68 @@ export async function withStoppedLog<T>(
   return (await readEngine(nodeDisk, directory)).keptBy === "rocksdb"
     ? withStoppedRocksdb(directory, onProgress, use, last)
     : withStoppedWal({ directory, onProgress }, use, last);
+}
+
+// Reads the directory of a stopped node that RocksDB keeps.
+
+/**
+ * Checks every entry and every byte of the snapshots. The directory stays locked until `use` has
+ * ended, and then `last`. RocksDB may rewrite files of its own, but the node's data stays as it is.
+ * @throws OracleError as `openRocksdb` does.
+ */
+export async function withStoppedRocksdb<T>(
+  directory: string,
+  onProgress: Progress,
+  use: (log: StoppedLog) => Promise<T>,
+  last?: (result: T) => Promise<void>,
+): Promise<T> {
+  const parts = await findDirectory(nodeDisk, directory, "rocksdb");
+  if (parts === undefined)
+    throw new OracleError("TSO_WRONG_FORMAT", `${directory} does not hold the data of a node`);
+  const binding = await findRocksBinding();
+  const lock = await nodeDisk.lock(parts.log);
+  try {
+    const result = await readRocksdb({ directory, parts, binding, onProgress }, use);
+    await last?.(result);
+    return result;
+  } finally {
+    await lock.release();
+  }
+}
+
+interface Place {
+  readonly directory: string;
+  readonly parts: LogDirectory;
+  readonly binding: string;
+  readonly onProgress: Progress;
+}
+
+/** The database is closed when this returns. */
+async function readRocksdb<T>(
+  { directory, parts, binding, onProgress }: Place,
+  use: (log: StoppedLog) => Promise<T>,
+): Promise<T> {
+  const thread = await openThread(parts.log, binding);
+  try {
+    const rocks = new Rocks(thread, parts.log);
+    const found = await readState(rocks);
+    if (found === undefined)
+      throw new OracleError("TSO_WRONG_FORMAT", `${directory} does not hold the data of a node`);
+    const { node, boot, founding, image } = found.state;
+    if (image !== undefined) await readLog(rocks, image);
+    const { usable, unusable } = await SnapshotFiles.inspect(nodeDisk, parts.snapshots, onProgress);
+    return await use({
+      engine: "rocksdb",
+      ...{ node, storageId: found.storageId, boot, founding, image, unusable },
+      snapshots: usable,
+      read: async ({ after, through, maxBytes }) => {
+        const end = minSlot(through, image?.last ?? after);
+        return contiguous(await rocks.entries(after, end, maxBytes), after, parts.log);
+      },
+      readSnapshot: (id, position, length) =>
+        nodeDisk.readPart(join(parts.snapshots, `${id}.data`), position, length),
+    });
+  } finally {
+    await thread.close();
+  }
 }

@@ -13,12 +13,11 @@ import { dial } from "../../../net/dial.ts";
 import { bareHost } from "../../../net/host.ts";
 import { NO_PROTOCOL, reasonOf } from "../../../net/reasons.ts";
 import { serverNames } from "../../../net/tls.ts";
-import { FrameRoom } from "../frame-room.ts";
 import { FRAME_BYTES_MAX } from "../frames.ts";
 import type { PeerTransportSettings } from "../options.ts";
 import { authorityFault, nameFault } from "../peer-certificate.ts";
 import type { PeerStream, StreamEnd, StreamHandler } from "../wire.ts";
-import { ALLOWANCE, CONNECT_PATH, sayFarewell } from "./common.ts";
+import { ALLOWANCE, CONNECT_PATH, FrameRoom, sayFarewell } from "./common.ts";
 import { PeerSocket } from "./peer-socket.ts";
 
 export interface DialSecurity {

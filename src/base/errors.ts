@@ -82,3 +82,8 @@ export class OracleError extends Error {
 export function messageOf(error: unknown): string {
   return error instanceof Error ? error.message : String(error);
 }
+
+/** The error for an option that is refused. `message` names the option, its value and the limit. */
+export function invalidOption(message: string, options?: ErrorOptions): OracleError {
+  return new OracleError("TSO_INVALID_OPTION", message, options);
+}

@@ -17,12 +17,16 @@ export interface Prng {
  */
 export function createPrng(seed: number): Prng {
   let state = seed >>> 0;
-  const next = (): number => {
+  return prngFrom(() => {
     state = (state + 0x6d2b79f5) >>> 0;
     let mixed = Math.imul(state ^ (state >>> 15), state | 1);
     mixed ^= mixed + Math.imul(mixed ^ (mixed >>> 7), mixed | 61);
     return ((mixed ^ (mixed >>> 14)) >>> 0) / 0x1_0000_0000;
-  };
+  });
+}
+
+/** @param next returns numbers in [0, 1) */
+export function prngFrom(next: () => number): Prng {
   const below = (bound: number): number => Math.floor(next() * bound);
   return {
     next,

@@ -1,4 +1,4 @@
-import { OracleError } from "../base/errors.ts";
+import { invalidOption } from "../base/errors.ts";
 
 /**
  * Where a node listens: `host:port` in lower case, without a scheme, so that equal strings match.
@@ -40,11 +40,11 @@ export function resolveEndpoints(
   tls: boolean,
 ): { readonly endpoints: readonly Endpoint[]; readonly secure: boolean } {
   if (texts.length === 0 || texts.length > ENDPOINTS_MAX)
-    throw invalid(`endpoints must be 1 to ${ENDPOINTS_MAX}, not ${texts.length}`);
+    throw invalidOption(`endpoints must be 1 to ${ENDPOINTS_MAX}, not ${texts.length}`);
   const parsed = texts.map((text) => {
     const endpoint = parseEndpoint(text);
     if (endpoint === undefined)
-      throw invalid(
+      throw invalidOption(
         `endpoint ${JSON.stringify(text.slice(0, TEXT_MAX))} must be host:port, with a port from 1 to 65535`,
       );
     return endpoint;
@@ -52,14 +52,10 @@ export function resolveEndpoints(
   const secure = tls || parsed.some(({ scheme }) => scheme === "https");
   const plain = parsed.find(({ scheme }) => scheme === "http");
   if (secure && plain !== undefined)
-    throw invalid(
+    throw invalidOption(
       `endpoint http://${plain.endpoint} would not be encrypted, and the client uses TLS`,
     );
   return { endpoints: [...new Set(parsed.map(({ endpoint }) => endpoint))], secure };
 }
 
 const ENDPOINTS_MAX = 64;
-
-function invalid(detail: string): OracleError {
-  return new OracleError("TSO_INVALID_OPTION", detail);
-}

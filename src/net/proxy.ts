@@ -1,7 +1,8 @@
 /** Reads from the environment which HTTP proxy to use for an endpoint. */
+
 import { BlockList, isIP } from "node:net";
 import { unescape as percentDecoded } from "node:querystring";
-import { OracleError } from "../base/errors.ts";
+import { invalidOption, type OracleError } from "../base/errors.ts";
 import { bareHost } from "./host.ts";
 
 export interface HttpProxy {
@@ -106,8 +107,7 @@ function isInNetwork(address: string, item: string): boolean {
 function readProxy(name: string, value: string): HttpProxy {
   const text = value.trim();
   const refused = (why: string): OracleError =>
-    new OracleError(
-      "TSO_INVALID_OPTION",
+    invalidOption(
       `the environment variable ${name} ${why}; it must be like http://proxy.example:3128, or http://user:password@...`,
     );
   const [, scheme = "http"] = /^([a-z][a-z0-9+.-]*):\/\//i.exec(text) ?? [];

@@ -1,8 +1,9 @@
 /** TLS settings of clients. */
+
 import { X509Certificate } from "node:crypto";
 import { isIP } from "node:net";
 import { createSecureContext, type SecureContext } from "node:tls";
-import { messageOf, OracleError } from "../base/errors.ts";
+import { invalidOption, messageOf } from "../base/errors.ts";
 import { bareHost } from "./host.ts";
 
 export interface ClientTls {
@@ -31,10 +32,9 @@ export interface ClientSecurity {
 /** @throws OracleError TSO_INVALID_OPTION if the PEM texts or the name cannot be used. */
 export function clientSecurity({ ca, cert, key, serverName }: ClientTls): ClientSecurity {
   if ((cert === undefined) !== (key === undefined))
-    throw new OracleError("TSO_INVALID_OPTION", "tls.cert and tls.key go together");
+    throw invalidOption("tls.cert and tls.key go together");
   if (serverName !== undefined && isIP(serverName) === 0 && !/^[^\s:/[\]]+$/.test(serverName)) {
-    throw new OracleError(
-      "TSO_INVALID_OPTION",
+    throw invalidOption(
       `tls.serverName ${JSON.stringify(serverName)} must be a host name or an IP address, without a port`,
     );
   }
@@ -54,7 +54,7 @@ export function clientSecurity({ ca, cert, key, serverName }: ClientTls): Client
     };
   } catch (error) {
     // from OpenSSL: the text is not PEM, or the key belongs to another certificate
-    throw new OracleError("TSO_INVALID_OPTION", `tls: ${messageOf(error)}`, { cause: error });
+    throw invalidOption(`tls: ${messageOf(error)}`, { cause: error });
   }
 }
 

@@ -1,7 +1,7 @@
 import { X509Certificate } from "node:crypto";
 import { createSecureContext } from "node:tls";
 import type { Server } from "@grpc/grpc-js";
-import { messageOf, OracleError } from "../base/errors.ts";
+import { invalidOption, messageOf } from "../base/errors.ts";
 import { integerOption } from "../base/options.ts";
 import { VERSION } from "../base/version.ts";
 import type { Method } from "../grpc/core/service.ts";
@@ -138,8 +138,7 @@ export class OracleServer {
     if (options.listen === undefined)
       return new OracleServer(serving, resolved, startedAtMs, undefined);
     const [, host = "", port = ""] = /^(\S+):(\d{1,5})$/.exec(options.listen) ?? [];
-    if (host === "")
-      throw new OracleError("TSO_INVALID_OPTION", `listen "${options.listen}" is not HOST:PORT`);
+    if (host === "") throw invalidOption(`listen "${options.listen}" is not HOST:PORT`);
     const health = new HealthStates(() => nodeHealth(serving), realTimers);
     const reflection = (options.reflection ?? true) ? new Reflection() : undefined;
     const listener = await listen({
@@ -170,14 +169,12 @@ export class OracleServer {
    */
   renewTls(tls: TlsOptions): void {
     if (this.#listener?.isSecure !== true)
-      throw new OracleError(
-        "TSO_INVALID_OPTION",
+      throw invalidOption(
         "this server does not listen with TLS, so its certificate cannot be renewed",
       );
     // Without `ca`, Node would accept any certificate that a public authority has signed.
     if (this.#listener.needsClientCert !== (tls.clientCa !== undefined))
-      throw new OracleError(
-        "TSO_INVALID_OPTION",
+      throw invalidOption(
         this.#listener.needsClientCert
           ? "clientCa is missing: this server was started with one, and needs it for each renewal"
           : "clientCa: this server was started without one, and cannot ask for certificates now",
@@ -313,11 +310,9 @@ async function listen({
       },
     });
   } catch (error) {
-    throw new OracleError(
-      "TSO_INVALID_OPTION",
-      `cannot listen on ${hostPort({ host, port })}: ${messageOf(error)}`,
-      { cause: error },
-    );
+    throw invalidOption(`cannot listen on ${hostPort({ host, port })}: ${messageOf(error)}`, {
+      cause: error,
+    });
   }
 }
 
@@ -331,10 +326,8 @@ function checkTls(tls: TlsOptions): void {
     if (clientCa !== undefined) new X509Certificate(clientCa);
     createSecureContext({ cert, key, ca: clientCa });
   } catch (error) {
-    throw new OracleError(
-      "TSO_INVALID_OPTION",
-      `the TLS certificate or key cannot be used: ${messageOf(error)}`,
-      { cause: error },
-    );
+    throw invalidOption(`the TLS certificate or key cannot be used: ${messageOf(error)}`, {
+      cause: error,
+    });
   }
 }

@@ -248,7 +248,7 @@ export class OracleCallers {
 /** The answer to a renewal, for a lease that was released, superseded or has expired. */
 const LEASE_IS_GONE = /^unknown lease|^lease \d+ expired/;
 
-function mayHaveTakenEffect(
+export function mayHaveTakenEffect(
   answer: Answer<unknown> | undefined,
   fate: CallResult<unknown>["fate"],
 ): boolean {

@@ -232,7 +232,7 @@ export const NODE_MUTANTS: readonly Mutant[] = [
     edits: [
       {
         file: `${PAXOS}storage/wal.ts`,
-        find: "    await this.#snapshots.close();\n",
+        find: "    await this.snapshotFiles.close();\n",
         replace: "",
       },
     ],

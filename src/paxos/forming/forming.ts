@@ -7,7 +7,7 @@
  * `Forming` is the state of a node until its disk is formed; from then on `answerForming` answers
  * the peers. Nothing here reads a clock: at every tick all messages are sent again.
  */
-import { OracleError } from "../../base/errors.ts";
+import { invalidOption } from "../../base/errors.ts";
 import type { NodeId } from "../../base/ids.ts";
 import { invariant, unreachable } from "../../base/invariant.ts";
 import type { Configuration } from "../core/model/configuration.ts";
@@ -25,11 +25,11 @@ import type { Founding } from "./founding.ts";
 import { HeardPeers } from "./heard-peers.ts";
 import { listOf, sameList } from "./member-list.ts";
 import type { FormedMessage, FormHelloMessage, FormingMessage, ListedNode } from "./messages.ts";
-import type { FormingProblem } from "./problems.ts";
 import {
   boundElsewhere,
   conflict,
   diskGone,
+  type FormingProblem,
   notMember,
   otherCluster,
   otherList,
@@ -80,9 +80,11 @@ export class Forming {
       { node, storageId },
     );
     if (join && charter !== undefined)
-      throw invalid(`the disk is pledged to cluster ${charter.clusterId}: it cannot join one`);
+      throw invalidOption(
+        `the disk is pledged to cluster ${charter.clusterId}: it cannot join one`,
+      );
     if (!join && !init && charter === undefined && list.length === 1) {
-      throw invalid(
+      throw invalidOption(
         `the list of peers has node ${node} alone, and its disk belongs to no cluster: to create a new one, start it with --init (init: true)`,
       );
     }
@@ -474,8 +476,4 @@ function diskOf({ founders }: Charter, node: NodeId): string | undefined {
 
 function memberDisk({ members }: Configuration, node: NodeId): string | undefined {
   return members.find(({ id }) => id === node)?.storageId;
-}
-
-function invalid(detail: string): OracleError {
-  return new OracleError("TSO_INVALID_OPTION", detail);
 }

@@ -2,8 +2,9 @@
  * The list of peers that a cluster is formed from. Every node is started with the same one (rule
  * I7).
  */
+
 import { kindOf } from "../../base/encoding/bytes.ts";
-import { OracleError } from "../../base/errors.ts";
+import { invalidOption } from "../../base/errors.ts";
 import { FOUNDER_ID_MAX, type NodeId } from "../../base/ids.ts";
 import { integerOption } from "../../base/options.ts";
 import { ADDRESS_LENGTH_MAX, VOTERS_MAX } from "../core/model/configuration.ts";
@@ -22,11 +23,11 @@ export type PeerList = string | readonly { readonly id: number; readonly address
 export function resolvePeerList(peers: PeerList, node: NodeId | undefined): readonly ListedNode[] {
   const list = typeof peers === "string" ? parsePeers(peers) : peers;
   if (!Array.isArray(list))
-    throw invalid(
+    throw invalidOption(
       `peers is ${kindOf(list)}, and must be a text, 1=HOST:PORT,2=HOST:PORT, or a list of { id, address }`,
     );
   if (list.length > VOTERS_MAX)
-    throw invalid(
+    throw invalidOption(
       `peers has ${list.length} nodes, and a cluster begins with at most ${VOTERS_MAX}`,
     );
   const ordered = list
@@ -35,17 +36,18 @@ export function resolvePeerList(peers: PeerList, node: NodeId | undefined): read
   const addresses = new Map<string, NodeId>();
   for (const [index, { id, address }] of ordered.entries()) {
     integerOption("the id of a peer", id, { from: 1, through: FOUNDER_ID_MAX });
-    if (ordered[index - 1]?.id === id) throw invalid(`peers has node ${id} twice`);
+    if (ordered[index - 1]?.id === id) throw invalidOption(`peers has node ${id} twice`);
     if (!isAddress(address))
-      throw invalid(
+      throw invalidOption(
         `the address "${address.slice(0, ADDRESS_LENGTH_MAX)}" of node ${id} is not HOST:PORT, with a port from 1 to 65535`,
       );
     const other = addresses.get(address);
-    if (other !== undefined) throw invalid(`nodes ${other} and ${id} have one address, ${address}`);
+    if (other !== undefined)
+      throw invalidOption(`nodes ${other} and ${id} have one address, ${address}`);
     addresses.set(address, id);
   }
   if (node !== undefined && !ordered.some(({ id }) => id === node))
-    throw invalid(`peers does not have this node, ${node}: ${listText(ordered)}`);
+    throw invalidOption(`peers does not have this node, ${node}: ${listText(ordered)}`);
   return ordered;
 }
 
@@ -54,7 +56,9 @@ function parsePeers(text: string): Exclude<PeerList, string> {
   return text.split(",").map((part) => {
     const [, id, address] = /^\s*(\d{1,10})=(\S+)\s*$/.exec(part) ?? [];
     if (id === undefined || address === undefined)
-      throw invalid(`peers has "${part.slice(0, ADDRESS_LENGTH_MAX)}", which is not ID=HOST:PORT`);
+      throw invalidOption(
+        `peers has "${part.slice(0, ADDRESS_LENGTH_MAX)}", which is not ID=HOST:PORT`,
+      );
     return { id: Number(id), address };
   });
 }
@@ -86,8 +90,4 @@ export function isAddress(address: string): boolean {
     Number(port) >= 1 &&
     Number(port) <= 65_535
   );
-}
-
-function invalid(detail: string): OracleError {
-  return new OracleError("TSO_INVALID_OPTION", detail);
 }

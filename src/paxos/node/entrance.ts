@@ -2,7 +2,7 @@
  * How a node comes into its cluster: its disk belongs to one already, it forms one with its peers
  * (rule I7), or it joins one that runs (rule M8).
  */
-import { OracleError } from "../../base/errors.ts";
+import { invalidOption } from "../../base/errors.ts";
 import type { NodeId } from "../../base/ids.ts";
 import type { Configuration } from "../core/model/configuration.ts";
 import type { Charter } from "../forming/charter.ts";
@@ -46,7 +46,7 @@ export class Entrance {
       onOutsider: ({ detail }) => {
         // The members add it, unless this disk is bound to a cluster of its own.
         if (this.#joining === undefined || !this.#leaveForming())
-          events.onFault(new OracleError("TSO_INVALID_OPTION", detail));
+          events.onFault(invalidOption(detail));
       },
       onFault: events.onFault,
     });
@@ -126,8 +126,7 @@ export class Entrance {
     const { storage, logger } = this.#options;
     if (storage.founding.type !== "formed") await storage.found({ type: "formed", charter }, node);
     if (storage.node !== node)
-      throw new OracleError(
-        "TSO_INVALID_OPTION",
+      throw invalidOption(
         `the storage cannot join a cluster: it belongs to node ${storage.node}, and not to ${node}`,
       );
     transport.joinCluster(charter.clusterId, node);

@@ -2,7 +2,7 @@
  * Joins a running cluster (rule M8): asks its members, one after another, until one of them has
  * added this disk as a learner, or says why it never will be.
  */
-import { messageOf, OracleError } from "../../base/errors.ts";
+import { invalidOption, messageOf } from "../../base/errors.ts";
 import type { NodeId } from "../../base/ids.ts";
 import { type Configuration, NO_NODE } from "../core/model/configuration.ts";
 import type { Charter } from "../forming/charter.ts";
@@ -133,14 +133,13 @@ export class JoinRunner {
     if (answer?.type === "joined") return answer;
     if (answer?.type === "elsewhere") this.#add(answer.leader);
     if (answer?.type === "refused" && answer.kind === "final")
-      throw new OracleError("TSO_INVALID_OPTION", `cannot join the cluster: ${answer.detail}`);
+      throw invalidOption(`cannot join the cluster: ${answer.detail}`);
     return undefined;
   }
 
   async #ask(address: string, question: Question): Promise<Answer | undefined> {
     const { ask } = this.#transport;
-    if (ask === undefined)
-      throw new OracleError("TSO_INVALID_OPTION", "this transport cannot ask a cluster to join it");
+    if (ask === undefined) throw invalidOption("this transport cannot ask a cluster to join it");
     try {
       const bytes = questionCodec.encode(question);
       const timeoutMs = ANSWER_MS;

@@ -1,5 +1,5 @@
 /** Stores what a running node learns about recoveries (rule M10), one write at a time. */
-import { messageOf, OracleError } from "../../base/errors.ts";
+import { invalidOption, messageOf, type OracleError } from "../../base/errors.ts";
 import { supersededText } from "../storage/lineage.ts";
 import type { ResolvedNodeOptions } from "./options.ts";
 
@@ -25,7 +25,7 @@ export class LineageKeeper {
   /** Writes the marker. @returns the error with which the node stops */
   async mark(reason: string): Promise<OracleError> {
     const path = await this.#write(() => this.#options.storage.lineage?.markSuperseded(reason));
-    return new OracleError("TSO_INVALID_OPTION", supersededText(reason, path));
+    return invalidOption(supersededText(reason, path));
   }
 
   #write<T>(write: () => Promise<T> | undefined): Promise<T | undefined> {

@@ -10,7 +10,7 @@ import { join } from "node:path";
 import { Aborts } from "../../base/aborts.ts";
 import { isBytes, kindOf } from "../../base/encoding/bytes.ts";
 import type { Epoch } from "../../base/epoch.ts";
-import { messageOf, OracleError } from "../../base/errors.ts";
+import { invalidOption, messageOf, OracleError } from "../../base/errors.ts";
 import type { NodeId } from "../../base/ids.ts";
 import { InvariantViolation } from "../../base/invariant.ts";
 import { withResolvers } from "../../base/resolvers.ts";
@@ -557,7 +557,7 @@ export class PaxosNode implements ReplicatedLog {
     if (this.#isStopping) return;
     const { storage, logger } = this.#options;
     const reason = `cluster ${clusterIdOf(storage)} of node ${this.node} was replaced by cluster ${successor.clusterId}, which \`tsoracle recover\` made from one of its disks, as node ${successor.node} of that cluster has reported`;
-    this.#fault = new OracleError("TSO_INVALID_OPTION", reason);
+    this.#fault = invalidOption(reason);
     const marked = this.#lineage.mark(reason);
     const stopped = this.#stop((transport) => transport.abandon()).catch(() => undefined);
     this.#closing = marked.then((fault) => {

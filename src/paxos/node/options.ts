@@ -2,7 +2,7 @@
 
 import { randomInt } from "node:crypto";
 import { kindOf } from "../../base/encoding/bytes.ts";
-import { OracleError } from "../../base/errors.ts";
+import { invalidOption } from "../../base/errors.ts";
 import type { NodeId } from "../../base/ids.ts";
 import { type Logger, silentLogger } from "../../base/logger.ts";
 import { mustHave } from "../../base/options.ts";
@@ -159,7 +159,7 @@ export function resolveNodeOptions(options: PaxosNodeOptions): ResolvedNodeOptio
   } = options;
   const unknown = Object.keys(options).find((name) => !Object.hasOwn(NAMES, name));
   if (unknown !== undefined)
-    throw invalid(
+    throw invalidOption(
       `${unknown} is not an option of a node; the options are ${Object.keys(NAMES).join(", ")}`,
     );
   mustHave(
@@ -169,14 +169,14 @@ export function resolveNodeOptions(options: PaxosNodeOptions): ResolvedNodeOptio
     "an open LogStorage: await openWal({ directory, node })",
   );
   if (typeof transport !== "function")
-    throw invalid(
+    throw invalidOption(
       `transport is ${kindOf(transport)}, and must be a function: grpcTransport({ listen })`,
     );
   mustHave("machine", machine, ["apply", "capture", "stage"], "a StateMachine");
   const { channels = [] } = machine;
   if (!Array.isArray(channels) || !areChannelNames(channels)) {
     const limits = `at most ${CHANNELS_MAX} names, each of 1 to ${CHANNEL_NAME_MAX} characters`;
-    throw invalid(
+    throw invalidOption(
       `machine.channels is ${kindOf(channels)} of ${channels.length}, and must be a list of ${limits}`,
     );
   }
@@ -217,7 +217,7 @@ function resolveJoin(
   // The id of a disk that has joined may not be in the list, and its cluster knows it by that id.
   const own = address ?? peers.find(({ id }) => id === node)?.address;
   if (own === undefined && (founding.type !== "formed" || peers.length === 0))
-    throw invalid("join.address is missing: HOST:PORT where the other nodes reach this one");
+    throw invalidOption("join.address is missing: HOST:PORT where the other nodes reach this one");
   const given = typeof through === "string" ? through.split(",") : through;
   const members = given.map((each) => addressOption("join.through", each.trim()));
   return {
@@ -228,9 +228,7 @@ function resolveJoin(
 
 function addressOption(name: string, value: string): string {
   if (isAddress(value)) return value;
-  throw invalid(`${name} has "${value.slice(0, ADDRESS_LENGTH_MAX)}", which is not HOST:PORT`);
-}
-
-function invalid(why: string): OracleError {
-  return new OracleError("TSO_INVALID_OPTION", why);
+  throw invalidOption(
+    `${name} has "${value.slice(0, ADDRESS_LENGTH_MAX)}", which is not HOST:PORT`,
+  );
 }

@@ -3,10 +3,11 @@
  * number since then. If an invariant breaks, the recording can be saved, and replayed elsewhere
  * (`npm run sim -- --replay FILE`).
  */
+
 import { deserialize, serialize } from "node:v8";
 import { crc32 } from "node:zlib";
 import { messageOf, OracleError } from "../../base/errors.ts";
-import type { Prng } from "../../base/prng.ts";
+import { type Prng, prngFrom } from "../../base/prng.ts";
 import { type Checkpoint, restoreCheckpoint, takeCheckpoint } from "../core/checkpoint.ts";
 import type { Input } from "../core/model/effects.ts";
 import { bytesOfInput } from "../core/model/input-bytes.ts";
@@ -56,7 +57,7 @@ export class InputRecorder {
   constructor(options: CoreOptions, random: Prng, limits: RecorderLimits = LIMITS) {
     this.#options = options;
     this.#limits = limits;
-    this.random = prngOf(() => {
+    this.random = prngFrom(() => {
       const drawn = random.next();
       this.#current?.draws.push(drawn);
       return drawn;
@@ -149,7 +150,7 @@ export interface Replayed {
 /** Replays a run up to its end or its fault. */
 export function replayRun({ options, checkpoint, steps, draws }: RecordedRun): Replayed {
   let drawn = 0;
-  const random = prngOf(() => draws[drawn++] ?? 0);
+  const random = prngFrom(() => draws[drawn++] ?? 0);
   const replica = restoreCheckpoint(checkpoint, options, random);
   for (const [index, { inputs, nowMs }] of steps.entries()) {
     try {
@@ -160,14 +161,4 @@ export function replayRun({ options, checkpoint, steps, draws }: RecordedRun): R
     }
   }
   return { replica, steps: steps.length, fault: undefined };
-}
-
-function prngOf(next: () => number): Prng {
-  const below = (bound: number): number => Math.floor(next() * bound);
-  return {
-    next,
-    below,
-    chance: (probability) => next() < probability,
-    pick: (items) => items[below(items.length)] ?? items[0],
-  };
 }

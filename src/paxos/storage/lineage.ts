@@ -4,9 +4,10 @@
  * `SUPERSEDED` marks a node whose cluster was replaced by a recovered one, and keeps it from
  * starting.
  */
+
 import { join } from "node:path";
 import { encodeUtf8 } from "../../base/encoding/bytes.ts";
-import { OracleError } from "../../base/errors.ts";
+import { invalidOption } from "../../base/errors.ts";
 import { type Disk, isErrno, listIfExists } from "../../disk/disk.ts";
 
 const PREDECESSORS = "PREDECESSORS";
@@ -62,7 +63,7 @@ export async function findSuperseded(
 /** @throws OracleError TSO_INVALID_OPTION if the directory has the marker */
 export async function refuseSuperseded(disk: Disk, directory: string): Promise<void> {
   const marker = await findSuperseded(disk, directory);
-  if (marker !== undefined) throw new OracleError("TSO_INVALID_OPTION", marker.detail);
+  if (marker !== undefined) throw invalidOption(marker.detail);
 }
 
 /** @param path of the marker; undefined if none could be written */

@@ -5,7 +5,7 @@
 
 import { createHash, randomBytes } from "node:crypto";
 import { kindOf } from "../../base/encoding/bytes.ts";
-import { OracleError } from "../../base/errors.ts";
+import { invalidOption, OracleError } from "../../base/errors.ts";
 import { minSlot, type NodeId, slot } from "../../base/ids.ts";
 import { invariant } from "../../base/invariant.ts";
 import { warnOfUnknownOptions } from "../../unknown-options.ts";
@@ -57,10 +57,7 @@ export async function openMemory(
   warnOfUnknownOptions("openMemory", options, { volume: true, node: true, join: true });
   const wanted = resolveNodeId(options);
   if (!(options.volume instanceof MemoryVolume))
-    throw new OracleError(
-      "TSO_INVALID_OPTION",
-      `volume is ${kindOf(options.volume)}, and must be a MemoryVolume`,
-    );
+    throw invalidOption(`volume is ${kindOf(options.volume)}, and must be a MemoryVolume`);
   const { held } = options.volume;
   if (held.open) throw new OracleError("TSO_LOCKED", "the volume is open already");
   held.node = nodeIdOn(held, wanted, "the volume");

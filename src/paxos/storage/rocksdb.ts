@@ -8,24 +8,22 @@
 
 import { randomBytes } from "node:crypto";
 import { mkdir } from "node:fs/promises";
-import { kindOf } from "../../base/encoding/bytes.ts";
 import { OracleError } from "../../base/errors.ts";
-import { minSlot, type NodeId, type Slot } from "../../base/ids.ts";
+import { minSlot, type Slot } from "../../base/ids.ts";
 import { invariant } from "../../base/invariant.ts";
 import type { DirectoryLock } from "../../disk/disk.ts";
 import { nodeDisk } from "../../disk/node-disk.ts";
 import { warnOfUnknownOptions } from "../../unknown-options.ts";
-import type { Configuration } from "../core/model/configuration.ts";
 import type { Recovered } from "../core/model/effects.ts";
 import type { Entry } from "../core/model/entry.ts";
 import type { Image, PersistBatch } from "../core/model/image.ts";
-import type { Founding } from "../forming/founding.ts";
 import { prepareDirectory } from "./directory.ts";
-import { type Lineage, readLineage, refuseSuperseded } from "./lineage.ts";
-import type { EntryRange, LogStorage, SnapshotMeta, SnapshotSink } from "./log-storage.ts";
-import { type NewAddresses, newAddressesIn } from "./new-addresses.ts";
+import { checkDirectoryOption, DiskStorage, type OpenedDirectory } from "./disk-storage.ts";
+import { readLineage, refuseSuperseded } from "./lineage.ts";
+import type { EntryRange, LogStorage } from "./log-storage.ts";
+import { newAddressesIn } from "./new-addresses.ts";
 import { type NodeIdOptions, nodeIdOn, resolveNodeId, type WantedNode } from "./node-id.ts";
-import { clusterOf, type NodeState, OpenNodeState } from "./node-state.ts";
+import { clusterOf, type NodeState } from "./node-state.ts";
 import {
   contiguous,
   diskStateCodec,
@@ -62,11 +60,7 @@ const RESERVE_BYTES = 64 * 1024 * 1024;
 export async function openRocksdb(options: RocksdbOptions): Promise<LogStorage> {
   warnOfUnknownOptions("openRocksdb", options, { directory: true, node: true, join: true });
   const { directory } = options;
-  if (typeof directory !== "string" || directory === "")
-    throw new OracleError(
-      "TSO_INVALID_OPTION",
-      `directory is ${directory === "" ? "empty" : kindOf(directory)}, and must be a path`,
-    );
+  checkDirectoryOption(directory);
   const wanted = resolveNodeId(options);
   const binding = await findRocksBinding();
   await refuseSuperseded(nodeDisk, directory);
@@ -147,60 +141,24 @@ function deletionAfter(last: Slot): RocksRequest {
   return { type: "clear", from: keyOf(last + 1), before: ENTRIES_END };
 }
 
-interface RocksParts extends RecoveredState {
+interface RocksParts extends RecoveredState, OpenedDirectory {
   readonly rocks: Rocks;
   readonly lock: DirectoryLock;
-  readonly newAddresses: NewAddresses | undefined;
-  readonly lineage: Lineage;
   /** Of the database. */
   readonly directory: string;
-  readonly snapshots: SnapshotFiles;
-  readonly repairs: readonly string[];
 }
 
-class RocksStorage implements LogStorage {
+class RocksStorage extends DiskStorage implements LogStorage {
   readonly engine = "rocksdb";
   readonly reserveBytes = RESERVE_BYTES;
-  readonly storageId: string;
-  readonly boot: number;
-  readonly newAddresses: NewAddresses | undefined;
-  readonly lineage: Lineage;
-  readonly repairs: readonly string[];
   readonly #parts: RocksParts;
-  readonly #state: OpenNodeState;
   /** The error of the first failed write. Every later write fails with the same error. */
   #failure: OracleError | undefined;
   #isClosed = false;
 
   constructor(parts: RocksParts) {
-    const { state, storageId, log } = parts;
-    this.storageId = storageId;
-    this.boot = state.boot;
-    this.newAddresses = parts.newAddresses;
-    this.lineage = parts.lineage;
-    this.repairs = parts.repairs;
+    super(parts.storageId, parts, parts.log);
     this.#parts = parts;
-    this.#state = new OpenNodeState(storageId, state, log);
-  }
-
-  get node(): NodeId {
-    return this.#state.current.node;
-  }
-
-  get founding(): Founding {
-    return this.#state.current.founding;
-  }
-
-  get configuration(): Configuration | undefined {
-    return this.#state.current.image?.configuration;
-  }
-
-  recovered(): Recovered {
-    return this.#state.takeRecovered();
-  }
-
-  found(founding: Founding, node = this.node): Promise<void> {
-    return this.#state.saveFounding(founding, node, (state, entries) => this.#put(state, entries));
   }
 
   /**
@@ -210,9 +168,9 @@ class RocksStorage implements LogStorage {
    */
   async write({ image, ops }: PersistBatch): Promise<void> {
     invariant(this.founding.type === "formed", "only a member's disk has a log");
-    const before = this.#state.current.image;
-    await this.#put(
-      { ...this.#state.current, image },
+    const before = this.state.image;
+    await this.put(
+      { ...this.state, image },
       ops
         .flatMap((op) => (op.type === "append" ? op.entries : []))
         .filter((entry) => entry.slot > image.compactedThrough && entry.slot <= image.last),
@@ -225,7 +183,7 @@ class RocksStorage implements LogStorage {
 
   async read({ after, through, maxBytes }: EntryRange): Promise<readonly Entry[]> {
     this.#requireOpen();
-    const { image } = this.#state.current;
+    const { image } = this.state;
     if (image === undefined || after < image.compactedThrough) return [];
     const entries = await this.#parts.rocks.entries(after, minSlot(through, image.last), maxBytes);
     return contiguous(entries, after, this.#parts.directory);
@@ -235,41 +193,25 @@ class RocksStorage implements LogStorage {
     return nodeDisk.freeBytes(this.#parts.directory);
   }
 
-  snapshots(): readonly SnapshotMeta[] {
-    return this.#parts.snapshots.list();
-  }
-
-  stageSnapshot(id: string): Promise<SnapshotSink> {
-    return this.#parts.snapshots.stage(id);
-  }
-
-  readSnapshot(id: string, position: number, length: number): Promise<Uint8Array> {
-    return this.#parts.snapshots.read(id, position, length);
-  }
-
-  dropSnapshot(id: string): Promise<void> {
-    return this.#parts.snapshots.drop(id);
-  }
-
   async close(): Promise<void> {
     if (this.#isClosed) return;
     this.#isClosed = true;
     try {
-      await this.#parts.snapshots.close();
+      await this.snapshotFiles.close();
       await this.#parts.rocks.close();
     } finally {
       await this.#parts.lock.release();
     }
   }
 
-  async #put(state: NodeState, entries: readonly Entry[]): Promise<void> {
+  protected async put(state: NodeState, entries: readonly Entry[]): Promise<void> {
     const { storageId } = this;
     const puts = entries.map((entry) => [keyOf(entry.slot), entry.record] as const);
     await this.#call({
       type: "write",
       puts: [...puts, [STATE_KEY, diskStateCodec.encode({ storageId, state })]],
     });
-    this.#state.current = state;
+    this.state = state;
   }
 
   /** After a failed write the disk's state is unknown, so no other write may follow. */

@@ -5,9 +5,7 @@
  * Entries stay where they were written, and an index in memory (`extents.ts`) finds them.
  */
 
-import { kindOf } from "../../base/encoding/bytes.ts";
-import { OracleError } from "../../base/errors.ts";
-import { type NodeId, slot } from "../../base/ids.ts";
+import { slot } from "../../base/ids.ts";
 import { invariant } from "../../base/invariant.ts";
 import { integerOption } from "../../base/options.ts";
 import type { Disk } from "../../disk/disk.ts";
@@ -17,21 +15,19 @@ import type { Journal } from "../../disk/journal-writer.ts";
 import { nodeDisk } from "../../disk/node-disk.ts";
 import { guardStorage } from "../../disk/storage-error.ts";
 import { warnOfUnknownOptions } from "../../unknown-options.ts";
-import type { Configuration } from "../core/model/configuration.ts";
-import type { Recovered } from "../core/model/effects.ts";
 import type { Entry } from "../core/model/entry.ts";
 import type { PersistBatch } from "../core/model/image.ts";
-import type { Founding } from "../forming/founding.ts";
 import { type LogDirectory, prepareDirectory } from "./directory.ts";
+import { checkDirectoryOption, DiskStorage, type OpenedDirectory } from "./disk-storage.ts";
 import type { Extents } from "./extents.ts";
 import { JournalReader, readEntries, stateCodec, WAY_OUT } from "./journal-reader.ts";
-import { type Lineage, readLineage, refuseSuperseded } from "./lineage.ts";
+import { readLineage, refuseSuperseded } from "./lineage.ts";
 import { addressesOf, encodeOp } from "./log-ops.ts";
 import { LogReplay } from "./log-replay.ts";
-import type { EntryRange, LogStorage, SnapshotMeta, SnapshotSink } from "./log-storage.ts";
-import { type NewAddresses, newAddressesIn } from "./new-addresses.ts";
+import type { EntryRange, LogStorage } from "./log-storage.ts";
+import { newAddressesIn } from "./new-addresses.ts";
 import { type NodeIdOptions, nodeIdOn, resolveNodeId, type WantedNode } from "./node-id.ts";
-import { clusterOf, type NodeState, OpenNodeState } from "./node-state.ts";
+import { clusterOf, type NodeState } from "./node-state.ts";
 import { SnapshotFiles } from "./snapshot-files.ts";
 
 /** Options of `openWal`. */
@@ -63,11 +59,7 @@ export async function openWal(options: WalOptions): Promise<LogStorage> {
     disk: true,
   });
   const { directory, disk = nodeDisk } = options;
-  if (typeof directory !== "string" || directory === "")
-    throw new OracleError(
-      "TSO_INVALID_OPTION",
-      `directory is ${directory === "" ? "empty" : kindOf(directory)}, and must be a path`,
-    );
+  checkDirectoryOption(directory);
   const wanted = resolveNodeId(options);
   const segmentBytes = integerOption("segmentBytes", options.segmentBytes ?? SEGMENT_BYTES, {
     from: 4096,
@@ -145,76 +137,42 @@ async function reopen(place: JournalOptions, wanted: WantedNode): Promise<Opened
   return { journal, state, replay: reading.replay };
 }
 
-interface WalParts extends Opened {
+interface WalParts extends Opened, OpenedDirectory {
   readonly segmentBytes: number;
   readonly disk: Disk;
   readonly parts: LogDirectory;
-  readonly newAddresses: NewAddresses | undefined;
-  readonly lineage: Lineage;
-  readonly snapshots: SnapshotFiles;
-  readonly repairs: readonly string[];
 }
 
-class Wal implements LogStorage {
+class Wal extends DiskStorage implements LogStorage {
   readonly engine = "wal";
   readonly reserveBytes: number;
-  readonly storageId: string;
-  readonly boot: number;
-  readonly newAddresses: NewAddresses | undefined;
-  readonly lineage: Lineage;
-  readonly repairs: readonly string[];
   readonly #disk: Disk;
   readonly #log: string;
   readonly #journal: Journal;
   readonly #extents: Extents;
-  readonly #snapshots: SnapshotFiles;
-  readonly #state: OpenNodeState;
   #isClosed = false;
 
-  constructor({ disk, parts, segmentBytes, journal, state, replay, ...rest }: WalParts) {
+  constructor(opened: WalParts) {
+    const { disk, parts, segmentBytes, journal, state, replay } = opened;
+    super(
+      Buffer.from(journal.storageId).toString("hex"),
+      opened,
+      state.image && replay.finish(state.image),
+    );
     this.reserveBytes = 2 * segmentBytes; // the next segment, and the spare one after it
-    this.storageId = hexOf(journal.storageId);
-    this.boot = state.boot;
-    this.newAddresses = rest.newAddresses;
-    this.lineage = rest.lineage;
-    this.repairs = rest.repairs;
     this.#disk = disk;
     this.#log = parts.log;
     this.#journal = journal;
     this.#extents = replay.extents;
-    this.#snapshots = rest.snapshots;
-    this.#state = new OpenNodeState(
-      this.storageId,
-      state,
-      state.image && replay.finish(state.image),
-    );
   }
 
-  get node(): NodeId {
-    return this.#state.current.node;
-  }
-
-  get founding(): Founding {
-    return this.#state.current.founding;
-  }
-
-  get configuration(): Configuration | undefined {
-    return this.#state.current.image?.configuration;
-  }
-
-  recovered(): Recovered {
-    return this.#state.takeRecovered();
-  }
-
-  found(founding: Founding, node = this.node): Promise<void> {
-    return this.#state.saveFounding(founding, node, (state, entries) =>
-      this.#append(state, entries.length === 0 ? [] : [{ type: "append", entries }]),
-    );
+  protected put(state: NodeState, entries: readonly Entry[]): Promise<void> {
+    return this.#append(state, entries.length === 0 ? [] : [{ type: "append", entries }]);
   }
 
   async write({ image, ops }: PersistBatch): Promise<void> {
     invariant(this.founding.type === "formed", "only a member's disk has a log");
-    await this.#append({ ...this.#state.current, image }, ops);
+    await this.#append({ ...this.state, image }, ops);
   }
 
   async #append(state: NodeState, ops: PersistBatch["ops"]): Promise<void> {
@@ -226,14 +184,14 @@ class Wal implements LogStorage {
     await this.#journal.append(content, { firstSegment });
     this.#extents.add(ops, addressesOf(content.ops, this.#journal.newest));
     this.#extents.compactThrough(compactedThrough);
-    this.#state.current = state;
+    this.state = state;
   }
 
   read(range: EntryRange): Promise<readonly Entry[]> {
     return readEntries(
       { disk: this.#disk, directory: this.#log, extents: this.#extents },
       range,
-      this.#state.current.image?.last,
+      this.state.image?.last,
     );
   }
 
@@ -241,35 +199,10 @@ class Wal implements LogStorage {
     return this.#disk.freeBytes(this.#log);
   }
 
-  snapshots(): readonly SnapshotMeta[] {
-    return this.#snapshots.list();
-  }
-
-  stageSnapshot(id: string): Promise<SnapshotSink> {
-    return this.#snapshots.stage(id);
-  }
-
-  readSnapshot(
-    id: string,
-    position: number,
-    length: number,
-    into?: Uint8Array,
-  ): Promise<Uint8Array> {
-    return this.#snapshots.read(id, position, length, into);
-  }
-
-  dropSnapshot(id: string): Promise<void> {
-    return this.#snapshots.drop(id);
-  }
-
   async close(): Promise<void> {
     if (this.#isClosed) return;
     this.#isClosed = true;
-    await this.#snapshots.close();
+    await this.snapshotFiles.close();
     await this.#journal.close();
   }
-}
-
-function hexOf(bytes: Uint8Array): string {
-  return Buffer.from(bytes).toString("hex");
 }

@@ -1,7 +1,7 @@
 /** Connects a node to its peers over gRPC. */
 
 import type { ChannelCredentials, ServerCredentials } from "@grpc/grpc-js";
-import { OracleError } from "../../base/errors.ts";
+import { invalidOption } from "../../base/errors.ts";
 import { warnOfUnknownOptions } from "../../unknown-options.ts";
 import { Http2Dial } from "./http2/dial.ts";
 import { Http2Listener } from "./http2/listener.ts";
@@ -62,8 +62,8 @@ export function grpcTransport({
   warnOfUnknownOptions("tls", tls, { cert: true, key: true, ca: true });
   warnOfUnknownOptions("credentials", credentials, { dial: true, accept: true });
   if (credentials !== undefined && tls !== undefined)
-    throw invalid("tls and credentials exclude each other");
-  if (isOptional && tls === undefined) throw invalid("tlsOptional needs tls");
+    throw invalidOption("tls and credentials exclude each other");
+  if (isOptional && tls === undefined) throw invalidOption("tlsOptional needs tls");
   let security = tls && { context: peerContext(tls), options: peerContextOptions(tls), isOptional };
   const listeners = new Set<Http2Listener>();
 
@@ -102,7 +102,7 @@ export function grpcTransport({
     return transport;
   };
   const renewTls = (renewed: PeerTls): void => {
-    if (security === undefined) throw invalid("a transport without tls cannot renew it");
+    if (security === undefined) throw invalidOption("a transport without tls cannot renew it");
     const options = peerContextOptions(renewed);
     security = { context: peerContext(renewed), options, isOptional };
     for (const listener of listeners) listener.renew(options);
@@ -113,8 +113,4 @@ export function grpcTransport({
     return openGrpcJsTransport({ listen, settings, credentials, claim, receiver });
   };
   return Object.assign(openGrpcJs, { renewTls });
-}
-
-function invalid(detail: string): OracleError {
-  return new OracleError("TSO_INVALID_OPTION", detail);
 }

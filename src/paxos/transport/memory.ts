@@ -2,7 +2,7 @@
 
 import { AsyncResource } from "node:async_hooks";
 import { joined } from "../../base/encoding/pieces.ts";
-import { OracleError } from "../../base/errors.ts";
+import { invalidOption } from "../../base/errors.ts";
 import { createPrng, type Prng } from "../../base/prng.ts";
 import { type PeerTimers, realTimers } from "../../timers.ts";
 import { warnOfUnknownOptions } from "../../unknown-options.ts";
@@ -81,8 +81,7 @@ export class MemoryNetwork {
       breakChance >= 0 &&
       breakChance <= 1;
     if (!isValid)
-      throw new OracleError(
-        "TSO_INVALID_OPTION",
+      throw invalidOption(
         `delayMaxMs ${delayMaxMs} must be from 0, and breakChance ${breakChance} from 0 to 1`,
       );
     this.#timers = timers;
@@ -105,10 +104,7 @@ export class MemoryNetwork {
    */
   open({ claim, receiver, address, ...options }: MemoryTransportOptions): PeerTransport {
     if (this.#places.has(address))
-      throw new OracleError(
-        "TSO_INVALID_OPTION",
-        `cannot listen on ${address}: another transport does`,
-      );
+      throw invalidOption(`cannot listen on ${address}: another transport does`);
     const settings = resolvePeerTransportOptions(options);
     // Callbacks run in the async context of the listening node, as they do for sockets.
     const context = new AsyncResource("tsoracle-peer");

@@ -1,4 +1,4 @@
-import { OracleError } from "../../base/errors.ts";
+import { invalidOption } from "../../base/errors.ts";
 import { integerOption } from "../../base/options.ts";
 import { HOUR_MS } from "../../format.ts";
 
@@ -63,8 +63,7 @@ export function resolvePeerTransportOptions(
   const resolved: Record<keyof PeerTransportSettings, number> = { ...DEFAULTS };
   for (const [name, value] of Object.entries(options)) {
     if (!isName(name))
-      throw new OracleError(
-        "TSO_INVALID_OPTION",
+      throw invalidOption(
         `${name} is not an option of a peer transport; the options are ${Object.keys(DEFAULTS).join(", ")}`,
       );
     if (value !== undefined) resolved[name] = value;

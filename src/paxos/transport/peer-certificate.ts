@@ -2,6 +2,7 @@
  * The certificate of a node. One certificate serves both directions: it is shown to the peers that
  * this node dials, and to those that dial it.
  */
+
 import { X509Certificate } from "node:crypto";
 import {
   checkServerIdentity,
@@ -10,7 +11,7 @@ import {
   type SecureContextOptions,
   type TLSSocket,
 } from "node:tls";
-import { messageOf, OracleError } from "../../base/errors.ts";
+import { invalidOption, messageOf } from "../../base/errors.ts";
 import { reasonOf } from "../../net/reasons.ts";
 
 /** PEM texts. */
@@ -39,7 +40,7 @@ export function peerContext(tls: PeerTls): SecureContext {
     new X509Certificate(tls.ca);
     return createSecureContext(peerContextOptions(tls));
   } catch (error) {
-    throw new OracleError("TSO_INVALID_OPTION", `tls: ${messageOf(error)}`, { cause: error });
+    throw invalidOption(`tls: ${messageOf(error)}`, { cause: error });
   }
 }
 

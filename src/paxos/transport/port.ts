@@ -1,6 +1,7 @@
 /** Opens the port on which a node accepts its peers. */
+
 import { createServer, type Server } from "node:net";
-import { messageOf, OracleError } from "../../base/errors.ts";
+import { invalidOption, messageOf } from "../../base/errors.ts";
 
 export interface Port {
   /** HOST:PORT, with the actual port if 0 was asked for. */
@@ -14,8 +15,7 @@ const CONNECTIONS_MAX = 1_024;
 /** @throws OracleError TSO_INVALID_OPTION if the address is not valid, or not available. */
 export async function openPort(listen: string): Promise<Port> {
   const [, host = "", port = ""] = /^(\S+):(\d{1,5})$/.exec(listen) ?? [];
-  if (host === "")
-    throw new OracleError("TSO_INVALID_OPTION", `listen "${listen}" is not HOST:PORT`);
+  if (host === "") throw invalidOption(`listen "${listen}" is not HOST:PORT`);
   const server = createServer({ noDelay: true });
   server.maxConnections = CONNECTIONS_MAX;
   try {
@@ -27,9 +27,7 @@ export async function openPort(listen: string): Promise<Port> {
       );
     });
   } catch (error) {
-    throw new OracleError("TSO_INVALID_OPTION", `cannot listen on ${listen}: ${messageOf(error)}`, {
-      cause: error,
-    });
+    throw invalidOption(`cannot listen on ${listen}: ${messageOf(error)}`, { cause: error });
   }
   server.on("error", () => undefined); // one connection could not be accepted; later ones can
   const bound = server.address();

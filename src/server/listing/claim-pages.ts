@@ -2,10 +2,11 @@
  * Pages of the claims of one sequence, in the order of their UTF-8 bytes. The work is done in short
  * slices, and the event loop serves other requests between them.
  */
+
 import type { ClaimView, StoredClaim } from "../../oracle/rules/claims/state.ts";
 import type { ServerTimers } from "../../timers.ts";
 import { TimeSlice } from "../shared/time-slice.ts";
-import { comparatorOf, SortedTexts } from "./sorted-texts.ts";
+import { Smallest, SortedTexts } from "./sorted-texts.ts";
 
 export interface WantedClaims {
   readonly key: string;
@@ -160,30 +161,12 @@ async function smallest(
   { key, after, count }: WantedClaims,
 ): Promise<readonly StoredClaim[]> {
   const { pause } = new TimeSlice();
-  const found: StoredClaim[] = [];
-  const names: string[] = [];
+  const found = new Smallest<StoredClaim>(after, count);
   let looked = 0;
   for (const claim of claims.claims()) {
     looked += 1;
     if (looked % CLAIMS_PER_CHECK === 0) await pause();
-    if (claim.key !== key) continue;
-    const { name } = claim;
-    const compare = comparatorOf(name);
-    if (compare(name, after) <= 0) continue;
-    const last = names.at(-1);
-    if (names.length === count && last !== undefined && compare(name, last) > 0) continue;
-    let [from, to] = [0, names.length];
-    while (from < to) {
-      const middle = (from + to) >>> 1;
-      if (compare(name, names[middle] ?? "") > 0) from = middle + 1;
-      else to = middle;
-    }
-    names.splice(from, 0, name);
-    found.splice(from, 0, claim);
-    if (names.length > count) {
-      names.pop();
-      found.pop();
-    }
+    if (claim.key === key) found.offer(claim.name, claim);
   }
-  return found;
+  return found.items;
 }

@@ -2,12 +2,13 @@
  * Pages of the list of sequences. The work is done in short slices, and the event loop serves other
  * requests between them.
  */
+
 import { type Epoch, epochParts } from "../../base/epoch.ts";
 import { ListSeqsResponse, type Sequence } from "../../gen/tsoracle/node/v1/node.ts";
 import type { OracleView } from "../../oracle/driver.ts";
 import { encode } from "../rpc/unary.ts";
 import { TimeSlice } from "../shared/time-slice.ts";
-import { comparatorOf, SortedTexts } from "./sorted-texts.ts";
+import { Smallest, SortedTexts } from "./sorted-texts.ts";
 
 export interface PageRequest {
   /**
@@ -80,25 +81,14 @@ async function smallest(
   count: number,
   pause: Pause,
 ): Promise<readonly string[]> {
-  const found: string[] = [];
+  const found = new Smallest<string>(after, count);
   let looked = 0;
   for (const [key] of view.sequences()) {
     looked += 1;
     if (looked % KEYS_PER_CHECK === 0) await pause();
-    const compare = comparatorOf(key);
-    if (compare(key, after) <= 0) continue;
-    const last = found.at(-1);
-    if (found.length === count && last !== undefined && compare(key, last) > 0) continue;
-    let [from, to] = [0, found.length];
-    while (from < to) {
-      const middle = (from + to) >>> 1;
-      if (compare(key, found[middle] ?? "") > 0) from = middle + 1;
-      else to = middle;
-    }
-    found.splice(from, 0, key);
-    if (found.length > count) found.pop();
+    found.offer(key, key);
   }
-  return found;
+  return found.items;
 }
 
 // The keys of all sequences in the order of their UTF-8 bytes, for lists that are read page by

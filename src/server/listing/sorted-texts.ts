@@ -62,6 +62,39 @@ export class SortedTexts {
   }
 }
 
+/** Keeps the `count` items with the smallest names above `after`, out of all that are offered. */
+export class Smallest<Item> {
+  /** In ascending order of their names. */
+  readonly items: Item[] = [];
+  readonly #names: string[] = [];
+  readonly #after: string;
+  readonly #count: number;
+
+  constructor(after: string, count: number) {
+    this.#after = after;
+    this.#count = count;
+  }
+
+  offer(name: string, item: Item): void {
+    const names = this.#names;
+    const compare = comparatorOf(name);
+    if (compare(name, this.#after) <= 0) return;
+    const last = names.at(-1);
+    if (names.length === this.#count && last !== undefined && compare(name, last) > 0) return;
+    let [from, to] = [0, names.length];
+    while (from < to) {
+      const middle = (from + to) >>> 1;
+      if (compare(name, names[middle] ?? "") > 0) from = middle + 1;
+      else to = middle;
+    }
+    names.splice(from, 0, name);
+    this.items.splice(from, 0, item);
+    if (names.length <= this.#count) return;
+    names.pop();
+    this.items.pop();
+  }
+}
+
 /** Compares `text`, as the first argument, with others in the order of UTF-8. */
 export function comparatorOf(text: string): (text: string, other: string) => number {
   return SORTS_DIFFERENTLY.test(text) ? compareUtf8 : compareUnits;

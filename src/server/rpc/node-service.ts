@@ -21,10 +21,9 @@ import { SequencePages } from "../listing/sequence-page.ts";
 import { type Captured, StateCopies } from "../listing/state-copies.ts";
 import type { Serving } from "../requests/serving.ts";
 import { type Answer, failed, ok, refusedBy } from "../shared/answer.ts";
-import { logMessage } from "../shared/log-status.ts";
+import { logMessage, storeMessage } from "../shared/log-status.ts";
 import { claimMethods, claimRequests } from "./claim-service.ts";
 import { strictly } from "./request.ts";
-import { storeMessage } from "./store-message.ts";
 import { unary } from "./unary.ts";
 
 const SERVICE = "/tsoracle.node.v1.NodeService";

@@ -1,6 +1,6 @@
 /**
- * The status of a replicated log, for `tsoracle.node.v1`. `PaxosNode.status()` returns one; the
- * server itself does not depend on a log.
+ * The status of the replicated log or store behind a server, for `tsoracle.node.v1`.
+ * `PaxosNode.status()` returns a `LogStatus`; the server itself does not depend on a log.
  */
 import type { Epoch } from "../../base/epoch.ts";
 import type { LogReadings } from "../../base/measures.ts";
@@ -9,7 +9,10 @@ import {
   LogStatus_DiskRoom,
   LogStatus_Role,
   SnapshotWork_Type,
+  type StoreStatus as StoreMessage,
+  StoreWarning_Severity,
 } from "../../gen/tsoracle/node/v1/node.ts";
+import type { StoreStatus } from "../../oracle/store-status.ts";
 
 export interface LogStatus {
   readonly node: number;
@@ -133,4 +136,32 @@ export function logMessage(log: LogStatus): LogMessage {
 
 function optional(value: number | undefined): bigint | undefined {
   return value === undefined ? undefined : BigInt(value);
+}
+
+const SEVERITIES = {
+  note: StoreWarning_Severity.SEVERITY_NOTE,
+  warning: StoreWarning_Severity.SEVERITY_WARNING,
+  urgent: StoreWarning_Severity.SEVERITY_URGENT,
+} as const;
+
+/** The status of a store that other machines run. */
+export function storeMessage({ kind, askedAtMs, members, warnings }: StoreStatus): StoreMessage {
+  return {
+    kind,
+    askedAtMs: BigInt(askedAtMs),
+    members: members.map(({ sizeBytes, usedBytes, quotaBytes, alarms, ...member }) => ({
+      ...member,
+      sizeBytes: optional(sizeBytes),
+      usedBytes: optional(usedBytes),
+      quotaBytes: optional(quotaBytes),
+      alarms: [...alarms],
+    })),
+    warnings: warnings.map(({ severity, about, problem, advice, members }) => ({
+      severity: SEVERITIES[severity],
+      about,
+      problem,
+      advice,
+      members: [...members],
+    })),
+  };
 }

@@ -1,6 +1,7 @@
 /** The options of `etcdStore`, their defaults and their checks. */
+
 import type { SecureContext } from "node:tls";
-import { OracleError } from "../../base/errors.ts";
+import { invalidOption } from "../../base/errors.ts";
 import { type Logger, silentLogger } from "../../base/logger.ts";
 import { integerOption } from "../../base/options.ts";
 import { parseEndpoint, resolveEndpoints } from "../../net/endpoint.ts";
@@ -72,9 +73,9 @@ export function resolveAccess(options: EtcdAccess): ResolvedAccess {
   const { endpoints, secure } = resolveEndpoints(options.endpoints, options.tls !== undefined);
   const security = secure ? clientSecurity(options.tls ?? {}) : undefined;
   if (prefix === "" || prefix.length > PREFIX_MAX)
-    throw invalid(`prefix ${JSON.stringify(prefix)} must have 1 to ${PREFIX_MAX} characters`);
+    throw invalidOption(`prefix ${JSON.stringify(prefix)} must have 1 to ${PREFIX_MAX} characters`);
   if ((user === undefined) !== (password === undefined))
-    throw invalid("user and password go together");
+    throw invalidOption("user and password go together");
   return {
     endpoints,
     login: user === undefined || password === undefined ? undefined : { name: user, password },
@@ -86,15 +87,11 @@ export function resolveAccess(options: EtcdAccess): ResolvedAccess {
 function advertised(text: string): string {
   const parsed = parseEndpoint(text);
   if (parsed === undefined)
-    throw invalid(`advertise ${JSON.stringify(text)} must be HOST:PORT, with a port from 1`);
+    throw invalidOption(`advertise ${JSON.stringify(text)} must be HOST:PORT, with a port from 1`);
   const { endpoint } = parsed;
   if (/^(?:0\.0\.0\.0|\[(?:0*:)*:?0*\]):/.test(endpoint))
-    throw invalid(
+    throw invalidOption(
       `advertise ${endpoint} is no address that clients can connect to: give this machine's name`,
     );
   return endpoint;
-}
-
-function invalid(why: string): OracleError {
-  return new OracleError("TSO_INVALID_OPTION", why);
 }

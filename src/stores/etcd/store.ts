@@ -6,7 +6,7 @@
 
 import { randomUUID } from "node:crypto";
 import type { Epoch } from "../../base/epoch.ts";
-import { OracleError } from "../../base/errors.ts";
+import { invalidOption, OracleError } from "../../base/errors.ts";
 import type { Committed, FencedStore, ServedLeadership } from "../../oracle/driver.ts";
 import type { OracleChange } from "../../oracle/rules/state.ts";
 import type { StoreStatus } from "../../oracle/store-status.ts";
@@ -106,7 +106,7 @@ export class StoreOnEtcd implements EtcdStore {
       await this.#members.ask(METHODS.range, request, { timeoutMs: READ_MS });
     } catch (error) {
       if (error instanceof EtcdError && error.fate === "refused" && !error.isPassing)
-        throw new OracleError("TSO_INVALID_OPTION", error.message, { cause: error });
+        throw invalidOption(error.message, { cause: error });
     }
   }
 

@@ -3,7 +3,7 @@
  * promises to survive: no disk loses an acknowledged write, and a copied disk runs only while all
  * peers know the original. A run can be repeated from the list of its faults, or from a part of it.
  */
-import { OracleError } from "../../base/errors.ts";
+import { invalidOption } from "../../base/errors.ts";
 import { createPrng, type Prng } from "../../base/prng.ts";
 import type { RequestNumber } from "../../paxos/core/model/effects.ts";
 import type { Cluster, SimulatedNode } from "./cluster.ts";
@@ -20,8 +20,7 @@ function checkScript(script: readonly ScheduledFault[], nodes: number): void {
       (node) => !Number.isSafeInteger(node) || node < 1 || node > nodes,
     );
     if (wrong !== undefined)
-      throw new OracleError(
-        "TSO_INVALID_OPTION",
+      throw invalidOption(
         `faults.script[${place}] names node ${wrong}, but the nodes are 1 to ${nodes}`,
       );
   }

@@ -16,7 +16,7 @@ import { Violation } from "./observed.ts";
 import type { SimulatedProcess } from "./process.ts";
 import { type ClusterUsers, Run, type RunReport } from "./run.ts";
 import { drawSettings, type Profile } from "./settings.ts";
-import { SimulationFailure } from "./simulation.ts";
+import { failRun } from "./simulation.ts";
 import type { Trace } from "./trace/trace.ts";
 import { runWithTasks, VirtualTasks } from "./virtual-tasks.ts";
 import type { RequestWatcher } from "./workload.ts";
@@ -107,16 +107,8 @@ export async function simulateMachine<M extends StateMachine>(
     const report = await runWithTasks(run);
     return { seed, ...report, ...run.users.counts };
   } catch (error) {
-    run.failed(error);
     const again = `simulateMachine with seed ${seed}, profile ${profile}`;
-    throw new SimulationFailure({
-      seed,
-      profile,
-      settings,
-      faults: run.faults,
-      again,
-      cause: error,
-    });
+    throw failRun(run, { seed, profile, settings, again, cause: error });
   }
 }
 

@@ -8,7 +8,7 @@ import { checkLinearizability, formatHistory } from "../../checkers/linearizabil
 import { warnOfUnknownOptions } from "../../unknown-options.ts";
 import type { ScheduledFault } from "./fault.ts";
 import { type ClusterObserver, Violation } from "./observed.ts";
-import { type Counts, Run, type RunReport } from "./run.ts";
+import { type ClusterUsers, type Counts, Run, type RunReport } from "./run.ts";
 import { type ClusterSettings, drawSettings, type Profile } from "./settings.ts";
 import type { Trace } from "./trace/trace.ts";
 import { Workload } from "./workload.ts";
@@ -88,17 +88,18 @@ export function simulateCluster(options: SimulationOptions): ClusterReport {
     const undecidedKeys = checkHistory(run);
     return { seed, profile, settings, ...step.value, requests: run.users.counts, undecidedKeys };
   } catch (error) {
-    run.failed(error);
     const again = `npm run sim -- --from ${seed} --seeds 1 --profile ${profile}`;
-    throw new SimulationFailure({
-      seed,
-      profile,
-      settings,
-      faults: run.faults,
-      again,
-      cause: error,
-    });
+    throw failRun(run, { seed, profile, settings, again, cause: error });
   }
+}
+
+/** Records the failure in the run's trace, and returns the error to throw. */
+export function failRun(
+  run: Run<ClusterUsers>,
+  parts: Omit<FailureParts, "faults">,
+): SimulationFailure {
+  run.failed(parts.cause);
+  return new SimulationFailure({ ...parts, faults: run.faults });
 }
 
 /** @returns the number of keys for which the checker reached its limit */

@@ -2,7 +2,7 @@
  * Wraps any state machine, so that a simulated disk can keep its snapshots. They have the format of
  * snapshots on a real disk.
  */
-import { OracleError } from "../../base/errors.ts";
+import { invalidOption, type OracleError } from "../../base/errors.ts";
 import {
   chunkHead,
   SnapshotReader,
@@ -61,8 +61,7 @@ function withoutPromise<T>(result: T | Promise<T>): T {
 }
 
 function promiseError(): OracleError {
-  return new OracleError(
-    "TSO_INVALID_OPTION",
+  return invalidOption(
     "the simulator needs a state machine that makes and reads its snapshots without promises",
   );
 }

@@ -4,7 +4,7 @@
  * Failures can be injected at the failpoints of the real code.
  */
 
-import { OracleError } from "../../base/errors.ts";
+import { invalidOption } from "../../base/errors.ts";
 import type { FailpointName } from "../../base/failpoint-sites.ts";
 import { createPrng, type Prng } from "../../base/prng.ts";
 import type { ClientOptions } from "../../client/options.ts";
@@ -157,10 +157,9 @@ export class FailoverCluster<
     warnOfUnknownOptions("server", options.server, SERVER_OPTIONS);
     const { nodes = 3, keeps = "log" } = options;
     if (!Number.isInteger(nodes) || nodes < 1 || nodes > 9)
-      throw new OracleError("TSO_INVALID_OPTION", `nodes ${nodes} is not from 1 to 9`);
+      throw invalidOption(`nodes ${nodes} is not from 1 to 9`);
     if (keeps === "file" && (nodes !== 1 || options.machines !== undefined))
-      throw new OracleError(
-        "TSO_INVALID_OPTION",
+      throw invalidOption(
         'keeps "file" means one node without a log: nodes must be 1, and machines absent',
       );
     const cluster = new FailoverCluster(options);

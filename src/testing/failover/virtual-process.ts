@@ -4,7 +4,7 @@
  */
 
 import { AsyncLocalStorage } from "node:async_hooks";
-import { OracleError } from "../../base/errors.ts";
+import { invalidOption } from "../../base/errors.ts";
 import { FAILPOINT_SITES, type FailpointName } from "../../base/failpoint-sites.ts";
 import { armFailpoint, type FailpointResult } from "../../base/failpoints.ts";
 import type { PeerTimers } from "../../timers.ts";
@@ -105,10 +105,7 @@ let disarms: (() => void)[] = [];
  */
 export function armProcesses(outside: VirtualProcess): () => void {
   if (disarms.length > 0)
-    throw new OracleError(
-      "TSO_INVALID_OPTION",
-      "another FailoverCluster runs in this process: call its end() first",
-    );
+    throw invalidOption("another FailoverCluster runs in this process: call its end() first");
   const sites = Object.keys(FAILPOINT_SITES) as FailpointName[];
   disarms = sites.map((site) =>
     armFailpoint(site, () => (running.getStore() ?? outside).visit(site)),

@@ -3,6 +3,7 @@
  * lost answer, and long after they had one. Others take numbers of the same sequences without a
  * claim. This file must not know any rule of claims, or it could repeat the mistakes of the oracle.
  */
+
 import type { Prng } from "../../base/prng.ts";
 import type { Answered } from "../../checkers/oracle.ts";
 import { ClaimSeqRequest } from "../../gen/tsoracle/node/v1/node.ts";
@@ -10,8 +11,7 @@ import type { SequenceGroup } from "../../oracle/rules/blocks.ts";
 import type { ClaimAnswer, ClaimRequest } from "../../oracle/rules/claims/commands.ts";
 import type { Asked } from "../../oracle/rules/claims/together.ts";
 import { readClaimSeq } from "../../server/rpc/claim-request.ts";
-import type { Answer } from "../../server/shared/answer.ts";
-import type { Call, CallResult } from "../oracle-callers.ts";
+import { type Call, mayHaveTakenEffect } from "../oracle-callers.ts";
 import { ClaimHistory } from "./claim-history.ts";
 import { START_MS, type StackTime } from "./clock.ts";
 
@@ -184,12 +184,4 @@ function asDecoded(requests: readonly ClaimedRequest[]): Asked {
   return received.type === "read" && "asked" in received.request
     ? received.request.asked
     : requests;
-}
-
-export function mayHaveTakenEffect(
-  answer: Answer<unknown> | undefined,
-  fate: CallResult<unknown>["fate"],
-): boolean {
-  if (answer === undefined) return fate !== "not-received";
-  return !answer.ok && answer.failure.details.includes("outcome is unknown");
 }

@@ -3,13 +3,13 @@
  * once more; some of them end, and another process asks for what they lost. This file must not know
  * any rule of sessions, or it could repeat the mistakes of the oracle.
  */
+
 import type { Prng } from "../../base/prng.ts";
 import type { Answered } from "../../checkers/oracle.ts";
 import type { SequenceGroup } from "../../oracle/rules/blocks.ts";
 import type { ClaimAnswer } from "../../oracle/rules/claims/commands.ts";
-import type { Call } from "../oracle-callers.ts";
+import { type Call, mayHaveTakenEffect } from "../oracle-callers.ts";
 import { ClaimHistory } from "./claim-history.ts";
-import { mayHaveTakenEffect } from "./claimants.ts";
 import type { StackTime } from "./clock.ts";
 
 /** Only these clients take numbers of this sequence. */

@@ -10,7 +10,7 @@ import { warnOfUnknownOptions } from "../../unknown-options.ts";
 import type { ClusterObserver } from "../cluster/observed.ts";
 import { type Counts, Run, type RunReport } from "../cluster/run.ts";
 import { type ClusterSettings, drawSettings, type Profile } from "../cluster/settings.ts";
-import { SimulationFailure } from "../cluster/simulation.ts";
+import { failRun } from "../cluster/simulation.ts";
 import type { Trace } from "../cluster/trace/trace.ts";
 import { runWithTasks } from "../cluster/virtual-tasks.ts";
 import { CLOCKS, type ClockKind } from "./clock.ts";
@@ -84,16 +84,8 @@ export async function simulateStack(options: StackOptions): Promise<StackReport>
       isJudged,
     };
   } catch (error) {
-    run.failed(error);
     const again = `npm run stack -- --from ${seed} --seeds 1 --profile ${profile}`;
-    throw new SimulationFailure({
-      seed,
-      profile,
-      settings,
-      faults: run.faults,
-      again,
-      cause: error,
-    });
+    throw failRun(run, { seed, profile, settings, again, cause: error });
   } finally {
     users.end();
   }

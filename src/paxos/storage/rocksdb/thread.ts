@@ -2,12 +2,13 @@
  * Runs RocksDB in a worker thread and sends it requests, after checking once that its native
  * binding works on this machine.
  */
+
 import { execFile } from "node:child_process";
 import { once } from "node:events";
 import { createRequire } from "node:module";
 import { promisify } from "node:util";
 import { Worker } from "node:worker_threads";
-import { messageOf, OracleError } from "../../../base/errors.ts";
+import { invalidOption, messageOf } from "../../../base/errors.ts";
 
 export type RocksRequest =
   | { readonly type: "open" | "close" }
@@ -74,8 +75,7 @@ async function probe(): Promise<string> {
   try {
     binding = createRequire(import.meta.url).resolve(PACKAGE);
   } catch (error) {
-    throw new OracleError(
-      "TSO_INVALID_OPTION",
+    throw invalidOption(
       `the engine rocksdb needs the package ${PACKAGE}, which is not installed: npm install ${PACKAGE}, or use the wal`,
       {
         cause: error,
@@ -88,8 +88,7 @@ async function probe(): Promise<string> {
     });
     if (stdout !== "b") throw new Error(`it printed ${JSON.stringify(stdout)}`);
   } catch (error) {
-    throw new OracleError(
-      "TSO_INVALID_OPTION",
+    throw invalidOption(
       `the engine rocksdb does not work on this machine: ${firstLine(error)}; use the wal`,
       {
         cause: error,

@@ -205,7 +205,8 @@ test.runIf(process.platform === "linux").each(["file", "wal"] as const)(
   async (kind) => {
     const directory = join(processes.directory(), "data");
     const args = await commandOf(kind, directory);
-    const killed = processes.start(args);
+    // otherwise a new cluster stores the format of claims, which that release does not read
+    const killed = processes.start([...args, "--sessions-max", "0"]);
     await killed.leading();
     await killed.kill();
     expect(socketsIn(directory)).toHaveLength(1);

@@ -337,6 +337,7 @@ describe.concurrent("the log", () => {
       extensions: expect.any(Number),
       waitedForExtension: 0,
       extensionsIgnored: 0,
+      sessionsEvicted: 0,
       lastTransitionAgeSeconds: expect.any(Number),
     });
     await server.stop();

@@ -619,6 +619,7 @@ describe("the heartbeat", () => {
       notLeader: 1,
       fenceRetries: 0,
       extensionsIgnored: 0,
+      sessionsEvicted: 0,
     };
     expect(lines).toEqual([
       {

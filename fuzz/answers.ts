@@ -17,7 +17,7 @@ import {
 import { codecOf, replyOf } from "../src/client/connection/grpc-transport.ts";
 import type { Messages, Method } from "../src/client/connection/transport.ts";
 import { readLostRequest, textOf } from "../src/client/sequences/lost-request.ts";
-import { readAnswer } from "../src/client/sequences/session-answer.ts";
+import { readAnswers } from "../src/client/sequences/queue.ts";
 import { decodeDetails, encodeDetails, Status } from "../src/grpc/core/status.ts";
 import { readConnectAnswer } from "../src/net/dial.ts";
 import { PHYSICAL_MS_MAX } from "../src/oracle/rules/timestamp.ts";
@@ -40,7 +40,7 @@ const READERS: {
   getTs: (answer) => readTimestamps(answer, 3),
   getSeq: (answer) => readBlock(BLOCK, answer),
   getSeqBatch: (answer) => readBatch(BLOCKS, answer),
-  claimSeq: (answer) => readAnswer(BLOCKS, answer, true),
+  claimSeq: (answer) => readAnswers([{ request: { blocks: [...BLOCKS] } }], answer, true),
   acquireLease: (answer) => readLease(answer.leaseId, answer),
   renewLease: (answer) => readLease(1n, answer),
   getSafeFrontier: ({ frontierPhysicalMs, epochHi, epochLo }) =>

@@ -2,16 +2,17 @@
  * Damaged commands, outcomes, changes and snapshots of the oracle. Each is refused with
  * TSO_WRONG_FORMAT, or read as a valid value of its type.
  */
+
 import fc from "fast-check";
 import { NewerFormat } from "../src/base/encoding/shape.ts";
 import { epoch } from "../src/base/epoch.ts";
 import { OracleError } from "../src/base/errors.ts";
-import { AllGranted, TogetherCommand } from "../src/oracle/rules/claims/together.ts";
 import { changesCodec, commandCodec, outcomeCodec } from "../src/oracle/rules/codec.ts";
 import { DEFAULT_LIMITS } from "../src/oracle/rules/limits.ts";
 import { OracleMachine } from "../src/oracle/rules/machine.ts";
 import { snapshotChunks } from "../src/oracle/rules/snapshot.ts";
 import { checkDecoder, fromHex } from "../test/support/decoding.ts";
+import { encodeBatch } from "../test/support/oracle/batch-formats.ts";
 import {
   anyClaimChange,
   anyClaimCommand,
@@ -19,7 +20,6 @@ import {
 } from "../test/support/oracle/claim-values.ts";
 import { at, commitOne, restored } from "../test/support/oracle/oracle-life.ts";
 import { anyChanges, anyCommand, anyOutcome } from "../test/support/oracle/oracle-values.ts";
-import { claimsTogether } from "../test/support/oracle/together.ts";
 import { main } from "./harness.ts";
 
 const sample = { numRuns: 200, seed: 1 };
@@ -30,19 +30,16 @@ const changes = fc.sample(
   sample,
 );
 const leader = epoch(1n);
-const together = [
+const batches = [
   ["a"],
   ["order-99", "order-100", "order-1", ""],
   ["pièce-é", "pièce-è", "請求書😀"],
   ["x".repeat(255), "x".repeat(254)],
 ].flatMap((names) =>
-  [undefined, names.map((_, index) => 1_000 * index - 1)].map(
-    (dates) =>
-      new TogetherCommand(claimsTogether([{ key: "k", count: 2 }], names, dates), {
-        epoch: leader,
-        now: 1_000,
-      }),
-  ),
+  [false, true].map((isDated) => {
+    const claims = names.map((name, at) => (isDated ? { name, sinceMs: 1_000 * at } : { name }));
+    return encodeBatch({ epoch: leader, now: 1_000, key: "k", count: 2, claims });
+  }),
 );
 /** The chunks that complete a snapshot after its first one. */
 const end = [...snapshotChunks([{ type: "clock", clock: 0 }])].slice(1);
@@ -68,8 +65,7 @@ await main({
   name: "oracle-codec",
   corpus: [
     ...commands.map((command) => commandCodec.encode(command)),
-    ...together.map((command) => commandCodec.encode(command)),
-    outcomeCodec.encode(new AllGranted(7n, 2, 3)),
+    ...batches,
     ...outcomes.map((outcome) => outcomeCodec.encode(outcome)),
     ...changes.map((list) => changesCodec.encode(list)),
     ...changes.flatMap((list) => [...snapshotChunks(list)]),

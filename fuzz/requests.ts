@@ -15,7 +15,6 @@ import { nodeRequests } from "../src/server/rpc/node-service.ts";
 import { reflectionRequests } from "../src/server/rpc/reflection-service.ts";
 import type { ReadRequest } from "../src/server/rpc/request.ts";
 import { tsoRequests } from "../src/server/rpc/tso-service.ts";
-import { inMessages } from "../test/support/oracle/together.ts";
 import { encodeRequest, field, join } from "../test/support/wire/raw-client.ts";
 import { main } from "./harness.ts";
 
@@ -43,7 +42,7 @@ const methods: readonly Method[] = Object.entries({
 }).map(([name, read]) => {
   const definition = Object.values(definitions).find(({ path }) => path.endsWith(`/${name}`));
   if (definition === undefined) throw new Error(`there is no method ${name}`);
-  return { name, read: (bytes) => inMessages(read(bytes)), write: definition.encodeRequest };
+  return { name, read, write: definition.encodeRequest };
 });
 if (methods.length !== 27) throw new Error(`27 methods were expected, not ${methods.length}`);
 /** The fields that hold messages. */

@@ -97,6 +97,7 @@ export {
 } from "./oracle/drivers/memory.ts";
 export { type StoreDriverOptions, storeDriver } from "./oracle/drivers/store.ts";
 export type { BlockRequest, GroupOutcome, SequenceGroup } from "./oracle/rules/blocks.ts";
+export type { Claim, ClaimChange, ClaimSettings, Session } from "./oracle/rules/claims/claim.ts";
 export type {
   ClaimAnswer,
   ClaimBlocksCommand,
@@ -109,24 +110,13 @@ export type {
   OpenSessionCommand,
   TidyCommand,
 } from "./oracle/rules/claims/commands.ts";
-export type { Names } from "./oracle/rules/claims/names.ts";
 export type { SessionAnswer } from "./oracle/rules/claims/session-answers.ts";
 export type {
-  Claim,
-  ClaimChange,
-  ClaimSettings,
   ClaimState,
   ClaimTables,
   ClaimView,
-  Session,
   StoredClaim,
 } from "./oracle/rules/claims/state.ts";
-export type {
-  AllGranted,
-  AllTaken,
-  ClaimRecorded,
-  ClaimsTogether,
-} from "./oracle/rules/claims/together.ts";
 export { changesCodec } from "./oracle/rules/codec.ts";
 export type {
   AdvanceCommand,

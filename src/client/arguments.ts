@@ -102,6 +102,6 @@ function shown(text: string): string {
   return JSON.stringify(text.slice(0, 40));
 }
 
-function invalid(detail: string): OracleError {
+export function invalid(detail: string): OracleError {
   return new OracleError("TSO_INVALID_ARGUMENT", detail);
 }

@@ -22,7 +22,6 @@ export type {
   TimestampRange,
 } from "./results.ts";
 export type { Leader } from "./routing/leader-cache.ts";
-export type { ClaimOptions } from "./sequences/claimed-blocks.ts";
-export type { SequenceOptions } from "./sequences/options.ts";
+export type { ClaimOptions, SequenceOptions } from "./sequences/options.ts";
 export * as Timestamps from "./timestamps.ts";
 export type { HeldLease, WithLeaseOptions } from "./with-lease.ts";

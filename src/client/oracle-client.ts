@@ -17,7 +17,6 @@ import type { Leader } from "./routing/leader-cache.ts";
 import { type ClientWorld, createRetryContext, type RetryContext } from "./routing/retry.ts";
 import type { SequenceOptions } from "./sequences/options.ts";
 import { Sequences } from "./sequences/sequences.ts";
-import { Sessions } from "./sequences/sessions.ts";
 import { captureSettlers, latestReject, latestResolve } from "./settlers.ts";
 import { TimestampQueue } from "./timestamp-queue.ts";
 import { type HeldLease, holdLease, type WithLeaseOptions } from "./with-lease.ts";
@@ -72,7 +71,7 @@ export class OracleClient implements AsyncDisposable {
     this.#sequences = new Sequences({
       context: this.#retry,
       calls: this.#calls,
-      sessions: new Sessions(this.#retry, this.#calls, world.random),
+      random: world.random,
       defaults: this.#defaults,
     });
   }
@@ -325,7 +324,7 @@ export class OracleClient implements AsyncDisposable {
     this.#timestamps.close(this.#closed);
     this.#calls.close(this.#closed);
     this.#leader.end();
-    await this.#sequences.close(this.#closed);
+    await this.#sequences.close();
     this.#world.transport.close();
   }
 

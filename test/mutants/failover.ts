@@ -164,15 +164,10 @@ export const FAILOVER_MUTANTS: readonly Mutant[] = [
     name: "failover: a server that has waited for the log too long says that it does not lead",
     edits: [
       {
-        file: "src/server/requests/sequence-batcher.ts",
-        find: `    const submitted = await this.#driver.submit({
-      type: "sequence",
-      epoch: entry[0]?.epoch,
-      groups: entry.map(({ request }) => request.group),
-    });`,
-        replace: `    const late = this.#timers.wait(300, new AbortController().signal).then(() => ({ type: "not-applied", reason: "not-leader" }) as const);
-    const groups = entry.map(({ request }) => request.group);
-    const submitted = await Promise.race([late, this.#driver.submit({ type: "sequence", epoch: entry[0]?.epoch, groups })]);`,
+        file: "src/server/requests/batcher.ts",
+        find: "    const submitted = await this.#parts.driver.submit(command);",
+        replace: `    const late = this.#parts.timers.wait(300, new AbortController().signal).then(() => ({ type: "not-applied", reason: "not-leader" }) as const);
+    const submitted = await Promise.race([late, this.#parts.driver.submit(command)]);`,
       },
     ],
     tests: PROPERTY,

@@ -170,15 +170,10 @@ export const ORACLE_MUTANTS: readonly Mutant[] = [
     name: "sequence: a server submits a command once more when its outcome is unknown",
     edits: [
       {
-        file: "src/server/requests/sequence-batcher.ts",
-        find: `    const submitted = await this.#driver.submit({
-      type: "sequence",
-      epoch: entry[0]?.epoch,
-      groups: entry.map(({ request }) => request.group),
-    });`,
-        replace: `    const command = { type: "sequence", epoch: entry[0]?.epoch, groups: entry.map(({ request }) => request.group) } as const;
-    let submitted = await this.#driver.submit(command);
-    if (submitted.type === "unknown") submitted = await this.#driver.submit(command);`,
+        file: "src/server/requests/batcher.ts",
+        find: "    const submitted = await this.#parts.driver.submit(command);",
+        replace: `    let submitted = await this.#parts.driver.submit(command);
+    if (submitted.type === "unknown") submitted = await this.#parts.driver.submit(command);`,
       },
     ],
     tests: ["test/unit/server/requests.test.ts"],
@@ -547,6 +542,50 @@ export const ORACLE_MUTANTS: readonly Mutant[] = [
     tests: ["test/unit/client/timestamp-queue.test.ts"],
   },
   {
+    name: "claims: the dates of a batch of format 5 are ignored",
+    edits: [
+      {
+        file: "src/oracle/rules/claims/batch-formats.ts",
+        find: "return stored === 0 ? { name }",
+        replace: "return stored >= 0 ? { name }",
+      },
+    ],
+    tests: ["test/unit/oracle/claim-model.property.test.ts"],
+  },
+  {
+    name: "claims: a name that is not ASCII is not found again",
+    edits: [
+      {
+        file: "src/oracle/rules/claims/page.ts",
+        find: "if (length > name.length) return isEqual(",
+        replace: "if (length > name.length) return !isEqual(",
+      },
+    ],
+    tests: ["test/unit/oracle/claim-model.property.test.ts"],
+  },
+  {
+    name: "claims: one that is dropped is missing from an open snapshot",
+    edits: [
+      {
+        file: "src/oracle/rules/claims/store.ts",
+        find: "    this.#keep(order);\n    this.#index.delete",
+        replace: "    this.#index.delete",
+      },
+    ],
+    tests: ["test/unit/oracle/claim-model.property.test.ts"],
+  },
+  {
+    name: "queue: a request that leaves a call in flight is said to have taken nothing",
+    edits: [
+      {
+        file: "src/client/sequences/queue.ts",
+        find: "waiting.reject(call.errorOnLeaving(reason, why));",
+        replace: "waiting.reject(reason);",
+      },
+    ],
+    tests: ["test/unit/client/sessions.property.test.ts"],
+  },
+  {
     name: "sessions: none is evicted",
     edits: [
       {
@@ -562,8 +601,8 @@ export const ORACLE_MUTANTS: readonly Mutant[] = [
     edits: [
       {
         file: "src/client/sequences/sessions.ts",
-        find: "if (result.isUncertain) throw errorOf(result, shown);",
-        replace: "if (result.isUncertain || result.isOfSession) throw errorOf(result, shown);",
+        find: "if (result.isUncertain) throw result.sessionError(shown);",
+        replace: "if (result.isUncertain || result.isOfSession) throw result.sessionError(shown);",
       },
     ],
     tests: ["test/sim/aborted-calls.property.test.ts"],
@@ -573,7 +612,7 @@ export const ORACLE_MUTANTS: readonly Mutant[] = [
     edits: [
       {
         file: "src/client/sequences/sessions.ts",
-        find: "      if (result.isUncertain) throw errorOf(result, shown);\n",
+        find: "      if (result.isUncertain) throw result.sessionError(shown);\n",
         replace: "",
       },
     ],

@@ -6,7 +6,6 @@
 import type { Codec } from "../../src/base/encoding/shape.ts";
 import { OracleError } from "../../src/base/errors.ts";
 import { invariant } from "../../src/base/invariant.ts";
-import { AllGranted, TogetherCommand } from "../../src/oracle/rules/claims/together.ts";
 
 const U64_MAX = 2n ** 64n - 1n;
 /** The fields with 128 bits. */
@@ -19,19 +18,13 @@ const EPOCHS = new Set(["epoch", "fence", "by"]);
 export function checkDecoder<T>(codec: Codec<T>, bytes: Uint8Array): "refused" | "decoded" {
   const decoded = tryDecode(codec, bytes);
   if (decoded === undefined) return "refused";
-  checkWellFormed("", plain(decoded.value));
+  checkWellFormed("", decoded.value);
   const encoded = codec.encode(decoded.value);
   invariant(
     toHex(codec.encode(codec.decode(encoded))) === toHex(encoded),
     "a decoded value encodes and decodes to itself",
   );
   return "decoded";
-}
-
-/** What the values of formats 4 to 6 stand for. */
-function plain(value: unknown): unknown {
-  if (value instanceof AllGranted) return { type: value.type, answers: value.answers };
-  return value instanceof TogetherCommand ? value.apart() : value;
 }
 
 /** `undefined` where the bytes are refused as they must be; any other error is thrown on. */

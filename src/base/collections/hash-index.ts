@@ -68,35 +68,15 @@ export class HashIndex<K> {
     return this.#others.size === 0 ? -1 : (this.#others.get(this.#keys.textOf(key)) ?? -1);
   }
 
-  /** The indexes of those hashes that some key may have. */
-  alike(hashes: readonly number[]): readonly number[] {
-    const found: number[] = [];
-    if (this.#size === 0) return found;
-    if (this.#others.size > 0) return [...hashes.keys()];
-    const atHome = this.#hashesAtHome(hashes);
-    for (let index = 0; index < hashes.length; index++)
-      if (atHome[index] !== FREE && this.#has(stored(hashes[index] as number))) found.push(index);
-    return found;
-  }
-
   /** `key` must be new. `given` has 32 bits, with a sign. */
   add(key: K, given: number, order: number): void {
-    this.addAll(() => key, [given], order);
-  }
-
-  /** As `add` for each hash, with orders from `first` on. Few of the keys are needed. */
-  addAll(keyOf: (index: number) => K, hashes: readonly number[], first: number): void {
     if (this.#bits.length === 0) this.#newPart(0);
-    this.#size += hashes.length;
-    this.#highestOrder = Math.max(this.#highestOrder, first + hashes.length - 1);
-    if (hashes.length > 1) this.#hashesAtHome(hashes); // brings their slots into the cache
-    for (let index = 0; index < hashes.length; index++) {
-      const hash = stored(hashes[index] as number);
-      let part = this.#partOf(hash);
-      if (this.#counts[part] === ENTRIES) part = this.#partWithRoom(hash);
-      if (part >= 0) this.#put(part, hash, (first + index) | 0);
-      else this.#others.set(this.#keys.textOf(keyOf(index)), first + index);
-    }
+    this.#size += 1;
+    this.#highestOrder = Math.max(this.#highestOrder, order);
+    const hash = stored(given);
+    const part = this.#partWithRoom(hash);
+    if (part >= 0) this.#put(part, hash, order | 0);
+    else this.#others.set(this.#keys.textOf(key), order);
   }
 
   /** `key` must be there, with this order. */
@@ -118,34 +98,6 @@ export class HashIndex<K> {
     }
     words[gap] = FREE;
     this.#counts[part] = (this.#counts[part] as number) - 1;
-  }
-
-  /**
-   * What is in the slot where the search for each hash begins. The loop that reads these does
-   * little else, so that the processor waits for many of them at once.
-   */
-  #hashesAtHome(hashes: readonly number[]): readonly number[] {
-    const found = hashes.slice();
-    for (let index = 0; index < found.length; index++) {
-      const hash = stored(found[index] as number);
-      const part = this.#partOf(hash);
-      found[index] = (part - (part & (CHUNK_PARTS - 1))) * PART_WORDS + homeOf(part, hash);
-    }
-    const chunks = this.#chunks;
-    for (let index = 0; index < found.length; index++) {
-      const place = found[index] as number;
-      const words = chunks[place >>> (CHUNK_BITS + SLOT_BITS + 1)] as Int32Array;
-      found[index] = words[place & (CHUNK_PARTS * PART_WORDS - 1)] as number;
-    }
-    return found;
-  }
-
-  #has(hash: number): boolean {
-    const part = this.#partOf(hash);
-    const words = this.#chunkOf(part);
-    for (let at = homeOf(part, hash); words[at] !== FREE; at = after(at))
-      if (words[at] === hash) return true;
-    return false;
   }
 
   /** Tries each order that has this lower half: there is one, until billions were added. */

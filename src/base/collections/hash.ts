@@ -1,10 +1,4 @@
 /** For tables in memory: 32 bits, with a sign. */
-import { NOT_ASCII } from "../encoding/utf8.ts";
-
-const encoder = new TextEncoder();
-/** Longer texts are known by their beginning. */
-const encoded = new Uint8Array(1_024);
-const encodedView = new DataView(encoded.buffer);
 
 /** Every character counts: texts often differ in a few only. */
 export function hashOfText(text: string): number {
@@ -16,44 +10,6 @@ export function hashOfText(text: string): number {
     hash = withFour(hash, text, length - 4);
   }
   return mixed(hash);
-}
-
-/** For a table that is also asked with the octets of texts: `hashOfOctets` of up to 1,024. */
-export function hashOfUtf8(text: string): number {
-  return hashOfOctets(encodedView, 0, encoder.encodeInto(text, encoded).written);
-}
-
-export function hashOfOctets(octets: DataView, from: number, end: number): number {
-  return hashWithout(0, octets, from, end) as number;
-}
-
-/** The same; `undefined` where they are not ASCII. It reads them once for both. */
-export function hashOfAscii(octets: DataView, from: number, end: number): number | undefined {
-  return hashWithout(NOT_ASCII, octets, from, end);
-}
-
-/** `undefined` where four of the octets have one of these `bits`. */
-function hashWithout(
-  bits: number,
-  octets: DataView,
-  from: number,
-  end: number,
-): number | undefined {
-  let hash = end - from;
-  if (end - from < 4) {
-    for (let at = from; at < end; at++) {
-      if ((octets.getUint8(at) & bits) !== 0) return undefined;
-      hash = withWord(hash, octets.getUint8(at));
-    }
-    return mixed(hash);
-  }
-  for (let at = from; at < end - 4; at += 4) {
-    const word = octets.getInt32(at, true);
-    if ((word & bits) !== 0) return undefined;
-    hash = withWord(hash, word);
-  }
-  const last = octets.getInt32(end - 4, true); // it may overlap the one before
-  return (last & bits) === 0 ? mixed(withWord(hash, last)) : undefined;
 }
 
 export function hashOfNumber(number: number): number {

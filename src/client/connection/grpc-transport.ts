@@ -9,8 +9,6 @@ import type { Endpoint } from "../../net/endpoint.ts";
 import { type ClientSecurity, type ClientTls, clientSecurity } from "../../net/tls.ts";
 import type { Channel, ConnectOptions } from "./channel.ts";
 import { channelTo } from "./channel-to.ts";
-import { encodeClaimSeq } from "./claim-seq-request.ts";
-import { decodeClaimSeq } from "./claim-seq-response.ts";
 import { hintIn } from "./leader-hint.ts";
 import type { Cancel, Connected, Messages, Method, Reply, Transport } from "./transport.ts";
 
@@ -131,10 +129,9 @@ export class GrpcTransport implements Transport {
 
 type Codec<M extends Method> = MethodCodec<Messages[M]["request"], Messages[M]["response"]>;
 
-const { claimSeq, ...nodeMethods } = methodCodecs(NodeServiceDefinition);
+const nodeMethods = methodCodecs(NodeServiceDefinition);
 const METHODS: { readonly [M in Method]: Codec<M> } = {
   ...methodCodecs(TsoServiceDefinition),
-  claimSeq: { ...claimSeq, encodeRequest: encodeClaimSeq, decodeResponse: decodeClaimSeq },
   ...nodeMethods,
   ensureSeq: nodeMethods.initSeq,
 };

@@ -4,6 +4,7 @@
  */
 import type * as node from "../../gen/tsoracle/node/v1/node.ts";
 import type {
+  ClaimSeqRequest,
   ClaimSeqResponse,
   CloseSessionRequest,
   CloseSessionResponse,
@@ -30,7 +31,6 @@ import type {
 } from "../../gen/tsoracle/v1/tso.ts";
 import type { Endpoint } from "../../net/endpoint.ts";
 import type { RetryReason } from "../metrics.ts";
-import type { ClaimSeqCall } from "./claim-seq-request.ts";
 
 interface Exchange<Request, Response> {
   readonly request: Request;
@@ -62,7 +62,7 @@ export interface Messages extends AdminMessages {
     readonly response: GetSeqBatchResponse;
   };
   /** Of `tsoracle.node.v1`, as the next two. */
-  readonly claimSeq: { readonly request: ClaimSeqCall; readonly response: ClaimSeqResponse };
+  readonly claimSeq: { readonly request: ClaimSeqRequest; readonly response: ClaimSeqResponse };
   readonly openSession: {
     readonly request: OpenSessionRequest;
     readonly response: OpenSessionResponse;

@@ -18,6 +18,8 @@ export interface Attempt<T> {
   readonly reply: Promise<Reply<T>>;
   readonly endpoint: Endpoint;
   readonly startedAt: number;
+  /** Whether the request has left this process. */
+  readonly isSent: boolean;
   /**
    * Ends the attempt now, with a reply of type "lost". "drop" also closes the connection, so that
    * the next attempt opens a new one.
@@ -61,7 +63,7 @@ class RunningAttempt<M extends Method> implements Attempt<Messages[M]["response"
   #settle: ((reply: Reply<Messages[M]["response"]>) => void) | undefined;
   #cancel: Cancel | undefined;
   #stopTimer: (() => void) | undefined;
-  #sent = false;
+  isSent = false;
 
   constructor(
     context: AttemptContext,
@@ -87,7 +89,7 @@ class RunningAttempt<M extends Method> implements Attempt<Messages[M]["response"
 
   abandon(why: string, connection: "keep" | "drop"): void {
     // an attempt to connect has a timeout of its own, and later requests can use the connection
-    this.#lose(this.#sent ? connection : "keep", "abandoned", why);
+    this.#lose(this.isSent ? connection : "keep", "abandoned", why);
   }
 
   #connect(isProven: boolean): void {
@@ -122,7 +124,7 @@ class RunningAttempt<M extends Method> implements Attempt<Messages[M]["response"
         this.#lose("drop", "deadline_exceeded", `no answer within ${timeoutMs} ms`),
       );
     }
-    this.#sent = true;
+    this.isSent = true;
     const request = this.#request();
     if (isDropped("client/before-send")) return;
     this.#cancel = transport.send(this.endpoint, this.#method, request, (reply) => {
@@ -134,7 +136,7 @@ class RunningAttempt<M extends Method> implements Attempt<Messages[M]["response"
   #lose(connection: "keep" | "drop", reason: LossReason, details: string): void {
     if (this.#settle === undefined) return;
     this.#cancel?.(connection);
-    this.#end({ type: "lost", sent: this.#sent, reason, details });
+    this.#end({ type: "lost", sent: this.isSent, reason, details });
   }
 
   #end(reply: Reply<Messages[M]["response"]>): void {

@@ -1,5 +1,5 @@
 /**
- * Calls that have a request of their own: sequences, leases and bounds. Each is tried again until
+ * Calls for sequences, leases and bounds. Each is tried again until
  * it has an answer, except a request for sequences that may have been applied.
  */
 
@@ -17,7 +17,7 @@ export class Calls {
   readonly #context: RetryContext;
   readonly #callsMax: number;
   readonly #running = new Set<Call>();
-  /** Callers that wait for a result. `SharedBlocks` serves several of them with one call. */
+  /** Callers that wait for a result. One call may serve several of them. */
   #callers = 0;
   #closed: OracleError | undefined;
 
@@ -27,11 +27,10 @@ export class Calls {
   }
 
   /**
-   * Begins the work for one more caller, which `leave` must follow. An urgent one is admitted even
-   * beyond `callsMax`.
+   * Runs `work` for one more caller. An urgent one is admitted even beyond `callsMax`.
    * @throws OracleError TSO_OVERLOADED where `callsMax` callers wait already; TSO_CLOSED.
    */
-  enter(isUrgent = false): void {
+  async admit<T>(work: () => Promise<T>, isUrgent = false): Promise<T> {
     if (this.#closed !== undefined) throw this.#closed;
     if (!isUrgent && this.#callers >= this.#callsMax)
       throw new OracleError(
@@ -39,19 +38,10 @@ export class Calls {
         `callsMax ${this.#callsMax} calls are under way already`,
       );
     this.#callers += 1;
-  }
-
-  leave(callers = 1): void {
-    this.#callers -= callers;
-  }
-
-  /** Runs `work` for one more caller: see `enter`. */
-  async admit<T>(work: () => Promise<T>, isUrgent = false): Promise<T> {
-    this.enter(isUrgent);
     try {
       return await work();
     } finally {
-      this.leave();
+      this.#callers -= 1;
     }
   }
 
@@ -69,7 +59,7 @@ export class Calls {
    * Sends the request, to one node after another, until there is an answer or a final error. `read`
    * turns the response into the result; `mayBeDone`: whether an earlier attempt may have been
    * applied. `describe` names the requested values in the error where they are refused: not every
-   * server names them. `uncertainty`: why an attempt before this call may have been applied.
+   * server names them.
    * @throws OracleError TSO_OUTCOME_UNKNOWN where the request may have been applied; any other code
    * means that it was not.
    */
@@ -79,13 +69,9 @@ export class Calls {
     limits: CallLimits,
     read: (response: Messages[M]["response"], mayBeDone: boolean) => Reading<T>,
     describe?: () => string,
-    uncertainty?: string,
   ): Promise<T> {
-    if (this.#closed !== undefined) throw withUncertainty(this.#closed, method, uncertainty);
-    const call = new Call(this.#context, method, limits, uncertainty);
-    this.#running.add(call);
     try {
-      return await call.run(method, request, read);
+      return await this.start(method, () => request, limits, read).result;
     } catch (error) {
       if (
         describe === undefined ||
@@ -96,10 +82,27 @@ export class Calls {
       throw new OracleError(error.code, `${error.detail}; asked for ${describe()}`, {
         cause: error,
       });
-    } finally {
+    }
+  }
+
+  /**
+   * As `run`, for a call that several callers share. `request` is evaluated for each attempt.
+   * @throws OracleError TSO_CLOSED
+   */
+  start<M extends Method, T>(
+    method: M,
+    request: () => Messages[M]["request"],
+    limits: CallLimits,
+    read: (response: Messages[M]["response"], mayBeDone: boolean) => Reading<T>,
+  ): { readonly call: Call; readonly result: Promise<T> } {
+    if (this.#closed !== undefined) throw this.#closed;
+    const call = new Call(this.#context, method, limits);
+    this.#running.add(call);
+    const result = call.run(method, request, read).finally(() => {
       this.#running.delete(call);
       call.release();
-    }
+    });
+    return { call, result };
   }
 
   close(error: OracleError): void {
@@ -109,7 +112,7 @@ export class Calls {
 }
 
 /** One call with all its attempts, until its deadline or its signal ends it. */
-class Call {
+export class Call {
   readonly #context: RetryContext;
   readonly #method: Method;
   readonly #limits: CallLimits;
@@ -124,29 +127,23 @@ class Call {
   /** The failure of an earlier attempt that may have been applied. The request is repeatable. */
   #uncertainty: string | undefined;
 
-  constructor(
-    context: RetryContext,
-    method: Method,
-    limits: CallLimits,
-    uncertainty: string | undefined,
-  ) {
+  constructor(context: RetryContext, method: Method, limits: CallLimits) {
     this.#context = context;
     this.#method = method;
     this.#limits = limits;
-    this.#uncertainty = uncertainty;
     this.#search = context.newSearch();
     const { timers, aborts } = context;
     const { deadlineMs, givenMs = deadlineMs, signal } = limits;
     this.#expiresAt = timers.now() + deadlineMs;
     this.#releases.push(
       timers.afterKeepingAlive(deadlineMs, () =>
-        this.#abandon(() => this.#search.timeoutError(givenMs), `no answer within ${givenMs} ms`),
+        this.abandon(() => this.#search.timeoutError(givenMs), `no answer within ${givenMs} ms`),
       ),
     );
     if (signal?.aborted === true) this.#stopReason = () => signal.reason;
     else if (signal !== undefined)
       this.#releases.push(
-        aborts.on(signal, () => this.#abandon(() => signal.reason, "aborted by the caller")),
+        aborts.on(signal, () => this.abandon(() => signal.reason, "aborted by the caller")),
       );
   }
 
@@ -160,10 +157,25 @@ class Call {
     this.#endPause?.();
   }
 
-  #abandon(reason: () => unknown, why: string): void {
+  /** As `stop`, because no caller waits any more. */
+  abandon(reason: () => unknown, why: string): void {
     const connection =
       this.#attempt === undefined ? "keep" : recordAbandoned(this.#attempt, this.#context);
     this.stop(reason, why, connection);
+  }
+
+  /** The error of a caller whose deadline of `givenMs` has passed, if nothing was applied. */
+  timeoutError(givenMs: number): OracleError {
+    return this.#search.timeoutError(givenMs);
+  }
+
+  /** The error of a caller that stops waiting now because of `reason`, while the call continues. */
+  errorOnLeaving(reason: unknown, why: string): unknown {
+    const running = this.#attempt;
+    return this.#withUncertainty(
+      reason,
+      running?.isSent === true ? `${running.endpoint}: ${why}` : this.#uncertainty,
+    );
   }
 
   release(): void {
@@ -172,7 +184,7 @@ class Call {
 
   async run<M extends Method, T>(
     method: M,
-    request: Messages[M]["request"],
+    request: () => Messages[M]["request"],
     read: (response: Messages[M]["response"], mayBeDone: boolean) => Reading<T>,
   ): Promise<T> {
     const { deadlineMs, givenMs = deadlineMs } = this.#limits;
@@ -192,7 +204,7 @@ class Call {
       if (attempts > 0 && !this.#hasTimeForAnother())
         throw this.#search.timeoutError(givenMs - leftMs);
       attempts += 1;
-      const running = attempt(this.#context, endpoint, method, () => request, this.#expiresAt);
+      const running = attempt(this.#context, endpoint, method, request, this.#expiresAt);
       this.#attempt = running;
       const reply = await running.reply;
       this.#attempt = undefined;
@@ -243,8 +255,12 @@ class Call {
     this.#uncertainty = detail;
   }
 
-  #withUncertainty(error: unknown): unknown {
-    return withUncertainty(error, this.#method, this.#uncertainty);
+  /** `error`, or TSO_OUTCOME_UNKNOWN if an attempt may have been applied. */
+  #withUncertainty(error: unknown, uncertainty = this.#uncertainty): unknown {
+    if (uncertainty === undefined) return error;
+    const isForValues = this.#method === "claimSeq";
+    const what = isForValues ? "the values may be taken" : `${this.#method} may have been done`;
+    return new OracleError("TSO_OUTCOME_UNKNOWN", `${what}; ${uncertainty}`, { cause: error });
   }
 
   /**
@@ -259,13 +275,6 @@ class Call {
   #leftMs(): number {
     return this.#expiresAt - this.#context.timers.now();
   }
-}
-
-/** `error`, or TSO_OUTCOME_UNKNOWN if an earlier attempt may have been applied. */
-function withUncertainty(error: unknown, method: Method, uncertainty: string | undefined): unknown {
-  if (uncertainty === undefined) return error;
-  const what = method === "claimSeq" ? "the values may be taken" : `${method} may have been done`;
-  return new OracleError("TSO_OUTCOME_UNKNOWN", `${what}; ${uncertainty}`, { cause: error });
 }
 
 function isLeaseOver({ code }: OracleError): boolean {

@@ -1,17 +1,32 @@
 /**
- * Refuses the arguments of `getSeq` and `getSeqBatch` with which a caller believes to pass a claim
- * and does not. Such a call would succeed, and its retry would take a second number.
+ * The options of `getSeq` and `getSeqBatch`. Arguments that are meant as a claim and would be
+ * ignored are refused: the call would succeed, and its retry would take a second number.
  */
+
 import { distance } from "fastest-levenshtein";
-import { OracleError } from "../../base/errors.ts";
+import type { OracleError } from "../../base/errors.ts";
+import { CLAIM_BYTES_MAX } from "../../oracle/rules/limits.ts";
 import {
   type OptionNames,
   warnOfUndefinedClaim,
   warnOfUnknownOptions,
 } from "../../unknown-options.ts";
-import type { BlockRequest } from "../arguments.ts";
+import { type BlockRequest, checkWellFormed, invalid } from "../arguments.ts";
 import { CALL_OPTIONS, type CallOptions } from "../limits.ts";
-import type { ClaimOptions } from "./claimed-blocks.ts";
+
+/** Options of calls for values of sequences. */
+export interface ClaimOptions {
+  /**
+   * Text of 1 to 256 bytes that stands for what the values are for, such as an order's id. Every
+   * call with the same key, count and claim returns the same values, also from other processes.
+   */
+  readonly claim?: string | undefined;
+  /**
+   * A time at which nobody had asked with this claim yet, such as the order's date. Needed where
+   * the server forgets old claims.
+   */
+  readonly since?: Date | number | undefined;
+}
 
 /** Options of `getSeq` and `getSeqBatch`. */
 export interface SequenceOptions extends CallOptions, ClaimOptions {}
@@ -55,6 +70,30 @@ export function checkBatchFields(requests: readonly BlockRequest[], claim: unkno
   }
 }
 
+/**
+ * Returns the claim and its date as a request carries them.
+ * @throws OracleError TSO_INVALID_ARGUMENT, naming the option and its range.
+ */
+export function resolveClaim({ claim, since }: ClaimOptions): {
+  readonly claim: string;
+  readonly sinceMs: bigint | undefined;
+} {
+  if (claim === undefined)
+    throw invalid(`since ${since} is only for a call with a claim: ${USAGE.getSeq}`);
+  if (typeof claim !== "string") throw invalid(`claim ${claim} must be a string`);
+  const bytes = claim.length > CLAIM_BYTES_MAX ? claim.length : Buffer.byteLength(claim);
+  if (bytes < 1 || bytes > CLAIM_BYTES_MAX)
+    throw invalid(`a claim of ${bytes} bytes must have 1 to ${CLAIM_BYTES_MAX}`);
+  checkWellFormed("claim", claim);
+  if (since === undefined) return { claim, sinceMs: undefined };
+  const ms = Number(since);
+  if (!Number.isSafeInteger(ms) || ms < 0)
+    throw invalid(
+      `since ${since} must be a Date or ms since 1970, 0 to ${Number.MAX_SAFE_INTEGER}`,
+    );
+  return { claim, sinceMs: BigInt(ms) };
+}
+
 /** An unknown field that is meant as a claim, and has a value other than `claim`. */
 function findClaimField(fields: object, known: object, claim: unknown): string | undefined {
   return Object.keys(fields).find((name) => {
@@ -72,5 +111,5 @@ function resemblesClaim(name: string): boolean {
 }
 
 function lostClaim(method: keyof typeof USAGE, problem: string): OracleError {
-  return new OracleError("TSO_INVALID_ARGUMENT", `${problem}: write ${USAGE[method]}`);
+  return invalid(`${problem}: write ${USAGE[method]}`);
 }

@@ -1,91 +1,65 @@
 /** Calls for values of sequences: with a claim, in a session, or for servers that keep neither. */
 import { OracleError } from "../../base/errors.ts";
-import type { ClientTimers } from "../../timers.ts";
 import { readBatch, readBlock } from "../answers.ts";
 import { type BlockRequest, checkBatch, checkBlock, shownBatch, shownBlock } from "../arguments.ts";
-import { type CallLimits, callLimits } from "../limits.ts";
+import { type CallLimits, callLimits, limitsLeft } from "../limits.ts";
 import type { SequenceBlock } from "../results.ts";
 import type { Calls } from "../routing/calls.ts";
 import type { RetryContext } from "../routing/retry.ts";
-import { captureSettlers, latestReject, latestResolve } from "../settlers.ts";
-import { ClaimedBlocks, checkClaim, resolveWith, type Settle } from "./claimed-blocks.ts";
 import { readLostRequest } from "./lost-request.ts";
-import { checkBatchFields, checkSequenceOptions, type SequenceOptions } from "./options.ts";
-import type { Sessions } from "./sessions.ts";
+import {
+  checkBatchFields,
+  checkSequenceOptions,
+  resolveClaim,
+  type SequenceOptions,
+} from "./options.ts";
+import { SequenceQueue } from "./queue.ts";
+import { Refused } from "./refused.ts";
+import { Sessions } from "./sessions.ts";
 import { SharedBlocks } from "./shared-blocks.ts";
 
 export interface SequencesParts {
   readonly context: RetryContext;
   readonly calls: Calls;
-  readonly sessions: Sessions;
-  /** Of calls without limits of their own. */
+  /** In [0, 1). */
+  readonly random: () => number;
+  /** The limits of calls without options. */
   readonly defaults: CallLimits;
 }
 
 /** See `OracleClient`, whose methods these are. */
 export class Sequences {
+  readonly #context: RetryContext;
   readonly #calls: Calls;
-  readonly #sessions: Sessions;
-  readonly #timers: ClientTimers;
   readonly #defaults: CallLimits;
-  readonly #blocks: SharedBlocks;
-  readonly #claims: ClaimedBlocks;
-  /** They were checked. */
-  #latestBlocks: BlockRequest[] = [];
+  readonly #queue: SequenceQueue;
+  readonly #sessions: Sessions;
 
-  constructor({ context, calls, sessions, defaults }: SequencesParts) {
-    const { timers } = context;
+  constructor({ context, calls, random, defaults }: SequencesParts) {
+    this.#context = context;
     this.#calls = calls;
-    this.#sessions = sessions;
-    this.#timers = timers;
     this.#defaults = defaults;
-    this.#claims = new ClaimedBlocks(context, calls, defaults);
-    this.#blocks = new SharedBlocks({
-      timers,
+    const shared = new SharedBlocks({
+      timers: context.timers,
       deadlineMs: defaults.deadlineMs,
-      request: (block, leftMs) =>
-        this.#requestBlock(block, { deadlineMs: leftMs, signal: undefined }),
+      request: (block, deadlineMs) => this.#takeBlock(block, { deadlineMs, signal: undefined }),
     });
+    this.#queue = new SequenceQueue({
+      context,
+      calls,
+      takeShared: (key, callers) => shared.take(key, callers),
+    });
+    this.#sessions = new Sessions(context, calls, this.#queue, random);
   }
 
-  next(key: string, count: number, options?: SequenceOptions): Promise<SequenceBlock> {
-    if (!hasClaim(options)) return this.#nextBlock(key, count, options);
-    // without `await` or an object too many: a thousand callers may be answered in one turn
-    const promise = new Promise<SequenceBlock>(captureSettlers);
-    const settle = { wants: "block", resolve: latestResolve, reject: latestReject } as const;
-    try {
-      checkSequenceOptions("getSeq", options);
-      this.#claim(this.#checkedBlocks(key, count), options, settle);
-    } catch (error) {
-      settle.reject(error);
-    }
-    return promise;
-  }
-
-  /** Most calls ask for as many values of the same sequence as the one before. */
-  #checkedBlocks(key: string, count: number): BlockRequest[] {
-    const latest = this.#latestBlocks[0];
-    if (latest?.key !== key || latest.count !== count) {
-      const block = { key, count };
-      checkBlock(block);
-      this.#latestBlocks = [block];
-    }
-    return this.#latestBlocks;
-  }
-
-  async #nextBlock(
-    key: string,
-    count: number,
-    options: SequenceOptions | undefined,
-  ): Promise<SequenceBlock> {
+  async next(key: string, count: number, options?: SequenceOptions): Promise<SequenceBlock> {
+    const block = { key, count };
     checkSequenceOptions("getSeq", options);
-    checkBlock({ key, count });
+    checkBlock(block);
     const limits = callLimits(options, this.#defaults);
-    // counts the callers here, because one request can serve several
+    if (hasClaim(options)) return onlyBlock(await this.#takeClaimed([block], options, limits));
     return this.#calls.admit(() =>
-      limits === this.#defaults
-        ? this.#blocks.next(key, count)
-        : this.#requestBlock({ key, count }, limits),
+      limits === this.#defaults ? this.#queue.share(key, count) : this.#takeBlock(block, limits),
     );
   }
 
@@ -97,11 +71,8 @@ export class Sequences {
     checkSequenceOptions("getSeqBatch", options);
     checkBatchFields(requests, options?.claim);
     const entries = requests.map(({ key, count }) => ({ key, count }));
-    if (hasClaim(options))
-      return new Promise((resolve, reject) =>
-        this.#claim(entries, options, { wants: "blocks", resolve, reject }),
-      );
     const limits = callLimits(options, this.#defaults);
+    if (hasClaim(options)) return this.#takeClaimed(entries, options, limits);
     const shown = (): string => shownBatch(entries);
     return this.#calls.admit(() =>
       this.#take(entries, limits, shown, (left) =>
@@ -116,34 +87,41 @@ export class Sequences {
     );
   }
 
-  async close(error: OracleError): Promise<void> {
-    this.#claims.close(error);
-    await this.#sessions.close(error);
+  close(): Promise<void> {
+    return this.#sessions.close();
   }
 
-  /** @param blocks must not change any more */
-  #claim(blocks: BlockRequest[], options: SequenceOptions, settle: Settle): void {
-    const { deadlineMs, signal } = options;
-    const hasLimits = deadlineMs !== undefined || signal !== undefined;
-    const limits = hasLimits ? callLimits(options, this.#defaults) : this.#defaults;
+  #takeClaimed(
+    blocks: BlockRequest[],
+    options: SequenceOptions,
+    limits: CallLimits,
+  ): Promise<SequenceBlock[]> {
     const lost = readLostRequest(options.claim);
-    if (lost !== undefined) {
-      const shown = (): string => shownBatch(blocks);
-      const ask = () => this.#sessions.askAgain(lost, blocks, limits, shown);
-      this.#calls.admit(ask).then((taken) => resolveWith(settle, taken), settle.reject);
-      return;
-    }
-    checkClaim(options);
-    this.#claims.take(blocks, options, limits, settle);
+    if (lost !== undefined)
+      return this.#calls.admit(() =>
+        this.#sessions.askAgain(lost, blocks, limits, () => shownBatch(blocks)),
+      );
+    const { claim, sinceMs } = resolveClaim(options);
+    return this.#calls.admit(async () => {
+      const answer = await this.#queue.send({ blocks, claim, sinceMs, session: undefined }, limits);
+      if (answer instanceof Refused) throw answer.claimError(claim);
+      return answer;
+    });
   }
 
-  async #requestBlock(request: BlockRequest, limits: CallLimits): Promise<SequenceBlock> {
+  async #takeBlock(request: BlockRequest, limits: CallLimits): Promise<SequenceBlock> {
     const shown = (): string => shownBlock(request);
-    const [block] = await this.#take([request], limits, shown, async (left) => [
-      await this.#calls.run("getSeq", request, left, (answer) => readBlock(request, answer), shown),
-    ]);
-    if (block === undefined) throw new OracleError("TSO_SERVER_ERROR", "answered no block");
-    return block;
+    return onlyBlock(
+      await this.#take([request], limits, shown, async (left) => [
+        await this.#calls.run(
+          "getSeq",
+          request,
+          left,
+          (answer) => readBlock(request, answer),
+          shown,
+        ),
+      ]),
+    );
   }
 
   /** @param once takes them from servers without sessions, which must not be asked twice */
@@ -153,17 +131,18 @@ export class Sequences {
     shown: () => string,
     once: (left: CallLimits) => Promise<SequenceBlock[]>,
   ): Promise<SequenceBlock[]> {
-    const startedAt = this.#timers.now();
+    const { timers } = this.#context;
+    const endsAt = timers.now() + limits.deadlineMs;
     const taken = await this.#sessions.take(blocks, limits, shown);
-    if (taken !== undefined) return taken;
-    const deadlineMs = Math.max(
-      1,
-      Math.round(limits.deadlineMs - (this.#timers.now() - startedAt)),
-    );
-    return once({ ...limits, deadlineMs });
+    return taken ?? once(limitsLeft(limits, endsAt - timers.now()));
   }
 }
 
 function hasClaim(options: SequenceOptions | undefined): options is SequenceOptions {
   return options?.claim !== undefined || options?.since !== undefined;
+}
+
+function onlyBlock([block]: readonly SequenceBlock[]): SequenceBlock {
+  if (block === undefined) throw new OracleError("TSO_SERVER_ERROR", "answered no block");
+  return block;
 }

@@ -4,18 +4,18 @@
  * So a request is sent again until it is answered. Servers that keep no sessions are asked as
  * `tsoracle.v1` defines it, once.
  */
+
 import { epochFromParts } from "../../base/epoch.ts";
 import { OracleError } from "../../base/errors.ts";
-import type { BlockRequest } from "../arguments.ts";
-import type { AskedBlocks } from "../connection/requests-with-claims.ts";
+import { type BlockRequest, checkBatch } from "../arguments.ts";
 import { type CallLimits, limitsLeft } from "../limits.ts";
 import type { SequenceBlock } from "../results.ts";
 import { attempt } from "../routing/attempt.ts";
 import type { Calls } from "../routing/calls.ts";
 import type { RetryContext } from "../routing/retry.ts";
-import { FirstAttempts } from "./first-attempts.ts";
 import { type LostRequest, wantedBlocks, withClaim } from "./lost-request.ts";
-import { errorOf, Refused, readAnswer } from "./session-answer.ts";
+import type { SequenceAnswer, SequenceQueue } from "./queue.ts";
+import { Refused } from "./refused.ts";
 
 /**
  * A session is replaced this long after its last answered request, ms. Servers keep it for two
@@ -95,7 +95,7 @@ export class Sessions {
   readonly #context: RetryContext;
   readonly #calls: Calls;
   readonly #random: () => number;
-  readonly #firstAttempts: FirstAttempts;
+  readonly #queue: SequenceQueue;
   #session: Session | undefined;
   /** Settles when the session that is being opened is there, or when that has failed. */
   #opening: Promise<unknown> | undefined;
@@ -104,11 +104,11 @@ export class Sessions {
   #hasWarned = false;
 
   /** @param random in [0, 1) */
-  constructor(context: RetryContext, calls: Calls, random: () => number) {
+  constructor(context: RetryContext, calls: Calls, queue: SequenceQueue, random: () => number) {
     this.#context = context;
     this.#calls = calls;
     this.#random = random;
-    this.#firstAttempts = new FirstAttempts(context);
+    this.#queue = queue;
   }
 
   /**
@@ -133,9 +133,9 @@ export class Sessions {
       }
       const result = await this.#ask(session, blocks, left).catch(onlyLost);
       if (!(result instanceof Refused)) return result;
-      if (!result.isOfSession && !result.isOverload) throw errorOf(result, shown);
+      if (!result.isOfSession && !result.isOverload) throw result.sessionError(shown);
       this.#onSessionRefused(session, result.message);
-      if (result.isUncertain) throw errorOf(result, shown);
+      if (result.isUncertain) throw result.sessionError(shown);
       if (used === SESSIONS_PER_CALL) {
         // A new session has no answers, so the limit of all sessions together has been reached.
         if (result.isOverload) this.#isRefusedUntil = timers.now() + ASK_AGAIN_MS;
@@ -165,6 +165,7 @@ export class Sessions {
       const own = wanted.slice(0, 3).map(({ key, count }) => `${count} of ${JSON.stringify(key)}`);
       throw new OracleError("TSO_CLAIM_DIFFERS", `this claim is for ${own.join(", ")}`);
     }
+    checkBatch(lost.blocks); // one that cannot be encoded would fail its whole call
     const result = await this.#send(lost, 0, limits);
     if (result instanceof Refused)
       throw result.isOfSession
@@ -172,7 +173,7 @@ export class Sessions {
             "TSO_CLAIM_FORGOTTEN",
             `the claim of this error has expired or was evicted, and its values may be used up: ${result.message}`,
           )
-        : errorOf(result, shown);
+        : result.sessionError(shown);
     const { part } = lost;
     if (part === undefined) return result;
     return result.map((block) => ({
@@ -182,12 +183,8 @@ export class Sessions {
     }));
   }
 
-  /**
-   * Ends all requests with `error`, and the session, if no answer of it is wanted any more. Returns
-   * soon, whatever happens.
-   */
-  async close(error: OracleError): Promise<void> {
-    this.#firstAttempts.close(error);
+  /** Ends the session, if no answer of it is wanted any more. Returns soon, whatever happens. */
+  async close(): Promise<void> {
     const session = this.#session;
     this.#session = undefined;
     const { leaders, timers, transport } = this.#context;
@@ -297,7 +294,7 @@ export class Sessions {
     session: Session,
     blocks: readonly BlockRequest[],
     limits: CallLimits,
-  ): Promise<SequenceBlock[] | Refused> {
+  ): Promise<SequenceAnswer> {
     const askedAt = this.#moment();
     const serial = session.begin(askedAt);
     try {
@@ -322,46 +319,21 @@ export class Sessions {
   }
 
   /** @throws OracleError with `claim` where the blocks may be taken. */
-  async #send(
-    lost: LostRequest,
-    done: number,
-    limits: CallLimits,
-  ): Promise<SequenceBlock[] | Refused> {
+  async #send(lost: LostRequest, done: number, limits: CallLimits): Promise<SequenceAnswer> {
     const { session: id, serial, blocks } = lost;
-    const request = { blocks, claim: "", sinceMs: undefined, session: { id, serial, done } };
-    const endsAt = this.#context.timers.now() + limits.deadlineMs;
+    const session = { id: BigInt(id), serial: BigInt(serial), done: BigInt(done) };
     try {
-      const first = await this.#firstAttempts.ask(request, limits);
-      let uncertainty: string | undefined;
-      if (first.type === "answer") {
-        const reading = readAnswer(blocks, first.response, false);
-        if (reading.type === "value") return reading.value;
-        uncertainty = reading.type === "malformed" ? reading.detail : undefined;
-      } else uncertainty = first.uncertainty;
-      return await this.#sendAgain(request, this.#left(limits, endsAt), uncertainty);
+      const result = await this.#queue.send(
+        { blocks: [...blocks], claim: "", sinceMs: undefined, session },
+        limits,
+      );
+      // this refusal is not stored, so an earlier copy may still be granted
+      if (result instanceof Refused && result.isUncertain && result.isOverload)
+        throw new OracleError("TSO_OUTCOME_UNKNOWN", result.message);
+      return result;
     } catch (error) {
       throw withClaim(error, lost);
     }
-  }
-
-  /** `uncertainty`: why the first attempt may have been applied. */
-  async #sendAgain(
-    request: AskedBlocks,
-    limits: CallLimits,
-    uncertainty: string | undefined,
-  ): Promise<SequenceBlock[] | Refused> {
-    const result = await this.#calls.run(
-      "claimSeq",
-      { requests: [request] },
-      limits,
-      (answer, mayBeDone) => readAnswer(request.blocks, answer, mayBeDone),
-      undefined,
-      uncertainty,
-    );
-    // this refusal is not on record, so an earlier copy may still be granted
-    if (result instanceof Refused && result.isUncertain && result.isOverload)
-      throw new OracleError("TSO_OUTCOME_UNKNOWN", result.message);
-    return result;
   }
 }
 

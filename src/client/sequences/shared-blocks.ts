@@ -1,8 +1,7 @@
 /**
- * Lets callers that ask for values of the same sequence in one turn of the event loop share a
- * request. Each gets its part of the block, in the order of the calls. No caller waits for a timer
- * or for the answer to an earlier request. All callers in a request share its outcome and deadline,
- * so a call with its own deadline or signal is sent separately.
+ * Callers that ask for values of the same sequence in one turn of the event loop share a block.
+ * Each gets its part of it, in the order of the calls. They also share its outcome and deadline, so
+ * a call with its own deadline or signal is not one of them.
  */
 import { OracleError } from "../../base/errors.ts";
 import { DEFAULT_LIMITS } from "../../oracle/rules/limits.ts";
@@ -11,7 +10,7 @@ import type { BlockRequest } from "../arguments.ts";
 import type { SequenceBlock } from "../results.ts";
 import { forPart } from "./lost-request.ts";
 
-interface Caller {
+export interface SharingCaller {
   readonly count: number;
   readonly resolve: (block: SequenceBlock) => void;
   readonly reject: (reason: unknown) => void;
@@ -25,8 +24,6 @@ export interface SharedBlocksContext {
 
 export class SharedBlocks {
   readonly #context: SharedBlocksContext;
-  /** Callers that arrive before the next `process.nextTick` callback, by key. */
-  #arrivals = new Map<string, Caller[]>();
   /**
    * Maximum number of values in one request. It starts at what servers grant by default, and is
    * halved when a server refuses a sum.
@@ -37,39 +34,29 @@ export class SharedBlocks {
     this.#context = context;
   }
 
-  /** Returns the next `count` values of `key`. Rejects with the error of the request. */
-  next(key: string, count: number): Promise<SequenceBlock> {
-    return new Promise((resolve, reject) => {
-      if (this.#arrivals.size === 0) process.nextTick(() => this.#requestAll());
-      const callers = this.#arrivals.get(key);
-      const caller = { count, resolve, reject };
-      if (callers === undefined) this.#arrivals.set(key, [caller]);
-      else callers.push(caller);
-    });
-  }
-
-  #requestAll(): void {
-    const arrivals = this.#arrivals;
-    this.#arrivals = new Map();
+  /** Settles all `callers`, with as few requests as the servers' limit on a count allows. */
+  take(key: string, callers: readonly SharingCaller[]): void {
     const { deadlineMs } = this.#context;
-    for (const [key, callers] of arrivals) {
-      let batch: Caller[] = [];
-      let sum = 0;
-      for (const caller of callers) {
-        if (batch.length > 0 && sum + caller.count > this.#sumMax) {
-          void this.#request(key, batch, deadlineMs);
-          batch = [];
-          sum = 0;
-        }
-        batch.push(caller);
-        sum += caller.count;
+    let batch: SharingCaller[] = [];
+    let sum = 0;
+    for (const caller of callers) {
+      if (batch.length > 0 && sum + caller.count > this.#sumMax) {
+        void this.#request(key, batch, deadlineMs);
+        batch = [];
+        sum = 0;
       }
-      void this.#request(key, batch, deadlineMs);
+      batch.push(caller);
+      sum += caller.count;
     }
+    void this.#request(key, batch, deadlineMs);
   }
 
   /** Settles all `callers`. Returns whether any of them got a block. */
-  async #request(key: string, callers: readonly Caller[], deadlineMs: number): Promise<boolean> {
+  async #request(
+    key: string,
+    callers: readonly SharingCaller[],
+    deadlineMs: number,
+  ): Promise<boolean> {
     const { timers, request } = this.#context;
     const startedAt = timers.now();
     const sum = callers.reduce((total, { count }) => total + count, 0);

@@ -24,10 +24,7 @@ export interface UnaryCall {
 export interface UnaryMethod {
   /** `/package.Service/Method` */
   readonly path: string;
-  /**
-   * Must not throw. `request` is never written again, so a method may keep it: `ClaimSeq` reads
-   * claims from it when their command is executed. It may keep more than itself in memory.
-   */
+  /** Must not throw. `request` is never written again. It may keep more than itself in memory. */
   handle(request: Uint8Array, call: UnaryCall): void;
 }
 

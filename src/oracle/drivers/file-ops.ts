@@ -12,15 +12,9 @@ import {
 import { OracleError } from "../../base/errors.ts";
 import type { FrameContent } from "../../disk/frame.ts";
 import { encodeBaseOp, encodeChangesOp } from "../rules/changes-by-hand.ts";
-import {
-  changeShape,
-  changeShapeOfFormat3,
-  changeShapeOfFormat4,
-  changeShapeOfFormat5,
-  changeShapeOfFormat6,
-  formatOfChanges,
-} from "../rules/codec.ts";
-import { apart, type DraftChange, type OracleChange, OracleTables } from "../rules/state.ts";
+import { BATCH_FORMATS, batchChangesShape } from "../rules/claims/batch-formats.ts";
+import { changeShape, changeShapeOfFormat3, formatOfChanges } from "../rules/codec.ts";
+import { type OracleChange, OracleTables } from "../rules/state.ts";
 
 /** Repeated in every frame, because older segments are deleted. */
 export interface Image {
@@ -31,7 +25,7 @@ export interface Image {
 }
 
 type JournalOp =
-  | { readonly type: "changes"; readonly changes: readonly DraftChange[] }
+  | { readonly type: "changes"; readonly changes: readonly OracleChange[] }
   /** A part of the whole state. Once the last part is durable, older segments can be deleted. */
   | {
       readonly type: "base";
@@ -47,9 +41,12 @@ const flag = {
   write: (value: boolean) => (value ? 1 : 0),
   read: (raw: unknown) => whole(1).read(raw) === 1,
 };
-const opOf = (inBase: Shape<OracleChange>, change: Shape<DraftChange> = inBase): Shape<JournalOp> =>
+const opOf = (
+  inBase: Shape<OracleChange>,
+  changes: Shape<readonly OracleChange[]> = list(inBase),
+): Shape<JournalOp> =>
   union<JournalOp, "type">("type", {
-    changes: [1, record({ changes: list(change) })],
+    changes: [1, record({ changes })],
     base: [2, record({ part: whole(), last: flag, changes: list(inBase) })],
   });
 const opCodec = createFormatsCodec<JournalOp>(
@@ -57,21 +54,25 @@ const opCodec = createFormatsCodec<JournalOp>(
   new Map([
     [1, opOf(changeShape)],
     [3, opOf(changeShapeOfFormat3)],
-    [4, opOf(changeShapeOfFormat3, changeShapeOfFormat4)],
-    [5, opOf(changeShapeOfFormat3, changeShapeOfFormat5)],
-    [6, opOf(changeShapeOfFormat3, changeShapeOfFormat6)],
+    ...BATCH_FORMATS.map(
+      (format) =>
+        [
+          format,
+          opOf(changeShapeOfFormat3, batchChangesShape(format, changeShapeOfFormat3)),
+        ] as const,
+    ),
   ]),
   ({ changes }) => formatOfChanges(changes),
 );
 
-export function frameOf(image: Image, changes: readonly DraftChange[]) {
+export function frameOf(image: Image, changes: readonly OracleChange[]) {
   return {
     meta: imageCodec.encode(image),
     ops: changes.length === 0 ? [] : [encodeChanges(changes)],
   };
 }
 
-function encodeChanges(changes: readonly DraftChange[]): Uint8Array {
+function encodeChanges(changes: readonly OracleChange[]): Uint8Array {
   return formatOfChanges(changes) === 3
     ? encodeChangesOp(changes)
     : opCodec.encode({ type: "changes", changes });
@@ -102,8 +103,7 @@ export class Replay {
   #op(op: JournalOp): void {
     if (op.type === "changes") {
       this.#base = undefined;
-      // one by one, which does not rely on their being new
-      for (const change of apart(op.changes)) this.tables.change(change);
+      for (const change of op.changes) this.tables.change(change);
       return;
     }
     const base = op.part === 0 ? { tables: new OracleTables(), parts: 0 } : this.#base;

@@ -11,10 +11,10 @@ import { Watched } from "../../base/watched.ts";
 import type { Disk } from "../../disk/disk.ts";
 import type { Journal } from "../../disk/journal-writer.ts";
 import type { FencedStore, ServedLeadership } from "../driver.ts";
-import { apart, type DraftChange, type OracleTables } from "../rules/state.ts";
+import { type OracleChange, type OracleTables } from "../rules/state.ts";
 import { BaseWriter } from "./file-base.ts";
 import { frameOf, type Image } from "./file-ops.ts";
-import { HandedOver } from "./handed-over.ts";
+import { HandedOver } from "./store.ts";
 
 /** How often the free space of the disk is measured, ms. */
 const FREE_EVERY_MS = 10_000;
@@ -101,10 +101,10 @@ export class FileStore implements FencedStore {
       epoch,
     });
     if (this.#journal.failure !== undefined) throw this.#journal.failure;
-    return new HandedOver(this.#tables, (changes) => this.commit(changes, epoch));
+    return new HandedOver(this.#tables);
   }
 
-  async commit(changes: readonly DraftChange[], epoch: Epoch): Promise<"committed" | "fenced"> {
+  async commit(changes: readonly OracleChange[], epoch: Epoch): Promise<"committed" | "fenced"> {
     invariant(epoch === this.#epoch, "the epoch is the one that opening the directory began", {
       epoch,
     });
@@ -119,7 +119,7 @@ export class FileStore implements FencedStore {
       } finally {
         this.#meter.end();
       }
-      this.#base?.writer.addCommitted(apart(changes));
+      this.#base?.writer.addCommitted(changes);
     });
     this.#measureFree();
     return "committed";

@@ -18,7 +18,6 @@ import type {
   ServedLeadership,
   Submitted,
 } from "../driver.ts";
-import { TogetherCommand } from "../rules/claims/together.ts";
 import { commandCodec, formatOf, outcomeCodec } from "../rules/codec.ts";
 import type { OracleCommand } from "../rules/command.ts";
 import type { OracleMachine } from "../rules/machine.ts";
@@ -125,7 +124,7 @@ class LogDriver implements ConsensusDriver {
   submit(command: OracleCommand): Promise<Submitted> {
     const { signal } = this.#closed;
     if (signal.aborted) return Promise.resolve({ type: "not-applied", reason: "closed" });
-    return this.#aborts.until(signal, this.#propose(this.#readable(command)), () => ({
+    return this.#aborts.until(signal, this.#propose(command), () => ({
       type: "unknown",
       reason: "closed",
     }));
@@ -221,12 +220,6 @@ class LogDriver implements ConsensusDriver {
    */
   #isInUse(format: number): boolean {
     return format <= FORMAT_OF_CLAIMS && this.#machine.state.claims.settings !== undefined;
-  }
-
-  /** Claims that came together have format 3 until all members are known to read theirs. */
-  #readable(command: OracleCommand): OracleCommand {
-    const isShort = command instanceof TogetherCommand;
-    return isShort && this.#whyUnread(formatOf(command)) !== undefined ? command.apart() : command;
   }
 
   /** A member that does not read an entry's format stops at it, so none must be left. */

@@ -4,7 +4,6 @@ import type { NodeId } from "../../base/ids.ts";
 import type { DiskReadings } from "../../base/measures.ts";
 import { warnOfUnknownOptions } from "../../unknown-options.ts";
 import type {
-  Committed,
   ConfirmOptions,
   ConsensusDriver,
   FencedStore,
@@ -12,13 +11,11 @@ import type {
   ServedLeadership,
   Submitted,
 } from "../driver.ts";
-import { AllTaken } from "../rules/claims/together.ts";
 import { isClaimCommand } from "../rules/codec.ts";
 import type { OracleCommand } from "../rules/command.ts";
-import { type DraftTransaction, OracleMachine } from "../rules/machine.ts";
-import { apart, type DraftChange, type OracleChange, OracleTables } from "../rules/state.ts";
+import { OracleMachine, type Transaction } from "../rules/machine.ts";
+import { type OracleChange, OracleTables } from "../rules/state.ts";
 import type { StoreStatus } from "../store-status.ts";
-import { HandedOver } from "./handed-over.ts";
 import { Proofs } from "./proofs.ts";
 
 /** Commands that may wait for the store. */
@@ -42,6 +39,22 @@ export interface StoreDriverOptions {
 export function storeDriver(store: FencedStore, options: StoreDriverOptions = {}): ConsensusDriver {
   warnOfUnknownOptions("storeDriver", options, { queueMax: true });
   return new StoreDriver(store, options.queueMax ?? QUEUE_MAX);
+}
+
+/**
+ * What a store's `open` returns if it has the state as tables already: the driver takes them over
+ * and applies each commit to them, so that a large state is in memory once.
+ */
+export class HandedOver implements Iterable<OracleChange> {
+  readonly tables: OracleTables;
+
+  constructor(tables: OracleTables) {
+    this.tables = tables;
+  }
+
+  [Symbol.iterator](): Iterator<OracleChange> {
+    return this.tables.capture()[Symbol.iterator]();
+  }
 }
 
 /**
@@ -71,8 +84,6 @@ class StoreDriver implements ConsensusDriver {
    * from what the store holds.
    */
   #opened: { readonly epoch: Epoch; readonly machine: OracleMachine } | undefined;
-  /** One that has handed over its tables takes changes as a draft has them. */
-  #commitTo: (changes: readonly DraftChange[], epoch: Epoch) => Promise<Committed>;
   /**
    * The state that `view()` returns. It stays while the store is being read again, so that readers
    * never see an older state after a newer one.
@@ -94,7 +105,6 @@ class StoreDriver implements ConsensusDriver {
   constructor(store: FencedStore, queueMax: number) {
     this.#store = store;
     this.claims = store.claims === true;
-    this.#commitTo = (changes, epoch) => store.commit(apart(changes), epoch);
     this.#queueMax = queueMax;
     if (store.confirm !== undefined)
       this.#proofs = new Proofs(
@@ -262,7 +272,7 @@ class StoreDriver implements ConsensusDriver {
    */
   async #commitBatch(machine: OracleMachine, epoch: Epoch, waiting: Waiting[]): Promise<void> {
     this.#publish?.();
-    const transaction = machine.beginDraft({ epoch });
+    const transaction = machine.begin({ epoch });
     const batch: Waiting[] = [];
     const answers: (() => void)[] = [];
     const size = new BatchSize(transaction, this.#store.batchBytes);
@@ -309,11 +319,11 @@ class StoreDriver implements ConsensusDriver {
   }
 
   async #commit(
-    changes: readonly DraftChange[],
+    changes: readonly OracleChange[],
     epoch: Epoch,
   ): Promise<"committed" | Exclude<Submitted, { type: "applied" }>> {
     try {
-      const committed = await this.#commitTo(changes, epoch);
+      const committed = await this.#store.commit(changes, epoch);
       if (committed === "committed") return committed;
       return typeof committed === "object"
         ? { type: "not-applied", reason: "unavailable", detail: committed.notApplied }
@@ -334,7 +344,6 @@ class StoreDriver implements ConsensusDriver {
     this.#opened = undefined;
     try {
       const state = await this.#store.open(epoch);
-      if (state instanceof HandedOver) this.#commitTo = state.commit;
       const tables = tablesOf(state);
       const machine = new OracleMachine(tables);
       this.#opened = { epoch, machine };
@@ -361,12 +370,12 @@ class StoreDriver implements ConsensusDriver {
 
 /** Tells when a commit has enough changes. */
 class BatchSize {
-  readonly #transaction: DraftTransaction;
+  readonly #transaction: Transaction;
   readonly #bytesMax: number;
   #counted = 0;
   #bytes = 0;
 
-  constructor(transaction: DraftTransaction, bytesMax = Number.POSITIVE_INFINITY) {
+  constructor(transaction: Transaction, bytesMax = Number.POSITIVE_INFINITY) {
     this.#transaction = transaction;
     this.#bytesMax = bytesMax;
   }
@@ -382,8 +391,7 @@ class BatchSize {
 }
 
 /** About as many as a store writes for it. */
-function bytesOf(change: DraftChange | undefined): number {
-  if (change instanceof AllTaken) return 100 * change.claims.length + change.claims.octets;
+function bytesOf(change: OracleChange | undefined): number {
   const text =
     change?.type === "sequence"
       ? 2 * change.key.length

@@ -6,12 +6,11 @@ import { enlarged, putAscii } from "../../base/encoding/octets.ts";
 import { pack } from "../../base/encoding/pack.ts";
 import { joined } from "../../base/encoding/pieces.ts";
 import { U64_MAX } from "../../base/encoding/u64.ts";
-import type { Claim } from "./claims/state.ts";
+import type { Claim } from "./claims/claim.ts";
 import { StoredClaim } from "./claims/store.ts";
-import { AllTaken } from "./claims/together.ts";
-import { changeShapeOfFormat6, formatOfTogether } from "./codec.ts";
+import { changeShapeOfFormat3 } from "./codec.ts";
 import { CLAIM_BYTES_MAX } from "./limits.ts";
-import type { DraftChange, OracleChange } from "./state.ts";
+import type { OracleChange } from "./state.ts";
 import { PHYSICAL_MS_MAX } from "./timestamp.ts";
 
 const FORMAT = 3;
@@ -28,13 +27,10 @@ let view = new DataView(octets.buffer);
 let at = 0;
 
 /** An entry with these changes. */
-export function encodeChangesOp(changes: readonly DraftChange[]): Uint8Array {
+export function encodeChangesOp(changes: readonly OracleChange[]): Uint8Array {
   at = 0;
   beginList(2);
-  let format = FORMAT;
-  for (const change of changes)
-    if (change instanceof AllTaken) format = Math.max(format, formatOfTogether(change.claims));
-  appendNumber(format);
+  appendNumber(FORMAT);
   beginCase(1, 1);
   return withChanges(changes);
 }
@@ -64,22 +60,22 @@ export function encodeChunk(index: number, changes: readonly OracleChange[]): Ui
   return withChanges(changes);
 }
 
-function withChanges(changes: readonly DraftChange[]): Uint8Array {
+function withChanges(changes: readonly OracleChange[]): Uint8Array {
   beginList(changes.length);
   for (const change of changes) appendEach(change);
   return octets.slice(0, at);
 }
 
-function appendEach(change: DraftChange): void {
+function appendEach(change: OracleChange): void {
   makeRoom(CHANGE_OCTETS_MAX);
   const from = at;
   if (appendChange(change)) return;
   at = from;
-  append(joined(pack(changeShapeOfFormat6.write(change))));
+  append(joined(pack(changeShapeOfFormat3.write(change))));
 }
 
 /** Returns false where only the shapes can tell what to do with the change. */
-function appendChange(change: DraftChange): boolean {
+function appendChange(change: OracleChange): boolean {
   switch (change.type) {
     case "clock":
       beginCase(2, 1);

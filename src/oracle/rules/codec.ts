@@ -2,6 +2,7 @@
  * The encodings of commands, outcomes and changes. Decoding checks every value, so the
  * rules never see one that its type excludes.
  */
+
 import {
   bytes,
   createFormatsCodec,
@@ -16,6 +17,8 @@ import {
   union,
   whole,
 } from "../../base/encoding/shape.ts";
+import { BATCH_FORMATS, batchCommandShape } from "./claims/batch-formats.ts";
+import type { ClaimChange } from "./claims/claim.ts";
 import {
   claimChangeShape,
   claimCommandShape,
@@ -24,20 +27,6 @@ import {
   FIRST_CLAIM_TAG,
 } from "./claims/codec.ts";
 import type { ClaimBlocksCommand, ClaimCommand, ClaimOutcome } from "./claims/commands.ts";
-import type { ClaimChange } from "./claims/state.ts";
-import { AllGranted, AllTaken, type ClaimsTogether, TogetherCommand } from "./claims/together.ts";
-import {
-  DATED_TAG,
-  datedChangeShape,
-  datedCommandShape,
-  TOGETHER_TAG,
-  togetherChangeShape,
-  togetherCommandShape,
-  togetherOutcomeShape,
-  UTF8_TAG,
-  utf8ChangeShape,
-  utf8CommandShape,
-} from "./claims/together-codec.ts";
 import type { OracleCommand, OracleOutcome, RaiseLimitsCommand } from "./command.ts";
 import { LIMIT_RANGES, type OracleLimits } from "./limits.ts";
 import {
@@ -47,7 +36,7 @@ import {
   refusalShape,
   requestedMs,
 } from "./shared-shapes.ts";
-import type { DraftChange, Lease, OracleChange, SequenceState } from "./state.ts";
+import type { Lease, OracleChange, SequenceState } from "./state.ts";
 
 /**
  * The format of everything that the first release knows. What one of its commands does with a given
@@ -62,14 +51,8 @@ const FORMAT = 1;
  * it.
  */
 const FORMAT_2 = 2;
-/** That of claims and sessions. */
+/** That of claims and sessions. Formats 4 to 6 are only read: see `batch-formats.ts`. */
 const FORMAT_3 = 3;
-/** That of claims that came together: a shorter form of what format 3 can say. */
-const FORMAT_4 = 4;
-/** The same, where some of them have a date. */
-const FORMAT_5 = 5;
-/** The same, where some of them are not ASCII. */
-const FORMAT_6 = 6;
 
 const limit = (name: keyof OracleLimits) =>
   whole(LIMIT_RANGES[name].through, LIMIT_RANGES[name].from);
@@ -196,8 +179,8 @@ const CLAIM_CHANGES: ReadonlySet<OracleChange["type"]> = new Set<ClaimChange["ty
   "sessions-opened",
 ]);
 
-function isClaimChange(change: DraftChange): boolean {
-  return change.type === "claims" || CLAIM_CHANGES.has(change.type);
+function isClaimChange(change: OracleChange): boolean {
+  return CLAIM_CHANGES.has(change.type);
 }
 
 /** Every change. */
@@ -212,50 +195,8 @@ export const changeShapeOfFormat3: Shape<OracleChange> = {
   },
 };
 
-/** Every change, and claims that came together as one. */
-export const changeShapeOfFormat4 = withTogether(
-  changeShapeOfFormat3,
-  FORMAT_4,
-  TOGETHER_TAG,
-  togetherChangeShape,
-);
-export const changeShapeOfFormat5 = withTogether(
-  changeShapeOfFormat4,
-  FORMAT_5,
-  DATED_TAG,
-  datedChangeShape,
-);
-export const changeShapeOfFormat6 = withTogether(
-  changeShapeOfFormat5,
-  FORMAT_6,
-  UTF8_TAG,
-  utf8ChangeShape,
-);
-
-/** What `earlier` has, and the claims that came together of `format`. */
-function withTogether(
-  earlier: Shape<DraftChange>,
-  format: number,
-  tag: number,
-  together: Shape<AllTaken>,
-): Shape<DraftChange> {
-  return {
-    write: (change) =>
-      change instanceof AllTaken && formatOfTogether(change.claims) === format
-        ? together.write(change)
-        : earlier.write(change),
-    read: (raw) => (Array.isArray(raw) && raw[0] === tag ? together : earlier).read(raw),
-  };
-}
-
-/** The format in which they stay together. */
-export function formatOfTogether({ areAscii, dates }: ClaimsTogether): number {
-  if (!areAscii) return FORMAT_6;
-  return dates === undefined ? FORMAT_4 : FORMAT_5;
-}
-
 /** The oldest format that has all these changes: a release without it refuses the record. */
-export function formatOfChanges(changes: readonly DraftChange[]): 1 | 3 {
+export function formatOfChanges(changes: readonly OracleChange[]): 1 | 3 {
   return changes.some(isClaimChange) ? FORMAT_3 : FORMAT;
 }
 
@@ -266,7 +207,6 @@ export function isClaimCommand({ type }: Pick<OracleCommand, "type">): boolean {
 
 /** The format that members must read to execute this command. */
 export function formatOf(command: Pick<OracleCommand, "type">): number {
-  if (command instanceof TogetherCommand) return formatOfTogether(command.claims);
   if (command.type === "raise-limits") return FORMAT_2;
   return CLAIM_COMMANDS.has(command.type) ? FORMAT_3 : FORMAT;
 }
@@ -293,9 +233,7 @@ export const commandCodec = createFormatsCodec<OracleCommand>(
     [FORMAT, command],
     [FORMAT_2, commandOfFormat2],
     [FORMAT_3, claimCommandShape],
-    [FORMAT_4, togetherCommandShape],
-    [FORMAT_5, datedCommandShape],
-    [FORMAT_6, utf8CommandShape],
+    ...BATCH_FORMATS.map((format) => [format, batchCommandShape(format)] as const),
   ]),
   (value) => (isInEntry(value) ? FORMAT : formatOf(value)),
 );
@@ -305,10 +243,8 @@ export const outcomeCodec = createFormatsCodec<OracleOutcome>(
     [FORMAT, outcome],
     [FORMAT_2, outcomeOfFormat2],
     [FORMAT_3, claimOutcomeShape],
-    [FORMAT_4, togetherOutcomeShape],
   ]),
   (value) => {
-    if (value instanceof AllGranted) return FORMAT_4;
     if (value.type === "limits-raised") return FORMAT_2;
     return CLAIM_OUTCOMES.has(value.type) ? FORMAT_3 : FORMAT;
   },

@@ -1,6 +1,6 @@
 /** Imports the state of another oracle. */
 import { OracleError } from "../../base/errors.ts";
-import type { ClaimChange } from "./claims/state.ts";
+import type { ClaimChange } from "./claims/claim.ts";
 import { differingLimit, higherLimits } from "./limits.ts";
 import type { Lease, OracleChange, OracleTables, SequenceState } from "./state.ts";
 

@@ -10,7 +10,6 @@ import type {
   SnapshotView,
   StateMachine,
 } from "../../log.ts";
-import { grantAll } from "./claims/grant-all.ts";
 import {
   changeSettings,
   closeSession,
@@ -19,7 +18,6 @@ import {
   tidyClaims,
 } from "./claims/rules.ts";
 import { claimId } from "./claims/store.ts";
-import { TogetherCommand } from "./claims/together.ts";
 import { commandCodec, outcomeCodec } from "./codec.ts";
 import type { OracleCommand, OracleOutcome, TakeOverCommand } from "./command.ts";
 import { acquireLease, expireLeases, releaseLease, renewLease } from "./lease.ts";
@@ -27,7 +25,7 @@ import { differingLimit, higherLimits } from "./limits.ts";
 import { outOfRange, type Refusal } from "./refusal.ts";
 import { grantGroup, initSequence } from "./sequence.ts";
 import { snapshotChunks, snapshotReader } from "./snapshot.ts";
-import { type DraftChange, type OracleChange, OracleDraft, OracleTables } from "./state.ts";
+import { type OracleChange, OracleDraft, OracleTables } from "./state.ts";
 import { PHYSICAL_MS_MAX } from "./timestamp.ts";
 
 /**
@@ -44,11 +42,6 @@ export interface Transaction {
   /** Makes the changes part of the state. */
   commit(): void;
   abandon(): void;
-}
-
-/** For those who can read claims that came together as one change. */
-export interface DraftTransaction extends Omit<Transaction, "changes"> {
-  readonly changes: readonly DraftChange[];
 }
 
 /**
@@ -82,17 +75,8 @@ export class OracleMachine implements StateMachine {
 
   /** Begins a transaction. `at.epoch` is the epoch of the log entry, or of the store's fence. */
   begin(at: Pick<AppliedAt, "epoch">): Transaction {
-    return this.#begin(at, false) as Transaction; // no change of it is an `AllTaken`
-  }
-
-  /** @internal */
-  beginDraft(at: Pick<AppliedAt, "epoch">): DraftTransaction {
-    return this.#begin(at, true);
-  }
-
-  #begin(at: Pick<AppliedAt, "epoch">, keepsTogether: boolean): DraftTransaction {
     invariant(this.#open === undefined, "one transaction is open at a time");
-    const draft = new OracleDraft(this.#tables, keepsTogether);
+    const draft = new OracleDraft(this.#tables);
     this.#open = draft;
     const close = (): void => {
       invariant(this.#open === draft, "a transaction ends once");
@@ -115,7 +99,7 @@ export class OracleMachine implements StateMachine {
 
   apply(bytes: Uint8Array, at: AppliedAt): Uint8Array {
     const outcome = withCommand(bytes, (command) => {
-      const transaction = this.beginDraft(at);
+      const transaction = this.begin(at);
       const executed = transaction.apply(command);
       transaction.commit();
       return executed;
@@ -266,9 +250,6 @@ function execute(draft: OracleDraft, command: OracleCommand, entryEpoch: Epoch):
     case "claim-settings":
       return changeSettings(draft, command.settings);
     case "claim-blocks": {
-      const areTogether = command instanceof TogetherCommand;
-      const granted = areTogether ? grantAll(draft, limits, command.claims) : undefined;
-      if (granted !== undefined) return granted;
       const answers = command.requests.map((request) => grantClaim(draft, limits, request));
       return { type: "claimed", answers };
     }

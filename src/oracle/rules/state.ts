@@ -1,9 +1,9 @@
 import { SnapshotMap } from "../../base/collections/snapshot-map.ts";
 import { EPOCH_ZERO, type Epoch } from "../../base/epoch.ts";
+import type { ClaimChange } from "./claims/claim.ts";
 import { ClaimDraft } from "./claims/draft.ts";
-import { type ClaimChange, type ClaimState, ClaimTables } from "./claims/state.ts";
+import { type ClaimState, ClaimTables } from "./claims/state.ts";
 import { StoredClaim } from "./claims/store.ts";
-import { AllTaken } from "./claims/together.ts";
 import type { OracleLimits } from "./limits.ts";
 
 /** The counter of a key: every value in `[first, next)` was granted exactly once. */
@@ -50,14 +50,6 @@ export type OracleChange =
   | { readonly type: "lease"; readonly lease: Lease }
   | { readonly type: "lease-dropped"; readonly id: number }
   | ClaimChange;
-
-/** What a draft changes. Claims that came together are one change. */
-export type DraftChange = OracleChange | AllTaken;
-
-/** For those who keep one change after the other. */
-export function apart(changes: readonly DraftChange[]): readonly OracleChange[] {
-  return changes.flatMap((change) => (change instanceof AllTaken ? change.apart() : change));
-}
 
 /** The state that the rules may read. */
 export interface OracleState {
@@ -135,10 +127,8 @@ export class OracleTables implements OracleState {
     return this.#frontier;
   }
 
-  change(change: DraftChange): void {
+  change(change: OracleChange): void {
     switch (change.type) {
-      case "claims":
-        return this.claims.takeAll(change);
       case "limits":
         this.limits = change.limits;
         return;
@@ -182,7 +172,8 @@ export class OracleTables implements OracleState {
     const captured = this.captureInOctets();
     return {
       *[Symbol.iterator]() {
-        for (const change of captured) yield StoredClaim.withText(change);
+        for (const change of captured)
+          yield change instanceof StoredClaim ? change.toPlain() : change;
       },
       release: captured.release,
     };
@@ -230,11 +221,10 @@ type SequenceChange = Extract<OracleChange, { readonly type: "sequence" }>;
  */
 export class OracleDraft implements OracleState {
   /** Has one change of each sequence and session: many callers share the same few. */
-  readonly changes: DraftChange[] = [];
+  readonly changes: OracleChange[] = [];
   /** How many changes were made, with those that others have replaced. */
   made = 0;
   readonly #base: OracleState;
-  readonly #keepsTogether: boolean;
   limits: OracleLimits | undefined;
   clock: number;
   highWater: number;
@@ -249,10 +239,8 @@ export class OracleDraft implements OracleState {
   readonly #leases = new Map<number, Lease | undefined>();
   readonly #idsByHolder = new Map<string, number>();
 
-  /** @param keepsTogether whether `changes` may have an `AllTaken` */
-  constructor(base: OracleState, keepsTogether = false) {
+  constructor(base: OracleState) {
     this.#base = base;
-    this.#keepsTogether = keepsTogether;
     this.limits = base.limits;
     this.clock = base.clock;
     this.highWater = base.highWater;
@@ -316,14 +304,6 @@ export class OracleDraft implements OracleState {
       default:
         return this.claims.change(change);
     }
-  }
-
-  /** For claims that `areNew` has passed. */
-  takeAll(taken: AllTaken): void {
-    this.made += taken.claims.length;
-    if (this.#keepsTogether) this.changes.push(taken);
-    else for (const change of taken.apart()) this.changes.push(change);
-    this.claims.takeAll(taken);
   }
 
   #changeSequence(change: SequenceChange): void {

@@ -3,9 +3,11 @@
 import type { Logger } from "../../base/logger.ts";
 import { isoTime } from "../../format.ts";
 import type { ConsensusDriver } from "../../oracle/driver.ts";
+import { BATCH_MAX } from "../../oracle/rules/batches.ts";
+import type { Claim } from "../../oracle/rules/claims/claim.ts";
 import type { TidyCommand } from "../../oracle/rules/claims/commands.ts";
 import { forgottenBounds, isOld, SESSION_MS } from "../../oracle/rules/claims/rules.ts";
-import type { Claim, ClaimView } from "../../oracle/rules/claims/state.ts";
+import type { ClaimView } from "../../oracle/rules/claims/state.ts";
 import type { ServerTimers } from "../../timers.ts";
 import type { Gate } from "../leader/gate.ts";
 import { TimeSlice } from "../shared/time-slice.ts";
@@ -13,11 +15,8 @@ import type { Claims } from "./claims.ts";
 
 /** Also how often the clock is recorded while there is something that it ends, ms. */
 const EVERY_MS = 60_000;
-/**
- * Claims and sessions in one command, and the UTF-16 units of the claims and their keys, of at most
- * 3 bytes each: a log refuses an entry that is too large.
- */
-const PART = { items: 1_000, units: 262_144 };
+/** Claims and sessions in one command. */
+const PART_ITEMS = 1_000;
 const LOOKED_AT_PER_CHECK = 64;
 /**
  * How far the stored clock may be ahead of the wall clock while claims are still dropped, as a
@@ -104,7 +103,8 @@ async function findDue(claims: ClaimView, times: Times): Promise<Due> {
   const sessions: number[] = [];
   const due: { readonly key: string; readonly name: string }[] = [];
   let [looked, units, kept] = [0, 0, 0];
-  const isFull = (): boolean => due.length + sessions.length >= PART.items || units >= PART.units;
+  const isFull = (): boolean =>
+    due.length + sessions.length >= PART_ITEMS || units >= BATCH_MAX.units;
   for (const [id, { usedAtMs }] of claims.sessions()) {
     looked += 1;
     if (looked % LOOKED_AT_PER_CHECK === 0) await pause();

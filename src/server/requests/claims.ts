@@ -8,21 +8,16 @@ import type { Epoch } from "../../base/epoch.ts";
 import type { Logger } from "../../base/logger.ts";
 import { Status } from "../../grpc/core/status.ts";
 import type { ConsensusDriver, OracleView, Submitted } from "../../oracle/driver.ts";
-import type {
-  ClaimAnswer,
-  ClaimOutcome,
-  ClaimRequest,
-} from "../../oracle/rules/claims/commands.ts";
+import type { ClaimSettings } from "../../oracle/rules/claims/claim.ts";
+import type { ClaimAnswer, ClaimRequest } from "../../oracle/rules/claims/commands.ts";
 import { areSameSettings, grantClaim } from "../../oracle/rules/claims/rules.ts";
-import type { ClaimSettings } from "../../oracle/rules/claims/state.ts";
-import { AllGranted, type Asked, eachOf } from "../../oracle/rules/claims/together.ts";
 import { NEARLY_FULL } from "../../oracle/rules/limits.ts";
 import { OracleDraft, type OracleState } from "../../oracle/rules/state.ts";
 import type { ServerTimers } from "../../timers.ts";
 import type { ActiveLeadership, Gate } from "../leader/gate.ts";
 import { whyNoClaims } from "../leader/take-over.ts";
 import { type Answer, failed, notApplied, ok } from "../shared/answer.ts";
-import { ClaimBatcher, type Waiting } from "./claim-batcher.ts";
+import { Batcher, type BatchResult, CLAIM_REQUESTS } from "./batcher.ts";
 import type { PendingRequests } from "./pending-requests.ts";
 import { SessionEviction } from "./session-eviction.ts";
 
@@ -36,96 +31,49 @@ export interface ClaimParts {
 }
 
 export interface Claimed {
-  readonly outcome: Extract<ClaimOutcome, { readonly type: "claimed" }>;
-  readonly leadership: ActiveLeadership;
-}
-
-/** The requests of one call, and how it is answered. */
-export interface ClaimsCall {
-  readonly asked: Asked;
-  /** Gets one answer for each request, in order. */
-  readonly settle: (answer: Answer<Claimed>) => void;
-  /** Gets the error of a bug, also of one in `settle`. */
-  readonly reject: (error: unknown) => void;
+  /** One for each request, in order. */
+  readonly answers: readonly ClaimAnswer[];
+  readonly epoch: Epoch;
 }
 
 export class Claims {
   readonly eviction: SessionEviction;
   readonly #parts: ClaimParts;
-  readonly #batcher: ClaimBatcher;
+  readonly #batcher: Batcher<ClaimRequest, ClaimAnswer>;
   /** The settings on their way to the record: all requests that come meanwhile wait for them. */
   #changing: Promise<Submitted> | undefined;
   #hasWarned = false;
 
   constructor(parts: ClaimParts) {
     this.#parts = parts;
-    this.#batcher = new ClaimBatcher(parts.driver, parts.timers);
+    this.#batcher = new Batcher(CLAIM_REQUESTS, parts);
     this.eviction = new SessionEviction({ ...parts, maxSessions: parts.settings.maxSessions });
   }
 
-  /** `submit` as a promise. */
-  take(asked: Asked): Promise<Answer<Claimed>> {
-    return new Promise((settle, reject) => this.submit({ asked, settle, reject }));
-  }
-
-  /** Calls that arrive in one turn of the event loop share a command. */
-  submit(call: ClaimsCall): void {
-    try {
-      const { driver, pending, settings } = this.#parts;
-      const leading = this.#leading();
-      if (!leading.ok) return call.settle(leading);
-      const overload = pending.overload();
-      if (overload !== undefined) return call.settle(notApplied(overload, ""));
-      const { claims } = driver.view();
-      this.#warnIfFull(claims?.count ?? 0);
-      void this.eviction.makeRoom(leading.value);
-      const waiting = this.#counted(call, leading.value);
-      if (areSameSettings(claims?.settings, settings)) this.#batcher.submit(waiting);
-      else this.#submitFirst(waiting).catch(waiting.reject);
-    } catch (error) {
-      call.reject(error);
+  /** Answers the requests of one call. Calls of one turn of the event loop share a command. */
+  async take(requests: readonly ClaimRequest[]): Promise<Answer<Claimed>> {
+    const { gate, driver, pending, settings } = this.#parts;
+    const leading = this.#leading();
+    if (!leading.ok) return leading;
+    const leadership = leading.value;
+    const { claims } = driver.view();
+    this.#warnIfFull(claims?.count ?? 0);
+    void this.eviction.makeRoom(leadership);
+    const early = areSameSettings(claims?.settings, settings)
+      ? undefined
+      : await pending.run(() => this.#prepareFor(requests, leadership));
+    const result =
+      early ??
+      (await new Promise<BatchResult<ClaimAnswer>>((settle, reject) =>
+        this.#batcher.submit({ leadership, requests, settle, reject }),
+      ));
+    if (result.type !== "answered") return notApplied(result, "");
+    for (const [index, answer] of result.answers.entries()) {
+      if (answer.type !== "granted" || answer.isRepeated) continue;
+      for (const { count } of requests[index]?.blocks ?? [])
+        gate.counters.sequenceValuesIssued += count;
     }
-  }
-
-  /** Counts the call as pending until it is settled. */
-  #counted({ asked, settle, reject }: ClaimsCall, leadership: ActiveLeadership): Waiting {
-    const { pending } = this.#parts;
-    pending.add();
-    return {
-      leadership,
-      asked,
-      settle: (submitted) => {
-        pending.remove();
-        try {
-          settle(this.#answerOf(submitted, asked, leadership));
-        } catch (error) {
-          reject(error);
-        }
-      },
-      reject: (error) => {
-        pending.remove();
-        reject(error);
-      },
-    };
-  }
-
-  #answerOf(submitted: Submitted, asked: Asked, leadership: ActiveLeadership): Answer<Claimed> {
-    const { gate } = this.#parts;
-    if (submitted.type !== "applied") return notApplied(submitted, "");
-    const { outcome } = submitted;
-    if (outcome instanceof AllGranted) {
-      gate.counters.sequenceValuesIssued += outcome.count * outcome.length;
-      return ok({ outcome, leadership });
-    }
-    const requests = eachOf(asked);
-    if (outcome.type !== "claimed" || outcome.answers.length !== requests.length)
-      return failed(Status.INTERNAL, `the driver answered claim-blocks with ${outcome.type}`);
-    requests.forEach(({ blocks }, index) => {
-      const answer = outcome.answers[index];
-      if (answer?.type !== "granted" || answer.isRepeated) return;
-      for (const { count } of blocks) gate.counters.sequenceValuesIssued += count;
-    });
-    return ok({ outcome, leadership });
+    return ok({ answers: result.answers, epoch: leadership.epoch });
   }
 
   /** A new session, in which requests without a claim can be sent again. */
@@ -173,20 +121,19 @@ export class Claims {
     return obstacle === undefined ? ok(leadership) : failed(Status.UNIMPLEMENTED, obstacle);
   }
 
-  /** While no settings are on record, or others than this server's. */
-  async #submitFirst(waiting: Waiting): Promise<void> {
+  /** Stores this server's settings for these requests. Returns their result if they end here. */
+  async #prepareFor(
+    requests: readonly ClaimRequest[],
+    leadership: ActiveLeadership,
+  ): Promise<BatchResult<ClaimAnswer> | undefined> {
     const { gate, driver } = this.#parts;
-    const { leadership, asked, settle } = waiting;
     if (driver.view().claims?.settings === undefined) {
       if ((await gate.confirmed({ view: true })) !== leadership)
-        return settle({ type: "not-applied", reason: "not-leader" });
-      const answers = this.#refusalsOfFirst(eachOf(asked));
-      if (answers !== undefined)
-        return settle({ type: "applied", outcome: { type: "claimed", answers } });
+        return { type: "not-applied", reason: "not-leader" };
+      const answers = this.#refusalsOfFirst(requests);
+      if (answers !== undefined) return { type: "answered", answers };
     }
-    const unprepared = await this.prepare(leadership);
-    if (unprepared === undefined) this.#batcher.submit(waiting);
-    else settle(unprepared);
+    return this.prepare(leadership);
   }
 
   /**

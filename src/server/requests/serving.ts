@@ -2,13 +2,16 @@
  * What the gRPC services call, whichever transport carries them: it checks a request, submits what
  * must be decided, and answers with a value or with a status of `docs/wire.md`.
  */
+
 import type { Epoch } from "../../base/epoch.ts";
 import { messageOf } from "../../base/errors.ts";
+import { invariant } from "../../base/invariant.ts";
 import type { DiskReadings } from "../../base/measures.ts";
 import { Status } from "../../grpc/core/status.ts";
 import type { OracleView, Submitted } from "../../oracle/driver.ts";
 import type { Grant } from "../../oracle/rules/allocator.ts";
-import type { SequenceGroup } from "../../oracle/rules/blocks.ts";
+import type { BatchedRequest } from "../../oracle/rules/batches.ts";
+import type { GroupOutcome, SequenceGroup } from "../../oracle/rules/blocks.ts";
 import type { OracleCommand, OracleOutcome } from "../../oracle/rules/command.ts";
 import type { OracleLimits } from "../../oracle/rules/limits.ts";
 import { isSequenceKey, validateGroup } from "../../oracle/rules/sequence.ts";
@@ -38,10 +41,10 @@ import {
   measuredDriver,
 } from "../shared/measures.ts";
 import type { ServingOptions } from "../shared/options.ts";
+import { Batcher, type BatchResult, PLAIN_REQUESTS } from "./batcher.ts";
 import { startClaimUpkeep } from "./claim-upkeep.ts";
 import { Claims } from "./claims.ts";
 import { PendingRequests } from "./pending-requests.ts";
-import { type GroupAnswer, SequenceBatcher } from "./sequence-batcher.ts";
 import { TimestampBatcher, type TimestampRequest } from "./timestamp-batcher.ts";
 import { startUpkeep } from "./upkeep.ts";
 
@@ -85,7 +88,7 @@ export class Serving {
   readonly #gate: Gate;
   readonly #pending: PendingRequests;
   readonly #timestamps: TimestampBatcher;
-  readonly #sequences: SequenceBatcher;
+  readonly #sequences: Batcher<BatchedRequest, GroupOutcome>;
   readonly #limitRaiser: LimitRaiser;
   /** Requests that are granted once. */
   readonly claims: Claims;
@@ -102,7 +105,7 @@ export class Serving {
       pending: this.#pending,
       reportBug: (error) => this.reportBug(error),
     });
-    this.#sequences = new SequenceBatcher(driver, timers);
+    this.#sequences = new Batcher(PLAIN_REQUESTS, { driver, pending: this.#pending, timers });
     this.claims = new Claims({
       gate: this.#gate,
       driver,
@@ -301,43 +304,38 @@ export class Serving {
     });
   }
 
-  /** Requests that arrive in one turn of the event loop share a command: see `SequenceBatcher`. */
+  /** Requests that arrive in one turn of the event loop share a command: see `Batcher`. */
   takeBlocks(request: BlocksRequest): void {
     const { leadership } = this.#gate;
     if (leadership === undefined) return request.failed(this.#gate.refuse().failure);
     const refusal = validateGroup(this.#limits, request.group);
     if (refusal !== undefined) return request.failed(refusedBy(refusal).failure);
-    const overload = this.#pending.overload();
-    if (overload !== undefined) return request.failed(notApplied(overload, "").failure);
-    this.#pending.add();
     this.#sequences.submit({
-      epoch: leadership.epoch,
-      request,
-      settle: (answer) => {
-        this.#pending.remove();
-        try {
-          this.#answerBlocks(request, leadership, answer);
-        } catch (error) {
-          request.failed({ code: Status.INTERNAL, details: this.reportBug(error) });
-        }
-      },
+      leadership,
+      requests: [{ blocks: request.group }],
+      client: request,
+      settle: (result) => this.#answerBlocks(request, leadership, result),
+      reject: (error) => request.failed({ code: Status.INTERNAL, details: this.reportBug(error) }),
     });
   }
 
-  #answerBlocks(request: BlocksRequest, leadership: ActiveLeadership, answer: GroupAnswer): void {
-    switch (answer.type) {
-      case "granted":
-        for (const { count } of request.group) {
-          this.counters.sequenceValuesIssued += count;
-          request.meter.values += count;
-        }
-        return request.granted(answer.starts, leadership);
-      case "refused":
-        if (answer.refusal.reason === "key-limit") request.meter.keyLimit += 1;
-        return request.failed(refusedBy(answer.refusal).failure);
-      default:
-        return request.failed(this.#notApplied(answer, "").failure);
+  #answerBlocks(
+    request: BlocksRequest,
+    leadership: ActiveLeadership,
+    result: BatchResult<GroupOutcome>,
+  ): void {
+    if (result.type !== "answered") return request.failed(this.#notApplied(result, "").failure);
+    const [answer] = result.answers;
+    invariant(answer !== undefined, "a request of a batch has an answer");
+    if (answer.type === "refused") {
+      if (answer.refusal.reason === "key-limit") request.meter.keyLimit += 1;
+      return request.failed(refusedBy(answer.refusal).failure);
     }
+    for (const { count } of request.group) {
+      this.counters.sequenceValuesIssued += count;
+      request.meter.values += count;
+    }
+    request.granted(answer.starts, leadership);
   }
 
   /** Whether `key` may name a sequence here. */

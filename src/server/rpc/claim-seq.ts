@@ -1,52 +1,39 @@
-/** `ClaimSeq`, with which our client asks for all numbers. Like GetSeq, it waits for no promise. */
-import type { ClaimedBlocks, ClaimSeqRequest } from "../../gen/tsoracle/node/v1/node.ts";
-import type { UnaryMethod } from "../../grpc/core/service.ts";
+/** `ClaimSeq`, with which our client asks for all numbers. */
+import { epochParts } from "../../base/epoch.ts";
+import { unreachable } from "../../base/invariant.ts";
+import type {
+  ClaimedAnswer,
+  ClaimedBlocks,
+  ClaimSeqRequest,
+  ClaimSeqResponse,
+} from "../../gen/tsoracle/node/v1/node.ts";
 import { Status } from "../../grpc/core/status.ts";
-import type { ClaimRequest } from "../../oracle/rules/claims/commands.ts";
-import type { Serving } from "../requests/serving.ts";
-import { invalid } from "../shared/answer.ts";
-import { readClaimSeq } from "./claim-request.ts";
-import { encodeAnswers } from "./claim-response.ts";
+import { BATCH_MAX } from "../../oracle/rules/batches.ts";
+import type {
+  ClaimAnswer,
+  ClaimRefusal,
+  ClaimRequest,
+} from "../../oracle/rules/claims/commands.ts";
+import type { Claims } from "../requests/claims.ts";
+import { type Answer, type Failure, failed, ok, refusedBy } from "../shared/answer.ts";
 
-const REQUESTS_MAX = 1_024;
-/** Of the numbers of sessions. Larger ones cannot be stored. */
+/** The highest id or serial of a session that can be stored. */
 const NUMBER_MAX = BigInt(Number.MAX_SAFE_INTEGER);
 
-export function claimSeqMethod(path: string, serving: Serving): UnaryMethod {
-  const meter = serving.measures.meterOf(path);
-  return {
-    path,
-    handle: (bytes, call) => {
-      serving.counters.requests += 1;
-      const received = readClaimSeq(bytes);
-      if (received.type === "malformed") return meter.fail(call, invalid(received.reason));
-      meter.requests += 1;
-      const { request } = received;
-      const flaw = "asked" in request ? flawOfCount(request.asked.length) : flawOf(request);
-      if (flaw !== undefined) return meter.fail(call, invalid(flaw));
-      serving.claims.submit({
-        asked: "asked" in request ? request.asked : request.requests.map(requestOf),
-        settle: (answer) => {
-          if (!answer.ok) return meter.fail(call, answer.failure);
-          const { outcome, leadership } = answer.value;
-          meter.reply(call, encodeAnswers(outcome, leadership.epoch));
-        },
-        reject: (error) =>
-          meter.fail(call, { code: Status.INTERNAL, details: serving.reportBug(error) }),
-      });
-    },
-  };
-}
-
-function flawOfCount(count: number): string | undefined {
-  return count < 1 || count > REQUESTS_MAX
-    ? `a call has 1 to ${REQUESTS_MAX} requests, got ${count}`
-    : undefined;
+export async function answerClaimSeq(
+  claims: Claims,
+  request: ClaimSeqRequest,
+): Promise<Answer<ClaimSeqResponse>> {
+  const flaw = flawOf(request);
+  if (flaw !== undefined) return failed(Status.INVALID_ARGUMENT, flaw);
+  const taken = await claims.take(request.requests.map(requestOf));
+  if (!taken.ok) return taken;
+  return ok({ answers: taken.value.answers.map(messageOf), epoch: epochParts(taken.value.epoch) });
 }
 
 function flawOf({ requests }: ClaimSeqRequest): string | undefined {
-  const flaw = flawOfCount(requests.length);
-  if (flaw !== undefined) return flaw;
+  if (requests.length < 1 || requests.length > BATCH_MAX.requests)
+    return `a call has 1 to ${BATCH_MAX.requests} requests, got ${requests.length}`;
   for (const { claim, session } of requests) {
     if (session === undefined) continue;
     const { id, serial, done } = session;
@@ -72,4 +59,68 @@ function requestOf({ blocks, claim: name, sinceMs, session }: ClaimedBlocks): Cl
     // larger numbers cannot be stored, and are refused all the same
     sinceMs: sinceMs === undefined ? undefined : Math.min(Number(sinceMs), Number.MAX_SAFE_INTEGER),
   };
+}
+
+function messageOf(answer: ClaimAnswer): ClaimedAnswer {
+  if (answer.type === "granted")
+    return { starts: [...answer.starts], wasKnown: answer.isRepeated, refusal: undefined };
+  const { code, details: message }: Failure =
+    answer.type === "refused"
+      ? refusedBy(answer.refusal).failure
+      : failed(...statusOf(answer.refusal)).failure;
+  return { starts: [], wasKnown: false, refusal: { code, message } };
+}
+
+function statusOf(refusal: ClaimRefusal): readonly [Status, string] {
+  switch (refusal.reason) {
+    case "invalid-claim":
+      return [Status.INVALID_ARGUMENT, `a claim has 1 to ${refusal.max} bytes of UTF-8`];
+    case "claim-differs": {
+      const { key, first, count } = refusal;
+      return [
+        Status.ALREADY_EXISTS,
+        `this claim has ${count} of ${JSON.stringify(key)} from ${first} on: ask for the same again`,
+      ];
+    }
+    case "claim-undated":
+      return [
+        Status.INVALID_ARGUMENT,
+        "this server forgets old claims, so each needs `since`: a time at which nobody had asked with it yet",
+      ];
+    case "claim-too-old":
+      return [
+        Status.OUT_OF_RANGE,
+        `claims through ${dateOf(refusal.forgottenMs)} were forgotten, and this one may have had numbers: if it never had any, use a new claim`,
+      ];
+    case "claim-from-future":
+      return [
+        Status.INVALID_ARGUMENT,
+        `since ${dateOf(refusal.sinceMs)} lies in the future: the latest is ${dateOf(refusal.latestMs)}`,
+      ];
+    case "claim-limit":
+      return [
+        Status.RESOURCE_EXHAUSTED,
+        `there are ${refusal.limit} claims; raise the limit with --claims-max, or let old ones be forgotten with --claim-retention`,
+      ];
+    case "answer-limit":
+      return [Status.RESOURCE_EXHAUSTED, `overloaded: ${refusal.limit} answers are kept already`];
+    case "session-limit":
+      return [Status.RESOURCE_EXHAUSTED, `overloaded: there are ${refusal.limit} sessions`];
+    case "unknown-session":
+      return [Status.NOT_FOUND, `unknown session ${refusal.id}`];
+    case "serial-done":
+      return [
+        Status.OUT_OF_RANGE,
+        `the answers through request ${refusal.done} were forgotten, and this is ${refusal.serial}`,
+      ];
+    case "claims-off":
+      return [Status.INTERNAL, "no settings for claims are on record"];
+    default:
+      return unreachable(refusal);
+  }
+}
+
+/** As ISO 8601; only the number where that has no date. */
+function dateOf(ms: number): string {
+  return ms <= 8.64e15 ? new Date(ms).toISOString() : `${ms}`;
 }

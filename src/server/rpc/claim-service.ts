@@ -1,6 +1,8 @@
 /** The methods of `tsoracle.node.v1` for claims and sessions. */
 import { epochParts } from "../../base/epoch.ts";
 import {
+  ClaimSeqRequest,
+  ClaimSeqResponse,
   CloseSessionRequest,
   CloseSessionResponse,
   ListClaimsRequest,
@@ -15,8 +17,7 @@ import { ClaimPages } from "../listing/claim-pages.ts";
 import { Paced } from "../listing/paced.ts";
 import type { Serving } from "../requests/serving.ts";
 import { failed, ok, refusedBy } from "../shared/answer.ts";
-import { readClaimSeq } from "./claim-request.ts";
-import { claimSeqMethod } from "./claim-seq.ts";
+import { answerClaimSeq } from "./claim-seq.ts";
 import { strictly } from "./request.ts";
 import { unary } from "./unary.ts";
 
@@ -30,7 +31,7 @@ const PAGES_WAITING_MAX = 16;
 export const claimRequests = {
   OpenSession: strictly(OpenSessionRequest),
   CloseSession: strictly(CloseSessionRequest),
-  ClaimSeq: readClaimSeq,
+  ClaimSeq: strictly(ClaimSeqRequest, 1),
   ListClaims: strictly(ListClaimsRequest),
 };
 
@@ -38,7 +39,12 @@ export function claimMethods(serving: Serving): readonly UnaryMethod[] {
   const paced = new Paced({ everyMs: 0, max: PAGES_WAITING_MAX });
   const pages = new ClaimPages(realTimers);
   return [
-    claimSeqMethod(`${SERVICE}/ClaimSeq`, serving),
+    unary(serving, {
+      path: `${SERVICE}/ClaimSeq`,
+      request: claimRequests.ClaimSeq,
+      response: ClaimSeqResponse,
+      answer: (request) => answerClaimSeq(serving.claims, request),
+    }),
     unary(serving, {
       path: `${SERVICE}/OpenSession`,
       request: claimRequests.OpenSession,

@@ -2,8 +2,8 @@ import { type Logger, silentLogger } from "../../base/logger.ts";
 import { integerOption, mustHave } from "../../base/options.ts";
 import { DAY_MS, HOUR_MS } from "../../format.ts";
 import type { ConsensusDriver } from "../../oracle/driver.ts";
+import type { ClaimSettings } from "../../oracle/rules/claims/claim.ts";
 import { RETENTION_MS_MIN } from "../../oracle/rules/claims/rules.ts";
-import type { ClaimSettings } from "../../oracle/rules/claims/state.ts";
 import {
   DEFAULT_LIMITS,
   type GivenLimits,

@@ -6,11 +6,8 @@
 
 import type { Prng } from "../../base/prng.ts";
 import type { Answered } from "../../checkers/oracle.ts";
-import { ClaimSeqRequest } from "../../gen/tsoracle/node/v1/node.ts";
 import type { SequenceGroup } from "../../oracle/rules/blocks.ts";
 import type { ClaimAnswer, ClaimRequest } from "../../oracle/rules/claims/commands.ts";
-import type { Asked } from "../../oracle/rules/claims/together.ts";
-import { readClaimSeq } from "../../server/rpc/claim-request.ts";
 import { type Call, mayHaveTakenEffect } from "../oracle-callers.ts";
 import { ClaimHistory } from "./claim-history.ts";
 import { START_MS, type StackTime } from "./clock.ts";
@@ -106,9 +103,7 @@ export class Claimants {
 
   async #take(call: Call, purposes: readonly Purpose[]): Promise<void> {
     const requests = purposes.map((purpose) => this.#requestFor(purpose));
-    const { answer, fate, ...times } = await call((serving) =>
-      serving.claims.take(asDecoded(requests)),
-    );
+    const { answer, fate, ...times } = await call((serving) => serving.claims.take(requests));
     const isOpen = mayHaveTakenEffect(answer, fate);
     requests.forEach((request, index) => {
       const purpose = purposes[index];
@@ -117,7 +112,7 @@ export class Claimants {
       if (isOpen || answer?.ok === true)
         for (const { key, count } of request.blocks)
           this.history.asked({ key, claim, count, invokedAt: times.invokedAt });
-      const own = answer?.ok === true ? answer.value.outcome.answers[index] : undefined;
+      const own = answer?.ok === true ? answer.value.answers[index] : undefined;
       if (own !== undefined) this.#record(purpose, request.blocks, { answer: own, times });
     });
   }
@@ -170,18 +165,4 @@ export class Claimants {
     const { starts } = answer.value;
     this.history.plain({ blocks, invokedAt, answer: { starts, respondedAt } }, times);
   }
-}
-
-/** A server decodes the usual requests to another form, which takes other paths from there on. */
-function asDecoded(requests: readonly ClaimedRequest[]): Asked {
-  const messages = requests.map(({ blocks, name, sinceMs }) => ({
-    blocks: [...blocks],
-    claim: name,
-    sinceMs: sinceMs === undefined ? undefined : BigInt(sinceMs),
-    session: undefined,
-  }));
-  const received = readClaimSeq(ClaimSeqRequest.encode({ requests: messages }).finish());
-  return received.type === "read" && "asked" in received.request
-    ? received.request.asked
-    : requests;
 }

@@ -102,7 +102,7 @@ export class SessionClients {
     if (answer?.ok === true || mayHaveTakenEffect(answer, fate))
       for (const { key, count } of blocks)
         this.history.asked({ key, claim: `${id}/${serial}`, count, invokedAt: times.invokedAt });
-    const [own] = answer?.ok === true ? answer.value.outcome.answers : [];
+    const [own] = answer?.ok === true ? answer.value.answers : [];
     if (own !== undefined) this.#record(request, own, times);
   }
 

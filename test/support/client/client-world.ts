@@ -391,7 +391,7 @@ export class ScriptedWorld implements ClientWorld {
           const { id: of, serial, done } = session;
           for (const name of this.#answers.keys()) {
             const [other, earlier = 0] = name.split("/").map(Number);
-            if (other === of && earlier <= done) this.#answers.delete(name);
+            if (other === Number(of) && earlier <= done) this.#answers.delete(name);
           }
           const id = `${of}/${serial}`;
           const known = this.#answers.get(id);

@@ -1,13 +1,13 @@
 /** Generates commands, outcomes and changes of claims and sessions, as `oracle-values.ts` does. */
 import fc from "fast-check";
 import { epoch } from "../../../src/base/epoch.ts";
+import type { ClaimChange } from "../../../src/oracle/rules/claims/claim.ts";
 import type {
   ClaimCommand,
   ClaimOutcome,
   ClaimRefusal,
   ClaimRequest,
 } from "../../../src/oracle/rules/claims/commands.ts";
-import type { ClaimChange } from "../../../src/oracle/rules/claims/state.ts";
 
 const is = <const Name extends string>(name: Name): fc.Arbitrary<Name> => fc.constant(name);
 /** Often small enough that two of them meet. */

@@ -24,21 +24,10 @@ class Names {
     return this.#index.find(name, this.#hash(name));
   }
 
-  alike(names: readonly string[]): readonly number[] {
-    return this.#index.alike(names.map(this.#hash));
-  }
-
   add(name: string): number {
     const order = this.#names.push(name) - 1;
     this.#index.add(name, this.#hash(name), order);
     return order;
-  }
-
-  /** Returns the order of the first. */
-  addAll(names: readonly string[]): number {
-    const first = this.#names.push(...names) - names.length;
-    this.#index.addAll((index) => names[index] ?? "", names.map(this.#hash), first);
-    return first;
   }
 
   delete(name: string): void {
@@ -49,7 +38,7 @@ class Names {
 /** So many that parts are divided and filled again. */
 const steps = fc.array(
   fc.record({
-    type: fc.constantFrom("add", "add-all", "delete"),
+    type: fc.constantFrom("add", "add", "delete"),
     from: fc.nat({ max: 3_000 }),
     count: fc.nat({ max: 1_000 }),
   }),
@@ -74,29 +63,23 @@ for (const [name, hash] of hashes)
         const asked = Array.from({ length: count }, (_, index) => `${from + index}`);
         const fresh = asked.filter((name) => !model.has(name));
         if (type === "add") for (const name of fresh) model.set(name, names.add(name));
-        else if (type === "add-all") {
-          let order = names.addAll(fresh);
-          for (const name of fresh) model.set(name, order++);
-        } else for (const name of asked) if (model.delete(name)) names.delete(name);
+        else for (const name of asked) if (model.delete(name)) names.delete(name);
       }
       expect(names.size).toBe(model.size);
       for (let number = 0; number < 4_000; number += 1) {
         const order = model.get(`${number}`) ?? -1;
         expect(names.find(`${number}`)).toBe(order);
-        if (order >= 0) expect(names.alike(["new", `${number}`])).toContain(1);
       }
-      expect(new Names(hash).alike(["new"])).toEqual([]);
     }),
     { runs: 15 },
   );
 
-test("keys in several chunks are found together, and new ones are not taken for them", () => {
+test("keys in several chunks are found, and new ones are not taken for them", () => {
   const numbered = (prefix: string) => Array.from({ length: 100_000 }, (_, at) => prefix + at);
   const names = new Names();
-  names.addAll(numbered("order-"));
-  expect(names.alike(numbered("order-")).length).toBe(100_000);
+  for (const name of numbered("order-")) names.add(name);
   expect(numbered("order-").every((name, order) => names.find(name) === order)).toBe(true);
-  expect(names.alike(numbered("other-")).length).toBeLessThan(20);
+  expect(numbered("other-").every((name) => names.find(name) === -1)).toBe(true);
 });
 
 test("orders may be above 32 bits", () => {

@@ -1,6 +1,5 @@
 /** Callers with claims that share requests. */
 import { expect, test } from "vitest";
-import { FreshBlocks } from "../../../src/client/connection/claim-seq-response.ts";
 import type { Transport } from "../../../src/client/connection/transport.ts";
 import { OracleClient } from "../../../src/client/oracle-client.ts";
 import type { SequenceOptions } from "../../../src/client/sequences/options.ts";
@@ -123,10 +122,11 @@ test("a shared request that is lost leaves each outcome unknown, and room for fu
   expect(await ended).toMatchObject([unknown, unknown]);
 });
 
-/** A client whose node answers every request with these blocks, as the decoder returns them. */
+/** A client whose node answers every request with these blocks. */
 function answeredWith(starts: readonly bigint[]) {
   const { world, client } = createWorld();
-  const value = new FreshBlocks(starts, { hi: 0n, lo: 1n }) as never;
+  const answers = starts.map((start) => ({ starts: [start] }));
+  const value = { answers, epoch: { hi: 0n, lo: 1n } } as never;
   world.transport.send = (_, __, ___, done) =>
     world.at(world.now + 1, () => done({ type: "answer", value }));
   return { world, client };

@@ -6,15 +6,12 @@ import { U64_MAX } from "../../../src/base/encoding/u64.ts";
 import { baseFrameOf, frameOf } from "../../../src/oracle/drivers/file-ops.ts";
 import { encodeChangesOp } from "../../../src/oracle/rules/changes-by-hand.ts";
 import { ClaimStore } from "../../../src/oracle/rules/claims/store.ts";
-import { AllGranted, AllTaken } from "../../../src/oracle/rules/claims/together.ts";
 import { changesCodec } from "../../../src/oracle/rules/codec.ts";
 import { snapshotChunks } from "../../../src/oracle/rules/snapshot.ts";
 import type { OracleChange } from "../../../src/oracle/rules/state.ts";
 import { PHYSICAL_MS_MAX } from "../../../src/oracle/rules/timestamp.ts";
 import { toHex } from "../../support/decoding.ts";
-import { replayed } from "../../support/formats.ts";
 import { anyChanges, anyText } from "../../support/oracle/oracle-values.ts";
-import { claimsTogether } from "../../support/oracle/together.ts";
 import { property } from "../../support/property.ts";
 
 /** Numbers of every length, and the largest. */
@@ -94,29 +91,4 @@ property(
     const texts = stored.map(({ type, key, name, claim }) => ({ type, key, name, claim }));
     expect(toHex(encodeChangesOp(stored))).toBe(toHex(encodeChangesOp(texts)));
   }),
-);
-
-property(
-  "claims that came together are replayed as one after the other",
-  fc.property(
-    fc.constantFrom("k", "invoices", "x".repeat(300), "é"),
-    fc
-      .constantFrom("binary-ascii" as const, "binary" as const)
-      .chain((unit) =>
-        fc.array(fc.string({ unit, maxLength: 60 }), { minLength: 1, maxLength: 40 }),
-      ),
-    fc.oneof(fc.bigInt({ min: 0n, max: 1_000n }), fc.bigInt({ min: 0n, max: U64_MAX / 2n })),
-    upTo(0xffff_ffff),
-    upTo(PHYSICAL_MS_MAX),
-    (key, names, first, count, atMs) => {
-      const granted = new AllGranted(first, count, names.length);
-      const claims = claimsTogether([{ key, count }], names);
-      const taken = new AllTaken(key, claims, granted, atMs);
-      const clock = { type: "clock", clock: atMs } as const;
-      expect(taken.apart().map(({ name }) => name)).toEqual(names);
-      expect(replayed(encodeChangesOp([clock, taken, clock]))).toEqual(
-        replayed(encodeChangesOp([clock, ...taken.apart(), clock])),
-      );
-    },
-  ),
 );

@@ -1,10 +1,8 @@
 import fc from "fast-check";
 import { expect, test } from "vitest";
 import type { Frozen } from "../../../src/base/collections/frozen-views.ts";
-import type { Claim, ClaimChange } from "../../../src/oracle/rules/claims/state.ts";
+import type { Claim, ClaimChange } from "../../../src/oracle/rules/claims/claim.ts";
 import { type ClaimName, ClaimStore } from "../../../src/oracle/rules/claims/store.ts";
-import { AllGranted, AllTaken } from "../../../src/oracle/rules/claims/together.ts";
-import { claimsTogether } from "../../support/oracle/together.ts";
 import { property } from "../../support/property.ts";
 
 /** Some are others' UTF-8 read as Latin-1. */
@@ -72,17 +70,14 @@ property(
     const filled = Array.from({ length: 4_200 }, (_, at) => ({ key: "k", name: `filled-${at}` }));
     let together = 0;
     const takeAll = (count: number): void => {
-      const names = Array.from({ length: count }, () => togetherName(together++));
-      // with dates, of which the first is `UNDATED`
-      const dates = count % 2 === 0 ? names.map((_, at) => at - 1) : undefined;
-      const claims = claimsTogether([{ key: "k", count: 2 }], names, dates);
-      const taken = new AllTaken("k", claims, new AllGranted(7n, 2, count), 5);
-      expect(store.hasNone("k", claims)).toBe(true);
-      for (const [at, { key, name, claim }] of taken.apart().entries()) {
-        addedBefore.set(textOf({ key, name }), store.added + at);
-        model.set(textOf({ key, name }), claim);
+      // consecutive blocks, which the store keeps as a run
+      for (let at = 0; at < count; at++) {
+        const date = count % 2 === 0 && at > 0 ? { sinceMs: at - 1 } : {};
+        set(
+          { key: "k", name: togetherName(together++) },
+          { first: 7n + BigInt(2 * at), count: 2, atMs: 5, ...date },
+        );
       }
-      store.addAll(taken);
     };
     const read = (reading: Reading, count: number): void => {
       for (let left = count; left > 0; left--) {

@@ -1,7 +1,8 @@
 import fc from "fast-check";
 import { expect } from "vitest";
+import type { ClaimChange } from "../../../src/oracle/rules/claims/claim.ts";
 import { ClaimDraft } from "../../../src/oracle/rules/claims/draft.ts";
-import { type ClaimChange, ClaimTables } from "../../../src/oracle/rules/claims/state.ts";
+import { ClaimTables } from "../../../src/oracle/rules/claims/state.ts";
 import { property } from "../../support/property.ts";
 
 const IDS = [1, 2];

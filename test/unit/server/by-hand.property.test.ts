@@ -3,18 +3,15 @@ import fc from "fast-check";
 import { expect } from "vitest";
 import { encodeUtf8 } from "../../../src/base/encoding/bytes.ts";
 import { epoch, epochParts } from "../../../src/base/epoch.ts";
-import { ClaimSeqRequest } from "../../../src/gen/tsoracle/node/v1/node.ts";
 import { GetSeqRequest, GetTsRequest, GetTsResponse } from "../../../src/gen/tsoracle/v1/tso.ts";
 import {
   GRANT_COUNT_MAX,
   LOGICAL_MAX,
   PHYSICAL_MS_MAX,
 } from "../../../src/oracle/rules/timestamp.ts";
-import { readClaimSeq } from "../../../src/server/rpc/claim-request.ts";
 import { readGetSeq } from "../../../src/server/rpc/get-seq.ts";
 import { AnswerWriter, readGetTs } from "../../../src/server/rpc/get-ts.ts";
 import { strictly } from "../../../src/server/rpc/request.ts";
-import { inMessages } from "../../support/oracle/together.ts";
 import { property } from "../../support/property.ts";
 
 /** 32-bit varints of every length, some with redundant octets at the end. */
@@ -68,47 +65,6 @@ property(
   "requests for blocks are decoded as by the generated code, valid or not",
   fc.property(damaged(getSeq), (octets) => {
     expect(readGetSeq(Uint8Array.from(octets))).toEqual(readAnyGetSeq(Uint8Array.from(octets)));
-  }),
-);
-
-const readAnyClaimSeq = strictly(ClaimSeqRequest, 1);
-const field = (tag: number, octets: readonly number[]) => [
-  tag,
-  ...varint(octets.length, 0),
-  ...octets,
-];
-const sameBlock = [0x0a, 1, 0x6b, 0x10, 1];
-const claimSeq = fc
-  .array(
-    fc.tuple(
-      fc.oneof(
-        { weight: 6, arbitrary: fc.constant(sameBlock) },
-        damaged(fc.constant(sameBlock)),
-        getSeq,
-      ),
-      fc.oneof(
-        fc.string({ maxLength: 20 }).map((claim) => [...encodeUtf8(claim)]),
-        text,
-      ),
-      fc.oneof(
-        fc.constantFrom([], [], [0x18], [0x18, 5], [0x18, 0x80, 0], [0x18, 5, 0x18, 6]),
-        fc.integer({ min: 0, max: 9 }).map((more) => [0x18, ...Array(more).fill(0xff), 0x3f]),
-        fc.constant([0x18, 0xfe, ...Array(5).fill(0xff), 0x3f]), // `DATE_MAX`
-      ),
-    ),
-    { maxLength: 5 },
-  )
-  .map((requests) =>
-    requests.flatMap(([block, claim, since]) =>
-      field(0x0a, [...field(0x0a, block), ...field(0x12, claim), ...since]),
-    ),
-  );
-
-property(
-  "requests with claims are decoded as by the generated code, valid or not",
-  fc.property(damaged(claimSeq), (octets) => {
-    const bytes = Uint8Array.from(octets);
-    expect(inMessages(readClaimSeq(bytes))).toEqual(readAnyClaimSeq(bytes));
   }),
 );
 

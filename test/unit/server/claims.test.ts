@@ -21,7 +21,7 @@ const claim = (
 ): ClaimRequest => ({ type: "claim", blocks: [{ key: "a", count: 1 }], name, ...change });
 
 async function take({ serving }: ServingWorld, ...requests: readonly ClaimRequest[]) {
-  return value(await serving.claims.take(requests)).outcome.answers;
+  return value(await serving.claims.take(requests)).answers;
 }
 
 /** The wall clock and the timers advance together. */

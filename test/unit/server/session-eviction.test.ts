@@ -24,7 +24,7 @@ async function ask(world: ServingWorld, id: number, count = 1) {
   const requests = Array.from({ length: count }, (_, at) => ({
     ...{ type: "session" as const, blocks, id, serial: at + 1, done: 0 },
   }));
-  return value(await world.serving.claims.take(requests)).outcome.answers;
+  return value(await world.serving.claims.take(requests)).answers;
 }
 
 const idsOf = ({ driver }: ServingWorld) =>

@@ -18,6 +18,7 @@ import {
   refusalShape,
   requestedMs,
 } from "../shared-shapes.ts";
+import type { Claim, ClaimChange, ClaimSettings, Session } from "./claim.ts";
 import type {
   ClaimAnswer,
   ClaimCommand,
@@ -25,7 +26,6 @@ import type {
   ClaimRefusal,
   ClaimRequest,
 } from "./commands.ts";
-import type { Claim, ClaimChange, ClaimSettings, Session } from "./state.ts";
 
 const count = whole(0xffff_ffff);
 

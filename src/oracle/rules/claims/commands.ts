@@ -2,7 +2,7 @@
 import type { Epoch } from "../../../base/epoch.ts";
 import type { SequenceGroup } from "../blocks.ts";
 import type { Refusal } from "../refusal.ts";
-import type { ClaimSettings } from "./state.ts";
+import type { ClaimSettings } from "./claim.ts";
 
 /** All have format 3: see `formatOf`. */
 export type ClaimCommand =

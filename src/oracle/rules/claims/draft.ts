@@ -1,9 +1,8 @@
-import { HashSet } from "../../../base/collections/hash-set.ts";
 import { unreachable } from "../../../base/invariant.ts";
 import type { GroupOutcome } from "../blocks.ts";
+import type { Claim, ClaimChange, ClaimSettings, Session } from "./claim.ts";
 import { SessionAnswers } from "./session-answers.ts";
-import type { Claim, ClaimChange, ClaimSettings, ClaimState, Session } from "./state.ts";
-import type { AllTaken, ClaimsTogether } from "./together.ts";
+import type { ClaimState } from "./state.ts";
 
 /** What a draft has changed of one session. */
 interface ChangedSession {
@@ -29,10 +28,6 @@ export class ClaimDraft implements ClaimState {
   readonly #claims = new Map<string, Map<string, Claim | undefined>>();
   /** The claim that was looked up last: what changes was looked up just before. */
   readonly #latest = { key: "", name: "", claim: undefined as Claim | undefined };
-  /** Those that came together, and are not in `#claims` yet: mostly nobody asks for them. */
-  #together: AllTaken[] = [];
-  /** The hashes of their names, by sequence. */
-  readonly #hashes = new Map<string, HashSet>();
   readonly #sessions = new Map<number, ChangedSession>();
 
   constructor(base: ClaimState) {
@@ -49,25 +44,9 @@ export class ClaimDraft implements ClaimState {
   claim(key: string, name: string): Claim | undefined {
     const latest = this.#latest;
     if (latest.name === name && latest.key === key) return latest.claim;
-    if (this.#together.length > 0) this.#indexEach();
     const own = this.#claims.get(key);
     const claim = own?.has(name) === true ? own.get(name) : this.#base.claim(key, name);
     return this.#note(key, name, claim);
-  }
-
-  areNew(key: string, claims: ClaimsTogether): boolean {
-    if (this.#claims.has(key)) return false;
-    const hashes = this.#hashes.get(key) ?? new HashSet(claims.length);
-    this.#hashes.set(key, hashes);
-    for (const hash of claims.hashes) if (!hashes.add(hash)) return false;
-    return this.#base.areNew(key, claims);
-  }
-
-  /** For claims that `areNew` has passed. */
-  takeAll(taken: AllTaken): void {
-    this.count += taken.claims.length;
-    this.#together.push(taken);
-    this.#note("", "", undefined); // it may be one of them
   }
 
   session(id: number): Session | undefined {
@@ -153,13 +132,6 @@ export class ClaimDraft implements ClaimState {
   #countAnswers(changed: ChangedSession, more: number): void {
     changed.kept += more;
     this.answerCount += more;
-  }
-
-  #indexEach(): void {
-    const together = this.#together;
-    this.#together = [];
-    for (const taken of together)
-      for (const { key, name, claim } of taken.apart()) this.#setClaim(key, name, claim);
   }
 
   #setClaim(key: string, name: string, claim: Claim | undefined): void {

@@ -1,20 +1,19 @@
 /** The memory of a `ClaimStore`: the names and blocks of some thousand claims. */
 
 import { lastingMemory } from "../../../base/collections/lasting-memory.ts";
-import { encodeUtf8 } from "../../../base/encoding/bytes.ts";
+import { decodeUtf8Strict, encodeUtf8 } from "../../../base/encoding/bytes.ts";
 import { putAscii } from "../../../base/encoding/octets.ts";
-import { textOfUtf8 } from "../../../base/encoding/utf8.ts";
 import { CLAIM_BYTES_MAX } from "../limits.ts";
-import { UNDATED } from "./dates.ts";
+import type { Claim, ClaimRecorded } from "./claim.ts";
 import { ClaimRuns } from "./runs.ts";
-import type { Claim } from "./state.ts";
-import type { AllTaken, ClaimRecorded } from "./together.ts";
 
 /**
  * A page is kept until all of its claims are dropped. With many small ones, V8 would collect the
  * whole heap several times a second from some millions of claims on.
  */
 export const PAGE_CLAIMS = 4_096;
+/** In place of the date of a claim that has none. */
+const UNDATED = -1;
 /** Added to the run of a claim that was dropped. */
 const GONE = 0x8000;
 /** What the first page has room for before it grows. */
@@ -70,27 +69,6 @@ export class Page {
     if (claim.sinceMs !== undefined) this.#datesOfAll()[at] = claim.sinceMs;
   }
 
-  /** Adds as many as fit, after the first `skipped` ones. Returns how many. */
-  addAll(key: number, { claims, granted, atMs }: AllTaken, skipped: number): number {
-    const from = this.#length;
-    const added = Math.min(claims.length - skipped, PAGE_CLAIMS - from);
-    const { count } = granted;
-    const first = granted.first + BigInt(count * skipped);
-    this.#runOf.fill(this.#runs.add(from, key, { first, count, atMs }), from, from + added);
-    if (claims.dates !== undefined) {
-      const dates = this.#datesOfAll(); // its `set` would need a slice, and take twice as long
-      for (let at = 0; at < added; at++) dates[from + at] = claims.dates[skipped + at] as number;
-    }
-    let end = this.octets;
-    this.#length += added;
-    for (let at = from; at < from + added; at++) {
-      this.#makeRoom(end + CLAIM_BYTES_MAX);
-      end = claims.copyName(skipped + at - from, this.#view, end);
-      this.#ends[at] = end;
-    }
-    return added;
-  }
-
   /** For a claim that is there: a journal may have its change twice. */
   write(at: number, claim: Claim): void {
     const isSameDate = (this.#dates?.[at] ?? UNDATED) === (claim.sinceMs ?? UNDATED);
@@ -121,7 +99,7 @@ export class Page {
   }
 
   name(at: number): string {
-    return textOfUtf8(this.#octets.subarray(this.#startOf(at), this.#ends[at]));
+    return decodeUtf8Strict(this.#octets.subarray(this.#startOf(at), this.#ends[at])) ?? "";
   }
 
   copyName(at: number, octets: DataView, to: number): number {

@@ -7,6 +7,7 @@ import type { GroupOutcome, SequenceGroup } from "../blocks.ts";
 import { CLAIM_BYTES_MAX, type OracleLimits } from "../limits.ts";
 import { grantGroup, grantValidGroup, validateGroup } from "../sequence.ts";
 import type { OracleDraft } from "../state.ts";
+import type { Claim, ClaimSettings } from "./claim.ts";
 import type {
   ClaimAnswer,
   ClaimOutcome,
@@ -14,7 +15,7 @@ import type {
   ClaimRequest,
   TidyCommand,
 } from "./commands.ts";
-import type { Claim, ClaimSettings, ClaimState } from "./state.ts";
+import type { ClaimState } from "./state.ts";
 
 /** Requests of one session that may be in flight, and of all. A part of the rules. */
 export const SESSION_ANSWERS_MAX = 8_192;

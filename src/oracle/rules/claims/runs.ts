@@ -1,10 +1,10 @@
 /**
- * The blocks of a page of claims. Claims that came together are a run: they have the same sequence,
- * count and clock, and each has the values after those of the one before. A run is stored once.
+ * The blocks of a page of claims. Consecutive claims with the same sequence, count and clock, each
+ * with the values after those of the one before, form a run, which is stored once.
  */
 import { lastingMemory } from "../../../base/collections/lasting-memory.ts";
 import { viewOf } from "../../../base/encoding/octets.ts";
-import type { Claim } from "./state.ts";
+import type { Claim } from "./claim.ts";
 
 type Block = Omit<Claim, "sinceMs">;
 

@@ -7,53 +7,9 @@
 import { SnapshotMap } from "../../../base/collections/snapshot-map.ts";
 import { unreachable } from "../../../base/invariant.ts";
 import type { GroupOutcome } from "../blocks.ts";
+import type { Claim, ClaimChange, ClaimSettings, Session } from "./claim.ts";
 import { type SessionAnswer, SessionAnswers } from "./session-answers.ts";
 import { ClaimStore } from "./store.ts";
-import type { AllTaken, ClaimsTogether } from "./together.ts";
-
-/** On record, because every replica must decide the same. */
-export interface ClaimSettings {
-  /** New claims are refused while there are so many. */
-  readonly maxClaims: number;
-  /** For how long a claim is kept, ms by the clock on record; 0: for ever. */
-  readonly retentionMs: number;
-  readonly maxSessions: number;
-}
-
-/** The block of one sequence that was taken with a claim. */
-export interface Claim {
-  readonly first: bigint;
-  readonly count: number;
-  /** The clock on record at that time. */
-  readonly atMs: number;
-  /** A time at which the claim had not been used yet, as its caller said; ms since 1970. */
-  readonly sinceMs?: number | undefined;
-}
-
-export interface Session {
-  /** Requests with serials up to this one were answered, and their callers know it. */
-  readonly done: number;
-  /** The clock on record at its last request. */
-  readonly usedAtMs: number;
-}
-
-/** In absolute values, like every `OracleChange`. */
-export type ClaimChange =
-  | {
-      readonly type: "claim-settings";
-      readonly settings: ClaimSettings;
-      /** A claim without a date was first used at this time at the latest, ms since 1970. */
-      readonly undatedUntilMs: number;
-    }
-  | { readonly type: "claim"; readonly key: string; readonly name: string; readonly claim: Claim }
-  | { readonly type: "claim-dropped"; readonly key: string; readonly name: string }
-  /** Claims that were first used at this time or before may have been dropped. */
-  | { readonly type: "claims-forgotten"; readonly throughMs: number }
-  | { readonly type: "session"; readonly id: number; readonly session: Session }
-  | SessionAnswer
-  | { readonly type: "session-dropped"; readonly id: number }
-  /** Ids through this one were given to sessions. */
-  | { readonly type: "sessions-opened"; readonly through: number };
 
 /** What the rules read. */
 export interface ClaimState {
@@ -66,8 +22,6 @@ export interface ClaimState {
   readonly sessionCount: number;
   readonly answerCount: number;
   claim(key: string, name: string): Claim | undefined;
-  /** False where one may be on record. */
-  areNew(key: string, claims: ClaimsTogether): boolean;
   session(id: number): Session | undefined;
   /** How many answers are kept for a session. */
   answersOf(id: number): number;
@@ -118,10 +72,6 @@ export class ClaimTables implements ClaimView {
 
   claim(key: string, name: string): Claim | undefined {
     return this.#claims.get(key, name);
-  }
-
-  areNew(key: string, claims: ClaimsTogether): boolean {
-    return this.#claims.hasNone(key, claims);
   }
 
   session(id: number): Session | undefined {
@@ -189,10 +139,6 @@ export class ClaimTables implements ClaimView {
       default:
         return unreachable(change);
     }
-  }
-
-  takeAll(taken: AllTaken): void {
-    this.#claims.addAll(taken);
   }
 
   /** The state at this moment, as the changes that build it: see `OracleTables.capture`. */

@@ -2,14 +2,13 @@
  * Claims as octets and numbers, without an object for any of them: a million objects would hold up
  * the garbage collector, and take three times the memory.
  */
+
 import { DividedMap } from "../../../base/collections/divided-map.ts";
 import { type Entry, type Frozen, FrozenViews } from "../../../base/collections/frozen-views.ts";
-import { hashOfUtf8 } from "../../../base/collections/hash.ts";
+import { hashOfText } from "../../../base/collections/hash.ts";
 import { HashIndex } from "../../../base/collections/hash-index.ts";
-import type { OracleChange } from "../state.ts";
+import type { Claim, ClaimRecorded } from "./claim.ts";
 import { PAGE_CLAIMS, Page } from "./page.ts";
-import type { Claim } from "./state.ts";
-import type { AllTaken, ClaimRecorded, ClaimsTogether } from "./together.ts";
 
 /** A claim belongs to a sequence: each may have one of this name. */
 export interface ClaimName {
@@ -46,36 +45,13 @@ export class ClaimStore {
   get(key: string, name: string): Claim | undefined {
     const number = this.#numberOf(key);
     if (number < 0) return undefined;
-    const order = this.#index.find({ key, name }, hashFor(number, hashOfUtf8(name)));
+    const order = this.#index.find({ key, name }, hashFor(number, name));
     return order < 0 ? undefined : this.#pageOf(order).claim(order % PAGE_CLAIMS);
-  }
-
-  hasNone(key: string, claims: ClaimsTogether): boolean {
-    const number = this.#numberOf(key);
-    if (number < 0) return true;
-    const hashes = hashesFor(number, claims);
-    // among millions, one claim in a thousand has the hash of another
-    for (const index of this.#index.alike(hashes)) {
-      const name = claims.name(index);
-      if (this.#index.find({ key, name }, hashes[index] ?? 0) >= 0) return false;
-    }
-    return true;
-  }
-
-  /** For claims that `hasNone` has passed. */
-  addAll(taken: AllTaken): void {
-    const { key, claims } = taken;
-    const number = this.#numberFor(key);
-    const first = this.#added;
-    while (this.#added < first + claims.length)
-      this.#added += this.#pageWithRoom().addAll(number, taken, this.#added - first);
-    const nameOf = (index: number): ClaimName => ({ key, name: claims.name(index) });
-    this.#index.addAll(nameOf, hashesFor(number, claims), first);
   }
 
   set(recorded: ClaimRecorded): void {
     const number = this.#numberFor(recorded.key);
-    const hash = hashFor(number, hashOfUtf8(recorded.name));
+    const hash = hashFor(number, recorded.name);
     const known = this.#index.find(recorded, hash);
     if (known >= 0) {
       this.#keep(known);
@@ -88,7 +64,7 @@ export class ClaimStore {
   delete(key: string, name: string): void {
     const number = this.#numberOf(key);
     const id = { key, name };
-    const hash = hashFor(number, hashOfUtf8(name));
+    const hash = hashFor(number, name);
     const order = number < 0 ? -1 : this.#index.find(id, hash);
     if (order < 0) return;
     this.#keep(order);
@@ -186,11 +162,9 @@ export class StoredClaim implements ClaimRecorded {
     return this.#page.copyName(this.#at, octets, to);
   }
 
-  /** An object of its own, which can be copied and kept. */
-  static withText(change: OracleChange): OracleChange {
-    if (!(change instanceof StoredClaim)) return change;
-    const { type, key, name, claim } = change;
-    return { type, key, name, claim };
+  /** A plain object, which can be copied and kept. */
+  toPlain(): ClaimRecorded {
+    return { type: this.type, key: this.key, name: this.name, claim: this.claim };
   }
 }
 
@@ -199,11 +173,7 @@ export function claimId(key: string, name: string): string {
   return `${key.length}:${key}${name}`;
 }
 
-function hashesFor(keyNumber: number, { hashes }: ClaimsTogether): readonly number[] {
-  return hashes.map((hash) => hashFor(keyNumber, hash));
-}
-
 /** Claims of several sequences often have the same name. */
-function hashFor(keyNumber: number, hash: number): number {
-  return hash ^ Math.imul(keyNumber, 0x9e3779b1);
+function hashFor(keyNumber: number, name: string): number {
+  return hashOfText(name) ^ Math.imul(keyNumber, 0x9e3779b1);
 }

@@ -14,12 +14,10 @@ import type {
 } from "../../../../src/oracle/driver.ts";
 import { type MemoryCommit, memoryDriver } from "../../../../src/oracle/drivers/memory.ts";
 import { storeDriver } from "../../../../src/oracle/drivers/store.ts";
-import { TogetherCommand } from "../../../../src/oracle/rules/claims/together.ts";
 import type { OracleCommand } from "../../../../src/oracle/rules/command.ts";
 import { resolveLimits } from "../../../../src/oracle/rules/limits.ts";
 import { deferred } from "../../../support/deferred.ts";
 import { type SharedProcess, SharedRow } from "../../../support/oracle/shared-store.ts";
-import { claimsTogether } from "../../../support/oracle/together.ts";
 
 const LIMITS = resolveLimits({ maxKeys: 100_000 });
 const ONE: OracleCommand = { type: "sequence", groups: [[{ key: "key", count: 1 }]] };
@@ -80,8 +78,12 @@ describe("group commit", () => {
     await driver.submit({ type: "claim-settings", epoch: leaderEpoch, now: 1_000, settings });
     await driver.submit(ONE);
     const names = Array.from({ length: 20 }, (_, order) => `order ${order}`);
-    const asked = claimsTogether([{ key: "key", count: 1 }], names);
-    await driver.submit(new TogetherCommand(asked, { epoch: leaderEpoch, now: 1_000 }));
+    const asked = names.map((name) => ({
+      type: "claim" as const,
+      blocks: [{ key: "key", count: 1 }],
+      name,
+    }));
+    await driver.submit({ type: "claim-blocks", epoch: leaderEpoch, now: 1_000, requests: asked });
     const claims = names.map((name, order) => ({
       ...{ type: "claim", key: "key", name },
       claim: { first: BigInt(order + 1), count: 1, atMs: expect.any(Number) },
@@ -146,10 +148,17 @@ describe("group commit", () => {
         await gate.promise;
         return type === "applied" ? commit(...args) : { notApplied: "the disk is full" };
       };
-      const asked = claimsTogether([{ key: "key", count: 1 }], names);
-      const submitted = driver.submit(
-        new TogetherCommand(asked, { epoch: leaderEpoch, now: 1_000 }),
-      );
+      const asked = names.map((name) => ({
+        type: "claim" as const,
+        blocks: [{ key: "key", count: 1 }],
+        name,
+      }));
+      const submitted = driver.submit({
+        type: "claim-blocks",
+        epoch: leaderEpoch,
+        now: 1_000,
+        requests: asked,
+      });
       await turns();
       expect(seen()).toEqual([0, undefined]);
       gate.resolve();

@@ -6,12 +6,10 @@ import { afterEach, beforeEach, expect, test } from "vitest";
 import { channel } from "../../../../src/channels/channel.ts";
 import { envelope } from "../../../../src/envelope/envelope.ts";
 import { logDriver } from "../../../../src/oracle/drivers/log.ts";
-import { AllGranted, TogetherCommand } from "../../../../src/oracle/rules/claims/together.ts";
 import { DEFAULT_LIMITS } from "../../../../src/oracle/rules/limits.ts";
 import { OracleMachine } from "../../../../src/oracle/rules/machine.ts";
 import type { PaxosNodeOptions } from "../../../../src/paxos/node/options.ts";
 import type { OpenTransport } from "../../../../src/paxos/transport/transport.ts";
-import { claimsTogether } from "../../../support/oracle/together.ts";
 import { NodeWorld } from "../../../support/paxos/node-world.ts";
 
 let world: NodeWorld;
@@ -154,48 +152,3 @@ test("a driver on a channel names the members, and applies no command that one c
   });
   expect(driver.view().limits).toEqual(limits);
 });
-
-test.each([4, 5, 6])(
-  "claims that came together have format 3 until all read %i",
-  async (format) => {
-    const all = [1, 2, 3, 4, 5, 6];
-    const machines = new Map<number, OracleMachine>();
-    const start = (id: number, formats: readonly number[]) => {
-      const oracle = new OracleMachine();
-      machines.set(id, oracle);
-      const core = id === 1 ? {} : { electionTicks: 1_000 }; // so that node 1 leads
-      const transport = transportOfOld(id, formats);
-      return world.start(id, { machine: envelope({ oracle }), transport, core });
-    };
-    for (const id of world.ids) await start(id, id === 3 ? all.slice(0, format - 1) : all);
-    const { node } = await world.leader();
-    await world.until("all have been heard", () => node.membersWithoutFormat(3).length === 0);
-    const machine = machines.get(node.node) ?? expect.fail("each node has an oracle");
-    const driver = logDriver({ log: channel(node, "oracle"), machine });
-    const under = { epoch: node.status().epoch ?? expect.fail("it leads"), now: 1_000 };
-    const window = { failoverAdvanceMs: 1_000, maxClockJumpMs: 0, limits: DEFAULT_LIMITS };
-    await driver.submit({ type: "take-over", ...under, ...window });
-    const settings = { maxClaims: 10, retentionMs: 0, maxSessions: 10 };
-    await driver.submit({ type: "claim-settings", ...under, settings });
-    const take = async (...names: readonly string[]) => {
-      const claims = claimsTogether(
-        [{ key: "page", count: 1 }],
-        names.map((name) => (format === 6 ? `é${name}` : name)),
-        format === 5 ? names.map(() => 9) : undefined,
-      );
-      const submitted = await driver.submit(new TogetherCommand(claims, under));
-      if (submitted.type !== "applied" || submitted.outcome.type !== "claimed") return submitted;
-      const { outcome } = submitted;
-      const starts = outcome.answers.flatMap((answer) => ("starts" in answer ? answer.starts : []));
-      return { format: outcome instanceof AllGranted ? format : 3, starts };
-    };
-    await take("a");
-    expect(await take("b", "c")).toEqual({ format: 3, starts: [1n, 2n] });
-
-    world.crash(3);
-    await start(3, all);
-    await world.until("all read it", () => node.membersWithoutFormat(format).length === 0);
-    expect(await take("d", "e")).toEqual({ format, starts: [3n, 4n] });
-    expect(await take("c", "e", "f")).toMatchObject({ starts: [2n, 4n, 5n] });
-  },
-);

@@ -1,0 +1,158 @@
+/**
+ * The queue of all sequence requests. Those of one turn of the event loop travel in one `ClaimSeq`
+ * call, which is retried until it is answered: each has a claim or a session, so a copy takes no
+ * second block. A request leaves the call at its own deadline or signal. No request waits for a
+ * timer, or for the answer to an earlier one.
+ */
+import { epochFromParts } from "../../base/epoch.ts";
+import type { ClaimedBlocks, ClaimSeqResponse } from "../../gen/tsoracle/node/v1/node.ts";
+import { splitIntoBatches } from "../../oracle/rules/batches.ts";
+import type { Reading } from "../answers.ts";
+import type { CallLimits } from "../limits.ts";
+import type { SequenceBlock } from "../results.ts";
+import type { Call, Calls } from "../routing/calls.ts";
+import type { RetryContext } from "../routing/retry.ts";
+import { Refused } from "./refused.ts";
+import type { SharingCaller } from "./shared-blocks.ts";
+
+export type SequenceAnswer = SequenceBlock[] | Refused;
+
+interface Waiting {
+  readonly request: ClaimedBlocks;
+  readonly limits: CallLimits;
+  readonly resolve: (answer: SequenceAnswer) => void;
+  readonly reject: (reason: unknown) => void;
+}
+
+export interface SequenceQueueParts {
+  readonly context: RetryContext;
+  readonly calls: Calls;
+  /** Makes the requests of the callers that can share a block, with `send` if it has a session. */
+  readonly takeShared: (key: string, callers: readonly SharingCaller[]) => void;
+}
+
+export class SequenceQueue {
+  readonly #parts: SequenceQueueParts;
+  readonly #sharing = new Map<string, SharingCaller[]>();
+  #waiting: Waiting[] = [];
+  #isScheduled = false;
+
+  constructor(parts: SequenceQueueParts) {
+    this.#parts = parts;
+  }
+
+  /** Queues a caller without a claim, deadline or signal, which can share a block with others. */
+  share(key: string, count: number): Promise<SequenceBlock> {
+    return new Promise((resolve, reject) => {
+      const callers = this.#sharing.get(key);
+      if (callers === undefined) this.#sharing.set(key, [{ count, resolve, reject }]);
+      else callers.push({ count, resolve, reject });
+      this.#schedule();
+    });
+  }
+
+  /**
+   * Queues a request with a claim or a session.
+   * @throws OracleError TSO_OUTCOME_UNKNOWN if it may have been granted; any other error, and the
+   * signal's reason, mean that it was not.
+   */
+  send(request: ClaimedBlocks, limits: CallLimits): Promise<SequenceAnswer> {
+    return new Promise((resolve, reject) => {
+      this.#waiting.push({ request, limits, resolve, reject });
+      this.#schedule();
+    });
+  }
+
+  #schedule(): void {
+    if (!this.#isScheduled) process.nextTick(() => this.#flush());
+    this.#isScheduled = true;
+  }
+
+  #flush(): void {
+    for (const [key, callers] of this.#sharing) this.#parts.takeShared(key, callers);
+    this.#sharing.clear();
+    const waiting = this.#waiting.filter(isAwaited);
+    this.#waiting = [];
+    this.#isScheduled = false;
+    const requestsOf = ({ request }: Waiting) => [{ blocks: request.blocks, name: request.claim }];
+    for (const batch of splitIntoBatches(waiting, requestsOf)) void this.#call(batch);
+  }
+
+  /** Settles all requests of the batch. */
+  async #call(batch: readonly [Waiting, ...Waiting[]]): Promise<void> {
+    const remaining = new Set(batch);
+    const longest = batch.reduce((a, b) => (b.limits.deadlineMs > a.limits.deadlineMs ? b : a));
+    const limits = { ...longest.limits, signal: undefined };
+    let sent: readonly Waiting[] = [];
+    let stops: readonly (() => void)[] = [];
+    try {
+      const { call, result } = this.#parts.calls.start(
+        "claimSeq",
+        () => {
+          sent = [...remaining];
+          return { requests: sent.map(({ request }) => request) };
+        },
+        limits,
+        (response, isUncertain) => readAnswers(sent, response, isUncertain),
+      );
+      stops = this.#watchLimits(remaining, call, limits.deadlineMs);
+      for (const [index, answer] of (await result).entries()) sent[index]?.resolve(answer);
+    } catch (error) {
+      for (const { reject } of remaining) reject(error);
+    } finally {
+      for (const stop of stops) stop();
+    }
+  }
+
+  /** Takes a request out of `remaining` when it ends before the call does. Returns what stops that. */
+  #watchLimits(remaining: Set<Waiting>, call: Call, callMs: number): readonly (() => void)[] {
+    const { timers, aborts } = this.#parts.context;
+    const leave = (waiting: Waiting, reason: unknown, why: string): void => {
+      if (!remaining.delete(waiting)) return;
+      waiting.reject(call.errorOnLeaving(reason, why));
+      if (remaining.size === 0) call.abandon(() => reason, why);
+    };
+    const stops: (() => void)[] = [];
+    for (const waiting of remaining) {
+      const { deadlineMs, givenMs = deadlineMs, signal } = waiting.limits;
+      if (deadlineMs < callMs)
+        stops.push(
+          timers.afterKeepingAlive(deadlineMs, () =>
+            leave(waiting, call.timeoutError(givenMs), `no answer within ${givenMs} ms`),
+          ),
+        );
+      if (signal !== undefined)
+        stops.push(aborts.on(signal, () => leave(waiting, signal.reason, "aborted by the caller")));
+    }
+    return stops;
+  }
+}
+
+/** Rejects a request that was aborted while it was queued. */
+function isAwaited({ limits: { signal }, reject }: Waiting): boolean {
+  if (signal?.aborted !== true) return true;
+  reject(signal.reason);
+  return false;
+}
+
+/** @param isUncertain whether an earlier copy of the requests may have been granted */
+export function readAnswers(
+  sent: readonly { readonly request: Pick<ClaimedBlocks, "blocks"> }[],
+  { answers, epoch: parts }: ClaimSeqResponse,
+  isUncertain: boolean,
+): Reading<SequenceAnswer[]> {
+  if (parts === undefined) return { type: "malformed", detail: "answered without an epoch" };
+  const epoch = epochFromParts(parts.hi, parts.lo);
+  const value: SequenceAnswer[] = [];
+  for (const [index, { starts, refusal }] of answers.entries()) {
+    const blocks = sent[index]?.request.blocks;
+    if (refusal !== undefined) value.push(new Refused(refusal.code, refusal.message, isUncertain));
+    else if (starts.length === blocks?.length)
+      value.push(
+        blocks.map(({ key, count }, at) => ({ key, count, start: starts[at] ?? 0n, epoch })),
+      );
+  }
+  return value.length === sent.length && answers.length === sent.length
+    ? { type: "value", value, epoch }
+    : { type: "malformed", detail: "answered other claims than those that were asked" };
+}

@@ -135,7 +135,7 @@ export type { GivenLimits } from "./oracle/rules/limits.ts";
 export { DEFAULT_LIMITS, type OracleLimits } from "./oracle/rules/limits.ts";
 export { OracleMachine, type Transaction } from "./oracle/rules/machine.ts";
 export type { Refusal } from "./oracle/rules/refusal.ts";
-export type { CapturedState, DraftChange } from "./oracle/rules/state.ts";
+export type { CapturedState } from "./oracle/rules/state.ts";
 export {
   type Lease,
   type OracleChange,

@@ -16,6 +16,9 @@ import { manifest, pack, root, run, TOOLS, writeFiles, writeProgram } from "./pa
  * fail for a top-level await.
  */
 const IMPORTS = `
+import { existsSync } from "node:fs";
+import { createRequire } from "node:module";
+import { fileURLToPath } from "node:url";
 
 const require = createRequire(import.meta.url);
 for (const specifier of process.argv.slice(2)) {

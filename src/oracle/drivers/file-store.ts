@@ -11,7 +11,7 @@ import { Watched } from "../../base/watched.ts";
 import type { Disk } from "../../disk/disk.ts";
 import type { Journal } from "../../disk/journal-writer.ts";
 import type { FencedStore, ServedLeadership } from "../driver.ts";
-import { type OracleChange, type OracleTables } from "../rules/state.ts";
+import type { OracleChange, OracleTables } from "../rules/state.ts";
 import { BaseWriter } from "./file-base.ts";
 import { frameOf, type Image } from "./file-ops.ts";
 import { HandedOver } from "./store.ts";

@@ -1,10 +1,12 @@
 import { defineConfig } from "vitest/config";
 
-/** Searches of every state or every crash point: too long for `npm test`. */
+/** Searches of every state, crash point or damage: too long for `npm test`. */
 const EXHAUSTIVE = [
   "scopes",
   "forming-scopes",
   "journal-crashes",
+  "journal-damage",
+  "move-from",
   "wal-crashes",
   "file-driver-durability",
 ].map((name) => `test/sim/${name}.test.ts`);

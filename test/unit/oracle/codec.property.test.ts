@@ -11,7 +11,7 @@ import { anyChanges, anyCommand, anyOutcome, anyText } from "../../support/oracl
 import { property } from "../../support/property.ts";
 
 checkCodec("a command", commandCodec, anyCommand, 6);
-checkCodec("an outcome", outcomeCodec, anyOutcome, 4);
+checkCodec("an outcome", outcomeCodec, anyOutcome, 3);
 checkCodec("a list of changes", changesCodec, anyChanges, 3);
 
 property(

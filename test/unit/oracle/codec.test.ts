@@ -268,7 +268,7 @@ test("an epoch may be left out of a sequence command only, and a lease need not 
 
 describe.each([
   ["an oracle command", 6, commandCodec, COMMANDS.expire[1]],
-  ["an oracle outcome", 4, outcomeCodec, OUTCOMES.released[1]],
+  ["an oracle outcome", 3, outcomeCodec, OUTCOMES.released[1]],
   ["a list of oracle changes", 3, changesCodec, CHANGES.clock[1]],
 ] as const)("%s", (what, newest, codec, hex) => {
   test("of a later format is refused, and the format is named", () => {

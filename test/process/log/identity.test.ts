@@ -60,13 +60,14 @@ test.each<readonly [string, Partial<GrpcPeerOptions>]>([
   const [one, two] = await connected(options);
   const { address } = one.transport;
   const attempts = two.transport.links()[0]?.attempts;
-  for (const [asked, type] of [
-    [claimOf(1), "same"],
-    [claimOf(1), "same"],
-    [otherDisk, "another"],
-    [claimOf(2), "another"],
+  const another = { type: "another", who: expect.stringContaining("node 1") };
+  for (const [asked, answer] of [
+    [claimOf(1), { type: "same" }],
+    [claimOf(1), { type: "same" }],
+    [otherDisk, another],
+    [claimOf(2), another],
   ] as const)
-    expect(await whoListens(address, asked, options.tls)).toEqual({ type });
+    expect(await whoListens(address, asked, options.tls)).toEqual(answer);
   expect([isWhole(one), isWhole(two)]).toEqual([true, true]);
   expect(two.transport.links()[0]?.attempts).toBe(attempts);
   expect([...one.received.lost, ...two.received.lost]).toEqual([]);

@@ -1,7 +1,7 @@
 /**
  * Tests how an application survives the loss of its leader. While an invoice ledger writes
  * invoices, with numbers from the oracle on the same log, its leader is killed at one failpoint
- * after another. All nodes run in this process, in virtual time. `docs/failpoints.md` lists the
+ * after another. All nodes run in this process, in virtual time. `docs/reference/failpoints.md` lists the
  * failpoints.
  *
  *     npx tsx examples/break-your-failover.ts

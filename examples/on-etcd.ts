@@ -1,7 +1,7 @@
 /**
  * Two servers on an etcd cluster of three members. 20 callers keep taking numbers while the server
  * that serves is killed, and while a member of etcd is. Needs etcd: Debian's package `etcd-server`,
- * or the program that ETCD names. `docs/etcd.md` describes it on real machines.
+ * or the program that ETCD names. `docs/operations/etcd.md` describes it on real machines.
  *
  *     npx tsx examples/on-etcd.ts
  */

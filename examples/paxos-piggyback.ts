@@ -2,7 +2,7 @@
  * An invoice ledger that shares its log with the oracle. An invoice and its number are one entry of
  * the log, so no number is lost or used twice, whichever process fails. The program starts three
  * processes, kills the leader with SIGKILL while invoices are written, and checks the whole ledger.
- * `docs/piggyback.md` explains the parts.
+ * `docs/guides/shared-log.md` explains the parts.
  *
  *     npx tsx examples/paxos-piggyback.ts
  */

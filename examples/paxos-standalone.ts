@@ -1,6 +1,6 @@
 /**
  * An oracle on three processes. 20 callers keep taking numbers while the leader is killed, and
- * while the next leader is stopped as for an update. `docs/standalone.md` describes a cluster on
+ * while the next leader is stopped as for an update. `docs/operations/cluster.md` describes a cluster on
  * three machines.
  *
  *     npx tsx examples/paxos-standalone.ts

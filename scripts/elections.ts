@@ -1,6 +1,6 @@
 /**
  * Elects leaders with the real core while some links between the nodes are cut for good: on the
- * topologies of the election model (`docs/models/`), on stars, chains and rings, and with reports
+ * topologies of the election model (`test/models/`), on stars, chains and rings, and with reports
  * of lost connections that are false. Prints how long the elections took. Ends with 1 where a
  * topology that allows a leader has none in the end, or keeps changing it.
  *

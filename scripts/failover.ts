@@ -12,7 +12,7 @@
  *
  *     ask WHAT                       clients ask for a timestamp, range, block, batch, lease,
  *                                    renewal, release, bounds or invoice; no step waits for answers
- *     leader|others|client SITE=ACTION    injects one failure there (docs/failpoints.md)
+ *     leader|others|client SITE=ACTION    injects one failure there (docs/reference/failpoints.md)
  *     kill leader, kill other, sleep leader 3000, hand over
  *     clock leader 72000000, clock others -5000    wall clocks jump, ms
  *     silence other 9000             its links drop everything, and no end learns of it

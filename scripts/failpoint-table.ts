@@ -1,5 +1,5 @@
 /**
- * Writes the table of failpoints into `docs/failpoints.md`. Run it after a change in
+ * Writes the table of failpoints into `docs/reference/failpoints.md`. Run it after a change in
  * `src/base/failpoint-sites.ts`.
  */
 import { readFileSync, writeFileSync } from "node:fs";

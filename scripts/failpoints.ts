@@ -6,7 +6,7 @@
  *     npm run failpoints -- [--site PREFIX] [--action A] [--role R] [--seed N] [--seconds N]
  *     npm run failpoints -- --failures 'leader:journal/after-write=kill@2'
  *
- *     --site PREFIX    only failpoints whose names begin like this (docs/failpoints.md lists them)
+ *     --site PREFIX    only failpoints whose names begin like this (docs/reference/failpoints.md lists them)
  *     --action A       only this action: kill, throw, error, stall, delay or drop
  *     --role R         only on this kind of node: leader, follower, next (it is being elected),
  *                      forming (its cluster is being formed), single (without a cluster) or client

@@ -1,6 +1,6 @@
 /**
  * Model-checks the core of the protocol: explores every order of messages, writes and crashes in
- * very small clusters (docs/simulator.md). Ends with 1 where a state violates the protocol, and
+ * very small clusters (docs/guides/simulator.md). Ends with 1 where a state violates the protocol, and
  * prints a shortest path to it.
  *
  *     npm run scopes -- [--minutes N] [--scope NAME] [--changes]

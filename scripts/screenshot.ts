@@ -12,7 +12,7 @@ import type { Status } from "../src/monitoring/status.ts";
 import { launchChromium } from "../test/support/chromium.ts";
 import { StatusCluster } from "../test/support/status-cluster.ts";
 
-const [file = "docs/status-page.png"] = process.argv.slice(2);
+const [file = "docs/images/status-page.png"] = process.argv.slice(2);
 const LOAD_MS = 60_000;
 /** Long enough for warnings about the last minute to go. */
 const PATIENCE_MS = 240_000;

@@ -1,5 +1,5 @@
 /**
- * Simulates clusters and single nodes in virtual time, one run for each seed (docs/simulator.md).
+ * Simulates clusters and single nodes in virtual time, one run for each seed (docs/guides/simulator.md).
  * The first run that fails ends the program: it prints what was violated and the commands that
  * repeat, print, draw and shrink that run, whose settings are in
  * `sim-failure-<profile>-<seed>.json`.
@@ -15,7 +15,7 @@
  *     --single-node    simulates single nodes with their oracle, not clusters
  *     --replay FILE    prints all events of a failed run, or repeats the steps that a stopped node
  *                      recorded
- *     --html OUT       writes the events to a page instead of printing them (docs/simulator.md)
+ *     --html OUT       writes the events to a page instead of printing them (docs/guides/simulator.md)
  *     --events N       keeps the last N events for that page, 30,000 by default
  *     --shrink WHAT    looks for the smallest run that fails like this seed or this failure file
  *

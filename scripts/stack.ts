@@ -1,7 +1,7 @@
 /**
  * Simulates whole stacks, one run for each seed: the log, the envelope, the oracle behind its
  * server's code, an application that takes numbers from it, and clients whose answers are checked
- * (docs/simulator.md). Ends with 1 at the first run that fails, and prints how to repeat it.
+ * (docs/guides/simulator.md). Ends with 1 at the first run that fails, and prints how to repeat it.
  *
  *     npm run stack -- [--seeds N] [--from S] [--seconds N] [--profile P]
  *

@@ -73,7 +73,7 @@ esac
 [ "$driver" = paxos ] || note "DRIVER openraft: the node runs the replicated log of this package"
 # A volume of the original's openraft driver: an empty log beside it would grant its numbers again.
 [ ! -e "$data/raft" ] ||
-  fail "$data/raft holds the data of another program: carry it over with tsoracle takeover (deploy/moving.md)"
+  fail "$data/raft holds the data of another program: carry it over with tsoracle takeover (docs/operations/migrating-from-rust.md)"
 # The volume of a single node: its data moves to the first node of the cluster. Its old files may be
 # deleted then.
 for name in "$data"/wal-*.seg "$data/node"; do

@@ -8,6 +8,6 @@ export function generatedFiles(): Readonly<Record<string, string>> {
     "deploy/grafana/tsoracle.json": dashboard(),
     "deploy/prometheus/rules.yml": rules(),
     "deploy/prometheus/rules.test.yml": ruleTests(),
-    "deploy/metrics.md": metricsPage(),
+    "docs/reference/metrics.md": metricsPage(),
   };
 }

@@ -1,7 +1,7 @@
 /** Which faults a cluster meets, and when: drawn from a seed, or read from a file. Pure. */
 import { createPrng, type Prng } from "../../src/base/prng.ts";
 
-/** Failures at failpoints of a node, for as long as the fault lasts: see docs/failpoints.md. */
+/** Failures at failpoints of a node, for as long as the fault lasts: see docs/reference/failpoints.md. */
 export const FAILURES = {
   "slow disk of": "journal/before-write=delay:100ms",
   /** The node ends, and starts again when there is room. */

@@ -6,7 +6,7 @@ export type Outcome = "not-applied" | "unknown";
 
 /**
  * All error codes with their outcome. Adding a code is a minor change, changing or removing one is
- * a major change. `docs/errors.md` says what to do about each.
+ * a major change. `docs/reference/errors.md` says what to do about each.
  */
 export const ERROR_OUTCOMES = {
   TSO_NOT_LEADER: "not-applied",

@@ -1,5 +1,5 @@
 /**
- * Every place at which a test can make the real code fail. The table in `docs/failpoints.md` is
+ * Every place at which a test can make the real code fail. The table in `docs/reference/failpoints.md` is
  * generated from this one: run `npx tsx scripts/failpoint-table.ts` after a change.
  */
 

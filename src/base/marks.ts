@@ -4,7 +4,7 @@
  */
 import { invariant } from "./invariant.ts";
 
-/** What happens at each mark. Rule ids refer to `docs/protocol.md`. */
+/** What happens at each mark. Rule ids refer to `docs/internals/protocol.md`. */
 export const MARKS = {
   "single-voter-election": "the only voter of a cluster campaigns",
   "candidate-yields": "a candidate promises a higher ballot",

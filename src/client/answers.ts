@@ -1,5 +1,5 @@
 /**
- * Reads the servers' answers. One that breaks the contract of `docs/wire.md` is malformed: its
+ * Reads the servers' answers. One that breaks the contract of `docs/reference/grpc.md` is malformed: its
  * content never reaches a caller.
  */
 import { type Epoch, epochFromParts } from "../base/epoch.ts";

@@ -10,7 +10,7 @@ export type RetryReason =
   | "deadline_exceeded";
 
 /**
- * Receives the client's metrics, in Prometheus' terms. `docs/client.md` lists them and connects
+ * Receives the client's metrics, in Prometheus' terms. `docs/reference/client.md` lists them and connects
  * them to prom-client. The methods are called at the end of a turn of the event loop and should
  * return quickly.
  */

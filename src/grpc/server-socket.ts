@@ -1,6 +1,6 @@
 /**
  * The server's end of a socket, with a gRPC connection on it. It limits how much work one client
- * can cause, so that the other clients are still served. docs/wire.md lists the limits.
+ * can cause, so that the other clients are still served. docs/reference/grpc.md lists the limits.
  */
 import type { Socket } from "node:net";
 import { ErrorCode } from "../http2/codes.ts";

@@ -5,14 +5,14 @@ import { resolveClientOptions } from "../../src/client/options.ts";
 
 const read = (path: string): string =>
   readFileSync(new URL(`../../${path}`, import.meta.url), "utf8");
-const docs = read("docs/client.md");
+const docs = read("docs/reference/client.md");
 const rowsOf = (heading: string): string[][] => {
   const section = docs.split(`\n## ${heading}\n`)[1]?.split("\n## ")[0] ?? "";
   const rows = section.split("\n").filter((line) => line.startsWith("| `"));
   return rows.map((row) => row.split("|").map((cell) => cell.trim().replaceAll("`", "")));
 };
 
-describe("docs/client.md", () => {
+describe("docs/reference/client.md", () => {
   test("has every option, with its default and its range", () => {
     const source =
       read("src/client/options.ts").split("export interface ClientOptions {")[1]?.split("\n}")[0] ??
@@ -55,7 +55,7 @@ describe("docs/client.md", () => {
 
   test("speaks of codes that exist", () => {
     const codes = [...docs.matchAll(/TSO_[A-Z_]+/g)].map(([code]) => code);
-    const known = read("docs/errors.md");
+    const known = read("docs/reference/errors.md");
     const warnings = read("src/unknown-options.ts");
     const exists = (code: string): boolean =>
       known.includes(`| \`${code}\` |`) || warnings.includes(`"${code}"`);

@@ -10,9 +10,9 @@ const manifest: {
   readonly devDependencies: Versions;
   readonly peerDependencies: Versions;
 } = JSON.parse(read("package.json"));
-const [, runtime = "", optional = "", development = ""] = read("docs/dependencies.md").split(
-  /^## (?:Runtime|Optional|Development)$/m,
-);
+const [, runtime = "", optional = "", development = ""] = read(
+  "docs/internals/dependencies.md",
+).split(/^## (?:Runtime|Optional|Development)$/m);
 /** What is optional is installed here for its tests, and has its row there. */
 const onlyHere = Object.fromEntries(
   Object.entries(manifest.devDependencies).filter(([name]) => !(name in manifest.peerDependencies)),
@@ -22,7 +22,7 @@ describe.each([
   ["dependencies", manifest.dependencies, runtime],
   ["peerDependencies", manifest.peerDependencies, optional],
   ["devDependencies", onlyHere, development],
-] as const)("docs/dependencies.md and %s", (_, versions, section) => {
+] as const)("docs/internals/dependencies.md and %s", (_, versions, section) => {
   const rows = [...section.matchAll(/^\| `([^`]+)` *\| (.+?) *\| (.+?) *\|$/gm)];
 
   test("name the same packages, once each", () => {

@@ -26,11 +26,11 @@ test("the table has all failpoints of the code, and no others", () => {
   expect(calls.filter((name) => !(name in FAILPOINT_SITES))).toEqual([]);
 });
 
-test("the table in docs/failpoints.md is up to date", () => {
+test("the table in docs/reference/failpoints.md is up to date", () => {
   expect(page, `the table is out of date: run \`${COMMAND}\``).toBe(withTable(page));
 });
 
-test("every schedule in docs/failpoints.md can be parsed", () => {
+test("every schedule in docs/reference/failpoints.md can be parsed", () => {
   const shown = page.match(/[a-z]+\/[a-z-]+=[\w:.@%]+/g) ?? [];
   expect(shown.length).toBeGreaterThan(5);
   for (const failure of shown) expect(parseFailures(failure), failure).toHaveLength(1);

@@ -2,10 +2,10 @@ import { existsSync, readFileSync } from "node:fs";
 import { describe, expect, test } from "vitest";
 
 const root = new URL("../../", import.meta.url);
-const lines = readFileSync(new URL("docs/guarantees.md", root), "utf8").split("\n");
+const lines = readFileSync(new URL("docs/reference/guarantees.md", root), "utf8").split("\n");
 const rows = lines.filter((line) => line.startsWith("| ") && !line.startsWith("| promise |"));
 
-describe("docs/guarantees.md", () => {
+describe("docs/reference/guarantees.md", () => {
   test("has rows", () => {
     expect(rows.length).toBeGreaterThan(10);
   });

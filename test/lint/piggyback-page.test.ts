@@ -3,10 +3,10 @@ import { describe, expect, test } from "vitest";
 
 const read = (path: string): string =>
   readFileSync(new URL(`../../${path}`, import.meta.url), "utf8");
-const docs = read("docs/piggyback.md");
+const docs = read("docs/guides/shared-log.md");
 const linesOf = (text: string): string[] => text.split("\n").map((line) => line.trim());
 
-describe("docs/piggyback.md", () => {
+describe("docs/guides/shared-log.md", () => {
   test("has samples whose lines are in the example, in order, so that they are compiled and run", () => {
     const samples = [...docs.matchAll(/```ts\n([\s\S]*?)\n```/g)].map(([, sample = ""]) => sample);
     expect(samples.length).toBeGreaterThan(3);

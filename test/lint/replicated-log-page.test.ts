@@ -1,5 +1,5 @@
 /**
- * `docs/replicated-log.md` lists all options with their defaults, all reasons and all fields, and
+ * `docs/reference/replicated-log.md` lists all options with their defaults, all reasons and all fields, and
  * no others.
  */
 import { readFileSync } from "node:fs";
@@ -8,7 +8,10 @@ import { resolveCoreOptions } from "../../src/paxos/core/model/options.ts";
 import { resolvePeerTransportOptions } from "../../src/paxos/transport/options.ts";
 import { NodeWorld } from "../support/paxos/node-world.ts";
 
-const page = readFileSync(new URL("../../docs/replicated-log.md", import.meta.url), "utf8");
+const page = readFileSync(
+  new URL("../../docs/reference/replicated-log.md", import.meta.url),
+  "utf8",
+);
 
 /** Name and default in each row of the table that follows a text. */
 function optionsAfter(text: string): Readonly<Record<string, number>> {

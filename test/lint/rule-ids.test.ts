@@ -1,4 +1,4 @@
-/** `docs/protocol.md` promises that `grep -rw ID src test` finds a test for each rule. */
+/** `docs/internals/protocol.md` promises that `grep -rw ID src test` finds a test for each rule. */
 import { readdirSync, readFileSync } from "node:fs";
 import { expect, test } from "vitest";
 
@@ -7,7 +7,7 @@ const root = new URL("../../", import.meta.url);
 const FOLDERS = ["test/sim/", "test/mutants/", "test/unit/paxos/", "test/process/"];
 
 test("each rule of the protocol is named by a scenario, a test or a mutant", () => {
-  const rules = idsOf(read("docs/protocol.md"));
+  const rules = idsOf(read("docs/internals/protocol.md"));
   expect(rules.length).toBeGreaterThan(60);
 
   const tests = FOLDERS.flatMap(textsIn).join("\n");

@@ -1,5 +1,5 @@
 /**
- * Deliberate bugs of the protocol. `docs/guarantees.md` refers to them by number, or by the rule
+ * Deliberate bugs of the protocol. `docs/reference/guarantees.md` refers to them by number, or by the rule
  * that they break.
  */
 import type { Mutant } from "./mutant.ts";

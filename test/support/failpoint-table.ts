@@ -1,7 +1,7 @@
-/** Builds the table of failpoints in `docs/failpoints.md` from the one in the code. */
+/** Builds the table of failpoints in `docs/reference/failpoints.md` from the one in the code. */
 import { FAILPOINT_SITES } from "../../src/base/failpoint-sites.ts";
 
-export const PAGE = new URL("../../docs/failpoints.md", import.meta.url);
+export const PAGE = new URL("../../docs/reference/failpoints.md", import.meta.url);
 export const COMMAND = "npx tsx scripts/failpoint-table.ts";
 
 const BEGIN = `<!-- written by \`${COMMAND}\` -->`;

@@ -36,7 +36,7 @@ export async function enableFailpoints(
   }
   if (text === "")
     throw usageError(
-      `--enable-failpoints needs a schedule in ${FAILPOINTS}, like journal/after-write=kill@100 (docs/failpoints.md)`,
+      `--enable-failpoints needs a schedule in ${FAILPOINTS}, like journal/after-write=kill@100 (docs/reference/failpoints.md)`,
     );
   const seed = readSeed();
   const { formatFailures, parseFailures } = await import("../../testing/failpoints/schedule.ts");

@@ -1,5 +1,5 @@
 /**
- * What a failed attempt means, so what a client may do next: the statuses of `docs/wire.md` from
+ * What a failed attempt means, so what a client may do next: the statuses of `docs/reference/grpc.md` from
  * the client's side. Pure.
  */
 import type { Epoch } from "../../base/epoch.ts";

@@ -42,7 +42,7 @@ export interface FileDriverOptions {
 /** Where a directory is damaged. */
 export const REMEDY =
   "Do not restore an older copy, which would grant values twice: " +
-  "create a new directory that begins above everything granted (deploy/data.md)";
+  "create a new directory that begins above everything granted (docs/operations/backup.md)";
 
 const FILE_OPTIONS = {
   directory: true,

@@ -130,5 +130,6 @@ export function pledgeLost(node: NodeId, clusterId: string): FormingProblem {
 
 const WIPE =
   "if no node has formed its cluster yet, nothing was decided, so stop all nodes and wipe their directories";
-const JOINS = "to let it join, start it on an empty directory with --join (deploy/members.md)";
+const JOINS =
+  "to let it join, start it on an empty directory with --join (docs/operations/membership.md)";
 const STAYS_OUT = `this disk cannot take part; ${JOINS}`;

@@ -1,6 +1,6 @@
 /**
  * What a process that is no member asks a node, and the answers. Whoever can ask can change the
- * members, so the port for peers must be protected as `docs/standalone.md` says.
+ * members, so the port for peers must be protected as `docs/operations/cluster.md` says.
  */
 
 import {

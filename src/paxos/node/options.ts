@@ -66,7 +66,7 @@ export interface PaxosNodeOptions {
   /**
    * Timeouts and limits of the protocol; timeouts are in ticks of `tickMs`. Use the same values on
    * every node of a cluster.
-   * @defaultValue see the table in `docs/replicated-log.md`
+   * @defaultValue see the table in `docs/reference/replicated-log.md`
    */
   readonly core?: { readonly [Name in keyof CoreOptions]?: number | undefined } | undefined;
   /** How much free space counts as a nearly full disk, and as a full one. */

@@ -16,7 +16,7 @@ import { type NodeState, nodeStateShape } from "./node-state.ts";
 
 /** Advice for the operator, at the end of every error about a damaged directory. */
 export const WAY_OUT =
-  "Keep this node stopped: what is left, and every older copy of the directory, may lack votes that its peers have counted (docs/storage.md)";
+  "Keep this node stopped: what is left, and every older copy of the directory, may lack votes that its peers have counted (docs/internals/storage.md)";
 
 export const stateCodec: Codec<NodeState> = createCodec(
   "the state of a node of the log",

@@ -72,7 +72,7 @@ export function supersededText(reason: string, path: string | undefined): string
     path === undefined
       ? "No marker could be stored, so make sure that it is not started again"
       : `The file ${path} keeps the node from starting`;
-  return `${reason}. This node must never serve again: it would repeat numbers of the new cluster. ${guard}. Stop the other old nodes too. Keep the data until you have compared it with the new cluster (\`tsoracle export\`): it may hold numbers that the recovery did not know. To reuse this machine, move the directory aside and join the new cluster (deploy/members.md)`;
+  return `${reason}. This node must never serve again: it would repeat numbers of the new cluster. ${guard}. Stop the other old nodes too. Keep the data until you have compared it with the new cluster (\`tsoracle export\`): it may hold numbers that the recovery did not know. To reuse this machine, move the directory aside and join the new cluster (docs/operations/membership.md)`;
 }
 
 async function append(disk: Disk, directory: string, name: string, text: string): Promise<void> {

@@ -3,7 +3,7 @@
  * and so has the rest of the node's state; every write is one atomic, flushed batch. It passes the
  * same conformance suite as the journal, but detects less damage: if a record of RocksDB's own log
  * is unreadable, RocksDB silently drops it and everything after it, and this engine cannot tell
- * that those writes had been flushed (`docs/storage.md`).
+ * that those writes had been flushed (`docs/internals/storage.md`).
  */
 
 import { randomBytes } from "node:crypto";

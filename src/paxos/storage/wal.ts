@@ -1,5 +1,5 @@
 /**
- * The default storage engine: a journal of segment files (`docs/storage.md`). Each batch is one
+ * The default storage engine: a journal of segment files (`docs/internals/storage.md`). Each batch is one
  * frame of the journal: one write and one flush, off the JavaScript thread. Every frame repeats the
  * node's whole state except its entries, so the newest valid frame is enough to recover that state.
  * Entries stay where they were written, and an index in memory (`extents.ts`) finds them.

@@ -1,6 +1,6 @@
 /**
  * What the gRPC services call, whichever transport carries them: it checks a request, submits what
- * must be decided, and answers with a value or with a status of `docs/wire.md`.
+ * must be decided, and answers with a value or with a status of `docs/reference/grpc.md`.
  */
 
 import type { Epoch } from "../../base/epoch.ts";

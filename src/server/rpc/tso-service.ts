@@ -1,5 +1,5 @@
 /**
- * `tsoracle.v1.TsoService`. Statuses, messages and the order of checks are fixed by `docs/wire.md`.
+ * `tsoracle.v1.TsoService`. Statuses, messages and the order of checks are fixed by `docs/reference/grpc.md`.
  */
 import { epochParts } from "../../base/epoch.ts";
 import {

@@ -1,4 +1,4 @@
-/** The answer to an RPC: a value, or the gRPC status that `docs/wire.md` lists for the case. */
+/** The answer to an RPC: a value, or the gRPC status that `docs/reference/grpc.md` lists for the case. */
 import { type Epoch, epochParts } from "../../base/epoch.ts";
 import { unreachable } from "../../base/invariant.ts";
 import { LEADER_HINT_TRAILER } from "../../base/leader-hint.ts";

@@ -48,7 +48,7 @@ export class History {
     await this.#keepServersFromLeading().catch(() => undefined); // then only this one is stopped
     throw new OracleError(
       "TSO_STORAGE",
-      `etcd was set back: revision ${revision} of cluster ${cluster?.toString(16)} follows ${before.revision} of ${before.cluster?.toString(16)}. Numbers granted since would be granted again: docs/etcd.md says how to go on`,
+      `etcd was set back: revision ${revision} of cluster ${cluster?.toString(16)} follows ${before.revision} of ${before.cluster?.toString(16)}. Numbers granted since would be granted again: docs/operations/etcd.md says how to go on`,
     );
   }
 

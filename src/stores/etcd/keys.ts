@@ -1,4 +1,4 @@
-/** Where the oracle's state is in etcd, and how it is encoded. `docs/etcd.md` has the table. */
+/** Where the oracle's state is in etcd, and how it is encoded. `docs/operations/etcd.md` has the table. */
 import {
   createCodec,
   createFormatsCodec,

@@ -1,6 +1,6 @@
 /**
  * The oracle's state in an etcd cluster. Any number of processes use one prefix: one of them
- * serves, and the others take over when it is gone. `docs/etcd.md` says why no number is granted
+ * serves, and the others take over when it is gone. `docs/operations/etcd.md` says why no number is granted
  * twice.
  */
 

@@ -73,7 +73,7 @@ function aboutHeldKey({ heldKey }: Findings): readonly StoreWarning[] {
           about: "set-back",
           problem:
             "no server serves: etcd was set back, and has forgotten numbers that were granted",
-          advice: `Follow "When etcd was set back" in docs/etcd.md, which ends with: etcdctl del ${key}`,
+          advice: `Follow "When etcd was set back" in docs/operations/etcd.md, which ends with: etcdctl del ${key}`,
         };
   return [{ severity: "urgent", members: [], ...what }];
 }

@@ -75,7 +75,7 @@ export class Violation extends Error {
   override readonly name = "Violation";
   /**
    * The name of the check that failed. Those of the protocol (`agreement`, `ack-durable` and so on)
-   * stand in brackets beside its invariants in `docs/protocol.md`.
+   * stand in brackets beside its invariants in `docs/internals/protocol.md`.
    */
   readonly check: string;
   /** The rule, as a sentence that should have been true. */

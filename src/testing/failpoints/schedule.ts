@@ -76,7 +76,7 @@ function checkFailure(failure: ScheduledFailure): ScheduledFailure {
     ? FAILPOINT_SITES[site]
     : undefined;
   if (known === undefined)
-    throw invalid(`there is no failpoint "${site}": docs/failpoints.md lists them`);
+    throw invalid(`there is no failpoint "${site}": docs/reference/failpoints.md lists them`);
   if (!known.actions.includes(action))
     throw invalid(`"${action}" cannot happen at ${site}; ${known.actions.join(", ")} can`);
   if (code !== undefined && !/^E[A-Z0-9]{1,15}$/.test(code))

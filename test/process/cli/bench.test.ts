@@ -12,7 +12,7 @@ beforeAll(async () => {
 });
 afterAll(() => processes.end());
 
-/** Every field that docs/cli.md tells of. */
+/** Every field that docs/reference/cli.md tells of. */
 interface Report {
   readonly calls: number;
   readonly values: number;

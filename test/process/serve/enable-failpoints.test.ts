@@ -90,7 +90,7 @@ describe.concurrent("wrong usage is refused before anything is opened, with 2 an
     stderr: `error: ${reason}\n`,
   });
   const missing =
-    "--enable-failpoints needs a schedule in TSORACLE_FAILPOINTS, like journal/after-write=kill@100 (docs/failpoints.md)";
+    "--enable-failpoints needs a schedule in TSORACLE_FAILPOINTS, like journal/after-write=kill@100 (docs/reference/failpoints.md)";
 
   test.each<readonly [string, Readonly<Record<string, string>>, string]>([
     ["the flag alone", {}, missing],
@@ -98,7 +98,7 @@ describe.concurrent("wrong usage is refused before anything is opened, with 2 an
     [
       "a site that does not exist",
       { TSORACLE_FAILPOINTS: "journal/after-wirte=kill" },
-      'environment variable TSORACLE_FAILPOINTS: there is no failpoint "journal/after-wirte": docs/failpoints.md lists them',
+      'environment variable TSORACLE_FAILPOINTS: there is no failpoint "journal/after-wirte": docs/reference/failpoints.md lists them',
     ],
     [
       "a seed that is no number",

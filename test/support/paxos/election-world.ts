@@ -2,7 +2,7 @@
  * Runs elections of the real core on a fixed topology. Links fail at random first, and then stay as
  * they are. The report tells which nodes lead then, since when, and whether the leader changes
  * later. Time is counted in ticks, and writes end at once. The topologies are those that
- * `docs/models/election-model.js` draws for the same seeds.
+ * `test/models/election-model.js` draws for the same seeds.
  */
 import { createRequire } from "node:module";
 import type { NodeId } from "../../../src/base/ids.ts";
@@ -21,7 +21,7 @@ export type Links = readonly (readonly boolean[])[];
 
 const model: { run(seed: number, options: object): { readonly link: Links } } = createRequire(
   import.meta.url,
-)("../../../docs/models/election-model.js");
+)("../../models/election-model.js");
 
 export function modelLinks(seed: number): Links {
   return model.run(seed, {}).link;

@@ -1,5 +1,5 @@
 /**
- * Checks the invariants between nodes (docs/protocol.md) without the core's own code. It remembers
+ * Checks the invariants between nodes (docs/internals/protocol.md) without the core's own code. It remembers
  * as little as possible of each node's history: the ballots with which it led and the log of each,
  * how much of these logs its disk has ever held, and what it takes to be decided.
  */

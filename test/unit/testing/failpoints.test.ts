@@ -30,7 +30,10 @@ describe("a schedule", () => {
   test.each([
     ["", /is empty/],
     ["journal/after-write", /"journal\/after-write" is not SITE=ACTION/],
-    ["journal/after-wirte=kill", /no failpoint "journal\/after-wirte": docs\/failpoints\.md/],
+    [
+      "journal/after-wirte=kill",
+      /no failpoint "journal\/after-wirte": docs\/reference\/failpoints\.md/,
+    ],
     ["toString=kill", /"toString=kill" is not SITE=ACTION/],
     [
       "journal/after-write=explode",

@@ -176,6 +176,6 @@ export function keyOf(at: number): Uint8Array {
 function inconsistent(what: string): OracleError {
   return new OracleError(
     "TSO_STORAGE",
-    `${what}. Keep this node stopped: what is left may lack votes that its peers have counted (docs/storage.md)`,
+    `${what}. Keep this node stopped: what is left may lack votes that its peers have counted (docs/internals/storage.md)`,
   );
 }

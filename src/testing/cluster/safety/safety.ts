@@ -1,5 +1,5 @@
 /**
- * Checks the invariants of docs/protocol.md after every event of a simulated cluster. It finds the
+ * Checks the invariants of docs/internals/protocol.md after every event of a simulated cluster. It finds the
  * chosen entries from disks and acknowledgements alone, without the protocol's own code. Then it
  * compares them with everything that a node sends, applies or reports. Each check runs hundreds of
  * millions of times, so it costs a few comparisons, however long the logs are.

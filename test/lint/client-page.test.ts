@@ -43,7 +43,7 @@ describe("docs/reference/client.md", () => {
   });
 
   test("has every call", () => {
-    const text = rowsOf("Calls")
+    const text = rowsOf("Methods")
       .map(([, call = ""]) => call)
       .join(" ");
     const inner = ["constructor", "close"];

@@ -1,0 +1,53 @@
+import { execFileSync } from "node:child_process";
+import { readdirSync } from "node:fs";
+import { dirname, join } from "node:path";
+import { expect, test } from "vitest";
+import { findAnchors, findLinks, PAGES, ROOT, readFile, SECTION_PAGES } from "../support/manual.ts";
+
+const [archive] = JSON.parse(
+  execFileSync("npm", ["pack", "--dry-run", "--json", "--ignore-scripts"], {
+    cwd: ROOT,
+    encoding: "utf8",
+    maxBuffer: 1 << 26,
+  }),
+);
+const packed = new Set<string>(archive.files.map(({ path }: { path: string }) => path));
+
+function relativeLinks(page: string): { link: string; path: string; anchor: string | undefined }[] {
+  return findLinks(readFile(page))
+    .filter((link) => !/^https?:/.test(link))
+    .map((link) => {
+      const [path = "", anchor] = link.split("#");
+      return { link, path: path === "" ? page : join(dirname(page), path), anchor };
+    });
+}
+
+test("the archive contains exactly the pages that are checked here", () => {
+  expect([...packed].filter((path) => path.endsWith(".md")).toSorted()).toEqual(PAGES.toSorted());
+});
+
+test.each(PAGES)("%s links only to files of the archive and to existing headings", (page) => {
+  const broken = relativeLinks(page).filter(
+    ({ path, anchor }) =>
+      !packed.has(path) || (anchor !== undefined && !findAnchors(readFile(path)).includes(anchor)),
+  );
+  expect(broken.map(({ link }) => link)).toEqual([]);
+});
+
+test("the index links to every page", () => {
+  const linked = relativeLinks("docs/README.md").map(({ path }) => path);
+  expect(SECTION_PAGES.filter((page) => !linked.includes(page))).toEqual([]);
+});
+
+test("every page that a message, a comment or a deployment file mentions exists", () => {
+  const files = ["src", "scripts", "bench", "examples", "deploy"]
+    .flatMap((folder) => readdirSync(join(ROOT, folder), { recursive: true, withFileTypes: true }))
+    .filter((entry) => entry.isFile())
+    .map(({ parentPath, name }) => join(parentPath, name).slice(ROOT.length));
+  const missing = [...files, ...PAGES].flatMap((file) =>
+    [...readFile(file).matchAll(/\b(?:docs|deploy)\/[\w/-]+\.md/g)]
+      .filter(([page]) => !packed.has(page))
+      .map(([page]) => `${file}: ${page}`),
+  );
+  expect(missing).toEqual([]);
+});

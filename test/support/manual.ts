@@ -1,0 +1,77 @@
+/** Reads the Markdown pages of the manual: their links, anchors and TypeScript samples. */
+import { readdirSync, readFileSync } from "node:fs";
+import { join } from "node:path";
+import { fileURLToPath } from "node:url";
+import Slugger from "github-slugger";
+import { marked, type Token } from "marked";
+
+export const ROOT = fileURLToPath(new URL("../../", import.meta.url));
+
+export const readFile = (path: string): string => readFileSync(join(ROOT, path), "utf8");
+
+const pagesIn = (folder: string): string[] =>
+  readdirSync(join(ROOT, folder))
+    .filter((name) => name.endsWith(".md"))
+    .map((name) => join(folder, name));
+
+/** The pages of the five sections, as paths from the repository root. */
+export const SECTION_PAGES = ["getting-started", "guides", "operations", "reference", "internals"]
+  .map((section) => `docs/${section}`)
+  .flatMap(pagesIn);
+
+/** Every page that the npm archive contains. */
+export const PAGES = [...[".", "docs", "deploy", "examples"].flatMap(pagesIn), ...SECTION_PAGES];
+
+/** Returns the targets of all links and images. */
+export function findLinks(markdown: string): string[] {
+  const links: string[] = [];
+  void marked.walkTokens(marked.lexer(markdown), (token) => {
+    if (token.type === "link" || token.type === "image") links.push(token.href);
+  });
+  return links;
+}
+
+/** Returns the anchors that GitHub and the site give to the headings. */
+export function findAnchors(markdown: string): string[] {
+  const slugger = new Slugger();
+  return blocksOf(marked.lexer(markdown)).flatMap((token) =>
+    token.type === "heading" ? [slugger.slug(token.text)] : [],
+  );
+}
+
+export interface Sample {
+  /** A complete ES module. A fragment is wrapped in a function, after its hidden context. */
+  readonly source: string;
+  readonly isRunnable: boolean;
+  /** The output that the page shows for it. */
+  readonly output: string | undefined;
+}
+
+/** Returns the `ts` blocks of a page. CONTRIBUTING.md describes the conventions. */
+export function findSamples(markdown: string): Sample[] {
+  const blocks = blocksOf(marked.lexer(markdown));
+  let context = "";
+  return blocks.flatMap((token, index): Sample[] => {
+    context = /^<!-- context\n(.*?)-->/s.exec(token.raw)?.[1] ?? context;
+    if (token.type !== "code" || !/^(ts|typescript)\b/.test(token.lang ?? "")) return [];
+    const [label, shown] = blocks.slice(index + 1);
+    const isProgram = /^import /m.test(token.text);
+    return [
+      {
+        source: isProgram ? token.text : `${context}\nasync function sample() {\n${token.text}\n}`,
+        isRunnable: isProgram && !blocks[index - 1]?.raw.startsWith("<!-- not run: "),
+        output: label?.raw.trim() === "Output:" && shown?.type === "code" ? shown.text : undefined,
+      },
+    ];
+  });
+}
+
+/** Flattens lists and quotations, so that a code block in a numbered step is found too. */
+function blocksOf(tokens: readonly Token[]): Token[] {
+  return tokens.flatMap((token) => {
+    if (token.type === "list") return blocksOf(token.items);
+    if (token.type === "list_item" || token.type === "blockquote")
+      return blocksOf(token.tokens ?? []);
+    return token.type === "space" ? [] : [token];
+  });
+}

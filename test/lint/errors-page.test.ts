@@ -3,25 +3,29 @@ import { expect, test } from "vitest";
 import { ERROR_OUTCOMES } from "../../src/base/errors.ts";
 
 const page = readFileSync(new URL("../../docs/reference/errors.md", import.meta.url), "utf8");
-const rows = [...page.matchAll(/^\| `(TSO_\w*)` *\| `([\w-]*)` *\| (.*?) *\| (.*?) *\|$/gm)].map(
-  ([, code = "", outcome = "", when = "", then = ""]) => ({
-    code,
-    outcome,
-    when,
-    then,
-  }),
-);
+const SECTION = /^`(TSO_\w+)`\n\nOutcome: `([\w-]+)`\.\n(.*)\n\*\*What to do:\*\*(.*)$/s;
+const sections = page.split(/^#+ /m).flatMap((text) => {
+  const [, code, outcome = "", cause = "", advice = ""] = SECTION.exec(text) ?? [];
+  return code === undefined ? [] : [{ code, outcome, cause, advice }];
+});
 
-test("docs/reference/errors.md has one row for each code, with its outcome, and no other", () => {
-  expect(rows.map(({ code }) => code).sort(), "a code twice").toEqual(
-    [...new Set(rows.map(({ code }) => code))].sort(),
-  );
-  expect(Object.fromEntries(rows.map(({ code, outcome }) => [code, outcome]))).toEqual(
+test("docs/reference/errors.md has one section for each code, with its outcome, and no other", () => {
+  const codes = sections.map(({ code }) => code);
+  expect(codes, "a code appears twice").toEqual([...new Set(codes)]);
+  expect(Object.fromEntries(sections.map(({ code, outcome }) => [code, outcome]))).toEqual(
     ERROR_OUTCOMES,
   );
 });
 
-test("every row of docs/reference/errors.md is read, and says when and what to do", () => {
-  expect(page.match(/^\| `/gm)).toHaveLength(rows.length);
-  for (const { code, when, then } of rows) expect([when, then], code).not.toContain("");
+test("every code in docs/reference/errors.md is parsed, and has a cause and advice", () => {
+  expect(page.match(/^### /gm)).toHaveLength(sections.length);
+  for (const { code, cause, advice } of sections)
+    expect([cause.trim(), advice.trim()], code).not.toContain("");
+});
+
+test("the table of docs/reference/errors.md agrees with its sections", () => {
+  const rows = [...page.matchAll(/^\| `(\w+)` \| `([\w-]+)` \|/gm)];
+  expect(rows.map(([, code, outcome]) => ({ code, outcome }))).toEqual(
+    sections.map(({ code, outcome }) => ({ code, outcome })),
+  );
 });

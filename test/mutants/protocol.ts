@@ -1,6 +1,6 @@
 /**
- * Deliberate bugs of the protocol. `docs/reference/guarantees.md` refers to them by number, or by the rule
- * that they break.
+ * Deliberate bugs of the protocol. `docs/internals/guarantee-tests.md` refers to them by number, or
+ * by the rule that they break.
  */
 import type { Mutant } from "./mutant.ts";
 

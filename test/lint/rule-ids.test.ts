@@ -3,7 +3,7 @@ import { readdirSync, readFileSync } from "node:fs";
 import { expect, test } from "vitest";
 
 const root = new URL("../../", import.meta.url);
-/** Elsewhere an id may be something else: E2 and C3 are also octets in hex. */
+/** Elsewhere an id may be something else: E2 and C3 are also bytes in hex. */
 const FOLDERS = ["test/sim/", "test/mutants/", "test/unit/paxos/", "test/process/"];
 
 test("each rule of the protocol is named by a scenario, a test or a mutant", () => {

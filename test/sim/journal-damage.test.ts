@@ -1,5 +1,5 @@
 /**
- * Which damage is refused, and what counts only as a torn end (`docs/internals/protocol.md`). An acknowledged
+ * Which damage is refused, and what counts only as a torn end (`docs/internals/storage.md`). An acknowledged
  * record must never be lost unnoticed.
  */
 import { crc32 } from "node:zlib";

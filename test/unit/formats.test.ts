@@ -67,7 +67,7 @@ import { unbuffered } from "../support/oracle/oracle-life.ts";
 
 const CHANGED =
   "released builds read and write the frozen form: leave it as it is, and give the new one a format " +
-  'number of its own, with a row here and in "Formats" of docs/internals/storage.md';
+  'number of its own, with a row here and in "Stored formats" of docs/internals/storage.md';
 
 const [ONE, TWO] = [1 as NodeId, 2 as NodeId];
 const [DISK_1, DISK_2] = ["d1".repeat(16), "d2".repeat(16)];

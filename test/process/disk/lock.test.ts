@@ -1,4 +1,4 @@
-/** The lock of a directory, between real processes: `docs/internals/protocol.md` 5.5. */
+/** The lock of a directory, between real processes: `docs/internals/storage.md`. */
 import { type ChildProcess, spawn } from "node:child_process";
 import { once } from "node:events";
 import { mkdtemp, readFile, rm, stat, symlink } from "node:fs/promises";

@@ -1,6 +1,6 @@
 /**
  * The encoding of the journal, and how recovery tells a torn frame from a damaged one
- * (`docs/internals/protocol.md`).
+ * (`docs/internals/storage.md`).
  */
 import { crc32 } from "node:zlib";
 import fc from "fast-check";

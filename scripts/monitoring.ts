@@ -1,6 +1,6 @@
 /**
- * Writes what `deploy/` has for Prometheus and Grafana, and the table of metrics, from
- * `src/monitoring/metrics/series.ts` and the panels and alerts beside this file.
+ * Generates the Prometheus rules, the Grafana dashboard and the metrics reference from
+ * `src/monitoring/metrics/series.ts` and the definitions in `scripts/monitoring/`.
  */
 import { mkdirSync, writeFileSync } from "node:fs";
 import { dirname } from "node:path";

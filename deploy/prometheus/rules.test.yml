@@ -31,10 +31,11 @@ tests:
               severity: critical
               job: tsoracle
             exp_annotations:
-              summary: No node of tsoracle answers callers
+              summary: No node of tsoracle is serving requests
               description: >-
-                Clients get no timestamps and no sequence numbers. Start the nodes that are down: a cluster
-                needs a majority. If a majority runs, `tsoracle status` says why it has no leader.
+                Clients cannot get timestamps or sequence numbers. Start any nodes that are down, because a
+                cluster needs a majority. If a majority is running, `tsoracle status` reports why there is no
+                leader.
   - name: "every node is down, and none has any metrics"
     interval: 1m
     input_series:
@@ -50,10 +51,11 @@ tests:
               severity: critical
               job: tsoracle
             exp_annotations:
-              summary: No node of tsoracle answers callers
+              summary: No node of tsoracle is serving requests
               description: >-
-                Clients get no timestamps and no sequence numbers. Start the nodes that are down: a cluster
-                needs a majority. If a majority runs, `tsoracle status` says why it has no leader.
+                Clients cannot get timestamps or sequence numbers. Start any nodes that are down, because a
+                cluster needs a majority. If a majority is running, `tsoracle status` reports why there is no
+                leader.
   - name: TsoracleNodeDown
     interval: 1m
     input_series:
@@ -74,9 +76,9 @@ tests:
             exp_annotations:
               summary: "a:9551 is down"
               description: >-
-                Prometheus cannot read its metrics: the node has ended, or the metrics port cannot be reached.
-                The end of its log says why it ended; then start it again. A cluster of three serves with two
-                nodes, but not with one.
+                Prometheus cannot scrape the node: the process has exited, or its metrics port is unreachable.
+                Check the end of its log for the cause, then restart it. A three-node cluster stays available
+                with two nodes, but not with one.
   - name: TsoraclePeerNotConnected
     interval: 1m
     input_series:
@@ -98,9 +100,9 @@ tests:
             exp_annotations:
               summary: "a:9551 has no connection to node 2"
               description: >-
-                All nodes that Prometheus reads are up, so look at what is between these two: the network, a
-                firewall, the address in --peers, a certificate. Their logs name the error.
-  - name: "a peer that is down has one alert, not one of each other node"
+                All scraped nodes are up, so check the path between these two: the network, firewalls, the
+                address in --peers and the certificates. The logs of both nodes contain the error.
+  - name: a peer that is down does not also raise connection alerts
     interval: 1m
     input_series:
       - series: 'up{job="tsoracle",instance="a:9551"}'
@@ -135,9 +137,9 @@ tests:
             exp_annotations:
               summary: Node 2 is 50k entries behind
               description: >-
-                It is connected but does not catch up, so it cannot take over soon. Look for a slow disk, a busy
-                processor or a slow network at that node.
-  - name: "a peer that catches up again and again, and what a follower believes"
+                The node is connected but is not catching up, so it cannot take over quickly. Check it for a
+                slow disk, high CPU load or a slow network.
+  - name: "a peer that repeatedly catches up, and lag reported by a follower"
     interval: 1m
     input_series:
       - series: 'tsoracle_serving{job="tsoracle",instance="a:9551"}'
@@ -176,9 +178,9 @@ tests:
             exp_annotations:
               summary: tsoracle changed its leader 6 times in 30 minutes
               description: >-
-                Each change holds up callers for a moment. Look for nodes that restart, slow flushes, busy
-                processors, and a network that loses packets between the nodes.
-  - name: "three new leaders, each after a time without one"
+                Each leader change briefly delays calls. Check for node restarts, slow flushes, high CPU load
+                and packet loss between the nodes.
+  - name: "three new leaders, each after a period without a leader"
     interval: 1m
     input_series:
       - series: 'tsoracle_epoch{job="tsoracle",instance="a:9551"}'
@@ -188,7 +190,7 @@ tests:
         alertname: TsoracleLeaderChangesOften
       - eval_time: 20m
         alertname: TsoracleLeaderChangesOften
-  - name: "a tenth of the calls fails; those to a follower do not count"
+  - name: "10% of calls fail, and redirects are not failures"
     interval: 1m
     input_series:
       - series: 'tsoracle_calls_total{job="tsoracle",instance="a:9551",method="GetTs",status="OK"}'
@@ -208,11 +210,11 @@ tests:
               severity: critical
               job: tsoracle
             exp_annotations:
-              summary: "10% of the calls to tsoracle fail"
+              summary: "10% of the calls to tsoracle are failing"
               description: >-
-                Calls that were sent to a node that does not lead are not counted. The dashboard shows the
-                statuses. RESOURCE_EXHAUSTED: a limit is reached, or there are more callers than one node can
-                serve. Others: see the log of the leader.
+                The dashboard shows the failures by status. RESOURCE_EXHAUSTED means that a limit was reached or
+                the leader is overloaded. For other statuses, check the log of the leader. Calls that a follower
+                redirects do not count as failures.
   - name: TsoracleWindowWaits
     interval: 1m
     input_series:
@@ -229,10 +231,10 @@ tests:
               job: tsoracle
               instance: "a:9551"
             exp_annotations:
-              summary: "Timestamps of a:9551 wait for the disk"
+              summary: "Timestamp requests on a:9551 are waiting for the disk"
               description: >-
-                The window of timestamps is extended ahead of need, so no call should wait for it. Commits take
-                too long: see the flushes, or give the window more time with --window-ahead.
+                The timestamp window is extended in advance, so calls should never wait for it. Commits are too
+                slow. Check the flush latency, or raise --window-ahead.
   - name: TsoracleFlushesSlow
     interval: 1m
     input_series:
@@ -253,10 +255,10 @@ tests:
               job: tsoracle
               instance: "a:9551"
             exp_annotations:
-              summary: "1 % of the flushes of a:9551 take over 407.6ms"
+              summary: "The p99 flush latency of a:9551 is 407.6ms"
               description: >-
-                Every sequence number waits for a flush. Look for other programs that write to the same disk,
-                and for limits of a cloud volume. A local SSD needs less than 10 ms.
+                Every sequence request waits for a flush, which should take less than 10 ms on a local SSD.
+                Check for other programs that write to the same disk, and for throttling of a cloud volume.
   - name: TsoracleWriteHangs
     interval: 1m
     input_series:
@@ -275,11 +277,11 @@ tests:
               job: tsoracle
               instance: "a:9551"
             exp_annotations:
-              summary: "A write of a:9551 has hung for 3m 0s"
+              summary: "A write on a:9551 has been stalled for 3m 0s"
               description: >-
-                It is the node that serves, and its disk does not answer: callers wait. Look for errors of the
-                disk in the log of the kernel. If the volume does not recover, move the node to another machine;
-                in a cluster, stop it, and another node takes over.
+                The disk of the leader is not responding, so calls are blocked. Check the kernel log for disk
+                errors. In a cluster, stop the node so that another one takes over. If the volume does not
+                recover, move the node to another machine.
   - name: TsoracleFollowerWriteHangs
     interval: 1m
     input_series:
@@ -298,10 +300,11 @@ tests:
               job: tsoracle
               instance: "a:9551"
             exp_annotations:
-              summary: "A write of a:9551 has hung for 7m 0s"
+              summary: "A write on a:9551 has been stalled for 7m 0s"
               description: >-
-                Its disk does not answer. The other nodes serve without it, but not without one more. Look for
-                errors of the disk in the log of the kernel, and move the node if the volume does not recover.
+                The disk of a follower is not responding. A three-node cluster keeps serving, but cannot
+                tolerate another failure. Check the kernel log for disk errors, and move the node if the volume
+                does not recover.
   - name: TsoracleDiskNearlyFull
     interval: 1m
     input_series:
@@ -318,10 +321,10 @@ tests:
               job: tsoracle
               instance: "a:9551"
             exp_annotations:
-              summary: "a:9551 has 200MiB of disk left"
+              summary: "a:9551 has 200MiB of free disk space"
               description: >-
-                Make room, or enlarge the volume. A node of a cluster takes no entries with less than 96 MiB; a
-                write to a full disk stops any node.
+                Free up space or enlarge the volume. A cluster node stops accepting entries below 96 MiB, and
+                any server exits if a write fails because the disk is full.
   - name: TsoracleDiskFullSoon
     interval: 1m
     input_series:
@@ -340,9 +343,9 @@ tests:
             exp_annotations:
               summary: "The disk of a:9551 will be full within a day"
               description: >-
-                As free space has shrunk in the last 6 hours. The log of a node stops growing at its next
-                snapshot, so look for other files on the volume first.
-  - name: "a node that made its files, and then a log up to its first snapshot"
+                The prediction is based on the last 6 hours. The replicated log stops growing at the next
+                snapshot, so check for other files on the volume first.
+  - name: a new node whose log grows until its first snapshot
     interval: 1m
     input_series:
       - series: 'tsoracle_disk_free_bytes{job="tsoracle",instance="a:9551"}'
@@ -356,7 +359,7 @@ tests:
         alertname: TsoracleDiskFullSoon
       - eval_time: 240m
         alertname: TsoracleDiskFullSoon
-  - name: a database of etcd that fills up
+  - name: an etcd database that fills up
     interval: 1m
     input_series:
       - series: 'tsoracle_store_warning{job="tsoracle",instance="a:9551",about="quota"}'
@@ -374,11 +377,11 @@ tests:
               job: tsoracle
               about: quota
             exp_annotations:
-              summary: "The store behind tsoracle fails, or will soon: quota"
+              summary: "The store of tsoracle is failing or about to fail: quota"
               description: >-
-                `tsoracle status` and the status page say what is wrong with etcd, with the numbers and the
-                commands that help. Without a store that takes writes no server can serve.
-  - name: an etcd of an old release
+                No server can serve requests unless etcd accepts writes. `tsoracle status` and the status page
+                show the problem and the commands to fix it.
+  - name: an outdated etcd version
     interval: 1m
     input_series:
       - series: 'tsoracle_store_warning{job="tsoracle",instance="a:9551",about="release"}'
@@ -434,10 +437,10 @@ tests:
               job: tsoracle
               about: release
             exp_annotations:
-              summary: "The store behind tsoracle needs care: release"
+              summary: "The store of tsoracle needs attention: release"
               description: >-
-                It works, and callers are served. `tsoracle status` and the status page say what to change in
-                etcd: auto-compaction, its release, a member that is down, or more room for its database.
+                Requests are still being served. `tsoracle status` and the status page show what to fix in etcd:
+                auto-compaction, its version, a member that is down, or the database quota.
   - name: TsoracleSequencesNearLimit
     interval: 1m
     input_series:
@@ -456,10 +459,10 @@ tests:
               job: tsoracle
               instance: "a:9551"
             exp_annotations:
-              summary: "a:9551 uses 95% of its sequences"
+              summary: "a:9551 is at 95% of its sequence limit"
               description: >-
-                At the limit, requests for a new sequence fail; those in use go on. Raise --max-seq-keys on
-                every node, or find the caller that makes a new key for each request.
+                At the limit, requests for a new sequence fail, while existing sequences keep working. Raise
+                --max-seq-keys on every node, or look for a client that creates a new key for each request.
   - name: TsoracleClaimsNearLimit
     interval: 1m
     input_series:
@@ -478,10 +481,11 @@ tests:
               job: tsoracle
               instance: "a:9551"
             exp_annotations:
-              summary: "a:9551 uses 80% of its claims"
+              summary: "a:9551 is at 80% of its claim limit"
               description: >-
-                At the limit, every request with a new claim fails. Raise --claims-max on every node, or let old
-                claims expire with --claim-retention. If retention is on, look for claims-kept in the log.
+                At the limit, every request with a new claim fails. Raise --claims-max on every node, or expire
+                old claims with --claim-retention. If retention is already enabled, look for claims-kept in the
+                log.
   - name: TsoracleSessionsNearLimit
     interval: 1m
     input_series:
@@ -502,9 +506,9 @@ tests:
               job: tsoracle
               instance: "a:9551"
             exp_annotations:
-              summary: "Sessions or their answers on a:9551 are at 80% of the limit"
+              summary: "Sessions or their stored responses on a:9551 are at 80% of the limit"
               description: >-
-                The leader closes the least recently used sessions. Calls are still served, but error.claim
+                The leader is evicting the least recently used sessions. Calls are still served, but error.claim
                 expires sooner. Look for a client that aborts many calls, or raise --sessions-max.
   - name: TsoracleSessionsNearLimit
     interval: 1m
@@ -526,9 +530,9 @@ tests:
               job: tsoracle
               instance: "a:9551"
             exp_annotations:
-              summary: "Sessions or their answers on a:9551 are at 80% of the limit"
+              summary: "Sessions or their stored responses on a:9551 are at 80% of the limit"
               description: >-
-                The leader closes the least recently used sessions. Calls are still served, but error.claim
+                The leader is evicting the least recently used sessions. Calls are still served, but error.claim
                 expires sooner. Look for a client that aborts many calls, or raise --sessions-max.
   - name: TsoracleSessionsNearLimit
     interval: 1m
@@ -550,9 +554,9 @@ tests:
               job: tsoracle
               instance: "a:9551"
             exp_annotations:
-              summary: "Sessions or their answers on a:9551 are at 80% of the limit"
+              summary: "Sessions or their stored responses on a:9551 are at 80% of the limit"
               description: >-
-                The leader closes the least recently used sessions. Calls are still served, but error.claim
+                The leader is evicting the least recently used sessions. Calls are still served, but error.claim
                 expires sooner. Look for a client that aborts many calls, or raise --sessions-max.
   - name: sessions that expire after they were turned off
     interval: 1m
@@ -584,10 +588,10 @@ tests:
               job: tsoracle
               instance: "a:9551"
             exp_annotations:
-              summary: "a:9551 uses 90% of its file descriptors"
+              summary: "a:9551 is at 90% of its open file limit"
               description: >-
-                At the limit, new connections are refused. Raise the limit (LimitNOFILE= under systemd), or find
-                the client that opens so many connections.
+                At the limit, new connections are refused. Raise the limit (LimitNOFILE= under systemd), or look
+                for a client that opens too many connections.
   - name: another program on the same Prometheus
     interval: 1m
     input_series:
@@ -659,10 +663,10 @@ tests:
               instance: "a:9551"
               quantile: "0.99"
             exp_annotations:
-              summary: "a:9551 reacts 500ms late"
+              summary: "The p99 event loop delay of a:9551 is 500ms"
               description: >-
-                The process does not get enough processor time, and the cluster may take its leader for dead.
-                Look for a CPU limit of the container and for other programs on the machine.
+                The process is not getting enough CPU time, which can cause unnecessary elections. Check the CPU
+                limit of the container and other programs on the machine.
   - name: TsoracleRestartsOften
     interval: 1m
     input_series:
@@ -683,8 +687,9 @@ tests:
             exp_annotations:
               summary: "a:9551 restarted 4 times in an hour"
               description: >-
-                Look at the end of the log before each start. A node that stops by itself says why; without a
-                reason, something killed it: the kernel for its memory, or a liveness probe.
+                Check the log before each restart. A node that exits because of a failure logs the reason. If
+                there is none, the process was killed, for example by the OOM killer or after a failed liveness
+                probe.
   - name: TsoracleLogLinesDropped
     interval: 1m
     input_series:
@@ -701,10 +706,10 @@ tests:
               job: tsoracle
               instance: "a:9551"
             exp_annotations:
-              summary: "a:9551 dropped lines of its log"
+              summary: "a:9551 dropped log lines"
               description: >-
-                Whatever reads its stderr is too slow, so the log has gaps. Callers are not affected. Look at
-                the log collector, or log less with --log warn.
+                The process that reads stderr is too slow, so the log has gaps. Calls are not affected. Check
+                the log collector, or reduce the output with --log warn.
   - name: "three nodes that start, serve, and are restarted one after the other"
     interval: 1m
     input_series:

@@ -8,10 +8,11 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: "No node of {{ $labels.job }} answers callers"
+          summary: "No node of {{ $labels.job }} is serving requests"
           description: >-
-            Clients get no timestamps and no sequence numbers. Start the nodes that are down: a cluster
-            needs a majority. If a majority runs, `tsoracle status` says why it has no leader.
+            Clients cannot get timestamps or sequence numbers. Start any nodes that are down, because a
+            cluster needs a majority. If a majority is running, `tsoracle status` reports why there is no
+            leader.
       - alert: TsoracleNodeDown
         expr: 'up{job=~".*tsoracle.*"} == 0'
         for: 5m
@@ -20,9 +21,9 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} is down"
           description: >-
-            Prometheus cannot read its metrics: the node has ended, or the metrics port cannot be reached.
-            The end of its log says why it ended; then start it again. A cluster of three serves with two
-            nodes, but not with one.
+            Prometheus cannot scrape the node: the process has exited, or its metrics port is unreachable.
+            Check the end of its log for the cause, then restart it. A three-node cluster stays available
+            with two nodes, but not with one.
       - alert: TsoraclePeerNotConnected
         expr: "tsoracle_peer_connected == 0 unless on (cluster, namespace, job) up == 0"
         for: 5m
@@ -31,8 +32,8 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} has no connection to node {{ $labels.peer }}"
           description: >-
-            All nodes that Prometheus reads are up, so look at what is between these two: the network, a
-            firewall, the address in --peers, a certificate. Their logs name the error.
+            All scraped nodes are up, so check the path between these two: the network, firewalls, the
+            address in --peers and the certificates. The logs of both nodes contain the error.
       - alert: TsoraclePeerLags
         expr: >-
           min_over_time(tsoracle_peer_lag_entries[5m]) > 10000 and tsoracle_peer_connected == 1 and on
@@ -43,8 +44,8 @@ groups:
         annotations:
           summary: "Node {{ $labels.peer }} is {{ $value | humanize }} entries behind"
           description: >-
-            It is connected but does not catch up, so it cannot take over soon. Look for a slow disk, a busy
-            processor or a slow network at that node.
+            The node is connected but is not catching up, so it cannot take over quickly. Check it for a
+            slow disk, high CPU load or a slow network.
       - alert: TsoracleLeaderChangesOften
         expr: "max by (cluster, namespace, job) (changes((tsoracle_epoch > 0)[30m:])) > 5"
         for: 1m
@@ -53,8 +54,8 @@ groups:
         annotations:
           summary: "{{ $labels.job }} changed its leader {{ $value }} times in 30 minutes"
           description: >-
-            Each change holds up callers for a moment. Look for nodes that restart, slow flushes, busy
-            processors, and a network that loses packets between the nodes.
+            Each leader change briefly delays calls. Check for node restarts, slow flushes, high CPU load
+            and packet loss between the nodes.
       - alert: TsoracleCallsFail
         expr: >-
           sum by (cluster, namespace, job)
@@ -64,21 +65,21 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: "{{ $value | humanizePercentage }} of the calls to {{ $labels.job }} fail"
+          summary: "{{ $value | humanizePercentage }} of the calls to {{ $labels.job }} are failing"
           description: >-
-            Calls that were sent to a node that does not lead are not counted. The dashboard shows the
-            statuses. RESOURCE_EXHAUSTED: a limit is reached, or there are more callers than one node can
-            serve. Others: see the log of the leader.
+            The dashboard shows the failures by status. RESOURCE_EXHAUSTED means that a limit was reached or
+            the leader is overloaded. For other statuses, check the log of the leader. Calls that a follower
+            redirects do not count as failures.
       - alert: TsoracleWindowWaits
         expr: "rate(tsoracle_window_waits_total[5m]) > 0"
         for: 15m
         labels:
           severity: warning
         annotations:
-          summary: "Timestamps of {{ $labels.instance }} wait for the disk"
+          summary: "Timestamp requests on {{ $labels.instance }} are waiting for the disk"
           description: >-
-            The window of timestamps is extended ahead of need, so no call should wait for it. Commits take
-            too long: see the flushes, or give the window more time with --window-ahead.
+            The timestamp window is extended in advance, so calls should never wait for it. Commits are too
+            slow. Check the flush latency, or raise --window-ahead.
       - alert: TsoracleFlushesSlow
         expr: >-
           histogram_quantile(0.99, sum by (cluster, namespace, job, instance, le)
@@ -87,41 +88,42 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "1 % of the flushes of {{ $labels.instance }} take over {{ $value | humanizeDuration }}"
+          summary: "The p99 flush latency of {{ $labels.instance }} is {{ $value | humanizeDuration }}"
           description: >-
-            Every sequence number waits for a flush. Look for other programs that write to the same disk,
-            and for limits of a cloud volume. A local SSD needs less than 10 ms.
+            Every sequence request waits for a flush, which should take less than 10 ms on a local SSD.
+            Check for other programs that write to the same disk, and for throttling of a cloud volume.
       - alert: TsoracleWriteHangs
         expr: "tsoracle_write_in_progress_seconds > 10 and on (job, instance) tsoracle_serving == 1"
         for: 1m
         labels:
           severity: critical
         annotations:
-          summary: "A write of {{ $labels.instance }} has hung for {{ $value | humanizeDuration }}"
+          summary: "A write on {{ $labels.instance }} has been stalled for {{ $value | humanizeDuration }}"
           description: >-
-            It is the node that serves, and its disk does not answer: callers wait. Look for errors of the
-            disk in the log of the kernel. If the volume does not recover, move the node to another machine;
-            in a cluster, stop it, and another node takes over.
+            The disk of the leader is not responding, so calls are blocked. Check the kernel log for disk
+            errors. In a cluster, stop the node so that another one takes over. If the volume does not
+            recover, move the node to another machine.
       - alert: TsoracleFollowerWriteHangs
         expr: "tsoracle_write_in_progress_seconds > 10 unless on (job, instance) tsoracle_serving == 1"
         for: 5m
         labels:
           severity: warning
         annotations:
-          summary: "A write of {{ $labels.instance }} has hung for {{ $value | humanizeDuration }}"
+          summary: "A write on {{ $labels.instance }} has been stalled for {{ $value | humanizeDuration }}"
           description: >-
-            Its disk does not answer. The other nodes serve without it, but not without one more. Look for
-            errors of the disk in the log of the kernel, and move the node if the volume does not recover.
+            The disk of a follower is not responding. A three-node cluster keeps serving, but cannot
+            tolerate another failure. Check the kernel log for disk errors, and move the node if the volume
+            does not recover.
       - alert: TsoracleDiskNearlyFull
         expr: "tsoracle_disk_free_bytes < 256 * 1024 * 1024"
         for: 5m
         labels:
           severity: critical
         annotations:
-          summary: "{{ $labels.instance }} has {{ $value | humanize1024 }}B of disk left"
+          summary: "{{ $labels.instance }} has {{ $value | humanize1024 }}B of free disk space"
           description: >-
-            Make room, or enlarge the volume. A node of a cluster takes no entries with less than 96 MiB; a
-            write to a full disk stops any node.
+            Free up space or enlarge the volume. A cluster node stops accepting entries below 96 MiB, and
+            any server exits if a write fails because the disk is full.
       - alert: TsoracleDiskFullSoon
         expr: >-
           predict_linear(tsoracle_disk_free_bytes[6h], 24 * 3600) < 0 and tsoracle_disk_free_bytes offset
@@ -132,48 +134,49 @@ groups:
         annotations:
           summary: "The disk of {{ $labels.instance }} will be full within a day"
           description: >-
-            As free space has shrunk in the last 6 hours. The log of a node stops growing at its next
-            snapshot, so look for other files on the volume first.
+            The prediction is based on the last 6 hours. The replicated log stops growing at the next
+            snapshot, so check for other files on the volume first.
       - alert: TsoracleStoreFails
         expr: "max by (cluster, namespace, job, about) (tsoracle_store_warning) == 2"
         for: 3m
         labels:
           severity: critical
         annotations:
-          summary: "The store behind {{ $labels.job }} fails, or will soon: {{ $labels.about }}"
+          summary: "The store of {{ $labels.job }} is failing or about to fail: {{ $labels.about }}"
           description: >-
-            `tsoracle status` and the status page say what is wrong with etcd, with the numbers and the
-            commands that help. Without a store that takes writes no server can serve.
+            No server can serve requests unless etcd accepts writes. `tsoracle status` and the status page
+            show the problem and the commands to fix it.
       - alert: TsoracleStoreNeedsCare
         expr: "max by (cluster, namespace, job, about) (tsoracle_store_warning) == 1"
         for: 15m
         labels:
           severity: warning
         annotations:
-          summary: "The store behind {{ $labels.job }} needs care: {{ $labels.about }}"
+          summary: "The store of {{ $labels.job }} needs attention: {{ $labels.about }}"
           description: >-
-            It works, and callers are served. `tsoracle status` and the status page say what to change in
-            etcd: auto-compaction, its release, a member that is down, or more room for its database.
+            Requests are still being served. `tsoracle status` and the status page show what to fix in etcd:
+            auto-compaction, its version, a member that is down, or the database quota.
       - alert: TsoracleSequencesNearLimit
         expr: "tsoracle_sequences / tsoracle_sequences_limit > 0.9"
         for: 15m
         labels:
           severity: warning
         annotations:
-          summary: "{{ $labels.instance }} uses {{ $value | humanizePercentage }} of its sequences"
+          summary: "{{ $labels.instance }} is at {{ $value | humanizePercentage }} of its sequence limit"
           description: >-
-            At the limit, requests for a new sequence fail; those in use go on. Raise --max-seq-keys on
-            every node, or find the caller that makes a new key for each request.
+            At the limit, requests for a new sequence fail, while existing sequences keep working. Raise
+            --max-seq-keys on every node, or look for a client that creates a new key for each request.
       - alert: TsoracleClaimsNearLimit
         expr: "tsoracle_claims / tsoracle_claims_limit >= 0.8"
         for: 5m
         labels:
           severity: warning
         annotations:
-          summary: "{{ $labels.instance }} uses {{ $value | humanizePercentage }} of its claims"
+          summary: "{{ $labels.instance }} is at {{ $value | humanizePercentage }} of its claim limit"
           description: >-
-            At the limit, every request with a new claim fails. Raise --claims-max on every node, or let old
-            claims expire with --claim-retention. If retention is on, look for claims-kept in the log.
+            At the limit, every request with a new claim fails. Raise --claims-max on every node, or expire
+            old claims with --claim-retention. If retention is already enabled, look for claims-kept in the
+            log.
       - alert: TsoracleSessionsNearLimit
         expr: >-
           tsoracle_sessions / (tsoracle_sessions_limit > 0) >= 0.8 or tsoracle_session_answers /
@@ -182,9 +185,9 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "Sessions or their answers on {{ $labels.instance }} are at 80% of the limit"
+          summary: "Sessions or their stored responses on {{ $labels.instance }} are at 80% of the limit"
           description: >-
-            The leader closes the least recently used sessions. Calls are still served, but error.claim
+            The leader is evicting the least recently used sessions. Calls are still served, but error.claim
             expires sooner. Look for a client that aborts many calls, or raise --sessions-max.
       - alert: TsoracleFileDescriptorsNearLimit
         expr: "process_open_fds / process_max_fds > 0.8 and on (job, instance) tsoracle_build_info"
@@ -192,20 +195,20 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "{{ $labels.instance }} uses {{ $value | humanizePercentage }} of its file descriptors"
+          summary: "{{ $labels.instance }} is at {{ $value | humanizePercentage }} of its open file limit"
           description: >-
-            At the limit, new connections are refused. Raise the limit (LimitNOFILE= under systemd), or find
-            the client that opens so many connections.
+            At the limit, new connections are refused. Raise the limit (LimitNOFILE= under systemd), or look
+            for a client that opens too many connections.
       - alert: TsoracleEventLoopSlow
         expr: 'tsoracle_event_loop_delay_seconds{quantile="0.99"} > 0.2'
         for: 10m
         labels:
           severity: warning
         annotations:
-          summary: "{{ $labels.instance }} reacts {{ $value | humanizeDuration }} late"
+          summary: "The p99 event loop delay of {{ $labels.instance }} is {{ $value | humanizeDuration }}"
           description: >-
-            The process does not get enough processor time, and the cluster may take its leader for dead.
-            Look for a CPU limit of the container and for other programs on the machine.
+            The process is not getting enough CPU time, which can cause unnecessary elections. Check the CPU
+            limit of the container and other programs on the machine.
       - alert: TsoracleRestartsOften
         expr: >-
           changes(process_start_time_seconds[1h]) > 3 and on (job, instance)
@@ -216,15 +219,16 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} restarted {{ $value }} times in an hour"
           description: >-
-            Look at the end of the log before each start. A node that stops by itself says why; without a
-            reason, something killed it: the kernel for its memory, or a liveness probe.
+            Check the log before each restart. A node that exits because of a failure logs the reason. If
+            there is none, the process was killed, for example by the OOM killer or after a failed liveness
+            probe.
       - alert: TsoracleLogLinesDropped
         expr: "increase(tsoracle_log_lines_dropped_total[10m]) > 0"
         for: 5m
         labels:
           severity: warning
         annotations:
-          summary: "{{ $labels.instance }} dropped lines of its log"
+          summary: "{{ $labels.instance }} dropped log lines"
           description: >-
-            Whatever reads its stderr is too slow, so the log has gaps. Callers are not affected. Look at
-            the log collector, or log less with --log warn.
+            The process that reads stderr is too slow, so the log has gaps. Calls are not affected. Check
+            the log collector, or reduce the output with --log warn.

@@ -1,15 +1,15 @@
-/** What `promtool test rules` plays: an alert that fires, and what must not make it fire. */
+/** Test cases for `promtool test rules`: when each alert must fire, and when it must not. */
 
 import { rollingRestart } from "./rolling-restart.ts";
 
 export interface AlertCase {
   readonly title: string;
   /**
-   * Values a minute apart, as promtool writes them: `1+0x5` is 1 six times, `stale` ends a series.
+   * One value per minute, in promtool notation: `1+0x5` is 1 six times, and `stale` ends a series.
    */
   readonly series: Readonly<Record<string, string>>;
   readonly fires?: Firing;
-  /** When an alert is quiet: `alerts` names them, and otherwise all are meant. */
+  /** The times at which `alerts` must not fire. By default, this applies to all alerts. */
   readonly quiet?: { readonly at: readonly string[]; readonly alerts?: readonly string[] };
 }
 
@@ -17,7 +17,7 @@ interface Firing {
   readonly alert: string;
   readonly at: string;
   readonly labels: Readonly<Record<string, string>>;
-  /** As the summary shows it. */
+  /** The value as it is formatted in the summary. */
   readonly value?: string;
 }
 
@@ -27,7 +27,7 @@ const C = 'job="tsoracle",instance="c:9551"';
 const NODE = { job: "tsoracle", instance: "a:9551" };
 const CLUSTER = { job: "tsoracle" };
 
-/** One alert that fires, and is quiet before. */
+/** Builds a case in which one alert is inactive at `quietAt` and fires at `at`. */
 function fires(
   alert: string,
   series: Readonly<Record<string, string>>,
@@ -72,7 +72,7 @@ export const ALERT_CASES: readonly AlertCase[] = [
     { quietAt: "8m", at: "10m", labels: { peer: "2" } },
   ),
   {
-    title: "a peer that is down has one alert, not one of each other node",
+    title: "a peer that is down does not also raise connection alerts",
     series: {
       [`up{${A}}`]: "1+0x20",
       [`up{${B}}`]: "0+0x20",
@@ -90,7 +90,7 @@ export const ALERT_CASES: readonly AlertCase[] = [
     { quietAt: "15m", at: "20m", labels: { peer: "2" }, value: "50k" },
   ),
   {
-    title: "a peer that catches up again and again, and what a follower believes",
+    title: "a peer that repeatedly catches up, and lag reported by a follower",
     series: {
       [`tsoracle_serving{${A}}`]: "1+0x30",
       [`tsoracle_serving{${B}}`]: "0+0x30",
@@ -111,12 +111,12 @@ export const ALERT_CASES: readonly AlertCase[] = [
     fires: { alert: "TsoracleLeaderChangesOften", at: "13m", labels: CLUSTER, value: "6" },
   },
   {
-    title: "three new leaders, each after a time without one",
+    title: "three new leaders, each after a period without a leader",
     series: { [`tsoracle_epoch{${A}}`]: "7 0 8 0 9 0 10+0x20" },
     quiet: { at: ["10m", "20m"], alerts: ["TsoracleLeaderChangesOften"] },
   },
   {
-    title: "a tenth of the calls fails; those to a follower do not count",
+    title: "10% of calls fail, and redirects are not failures",
     series: {
       [`tsoracle_calls_total{${A},method="GetTs",status="OK"}`]: "0+900x20",
       [`tsoracle_calls_total{${A},method="GetTs",status="UNAVAILABLE"}`]: "0x5 0+100x15",
@@ -166,18 +166,18 @@ export const ALERT_CASES: readonly AlertCase[] = [
     { quietAt: "100m", at: "150m" },
   ),
   {
-    title: "a node that made its files, and then a log up to its first snapshot",
+    title: "a new node whose log grows until its first snapshot",
     series: { [`tsoracle_disk_free_bytes{${A}}`]: "1000000000 900000000-200000x240" },
     quiet: { at: ["10m", "90m", "130m", "240m"], alerts: ["TsoracleDiskFullSoon"] },
   },
   {
-    title: "a database of etcd that fills up",
+    title: "an etcd database that fills up",
     series: { [`tsoracle_store_warning{${A},about="quota"}`]: "1+0x20 2+0x10" },
     quiet: { at: ["14m", "22m"], alerts: ["TsoracleStoreFails"] },
     fires: { alert: "TsoracleStoreFails", at: "25m", labels: { ...CLUSTER, about: "quota" } },
   },
   {
-    title: "an etcd of an old release",
+    title: "an outdated etcd version",
     series: { [`tsoracle_store_warning{${A},about="release"}`]: "1+0x30" },
     quiet: { at: ["14m"] },
     fires: { alert: "TsoracleStoreNeedsCare", at: "16m", labels: { ...CLUSTER, about: "release" } },

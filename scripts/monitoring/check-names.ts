@@ -1,11 +1,11 @@
-/** Finds what a query names and no server reports: Prometheus would answer with nothing. */
+/** Finds unknown series and labels in a query, for which Prometheus would return no data. */
 import { status } from "@grpc/grpc-js";
 import { METRICS, type Series } from "../../src/monitoring/metrics/series.ts";
 import { type Matcher, namesIn, type Selector } from "./promql.ts";
 
-/** Added by Prometheus, or by the configuration that most use. */
+/** Labels that Prometheus or a typical scrape configuration adds. */
 const TARGET_LABELS = ["job", "instance", "namespace", "cluster"];
-/** Not ours: whether Prometheus could read a target. */
+/** The series in which Prometheus records whether a scrape succeeded. */
 const UP = "up";
 
 /** The labels whose values are known in advance. */
@@ -14,7 +14,7 @@ const VALUES: Readonly<Record<string, readonly string[]>> = {
   quantile: ["0.5", "0.99", "1"],
 };
 
-/** @returns a sentence for each name that does not exist. */
+/** @returns an error message for each name that does not exist. */
 export function unknownNames(query: string, legend = ""): readonly string[] {
   const { selectors, labels } = namesIn(query);
   const known = new Set([...TARGET_LABELS, ...selectors.flatMap((each) => labelsOf(each) ?? [])]);
@@ -42,7 +42,7 @@ function valuesOf({ operator, value }: Matcher): readonly string[] {
   return operator.includes("~") ? value.split("|") : [value];
 }
 
-/** `undefined` if there is no such series. */
+/** Returns the labels of the selector's series, or `undefined` if it does not exist. */
 function labelsOf({ series: name }: Selector): readonly string[] | undefined {
   if (name === UP) return TARGET_LABELS;
   const series = METRICS.find((each) => namesOf(each).includes(name));

@@ -1,4 +1,4 @@
-/** The panels as a dashboard that Grafana 10 and later import. */
+/** Renders the panels as a dashboard for Grafana 10 and later. */
 import type { Panel, Query, Row } from "./panels/panel.ts";
 import { ROWS } from "./panels.ts";
 import { narrow } from "./promql.ts";
@@ -11,21 +11,21 @@ const TYPES = {
   states: "state-timeline",
   table: "table",
 } as const;
-/** Chosen at the top of the dashboard: it works with any Prometheus. */
+/** The data source is a dashboard variable, so the dashboard works with any Prometheus. */
 const DATA_SOURCE = { type: "prometheus", uid: "$datasource" };
-/** For Prometheus, a label that a series lacks is an empty one, and both match. */
+/** Matchers for the selected cluster and nodes. Prometheus treats a missing label as empty. */
 export const CHOSEN = 'job=~"$job",instance=~"$instance"';
 
 export function dashboard(): string {
   const document = {
     title: "tsoracle",
     uid: "tsoracle",
-    description: "Timestamps, sequences and leases: a cluster, or a single server.",
+    description: "Health, load and latency of a tsoracle cluster or single server.",
     tags: ["tsoracle"],
-    schemaVersion: 38, // of Grafana 10.0: later ones convert it when they load it
+    schemaVersion: 38, // Grafana 10.0. Later versions migrate the dashboard on import.
     version: 1,
     editable: true,
-    graphTooltip: 1, // the time under the pointer is marked in every panel
+    graphTooltip: 1, // Shares the crosshair between panels.
     refresh: "30s",
     time: { from: "now-3h", to: "now" },
     timezone: "browser",
@@ -66,12 +66,12 @@ function variable(name: string, label: string, query: string): object {
     datasource: DATA_SOURCE,
     definition: query,
     query: { query, refId: name },
-    refresh: 2, // when the time range changes: nodes come and go
+    refresh: 2, // Reloads when the time range changes, because the set of nodes can change.
     sort: 1,
   };
 }
 
-/** A vertical line in every panel. */
+/** Marks each leader change with a vertical line in every panel. */
 function leaderChanges(): object {
   return {
     name: "Leader changes",
@@ -162,7 +162,7 @@ function colors({ type, steps, states }: Panel): object {
   const thresholds = {
     mode: "absolute",
     steps: (steps ?? [[0, "green"]]).map(([value, color], index) => ({
-      value: index === 0 ? null : value, // the first has no lower end
+      value: index === 0 ? null : value, // The first step has no lower bound.
       color,
     })),
   };

@@ -2,7 +2,7 @@ import { dashboard } from "./dashboard.ts";
 import { metricsPage } from "./metrics-page.ts";
 import { rules, ruleTests } from "./rules.ts";
 
-/** Each by its path in the repository. */
+/** Returns the content of each generated file, keyed by its path in the repository. */
 export function generatedFiles(): Readonly<Record<string, string>> {
   return {
     "deploy/grafana/tsoracle.json": dashboard(),

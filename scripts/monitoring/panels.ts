@@ -1,6 +1,6 @@
 /**
- * What the dashboard shows, from "is it healthy?" down to single processes. Queries name series
- * alone: the dashboard adds the cluster and the nodes that are chosen at its top.
+ * The dashboard rows, from overall health down to individual processes. The queries have no job or
+ * instance matchers, because the dashboard adds those of the selected cluster and nodes.
  */
 import { latency, load } from "./panels/callers.ts";
 import { healthy } from "./panels/health.ts";

@@ -1,6 +1,6 @@
 /**
- * As much of PromQL as it takes to find the series and labels that a query names, and to narrow
- * them to what a dashboard shows.
+ * A minimal PromQL tokenizer. It finds the series and labels in a query, and adds matchers to its
+ * selectors.
  */
 
 export interface Selector {
@@ -16,13 +16,13 @@ export interface Matcher {
 
 export interface Names {
   readonly selectors: readonly Selector[];
-  /** Those that series are grouped and joined by. */
+  /** The labels in grouping and join clauses. */
   readonly labels: readonly string[];
 }
 
 interface Token {
   readonly type: "selector" | "labels" | "other";
-  /** As it stands in the query: together, the tokens are the query again. */
+  /** The source text. Concatenating all tokens reproduces the query. */
   readonly text: string;
 }
 
@@ -30,7 +30,7 @@ const NAME = "[a-zA-Z_:][\\w:]*";
 const STRING = '"(?:[^"\\\\]|\\\\.)*"';
 const TOKENS = new RegExp(
   [
-    // what a series is grouped or joined by
+    // A grouping or join clause.
     `(?<labels>\\b(?:by|without|on|ignoring|group_left|group_right)\\s*\\([^)]*\\))`,
     `(?<skipped>${STRING}|\\[[^\\]]*\\]|\\$\\w+|\\d[\\w.]*|${NAME}(?=\\s*\\()|\\s+)`,
     `(?<name>${NAME})(?<matchers>\\s*\\{(?:${STRING}|[^"}])*\\})?`,
@@ -40,7 +40,7 @@ const TOKENS = new RegExp(
 );
 const MATCHER = new RegExp(`(${NAME})\\s*(=~|!~|!=|=)\\s*(${STRING})`, "g");
 const OPERATORS = new Set(["and", "or", "unless", "bool", "offset"]);
-/** They stand before the labels that they group by, not before a parenthesis. */
+/** Aggregations can be followed by `by` instead of a parenthesis, so they look like series. */
 const AGGREGATIONS = new Set(["sum", "min", "max", "avg", "count", "topk", "bottomk"]);
 
 export function namesIn(query: string): Names {

@@ -1,9 +1,9 @@
-/** What Prometheus sees of a healthy cluster that is started, and later updated. */
+/** The series of a healthy cluster that starts and later goes through a rolling restart. */
 
 interface Node {
   readonly id: number;
   readonly labels: string;
-  /** The minute in which it is stopped; it is back `DOWN_FOR` later. */
+  /** The minute in which the node stops. It is back `DOWN_FOR` minutes later. */
   readonly stoppedAt: number;
 }
 
@@ -16,7 +16,7 @@ const MINUTES = 41;
 const DOWN_FOR = 2;
 const FREE_BYTES = 900_000_000;
 
-/** Series by name, a value for each minute. */
+/** Returns the series by name, with one value per minute. */
 export function rollingRestart(): Readonly<Record<string, string>> {
   return Object.assign({}, ...NODES.map(seriesOf));
 }
@@ -49,7 +49,7 @@ function seriesOf(node: Node): Readonly<Record<string, string>> {
       `process_start_time_seconds{${labels}}`,
       own((minute) => (minute < node.stoppedAt ? 0 : (node.stoppedAt + DOWN_FOR) * 60)),
     ],
-    // new files at the start, and then the log
+    // The node creates its files at startup, and then the log grows.
     [
       `tsoracle_disk_free_bytes{${labels}}`,
       own((minute) => FREE_BYTES - (minute === 0 ? 0 : 50_000_000) - minute * 100_000),
@@ -71,7 +71,7 @@ function isDown({ stoppedAt }: Node, minute: number): boolean {
   return minute >= stoppedAt && minute < stoppedAt + DOWN_FOR;
 }
 
-/** Nobody leads in the first minute; later, the next node takes over from the one that stops. */
+/** There is no leader in the first minute. When a leader stops, another node takes over. */
 function leaderAt(minute: number): number {
   return minute < 1 ? 0 : minute < 20 ? 2 : minute < 25 ? 1 : 3;
 }

@@ -1,4 +1,4 @@
-/** The alerts as rules of Prometheus, and their cases as tests of promtool. */
+/** Renders the alerts as Prometheus rules, and their test cases as promtool tests. */
 import { ALERT_CASES, type AlertCase } from "./alert-cases.ts";
 import { ALERTS, type Alert } from "./alerts.ts";
 import { toYaml, type Yaml } from "./yaml.ts";
@@ -56,7 +56,7 @@ function firingTests({ fires }: AlertCase): readonly Yaml[] {
 function rendered(
   template: Alert["summary"],
   labels: Readonly<Record<string, string>>,
-  value = "(the case names no value)",
+  value = "(the test case has no value)",
 ): string {
   return template
     .replace(/\{\{ \$labels\.(\w+) \}\}/g, (_, label: string) => labels[label] ?? "")

@@ -1,9 +1,9 @@
-/** Writes maps, lists and strings as YAML that is pleasant to read. */
+/** Writes maps, lists and strings as readable YAML. */
 
 export type Yaml = string | readonly Yaml[] | { readonly [key: string]: Yaml };
 
 const WIDTH = 96;
-/** Strings that mean themselves without quotes. */
+/** Strings that need no quotes. */
 const PLAIN = /^(?:[a-zA-Z][\w./ -]*[\w.]|\d+[smhd])$/;
 const RESERVED = /^(?:true|false|null|yes|no|on|off)$/i;
 
@@ -27,7 +27,7 @@ function linesOf(value: Yaml): readonly string[] {
   });
 }
 
-/** Long texts are folded at spaces: YAML joins the lines again with a space. */
+/** Folds long strings at spaces, because YAML joins folded lines with a space. */
 function scalar(text: string): readonly string[] {
   if (text.length > WIDTH && !/\n| {2}|^ | $/.test(text)) return [">-", ...folded(text)];
   return [PLAIN.test(text) && !RESERVED.test(text) ? text : quoted(text)];

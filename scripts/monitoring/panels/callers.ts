@@ -1,4 +1,4 @@
-/** What callers ask for, and how long they wait. */
+/** The dashboard rows for request load and latency. */
 import { DISK_ONLY, NODE, quantile, RATE, type Row } from "./panel.ts";
 
 export const load: Row = {
@@ -7,7 +7,7 @@ export const load: Row = {
     {
       title: "Calls",
       description:
-        "By method. One call of GetTs can bring timestamps for many callers of a client.",
+        "Calls per second, by method. One GetTs call can serve many callers of the same client.",
       type: "lines",
       unit: "reqps",
       width: 8,
@@ -17,7 +17,7 @@ export const load: Row = {
     },
     {
       title: "Timestamps and sequence numbers",
-      description: "Given out each second.",
+      description: "Timestamps and sequence numbers issued per second.",
       type: "lines",
       unit: "cps",
       width: 8,
@@ -32,10 +32,11 @@ export const load: Row = {
       ],
     },
     {
-      title: "Calls that did not succeed",
+      title: "Unsuccessful calls",
       description:
-        "FAILED_PRECONDITION: the node does not lead; clients go to the leader. RESOURCE_EXHAUSTED: a " +
-        "limit is reached, or there are too many callers. Others: see the log of the node.",
+        "FAILED_PRECONDITION usually means that a follower redirected the client to the leader. " +
+        "RESOURCE_EXHAUSTED means that a limit was reached or the node is overloaded. For other " +
+        "statuses, check the log of the node.",
       type: "lines",
       unit: "reqps",
       width: 8,
@@ -48,42 +49,47 @@ export const load: Row = {
       ],
     },
     {
-      title: "Connections of clients",
-      description: "Refused ones were beyond the limit of connections.",
+      title: "Client connections",
+      description:
+        "Open client connections, and connections that were refused at the connection limit.",
       type: "lines",
       width: 8,
       queries: [
         { query: "tsoracle_connections", legend: NODE },
         {
           query: `rate(tsoracle_connections_refused_total${RATE}) > 0`,
-          legend: `${NODE}: refused each second`,
-          emptyWhen: "none was refused",
+          legend: `${NODE}: refused per second`,
+          emptyWhen: "no connection was refused",
         },
       ],
     },
     {
-      title: "Requests that wait",
-      description: "For the log or the disk. At 16,384 the node refuses further ones.",
+      title: "Pending requests",
+      description:
+        "Requests waiting for the replicated log or the disk. The node rejects requests beyond " +
+        "16,384.",
       type: "lines",
       width: 8,
       queries: [{ query: "tsoracle_pending_requests", legend: NODE }],
     },
     {
       title: "Sequences and leases",
-      description: "At its limit a new sequence is refused; --max-seq-keys raises it.",
+      description:
+        "Stored sequences and leases. At the limit, new sequences are rejected. Raise it with " +
+        "--max-seq-keys.",
       type: "lines",
       width: 8,
       queries: [
         { query: "max(tsoracle_sequences)", legend: "sequences" },
-        { query: "max(tsoracle_sequences_limit)", legend: "limit of sequences" },
+        { query: "max(tsoracle_sequences_limit)", legend: "sequence limit" },
         { query: "max(tsoracle_leases)", legend: "leases" },
       ],
     },
     {
       title: "Claims and sessions",
       description:
-        "Share of each limit in use. At 100 % new claims are refused. Above 80 % of the sessions or " +
-        "their answers, the leader closes the least recently used sessions.",
+        "Usage of each limit. At 100%, new claims are rejected. Above 80% of the sessions or " +
+        "their stored responses, the leader evicts the least recently used sessions.",
       type: "lines",
       unit: "percentunit",
       width: 24,
@@ -102,33 +108,34 @@ export const latency: Row = {
     {
       title: "Commits",
       description:
-        "From the request for a sequence number or lease until it is durable and applied. Timestamps " +
-        "need no commit.",
+        "Time from a sequence or lease request until it is durable and applied. Timestamp " +
+        "requests do not need a commit.",
       type: "lines",
       unit: "s",
       width: 8,
       queries: [0.5, 0.99].map((q) => ({
         query: quantile(q, "tsoracle_commit_duration_seconds"),
-        legend: `${q * 100} %`,
+        legend: `p${q * 100}`,
       })),
     },
     {
-      title: "Confirmations",
+      title: "Leadership confirmations",
       description:
-        "Before it answers from memory, the leader proves that it still leads: a round trip to the " +
-        "nearest follower. Callers of GetTs wait for this.",
+        "Before it responds from memory, the leader confirms its leadership with a round trip " +
+        "to a majority. GetTs calls wait for this confirmation.",
       type: "lines",
       unit: "s",
       width: 8,
       queries: [0.5, 0.99].map((q) => ({
         query: quantile(q, "tsoracle_confirm_duration_seconds"),
-        legend: `${q * 100} %`,
+        legend: `p${q * 100}`,
       })),
     },
     {
-      title: "Flushes, 99 %",
+      title: "Flush latency (p99)",
       description:
-        "Until a write is safe on the disk. A local SSD needs less than 10 ms; every commit waits for it.",
+        "Time until a write is durable. Every commit waits for a flush, which should take less " +
+        "than 10 ms on a local SSD.",
       type: "lines",
       unit: "s",
       width: 8,
@@ -145,27 +152,29 @@ export const latency: Row = {
       ],
     },
     {
-      title: "Window left",
+      title: "Remaining timestamp window",
       description:
-        "For how long the node that serves can give out timestamps without its disk. It goes up and " +
-        "down, and should never reach 0.",
+        "How long the leader can issue timestamps without a disk write. The value rises and " +
+        "falls, and should never reach 0.",
       type: "lines",
       unit: "s",
       width: 8,
       queries: [{ query: "tsoracle_window_remaining_seconds", legend: NODE }],
     },
     {
-      title: "Requests that waited for the window",
-      description: "Usually 0. Otherwise commits take longer than half of --window-ahead.",
+      title: "Window waits",
+      description:
+        "Timestamp requests per second that waited for a window extension. A value above 0 " +
+        "means that commits take longer than half of --window-ahead.",
       type: "lines",
       unit: "reqps",
       width: 8,
       queries: [{ query: `rate(tsoracle_window_waits_total${RATE})`, legend: NODE }],
     },
     {
-      title: "Delay of the event loop, 99 %",
+      title: "Event loop delay (p99)",
       description:
-        "How late a node reacts. Above 0.1 s it lacks processor time: look for a CPU limit, and for " +
+        "A delay above 0.1 s means that the node lacks CPU time. Check for a CPU limit and for " +
         "other programs on the machine.",
       type: "lines",
       unit: "s",

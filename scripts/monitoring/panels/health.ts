@@ -1,15 +1,15 @@
-/** The first rows: what one looks at when woken at night. */
+/** The first dashboard row, with an overview for the on-call engineer. */
 import { FAILURES } from "../alerts.ts";
 import { DISK_ONLY, LOG_ONLY, NODE, RATE, type Row } from "./panel.ts";
 
 export const healthy: Row = {
-  title: "Is it healthy?",
+  title: "Health",
   panels: [
     {
-      title: "Nodes that serve",
+      title: "Serving nodes",
       description:
-        "One node answers callers, in a cluster too; the others refer callers to it. With 0, " +
-        "`tsoracle status` says what is missing.",
+        "One node serves requests, and the others redirect clients to it. If the value is 0, " +
+        "`tsoracle status` reports the cause.",
       type: "number",
       width: 3,
       queries: [{ query: "sum(tsoracle_serving)" }],
@@ -21,7 +21,8 @@ export const healthy: Row = {
     {
       title: "Nodes down",
       description:
-        "Nodes that Prometheus cannot read. A cluster of three serves with one node down, not with two.",
+        "Nodes that Prometheus cannot scrape. A three-node cluster tolerates the loss of one " +
+        "node.",
       type: "number",
       width: 3,
       queries: [{ query: "count(up == 0) or vector(0)" }],
@@ -33,7 +34,7 @@ export const healthy: Row = {
     },
     {
       title: "Leader",
-      description: "The number of the node that leads, as in --node-id. 0: no leader is known.",
+      description: "The --node-id of the leader, or 0 if no leader is known.",
       type: "number",
       width: 3,
       queries: [{ query: "max(tsoracle_leader_node)" }],
@@ -44,10 +45,10 @@ export const healthy: Row = {
       without: LOG_ONLY,
     },
     {
-      title: "Leader changes in 1 h",
+      title: "Leader changes (1h)",
       description:
-        "A restart of the leader is one. More have a cause: slow disks, busy processors, a network " +
-        "that loses packets.",
+        "Restarting the leader causes one change. Frequent changes indicate slow disks, high " +
+        "CPU load or packet loss.",
       type: "number",
       width: 3,
       queries: [{ query: "max(changes((tsoracle_epoch > 0)[1h:]))" }],
@@ -58,10 +59,10 @@ export const healthy: Row = {
       ],
     },
     {
-      title: "Calls that fail",
+      title: "Error rate",
       description:
-        "Share of the calls with an error of the server. Calls to a node that does not lead are not " +
-        "counted: clients repeat them elsewhere.",
+        "The share of calls that failed with a server error. Calls that a follower redirects do " +
+        "not count as failures.",
       type: "number",
       unit: "percentunit",
       width: 3,
@@ -81,8 +82,8 @@ export const healthy: Row = {
     {
       title: "Oldest write",
       description:
-        "For how long the longest write to a disk has been under way. Usually 0; from 10 s on the node " +
-        "is no longer ready, and the disk is at fault.",
+        "The age of the oldest pending disk write, normally 0. Above 10 s, the disk is stalled " +
+        "and the node is no longer ready.",
       type: "number",
       unit: "s",
       width: 3,
@@ -95,10 +96,10 @@ export const healthy: Row = {
       ],
     },
     {
-      title: "Least free disk",
+      title: "Lowest free space",
       description:
-        "With less than 256 MiB a leader hands over to a node with more; with less than 96 MiB a node " +
-        "takes no entries.",
+        "Below 256 MiB, a leader hands over to a node with more space. Below 96 MiB, a node " +
+        "stops accepting entries.",
       type: "number",
       unit: "bytes",
       width: 3,
@@ -111,9 +112,10 @@ export const healthy: Row = {
       ],
     },
     {
-      title: "Last start",
+      title: "Lowest uptime",
       description:
-        "How long ago a node was started last. A small value that stays small: a node restarts.",
+        "Time since the most recent node start. A value that stays low means that a node keeps " +
+        "restarting.",
       type: "number",
       unit: "s",
       width: 3,
@@ -124,20 +126,21 @@ export const healthy: Row = {
       ],
     },
     {
-      title: "Who serves",
+      title: "Serving node",
       description:
-        "Gaps between two bands are the time without a leader; usually they are not visible.",
+        "A gap between two bands is a period without a leader. It is usually too short to be " +
+        "visible.",
       type: "states",
       width: 12,
       queries: [{ query: "tsoracle_serving", legend: NODE }],
       states: [
-        { value: 0, text: "refers callers to the leader", color: "blue" },
-        { value: 1, text: "serves", color: "green" },
+        { value: 0, text: "not serving", color: "blue" },
+        { value: 1, text: "serving", color: "green" },
       ],
     },
     {
-      title: "Which nodes are up",
-      description: "As Prometheus sees them.",
+      title: "Node availability",
+      description: "Whether Prometheus can scrape each node.",
       type: "states",
       width: 12,
       queries: [{ query: "up", legend: NODE }],

@@ -1,12 +1,13 @@
-/** What goes on inside a cluster: to find the cause. */
+/** The dashboard rows for diagnosing replication, disk and process problems. */
 import { DISK_ONLY, LOG_ONLY, NODE, PEER, RATE, type Row } from "./panel.ts";
 
 export const log: Row = {
   title: "Log and peers (clusters)",
   panels: [
     {
-      title: "Connections between the nodes",
-      description: "With both nodes up, look at the network, the firewall and the certificates.",
+      title: "Peer connections",
+      description:
+        "If two nodes are up but not connected, check the network, firewalls and certificates.",
       type: "states",
       width: 12,
       queries: [
@@ -22,10 +23,10 @@ export const log: Row = {
       without: LOG_ONLY,
     },
     {
-      title: "Entries that a peer lacks",
+      title: "Replication lag",
       description:
-        "As the leader sees it. A node that was down catches up within minutes; one that does not is " +
-        "too slow.",
+        "The number of entries that each peer is behind the leader. A node that was down should " +
+        "catch up within minutes.",
       type: "lines",
       width: 12,
       queries: [
@@ -38,7 +39,7 @@ export const log: Row = {
     },
     {
       title: "Decided entries",
-      description: "Each second. Many requests share an entry.",
+      description: "Entries decided per second. One entry can contain many requests.",
       type: "lines",
       unit: "cps",
       width: 8,
@@ -51,8 +52,8 @@ export const log: Row = {
       without: LOG_ONLY,
     },
     {
-      title: "Entries not yet applied",
-      description: "From the last entry that a node has to the last that it applied.",
+      title: "Unapplied entries",
+      description: "Entries in each node's log that it has not applied yet.",
       type: "lines",
       width: 8,
       queries: [
@@ -64,9 +65,10 @@ export const log: Row = {
       without: LOG_ONLY,
     },
     {
-      title: "Queued for a peer",
+      title: "Peer send queues",
       description:
-        "What a slow peer or network has not taken yet. What does not fit is sent again later.",
+        "Bytes waiting to be sent to each peer. Messages that do not fit in the queue are " +
+        "resent later.",
       type: "lines",
       unit: "bytes",
       width: 8,
@@ -79,10 +81,10 @@ export const log: Row = {
       without: LOG_ONLY,
     },
     {
-      title: "Messages dropped and ignored",
+      title: "Dropped and ignored messages",
       description:
-        "Dropped: the queue to a peer was full, or the peer was away. Ignored: by reason, most after a " +
-        "leader change. The protocol repeats what it needs.",
+        "A message is dropped if the send queue is full or the peer is disconnected. Most " +
+        "ignored messages follow a leader change. The protocol resends messages as needed.",
       type: "lines",
       unit: "cps",
       width: 12,
@@ -100,8 +102,10 @@ export const log: Row = {
       without: LOG_ONLY,
     },
     {
-      title: "Snapshots under way",
-      description: "How much is done. A node that lags far behind receives one.",
+      title: "Snapshot progress",
+      description:
+        "The progress of running snapshot operations. A node that is far behind receives a " +
+        "snapshot from a peer.",
       type: "lines",
       unit: "percentunit",
       max: 1,
@@ -110,7 +114,7 @@ export const log: Row = {
         {
           query: "tsoracle_snapshot_progress_ratio",
           legend: "{{instance}} {{type}} {{peer}}",
-          emptyWhen: "no snapshot is under way",
+          emptyWhen: "no snapshot is in progress",
         },
       ],
       without: "none",
@@ -122,8 +126,8 @@ export const disk: Row = {
   title: "Disk",
   panels: [
     {
-      title: "Free",
-      description: "On the volume of the data.",
+      title: "Free space",
+      description: "Free space on the data volume.",
       type: "lines",
       unit: "bytes",
       width: 8,
@@ -132,7 +136,7 @@ export const disk: Row = {
     },
     {
       title: "Flushes",
-      description: "Writes that were made durable, each second. Requests of one moment share one.",
+      description: "Flushes per second. Concurrent requests share one flush.",
       type: "lines",
       unit: "ops",
       width: 8,
@@ -140,8 +144,9 @@ export const disk: Row = {
       without: DISK_ONLY,
     },
     {
-      title: "Entries kept",
-      description: "Those that no snapshot has replaced yet. They go with the next snapshots.",
+      title: "Retained entries",
+      description:
+        "Entries that have not been compacted yet. They are deleted after later snapshots.",
       type: "lines",
       width: 8,
       queries: [
@@ -159,8 +164,8 @@ export const processes: Row = {
   title: "Processes",
   panels: [
     {
-      title: "Processor",
-      description: "1 is one core. A node uses little more than one.",
+      title: "CPU",
+      description: "CPU usage in cores. A node uses little more than one core.",
       type: "lines",
       unit: "none",
       width: 8,
@@ -168,7 +173,7 @@ export const processes: Row = {
     },
     {
       title: "Memory",
-      description: "Resident, and the part of it that JavaScript objects use.",
+      description: "Resident memory and JavaScript heap usage.",
       type: "lines",
       unit: "bytes",
       width: 8,
@@ -179,7 +184,7 @@ export const processes: Row = {
     },
     {
       title: "File descriptors in use",
-      description: "Of the limit. Beyond it, connections are refused.",
+      description: "Usage of the open file limit. At the limit, new connections are refused.",
       type: "lines",
       unit: "percentunit",
       max: 1,
@@ -187,15 +192,15 @@ export const processes: Row = {
       queries: [{ query: "process_open_fds / process_max_fds", legend: NODE }],
     },
     {
-      title: "Lines of the log that were dropped",
-      description: "Whatever reads stderr was too slow. Usually 0.",
+      title: "Dropped log lines",
+      description: "Lines that were dropped because the reader of stderr was too slow, normally 0.",
       type: "lines",
       width: 12,
       queries: [{ query: `increase(tsoracle_log_lines_dropped_total${RATE})`, legend: NODE }],
     },
     {
       title: "Versions",
-      description: "After a rolling update, all nodes should have the same.",
+      description: "After a rolling upgrade, all nodes should run the same version.",
       type: "table",
       width: 12,
       queries: [{ query: "count by (instance, version) (tsoracle_build_info)" }],

@@ -1,4 +1,4 @@
-/** What a panel of the dashboard is, and what its queries have in common. */
+/** The types of dashboard panels, and shared query fragments. */
 
 export interface Row {
   readonly title: string;
@@ -7,29 +7,29 @@ export interface Row {
 
 export interface Panel {
   readonly title: string;
-  /** What is shown, what is usual, and what to do otherwise. */
+  /** What the panel shows, its normal range, and what to do outside that range. */
   readonly description: string;
-  /** `number`: the value of this moment; `states`: a band for each node, coloured by `states`. */
+  /** `number` shows the current value. `states` shows a band per node, coloured by `states`. */
   readonly type: "number" | "lines" | "states" | "table";
-  /** As Grafana names it. */
+  /** A Grafana unit ID. */
   readonly unit?: string;
-  /** Of 24 columns. */
+  /** The width in grid columns, out of 24. */
   readonly width: number;
   readonly queries: readonly Query[];
-  /** The colour from this value on; the first is for all below it, too. */
+  /** Colour thresholds in ascending order. The first also applies to all lower values. */
   readonly steps?: readonly Step[];
-  /** Words for values. */
+  /** The label and colour of each value. */
   readonly states?: readonly { readonly value: number; readonly text: string; color: Color }[];
   /** The largest value that can occur. */
   readonly max?: number;
-  /** Shown where there is no data. With `LOG_ONLY`, only `serve paxos` has some. */
+  /** The text shown if there is no data. `LOG_ONLY` marks panels that need `serve paxos`. */
   readonly without?: string;
 }
 
 export interface Query {
   readonly query: string;
   readonly legend?: string;
-  /** Why there may be no data although all is well. */
+  /** The condition under which a healthy deployment returns no data. */
   readonly emptyWhen?: string;
 }
 
@@ -40,11 +40,11 @@ export const RATE = "[$__rate_interval]";
 export const NODE = "{{instance}}";
 export const PEER = "{{instance}} to node {{peer}}";
 export const LOG_ONLY = "no replicated log";
-/** A server on etcd writes to no disk of its own. */
+/** A server on etcd has no local disk. */
 export const DISK_ONLY = "state in etcd";
 export const STORE_ONLY = "state not in etcd";
 
-/** @param by further labels that the quantile is kept apart for. */
+/** @param by additional labels to group by, each followed by a comma. */
 export function quantile(q: number, series: string, by = ""): string {
   return `histogram_quantile(${q}, sum by (${by}le) (rate(${series}_bucket${RATE})))`;
 }

@@ -1,4 +1,4 @@
-/** What a server knows of the etcd that keeps its state. */
+/** The dashboard row for servers that store their state in etcd. */
 import { type Row, STORE_ONLY } from "./panel.ts";
 
 const MEMBER = "{{instance}}: {{member}}";
@@ -7,22 +7,24 @@ export const store: Row = {
   title: "Store (servers on etcd)",
   panels: [
     {
-      title: "Members that answer",
-      description: "Each server asks every minute. etcd needs a majority of its members.",
+      title: "Member availability",
+      description:
+        "Each server checks all etcd members once a minute. etcd needs a majority of its " +
+        "members.",
       type: "states",
       width: 8,
       queries: [{ query: "tsoracle_store_member_up", legend: MEMBER }],
       states: [
-        { value: 0, text: "does not answer", color: "red" },
-        { value: 1, text: "answers", color: "green" },
+        { value: 0, text: "down", color: "red" },
+        { value: 1, text: "up", color: "green" },
       ],
       without: STORE_ONLY,
     },
     {
-      title: "Database",
+      title: "Database size",
       description:
-        "Share of the quota. At 100 % etcd refuses every write. It grows until etcd deletes old " +
-        "history: --auto-compaction-retention of etcd turns that on.",
+        "Usage of the etcd quota. At 100%, etcd rejects all writes. The database keeps growing " +
+        "unless etcd runs with --auto-compaction-retention.",
       type: "lines",
       unit: "percentunit",
       width: 8,
@@ -38,7 +40,9 @@ export const store: Row = {
     },
     {
       title: "Warnings",
-      description: "By kind. `tsoracle status` has the numbers, and what to do.",
+      description:
+        "Warnings about etcd, by kind. `tsoracle status` shows the details and the recommended " +
+        "action.",
       type: "states",
       width: 8,
       queries: [

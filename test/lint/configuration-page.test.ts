@@ -38,7 +38,8 @@ test("the serve commands are found", () => {
 describe.each(servers.map((command) => [command.name(), command] as const))(
   "docs/reference/configuration.md, for serve %s",
   (name, command) => {
-    const text = findSection("Options of all servers") + findSection(`Options of \`serve ${name}\``);
+    const text =
+      findSection("Options of all servers") + findSection(`Options of \`serve ${name}\``);
 
     test("lists every option with its variable, file key and default, and no other", async () => {
       const expected: Row[] = [];

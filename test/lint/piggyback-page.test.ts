@@ -4,19 +4,13 @@ import { describe, expect, test } from "vitest";
 const read = (path: string): string =>
   readFileSync(new URL(`../../${path}`, import.meta.url), "utf8");
 const docs = read("docs/guides/shared-log.md");
-const linesOf = (text: string): string[] => text.split("\n").map((line) => line.trim());
 
 describe("docs/guides/shared-log.md", () => {
-  test("has samples whose lines are in the example, in order, so that they are compiled and run", () => {
+  test("has only complete programs as samples, so that the sample test compiles and runs them", () => {
     const samples = [...docs.matchAll(/```ts\n([\s\S]*?)\n```/g)].map(([, sample = ""]) => sample);
-    expect(samples.length).toBeGreaterThan(3);
-    for (const sample of samples) {
-      let rest = linesOf(read("examples/paxos-piggyback.ts"));
-      for (const line of linesOf(sample)) {
-        expect(rest, `within ${sample}`).toContain(line);
-        rest = rest.slice(rest.indexOf(line) + 1);
-      }
-    }
+    expect(samples.join("\n")).toContain("proposeTogether(");
+    for (const sample of samples) expect(sample).toMatch(/^import /m);
+    expect(docs).not.toContain("<!-- not run");
   });
 
   test("has every option of a channel", () => {
@@ -25,11 +19,8 @@ describe("docs/guides/shared-log.md", () => {
         .split("export interface ChannelOptions {")[1]
         ?.split("\n}")[0] ?? "";
     const names = [...source.matchAll(/readonly (\w+)\?:/g)].map(([, name = ""]) => name);
-    const table = docs.split("| option | default | |")[1]?.split("\n\n")[0] ?? "";
-    expect(
-      [...table.matchAll(/^\|([^|]*)/gm)].flatMap(([, cell = ""]) =>
-        [...cell.matchAll(/`(\w+)`/g)].map(([, name]) => name),
-      ),
-    ).toEqual(names);
+    const section = docs.split("\n## Channel options\n")[1]?.split("\n## ")[0] ?? "";
+    expect(names).not.toEqual([]);
+    expect([...section.matchAll(/^\| `(\w+)` \|/gm)].map(([, name]) => name)).toEqual(names);
   });
 });

@@ -1,6 +1,6 @@
 /**
- * `docs/reference/replicated-log.md` lists all options with their defaults, all reasons and all fields, and
- * no others.
+ * Checks that `docs/reference/replicated-log.md` lists exactly the options, defaults and status
+ * fields that the code has.
  */
 import { readFileSync } from "node:fs";
 import { expect, test } from "vitest";
@@ -13,34 +13,28 @@ const page = readFileSync(
   "utf8",
 );
 
-/** Name and default in each row of the table that follows a text. */
-function optionsAfter(text: string): Readonly<Record<string, number>> {
-  const at = page.indexOf(text);
-  expect(at, text).toBeGreaterThan(0);
-  const table = page.slice(
-    page.indexOf("|---|", at),
-    page.indexOf("\n\n", page.indexOf("|---|", at)),
-  );
-  return Object.fromEntries(
-    [...table.matchAll(/^\| (`[^|]*) \| ([^|]*) \|/gm)].flatMap(([, names = "", defaults = ""]) => {
-      const values = defaults.split(", ").map(numberOf);
-      return [...names.matchAll(/`(\w+)`/g)].map(([, name = ""], index) => [
-        name,
-        values[index] ?? Number.NaN,
-      ]);
-    }),
+/** Returns the first two cells of each table row in the section with this heading. */
+function rowsOf(heading: string): readonly (readonly [name: string, second: string])[] {
+  const section = page.split(`\n## ${heading}\n`)[1]?.split("\n## ")[0];
+  expect(section, heading).toBeDefined();
+  return [...(section ?? "").matchAll(/^\| `(\w+)` \| ([^|]*) \|/gm)].map(
+    ([, name = "", second = ""]) => [name, second],
   );
 }
 
-function numberOf(text: string): number {
-  const [, digits = "", unit] = /^([\d,]+)(?: (KiB|MiB))?$/.exec(text) ?? [];
+function defaultsOf(heading: string): Readonly<Record<string, number>> {
+  return Object.fromEntries(rowsOf(heading).map(([name, text]) => [name, parseNumber(text)]));
+}
+
+function parseNumber(text: string): number {
+  const [, digits, unit] = /^([\d,]+)(?: (KiB|MiB))?$/.exec(text) ?? [];
   return (
-    Number(digits.replaceAll(",", "")) * (unit === "MiB" ? 1024 * 1024 : unit === "KiB" ? 1024 : 1)
+    Number(digits?.replaceAll(",", "")) * (unit === "MiB" ? 1024 * 1024 : unit === "KiB" ? 1024 : 1)
   );
 }
 
 test("the page has every option of the core, with its default", () => {
-  expect(optionsAfter("**`core`**")).toEqual(resolveCoreOptions());
+  expect(defaultsOf("Protocol options")).toEqual(resolveCoreOptions());
 });
 
 test("the page has every option of the transport, with its default", () => {
@@ -50,20 +44,14 @@ test("the page has every option of the transport, with its default", () => {
     tlsOptional: ___,
     credentials: ____,
     ...options
-  } = optionsAfter("**`grpcTransport(");
+  } = defaultsOf("Transport options");
   expect(options).toEqual(resolvePeerTransportOptions());
 });
 
 test("the page has every field of a status", async () => {
   const world = new NodeWorld(1);
   const { node } = await world.start(1, { init: true });
-  const table = page.slice(
-    page.indexOf("## What it says of itself"),
-    page.indexOf("Everything else goes to `logger`"),
-  );
-  const named = [...table.matchAll(/^\| (`[^|]*) \|/gm)].flatMap(([, names = ""]) =>
-    [...names.matchAll(/`(\w+)`/g)].map(([, name]) => name),
-  );
-  expect(named.toSorted()).toEqual(Object.keys(node.status()).toSorted());
+  const documented = rowsOf("Node status").map(([name]) => name);
+  expect(documented.toSorted()).toEqual(Object.keys(node.status()).toSorted());
   await world.end();
 });

@@ -1,25 +1,31 @@
 /**
- * Every place at which a test can make the real code fail. The table in `docs/reference/failpoints.md` is
- * generated from this one: run `npx tsx scripts/failpoint-table.ts` after a change.
+ * The sites at which a test can inject a failure. The table in `docs/reference/failpoints.md` is
+ * generated from this file: run `npx tsx scripts/failpoint-table.ts` after a change.
  */
 
 /**
- * `kill`: the process dies at once. `throw`: an unexpected error. `error`: a system error such as
- * ENOSPC. `stall`: the code waits here until it is released. `delay`: it waits for a given time; at
- * a synchronous site this blocks the whole process. `drop`: the next step is skipped, and the code
- * continues as if it had been taken.
+ * The effect of an armed failpoint.
+ *
+ * - `kill` kills the process immediately.
+ * - `throw` throws an unexpected error.
+ * - `error` throws a system error, such as ENOSPC.
+ * - `stall` suspends the operation until it is released.
+ * - `delay` suspends it for a given time. At a synchronous site, this blocks the entire process.
+ * - `drop` skips the next step, and the code continues as if that step had succeeded.
  */
 export type FailpointAction = "kill" | "throw" | "error" | "stall" | "delay" | "drop";
 
+/** A site at which a failure can be injected. */
 export interface FailpointSite {
   /** What has happened when the code reaches this site, and what has not. */
   readonly moment: string;
+  /** The actions that this site supports. */
   readonly actions: readonly FailpointAction[];
 }
 
 /** Asynchronous code whose caller handles a failure. */
 const ASYNC = ["kill", "throw", "error", "stall", "delay"] as const;
-/** Asynchronous code that cannot fail here, only take time. */
+/** Asynchronous code that can be delayed here, but cannot fail. */
 const ASYNC_INFALLIBLE = ["kill", "stall", "delay"] as const;
 /** Synchronous code. */
 const SYNC = ["kill", "delay"] as const;
@@ -31,6 +37,7 @@ const at = (moment: string, actions: readonly FailpointAction[]): FailpointSite 
   actions,
 });
 
+/** All failpoints, by name. */
 export const FAILPOINT_SITES = {
   "journal/before-write": at(
     "A frame is about to be written and flushed; none of it is on disk.",
@@ -41,7 +48,7 @@ export const FAILPOINT_SITES = {
     ASYNC,
   ),
   "journal/before-roll": at(
-    "A segment is full, and the file of the next segment does not have its final name.",
+    "A segment is full, and the next segment's file has not been renamed to its final name.",
     ASYNC,
   ),
   "journal/after-roll": at(
@@ -54,35 +61,35 @@ export const FAILPOINT_SITES = {
     ASYNC,
   ),
   "forming/after-write": at(
-    "The pledge, or that record, is durable; no message about it has been sent to the other nodes.",
+    "The pledge or formation record is durable; the other nodes have not been notified.",
     ASYNC,
   ),
 
   "move/built": at(
-    "With `--move-from`: the new directory has all data, but no node can start on it; the old one can still serve.",
+    "The new directory has all data but is not usable yet; the old directory is still usable.",
     ASYNC,
   ),
   "move/sealed": at(
-    "With `--move-from`: the old directory cannot serve any more, and the new one not yet.",
+    "The old directory is no longer usable, and the new directory is not usable yet.",
     ASYNC,
   ),
-  "move/completed": at(
-    "With `--move-from`: a node can start on the new directory, and has not done so.",
-    ASYNC,
-  ),
+  "move/completed": at("The new directory is usable, but the node has not started on it.", ASYNC),
 
   "takeover/kept": at(
-    "`serve file` on a directory of the original tsoracle: its `state` has a second name; the original can still serve.",
+    "The `state` file of Rust tsoracle has a second name; Rust tsoracle can still use the directory.",
     ASYNC,
   ),
-  "takeover/sealed": at("The original refuses the directory, which has no journal yet.", ASYNC),
+  "takeover/sealed": at(
+    "Rust tsoracle can no longer open the directory, which has no journal yet.",
+    ASYNC,
+  ),
   "takeover/written": at(
-    "The journal has all data of the original, and no server has opened it.",
+    "The journal has all data of Rust tsoracle, and no server has opened it.",
     ASYNC,
   ),
 
   "log/before-write": at(
-    "The promises and entries of one turn are about to be written, with any storage engine.",
+    "A batch of promises and entries is about to be written, with any storage engine.",
     ASYNC,
   ),
   "log/after-write": at(
@@ -100,11 +107,11 @@ export const FAILPOINT_SITES = {
     SYNC_SKIPPABLE,
   ),
   "log/before-decide": at(
-    "The leader has decided entries, and is about to send that to a follower.",
+    "The leader has decided entries, and is about to notify a follower.",
     SYNC_SKIPPABLE,
   ),
   "log/after-sends": at(
-    "All messages of a turn have been sent; its own write has not begun.",
+    "The node has sent a batch of messages, and has not started the corresponding disk write.",
     SYNC,
   ),
   "log/before-apply": at("Entries are decided, but not applied on this node.", SYNC),
@@ -113,24 +120,27 @@ export const FAILPOINT_SITES = {
     SYNC,
   ),
 
-  "snapshot/captured": at("A snapshot has been written to a file without its final name.", ASYNC),
+  "snapshot/captured": at("A snapshot has been written to a temporary file.", ASYNC),
   "snapshot/written": at("The snapshot is durable; the log has not been compacted.", ASYNC),
   "snapshot/serving": at("A chunk of a snapshot is about to be read for a follower.", ASYNC),
   "snapshot/storing": at(
-    "A follower is about to write a chunk of a snapshot that it pulls.",
+    "A follower is about to write a chunk of a snapshot that it is downloading.",
     ASYNC,
   ),
   "snapshot/whole": at(
-    "The follower has the whole snapshot on disk; its state machine has not read it.",
+    "The follower has the complete snapshot on disk; its state machine has not read it.",
     ASYNC,
   ),
   "snapshot/staged": at(
-    "The new state is complete beside the old one; the log still begins before the snapshot.",
+    "The new state is built but not installed; the log still begins before the snapshot.",
     ASYNC,
   ),
   "snapshot/installed": at("The state machine has switched to the snapshot's state.", SYNC),
 
-  "server/elected": at("The log reports that this node leads; the server has not reacted.", SYNC),
+  "server/elected": at(
+    "The log reports that this node is the leader; the server has not reacted yet.",
+    SYNC,
+  ),
   "server/before-take-over": at(
     "The command that raises the fence is about to be proposed.",
     ASYNC_INFALLIBLE,
@@ -140,26 +150,26 @@ export const FAILPOINT_SITES = {
     ASYNC_INFALLIBLE,
   ),
   "server/window-seeded": at(
-    "The result of the take-over has set the first window; the server does not serve yet.",
+    "The result of the take-over has set the first window; the server is not serving yet.",
     SYNC,
   ),
-  "server/serving": at("The server has announced that it serves.", SYNC),
+  "server/serving": at("The server has announced that it is serving.", SYNC),
   "server/deposed": at(
-    "The log reports that this node no longer leads; the window is still open.",
+    "The log reports that this node is no longer the leader; the timestamp window is still open.",
     SYNC,
   ),
   "server/window-closed": at(
     "The window is closed; the server has not announced that it stopped serving.",
     SYNC,
   ),
-  "server/not-serving": at("The server has announced that it does not serve.", SYNC),
+  "server/not-serving": at("The server has announced that it is not serving.", SYNC),
   "server/request": at("A request has arrived, but has not been decoded.", SYNC_SKIPPABLE),
   "server/before-confirm": at(
-    "The server is about to ask the log whether this node still leads under its epoch.",
+    "The server is about to confirm with the log that this node is still the leader.",
     ASYNC_INFALLIBLE,
   ),
   "server/after-confirm": at(
-    "The log has confirmed or denied that this node still leads; nothing has been granted.",
+    "The log has confirmed or denied that this node is still the leader; nothing has been granted.",
     ASYNC_INFALLIBLE,
   ),
   "server/before-extension": at(
@@ -171,7 +181,7 @@ export const FAILPOINT_SITES = {
     ASYNC_INFALLIBLE,
   ),
   "server/before-sequence": at(
-    "Several requests for blocks have become one command, which is about to be proposed.",
+    "Sequence requests have been batched into one command, which is about to be proposed.",
     ASYNC_INFALLIBLE,
   ),
   "server/after-sequence": at(
@@ -188,26 +198,29 @@ export const FAILPOINT_SITES = {
   ),
 
   "handover/before": at(
-    "A node was asked to stop, and has not offered its leadership to another.",
+    "The node is shutting down, and has not started to transfer its leadership.",
     ASYNC,
   ),
   "handover/after": at(
-    "Another node leads, or none could take over; calls in progress have not ended.",
+    "The leadership transfer has succeeded or failed; calls in flight have not finished.",
     ASYNC,
   ),
 
   "peers/opened": at(
-    "A connection to a peer works. If dropped, it is closed again.",
+    "A connection to a peer has been established. `drop` closes it.",
     SYNC_SKIPPABLE,
   ),
   "peers/replaced": at(
     "A peer has opened a newer connection, and the older one is about to be closed.",
     SYNC,
   ),
-  "peers/lost": at("A peer's process has died, and the log is about to learn it.", SYNC_SKIPPABLE),
+  "peers/lost": at(
+    "A peer's process has died, and the log is about to be notified.",
+    SYNC_SKIPPABLE,
+  ),
 
   "client/opened": at(
-    "A client's connection to a node works. If dropped, it is closed again.",
+    "A client has connected to a node. `drop` closes the connection.",
     SYNC_SKIPPABLE,
   ),
   "client/lost": at(
@@ -215,14 +228,15 @@ export const FAILPOINT_SITES = {
     SYNC,
   ),
   "client/before-send": at(
-    "The client is about to send a request. If dropped, it never leaves.",
+    "The client is about to send a request. `drop` discards the request.",
     SYNC_SKIPPABLE,
   ),
   "client/after-send": at("The request has been handed to the connection.", SYNC),
   "client/before-delivery": at(
-    "The caller is about to get the outcome of a request. If dropped, the reply counts as lost.",
+    "The caller is about to receive the outcome of a request. `drop` treats the reply as lost.",
     SYNC_SKIPPABLE,
   ),
 } as const satisfies Readonly<Record<string, FailpointSite>>;
 
+/** The name of a failpoint, such as `server/after-sequence`. */
 export type FailpointName = keyof typeof FAILPOINT_SITES;

@@ -30,8 +30,9 @@ test("the table in docs/reference/failpoints.md is up to date", () => {
   expect(page, `the table is out of date: run \`${COMMAND}\``).toBe(withTable(page));
 });
 
-test("every schedule in docs/reference/failpoints.md can be parsed", () => {
-  const shown = page.match(/[a-z]+\/[a-z-]+=[\w:.@%]+/g) ?? [];
+test("every schedule in the failpoint guide and reference can be parsed", () => {
+  const guide = readFileSync(new URL("../../docs/guides/failpoints.md", import.meta.url), "utf8");
+  const shown = `${guide}\n${page}`.match(/[a-z]+\/[a-z-]+=[\w:.@%]+/g) ?? [];
   expect(shown.length).toBeGreaterThan(5);
   for (const failure of shown) expect(parseFailures(failure), failure).toHaveLength(1);
 });

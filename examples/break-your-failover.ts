@@ -1,8 +1,7 @@
 /**
- * Tests how an application survives the loss of its leader. While an invoice ledger writes
- * invoices, with numbers from the oracle on the same log, its leader is killed at one failpoint
- * after another. All nodes run in this process, in virtual time. `docs/reference/failpoints.md` lists the
- * failpoints.
+ * Tests how an application survives the loss of its leader. A ledger writes invoices with numbers
+ * from an oracle on the same log, while the leader is killed at each failpoint in turn. All nodes
+ * run in this process, in virtual time. See `docs/guides/failpoints.md`.
  *
  *     npx tsx examples/break-your-failover.ts
  */
@@ -15,11 +14,11 @@ const json = {
   from: (bytes: Uint8Array | undefined) => JSON.parse(Buffer.from(bytes ?? []).toString()),
 };
 
-/** Keeps the number of each invoice, by the id of the invoice. */
+/** Stores the number of each invoice by its ID. */
 class Ledger implements StateMachine {
   invoices = new Map<string, number>();
 
-  /** An invoice that is written already keeps its number: the command is refused with it. */
+  /** Refuses a retry of an invoice that is already written, and returns its original number. */
   check(command: Uint8Array): Uint8Array | undefined {
     const { id } = json.from(command);
     return this.invoices.has(id) ? json.to(this.invoices.get(id)) : undefined;
@@ -59,12 +58,13 @@ async function writeTogether(shop: Shop, id: string): Promise<boolean> {
     [{ channel: "oracle", command: takeBlocks({ key: "invoices", count: 1 }) }],
     json.to({ id }),
   );
-  return outcome.type === "applied" || outcome.type === "refused"; // refused: written already
+  return outcome.type === "applied" || outcome.type === "refused"; // refused: already written
 }
 
 /**
- * Takes a number, then writes the invoice. It gives up after 100 ms, and asks for another number
- * instead of the one that it may have taken: `error.claim` would bring that.
+ * Takes a number, then writes the invoice. This is deliberately wrong: after a timeout of 100 ms,
+ * it requests a new number. Retrying with `error.claim` would return the number that the failed
+ * request may have taken.
  */
 async function writeApart(shop: Shop, id: string, client = shop.client()): Promise<boolean> {
   const { start } = await client.getSeq("invoices", 1, { deadlineMs: 100 });

@@ -1,7 +1,8 @@
 /**
- * An oracle on a store of your own: here a directory that several machines share. Each commit
- * creates a file that must not exist yet, so of two writers one finds out that it has been
- * replaced. B takes over while A still runs, and the sequence goes on without a gap.
+ * An oracle on a custom store: a directory that several machines share. Each commit creates a file
+ * that must not exist yet, so a writer that has been replaced detects it. Server B takes over while
+ * server A is still running, and the sequence continues without a gap.
+ * `docs/guides/custom-store.md` explains the interface, and has a store that also keeps claims.
  *
  *     npx tsx examples/custom-driver.ts
  */
@@ -21,7 +22,7 @@ import { rawClient } from "./raw-client.ts";
 
 type Changes = Parameters<FencedStore["commit"]>[0];
 
-/** Files 1, 2, 3, ...: the writer's epoch, then what it changed. No file is ever overwritten. */
+/** Stores each commit's epoch and changes in files 1, 2, 3, ... No file is ever overwritten. */
 function sharedDirectory(directory: string, ownEpoch: Epoch): FencedStore {
   let last = 0; // number of the newest file when this writer last read or wrote
 
@@ -42,7 +43,7 @@ function sharedDirectory(directory: string, ownEpoch: Epoch): FencedStore {
     const isNext = await link(unfinished, join(directory, `${last + 1}`)).then(() => true, isTaken);
     await unlink(unfinished);
     const names = await open(directory);
-    await names.sync(); // the file is durable already, and now its name is
+    await names.sync(); // the contents are already durable; this makes the name durable
     await names.close();
     if (isNext) last += 1;
     return isNext;
@@ -61,13 +62,13 @@ function sharedDirectory(directory: string, ownEpoch: Epoch): FencedStore {
       }
     },
     async commit(changes, epoch) {
-      // without changes it only asks whether another process has taken over
+      // an empty commit only checks whether another process has taken over
       const isCurrent =
         changes.length > 0 ? await append(epoch, changes) : (await readAll()).length === last;
       return isCurrent ? "committed" : "fenced";
     },
     async *leadership({ signal } = {}) {
-      // here the operator decides who leads, by the epoch at the start; a coordinator could do it
+      // the operator picks the leader by starting it with a higher epoch, which must never be reused
       yield { role: "leader", epoch: ownEpoch };
       await new Promise((resolve) => signal?.addEventListener("abort", resolve));
     },
@@ -81,7 +82,7 @@ console.log("A grants invoices", await a.next(3));
 const b = await serve(2n);
 console.log("B has taken over, and grants invoices", await b.next(2));
 console.log("A is refused:", await a.next(1).catch((error: Error) => error.message));
-console.log("B goes on with", await b.next(1));
+console.log("B continues with", await b.next(1));
 await Promise.all([a.close(), b.close()]);
 await rm(directory, { recursive: true });
 

@@ -1,6 +1,6 @@
 /**
  * An oracle on an application's own gRPC server, with its state in a directory. The program
- * restarts it once: the sequence and the timestamps continue where they were.
+ * restarts the oracle once, and shows that the sequence continues and the timestamps increase.
  *
  *     npx tsx examples/embedded-server.ts
  */
@@ -27,7 +27,7 @@ for (const start of ["first", "second"]) {
   const client = rawClient(`127.0.0.1:${port}`);
   const timestamp = packed(await client.call("getTs", { count: 1 }));
   const block = await client.call("getSeq", { key: "invoices", count: 3 });
-  console.log(`${start} start: timestamp ${timestamp}, invoices from ${block["start"]} on`);
+  console.log(`${start} start: timestamp ${timestamp}, first invoice number ${block["start"]}`);
   if (timestamp <= last) throw new Error(`timestamp ${timestamp} came after ${last}`);
   last = timestamp;
 

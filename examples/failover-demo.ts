@@ -1,6 +1,6 @@
 /**
- * Timestamps keep rising while another node leads for a while, and while this node's clock is set
- * back. The program decides when the leader changes, so it prints the same on every machine.
+ * Timestamps keep increasing across changes of leader, even if the clock is set back. The program
+ * controls the clock and the leadership, so its output is the same on every machine.
  *
  *     npx tsx examples/failover-demo.ts
  */
@@ -34,8 +34,8 @@ clockMs += 3_600_000;
 console.log("the clock jumps by 1 h:  ", await timestamp());
 
 const rising = seen.every((each, index) => index === 0 || each > (seen[index - 1] ?? 0n));
-if (!rising || seen.length !== 4) throw new Error(`timestamps must rise: ${seen.join(", ")}`);
-console.log(`${seen.length} timestamps, each above the one before`);
+if (!rising || seen.length !== 4) throw new Error(`timestamps must increase: ${seen.join(", ")}`);
+console.log(`${seen.length} timestamps, strictly increasing`);
 
 client.close();
 await server.close();

@@ -1,4 +1,4 @@
-/** Ports for nodes that must know each other's addresses before they start. */
+/** Finds ports for nodes that must know each other's addresses before they start. */
 import { once } from "node:events";
 import { type AddressInfo, createServer } from "node:net";
 

@@ -1,5 +1,6 @@
 /**
- * A worker writes records under a lease until another worker of the same name takes the lease over.
+ * A worker writes records under a lease until another worker with the same name takes it over. A
+ * lease is not a lock: the first worker notices the takeover only at its next renewal.
  *
  *     npx tsx examples/lease-worker.ts
  */
@@ -12,10 +13,10 @@ const server = await OracleServer.start({ driver, listen: "127.0.0.1:0", heartbe
 const client = OracleClient.connect([server.address ?? ""]);
 const records: string[] = [];
 
-/** Writes a record every 200 ms, up to `count`. Throws as soon as the lease is lost. */
+/** Writes a record every 200 ms, up to `count`. Throws once the loss of the lease is known. */
 async function work(name: string, lease: HeldLease, count: number): Promise<void> {
   for (let i = 0; i < count; i++) {
-    lease.assertHeld(); // right before each write that relies on the lease
+    lease.assertHeld(); // check immediately before each write that relies on the lease
     records.push(`${name}: up to ${lease.upperBoundMs}`);
     await new Promise((resolve) => setTimeout(resolve, 200));
   }

@@ -1,7 +1,8 @@
 /**
- * Two servers on an etcd cluster of three members. 20 callers keep taking numbers while the server
- * that serves is killed, and while a member of etcd is. Needs etcd: Debian's package `etcd-server`,
- * or the program that ETCD names. `docs/operations/etcd.md` describes it on real machines.
+ * Two servers on a three-member etcd cluster. Twenty callers keep taking numbers while first the
+ * leading server and then an etcd member is killed. Requires `etcd` on the PATH (Debian's package
+ * `etcd-server`), or its path in the variable ETCD. `docs/operations/etcd.md` describes a
+ * production setup.
  *
  *     npx tsx examples/on-etcd.ts
  */
@@ -34,7 +35,7 @@ process.on("exit", () => {
 function start(command: string, args: readonly string[]): ChildProcess {
   const started = spawn(command, args, { stdio: "ignore" });
   started.on("error", ({ message }) => {
-    console.error(`${message}: install Debian's etcd-server, or set ETCD to the program`);
+    console.error(`${message}: install Debian's etcd-server, or set ETCD to the path of etcd`);
     process.exit(1);
   });
   processes.push(started);
@@ -52,7 +53,7 @@ function startMember(member: number): ChildProcess {
   ]);
 }
 
-/** All servers have the same command line, but for their addresses. */
+/** All servers have the same command line, except for their addresses. */
 function startServer(endpoint: string): ChildProcess {
   const args = ["serve", "etcd", "--listen", endpoint, "--etcd-endpoints", etcdEndpoints];
   return start(process.execPath, [tsoracle, ...args, "--no-metrics"]);
@@ -73,31 +74,31 @@ async function call(): Promise<void> {
       ({ start }) => orders.push(Number(start)),
       ({ code }: OracleError) => {
         if (code !== "TSO_OUTCOME_UNKNOWN") throw new Error(code);
-        // the server died before it answered: the number may be used up, and no caller has it
+        // the client could not learn the outcome by retrying: the number may have been granted
         unknown++;
       },
     );
-    const askedAt = performance.now();
+    const startedAt = performance.now();
     const timestamp = await client.getTs();
-    longestMs = Math.max(longestMs, performance.now() - askedAt);
+    longestMs = Math.max(longestMs, performance.now() - startedAt);
     if (timestamp <= last) throw new Error(`timestamp ${timestamp} came after ${last}`);
     last = timestamp;
   }
 }
 
-/** Waits for 500 more numbers. Returns the index of the server that gave the last ones. */
+/** Waits for 500 more numbers. Returns the index of the server that granted the last ones. */
 async function observe(): Promise<number> {
   longestMs = 0;
   for (const enough = orders.length + 500; orders.length < enough; ) await setTimeout(10);
   const serving = endpoints.indexOf(client.cachedLeader?.endpoint ?? "");
   console.log(
-    `  server ${serving + 1} serves; the longest wait for a timestamp was ${Math.ceil(longestMs)} ms`,
+    `  server ${serving + 1} is the leader; the longest wait for a timestamp was ${Math.ceil(longestMs)} ms`,
   );
   return serving;
 }
 
-await client.getTs(); // waits until etcd has a leader, and one server has won
-console.log("three members of etcd, two processes of `tsoracle serve etcd`, and 20 callers:");
+await client.getTs(); // waits until etcd is available and one server has been elected
+console.log("three etcd members, two processes of `tsoracle serve etcd`, and 20 callers:");
 const callers = Array.from({ length: 20 }, call);
 const first = await observe();
 
@@ -108,7 +109,7 @@ await observe();
 const killed = etcd[0] as ChildProcess;
 killed.kill("SIGKILL");
 await once(killed, "exit");
-console.log("a member of etcd is killed with SIGKILL:");
+console.log("an etcd member is killed with SIGKILL:");
 await observe();
 
 isOver = true;

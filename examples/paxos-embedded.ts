@@ -52,8 +52,8 @@ let timestamp = 0n;
 let order = -1n;
 
 /**
- * Takes 100 timestamps and 100 order numbers, and checks each against the one before. Returns the
- * node that leads.
+ * Takes 100 timestamps and 100 order numbers, and checks each against the previous one. Returns the
+ * leader.
  */
 async function takeHundred() {
   for (let count = 0; count < 100; count++) {
@@ -72,7 +72,7 @@ async function takeHundred() {
 }
 
 const first = await takeHundred();
-console.log(`node ${first.id} leads: 100 rising timestamps, and orders 0 to ${order}`);
+console.log(`node ${first.id} leads: 100 increasing timestamps, and orders 0 to ${order}`);
 await first.stop();
 console.log(`node ${first.id} is stopped`);
 const second = await takeHundred();

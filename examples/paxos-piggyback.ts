@@ -1,7 +1,7 @@
 /**
- * An invoice ledger that shares its log with the oracle. An invoice and its number are one entry of
- * the log, so no number is lost or used twice, whichever process fails. The program starts three
- * processes, kills the leader with SIGKILL while invoices are written, and checks the whole ledger.
+ * An invoice ledger that shares its log with the oracle. An invoice and its number are one log entry,
+ * so no number is lost or used twice, whichever process fails. The program starts three processes,
+ * kills the leader with SIGKILL while invoices are being written, and then verifies the ledger.
  * `docs/guides/shared-log.md` explains the parts.
  *
  *     npx tsx examples/paxos-piggyback.ts
@@ -41,17 +41,21 @@ type Invoice = {
   readonly cents: number;
 };
 
-/** The application's state machine. Every node applies the same commands in the same order. */
+/**
+ * The application's state machine. Every node applies the same commands in the same order. A real
+ * application should give each command a type, and throw on a type that it does not know: see
+ * `docs/guides/replicated-log.md`.
+ */
 class Ledger implements StateMachine {
   customers = new SnapshotMap<string, number>(); // what each customer owes, in cents
-  invoices = new SnapshotMap<string, Invoice>(); // by id, which the client chooses
+  invoices = new SnapshotMap<string, Invoice>(); // by the ID that the client chose
   fromSnapshot = 0; // how many invoices this node restored from a snapshot
 
   /** Called before a number is taken. Returns a refusal, or `undefined` to apply the command. */
   check(command: Uint8Array, { earlier }: AppliedAt): Uint8Array | undefined {
     const { id, customer } = json.from(command);
     const written = this.invoices.get(id);
-    if (written !== undefined) return json.to({ ...written, again: true }); // keeps its number
+    if (written !== undefined) return json.to({ ...written, again: true }); // a retry
     if (!this.customers.has(customer)) return json.to({ refused: `${customer} is not a customer` });
     if (blockStarts(earlier[0]).length === 1) return undefined;
     return json.to({ refused: "an invoice needs a number: use proposeTogether" });
@@ -119,10 +123,10 @@ async function serve(id: number, directory: string, ports: readonly string[]): P
   const log = channel(node, "ledger");
   const number = { channel: "oracle", command: takeBlocks({ key: "invoices", count: 1 }) };
 
-  /** Returns `undefined` if this node cannot answer, or does not know the outcome. */
+  /** Returns `undefined` if this node cannot handle the request, or the outcome is unknown. */
   const answer = async (request: IncomingMessage): Promise<Uint8Array | undefined> => {
     if (request.method === "GET") {
-      await node.barrier(); // now this ledger has every invoice that was decided before
+      await node.barrier(); // makes the following read linearizable
       const invoices = [...ledger.invoices.values()].sort((a, b) => a.number - b.number);
       return json.to({
         invoices,
@@ -138,14 +142,14 @@ async function serve(id: number, directory: string, ports: readonly string[]): P
       : log.proposeTogether([number], command));
     if (outcome.type === "applied" || (outcome.type === "refused" && outcome.channel === "ledger"))
       return outcome.result;
-    return undefined; // also for "unknown": the client sends the invoice again, with the same id
+    return undefined; // also for "unknown": the client retries with the same invoice ID
   };
   createServer(async (request, response) => {
     const bytes = await answer(request).catch(() => undefined);
     response.writeHead(bytes === undefined ? 503 : 200).end(bytes);
   }).listen(Number(ports[id + 3]), "127.0.0.1");
-  process.on("disconnect", () => process.exit()); // when the program that started it ends
-  await node.done; // rejects if the node has to stop, which ends the process
+  process.on("disconnect", () => process.exit()); // exit with the parent process
+  await node.done; // rejects if the node fails, which exits the process
 }
 
 async function demo(): Promise<void> {
@@ -159,13 +163,13 @@ async function demo(): Promise<void> {
   let leader = 1;
   const start = (id: number): void => {
     nodes[id] = fork(fileURLToPath(import.meta.url), [`${id}`, `${directory}/${id}`, ...ports]);
-    nodes[id].on("exit", (code) => code !== null && process.exit(1)); // it was not killed
+    nodes[id].on("exit", (code) => code !== null && process.exit(1)); // it failed unexpectedly
   };
   /**
-   * Writes `entry`, or reads the ledger, on each node in turn or on `only` one, until there is an
-   * answer. An invoice can always be sent again: the ledger recognises its id.
+   * Writes `entry`, or reads the ledger if there is no entry. Tries each node in turn, or just the
+   * node `only`, until one responds. Retrying an invoice is safe: the ledger recognises its ID.
    */
-  const ask = async (entry?: object, only?: number) => {
+  const send = async (entry?: object, only?: number) => {
     for (let id = only ?? leader; ; id = only ?? (id % 3) + 1) {
       const request = entry && { method: "POST", body: json.to(entry) };
       const response = await fetch(`http://127.0.0.1:${ports[id + 3]}`, request).catch(
@@ -177,46 +181,46 @@ async function demo(): Promise<void> {
     }
   };
   const customers = ["ada", "ben", "cleo", "dora"];
-  /** 25 invoices for each customer, all at once. */
+  /** Writes 25 invoices for each customer, concurrently. */
   const write = (month: string): Promise<Invoice & { again?: true }>[] =>
     customers.flatMap((customer) =>
       Array.from({ length: 25 }, (_, n) =>
-        ask({ id: `${customer}-${month}-${n}`, customer, cents: 100 + n }),
+        send({ id: `${customer}-${month}-${n}`, customer, cents: 100 + n }),
       ),
     );
 
   for (const id of [1, 2, 3]) start(id);
-  for (const newCustomer of customers) await ask({ newCustomer });
+  for (const newCustomer of customers) await send({ newCustomer });
   console.log(
-    `three processes share a log, and node ${leader} leads. The oracle and a ledger of invoices use the log`,
+    `the oracle and an invoice ledger share a log on three processes; node ${leader} is the leader`,
   );
   await Promise.all(write("march"));
-  console.log("100 invoices are written at the same time, each in one entry with its number");
+  console.log("100 invoices are written concurrently, each in one entry with its number");
   console.log(
-    `an invoice for eve is refused: ${(await ask({ id: "eve-march", customer: "eve", cents: 1 })).refused}`,
+    `an invoice for eve is refused: ${(await send({ id: "eve-march", customer: "eve", cents: 1 })).refused}`,
   );
   console.log(
-    `the next invoice has number ${(await ask({ id: "ada-extra", customer: "ada", cents: 1 })).number}: the refused one used no number`,
+    `the next invoice has number ${(await send({ id: "ada-extra", customer: "ada", cents: 1 })).number}: the refused invoice consumed no number`,
   );
 
   const killed = leader;
   // nodes write snapshots in the background
-  while (!(await ask(undefined, killed)).hasSnapshot) await setTimeout(10);
+  while (!(await send(undefined, killed)).hasSnapshot) await setTimeout(10);
   const writing = write("april");
   await Promise.race(writing);
   nodes[killed]?.kill("SIGKILL");
   console.log(`node ${killed} is killed with SIGKILL while it writes 100 more invoices`);
   const repeated = (await Promise.all(writing)).filter(({ again }) => again).length;
   console.log(
-    `invoices without an answer are sent again: ${repeated} were written already and keep their numbers`,
+    `invoices without a response are retried: ${repeated} were already written and keep their numbers`,
   );
-  const { number: next } = await ask({ id: "ben-extra", customer: "ben", cents: 1 });
-  console.log(`node ${leader} leads now, and the next invoice has number ${next}`);
+  const { number: next } = await send({ id: "ben-extra", customer: "ben", cents: 1 });
+  console.log(`node ${leader} is the new leader, and the next invoice has number ${next}`);
 
   start(killed);
-  const ledgers = [await ask(undefined, 1), await ask(undefined, 2), await ask(undefined, 3)];
+  const ledgers = [await send(undefined, 1), await send(undefined, 2), await send(undefined, 3)];
   console.log(
-    `node ${killed} is back, with ${ledgers[killed - 1].fromSnapshot} invoices from a snapshot and the rest from the log`,
+    `node ${killed} has restarted, with ${ledgers[killed - 1].fromSnapshot} invoices from a snapshot and the rest from the log`,
   );
   const numbers = ledgers[0].invoices.map(({ number }: Invoice) => number);
   console.log(
@@ -224,7 +228,7 @@ async function demo(): Promise<void> {
   );
   const wrong = numbers.filter((number: number, index: number) => number !== index).length;
   const versions = new Set(ledgers.map(({ invoices }) => JSON.stringify(invoices))).size;
-  console.log(`missing or duplicate numbers: ${wrong}; versions of the ledger: ${versions}`);
+  console.log(`missing or duplicate numbers: ${wrong}; distinct ledger states: ${versions}`);
   process.exit(numbers.length === 202 && wrong === 0 && versions === 1 ? 0 : 1);
 }
 

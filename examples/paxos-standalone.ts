@@ -1,7 +1,7 @@
 /**
- * An oracle on three processes. 20 callers keep taking numbers while the leader is killed, and
- * while the next leader is stopped as for an update. `docs/operations/cluster.md` describes a cluster on
- * three machines.
+ * An oracle on three processes. Twenty callers keep taking numbers while the leader is killed, and
+ * while the next leader is shut down as in a rolling upgrade. `docs/operations/cluster.md`
+ * describes a cluster on three machines.
  *
  *     npx tsx examples/paxos-standalone.ts
  */
@@ -60,16 +60,16 @@ let isOver = false;
 /** One caller: takes timestamps and order numbers in turn until `isOver`. */
 async function call(): Promise<void> {
   for (let last = 0n; !isOver; timestamps++) {
-    const askedAt = performance.now();
+    const startedAt = performance.now();
     const timestamp = await client.getTs();
-    longestMs = Math.max(longestMs, performance.now() - askedAt);
+    longestMs = Math.max(longestMs, performance.now() - startedAt);
     if (timestamp <= last) throw new Error(`timestamp ${timestamp} came after ${last}`);
     last = timestamp;
     await client.getSeq("orders").then(
       ({ start }) => orders.push(Number(start)),
       ({ code }: OracleError) => {
         if (code !== "TSO_OUTCOME_UNKNOWN") throw new Error(code);
-        // the leader died before it answered: the number may be used up, and no caller has it
+        // the client could not learn the outcome by retrying: the number may have been granted
         unknown++;
       },
     );
@@ -85,7 +85,7 @@ async function observe(): Promise<number> {
   for (const enough = timestamps + 1_000; timestamps < enough; ) await setTimeout(10);
   const leader = endpoints.indexOf(client.cachedLeader?.endpoint ?? "") + 1;
   console.log(
-    `  node ${leader} leads; the longest wait for a timestamp was ${Math.ceil(longestMs)} ms`,
+    `  node ${leader} is the leader; the longest wait for a timestamp was ${Math.ceil(longestMs)} ms`,
   );
   return leader;
 }
@@ -107,7 +107,7 @@ await restarted.close();
 nodes.get(second)?.kill("SIGTERM");
 const [exitCode] = await once(nodes.get(second) as ChildProcess, "exit");
 console.log(
-  `node ${first} is back. Node ${second} gets SIGTERM, hands over to another node and exits with ${exitCode}:`,
+  `node ${first} has restarted. Node ${second} receives SIGTERM, transfers its leadership and exits with code ${exitCode}:`,
 );
 await observe();
 
@@ -117,7 +117,7 @@ await client.close();
 const highest = Math.max(...orders);
 const missing = highest + 1 - orders.length;
 const duplicates = orders.length - new Set(orders).size;
-console.log(`${timestamps} timestamps: each caller saw them rise`);
+console.log(`${timestamps} timestamps: strictly increasing for each caller`);
 console.log(
   `order numbers 0 to ${highest}: ${duplicates} duplicates, ${missing} missing; ${unknown} requests had an unknown outcome`,
 );

@@ -1,6 +1,9 @@
 /**
- * An invoice number that is taken once, however often it is asked for, from the .proto file alone,
- * as in any other language. Starts a server of its own, and asks twice.
+ * Takes an invoice number exactly once with a claim (an idempotency key), using only the .proto
+ * file, as a client in any other language would. The program starts a temporary server, and
+ * requests the number of one order twice.
+ *
+ *     npx tsx examples/raw-claims.ts
  */
 import { setTimeout } from "node:timers/promises";
 import { fileURLToPath } from "node:url";
@@ -10,7 +13,7 @@ import { memoryDriver } from "tsoracle";
 import { OracleServer } from "tsoracle/server";
 
 interface ClaimSeqResponse {
-  /** One for each request, in order. `refusal` is null where the numbers were granted. */
+  /** One answer per request, in order. `refusal` is null if the numbers were granted. */
   readonly answers: readonly [
     {
       readonly starts: readonly string[];
@@ -48,7 +51,7 @@ const { NodeService } = (
 const server = await OracleServer.start({ driver: memoryDriver(), listen: "127.0.0.1:0" });
 const client = new NodeService(server.address ?? "", credentials.createInsecure());
 
-/** Asks until there is an answer: the order gets one number, whatever was lost on the way. */
+/** Retries until the server responds. The claim ensures that the order gets only one number. */
 async function numberOf(order: string): Promise<string> {
   const request = { requests: [{ blocks: [{ key: "invoices", count: 1 }], claim: order }] };
   for (;;) {
@@ -56,7 +59,7 @@ async function numberOf(order: string): Promise<string> {
       client.claimSeq(request, { deadline: Date.now() + 2_000 }, (error, response) => {
         if (error === null) resolve(response);
         else if (error.code === status.UNIMPLEMENTED)
-          reject(error); // it keeps no claims
+          reject(error); // this server does not support claims
         else resolve(undefined);
       }),
     );

@@ -1,4 +1,4 @@
-/** `tsoracle.v1` without our client, from the .proto files alone, as in any other language. */
+/** A client for `tsoracle.v1` that uses only the .proto files, as in any other language. */
 import { setTimeout } from "node:timers/promises";
 import { fileURLToPath } from "node:url";
 import {
@@ -60,26 +60,26 @@ export function clusterClient(endpoints: readonly [string, ...string[]]): RawCli
   let next = 0;
   const call = async (method: string, request?: object): Promise<Reply> => {
     for (const endsAt = Date.now() + 30_000; ; ) {
-      const asked = leader;
-      const client = clients.get(asked) ?? rawClient(asked);
-      clients.set(asked, client);
+      const target = leader;
+      const client = clients.get(target) ?? rawClient(target);
+      clients.set(target, client);
       try {
         return await client.call(method, request);
       } catch (error) {
         const { code, metadata } = error as ServiceError;
-        // Only a node that does not lead sends this trailer, and it did nothing. During an
-        // election, GetTs has this status without the trailer.
+        // Only a node that is not the leader sends this trailer, so the request had no effect.
+        // During an election, GetTs fails with this status but without the trailer.
         const [hint] = metadata.get("tsoracle-leader-hint-bin");
         const isElection = code === status.FAILED_PRECONDITION && method === "getTs";
         const isUnreachable = code === status.UNAVAILABLE || code === status.DEADLINE_EXCEEDED;
-        const mayPass = hint !== undefined || isElection || isUnreachable;
-        if (!mayPass || Date.now() > endsAt) throw error;
-        if (leader === asked)
-          leader = leaderIn(hint) ?? endpoints[++next % endpoints.length] ?? asked;
+        const isRetryable = hint !== undefined || isElection || isUnreachable;
+        if (!isRetryable || Date.now() > endsAt) throw error;
+        if (leader === target)
+          leader = leaderIn(hint) ?? endpoints[++next % endpoints.length] ?? target;
         // Without the trailer the node may have granted the numbers, and a retry would take the
         // next ones: the caller must decide.
         if (hint === undefined && method.startsWith("getSeq")) throw error;
-        await setTimeout(20); // an election takes a moment
+        await setTimeout(20); // wait for the election
       }
     }
   };
@@ -100,7 +100,7 @@ function leaderIn(hint: string | Buffer | undefined): string | undefined {
   return hint instanceof Buffer ? deserialize(hint).leaderEndpoint || undefined : undefined;
 }
 
-/** The timestamp of a `getTs` reply as one 64-bit number. */
+/** Returns the timestamp of a `getTs` reply as one 64-bit number. */
 export function packed(reply: Reply): bigint {
   return (BigInt(reply["physicalMs"] ?? 0) << 18n) | BigInt(reply["logicalStart"] ?? 0);
 }

@@ -1,6 +1,6 @@
 /**
- * A map on three processes that survives the loss of any one of them: a small state machine on a
- * `PaxosNode`, with a gRPC service in front.
+ * A map that is replicated across three processes and survives the loss of any one of them. It is
+ * a small state machine on a `PaxosNode`, behind a gRPC service.
  *
  *     npx tsx examples/replicated-map.ts
  * starts three nodes, kills the leader with SIGKILL, and checks that no key is lost.
@@ -23,8 +23,9 @@ const json = {
 };
 
 /**
- * The replicated state. Every node applies the same commands in the same order, so it is the same
- * on all of them.
+ * The replicated state. Every node applies the same commands in the same order, so all nodes have
+ * the same map. A real application should give each command a type, and throw on a type that it
+ * does not know: see `docs/guides/replicated-log.md`.
  */
 class MapMachine implements StateMachine {
   map = new SnapshotMap<string, string>();
@@ -71,8 +72,8 @@ const service = {
 } satisfies grpc.ServiceDefinition;
 
 /**
- * Runs one node. The process exits with 1 when the node has to stop: its disk failed, or its
- * directory belongs to another cluster.
+ * Runs one node. The process exits with code 1 if the node fails, for example because its disk
+ * failed or its directory belongs to another cluster.
  */
 async function serve(id: number, peers: string, listen: string, directory: string): Promise<void> {
   const machine = new MapMachine();
@@ -87,7 +88,7 @@ async function serve(id: number, peers: string, listen: string, directory: strin
 
   const server = new grpc.Server();
   server.addService(service, {
-    // When this answers, a majority of the nodes has the entry on disk.
+    // A successful response means that the entry is durable on a majority of the nodes.
     put: async (
       { request }: grpc.ServerUnaryCall<object, object>,
       reply: grpc.sendUnaryData<object>,
@@ -98,7 +99,7 @@ async function serve(id: number, peers: string, listen: string, directory: strin
       const code = outcome.type === "unknown" ? grpc.status.UNKNOWN : grpc.status.UNAVAILABLE;
       reply({ code, details: outcome.reason });
     },
-    // Any node can answer: after the barrier it has applied every entry that was decided before.
+    // Any node can serve reads: after the barrier, it has applied all previously decided entries.
     get: async (
       { request }: grpc.ServerUnaryCall<{ key: string }, object>,
       reply: grpc.sendUnaryData<object>,
@@ -119,8 +120,8 @@ async function serve(id: number, peers: string, listen: string, directory: strin
 }
 
 /**
- * Returns a function that asks the nodes in turn until one answers. A Put can always be sent again:
- * doing it twice has the same effect as doing it once.
+ * Returns a function that tries the nodes in turn until one responds. Retrying a Put is safe here,
+ * because each key is only ever given one value.
  */
 function client(addresses: readonly string[]) {
   const Client = grpc.makeClientConstructor(service, "Map");
@@ -150,7 +151,7 @@ function client(addresses: readonly string[]) {
       });
       if (error === null) return answer;
       if (Date.now() > endsAt) throw error;
-      await new Promise((resolve) => setTimeout(resolve, 10)); // an election takes a moment
+      await new Promise((resolve) => setTimeout(resolve, 10)); // wait for the election
     }
   };
 }
@@ -178,21 +179,25 @@ async function demo(): Promise<void> {
     nodes[index] = node;
   };
   for (const index of [0, 1, 2]) start(index);
-  const ask = client(ports.map((port) => `127.0.0.1:${port}`));
+  const call = client(ports.map((port) => `127.0.0.1:${port}`));
 
   for (let count = 1; count <= 100; count++)
-    await ask("put", { key: `key ${count}`, value: `value ${count}` });
-  console.log("100 keys are written. Node", leader + 1, "leads, and is killed with SIGKILL");
+    await call("put", { key: `key ${count}`, value: `value ${count}` });
+  console.log(
+    "100 keys are written. Node",
+    leader + 1,
+    "is the leader, and is killed with SIGKILL",
+  );
   const killed = leader;
   nodes[killed]?.kill("SIGKILL");
   for (let count = 101; count <= 200; count++)
-    await ask("put", { key: `key ${count}`, value: `value ${count}` });
-  console.log("100 more keys are written. Node", leader + 1, "leads now");
+    await call("put", { key: `key ${count}`, value: `value ${count}` });
+  console.log("100 more keys are written. Node", leader + 1, "is the new leader");
   start(killed);
   let missing = 0;
-  for (const askOne of ports.map((port) => client([`127.0.0.1:${port}`]))) {
+  for (const callNode of ports.map((port) => client([`127.0.0.1:${port}`]))) {
     for (let count = 1; count <= 200; count++)
-      if ((await askOne("get", { key: `key ${count}` })).value !== `value ${count}`) missing++;
+      if ((await callNode("get", { key: `key ${count}` })).value !== `value ${count}`) missing++;
   }
   console.log(`all 200 keys are read from each of the 3 nodes: ${missing} missing`);
 

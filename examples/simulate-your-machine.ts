@@ -1,7 +1,7 @@
 /**
  * Tests a state machine on 1,000 simulated clusters, whose leaders change, and whose nodes crash,
  * pause, lose messages and restart from snapshots. It runs in virtual time, without network or
- * disk. A failure names its seed, and the same seed fails again.
+ * disk. A failure reports its seed, which reproduces it.
  *
  *     npx tsx examples/simulate-your-machine.ts [SEEDS]
  */
@@ -13,7 +13,7 @@ type Command = { readonly item: string; readonly add?: number; readonly reserve?
 const json = (value: unknown): Uint8Array => Buffer.from(JSON.stringify(value));
 const parse = (bytes: Uint8Array) => JSON.parse(Buffer.from(bytes).toString());
 
-/** Counts items in stock and how many of them are reserved, which can never be more. */
+/** Tracks the stock of each item and its reservations, which must never exceed the stock. */
 class Warehouse implements StateMachine {
   stock = new Map<string, { count: number; reserved: number }>();
 
@@ -47,8 +47,8 @@ class Warehouse implements StateMachine {
 }
 
 /**
- * A typical bug: its snapshots do not contain the reservations. Only nodes that are restored from a
- * snapshot have a wrong state.
+ * A warehouse with a typical bug: its snapshots omit the reservations. Only nodes that are restored
+ * from a snapshot have the wrong state.
  */
 class Forgetful extends Warehouse {
   override capture(): SnapshotView {
@@ -84,7 +84,7 @@ for (let seed = 1; seed <= seeds; seed++) {
   crashes += faults.crash;
 }
 console.log(
-  `Warehouse: ${seeds} seeds, ${commands} commands, ${leaders} changes of leader, ${crashes} crashes: no failure`,
+  `Warehouse: ${seeds} seeds, ${commands} commands, ${leaders} leader changes, ${crashes} crashes: no failure`,
 );
 
 for (let seed = 1; ; seed++) {
@@ -92,7 +92,7 @@ for (let seed = 1; ; seed++) {
     await simulate(seed, () => new Forgetful());
   } catch (error) {
     if (!(error instanceof SimulationFailure && error.cause instanceof Violation)) throw error;
-    // the details show the wrong answer of a node beside the right one
+    // the details contain the node's wrong result and the expected one
     console.log(`Forgetful: fails with seed ${seed}: ${error.cause.message}`, error.cause.details);
     break;
   }

@@ -1,10 +1,10 @@
 /**
  * The smallest program on a `PaxosNode`: a counter whose state is kept in the log of a single node.
- * When the program is started again on the same directory, the counter continues where it was, even
- * after a crash. With three nodes it would also survive the loss of one: see replicated-map.ts.
+ * The counter keeps its value across restarts and crashes. With three nodes it would also survive
+ * the loss of a node: see replicated-map.ts.
  *
  *     npx tsx examples/single-node.ts              uses a temporary directory
- *     npx tsx examples/single-node.ts DIRECTORY    uses yours: run it twice
+ *     npx tsx examples/single-node.ts DIRECTORY    keeps the data in DIRECTORY
  */
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
@@ -19,7 +19,7 @@ class Counter implements StateMachine {
     return Buffer.from(`${this.count}`);
   }
 
-  // `capture` writes a snapshot, `stage` reads one. This state fits in a single chunk.
+  // `capture` takes a snapshot, and `stage` restores one. This state fits in a single chunk.
   capture() {
     const frozen = Buffer.from(`${this.count}`);
     return { chunks: () => [frozen], release: () => undefined };
@@ -48,18 +48,18 @@ async function run(directory: string): Promise<void> {
     storage,
     machine: counter,
     peers: "1=alone:1",
-    // A single node forms a new cluster only with `init`. Without it, a node that has lost its
-    // directory refuses to start, instead of starting empty.
+    // A single node forms a new cluster only with `init`. In production, pass it on the first start
+    // only, so that a node that has lost its directory fails instead of starting empty.
     init: true,
     transport: network.transport("alone:1"),
   });
   for await (const { role } of node.leadership()) if (role === "leader") break;
 
-  await node.barrier(); // now everything that was decided earlier is applied
+  await node.barrier(); // waits until all previously decided entries are applied
   console.log(`start ${storage.boot} on this directory: the counter is ${counter.count}`);
   for (const amount of [1, 2, 3]) {
     const outcome = await node.propose(Buffer.of(amount));
-    // "not-applied" is safe to propose again; after "unknown" the command may still be applied
+    // "not-applied" is safe to retry; after "unknown", the command may still be applied
     if (outcome.type !== "applied")
       throw new Error(`adding ${amount}: ${outcome.type}, ${outcome.reason}`);
     console.log(
@@ -72,5 +72,5 @@ async function run(directory: string): Promise<void> {
 const [chosen] = process.argv.slice(2);
 const directory = chosen ?? mkdtempSync(`${tmpdir()}/single-node-`);
 await run(directory);
-await run(directory); // a second start finds everything in the directory
+await run(directory); // the second start recovers the state from the directory
 if (chosen === undefined) rmSync(directory, { recursive: true });

@@ -1,10 +1,10 @@
 /**
  * A log that an application already has, and the class that makes it a `ReplicatedLog`.
  *
- * `SharedLog` stands for the log that all nodes of the application reach: a table, a stream, a
- * file. It has one order, and terms that fence: only the node that began the newest term can
- * append. This one is in memory and ends with its process. In your log, "applied" is as durable as
- * the log is. `LogNode` is the part to copy.
+ * `SharedLog` represents a log that all nodes can reach, such as a table, a stream or a file. It is
+ * totally ordered and fenced by terms: only the node that began the newest term can append. This
+ * log is in memory, so it is not durable. `LogNode` is the part to copy. To support claims, add
+ * `membersWithoutFormat` to it: see `docs/guides/custom-log.md`.
  */
 import { randomUUID } from "node:crypto";
 import { EventEmitter, once } from "node:events";
@@ -23,7 +23,7 @@ import {
 interface Line {
   readonly term: bigint;
   readonly node: number;
-  /** Different for each line, so that its writer finds it again. */
+  /** A unique ID by which the writer recognises its line. */
   readonly id: string;
   /** Absent in the line that begins a term. */
   readonly command?: Uint8Array;
@@ -74,12 +74,12 @@ export interface LogNodeOptions {
 type WaitOptions = { readonly signal?: AbortSignal | undefined };
 
 export class LogNode implements ReplicatedLog {
-  /** Rejects with what the machine threw. This node has stopped then; its process should end. */
+  /** Rejects if the state machine throws. The node has then stopped, and should exit. */
   readonly done: Promise<void>;
   readonly #options: LogNodeOptions;
   /** Identifies this start. After a restart, a node no longer leads the term that it had begun. */
   readonly #start = randomUUID();
-  /** Proposals without an outcome, by the id of their line. */
+  /** Pending proposals, by the ID of their line. */
   readonly #open = new Map<string, (outcome: ProposalOutcome) => void>();
   readonly #events = new EventEmitter().setMaxListeners(0);
   #leadership: Leadership = { role: "unknown" };
@@ -93,8 +93,8 @@ export class LogNode implements ReplicatedLog {
   }
 
   /**
-   * Makes this node the leader. The application decides when: an operator, a lock, an election. The
-   * log makes sure that there is only one leader at a time.
+   * Makes this node the leader. The application decides when, for example with a lock or an
+   * election. The log ensures that there is only one leader at a time.
    */
   async lead(): Promise<void> {
     await this.#options.log.begin(this.#options.node, this.#start);
@@ -102,7 +102,7 @@ export class LogNode implements ReplicatedLog {
 
   async propose(
     command: Uint8Array,
-    { epoch: asked, signal }: Parameters<ReplicatedLog["propose"]>[1] = {},
+    { epoch: required, signal }: Parameters<ReplicatedLog["propose"]>[1] = {},
   ): Promise<ProposalOutcome> {
     if (!(command instanceof Uint8Array))
       throw new OracleError("TSO_INVALID_ARGUMENT", "a command must be a Uint8Array");
@@ -112,7 +112,7 @@ export class LogNode implements ReplicatedLog {
     if (leadership.role === "unknown") return { type: "not-applied", reason: "not-leader" };
     if (leadership.role === "follower")
       return { type: "not-applied", reason: "not-leader", leader: leadership.leader?.node };
-    if (asked !== undefined && asked !== leadership.epoch)
+    if (required !== undefined && required !== leadership.epoch)
       return { type: "not-applied", reason: "epoch-differs" };
 
     const id = randomUUID();
@@ -124,7 +124,7 @@ export class LogNode implements ReplicatedLog {
     signal?.addEventListener("abort", abort);
     log.append({ term: leadership.epoch, node, id, command: new Uint8Array(command) }).then(
       (isAppended) => isAppended || settle({ type: "not-applied", reason: "not-leader" }),
-      () => settle({ type: "unknown", reason: "deadline" }), // no answer: it may be appended or not
+      () => settle({ type: "unknown", reason: "deadline" }), // the append may have succeeded
     );
     return outcome.finally(() => {
       this.#open.delete(id);
@@ -134,17 +134,19 @@ export class LogNode implements ReplicatedLog {
 
   async barrier({ signal }: WaitOptions = {}): Promise<void> {
     signal?.throwIfAborted();
-    const { lines } = await this.#options.log.end(); // not what this node has read: that may be old
+    const { lines } = await this.#options.log.end(); // this node's own position may be stale
     while (!this.#isClosed && this.#applied < lines)
       await once(this.#events, "change", { signal }).catch(() => signal?.throwIfAborted());
     if (this.#isClosed) throw new OracleError("TSO_CLOSED", "this node has stopped");
   }
 
-  async confirm(asked: Epoch): Promise<boolean> {
-    // ask the log for each call: an earlier answer does not show that no later term has begun since
+  async confirm(required: Epoch): Promise<boolean> {
+    // query the log for each call: a later term may have begun since an earlier response
     const end = await this.#options.log.end().catch(() => undefined);
     const own = this.#leadership;
-    return end?.term === asked && own.role === "leader" && own.epoch === asked && !this.#isClosed;
+    return (
+      end?.term === required && own.role === "leader" && own.epoch === required && !this.#isClosed
+    );
   }
 
   async *leadership({ signal }: WaitOptions = {}): AsyncGenerator<Leadership> {
@@ -159,7 +161,7 @@ export class LogNode implements ReplicatedLog {
     }
   }
 
-  /** Proposals without an outcome end as unknown: they may be in the log or not. */
+  /** Settles pending proposals as unknown, because they may already be in the log. */
   close(): void {
     this.#isClosed = true;
     for (const settle of this.#open.values()) settle({ type: "unknown", reason: "closed" });
@@ -177,7 +179,8 @@ export class LogNode implements ReplicatedLog {
   }
 
   /**
-   * Applies the next line. A term begins here, so a new leader has applied everything before it.
+   * Applies the next line. Leadership changes only here, so a new leader has applied all earlier
+   * lines.
    */
   #apply({ term, node, id, command }: Line): void {
     const at = { slot: (this.#applied + 1) as Slot, epoch: epoch(term) };

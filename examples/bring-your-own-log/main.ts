@@ -37,7 +37,7 @@ console.log(`on all three nodes the next order number is ${next}`);
 await client.close();
 for (const node of [first, second, third]) await node.close();
 
-/** Takes three order numbers and a timestamp, and checks that both continue where they were. */
+/** Takes three order numbers and a timestamp, and checks them against the previous ones. */
 async function order(heading: string): Promise<void> {
   const { start, count } = await client.getSeq("orders", 3);
   const timestamp = await client.getTs();

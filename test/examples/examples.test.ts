@@ -2,13 +2,13 @@
 import { describe, expect, test } from "vitest";
 import { exampleOutput as output } from "../support/processes/examples.ts";
 
-describe("each example runs, and prints what it is there to show", () => {
+describe("each example runs, and prints the expected output", () => {
   test("embedded-server: a restart loses nothing", async () => {
     const [first = "", second = ""] = (await output("embedded-server")).split("\n");
     const [, firstTimestamp = "0"] =
-      /^first start: timestamp (\d+), invoices from 0 on$/.exec(first) ?? [];
+      /^first start: timestamp (\d+), first invoice number 0$/.exec(first) ?? [];
     const [, secondTimestamp = "0"] =
-      /^second start: timestamp (\d+), invoices from 3 on$/.exec(second) ?? [];
+      /^second start: timestamp (\d+), first invoice number 3$/.exec(second) ?? [];
     expect(BigInt(firstTimestamp)).toBeGreaterThan(0n);
     expect(BigInt(secondTimestamp)).toBeGreaterThan(BigInt(firstTimestamp));
   });
@@ -29,12 +29,12 @@ describe("each example runs, and prints what it is there to show", () => {
     );
   });
 
-  test("paxos-embedded: the client goes on with the next leader, and nothing is skipped", async () => {
+  test("paxos-embedded: the client continues with the next leader, and nothing is skipped", async () => {
     const [first = "", stopped = "", second = "", ...rest] = (await output("paxos-embedded")).split(
       "\n",
     );
     const [, leader] =
-      /^node ([123]) leads: 100 rising timestamps, and orders 0 to 99$/.exec(first) ?? [];
+      /^node ([123]) leads: 100 increasing timestamps, and orders 0 to 99$/.exec(first) ?? [];
     const [, successor] =
       /^node ([123]) leads: 100 higher timestamps, and orders 100 to 199$/.exec(second) ?? [];
     expect(leader).toBeDefined();
@@ -69,14 +69,14 @@ describe("each example runs, and prints what it is there to show", () => {
     );
   });
 
-  test("replicated-map: a leader that is killed takes nothing with it", async () => {
+  test("replicated-map: no key is lost when the leader is killed", async () => {
     const lines = (await output("replicated-map")).split("\n");
     const [, killed] =
-      /^100 keys are written. Node ([123]) leads, and is killed with SIGKILL$/.exec(
+      /^100 keys are written. Node ([123]) is the leader, and is killed with SIGKILL$/.exec(
         lines[0] ?? "",
       ) ?? [];
     const [, successor] =
-      /^100 more keys are written. Node ([123]) leads now$/.exec(lines[1] ?? "") ?? [];
+      /^100 more keys are written. Node ([123]) is the new leader$/.exec(lines[1] ?? "") ?? [];
     expect(killed).toBeDefined();
     expect(successor).toBeDefined();
     expect(successor).not.toBe(killed);
@@ -99,10 +99,10 @@ describe("each example runs, and prints what it is there to show", () => {
     );
   });
 
-  test("failover-demo: timestamps rise over a change of leaders and a clock that goes back", async () => {
+  test("failover-demo: timestamps increase across a change of leaders and a clock that goes back", async () => {
     const lines = (await output("failover-demo")).split("\n");
     expect(lines.filter((line) => line.includes("not leader"))).toHaveLength(2);
-    expect(lines).toContain("4 timestamps, each above the one before");
+    expect(lines).toContain("4 timestamps, strictly increasing");
   });
 
   test("custom-driver: a second writer takes over without a gap", async () => {
@@ -111,13 +111,13 @@ describe("each example runs, and prints what it is there to show", () => {
         "A grants invoices 0 (3 of them)",
         "B has taken over, and grants invoices 3 (2 of them)",
         "A is refused: 9 FAILED_PRECONDITION: not leader",
-        "B goes on with 5 (1 of them)",
+        "B continues with 5 (1 of them)",
         "",
       ].join("\n"),
     );
   });
 
-  test("bring-your-own-log: order numbers have no gap over two changes of leader, and timestamps rise", async () => {
+  test("bring-your-own-log: order numbers have no gap over two changes of leader, and timestamps increase", async () => {
     const lines = (await output("bring-your-own-log/main")).split("\n");
     const timestamps = lines.slice(0, 4).map((line) => BigInt(/at (\d+)$/.exec(line)?.[1] ?? 0));
     expect(timestamps.toSorted((a, b) => (a < b ? -1 : 1))).toEqual(timestamps);

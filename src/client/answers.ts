@@ -1,6 +1,6 @@
 /**
- * Reads the servers' answers. One that breaks the contract of `docs/reference/grpc.md` is malformed: its
- * content never reaches a caller.
+ * Validates and converts server responses. A response that violates the contract in
+ * `docs/reference/grpc.md` is reported as malformed, and its content never reaches a caller.
  */
 import { type Epoch, epochFromParts } from "../base/epoch.ts";
 import type {
@@ -14,11 +14,11 @@ import { GRANT_COUNT_MAX, PHYSICAL_MS_MAX, packTimestamp } from "../oracle/rules
 import type { BlockRequest } from "./arguments.ts";
 import type { LeaseGrant, SequenceBlock, TimeBound, TimestampRange } from "./results.ts";
 
-/** What an answer says. */
+/** The result of validating a response. */
 export type Reading<T> =
-  /** `epoch` is undefined where the answer names none. */
+  /** `epoch` is undefined if the response does not contain one. */
   | { readonly type: "value"; readonly value: T; readonly epoch: Epoch | undefined }
-  /** `getSafeFrontier` and `getCurrentMaxSafe` have no error for this: they answer zeros. */
+  /** A non-leader answers `getSafeFrontier` and `getCurrentMaxSafe` with zeros, not an error. */
   | { readonly type: "not-leader" }
   | Malformed;
 
@@ -27,15 +27,15 @@ export interface Malformed {
   readonly detail: string;
 }
 
-/** The answer to a request for `asked` timestamps. */
+/** Validates the response to a request for `asked` timestamps. */
 export function readTimestamps(
   { physicalMs, logicalStart, count, epochHi, epochLo }: GetTsResponse,
   asked: number,
 ): { readonly type: "value"; readonly value: TimestampRange } | Malformed {
-  if (count !== asked) return malformed(`answered ${count} timestamps instead of ${asked}`);
+  if (count !== asked) return malformed(`returned ${count} timestamps instead of ${asked}`);
   if (physicalMs > PHYSICAL_MS_MAX || logicalStart + count > GRANT_COUNT_MAX)
     return malformed(
-      `answered timestamps out of range: physical part ${physicalMs}, logical parts ${logicalStart} to ${logicalStart + count - 1}`,
+      `returned timestamps out of range: physical part ${physicalMs}, logical parts ${logicalStart} to ${logicalStart + count - 1}`,
     );
   const first = packTimestamp({ physicalMs: Number(physicalMs), logical: logicalStart });
   return { type: "value", value: { first, count, epoch: epochFromParts(epochHi, epochLo) } };
@@ -53,7 +53,7 @@ export function readBatch(
   if (answer.epoch === undefined) return WITHOUT_EPOCH;
   const { grants } = answer;
   if (grants.length !== asked.length)
-    return malformed(`answered ${grants.length} blocks instead of ${asked.length}`);
+    return malformed(`returned ${grants.length} blocks instead of ${asked.length}`);
   const epoch = epochOf(answer.epoch);
   const blocks: SequenceBlock[] = [];
   for (const [index, request] of asked.entries()) {
@@ -76,7 +76,7 @@ export function readLease(
   if (answer.epoch === undefined) return WITHOUT_EPOCH;
   if (tsUpperBound > PHYSICAL_MS_MAX || expiresAtMs > BigInt(Number.MAX_SAFE_INTEGER))
     return malformed(
-      `answered a lease out of range: bound ${tsUpperBound} ms, expiry ${expiresAtMs} ms`,
+      `returned a lease out of range: bound ${tsUpperBound} ms, expiry ${expiresAtMs} ms`,
     );
   const epoch = epochOf(answer.epoch);
   const value = {
@@ -96,7 +96,7 @@ export function readBound(
   const epoch = epochFromParts(epochHi, epochLo);
   if (physicalMs === 0n && epoch === 0n) return { type: "not-leader" };
   if (physicalMs > PHYSICAL_MS_MAX)
-    return malformed(`answered a bound of ${physicalMs} ms, above every timestamp`);
+    return malformed(`returned a bound of ${physicalMs} ms, which exceeds the largest possible timestamp`);
   return { type: "value", value: { physicalMs: Number(physicalMs), epoch }, epoch };
 }
 
@@ -107,7 +107,7 @@ function readGrant(
 ): Reading<SequenceBlock> {
   if (grant === undefined || grant.key !== asked.key || grant.count !== asked.count)
     return malformed(
-      `answered ${grant?.count} of ${JSON.stringify(grant?.key)} instead of ${asked.count} of ${JSON.stringify(asked.key)}`,
+      `returned ${grant?.count} of ${JSON.stringify(grant?.key)} instead of ${asked.count} of ${JSON.stringify(asked.key)}`,
     );
   const { key, count } = asked;
   return { type: "value", value: { key, count, start: grant.start, epoch }, epoch };
@@ -121,4 +121,4 @@ function malformed(detail: string): Malformed {
   return { type: "malformed", detail };
 }
 
-const WITHOUT_EPOCH = malformed("answered without an epoch");
+const WITHOUT_EPOCH = malformed("returned a response without an epoch");

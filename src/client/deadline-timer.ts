@@ -1,11 +1,11 @@
 import type { ClientTimers } from "../timers.ts";
 
-/** Minimum time from setting the timer until it fires, ms: deadlines are at most this late. */
+/** Minimum timer delay, in ms. A deadline is therefore detected at most this late. */
 const DELAY_MIN_MS = 20;
 
 /**
- * One timer for the deadlines of many callers, set for the earliest of them: a timer for each
- * caller would cost more than its timestamp.
+ * A single timer for the deadlines of many callers, set to the earliest one. A timer per caller
+ * would cost more than the timestamp itself.
  */
 export class DeadlineTimer {
   readonly #timers: ClientTimers;
@@ -13,13 +13,13 @@ export class DeadlineTimer {
   #firesFor = Number.POSITIVE_INFINITY;
   #cancel: (() => void) | undefined;
 
-  /** `expire` ends all callers whose deadline has passed, and returns the earliest that remains. */
+  /** `expire` fails every caller whose deadline has passed, and returns the next deadline. */
   constructor(timers: ClientTimers, expire: (now: number) => number) {
     this.#timers = timers;
     this.#expire = expire;
   }
 
-  /** Makes sure that `expire` is called soon after `deadline`. */
+  /** Ensures that `expire` is called soon after `deadline`. */
   add(deadline: number): void {
     if (deadline >= this.#firesFor) return;
     this.#cancel?.();

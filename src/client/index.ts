@@ -1,3 +1,30 @@
+/**
+ * The client for a tsoracle server or cluster. `OracleClient` requests timestamps, sequence values
+ * and leases, finds the leader, and retries requests when that is safe. `Timestamps` converts
+ * timestamps to and from dates and strings.
+ *
+ * @example
+ * Get a timestamp and an invoice number. The claim is an idempotency key, so repeating the call
+ * returns the same number.
+ *
+ * ```ts
+ * import { OracleClient, Timestamps } from "tsoracle/client";
+ *
+ * const client = OracleClient.connect(["127.0.0.1:50551"]);
+ * try {
+ *   const ts = await client.getTs();
+ *   console.log(`timestamp ${ts} is from ${Timestamps.toDate(ts).toISOString()}`);
+ *
+ *   const { start } = await client.getSeq("invoices", 1, { claim: "order-1042" });
+ *   console.log(`order-1042 has invoice number ${start}`);
+ * } finally {
+ *   await client.close();
+ * }
+ * ```
+ *
+ * @module tsoracle/client
+ */
+
 export type { Epoch } from "../base/epoch.ts";
 export { type ErrorCode, OracleError, type Outcome } from "../base/errors.ts";
 export type { LogFields, Logger } from "../base/logger.ts";

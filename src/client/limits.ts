@@ -2,14 +2,17 @@ import { integerArgument } from "../base/options.ts";
 import type { OptionNames } from "../unknown-options.ts";
 import { HOUR_MS } from "./options.ts";
 
-/** Options of every call. */
+/** Options accepted by every call. */
 export interface CallOptions {
   /**
-   * How long the call may take, all its attempts together, ms, 1 to 3600000.
-   * @defaultValue `deadlineMs` of the client
+   * Time limit for the call, including all retries, in ms (1 to 3600000).
+   * @defaultValue the client's `deadlineMs`
    */
   readonly deadlineMs?: number | undefined;
-  /** Ends the call when it is aborted, with the signal's reason. */
+  /**
+   * Aborts the call. The call rejects with the signal's reason, or with TSO_OUTCOME_UNKNOWN if its
+   * request may have been applied.
+   */
   readonly signal?: AbortSignal | undefined;
 }
 
@@ -17,12 +20,12 @@ export const CALL_OPTIONS: OptionNames<CallOptions> = { deadlineMs: true, signal
 
 export interface CallLimits {
   readonly deadlineMs: number;
-  /** What the caller gave it, for errors, where a part of that is over. */
+  /** The caller's original deadline, for error messages. Set if part of it has already elapsed. */
   readonly givenMs?: number | undefined;
   readonly signal: AbortSignal | undefined;
 }
 
-/** What remains of `limits` with `leftMs` to go. */
+/** Returns `limits` with the deadline reduced to `leftMs`. */
 export function limitsLeft(
   { signal, deadlineMs, givenMs = deadlineMs }: CallLimits,
   leftMs: number,
@@ -32,8 +35,8 @@ export function limitsLeft(
 
 /**
  * Fills in defaults.
- * @throws OracleError TSO_INVALID_ARGUMENT where `deadlineMs` is out of range.
- * @throws the signal's reason where the signal is aborted already.
+ * @throws OracleError TSO_INVALID_ARGUMENT if `deadlineMs` is out of range.
+ * @throws the signal's reason if the signal is already aborted.
  */
 export function callLimits(options: CallOptions | undefined, defaults: CallLimits): CallLimits {
   if (options === undefined) return defaults;

@@ -1,7 +1,7 @@
 import { messageOf } from "../base/errors.ts";
 import type { LogFields, Logger } from "../base/logger.ts";
 
-/** Why a request is tried again. */
+/** The reason for a retry. It is the `reason` label of `tsoracle_client_retries_total`. */
 export type RetryReason =
   | "connect_failure"
   | "not_leader"
@@ -10,9 +10,8 @@ export type RetryReason =
   | "deadline_exceeded";
 
 /**
- * Receives the client's metrics, in Prometheus' terms. `docs/reference/client.md` lists them and connects
- * them to prom-client. The methods are called at the end of a turn of the event loop and should
- * return quickly.
+ * A sink for the client's Prometheus-style metrics, which are listed in `docs/reference/client.md`.
+ * The methods are called at the end of an event loop turn and should return quickly.
  */
 export interface ClientMetrics {
   /** Adds to a counter. */
@@ -23,6 +22,7 @@ export interface ClientMetrics {
   observe(name: ClientHistogram, seconds: number): void;
 }
 
+/** The names of the client's counters. */
 export type ClientCounter =
   | "tsoracle_client_not_leader_total"
   | "tsoracle_client_leader_pivots_total"
@@ -36,15 +36,19 @@ export type ClientCounter =
   | "tsoracle_client_stale_answers_total"
   | "tsoracle_client_timestamps_total";
 
-/** Callers that wait for the next request for timestamps; such requests under way, 0 or 1. */
+/**
+ * The names of the client's gauges: the number of callers waiting for the next timestamp request,
+ * and the number of timestamp requests in flight (0 or 1).
+ */
 export type ClientGauge = "tsoracle_client_queue_depth" | "tsoracle_client_in_flight";
 
+/** The names of the client's histograms. */
 export type ClientHistogram = "tsoracle_client_connect_duration_seconds";
 
 /**
- * Protects the client from the application's `metrics`. They are called at the end of the turn of
- * the event loop, when no change of the client's state is half done, so they may call the client
- * themselves. Once they have thrown, they are not called again.
+ * Isolates the client from the application's `metrics`. Calls are deferred to the end of the event
+ * loop turn, when the client's state is consistent, so the callbacks may call the client. After a
+ * callback throws, no further callbacks are made.
  */
 export function guardedMetrics(metrics: ClientMetrics | undefined, logger: Logger): ClientMetrics {
   if (metrics === undefined) return NO_METRICS;
@@ -54,7 +58,7 @@ export function guardedMetrics(metrics: ClientMetrics | undefined, logger: Logge
     if (active !== undefined)
       logger.error(
         { event: "client-metrics-failed", error: messageOf(error) },
-        "the client's metrics threw an error and are not called again",
+        "a metrics callback threw an error; client metrics are now disabled",
       );
     active = undefined;
   };

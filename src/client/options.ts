@@ -4,70 +4,72 @@ import { type Endpoint, resolveEndpoints } from "../net/endpoint.ts";
 import { warnOfUnknownOptions } from "../unknown-options.ts";
 import { type ClientMetrics, guardedLogger, guardedMetrics } from "./metrics.ts";
 
+/** TLS settings for connections to the servers. */
 export interface ClientTls {
-  /**
-   * PEM certificates of the authorities to trust.
-   * @defaultValue the system's authorities
-   */
+  /** PEM certificates of the CAs to trust. @defaultValue the system's CAs */
   readonly ca?: Uint8Array | string | undefined;
-  /** PEM certificate of this client, for servers that require one. Needs `key`. */
+  /** PEM client certificate, for servers that require one. Requires `key`. */
   readonly cert?: Uint8Array | string | undefined;
-  /** PEM key for `cert`. */
+  /** PEM private key for `cert`. */
   readonly key?: Uint8Array | string | undefined;
-  /** The name in the servers' certificates, where it differs from the endpoint's host. */
+  /** The name to expect in the servers' certificates, if it differs from the endpoint's host. */
   readonly serverName?: string | undefined;
 }
 
+/** Options for `OracleClient.connect`. */
 export interface ClientOptions {
   /**
-   * How long a call may take, all its attempts together, ms, 1 to 3600000. A call can override it.
+   * Time limit for a call, including all retries, in ms (1 to 3600000). Each call can override it.
    * @defaultValue 10000
    */
   readonly deadlineMs?: number | undefined;
   /**
-   * How long connecting to a node may take, and then its answer, before the client tries another
-   * node, ms, 1 to 600000. For sequences the client waits for the answer until the deadline,
-   * because it must not send such a request twice.
+   * Time limit for connecting to a node, and again for its response, before the client tries
+   * another node, in ms (1 to 600000). A sequence request with neither a claim nor a session must
+   * not be sent twice, so the client waits for its response until the deadline.
    * @defaultValue 2000
    */
   readonly attemptTimeoutMs?: number | undefined;
   /**
-   * After asking all endpoints without finding a leader, the client waits for a random time from 0
-   * to this, ms, 1 to 60000. The upper end doubles each time.
+   * Upper bound of the first random backoff, in ms (1 to 60000). The client backs off after it has
+   * tried every endpoint without finding a leader. The bound doubles each time.
    * @defaultValue 50
    */
   readonly backoffBaseMs?: number | undefined;
-  /** The longest such wait, ms, `backoffBaseMs` to 60000. @defaultValue 500 */
+  /** Maximum backoff, in ms (`backoffBaseMs` to 60000). @defaultValue 500 */
   readonly backoffMaxMs?: number | undefined;
   /**
-   * How long after its last answer, or the last hint to it, a node is still asked first as the
-   * leader, ms, 1 to 3600000.
+   * How long the leader stays cached after its last response or the last hint that identified it,
+   * in ms (1 to 3600000). The cached leader is tried first.
    * @defaultValue 30000
    */
   readonly leaderTtlMs?: number | undefined;
   /**
-   * How many callers may wait for timestamps, 1 to 1000000. Further calls fail at once with
-   * TSO_OVERLOADED.
+   * Maximum number of callers waiting for timestamps (1 to 1000000). Further calls fail immediately
+   * with TSO_OVERLOADED.
    * @defaultValue 65536
    */
   readonly queueMax?: number | undefined;
   /**
-   * How many other calls (for sequences, leases and bounds) may be under way, 1 to 100000. Further
-   * calls fail at once with TSO_OVERLOADED.
+   * Maximum number of sequence, lease and time-bound calls in flight (1 to 100000). Further calls
+   * fail immediately with TSO_OVERLOADED.
    * @defaultValue 8192
    */
   readonly callsMax?: number | undefined;
   /**
-   * Time between two pings on each connection, used or not, ms, 1000 to 3600000.
+   * Interval between keepalive pings on each connection, including idle ones, in ms (1000 to
+   * 3600000).
    * @defaultValue 30000
    */
   readonly keepaliveMs?: number | undefined;
   /**
-   * Encrypts all connections. `true` trusts the system's authorities. An endpoint with `https://`
-   * has the same effect. Leader hints cannot turn encryption off.
+   * Enables TLS on all connections. `true` trusts the system's CAs, as does an endpoint that starts
+   * with `https://`. Leader hints cannot disable TLS.
    */
   readonly tls?: ClientTls | boolean | undefined;
+  /** Receives the client's metrics. */
   readonly metrics?: ClientMetrics | undefined;
+  /** Receives the client's log messages. By default, nothing is logged. */
   readonly logger?: Logger | undefined;
 }
 
@@ -90,7 +92,7 @@ const MINUTE_MS = 60_000;
 
 /**
  * Fills in defaults.
- * @throws OracleError TSO_INVALID_OPTION, naming the option and its range.
+ * @throws OracleError TSO_INVALID_OPTION if an option is invalid or out of range.
  */
 export function resolveClientOptions(
   endpoints: readonly string[] | string,

@@ -21,31 +21,31 @@ import { captureSettlers, latestReject, latestResolve } from "./settlers.ts";
 import { TimestampQueue } from "./timestamp-queue.ts";
 import { type HeldLease, holdLease, type WithLeaseOptions } from "./with-lease.ts";
 
+/** Options for `OracleClient.acquireLease`. */
 export interface AcquireLeaseOptions extends CallOptions {
   /**
-   * How long the lease lasts without a renewal, ms. Servers accept 5000 to 300000 unless they are
-   * configured otherwise.
+   * How long the lease lasts without a renewal, in ms. Servers accept 5000 to 300000 unless they
+   * are configured otherwise.
    * @defaultValue 10000
    */
   readonly ttlMs?: number | undefined;
   /**
-   * 0 to 2^64-1. A higher holder epoch takes the lease over from a lower one of the same holder,
-   * which can no longer acquire or renew it.
+   * The holder's fencing number, 0 to 2^64-1. A higher epoch takes the lease over from a lower
+   * epoch of the same holder, which can then no longer acquire or renew it.
    * @defaultValue 0
    */
   readonly holderEpoch?: bigint | undefined;
 }
 
 /**
- * A client of `tsoracle.v1`. It finds the leader, notices when another node leads, and retries
- * where that is safe.
+ * A client for timestamps, sequences and leases. It finds the leader, follows leader changes, and
+ * retries requests when that is safe.
  *
- * Every call ends at most 250 ms after its deadline: with a result, or with an `OracleError` whose
- * `outcome` says whether the request may still be applied. An aborted call rejects with the
- * signal's reason, or with TSO_OUTCOME_UNKNOWN if the request may have been applied.
+ * Every call settles at most 250 ms after its deadline, with a result or with an `OracleError`
+ * whose `outcome` indicates whether the request may still be applied. An aborted call rejects with
+ * the signal's reason, or with TSO_OUTCOME_UNKNOWN if the request may have been applied.
  *
- * Create one client and share it: calls for timestamps that are made at the same time share a
- * request.
+ * Create one client and share it, because concurrent timestamp calls are batched into one request.
  */
 export class OracleClient implements AsyncDisposable {
   readonly #options: ResolvedOptions;
@@ -77,11 +77,11 @@ export class OracleClient implements AsyncDisposable {
   }
 
   /**
-   * Creates a client of the nodes at `endpoints`: one or more `host:port` of the same cluster, as
-   * an array or separated by commas. Returns immediately. The first calls connect, and connections
-   * are kept.
+   * Creates a client and returns immediately. Connections are opened on first use and then reused.
    *
-   * @throws OracleError TSO_INVALID_OPTION, naming the option or the endpoint.
+   * @param endpoints - One or more `host:port` addresses in the same cluster, as an array or a
+   * comma-separated string.
+   * @throws OracleError TSO_INVALID_OPTION if an option or an endpoint is invalid.
    */
   static connect(endpoints: readonly string[] | string, options: ClientOptions = {}): OracleClient {
     const resolved = resolveClientOptions(endpoints, options);
@@ -104,21 +104,21 @@ export class OracleClient implements AsyncDisposable {
   }
 
   /**
-   * The node that this client believes to be the leader, and its epoch where that is known;
-   * `undefined` before the first answer and during an election.
+   * The node that this client considers the leader, with its epoch if known. It is `undefined`
+   * before the first response and during an election.
    */
   get cachedLeader(): Leader | undefined {
     return this.#retry.leaders.leader(this.#world.timers.now());
   }
 
-  /** The highest epoch in any answer so far. `undefined` before the first answer. */
+  /** The highest epoch in any response so far, or `undefined` before the first response. */
   get epoch(): Epoch | undefined {
     return this.#retry.leaders.epoch;
   }
 
   /**
-   * Yields `cachedLeader`: first the current one, then each change. A slow reader skips to the
-   * newest. Ends with `signal`, or when the client is closed.
+   * Yields the current `cachedLeader` and then each change. A slow reader skips to the latest
+   * value. Iteration stops when `signal` is aborted or the client is closed.
    */
   leaderChanges(signal?: AbortSignal): AsyncIterable<Leader | undefined> {
     return this.#leader.values(signal);
@@ -129,9 +129,9 @@ export class OracleClient implements AsyncDisposable {
    * that any client had received by then.
    *
    * @throws OracleError TSO_NO_LEADER, TSO_DEADLINE, TSO_SERVER_ERROR, TSO_OVERLOADED,
-   * TSO_LIMIT_REACHED, TSO_INVALID_ARGUMENT, TSO_CLOSED. A failed call can leave a hole in the
-   * timestamps, and has no other effect.
-   * @throws the signal's reason where the signal is aborted.
+   * TSO_LIMIT_REACHED, TSO_INVALID_ARGUMENT or TSO_CLOSED. A failed call can leave timestamps
+   * unused, but has no other effect.
+   * @throws the signal's reason if the signal is aborted.
    */
   getTs(options?: CallOptions): Promise<Timestamp> {
     const promise = new Promise<Timestamp>(captureSettlers);
@@ -139,15 +139,15 @@ export class OracleClient implements AsyncDisposable {
     try {
       this.#timestamps.add(1, this.#limitsOf("getTs", options), resolve, reject);
     } catch (error) {
-      reject(error); // an invalid option, or a signal that is aborted already
+      reject(error); // an invalid option, or an already aborted signal
     }
     return promise;
   }
 
   /**
-   * Returns `count` consecutive timestamps, 1 to 2^18, in ascending order. For large counts
-   * `getTsRange` needs no array.
-   * @throws as `getTs`.
+   * Returns `count` consecutive timestamps (1 to 2^18) in ascending order. For large counts, use
+   * `getTsRange`, which does not allocate an array.
+   * @throws the same errors as `getTs`.
    */
   async getTsBatch(count: number, options?: CallOptions): Promise<Timestamp[]> {
     const { first } = await this.getTsRange(count, options);
@@ -155,8 +155,8 @@ export class OracleClient implements AsyncDisposable {
   }
 
   /**
-   * Returns `count` consecutive timestamps, 1 to 2^18, as the first one and the count.
-   * @throws as `getTs`.
+   * Returns `count` consecutive timestamps (1 to 2^18) as a range.
+   * @throws the same errors as `getTs`.
    */
   getTsRange(count: number, options?: CallOptions): Promise<TimestampRange> {
     return new Promise((resolve, reject) => {
@@ -171,31 +171,32 @@ export class OracleClient implements AsyncDisposable {
   }
 
   /**
-   * Takes the next `count` values of the sequence `key`.
+   * Allocates the next `count` values of the sequence `key`.
    *
-   * With a `claim`, every call returns the same values, from any process and however often it is
-   * made, so it can be repeated after any error. Without one, the request is sent again until it is
-   * answered; where the servers keep no sessions, only if an earlier one provably did nothing.
+   * A `claim` is an idempotency key. Every call with the same claim returns the same values, from
+   * any process, so the call can be retried after any error. Without a claim, the client retries
+   * the request within its session until it gets a response or the deadline passes. If no session
+   * is available, the client retries only when the previous attempt provably had no effect.
    *
-   * @param key - 1 to 1024 bytes of UTF-8; servers accept 128 unless they are configured otherwise.
-   * @param count - 1 to 2^32-1; servers accept 65536 unless they are configured otherwise.
-   * @throws OracleError TSO_OUTCOME_UNKNOWN where the values may be used up, now or later; calling
-   * again takes the next values, and with the error's `claim` those of this call. A call that was
-   * aborted after its request was sent also rejects with this code, and `cause` is the signal's
-   * reason. The error has no `claim` if the request had no session. With any other code no value
-   * was taken: TSO_NO_LEADER, TSO_DEADLINE, TSO_LIMIT_REACHED, TSO_INVALID_ARGUMENT,
-   * TSO_OVERLOADED, TSO_SERVER_ERROR, TSO_CLOSED.
-   * @throws OracleError TSO_CLAIM_DIFFERS where the claim has other values of this sequence;
-   * TSO_CLAIM_FORGOTTEN where it is so old that the servers may have forgotten it.
+   * @param key - 1 to 1024 bytes of UTF-8. By default, servers accept at most 128.
+   * @param count - 1 to 2^32-1. By default, servers accept at most 65536.
+   * @throws OracleError TSO_OUTCOME_UNKNOWN if the values may have been allocated, or may still be.
+   * Pass the error's `claim` to a new call to get those values; a call without it allocates new
+   * ones. The error has no `claim` if the request had no session. A call that is aborted after its
+   * request was sent also rejects with this code, and `cause` is the signal's reason.
+   * @throws OracleError TSO_NO_LEADER, TSO_DEADLINE, TSO_LIMIT_REACHED, TSO_INVALID_ARGUMENT,
+   * TSO_OVERLOADED, TSO_SERVER_ERROR or TSO_CLOSED. With these codes, the call allocated no values.
+   * @throws OracleError TSO_CLAIM_DIFFERS if the claim was already used for different values of
+   * this sequence, or TSO_CLAIM_FORGOTTEN if it is so old that the servers may have discarded it.
    */
   getSeq(key: string, count = 1, options?: SequenceOptions): Promise<SequenceBlock> {
     return this.#sequences.next(key, count, options);
   }
 
   /**
-   * Takes values of several sequences, each key once: all of them or none. Returns the blocks in
-   * the order of `requests`.
-   * @throws as `getSeq`.
+   * Allocates values from several sequences atomically. Each key may appear only once. Returns the
+   * blocks in the order of `requests`.
+   * @throws the same errors as `getSeq`.
    */
   getSeqBatch(
     requests: readonly { readonly key: string; readonly count: number }[],
@@ -206,12 +207,13 @@ export class OracleClient implements AsyncDisposable {
 
   /**
    * Acquires a lease for `holder`. If the holder already has a lease with the same `holderEpoch`,
-   * returns that one. `withLease` also renews and releases the lease.
+   * that lease is returned. Use `withLease` to renew and release the lease automatically.
    *
-   * @param holder - 1 to 1024 bytes; servers accept 128 unless they are configured otherwise. A
-   * string is encoded as UTF-8.
-   * @throws OracleError TSO_FENCED where a higher holder epoch has the lease; TSO_OUTCOME_UNKNOWN
-   * where the lease may have been granted: acquiring it again returns it. Otherwise as `getSeq`.
+   * @param holder - 1 to 1024 bytes. By default, servers accept at most 128. A string is encoded as
+   * UTF-8.
+   * @throws OracleError TSO_FENCED if a higher holder epoch has the lease, or TSO_OUTCOME_UNKNOWN
+   * if the lease may have been granted, in which case acquiring it again returns it. Other errors
+   * are the same as for `getSeq`.
    */
   async acquireLease(
     holder: string | Uint8Array,
@@ -237,8 +239,9 @@ export class OracleClient implements AsyncDisposable {
   }
 
   /**
-   * Extends a lease by the `ttlMs` with which it was acquired, from now.
-   * @throws OracleError TSO_LEASE_LOST where the lease has ended. Otherwise as `acquireLease`.
+   * Renews a lease for its original `ttlMs`, counted from now.
+   * @throws OracleError TSO_LEASE_LOST if the lease has ended. Other errors are the same as for
+   * `acquireLease`.
    */
   async renewLease(id: bigint, options?: CallOptions): Promise<LeaseGrant> {
     const leaseId = u64Argument("lease id", id);
@@ -251,8 +254,8 @@ export class OracleClient implements AsyncDisposable {
   }
 
   /**
-   * Ends a lease at once. Releasing a lease that has already ended is no error.
-   * @throws OracleError as `acquireLease`.
+   * Releases a lease immediately. Releasing a lease that has already ended is not an error.
+   * @throws the same errors as `acquireLease`.
    */
   async releaseLease(id: bigint, options?: CallOptions): Promise<void> {
     const leaseId = u64Argument("lease id", id);
@@ -265,10 +268,10 @@ export class OracleClient implements AsyncDisposable {
   }
 
   /**
-   * Returns the lowest `upperBoundMs` of all live leases; without leases, the end of the servers'
-   * durable window. It never goes down. Lease holders and callers of `getTs` may still stamp
-   * records below it, so it does not prove that all of those records are written.
-   * @throws OracleError as `getTs`.
+   * Returns the lowest `upperBoundMs` of all live leases or, if there are none, the end of the
+   * servers' durable window. The value never decreases. Lease holders and callers of `getTs` may
+   * still stamp records below it, so it does not prove that all such records have been written.
+   * @throws the same errors as `getTs`.
    */
   async getSafeFrontier(options?: CallOptions): Promise<TimeBound> {
     return this.#calls.ask(
@@ -280,9 +283,9 @@ export class OracleClient implements AsyncDisposable {
   }
 
   /**
-   * Returns a time below every later timestamp: each timestamp granted after the answer has a
+   * Returns a lower bound for future timestamps. Every timestamp granted after the response has a
    * higher physical part.
-   * @throws OracleError as `getTs`.
+   * @throws the same errors as `getTs`.
    */
   async getCurrentMaxSafe(options?: CallOptions): Promise<TimeBound> {
     return this.#calls.ask(
@@ -294,13 +297,14 @@ export class OracleClient implements AsyncDisposable {
   }
 
   /**
-   * Acquires the lease of `holder`, runs `fn` while renewing the lease, and releases it. Returns
-   * what `fn` returns. `fn` gets the lease with a signal that is aborted before the lease can be
-   * lost: it must stop stamping records then. `deadlineMs` limits acquiring, not `fn`.
+   * Acquires the lease for `holder`, runs `fn` while renewing the lease, and then releases it.
+   * Returns the result of `fn`. The lease passed to `fn` has a signal that is aborted before the
+   * lease can be lost, and `fn` must stop stamping records at that point. `deadlineMs` applies to
+   * acquiring the lease, not to `fn`.
    *
-   * @throws what `fn` throws.
-   * @throws OracleError TSO_LEASE_LOST where the lease was lost before `fn` ended, even if `fn`
-   * returned a value. Otherwise as `acquireLease`.
+   * @throws any error that `fn` throws.
+   * @throws OracleError TSO_LEASE_LOST if the lease was lost before `fn` finished, even if `fn`
+   * returned a value. Other errors are the same as for `acquireLease`.
    */
   withLease<T>(
     holder: string | Uint8Array,
@@ -314,9 +318,9 @@ export class OracleClient implements AsyncDisposable {
   }
 
   /**
-   * Ends all calls and connections. Calls in flight reject with TSO_CLOSED, or with
-   * TSO_OUTCOME_UNKNOWN where their request may have been applied, so await them first. May be
-   * called twice.
+   * Cancels all calls and closes all connections. Calls in flight reject with TSO_CLOSED, or with
+   * TSO_OUTCOME_UNKNOWN if their request may have been applied, so await them first. It is safe to
+   * call this method more than once.
    */
   async close(): Promise<void> {
     if (this.#closed !== undefined) return;
@@ -328,6 +332,7 @@ export class OracleClient implements AsyncDisposable {
     this.#world.transport.close();
   }
 
+  /** Closes the client at the end of an `await using` block. */
   async [Symbol.asyncDispose](): Promise<void> {
     await this.close();
   }

@@ -1,38 +1,38 @@
 import type { Epoch } from "../base/epoch.ts";
 import type { Timestamp } from "../oracle/rules/timestamp.ts";
 
-/** `count` consecutive timestamps: `first`, `first + 1n`, ... */
+/** A range of `count` consecutive timestamps that starts at `first`. */
 export interface TimestampRange {
   readonly first: Timestamp;
   readonly count: number;
-  /** Epoch of the leader that granted them. */
+  /** The epoch of the leader that granted the timestamps. */
   readonly epoch: Epoch;
 }
 
-/** Values of a sequence that belong to the caller: `[start, start + count)`. */
+/** The sequence values allocated to the caller: `[start, start + count)`. */
 export interface SequenceBlock {
   readonly key: string;
   readonly start: bigint;
   readonly count: number;
-  /** Epoch of the leader that granted them. */
+  /** The epoch of the leader that granted the block. */
   readonly epoch: Epoch;
 }
 
 /** A point on the servers' timeline. */
 export interface TimeBound {
-  /** ms since 1970. */
+  /** The time, in ms since the Unix epoch. */
   readonly physicalMs: number;
-  /** Epoch of the leader that answered. */
+  /** The epoch of the leader that responded. */
   readonly epoch: Epoch;
 }
 
 /** A lease as the server recorded it. */
 export interface LeaseGrant {
   readonly id: bigint;
-  /** The holder may stamp records up to this time, ms since 1970. */
+  /** The holder may stamp records up to this time, in ms since the Unix epoch. */
   readonly upperBoundMs: number;
-  /** When the lease ends unless it is renewed, by the servers' clock, ms since 1970. */
+  /** When the lease expires unless renewed, by the servers' clock, in ms since the Unix epoch. */
   readonly expiresAtMs: number;
-  /** Epoch of the leader that answered. */
+  /** The epoch of the leader that responded. */
   readonly epoch: Epoch;
 }

@@ -1,6 +1,6 @@
 /**
- * What settles the latest promise that was made with `captureSettlers`. It is one executor for all:
- * creating a closure for each promise would be a tenth of the cost of a call.
+ * The resolve and reject functions of the most recent promise created with `captureSettlers`. All
+ * promises share this executor, because a closure per promise would be a tenth of a call's cost.
  */
 export let latestResolve: (value: unknown) => void = () => undefined;
 export let latestReject: (reason: unknown) => void = () => undefined;

@@ -1,8 +1,8 @@
 /**
- * Serves all callers of `getTs` with one request at a time. A request is for every caller that
- * waits when it is sent, up to 2^18 timestamps; later callers use the next one. So each timestamp
- * was allocated after its caller asked for it. Timestamps whose callers have given up are
- * discarded, never kept for others.
+ * Serves all callers of `getTs` with one request at a time. A request covers every caller that is
+ * waiting when it is sent, up to 2^18 timestamps, and later callers use the next request. Each
+ * timestamp is therefore allocated after its call began. If a caller gives up, its timestamps are
+ * discarded and never reused.
  */
 
 import type { Epoch } from "../base/epoch.ts";
@@ -21,26 +21,26 @@ import type { Search } from "./routing/search.ts";
 import { judge, type Verdict } from "./routing/verdict.ts";
 
 export interface TimestampQueueOptions {
-  /** Callers that may wait. */
+  /** Maximum number of waiting callers. */
   readonly queueMax: number;
-  /** Deadline of callers that do not name one, ms. */
+  /** The default deadline, in ms. */
   readonly deadlineMs: number;
 }
 
-/** Minimum time before a search without an answer is replaced by a new one, ms. */
+/** Minimum time before an unsuccessful search is replaced by a new one, in ms. */
 const SEARCH_MIN_MS = 10_000;
 
-/** A longer queue is compacted as soon as more than half of its callers have given up. */
+/** A queue longer than this is compacted once more than half of its callers have given up. */
 const COMPACT_FROM = 1_024;
 
 /**
- * Callers that arrive before the next `process.nextTick` callback. The clock is read then, once for
- * all, so that none expires early.
+ * The callers that arrive before the next `process.nextTick` callback. That callback reads the
+ * clock once for all of them, after they have arrived, so that no deadline expires early.
  */
 interface Arrivals {
-  /** The reading of the clock from which their deadlines count. */
+  /** The time from which these callers' deadlines are measured. */
   deadlinesFrom: number | undefined;
-  /** The shortest deadline of these callers, ms. */
+  /** The shortest deadline of these callers, in ms. */
   shortestMs: number;
 }
 
@@ -52,18 +52,18 @@ interface Waiter {
   readonly arrivals: Arrivals;
   stopListening: (() => void) | undefined;
   isSettled: boolean;
-  /** Whether the request under way is for this caller. */
+  /** Whether the request in flight includes this caller. */
   inRequest: boolean;
-  /** Whether an earlier request was for this caller, and failed. */
+  /** Whether an earlier, failed request included this caller. */
   wasTried: boolean;
 }
 
 export class TimestampQueue {
   readonly #context: RetryContext;
   readonly #options: TimestampQueueOptions;
-  /** Callers for the next request, in order of arrival. Settled ones stay until it is compacted. */
+  /** Callers for the next request, in arrival order. Settled callers remain until compaction. */
   #waiting: Waiter[] = [];
-  /** Callers in the request under way. */
+  /** Callers in the request in flight. */
   #batch: readonly Waiter[] = [];
   /** Number of callers in both lists that are not settled. */
   #unsettled = 0;
@@ -74,12 +74,12 @@ export class TimestampQueue {
   #attempt: Attempt<GetTsResponse> | undefined;
   #search: Search | undefined;
   #searchEndsAt = 0;
-  /** The previous search: it knows why there is no answer, when the new one does not know yet. */
+  /** The previous search, which can explain a timeout while the new search has seen no failure. */
   #earlierSearch: Search | undefined;
   #endPause: (() => void) | undefined;
   readonly #deadlines: DeadlineTimer;
   #closed: OracleError | undefined;
-  /** The highest timestamp delivered so far. An answer that does not lie above it is refused. */
+  /** The highest timestamp delivered so far. A response that is not above it is rejected. */
   #last = -1n;
 
   constructor(context: RetryContext, options: TimestampQueueOptions) {
@@ -89,8 +89,8 @@ export class TimestampQueue {
   }
 
   /**
-   * Asks for `count` consecutive timestamps, 1 to 2^18. Calls `deliver` with the first one and the
-   * epoch of the leader, or `reject`, once.
+   * Requests `count` consecutive timestamps (1 to 2^18). Calls either `deliver`, with the first
+   * timestamp and the leader's epoch, or `reject`, exactly once.
    */
   add(
     count: number,
@@ -104,7 +104,7 @@ export class TimestampQueue {
       return reject(
         new OracleError(
           "TSO_OVERLOADED",
-          `queueMax ${queueMax} callers wait for timestamps already`,
+          `too many callers are waiting for timestamps (queueMax ${queueMax}); reduce concurrency or raise queueMax`,
         ),
       );
     const { deadlineMs, signal } = limits;
@@ -151,12 +151,12 @@ export class TimestampQueue {
     void this.#sendLoop();
   }
 
-  /** Sends one request after the other until no caller waits. Only a bug can make it throw. */
+  /** Sends requests one at a time until no caller is waiting. It throws only because of a bug. */
   async #sendLoop(): Promise<void> {
     try {
       while (this.#unsettled > 0) {
         await this.#sendOnce();
-        await nextTick(); // callers that ask again at once join the next request
+        await nextTick(); // lets callers that call again immediately join the next request
       }
     } catch (error) {
       this.#rejectAll(error);
@@ -168,21 +168,21 @@ export class TimestampQueue {
     }
   }
 
-  /** Asks the next node of the search, or waits for its next pass. */
+  /** Tries the next node in the search, or waits for the next pass. */
   async #sendOnce(): Promise<void> {
     const search = this.#currentSearch();
     const endpoint = search.next();
     if (endpoint === undefined) return this.#nextPass(search);
     const { leaders, metrics, timers } = this.#context;
     let total = 0;
-    // made when there is a connection, so that it includes callers that arrived meanwhile
+    // The request is built once connected, so it includes callers that arrived while connecting.
     const request = (): GetTsRequest => {
       total = this.#takeBatch();
       metrics.set("tsoracle_client_queue_depth", this.#waiting.length);
       return { count: total };
     };
     metrics.set("tsoracle_client_in_flight", 1);
-    // no deadline: the callers have their own, and end the attempt when none of them is left
+    // The attempt has no deadline. Each caller has one, and the last to leave abandons the attempt.
     this.#attempt = attempt(this.#context, endpoint, "getTs", request, Number.POSITIVE_INFINITY);
     const reply = await this.#attempt.reply;
     this.#attempt = undefined;
@@ -200,7 +200,7 @@ export class TimestampQueue {
     this.#batch = [];
   }
 
-  /** Takes callers from the front, as many as one grant can serve. Returns their sum. */
+  /** Dequeues as many callers as one grant can serve, and returns their total count. */
   #takeBatch(): number {
     if (this.#waiting.length !== this.#unsettled)
       this.#waiting = this.#waiting.filter(({ isSettled }) => !isSettled);
@@ -218,9 +218,7 @@ export class TimestampQueue {
     return total;
   }
 
-  /**
-   * The timestamps of a reply; or a verdict, where there are none or they must not be delivered.
-   */
+  /** Returns the timestamps in a reply, or a verdict if it has none that may be delivered. */
   #resultOf(
     endpoint: Endpoint,
     reply: Reply<GetTsResponse>,
@@ -233,11 +231,11 @@ export class TimestampQueue {
     const { leaders } = this.#context;
     if (leaders.epoch !== undefined && epoch < leaders.epoch) return { type: "stale", epoch };
     if (first <= this.#last)
-      return broken(`went back: answered ${first}, and ${this.#last} was handed out before`);
+      return broken(`went backwards: returned ${first}, but ${this.#last} was already delivered`);
     return reading;
   }
 
-  /** The hot loop: gives each caller its part, in order of arrival. */
+  /** Divides the range among the callers in arrival order. This is the hot loop. */
   #deliver(answer: TimestampRange): void {
     this.#endSearch();
     const { epoch } = answer;
@@ -256,7 +254,7 @@ export class TimestampQueue {
     this.#context.metrics.add("tsoracle_client_timestamps_total", answer.count);
   }
 
-  /** After a failed request: its callers wait again, before all others. */
+  /** Puts the callers of a failed request back at the front of the queue. */
   #requeue(): void {
     for (const waiter of this.#batch) {
       waiter.inRequest = false;
@@ -271,8 +269,8 @@ export class TimestampQueue {
       this.#endPause = end;
     });
     if (error === undefined) return;
-    // A node reported a failure, and none showed that another one leads. This ends the callers that
-    // were in a request; later callers begin a new search.
+    // A node reported a failure, and no node indicated another leader. Callers that were part of a
+    // request fail, and later callers start a new search.
     this.#endSearch();
     for (const waiter of this.#waiting.filter(({ wasTried }) => wasTried))
       this.#reject(waiter, error);
@@ -293,8 +291,8 @@ export class TimestampQueue {
       this.#waiting = this.#waiting.filter(({ isSettled }) => !isSettled);
     if (waiter.inRequest) this.#unsettledInBatch -= 1;
     if (this.#unsettled === 0) this.#endPause?.();
-    // No caller is left that could use the answer, or the connection being made: end the attempt,
-    // so that the next caller need not wait for it.
+    // No remaining caller can use the response or the pending connection. Abandon the attempt so
+    // that the next caller does not have to wait for it.
     if (this.#unsettled === 0 || (waiter.inRequest && this.#unsettledInBatch === 0))
       this.#abandonAttempt();
   }
@@ -304,7 +302,7 @@ export class TimestampQueue {
     // `OracleClient.close` closes all connections itself
     const connection =
       this.#closed === undefined ? recordAbandoned(this.#attempt, this.#context) : "keep";
-    this.#attempt.abandon("all its callers have given up", connection);
+    this.#attempt.abandon("all callers have given up", connection);
   }
 
   /** Rejects expired callers. Returns when the next one expires. */
@@ -325,8 +323,8 @@ export class TimestampQueue {
   }
 
   /**
-   * One search serves all requests until there is an answer. A search follows at most 64 hints, so
-   * one without an answer is replaced after `deadlineMs`, or `SEARCH_MIN_MS` if that is longer.
+   * One search serves all requests until a response arrives. A search follows at most 64 hints, so
+   * an unsuccessful one is replaced after `deadlineMs` or `SEARCH_MIN_MS`, whichever is longer.
    */
   #currentSearch(): Search {
     const { timers, newSearch } = this.#context;
@@ -349,7 +347,7 @@ function broken(detail: string): Verdict {
   return { type: "failed", reason: "decode_error", detail, mayBeApplied: false };
 }
 
-/** Resolves after callers that were just answered have run. */
+/** Resolves after the callers that were just resolved have run. */
 function nextTick(): Promise<void> {
   return new Promise((resolve) => process.nextTick(resolve));
 }

@@ -1,6 +1,6 @@
 /**
- * Exported as `Timestamps`: converts timestamps to and from their parts, dates and text. A
- * timestamp is a plain bigint, so compare timestamps with `<`.
+ * Functions that convert timestamps to and from their parts, dates and strings. They are exported
+ * as `Timestamps`. A timestamp is a plain bigint, so compare timestamps with `<`.
  */
 import { OracleError } from "../base/errors.ts";
 import {
@@ -11,11 +11,11 @@ import {
   timestamp,
 } from "../oracle/rules/timestamp.ts";
 
-const TEXT_DIGITS = 20; // of 2^64-1
+const TEXT_DIGITS = 20; // the length of 2^64-1 in decimal
 
 /**
- * Creates a timestamp from its parts: `physicalMs` from 0 to 2^46-1, `logical` from 0 to 2^18-1.
- * @throws OracleError TSO_INVALID_ARGUMENT
+ * Creates a timestamp from `physicalMs` (0 to 2^46-1) and `logical` (0 to 2^18-1).
+ * @throws OracleError TSO_INVALID_ARGUMENT if a part is out of range.
  */
 export function fromParts(parts: {
   readonly physicalMs: number;
@@ -25,36 +25,37 @@ export function fromParts(parts: {
 }
 
 /**
- * Turns a bigint into a `Timestamp`, for example `range.first + 1n`.
- * @throws OracleError TSO_INVALID_ARGUMENT where it does not fit 64 bits.
+ * Converts a bigint, such as `range.first + 1n`, to a `Timestamp`.
+ * @throws OracleError TSO_INVALID_ARGUMENT if the value does not fit in 64 unsigned bits.
  */
 export function of(value: bigint): Timestamp {
   return timestamp(value);
 }
 
 /**
- * Returns the physical part, ms since 1970.
- * @throws OracleError TSO_INVALID_ARGUMENT where `value` does not fit 64 bits, as do all functions
- * here that take a timestamp.
+ * Returns the physical part, in ms since the Unix epoch.
+ * @throws OracleError TSO_INVALID_ARGUMENT if `value` does not fit in 64 unsigned bits. The same
+ * applies to every function here that accepts a timestamp.
  */
 export function physicalMs(value: bigint): number {
   return physicalMsOf(of(value));
 }
 
-/** Returns the logical part, 0 to 2^18-1: it orders the timestamps of one millisecond. */
+/** Returns the logical part (0 to 2^18-1), which orders timestamps within one millisecond. */
 export function logical(value: bigint): number {
   return logicalOf(of(value));
 }
 
 /**
- * Returns the physical part as a date. It is close to the time of the grant, but no proof of it.
+ * Returns the physical part as a `Date`. It is usually close to the time of the grant, but this is
+ * not guaranteed.
  */
 export function toDate(value: bigint): Date {
   return new Date(physicalMs(value));
 }
 
 /**
- * Returns twenty decimal digits. Such strings sort in the order of the timestamps, for example in a
+ * Formats a timestamp as 20 decimal digits. These strings sort in timestamp order, for example in a
  * database column or in file names.
  */
 export function toText(value: bigint): string {
@@ -62,8 +63,8 @@ export function toText(value: bigint): string {
 }
 
 /**
- * Parses decimal digits, with or without leading zeros.
- * @throws OracleError TSO_INVALID_ARGUMENT where `text` is anything else or does not fit 64 bits.
+ * Parses a decimal string, with or without leading zeros.
+ * @throws OracleError TSO_INVALID_ARGUMENT if `text` is not decimal or does not fit in 64 bits.
  */
 export function fromText(text: string): Timestamp {
   if (!/^\d{1,20}$/.test(text)) {

@@ -1,6 +1,6 @@
 /**
- * Holds a lease while a function runs: acquires it, renews it, warns the function before it can be
- * lost, and releases it.
+ * Holds a lease while a function runs. It acquires and renews the lease, signals the function
+ * before the lease can be lost, and releases the lease afterwards.
  */
 
 import type { Aborts } from "../base/aborts.ts";
@@ -13,34 +13,38 @@ import { warnOfUnknownOptions } from "../unknown-options.ts";
 import { CALL_OPTIONS, type CallOptions } from "./limits.ts";
 import { HOUR_MS } from "./options.ts";
 
+/** Options for `OracleClient.withLease`. */
 export interface WithLeaseOptions extends CallOptions {
   /**
-   * How long the lease lasts without a renewal, ms, 1000 to 86400000. Servers accept 5000 to 300000
-   * unless they are configured otherwise.
+   * How long the lease lasts without a renewal, in ms (1000 to 86400000). By default, servers
+   * accept 5000 to 300000.
    * @defaultValue 10000
    */
   readonly ttlMs?: number | undefined;
   /**
-   * How long before the lease can end the signal is aborted, ms, 1 to `ttlMs / 2`. The margin must
-   * cover the time that your code needs to stop.
-   * @defaultValue a fifth of `ttlMs`
+   * How long before the lease can expire its signal is aborted, in ms (1 to `ttlMs / 2`). The
+   * margin must cover the time that your code needs to stop.
+   * @defaultValue one fifth of `ttlMs`
    */
   readonly safetyMarginMs?: number | undefined;
 }
 
-/** A lease. It is held as long as `signal` is not aborted. */
+/** The lease that `withLease` passes to its function. It is held until `signal` is aborted. */
 export interface HeldLease {
   readonly id: bigint;
-  /** The holder may stamp records up to this time, ms since 1970. Renewals raise it. */
+  /**
+   * The holder may stamp records up to this time, in ms since the Unix epoch. Renewals raise it.
+   */
   readonly upperBoundMs: number;
   /**
-   * Aborted before the lease can be lost, with an OracleError TSO_LEASE_LOST. Also aborted with the
-   * signal of the caller, with its reason.
+   * Aborted with an `OracleError` TSO_LEASE_LOST before the lease can be lost. If the caller's
+   * signal is aborted, this one is aborted with the same reason.
    */
   readonly signal: AbortSignal;
   /**
-   * Throws unless the lease is held at this moment. Call it right before a write that relies on the
-   * lease: after the process was paused, `signal` may be late, but this checks the clock.
+   * Throws unless the lease is currently held. Call it immediately before a write that relies on
+   * the lease. After a process pause, `signal` may be aborted late, but this method checks the
+   * clock.
    * @throws OracleError TSO_LEASE_LOST
    */
   assertHeld(): void;
@@ -71,16 +75,16 @@ export interface LeaseContext {
 
 const DAY_MS = 86_400_000;
 
-/** The share of `ttlMs` after which a lease is renewed. */
+/** The fraction of `ttlMs` after which a lease is renewed. */
 const RENEW_AFTER = 1 / 3;
 
-/** How often the clocks are checked, ms: after a sleep of the machine, a lost lease is noticed. */
+/** Interval between clock checks, in ms. They detect a lost lease after a machine is suspended. */
 const CHECK_MS = 1_000;
 
-/** The wait after a renewal that failed, ms. */
+/** Delay before a failed renewal is retried, in ms. */
 const RETRY_MS = 200;
 
-/** The deadline for releasing, ms. It is short, because the lease would end by itself. */
+/** Deadline for the release, in ms. It is short because the lease expires anyway. */
 const RELEASE_MS = 2_000;
 
 export async function holdLease<T>(
@@ -102,8 +106,8 @@ export async function holdLease<T>(
     through: Math.floor(ttlMs / 2),
   });
   const { client, timers, logger } = context;
-  // The holder epoch is a timestamp, so it is higher than that of every earlier run. This run gets
-  // a lease of its own with this `ttlMs`, and takes over from earlier runs of the same holder.
+  // The holder epoch is a timestamp, so it is higher than that of every earlier run. This run
+  // therefore gets a new lease with this `ttlMs`, and supersedes earlier runs of the same holder.
   const holderEpoch = await client.getTs(limits);
   const began = momentOf(timers);
   const granted = await client.acquireLease(holder, { ...limits, ttlMs, holderEpoch });
@@ -127,13 +131,16 @@ export async function holdLease<T>(
     await client.releaseLease(granted.id, { deadlineMs: RELEASE_MS }).catch((error: unknown) => {
       logger.debug(
         { lease: `${granted.id}`, error: messageOf(error) },
-        "releasing a lease failed; it ends by itself when its time is over",
+        "failed to release a lease; it will expire after its TTL",
       );
     });
   }
 }
 
-/** A moment on both clocks: one can stop while the machine sleeps, the other can be set back. */
+/**
+ * Readings of both clocks. The monotonic clock can stop while the machine is suspended, and the
+ * wall clock can be set back.
+ */
 interface Moment {
   readonly steadyMs: number;
   readonly wallMs: number;
@@ -143,16 +150,16 @@ function momentOf(timers: ClientTimers): Moment {
   return { steadyMs: timers.now(), wallMs: timers.wall() };
 }
 
-/** Renews one lease and watches its time. */
+/** Renews one lease and tracks its expiry. */
 class LeaseKeeper {
   readonly lease: HeldLease;
   readonly #context: LeaseContext;
   readonly #id: bigint;
-  /** How long the holder can rely on a renewal, ms: `ttlMs` without the safety margin. */
+  /** How long the holder can rely on a renewal, in ms: `ttlMs` minus the safety margin. */
   readonly #heldMs: number;
   readonly #renewAfterMs: number;
   readonly #controller = new AbortController();
-  /** Aborted when the lease is to be renewed no more. */
+  /** Aborted when renewals must stop. */
   readonly #ended = new AbortController();
   readonly #renewals: Promise<void>;
   readonly #stopListening: () => void;
@@ -230,7 +237,7 @@ class LeaseKeeper {
     );
   }
 
-  /** Checks the clocks now, and again until the lease is over. */
+  /** Checks the clocks now, and periodically until the lease ends. */
   #keepChecking(): void {
     this.#checkClocks();
     if (this.#ended.signal.aborted) return;
@@ -275,7 +282,7 @@ class LeaseKeeper {
     return this.#renewAfterMs - (this.#heldMs - this.#leftMs());
   }
 
-  /** Waits for `ms`. Returns false, at once, when the lease is to be renewed no more. */
+  /** Waits for `ms`. Returns false as soon as renewals must stop. */
   #wait(ms: number): Promise<boolean> {
     const { signal } = this.#ended;
     return new Promise((resolve) => {
@@ -293,7 +300,7 @@ class LeaseKeeper {
   }
 }
 
-/** Whether another renewal would fail, too: the lease is over, or the client is closed. */
+/** Whether a retry would fail too, because the lease has ended or the client is closed. */
 function isFinal({ code }: OracleError): boolean {
   return (
     code === "TSO_LEASE_LOST" ||

@@ -5,7 +5,7 @@ import { type HttpProxy, proxyFor } from "../../net/proxy.ts";
 import type { ClientSecurity } from "../../net/tls.ts";
 import { Channel, type ChannelContext, type Route } from "./channel.ts";
 
-/** Creates a channel to `endpoint`, through the proxy that the environment names for it, if any. */
+/** Creates a channel to `endpoint`. It uses a proxy if the environment specifies one. */
 export function channelTo(
   endpoint: Endpoint,
   tls: ClientSecurity | undefined,
@@ -23,8 +23,8 @@ export function channelTo(
 }
 
 /**
- * A proxy that cannot be used is ignored, because the environment may name it for other programs.
- * If the direct connection fails, the error says so.
+ * Ignores an unusable proxy setting, because the setting may be intended for other programs. If the
+ * direct connection then fails, its error mentions the ignored setting.
  */
 function routeTo(
   address: { readonly host: string; readonly port: number },

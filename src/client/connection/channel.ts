@@ -1,7 +1,7 @@
 /**
- * Keeps a connection to one endpoint: connects on demand and retries with a backoff. A connection
- * that was silent for long, or is close to its limit of calls, is replaced before requests are lost
- * with it.
+ * Maintains a connection to one endpoint: connects on demand and retries with backoff. A connection
+ * that has been silent for a long time, or is close to its call limit, is replaced before it can
+ * lose requests.
  */
 import { failpoint, isDropped } from "../../base/failpoints.ts";
 import { ClientSocket } from "../../grpc/client-socket.ts";
@@ -11,22 +11,22 @@ import { type DialOptions, dial } from "../../net/dial.ts";
 import type { Connected } from "./transport.ts";
 
 export interface Route extends DialOptions {
-  /** Added to the message of a failure. */
+  /** Appended to the error message if connecting fails. */
   readonly note: string;
 }
 
 export interface ChannelContext {
-  /** Where to connect, and through which proxy. Called for each connection. */
+  /** Returns the address and proxy to use. Called for each new connection. */
   readonly route: () => Route;
   readonly isSecure: boolean;
   /** `host:port`, sent to the server as `:authority`. */
   readonly authority: string;
   readonly userAgent: string;
-  /** How long connecting may take, from the DNS lookup to the server's HTTP/2 settings, ms. */
+  /** How long connecting may take, from the DNS lookup to the server's HTTP/2 settings, in ms. */
   readonly connectTimeoutMs: number;
-  /** How long the server may be silent before it is sent a ping, ms. */
+  /** How long the server may be silent before it is sent a ping, in ms. */
   readonly keepaliveMs: number;
-  /** How long a connection stays open without a call, ms. */
+  /** How long a connection stays open without a call, in ms. */
   readonly idleMs: number;
 }
 
@@ -38,32 +38,32 @@ export interface ConnectOptions {
   readonly isProven?: boolean;
 }
 
-/** Maximum size of an answer, in bytes. A full batch with the longest keys is shorter. */
+/** Maximum size of a response, in bytes. A full batch with the longest keys is smaller. */
 const ANSWER_MAX = 4 * 1024 * 1024;
-/** How long the answer to a ping may take, ms. */
+/** Timeout for a keepalive ping, in ms. */
 const KEEPALIVE_TIMEOUT_MS = 10_000;
 /**
- * After this time without data from the server, ms, a connection may be broken: load balancers drop
- * idle connections without closing them.
+ * After this many ms without data from the server, a connection may be broken, because load
+ * balancers drop idle connections without closing them.
  */
 const STALE_MS = 1_000;
-/** How long such a connection may take to answer a ping, ms. Then it is replaced. */
+/** Time that a stale connection has to answer a ping before it is replaced, in ms. */
 const PROOF_MS = 500;
-/** Minimum time between the starts of two attempts after a failure, ms. It doubles each time. */
+/** Minimum interval between connection attempts, in ms. It doubles after each failure. */
 const BACKOFF_MS = { first: 50, last: 1_000 };
 /**
- * A connection is replaced when it has used this share of its stream ids, or of its calls. Callers
- * use the rest while the next one is opened.
+ * A connection is replaced once it has used this fraction of its stream IDs or of its call limit.
+ * The remainder serves callers while the replacement is opened.
  */
 const WORN = 0.75;
 /**
- * A connection that ends after fewer calls tells nothing about a limit of calls: the server has
- * probably restarted.
+ * A connection that closes after fewer calls than this is not evidence of a call limit. The server
+ * has probably restarted.
  */
 const COUNTED_MIN = 100;
-/** Connections whose numbers of calls differ by less, as a share, ended at the same limit. */
+/** Two connections hit the same call limit if the ratio of their call counts is at least this. */
 const ALIKE = 0.9;
-/** If a connection ends within this time after a call, a new one is opened at once, ms. */
+/** If a connection closes within this many ms of a call, the channel reconnects immediately. */
 const IN_USE_MS = 1_000;
 
 export class Channel {
@@ -72,18 +72,20 @@ export class Channel {
   readonly #heads = new Map<string, Uint8Array>();
   readonly #waiting = new Set<(result: Connected) => void>();
   #socket: ClientSocket | undefined;
-  /** Connections that get no new calls, and close after their last one. */
+  /** Connections that accept no new calls and close when their last call finishes. */
   readonly #retired = new Set<ClientSocket>();
   #cancelDial: (() => void) | undefined;
-  /** The timeout for connecting, set while callers wait for a connection. */
+  /** The connect timeout. It is set while callers are waiting for a connection. */
   #timer: NodeJS.Timeout | undefined;
   #keepaliveMs: number;
   #problem = "";
   #backoffMs = 0;
   #dialledAt = Number.NEGATIVE_INFINITY;
-  /** How many calls the last connection had made when the server ended it. */
+  /** The number of calls on the previous connection when the server closed it. */
   #endedAfter = 0;
-  /** A connection is replaced after this many calls: proxies can limit them. */
+  /**
+   * A connection is replaced after this many calls, because proxies may limit calls per connection.
+   */
   #callsMax = Number.POSITIVE_INFINITY;
   #isClosed = false;
 
@@ -92,24 +94,24 @@ export class Channel {
     this.#keepaliveMs = context.keepaliveMs;
   }
 
-  /** Whether a request would be sent at once. */
+  /** Whether a request would be sent immediately. */
   isReady({ isProven = false }: ConnectOptions = {}): boolean {
     return this.#socket?.isReady === true && !(isProven && this.#socket.silentMs > STALE_MS);
   }
 
-  /** Whether callers wait for a connection. */
+  /** Whether any caller is waiting for a connection. */
   get isAwaited(): boolean {
     return this.#waiting.size > 0;
   }
 
-  /** Why the last connection failed or ended; empty before. */
+  /** The reason why the last connection failed or closed. Initially empty. */
   get problem(): string {
     return this.#problem;
   }
 
   /**
-   * Connects, and calls `done` once the attempt has succeeded or failed: once, and asynchronously.
-   * All callers share one attempt. Returns a function that cancels the callback.
+   * Connects, and calls `done` exactly once, asynchronously, when the attempt succeeds or fails.
+   * Concurrent callers share one attempt. Returns a function that cancels the callback.
    */
   connect(done: (result: Connected) => void, options: ConnectOptions = {}): () => void {
     this.#waiting.add(done);
@@ -120,7 +122,7 @@ export class Channel {
     else this.#startConnecting();
     return () => {
       this.#waiting.delete(done);
-      // the attempt continues, but does not keep the process running
+      // The attempt continues, but no longer keeps the process alive.
       if (this.#waiting.size === 0) this.#timer?.unref();
     };
   }
@@ -145,7 +147,9 @@ export class Channel {
     return () => cancel();
   }
 
-  /** Closes the channel. Calls in flight continue; an attempt to connect is ended. */
+  /**
+   * Closes the channel. Calls in flight continue, and a pending connection attempt is cancelled.
+   */
   close(): void {
     this.#isClosed = true;
     this.#cancelDial?.();
@@ -155,7 +159,7 @@ export class Channel {
     setImmediate(() => this.#onRefused());
   }
 
-  /** Closes the channel and ends its calls at once. */
+  /** Closes the channel and aborts its calls immediately. */
   destroy(): void {
     this.close();
     for (const socket of this.#retired) socket.destroy();
@@ -247,7 +251,7 @@ export class Channel {
   }
 
   #onGone(socket: ClientSocket, reason: string): void {
-    if (this.#socket !== socket) return this.#fail(reason); // it was never ready
+    if (this.#socket !== socket) return this.#fail(reason); // the socket never became ready
     void failpoint("client/lost");
     this.#retire(socket);
     // gRPC servers give this reason to clients that ping more often than they allow
@@ -257,8 +261,8 @@ export class Channel {
   }
 
   /**
-   * Learns the limit of calls of a connection: two connections in a row ended after nearly the same
-   * number of calls. The numbers differ a little, because calls were being sent at the end.
+   * Infers a per-connection call limit when two consecutive connections close after nearly the same
+   * number of calls. The counts differ slightly because calls were still being sent at the time.
    */
   #learnCallsMax(calls: number): void {
     const [fewer, more] =

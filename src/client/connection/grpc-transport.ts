@@ -1,4 +1,4 @@
-/** The real network: a channel for each endpoint, kept until the client is closed. */
+/** The network transport. It keeps one channel per endpoint until the client is closed. */
 import { messageOf } from "../../base/errors.ts";
 import { NodeServiceDefinition } from "../../gen/tsoracle/node/v1/node.ts";
 import { TsoServiceDefinition } from "../../gen/tsoracle/v1/tso.ts";
@@ -14,16 +14,16 @@ import type { Cancel, Connected, Messages, Method, Reply, Transport } from "./tr
 
 export interface GrpcTransportOptions {
   readonly tls: ClientTls | undefined;
-  /** Channels to other endpoints are closed when there are more than `HINTED_CHANNELS_MAX`. */
+  /** The configured endpoints. Channels to other endpoints are limited to `HINTED_CHANNELS_MAX`. */
   readonly configured: readonly Endpoint[];
-  /** How long a connection may take, ms. */
+  /** Connect timeout, in ms. */
   readonly connectTimeoutMs: number;
   readonly keepaliveMs: number;
-  /** How long a connection stays open without a call, ms. @defaultValue 1800000, half an hour */
+  /** How long an idle connection stays open, in ms. @defaultValue 1800000 (30 minutes) */
   readonly idleMs?: number | undefined;
 }
 
-/** Channels to endpoints that are not configured, but were named by leader hints. */
+/** Maximum number of channels to endpoints that are known only from leader hints. */
 export const HINTED_CHANNELS_MAX = 32;
 
 const IDLE_MS = 1_800_000;
@@ -36,7 +36,7 @@ export class GrpcTransport implements Transport {
   readonly #channels = new Map<Endpoint, Channel>();
   #closed = false;
 
-  /** @throws OracleError TSO_INVALID_OPTION where the PEM texts of `tls` cannot be used. */
+  /** @throws OracleError TSO_INVALID_OPTION if the PEM data in `tls` is invalid. */
   constructor(options: GrpcTransportOptions) {
     this.#options = options;
     this.#security = options.tls === undefined ? undefined : clientSecurity(options.tls);
@@ -92,7 +92,7 @@ export class GrpcTransport implements Transport {
   get #noRoom(): string {
     return this.#closed
       ? "the client is closed"
-      : `${HINTED_CHANNELS_MAX} connections to endpoints that are not configured are being opened already`;
+      : `${HINTED_CHANNELS_MAX} connections to endpoints from leader hints are already being opened`;
   }
 
   #channel(endpoint: Endpoint): Channel | undefined {
@@ -119,7 +119,9 @@ export class GrpcTransport implements Transport {
     return true;
   }
 
-  /** Closes `channel`, if it is still the one of `endpoint`. Its calls in flight continue. */
+  /**
+   * Closes `channel` if it is still the current channel to `endpoint`. Calls in flight continue.
+   */
   #drop(endpoint: Endpoint, channel: Channel): void {
     if (this.#channels.get(endpoint) !== channel) return;
     this.#channels.delete(endpoint);
@@ -140,7 +142,7 @@ export function codecOf<M extends Method>(method: M): Codec<M> {
   return METHODS[method];
 }
 
-/** Translates the end of a call into the reply that the client judges. */
+/** Converts the result of a gRPC call into a `Reply`. */
 export function replyOf<T>(
   end: CallEnd,
   message: Uint8Array | undefined,
@@ -166,7 +168,7 @@ export function replyOf<T>(
       type: "lost",
       sent: true,
       reason: "decode_error",
-      details: `the answer cannot be read: ${messageOf(error)}`,
+      details: `cannot decode the response: ${messageOf(error)}`,
     };
   }
 }

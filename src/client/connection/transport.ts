@@ -1,6 +1,6 @@
 /**
- * The network as the client sees it: connections to nodes, and one request to one node. The real
- * one is in `grpc-transport.ts`; tests use a scripted one.
+ * The client's network interface, which connects to a node and sends it one request.
+ * `grpc-transport.ts` has the real implementation, and tests use a scripted one.
  */
 import type * as node from "../../gen/tsoracle/node/v1/node.ts";
 import type {
@@ -61,7 +61,7 @@ export interface Messages extends AdminMessages {
     readonly request: GetSeqBatchRequest;
     readonly response: GetSeqBatchResponse;
   };
-  /** Of `tsoracle.node.v1`, as the next two. */
+  /** This method and the next two belong to `tsoracle.node.v1`. */
   readonly claimSeq: { readonly request: ClaimSeqRequest; readonly response: ClaimSeqResponse };
   readonly openSession: {
     readonly request: OpenSessionRequest;
@@ -91,18 +91,18 @@ export interface Messages extends AdminMessages {
 
 export type Method = keyof Messages;
 
-/** How a request ended. `hint` is the leader-hint trailer, as received. */
+/** The result of a request. `hint` is the raw leader-hint trailer. */
 export type Reply<T> =
-  /** Some methods return no error where the node does not lead: then there is a hint. */
+  /** A response. For some methods, a non-leader responds without an error but adds a hint. */
   | { readonly type: "answer"; readonly value: T; readonly hint?: Uint8Array | undefined }
-  /** An error that the node itself sent. */
+  /** An error status sent by the node itself. */
   | {
       readonly type: "status";
       readonly code: number;
       readonly details: string;
       readonly hint: Uint8Array | undefined;
     }
-  /** No usable answer. `sent` is false only where the request provably never left this process. */
+  /** No usable response. `sent` is false only if the request provably never left this process. */
   | {
       readonly type: "lost";
       readonly sent: boolean;
@@ -111,20 +111,21 @@ export type Reply<T> =
     };
 
 /**
- * "abandoned": the callers gave up, or their deadline passed before the request was sent. One such
- * request says nothing about the node: see `recordAbandoned` in `retry.ts`.
+ * "abandoned" means that the callers gave up, or that their deadline passed before the request was
+ * sent. A single abandoned request does not indicate a failed node; see `recordAbandoned` in
+ * `retry.ts`.
  */
 export type LossReason = Exclude<RetryReason, "not_leader"> | "abandoned";
 
 /**
- * Cancels a connection attempt or a request: its callback is not called any more. "drop" also
+ * Cancels a connection attempt or a request, so that its callback is never called. "drop" also
  * closes the connection, which may be broken; the next attempt opens a new one.
  */
 export type Cancel = (connection: "keep" | "drop") => void;
 
 /**
- * How connecting ended. "refused": the attempt failed. "silent": there was no result in time, or no
- * attempt could be started.
+ * The result of connecting. "refused" means that the attempt failed. "silent" means that it timed
+ * out or could not be started.
  */
 export type Connected =
   | { readonly type: "ready" }
@@ -133,14 +134,11 @@ export type Connected =
 
 export interface Transport {
   /**
-   * Whether there is a connection, so that a request would be sent at once. `isProven`: whether the
-   * connection is also known to work. Requests that must not be sent twice ask for that.
+   * Whether a connection exists, so that a request would be sent immediately. With `isProven`, the
+   * connection must also be known to work, which matters for requests that must not be sent twice.
    */
   isReady(endpoint: Endpoint, options?: { readonly isProven?: boolean }): boolean;
-  /**
-   * Connects to `endpoint`. Calls `done` once, asynchronously, within the transport's timeout for
-   * connections.
-   */
+  /** Connects to `endpoint`. Calls `done` once, asynchronously, within the connect timeout. */
   connect(
     endpoint: Endpoint,
     done: (result: Connected) => void,

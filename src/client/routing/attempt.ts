@@ -31,14 +31,14 @@ export interface AttemptContext {
   readonly transport: Transport;
   readonly timers: ClientTimers;
   readonly metrics: ClientMetrics;
-  /** How long the node may take to answer, ms. */
+  /** Timeout for the node's response, in ms. */
   readonly timeoutMs: number;
 }
 
 /**
- * Sends one request to one node, once. Without a connection it connects first. If that fails, the
+ * Sends one request to one node, once, connecting first if necessary. If connecting fails, the
  * request is never sent, so its outcome is known. `request` is called when the connection is ready.
- * After `expiresAt` nothing is sent.
+ * Nothing is sent after `expiresAt`.
  */
 export function attempt<M extends Method>(
   context: AttemptContext,
@@ -58,8 +58,8 @@ class RunningAttempt<M extends Method> implements Attempt<Messages[M]["response"
   readonly #method: M;
   readonly #request: () => Messages[M]["request"];
   readonly #expiresAt: number;
-  // Undefined once the reply is known: the network layer keeps the callback of a call for a while,
-  // and would keep alive everything that the callback refers to.
+  // Cleared once the reply is known. The network layer retains a call's callback for a while, which
+  // would keep everything that the callback refers to alive.
   #settle: ((reply: Reply<Messages[M]["response"]>) => void) | undefined;
   #cancel: Cancel | undefined;
   #stopTimer: (() => void) | undefined;
@@ -81,14 +81,15 @@ class RunningAttempt<M extends Method> implements Attempt<Messages[M]["response"
     this.reply = new Promise((resolve) => {
       this.#settle = resolve;
     });
-    // A lost request costs its caller the number, or the whole timeout where it can be repeated.
+    // Losing one of these requests is expensive: it leaves a gap or, if the request can be retried,
+    // costs a full timeout.
     const isProven = REPEATS[method] === "once" || method === "claimSeq";
     if (context.transport.isReady(endpoint, { isProven })) this.#send();
     else this.#connect(isProven);
   }
 
   abandon(why: string, connection: "keep" | "drop"): void {
-    // an attempt to connect has a timeout of its own, and later requests can use the connection
+    // A connection attempt has a separate timeout, and later requests can use the connection.
     this.#lose(this.isSent ? connection : "keep", "abandoned", why);
   }
 
@@ -117,8 +118,8 @@ class RunningAttempt<M extends Method> implements Attempt<Messages[M]["response"
         reason: "abandoned",
         details: "the deadline passed before the request was sent",
       });
-    // The timeout is not for a request that must not be sent twice: its outcome would be unknown.
-    // Such an attempt lasts until the caller abandons it at the deadline.
+    // The attempt timeout does not apply to a request that must not be sent twice, because its
+    // outcome would be unknown. Such an attempt lasts until the caller abandons it at the deadline.
     if (REPEATS[this.#method] !== "once" && timeoutMs < leftMs) {
       this.#stopTimer = timers.afterKeepingAlive(timeoutMs, () =>
         this.#lose("drop", "deadline_exceeded", `no answer within ${timeoutMs} ms`),

@@ -1,6 +1,6 @@
 /**
- * Calls for sequences, leases and bounds. Each is tried again until
- * it has an answer, except a request for sequences that may have been applied.
+ * Sequence, lease and time-bound calls. Each call is retried until it gets a response, except for a
+ * sequence request without a claim or session that may already have been applied.
  */
 
 import { OracleError } from "../../base/errors.ts";
@@ -17,7 +17,7 @@ export class Calls {
   readonly #context: RetryContext;
   readonly #callsMax: number;
   readonly #running = new Set<Call>();
-  /** Callers that wait for a result. One call may serve several of them. */
+  /** The number of callers waiting for a result. One call may serve several callers. */
   #callers = 0;
   #closed: OracleError | undefined;
 
@@ -27,15 +27,15 @@ export class Calls {
   }
 
   /**
-   * Runs `work` for one more caller. An urgent one is admitted even beyond `callsMax`.
-   * @throws OracleError TSO_OVERLOADED where `callsMax` callers wait already; TSO_CLOSED.
+   * Runs `work` and counts it as one caller. Urgent work is admitted even beyond `callsMax`.
+   * @throws OracleError TSO_OVERLOADED if `callsMax` callers are already waiting, or TSO_CLOSED.
    */
   async admit<T>(work: () => Promise<T>, isUrgent = false): Promise<T> {
     if (this.#closed !== undefined) throw this.#closed;
     if (!isUrgent && this.#callers >= this.#callsMax)
       throw new OracleError(
         "TSO_OVERLOADED",
-        `callsMax ${this.#callsMax} calls are under way already`,
+        `too many calls are in flight (callsMax ${this.#callsMax}); reduce concurrency or raise callsMax`,
       );
     this.#callers += 1;
     try {
@@ -46,8 +46,8 @@ export class Calls {
   }
 
   /**
-   * `run` for one caller, within `callsMax`. Renewing and releasing a lease are urgent: a client
-   * with many other calls must not lose its leases.
+   * Like `run`, but counts the caller towards `callsMax`. Lease renewals and releases are urgent,
+   * so that a busy client does not lose its leases.
    */
   readonly ask: Calls["run"] = (method, ...rest) =>
     this.admit(
@@ -56,11 +56,13 @@ export class Calls {
     );
 
   /**
-   * Sends the request, to one node after another, until there is an answer or a final error. `read`
-   * turns the response into the result; `mayBeDone`: whether an earlier attempt may have been
-   * applied. `describe` names the requested values in the error where they are refused: not every
-   * server names them.
-   * @throws OracleError TSO_OUTCOME_UNKNOWN where the request may have been applied; any other code
+   * Sends the request to one node after another until it gets a response or a final error.
+   *
+   * @param read - Converts the response into the result. `mayBeDone` is true if an earlier attempt
+   * may have been applied.
+   * @param describe - Describes the arguments for the error message if they are rejected, because
+   * not every server includes them in its status.
+   * @throws OracleError TSO_OUTCOME_UNKNOWN if the request may have been applied. Any other code
    * means that it was not.
    */
   async run<M extends Method, T>(
@@ -79,14 +81,14 @@ export class Calls {
         error.code !== "TSO_INVALID_ARGUMENT"
       )
         throw error;
-      throw new OracleError(error.code, `${error.detail}; asked for ${describe()}`, {
+      throw new OracleError(error.code, `${error.detail}; requested ${describe()}`, {
         cause: error,
       });
     }
   }
 
   /**
-   * As `run`, for a call that several callers share. `request` is evaluated for each attempt.
+   * Like `run`, but for a call that several callers share. `request` is evaluated for each attempt.
    * @throws OracleError TSO_CLOSED
    */
   start<M extends Method, T>(
@@ -118,13 +120,15 @@ export class Call {
   readonly #limits: CallLimits;
   readonly #search: Search;
   readonly #expiresAt: number;
-  /** Functions that stop the timer of the deadline, and listening to the signal. */
+  /** Functions that cancel the deadline timer and remove the abort listener. */
   readonly #releases: (() => void)[] = [];
   #attempt: Attempt<unknown> | undefined;
   #endPause: (() => void) | undefined;
-  /** Returns the error with which the call must end; undefined while it may go on. */
+  /** Returns the error with which the call must fail. Undefined while the call may continue. */
   #stopReason: (() => unknown) | undefined;
-  /** The failure of an earlier attempt that may have been applied. The request is repeatable. */
+  /**
+   * The failure of an earlier attempt that may have been applied. Set only for idempotent requests.
+   */
   #uncertainty: string | undefined;
 
   constructor(context: RetryContext, method: Method, limits: CallLimits) {
@@ -148,8 +152,8 @@ export class Call {
   }
 
   /**
-   * Ends the call early: `run` throws what `reason` returns, or TSO_OUTCOME_UNKNOWN where the
-   * request may have been applied. `why` is part of that error.
+   * Stops the call early. `run` throws the result of `reason`, or TSO_OUTCOME_UNKNOWN if the
+   * request may have been applied. `why` is included in that error.
    */
   stop(reason: () => unknown, why: string, connection: "keep" | "drop"): void {
     this.#stopReason ??= reason;
@@ -157,19 +161,21 @@ export class Call {
     this.#endPause?.();
   }
 
-  /** As `stop`, because no caller waits any more. */
+  /** Like `stop`, for a call that no caller is waiting for any more. */
   abandon(reason: () => unknown, why: string): void {
     const connection =
       this.#attempt === undefined ? "keep" : recordAbandoned(this.#attempt, this.#context);
     this.stop(reason, why, connection);
   }
 
-  /** The error of a caller whose deadline of `givenMs` has passed, if nothing was applied. */
+  /** Returns the error for a caller whose deadline of `givenMs` has passed with nothing applied. */
   timeoutError(givenMs: number): OracleError {
     return this.#search.timeoutError(givenMs);
   }
 
-  /** The error of a caller that stops waiting now because of `reason`, while the call continues. */
+  /**
+   * Returns the error for a caller that stops waiting because of `reason` while the call continues.
+   */
   errorOnLeaving(reason: unknown, why: string): unknown {
     const running = this.#attempt;
     return this.#withUncertainty(
@@ -200,7 +206,7 @@ export class Call {
       }
       const leftMs = this.#leftMs();
       if (leftMs <= 0) throw this.#withUncertainty(this.#search.timeoutError(givenMs));
-      // without `#withUncertainty`: such a request is sent again only if nothing was applied
+      // `#withUncertainty` is not needed: such a request is retried only if nothing was applied.
       if (attempts > 0 && !this.#hasTimeForAnother())
         throw this.#search.timeoutError(givenMs - leftMs);
       attempts += 1;
@@ -214,7 +220,7 @@ export class Call {
     }
   }
 
-  /** The value of a reply; or a verdict, where there is none or it may be out of date. */
+  /** Returns the value in a reply, or a verdict if the reply has no value or may be stale. */
   #resultOf<Response, T>(
     endpoint: Endpoint,
     reply: Reply<Response>,
@@ -233,14 +239,14 @@ export class Call {
     }
     const { epoch } = reading;
     const isStale = epoch !== undefined && !leaders.recordAnswer(endpoint, epoch, timers.now());
-    // What was applied stays applied, whichever node leads now. Only what was read can be outdated.
+    // A write stays applied after a leader change. Only the result of a read can be stale.
     return isStale && isRead ? { type: "stale", epoch } : reading;
   }
 
-  /** Returns where another attempt is safe and useful. Throws the error of the call where not. */
+  /** Throws the call's error unless another attempt is both safe and useful. */
   #onVerdict(endpoint: Endpoint, verdict: Verdict): void {
     const error = this.#search.learn(endpoint, verdict, this.#context.timers.now());
-    // A lease that is over stays over, whatever an earlier attempt did: the outcome is known.
+    // A lost lease stays lost regardless of earlier attempts, so the outcome is known.
     if (error !== undefined) throw isLeaseOver(error) ? error : this.#withUncertainty(error);
     if ((verdict.type !== "lost" && verdict.type !== "failed") || !verdict.mayBeApplied) return;
     const detail = `${endpoint}: ${verdict.detail}`;
@@ -248,24 +254,24 @@ export class Call {
       const cause = this.#stopReason?.();
       throw new OracleError(
         "TSO_OUTCOME_UNKNOWN",
-        `${this.#method === "initSeq" ? "the first value may be set" : "the block may be used up"}; ${detail}`,
+        `${this.#method === "initSeq" ? "the first value may have been set" : "the block may have been allocated"}; ${detail}`,
         cause === undefined ? {} : { cause },
       );
     }
     this.#uncertainty = detail;
   }
 
-  /** `error`, or TSO_OUTCOME_UNKNOWN if an attempt may have been applied. */
+  /** Returns `error`, or TSO_OUTCOME_UNKNOWN if an attempt may have been applied. */
   #withUncertainty(error: unknown, uncertainty = this.#uncertainty): unknown {
     if (uncertainty === undefined) return error;
     const isForValues = this.#method === "claimSeq";
-    const what = isForValues ? "the values may be taken" : `${this.#method} may have been done`;
+    const what = isForValues ? "the values may have been allocated" : `${this.#method} may have been applied`;
     return new OracleError("TSO_OUTCOME_UNKNOWN", `${what}; ${uncertainty}`, { cause: error });
   }
 
   /**
-   * A request that must not be sent twice is not sent again with little time left: it would
-   * probably run into the deadline, and its outcome would be unknown.
+   * A non-idempotent request is not retried shortly before the deadline, because it would probably
+   * time out with an unknown outcome.
    */
   #hasTimeForAnother(): boolean {
     if (REPEATS[this.#method] !== "once") return true;

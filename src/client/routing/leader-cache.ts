@@ -1,33 +1,33 @@
 /**
- * The node that a client believes to be the leader. Pure. All calls of a client share one cache, so
- * that each sees a change of leader as soon as one of them does.
+ * Caches the presumed leader. All calls of a client share one cache, so a leader change that one
+ * call sees is visible to all. This module is pure.
  */
 import type { Epoch } from "../../base/epoch.ts";
 import type { Endpoint } from "../../net/endpoint.ts";
 
-/** After so many abandoned requests in a row the leader is presumed dead. */
+/** After this many consecutive abandoned requests, the leader is presumed dead. */
 const ABANDONED_MAX = 3;
 
-/** Requests that are abandoned within this time count as one, ms. */
+/** Requests that are abandoned within this many ms of each other count as one. */
 const ABANDONED_TOGETHER_MS = 10;
 
-/** The node that is believed to lead, and its epoch where that is known. */
+/** The node that the client considers the leader, with its epoch if known. */
 export interface Leader {
   readonly endpoint: Endpoint;
   readonly epoch: Epoch | undefined;
 }
 
 interface Entry extends Leader {
-  /** When an answer or a hint last confirmed it. */
+  /** When a response or a hint last confirmed this leader. */
   readonly confirmedAt: number;
 }
 
 export interface LeaderCacheOptions {
   readonly configured: readonly Endpoint[];
-  /** How long a leader is believed in without an answer from it or a hint to it, ms. */
+  /** How long a leader stays cached without a response or a hint that confirms it, in ms. */
   readonly ttlMs: number;
   readonly onChange: (leader: Leader | undefined) => void;
-  /** Called for each answer of a leader. */
+  /** Called for each response from a leader. */
   readonly onAnswer: (isNewEpoch: boolean) => void;
 }
 
@@ -36,7 +36,7 @@ export class LeaderCache {
   readonly #configured: ReadonlySet<Endpoint>;
   #entry: Entry | undefined;
   #epoch: Epoch | undefined;
-  /** Requests to the believed leader that were abandoned, since its last answer. */
+  /** The number of requests to the cached leader that were abandoned since its last response. */
   #abandoned = 0;
   #abandonedAt = Number.NEGATIVE_INFINITY;
 
@@ -46,8 +46,8 @@ export class LeaderCache {
   }
 
   /**
-   * The highest epoch of any answer. It never goes down, and hints do not raise it: only an answer
-   * proves that an epoch exists.
+   * The highest epoch in any response. It never decreases. Hints do not raise it, because only a
+   * response proves that an epoch exists.
    */
   get epoch(): Epoch | undefined {
     return this.#epoch;
@@ -59,8 +59,8 @@ export class LeaderCache {
   }
 
   /**
-   * `endpoint` answered as the leader of `epoch`. Returns false, and changes nothing, where an
-   * answer of a later epoch was seen before.
+   * Records that `endpoint` responded as the leader of `epoch`. Returns false, and changes nothing,
+   * if a response from a later epoch has already been seen.
    */
   recordAnswer(endpoint: Endpoint, epoch: Epoch, now: number): boolean {
     if (this.#epoch !== undefined && epoch < this.#epoch) return false;
@@ -73,9 +73,10 @@ export class LeaderCache {
   }
 
   /**
-   * A node that does not lead named the leader. Returns whether to believe it. A hint of an earlier
-   * epoch than is known is refused. So is one without an epoch while the epoch of another leader is
-   * known, unless it names a configured endpoint.
+   * Caches the leader in a hint from a non-leader, and returns whether the hint was accepted. A
+   * hint is rejected if its epoch is older than a known one. A hint without an epoch is rejected
+   * while a different leader with a known epoch is cached, unless it points to a configured
+   * endpoint.
    */
   acceptHint(hint: Leader, now: number): boolean {
     const entry = this.#current(now);
@@ -93,16 +94,16 @@ export class LeaderCache {
     return true;
   }
 
-  /** `endpoint` does not lead or cannot be reached. No effect where another node is believed in. */
+  /** Clears the cache if it holds `endpoint`, which is unreachable or no longer the leader. */
   forget(endpoint: Endpoint): void {
     if (this.#entry?.endpoint === endpoint) this.#change(undefined);
   }
 
   /**
-   * A request to `endpoint` was abandoned before there was an answer. One such request proves
-   * nothing, as its caller may have had little time. Several in a row mean that the leader is dead:
-   * it is forgotten, or callers with short deadlines would all fail waiting for it. Returns whether
-   * it was forgotten.
+   * Records that a request to `endpoint` was abandoned without a response. One such request proves
+   * nothing, because its deadline may have been short. After several in a row, the leader is
+   * presumed dead and is evicted; otherwise, all callers with short deadlines would keep timing out
+   * on it. Returns whether the leader was evicted.
    */
   recordAbandoned(endpoint: Endpoint, now: number): boolean {
     if (this.#entry?.endpoint !== endpoint || now - this.#abandonedAt < ABANDONED_TOGETHER_MS)
@@ -114,7 +115,7 @@ export class LeaderCache {
     return true;
   }
 
-  /** The entry, unless its time is over. */
+  /** Returns the entry unless it has expired. */
   #current(now: number): Entry | undefined {
     if (this.#entry !== undefined && now - this.#entry.confirmedAt >= this.#options.ttlMs)
       this.#change(undefined);

@@ -1,20 +1,20 @@
 /**
- * Paces the retries of one client while there is no leader. If a thousand calls each asked every
- * node again and again, the load could keep an election from succeeding. So the calls take turns,
- * and the first call that finds the leader wakes all others.
+ * Paces the retries of one client while there is no leader. If a thousand calls each polled every
+ * node, the load could prevent an election from succeeding. The calls therefore take turns, and the
+ * first call that finds the leader wakes the others.
  */
 import type { ClientTimers } from "../../timers.ts";
 
-/** Between two turns, ms. However many calls wait, some call looks for the leader this often. */
+/** Interval between turns, in ms. Only one call resumes per turn, however many are waiting. */
 const TURN_MS = 10;
 
 export interface PauseOptions {
-  /** Minimum time to wait, ms, unless a leader is found. */
+  /** Minimum time to wait unless a leader is found, in ms. */
   readonly ms: number;
   /**
-   * Whether the last pause of this call was cut short because a leader was found, and the leader
-   * then refused this call: a leader that is handing over answers only some calls. This pause then
-   * lasts at least `ms`, unless there is a leader of a new epoch.
+   * Whether this call's previous pause ended early because a leader was found, and that leader then
+   * rejected the call. (A leader that is handing over answers only some calls.) If so, this pause
+   * lasts at least `ms`, unless a leader with a new epoch appears.
    */
   readonly lastWaitCutShort: boolean;
 }
@@ -30,8 +30,8 @@ export class RetryPacer {
   readonly #timers: ClientTimers;
   readonly #pauses = new Set<Pause>();
   /**
-   * Pauses that have lasted their `ms` and wait for a turn, oldest first. The pause of a call that
-   * gives up is removed, so it takes no turn.
+   * Pauses whose `ms` have elapsed and that are waiting for a turn, oldest first. A call that gives
+   * up is removed, so it does not use a turn.
    */
   readonly #queue = new Set<Pause>();
   #nextTurnAt = 0;
@@ -42,8 +42,8 @@ export class RetryPacer {
   }
 
   /**
-   * Calls `resume` once, when the call may retry: as soon as a leader is found, or otherwise after
-   * `ms`, when it is the turn of this call. Returns a function that ends the pause at once.
+   * Calls `resume` once, when the call may retry: as soon as a leader is found, or at this call's
+   * turn after `ms`. Returns a function that ends the pause immediately.
    */
   pause(
     { ms, lastWaitCutShort }: PauseOptions,
@@ -65,8 +65,8 @@ export class RetryPacer {
   }
 
   /**
-   * Resumes the calls, because a node has answered as the leader. `isNewEpoch`: this was the first
-   * answer of its epoch. Otherwise calls with `lastWaitCutShort` wait their `ms` first.
+   * Resumes the paused calls after a node has responded as the leader. Unless this was the first
+   * response of its epoch (`isNewEpoch`), calls with `lastWaitCutShort` first wait for their `ms`.
    */
   wakeAll(isNewEpoch: boolean): void {
     for (const pause of [...this.#pauses]) {

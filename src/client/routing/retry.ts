@@ -1,6 +1,6 @@
 /**
- * How a client finds the leader and retries. Used by the queue for timestamps
- * (`timestamp-queue.ts`) and by all other calls (`calls.ts`).
+ * Leader discovery and retry logic, shared by the timestamp queue (`timestamp-queue.ts`) and all
+ * other calls (`calls.ts`).
  */
 import type { Aborts } from "../../base/aborts.ts";
 import { OracleError } from "../../base/errors.ts";
@@ -18,11 +18,11 @@ import { Search } from "./search.ts";
 export interface ClientWorld {
   readonly transport: Transport;
   readonly timers: ClientTimers;
-  /** In [0, 1). */
+  /** Returns a number in [0, 1). */
   readonly random: () => number;
 }
 
-/** One for each client: all its calls share what they learn about the leader. */
+/** Per-client state through which all calls share what they learn about the leader. */
 export interface RetryContext extends AttemptContext {
   readonly aborts: Aborts;
   readonly logger: Logger;
@@ -32,8 +32,8 @@ export interface RetryContext extends AttemptContext {
 }
 
 /**
- * `onLeaderChange` is called whenever the client believes in another leader, in another epoch of
- * the same one, or in none.
+ * `onLeaderChange` is called whenever the cached leader or its epoch changes, or the cache is
+ * cleared.
  */
 export function createRetryContext(
   options: ResolvedOptions,
@@ -43,7 +43,7 @@ export function createRetryContext(
 ): RetryContext {
   const { endpoints, metrics } = options;
   const pacer = new RetryPacer(world.timers);
-  /** The endpoint of the last believed leader, also after the leader was forgotten. */
+  /** The endpoint of the most recently cached leader. It is kept after the cache is cleared. */
   let lastLeader: Endpoint | undefined;
   const leaders = new LeaderCache({
     configured: endpoints,
@@ -80,9 +80,9 @@ export function createRetryContext(
 }
 
 /**
- * Ends a pass of `search`, waits, and begins the next pass. The wait ends early when another call
- * finds a leader; `onPause` receives a function that ends it at once. If another pass would not
- * help, returns the error without waiting.
+ * Finishes a pass of `search`, backs off, and starts the next pass. The backoff ends early if
+ * another call finds a leader. `onPause` receives a function that ends the backoff immediately. If
+ * another pass would not help, the error is returned without waiting.
  */
 export async function nextPass(
   search: Search,
@@ -100,9 +100,9 @@ export async function nextPass(
 }
 
 /**
- * Records that an attempt was abandoned before there was an answer. Returns what to do with its
- * connection: "drop" if the node is presumed dead, because it had the whole attempt timeout to
- * answer or because several attempts in a row were abandoned.
+ * Records that an attempt was abandoned without a response, and returns what to do with its
+ * connection. The result is "drop" if the node is presumed dead, because it did not respond within
+ * the attempt timeout or because several consecutive attempts were abandoned.
  */
 export function recordAbandoned(
   { endpoint, startedAt }: Attempt<unknown>,

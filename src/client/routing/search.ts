@@ -1,9 +1,11 @@
 /**
- * One search for the leader: which node to ask next, and when to give up. Pure: no clock, timers or
- * network. A search consists of passes. A pass asks the believed leader, then every other
- * configured endpoint once. The first pass starts at a random endpoint, each later one at the next.
- * A node that a leader hint names is asked before the rest of the pass. Between two passes the
- * caller waits (`nextPass` in `retry.ts`).
+ * A search for the leader, which decides which node to try next and when to give up. This module is
+ * pure: it uses no clock, timers or network.
+ *
+ * A search consists of passes. Each pass tries the cached leader and then every other configured
+ * endpoint once. The first pass starts at a random endpoint, and each later pass starts one
+ * endpoint further. A node from a leader hint is tried before the rest of the pass. The caller
+ * backs off between passes (`nextPass` in `retry.ts`).
  */
 import { epochFromParts } from "../../base/epoch.ts";
 import { OracleError } from "../../base/errors.ts";
@@ -13,7 +15,7 @@ import type { ClientMetrics } from "../metrics.ts";
 import type { Leader, LeaderCache } from "./leader-cache.ts";
 import type { Verdict } from "./verdict.ts";
 
-/** Hints followed at most, in a pass and in a search: hints can be wrong, and can form a circle. */
+/** Limits on hints followed per pass and per search. Hints can be wrong and can form a cycle. */
 export const REDIRECTS_PER_PASS = 16;
 export const REDIRECTS_PER_SEARCH = 64;
 
@@ -24,13 +26,13 @@ export interface SearchContext {
   readonly leaders: LeaderCache;
   readonly metrics: ClientMetrics;
   readonly backoff: { readonly baseMs: number; readonly maxMs: number };
-  /** In [0, 1). */
+  /** Returns a number in [0, 1). */
   readonly random: () => number;
 }
 
 export class Search {
   readonly #context: SearchContext;
-  /** Endpoints that this pass has not asked yet, in order. */
+  /** Endpoints that this pass has not tried yet, in order. */
   #remaining: Endpoint[];
   readonly #asked = new Set<Endpoint>();
   /** Index of the configured endpoint at which the next pass starts. */
@@ -40,11 +42,13 @@ export class Search {
   #redirects = 0;
   #lastWaitCutShort = false;
   /**
-   * A node answered that it does not lead, so another one does or soon will. Never reset: the
-   * search must outlast an election.
+   * Set when a node reports that it is not the leader, which implies that another node is or soon
+   * will be. It is never reset, because the search must outlast an election.
    */
   #expectsLeader = false;
-  /** The latest failure that a node reported, and the latest request without a usable answer. */
+  /**
+   * The latest failure that a node reported. `#loss` is the latest request without a usable reply.
+   */
   #failure: string | undefined;
   #loss: string | undefined;
 
@@ -54,7 +58,7 @@ export class Search {
     this.#remaining = this.#newPass(now);
   }
 
-  /** The endpoint to ask next; `undefined` at the end of the pass. */
+  /** Returns the endpoint to try next, or `undefined` at the end of the pass. */
   next(): Endpoint | undefined {
     const endpoint = this.#remaining.shift();
     if (endpoint !== undefined) this.#asked.add(endpoint);
@@ -62,8 +66,8 @@ export class Search {
   }
 
   /**
-   * Learns from a failed attempt at `endpoint`. Returns the error if every other node would refuse
-   * the request as well; `undefined` if the search goes on.
+   * Records a failed attempt at `endpoint`. Returns an error if every other node would reject the
+   * request too, or `undefined` if the search continues.
    */
   learn(endpoint: Endpoint, verdict: Verdict, now: number): OracleError | undefined {
     const { leaders, metrics } = this.#context;
@@ -80,11 +84,11 @@ export class Search {
       case "stale":
         this.#expectsLeader = true;
         leaders.forget(endpoint);
-        this.#loss = `${endpoint}: answered in epoch ${verdict.epoch}, and an answer of epoch ${leaders.epoch} was seen before`;
+        this.#loss = `${endpoint}: responded in epoch ${verdict.epoch}, but this client has already seen epoch ${leaders.epoch}`;
         metrics.add("tsoracle_client_stale_answers_total", 1);
         return undefined;
       case "lost":
-        // `recordAbandoned` has already judged the node, if it was asked
+        // If the request was sent, `recordAbandoned` has already updated the leader cache.
         if (verdict.reason === "abandoned") return undefined;
         leaders.forget(endpoint);
         this.#loss = `${endpoint}: ${verdict.detail}`;
@@ -100,18 +104,18 @@ export class Search {
   }
 
   /**
-   * Ends a pass that brought no answer, and prepares the next pass. Returns how long to wait before
-   * that, ms, or the error if another pass would not help.
+   * Finishes an unsuccessful pass and prepares the next one. Returns the backoff in ms, or an error
+   * if another pass would not help.
    */
   endPass(now: number): number | OracleError {
-    // a node reported a failure, and none showed that another one leads or soon will
+    // A node reported a failure, and no node indicated that there is, or soon will be, a leader.
     if (this.#failure !== undefined && !this.#expectsLeader)
       return new OracleError("TSO_SERVER_ERROR", this.#failure);
     const { baseMs, maxMs } = this.#context.backoff;
     const longestMs = Math.min(maxMs, baseMs * 2 ** this.#passes);
     this.#passes += 1;
     this.#remaining = this.#newPass(now);
-    // full jitter: clients that lost the same leader must not return at the same moment
+    // Full jitter keeps clients that lost the same leader from retrying at the same moment.
     return Math.max(1, this.#context.random() * longestMs);
   }
 
@@ -121,8 +125,8 @@ export class Search {
   }
 
   /**
-   * Begins the pass that `endPass` prepared, with the leader if one was found meanwhile.
-   * `isCutShort`: whether the wait before this pass ended early.
+   * Starts the pass that `endPass` prepared, beginning with the leader if one was found during the
+   * backoff. `isCutShort` is true if the backoff ended early.
    */
   resume(now: number, isCutShort: boolean): void {
     this.#lastWaitCutShort = isCutShort;
@@ -130,14 +134,14 @@ export class Search {
     if (leader !== undefined) this.#remaining = withFirst(leader, this.#remaining);
   }
 
-  /** Whether the search knows a reason why there is no answer. */
+  /** Whether the search has seen a failure that explains the missing response. */
   get hasReason(): boolean {
     return this.#expectsLeader || this.#failure !== undefined || this.#loss !== undefined;
   }
 
   /**
-   * The error for a caller whose deadline has passed. It names the most useful reason: first a
-   * failure that a node reported, then the lack of a leader, then the lack of any answer.
+   * Returns the error for a caller whose deadline has passed. In order of preference, it reports a
+   * failure from a node, the absence of a leader, or the absence of any response.
    */
   timeoutError(allowedMs: number): OracleError {
     const within = `within ${Math.round(allowedMs)} ms`;
@@ -175,8 +179,8 @@ export class Search {
   }
 
   /**
-   * The leader that a hint names. `undefined` if it names none, as during an election, or if the
-   * endpoint is not `host:port` or has a scheme that would turn encryption on or off.
+   * Returns the leader in a hint. Returns `undefined` if the hint is empty, as during an election,
+   * or if its endpoint is not `host:port` or has a scheme that would turn encryption on or off.
    */
   #readHint(trailer: Uint8Array | undefined): Leader | undefined {
     if (trailer === undefined) return undefined;

@@ -1,6 +1,6 @@
 /**
- * What a failed attempt means, so what a client may do next: the statuses of `docs/reference/grpc.md` from
- * the client's side. Pure.
+ * Classifies a failed attempt, which determines what the client may do next. This is the client's
+ * interpretation of the statuses in `docs/reference/grpc.md`. This module is pure.
  */
 import type { Epoch } from "../../base/epoch.ts";
 import { type ErrorCode, OracleError } from "../../base/errors.ts";
@@ -9,8 +9,8 @@ import type { Endpoint } from "../../net/endpoint.ts";
 import type { AdminMessages, LossReason, Method, Reply } from "../connection/transport.ts";
 
 /**
- * Whether a request that may have been applied can be sent again. "read": yes, it changes nothing.
- * "repeatable": yes, applying it twice has the effect of applying it once. "once": no.
+ * Whether a request that may have been applied can be retried. A "read" changes nothing, and a
+ * "repeatable" request is idempotent, so both can be retried. A "once" request cannot.
  */
 export type Repeats = "read" | "repeatable" | "once";
 
@@ -26,42 +26,42 @@ const ADMIN_REPEATS: Readonly<Record<keyof AdminMessages, Repeats>> = {
 
 export const REPEATS: Readonly<Record<Method, Repeats>> = {
   ...ADMIN_REPEATS,
-  getTs: "read", // timestamps that no caller receives are only holes in the order
+  getTs: "read", // unreceived timestamps are skipped, which is harmless
   getCurrentMaxSafe: "read",
   getSafeFrontier: "read",
   getSeq: "once",
   getSeqBatch: "once",
-  claimSeq: "repeatable", // the claims have the blocks that an earlier request took
-  openSession: "read", // a session that no client knows ends by itself
+  claimSeq: "repeatable", // a retry returns the blocks of the earlier request
+  openSession: "read", // an unused session expires automatically
   closeSession: "repeatable",
-  acquireLease: "repeatable", // the holder gets the lease that it has for that holder epoch
+  acquireLease: "repeatable", // a retry returns the existing lease for that holder epoch
   renewLease: "repeatable",
   releaseLease: "repeatable",
 };
 
 export type Verdict =
   /**
-   * The node does not lead, and did nothing. `hint` is the leader-hint trailer, undefined where the
-   * answer had none.
+   * The node is not the leader and did nothing. `hint` is the leader-hint trailer, if there was
+   * one.
    */
   | { readonly type: "not-leader"; readonly hint: Uint8Array | undefined }
-  /** The node answered as the leader of `epoch`, but a later epoch is known: it was deposed. */
+  /** The node responded as the leader of `epoch`, but a later epoch is known, so it was deposed. */
   | { readonly type: "stale"; readonly epoch: Epoch }
-  /** There was no usable answer. */
+  /** There was no usable response. */
   | {
       readonly type: "lost";
       readonly reason: LossReason;
       readonly detail: string;
       readonly mayBeApplied: boolean;
     }
-  /** The node reported a failure, or broke the contract. Another node may work. */
+  /** The node reported a failure or violated the protocol. Another node may work. */
   | {
       readonly type: "failed";
       readonly reason: "transport" | "decode_error";
       readonly detail: string;
       readonly mayBeApplied: boolean;
     }
-  /** The node did nothing, and every node would refuse the same. */
+  /** The node did nothing, and every other node would reject the request too. */
   | { readonly type: "final"; readonly error: OracleError };
 
 type StatusReply = Extract<Reply<unknown>, { type: "status" }>;
@@ -77,8 +77,8 @@ export class AdminRefusal extends OracleError {
 }
 
 /**
- * Whether a reply to a method of `AdminMessages` shows that its sender leads. Unlike other replies,
- * these need not contain an epoch. Every node answers `status`.
+ * Whether a reply to a method of `AdminMessages` proves that its sender is the leader. Unlike other
+ * replies, these need not contain an epoch. `status` is excluded because every node answers it.
  */
 export function isFromLeader(method: Method, reply: Reply<unknown>): boolean {
   if (!(method in ADMIN_REPEATS) || method === "status") return false;
@@ -99,7 +99,7 @@ export function judge(
   if (reply.code === Status.FAILED_PRECONDITION && reply.hint !== undefined)
     return { type: "not-leader", hint: reply.hint };
   const code = definiteCode(method, reply.code, reply.details);
-  // The command has no caller that could slow down, so it waits for the end of an overload.
+  // The CLI has no caller that could back off, so it retries until the overload is over.
   if (method in ADMIN_REPEATS && reply.code !== Status.UNAVAILABLE)
     return code === "TSO_OVERLOADED"
       ? { type: "lost", reason: "transport", detail: reply.details, mayBeApplied: false }
@@ -111,7 +111,7 @@ export function judge(
   const detail = `${reply.details} (${statusName(reply.code)})`;
   const mayBeApplied = !isRead;
   switch (reply.code) {
-    // Without the trailer, and of a read: its only precondition is that the node leads.
+    // Only reads reach this case, and their only precondition is that the node is the leader.
     case Status.FAILED_PRECONDITION:
       return { type: "not-leader", hint: undefined };
     case Status.DEADLINE_EXCEEDED:
@@ -124,9 +124,11 @@ export function judge(
   }
 }
 
-const WITHOUT_CLAIMS = "; this server takes no claims, and nothing was granted";
+const WITHOUT_CLAIMS = "; this server does not support claims, and nothing was granted";
 
-/** The error for a status which proves that nothing was done; `undefined` for any other status. */
+/**
+ * Returns the error code if the status proves that the request had no effect, or else `undefined`.
+ */
 function definiteCode(method: Method, code: number, details: string): ErrorCode | undefined {
   if (method === "openSession" && !MAY_PASS.has(code)) return "TSO_SERVER_ERROR";
   switch (code) {
@@ -148,8 +150,8 @@ function definiteCode(method: Method, code: number, details: string): ErrorCode 
 }
 
 /**
- * Any other answer to `openSession` means that there are no sessions: servers without them, and the
- * proxies in front of them, refuse an unknown method in many ways.
+ * Statuses of `openSession` that may be transient. Any other status means that sessions are
+ * unavailable: servers without sessions, and their proxies, reject an unknown method in many ways.
  */
 const MAY_PASS: ReadonlySet<number> = new Set([
   Status.FAILED_PRECONDITION,
@@ -158,7 +160,7 @@ const MAY_PASS: ReadonlySet<number> = new Set([
   Status.CANCELLED,
 ]);
 
-/** What FAILED_PRECONDITION means where the node leads: each method has one such precondition. */
+/** The meaning of FAILED_PRECONDITION from a leader. Each method has one such precondition. */
 const PRECONDITION: Readonly<Partial<Record<Method, ErrorCode>>> = {
   getSeq: "TSO_LIMIT_REACHED",
   getSeqBatch: "TSO_LIMIT_REACHED",

@@ -1,17 +1,17 @@
 /**
- * The text with which a caller finds out what became of a request for values that got no answer. It
- * names the request, and the caller's part of it.
+ * Encodes the `claim` of a TSO_OUTCOME_UNKNOWN error, with which a caller can recover the values of
+ * a sequence request that got no response. It identifies the request and the caller's share of it.
  */
 import { encodeUtf8 } from "../../base/encoding/bytes.ts";
 import { OracleError } from "../../base/errors.ts";
 import type { BlockRequest } from "../arguments.ts";
 
 export interface LostRequest {
-  /** Of the session in which it was sent. */
+  /** The ID of the session in which the request was sent. */
   readonly session: number;
   readonly serial: number;
   readonly blocks: readonly BlockRequest[];
-  /** What the caller wanted: all blocks, or some values of the only one, which it shared. */
+  /** The caller's share of the single block, if it was shared. Undefined means all blocks. */
   readonly part?: ValuesPart | undefined;
 }
 
@@ -21,7 +21,7 @@ export interface ValuesPart {
   readonly count: number;
 }
 
-/** No claim of an application's own can begin like this. */
+/** This prefix is reserved, so an application's claims cannot start with it. */
 const PREFIX = "tsoracle-lost:";
 
 type Packed = [number, number, [string, number][], number?, number?];
@@ -33,8 +33,8 @@ export function textOf({ session, serial, blocks, part }: LostRequest): string {
 }
 
 /**
- * `undefined` where the text is an application's own claim.
- * @throws OracleError TSO_INVALID_ARGUMENT where it was cut off or changed.
+ * Decodes the `claim` of an error. Returns `undefined` for a claim chosen by the application.
+ * @throws OracleError TSO_INVALID_ARGUMENT if the claim was truncated or modified.
  */
 export function readLostRequest(text: unknown): LostRequest | undefined {
   if (typeof text !== "string" || !text.startsWith(PREFIX)) return undefined;
@@ -51,28 +51,30 @@ export function readLostRequest(text: unknown): LostRequest | undefined {
     const areWhole = [session, serial].every((each) => Number.isSafeInteger(each) && each > 0);
     if (areWhole && textOf(request) === trimmed) return request;
   } catch {
-    // refused below
+    // The error is thrown below.
   }
   throw new OracleError(
     "TSO_INVALID_ARGUMENT",
-    `the claim ${text.slice(0, 40)}... of ${text.length} characters was cut off or changed`,
+    `the claim ${text.slice(0, 40)}... (${text.length} characters) was truncated or modified; pass error.claim unchanged`,
   );
 }
 
-/** `error`, with the text where the outcome of the request is unknown. */
+/**
+ * Adds the claim for `lost` to a TSO_OUTCOME_UNKNOWN error. Other errors are returned unchanged.
+ */
 export function withClaim(error: unknown, lost: LostRequest): unknown {
   if (!(error instanceof OracleError) || error.code !== "TSO_OUTCOME_UNKNOWN") return error;
   return new OracleError(error.code, error.detail, { cause: error.cause, claim: textOf(lost) });
 }
 
-/** `error` for one of the callers that shared a request for a block. */
+/** Narrows the claim of `error` to one caller's share of a shared block. */
 export function forPart(error: unknown, part: ValuesPart): unknown {
   if (!(error instanceof OracleError) || error.claim === undefined) return error;
   const lost = readLostRequest(error.claim);
   return lost === undefined ? error : withClaim(error, { ...lost, part });
 }
 
-/** What the caller asked for. */
+/** Returns the blocks that the caller originally requested. */
 export function wantedBlocks({ blocks, part }: LostRequest): readonly BlockRequest[] {
   return part === undefined ? blocks : blocks.map(({ key }) => ({ key, count: part.count }));
 }

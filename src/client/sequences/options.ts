@@ -1,6 +1,7 @@
 /**
- * The options of `getSeq` and `getSeqBatch`. Arguments that are meant as a claim and would be
- * ignored are refused: the call would succeed, and its retry would take a second number.
+ * Validates the options of `getSeq` and `getSeqBatch`. An argument that looks like a claim but
+ * would be ignored is rejected. Otherwise the call would succeed, and a retry would allocate a
+ * second number.
  */
 
 import { distance } from "fastest-levenshtein";
@@ -14,16 +15,16 @@ import {
 import { type BlockRequest, checkWellFormed, invalid } from "../arguments.ts";
 import { CALL_OPTIONS, type CallOptions } from "../limits.ts";
 
-/** Options of calls for values of sequences. */
+/** Options that make a sequence call idempotent. */
 export interface ClaimOptions {
   /**
-   * Text of 1 to 256 bytes that stands for what the values are for, such as an order's id. Every
-   * call with the same key, count and claim returns the same values, also from other processes.
+   * An idempotency key of 1 to 256 bytes, such as an order ID. Every call with the same key, count
+   * and claim returns the same values, even from another process.
    */
   readonly claim?: string | undefined;
   /**
-   * A time at which nobody had asked with this claim yet, such as the order's date. Needed where
-   * the server forgets old claims.
+   * A time before the claim was first used, such as the order's creation time, as a `Date` or in ms
+   * since the Unix epoch. It is required if the server discards old claims.
    */
   readonly since?: Date | number | undefined;
 }
@@ -38,7 +39,7 @@ const USAGE = {
   getSeqBatch: "getSeqBatch(requests, { claim })",
 } as const;
 
-/** @throws OracleError TSO_INVALID_ARGUMENT if `options` would lose a claim. */
+/** @throws OracleError TSO_INVALID_ARGUMENT if `options` contains a claim that would be ignored. */
 export function checkSequenceOptions(
   method: keyof typeof USAGE,
   options: SequenceOptions | undefined,
@@ -56,11 +57,11 @@ export function checkSequenceOptions(
   warnOfUnknownOptions(method, options, OPTIONS);
 }
 
-/** @throws OracleError TSO_INVALID_ARGUMENT if a request has another claim than the whole batch. */
+/** @throws OracleError TSO_INVALID_ARGUMENT if a request's claim differs from the batch's claim. */
 export function checkBatchFields(requests: readonly BlockRequest[], claim: unknown): void {
   for (const request of requests) {
     const name = findClaimField(request, REQUEST_FIELDS, claim);
-    // With a claim for the whole batch, a misspelled field loses nothing.
+    // If the batch has a claim, a misspelled field is harmless.
     if (name !== undefined && (claim === undefined || "claim" in request))
       throw lostClaim(
         "getSeqBatch",
@@ -71,30 +72,30 @@ export function checkBatchFields(requests: readonly BlockRequest[], claim: unkno
 }
 
 /**
- * Returns the claim and its date as a request carries them.
- * @throws OracleError TSO_INVALID_ARGUMENT, naming the option and its range.
+ * Returns `claim` and `since` in their wire form.
+ * @throws OracleError TSO_INVALID_ARGUMENT if either is invalid.
  */
 export function resolveClaim({ claim, since }: ClaimOptions): {
   readonly claim: string;
   readonly sinceMs: bigint | undefined;
 } {
   if (claim === undefined)
-    throw invalid(`since ${since} is only for a call with a claim: ${USAGE.getSeq}`);
+    throw invalid(`since ${since} requires a claim: ${USAGE.getSeq}`);
   if (typeof claim !== "string") throw invalid(`claim ${claim} must be a string`);
   const bytes = claim.length > CLAIM_BYTES_MAX ? claim.length : Buffer.byteLength(claim);
   if (bytes < 1 || bytes > CLAIM_BYTES_MAX)
-    throw invalid(`a claim of ${bytes} bytes must have 1 to ${CLAIM_BYTES_MAX}`);
+    throw invalid(`claim is ${bytes} bytes long, but must be 1 to ${CLAIM_BYTES_MAX} bytes`);
   checkWellFormed("claim", claim);
   if (since === undefined) return { claim, sinceMs: undefined };
   const ms = Number(since);
   if (!Number.isSafeInteger(ms) || ms < 0)
     throw invalid(
-      `since ${since} must be a Date or ms since 1970, 0 to ${Number.MAX_SAFE_INTEGER}`,
+      `since ${since} must be a Date or a number of ms since 1970, from 0 to ${Number.MAX_SAFE_INTEGER}`,
     );
   return { claim, sinceMs: BigInt(ms) };
 }
 
-/** An unknown field that is meant as a claim, and has a value other than `claim`. */
+/** Returns the name of an unknown field that looks like a claim and differs from `claim`. */
 function findClaimField(fields: object, known: object, claim: unknown): string | undefined {
   return Object.keys(fields).find((name) => {
     if (Object.hasOwn(known, name) || !resemblesClaim(name)) return false;

@@ -1,8 +1,8 @@
 /**
- * The queue of all sequence requests. Those of one turn of the event loop travel in one `ClaimSeq`
- * call, which is retried until it is answered: each has a claim or a session, so a copy takes no
- * second block. A request leaves the call at its own deadline or signal. No request waits for a
- * timer, or for the answer to an earlier one.
+ * Batches the sequence requests of one event loop turn into one `ClaimSeq` call, which is retried
+ * until it gets a response. Every request has a claim or a session, so a retry never allocates a
+ * second block. A request leaves the call when its own deadline passes or its signal is aborted.
+ * Requests never wait for a timer or for the response to an earlier call.
  */
 import { epochFromParts } from "../../base/epoch.ts";
 import type { ClaimedBlocks, ClaimSeqResponse } from "../../gen/tsoracle/node/v1/node.ts";
@@ -27,7 +27,7 @@ interface Waiting {
 export interface SequenceQueueParts {
   readonly context: RetryContext;
   readonly calls: Calls;
-  /** Makes the requests of the callers that can share a block, with `send` if it has a session. */
+  /** Creates the requests for callers that can share a block. Requests in a session use `send`. */
   readonly takeShared: (key: string, callers: readonly SharingCaller[]) => void;
 }
 
@@ -104,7 +104,10 @@ export class SequenceQueue {
     }
   }
 
-  /** Takes a request out of `remaining` when it ends before the call does. Returns what stops that. */
+  /**
+   * Removes a request from `remaining` if it times out or is aborted before the call finishes.
+   * Returns functions that stop watching.
+   */
   #watchLimits(remaining: Set<Waiting>, call: Call, callMs: number): readonly (() => void)[] {
     const { timers, aborts } = this.#parts.context;
     const leave = (waiting: Waiting, reason: unknown, why: string): void => {
@@ -128,20 +131,22 @@ export class SequenceQueue {
   }
 }
 
-/** Rejects a request that was aborted while it was queued. */
+/**
+ * Returns whether the caller is still waiting, and rejects a request that was aborted in the queue.
+ */
 function isAwaited({ limits: { signal }, reject }: Waiting): boolean {
   if (signal?.aborted !== true) return true;
   reject(signal.reason);
   return false;
 }
 
-/** @param isUncertain whether an earlier copy of the requests may have been granted */
+/** @param isUncertain - Whether an earlier attempt may have been granted. */
 export function readAnswers(
   sent: readonly { readonly request: Pick<ClaimedBlocks, "blocks"> }[],
   { answers, epoch: parts }: ClaimSeqResponse,
   isUncertain: boolean,
 ): Reading<SequenceAnswer[]> {
-  if (parts === undefined) return { type: "malformed", detail: "answered without an epoch" };
+  if (parts === undefined) return { type: "malformed", detail: "returned a response without an epoch" };
   const epoch = epochFromParts(parts.hi, parts.lo);
   const value: SequenceAnswer[] = [];
   for (const [index, { starts, refusal }] of answers.entries()) {
@@ -154,5 +159,5 @@ export function readAnswers(
   }
   return value.length === sent.length && answers.length === sent.length
     ? { type: "value", value, epoch }
-    : { type: "malformed", detail: "answered other claims than those that were asked" };
+    : { type: "malformed", detail: "returned results that do not match the requests" };
 }

@@ -1,8 +1,8 @@
-/** The refusal of one request of `ClaimSeq`, and the error that its caller gets. */
+/** The refusal of one request in a `ClaimSeq` call, and its conversion to an error. */
 import { type ErrorCode, OracleError } from "../../base/errors.ts";
 import { Status } from "../../grpc/core/status.ts";
 
-/** By the status of the refusal. Any other is TSO_SERVER_ERROR. */
+/** Error codes by refusal status. Any other status maps to TSO_SERVER_ERROR. */
 const CODES: Readonly<Record<number, ErrorCode>> = {
   [Status.INVALID_ARGUMENT]: "TSO_INVALID_ARGUMENT",
   [Status.ALREADY_EXISTS]: "TSO_CLAIM_DIFFERS",
@@ -11,10 +11,10 @@ const CODES: Readonly<Record<number, ErrorCode>> = {
   [Status.FAILED_PRECONDITION]: "TSO_LIMIT_REACHED",
 };
 
-/** Nothing was granted to this copy of the request. */
+/** A refusal, which means that this attempt was granted nothing. */
 export class Refused {
   readonly message: string;
-  /** Whether an earlier copy may have been granted, or may still be. */
+  /** Whether an earlier attempt may have been granted, or may still be. */
   readonly isUncertain: boolean;
   readonly #status: number;
 
@@ -28,7 +28,7 @@ export class Refused {
     return new Refused(Status.NOT_FOUND, message, false);
   }
 
-  /** Whether the servers have forgotten the session, or the answer to this request. */
+  /** Whether the servers have discarded the session or their stored answer to this request. */
   get isOfSession(): boolean {
     return this.#status === Status.NOT_FOUND || this.#status === Status.OUT_OF_RANGE;
   }
@@ -37,7 +37,7 @@ export class Refused {
     return this.#status === Status.RESOURCE_EXHAUSTED && this.message.startsWith("overloaded");
   }
 
-  /** The error for a request with this claim. */
+  /** Returns the error for a request with this claim. */
   claimError(claim: string): OracleError {
     return new OracleError(
       this.#code,
@@ -45,11 +45,14 @@ export class Refused {
     );
   }
 
-  /** The error for a request of a session. `shown` names its blocks: not every refusal does. */
+  /**
+   * Returns the error for a request in a session. `shown` describes the requested blocks, which not
+   * every refusal includes.
+   */
   sessionError(shown: () => string): OracleError {
     if (this.isOfSession) return new OracleError("TSO_OUTCOME_UNKNOWN", this.message);
     const code = this.isOverload ? "TSO_OVERLOADED" : this.#code;
-    const what = code === "TSO_INVALID_ARGUMENT" ? `; asked for ${shown()}` : "";
+    const what = code === "TSO_INVALID_ARGUMENT" ? `; requested ${shown()}` : "";
     return new OracleError(code, `${this.message}${what}`);
   }
 

@@ -1,4 +1,6 @@
-/** Calls for values of sequences: with a claim, in a session, or for servers that keep neither. */
+/**
+ * Sequence calls, made with a claim, in a session, or with neither if the server lacks sessions.
+ */
 import { OracleError } from "../../base/errors.ts";
 import { readBatch, readBlock } from "../answers.ts";
 import { type BlockRequest, checkBatch, checkBlock, shownBatch, shownBlock } from "../arguments.ts";
@@ -21,13 +23,13 @@ import { SharedBlocks } from "./shared-blocks.ts";
 export interface SequencesParts {
   readonly context: RetryContext;
   readonly calls: Calls;
-  /** In [0, 1). */
+  /** Returns a number in [0, 1). */
   readonly random: () => number;
   /** The limits of calls without options. */
   readonly defaults: CallLimits;
 }
 
-/** See `OracleClient`, whose methods these are. */
+/** Implements `OracleClient.getSeq` and `OracleClient.getSeqBatch`. */
 export class Sequences {
   readonly #context: RetryContext;
   readonly #calls: Calls;
@@ -124,7 +126,7 @@ export class Sequences {
     );
   }
 
-  /** @param once takes them from servers without sessions, which must not be asked twice */
+  /** @param once - Allocates the blocks without a session. That request must not be sent twice. */
   async #take(
     blocks: readonly BlockRequest[],
     limits: CallLimits,
@@ -143,6 +145,6 @@ function hasClaim(options: SequenceOptions | undefined): options is SequenceOpti
 }
 
 function onlyBlock([block]: readonly SequenceBlock[]): SequenceBlock {
-  if (block === undefined) throw new OracleError("TSO_SERVER_ERROR", "answered no block");
+  if (block === undefined) throw new OracleError("TSO_SERVER_ERROR", "the server returned no block");
   return block;
 }

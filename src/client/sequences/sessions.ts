@@ -1,8 +1,8 @@
 /**
- * Requests for values without a claim of the application's own. The client has a session with the
- * servers, and each request a serial in it: a copy of a request gets the blocks of the first one.
- * So a request is sent again until it is answered. Servers that keep no sessions are asked as
- * `tsoracle.v1` defines it, once.
+ * Sequence requests without an application claim. The client opens a session with the servers and
+ * gives each request a serial number. A duplicate of a request receives the same blocks, so
+ * requests can be retried until they get a response. If the servers do not support sessions, a
+ * request is sent at most once, as `tsoracle.v1` specifies.
  */
 
 import { epochFromParts } from "../../base/epoch.ts";
@@ -18,39 +18,39 @@ import type { SequenceAnswer, SequenceQueue } from "./queue.ts";
 import { Refused } from "./refused.ts";
 
 /**
- * A session is replaced this long after its last answered request, ms. Servers keep it for two
- * hours from that request, so at least one hour is left for the claim of an error.
+ * A session is replaced this many ms after its last answered request. Servers keep it for two hours
+ * after that request, which leaves at least one hour to use the claim of an error.
  */
 const IDLE_MS = 3_600_000;
-/** After a server has refused a session, calls are made without one for this long, ms. */
+/** After a server refuses to open a session, calls are made without one for this many ms. */
 const ASK_AGAIN_MS = 10_000;
-/** The two parts of a serial. Their sum stays well below 2^53, which servers can store. */
+/** Bounds of the two parts of a serial. Their sum stays well below 2^53, the servers' limit. */
 const SERIAL = { randomBelow: 2 ** 52, clockBelow: 2 ** 51 };
-/** How long closing a session may hold up `close()`, ms. */
+/** Maximum time by which closing a session delays `close()`, in ms. */
 const CLOSE_MS = 200;
 /** A call uses the current session and at most one new session, then continues without one. */
 const SESSIONS_PER_CALL = 2;
 
-/** Readings of the monotonic clock and the wall clock, ms. */
+/** Readings of the monotonic clock and the wall clock, in ms. */
 interface Moment {
   readonly now: number;
   readonly wall: number;
 }
 
-/** What the requests of one session have in common. */
+/** The state shared by the requests of one session. */
 class Session {
   readonly id: number;
   /** When the last answered request began. */
   usedAt: Moment;
   readonly #base: number;
   #last: number;
-  /** Serials whose answer is still wanted, in ascending order. */
+  /** Serials whose answers are still needed, in ascending order. */
   readonly #wanted: number[] = [];
 
   /**
-   * @param base the serials begin after it. It is random: after a restored backup or a recovery
-   * the servers may give the id of a session in use to another client, whose answers must not be
-   * taken for this one's.
+   * @param base - A random offset for the serials. After a restore or a recovery, the servers may
+   * reassign the ID of a live session to another client, and that client's answers must not be
+   * mistaken for this client's.
    */
   constructor(id: number, base: number, openedAt: Moment) {
     this.id = id;
@@ -60,8 +60,8 @@ class Session {
   }
 
   /**
-   * Returns the serial of a new request. Serials follow the clocks in microseconds: if they were
-   * only counted, two processes resumed from one VM snapshot would send the same serial and get the
+   * Returns the serial for a new request. Serials follow the clocks, in microseconds. With a plain
+   * counter, two processes resumed from one VM snapshot would send the same serial and receive the
    * same number.
    */
   begin({ now, wall }: Moment): number {
@@ -71,7 +71,7 @@ class Session {
     return this.#last;
   }
 
-  /** The monotonic clock may stand still while the machine sleeps, so both clocks count. */
+  /** Checks both clocks, because the monotonic clock may stop while the machine is suspended. */
   isIdle({ now, wall }: Moment): boolean {
     return Math.max(now - this.usedAt.now, wall - this.usedAt.wall) > IDLE_MS;
   }
@@ -81,7 +81,7 @@ class Session {
     else this.#wanted.splice(this.#wanted.indexOf(serial), 1);
   }
 
-  /** Servers can forget the answers through this serial. */
+  /** The servers may discard the answers up to and including this serial. */
   get done(): number {
     return (this.#wanted[0] ?? this.#last + 1) - 1;
   }
@@ -97,13 +97,13 @@ export class Sessions {
   readonly #random: () => number;
   readonly #queue: SequenceQueue;
   #session: Session | undefined;
-  /** Settles when the session that is being opened is there, or when that has failed. */
+  /** Settles when the pending attempt to open a session succeeds or fails. */
   #opening: Promise<unknown> | undefined;
   #isRefusedUntil = 0;
-  /** Whether the lack of a session was logged since the last answer in one. */
+  /** Whether the missing session has been logged since the last successful request in a session. */
   #hasWarned = false;
 
-  /** @param random in [0, 1) */
+  /** @param random - Returns a number in [0, 1). */
   constructor(context: RetryContext, calls: Calls, queue: SequenceQueue, random: () => number) {
     this.#context = context;
     this.#calls = calls;
@@ -112,9 +112,9 @@ export class Sessions {
   }
 
   /**
-   * Takes the blocks, all or none. Returns `undefined` if no session is available: then nothing was
-   * taken. `shown` names what is wanted, for errors.
-   * @throws OracleError as `getSeq`.
+   * Allocates the blocks atomically. Returns `undefined`, with nothing allocated, if no session is
+   * available. `shown` describes the request for error messages.
+   * @throws the same errors as `getSeq`.
    */
   async take(
     blocks: readonly BlockRequest[],
@@ -147,9 +147,9 @@ export class Sessions {
   }
 
   /**
-   * Asks for the answer to a request of this client or of another one. It is granted now if it was
-   * not before.
-   * @throws OracleError TSO_CLAIM_DIFFERS where `blocks` are others than those that were lost.
+   * Resends a lost request, which may have come from another client. Returns its original blocks,
+   * or allocates them now if the request was never granted.
+   * @throws OracleError TSO_CLAIM_DIFFERS if `blocks` differ from those of the lost request.
    */
   async askAgain(
     lost: LostRequest,
@@ -165,13 +165,13 @@ export class Sessions {
       const own = wanted.slice(0, 3).map(({ key, count }) => `${count} of ${JSON.stringify(key)}`);
       throw new OracleError("TSO_CLAIM_DIFFERS", `this claim is for ${own.join(", ")}`);
     }
-    checkBatch(lost.blocks); // one that cannot be encoded would fail its whole call
+    checkBatch(lost.blocks); // an unencodable request would fail its entire batch
     const result = await this.#send(lost, 0, limits);
     if (result instanceof Refused)
       throw result.isOfSession
         ? new OracleError(
             "TSO_CLAIM_FORGOTTEN",
-            `the claim of this error has expired or was evicted, and its values may be used up: ${result.message}`,
+            `the claim of this error has expired or was evicted, and its values may have been allocated: ${result.message}`,
           )
         : result.sessionError(shown);
     const { part } = lost;
@@ -183,7 +183,7 @@ export class Sessions {
     }));
   }
 
-  /** Ends the session, if no answer of it is wanted any more. Returns soon, whatever happens. */
+  /** Closes the session if none of its answers is still needed. Waits at most `CLOSE_MS`. */
   async close(): Promise<void> {
     const session = this.#session;
     this.#session = undefined;
@@ -194,7 +194,7 @@ export class Sessions {
     const endsAt = timers.now() + 2 * CLOSE_MS;
     const closing = attempt(this.#context, leader, "closeSession", () => request, endsAt);
     const stop = timers.afterKeepingAlive(CLOSE_MS, () =>
-      closing.abandon("the client ends", "keep"),
+      closing.abandon("the client is closing", "keep"),
     );
     await closing.reply;
     stop();
@@ -233,7 +233,7 @@ export class Sessions {
     );
   }
 
-  /** Opens one, or waits while another caller does, but never longer than `limits` allow. */
+  /** Opens a session, or waits for a concurrent caller to open one, within `limits`. */
   async #open(limits: CallLimits): Promise<Session | undefined> {
     const { timers } = this.#context;
     const endsAt = timers.now() + limits.deadlineMs;
@@ -247,7 +247,7 @@ export class Sessions {
           this.#opening = undefined;
         });
         this.#opening = opening;
-        return await opening; // goes on before those that wait, as it came before them
+        return await opening; // resumes ahead of the waiting callers, preserving call order
       }
       await this.#waitFor(this.#opening, left);
     }
@@ -259,7 +259,7 @@ export class Sessions {
     try {
       const id = await this.#calls.run("openSession", {}, limits, ({ id, epoch }) =>
         epoch === undefined || id > BigInt(Number.MAX_SAFE_INTEGER)
-          ? { type: "malformed", detail: `answered session ${id} and epoch ${epoch?.lo}` }
+          ? { type: "malformed", detail: `returned an invalid session: ID ${id}, epoch ${epoch?.lo}` }
           : { type: "value", value: Number(id), epoch: epochFromParts(epoch.hi, epoch.lo) },
       );
       this.#session = new Session(id, Math.floor(this.#random() * SERIAL.randomBelow), askedAt);
@@ -272,7 +272,9 @@ export class Sessions {
     }
   }
 
-  /** Whether the opening succeeds or not. @throws the reason why `limits` end first. */
+  /**
+   * Waits until `opening` settles. Rejects only if the deadline passes or the signal is aborted.
+   */
   #waitFor(
     opening: Promise<unknown>,
     { deadlineMs, givenMs = deadlineMs, signal }: CallLimits,
@@ -311,14 +313,15 @@ export class Sessions {
       return result;
     } catch (error) {
       if (error instanceof OracleError && error.claim !== undefined) {
-        // The answer may be asked for, so it must be kept, and with it all later ones.
+        // The caller may use the claim later, so the servers must keep this answer. That would also
+        // retain all later answers, so the session is no longer used.
         if (this.#session === session) this.#session = undefined;
       } else session.end(serial);
       throw error;
     }
   }
 
-  /** @throws OracleError with `claim` where the blocks may be taken. */
+  /** @throws OracleError with `claim` if the blocks may have been allocated. */
   async #send(lost: LostRequest, done: number, limits: CallLimits): Promise<SequenceAnswer> {
     const { session: id, serial, blocks } = lost;
     const session = { id: BigInt(id), serial: BigInt(serial), done: BigInt(done) };
@@ -327,7 +330,7 @@ export class Sessions {
         { blocks: [...blocks], claim: "", sinceMs: undefined, session },
         limits,
       );
-      // this refusal is not stored, so an earlier copy may still be granted
+      // This refusal is not stored, so an earlier attempt may still be granted.
       if (result instanceof Refused && result.isUncertain && result.isOverload)
         throw new OracleError("TSO_OUTCOME_UNKNOWN", result.message);
       return result;
@@ -337,7 +340,7 @@ export class Sessions {
   }
 }
 
-/** Errors with which servers without sessions, or with too many, answer. */
+/** Error codes from servers that do not support sessions or already have too many. */
 const REFUSALS: ReadonlySet<string> = new Set([
   "TSO_SERVER_ERROR",
   "TSO_OVERLOADED",
@@ -345,7 +348,10 @@ const REFUSALS: ReadonlySet<string> = new Set([
   "TSO_INVALID_ARGUMENT",
 ]);
 
-/** Servers that replaced those with the session may not know any: then nothing was done. */
+/**
+ * Treats TSO_SERVER_ERROR as a lost session and rethrows other errors. The servers may have been
+ * replaced by ones without session support, in which case the request had no effect.
+ */
 function onlyLost(error: unknown): Refused {
   if (error instanceof OracleError && error.code === "TSO_SERVER_ERROR")
     return Refused.withoutSession(error.detail);

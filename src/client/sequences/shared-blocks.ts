@@ -1,7 +1,7 @@
 /**
- * Callers that ask for values of the same sequence in one turn of the event loop share a block.
- * Each gets its part of it, in the order of the calls. They also share its outcome and deadline, so
- * a call with its own deadline or signal is not one of them.
+ * Callers that request values of the same sequence in one event loop turn share a block, which is
+ * divided among them in call order. They also share its outcome and deadline, so a call with a
+ * custom deadline or signal never shares.
  */
 import { OracleError } from "../../base/errors.ts";
 import { DEFAULT_LIMITS } from "../../oracle/rules/limits.ts";
@@ -25,8 +25,8 @@ export interface SharedBlocksContext {
 export class SharedBlocks {
   readonly #context: SharedBlocksContext;
   /**
-   * Maximum number of values in one request. It starts at what servers grant by default, and is
-   * halved when a server refuses a sum.
+   * Maximum number of values in one request. It starts at the servers' default limit, and is halved
+   * when a server rejects a combined count.
    */
   #sumMax = DEFAULT_LIMITS.maxCount;
 
@@ -34,7 +34,7 @@ export class SharedBlocks {
     this.#context = context;
   }
 
-  /** Settles all `callers`, with as few requests as the servers' limit on a count allows. */
+  /** Settles all `callers`, using as few requests as the servers' count limit allows. */
   take(key: string, callers: readonly SharingCaller[]): void {
     const { deadlineMs } = this.#context;
     let batch: SharingCaller[] = [];
@@ -74,7 +74,7 @@ export class SharedBlocks {
         const granted = await Promise.all(
           callers.map((caller) => this.#request(key, [caller], leftMs)),
         );
-        // The server accepts the key, so it had refused the sum.
+        // The key is valid, so the server must have rejected the combined count.
         if (error.code === "TSO_INVALID_ARGUMENT" && granted.includes(true))
           this.#sumMax = Math.min(this.#sumMax, Math.floor(sum / 2));
         return granted.includes(true);
@@ -90,8 +90,8 @@ export class SharedBlocks {
 }
 
 /**
- * Whether the request did nothing, and smaller ones may succeed: a server can be configured to
- * grant fewer values at a time, and a sequence can be near its end.
+ * Whether the request had no effect and smaller ones may succeed. The server may have a lower count
+ * limit, or the sequence may be nearly exhausted.
  */
 function mayBeTheSum(error: unknown): error is OracleError {
   return (

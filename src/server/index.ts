@@ -1,3 +1,32 @@
+/**
+ * The gRPC server, for embedding in an application. `OracleServer` serves timestamps, sequences and
+ * leases on a dedicated port or on an existing grpc-js server. It needs a driver to store its
+ * state, such as `fileDriver` or `logDriver` from `tsoracle`.
+ *
+ * @example
+ * Start a server, wait until it is serving, and shut it down. Close the server before its driver.
+ *
+ * ```ts
+ * import { fileDriver } from "tsoracle";
+ * import { OracleServer } from "tsoracle/server";
+ *
+ * const driver = await fileDriver({ directory: "./tsoracle-data" });
+ * const server = await OracleServer.start({ driver, listen: "127.0.0.1:0" });
+ *
+ * for await (const state of server.states()) {
+ *   if (state.type === "serving") {
+ *     console.log(`serving on ${server.address}`);
+ *     break;
+ *   }
+ * }
+ *
+ * await server.close();
+ * await driver.close();
+ * ```
+ *
+ * @module tsoracle/server
+ */
+
 export type { Epoch } from "../base/epoch.ts";
 export { OracleError } from "../base/errors.ts";
 export type { Logger } from "../base/logger.ts";

@@ -29,40 +29,45 @@ import {
   type ServingOptions,
 } from "./shared/options.ts";
 
+/** The options of `OracleServer.start` that configure its gRPC port. */
 export interface ListenOptions {
   /**
-   * HOST:PORT; port 0 lets the system choose. Without it the server does not listen: `attach` its
-   * services to a gRPC server of your own.
+   * The address to listen on, as HOST:PORT. With port 0, the system chooses a port. If it is
+   * omitted, the server does not listen, and you can `attach` its services to your own gRPC server.
    */
   readonly listen?: string | undefined;
-  /** Certificate and key in PEM. Without them connections are not encrypted. */
+  /** Enables TLS. By default, connections are not encrypted. */
   readonly tls?: TlsOptions | undefined;
   /**
-   * Whether the port describes its methods to clients such as grpcurl. The descriptions are those
-   * of the public .proto files.
+   * Whether to enable gRPC server reflection, for clients such as grpcurl. It exposes only the
+   * contents of the public .proto files.
    * @defaultValue true
    */
   readonly reflection?: boolean | undefined;
 }
 
+/** The server's TLS credentials, in PEM format. */
 export interface TlsOptions {
+  /** The server's certificate. */
   readonly cert: Buffer;
+  /** The private key for `cert`. */
   readonly key: Buffer;
-  /** If set, clients must present a certificate that this authority signed. */
+  /** If set, clients must present a certificate signed by this CA. */
   readonly clientCa?: Buffer | undefined;
 }
 
+/** Options for `OracleServer.close`. */
 export interface CloseOptions {
   /**
-   * How long calls in flight may take to end, ms, up to 86400000; 0 ends them at once.
+   * How long to wait for calls in flight, in ms (0 to 86400000). With 0, they end immediately.
    * @defaultValue 10000
    */
   readonly graceMs?: number | undefined;
 }
 
 /**
- * Maximum size of a request, in bytes: a full batch of the longest keys, under the highest limits
- * that there can be. Those on record may be raised while a connection is open.
+ * Maximum size of a request, in bytes. It fits a full batch of the longest keys under the highest
+ * possible limits, because the stored limits may be raised while a connection is open.
  */
 const REQUEST_BYTES_MAX =
   LIMIT_RANGES.maxBatchKeys.through * (LIMIT_RANGES.maxKeyBytes.through + 32);
@@ -72,20 +77,20 @@ const CONNECTIONS_MAX = 100_000;
 const DESCRIPTORS_RESERVED = 128;
 
 /**
- * Serves an oracle over gRPC: `tsoracle.v1` and `tsoracle.node.v1`. Its own port also has
- * `grpc.health.v1` and server reflection.
+ * Serves an oracle over gRPC, with the services of `tsoracle.v1` and `tsoracle.node.v1`. The port
+ * opened by `listen` also provides `grpc.health.v1` and server reflection.
  *
- * The caller owns the driver, and closes it after the server.
+ * The caller owns the driver and must close it after closing the server.
  */
 export class OracleServer {
   /**
-   * The address that it listens on, HOST:PORT, with the port that the system chose; `undefined`
-   * where it does not listen.
+   * The address that the server listens on, as HOST:PORT with the actual port, or `undefined` if it
+   * does not listen.
    */
   readonly address: string | undefined;
   /**
-   * Settles when serving has ended: resolves after `close()`, rejects with the reason if the server
-   * stopped by itself.
+   * Settles when the server has stopped. It resolves after `close()`, and rejects with the cause if
+   * the server stopped because of a failure.
    */
   readonly done: Promise<void>;
   readonly #serving: Serving;
@@ -112,15 +117,16 @@ export class OracleServer {
     if (options.heartbeatMs > 0)
       this.#heartbeat = setInterval(() => this.#logHeartbeat(options), options.heartbeatMs).unref();
     this.done = serving.run().finally(() => clearInterval(this.#heartbeat));
-    // a host that does not await `done` must not end with an unhandled rejection
+    // Avoid an unhandled rejection if the application does not await `done`.
     this.done.catch(() => undefined);
   }
 
   /**
-   * Follows the driver's leadership and, with `listen`, answers calls. Resolves once it listens;
-   * `states()` reports when it serves.
-   * @throws OracleError TSO_INVALID_OPTION: an option is out of its range, the address is not
-   * available, or the certificate or key is unusable.
+   * Starts a server that follows the driver's leadership and, with `listen`, accepts calls. The
+   * promise resolves once the port is open, which may be before the server is serving; use
+   * `states()` to wait for that.
+   * @throws OracleError TSO_INVALID_OPTION if an option is out of range, the address is
+   * unavailable, or the certificate or key is invalid.
    */
   static async start(options: OracleServerOptions & ListenOptions): Promise<OracleServer> {
     warnOfUnknownOptions("OracleServer.start", options, {
@@ -162,31 +168,31 @@ export class OracleServer {
   }
 
   /**
-   * Uses another certificate for new connections; open connections are not affected. For a server
-   * that listens with TLS.
-   * @throws OracleError TSO_INVALID_OPTION where the certificate or key is unusable, or `clientCa`
-   * is given here but was not at the start, or the other way round. The previous files stay in use.
+   * Replaces the certificate for new connections. Open connections are not affected. The server
+   * must have been started with `tls`.
+   * @throws OracleError TSO_INVALID_OPTION if the certificate or key is invalid, or if the call
+   * would add or remove `clientCa`. The previous certificate then stays in use.
    */
   renewTls(tls: TlsOptions): void {
     if (this.#listener?.isSecure !== true)
       throw invalidOption(
         "this server does not listen with TLS, so its certificate cannot be renewed",
       );
-    // Without `ca`, Node would accept any certificate that a public authority has signed.
+    // Without `ca`, Node would accept any certificate signed by a public CA.
     if (this.#listener.needsClientCert !== (tls.clientCa !== undefined))
       throw invalidOption(
         this.#listener.needsClientCert
           ? "clientCa is missing: this server was started with one, and needs it for each renewal"
-          : "clientCa: this server was started without one, and cannot ask for certificates now",
+          : "clientCa cannot be added: this server was started without one; restart it to require client certificates",
       );
     checkTls(tls);
     this.#listener.renew(tls);
   }
 
   /**
-   * Adds `tsoracle.v1` and `tsoracle.node.v1` to the host's own gRPC server. The host closes that
-   * server; `close()` ends only the work of this one. Health checks and reflection speak for all
-   * services of a port, so they are the host's.
+   * Adds the services of `tsoracle.v1` and `tsoracle.node.v1` to your own grpc-js server. You
+   * remain responsible for shutting that server down, because `close()` stops only the oracle.
+   * Health checks and reflection are not added, because they describe all services on a port.
    */
   attach(server: Server): void {
     mountOnGrpcJs(server, tsoMethods(this.#serving));
@@ -197,19 +203,20 @@ export class OracleServer {
   }
 
   /**
-   * Whether this node serves: the current state first, then changes. A slow reader misses states,
-   * never the newest one. Ends when serving ends.
+   * Yields the current serving state and then each change, until the server stops. A slow reader
+   * may skip states but always receives the latest.
    */
   states(options: { readonly signal?: AbortSignal | undefined } = {}): AsyncIterable<ServingState> {
     warnOfUnknownOptions("OracleServer.states", options, { signal: true });
     return this.#serving.states(options.signal);
   }
 
+  /** The current serving state. */
   get state(): ServingState {
     return this.#serving.state;
   }
 
-  /** What this server has counted and measured. Cheap, and reads no disk. */
+  /** Returns the server's state and metrics. The call is cheap and does not read the disk. */
   readings(): ServerReadings {
     return readingsOf({
       serving: this.#serving,
@@ -220,8 +227,9 @@ export class OracleServer {
   }
 
   /**
-   * Accepts no more calls, gives those in flight `graceMs` to end, then stops. Safe to call twice.
-   * @throws OracleError TSO_INVALID_OPTION
+   * Stops accepting calls, waits up to `graceMs` for calls in flight, and stops the server. It is
+   * safe to call this method more than once.
+   * @throws OracleError TSO_INVALID_OPTION if `graceMs` is out of range.
    */
   close(options: CloseOptions = {}): Promise<void> {
     warnOfUnknownOptions("OracleServer.close", options, { graceMs: true });
@@ -239,6 +247,7 @@ export class OracleServer {
     return this.#closing;
   }
 
+  /** Closes the server at the end of an `await using` block. */
   async [Symbol.asyncDispose](): Promise<void> {
     await this.close();
   }
@@ -305,7 +314,7 @@ async function listen({
         if (count === 1 || count % 1_000 === 0)
           logger.warn(
             { event: "connection-refused", connectionsMax, count },
-            "a connection was refused: the limit of open connections is reached",
+            "refused a connection because the connection limit was reached",
           );
       },
     });
@@ -321,8 +330,7 @@ function checkTls(tls: TlsOptions): void {
   warnOfUnknownOptions("tls", tls, { cert: true, key: true, clientCa: true });
   const { cert, key, clientCa } = tls;
   try {
-    // `createSecureContext` ignores an authority that it cannot parse, and every client would be
-    // refused
+    // `createSecureContext` ignores a CA that it cannot parse, and would then reject every client.
     if (clientCa !== undefined) new X509Certificate(clientCa);
     createSecureContext({ cert, key, ca: clientCa });
   } catch (error) {

@@ -1,4 +1,4 @@
-/** Checks clock readings far beyond the durable high water, and words the final refusals. */
+/** Detects clock readings far beyond the durable high water, and builds the resulting errors. */
 
 import { OracleError } from "../../base/errors.ts";
 import { invariant } from "../../base/invariant.ts";
@@ -10,7 +10,7 @@ import { PHYSICAL_MS_MAX } from "../../oracle/rules/timestamp.ts";
 export class ClockLimit {
   readonly #maxClockJumpMs: number;
   readonly #logger: Logger;
-  /** The high water of the last warning: requests that arrive together share one. */
+  /** The high water at the last warning, so that concurrent requests log only one warning. */
   #warnedAt: number | undefined;
 
   constructor({ maxClockJumpMs, logger }: { maxClockJumpMs: number; logger: Logger }) {
@@ -19,8 +19,9 @@ export class ClockLimit {
   }
 
   /**
-   * Why a reading must not be used: all timestamps up to it would be skipped for good. Warns where
-   * it may be used, but is more than a day ahead. A high water of 0 has nothing to compare with.
+   * Returns a refusal if a reading is too far ahead, because using it would permanently skip all
+   * timestamps up to it. Logs a warning if the reading is acceptable but more than a day ahead. A
+   * high water of 0 gives nothing to compare with, so every reading is accepted.
    */
   refusal(
     now: number,
@@ -35,31 +36,31 @@ export class ClockLimit {
     this.#logger.warn(
       { event: "clock-jump", now, highWater },
       `the clock reads ${isoTime(now)}, ${Math.floor((now - highWater) / DAY_MS)} days after the ` +
-        `last reserved timestamp, ${isoTime(highWater)}. That is right after a long stop. ` +
-        "If the clock is wrong, correct it: timestamps run ahead until real time has caught up",
+        `last reserved timestamp, ${isoTime(highWater)}. This is expected after long downtime. ` +
+        "If the clock is wrong, correct it; timestamps will run ahead until real time catches up",
     );
     return undefined;
   }
 }
 
 /**
- * The error that stops the server: a take-over or a clock reading was refused, and no retry can
- * resolve that.
+ * Returns the error that stops the server when a take-over or a clock reading is refused for a
+ * reason that retrying cannot fix.
  */
 export function finalRefusal(refusal: Refusal): OracleError {
   switch (refusal.reason) {
     case "limits-differ":
       return new OracleError(
         "TSO_STORAGE",
-        `the driver refuses ${refusal.name} ${refusal.asked}, although it has said ` +
-          "that this is on record",
+        `the driver refused ${refusal.name} ${refusal.asked}, although it reported ` +
+          "that value as the stored limit",
       );
     case "clock-too-far":
       return new OracleError(
         "TSO_LIMIT_REACHED",
         `the clock reads ${isoTime(refusal.now)}, more than ${spanOf(refusal.maxClockJumpMs)} ` +
           `beyond the latest recorded time ${isoTime(refusal.highWater)}: ` +
-          "using it would skip all timestamps between them for good. " +
+          "using it would permanently skip all timestamps in between. " +
           "Correct the clock, or accept it once with --accept-clock-jump (acceptClockJump)",
       );
     case "out-of-range":
@@ -69,7 +70,7 @@ export function finalRefusal(refusal: Refusal): OracleError {
           `(at most ${PHYSICAL_MS_MAX}): check the clock`,
       );
     default:
-      invariant(false, "a take-over is refused for its limits, its clock or its range", {
+      invariant(false, "a take-over is refused only because of its limits, its clock or its range", {
         refusal: refusal.reason,
       });
   }

@@ -1,61 +1,63 @@
 /**
- * The two clocks of a leader. Timestamps follow the wall clock, which may jump. Leases, claims and
- * sessions follow the clock on record, which a leadership moves by monotonic time alone. So
- * whatever the wall clocks read, none ends early, and one lasts longer only by time in which nobody
- * led.
+ * A leader uses two clocks. Timestamps follow the wall clock, which may jump. Leases, claims and
+ * sessions follow the stored clock, which a leader advances by monotonic time only. Regardless of
+ * the wall clocks, they therefore never expire early, and they are extended only by time during
+ * which there was no leader.
  */
 import type { OracleView } from "../../oracle/driver.ts";
 
 export interface ClockReading {
-  /** ms since 1970. */
+  /** Milliseconds since the Unix epoch. */
   readonly wallMs: number;
-  /** ms since any moment; it never goes back. */
+  /** Milliseconds since an arbitrary origin. The value never decreases. */
   readonly monotonicMs: number;
 }
 
 type ClockOnRecord = Pick<OracleView, "clock" | "leaseCount" | "claims">;
 
-/** Whether something on record ends by this clock. */
+/** Whether any stored lease, claim or session expires by the stored clock. */
 function isClockUsed({ leaseCount, claims }: ClockOnRecord): boolean {
   const forgets = (claims?.settings?.retentionMs ?? 0) > 0 && (claims?.count ?? 0) > 0;
   return leaseCount > 0 || forgets || (claims?.sessionCount ?? 0) > 0;
 }
 
 /**
- * The clock that a take-over carries. The wall clock could end leases early, so it is taken only
- * where none is on record.
+ * Returns the clock value for a take-over command. The wall clock could expire leases early, so it
+ * is used only if nothing depends on the stored clock.
  */
 export function clockOfTakeOver(recorded: ClockOnRecord, wallMs: number): number {
   return isClockUsed(recorded) ? recorded.clock : wallMs;
 }
 
-/** The clock that the commands of one leadership carry after its take-over. */
+/** The clock that a leader puts in its commands after its take-over. */
 export class LeaseClock {
   #start: { readonly clockMs: number; readonly monotonicMs: number };
   readonly #record: () => ClockOnRecord;
   readonly #monotonic: () => number;
 
   /**
-   * @param record what is on record, which is read now and later; now the take-over's
-   * @param asked the clocks before the take-over was submitted
-   * @param monotonic the monotonic clock, which is read now and later
+   * @param record - Returns the stored state. It must already reflect the take-over.
+   * @param asked - The clock readings from before the take-over was submitted.
+   * @param monotonic - Reads the monotonic clock.
    */
   constructor(record: () => ClockOnRecord, asked: ClockReading, monotonic: () => number) {
     this.#record = record;
     this.#monotonic = monotonic;
     const recorded = record();
-    // An earlier leader may have recorded its clock until the take-over was applied. Only without
-    // leases is there nothing that could end early.
+    // The previous leader may have advanced the stored clock until the take-over was applied. The
+    // wall clock is safe only if nothing could expire early.
     this.#start = isClockUsed(recorded)
       ? this.#startAt(recorded.clock)
       : { clockMs: Math.max(recorded.clock, asked.wallMs), monotonicMs: asked.monotonicMs };
   }
 
-  /** In whole ms since 1970, rounded down: a lease never ends before the time that was told. */
+  /**
+   * Returns ms since the Unix epoch, rounded down so that no lease ends before its stated expiry.
+   */
   now(): number {
     const { clock } = this.#record();
-    // Only a fault puts another clock on record than this one. Leases then last until this one has
-    // caught up, so it goes on from there.
+    // The stored clock gets ahead of this one only through a fault. Leases would then last until
+    // this clock caught up, so it resumes from the stored value.
     if (clock > this.#read()) this.#start = this.#startAt(clock);
     return this.#read();
   }
@@ -69,8 +71,8 @@ export class LeaseClock {
   }
 
   /**
-   * How far this clock is behind a reading of the wall clock, ms; negative where it is ahead. Both
-   * are rounded down, so a difference of 1 is none.
+   * Returns how far this clock is behind a wall clock reading, in ms, or a negative value if it is
+   * ahead. Both clocks are rounded down, so a difference of 1 counts as 0.
    */
   behind(wallMs: number): number {
     const behindMs = wallMs - this.now();

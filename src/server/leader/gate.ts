@@ -1,7 +1,7 @@
 /**
- * Decides whether this node may answer requests. On every leadership that the driver announces, it
- * raises the fence in the store before it serves; on every loss of leadership it stops serving at
- * once.
+ * Decides whether this node may answer requests. Whenever the driver announces that this node is
+ * the leader, the gate raises the fence in the store before serving. When leadership is lost, it
+ * stops serving immediately.
  */
 import type { Epoch } from "../../base/epoch.ts";
 import { messageOf, OracleError } from "../../base/errors.ts";
@@ -17,12 +17,13 @@ import type { LeaseClock } from "./clocks.ts";
 import { type TakeOverResult, takeOver } from "./take-over.ts";
 import { Window } from "./window.ts";
 
-/** Delay before a failed take-over is retried, ms: it doubles from `first` to `last`. */
+/** Delay before a failed take-over is retried, in ms. It doubles from `first` to `last`. */
 const FENCE_RETRY_MS = { first: 25, last: 250 };
 
+/** Whether a server is answering requests and, if not, what it knows about the leader. */
 export type ServingState =
   | { readonly type: "serving"; readonly epoch: Epoch }
-  /** `role` is "leader" while the take-over is under way. */
+  /** `role` is "leader" while the take-over is in progress. */
   | { readonly type: "not-serving"; readonly role: ServedLeadership["role"]; readonly hint: Hint };
 
 /**
@@ -32,18 +33,18 @@ export type ServingState =
 export interface ActiveLeadership {
   readonly epoch: Epoch;
   readonly window: Window;
-  /** The clock that this leadership's commands carry. Leases expire by it. */
+  /** The clock for this leadership's commands, which determines when leases expire. */
   readonly leaseClock: LeaseClock;
   /**
-   * Ends this leadership because a command was refused for its epoch. `by` is the epoch that has
-   * taken over, if one has and it is known.
+   * Ends this leadership because a command was refused for its epoch. `by` is the epoch of the new
+   * leader, if known.
    */
   readonly stepDown: (by: Epoch | undefined) => void;
   /** Whether a command that drops expired leases is in flight. */
   isExpiringLeases: boolean;
 }
 
-/** A leadership that the driver announced; its take-over may still be under way. */
+/** A leadership that the driver announced. Its take-over may still be in progress. */
 interface AnnouncedLeadership {
   readonly epoch: Epoch;
   /** When it was announced, by the server's timers. */
@@ -53,7 +54,7 @@ interface AnnouncedLeadership {
 
 export class Gate {
   readonly counters = new Counters();
-  /** The latest failure; cleared by a successful take-over. */
+  /** The latest failure. A successful take-over clears it. */
   lastFault: string | undefined;
   #lastTransitionAt: number;
   readonly #options: ServingOptions;
@@ -61,7 +62,7 @@ export class Gate {
   readonly #measures: Measures;
   readonly #state: Watched<ServingState>;
   readonly #stopping = new AbortController();
-  /** No node can serve, here or elsewhere, because the disks are full. */
+  /** Whether the disks are too full for any node to serve. */
   #isDiskLow = false;
   #announced: AnnouncedLeadership | undefined;
   /** Set once the take-over of `#announced` has succeeded. */
@@ -87,25 +88,26 @@ export class Gate {
     return this.#state.value;
   }
 
-  /** The current state first, then changes, newest wins. Ends when serving ends. */
+  /** Yields the current state and then each change, skipping to the latest, until serving ends. */
   states(signal?: AbortSignal): AsyncIterable<ServingState> {
     return this.#state.values(signal);
   }
 
   /**
-   * The leadership under which this node may answer. A newer one may have begun elsewhere without
-   * this node knowing: see `confirmed`.
+   * The leadership under which this node may answer. Another node may have become the leader
+   * without this node's knowledge; see `confirmed`.
    */
   get leadership(): ActiveLeadership | undefined {
     return this.#leadership;
   }
 
   /**
-   * The current leadership, if it is proven that no newer one had begun when this was called;
-   * otherwise `undefined`.
-   * Every answer from memory needs this check: a window makes timestamps unique, but a leader that
-   * was paused could still grant timestamps below those of its successor. An answer that reads the
-   * driver's view passes `view: true`.
+   * Returns the current leadership if the driver confirms that no newer one had begun at the time
+   * of the call, or else `undefined`.
+   *
+   * Every response from memory needs this check. The window makes timestamps unique, but a paused
+   * leader could still grant timestamps below those of its successor. Pass `view: true` if the
+   * response reads the driver's view.
    */
   async confirmed(options?: ConfirmOptions): Promise<ActiveLeadership | undefined> {
     const leadership = this.#leadership;
@@ -116,12 +118,12 @@ export class Gate {
     return confirmed && this.#leadership === leadership ? leadership : undefined;
   }
 
-  /** Time since it last started or stopped serving, in ms of its own clock. */
+  /** Time since this node last started or stopped serving, in ms by its own clock. */
   get lastTransitionAgeMs(): number {
     return (this.now() ?? this.#lastTransitionAt) - this.#lastTransitionAt;
   }
 
-  /** What is known about the leader, where this node does not serve. */
+  /** What is known about the leader while this node is not serving. */
   get hint(): Hint {
     const { value } = this.#state;
     return value.type === "not-serving" ? value.hint : {};
@@ -129,7 +131,7 @@ export class Gate {
 
   /**
    * Follows the driver's leadership until `stop()`.
-   * @throws the driver's failure, or a refused take-over that no retry can resolve.
+   * @throws the driver's failure, or a take-over refusal that retrying cannot fix.
    */
   async run(): Promise<void> {
     try {
@@ -142,7 +144,7 @@ export class Gate {
       if (this.#failure === undefined && !this.#stopping.signal.aborted) {
         throw new OracleError(
           "TSO_CLOSED",
-          "the driver stopped reporting who leads, so this server must stop serving",
+          "the driver stopped reporting leadership changes, so this server must stop serving",
         );
       }
     } catch (error) {
@@ -157,8 +159,8 @@ export class Gate {
   }
 
   /**
-   * Refuses a request, naming the leader if it is known, and counts the refusal. If the disk is the
-   * reason, another node could not serve either, so the caller is told.
+   * Refuses a request with a leader hint, and counts the refusal. If disk space is the cause, no
+   * other node could serve either, so the refusal reports that instead.
    */
   refuse(): Refused {
     if (this.#isDiskLow)
@@ -179,22 +181,22 @@ export class Gate {
   }
 
   /**
-   * The clock reading, ms since 1970, for use in memory; `undefined` where reading it failed, which
-   * stops the server.
+   * Reads the wall clock for in-memory use, in ms since the Unix epoch. If that fails, stops the
+   * server and returns `undefined`.
    */
   now(): number | undefined {
     try {
       return this.#options.clock();
     } catch (error) {
-      // a clock passed as an option may throw, or return a value that is refused
+      // A custom clock may throw or return an invalid value.
       this.#fail(asError(error));
       return undefined;
     }
   }
 
   /**
-   * The clock reading for a command that reserves timestamps up to it, or grants a lease from it;
-   * `undefined` where the reading is implausibly far ahead, which stops the server.
+   * Reads the wall clock for a command that reserves timestamps or grants a lease. If the reading
+   * is implausibly far ahead, stops the server and returns `undefined`.
    */
   clockToRecord(): number | undefined {
     const now = this.now();
@@ -202,8 +204,8 @@ export class Gate {
   }
 
   /**
-   * Rejects a reading too far beyond the high water: recording it would skip all timestamps up to
-   * it for good.
+   * Rejects a reading that is too far beyond the high water, because storing it would permanently
+   * skip all timestamps up to it.
    */
   #mayRecord(now: number): boolean {
     const refusal = this.#clockLimit.refusal(now, this.#leadership?.window.highWater ?? 0);
@@ -211,9 +213,7 @@ export class Gate {
     return refusal === undefined;
   }
 
-  /**
-   * Acts on the newest event at once, even if a take-over for the previous one is still under way.
-   */
+  /** Handles the latest event immediately, even if an earlier take-over is still in progress. */
   #onLeadership(event: ServedLeadership): void {
     if (event.role === "leader" && this.#announced?.epoch === event.epoch) return;
     this.#measures.leadershipChanges += 1;
@@ -250,8 +250,8 @@ export class Gate {
 
   /**
    * Ends a leadership because a command was refused for its epoch, without waiting for the driver
-   * to announce the loss. Without `by` there may be no newer leader: this one may have lost its
-   * quorum.
+   * to announce the loss. If `by` is undefined, there may be no newer leader, because this node may
+   * simply have lost its quorum.
    */
   #stepDown(announced: AnnouncedLeadership, by: Epoch | undefined): void {
     if (this.#announced !== announced) return;
@@ -261,7 +261,7 @@ export class Gate {
     this.#options.logger.warn(
       { event: "fenced", epoch, by },
       by === undefined
-        ? "this node no longer leads in this epoch"
+        ? "this node is no longer the leader for this epoch"
         : "this node stopped serving: a newer leader has taken over",
     );
     this.#stopServing({ role: "follower", leader: by === undefined ? undefined : { epoch: by } });
@@ -272,11 +272,11 @@ export class Gate {
     this.#state.set(state);
     if (!isTransition) return;
     this.counters.transitions += 1;
-    // after the state was set: a clock that fails publishes "not-serving", which must stay
+    // Read the clock last: if it fails, it publishes "not-serving", which must not be overwritten.
     this.#lastTransitionAt = this.now() ?? this.#lastTransitionAt;
   }
 
-  /** Takes over, with retries while this leadership lasts, and begins to serve. */
+  /** Takes over, retrying for as long as this leadership lasts, and then starts serving. */
   async #takeOver(announced: AnnouncedLeadership): Promise<void> {
     const { logger } = this.#options;
     const { epoch } = announced;
@@ -361,7 +361,7 @@ export class Gate {
     void failpoint("server/serving");
   }
 
-  /** Stops the server for good, and logs why. */
+  /** Stops the server permanently and logs the reason. */
   #fail(error: Error): void {
     if (this.#failure !== undefined || this.#ended) return;
     this.#failure = error;
@@ -369,13 +369,13 @@ export class Gate {
     this.#stopServing({ role: "unknown" });
     this.#options.logger.error(
       { event: "server-failed", error: error.message },
-      "the server can no longer serve and stops",
+      "the server can no longer serve and is stopping",
     );
     this.#stopping.abort();
   }
 }
 
-/** Logs the first, the 8th and then every 20th failure in a row. */
+/** Selects the first, the eighth and every 20th consecutive failure for logging. */
 function shouldLog(times: number): boolean {
   return times === 1 || times === 8 || times % 20 === 0;
 }

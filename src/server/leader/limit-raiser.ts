@@ -1,7 +1,7 @@
 /**
- * Raises the limits on record. A server serves with those, whatever its own options say. If an
- * option was given and is higher, the leader raises that limit, once every member can execute the
- * command. An option that is lower changes nothing.
+ * Raises the stored limits. A server always enforces the stored limits, regardless of its options.
+ * If an option specifies a higher value, the leader raises that limit once every member supports
+ * the command. A lower value is ignored.
  */
 import { messageOf } from "../../base/errors.ts";
 import type { NodeId } from "../../base/ids.ts";
@@ -13,11 +13,11 @@ import type { ServerTimers } from "../../timers.ts";
 import { LIMIT_OPTIONS } from "../shared/limit-options.ts";
 import type { Gate } from "./gate.ts";
 
-/** Interval at which a leader looks again whether the members can execute the command. */
+/** Interval at which the leader rechecks whether all members support the command. */
 const CHECK_EVERY_MS = 1_000;
 /**
- * Checks in one leadership before it is logged that a limit waits: a new leader has heard only a
- * quorum at first.
+ * Number of checks in one leadership before a pending limit is logged. At first, a new leader has
+ * heard from only a quorum of the members.
  */
 const CHECKS_BEFORE_LOG = 3;
 const FORMAT = formatOf({ type: "raise-limits" });
@@ -33,7 +33,7 @@ export interface LimitRaiserParts {
 export class LimitRaiser {
   readonly #parts: LimitRaiserParts;
   #isRaising = false;
-  /** Checks in the present leadership that found a limit to raise. */
+  /** The number of checks in the current leadership that found a limit to raise. */
   #checks = 0;
   /** Why the last attempt in this leadership had no effect. */
   #trouble: string | undefined;
@@ -43,7 +43,9 @@ export class LimitRaiser {
     this.#parts = parts;
   }
 
-  /** Raises limits at the beginning of each leadership, and later if that was not possible. */
+  /**
+   * Raises limits at the start of each leadership, and retries periodically until that succeeds.
+   */
   start(): () => void {
     const { given } = this.#parts;
     if (LIMIT_NAMES.every((name) => given[name] === undefined)) return () => undefined;
@@ -52,8 +54,8 @@ export class LimitRaiser {
   }
 
   /**
-   * Which limits were given but are not in force yet, and why; `undefined` if there is none. For
-   * people.
+   * A human-readable description of the configured limits that are not yet in force, with the
+   * reason, or `undefined` if there are none.
    */
   get waiting(): string | undefined {
     const { driver, given } = this.#parts;
@@ -85,7 +87,7 @@ export class LimitRaiser {
     else if (this.#checks >= CHECKS_BEFORE_LOG) this.#logWaiting();
   }
 
-  /** Raises all of them in one command. The state machine never lowers one. */
+  /** Raises all pending limits in one command. The state machine never lowers a limit. */
   async #raise(limits: OracleLimits): Promise<void> {
     const { gate, driver, given, logger } = this.#parts;
     const { leadership } = gate;
@@ -116,7 +118,7 @@ export class LimitRaiser {
     return this.#obstacle() ?? this.#trouble ?? "it is being raised";
   }
 
-  /** Why the command cannot be submitted; `undefined` if it can. */
+  /** Returns why the command cannot be submitted, or `undefined` if it can. */
   #obstacle(): string | undefined {
     const { driver } = this.#parts;
     if (driver.membersWithoutFormat === undefined) return "this driver cannot raise limits";
@@ -124,7 +126,7 @@ export class LimitRaiser {
     try {
       nodes = driver.membersWithoutFormat(FORMAT);
     } catch (error) {
-      return `the driver failed: ${messageOf(error)}`; // a host's own may throw
+      return `the driver failed: ${messageOf(error)}`; // a custom driver may throw
     }
     if (nodes.length === 0) return undefined;
     return nodes.length === 1
@@ -144,7 +146,7 @@ export class LimitRaiser {
       if (value !== undefined && value < limits[name])
         this.#warnOnce(
           "limit-ignored",
-          `${LIMIT_OPTIONS[name]} ${value} is ignored: ${limits[name]} is on record, and a limit can only be raised`,
+          `${LIMIT_OPTIONS[name]} ${value} is ignored: the stored limit is ${limits[name]}, and a limit can only be raised`,
         );
     }
   }
@@ -156,7 +158,7 @@ export class LimitRaiser {
   }
 }
 
-/** The limits that were given and are higher than those on record. */
+/** Returns the names of the configured limits that are higher than the stored ones. */
 function higherThan(limits: OracleLimits, given: GivenLimits): readonly (keyof OracleLimits)[] {
   return LIMIT_NAMES.filter((name) => (given[name] ?? 0) > limits[name]);
 }

@@ -1,4 +1,4 @@
-/** How a new leader takes over: it raises the fence, and gets its first window and its clocks. */
+/** The take-over, in which a new leader raises the fence and obtains its first window and clock. */
 
 import type { Epoch } from "../../base/epoch.ts";
 import { messageOf, OracleError } from "../../base/errors.ts";
@@ -18,21 +18,21 @@ export interface TakeOverOptions {
   readonly serving: ServingOptions;
   readonly timers: ServerTimers;
   readonly clockLimit: ClockLimit;
-  /** Accepts a wall clock however far it is beyond the high water. */
+  /** Whether to accept a wall clock that is arbitrarily far beyond the high water. */
   readonly acceptClockJump: boolean;
   /**
-   * Whether this server has served under `epoch` before. Leases that it was asked for may then
-   * still be on their way to the store.
+   * Whether this server has served under `epoch` before. If so, lease commands from that period may
+   * still be in flight to the store.
    */
   readonly hasServed: boolean;
   /**
-   * Aborted when the leadership ends. Nothing is submitted after that: the same epoch may lead
-   * again, and would serve with what this attempt stores.
+   * Aborted when the leadership ends. Nothing is submitted after that, because the same epoch may
+   * become the leader again and would then serve with whatever this attempt stored.
    */
   readonly signal: AbortSignal;
 }
 
-/** How long the first leader of a cluster waits to hear from the remaining founders, ms. */
+/** How long the first leader of a cluster waits to hear from the remaining founders, in ms. */
 const FOUNDERS_WAIT_MS = { every: 20, atMost: 2_000 };
 
 type Submit = ConsensusDriver["submit"];
@@ -40,22 +40,22 @@ type Submit = ConsensusDriver["submit"];
 export type TakeOverResult =
   | {
       readonly type: "taken-over";
-      /** The window to grant from: from `floor` to the durable `highWater`. */
+      /** The first window reaches from `floor` to the durable `highWater`. */
       readonly floor: number;
       readonly highWater: number;
       readonly leaseClock: LeaseClock;
     }
-  /** No retry can resolve this: the server must end. */
+  /** Retrying cannot help, so the server must stop. */
   | { readonly type: "impossible"; readonly error: OracleError }
   | Exclude<Submitted, { type: "applied" }>;
 
 /**
- * Makes one attempt, which may be repeated under the same epoch.
+ * Makes one take-over attempt, which may be repeated under the same epoch.
  *
- * The take-over raises the store's fence to `epoch`. From then on the store applies no command of
- * an earlier epoch, and its answer gives the first window. Commands that an earlier leader still
- * has in flight need no waiting for: one that was applied before is covered by the answer, and one
- * that arrives later is refused.
+ * The take-over raises the store's fence to `epoch` and returns the first window. From then on, the
+ * store applies no command of an earlier epoch. There is no need to wait for an earlier leader's
+ * commands in flight: those applied before the take-over are reflected in its outcome, and those
+ * that arrive later are refused.
  */
 export async function takeOver(options: TakeOverOptions): Promise<TakeOverResult> {
   const { epoch, serving, timers, clockLimit, acceptClockJump, hasServed, signal } = options;
@@ -81,7 +81,8 @@ export async function takeOver(options: TakeOverOptions): Promise<TakeOverResult
     maxClockJumpMs,
     limits: recorded.limits ?? limits,
   });
-  // Submitted together with the take-over: after it, the next leader cannot tell that this is new.
+  // Submit this together with the take-over. Afterwards, a new leader could not tell that the state
+  // is new.
   if (enablesClaims) await submit({ type: "claim-settings", epoch, now, settings: claims });
   const submitted = await submitting;
   if (failpointsArmed()) await failpoint("server/after-take-over");
@@ -98,7 +99,7 @@ export async function takeOver(options: TakeOverOptions): Promise<TakeOverResult
   );
   if (asked.wallMs <= highWater) return { type: "taken-over", floor, highWater, leaseClock };
 
-  // The take-over carried the clock of the leases, so its window may end before the wall clock.
+  // The take-over used the lease clock, so its window may end before the current wall time.
   const advanced = await submit({
     type: "advance",
     epoch,
@@ -113,9 +114,9 @@ export async function takeOver(options: TakeOverOptions): Promise<TakeOverResult
 }
 
 /**
- * Lets the driver's view show everything that earlier leaders have left: a store may be read only
- * when it is first asked.
- * @returns why that failed
+ * Ensures that the driver's view includes everything that earlier leaders stored. A driver may load
+ * its store only on first use.
+ * @returns the failure, or `undefined` on success.
  */
 async function readRecord(
   driver: ConsensusDriver,
@@ -123,15 +124,16 @@ async function readRecord(
   epoch: Epoch,
 ): Promise<Exclude<Submitted, { type: "applied" }> | undefined> {
   if (await driver.confirm(epoch, { view: true })) return undefined;
-  // A driver may confirm only a leader that has taken over. Until then this command is refused as
-  // fenced, and changes nothing, but a driver that can tell has read its state.
+  // Some drivers confirm only a leader that has already taken over. Before the take-over, this
+  // command is refused as fenced and changes nothing, but it forces the driver to load its state.
   const submitted = await submit({ type: "expire", epoch, now: 0 });
   return submitted.type === "applied" || submitted.type === "fenced" ? undefined : submitted;
 }
 
 /**
- * Whether to turn claims on with this take-over, so that an application's first `takeBlocks` with a
- * claim succeeds. Only on a new state: an upgraded one must stay readable by the earlier release.
+ * Whether to enable claims with this take-over, so that an application's first `takeBlocks` with a
+ * claim succeeds. This applies only to a new state, because an upgraded state must remain readable
+ * by the earlier release.
  */
 async function mayEnableClaims({ serving, timers, signal }: TakeOverOptions): Promise<boolean> {
   const { driver, claims } = serving;
@@ -146,8 +148,9 @@ async function mayEnableClaims({ serving, timers, signal }: TakeOverOptions): Pr
 }
 
 /**
- * Submits a take-over with the limits on record: every release refuses others. They may have been
- * raised since they were read, and each refusal then names one value that is kept.
+ * Submits a take-over with the stored limits, because every release refuses any others. The limits
+ * may have been raised since they were read. Each refusal then reports one stored value, which the
+ * next attempt uses.
  */
 async function submitWithLimits(submit: Submit, command: TakeOverCommand): Promise<Submitted> {
   let { limits } = command;
@@ -168,12 +171,12 @@ function withoutWindow({ type }: Pick<OracleOutcome, "type">): TakeOverResult {
   return impossible(
     new OracleError(
       "TSO_STORAGE",
-      `the driver answered a take-over with "${type}", which has no valid window`,
+      `the driver returned the outcome "${type}" for a take-over, without a valid window`,
     ),
   );
 }
 
-/** Why claims cannot be stored now; `undefined` if they can. */
+/** Returns why claims cannot be stored now, or `undefined` if they can. */
 export function whyNoClaims(driver: ConsensusDriver): string | undefined {
   if (driver.claims !== true) return "the store behind this server cannot keep claims";
   try {
@@ -181,6 +184,6 @@ export function whyNoClaims(driver: ConsensusDriver): string | undefined {
     if (members.length === 0) return undefined;
     return `the first claim needs every member, and these cannot be reached, or run a release without claims: node ${members.join(", node ")}`;
   } catch (error) {
-    return `the driver failed: ${messageOf(error)}`; // a host's own may throw
+    return `the driver failed: ${messageOf(error)}`; // a custom driver may throw
   }
 }

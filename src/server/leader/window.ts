@@ -1,6 +1,6 @@
 /**
- * The window of timestamps that a leadership grants from. It is extended before it runs out, one
- * extension at a time; all requests that need more wait for the same one.
+ * The window of timestamps from which a leader grants. It is extended before it runs out. Only one
+ * extension runs at a time, and all requests that need more timestamps wait for it.
  */
 import type { Epoch } from "../../base/epoch.ts";
 import { failpoint, failpointsArmed } from "../../base/failpoints.ts";
@@ -27,7 +27,7 @@ export interface WindowOptions {
   readonly epoch: Epoch;
   /** The first millisecond that may be granted. */
   readonly floor: number;
-  /** The last one, which is durable. */
+  /** The last millisecond that may be granted. It is durable. */
   readonly highWater: number;
   readonly driver: ConsensusDriver;
   readonly serving: ServingOptions;
@@ -35,17 +35,19 @@ export interface WindowOptions {
   readonly counters: Counters;
   readonly measures: Pick<Measures, "extensions" | "extensionsIgnored">;
   readonly timers: Pick<ServerTimers, "now">;
-  /** Of the leadership under which this node serves: not this one, if that has ended. */
+  /**
+   * Returns the epoch under which this node serves, which differs from `epoch` once that has ended.
+   */
   readonly currentEpoch: () => Epoch | undefined;
   /**
    * Whether a clock reading may be recorded. One that is implausibly far ahead stops the server.
    */
   readonly mayRecord: (now: number) => boolean;
-  /** As `ActiveLeadership.stepDown`. */
+  /** See `ActiveLeadership.stepDown`. */
   readonly stepDown: (by: Epoch | undefined) => void;
   /**
-   * Called when an extension ahead of need has failed, for the `times`-th time in a row, and not
-   * because the leadership has ended.
+   * Called when a background extension fails for a reason other than lost leadership. `times` is
+   * the number of consecutive failures.
    */
   readonly onExtensionFailed: (detail: string, times: number) => void;
 }
@@ -54,9 +56,9 @@ export class Window {
   readonly #options: WindowOptions;
   readonly #allocator = new Allocator();
   #extension: Promise<Answer<void>> | undefined;
-  /** How far leases have asked the high water to reach. */
+  /** The highest high water that a lease has required. */
   #reachMs = 0;
-  /** Failures of extensions made ahead of need, since the last one that succeeded. */
+  /** The number of consecutive failures of background extensions. */
   #failuresInARow = 0;
 
   constructor(options: WindowOptions) {
@@ -69,7 +71,9 @@ export class Window {
     return this.#allocator.highWater;
   }
 
-  /** How far it reaches beyond `now` and the last grant, ms; 0 where it is used up. */
+  /**
+   * Returns how many ms of the window remain beyond `now` and the last grant, or 0 if exhausted.
+   */
   remainingMs(now: number): number {
     return Math.max(0, this.#allocator.remainingMs(now));
   }
@@ -87,11 +91,11 @@ export class Window {
     return answerOf(outcome);
   }
 
-  /** Extends the window, then takes. For use after `take` returned "exhausted". */
+  /** Extends the window and then grants. Call it after `take` has returned "exhausted". */
   async extendAndTake(count: number, now: number): Promise<Answer<Grant>> {
     this.#options.counters.waitedForExtension += 1;
     if (this.#extension !== undefined) {
-      await this.#extension; // it began for an earlier clock reading, and may not reach `now`
+      await this.#extension; // it started at an earlier time and may not reach `now`
       const taken = this.take(count, now);
       if (taken !== "exhausted") return taken;
     }
@@ -107,7 +111,7 @@ export class Window {
     }
   }
 
-  /** Begins to extend the window if less than half of it is left. Does not wait. */
+  /** Starts a background extension if less than half of the window is left. */
   extendAhead(now: number): void {
     if (
       this.#extension !== undefined ||
@@ -121,27 +125,24 @@ export class Window {
     });
   }
 
-  /**
-   * Raises the window to a high water that another command of this leadership made durable: a
-   * lease's.
-   */
+  /** Raises the window to a high water that a lease command of this leadership made durable. */
   raise(highWater: number): void {
     this.#allocator.extend(this.#options.epoch, highWater);
   }
 
   /**
-   * Raises the durable high water to at least `physicalMs`, up to which a new lease must reach.
-   * Reserves `windowAheadMs` more, so that leases that follow soon need no command of their own.
+   * Raises the durable high water to at least `physicalMs`, the bound that a new lease needs.
+   * Reserves an extra `windowAheadMs`, so that the next leases need no separate extension.
    */
   async reach(physicalMs: number, now: number): Promise<Answer<void>> {
     if (physicalMs > PHYSICAL_MS_MAX) return ok(undefined); // the lease itself will be refused
     this.#reachMs = Math.max(this.#reachMs, physicalMs);
     while (this.#allocator.highWater < physicalMs) {
       const before = this.#allocator.highWater;
-      // may have begun before, and not reach so far
+      // This may join an earlier extension that does not reach far enough.
       const extended = await this.#extend(now, { isForLease: true });
       if (!extended.ok) return extended;
-      if (this.#allocator.epoch === undefined) return notLeader(); // closed meanwhile
+      if (this.#allocator.epoch === undefined) return notLeader(); // closed while waiting
       if (this.#allocator.highWater <= before) return failed(Status.INTERNAL, "window exhausted");
     }
     return ok(undefined);
@@ -188,15 +189,15 @@ export class Window {
       return ok(undefined);
     }
     const answer = notApplied(submitted, "persist: ");
-    // A leader that is transferring its leadership may keep it after all, and the driver would then
-    // announce nothing new.
+    // A leadership transfer can fail, and the driver would then announce nothing new, so this node
+    // must not step down yet.
     const isTransferring = submitted.type === "not-applied" && submitted.reason === "transferring";
     if (!answer.ok && isNotLeader(answer.failure) && !isTransferring)
       stepDown(submitted.type === "fenced" ? submitted.by : undefined);
     return answer;
   }
 
-  /** @param tookMs undefined for an extension that a lease needed */
+  /** @param tookMs - The duration, or undefined if the extension was for a lease. */
   #count(hasEffect: boolean, tookMs: number | undefined): void {
     const { counters, measures, currentEpoch, epoch } = this.#options;
     counters.extensions += 1;

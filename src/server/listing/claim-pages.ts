@@ -1,6 +1,6 @@
 /**
- * Pages of the claims of one sequence, in the order of their UTF-8 bytes. The work is done in short
- * slices, and the event loop serves other requests between them.
+ * Lists the claims of one sequence in pages, in UTF-8 byte order. The work is split into short time
+ * slices, so that the event loop can serve other requests in between.
  */
 
 import type { ClaimView, StoredClaim } from "../../oracle/rules/claims/state.ts";
@@ -10,23 +10,23 @@ import { Smallest, SortedTexts } from "./sorted-texts.ts";
 
 export interface WantedClaims {
   readonly key: string;
-  /** Only the claim that has this value. */
+  /** If set, selects only the claim whose block contains this value. */
   readonly number: bigint | undefined;
   /** The last claim of the previous page; empty for the first page. */
   readonly after: string;
   readonly count: number;
 }
 
-/** Claims looked at between two readings of the clock. */
+/** The number of claims scanned between clock checks. */
 const CLAIMS_PER_CHECK = 64;
-/** With more new claims than this, a page does not wait until they are sorted. */
+/** If more claims than this are unsorted, a page is built by scanning instead of waiting. */
 const NEW_CLAIMS_MAX = 10_000;
-/** How long the order of a list is kept after its last page, ms: up to 60 bytes a claim. */
+/** How long a sorted index is kept after its last page, in ms. It uses up to 60 bytes per claim. */
 export const KEPT_MS = 10_000;
 
 export class ClaimPages {
   readonly #timers: Pick<ServerTimers, "every">;
-  /** That of the list which was read last. */
+  /** The index of the most recently listed sequence. */
   #order: ClaimOrder | undefined;
   #forgetLater: (() => void) | undefined;
 
@@ -34,12 +34,12 @@ export class ClaimPages {
     this.#timers = timers;
   }
 
-  /** Call it again only after it has returned. */
+  /** Calls must not overlap. */
   async read(claims: ClaimView, wanted: WantedClaims): Promise<readonly StoredClaim[]> {
     const { key, number, after } = wanted;
     if (number !== undefined) return ownerOf(claims, key, number);
     const known = this.#order?.isOf(claims, key) === true ? this.#order : undefined;
-    // Most lists end with their first page, and few claims are sorted as quickly as found.
+    // Most listings need only one page, and a small set of claims is cheap to scan.
     if (known === undefined && (after === "" || claims.count <= NEW_CLAIMS_MAX))
       return smallest(claims, wanted);
     const order = known ?? new ClaimOrder(claims, key);
@@ -52,7 +52,7 @@ export class ClaimPages {
     }
   }
 
-  /** Forgets the order once it was not used for a while. Returns the function that prevents it. */
+  /** Discards the index after `KEPT_MS` without use. Returns a function that cancels the timer. */
   #forget(order: ClaimOrder): () => void {
     const stop = this.#timers.every(KEPT_MS, () => {
       if (order.isUpdating) return;
@@ -75,12 +75,12 @@ async function pageOf(
   return order.above(wanted);
 }
 
-/** The claims of one sequence. Those that were dropped since stay in it, and are left out later. */
+/** A sorted index of one sequence's claims. Dropped claims stay in it and are filtered on read. */
 class ClaimOrder {
   readonly #claims: ClaimView;
   readonly #key: string;
   readonly #names = new SortedTexts();
-  /** The number of the first claim that was not looked at. */
+  /** The ordinal of the first claim that has not been indexed. */
   #next = 0;
   #updating: Promise<void> | undefined;
 
@@ -93,7 +93,7 @@ class ClaimOrder {
     return claims === this.#claims && key === this.#key;
   }
 
-  /** How many claims were recorded since the last update, of any sequence. */
+  /** The number of claims, in any sequence, stored since the last update. */
   get missing(): number {
     return this.#claims.recorded - this.#next;
   }
@@ -118,7 +118,7 @@ class ClaimOrder {
       if (names.length === 0) break;
       for (const name of names) {
         const claim = this.#claims.claim(this.#key, name);
-        // one that was dropped and taken again is there twice
+        // A claim that was dropped and then used again appears twice.
         if (claim !== undefined && name !== last) found.push({ key: this.#key, name, ...claim });
         last = name;
       }
@@ -155,7 +155,7 @@ async function ownerOf(
   return [];
 }
 
-/** Found in one pass over all claims, and kept in order meanwhile. */
+/** Finds a page in one pass over all claims, without an index. */
 async function smallest(
   claims: ClaimView,
   { key, after, count }: WantedClaims,

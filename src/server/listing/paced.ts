@@ -1,20 +1,20 @@
 import { setTimeout as delay } from "node:timers/promises";
 
 export interface PacedOptions {
-  /** From the start of one piece of work to the start of the next, ms. */
+  /** Minimum interval between the starts of two tasks, in ms. */
   readonly everyMs: number;
-  /** How many pieces of work may wait. */
+  /** Maximum number of waiting tasks. */
   readonly max: number;
 }
 
 /**
- * Runs expensive pieces of work one at a time, with a pause after each, so that they do not delay
- * other requests.
+ * Runs expensive tasks one at a time and at a limited rate, so that they do not delay other
+ * requests.
  */
 export class Paced {
   readonly max: number;
   readonly #everyMs: number;
-  /** The pieces that wait, and the one that runs. */
+  /** The number of waiting tasks, plus the running one. */
   #unfinished = 0;
   #last: Promise<unknown> = Promise.resolve();
 
@@ -23,7 +23,7 @@ export class Paced {
     this.#everyMs = everyMs;
   }
 
-  /** Runs `work` after all earlier work. Returns `undefined` at once if `max` pieces wait. */
+  /** Runs `work` after all earlier tasks. Returns `undefined` immediately if the queue is full. */
   async run<T>(work: () => Promise<T>): Promise<T | undefined> {
     if (this.#unfinished > this.max) return undefined;
     this.#unfinished += 1;

@@ -1,6 +1,6 @@
 /**
- * Pages of the list of sequences. The work is done in short slices, and the event loop serves other
- * requests between them.
+ * Lists sequences in pages. The work is split into short time slices, so that the event loop can
+ * serve other requests in between.
  */
 
 import { type Epoch, epochParts } from "../../base/epoch.ts";
@@ -12,26 +12,26 @@ import { Smallest, SortedTexts } from "./sorted-texts.ts";
 
 export interface PageRequest {
   /**
-   * The last key of the previous page, which stays valid while keys are created; empty for the
-   * first page.
+   * The last key of the previous page, or empty for the first page. It remains a valid cursor while
+   * new keys are created.
    */
   readonly after: string;
   readonly size: number;
 }
 
-/** Sequences encoded, and keys looked at, between two readings of the clock. */
+/** The number of sequences encoded, and of keys scanned, between clock checks. */
 const SEQUENCES_PER_CHECK = 8;
 const KEYS_PER_CHECK = 32;
-/** With more new keys than this, a page does not wait until they are sorted. */
+/** If more keys than this are unsorted, a page is built by scanning instead of waiting. */
 const NEW_KEYS_MAX = 10_000;
 
 export class SequencePages {
-  /** A view is replaced when a snapshot is installed; its order then goes with it. */
+  /** Keyed by view, so that an index is discarded when installing a snapshot replaces the view. */
   readonly #orders = new WeakMap<OracleView, SequenceOrder>();
 
   /**
-   * Returns a page as an encoded message, made of several: concatenated protobuf messages decode as
-   * one. Call it again only after it has returned.
+   * Returns a page as an encoded message. It is encoded in parts, because concatenated protobuf
+   * messages decode as one. Calls must not overlap.
    */
   async read(
     { view, epoch }: { readonly view: OracleView; readonly epoch: Epoch },
@@ -41,7 +41,7 @@ export class SequencePages {
     this.#orders.set(view, order);
     const { pause } = new TimeSlice();
     const update = (): Promise<void> => order.update(view, new TimeSlice().pause);
-    // Sorting a million keys takes seconds. Until it is done, pages are found without it.
+    // Sorting a million keys takes seconds. Until the index is ready, pages are found by scanning.
     if (view.sequenceCount - order.size > NEW_KEYS_MAX) {
       const keys = await smallest(view, after, size + 1, pause);
       void update();
@@ -54,7 +54,7 @@ export class SequencePages {
 
 type Pause = TimeSlice["pause"];
 
-/** Encodes the first `size` of `keys`; one more tells that there is another page. */
+/** Encodes the first `size` of `keys`. An extra key indicates that another page follows. */
 async function encodePage(
   { view, epoch }: { readonly view: OracleView; readonly epoch: Epoch },
   keys: readonly string[],
@@ -74,7 +74,7 @@ async function encodePage(
   return Buffer.concat(parts);
 }
 
-/** The `count` smallest keys above `after`, found in one pass over all of them. */
+/** Returns the `count` smallest keys above `after`, in one pass over all keys. */
 async function smallest(
   view: OracleView,
   after: string,
@@ -91,22 +91,23 @@ async function smallest(
   return found.items;
 }
 
-// The keys of all sequences in the order of their UTF-8 bytes, for lists that are read page by
-// page. Sequences are never removed, so once the order is known only new keys are added to it.
-
+/**
+ * An index of all sequence keys in UTF-8 byte order, for paged listings. Sequences are never
+ * removed, so the index only needs to add new keys.
+ */
 export class SequenceOrder {
   readonly #keys = new SortedTexts();
   #size = 0;
   #updating: Promise<void> | undefined;
 
-  /** How many keys it has. */
+  /** The number of indexed keys. */
   get size(): number {
     return this.#size;
   }
 
   /**
-   * Adds the keys that were created since the last call. `view` must be the one of the earlier
-   * calls. `pause` is awaited between short pieces of work.
+   * Adds the keys that were created since the last call. `view` must be the same in every call.
+   * `pause` is awaited between short slices of work.
    */
   async update(view: OracleView, pause: () => Promise<void>): Promise<void> {
     while (this.#updating !== undefined) await this.#updating;
@@ -117,7 +118,7 @@ export class SequenceOrder {
     await this.#updating;
   }
 
-  /** The `count` smallest keys above `after`, ascending. */
+  /** Returns the `count` smallest keys above `after`, in ascending order. */
   above(after: string, count: number): readonly string[] {
     return this.#keys.above(after, count);
   }

@@ -1,22 +1,22 @@
-/** Many texts in the order of their UTF-8 bytes, to which more can be added at any time. */
+/** A large, growing collection of strings in UTF-8 byte order. */
 import { compareUtf8 } from "../../base/encoding/bytes.ts";
 
-/** Texts in a run, at most: sorting them is the longest piece of work without a pause. */
+/** Maximum number of strings in a run. Sorting one run is the longest step without a pause. */
 const RUN_TEXTS = 256;
 
-/** Neighbouring texts, sorted when they are read. */
+/** A range of adjacent strings, sorted lazily. */
 interface Run {
-  /** None of its texts is below this one. */
+  /** The inclusive lower bound of the strings in this run. */
   readonly from: string;
   texts: string[];
   isSorted: boolean;
 }
 
 export class SortedTexts {
-  /** In ascending order; the first one begins with the empty text. */
+  /** The runs in ascending order. The first one starts at the empty string. */
   readonly #runs: Run[] = [{ from: "", texts: [], isSorted: true }];
 
-  /** A text that was added twice is there twice. */
+  /** Adds a string. Duplicates are kept. */
   add(text: string): void {
     const at = this.#runOf(text);
     const run = this.#runs[at];
@@ -30,7 +30,7 @@ export class SortedTexts {
     this.#runs.splice(at + 1, 0, { from: upper[0] ?? "", texts: upper, isSorted: true });
   }
 
-  /** The `count` smallest texts above `after`, ascending. */
+  /** Returns the `count` smallest strings above `after`, in ascending order. */
   above(after: string, count: number): readonly string[] {
     const found: string[] = [];
     for (let at = this.#runOf(after); at < this.#runs.length && found.length < count; at++)
@@ -55,7 +55,7 @@ export class SortedTexts {
     if (run === undefined) return [];
     if (!run.isSorted) {
       if (run.texts.some((text) => SORTS_DIFFERENTLY.test(text))) run.texts.sort(compareUtf8);
-      else run.texts.sort(); // by UTF-16 units, and faster than with any function
+      else run.texts.sort(); // UTF-16 order, which is faster than any custom comparator
       run.isSorted = true;
     }
     return run.texts;
@@ -95,20 +95,20 @@ export class Smallest<Item> {
   }
 }
 
-/** Compares `text`, as the first argument, with others in the order of UTF-8. */
+/** Returns a comparator for UTF-8 byte order that is valid with `text` as its first argument. */
 export function comparatorOf(text: string): (text: string, other: string) => number {
   return SORTS_DIFFERENTLY.test(text) ? compareUtf8 : compareUnits;
 }
 
 /**
- * Matches UTF-16 surrogates and the units above them: only with these do UTF-16 and UTF-8 sort
- * differently.
+ * Matches UTF-16 surrogates and higher code units, the only ones for which UTF-16 order and UTF-8
+ * order differ.
  */
 const SORTS_DIFFERENTLY = /[\ud800-\uffff]/;
 
 /**
- * Sorts as UTF-8 does unless both strings match `SORTS_DIFFERENTLY`; ten times as fast as comparing
- * bytes.
+ * Equivalent to UTF-8 order unless both strings match `SORTS_DIFFERENTLY`, and ten times as fast as
+ * comparing bytes.
  */
 function compareUnits(a: string, b: string): number {
   return a < b ? -1 : a > b ? 1 : 0;

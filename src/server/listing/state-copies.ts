@@ -1,6 +1,6 @@
 /**
- * Copies of the oracle's state as of one moment, for backups. The state goes on changing while a
- * copy is read, a part at a time.
+ * Point-in-time copies of the oracle's state, for backups. A client reads a copy in parts while the
+ * live state continues to change.
  */
 import type { CopyStateRequest, CopyStateResponse } from "../../gen/tsoracle/node/v1/node.ts";
 import { Status } from "../../grpc/core/status.ts";
@@ -10,17 +10,17 @@ import type { ServerTimers } from "../../timers.ts";
 import { type Answer, failed, ok } from "../shared/answer.ts";
 import { TimeSlice } from "../shared/time-slice.ts";
 
-/** Changes in one chunk, which is encoded without a pause. */
+/** The number of changes per chunk. A chunk is encoded without yielding. */
 const CHUNK_CHANGES = 50;
-/** A part has up to 1 MB, if all keys are of the greatest length. */
+/** The number of chunks per part. With keys of the maximum length, a part is up to 1 MB. */
 const PART_CHUNKS = 20;
 /**
- * How long an unfinished copy is kept after the last request, ms. Meanwhile whatever changes is in
- * memory twice.
+ * How long an unfinished copy is kept after its last request, in ms. While it exists, state that
+ * changes is held in memory twice.
  */
 export const KEPT_MS = 10_000;
 
-/** What a copy holds. */
+/** The metadata of a copy. */
 export type CopyFacts = Omit<CopyStateResponse, "chunks" | "isLast">;
 
 export interface Captured {
@@ -46,18 +46,19 @@ export class StateCopies {
     this.#capture = capture;
   }
 
-  /** Call it again only after it has returned. */
+  /** Calls must not overlap. */
   async read({ copy: id, part }: CopyStateRequest): Promise<Answer<CopyStateResponse>> {
     const found = this.#copy?.id === id ? this.#copy : undefined;
     if (found === undefined) return part === 0 ? this.#begin(id) : notKept(id);
     this.#keep();
-    if (part === found.part) return ok(found.answer); // the answer was lost
+    if (part === found.part) return ok(found.answer); // a retry after a lost response
     if (part !== found.part + 1 || found.answer.isLast)
       return failed(
         Status.INVALID_ARGUMENT,
         `part ${part} cannot be read after part ${found.part}${found.answer.isLast ? ", the last one" : ""}`,
       );
-    // the server may stall for longer than `KEPT_MS` while it makes the part
+    // Stop the timer, because the server may stall for longer than `KEPT_MS` while building the
+    // part.
     this.#forgetLater?.();
     try {
       found.answer = await nextPart(found);
@@ -84,7 +85,7 @@ export class StateCopies {
     return ok(answer);
   }
 
-  /** Forgets the copy some time after this call, unless there is another one. */
+  /** Restarts the timer that discards the copy after `KEPT_MS`. */
   #keep(): void {
     this.#forgetLater?.();
     const stop = this.#timers.every(KEPT_MS, () => {

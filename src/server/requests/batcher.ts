@@ -1,7 +1,7 @@
 /**
- * Combines the calls for sequences that arrive in one turn of the event loop into one command, or
- * as few as the limits allow. On a log they share one entry, one flush and one round of messages;
- * on a file or a store, one write. It needs no timer.
+ * Combines the sequence calls that arrive in one event loop turn into one command, or into as few
+ * as the limits allow. On a log, they share one entry, one flush and one round of messages. On a
+ * file or a store, they share one write. No timer is needed.
  */
 import { failpoint, failpointsArmed } from "../../base/failpoints.ts";
 import type { ConsensusDriver, Submitted } from "../../oracle/driver.ts";
@@ -13,7 +13,7 @@ import type { ServerTimers } from "../../timers.ts";
 import type { ActiveLeadership } from "../leader/gate.ts";
 import type { PendingRequests } from "./pending-requests.ts";
 
-/** One answer for each request of a call, or why there are none. */
+/** One answer for each request of a call, or the reason why there are none. */
 export type BatchResult<Answer> =
   | { readonly type: "answered"; readonly answers: readonly Answer[] }
   | Exclude<Submitted, { type: "applied" }>;
@@ -21,14 +21,14 @@ export type BatchResult<Answer> =
 export interface BatchedCall<Request, Answer> {
   readonly leadership: ActiveLeadership;
   readonly requests: readonly Request[];
-  /** A call whose client has given up is dropped: its numbers would be lost. */
+  /** If the client has given up, the call is dropped, because its numbers would be lost. */
   readonly client?: { readonly isAwaited: boolean } | undefined;
   settle(result: BatchResult<Answer>): void;
-  /** Gets the error of a bug, also of one in `settle`. Must not throw. */
+  /** Receives an unexpected error, including one thrown by `settle`. Must not throw. */
   reject(error: unknown): void;
 }
 
-/** The command that carries a kind of requests, and the answers in its outcome. */
+/** Builds the command for one kind of request, and extracts the answers from its outcome. */
 interface BatchKind<Request, Answer> {
   commandOf(requests: readonly Request[], leadership: ActiveLeadership): OracleCommand;
   answersIn(outcome: OracleOutcome): readonly Answer[];
@@ -137,7 +137,7 @@ export class Batcher<Request extends BatchedRequest, Answer extends GroupOutcome
   }
 }
 
-/** Missing answers or blocks are a driver's bug. Whether the blocks were granted is then unknown. */
+/** Missing answers or blocks indicate a driver bug, and the outcome is then unknown. */
 function areComplete(
   answers: readonly (GroupOutcome | ClaimAnswer)[],
   requests: readonly BatchedRequest[],

@@ -1,4 +1,4 @@
-/** Drops the claims and sessions that are old enough, a part at a time, while others are served. */
+/** Drops expired claims and sessions in batches, while the server continues to serve requests. */
 
 import type { Logger } from "../../base/logger.ts";
 import { isoTime } from "../../format.ts";
@@ -13,14 +13,16 @@ import type { Gate } from "../leader/gate.ts";
 import { TimeSlice } from "../shared/time-slice.ts";
 import type { Claims } from "./claims.ts";
 
-/** Also how often the clock is recorded while there is something that it ends, ms. */
+/**
+ * Interval between runs, in ms. Each run also stores the clock if any claim or session can expire.
+ */
 const EVERY_MS = 60_000;
-/** Claims and sessions in one command. */
+/** Maximum number of claims and sessions in one command. */
 const PART_ITEMS = 1_000;
 const LOOKED_AT_PER_CHECK = 64;
 /**
- * How far the stored clock may be ahead of the wall clock while claims are still dropped, as a
- * share of the retention. Without any tolerance, the smallest error would keep them forever.
+ * How far the stored clock may be ahead of the wall clock before claims are no longer dropped, as a
+ * fraction of the retention. Without a tolerance, the smallest clock error would keep them forever.
  */
 const CLOCK_TOLERANCE = 0.1;
 const WARN_EVERY_MS = 3_600_000;
@@ -34,7 +36,7 @@ export interface ClaimUpkeepParts {
 }
 
 interface Times {
-  /** The stored clock, as the leader continues it. */
+  /** The stored clock, as advanced by the leader. */
   readonly clock: number;
   readonly wallMs: number;
   readonly retentionMs: number;
@@ -43,11 +45,11 @@ interface Times {
 interface Due extends Pick<TidyCommand, "claims" | "sessions"> {
   /** Whether the scan reached the end. */
   readonly isAll: boolean;
-  /** Expired claims that cannot be dropped yet. */
+  /** The number of expired claims that cannot be dropped yet. */
   readonly kept: number;
 }
 
-/** Returns the function that stops it. */
+/** Starts the periodic cleanup, and returns a function that stops it. */
 export function startClaimUpkeep(parts: ClaimUpkeepParts): () => void {
   const { timers, logger } = parts;
   let isTidying = false;
@@ -74,13 +76,13 @@ async function tidy(
     const { leadership } = gate;
     const wallMs = leadership && gate.clockToRecord();
     if (leadership === undefined || wallMs === undefined) return;
-    // those on record may be an earlier server's, and forget what this one is to keep
+    // The stored settings may be an earlier server's, with a shorter retention than this one's.
     const hasSettings = driver.view().claims?.settings !== undefined;
     if (hasSettings && (await claims.prepare(leadership)) !== undefined) return;
     void claims.eviction.makeRoom(leadership);
     const view = driver.view().claims;
     const retentionMs = view?.settings?.retentionMs ?? 0;
-    // If nothing can ever be due, an idle server writes nothing.
+    // If nothing can expire, an idle server writes nothing.
     if (view === undefined || !((retentionMs > 0 && view.count > 0) || view.sessionCount > 0))
       return;
     const { epoch, leaseClock } = leadership;
@@ -129,8 +131,8 @@ async function findDue(claims: ClaimView, times: Times): Promise<Due> {
 }
 
 /**
- * Dropping a claim raises `forgottenMs`, and new claims with a date up to that time are refused.
- * Those dated within the last half of the retention must stay valid.
+ * Dropping a claim raises `forgottenMs`, and new claims dated at or before that time are refused.
+ * Claims dated within the most recent half of the retention period must remain valid.
  */
 function wouldRefuseFreshClaims(claim: Claim, claims: ClaimView, times: Times): boolean {
   const { byDate, byClock } = forgottenBounds(claim, times, claims);
@@ -141,7 +143,7 @@ function wouldRefuseFreshClaims(claim: Claim, claims: ClaimView, times: Times): 
 function keptMessage(kept: number, { clock, wallMs, retentionMs }: Times): string {
   const cause =
     clock - wallMs > CLOCK_TOLERANCE * retentionMs
-      ? `The stored clock reads ${isoTime(clock)} and this machine's clock ${isoTime(wallMs)}, so one of them is or was wrong. They are kept until the difference is within a tenth of --claim-retention; raise that, or --claims-max`
+      ? `The stored clock reads ${isoTime(clock)} and this machine's clock reads ${isoTime(wallMs)}, so one of them is or was wrong. The claims are kept until the difference is within a tenth of --claim-retention; raise that option or --claims-max`
       : "They are dropped once their dates are half of --claim-retention in the past. A claim without a date counts from when retention was turned on";
   return `${kept} expired claims are kept, because dropping them would make the server refuse new claims with recent dates. ${cause}`;
 }

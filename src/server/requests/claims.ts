@@ -1,7 +1,7 @@
 /**
- * Requests for numbers that are granted once, however often they are sent: the rules are in
- * `oracle/rules/claims.ts`. Until the first such request nothing of this is on record, so a server
- * whose callers use no claims can go back to an earlier release.
+ * Handles idempotent sequence requests, whose rules are in `oracle/rules/claims/`. Nothing about
+ * claims is stored until the first such request, so a server whose clients use no claims can be
+ * rolled back to an earlier release.
  */
 
 import type { Epoch } from "../../base/epoch.ts";
@@ -31,7 +31,7 @@ export interface ClaimParts {
 }
 
 export interface Claimed {
-  /** One for each request, in order. */
+  /** One answer for each request, in order. */
   readonly answers: readonly ClaimAnswer[];
   readonly epoch: Epoch;
 }
@@ -40,7 +40,7 @@ export class Claims {
   readonly eviction: SessionEviction;
   readonly #parts: ClaimParts;
   readonly #batcher: Batcher<ClaimRequest, ClaimAnswer>;
-  /** The settings on their way to the record: all requests that come meanwhile wait for them. */
+  /** The settings command in flight. Requests that arrive before it completes wait for it. */
   #changing: Promise<Submitted> | undefined;
   #hasWarned = false;
 
@@ -76,7 +76,7 @@ export class Claims {
     return ok({ answers: result.answers, epoch: leadership.epoch });
   }
 
-  /** A new session, in which requests without a claim can be sent again. */
+  /** Opens a session, which makes requests without a claim safe to retry. */
   async openSession(): Promise<Answer<{ readonly id: number; readonly epoch: Epoch }>> {
     const { driver, pending, settings } = this.#parts;
     if (settings.maxSessions === 0)
@@ -107,7 +107,8 @@ export class Claims {
     const { leadership } = gate;
     if (leadership === undefined) return gate.refuse();
     const { epoch } = leadership;
-    // before the first session the command would be refused, and could not be read by all
+    // Before the first session exists, the command would be refused, and older releases could not
+    // read it.
     if (driver.view().claims?.session(id) === undefined) return ok({ epoch });
     const submitted = await pending.run(() => driver.submit({ type: "session-close", epoch, id }));
     return submitted.type === "applied" ? ok({ epoch }) : notApplied(submitted, "");
@@ -121,7 +122,9 @@ export class Claims {
     return obstacle === undefined ? ok(leadership) : failed(Status.UNIMPLEMENTED, obstacle);
   }
 
-  /** Stores this server's settings for these requests. Returns their result if they end here. */
+  /**
+   * Stores this server's claim settings. Returns a result if the requests must not be submitted.
+   */
   async #prepareFor(
     requests: readonly ClaimRequest[],
     leadership: ActiveLeadership,
@@ -137,8 +140,8 @@ export class Claims {
   }
 
   /**
-   * The answers where none of the first requests would be granted: a mistake must not put on record
-   * what earlier releases cannot read.
+   * Returns the refusals if claims are not enabled yet and none of these requests would be granted.
+   * An invalid request must not store a format that earlier releases cannot read.
    */
   #refusalsOfFirst(requests: readonly ClaimRequest[]): readonly ClaimAnswer[] | undefined {
     const { driver, settings } = this.#parts;
@@ -153,8 +156,8 @@ export class Claims {
   }
 
   /**
-   * Turns claims on if an application's entry was refused for lack of them. That entry is already
-   * in the format of claims, so this closes no way back to an earlier release.
+   * Enables claims if an application's entry was refused because they were disabled. That entry
+   * already uses the claims format, so enabling them rules out no further rollback.
    */
   enableIfRefused(leadership: ActiveLeadership): void {
     const { driver } = this.#parts;
@@ -162,7 +165,7 @@ export class Claims {
     if (whyNoClaims(driver) === undefined) void this.prepare(leadership);
   }
 
-  /** Puts this server's settings on record where others are, or none. Returns why it could not. */
+  /** Stores this server's claim settings unless they are already stored. Returns any failure. */
   async prepare(
     leadership: ActiveLeadership,
   ): Promise<Exclude<Submitted, { type: "applied" }> | undefined> {
@@ -185,7 +188,7 @@ export class Claims {
       this.#hasWarned = true;
       logger.warn(
         { event: "claims-nearly-full", claims: count, limit: settings.maxClaims },
-        `there are ${count} claims, and new ones are refused from ${settings.maxClaims} on: raise --claims-max, or let old ones be forgotten with --claim-retention`,
+        `${count} claims are stored, and new claims will be refused at ${settings.maxClaims}; raise --claims-max, or set --claim-retention to drop old claims`,
       );
     }
   }

@@ -2,7 +2,7 @@ import type { Submitted } from "../../oracle/driver.ts";
 
 export type NotApplied = Extract<Submitted, { type: "not-applied" }>;
 
-/** Bounds how many requests wait for the driver: beyond `max`, a request is refused at once. */
+/** Limits the number of requests waiting for the driver. Beyond `max`, requests are refused. */
 export class PendingRequests {
   readonly #max: number;
   #count = 0;
@@ -15,7 +15,7 @@ export class PendingRequests {
     return this.#count;
   }
 
-  /** Why one more request must be refused; `undefined` where there is room for it. */
+  /** Returns the refusal for one more request, or `undefined` if there is room for it. */
   overload(): NotApplied | undefined {
     if (this.#count < this.#max) return undefined;
     return {
@@ -34,8 +34,8 @@ export class PendingRequests {
   }
 
   /**
-   * Runs `request` and counts it until it settles, or refuses it without running it. Callers tell a
-   * refusal by its `type`, where their results have none.
+   * Runs `request` and counts it until it settles, or refuses it without running it. Callers
+   * recognise a refusal by its `type` field, which their own results lack.
    */
   async run<T>(request: () => Promise<T>): Promise<T | NotApplied> {
     const overload = this.overload();

@@ -1,6 +1,6 @@
 /**
- * What the gRPC services call, whichever transport carries them: it checks a request, submits what
- * must be decided, and answers with a value or with a status of `docs/reference/grpc.md`.
+ * The transport-independent core of the gRPC services. It validates a request, submits any command
+ * that it needs, and returns a value or a status from `docs/reference/grpc.md`.
  */
 
 import type { Epoch } from "../../base/epoch.ts";
@@ -48,16 +48,14 @@ import { PendingRequests } from "./pending-requests.ts";
 import { TimestampBatcher, type TimestampRequest } from "./timestamp-batcher.ts";
 import { startUpkeep } from "./upkeep.ts";
 
-/**
- * Asks for blocks of sequences, all or none. Exactly one of `granted` and `failed` is called, once.
- */
+/** An atomic request for sequence blocks. Either `granted` or `failed` is called, exactly once. */
 export interface BlocksRequest {
   readonly group: SequenceGroup;
-  /** Whether the caller still waits for the answer. */
+  /** Whether the caller is still waiting for the response. */
   readonly isAwaited: boolean;
-  /** The one of its method. */
+  /** Metrics for this request's RPC method. */
   readonly meter: MethodMeter;
-  /** The first value of each block. */
+  /** Receives the first value of each block. */
   granted(starts: readonly bigint[], leadership: ActiveLeadership): void;
   failed(failure: Failure): void;
 }
@@ -68,9 +66,9 @@ export interface GrantedTimestamps {
 }
 
 export interface GrantedLease {
-  /** As it is on record, where the clock of the leases counts. */
+  /** The stored lease, whose times are by the lease clock. */
   readonly lease: Lease;
-  /** When it ends by this node's wall clock, ms since 1970, unless that clock jumps. */
+  /** The expiry by this node's wall clock, in ms since the Unix epoch, unless that clock jumps. */
   readonly expiresAtMs: number;
   readonly epoch: Epoch;
 }
@@ -90,7 +88,7 @@ export class Serving {
   readonly #timestamps: TimestampBatcher;
   readonly #sequences: Batcher<BatchedRequest, GroupOutcome>;
   readonly #limitRaiser: LimitRaiser;
-  /** Requests that are granted once. */
+  /** Handles requests with a claim or a session. */
   readonly claims: Claims;
 
   constructor(options: ServingOptions, timers: ServerTimers = realTimers) {
@@ -127,12 +125,12 @@ export class Serving {
     return this.#gate.counters;
   }
 
-  /** How many requests wait for the driver. */
+  /** The number of requests waiting for the driver. */
   get pending(): number {
     return this.#pending.count;
   }
 
-  /** For how long the oldest command that is under way has been, ms; 0 if there is none. */
+  /** The age of the oldest command in flight, in ms, or 0 if there is none. */
   get oldestCommitMs(): number {
     return this.#driver.oldestCommitMs;
   }
@@ -141,12 +139,12 @@ export class Serving {
     return this.#driver.disk?.() ?? this.log?.readings?.disk;
   }
 
-  /** What the store says of itself, if other machines run it. */
+  /** The status of an external store, if the driver uses one. */
   get store(): StoreStatus | undefined {
     return this.#driver.storeStatus?.();
   }
 
-  /** How far this node can grant timestamps from memory, ms. */
+  /** How much of the timestamp window is left, in ms. */
   get windowLeftMs(): number {
     const window = this.#gate.leadership?.window;
     const now = window && this.#gate.now();
@@ -157,7 +155,7 @@ export class Serving {
     return this.#gate.state;
   }
 
-  /** The current state first, then changes, newest wins. Ends when serving ends. */
+  /** Yields the current state and then each change, skipping to the latest, until serving ends. */
   states(signal?: AbortSignal): AsyncIterable<ServingState> {
     return this.#gate.states(signal);
   }
@@ -166,7 +164,7 @@ export class Serving {
     return this.#gate.lastTransitionAgeMs;
   }
 
-  /** The latest failure; cleared by a successful take-over. */
+  /** The latest failure. A successful take-over clears it. */
   get lastFault(): string | undefined {
     return this.#gate.lastFault;
   }
@@ -175,7 +173,7 @@ export class Serving {
     return this.#options.logStatus();
   }
 
-  /** What is known about the leader, where this node does not serve. */
+  /** What is known about the leader while this node is not serving. */
   get hint(): Hint {
     return this.#gate.hint;
   }
@@ -184,19 +182,19 @@ export class Serving {
     return this.#driver.view();
   }
 
-  /** Limits that were given but are not in force yet, with the reason. */
+  /** Describes the configured limits that are not yet in force, with the reason. */
   get waitingLimits(): string | undefined {
     return this.#limitRaiser.waiting;
   }
 
-  /** The limits on record, whatever the options of this server say. */
+  /** The stored limits, which take precedence over this server's options. */
   get #limits(): OracleLimits {
     return this.#driver.view().limits ?? this.#options.limits;
   }
 
   /**
    * Serves until `stop()`.
-   * @throws the driver's failure, or a refused take-over that no retry can resolve.
+   * @throws the driver's failure, or a take-over refusal that retrying cannot fix.
    */
   async run(): Promise<void> {
     const stopUpkeep = startUpkeep({
@@ -231,17 +229,17 @@ export class Serving {
         event: "request-bug",
         error: error instanceof Error ? (error.stack ?? error.message) : String(error),
       },
-      "a request met a bug",
+      "internal error while handling a request",
     );
     return `internal error: ${messageOf(error)}`;
   }
 
-  /** Stops serving. Requests that wait for the driver already are still answered. */
+  /** Stops serving. Requests that are already waiting for the driver are still answered. */
   stop(): void {
     this.#gate.stop();
   }
 
-  /** For callers in this process. */
+  /** Grants timestamps to a caller in this process. */
   getTs(count: number): Promise<Answer<GrantedTimestamps>> {
     return new Promise((settle) => {
       this.takeTimestamps({
@@ -257,8 +255,9 @@ export class Serving {
   }
 
   /**
-   * A physical ms below every timestamp granted after the reply; `undefined` where this node does
-   * not serve, or too many requests wait: the method has no error for either.
+   * Returns a physical time below every timestamp granted after the response. Returns `undefined`
+   * if this node is not serving or is overloaded, because the RPC has no error status for either
+   * case.
    */
   async safePoint(): Promise<{ readonly physicalMs: number; readonly epoch: Epoch } | undefined> {
     const leadership = await this.#pending.run(() => this.#gate.confirmed());
@@ -274,7 +273,8 @@ export class Serving {
   }
 
   /**
-   * The safe frontier (`OracleView.frontier`), in physical ms; `undefined` as for `safePoint`.
+   * Returns the safe frontier (`OracleView.frontier`) in physical ms, or `undefined` in the same
+   * cases as `safePoint`.
    */
   async frontier(): Promise<{ readonly physicalMs: number; readonly epoch: Epoch } | undefined> {
     const leadership = await this.#pending.run(() => this.#gate.confirmed({ view: true }));
@@ -284,8 +284,8 @@ export class Serving {
   }
 
   /**
-   * The safe point from memory alone, for `status`: the leadership is not confirmed, and the next
-   * grant is not moved up to the clock.
+   * Returns the safe point from memory, for `status`. Unlike `safePoint`, it neither confirms the
+   * leadership nor advances the next grant to the clock.
    */
   unconfirmedSafePoint(): number {
     return this.#gate.leadership?.window.safePoint(0) ?? 0;
@@ -326,7 +326,7 @@ export class Serving {
   ): void {
     if (result.type !== "answered") return request.failed(this.#notApplied(result, "").failure);
     const [answer] = result.answers;
-    invariant(answer !== undefined, "a request of a batch has an answer");
+    invariant(answer !== undefined, "every request in a batch has an answer");
     if (answer.type === "refused") {
       if (answer.refusal.reason === "key-limit") request.meter.keyLimit += 1;
       return request.failed(refusedBy(answer.refusal).failure);
@@ -338,7 +338,7 @@ export class Serving {
     request.granted(answer.starts, leadership);
   }
 
-  /** Whether `key` may name a sequence here. */
+  /** Whether `key` is a valid sequence key under the current limits. */
   acceptsKey(key: string): boolean {
     return isSequenceKey(key, this.#limits);
   }
@@ -358,7 +358,7 @@ export class Serving {
     return answer.ok ? ok({ sequence: answer.value.sequence, epoch: leadership.epoch }) : answer;
   }
 
-  /** Reads state that is at least as new as the call. */
+  /** Returns a view that includes every change completed before the call. */
   async readView(): Promise<Answer<{ readonly view: OracleView; readonly epoch: Epoch }>> {
     const leadership = await this.#pending.run(() => this.#gate.confirmed({ view: true }));
     if (leadership !== undefined && "type" in leadership) return notApplied(leadership, "");
@@ -390,7 +390,7 @@ export class Serving {
       type: "lease-acquire",
       epoch: leadership.epoch,
       now,
-      holder: new Uint8Array(holder), // a decoded one may be a part of a large buffer
+      holder: new Uint8Array(holder), // copied, because it may be a view into a large buffer
       holderEpoch,
       ttlMs,
     }));
@@ -412,7 +412,7 @@ export class Serving {
   async releaseLease(id: bigint): Promise<Answer<object>> {
     const { leadership } = this.#gate;
     if (leadership === undefined) return this.#gate.refuse();
-    // ids are physical ms, so this one was never granted; releasing an unknown lease is no error
+    // Lease IDs are physical ms, so this ID was never granted. Releasing it is not an error.
     if (id > PHYSICAL_MS_MAX) return ok({});
     if (this.#gate.clockToRecord() === undefined) return this.#gate.refuse();
     const { epoch, leaseClock } = leadership;
@@ -424,8 +424,8 @@ export class Serving {
   }
 
   /**
-   * A lease's bound reaches `ttlMs` beyond the clock that its command carries. Where that clock is
-   * behind the wall clock, which timestamps follow, the high water is raised first.
+   * A lease's bound extends `ttlMs` beyond the lease clock in its command. Timestamps follow the
+   * wall clock, so if the lease clock is behind it, the high water is raised first.
    */
   async #lease(
     leadership: ActiveLeadership,
@@ -439,7 +439,7 @@ export class Serving {
     if (behindMs > 0) {
       const reached = await this.#pending.run(() => window.reach(now + ttlMs, now));
       if ("type" in reached) return this.#notApplied(reached, "persist leases: ");
-      // the gate may know the new leader, which the window does not
+      // Unlike the window, the gate may know the new leader.
       if (!reached.ok) return isNotLeader(reached.failure) ? this.#gate.refuse() : reached;
     }
     const answer = await this.#decide(command(leaseClock.now()), "lease", "persist leases: ");
@@ -450,8 +450,7 @@ export class Serving {
   }
 
   /**
-   * Submits a command. Answers with its outcome if that has the type `wanted`, otherwise with the
-   * status that says why not.
+   * Submits a command. Returns its outcome if that has the type `wanted`, or else an error status.
    */
   async #decide<Type extends OracleOutcome["type"]>(
     command: OracleCommand,
@@ -467,7 +466,7 @@ export class Serving {
     return ok(outcome as Extract<OracleOutcome, { type: Type }>);
   }
 
-  /** The refusal of a command that was not applied, or may not have been. */
+  /** Returns the refusal for a command that was not applied, or whose outcome is unknown. */
   #notApplied(submitted: Exclude<Submitted, { type: "applied" }>, prefix: string): Refused {
     const refused = notApplied(submitted, prefix);
     if (isNotLeader(refused.failure)) this.counters.notLeader += 1;

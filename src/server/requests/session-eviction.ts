@@ -1,8 +1,8 @@
 /**
- * Keeps room for new sessions and their answers. A client leaves its session behind whenever a call
- * ends with an unknown outcome, so without eviction one client that aborts its calls would fill
- * both tables for everyone. Closing a session is always safe: its requests are refused from then
- * on, and its id is never used again.
+ * Evicts sessions to keep room for new sessions and their answers. A client abandons its session
+ * whenever a call has an unknown outcome, so without eviction, one client that aborts its calls
+ * would fill both tables for all clients. Closing a session is always safe, because its requests
+ * are refused afterwards and its ID is never reused.
  */
 import type { Logger } from "../../base/logger.ts";
 import type { ConsensusDriver } from "../../oracle/driver.ts";
@@ -12,7 +12,7 @@ import { NEARLY_FULL } from "../../oracle/rules/limits.ts";
 import type { ServerTimers } from "../../timers.ts";
 import type { ActiveLeadership, Gate } from "../leader/gate.ts";
 
-/** Commands in flight at a time: a quarter of a channel's default window. */
+/** Maximum number of commands in flight, a quarter of a channel's default window. */
 const BATCH = 256;
 const WARN_EVERY_MS = 600_000;
 const ANSWERS_KEPT = NEARLY_FULL * ANSWERS_MAX;
@@ -34,8 +34,9 @@ export class SessionEviction {
   readonly #parts: SessionEvictionParts;
   readonly #sessionsKept: number;
   /**
-   * The sessions of the last scan, the least recently used last. One that was used since then is
-   * skipped, so each scan is paid for by as many evictions or requests as it has entries.
+   * The sessions from the last scan, with the least recently used at the end. Sessions used since
+   * the scan are skipped, so the cost of a scan is amortised over one eviction or request per
+   * entry.
    */
   #candidates: Candidate[] = [];
   #running: Promise<void> | undefined;
@@ -44,7 +45,7 @@ export class SessionEviction {
   constructor(parts: SessionEvictionParts) {
     const { maxSessions } = parts;
     this.#parts = parts;
-    // With sessions turned off no new one needs room, and the remaining ones expire.
+    // If sessions are disabled, no room is needed for new ones, and the existing ones expire.
     this.#sessionsKept =
       maxSessions === 0
         ? Number.POSITIVE_INFINITY
@@ -52,9 +53,9 @@ export class SessionEviction {
   }
 
   /**
-   * Closes the least recently used sessions until both tables are at most 80 % full, with `opening`
-   * more sessions. Returns `undefined` if they already are. The promise also resolves when a
-   * command fails; the next call then tries again.
+   * Closes the least recently used sessions until both tables are at most 80% full, counting
+   * `opening` additional sessions. Returns `undefined` if they already are. The promise also
+   * resolves if a command fails, and the next call then retries.
    */
   makeRoom(leadership: ActiveLeadership, opening = 0): Promise<void> | undefined {
     if (this.#running === undefined && this.#crowdedView(opening) !== undefined)
@@ -75,13 +76,14 @@ export class SessionEviction {
       const closed = ids.filter((id) => driver.view().claims?.session(id) === undefined).length;
       gate.counters.sessionsEvicted += closed;
       if (closed > 0 && closed === ids.length) continue;
-      this.#candidates = []; // the sessions that are still open are no longer among them
+      // rescan, because sessions that failed to close were removed from the list
+      this.#candidates = [];
       for (const result of results) if (result.type === "fenced") return stepDown(result.by);
       return;
     }
   }
 
-  /** The state, if either table is too full. */
+  /** Returns the claim state if either table is too full. */
   #crowdedView(opening: number): ClaimView | undefined {
     const { claims } = this.#parts.driver.view();
     return claims && this.#isCrowded(claims.sessionCount + opening, claims.answerCount)

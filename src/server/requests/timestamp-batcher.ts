@@ -5,7 +5,7 @@ import type { ActiveLeadership, Gate } from "../leader/gate.ts";
 import { type Answer, type Failure, isNotLeader, notApplied } from "../shared/answer.ts";
 import type { PendingRequests } from "./pending-requests.ts";
 
-/** Exactly one of `granted` and `failed` is called, once. */
+/** Either `granted` or `failed` is called, exactly once. */
 export interface TimestampRequest {
   readonly count: number;
   granted(grant: Grant, leadership: ActiveLeadership): void;
@@ -89,7 +89,7 @@ export class TimestampBatcher {
       this.#gate.counters.timestampsIssued += request.count;
       request.granted(taken.value, leadership);
     } else {
-      // the gate may know the new leader, which the window does not
+      // Unlike the window, the gate may know the new leader.
       request.failed(isNotLeader(taken.failure) ? this.#gate.refuse().failure : taken.failure);
     }
   }

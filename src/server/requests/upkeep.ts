@@ -1,14 +1,14 @@
-/** What a leader does between requests. */
+/** The leader's periodic background work. */
 import type { ConsensusDriver, OracleView } from "../../oracle/driver.ts";
 import type { ServerTimers } from "../../timers.ts";
 import type { Gate } from "../leader/gate.ts";
 import type { Claims } from "./claims.ts";
 
-/** Bounds how long an expired lease holds the safe frontier back, ms. */
+/** Bounds how long an expired lease holds the safe frontier back, in ms. */
 const INTERVAL_MS_MAX = 500;
 /**
- * While there are leases, the clock on record is at most this far behind the leader's, ms. The next
- * leader goes on from it, so each change of leader lets leases last longer by up to this much.
+ * Maximum lag of the stored clock behind the leader's clock while leases exist, in ms. The next
+ * leader resumes from the stored clock, so each leader change extends leases by up to this much.
  */
 const CLOCK_LAG_MS_MAX = 2_000;
 
@@ -21,8 +21,8 @@ export interface UpkeepOptions {
 }
 
 /**
- * Keeps the timestamp window ahead of the clock, so that the first request after a quiet hour need
- * not wait for an extension, and drops expired leases. Returns the function that stops it.
+ * Keeps the timestamp window ahead of the clock, so that the first request after an idle period
+ * does not wait for an extension, and drops expired leases. Returns a function that stops the work.
  */
 export function startUpkeep(options: UpkeepOptions): () => void {
   const { gate, driver, timers, claims, windowAheadMs } = options;
@@ -45,11 +45,11 @@ export function startUpkeep(options: UpkeepOptions): () => void {
   });
 }
 
-/** Whether a lease has expired, or the clock on record must follow. */
+/** Whether a lease has expired, or the stored clock lags too far behind. */
 function isExpiryDue(view: OracleView, leaseNow: number): boolean {
   if (view.leaseCount === 0) return false;
   if (leaseNow - view.clock >= CLOCK_LAG_MS_MAX) return true;
-  const clock = Math.max(leaseNow, view.clock); // as the state machine will
+  const clock = Math.max(leaseNow, view.clock); // the value that the state machine will use
   for (const lease of view.leases()) if (lease.expiresAtMs <= clock) return true;
   return false;
 }

@@ -1,6 +1,6 @@
 /**
- * `tsoracle.admin.v1.MembershipAdmin`, for tools that were made for tsoracle in Rust. It only
- * reads: a request for a change is answered with the command that makes it.
+ * `tsoracle.admin.v1.MembershipAdmin`, for tools written for Rust tsoracle. The service is
+ * read-only. It answers a request for a change with the `tsoracle` command to run instead.
  */
 import {
   ActivateFormatRequest,
@@ -25,7 +25,7 @@ import { strictly } from "./request.ts";
 import { immediate } from "./unary.ts";
 
 const SERVICE = "/tsoracle.admin.v1.MembershipAdmin";
-/** tsoracle in Rust has one octet for the number of a format. */
+/** Rust tsoracle stores a format number in one byte. */
 const FORMAT_MAX = 255;
 
 /** The decoder for the requests of each method. */
@@ -38,7 +38,7 @@ export const adminRequests = {
   ReportCapabilities: strictly(ReportCapabilitiesRequest),
 };
 
-/** @param read the status of this node; returns `undefined` while the node opens its data. */
+/** @param read - Returns this node's status, or `undefined` while the node is opening its data. */
 export function adminMethods(read: () => LogStatus | undefined): readonly UnaryMethod[] {
   const withLog = <Response>(answer: (log: LogStatus) => Response): Answer<Response> => {
     const log = read();
@@ -130,7 +130,7 @@ function listOf(addresses: readonly string[]): string {
   return addresses.length === 0 ? "HOST:PORT,..." : addresses.join(",");
 }
 
-/** An address of the request, which may be anything. */
+/** Returns an untrusted address from the request if it is well-formed, or else a placeholder. */
 function given(address: string): string {
   return /^[\w.:[\]-]{1,255}:\d{1,5}$/.test(address) ? address : "HOST:PORT";
 }
@@ -149,7 +149,7 @@ function entryOf({ id, role, address, endpoint }: LogStatus["members"][number]):
   };
 }
 
-/** What this node knows of the formats that a member reads: its claim lists them. */
+/** Reports the formats that a member can read, as the member announced them to this node. */
 function capabilitiesOf(
   member: LogStatus["members"][number],
   { node, peers, readings }: LogStatus,

@@ -1,4 +1,4 @@
-/** `ClaimSeq`, with which our client asks for all numbers. */
+/** `ClaimSeq`, the method that this package's client uses for sequence requests. */
 import { epochParts } from "../../base/epoch.ts";
 import { unreachable } from "../../base/invariant.ts";
 import type {
@@ -17,7 +17,7 @@ import type {
 import type { Claims } from "../requests/claims.ts";
 import { type Answer, type Failure, failed, ok, refusedBy } from "../shared/answer.ts";
 
-/** The highest id or serial of a session that can be stored. */
+/** The highest session ID or serial that can be stored. */
 const NUMBER_MAX = BigInt(Number.MAX_SAFE_INTEGER);
 
 export async function answerClaimSeq(
@@ -56,7 +56,7 @@ function requestOf({ blocks, claim: name, sinceMs, session }: ClaimedBlocks): Cl
     type: "claim",
     blocks,
     name,
-    // larger numbers cannot be stored, and are refused all the same
+    // Larger numbers cannot be stored. The clamped value is refused just as they would be.
     sinceMs: sinceMs === undefined ? undefined : Math.min(Number(sinceMs), Number.MAX_SAFE_INTEGER),
   };
 }
@@ -120,7 +120,7 @@ function statusOf(refusal: ClaimRefusal): readonly [Status, string] {
   }
 }
 
-/** As ISO 8601; only the number where that has no date. */
+/** Formats a time in ISO 8601, or as a plain number if it is beyond the range of `Date`. */
 function dateOf(ms: number): string {
   return ms <= 8.64e15 ? new Date(ms).toISOString() : `${ms}`;
 }

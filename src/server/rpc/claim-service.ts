@@ -24,7 +24,7 @@ import { unary } from "./unary.ts";
 const SERVICE = "/tsoracle.node.v1.NodeService";
 const PAGE_DEFAULT = 100;
 const PAGE_MAX = 1_000;
-/** A page may have to look at every claim, in short slices. */
+/** The queue is short because each page may need to scan every claim. */
 const PAGES_WAITING_MAX = 16;
 
 /** The decoder for the requests of each method. */

@@ -1,7 +1,7 @@
 /**
- * The rules for the health of a node or a cluster, and the wording of each finding. `tsoracle
- * status` applies them to the responses of several nodes; the status page and the readiness checks
- * apply them to one node. Pure.
+ * The health rules for a node or a cluster, and the message for each finding. `tsoracle status`
+ * applies them to the responses of several nodes, and the status page and the readiness checks
+ * apply them to one node. This module is pure.
  */
 
 import { formatCount } from "../../format.ts";
@@ -10,7 +10,8 @@ import type { LogStatus } from "../shared/log-status.ts";
 
 export interface Warning {
   /**
-   * `urgent`: clients are not served, or will not be soon. `note`: nothing may be wrong any more.
+   * `urgent` means that clients are not being served, or soon will not be. `note` reports a problem
+   * that may already be resolved.
    */
   readonly severity: "urgent" | "warning" | "note";
   readonly problem: string;
@@ -28,14 +29,15 @@ interface Links {
  * different moments, and a busy leader decides entries all the time.
  */
 export const IN_SYNC_ENTRIES = 1_000;
-/** A node whose write takes longer than this is not ready, ms. */
+/** A node is not ready while a write has been in progress for longer than this many ms. */
 export const HANGING_WRITE_MS = 10_000;
 
 export const NOT_FORMED = "the cluster has not formed yet";
 
 /**
- * Whether a node is `node`, or is connected to it. A reported leader counts only while it is
- * reached: without a quorum no new one is elected, and followers keep naming the last one.
+ * Whether `from` is `node` or is connected to it. A reported leader counts only while it is
+ * reachable, because without a quorum no new leader is elected and followers keep reporting the old
+ * one.
  */
 export function reaches(from: Links, node: number | undefined): boolean {
   return from.node === node || from.peers.some((peer) => peer.node === node && peer.connected);
@@ -43,57 +45,57 @@ export function reaches(from: Links, node: number | undefined): boolean {
 
 /** What one or more nodes know about the leadership. */
 export interface Outlook {
-  /** `isTakingOver`: it leads, but does not serve yet. */
+  /** `isTakingOver` means that the node is the leader but is not serving yet. */
   readonly leader: { readonly name: string; readonly isTakingOver: boolean } | undefined;
-  /** One for each of these nodes; empty for servers without a log. */
+  /** The connections of each reporting node. Empty for servers without a log. */
   readonly logs: readonly Links[];
   /** Empty until the cluster has formed. */
   readonly voters: readonly number[];
-  /** What keeps the cluster from forming. */
+  /** The problems that prevent the cluster from forming. */
   readonly problems: readonly string[];
 }
 
-/** Why clients have no leader to call; `undefined` if they have one. */
+/** Returns why no leader is available to clients, or `undefined` if one is. */
 export function whyDown({ leader, logs, voters, problems }: Outlook): Warning | undefined {
   if (leader?.isTakingOver === true)
     return urgent(
-      `${leader.name} leads but does not serve yet`,
-      "It is taking over, which needs one durable write. If this lasts, look for a slow disk or a clock that is wrong.",
+      `${leader.name} is the leader but is not serving yet`,
+      "It is taking over, which requires one durable write. If this persists, check for a slow disk or an incorrect clock.",
     );
   if (leader !== undefined) return undefined;
   if (logs.length === 0)
     return urgent(
       "no leader is known",
-      "The store behind this server names no leader. Check that it can be reached.",
+      "The store behind this server reports no leader. Check that the store is reachable.",
     );
   if (voters.length === 0)
     return urgent(
       problems.length === 0 ? NOT_FORMED : `${NOT_FORMED}: ${problems.join("; ")}`,
-      "It forms once all of its nodes run and reach each other. Start each with the same --peers.",
+      "The cluster forms once all of its nodes are running and can reach each other. Start each node with the same --peers.",
     );
   const present = voters.filter((voter) => logs.some((log) => reaches(log, voter))).length;
   const needed = Math.floor(voters.length / 2) + 1;
   return present >= needed
     ? urgent(
         "no leader yet: an election is in progress",
-        "It takes a few seconds. If there is no leader after that, compare the logs of the nodes.",
+        "An election takes a few seconds. If there is no leader after that, compare the logs of the nodes.",
       )
     : urgent(
         `no leader: ${present} of ${voters.length} voters can be reached, but ${needed} are needed`,
-        "Start the nodes that are down, or repair the network between them. Serving resumes by itself, and nothing is lost.",
+        "Start the nodes that are down, or repair the network between them. Serving resumes automatically, and nothing is lost.",
       );
 }
 
 export function stoppedWarning(node: number): Warning {
   return urgent(
     `node ${node} has stopped`,
-    "Its last fault and its log say why. Start it again once the cause is removed.",
+    "Check its last fault and its log for the cause, fix it, and restart the node.",
   );
 }
 
 export function checkDiskRoom(node: number, room: LogStatus["diskRoom"]): readonly Warning[] {
   const advice =
-    "Free space on the disk of its data directory, or enlarge it. The node goes on by itself.";
+    "Free up space on the disk that holds its data directory, or enlarge the disk. The node resumes automatically.";
   if (room === "none")
     return [urgent(`node ${node}: its disk is full, and it accepts no log entries`, advice)];
   return room === "low"
@@ -109,14 +111,14 @@ export function checkDiskRoom(node: number, room: LogStatus["diskRoom"]): readon
 /** What one or more nodes report about another one. */
 export interface SeenPeer {
   readonly node: number;
-  /** Where its peers reach it. */
+  /** The node's peer address. */
   readonly address?: string | undefined;
-  /** The names of the nodes that have no connection to it, and the reason. */
+  /** The names of the nodes that have no connection to this peer. `problem` is the reason. */
   readonly cutOffFrom: readonly string[];
   readonly problem?: string | undefined;
-  /** In entries, where known. */
+  /** The peer's lag in entries, if known. */
   readonly lag: number | bigint | undefined;
-  /** The channels that it lacks. */
+  /** The channels that the peer lacks. */
   readonly lacking: readonly string[];
 }
 
@@ -133,14 +135,14 @@ export function checkPeer({
     found.push(
       warning(
         cutOff(cutOffFrom, node, problem),
-        `Check that node ${node} runs, and that ${address ?? "its address in --peers"} can be reached from here.`,
+        `Check that node ${node} is running and that ${address ?? "its address in --peers"} is reachable from here.`,
       ),
     );
   found.push(
     ...checkLag(
       node,
       lag,
-      "It catches up by itself. If the number grows, its disk or its network is too slow: compare the flushes on its own status page.",
+      "The node catches up automatically. If the lag grows, its disk or network is too slow; check the flush times on its status page.",
     ),
   );
   if (lacking.length > 0)
@@ -168,7 +170,7 @@ export function checkClaims(claims: number, maxClaims: number): readonly Warning
   ];
 }
 
-/** @param problem why there is no connection, as the transport describes it */
+/** @param problem - The transport's description of why there is no connection. */
 export function cutOff(from: readonly string[], node: number, problem: string | undefined): string {
   const why = problem === undefined ? "" : `: ${shortReason(problem)}`;
   return `${list(from)} cannot reach node ${node}${why}`;
@@ -186,16 +188,14 @@ export function warning(problem: string, advice: string): Warning {
   return { severity: "warning", problem, advice };
 }
 
-/** `a`, `a and b`, `a, b and c`. */
+/** Joins names as `a`, `a and b` or `a, b and c`. */
 export function list(names: readonly string[]): string {
   return names.length < 2
     ? (names[0] ?? "")
     : `${names.slice(0, -1).join(", ")} and ${names.at(-1)}`;
 }
 
-/**
- * The cause in a description of a failed connection, such as `connect ECONNREFUSED 10.0.0.3:50552`.
- */
+/** Extracts the cause of a failed connection, such as `connect ECONNREFUSED 10.0.0.3:50552`. */
 function shortReason(details: string): string {
   return details
     .replace(

@@ -1,6 +1,6 @@
 /**
- * GetTs. Its messages are encoded and decoded by hand, because the generated code would take most
- * of the time of a call.
+ * GetTs. Its messages are encoded and decoded by hand, because the generated code would dominate
+ * the cost of a call.
  */
 import { epochParts } from "../../base/epoch.ts";
 import { GetTsRequest, GetTsResponse } from "../../gen/tsoracle/v1/tso.ts";
@@ -15,7 +15,7 @@ import { lastNumber, type Received, strictly } from "./request.ts";
 
 /** Field tags. */
 const TAG = { count: 0x08, physicalMs: 0x08, logicalStart: 0x10, grantedCount: 0x18 };
-/** Five tags, and at most 7, 3, 3, 10 and 10 octets for their numbers. */
+/** Five tags, plus at most 7, 3, 3, 10 and 10 bytes for their varints. */
 const ANSWER_OCTETS_MAX = 38;
 
 export function getTsMethod(path: string, serving: Serving): UnaryMethod {
@@ -46,7 +46,7 @@ export function readGetTs(bytes: Uint8Array): Received<GetTsRequest> {
   return count === undefined ? readGenerated(bytes) : { type: "read", request: { count } };
 }
 
-/** What all its calls use. */
+/** The state shared by all GetTs calls. */
 interface GetTsMethod {
   readonly meter: MethodMeter;
   readonly writer: AnswerWriter;
@@ -73,19 +73,19 @@ class GetTsCall implements TimestampRequest {
   }
 }
 
-/** Encodes the same bytes as the generated code. All answers share one buffer. */
+/** Encodes the same bytes as the generated code. All responses share one buffer. */
 export class AnswerWriter {
   readonly #octets = new Uint8Array(ANSWER_OCTETS_MAX);
   /**
-   * A view for each possible length, made in advance: creating a view takes longer than encoding an
-   * answer.
+   * A preallocated view for each possible length. Creating a view takes longer than encoding a
+   * response.
    */
   readonly #views = Array.from({ length: ANSWER_OCTETS_MAX + 1 }, (_, length) =>
     this.#octets.subarray(0, length),
   );
   /**
-   * The leadership whose epoch is encoded in `#epoch`: those fields come last, and only change with
-   * it.
+   * The leadership whose epoch is cached in `#epoch`. The epoch fields come last in the message and
+   * change only with the leadership.
    */
   #leadership: Pick<ActiveLeadership, "epoch"> | undefined;
   #epoch = new Uint8Array();

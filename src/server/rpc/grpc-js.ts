@@ -1,4 +1,4 @@
-/** Mounts the services on a server of grpc-js. */
+/** Mounts the services on a grpc-js server. */
 import {
   Metadata,
   type Server,
@@ -10,7 +10,7 @@ import {
 import type { Field, UnaryCall, UnaryMethod } from "../../grpc/core/service.ts";
 import type { Status } from "../../grpc/core/status.ts";
 
-/** @throws Error where `server` already has one of the methods. */
+/** @throws Error if `server` already has one of the methods. */
 export function mountOnGrpcJs(server: Server, methods: readonly UnaryMethod[]): void {
   const definition: Record<string, ServiceDefinition[string]> = {};
   const implementation: UntypedServiceImplementation = {};
@@ -34,10 +34,10 @@ export function mountOnGrpcJs(server: Server, methods: readonly UnaryMethod[]): 
 }
 
 /**
- * Lifts a limit of Node's HTTP/2 server: it ends a connection after about 1,000 cancelled calls,
- * and its GOAWAY names fewer calls than were processed. Clients then repeat processed calls by
- * themselves, and a sequence loses numbers. grpc-js has no option for this limit, so it is set
- * among the options from which grpc-js creates its port. Node 20 ignores it.
+ * Lifts a limit of Node's HTTP/2 server, which closes a connection after about 1,000 cancelled
+ * calls with a GOAWAY that covers fewer calls than were processed. Clients then transparently retry
+ * processed calls, which leaves gaps in sequences. grpc-js does not expose this limit, so it is set
+ * in the internal options from which grpc-js creates its HTTP/2 server. Node 20 ignores it.
  */
 function allowResets(server: Server): void {
   const options: unknown = Reflect.get(server, "commonServerOptions");
@@ -45,7 +45,7 @@ function allowResets(server: Server): void {
     Object.assign(options, { streamResetBurst: RESETS_MAX, streamResetRate: RESETS_MAX });
 }
 
-/** Cancelled calls allowed at once, and per second: more than any client makes. */
+/** The allowed burst and per-second rate of cancelled calls, far above what any client reaches. */
 const RESETS_MAX = 1_000_000;
 
 /** The methods encode and decode messages themselves. */
@@ -75,8 +75,8 @@ class GrpcJsCall implements UnaryCall {
   }
 
   /**
-   * The function that sends the answer; `undefined` after the first call, because grpc-js would
-   * send a second answer.
+   * Returns the function that sends the response. Later calls return `undefined`, because grpc-js
+   * would otherwise send a second response.
    */
   #settle(): sendUnaryData<Buffer> | undefined {
     const send = this.#send;

@@ -1,4 +1,4 @@
-/** `grpc.health.v1.Health`, for balancers and for the gRPC probes of Kubernetes. */
+/** `grpc.health.v1.Health`, for load balancers and Kubernetes gRPC probes. */
 import {
   HealthCheckRequest,
   HealthCheckResponse,

@@ -12,11 +12,11 @@ export type Health = HealthCheckResponse_ServingStatus;
 
 const { SERVING, NOT_SERVING, SERVICE_UNKNOWN } = HealthCheckResponse_ServingStatus;
 
-/** What the states follow from. */
+/** The node state from which the health of each service is derived. */
 export interface NodeHealth {
-  /** Whether this node answers, or knows who does. */
+  /** Whether this node is serving or knows the leader. */
   readonly isReady: boolean;
-  /** Whether this node answers, because it leads. */
+  /** Whether this node is serving as the leader. */
   readonly isServing: boolean;
 }
 
@@ -29,11 +29,11 @@ const SERVICES = new Map<string, (node: NodeHealth) => boolean>([
 ]);
 export const SERVICE_NAMES = [...SERVICES.keys()];
 
-/** Calls of Watch on all connections. Each takes about 3 KB. */
+/** Maximum number of Watch calls across all connections. Each uses about 3 KB. */
 export const WATCHERS_MAX = 20_000;
-/** How many watchers are told in one turn of the event loop: calls must not wait for all. */
+/** The number of watchers notified per event loop turn, so that other calls are not delayed. */
 const WATCHERS_AT_A_TIME = 200;
-/** How often the states are compared while there are watchers, ms: a write may take too long. */
+/** Polling interval while there are watchers, in ms. A stalled write raises no event. */
 const COMPARE_MS = 1_000;
 
 const MESSAGES: ReadonlyMap<Health, Uint8Array> = new Map(
@@ -43,7 +43,7 @@ const MESSAGES: ReadonlyMap<Health, Uint8Array> = new Map(
   ]),
 );
 
-/** One call of Watch. It has no queue: a slow client misses states, never the newest one. */
+/** One Watch call. It has no queue, so a slow client may skip states but always gets the latest. */
 export class Watcher {
   readonly service: string | undefined;
   readonly stream: ServerStream;
@@ -63,7 +63,9 @@ export class HealthStates {
   #states: ReadonlyMap<string, Health> = new Map();
   #hasEnded = false;
   #isClosed = false;
-  /** Whether watchers are being told; then, whether the states have changed meanwhile. */
+  /**
+   * Whether watchers are being notified. "again" means that the states changed during that round.
+   */
   #telling: "no" | "yes" | "again" = "no";
   #stopComparing: (() => void) | undefined;
 
@@ -72,7 +74,7 @@ export class HealthStates {
     this.#timers = timers;
   }
 
-  /** `undefined` for a service that is not known. */
+  /** Returns the health of a service, or `undefined` if the service is unknown. */
   of(service: string): Health | undefined {
     return this.all().get(service);
   }
@@ -82,13 +84,15 @@ export class HealthStates {
     return this.#states;
   }
 
-  /** Compares the states at each of `changes`. When these end, the node has stopped. */
+  /**
+   * Refreshes the states on each of `changes`. The end of `changes` means that the node stopped.
+   */
   async follow(changes: AsyncIterable<unknown>): Promise<void> {
     for await (const _ of changes) this.compare();
     this.end();
   }
 
-  /** Reads the states again, and tells the watchers where they have changed. */
+  /** Refreshes the states, and notifies the watchers if any state has changed. */
   compare(): void {
     const states = this.#statesNow();
     if (SERVICE_NAMES.every((name) => states.get(name) === this.#states.get(name))) return;
@@ -96,22 +100,22 @@ export class HealthStates {
     this.#tellAll();
   }
 
-  /** This node has stopped by itself, or is about to close. */
+  /** Marks all services NOT_SERVING, because the node has stopped or is about to close. */
   end(): void {
     this.#hasEnded = true;
     this.compare();
   }
 
-  /** Ends all calls of Watch, after a last message: NOT_SERVING. */
+  /** Sends NOT_SERVING to all watchers and ends their calls. */
   close(): void {
     this.#isClosed = true;
     this.end();
     this.#tellAll();
   }
 
-  /** Sends the state of `service`, and later each change. */
+  /** Sends the current state of `service`, and then each change. */
   watch(service: string, stream: ServerStream): Watcher {
-    // the name of an unknown service is not kept: it may be long
+    // The name of an unknown service is not kept, because it may be long.
     const watcher = new Watcher(SERVICES.has(service) ? service : undefined, stream);
     if (this.#watchers.size >= WATCHERS_MAX) {
       stream.end(Status.RESOURCE_EXHAUSTED, `overloaded: ${WATCHERS_MAX} calls of Watch are open`);
@@ -124,7 +128,7 @@ export class HealthStates {
     return watcher;
   }
 
-  /** The client has read what was sent to `watcher`. */
+  /** Called when the client has read everything that was sent to `watcher`. */
   onSent(watcher: Watcher): void {
     watcher.isBlocked = false;
     if (this.#watchers.has(watcher)) this.#tell(watcher);

@@ -30,8 +30,8 @@ const SERVICE = "/tsoracle.node.v1.NodeService";
 const PAGE_DEFAULT = 100;
 const PAGE_MAX = 1_000;
 /**
- * Pause between two pages, ms. A page of large keys takes about 2 ms of processor time, and more
- * where there are more sequences.
+ * Minimum interval between pages, in ms. A page of large keys takes about 2 ms of CPU time, and
+ * more if there are many sequences.
  */
 const PAGE_EVERY_MS = 20;
 const PAGES_WAITING_MAX = 64;
@@ -144,7 +144,7 @@ async function captured(serving: Serving): Promise<Answer<Captured>> {
   return ok({ facts, state: view.capture() });
 }
 
-/** The encoder for a response that is encoded already. */
+/** The encoder for a response that is already encoded. */
 const alreadyEncoded = {
   encode: (message: Uint8Array, writer: BinaryWriter): BinaryWriter => writer.raw(message),
 };
@@ -153,7 +153,7 @@ function statusOf(serving: Serving, { version, startedAtMs }: NodeInfo): StatusR
   const { state, view, log, store } = serving;
   const { claims } = view;
   const leads = state.type === "serving";
-  // a leader that is still taking over has no hint; the log knows its epoch
+  // A leader that is still taking over has no hint, but the log knows its epoch.
   const epoch = leads ? state.epoch : (state.hint.epoch ?? log?.epoch);
   return {
     version,

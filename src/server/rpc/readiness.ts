@@ -10,13 +10,13 @@ export type ReadinessReadings = Pick<
 
 export interface Readiness {
   readonly isReady: boolean;
-  /** A sentence for an operator. */
+  /** A human-readable explanation for operators. */
   readonly reason: string;
 }
 
 /**
- * Whether clients can use this node: it answers, or knows who does, and its disk works. The one
- * rule for `/readyz` and for `grpc.health.v1`.
+ * Decides whether clients can use this node. A node is ready if it is serving or knows the leader,
+ * and its disk is working. Both `/readyz` and `grpc.health.v1` use this rule.
  */
 export function readinessOf({
   serving,
@@ -31,42 +31,42 @@ export function readinessOf({
   if (writingMs > HANGING_WRITE_MS)
     return {
       isReady: false,
-      reason: `a write has been under way for ${Math.floor(writingMs / 1_000)} s; the limit is ${HANGING_WRITE_MS / 1_000} s`,
+      reason: `a write has been in progress for ${Math.floor(writingMs / 1_000)} s; the limit is ${HANGING_WRITE_MS / 1_000} s`,
     };
-  if (serving) return { isReady: true, reason: "this node serves" };
+  if (serving) return { isReady: true, reason: "this node is serving" };
   const misplaced = misplacement(log);
   if (misplaced !== undefined) return { isReady: false, reason: misplaced };
   if (log?.leader !== undefined && !reaches(log, log.leader))
-    return { isReady: false, reason: `no leader is known since node ${log.leader} was lost` };
+    return { isReady: false, reason: `no leader is known since node ${log.leader} became unreachable` };
   if (leaderEndpoint !== undefined)
     return { isReady: true, reason: `the leader is at ${leaderEndpoint}` };
-  // an embedder may not know the addresses of the other nodes
+  // An embedding application may not know the addresses of the other nodes.
   if (role === "follower" && epoch !== undefined)
-    return { isReady: true, reason: "another node leads" };
+    return { isReady: true, reason: "another node is the leader" };
   return {
     isReady: false,
-    reason: role === "leader" ? "this node is taking over" : "no node is known to lead",
+    reason: role === "leader" ? "this node is taking over" : "no leader is known",
   };
 }
 
 /**
- * A node that came back without its disk has no vote, and its cluster lacks one. Platforms must not
- * take it for a node that makes up for another: they would stop one more.
+ * A node that restarted without its disk has no vote, so its cluster is one voter short. It must
+ * not report ready, or an orchestrator would consider it safe to stop another node.
  */
 function misplacement(log: ServerReadings["log"]): string | undefined {
   if (log === undefined || log.members.length === 0) return undefined;
   const self = log.members.find(({ id }) => id === log.node);
   if (self === undefined)
-    return "this node is no member of its cluster, or has not learned yet that it is one";
+    return "this node is not a member of its cluster, or has not yet learned that it is";
   const lost = log.members.find(
     ({ role, address }) => role === "voter" && address === self.address,
   );
   return self.role === "voter" || lost === undefined
     ? undefined
-    : `the disk of node ${lost.id} was lost here: run \`tsoracle admin replace ${lost.id} ${self.id}\``;
+    : `node ${lost.id} lost its disk at this address: run \`tsoracle admin replace ${lost.id} ${self.id}\``;
 }
 
-/** The same for a server, from memory: health checks may come often. */
+/** Computes a server's health from memory, because health checks may be frequent. */
 export function nodeHealth(serving: Serving): NodeHealth {
   const { state } = serving;
   const isServing = state.type === "serving";
@@ -82,7 +82,7 @@ export function nodeHealth(serving: Serving): NodeHealth {
     });
     return { isReady, isServing };
   } catch (error) {
-    serving.reportBug(error); // `logStatus` is the host's, and may throw
+    serving.reportBug(error); // the application's `logStatus` may throw
     return { isReady: false, isServing };
   }
 }

@@ -1,4 +1,4 @@
-/** What a server has counted and measured since its start, as plain numbers. */
+/** A server's counters and measurements since it started. */
 
 import type { Epoch } from "../../base/epoch.ts";
 import type { DiskReadings, Histogram, RecentValues } from "../../base/measures.ts";
@@ -9,27 +9,30 @@ import type { Serving } from "../requests/serving.ts";
 import type { LogStatus } from "../shared/log-status.ts";
 import type { CallCount, Counters, ExtensionsIgnored, Measures } from "../shared/measures.ts";
 
-/** The objects in it go on counting: copy what you want to keep. */
+/**
+ * A server's current state and metrics. The nested counters and histograms are live objects, so
+ * copy any values that you want to keep.
+ */
 export interface ServerReadings {
   readonly version: string;
-  /** ms since 1970. */
+  /** When the server started, in ms since the Unix epoch. */
   readonly startedAtMs: number;
-  /** Whether this node answers callers. */
+  /** Whether this node is answering requests as the leader. */
   readonly serving: boolean;
   readonly role: "leader" | "follower" | "unknown";
-  /** That of the leader, if one is known. */
+  /** The leader's epoch, if known. */
   readonly epoch: Epoch | undefined;
-  /** Where clients find the leader, if that is another node. */
+  /** The leader's client address, if another node is the leader. */
   readonly leaderEndpoint: string | undefined;
   readonly counters: Readonly<Counters>;
   readonly requests: RequestCounts;
   readonly calls: readonly CallCount[];
-  /** Requests that wait for the driver. */
+  /** The number of requests waiting for the driver. */
   readonly pending: number;
-  /** Open connections of clients, on the server's own port. */
+  /** The number of open client connections on the `listen` port. */
   readonly connections: number;
   readonly connectionsRefused: number;
-  /** How far this node can grant timestamps from memory; 0 where it does not serve. */
+  /** How much of the timestamp window is left, in ms, or 0 if this node is not serving. */
   readonly windowLeftMs: number;
   readonly highWaterMs: number;
   readonly sequences: number;
@@ -37,31 +40,33 @@ export interface ServerReadings {
   readonly leases: number;
   /** Absent until the first claim or session has been stored. */
   readonly claims?: ClaimReadings | undefined;
-  /** In seconds: a command from its submission until it is durable and applied here. */
+  /** Time from submitting a command until it is durable and applied on this node, in seconds. */
   readonly commits: Histogram;
-  /** In seconds: proving that this node still leads, before an answer from memory. */
+  /** Time to confirm leadership before a response from memory, in seconds. */
   readonly confirmations: Histogram;
-  /** Events of the driver's leadership: this node leads, another one does, or none is known to. */
+  /**
+   * The number of leadership changes that the driver has reported, including loss of the leader.
+   */
   readonly leadershipChanges: number;
-  /** In seconds. */
+  /** Durations of take-overs, in seconds. */
   readonly takeOvers: RecentValues;
-  /** In seconds: extensions of the window. */
+  /** Durations of window extensions, in seconds. */
   readonly extensions: RecentValues;
   readonly extensionsIgnored: Readonly<ExtensionsIgnored>;
-  /** Keys of each batch of sequences. */
+  /** The number of keys in each `GetSeqBatch` request. */
   readonly batchKeys: RecentValues;
-  /** For how long the oldest command that is under way has been, ms; 0 if there is none. */
+  /** The age of the oldest command in flight, in ms, or 0 if there is none. */
   readonly oldestCommitMs: number;
   readonly disk: DiskReadings | undefined;
   readonly log: LogStatus | undefined;
-  /** What the store says of itself, where other machines run it. */
+  /** The status of an external store such as etcd, if the driver uses one. */
   readonly store?: StoreStatus | undefined;
   readonly lastFault: string | undefined;
-  /** Limits that were given but are not in force yet, with the reason. */
+  /** Describes the configured limits that are not yet in force, with the reason. */
   readonly waitingLimits: string | undefined;
 }
 
-/** How full the tables of claims, sessions and the sessions' answers are. */
+/** The usage and limits of the tables of claims, sessions and stored session answers. */
 export interface ClaimReadings {
   readonly claims: number;
   readonly maxClaims: number;
@@ -71,7 +76,7 @@ export interface ClaimReadings {
   readonly maxAnswers: number;
 }
 
-/** Well-formed requests, whatever this node answered, and the numbers that they were granted. */
+/** Counts of well-formed requests by method, whatever their result, and of the values granted. */
 export interface RequestCounts {
   readonly getTs: number;
   readonly getSeq: number;
@@ -79,10 +84,10 @@ export interface RequestCounts {
   readonly acquireLease: number;
   readonly renewLease: number;
   readonly releaseLease: number;
-  /** Numbers of sequences that `getSeq` and `getSeqBatch` have granted. */
+  /** The number of sequence values granted by `GetSeq`. `batchValues` is for `GetSeqBatch`. */
   readonly seqValues: number;
   readonly batchValues: number;
-  /** Requests that were refused because there are as many sequences as the limit allows. */
+  /** `GetSeq` requests refused at the limit on sequences. `batchKeyLimit` is for `GetSeqBatch`. */
   readonly seqKeyLimit: number;
   readonly batchKeyLimit: number;
 }
@@ -108,7 +113,7 @@ export function readingsOf({
     startedAtMs,
     serving: leads,
     role: leads ? "leader" : state.role,
-    // a leader that is still taking over has no hint; the log knows its epoch
+    // A leader that is still taking over has no hint, but the log knows its epoch.
     epoch: leads ? state.epoch : (state.hint.epoch ?? log?.epoch),
     leaderEndpoint: leads ? undefined : state.hint.endpoint,
     counters: serving.counters,

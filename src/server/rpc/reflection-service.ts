@@ -1,6 +1,6 @@
 /**
- * `grpc.reflection.v1` and `v1alpha`: clients such as grpcurl learn from them which methods this
- * port has. The answers are made from `proto/` when the code is generated.
+ * `grpc.reflection.v1` and `v1alpha`, from which clients such as grpcurl discover a port's methods.
+ * The descriptors are generated from `proto/`.
  */
 
 import { PROTO_FILES, type ProtoFile } from "../../gen/descriptors.ts";
@@ -13,16 +13,16 @@ import { Status } from "../../grpc/core/status.ts";
 import { strictly } from "./request.ts";
 import { encode } from "./unary.ts";
 
-/** Bytes of a request, which the answer repeats. */
+/** Maximum size of a request, in bytes. The response echoes the request. */
 const REQUEST_MAX = 1_024;
-/** Answers that the client has not read. */
+/** Maximum number of responses that the client has not read. */
 const UNREAD_MAX = 16;
 
 const readRequest = strictly(ServerReflectionRequest, 5, "name");
 
 export const reflectionRequests = { ServerReflectionInfo: readRequest };
 
-/** A server has two ports with gRPC: that of `listen`, and that of `--admin-listen`. */
+/** A server has up to two gRPC ports: `listen` for clients and `--admin-listen` for admin tools. */
 type DescribedPort = "clients" | "administrators";
 
 const PACKAGES: Readonly<Record<DescribedPort, RegExp>> = {
@@ -30,7 +30,7 @@ const PACKAGES: Readonly<Record<DescribedPort, RegExp>> = {
   administrators: /^(grpc\/reflection|tsoracle\/admin)\//,
 };
 
-/** The methods, and the calls that are open. */
+/** The reflection methods and their open calls. */
 export class Reflection {
   readonly methods: readonly StreamMethod[];
   readonly #calls = new Set<ReflectionCall>();
@@ -48,7 +48,7 @@ export class Reflection {
     }));
   }
 
-  /** Ends all calls: clients may keep them open for as long as they like. */
+  /** Ends all calls, which clients could otherwise keep open indefinitely. */
   close(): void {
     this.#isClosed = true;
     for (const call of this.#calls) call.close();
@@ -58,7 +58,7 @@ export class Reflection {
 class ReflectionCall implements ServerStreamEvents {
   readonly #stream: ServerStream;
   readonly #answers: Answers;
-  /** All that are open. */
+  /** All open calls. */
   readonly #calls: Set<ReflectionCall>;
   #unread = 0;
 
@@ -87,7 +87,7 @@ class ReflectionCall implements ServerStreamEvents {
         `${UNREAD_MAX} answers are unread: read them before you ask for more`,
       );
     const { request } = received;
-    // two parts of one message, of which the second is the same for all clients
+    // The message is sent in two parts, because the second is the same for all clients.
     const head = encode(ServerReflectionResponse, {
       validHost: request.host,
       originalRequest: request,
@@ -116,7 +116,7 @@ class ReflectionCall implements ServerStreamEvents {
 type Answer = Partial<Omit<ServerReflectionResponse, "validHost" | "originalRequest">>;
 
 class Answers {
-  /** By the names of files. */
+  /** Encoded responses by file name. */
   readonly #files = new Map<string, Uint8Array>();
   readonly #symbols = new Map<string, Uint8Array>();
   readonly #services: Uint8Array;

@@ -17,9 +17,11 @@ interface Decoder<T> {
 class InvalidText extends Error {}
 
 /**
- * Decodes requests strictly: text that is not UTF-8 is refused. The usual decoders replace invalid
- * bytes by U+FFFD, which would merge different keys into one sequence. `nested` is the number of
- * the field that holds messages, if there is one; `texts` says what the texts are.
+ * Creates a strict decoder, which rejects strings that are not valid UTF-8. The default decoders
+ * replace invalid bytes with U+FFFD, which would merge distinct keys into one sequence.
+ *
+ * @param nested - The number of the field that holds nested messages, if any.
+ * @param texts - What the request's strings are called in the error message.
  */
 export function strictly<Request>(
   decoder: Decoder<Request>,
@@ -44,8 +46,8 @@ export function strictly<Request>(
 }
 
 /**
- * The varint from `at` to the end of the message, for requests decoded by hand; `undefined` where
- * those bytes are not exactly one varint of at most 28 bits.
+ * Decodes the varint from `at` to the end of the message, for hand-written decoders. Returns
+ * `undefined` unless those bytes are exactly one varint of at most 28 bits.
  */
 export function lastNumber(bytes: Uint8Array, at: number): number | undefined {
   const last = bytes.length - 1;
@@ -60,9 +62,9 @@ export function lastNumber(bytes: Uint8Array, at: number): number | undefined {
 }
 
 /**
- * Throws where a field does not end where it should. The generated decoders stop at a field that
- * they take for the end of a group, and read past the end of a nested message, so other decoders
- * would see another request in the same bytes.
+ * Throws if a field's boundaries are invalid. The generated decoders stop at a stray end-group tag
+ * and read past the end of a nested message, so they could interpret the same bytes differently
+ * from other decoders.
  */
 function checkFields(bytes: Uint8Array, nested: number | undefined): void {
   const reader = new BinaryReader(bytes);
@@ -81,7 +83,7 @@ function checkFields(bytes: Uint8Array, nested: number | undefined): void {
   if (groups.length > 0) throw new RangeError(`group ${groups[0]} has no end`);
 }
 
-/** Checked here because the reader takes lengths modulo 2^32. */
+/** Checks a length prefix, because the reader truncates lengths to 32 bits. */
 function checkLength(reader: BinaryReader): void {
   const at = reader.pos;
   const length = BigInt(reader.uint64());

@@ -1,5 +1,6 @@
 /**
- * `tsoracle.v1.TsoService`. Statuses, messages and the order of checks are fixed by `docs/reference/grpc.md`.
+ * `tsoracle.v1.TsoService`. Statuses, messages and the order of checks are fixed by
+ * `docs/reference/grpc.md`.
  */
 import { epochParts } from "../../base/epoch.ts";
 import {

@@ -1,4 +1,4 @@
-/** Builds a unary method from a decoder, an encoder and a function that answers. */
+/** Builds a unary method from a decoder, an encoder and a handler. */
 import { BinaryWriter } from "@bufbuild/protobuf/wire";
 import type { UnaryMethod } from "../../grpc/core/service.ts";
 import { Status } from "../../grpc/core/status.ts";
@@ -18,8 +18,8 @@ export interface UnaryOptions<Request, Response> {
 }
 
 /**
- * Every request is counted, also one that is refused. A request that cannot be decoded is an
- * invalid argument, not a failure of the server.
+ * Every request is counted, including refused ones. A request that cannot be decoded is an invalid
+ * argument, not a server failure.
  */
 export function unary<Request, Response>(
   serving: Serving,
@@ -38,7 +38,7 @@ export function unary<Request, Response>(
           if (answered.ok) meter.reply(call, encode(response, answered.value), answered.trailers);
           else meter.fail(call, answered.failure);
         })
-        // Only a bug gets here: the client receives an internal error, the log has the details.
+        // Only a bug leads here. The client receives an internal error, and the details are logged.
         .catch((error: unknown) =>
           meter.fail(call, { code: Status.INTERNAL, details: serving.reportBug(error) }),
         );
@@ -51,7 +51,7 @@ interface ImmediateOptions<Request, Response>
   readonly answer: (request: Request) => Answer<Response>;
 }
 
-/** A method that every node answers at once, from memory, whether it serves or not. */
+/** Builds a method that answers synchronously from memory, whether or not the node is serving. */
 export function immediate<Request, Response>({
   path,
   request,
@@ -71,8 +71,8 @@ export function immediate<Request, Response>({
 }
 
 /**
- * One writer for all answers: a new one allocates a buffer, which costs more than encoding most
- * answers.
+ * All responses share one writer, because allocating a new writer's buffer costs more than encoding
+ * most responses.
  */
 const writer = new BinaryWriter();
 

@@ -1,4 +1,4 @@
-/** The answer to an RPC: a value, or the gRPC status that `docs/reference/grpc.md` lists for the case. */
+/** The result of an RPC: a value, or one of the gRPC statuses in `docs/reference/grpc.md`. */
 import { type Epoch, epochParts } from "../../base/epoch.ts";
 import { unreachable } from "../../base/invariant.ts";
 import { LEADER_HINT_TRAILER } from "../../base/leader-hint.ts";
@@ -10,8 +10,8 @@ import type { Refusal } from "../../oracle/rules/refusal.ts";
 import { LIMIT_OPTIONS } from "./limit-options.ts";
 
 /**
- * Characters of a status message. It travels in a header, and proxies allow 8 KiB for all headers;
- * a client that receives more may stop reading the whole connection.
+ * Maximum length of a status message, in characters. It is sent in a header, proxies allow 8 KiB
+ * for all headers, and a client that receives more may stop reading the connection.
  */
 const DETAILS_MAX = 800;
 
@@ -31,9 +31,9 @@ export interface Refused {
   readonly failure: Failure;
 }
 
-/** What is known about the leader. */
+/** What a node knows about the current leader. */
 export interface Hint {
-  /** host:port, without a scheme. */
+  /** The leader's client address, as host:port without a scheme. */
   readonly endpoint?: string | undefined;
   readonly epoch?: Epoch | undefined;
 }
@@ -42,9 +42,7 @@ export function ok<T>(value: T): Answer<T> {
   return { ok: true, value };
 }
 
-/**
- * For the methods that never fail: the value is empty, and the trailer names the leader if known.
- */
+/** Returns an empty value with a leader hint, for the methods that never fail. */
 export function okWithHint<T>(value: T, hint: Hint): Answer<T> {
   return { ok: true, value, trailers: hintTrailers(hint) };
 }
@@ -62,12 +60,12 @@ export function failed(code: Status, details: string): Refused {
   };
 }
 
-/** For a request that is malformed. */
+/** Returns the failure for a malformed request. */
 export function invalid(details: string): Failure {
   return failed(Status.INVALID_ARGUMENT, details).failure;
 }
 
-/** The trailer is present, and empty where nothing is known about the leader. */
+/** The hint trailer is always present. It is empty if nothing is known about the leader. */
 export function notLeader(hint: Hint = {}): Refused {
   return {
     ok: false,
@@ -80,9 +78,9 @@ export function notLeader(hint: Hint = {}): Refused {
 }
 
 /**
- * What GetTs answers with. If it is not known where the leader is, the trailer is left out: clients
- * written in Rust then wait until a leader is elected, and fail at once if it is there without an
- * address. Other methods need it, because their FAILED_PRECONDITION can have other reasons.
+ * Adapts a failure for GetTs by omitting the trailer if the leader's address is unknown. Without
+ * the trailer, Rust clients wait for an election; with an empty one, they fail immediately. Other
+ * methods keep the trailer, because their FAILED_PRECONDITION can have other causes.
  */
 export function timestampFailure(failure: Failure): Failure {
   const { code, details, trailers: [[, hint = ""] = []] = [] } = failure;
@@ -90,7 +88,7 @@ export function timestampFailure(failure: Failure): Failure {
   return leaderEndpoint === undefined ? { code, details } : failure;
 }
 
-/** Other failures can have the same status, so clients recognise this one by its trailer, too. */
+/** Whether a failure means "not leader". Other failures share its code, but have no trailer. */
 export function isNotLeader({ trailers }: Failure): boolean {
   return trailers !== undefined;
 }
@@ -101,7 +99,7 @@ function hintTrailers({ endpoint: leaderEndpoint, epoch }: Hint): readonly Field
   return [[LEADER_HINT_TRAILER, Buffer.from(hint).toString("base64").replace(/=+$/, "")]];
 }
 
-/** A request that the oracle's rules refuse. Nothing has changed, and there is no trailer. */
+/** Returns the status for a request that the oracle's rules refused. It has no trailer. */
 export function refusedBy(refusal: Refusal): Refused {
   return failed(...refusalStatus(refusal));
 }
@@ -183,8 +181,8 @@ function refusalStatus(refusal: Refusal): readonly [Status, string] {
 }
 
 /**
- * The status for a command that was not applied, or whose outcome is unknown. `prefix` begins the
- * message; clients of the protocol expect the one of each method.
+ * Returns the status for a command that was not applied, or whose outcome is unknown. The message
+ * starts with `prefix`, which the protocol fixes for each method.
  */
 export function notApplied(
   submitted: Exclude<Submitted, { type: "applied" }>,

@@ -1,6 +1,6 @@
 import type { OracleLimits } from "../../oracle/rules/limits.ts";
 
-/** Where people set each limit: the flag of `tsoracle serve`, if any, and the server's option. */
+/** The name of each limit in messages: its `tsoracle serve` flag, if any, and its server option. */
 export const LIMIT_OPTIONS: Readonly<Record<keyof OracleLimits, string>> = {
   maxKeys: "--max-seq-keys (limits.maxKeys)",
   maxKeyBytes: "limits.maxKeyBytes",

@@ -14,11 +14,12 @@ import {
 } from "../../gen/tsoracle/node/v1/node.ts";
 import type { StoreStatus } from "../../oracle/store-status.ts";
 
+/** The status of the replicated log behind a server, as `PaxosNode.status()` returns it. */
 export interface LogStatus {
   readonly node: number;
   readonly clusterId: string | undefined;
   readonly role: keyof typeof ROLES;
-  /** The ballot that it leads, campaigns with or follows. */
+  /** The ballot under which this node is leading, campaigning or following. */
   readonly ballot: string | undefined;
   readonly epoch: Epoch | undefined;
   readonly leader: number | undefined;
@@ -30,42 +31,45 @@ export interface LogStatus {
   readonly diskRoom: keyof typeof DISK_ROOMS;
   readonly members: readonly LogMemberStatus[];
   readonly peers: readonly LogPeerStatus[];
-  /** Why the cluster is not formed yet. */
+  /** The problems that prevent the cluster from forming. */
   readonly problems: readonly string[];
   readonly work: readonly LogWorkStatus[];
-  /** Why it stopped. */
+  /** The failure that stopped the node, if any. */
   readonly lastFault: string | undefined;
   /** The newest snapshot on this disk, and its size. */
   readonly snapshot?: { readonly slot: number; readonly bytes: number } | undefined;
   /** Number of messages that this node ignored, by reason. */
   readonly dropped?: Readonly<Record<string, number>> | undefined;
   readonly readings?: LogReadings | undefined;
-  /** Formats of entries that this node reads. */
+  /** The entry formats that this node can read. */
   readonly formats?: readonly number[] | undefined;
 }
 
+/** A member of the cluster's configuration. */
 export interface LogMemberStatus {
   readonly id: number;
   readonly role: "voter" | "learner";
   readonly address: string;
-  /** Where clients reach it, HOST:PORT, if known. */
+  /** The member's client address, as HOST:PORT, if known. */
   readonly endpoint?: string | undefined;
 }
 
+/** The state of this node's connection to a peer. */
 export interface LogPeerStatus {
   readonly node: number;
   readonly connected: boolean;
   readonly problem: string | undefined;
   readonly lag: number | undefined;
   readonly lacking: readonly string[];
-  /** Formats of entries that it reads, if known. */
+  /** The entry formats that the peer can read, if known. */
   readonly formats?: readonly number[] | undefined;
-  /** Bytes that wait to be sent to it. */
+  /** The number of bytes queued for the peer. */
   readonly queuedBytes?: number | undefined;
-  /** Messages to it that were dropped. */
+  /** The number of messages to the peer that were dropped. */
   readonly dropped?: number | undefined;
 }
 
+/** The progress of a snapshot that is being taken, restored, received or sent. */
 export interface LogWorkStatus {
   readonly type: keyof typeof WORK;
   readonly peer: number | undefined;
@@ -144,7 +148,7 @@ const SEVERITIES = {
   urgent: StoreWarning_Severity.SEVERITY_URGENT,
 } as const;
 
-/** The status of a store that other machines run. */
+/** Converts the status of an external store to its protobuf message. */
 export function storeMessage({ kind, askedAtMs, members, warnings }: StoreStatus): StoreMessage {
   return {
     kind,

@@ -1,4 +1,4 @@
-/** What a server counts and times. `rpc/readings.ts` reports it. */
+/** The server's counters and timings, which `rpc/readings.ts` reports. */
 
 import { messageOf } from "../../base/errors.ts";
 import { DURATION_BOUNDS_S, Histogram, RecentValues } from "../../base/measures.ts";
@@ -17,7 +17,7 @@ import type { ConsensusDriver } from "../../oracle/driver.ts";
 import type { ServerTimers } from "../../timers.ts";
 import type { Failure } from "./answer.ts";
 
-/** Counts since the start, as the heartbeat log line reports them. */
+/** Counters since the server started. The heartbeat log line reports them. */
 export class Counters {
   requests = 0;
   timestampsIssued = 0;
@@ -27,17 +27,19 @@ export class Counters {
   fenceRetries = 0;
   extensions = 0;
   /**
-   * Requests that waited for an extension of the window. It stays 0 while the window is extended
-   * ahead of need.
+   * The number of requests that waited for a window extension. It stays at 0 as long as background
+   * extensions keep up.
    */
   waitedForExtension = 0;
-  /** Extensions that returned after their leadership had ended, or did not raise the high water. */
+  /**
+   * Extensions that completed after their leadership had ended, or did not raise the high water.
+   */
   extensionsIgnored = 0;
-  /** Sessions that this node closed to keep room for others. */
+  /** The number of sessions that this node evicted to make room for others. */
   sessionsEvicted = 0;
 }
 
-/** Calls that have ended, by method, `GetTs`, and gRPC status, `OK`. */
+/** The number of completed calls with one method, such as `GetTs`, and one status, such as `OK`. */
 export interface CallCount {
   readonly method: string;
   readonly status: string;
@@ -47,13 +49,13 @@ export interface CallCount {
 /** Answers and counts the calls of one method. */
 export class MethodMeter {
   readonly method: string;
-  /** Requests that could be decoded, also those that this node refuses. */
+  /** The number of well-formed requests, including refused ones. */
   requests = 0;
-  /** Numbers of sequences that were granted. */
+  /** The number of sequence values granted. */
   values = 0;
-  /** Requests refused because there are as many sequences as the limit allows. */
+  /** The number of requests refused because the limit on sequences was reached. */
   keyLimit = 0;
-  /** Calls that have ended, by the number of their status. */
+  /** Completed calls, indexed by status code. */
   readonly #ended = new Array<number>(STATUSES).fill(0);
 
   constructor(method: string) {
@@ -70,12 +72,12 @@ export class MethodMeter {
     call.fail(code, details, trailers);
   }
 
-  /** Counts a call that was answered elsewhere: a streaming one. */
+  /** Counts a call that was not answered through this meter, such as a streaming call. */
   count(status: Status): void {
     this.#ended[status] = (this.#ended[status] ?? 0) + 1;
   }
 
-  /** A client that has cancelled its call gets no status. */
+  /** A cancelled call counts as CANCELLED, because its client never receives the status. */
   #end({ isAwaited }: UnaryCall, status: Status): void {
     this.count(isAwaited ? status : Status.CANCELLED);
   }
@@ -89,7 +91,7 @@ export class MethodMeter {
 
 const STATUSES = Object.keys(Status).length;
 
-/** Extensions of the window that had no effect, by reason. */
+/** Counts of window extensions that had no effect, by reason. */
 export interface ExtensionsIgnored {
   notLeader: number;
   epochMismatch: number;
@@ -97,12 +99,12 @@ export interface ExtensionsIgnored {
 }
 
 export class Measures {
-  /** Events of the driver's leadership. */
+  /** The number of leadership changes that the driver has reported. */
   leadershipChanges = 0;
   readonly commits = new Histogram(DURATION_BOUNDS_S);
   readonly confirmations = new Histogram(DURATION_BOUNDS_S);
   readonly takeOvers = new RecentValues();
-  /** Those that timestamps needed, not leases. */
+  /** Durations of the extensions for timestamps. Extensions for leases are excluded. */
   readonly extensions = new RecentValues();
   readonly extensionsIgnored: ExtensionsIgnored = {
     notLeader: 0,
@@ -112,7 +114,7 @@ export class Measures {
   readonly batchKeys = new RecentValues();
   readonly #methods = new Map<string, MethodMeter>();
 
-  /** @param path of a method that this server has: there is one meter for each. */
+  /** @param path - The path of one of this server's methods. Each method has one meter. */
   meterOf(path: string): MethodMeter {
     const name = path.slice(path.lastIndexOf("/") + 1);
     let meter = this.#methods.get(name);
@@ -124,8 +126,8 @@ export class Measures {
   }
 
   /**
-   * Counts a call that was refused before it reached its method. `path` is undefined if there is no
-   * such method: its name comes from the client, and would make a label without bounds.
+   * Counts a call that was refused before it reached its method. `path` is undefined for an unknown
+   * method, because client-supplied names would make the label's cardinality unbounded.
    */
   readonly countRefused = (path: string | undefined, code: Status): void =>
     this.meterOf(path ?? "other").count(code);
@@ -135,7 +137,7 @@ export class Measures {
   }
 }
 
-/** Counts the calls of methods that do not count them themselves, by the status that ends them. */
+/** Wraps methods that have no meter, so that their calls are counted by final status. */
 export function metered(methods: readonly Method[], measures: Measures): readonly Method[] {
   return methods.map((method) => {
     const meter = measures.meterOf(method.path);
@@ -214,15 +216,15 @@ class MeteredStream implements ServerStream {
   }
 }
 
-/** A driver as the server uses it: it never rejects, and its work is measured. */
+/** A wrapped driver that never rejects and whose operations are timed. */
 export interface MeasuredDriver extends Omit<ConsensusDriver, "notReading"> {
-  /** For how long the oldest command that is under way has been, ms; 0 if there is none. */
+  /** The age of the oldest command in flight, in ms, or 0 if there is none. */
   readonly oldestCommitMs: number;
 }
 
 /**
- * By contract a driver never rejects. This keeps a host's own driver that does from ending the
- * process with an unhandled rejection.
+ * By contract, a driver never rejects. If a custom driver does, this wrapper keeps the unhandled
+ * rejection from crashing the process.
  */
 export function measuredDriver(
   driver: ConsensusDriver,
@@ -278,7 +280,9 @@ interface Work {
   newer: Work | undefined;
 }
 
-/** The commands under way, in the order of their submission: a `Set` takes longer than all else. */
+/**
+ * The commands in flight, in submission order. This is a linked list because a `Set` is too slow.
+ */
 class UnderWay {
   oldest: Work | undefined;
   #newest: Work | undefined;

@@ -14,86 +14,94 @@ import { PHYSICAL_MS_MAX } from "../../oracle/rules/timestamp.ts";
 import { type OptionNames, warnOfUnknownOptions } from "../../unknown-options.ts";
 import type { LogStatus } from "./log-status.ts";
 
+/** Options for `OracleServer.start`. `ListenOptions` has the options for its port. */
 export interface OracleServerOptions {
   /**
-   * Decides and stores. This server subscribes to its leadership; the caller closes it after the
-   * server.
+   * The driver that makes commands durable and reports leadership. The caller owns it and must
+   * close it after closing the server.
    */
   readonly driver: ConsensusDriver;
   /**
-   * How far the durable window of timestamps reaches beyond the clock, ms, 1 to 3600000. A restart
-   * may skip this much.
+   * How far the durable timestamp window extends beyond the clock, in ms (1 to 3600000). Timestamps
+   * may jump ahead by this much after a restart.
    * @defaultValue 3000
    */
   readonly windowAheadMs?: number | undefined;
   /**
-   * How far the first window after a leader change reaches beyond its first timestamp, ms, 1 to
-   * 3600000.
+   * How far the first window after a leader change extends beyond its first timestamp, in ms (1 to
+   * 3600000).
    * @defaultValue 1000
    */
   readonly failoverAdvanceMs?: number | undefined;
   /**
-   * A clock further than this beyond the durable high water is refused, ms, from 1000. At a
-   * take-over, the highest clock reading on record counts too, if it is later. The default lets a
-   * server go on that was off, or asleep, for years. More than a day beyond is logged as a warning.
-   * @defaultValue 315360000000, 10 years of 365 days
+   * The server refuses a clock reading that is more than this many ms beyond the durable high water
+   * (at least 1000). At a take-over, the stored clock is used instead of the high water if it is
+   * later. The default allows a server to resume after years of downtime. A jump of more than a day
+   * is logged as a warning.
+   * @defaultValue 315360000000 (10 years of 365 days)
    */
   readonly maxClockJumpMs?: number | undefined;
-  /** Accepts any clock until this server's first take-over has succeeded. @defaultValue false */
+  /**
+   * Whether to accept any clock jump until this server's first take-over has succeeded.
+   * @defaultValue false
+   */
   readonly acceptClockJump?: boolean | undefined;
-  /** The shortest time to live that a lease may ask for, ms. @defaultValue 5000 */
+  /** The shortest lease TTL that a client may request, in ms. @defaultValue 5000 */
   readonly leaseTtlFloorMs?: number | undefined;
-  /** The longest one, ms. @defaultValue 300000 */
+  /** The longest lease TTL that a client may request, in ms. @defaultValue 300000 */
   readonly leaseTtlCeilingMs?: number | undefined;
   /**
-   * Limits of the oracle's state, which are stored with it: the first take-over sets them. Later, a
-   * limit that is given here and is higher raises the one on record once this server leads; one
-   * that is lower is ignored with a warning.
+   * Limits on the oracle's state. The first take-over stores them with the state. After that, a
+   * higher value raises the stored limit once this server is the leader, and a lower value is
+   * ignored with a warning.
    */
   readonly limits?: GivenLimits | undefined;
-  /** Claims: `getSeq(key, count, { claim })`. */
+  /** Limits and retention for claims (idempotency keys) and client sessions. */
   readonly claims?: ServerClaimOptions | undefined;
   /**
-   * Requests that may wait for the driver; more are refused at once.
+   * Maximum number of requests waiting for the driver. Further requests are refused immediately.
    * @defaultValue 16384
    */
   readonly pendingMax?: number | undefined;
-  /** Interval of the heartbeat log line, ms; 0 disables it. @defaultValue 10000 */
+  /** Interval of the heartbeat log line, in ms; 0 disables it. @defaultValue 10000 */
   readonly heartbeatMs?: number | undefined;
   /**
-   * Returns ms since 1970, from 0; a fraction is dropped. Timestamps follow it, and leases last by
-   * its steps forward.
-   * @defaultValue the system's clock; leases then last for the time that passes, whatever it reads
+   * A custom clock that returns a non-negative number of ms since the Unix epoch. Fractions are
+   * dropped. Timestamps follow this clock, and leases age as it moves forward.
+   * @defaultValue the system clock for timestamps, and monotonic time for leases
    */
   readonly clock?: (() => number) | undefined;
+  /** Receives the server's log messages. By default, nothing is logged. */
   readonly logger?: Logger | undefined;
   /**
-   * Returns the status of the log under the driver, for `tsoracle status`: `() => node.status()` of
-   * a PaxosNode.
+   * Returns the status of the driver's log, for `tsoracle status`. For a `PaxosNode`, pass `() =>
+   * node.status()`.
    * @defaultValue no log status is reported
    */
   readonly logStatus?: (() => LogStatus | undefined) | undefined;
 }
 
+/** The `claims` option of `OracleServer.start`. */
 export interface ServerClaimOptions {
   /**
-   * New claims are refused while there are so many, 1 to 10000000. With a million, a server takes
-   * 200 to 400 MiB of memory.
+   * Maximum number of stored claims (1 to 10000000). At the limit, new claims are refused. With a
+   * million claims, a server uses 200 to 400 MiB of memory.
    * @defaultValue 1000000
    */
   readonly max?: number | undefined;
   /**
-   * For how long a claim is kept, ms: 0, which is for ever, or an hour or longer. Where claims are
-   * forgotten, each must be used with `since`.
+   * How long a claim is kept, in ms. The value must be 0, which keeps claims forever, or at least
+   * one hour. If claims expire, every call with a claim must also pass `since`.
    * @defaultValue 0
    */
   readonly retentionMs?: number | undefined;
   /**
-   * Sessions of clients at a time, 0 to 1000000. A client takes one before its first number, so
-   * that it can repeat requests that got no answer; it lasts two hours after the last request.
-   * Above 80 % of this limit, the least recently used sessions are closed.
-   * Without a session, such a request has an unknown outcome. With 0, earlier releases can read
-   * what this server stores, until the first claim.
+   * Maximum number of client sessions (0 to 1000000). A client opens a session before its first
+   * sequence request without a claim, so that it can retry requests that got no response. Without a
+   * session, such a request has an unknown outcome. A session expires two hours after its last
+   * request. Above 80% of this limit, the least recently used sessions are closed.
+   *
+   * With 0, the stored state remains readable by earlier releases until the first claim is used.
    * @defaultValue 100000
    */
   readonly maxSessions?: number | undefined;
@@ -105,7 +113,7 @@ export type ServingOptions = {
     undefined
   >;
 } & {
-  /** With defaults, for the first take-over. */
+  /** The limits with defaults filled in, for the first take-over. */
   readonly limits: OracleLimits;
   readonly givenLimits: GivenLimits;
   readonly claims: ClaimSettings;
@@ -128,10 +136,7 @@ export const SERVER_OPTIONS: OptionNames<OracleServerOptions> = {
   logStatus: true,
 };
 
-/**
- * Fills in defaults and validates the values and how they relate. @throws OracleError
- * TSO_INVALID_OPTION
- */
+/** Fills in defaults and validates the options. @throws OracleError TSO_INVALID_OPTION */
 export function resolveServerOptions(options: OracleServerOptions): ServingOptions {
   mustHave(
     "driver",
@@ -146,7 +151,7 @@ export function resolveServerOptions(options: OracleServerOptions): ServingOptio
   });
   warnOfUnknownOptions("limits", options.limits, DEFAULT_LIMITS);
   const clock = wholeClock(options.clock ?? Date.now);
-  clock(); // a clock that fails is refused here, not at the first request
+  clock(); // reject a faulty clock now, not at the first request
   const leaseTtlCeilingMs = integerOption(
     "leaseTtlCeilingMs",
     options.leaseTtlCeilingMs ?? 300_000,
@@ -211,10 +216,7 @@ function claimSettings({
   };
 }
 
-/**
- * A clock passed as an option may return fractions. Its readings are stored, so each must be a
- * whole number of ms.
- */
+/** Rounds a custom clock down to whole ms, because its readings are stored as integers. */
 function wholeClock(clock: () => number): () => number {
   return () =>
     integerOption("clock()", Math.floor(clock()), { from: 0, through: Number.MAX_SAFE_INTEGER });

@@ -1,13 +1,13 @@
 import { setImmediate as nextTurn } from "node:timers/promises";
 
-/** Longest slice of work, ms. */
+/** Longest slice of work, in ms. */
 const SLICE_MS = 0.05;
 
-/** Divides long work into short slices: the event loop serves other requests between them. */
+/** Splits long work into short slices, so that the event loop can serve requests in between. */
 export class TimeSlice {
   #endsAt = performance.now() + SLICE_MS;
 
-  /** Once this slice is used up, lets the event loop run before a new one begins. */
+  /** Yields to the event loop if the current slice is used up, and then starts a new slice. */
   readonly pause = async (): Promise<void> => {
     if (performance.now() < this.#endsAt) return;
     await nextTurn();

@@ -1,27 +1,28 @@
-/** What the node answers to its supervisor, and to a load balancer. */
+/** Liveness and readiness checks, for supervisors and load balancers. */
 
 import { cutOff, NOT_FORMED } from "../server/rpc/diagnosis.ts";
 import { readinessOf } from "../server/rpc/readiness.ts";
 import type { ServerReadings } from "../server/rpc/readings.ts";
 
 export interface NodeState {
-  /** Absent while the node opens its data. */
+  /** Absent while the node is opening its data. */
   readonly readings: ServerReadings | undefined;
-  /** Why the node has stopped by itself. */
+  /** The failure that stopped the node, if any. */
   readonly fault: string | undefined;
-  /** The node was told to stop. */
+  /** Whether the node has been asked to shut down. */
   readonly isStopping: boolean;
 }
 
 export interface Health {
   readonly isHealthy: boolean;
-  /** A sentence for an operator. */
+  /** A human-readable explanation for operators. */
   readonly text: string;
 }
 
 /**
- * Whether a restart would not help. An answer also shows that the event loop turns. A full or slow
- * disk and a missing quorum are no reason: a restart would cost the cluster another node.
+ * Reports unhealthy only if a restart would help. A response also proves that the event loop is
+ * running. A full or slow disk and quorum loss do not count, because a restart would cost the
+ * cluster another node.
  */
 export function liveness({ fault }: Pick<NodeState, "fault">): Health {
   return fault === undefined
@@ -29,7 +30,7 @@ export function liveness({ fault }: Pick<NodeState, "fault">): Health {
     : { isHealthy: false, text: `this node has stopped: ${fault}` };
 }
 
-/** Whether clients can use this node; with `mustLead`, whether it is the one that serves. */
+/** Reports whether clients can use this node. With `mustLead`, it must be the serving leader. */
 export function readiness(
   { readings, fault, isStopping }: NodeState,
   { mustLead }: { readonly mustLead: boolean },
@@ -42,7 +43,7 @@ export function readiness(
   return { isHealthy: readings.serving || !mustLead, text: reason };
 }
 
-/** Why a node knows no leader. */
+/** Lists the likely reasons why a node knows of no leader. */
 function causes({ log, lastFault, store }: ServerReadings): readonly string[] {
   const urgent = store?.warnings.filter(({ severity }) => severity === "urgent") ?? [];
   if (log === undefined)

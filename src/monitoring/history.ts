@@ -1,6 +1,6 @@
 /**
- * What the status page needs from the past: who led in the last hour, and how fast this node's
- * counters grew. Times are in ms since 1970, and never go back.
+ * The history behind the status page: the leaders of the last hour and the rates of this node's
+ * counters. Times are in ms since the Unix epoch and never decrease.
  */
 
 import type { Histogram } from "../base/measures.ts";
@@ -9,52 +9,52 @@ import type { ServerReadings } from "../server/rpc/readings.ts";
 import { epochNumber, knownLeader } from "./leader.ts";
 import type { Readings } from "./metrics/series-types.ts";
 
-/** A time in which this node knew who led. */
+/** A period during which this node knew of one leader. */
 export interface Leadership {
-  /** `node 2` */
+  /** The leader's name, such as `node 2`. */
   readonly name: string;
   readonly epoch: string | undefined;
   /**
-   * When it began to lead, which is earlier than `fromMs` if this node lost sight of it meanwhile.
-   * Absent if it led before this node looked, or may have begun long before `fromMs`.
+   * When the leadership began. It is earlier than `fromMs` if this node temporarily lost contact
+   * with the leader. It is absent if this node did not observe the start.
    */
   readonly sinceMs: number | undefined;
   readonly fromMs: number;
-  /** Absent while it lasts. */
+  /** Absent while the period continues. */
   readonly throughMs: number | undefined;
 }
 
 /**
- * What this node issued each second, on average since the point before; for the first point, until
- * the next one.
+ * The timestamps and sequence numbers that this node issued per second, averaged since the previous
+ * point. The first point uses the interval to the next one.
  */
 export type TrafficPoint = readonly [atMs: number, timestamps: number, numbers: number];
 
-/** In the last seconds. */
+/** Per-second rates over the last `RATES_MS`. */
 export interface Rates {
   readonly timestamps: number;
   readonly numbers: number;
   readonly calls: number;
 }
 
-/** In ms, of the last minute. */
+/** Latencies over the last minute, in ms. */
 export interface Latency {
-  /** How many values there were. */
+  /** The number of observations. */
   readonly count: number;
   readonly median: number;
-  /** 99 % of the values are at most this. */
+  /** The 99th percentile. */
   readonly p99: number;
 }
 
 const MINUTE_MS = 60_000;
 const RATES_MS = 10_000;
 const POINT_MS = 20_000;
-/** An election is usually over by then. */
+/** An election usually finishes within this time. */
 const ELECTION_MS = 5_000;
-/** A cluster that elects a leader every few seconds: the oldest are forgotten early. */
+/** Bounds memory if a cluster elects a leader every few seconds. The oldest entries are dropped. */
 const LEADERSHIPS_MAX = 200;
 
-/** Copies, since the readings go on counting. */
+/** A copy of the readings, whose counters are live and keep changing. */
 interface Sample extends Rates {
   readonly atMs: number;
   readonly connectionsRefused: number;
@@ -67,13 +67,13 @@ interface Sample extends Rates {
 }
 
 export class History {
-  /** Those of the last minute, and one before it. */
+  /** The samples of the last minute, plus the one before them. */
   readonly #minute: Sample[] = [];
-  /** One for each `POINT_MS` of the last hour, and one before it. */
+  /** One sample per `POINT_MS` of the last hour, plus the one before them. */
   readonly #hour: Sample[] = [];
   readonly #leaderships: Leadership[] = [];
 
-  /** To be called every few seconds. */
+  /** Records a sample. Call it every few seconds. */
   record({ server, process }: Readings, atMs: number): void {
     const { counters, connectionsRefused, disk, commits, confirmations } = server;
     const sample: Sample = {
@@ -96,14 +96,14 @@ export class History {
     this.recordLeader(server, atMs);
   }
 
-  /** Also whenever the leadership may have changed, for the exact time. */
+  /** Records the current leader. Call it on every possible change, to capture the exact time. */
   recordLeader(readings: ServerReadings, atMs: number): void {
     const leader = knownLeader(readings);
     const name = leader?.name;
     const epoch = leader?.epoch === undefined ? undefined : epochNumber(leader.epoch);
     const last = this.#leaderships.at(-1);
     const isOngoing = last !== undefined && last.throughMs === undefined;
-    // a node that begins to follow, or steps down, may not know the epoch for a moment
+    // A node that starts following, or steps down, may briefly not know the epoch.
     const isSame = last?.name === name && (last?.epoch ?? epoch) === (epoch ?? last?.epoch);
     if (isOngoing) {
       const change = isSame ? { epoch: last.epoch ?? epoch } : { throughMs: atMs };
@@ -111,7 +111,7 @@ export class History {
     }
     if (isOngoing ? isSame : name === undefined) return;
     if (name !== undefined) {
-      // after a longer time in which none was known, it may have been elected long before
+      // After a long period without a known leader, this one may have been elected much earlier.
       const sawStart =
         leader?.isThisNode === true ||
         (last !== undefined && atMs - (last.throughMs ?? atMs) <= ELECTION_MS);
@@ -130,14 +130,14 @@ export class History {
     this.#leaderships.splice(0, Math.max(firstKept, surplus));
   }
 
-  /** Those that lasted into the hour before `nowMs`, in order. */
+  /** Returns the leaderships that overlap the hour before `nowMs`, oldest first. */
   leaderships(nowMs: number): readonly Leadership[] {
     return this.#leaderships.filter(
       ({ throughMs }) => throughMs === undefined || throughMs > nowMs - HOUR_MS,
     );
   }
 
-  /** Of the last hour, in order. */
+  /** The traffic of the last hour, oldest first. */
   get traffic(): readonly TrafficPoint[] {
     if (this.#hour.length < 2) return [];
     return this.#hour.map((sample, index) => {
@@ -147,7 +147,7 @@ export class History {
     });
   }
 
-  /** `undefined` in the first seconds. */
+  /** The current rates, or `undefined` until there are two samples. */
   get rates(): Rates | undefined {
     const last = this.#minute.at(-1);
     if (last === undefined) return undefined;
@@ -155,7 +155,7 @@ export class History {
     return first === last ? undefined : growth(first, last);
   }
 
-  /** `undefined` where nothing was measured in the last minute. */
+  /** Returns the latency over the last minute, or `undefined` if nothing was measured. */
   latency(
     of: "flushes" | "commits" | "confirmations",
     { bounds }: Pick<Histogram, "bounds">,
@@ -170,18 +170,18 @@ export class History {
     return { count: total, median: valueAt(0.5), p99: valueAt(0.99) };
   }
 
-  /** The latest that the event loop was in the last minute. */
+  /** The maximum event loop delay in the last minute, in ms. */
   get lateMs(): number {
     return Math.max(0, ...this.#minute.map(({ lateMs }) => lateMs));
   }
 
-  /** By how much a counter has grown in the last hour. */
+  /** Returns the increase of a counter over the last hour. */
   lost(what: "connectionsRefused" | "logLinesDropped" | "sessionsEvicted"): number {
     return (this.#minute.at(-1)?.[what] ?? 0) - (this.#hour[0]?.[what] ?? 0);
   }
 }
 
-/** Keeps the newest of the older ones, since growth is counted from there. */
+/** Drops samples before `timeMs`, except the latest one, which is the baseline for rates. */
 function dropBefore(samples: Sample[], timeMs: number): void {
   const kept = samples.findIndex(({ atMs }) => atMs > timeMs);
   if (kept > 1) samples.splice(0, kept - 1);
@@ -197,8 +197,8 @@ function growth(from: Sample, to: Sample): Rates {
 }
 
 /**
- * The value that `rank` of the counted ones do not exceed. It is interpolated between the bounds of
- * its bucket; beyond the last bound it is that bound.
+ * Estimates the value at `rank` by interpolating within its bucket. Beyond the last bound, it
+ * returns that bound.
  */
 function quantile(bounds: readonly number[], counts: readonly number[], rank: number): number {
   let below = 0;

@@ -1,6 +1,6 @@
 /**
- * An HTTP port for readers that may be slow, wrong or many: connections, time and memory are
- * bounded, whatever they do.
+ * An HTTP server with bounded connections, time and memory, even if its clients are slow, faulty or
+ * numerous.
  */
 
 import { createServer, type IncomingMessage, type Server, type ServerResponse } from "node:http";
@@ -12,36 +12,36 @@ import { bareHost } from "../net/host.ts";
 
 /** A GET or HEAD request. */
 export interface HttpRequest {
-  /** Without the query. */
+  /** The path without the query string. */
   readonly path: string;
-  /** What follows the question mark. */
+  /** The query string without the question mark. */
   readonly query: string;
-  /** The header `accept`. */
+  /** The `accept` header. */
   readonly accept: string;
 }
 
 export interface HttpAnswer {
   readonly status: number;
-  /** Names in lower case. */
+  /** Header names must be in lower case. */
   readonly headers: Readonly<Record<string, string>>;
-  /** Not copied: readers of the same text share it. */
+  /** The body is not copied, so responses can share it. */
   readonly body: Uint8Array;
 }
 
 export interface HttpLimits {
-  /** Open connections. For one more, that which has gone longest without an answer is closed. */
+  /** Maximum open connections. At the limit, the least recently answered one is closed. */
   readonly connectionsMax: number;
-  /** Time for a request to arrive, ms, also on a new connection that sends nothing. */
+  /** Timeout for receiving a request, in ms. It also applies to a new, silent connection. */
   readonly requestMs: number;
-  /** Time for an answer to be made and to be read, ms. */
+  /** Timeout for producing a response and for the client to read it, in ms. */
   readonly answerMs: number;
-  /** Time for which a connection may stay open between requests, ms. */
+  /** How long a connection may stay open between requests, in ms. */
   readonly idleMs: number;
 }
 
-/** The server leaves 128 descriptors to everything but its clients, among them the disk. */
+/** The gRPC server leaves only 128 descriptors for everything else, including the disk. */
 const CONNECTIONS_MAX = { usually: 1_024, whereDescriptorsAreScarce: 64 } as const;
-/** With as many, no number of clients can take those that this port needs. */
+/** With this many descriptors, gRPC clients cannot use up those that this port needs. */
 const DESCRIPTORS_ENOUGH = 110_000;
 const LIMITS: Omit<HttpLimits, "connectionsMax"> = {
   requestMs: 10_000,
@@ -49,16 +49,16 @@ const LIMITS: Omit<HttpLimits, "connectionsMax"> = {
   idleMs: 90_000, // above the interval of most scrapers, which keep their connection
 };
 const HEAD_BYTES_MAX = 8_192;
-/** Requests on one connection that wait for their answers. */
+/** Maximum number of pending requests on one connection. */
 const PIPELINED_MAX = 8;
 
 export class HttpPort {
-  /** HOST:PORT, with the port that the system chose. */
+  /** The bound address as HOST:PORT, with the actual port. */
   readonly address: string;
   readonly #server: Server;
   readonly #limits: HttpLimits;
   readonly #answer: (request: HttpRequest) => HttpAnswer | Promise<HttpAnswer>;
-  /** Requests that wait for an answer. The connection that was answered last comes last. */
+  /** The number of pending requests per connection, least recently answered first. */
   readonly #connections = new Map<Socket, number>();
 
   private constructor(
@@ -76,8 +76,8 @@ export class HttpPort {
   }
 
   /**
-   * @param address HOST:PORT; port 0 lets the system choose
-   * @throws OracleError TSO_INVALID_OPTION if it cannot listen there; `cause` is the system's error
+   * @param address - HOST:PORT. With port 0, the system chooses a port.
+   * @throws OracleError TSO_INVALID_OPTION if listening fails. `cause` is the system's error.
    */
   static async listen(
     address: string,
@@ -108,11 +108,11 @@ export class HttpPort {
       );
     }
     server.removeAllListeners("error");
-    server.on("error", () => undefined); // one connection could not be accepted; later ones can
+    server.on("error", () => undefined); // a failed accept does not affect later connections
     return new HttpPort(host, server, all, answer);
   }
 
-  /** Closes all connections at once, also those whose answers are not read yet. */
+  /** Closes all connections immediately, including those with unread responses. */
   close(): void {
     this.#server.close();
     for (const socket of this.#connections.keys()) socket.destroy();
@@ -136,7 +136,7 @@ export class HttpPort {
       return;
     }
     this.#connections.set(socket, waiting + 1);
-    response.on("error", () => undefined); // the reader has left
+    response.on("error", () => undefined); // the client has disconnected
     const late = setTimeout(() => socket.destroy(), this.#limits.answerMs).unref();
     response.on("close", () => {
       clearTimeout(late);
@@ -161,8 +161,8 @@ export class HttpPort {
 
   async #answerTo({ method, url = "", headers }: IncomingMessage): Promise<HttpAnswer> {
     if (method !== "GET" && method !== "HEAD") {
-      const refusal = textAnswer(405, `${method} is not possible here, only GET and HEAD`);
-      // without `close`, Node would read the body of the request to its end
+      const refusal = textAnswer(405, `${method} is not allowed; use GET or HEAD`);
+      // Without `close`, Node would read the entire request body.
       return {
         ...refusal,
         headers: { ...refusal.headers, allow: "GET, HEAD", connection: "close" },
@@ -192,21 +192,21 @@ function connectionsMax(): number {
     : CONNECTIONS_MAX.whereDescriptorsAreScarce;
 }
 
-/** In a second. With more requests, the latest answer is given again. */
+/** Maximum responses generated per second. Further requests receive the latest response. */
 const MADE_MAX = 10;
-/** Time to make an answer. The port closes connections that have none after 30 s. */
+/** Timeout for generating a response. It is below the port's 30 s response timeout. */
 const MAKING_MS = 20_000;
-const LATE = `not ready within ${MAKING_MS / 1_000} s: a metric of the registry may hang`;
+const LATE = `not ready within ${MAKING_MS / 1_000} s: a metric in the registry may be hanging`;
 
 /**
- * An answer that takes a while to make. All requests that arrive until it is made share it, and a
- * flood of requests makes few: it must not slow down the server that it asks about.
+ * A response that is expensive to generate. Concurrent requests share it, and generation is rate
+ * limited, so that a flood of requests cannot slow down the monitored server.
  */
 export class SharedAnswer {
   readonly #make: () => HttpAnswer | Promise<HttpAnswer>;
   #making: Promise<HttpAnswer> | undefined;
   #latest: HttpAnswer | undefined;
-  /** Begin of the present second, and how many answers were made in it. */
+  /** The start of the current one-second interval. `#made` counts its responses. */
   #secondMs = Number.NEGATIVE_INFINITY;
   #made = 0;
 
@@ -214,7 +214,7 @@ export class SharedAnswer {
     this.#make = make;
   }
 
-  /** At most a second old. */
+  /** Returns a response that is at most one second old. */
   get(): HttpAnswer | Promise<HttpAnswer> {
     if (this.#making !== undefined) return this.#making;
     const now = performance.now();
@@ -232,7 +232,7 @@ export class SharedAnswer {
   }
 
   async #next(): Promise<HttpAnswer> {
-    await setImmediate(); // after all requests of this turn of the event loop
+    await setImmediate(); // wait for the other requests of this event loop turn
     let timer: NodeJS.Timeout | undefined;
     const late = new Promise<HttpAnswer>((resolve) => {
       timer = setTimeout(() => resolve(textAnswer(503, LATE)), MAKING_MS).unref();

@@ -1,6 +1,29 @@
 /**
- * Metrics of a server for Prometheus, in a registry of `prom-client` or on an HTTP port with health
- * checks and a status page. `server.readings()` has the same numbers without them.
+ * Monitoring for an embedded server. `serveMonitoring` opens an HTTP port with Prometheus metrics,
+ * health checks and a status page. `registerMetrics` adds the metrics to an existing `prom-client`
+ * registry instead. To read the underlying values directly, call `server.readings()`.
+ *
+ * @example
+ * Open a monitoring port for a server, and query its liveness check.
+ *
+ * ```ts
+ * import { fileDriver } from "tsoracle";
+ * import { serveMonitoring } from "tsoracle/monitoring";
+ * import { OracleServer } from "tsoracle/server";
+ *
+ * const driver = await fileDriver({ directory: "./tsoracle-data" });
+ * const server = await OracleServer.start({ driver, listen: "127.0.0.1:0" });
+ * const monitoring = await serveMonitoring({ server, listen: "127.0.0.1:0" });
+ *
+ * const response = await fetch(`http://${monitoring.address}/livez`);
+ * console.log(response.status, await response.text());
+ *
+ * await server.close();
+ * monitoring.close();
+ * await driver.close();
+ * ```
+ *
+ * @module tsoracle/monitoring
  */
 
 export type { Histogram, RecentValues } from "../base/measures.ts";

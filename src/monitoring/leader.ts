@@ -1,19 +1,19 @@
-/** Who leads, as far as one node knows. */
+/** The current leader, as one node sees it. */
 import { type Epoch, epochParts } from "../base/epoch.ts";
 import { reaches } from "../server/rpc/diagnosis.ts";
 import type { ServerReadings } from "../server/rpc/readings.ts";
 
 export interface KnownLeader {
-  /** `node 2`, or its address where nodes have no numbers. */
+  /** A name such as `node 2`, or the leader's address if nodes have no IDs. */
   readonly name: string;
   readonly node: number | undefined;
   readonly isThisNode: boolean;
-  /** Where clients reach it, HOST:PORT, if another node leads and this is known. */
+  /** The leader's client address as HOST:PORT, if it is another node and the address is known. */
   readonly endpoint: string | undefined;
   readonly epoch: Epoch | undefined;
 }
 
-/** `undefined` where none is known, or this node does not reach it. */
+/** Returns the leader, or `undefined` if none is known or this node cannot reach it. */
 export function knownLeader(readings: ServerReadings): KnownLeader | undefined {
   const { serving, role, epoch, leaderEndpoint, log } = readings;
   if (log === undefined) {
@@ -36,11 +36,11 @@ export function knownLeader(readings: ServerReadings): KnownLeader | undefined {
 }
 
 /**
- * A number for people, which grows with every new leader: the round of a cluster's ballot, or the
- * count of a single server's starts.
+ * Returns a short, readable form of an epoch, which increases with every new leader. It is the
+ * ballot round in a cluster, or the number of starts of a single server.
  */
 export function epochNumber(epoch: Epoch): string {
   const { hi, lo } = epochParts(epoch);
-  // a restored single server counts its starts in the lowest 16 bits, which a ballot leaves at 0
+  // A restored single server counts its starts in the lowest 16 bits, which are 0 in a ballot.
   return String(hi > 0n ? hi + (lo & 0xffffn) : lo);
 }

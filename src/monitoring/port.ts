@@ -1,4 +1,4 @@
-/** The port for metrics, health and the status page. */
+/** The HTTP port for metrics, health checks and the status page. */
 
 import { Registry } from "prom-client";
 import { messageOf } from "../base/errors.ts";
@@ -10,32 +10,35 @@ import { registerMetrics } from "./metrics/prometheus.ts";
 import { STATUS_PAGE } from "./page/page.ts";
 import { StatusWatch } from "./status-watch.ts";
 
+/** Options for the monitoring port. */
 export interface PortOptions {
-  /** HOST:PORT; port 0 lets the system choose. */
+  /** The address to listen on, as HOST:PORT. With port 0, the system chooses a port. */
   readonly listen: string;
   /**
-   * A `Registry` of `prom-client`, served as it is. Add the metrics of servers with
-   * `registerMetrics`.
-   * @defaultValue a new one, with the metrics of the server
+   * A `prom-client` `Registry` to serve unchanged. Use `registerMetrics` to add a server's metrics
+   * to it.
+   * @defaultValue a new registry with the server's metrics
    */
   readonly registry?: ServedRegistry | undefined;
-  /** Lines of this process's log that were dropped. @defaultValue none are */
+  /** Returns the number of log lines that this process has dropped. @defaultValue always 0 */
   readonly logLinesDropped?: (() => number) | undefined;
 }
 
+/** The subset of a `prom-client` `Registry` that the monitoring port needs. */
 export interface ServedRegistry {
   readonly contentType: string;
   metrics(): Promise<string>;
 }
 
+/** Options for `serveMonitoring`. */
 export interface MonitoringOptions extends PortOptions {
   readonly server: OracleServer;
 }
 
 /**
- * Serves metrics, health and the status page of a server over HTTP, read-only and without TLS.
- * Nothing that it answers waits for the disk or for other nodes. Close it after the server.
- * @throws OracleError TSO_INVALID_OPTION if it cannot listen there
+ * Serves a server's metrics, health checks and status page over HTTP. The port is read-only and has
+ * no TLS. Its responses never wait for the disk or for other nodes. Close it after the server.
+ * @throws OracleError TSO_INVALID_OPTION if it cannot listen on the address.
  */
 export async function serveMonitoring(
   options: MonitoringOptions,
@@ -57,7 +60,10 @@ const PAGE: HttpAnswer = {
   body: Buffer.from(STATUS_PAGE.html),
 };
 
-/** It answers before there is a server: opening a node's data can take minutes. */
+/**
+ * The HTTP port for metrics, health checks and the status page. It can start before the server
+ * exists, because opening a node's data can take minutes.
+ */
 export class MonitoringPort {
   readonly #options: PortOptions;
   readonly #http: HttpPort;
@@ -75,19 +81,19 @@ export class MonitoringPort {
     this.#http = http;
   }
 
-  /** @throws OracleError TSO_INVALID_OPTION if it cannot listen there */
+  /** @throws OracleError TSO_INVALID_OPTION if it cannot listen on the address. */
   static async listen(options: PortOptions): Promise<MonitoringPort> {
     const http = await HttpPort.listen(options.listen, (request) => port.#answer(request));
     const port = new MonitoringPort(options, http);
     return port;
   }
 
-  /** HOST:PORT, with the port that the system chose. */
+  /** The bound address as HOST:PORT, with the actual port. */
   get address(): string {
     return this.#http.address;
   }
 
-  /** Answers for this server from now on. Called once. */
+  /** Starts reporting on `server`. Call it only once. */
   watch(server: OracleServer): void {
     this.#server = server;
     const stopped = (): void => this.stopping();
@@ -100,12 +106,12 @@ export class MonitoringPort {
       this.#unregister = registerMetrics({ server, registry: this.#ownRegistry, logLinesDropped });
   }
 
-  /** The node was told to stop: load balancers should leave it. */
+  /** Marks the node as shutting down, so that load balancers stop sending it traffic. */
   stopping(): void {
     this.#isStopping = true;
   }
 
-  /** Waits for nothing: answers that are not read yet are cut off. Safe to call twice. */
+  /** Closes the port immediately, dropping unread responses. It is safe to call twice. */
   close(): void {
     this.#unregister();
     this.#statusWatch?.close();
@@ -126,7 +132,7 @@ export class MonitoringPort {
         return this.#status.get();
       case "/":
         return accept.includes("text/html") ? PAGE : this.#metrics.get();
-      default: // as tsoracle in Rust answers
+      default: // like Rust tsoracle, serve metrics on any other path
         return this.#metrics.get();
     }
   }

@@ -1,31 +1,34 @@
-/** What the metrics say about the process itself. */
+/** Readings about the process itself. */
 import { monitorEventLoopDelay } from "node:perf_hooks";
 import { DescriptorWatch } from "../net/descriptors.ts";
 
+/** The resource usage of the server's process. */
 export interface ProcessReadings {
-  /** ms since 1970. */
+  /** When the process started, in ms since the Unix epoch. */
   readonly startedAtMs: number;
-  /** Processor time since the start. */
+  /** The CPU time used since the process started. */
   readonly cpuSeconds: number;
   readonly residentBytes: number;
   readonly heapUsedBytes: number;
   readonly openDescriptors: number | undefined;
   readonly maxDescriptors: number | undefined;
-  /** How late the event loop was, in seconds, since the last reading: median, 99 % and the most. */
+  /**
+   * The median, 99th percentile and maximum event loop delay since the last reading, in seconds.
+   */
   readonly eventLoopDelay: { readonly p50: number; readonly p99: number; readonly max: number };
-  /** Lines of the log that were dropped because its reader was too slow. */
+  /** The number of log lines dropped because the reader of the output was too slow. */
   readonly logLinesDropped: number;
 }
 
-/** How often the delay of the event loop is measured, ms. */
+/** The sampling interval for the event loop delay, in ms. */
 const DELAY_EVERY_MS = 20;
 
-/** Shared, since counting them can take a while. */
+/** Shared by all watches, because counting descriptors can be slow. */
 const DESCRIPTORS = new DescriptorWatch();
 
 /**
- * Reads the process. Each reader needs a watch of its own, because a reading begins the delay of
- * the event loop anew.
+ * Collects process readings. Each reader needs a separate instance, because a reading resets the
+ * event loop delay histogram.
  */
 export class ProcessWatch {
   readonly #delay = monitorEventLoopDelay({ resolution: DELAY_EVERY_MS });
@@ -42,7 +45,7 @@ export class ProcessWatch {
     const { user, system } = process.cpuUsage();
     const { heapUsed, rss } = process.memoryUsage();
     const descriptors = DESCRIPTORS.read();
-    // the measured times include the interval
+    // The measured times include the sampling interval.
     const late = (nanoseconds: number): number =>
       Math.max(0, nanoseconds / 1e9 - DELAY_EVERY_MS / 1e3);
     const hasMeasured = this.#delay.max > 0;

@@ -1,4 +1,4 @@
-/** Reads a server every few seconds, so that the status page knows of the last hour. */
+/** Samples a server every few seconds, so that the status page can show the last hour. */
 import type { ServerReadings } from "../server/rpc/readings.ts";
 import { History } from "./history.ts";
 import { ProcessWatch } from "./process-readings.ts";
@@ -10,13 +10,13 @@ export interface StatusWatchOptions {
     readings(): ServerReadings;
     states(options: { readonly signal: AbortSignal }): AsyncIterable<unknown>;
   };
-  /** How many lines of the log were dropped so far. @defaultValue none ever are */
+  /** Returns the number of log lines dropped so far. @defaultValue always 0 */
   readonly logLinesDropped?: (() => number) | undefined;
 }
 
 const EVERY_MS = 2_000;
 
-/** It does not keep the process running. */
+/** Its timer does not keep the process alive. */
 export class StatusWatch {
   readonly #server: StatusWatchOptions["server"];
   readonly #processWatch: ProcessWatch;
@@ -35,7 +35,7 @@ export class StatusWatch {
     void this.#followLeaders();
   }
 
-  /** What `/status.json` answers. */
+  /** Returns the content of `/status.json`. */
   status(): Status {
     return statusOf({
       server: this.#server.readings(),
@@ -59,7 +59,7 @@ export class StatusWatch {
     return process;
   }
 
-  /** A change of leader can be over before the timer comes round. */
+  /** Records leader changes as they happen, because polling could miss a short leadership. */
   async #followLeaders(): Promise<void> {
     for await (const _ of this.#server.states({ signal: this.#closed.signal })) {
       const server = this.#readings();
@@ -67,7 +67,9 @@ export class StatusWatch {
     }
   }
 
-  /** `undefined` where the host's `logStatus` throws: no caller waits here who could be told. */
+  /**
+   * Returns `undefined` if the application's `logStatus` throws, as there is no caller to notify.
+   */
   #readings(): ServerReadings | undefined {
     try {
       return this.#server.readings();
@@ -77,7 +79,7 @@ export class StatusWatch {
   }
 }
 
-/** ms since 1970. It never goes back, as the system's clock may. */
+/** Returns ms since the Unix epoch. Unlike the system clock, it never goes backwards. */
 function now(): number {
   return performance.timeOrigin + performance.now();
 }

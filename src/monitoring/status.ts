@@ -1,4 +1,4 @@
-/** The data of the status page, `/status.json`: what one node knows, ready to be shown. */
+/** Builds `/status.json`, one node's view of the cluster as the status page displays it. */
 
 import { DURATION_BOUNDS_S } from "../base/measures.ts";
 import { formatCount, formatSize } from "../format.ts";
@@ -11,12 +11,12 @@ import { epochNumber, knownLeader } from "./leader.ts";
 import type { ProcessReadings } from "./process-readings.ts";
 import { findOutage, warningsOf } from "./warnings.ts";
 
-/** Times are in ms since 1970, by this node's clock. What does not apply to the node is absent. */
+/** Times are in ms since the Unix epoch, by this node's clock. Inapplicable fields are absent. */
 export interface Status {
   readonly version: string;
   readonly nowMs: number;
   readonly startedAtMs: number;
-  /** Number of this node in its cluster. */
+  /** This node's ID in its cluster. */
   readonly node: number | undefined;
   /**
    * `ok`: clients are served, and nothing is wrong. `degraded`: clients are served, but something
@@ -25,7 +25,7 @@ export interface Status {
   readonly health: "ok" | "degraded" | "down";
   /** One sentence, as in `tsoracle status`. */
   readonly summary: string;
-  /** Whether this node answers clients. */
+  /** Whether this node is serving requests as the leader. */
   readonly serving: boolean;
   readonly leader:
     | { readonly name: string; readonly endpoint: string | undefined; readonly epoch?: string }
@@ -33,7 +33,7 @@ export interface Status {
   readonly warnings: readonly Warning[];
   /** All members of the cluster, this node included. */
   readonly nodes: readonly NodeStatus[];
-  /** Where the state is kept by other machines. */
+  /** The external store, if the driver uses one. */
   readonly store:
     | { readonly kind: string; readonly members: readonly StoreMemberStatus[] }
     | undefined;
@@ -52,11 +52,11 @@ export interface NodeStatus {
   readonly node: number;
   readonly role: "leader" | "follower" | "learner" | undefined;
   readonly isThisNode: boolean;
-  /** Where clients reach it, if known, else its address for the other nodes. */
+  /** The node's client address if known, or else its peer address. */
   readonly address: string;
-  /** Entries that it has yet to apply, or yet to learn of. */
+  /** The number of decided entries that the node has not yet applied or learned of. */
   readonly lag: number | undefined;
-  /** `in sync`, `not connected` */
+  /** A short description, such as `in sync` or `not connected`. */
   readonly state: string;
   readonly isFine: boolean;
 }
@@ -64,7 +64,7 @@ export interface NodeStatus {
 export interface StoreMemberStatus {
   readonly endpoint: string;
   readonly leads: boolean;
-  /** Its release and the size of its database, or why it does not answer. */
+  /** The member's version and database size, or the reason why it is not responding. */
   readonly state: string;
   readonly isFine: boolean;
 }
@@ -148,14 +148,14 @@ export function statusOf({ server, process, history, nowMs }: StatusParts): Stat
   };
 }
 
-/** Where clients are served. */
+/** Returns the summary for a cluster or server that is serving clients. */
 function summaryOf(readings: ServerReadings, nodes: readonly NodeStatus[]): string {
   const name = knownLeader(readings)?.name ?? "no node";
   if (!readings.serving)
     return readings.log === undefined
       ? `${name} leads`
       : `${name} leads, according to node ${readings.log.node}`;
-  if (nodes.length === 0) return `${name} answers its clients`;
+  if (nodes.length === 0) return `${name} is serving clients`;
   return inSync(name, nodes.filter(({ isFine }) => isFine).length, nodes.length);
 }
 
@@ -192,7 +192,7 @@ function stateOf(
   );
   if (work !== undefined) {
     const share = work.of ? `, ${Math.floor((100 * work.bytes) / work.of)} %` : "";
-    return { state: `loads a snapshot${share}`, isFine: false };
+    return { state: `loading a snapshot${share}`, isFine: false };
   }
   if (lag === undefined) return { state: "connected", isFine: true };
   return lag > IN_SYNC_ENTRIES
@@ -205,7 +205,7 @@ function storeMember(member: StoreMember): StoreMemberStatus {
   if (problem !== undefined) return { endpoint, leads, state: problem, isFine: false };
   const size =
     sizeBytes === undefined || quotaBytes === undefined
-      ? "answers"
+      ? "responding"
       : `${formatCount(sizeBytes / 2 ** 20)} of ${formatSize(quotaBytes)}`;
   const state = version === undefined ? size : `${size}, release ${version}`;
   return { endpoint, leads, state, isFine: true };

@@ -1,6 +1,6 @@
 /**
- * What is wrong with a node, or will be soon, and what to do about it. Each text is one sentence
- * without its full stop, or a few.
+ * Detects current and imminent problems on a node, and gives advice for each. A `problem` is one
+ * sentence without a full stop, and `advice` is one or more complete sentences.
  */
 
 import { formatCount, formatElapsed } from "../format.ts";
@@ -25,29 +25,29 @@ export interface Signs {
   readonly server: ServerReadings;
   readonly process: ProcessReadings;
   readonly nowMs: number;
-  /** In the last minute. */
+  /** Flush latency over the last minute. */
   readonly flushes: Latency | undefined;
-  /** The latest that the event loop was in the last minute. */
+  /** The maximum event loop delay in the last minute, in ms. */
   readonly lateMs: number;
-  /** In the last hour. */
+  /** This count and the next two cover the last hour. */
   readonly connectionsRefused: number;
   readonly logLinesDropped: number;
   readonly sessionsEvicted: number;
 }
 
-/** As the alert. */
+/** The same threshold as in the alert rule. */
 const SLOW_FLUSH_MS = 250;
-/** Of fewer writes, one that is slow says little. */
+/** With fewer flushes than this, the 99th percentile is not meaningful, so the median is used. */
 const MANY_FLUSHES = 100;
 const LONG_WRITE_MS = 2_000;
 const LATE_MS = 250;
 const SEQUENCES_SHARE = 0.9;
 const DESCRIPTORS_SHARE = 0.8;
 const FREE_BYTES = 256 * 1024 * 1024;
-/** A new leader begins above the last window, which reaches an hour beyond the clock at most. */
+/** A new leader starts above the last window, which extends at most an hour beyond the clock. */
 const AHEAD_MS = 3_600_000 + 60_000;
 
-/** The most urgent first. */
+/** Returns all warnings, most urgent first. */
 export function warningsOf(signs: Signs): readonly Warning[] {
   const outage = findOutage(signs.server);
   const found = [
@@ -69,7 +69,7 @@ export function warningsOf(signs: Signs): readonly Warning[] {
   );
 }
 
-/** `whyDown`, from what this node knows. */
+/** Applies `whyDown` to this node's view of the cluster. */
 export function findOutage(readings: ServerReadings): Warning | undefined {
   const { serving, role, log } = readings;
   if (serving) return undefined;
@@ -91,22 +91,22 @@ function aboutDisk({ server: { disk, log, oldestCommitMs }, flushes }: Signs): r
     found.push(
       warning(
         `the disk of the data directory has ${Math.floor(disk.freeBytes / 2 ** 20)} MiB left`,
-        "Free space on it, or enlarge it: a full disk stops the server.",
+        "Free up space or enlarge the disk. A full disk stops the server.",
       ),
     );
   const writingForMs = disk?.writingForMs ?? 0;
   if (writingForMs > LONG_WRITE_MS)
     found.push({
       severity: writingForMs > HANGING_WRITE_MS ? "urgent" : "warning",
-      problem: `a write to the disk has been under way for ${formatElapsed(writingForMs)}`,
+      problem: `a write to the disk has been in progress for ${formatElapsed(writingForMs)}`,
       advice:
-        "Look for errors of the disk in the system's log, and for other programs that write to it. If the write does not end, stop this node: the others continue without it.",
+        "Check the system log for disk errors, and check for other programs that write to the disk. If the write does not finish, stop this node; the others continue without it.",
     });
   else if (oldestCommitMs > LONG_WRITE_MS)
     found.push(
       warning(
         `a command has been waiting for ${formatElapsed(oldestCommitMs)} to become durable`,
-        "Look at the connections between the nodes, and at the flushes on the others.",
+        "Check the connections between the nodes, and the flush times on the other nodes.",
       ),
     );
   const { count = 0, median = 0, p99 = 0 } = flushes ?? {};
@@ -116,7 +116,7 @@ function aboutDisk({ server: { disk, log, oldestCommitMs }, flushes }: Signs): r
     found.push(
       warning(
         `writes to the disk are slow: ${share} took ${formatElapsed(slowMs)} or more in the last minute`,
-        "Sequence numbers wait for such a write. Give the data directory a faster disk, or one that no other program uses.",
+        "Every sequence request waits for a disk write. Move the data directory to a faster disk, or to one that no other program uses.",
       ),
     );
   return found;
@@ -129,7 +129,7 @@ function aboutPeers({ server: { log, serving } }: Signs): readonly Warning[] {
       ...peer,
       address: log.members.find(({ id }) => id === peer.node)?.address,
       cutOffFrom: peer.connected ? [] : [`node ${log.node}`],
-      // only a leader hears regularly how far the others are
+      // Only the leader receives regular progress reports from its peers.
       lag: serving && peer.connected ? peer.lag : undefined,
     }),
   );
@@ -141,17 +141,17 @@ function aboutState({ server, nowMs }: Signs): readonly Warning[] {
   const own = (log?.decidedThrough ?? 0) - (log?.appliedThrough ?? 0);
   if (log !== undefined)
     found.push(
-      ...checkLag(log.node, own, "It catches up by itself, unless this machine is too slow."),
+      ...checkLag(log.node, own, "The node catches up automatically, unless this machine is too slow."),
     );
-  // until the cluster is formed, `whyDown` names them
+  // Until the cluster has formed, `whyDown` reports these problems.
   if (log !== undefined && log.members.length > 0)
     for (const problem of log.problems)
-      found.push(warning(`node ${log.node}: ${problem}`, "The log of this node says more."));
+      found.push(warning(`node ${log.node}: ${problem}`, "See this node's log for details."));
   if (sequences >= SEQUENCES_SHARE * maxSequences)
     found.push(
       warning(
-        `${formatCount(sequences)} of at most ${formatCount(maxSequences)} sequences exist, and no new ones are created beyond that`,
-        "Start the nodes with a higher --max-seq-keys, one after the other.",
+        `${formatCount(sequences)} of at most ${formatCount(maxSequences)} sequences exist, and new ones are refused at the limit`,
+        "Restart the nodes one at a time with a higher --max-seq-keys.",
       ),
     );
   if (server.waitingLimits !== undefined)
@@ -159,15 +159,15 @@ function aboutState({ server, nowMs }: Signs): readonly Warning[] {
       severity: "note",
       problem: `limits are not in force yet: ${server.waitingLimits}`,
       advice:
-        "They are raised once this node leads, and every node runs a release that can read them.",
+        "The limits are raised once this node is the leader and every node runs a release that supports raising them.",
     });
-  // of the next timestamp: the high water is also above all leases
+  // Use the next timestamp, not the high water, which also covers the bounds of all leases.
   const aheadMs = server.serving ? server.highWaterMs - server.windowLeftMs - nowMs : 0;
   if (aheadMs > AHEAD_MS)
     found.push(
       warning(
         `timestamps are ${formatCount(aheadMs / 3_600_000)} hours ahead of this machine's clock`,
-        "They stay unique and keep rising. A new leader begins above the longest lease; if none is that long, the clock of a node is wrong, or was.",
+        "Timestamps remain unique and increasing. A new leader starts above the longest lease; if no lease is that long, a node's clock is or was wrong.",
       ),
     );
   return found;
@@ -194,33 +194,33 @@ function aboutProcess(signs: Signs): readonly Warning[] {
   const { process, connectionsRefused, logLinesDropped, lateMs } = signs;
   const { openDescriptors = 0, maxDescriptors = Number.POSITIVE_INFINITY } = process;
   const found: Warning[] = [];
-  const raise = "Raise the limit of open files, LimitNOFILE= of systemd or ulimit -n.";
+  const raise = "Raise the open file limit with systemd's LimitNOFILE= or with ulimit -n.";
   if (connectionsRefused > 0)
     found.push(
       warning(
-        `${formatCount(connectionsRefused)} connections of clients were refused in the last hour, because too many were open`,
-        `${raise} A client needs one connection for all of its calls.`,
+        `${formatCount(connectionsRefused)} client connections were refused in the last hour because too many were open`,
+        `${raise} A client needs only one connection for all of its calls.`,
       ),
     );
   if (openDescriptors >= DESCRIPTORS_SHARE * maxDescriptors)
     found.push(
       warning(
         `${formatCount(openDescriptors)} of at most ${formatCount(maxDescriptors)} file descriptors are in use`,
-        `${raise} Without a free one, connections are refused.`,
+        `${raise} When no descriptor is free, connections are refused.`,
       ),
     );
   if (logLinesDropped > 0)
     found.push(
       warning(
-        `${formatCount(logLinesDropped)} lines of the log were dropped in the last hour`,
-        "The program that reads the output of this process is too slow, or hangs. Calls are answered all the same.",
+        `${formatCount(logLinesDropped)} log lines were dropped in the last hour`,
+        "The program that reads this process's output is too slow or has hung. Calls are still being served.",
       ),
     );
   if (lateMs > LATE_MS)
     found.push(
       warning(
-        `this process stood still for ${formatElapsed(lateMs)} in the last minute, and every call waited`,
-        "Give it a processor core of its own, or look for a limit of processor time on its container.",
+        `the event loop stalled for ${formatElapsed(lateMs)} in the last minute, which delayed every call`,
+        "Give the process a dedicated CPU core, or check its container for a CPU limit.",
       ),
     );
   return found;
@@ -233,7 +233,7 @@ function aboutFaults({ server: { log, lastFault } }: Signs): readonly Warning[] 
     {
       severity: "note",
       problem: `last fault: ${fault}`,
-      advice: "It may be over. It is shown until this node leads again.",
+      advice: "The fault may already be resolved. It is shown until this node next becomes the leader.",
     },
   ];
 }

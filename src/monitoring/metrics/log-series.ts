@@ -1,4 +1,4 @@
-/** What a node of a cluster reports about its log and its peers. */
+/** Metrics for a cluster node's log and peers. */
 import type { LogStatus } from "../../server/shared/log-status.ts";
 import type { Labelled, Readings, Series } from "./series-types.ts";
 
@@ -12,7 +12,7 @@ export const LOG_SERIES: readonly Series[] = [
   {
     name: "tsoracle_log_durable_slot",
     type: "gauge",
-    help: "Slot of the last entry that this node's disk holds.",
+    help: "Slot of the last entry that is durable on this node's disk.",
     read: ({ server }) => server.log?.durableThrough,
   },
   {
@@ -36,35 +36,35 @@ export const LOG_SERIES: readonly Series[] = [
   {
     name: "tsoracle_peer_connected",
     type: "gauge",
-    help: "1 while this node can send to the peer, otherwise 0.",
+    help: "1 if this node is connected to the peer, otherwise 0.",
     labels: ["peer"],
     read: ofPeers(({ connected }) => (connected ? 1 : 0)),
   },
   {
     name: "tsoracle_peer_lag_entries",
     type: "gauge",
-    help: "Decided log entries that the peer did not know of when this node last heard from it.",
+    help: "Number of decided log entries by which the peer was behind at its last report.",
     labels: ["peer"],
     read: ofPeers(({ lag }) => lag),
   },
   {
     name: "tsoracle_peer_queued_bytes",
     type: "gauge",
-    help: "Messages that wait to be sent to the peer, in bytes.",
+    help: "Size of the messages queued for the peer, in bytes.",
     labels: ["peer"],
     read: ofPeers(({ queuedBytes }) => queuedBytes),
   },
   {
     name: "tsoracle_peer_messages_dropped_total",
     type: "counter",
-    help: "Messages to the peer that were dropped: its queue was full or there was no connection.",
+    help: "Messages to the peer that were dropped because its queue was full or it was disconnected.",
     labels: ["peer"],
     read: ofPeers(({ dropped }) => dropped),
   },
   {
     name: "tsoracle_messages_ignored_total",
     type: "counter",
-    help: "Messages of peers that this node ignored, by reason.",
+    help: "Messages from peers that this node ignored, by reason.",
     labels: ["reason"],
     read: ({ server: { log } }) =>
       log &&
@@ -79,7 +79,7 @@ export const LOG_SERIES: readonly Series[] = [
   {
     name: "tsoracle_snapshot_progress_ratio",
     type: "gauge",
-    help: "Part of a snapshot that is restored, sent or received so far, from 0 to 1.",
+    help: "Progress of a snapshot that is being restored, sent or received, from 0 to 1.",
     labels: ["type", "peer"],
     read: ({ server: { log } }) =>
       log?.work.flatMap(({ type, peer, bytes, of }) =>

@@ -1,4 +1,4 @@
-/** The series of tsoracle in Rust, with its names and meanings, so that its dashboards work. */
+/** Metrics with the same names and meanings as in Rust tsoracle, so that its dashboards work. */
 import type { ServerReadings } from "../../server/rpc/readings.ts";
 import type { Readings, Series } from "./series-types.ts";
 
@@ -18,7 +18,7 @@ export const ORIGINAL_SERIES: readonly Series[] = [
   {
     name: "tsoracle_get_ts_timestamps_issued",
     type: "untyped",
-    help: "Timestamps granted since the start.",
+    help: "Timestamps granted since the server started.",
     read: ({ server }) => server.counters.timestampsIssued,
   },
   {
@@ -36,13 +36,13 @@ export const ORIGINAL_SERIES: readonly Series[] = [
   {
     name: "tsoracle_get_seq_values_issued",
     type: "untyped",
-    help: "Numbers of sequences that GetSeq has granted since the start.",
+    help: "Sequence values granted by GetSeq since the server started.",
     read: ({ server }) => server.requests.seqValues,
   },
   {
     name: "tsoracle_get_seq_cardinality_rejected_total",
     type: "counter",
-    help: "GetSeq calls refused because the limit of sequences was reached.",
+    help: "GetSeq calls refused because the limit on sequences was reached.",
     read: ({ server }) => server.requests.seqKeyLimit,
   },
   {
@@ -60,19 +60,19 @@ export const ORIGINAL_SERIES: readonly Series[] = [
   {
     name: "tsoracle_get_seq_batch_values_issued",
     type: "untyped",
-    help: "Numbers of sequences that GetSeqBatch has granted since the start.",
+    help: "Sequence values granted by GetSeqBatch since the server started.",
     read: ({ server }) => server.requests.batchValues,
   },
   {
     name: "tsoracle_get_seq_batch_cardinality_rejected_total",
     type: "counter",
-    help: "GetSeqBatch calls refused because the limit of sequences was reached.",
+    help: "GetSeqBatch calls refused because the limit on sequences was reached.",
     read: ({ server }) => server.requests.batchKeyLimit,
   },
   {
     name: "tsoracle_get_seq_batch_keys",
     type: "summary",
-    help: "Sequences named in each GetSeqBatch call.",
+    help: "Number of keys in each GetSeqBatch call.",
     read: ({ server }) => server.batchKeys,
   },
   {
@@ -108,79 +108,79 @@ export const ORIGINAL_SERIES: readonly Series[] = [
   {
     name: "tsoracle_not_leader_total",
     type: "counter",
-    help: "Calls of all methods that were refused because this node does not lead.",
+    help: "Calls to any method that were refused because this node is not the leader.",
     read: ({ server }) => server.counters.notLeader,
   },
   {
     name: "tsoracle_leader_transition_total",
     type: "counter",
-    help: "Changes of leadership that this node has noticed, its own first one included.",
+    help: "Leadership changes that this node has observed, including the first.",
     read: ({ server }) => server.leadershipChanges,
   },
   {
     name: "tsoracle_leader_transition_fence_transient_retries_total",
     type: "counter",
-    help: "Take-overs as the new leader that failed for the moment and were repeated.",
+    help: "Take-over attempts that failed with a transient error and were retried.",
     read: ({ server }) => server.counters.fenceRetries,
   },
   {
     name: "tsoracle_leader_transition_fence_latency",
     type: "summary",
-    help: "Time from becoming the leader to answering callers, in seconds.",
+    help: "Time from becoming the leader to serving requests, in seconds.",
     read: ({ server }) => server.takeOvers,
   },
   {
     name: "tsoracle_window_extensions_total",
     type: "counter",
-    help: "Writes that extended the window of timestamps, without those for leases.",
+    help: "Writes that extended the timestamp window, excluding those for leases.",
     read: ({ server }) => server.extensions.count,
   },
   {
     name: "tsoracle_window_extension_latency",
     type: "summary",
-    help: "Duration of the writes that extended the window of timestamps, in seconds.",
+    help: "Duration of the writes that extended the timestamp window, in seconds.",
     read: ({ server }) => server.extensions,
   },
   {
     name: "tsoracle_window_extensions_ignored_not_leader_total",
     type: "counter",
-    help: "Extensions of the window without effect, because this node had ceased to lead.",
+    help: "Window extensions that had no effect because this node was no longer the leader.",
     read: ({ server }) => server.extensionsIgnored.notLeader,
   },
   {
     name: "tsoracle_window_extensions_ignored_epoch_mismatch_total",
     type: "counter",
-    help: "Extensions of the window without effect, because they belonged to an earlier leadership.",
+    help: "Window extensions that had no effect because they belonged to an earlier leadership.",
     read: ({ server }) => server.extensionsIgnored.epochMismatch,
   },
   {
     name: "tsoracle_window_extensions_ignored_not_advanced_total",
     type: "counter",
-    help: "Extensions of the window without effect, because it reached as far already.",
+    help: "Window extensions that had no effect because the window already reached that far.",
     read: ({ server }) => server.extensionsIgnored.notAdvanced,
   },
   {
     name: "tsoracle_schema_active_write_version",
     type: "gauge",
-    help: "Highest format of log entries that this cluster may write.",
+    help: "Highest log entry format that this cluster may write.",
     read: ({ server }) => server.log?.readings?.formats.common,
   },
   {
     name: "tsoracle_schema_min_readable_version",
     type: "gauge",
-    help: "Lowest format of log entries that this node reads.",
+    help: "Lowest log entry format that this node can read.",
     read: ({ server }) => server.log?.readings?.formats.min,
   },
   {
     name: "tsoracle_schema_max_readable_version",
     type: "gauge",
-    help: "Highest format of log entries that this node reads.",
+    help: "Highest log entry format that this node can read.",
     read: ({ server }) => server.log?.readings?.formats.max,
   },
   {
     name: "tsoracle_schema_min_member_read_capability",
     type: "gauge",
-    help: "Highest format of log entries that every member is known to read.",
+    help: "Highest log entry format that every member is known to support.",
     read: ({ server }) => server.log?.readings?.formats.common,
   },
   {
@@ -192,13 +192,13 @@ export const ORIGINAL_SERIES: readonly Series[] = [
   {
     name: "tsoracle_paxos_snapshot_failures_total",
     type: "counter",
-    help: "Snapshots that this node could not write.",
+    help: "Snapshots that this node failed to write.",
     read: ({ server }) => server.log?.readings?.snapshots.failed,
   },
   {
     name: "tsoracle_paxos_snapshot_last_index",
     type: "gauge",
-    help: "Slot of the last log entry in the newest snapshot on this disk, 0 if there is none.",
+    help: "Slot of the last log entry in the newest snapshot on this disk; 0 if there is none.",
     read: ({ server }) => server.log && (server.log.snapshot?.slot ?? 0),
   },
 ];

@@ -1,11 +1,11 @@
-/** What the process reports about itself. Names without `tsoracle_` are those of all exporters. */
+/** Process metrics. Names without the `tsoracle_` prefix follow common exporter conventions. */
 import type { Series } from "./series-types.ts";
 
 export const PROCESS_SERIES: readonly Series[] = [
   {
     name: "tsoracle_event_loop_delay_seconds",
     type: "summary", // only a summary may have the label "quantile"
-    help: "How late the event loop was since the last scrape, in seconds, by quantile.",
+    help: "Event loop delay since the last scrape, in seconds, by quantile.",
     labels: ["quantile"],
     read: ({ process: { eventLoopDelay } }) => [
       { labels: { quantile: "0.5" }, value: eventLoopDelay.p50 },
@@ -16,25 +16,25 @@ export const PROCESS_SERIES: readonly Series[] = [
   {
     name: "tsoracle_log_lines_dropped_total",
     type: "counter",
-    help: "Lines of the server's log that were dropped because their reader was too slow.",
+    help: "Log lines dropped because the reader of the server's output was too slow.",
     read: ({ process }) => process.logLinesDropped,
   },
   {
     name: "process_start_time_seconds",
     type: "gauge",
-    help: "When the process started, in seconds since 1970.",
+    help: "Start time of the process, in seconds since the Unix epoch.",
     read: ({ process }) => process.startedAtMs / 1000,
   },
   {
     name: "process_cpu_seconds_total",
     type: "counter",
-    help: "Processor time that the process has used, in seconds.",
+    help: "CPU time used by the process, in seconds.",
     read: ({ process }) => process.cpuSeconds,
   },
   {
     name: "process_resident_memory_bytes",
     type: "gauge",
-    help: "Memory that the process occupies, in bytes.",
+    help: "Resident memory of the process, in bytes.",
     read: ({ process }) => process.residentBytes,
   },
   {
@@ -46,13 +46,13 @@ export const PROCESS_SERIES: readonly Series[] = [
   {
     name: "process_max_fds",
     type: "gauge",
-    help: "File descriptors that the process may open.",
+    help: "Maximum number of open file descriptors.",
     read: ({ process }) => process.maxDescriptors,
   },
   {
     name: "nodejs_heap_used_bytes",
     type: "gauge",
-    help: "Memory that the heap of JavaScript uses, in bytes.",
+    help: "JavaScript heap in use, in bytes.",
     read: ({ process }) => process.heapUsedBytes,
   },
 ];

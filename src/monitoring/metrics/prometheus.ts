@@ -1,4 +1,4 @@
-/** Puts the series of a server into a registry of `prom-client`. */
+/** Registers a server's metrics in a `prom-client` registry. */
 
 import { OracleError } from "../../base/errors.ts";
 import { Histogram, RecentValues } from "../../base/measures.ts";
@@ -9,7 +9,9 @@ import { ProcessWatch } from "../process-readings.ts";
 import { PROCESS_SERIES } from "./process-series.ts";
 import { type Labelled, METRICS, type Readings, type Series, type Value } from "./series.ts";
 
-/** What is used of a `Registry` of `prom-client`, whichever copy of the package it comes from. */
+/**
+ * The subset of a `prom-client` `Registry` that is needed, so that any copy of the package works.
+ */
 export interface MetricsRegistry {
   readonly contentType: string;
   registerMetric(metric: object): void;
@@ -17,17 +19,18 @@ export interface MetricsRegistry {
   removeSingleMetric(name: string): void;
 }
 
+/** Options for `registerMetrics`. */
 export interface MetricsOptions {
   readonly server: Pick<OracleServer, "readings">;
-  /** A `Registry` of `prom-client`; its `register` is one. */
+  /** A `prom-client` `Registry`, such as its global `register`. */
   readonly registry: MetricsRegistry;
   /**
-   * Added to every series of this server. Servers that share a registry need different ones:
-   * `{ oracle: "orders" }`.
-   * @defaultValue none
+   * Labels to add to this server's metrics, such as `{ oracle: "orders" }`. Servers that share a
+   * registry must have different labels.
+   * @defaultValue no labels
    */
   readonly labels?: Readonly<Record<string, string>> | undefined;
-  /** Lines of this process's log that were dropped. @defaultValue none are */
+  /** Returns the number of log lines that this process has dropped. @defaultValue always 0 */
   readonly logLinesDropped?: (() => number) | undefined;
 }
 
@@ -41,12 +44,12 @@ interface Source {
 const registered = new WeakMap<object, Set<Source>>();
 
 /**
- * Adds the metrics of `server` to `registry`. They are read when the registry is. A series of the
- * process that the registry has already, from `collectDefaultMetrics`, stays as it is.
+ * Adds the metrics of `server` to `registry`. Their values are read on each scrape. Process metrics
+ * that the registry already has, for example from `collectDefaultMetrics`, are left unchanged.
  *
- * @returns removes them again.
- * @throws OracleError TSO_INVALID_OPTION if the registry has the metrics of another server with the
- * same labels, or another metric of the same name; or if a label cannot be used.
+ * @returns a function that removes the metrics.
+ * @throws OracleError TSO_INVALID_OPTION if a label name is invalid, or if the registry already has
+ * another server with the same labels or another metric with the same name.
  */
 export function registerMetrics(options: MetricsOptions): () => void {
   warnOfUnknownOptions("registerMetrics", options, {
@@ -69,8 +72,8 @@ export function registerMetrics(options: MetricsOptions): () => void {
     if (textOf(other.labels) === textOf(labels))
       throw new OracleError(
         "TSO_INVALID_OPTION",
-        `the registry has the metrics of another server with the labels ${textOf(labels)} ` +
-          'already: pass each server different labels, such as { oracle: "orders" }',
+        `the registry already has the metrics of another server with the labels ${textOf(labels)}; ` +
+          'pass each server different labels, such as { oracle: "orders" }',
       );
   if (sources.size === 0) addMetrics(registry, sources);
   const watch = new ProcessWatch({ logLinesDropped });
@@ -93,8 +96,8 @@ function checkLabel(name: string): void {
   if (!/^(?!__)[a-zA-Z_][a-zA-Z0-9_]*$/.test(name) || OWN_LABELS.has(name))
     throw new OracleError(
       "TSO_INVALID_OPTION",
-      `labels.${name}: a label has letters, digits and _, and is none of ` +
-        `${[...OWN_LABELS].join(", ")}, which the series have already`,
+      `labels.${name}: a label name may contain only letters, digits and _, and must not be one of ` +
+        `${[...OWN_LABELS].join(", ")}, which the metrics already use`,
     );
 }
 
@@ -104,7 +107,7 @@ function addMetrics(registry: MetricsRegistry, sources: ReadonlySet<Source>): vo
   if (conflict !== undefined)
     throw new OracleError(
       "TSO_INVALID_OPTION",
-      `the registry has another metric with the name ${conflict.name}`,
+      `the registry already has another metric named ${conflict.name}`,
     );
   for (const series of METRICS)
     if (!isTaken(series)) registry.registerMetric(new OracleMetric(series, registry, sources));
@@ -120,9 +123,9 @@ interface Sample {
 
 const QUANTILES = [0, 0.5, 0.9, 0.95, 0.99, 0.999, 1];
 
-/** A metric as a registry uses it. */
+/** Implements the metric interface that a `prom-client` registry expects. */
 class OracleMetric {
-  /** A registry in the format of OpenMetrics removes `_total`, and adds it again to each line. */
+  /** Mutable, because an OpenMetrics registry strips `_total` and appends it to each line. */
   name: string;
   readonly help: string;
   readonly #series: Series;
@@ -148,7 +151,7 @@ class OracleMetric {
     return { name, help, type, aggregator: "sum", values: this.#samples() };
   }
 
-  /** For `registry.resetMetrics()`: a server's counts go on until it ends. */
+  /** Called by `registry.resetMetrics()`. A server's counters are never reset. */
   reset(): void {}
 
   #samples(): readonly Sample[] {
@@ -186,7 +189,7 @@ function samplesOf(name: string, value: Value, labels: Labelled["labels"]): read
   return value.map((each) => ({ labels: { ...labels, ...each.labels }, value: each.value }));
 }
 
-/** A registry reads all metrics in one go: they share one reading. */
+/** Caches one reading per scrape. A registry reads all of its metrics synchronously. */
 function oncePerScrape(read: () => Readings): () => Readings {
   let current: Readings | undefined;
   return () => {

@@ -1,6 +1,7 @@
 /**
- * The one table of metrics. The port, the dashboard, the alert rules and the manual are made from
- * it. A name, once released, keeps its meaning: dashboards and alerts of users depend on it.
+ * The single table of metrics, from which the HTTP output, the dashboard, the alert rules and the
+ * manual are generated. A released name must keep its meaning, because users' dashboards and alerts
+ * depend on it.
  */
 import { LOG_SERIES } from "./log-series.ts";
 import { ORIGINAL_SERIES } from "./original-series.ts";
@@ -11,6 +12,7 @@ import { STORE_SERIES } from "./store-series.ts";
 
 export type { Labelled, Readings, Series, Value } from "./series-types.ts";
 
+/** The definitions of all metrics that a server exports. */
 export const METRICS: readonly Series[] = [
   ...SERVER_SERIES,
   ...LOG_SERIES,

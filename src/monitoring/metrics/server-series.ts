@@ -1,4 +1,4 @@
-/** What a server reports, whatever it keeps its state in. */
+/** Metrics that every server reports, regardless of its driver. */
 import { epochNumber, knownLeader } from "../leader.ts";
 import type { Series } from "./series-types.ts";
 
@@ -6,32 +6,32 @@ export const SERVER_SERIES: readonly Series[] = [
   {
     name: "tsoracle_build_info",
     type: "gauge",
-    help: "Always 1; the label has the release of this server.",
+    help: "Always 1; the label contains this server's version.",
     labels: ["version"],
     read: ({ server }) => [{ labels: { version: server.version }, value: 1 }],
   },
   {
     name: "tsoracle_serving",
     type: "gauge",
-    help: "1 while this node answers callers, otherwise 0.",
+    help: "1 if this node is serving requests as the leader, otherwise 0.",
     read: ({ server }) => (server.serving ? 1 : 0),
   },
   {
     name: "tsoracle_leader_node",
     type: "gauge",
-    help: "Number of the node that leads, as this node knows it; 0 if it knows none.",
+    help: "ID of the leader according to this node; 0 if no leader is known.",
     read: ({ server }) => server.log && (knownLeader(server)?.node ?? 0),
   },
   {
     name: "tsoracle_epoch",
     type: "gauge",
-    help: "Number of the current leadership, which grows with every new leader; 0 if none is known.",
+    help: "Epoch of the current leader, which increases with every new leader; 0 if none is known.",
     read: ({ server }) => (server.epoch === undefined ? 0 : Number(epochNumber(server.epoch))),
   },
   {
     name: "tsoracle_calls_total",
     type: "counter",
-    help: "Calls that have ended, by method and gRPC status.",
+    help: "Completed calls, by method and gRPC status.",
     labels: ["method", "status"],
     read: ({ server }) =>
       server.calls.map(({ method, status, count }) => ({
@@ -42,55 +42,55 @@ export const SERVER_SERIES: readonly Series[] = [
   {
     name: "tsoracle_pending_requests",
     type: "gauge",
-    help: "Calls that wait for the log or the disk.",
+    help: "Calls waiting for the log or the disk.",
     read: ({ server }) => server.pending,
   },
   {
     name: "tsoracle_connections",
     type: "gauge",
-    help: "Open connections of clients.",
+    help: "Open client connections.",
     read: ({ server }) => server.connections,
   },
   {
     name: "tsoracle_connections_refused_total",
     type: "counter",
-    help: "Connections of clients that were refused because too many were open.",
+    help: "Client connections refused because too many were open.",
     read: ({ server }) => server.connectionsRefused,
   },
   {
     name: "tsoracle_window_remaining_seconds",
     type: "gauge",
-    help: "How far this node can grant timestamps from memory, in seconds; 0 if it does not serve.",
+    help: "Time left in the timestamp window, in seconds; 0 if this node is not serving.",
     read: ({ server }) => server.windowLeftMs / 1000,
   },
   {
     name: "tsoracle_window_waits_total",
     type: "counter",
-    help: "GetTs calls that waited for an extension of the window of timestamps.",
+    help: "GetTs calls that waited for an extension of the timestamp window.",
     read: ({ server }) => server.counters.waitedForExtension,
   },
   {
     name: "tsoracle_high_water_timestamp_seconds",
     type: "gauge",
-    help: "Latest time up to which timestamps may have been granted, in seconds since 1970.",
+    help: "Latest time up to which timestamps may have been granted, in seconds since the Unix epoch.",
     read: ({ server }) => server.highWaterMs / 1000,
   },
   {
     name: "tsoracle_sequences",
     type: "gauge",
-    help: "Sequences on record.",
+    help: "Stored sequences.",
     read: ({ server }) => server.sequences,
   },
   {
     name: "tsoracle_sequences_limit",
     type: "gauge",
-    help: "Sequences that there can be: a call for one more is refused.",
+    help: "Maximum number of sequences; at the limit, calls for new keys are refused.",
     read: ({ server }) => server.maxSequences,
   },
   {
     name: "tsoracle_leases",
     type: "gauge",
-    help: "Leases on record.",
+    help: "Stored leases.",
     read: ({ server }) => server.leases,
   },
   {
@@ -126,43 +126,43 @@ export const SERVER_SERIES: readonly Series[] = [
   {
     name: "tsoracle_session_answers_limit",
     type: "gauge",
-    help: "Maximum number of such answers; absent before the first claim or session.",
+    help: "Maximum number of answers that sessions keep; absent before the first claim or session.",
     read: ({ server }) => server.claims?.maxAnswers,
   },
   {
     name: "tsoracle_sessions_evicted_total",
     type: "counter",
-    help: "Sessions that this node closed because sessions or answers exceeded 80 % of their limit.",
+    help: "Sessions that this node closed because sessions or answers exceeded 80% of their limit.",
     read: ({ server }) => server.counters.sessionsEvicted,
   },
   {
     name: "tsoracle_commit_duration_seconds",
     type: "histogram",
-    help: "Time from the proposal of a command until it is durable and applied here, in seconds.",
+    help: "Time from proposing a command until it is durable and applied on this node, in seconds.",
     read: ({ server }) => server.commits,
   },
   {
     name: "tsoracle_confirm_duration_seconds",
     type: "histogram",
-    help: "Time to prove that this node still leads, before it answers from memory, in seconds.",
+    help: "Time to confirm leadership before responding from memory, in seconds.",
     read: ({ server }) => server.confirmations,
   },
   {
     name: "tsoracle_flush_duration_seconds",
     type: "histogram",
-    help: "Duration of writes to the disk with their flush, in seconds.",
+    help: "Duration of disk writes, including the flush, in seconds.",
     read: ({ server }) => server.disk?.flushes,
   },
   {
     name: "tsoracle_write_in_progress_seconds",
     type: "gauge",
-    help: "Age of the write to the disk that is under way, in seconds; 0 if there is none.",
+    help: "Age of the disk write in progress, in seconds; 0 if there is none.",
     read: ({ server }) => server.disk && server.disk.writingForMs / 1000,
   },
   {
     name: "tsoracle_disk_free_bytes",
     type: "gauge",
-    help: "Free space of the disk with the data, in bytes.",
+    help: "Free space on the data directory's disk, in bytes.",
     read: ({ server }) => server.disk?.freeBytes,
   },
 ];

@@ -1,4 +1,4 @@
-/** What a server reports about a store that other machines run, such as etcd. */
+/** Metrics for an external store, such as etcd. */
 import type { StoreMember } from "../../oracle/store-status.ts";
 import type { Labelled, Readings, Series } from "./series-types.ts";
 
@@ -6,28 +6,28 @@ export const STORE_SERIES: readonly Series[] = [
   {
     name: "tsoracle_store_member_up",
     type: "gauge",
-    help: "1 if the member of the store (etcd) answered this server when it last asked, otherwise 0.",
+    help: "1 if the store (etcd) member responded to this server's last status request, otherwise 0.",
     labels: ["member"],
     read: ofMembers(({ problem }) => (problem === undefined ? 1 : 0)),
   },
   {
     name: "tsoracle_store_database_bytes",
     type: "gauge",
-    help: "Size of the database of the member, in bytes.",
+    help: "Size of the member's database, in bytes.",
     labels: ["member"],
     read: ofMembers(({ sizeBytes }) => sizeBytes),
   },
   {
     name: "tsoracle_store_quota_bytes",
     type: "gauge",
-    help: "Size at which the member refuses every write, in bytes; 2 GiB where an older etcd does not tell.",
+    help: "Database size at which the member refuses writes, in bytes; 2 GiB if an older etcd does not report it.",
     labels: ["member"],
     read: ofMembers(({ quotaBytes }) => quotaBytes),
   },
   {
     name: "tsoracle_store_warning",
     type: "gauge",
-    help: "Trouble of the store by its kind: 1 if it can wait, 2 if the store does not work or will not soon.",
+    help: "Store problems by kind: 1 for a warning, 2 if the store is failing or about to fail.",
     labels: ["about"],
     read: ({ server: { store } }) =>
       store?.warnings

@@ -4,14 +4,13 @@ import type { Elements, PageElement } from "./elements.ts";
 import type { Texts } from "./texts.ts";
 
 /**
- * The last hour on the status page: a lane for each node that led, above it the numbers that this
- * node issued, and the leader changes as a list. The page contains this class as text, so it may
- * use nothing from outside but types.
+ * Draws the last hour on the status page: this node's traffic, a lane for each leader, and a list
+ * of leader changes. The class's source is inlined in the page, so it may import only types.
  */
 export class Chart {
   readonly #elements: Elements;
   readonly #texts: Texts;
-  /** What the chart spans, ms. */
+  /** The time range of the chart, in ms. */
   #fromMs = 0;
   #throughMs = 0;
 
@@ -20,7 +19,7 @@ export class Chart {
     this.#texts = texts;
   }
 
-  /** The drawing. What it says of the leaders is in `changes` as well. */
+  /** Builds the chart. `changes` provides its leader information as text. */
   rows(status: Status): readonly PageElement[] {
     const { nowMs, startedAtMs, rates, leaderships, nodes } = status;
     const traffic: readonly TrafficPoint[] =
@@ -41,7 +40,7 @@ export class Chart {
       ...(names.length < 2
         ? []
         : [
-            this.#elements.create("span", "caption", "Who led"),
+            this.#elements.create("span", "caption", "Leader"),
             ...names.flatMap((name) => this.#lane(name, leaderships)),
           ]),
       this.#elements.create("span"),
@@ -49,14 +48,14 @@ export class Chart {
     ];
   }
 
-  /** The leader changes in words, the newest first. */
+  /** Describes the leader changes, newest first. */
   changes(leaderships: readonly Leadership[]): readonly string[] {
     return leaderships
       .flatMap(({ name, epoch, fromMs }, index) => {
         const before = leaderships[index - 1];
         if (before === undefined || (before.name === name && before.epoch === epoch)) return [];
         const gapMs = fromMs - (before.throughMs ?? fromMs);
-        // others may have known one: a node that was cut off learns of it late
+        // Other nodes may have had a leader, because a partitioned node learns of it late.
         const gap =
           gapMs < 1_000 ? "" : `; this node knew of no leader for ${this.#texts.elapsed(gapMs)}`;
         const from = before.name === name ? "was elected again" : `took over from ${before.name}`;
@@ -65,7 +64,7 @@ export class Chart {
       .reverse();
   }
 
-  /** A label and an area, if there was anything to count. */
+  /** Builds a label and an area chart, unless there was no traffic. */
   #trafficRow(
     label: string,
     traffic: readonly TrafficPoint[],
@@ -109,7 +108,7 @@ export class Chart {
     return [this.#elements.create("span", "label", this.#texts.capitalized(name)), lane];
   }
 
-  /** Times of the clock at round distances; those with seconds need more room. */
+  /** Builds a time axis with ticks at round intervals. Labels with seconds need more room. */
   #axis(): PageElement {
     const spanMs = this.#throughMs - this.#fromMs;
     const stepMs =
@@ -123,14 +122,14 @@ export class Chart {
     for (let at = first; at <= this.#throughMs; at += stepMs) {
       const tick = this.#elements.create("span", "", this.#texts.time(at, precision));
       const share = this.#share(at);
-      if (share < 0.1 || share > 0.9) continue; // it would reach beyond the chart
+      if (share < 0.1 || share > 0.9) continue; // the label would overflow the chart
       tick.style["left"] = `${100 * share}%`;
       axis.append(tick);
     }
     return axis;
   }
 
-  /** Where a time is on the chart, 0 to 1. */
+  /** Returns the position of a time on the chart, from 0 to 1. */
   #share(ms: number): number {
     const share = (ms - this.#fromMs) / (this.#throughMs - this.#fromMs);
     return Math.min(1, Math.max(0, share));

@@ -1,6 +1,6 @@
 /**
- * Types of the browser's objects, as far as the status page uses them. TypeScript's own DOM types
- * would declare globals like `name` and `event` for all sources.
+ * The subset of the DOM types that the status page uses. TypeScript's DOM library would declare
+ * globals such as `name` and `event` for every source file.
  */
 
 export interface PageElement {
@@ -35,12 +35,12 @@ export interface PageWindow {
 }
 
 /**
- * Makes and changes elements of the status page. Text is only ever set as text, never as HTML. The
- * page contains this class as text, so it may use nothing from outside but types.
+ * Creates and updates elements of the status page. Content is always set as text, never as HTML.
+ * The class's source is inlined in the page, so it may import only types.
  */
 export class Elements {
   readonly #document: PageDocument;
-  /** What each element shows: one that would not change keeps the reader's selection. */
+  /** The data last shown in each element. Skipping no-op updates preserves text selection. */
   readonly #shown = new Map<string, string>();
 
   constructor(document: PageDocument) {
@@ -65,7 +65,7 @@ export class Elements {
     this.fill(id, text, () => [text]);
   }
 
-  /** Fills an element anew where `data` differs from the last time. */
+  /** Replaces an element's content if `data` has changed since the last call. */
   fill(id: string, data: unknown, content: () => readonly (PageElement | string)[]): void {
     const key = JSON.stringify(data);
     if (this.#shown.get(id) === key) return;

@@ -1,7 +1,6 @@
 /**
- * The status page: one page of HTML that needs nothing but `status.json` from the same port. Its
- * script is the source text of the classes in the files `page-*.ts`, which is why these use nothing
- * from outside.
+ * The status page, a single HTML document that needs only `status.json` from the same port. Its
+ * script is the source text of the classes in this folder, so those classes may import only types.
  */
 import { createHash } from "node:crypto";
 import { Chart } from "./chart.ts";
@@ -11,9 +10,7 @@ import { STYLE } from "./style.ts";
 import { Texts } from "./texts.ts";
 import { View } from "./view.ts";
 
-/**
- * esbuild, which tsx uses, adds calls of `__name` to classes and functions to keep their names.
- */
+/** `__name` is defined because esbuild, which tsx uses, inserts calls to it to preserve names. */
 const SCRIPT = `"use strict";
 const __name = (value) => value;
 ${Object.entries({ Texts, Elements, Chart, View, Poll })
@@ -30,7 +27,7 @@ const ICON = `data:image/svg+xml,${encodeURIComponent(
   '<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 16 16"><circle cx="8" cy="8" r="7" fill="#2b6c8f"/><path d="M8 3.8V8l2.8 1.9" fill="none" stroke="#fff" stroke-width="1.6" stroke-linecap="round"/></svg>',
 )}`;
 
-/** One for each health; the style shows one at a time. */
+/** One icon per health state. The stylesheet shows one at a time. */
 const MARKS = `<svg id="mark" viewBox="0 0 40 40" aria-hidden="true">
 <circle cx="20" cy="20" r="19"/>
 <path class="ok" d="M12 20.5l5.5 5.5L28.5 14.5"/>
@@ -57,7 +54,7 @@ const HTML = `<!doctype html>
 <main>
 <section id="top" aria-labelledby="summary">
 ${MARKS}
-<h1 id="summary">Asking this node&hellip;</h1>
+<h1 id="summary">Loading status&hellip;</h1>
 <p id="about"></p>
 <noscript><p>This page needs JavaScript. <a href="status.json">status.json</a> has the same data.</p></noscript>
 </section>
@@ -96,14 +93,14 @@ ${MARKS}
 </section>
 </main>
 <footer>
-<p>This page only reads. <a href="metrics">Metrics for Prometheus</a> <a href="status.json">This page as JSON</a></p>
+<p>This page is read-only. <a href="metrics">Metrics for Prometheus</a> <a href="status.json">This page as JSON</a></p>
 </footer>
 <script>${SCRIPT}</script>
 </body>
 </html>
 `;
 
-/** The page, and the headers that it is to be sent with. */
+/** The page and its response headers. */
 export const STATUS_PAGE = {
   html: HTML,
   headers: {
@@ -124,7 +121,7 @@ export const STATUS_PAGE = {
   },
 } as const;
 
-/** As a Content-Security-Policy names an inline script or style. */
+/** Returns the Content-Security-Policy hash of an inline script or style. */
 function hashOf(text: string): string {
   return `sha256-${createHash("sha256").update(text).digest("base64")}`;
 }

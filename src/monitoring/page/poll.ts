@@ -4,8 +4,8 @@ import type { Texts } from "./texts.ts";
 import type { View } from "./view.ts";
 
 /**
- * Asks the node for its status every two seconds, and goes on where it does not answer. The page
- * contains this class as text, so it may use nothing from outside but types.
+ * Polls the node's status every two seconds, even while the node is not responding. The class's
+ * source is inlined in the page, so it may import only types.
  */
 export class Poll {
   readonly #window: PageWindow;
@@ -19,7 +19,7 @@ export class Poll {
     this.#window = window;
     this.#texts = texts;
     this.#view = view;
-    // browsers slow the timers of pages in the background
+    // Browsers throttle timers in background tabs.
     window.document.addEventListener("visibilitychange", () => {
       if (!window.document.hidden) void this.ask();
     });
@@ -44,7 +44,7 @@ export class Poll {
     this.#timer = this.#window.setTimeout(() => void this.ask(), 2_000);
   }
 
-  /** `undefined`: there was no answer. */
+  /** Returns `undefined` if there was no usable response. */
   async #fetch(): Promise<Status | "starting" | undefined> {
     try {
       const response = await this.#window.fetch("status.json", {

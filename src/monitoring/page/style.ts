@@ -1,4 +1,4 @@
-/** The style of the status page. All text has a contrast of at least 4.5:1 in both schemes. */
+/** The status page's stylesheet. All text has a contrast of at least 4.5:1 in both schemes. */
 export const STYLE = `
 :root {
   color-scheme: light dark;

@@ -1,9 +1,9 @@
 /**
- * Numbers and times as the status page shows them. The page contains this class as text, so it may
- * use nothing from outside but types.
+ * Formats numbers and times for the status page. The class's source is inlined in the page, so it
+ * may import only types.
  */
 export class Texts {
-  /** From this node's clock to the reader's, ms. */
+  /** The offset from the node's clock to the browser's clock, in ms. */
   clockOffsetMs = 0;
 
   count(value: number): string {
@@ -11,7 +11,7 @@ export class Texts {
     return value.toLocaleString("en-US", { maximumFractionDigits: digits });
   }
 
-  /** Three digits at most: 0.42, 3.1, 27 */
+  /** Formats a latency with fewer decimals as it grows: 0.42, 3.1, 27. */
   ms(value: number): string {
     const digits = value < 1 ? 2 : value < 10 ? 1 : 0;
     return value.toLocaleString("en-US", { maximumFractionDigits: digits });
@@ -30,7 +30,7 @@ export class Texts {
     return minutes ? `${minutes} min` : `${seconds} s`;
   }
 
-  /** A time of this node, by the reader's clock. */
+  /** Formats a time from the node in the browser's clock and time zone. */
   time(ms: number, precision: "minutes" | "seconds" = "seconds"): string {
     const date = new Date(ms + this.clockOffsetMs);
     const two = (value: number): string => String(value).padStart(2, "0");

@@ -6,8 +6,8 @@ import type { Texts } from "./texts.ts";
 type Figure = readonly [label: string, value: string, unit: string, more: string];
 
 /**
- * Shows the status of a node, or that it does not answer. The page contains this class as text, so
- * it may use nothing from outside but types.
+ * Renders a node's status, or a notice that it is not responding. The class's source is inlined in
+ * the page, so it may import only types.
  */
 export class View {
   readonly #document: PageDocument;
@@ -40,7 +40,7 @@ export class View {
     this.#showHour(status);
     this.#showDetails(status);
 
-    // Read aloud by screen readers: only what matters, not every number that changes.
+    // Screen readers announce this element, so it omits numbers that change constantly.
     const matters = warnings.filter(({ severity }) => severity !== "note");
     const news = matters.map(({ problem }) => this.#texts.sentence(problem)).join(" ");
     this.#elements.fill("said", [health, leader?.name, matters.length], () => [
@@ -52,23 +52,23 @@ export class View {
     this.#document.body.setAttribute("data-health", "waiting");
     this.#document.title = "Starting - tsoracle";
     this.#elements.setText("summary", "This node is starting.");
-    this.#elements.setText("about", "It reads its data first, which can take minutes.");
+    this.#elements.setText("about", "It is loading its data, which can take minutes.");
     this.#elements.setText("said", "This node is starting.");
   }
 
-  /** @param sinceMs time of the last answer, by the reader's clock, as is `nowMs` */
+  /** @param sinceMs - The time of the last response. Both times are by the browser's clock. */
   showNoAnswer(sinceMs: number, nowMs: number): void {
     const since = this.#texts.time(sinceMs - this.#texts.clockOffsetMs);
-    const older = this.#hasStatus ? " Everything below is from before." : "";
+    const older = this.#hasStatus ? " The data below is out of date." : "";
     this.#document.body.setAttribute("data-health", "lost");
-    this.#document.title = "(!) No answer - tsoracle";
-    this.#elements.setText("updated", `Last answer ${since}`);
-    this.#elements.setText("summary", "This node does not answer.");
+    this.#document.title = "(!) No response - tsoracle";
+    this.#elements.setText("updated", `Last response ${since}`);
+    this.#elements.setText("summary", "This node is not responding.");
     this.#elements.setText(
       "about",
-      `There has been no answer since ${since}, for ${this.#texts.elapsed(nowMs - sinceMs)}.${older} The page keeps asking.`,
+      `There has been no response since ${since}, for ${this.#texts.elapsed(nowMs - sinceMs)}.${older} The page keeps retrying.`,
     );
-    this.#elements.setText("said", `This node has not answered since ${since}.`);
+    this.#elements.setText("said", `This node has not responded since ${since}.`);
   }
 
   #about(status: Status): string {
@@ -87,7 +87,7 @@ export class View {
     return `${since}${epoch}${reach}${there}`.trim();
   }
 
-  /** But for the one that is the summary. */
+  /** Shows the warnings, except the one that is already the summary. */
   #showWarnings({ warnings: all, summary }: Status): void {
     const warnings = all.filter(({ problem }) => problem !== summary);
     this.#elements.show("attention", warnings.length > 0);

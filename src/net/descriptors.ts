@@ -1,4 +1,4 @@
-/** How many file descriptors this process may still open. */
+/** Reports how many file descriptors this process has open and may open. */
 import { readdirSync, readFileSync, statSync } from "node:fs";
 import { readdir } from "node:fs/promises";
 
@@ -10,15 +10,15 @@ export interface DescriptorRoom {
 }
 
 const DIRECTORY = "/proc/self/fd";
-/** How often a `DescriptorWatch` lists the descriptors where the kernel does not count them. */
+/** How often a `DescriptorWatch` lists the descriptors if the kernel does not count them. */
 const RECOUNT_MS = 30_000;
 
 /** Read once, since reading the file needs a free descriptor. */
 let limit: number | undefined;
 
 /**
- * `undefined` on systems other than Linux. Before Linux 6.2 a call takes about 1 ms per 1,000 open
- * descriptors: use a `DescriptorWatch` to read it again and again.
+ * Returns the limit and the current count, or `undefined` on systems other than Linux. Before Linux
+ * 6.2, a call takes about 1 ms per 1,000 open descriptors, so use a `DescriptorWatch` for polling.
  */
 export function descriptorRoom(directory = DIRECTORY): DescriptorRoom | undefined {
   try {
@@ -32,8 +32,8 @@ export function descriptorRoom(directory = DIRECTORY): DescriptorRoom | undefine
 }
 
 /**
- * The room for a reader that comes back every few seconds. Before Linux 6.2 it can be 30 s old,
- * because even a listing in the background holds up the event loop for a moment.
+ * Caches descriptor usage for a reader that polls every few seconds. Before Linux 6.2, the result
+ * can be 30 s old, because even a background listing briefly blocks the event loop.
  */
 export class DescriptorWatch {
   readonly #directory: string;
@@ -53,7 +53,7 @@ export class DescriptorWatch {
   }
 
   async #recount(last: DescriptorRoom): Promise<void> {
-    this.#recountAtMs = Number.POSITIVE_INFINITY; // one at a time, also while a disk hangs
+    this.#recountAtMs = Number.POSITIVE_INFINITY; // one listing at a time, even if a disk hangs
     try {
       this.#room = { ...last, open: listed(await readdir(this.#directory)) };
     } catch (error) {
@@ -63,7 +63,7 @@ export class DescriptorWatch {
   }
 }
 
-/** 0 where it does not count them: before Linux 6.2. */
+/** Returns the kernel's count of open descriptors, or 0 before Linux 6.2, which lacks it. */
 function countOfKernel(directory: string): number {
   try {
     return statSync(directory).size;
@@ -72,7 +72,7 @@ function countOfKernel(directory: string): number {
   }
 }
 
-/** Less the descriptor that reads the directory. */
+/** Counts a listing, excluding the descriptor that was used to read the directory. */
 function listed(names: readonly string[]): number {
   return names.length - 1;
 }
@@ -82,7 +82,7 @@ function roomAfter(error: unknown): DescriptorRoom | undefined {
   return isFull && limit !== undefined ? { limit, open: limit } : undefined;
 }
 
-/** The soft limit of open files in the text of `/proc/<pid>/limits`. */
+/** Parses the soft limit on open files from the contents of `/proc/<pid>/limits`. */
 export function openFilesLimit(limits: string): number | undefined {
   const [, soft] = /^Max open files +(\d+|unlimited) /m.exec(limits) ?? [];
   if (soft === undefined) return undefined;

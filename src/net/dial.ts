@@ -21,26 +21,26 @@ export type Dialled =
    * and no event is missed.
    */
   | { readonly type: "connected"; readonly socket: Socket }
-  /** `details` is a readable reason. It does not name the endpoint. */
+  /** `details` is a human-readable reason. It does not include the endpoint. */
   | { readonly type: "failed"; readonly details: string };
 
 /**
- * If a name has several addresses, how long to try one address before trying the next, ms. Node's
- * default of 250 is less than a round trip between some continents.
+ * How long to try one of a host's addresses before trying the next, in ms. Node's default of 250 is
+ * less than a round trip between some continents.
  */
 const ADDRESS_TIMEOUT_MS = 500;
 
 /**
- * Connects, and calls `done` once, never before it returns. The returned function cancels the
- * attempt, so that `done` is not called; after `done` it has no effect. There is no time limit: the
- * caller must cancel.
+ * Connects, and calls `done` once, asynchronously. The returned function cancels the attempt so
+ * that `done` is not called, and has no effect afterwards. There is no timeout, so the caller must
+ * cancel.
  */
 export function dial(
   { host, port, tls, proxy }: DialOptions,
   done: (result: Dialled) => void,
 ): () => void {
   const proxyName = proxy === undefined ? "" : `proxy ${hostPort(proxy)}`;
-  /** What the socket is talking to now, for error messages. */
+  /** The party that the socket is currently talking to, for error messages. */
   let remote: "proxy" | "server" = proxy === undefined ? "server" : "proxy";
   let hasEnded = false;
 
@@ -58,8 +58,8 @@ export function dial(
   const onClose = (): void => failWith("it closed the connection");
   const watch = (next: Socket): Socket => next.on("error", onError).on("close", onClose);
   /**
-   * Removes our listeners, for the next owner of the socket. They stay on a socket that is
-   * destroyed, since an error without a listener would end the process.
+   * Removes the listeners before the socket is handed over. They stay on a destroyed socket,
+   * because an error without a listener would crash the process.
    */
   const release = (): Socket => socket.off("error", onError).off("close", onClose);
 
@@ -93,7 +93,7 @@ export function dial(
     openTunnel(socket, through, { host, port }, (answer) => {
       if (answer.type === "open") reachServer();
       else if (answer.type === "refused") fail(`${proxyName} refused: ${answer.status}`);
-      else fail(`${proxyName} does not answer as an HTTP proxy`);
+      else fail(`${proxyName} did not respond as an HTTP proxy`);
     });
 
   let socket = watch(
@@ -114,11 +114,11 @@ export function dial(
   };
 }
 
-// Connects through an HTTP proxy, with the method CONNECT (RFC 9110, section 9.3.6).
+// Tunnelling through an HTTP proxy with the CONNECT method (RFC 9110, section 9.3.6).
 
 export type ConnectAnswer =
   | { readonly type: "incomplete" }
-  /** The tunnel is open. `rest`: bytes that have already arrived through it. */
+  /** The tunnel is open. `rest` contains the bytes that have already arrived through it. */
   | { readonly type: "open"; readonly rest: Buffer }
   /** `status` is the code and reason of the proxy, such as "403 Forbidden". */
   | { readonly type: "refused"; readonly status: string }
@@ -131,9 +131,9 @@ const STATUS_LINE = /^HTTP\/1\.[01] ([1-5]\d\d)(?: (.*))?$/;
 const REASON_MAX = 100;
 
 /**
- * Asks the proxy at the other end of `socket` for a connection to `target`, and calls `done` with
- * its response. Bytes that have already arrived through the tunnel stay readable from `socket`. If
- * the connection ends before the response, `done` is not called: watch the socket for that.
+ * Requests a tunnel to `target` from the proxy on `socket`, and calls `done` with its response.
+ * Bytes that have already arrived through the tunnel remain readable from `socket`. If the
+ * connection closes before the response, `done` is not called, so the caller must watch the socket.
  */
 export function openTunnel(
   socket: Socket,
@@ -159,7 +159,7 @@ export function openTunnel(
   });
 }
 
-/** `bytes` is everything that has come since the request was sent. */
+/** Parses the proxy's response. `bytes` is everything received since the request was sent. */
 export function readConnectAnswer(bytes: Buffer): ConnectAnswer {
   const head = bytes.toString("latin1", 0, ANSWER_MAX);
   for (let start = 0; ; ) {
@@ -180,8 +180,8 @@ export function readConnectAnswer(bytes: Buffer): ConnectAnswer {
 }
 
 /**
- * Whether a status line may begin like `line`. A server of another protocol may send a few bytes
- * and then wait. It is recognized by them, without a timeout.
+ * Whether `line` could be the start of a status line. This detects, without a timeout, a server of
+ * another protocol that sends a few bytes and then waits.
  */
 function isStatusLineStart(line: string): boolean {
   const start = "HTTP/1.";

@@ -1,13 +1,14 @@
 import { invalidOption } from "../base/errors.ts";
 
 /**
- * Where a node listens: `host:port` in lower case, without a scheme, so that equal strings match.
+ * A node's address as `host:port`. It is in lower case and has no scheme, so that addresses can be
+ * compared as strings.
  */
 export type Endpoint = string;
 
 export interface ParsedEndpoint {
   readonly endpoint: Endpoint;
-  /** The scheme before the endpoint, which says whether the connection must be encrypted. */
+  /** The URL scheme, if any, which determines whether the connection must be encrypted. */
   readonly scheme: "http" | "https" | undefined;
 }
 
@@ -17,7 +18,7 @@ const FORM =
 
 /**
  * Parses `host:port` or `[ipv6]:port`, with or without `http://` or `https://`. Returns `undefined`
- * for anything else, as a path, a user or another scheme.
+ * for anything else, such as a URL with a path, a user name or another scheme.
  */
 export function parseEndpoint(text: string): ParsedEndpoint | undefined {
   if (text.length > TEXT_MAX) return undefined;
@@ -30,17 +31,17 @@ export function parseEndpoint(text: string): ParsedEndpoint | undefined {
 }
 
 /**
- * Parses the configured endpoints and removes duplicates. `secure`: whether connections are
- * encrypted, because of `tls` or an `https://`.
- * @throws OracleError TSO_INVALID_OPTION, naming the endpoint that is invalid, or that has
- * `http://` while others are encrypted.
+ * Parses the configured endpoints and removes duplicates. `secure` is true if `tls` is set or any
+ * endpoint starts with `https://`.
+ * @throws OracleError TSO_INVALID_OPTION if an endpoint is invalid, or starts with `http://` while
+ * others are encrypted.
  */
 export function resolveEndpoints(
   texts: readonly string[],
   tls: boolean,
 ): { readonly endpoints: readonly Endpoint[]; readonly secure: boolean } {
   if (texts.length === 0 || texts.length > ENDPOINTS_MAX)
-    throw invalidOption(`endpoints must be 1 to ${ENDPOINTS_MAX}, not ${texts.length}`);
+    throw invalidOption(`the number of endpoints must be 1 to ${ENDPOINTS_MAX}, not ${texts.length}`);
   const parsed = texts.map((text) => {
     const endpoint = parseEndpoint(text);
     if (endpoint === undefined)
@@ -53,7 +54,7 @@ export function resolveEndpoints(
   const plain = parsed.find(({ scheme }) => scheme === "http");
   if (secure && plain !== undefined)
     throw invalidOption(
-      `endpoint http://${plain.endpoint} would not be encrypted, and the client uses TLS`,
+      `endpoint http://${plain.endpoint} would not be encrypted, but the client uses TLS; remove http:// or use https://`,
     );
   return { endpoints: [...new Set(parsed.map(({ endpoint }) => endpoint))], secure };
 }

@@ -1,4 +1,4 @@
-/** Reads from the environment which HTTP proxy to use for an endpoint. */
+/** Selects the HTTP proxy for an endpoint from environment variables. */
 
 import { BlockList, isIP } from "node:net";
 import { unescape as percentDecoded } from "node:querystring";
@@ -9,15 +9,15 @@ export interface HttpProxy {
   /** An IPv6 address has no brackets. */
   readonly host: string;
   readonly port: number;
-  /** Value of the header `Proxy-Authorization`: a secret. */
+  /** The value of the `Proxy-Authorization` header. It is a secret. */
   readonly authorization: string | undefined;
 }
 
 type Environment = Readonly<Record<string, string | undefined>>;
 
 /**
- * The first of these variables that is set and not empty is used. HTTP_PROXY is missing on purpose:
- * in a CGI script, the header `Proxy` of a request would set it.
+ * The first of these variables that is set and not empty is used. HTTP_PROXY is deliberately
+ * omitted, because in a CGI script a request's `Proxy` header would set it.
  */
 const PROXIES = ["grpc_proxy", "GRPC_PROXY", "https_proxy", "HTTPS_PROXY", "http_proxy"];
 const EXCEPTIONS = ["no_grpc_proxy", "NO_GRPC_PROXY", "no_proxy", "NO_PROXY"];
@@ -25,10 +25,10 @@ const EXCEPTIONS = ["no_grpc_proxy", "NO_GRPC_PROXY", "no_proxy", "NO_PROXY"];
 const DEFAULT_PORT = 80;
 
 /**
- * The proxy for connections to `endpoint`, whose host may have brackets. `undefined` for direct
- * connections, which are always used to this machine itself.
- * @throws OracleError TSO_INVALID_OPTION if a variable has a proxy that cannot be used. The message
- * names the variable but not its value, which may have a password.
+ * Returns the proxy for `endpoint`, whose host may have brackets, or `undefined` for a direct
+ * connection. Connections to the local machine are always direct.
+ * @throws OracleError TSO_INVALID_OPTION if the proxy setting is invalid. The message includes the
+ * variable's name but not its value, which may contain a password.
  */
 export function proxyFor(
   endpoint: { readonly host: string; readonly port: number },
@@ -65,7 +65,7 @@ function canonical(host: string): string {
 const thisMachine = new BlockList(); // it also matches IPv4-mapped IPv6 addresses
 thisMachine.addSubnet("127.0.0.0", 8);
 thisMachine.addAddress("::1", "ipv6");
-// servers listen on it, and connecting to it reaches this machine
+// Connecting to the unspecified address also reaches this machine.
 thisMachine.addAddress("0.0.0.0");
 thisMachine.addAddress("::", "ipv6");
 
@@ -96,7 +96,7 @@ function isInNetwork(address: string, item: string): boolean {
   const [, network = "", bits] = /^([^/]+)(?:\/(\d{1,3}))?$/.exec(item) ?? [];
   const family = isIP(network);
   const width = family === 4 ? 32 : 128;
-  const prefix = Number(bits ?? 0) || width; // curl takes "/0" for the address alone
+  const prefix = Number(bits ?? 0) || width; // curl treats "/0" as a single address
   if (family === 0 || family !== isIP(address) || prefix > width) return false;
   const type = family === 4 ? "ipv4" : "ipv6";
   const range = new BlockList();
@@ -108,13 +108,13 @@ function readProxy(name: string, value: string): HttpProxy {
   const text = value.trim();
   const refused = (why: string): OracleError =>
     invalidOption(
-      `the environment variable ${name} ${why}; it must be like http://proxy.example:3128, or http://user:password@...`,
+      `the environment variable ${name} ${why}; use the form http://proxy.example:3128, or http://user:password@...`,
     );
   const [, scheme = "http"] = /^([a-z][a-z0-9+.-]*):\/\//i.exec(text) ?? [];
   if (scheme.toLowerCase() !== "http")
     throw refused(`has a ${scheme}:// proxy, but only http:// proxies are supported`);
   const full = text.includes("://") ? text : `http://${text}`;
-  // `new URL` is not tried: its error would have the whole value.
+  // Check first, because an error from `new URL` would include the value and its password.
   if (!URL.canParse(full)) throw refused("is not a valid URL");
   const { hostname, port, username, password, pathname, search, hash } = new URL(full);
   if (`${pathname}${search}${hash}`.includes("@"))

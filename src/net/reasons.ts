@@ -1,13 +1,13 @@
-/** Explains why a connection failed, in plain words and with the system's error code. */
+/** Describes a connection failure in readable form, with the system's error code. */
 
-const UNTRUSTED = "its certificate comes from an authority that is not trusted here";
+const UNTRUSTED = "its certificate is not signed by a trusted CA";
 const NO_HTTP2 = "it does not speak HTTP/2 over TLS";
 
 const WORDS: Readonly<Record<string, string>> = {
   ECONNRESET: "it reset the connection",
   EPIPE: "it closed the connection",
   ENOTFOUND: "name not found",
-  EAI_AGAIN: "the name cannot be looked up: no name server answers",
+  EAI_AGAIN: "name lookup failed: no name server responded",
   ETIMEDOUT: "no answer",
   EHOSTUNREACH: "no route to the host",
   ENETUNREACH: "no route to the network",
@@ -24,7 +24,7 @@ const WORDS: Readonly<Record<string, string>> = {
   UNABLE_TO_VERIFY_LEAF_SIGNATURE: UNTRUSTED,
   CERT_SIGNATURE_FAILURE: UNTRUSTED,
   CERT_HAS_EXPIRED: "its certificate has expired",
-  INVALID_PURPOSE: "its certificate is not for this use: see its extended key usages",
+  INVALID_PURPOSE: "its certificate is not valid for this purpose: check its extended key usage",
   CERT_NOT_YET_VALID: "its certificate is not valid yet",
 
   ERR_SSL_WRONG_VERSION_NUMBER: "it does not speak TLS",
@@ -32,12 +32,12 @@ const WORDS: Readonly<Record<string, string>> = {
   ERR_SSL_TLSV1_ALERT_NO_APPLICATION_PROTOCOL: NO_HTTP2,
 };
 
-/** For a server that has chosen no protocol in the TLS handshake. */
+/** The reason for a server that selected no protocol in the TLS handshake. */
 export const NO_PROTOCOL = `${NO_HTTP2}: it chose no protocol (ALPN)`;
 
-/** Describes an error of a socket. "It" in the text is the other end of the connection. */
+/** Describes a socket error. "It" in the result refers to the remote end of the connection. */
 export function reasonOf(error: Error): string {
-  // A name can have several addresses: there is one error for each that was tried.
+  // A host name can have several addresses, and each attempted address has an error.
   if (error instanceof AggregateError)
     return error.errors
       .map((each: Error) => `${textOf(each, "address")}: ${reasonOf(each)}`)
@@ -49,10 +49,10 @@ export function reasonOf(error: Error): string {
     return `its certificate is for another name: ${textOf(error, "reason")}`;
   const [, alert] = / alert ([^:]+)/.exec(textOf(error, "reason")) ?? [];
   if (alert !== undefined) return `it refused the TLS connection: ${alert} (${code})`;
-  return error.message.replaceAll(/\s+/g, " ").trim(); // messages of OpenSSL end in a line feed
+  return error.message.replaceAll(/\s+/g, " ").trim(); // OpenSSL messages end in a line feed
 }
 
-/** A property that errors of the system and of OpenSSL have, but not their type. */
+/** Reads a property that system and OpenSSL errors have but the `Error` type does not declare. */
 function textOf(error: Error, property: "code" | "address" | "reason"): string {
   const value: unknown = Reflect.get(error, property);
   return typeof value === "string" ? value : "";

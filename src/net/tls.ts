@@ -1,4 +1,4 @@
-/** TLS settings of clients. */
+/** Client-side TLS settings. */
 
 import { X509Certificate } from "node:crypto";
 import { isIP } from "node:net";
@@ -7,14 +7,11 @@ import { invalidOption, messageOf } from "../base/errors.ts";
 import { bareHost } from "./host.ts";
 
 export interface ClientTls {
-  /**
-   * PEM certificates of the authorities that are trusted for servers.
-   * @defaultValue those of the system
-   */
+  /** PEM certificates of the CAs to trust. @defaultValue the system's CAs */
   readonly ca?: Uint8Array | string | undefined;
-  /** PEM certificate of this client, for servers that ask for one. Needs `key`. */
+  /** PEM client certificate, for servers that require one. Requires `key`. */
   readonly cert?: Uint8Array | string | undefined;
-  /** PEM private key of that certificate. */
+  /** PEM private key for `cert`. */
   readonly key?: Uint8Array | string | undefined;
   /**
    * The name that a server's certificate must have.
@@ -29,10 +26,10 @@ export interface ClientSecurity {
   readonly serverName: string | undefined;
 }
 
-/** @throws OracleError TSO_INVALID_OPTION if the PEM texts or the name cannot be used. */
+/** @throws OracleError TSO_INVALID_OPTION if the PEM data or the server name is invalid. */
 export function clientSecurity({ ca, cert, key, serverName }: ClientTls): ClientSecurity {
   if ((cert === undefined) !== (key === undefined))
-    throw invalidOption("tls.cert and tls.key go together");
+    throw invalidOption("tls.cert and tls.key must be set together");
   if (serverName !== undefined && isIP(serverName) === 0 && !/^[^\s:/[\]]+$/.test(serverName)) {
     throw invalidOption(
       `tls.serverName ${JSON.stringify(serverName)} must be a host name or an IP address, without a port`,
@@ -41,7 +38,7 @@ export function clientSecurity({ ca, cert, key, serverName }: ClientTls): Client
   const pem = (text: Uint8Array | string | undefined): Buffer | undefined =>
     text === undefined ? undefined : Buffer.from(text);
   try {
-    // createSecureContext accepts a text without a certificate, and then trusts no server
+    // `createSecureContext` accepts data without a certificate, and then trusts no server.
     if (ca !== undefined) new X509Certificate(ca);
     return {
       context: createSecureContext({
@@ -53,17 +50,17 @@ export function clientSecurity({ ca, cert, key, serverName }: ClientTls): Client
       serverName,
     };
   } catch (error) {
-    // from OpenSSL: the text is not PEM, or the key belongs to another certificate
+    // OpenSSL throws if the data is not PEM or the key does not match the certificate.
     throw invalidOption(`tls: ${messageOf(error)}`, { cause: error });
   }
 }
 
 export interface ServerNames {
-  /** The name that the certificate is checked for. */
+  /** The name against which the certificate is verified. */
   readonly checked: string;
   /**
-   * The name that is sent to the server, so that it can choose a certificate. Never an address (RFC
-   * 6066, section 3).
+   * The SNI name, with which the server selects a certificate. It is never an IP address (RFC 6066,
+   * section 3).
    */
   readonly sent: string | undefined;
 }

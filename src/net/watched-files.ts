@@ -1,34 +1,34 @@
-/** Notices when files change, for certificates that are renewed while a server runs. */
+/** Detects changes to files, such as certificates that are renewed while a server is running. */
 import { readFile, stat } from "node:fs/promises";
 import { messageOf } from "../base/errors.ts";
 import { invariant } from "../base/invariant.ts";
 
 export interface WatchedFilesOptions {
-  /** The paths, each with the contents that are in use now. */
+  /** The paths to watch, each with the contents currently in use. */
   readonly files: ReadonlyMap<string, Uint8Array>;
-  /** Time between two checks, ms. */
+  /** Time between two checks, in ms. */
   readonly everyMs: number;
   /**
-   * Called when the contents of a file have changed. `contentsOf` returns the contents of any of
-   * the paths. If `onChange` throws, `onTrouble` gets the reason, and `onChange` is called again
-   * after the next change: a certificate may be replaced a little before its key.
+   * Called when any file has changed. `contentsOf` returns the contents of a watched path. If
+   * `onChange` throws, `onTrouble` receives the reason, and `onChange` is called again after the
+   * next change, because a certificate may be replaced shortly before its key.
    */
   readonly onChange: (contentsOf: (path: string) => Uint8Array) => void;
   /**
-   * A file is missing or empty, or `onChange` threw. Not repeated while the reason stays the same.
+   * Called if a file is missing or empty, or if `onChange` threw. It is not called again while the
+   * reason stays the same.
    */
   readonly onTrouble: (details: string) => void;
 }
 
-/** What a check has found. `trouble`: the files cannot be used, for this reason. */
+/** The result of a check. `trouble` means that the files cannot be used. */
 export type FilesCheck =
   | { readonly type: "unchanged" | "changed" }
   | { readonly type: "trouble"; readonly details: string };
 
 /**
- * Reads a few small files periodically. It compares contents, so it does not matter how a file is
- * replaced: by overwriting or renaming, or by changing a symbolic link. It does not keep the
- * process alive.
+ * Polls a few small files. It compares contents, so it detects a file that is overwritten, renamed
+ * into place, or replaced through a symbolic link. It does not keep the process alive.
  */
 export class WatchedFiles {
   readonly #options: WatchedFilesOptions;
@@ -36,7 +36,7 @@ export class WatchedFiles {
   #known: ReadonlyMap<string, Uint8Array>;
   /** Why `onChange` threw for these contents, if it did. */
   #refusal: string | undefined;
-  /** What `onTrouble` was last called with, if the trouble still exists. */
+  /** The problem last reported to `onTrouble`, if it persists. */
   #trouble: string | undefined;
   #checking: Promise<FilesCheck> | undefined;
   #timer: NodeJS.Timeout | undefined;
@@ -48,7 +48,7 @@ export class WatchedFiles {
     this.#scheduleCheck();
   }
 
-  /** Checks the files now. If a check is already running, returns the promise of that one. */
+  /** Checks the files now, or joins a check that is already running. */
   check(): Promise<FilesCheck> {
     this.#checking ??= this.#check().finally(() => {
       this.#checking = undefined;
@@ -56,7 +56,7 @@ export class WatchedFiles {
     return this.#checking;
   }
 
-  /** Checks the files as they are now: a check that is running may have read them before. */
+  /** Runs a fresh check, because one that is already running may have read older contents. */
   async checkAgain(): Promise<FilesCheck> {
     await this.#checking;
     return this.check();
@@ -106,7 +106,7 @@ export class WatchedFiles {
     try {
       this.#options.onChange((path) => {
         const contents = found.get(path);
-        invariant(contents !== undefined, "contents are read only of the paths that are watched");
+        invariant(contents !== undefined, "only watched paths are read");
         return contents;
       });
     } catch (error) {
@@ -125,8 +125,8 @@ function isSame(
 }
 
 /**
- * @throws Error naming the path if it is not a regular file, since reading a pipe might never end,
- * or if it is empty, as a file is for a moment while it is written.
+ * @throws Error if the path is not a regular file, because reading a pipe might never finish, or if
+ * the file is empty, as it briefly is while being written.
  */
 async function contentsOf(path: string): Promise<Uint8Array> {
   if (!(await stat(path)).isFile()) throw new Error(`${path} is not a regular file`);

@@ -1,4 +1,4 @@
-/** Asks single nodes, once each time, and records every answer as it came. */
+/** Sends requests to individual nodes, without retries, and records every raw reply. */
 import { GrpcTransport } from "../client/connection/grpc-transport.ts";
 import type { Messages, Reply } from "../client/connection/transport.ts";
 import type { Endpoint } from "../net/endpoint.ts";
@@ -7,22 +7,22 @@ import { readHint } from "./rules/hint.ts";
 import type { Call, CallOf, PublicMethod } from "./rules/history.ts";
 
 export interface CallerOptions {
-  /** `PROCESS.NUMBER` */
+  /** The caller's name, in the form `PROCESS.NUMBER`. */
   readonly name: string;
   readonly endpoints: readonly Endpoint[];
   readonly tls: ClientTls | undefined;
-  /** For a connection, and again for an answer, ms. */
+  /** Timeout for connecting, and again for the response, in ms. */
   readonly timeoutMs: number;
   readonly record: (call: Call) => void;
 }
 
 const KEEPALIVE_MS = 30_000;
 
-/** Has connections of its own. */
+/** A caller with dedicated connections to the nodes. */
 export class Caller {
   readonly #options: CallerOptions;
   readonly #transport: GrpcTransport;
-  /** The node that led last, or that the last refusal named. */
+  /** The last known leader, or the node in the last leader hint. */
   #leader: Endpoint;
 
   constructor(options: CallerOptions) {
@@ -37,7 +37,7 @@ export class Caller {
     this.#leader = endpoints[0] ?? "";
   }
 
-  /** Asks the node that seems to lead. After a refusal, the next call asks another one. */
+  /** Calls the presumed leader. After a refusal, the next call goes to another node. */
   async askLeader<M extends PublicMethod>(
     method: M,
     request: Messages[M]["request"],
@@ -58,7 +58,7 @@ export class Caller {
   ): Promise<Reply<Messages[M]["response"]>> {
     const problem = await this.#connect(endpoint);
     const invokedAt = process.hrtime.bigint();
-    const clockMs = Date.now(); // last, so that a pause in between cannot make the clock look slow
+    const clockMs = Date.now(); // read last, so that a pause cannot make this clock look slow
     const { reply, respondedAt } =
       problem === undefined
         ? await this.#send(endpoint, method, request)
@@ -73,7 +73,7 @@ export class Caller {
       invokedAt,
       respondedAt,
     };
-    this.#options.record(call as Call); // TypeScript does not see that M is one of them all
+    this.#options.record(call as Call); // TypeScript cannot narrow M to one member of the union
     return reply;
   }
 
@@ -86,9 +86,9 @@ export class Caller {
     return endpoints[(endpoints.indexOf(endpoint) + 1) % endpoints.length] ?? endpoint;
   }
 
-  /** Returns why there is no connection, if there is none. */
+  /** Connects. Returns the reason if that fails, or else `undefined`. */
   #connect(endpoint: Endpoint): Promise<string | undefined> {
-    const proven = { isProven: true }; // no call is lost on a connection that does not work
+    const proven = { isProven: true }; // avoids losing a call on a dead connection
     if (this.#transport.isReady(endpoint, proven)) return Promise.resolve(undefined);
     return new Promise((resolve) => {
       this.#transport.connect(
@@ -122,7 +122,7 @@ export class Caller {
   }
 }
 
-/** GetTs is refused like this while no leader is known. */
+/** Detects the hintless refusal that GetTs returns while no leader is known. */
 function isLeaderless(reply: Reply<unknown>): boolean {
   return reply.type === "status" && reply.details === "not leader";
 }

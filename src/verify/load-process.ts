@@ -1,17 +1,17 @@
-/** A process of `tsoracle verify` that makes calls: it receives its plan, and reports the calls. */
+/** A load-generating child process of `tsoracle verify`. It runs a plan and reports its calls. */
 import { type LoadPlan, runLoad } from "./load.ts";
 import type { Call } from "./rules/history.ts";
 
 const REPORT_MS = 200;
 
-// Ctrl-C reaches every process of a terminal: the first one decides when this one ends.
+// Ctrl-C reaches every process in the terminal, but the parent decides when this one exits.
 for (const signal of ["SIGINT", "SIGTERM"] as const) process.on(signal, () => undefined);
 process.once("disconnect", () => process.exit());
 
 const over = new AbortController();
 let calls: Call[] = [];
 
-/** The next message is sent when this one has been taken. */
+/** Sends the recorded calls to the parent, and resolves when the message has been sent. */
 function report(): Promise<void> {
   const told = calls;
   calls = [];

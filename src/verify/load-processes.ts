@@ -1,4 +1,4 @@
-/** Starts the processes that make the load, and collects their calls. */
+/** Starts the load-generating processes and collects their calls. */
 import { type ChildProcess, fork } from "node:child_process";
 import { once } from "node:events";
 import { fileURLToPath } from "node:url";
@@ -9,14 +9,14 @@ const PROGRAM = fileURLToPath(new URL("./load-process.js", import.meta.url));
 
 export class LoadProcesses {
   readonly #children: readonly ChildProcess[];
-  /** Rejects if a process ends before it was told to, or fails. */
+  /** Resolves when all processes have exited. Rejects if one of them fails. */
   readonly ended: Promise<unknown>;
-  /** Resolves when all of them make calls. */
+  /** Resolves when every process has started making calls. */
   readonly started: Promise<unknown>;
 
   constructor(plans: readonly LoadPlan[], record: (calls: readonly Call[]) => void) {
     this.#children = plans.map((plan) => {
-      // keeps 64-bit numbers and bytes
+      // Advanced serialization preserves bigints and byte arrays.
       const child = fork(PROGRAM, [], { serialization: "advanced" });
       child.on("message", (calls: readonly Call[]) => record(calls));
       child.send(plan);
@@ -27,7 +27,7 @@ export class LoadProcesses {
     this.ended.catch(() => undefined); // awaited in `stop`
   }
 
-  /** Returns when the last calls have ended and are recorded. */
+  /** Stops the processes, and resolves when their last calls have been recorded. */
   async stop(): Promise<void> {
     for (const child of this.#children) if (child.connected) child.send("stop");
     await this.ended;
@@ -39,7 +39,7 @@ function endOf(child: ChildProcess): Promise<void> {
     child.once("error", reject);
     child.once("exit", (code, signal) => {
       if (code === 0) resolve();
-      else reject(new Error(`a process that made calls has ended with ${signal ?? code}`));
+      else reject(new Error(`a load-generating process exited with ${signal ?? code}`));
     });
   });
 }

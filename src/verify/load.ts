@@ -1,4 +1,4 @@
-/** The load of one process: callers that ask again and again, at random moments. */
+/** Generates one process's load, with callers that make requests at random intervals. */
 
 import type { Endpoint } from "../net/endpoint.ts";
 import type { ClientTls } from "../net/tls.ts";
@@ -12,13 +12,13 @@ export interface LoadPlan {
   readonly tls: ClientTls | undefined;
   readonly timeoutMs: number;
   readonly callers: number;
-  /** Of all callers of this process together. */
+  /** The combined rate of all callers in this process. */
   readonly callsPerSecond: number;
-  /** Values in each block of a sequence. */
+  /** The number of values in each sequence block. */
   readonly blockSize: number;
 }
 
-/** Returns once every caller has had its last answer after `signal` was aborted. */
+/** Runs the load until `signal` is aborted and every caller's last call has finished. */
 export async function runLoad(
   plan: LoadPlan,
   record: (call: Call) => void,
@@ -30,7 +30,7 @@ export async function runLoad(
     names.map(async (name) => {
       const caller = new Caller({ name, endpoints, tls, timeoutMs, record });
       for (let at = performance.now(); ; ) {
-        // a call that lasts longer than its share of the time is not made up for
+        // A caller does not catch up after a call that took longer than its interval.
         const intervalMs = (2_000 * Math.random() * plan.callers) / plan.callsPerSecond;
         at = Math.max(at + intervalMs, performance.now());
         if (!(await pause(at - performance.now(), signal))) break;
@@ -54,7 +54,7 @@ async function callAny(caller: Caller, { endpoints, blockSize }: LoadPlan): Prom
   else await caller.askLeader("getSeqBatch", { entries: batchOf(blockSize) });
 }
 
-/** As many values of each of the sequences that batches take from. */
+/** Returns a batch request for `count` values of each of the batch sequences. */
 export function batchOf(count: number): { readonly key: string; readonly count: number }[] {
   return BATCH_KEYS.map((key) => ({ key, count }));
 }

@@ -1,4 +1,4 @@
-/** Calls that are made alongside the load: to each node, with invalid requests, and for leases. */
+/** Probes that run alongside the load: calls to each node, invalid requests, and lease calls. */
 import { setTimeout as delay } from "node:timers/promises";
 import { Status } from "../grpc/core/status.ts";
 import type { Endpoint } from "../net/endpoint.ts";
@@ -8,10 +8,10 @@ import { batchOf } from "./load.ts";
 import { BATCH_KEYS, SINGLE_KEYS } from "./rules/history.ts";
 
 const TOO_LONG = "x".repeat(129);
-/** Fewer than any run takes, so that nothing can hide that they were taken. */
+/** Smaller than any run's block size, so that wrongly allocated values leave a detectable gap. */
 const FEW = 3;
 
-/** Shows how a node answers each kind of call. Takes nothing but a timestamp. */
+/** Records how a node responds to each kind of call. It allocates only one timestamp. */
 export async function probeNode(caller: Caller, endpoint: Endpoint): Promise<void> {
   const first = await caller.ask(endpoint, "getTs", { count: 1 });
   if (first.type === "lost") return;
@@ -22,8 +22,8 @@ export async function probeNode(caller: Caller, endpoint: Endpoint): Promise<voi
 }
 
 /**
- * Makes each kind of wrong request. A server that keeps the protocol does nothing for them: batches
- * of `blockSize` before and after them show it.
+ * Sends each kind of invalid request. A conforming server allocates nothing for them, which valid
+ * batches of `blockSize` before and after them confirm.
  */
 export async function probeRefusals(
   caller: Caller,
@@ -56,39 +56,40 @@ export async function probeRefusals(
   for (const ask of leases ? [...wrong, ...wrongLeases] : wrong) if (!signal.aborted) await ask();
 }
 
-/** No check fits into a shorter lease. */
+/** A shorter lease would expire before the checks finish. */
 const TTL_MIN_MS = 1_000n;
-/** Of a server that does not say what it allows. */
+/** The TTL to use if the server does not report its bounds. */
 const TTL_USUAL_MS = 5_000n;
 /** Attempts to release a lease while the leader changes. */
 const RELEASES_MAX = 5;
 const AGAIN_MS = 500;
 
-/** Takes one lease after the other, each only for as long as a few calls last. */
+/** Acquires one lease at a time, and holds each only for a few calls. */
 export class LeaseProbe {
   readonly #caller: Caller;
   readonly #signal: AbortSignal;
-  /** Different for each run, so that no run gets another one's lease. */
+  /** Unique to this run, so that no run receives another run's lease. */
   readonly #run = `tsoracle-verify/${process.pid}-${Date.now()}`;
   #leases = 0;
   #ttlMs: bigint | undefined;
   /** No lease is acquired before this time, by `performance.now()`. */
   #next = 0;
 
-  /** `signal`: from then on leases are only released. */
+  /** @param signal - Once it is aborted, the current lease is released without further use. */
   constructor(caller: Caller, signal: AbortSignal) {
     this.#caller = caller;
     this.#signal = signal;
   }
 
   /**
-   * Acquires a lease, uses it, and releases it. Does nothing if the last one could still last: on
-   * some servers leases that follow one another closely push the timestamps after a restart ahead.
+   * Acquires a lease, uses it, and releases it. Does nothing until the previous lease would have
+   * expired, because on some servers, leases in quick succession push timestamps ahead after a
+   * restart.
    */
   async run(): Promise<void> {
     if (performance.now() < this.#next) return;
     const ttlMs = await this.#shortestTtl();
-    if (ttlMs === undefined) return; // nobody leads, or there are no leases
+    if (ttlMs === undefined) return; // there is no leader, or leases are not supported
     this.#next = performance.now() + 2 * Number(ttlMs);
     this.#leases += 1;
     const holder = Buffer.from(`${this.#run}/${this.#leases}`);
@@ -96,13 +97,14 @@ export class LeaseProbe {
     const first = await this.#caller.askLeader("acquireLease", request);
     if (first.type === "status" && first.code === Status.UNIMPLEMENTED)
       this.#next = Number.POSITIVE_INFINITY;
-    if (first.type === "status" && first.code !== Status.UNAVAILABLE) return; // there is none
-    // the same lease; also finds one whose answer was lost
+    // no lease was granted
+    if (first.type === "status" && first.code !== Status.UNAVAILABLE) return;
+    // This returns the same lease, and also recovers one whose response was lost.
     const second = await this.#caller.askLeader("acquireLease", request);
     const leaseId = [second, first].flatMap((reply) =>
       reply.type === "answer" ? [reply.value.leaseId] : [],
     )[0];
-    if (leaseId === undefined) return; // if there is one, it ends by itself
+    if (leaseId === undefined) return; // if a lease was granted, it will expire
     for (const use of [
       () => this.#caller.askLeader("getSafeFrontier", {}),
       () => this.#caller.askLeader("renewLease", { leaseId }),
@@ -121,7 +123,7 @@ export class LeaseProbe {
     return false;
   }
 
-  /** Asks for a lease of no time: the refusal names the bounds. */
+  /** Finds the shortest TTL by requesting a TTL of 0. The refusal contains the server's bounds. */
   async #shortestTtl(): Promise<bigint | undefined> {
     if (this.#ttlMs !== undefined) return this.#ttlMs;
     const holder = Buffer.from(this.#run);

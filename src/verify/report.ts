@@ -1,4 +1,4 @@
-/** What `tsoracle verify` prints. */
+/** Formats the output of `tsoracle verify`. */
 import { counted } from "../format.ts";
 import type { Finding } from "./rules/history.ts";
 
@@ -9,7 +9,7 @@ const RESULTS: Readonly<Record<Finding["result"], string>> = {
   absent: "-",
 };
 
-/** A line for each promise. A broken one shows its first violation; JSON has more of them. */
+/** Returns one line per guarantee. A broken one shows its first violation; JSON output has more. */
 export function findingLines(findings: readonly Finding[]): readonly string[] {
   return findings.map(({ name, result, evidence, violations }) => {
     const [first, ...others] = violations;
@@ -19,7 +19,7 @@ export function findingLines(findings: readonly Finding[]): readonly string[] {
   });
 }
 
-/** What was found so far. */
+/** Summarises the findings so far. */
 export function progressLine(findings: readonly Finding[], calls: number): string {
   const broken = findings.filter(({ result }) => result === "broken").map(({ name }) => name);
   const result = broken.length === 0 ? "nothing is broken" : `BROKEN: ${broken.join(", ")}`;

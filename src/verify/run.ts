@@ -1,4 +1,4 @@
-/** Runs `tsoracle verify`: the load, the probes beside it, and the judgement of it all. */
+/** Runs `tsoracle verify`: generates load, runs the probes alongside it, and checks the history. */
 
 import { OracleError } from "../base/errors.ts";
 import { Status } from "../grpc/core/status.ts";
@@ -16,18 +16,18 @@ import { judge } from "./rules/judge.ts";
 export interface VerifyOptions {
   readonly endpoints: readonly [Endpoint, ...Endpoint[]];
   readonly tls: ClientTls | undefined;
-  /** For a connection, and again for an answer, ms. */
+  /** Timeout for connecting, and again for the response, in ms. */
   readonly timeoutMs: number;
   readonly callsPerSecond: number;
   readonly leases: boolean;
   readonly clockLimitMs: number;
   /** See `History`. */
   readonly isOriginal: boolean;
-  /** Counts from the moment when all processes make calls, ms. */
+  /** The duration in ms, measured from when all processes have started making calls. */
   readonly durationMs: number;
-  /** Ends the run early, which then returns what it has found so far. */
+  /** Stops the run early. The run then returns its findings so far. */
   readonly signal: AbortSignal;
-  /** Called after some seconds, and ever more rarely, with the findings so far. */
+  /** Called with the findings so far, first after a few seconds and then less and less often. */
   readonly onProgress: (findings: readonly Finding[], calls: number) => void;
 }
 
@@ -38,17 +38,17 @@ export interface Verified {
 
 const PROCESSES = 3;
 const CALLERS = 4;
-/** Between two rounds of probes, ms: the first findings come soon. */
+/** Delay between rounds of probes, in ms. The first is short, so that findings appear early. */
 const ROUND_MS = { first: 2_000, later: 10_000 } as const;
-/** Between two questions for the leader, ms. */
+/** Delay between attempts to find the leader, in ms. */
 const ELECTION_MS = 100;
-/** Blocks have at least as many values, unless the server allows fewer. */
+/** The minimum block size, unless the server's limit is lower. */
 const BLOCK_LEAST = 4_096;
 
 /**
- * Returns when the time is over, or `signal` is aborted.
- * @throws OracleError TSO_NO_LEADER if no node answers.
- * @throws Error if a process that makes calls fails.
+ * Runs until the duration has elapsed or `signal` is aborted.
+ * @throws OracleError TSO_NO_LEADER if no node responds.
+ * @throws Error if a load-generating process fails.
  */
 export async function verify(options: VerifyOptions): Promise<Verified> {
   const { endpoints, tls, timeoutMs, durationMs, signal } = options;
@@ -67,7 +67,7 @@ export async function verify(options: VerifyOptions): Promise<Verified> {
     await findLeader(caller, timeoutMs, over.signal);
     const blocks = await drawBlocks(caller);
     load = new LoadProcesses(plansOf(options, blocks), (more) => more.forEach(record));
-    load.ended.then(end, end); // if it fails, `stop` says why
+    load.ended.then(end, end); // `stop` reports any failure
     load.started.then(() => {
       timer = setTimeout(end, durationMs);
     }, end);
@@ -81,7 +81,7 @@ export async function verify(options: VerifyOptions): Promise<Verified> {
   } finally {
     signal.removeEventListener("abort", end);
     clearTimeout(timer);
-    await load?.stop().catch(() => undefined); // it may be another error that ended the run
+    await load?.stop().catch(() => undefined); // do not mask the error that ended the run
     caller.close();
   }
 }
@@ -99,7 +99,7 @@ function plansOf(options: VerifyOptions, blocks: BlockSizes): readonly LoadPlan[
   }));
 }
 
-/** Repeats all probes until the end. Calls `onRound` after the 2nd, 3rd, 5th and 9th time, ... */
+/** Repeats all probes until aborted. Calls `onRound` after rounds 2, 3, 5, 9 and so on. */
 async function probe(
   caller: Caller,
   { endpoints, leases }: VerifyOptions,
@@ -121,7 +121,9 @@ async function probe(
   }
 }
 
-/** @throws OracleError TSO_NO_LEADER if nothing that was asked first speaks `tsoracle.v1`. */
+/**
+ * @throws OracleError TSO_NO_LEADER if none of the endpoints responded as a `tsoracle.v1` server.
+ */
 function refuseStrangers(calls: readonly Call[]): void {
   const problems = calls.flatMap(({ endpoint, reply }) => {
     if (reply.type === "lost") return [`${endpoint}: ${reply.details}`];
@@ -131,21 +133,21 @@ function refuseStrangers(calls: readonly Call[]): void {
   if (problems.length === calls.length) throw new OracleError("TSO_NO_LEADER", problems.join("; "));
 }
 
-/** Waits for a leader, but not for long: a run without one says so of each promise. */
+/** Waits up to `timeoutMs` for a leader. Without one, the run reports guarantees as unchecked. */
 async function findLeader(caller: Caller, timeoutMs: number, signal: AbortSignal): Promise<void> {
   const until = performance.now() + timeoutMs;
   while ((await caller.askLeader("getTs", { count: 1 })).type !== "answer")
     if (performance.now() > until || !(await pause(ELECTION_MS, signal))) return;
 }
 
-/** Draws this run's number, with the largest block that the server allows. */
+/** Derives this run's number and block sizes, using the largest block that the server allows. */
 async function drawBlocks(caller: Caller): Promise<BlockSizes> {
   for (let least = BLOCK_LEAST; least > 1; least /= 2) {
     const count = largestBlock(least);
     const reply = await caller.askLeader("getSeq", { key: RUNS_KEY, count });
     if (reply.type === "answer") return blockSizes(least, reply.value.start / BigInt(count));
     const isTooLarge = reply.type === "status" && reply.code === Status.INVALID_ARGUMENT;
-    if (!isTooLarge) return blockSizes(least, BigInt(Date.now())); // most likely a free number, too
+    if (!isTooLarge) return blockSizes(least, BigInt(Date.now())); // probably an unused run number
   }
   return blockSizes(1, 0n);
 }

@@ -1,27 +1,27 @@
 /**
- * How runs of `tsoracle verify` tell their values apart, since all take them from the same
- * sequences. Every run takes blocks of one size, a prime that follows from its number, and that no
- * other run has until hundreds more were started. So a gap of less than the smallest size was left
- * by no run, and a gap of whole blocks of this run's size by no single other run: one prime does
- * not divide the multiples of another.
+ * Concurrent runs of `tsoracle verify` share the same sequences, and use block sizes to tell their
+ * values apart. Each run allocates blocks of one prime size, derived from its run number, which is
+ * not reused until hundreds more runs have started. A gap smaller than the smallest size therefore
+ * comes from no run. A gap that is a multiple of this run's size comes from no single other run,
+ * because no prime is a multiple of another.
  */
 export interface BlockSizes {
-  /** All runs on these servers take at least so many values, and less than twice as many. */
+  /** Every run on these servers uses a block size of at least this, and less than twice this. */
   readonly least: number;
   readonly own: number;
 }
 
-/** Below this there are too few primes. */
+/** Below this size, there are too few primes to tell runs apart. */
 const TELLING_MIN = 1_024;
 
-/** @param run the number of this run */
+/** @param run - The number of this run. */
 export function blockSizes(least: number, run: bigint): BlockSizes {
   const primes: number[] = [];
   for (let size = least; size < largestBlock(least); size++) if (isPrime(size)) primes.push(size);
   return { least, own: primes[Number(run % BigInt(primes.length || 1))] ?? least };
 }
 
-/** Larger than the blocks of every run. */
+/** Returns an upper bound for the block size of every run. */
 export function largestBlock(least: number): number {
   return 2 * least - 1;
 }
@@ -32,8 +32,8 @@ function isPrime(value: number): boolean {
 }
 
 /**
- * Who has the values in a gap of this length: "none", if no run takes blocks that make it; "own",
- * if they were taken for this run; else "others".
+ * Attributes a gap of this length. Returns "none" if no run's blocks could have caused it, "own" if
+ * its values were allocated for this run, and "others" otherwise.
  */
 export function takerOf(length: bigint, { least, own }: BlockSizes): "none" | "own" | "others" {
   if (length < least) return "none";

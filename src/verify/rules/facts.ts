@@ -1,4 +1,4 @@
-/** Reads the answers of a history: what was granted, and which answers break the protocol. */
+/** Extracts facts from a history: what was granted, and which responses violate the protocol. */
 
 import type {
   EpochAnswer,
@@ -19,7 +19,7 @@ import {
 import { judge } from "../../client/routing/verdict.ts";
 import type { Call, CallOf } from "./history.ts";
 
-/** Something that was read from the answer to `call`. */
+/** A fact that was extracted from the response to `call`. */
 type From<Fact, C extends Call = Call> = Fact & { readonly call: C };
 
 export interface BlocksTaken extends SequenceRequest {
@@ -33,17 +33,17 @@ export interface Frontier {
 
 export interface Facts {
   readonly timestamps: From<TimestampGrant, CallOf<"getTs">>[];
-  /** Of every answer that names one. */
+  /** The epoch of every response that contains one. */
   readonly epochs: From<EpochAnswer>[];
   readonly safePoints: From<SafePointRead>[];
   readonly frontiers: Frontier[];
-  /** Requests for blocks with an answer. */
+  /** Block requests that received a response. */
   readonly blocks: BlocksTaken[];
-  /** Requests for blocks that may have taken some, or still may. */
+  /** Block requests with an unknown outcome. */
   readonly openBlocks: Omit<BlocksTaken, "answer">[];
   readonly leases: From<RecordedLeaseGrant, CallOf<"acquireLease"> | CallOf<"renewLease">>[];
   readonly releases: Release[];
-  /** Answers that are not what was asked for, or out of range. */
+  /** Responses that do not match their request or are out of range. */
   readonly malformed: { readonly call: Call; readonly detail: string }[];
 }
 
@@ -66,7 +66,7 @@ export function factsOf(calls: readonly Call[]): Facts {
 function addFacts(facts: Facts, call: Call): void {
   const { invokedAt, respondedAt } = call;
   const times = { invokedAt, respondedAt };
-  /** Keeps the epoch of an answer, and returns its value. */
+  /** Records the epoch of a response and returns its value. */
   const valueIn = <T>(reading: Reading<T>): T | undefined => {
     if (reading.type === "malformed") facts.malformed.push({ call, detail: reading.detail });
     if (reading.type !== "value") return undefined;
@@ -112,7 +112,7 @@ function addFacts(facts: Facts, call: Call): void {
       facts.leases.push({
         type: call.method === "acquireLease" ? "acquire" : "renew",
         id,
-        holder: "", // `leases.ts` knows it
+        holder: "", // filled in by `leases.ts`
         bound: BigInt(lease.upperBoundMs),
         expiresAtMs: BigInt(lease.expiresAtMs),
         call,
@@ -150,7 +150,7 @@ function addBlocks(
     facts.blocks.push({ blocks, invokedAt, answer: { starts, respondedAt }, call });
 }
 
-/** Whether a call without an answer may have had its effect, or still may. */
+/** Whether a call may have taken effect, or still may. */
 export function mayHaveRun({ method, endpoint, reply }: Call): boolean {
   if (reply.type === "answer") return true;
   const verdict = judge(method, endpoint, reply);

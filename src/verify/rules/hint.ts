@@ -1,7 +1,7 @@
 import { LeaderHint } from "../../gen/tsoracle/v1/tso.ts";
 import { type Endpoint, parseEndpoint } from "../../net/endpoint.ts";
 
-/** Reads the trailer that names the leader. */
+/** Decodes the leader-hint trailer. */
 export function readHint(trailer: Uint8Array | undefined): {
   readonly endpoint?: Endpoint | undefined;
   readonly fault?: string;
@@ -11,11 +11,11 @@ export function readHint(trailer: Uint8Array | undefined): {
   try {
     ({ leaderEndpoint: named } = LeaderHint.decode(trailer));
   } catch {
-    return { fault: "names the leader in a form that cannot be decoded" };
+    return { fault: "sent a leader hint that cannot be decoded" };
   }
   if (named === undefined) return {};
   const parsed = parseEndpoint(named);
   return parsed === undefined || parsed.scheme !== undefined
-    ? { fault: `names the leader as ${JSON.stringify(named)}, which is not HOST:PORT` }
+    ? { fault: `sent the leader hint ${JSON.stringify(named)}, which is not HOST:PORT` }
     : { endpoint: parsed.endpoint };
 }

@@ -1,4 +1,4 @@
-/** What `tsoracle verify` asked of the nodes, and how they answered. */
+/** The history of a `tsoracle verify` run: its requests and the nodes' replies. */
 
 import type { Answered } from "../../checkers/oracle.ts";
 import type { Messages, Reply } from "../../client/connection/transport.ts";
@@ -17,16 +17,16 @@ export type PublicMethod =
   | "releaseLease"
   | "getSafeFrontier";
 
-/** One request to one node, which was not repeated. */
+/** One request to one node, without retries. */
 export type CallOf<M extends PublicMethod> = {
   readonly [N in M]: Answered & {
     readonly method: N;
     readonly endpoint: Endpoint;
-    /** `PROCESS.NUMBER`: each has a connection of its own to each node. */
+    /** The caller, as `PROCESS.NUMBER`. Each caller has a separate connection to each node. */
     readonly connection: string;
     readonly request: Messages[N]["request"];
     readonly reply: Reply<Messages[N]["response"]>;
-    /** This machine's clock when the request was sent, ms since 1970. */
+    /** This machine's clock when the request was sent, in ms since the Unix epoch. */
     readonly clockMs: number;
   };
 }[M];
@@ -34,55 +34,56 @@ export type CallOf<M extends PublicMethod> = {
 export type Call = CallOf<PublicMethod>;
 
 export interface History {
-  /** In any order. All their times are of the clock that the processes of one machine share. */
+  /** The calls, in any order. Their times come from a clock that all local processes share. */
   readonly calls: readonly Call[];
   /**
-   * Whether answers are still missing: then only what no further answer can explain is a violation.
+   * Whether some replies are still outstanding. If so, only what no later reply could explain
+   * counts as a violation.
    */
   readonly isPartial: boolean;
-  /** The nodes that were named. */
+  /** The configured nodes. */
   readonly endpoints: readonly Endpoint[];
   readonly blocks: BlockSizes;
-  /** Whether leases were to be tested. */
+  /** Whether lease checks are enabled. */
   readonly leases: boolean;
-  /** How far timestamps may be from this machine's clock, ms. */
+  /** How far timestamps may be from this machine's clock, in ms. */
   readonly clockLimitMs: number;
   /**
-   * Whether the servers are those of tsoracle in Rust. They promise less: timestamps may be below
-   * an earlier answer of GetCurrentMaxSafe, and any time ahead of the clock.
+   * Whether the servers run Rust tsoracle, which has weaker guarantees. Its timestamps may be below
+   * an earlier result of GetCurrentMaxSafe, and arbitrarily far ahead of the clock.
    */
   readonly isOriginal: boolean;
 }
 
-/** The sequences that each batch takes from, always as many values of each. */
+/** The sequences used by batches. Every batch allocates the same count from each. */
 export const BATCH_KEYS = ["tsoracle-verify/1", "tsoracle-verify/2", "tsoracle-verify/3"] as const;
-/** The sequences that blocks are taken from one at a time. */
+/** The sequences used by single-block requests. */
 export const SINGLE_KEYS = [
   "tsoracle-verify/4",
   "tsoracle-verify/5",
   "tsoracle-verify/6",
   "tsoracle-verify/7",
 ] as const;
-/** Each run draws its number here, with a block of its own. */
+/** The sequence from which each run derives its run number, by allocating one block. */
 export const RUNS_KEY = "tsoracle-verify/8";
 
-/** What was found out about one promise. */
+/** The result of checking one guarantee. */
 export interface Finding {
   readonly name: string;
   /**
-   * "unchecked": there were too few answers to tell. "absent": the servers do not offer it, or it
-   * was to be left out.
+   * "unchecked" means that there were too few responses to decide. "absent" means that the servers
+   * do not support the feature, or that the check was disabled.
    */
   readonly result: "holds" | "broken" | "unchecked" | "absent";
   /** What the result is based on. */
   readonly evidence: string;
-  /** A sentence each; of many, the first ones and their number. */
+  /** One sentence per violation. A long list is truncated and ends with the number omitted. */
   readonly violations: readonly string[];
 }
 
 const SHOWN_MAX = 10;
 
-/** "broken" if anything is wrong, else "holds". */
+/** Creates a finding that is "broken" if there are violations, and "holds" otherwise. */
 export function finding(name: string, violations: readonly string[], evidence: string): Finding {
   const more = violations.length - SHOWN_MAX;
   return {
@@ -93,17 +94,17 @@ export function finding(name: string, violations: readonly string[], evidence: s
   };
 }
 
-/** How long after the answer to `earlier` the request of `later` was sent, for people. */
+/** Formats the time from the response to `earlier` until the second call's request. */
 export function later(earlier: Answered, { invokedAt }: Answered): string {
-  return `${(Number(invokedAt - earlier.respondedAt) / 1e6).toFixed(1)} ms later`;
+  return `${(Number(invokedAt - earlier.respondedAt) / 1e6).toFixed(1)} ms after`;
 }
 
-/** The name of the method in the protocol. */
+/** Returns the method's name as the protocol spells it. */
 export function methodName(method: PublicMethod): string {
   return `${method[0]?.toUpperCase()}${method.slice(1)}`;
 }
 
-/** The call as text, without the answer. */
+/** Formats a call's method and request. */
 export function requestText({ method, request }: Call): string {
   const shown =
     "holder" in request ? { ...request, holder: `${request.holder.length} bytes` } : request;

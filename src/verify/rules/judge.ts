@@ -1,4 +1,6 @@
-/** Judges a history: one finding for each promise of `tsoracle.v1`. Pure. */
+/**
+ * Checks a history, and returns one finding per guarantee of `tsoracle.v1`. This module is pure.
+ */
 import { factsOf } from "./facts.ts";
 import type { Finding, History } from "./history.ts";
 import { judgeFrontier, judgeLeases } from "./leases.ts";
@@ -8,8 +10,8 @@ import { judgeClock, judgeLeaders, judgeOrder } from "./timestamps.ts";
 import { requireAnswers } from "./without-answers.ts";
 
 /**
- * A correct deployment can give the answers of a history in which no promise is "broken", also
- * while its leaders change and other runs use the same sequences. O(n log n).
+ * Reports no guarantee as "broken" for a correct deployment, even during leader changes or while
+ * other runs use the same sequences. Runs in O(n log n).
  */
 export function judge(history: History): readonly Finding[] {
   const facts = factsOf(history.calls);

@@ -1,6 +1,6 @@
 /**
- * What is promised of leases and of the safe frontier. Times are those of this machine: a lease
- * lasts at least for its ttl after the request for it was sent.
+ * Checks the guarantees of leases and of the safe frontier. Times are by this machine's clock. A
+ * lease lasts for at least its TTL after its request was sent.
  */
 
 import {
@@ -21,7 +21,7 @@ const HIGHEST = 1n << 64n;
 /** A lease keeps its bound and its id until it ends. */
 export function judgeLeases(facts: Facts, history: History): Finding {
   if (!history.leases)
-    return { name: "leases", result: "absent", evidence: "left out", violations: [] };
+    return { name: "leases", result: "absent", evidence: "skipped", violations: [] };
   if (facts.leases.length === 0) return withoutAnswers("leases", history.calls, ["acquireLease"]);
   const found = leaseViolations(facts, history).filter(({ type }) => !isOfFrontier(type));
   const ids = new Set(facts.leases.map(({ id }) => id));
@@ -51,7 +51,7 @@ export function judgeFrontier(facts: Facts, history: History): Finding {
       ...found.map(({ type, ...what }) => `${MEANING[type]}: ${detailsOf(what)}`),
       ...below.map(
         ({ read, grant }) =>
-          `${grant.call.endpoint} granted ${grant.first >> 18n} ms, asked ${later(read, grant)} than ${read.call.endpoint} had answered GetCurrentMaxSafe with ${read.safePhysicalMs} ms`,
+          `${grant.call.endpoint} granted ${grant.first >> 18n} ms for a request sent ${later(read, grant)} ${read.call.endpoint} had answered GetCurrentMaxSafe with ${read.safePhysicalMs} ms`,
       ),
     ],
     `${counted(frontiers.length, "answer")}, never lower than before${facts.leases.length === 0 ? "" : ", never above a live lease"}${above}`,
@@ -59,7 +59,7 @@ export function judgeFrontier(facts: Facts, history: History): Finding {
 }
 
 const MEANING: Readonly<Record<LeaseViolation["type"], string>> = {
-  "id-twice": "one id for two holders",
+  "id-twice": "two holders received the same lease ID",
   "came-back": "a lease was renewed after its release",
   forgotten: "a renewal was refused before the lease could end",
   "bound-fell": "the bound of a lease was lowered",
@@ -73,7 +73,7 @@ function isOfFrontier(type: LeaseViolation["type"]): boolean {
   return type === "frontier-above-bound" || type === "frontier-fell";
 }
 
-/** The ids and bounds in a violation. */
+/** Formats the IDs and bounds in a violation. */
 function detailsOf(what: object): string {
   return Object.entries(what)
     .map(([name, { id, bound, frontierMs }]) => {
@@ -94,7 +94,7 @@ function leaseViolations(
   const acquired = new Map<bigint, CallOf<"acquireLease">["request"]>();
   for (const { id, call } of leases)
     if (call.method === "acquireLease" && !acquired.has(id)) acquired.set(id, call.request);
-  // a tenth less, for clocks that do not run alike
+  // Expiry is 10% early, to allow for clock drift.
   const grants = leases.map((lease): RecordedLeaseGrant => {
     const { holder, ttlMs = 0n } = acquired.get(lease.id) ?? {};
     const asked = lease.call.method === "acquireLease" ? lease.call.request.holder : holder;
@@ -137,7 +137,7 @@ function leaseViolations(
   });
 }
 
-/** A holder that asks again while it has a lease gets that lease. */
+/** Checks that a holder with a live lease receives the same lease when it acquires again. */
 function secondLeases({ leases, releases }: Facts): readonly string[] {
   const live = new Map<string, Facts["leases"][number]>();
   const found: string[] = [];
@@ -156,9 +156,9 @@ function secondLeases({ leases, releases }: Facts): readonly string[] {
   return found;
 }
 
-/** A new lease's bound is above every timestamp that was granted before it was asked for. */
+/** Checks that a new lease's bound is above every timestamp granted before its request. */
 function lowBounds({ leases, timestamps }: Facts, { calls }: History): readonly string[] {
-  /** The first request of each holder: answers to later ones repeat its bound. */
+  /** The first request of each holder. Responses to later ones repeat its bound. */
   const first = new Map<string, Call>();
   for (const call of calls) {
     if (call.method !== "acquireLease") continue;

@@ -1,4 +1,4 @@
-/** What is promised of each answer and each node: statuses, fields, and who leads. */
+/** Checks the guarantees of each response and each node: statuses, fields and leader hints. */
 import { counted } from "../../format.ts";
 import { Status, statusName } from "../../grpc/core/status.ts";
 import type { Endpoint } from "../../net/endpoint.ts";
@@ -14,7 +14,7 @@ import {
 } from "./history.ts";
 import { dueStatus } from "./without-answers.ts";
 
-/** Statuses with which a node, or what stands before it, may refuse any request. */
+/** Statuses with which a node, or a proxy in front of it, may refuse any request. */
 const TROUBLE: ReadonlySet<number> = new Set([
   Status.CANCELLED,
   Status.DEADLINE_EXCEEDED,
@@ -24,7 +24,7 @@ const TROUBLE: ReadonlySet<number> = new Set([
   Status.PERMISSION_DENIED,
   Status.UNAUTHENTICATED,
 ]);
-/** Further ones for a request that is right: the node has tried, and failed. */
+/** Additional statuses that are allowed for a valid request that the node failed to execute. */
 const FAILURES: ReadonlySet<number> = new Set([
   Status.UNKNOWN,
   Status.ABORTED,
@@ -32,11 +32,11 @@ const FAILURES: ReadonlySet<number> = new Set([
   Status.INTERNAL,
 ]);
 
-/** Wrong requests are refused with the right status, and right ones are answered in full. */
+/** Checks that invalid requests get the correct status and valid ones a complete response. */
 export function judgeAnswers({ malformed }: Facts, { calls }: History): Finding {
   const violations = malformed.map(({ call, detail }) => `${call.endpoint} ${detail}`);
   const refused = new Set<string>();
-  /** With the text of the first one, if it may be unexpected. */
+  /** Failed calls by kind, with the first one's details if the failure may be unexpected. */
   const troubles = new Map<string, { readonly count: number; readonly text: string }>();
   let answers = 0;
   for (const call of calls) {
@@ -64,7 +64,7 @@ export function judgeAnswers({ malformed }: Facts, { calls }: History): Finding 
   return finding(
     "answers",
     violations,
-    `${counted(answers, "answer")} in full, ${counted(refused.size, "kind")} of wrong requests refused with the right status${others.join("")}`,
+    `${counted(answers, "valid response")}, ${counted(refused.size, "kind")} of invalid requests refused with the correct status${others.join("")}`,
   );
 }
 
@@ -73,8 +73,8 @@ function lossOf(reply: Call["reply"]): string {
 }
 
 /**
- * Whether the status depends on more than the request: on who leads, on which leases there are, or
- * on the server's limit for a block.
+ * Whether the status depends on more than the request, such as leadership, existing leases or the
+ * server's limit on block size.
  */
 function isStateful({ method, request, reply }: Call): boolean {
   if (reply.type !== "status") return false;
@@ -85,7 +85,7 @@ function isStateful({ method, request, reply }: Call): boolean {
   );
 }
 
-/** Each node answers, or refers to the leader in a form that clients can follow. */
+/** Checks that each node either serves or returns a leader hint that clients can follow. */
 export function judgeNodes(_: Facts, { calls, endpoints }: History): Finding {
   const violations = new Set<string>();
   const parts = new Map<string, Endpoint[]>();
@@ -128,13 +128,13 @@ function partOf(reply: CallOf<"getTs">["reply"] | undefined): {
   };
 }
 
-/** What is wrong with the answer of a node that does not lead. */
+/** Returns the protocol violation in a non-leader's refusal, if any. */
 function refusalFault({ method, reply }: Call): string | undefined {
   if (reply.type !== "status" || reply.code !== Status.FAILED_PRECONDITION) return undefined;
   if (method === "getCurrentMaxSafe" || method === "getSafeFrontier")
-    return `refused ${method}, which a node that does not lead answers with zeros`;
-  // GetTs may leave it out; servers in Rust do so for leases, too
+    return `refused ${method}, but a non-leader must answer it with zeros`;
+  // GetTs may omit the trailer, and Rust servers also omit it for lease calls.
   if (reply.hint === undefined && reply.details === "not leader" && method.startsWith("getSeq"))
-    return `refused ${method} as "not leader" without the trailer that tells clients so`;
+    return `refused ${method} as "not leader" without the leader-hint trailer`;
   return readHint(reply.hint).fault;
 }

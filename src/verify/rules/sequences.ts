@@ -1,6 +1,6 @@
 /**
- * What is promised of sequences. Other runs of this command may take from the same ones at any
- * time, so a gap counts only if no other run can have made it.
+ * Checks the guarantees of sequences. Other runs of this command may use the same sequences
+ * concurrently, so a gap counts only if no other run could have caused it.
  */
 
 import { checkSequence, type SequenceViolation } from "../../checkers/sequences.ts";
@@ -28,7 +28,7 @@ export function judgeSequences(
   const found = violations.flatMap(violationText);
   let others = 0n;
   for (const [key, { missing }] of keys) {
-    /** Blocks of this run's size that no answer contains. */
+    /** The number of blocks of this run's size that appear in no response. */
     let own = 0;
     for (const { start, end } of missing) {
       const length = end - start;
@@ -40,7 +40,7 @@ export function judgeSequences(
     const open = openBlocks.filter((request) => request.blocks.some((each) => each.key === key));
     if (own > open.length && !isPartial)
       found.push(
-        `${key}: ${counted(own, "block")} of ${sizes.own} values taken for this run and never answered, but ${counted(open.length, "call")} had an unknown outcome`,
+        `${key}: ${counted(own, "block")} of ${sizes.own} values allocated for this run and never returned, but ${counted(open.length, "call")} had an unknown outcome`,
       );
   }
   const unknown =
@@ -53,22 +53,22 @@ export function judgeSequences(
     `${counted(blocks.length, "call")} for values of ${counted(keys.size, "sequence")}, ${
       others === 0n
         ? "none twice, none skipped"
-        : `none twice; ${counted(others, "value")} in between as other runs of this command take them, none else skipped`
+        : `none twice; ${counted(others, "value")} in between attributed to other runs of this command, no others skipped`
     }${unknown}`,
   );
 }
 
-/** Gaps are judged apart: other runs leave some. */
+/** Gaps are checked separately, because other runs cause some. */
 function violationText(violation: SequenceViolation<BlocksTaken>): readonly string[] {
   switch (violation.type) {
     case "overlap": {
       const { key, earlier, later } = violation;
-      return [`${key}: ${grantText(earlier, key)} and ${grantText(later, key)}: some values twice`];
+      return [`${key}: ${grantText(earlier, key)} and ${grantText(later, key)}: some values were granted twice`];
     }
     case "went-back": {
       const { key, earlier, later } = violation;
       if (!("call" in earlier && "call" in later)) return [];
-      return [`${key}: ${grantText(later, key)}, asked after ${grantText(earlier, key)}`];
+      return [`${key}: ${grantText(later, key)} for a request sent after ${grantText(earlier, key)}`];
     }
     default:
       return [];
@@ -86,8 +86,8 @@ function valuesText(start: bigint, end: bigint): string {
 }
 
 /**
- * A batch takes all of its blocks at one instant, or none. Every batch of every run takes as many
- * values of each of its sequences, so these stay as far apart as they are.
+ * Checks that batches are atomic. Every batch of every run allocates the same count from each of
+ * its sequences, so the distances between those sequences must stay constant.
  */
 export function judgeBatches({ blocks }: Facts, { calls }: History): Finding {
   const batches = blocks.filter(({ call }) => call.method === "getSeqBatch");
@@ -100,7 +100,7 @@ export function judgeBatches({ blocks }: Facts, { calls }: History): Finding {
     changed === undefined
       ? []
       : [
-          `${BATCH_KEYS.join(", ")}: each batch takes as many values of each, but their distances changed from ${expected.join(", ")} to ${distances(changed).join(", ")}: one took a part of its blocks`,
+          `${BATCH_KEYS.join(", ")}: every batch allocates the same count from each, but their distances changed from ${expected.join(", ")} to ${distances(changed).join(", ")}: a batch was applied only partly`,
         ];
   const refused = calls.filter(
     ({ method, reply }) => method === "getSeqBatch" && reply.type === "status",
@@ -108,11 +108,11 @@ export function judgeBatches({ blocks }: Facts, { calls }: History): Finding {
   return finding(
     "batches",
     uneven,
-    `${counted(batches.length, "batch", "batches")} of ${BATCH_KEYS.length} blocks taken whole, ${refused} refused ones took nothing`,
+    `${counted(batches.length, "batch", "batches")} of ${BATCH_KEYS.length} blocks allocated atomically, ${refused} refused batches allocated nothing`,
   );
 }
 
-/** How far the blocks after the first are from it. */
+/** Returns the distance of each later block from the first. */
 function distances({ answer }: BlocksTaken): readonly bigint[] {
   const [first = 0n, ...others] = answer?.starts ?? [];
   return others.map((start) => start - first);

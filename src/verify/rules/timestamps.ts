@@ -1,4 +1,4 @@
-/** What is promised of timestamps, and of the leaders that grant them. */
+/** Checks the guarantees of timestamps and of the leaders that grant them. */
 
 import {
   checkEpochOrder,
@@ -10,13 +10,13 @@ import type { Facts } from "./facts.ts";
 import { type Call, type Finding, finding, type History, later } from "./history.ts";
 import { withoutAnswers } from "./without-answers.ts";
 
-/** Timestamps rise in real time, over all connections, and none is granted twice. */
+/** Timestamps increase in real time across all connections, and none is granted twice. */
 export function judgeOrder({ timestamps }: Facts, { calls }: History): Finding {
   if (timestamps.length < 2) return withoutAnswers("order", calls, ["getTs"]);
   const violations = checkTimestampOrder(timestamps).map(({ type, earlier, later: second }) =>
     type === "repeated"
       ? `granted twice: ${spanOf(earlier)} by ${earlier.call.endpoint}, ${spanOf(second)} by ${second.call.endpoint}`
-      : `${second.call.endpoint} granted ${spanOf(second)}, asked ${later(earlier, second)} than ${earlier.call.endpoint} had granted ${spanOf(earlier)}`,
+      : `${second.call.endpoint} granted ${spanOf(second)} for a request sent ${later(earlier, second)} ${earlier.call.endpoint} had granted ${spanOf(earlier)}`,
   );
   const total = timestamps.reduce((sum, { count }) => sum + count, 0);
   const connections = new Set(timestamps.map(({ call }) => call.connection));
@@ -37,13 +37,13 @@ export function judgeLeaders({ epochs }: Facts, { calls }: History): Finding {
   if (epochs.length < 2) return withoutAnswers("leaders", calls, ["getTs"]);
   const violations = checkEpochOrder(epochs).map(
     ({ earlier, later: second }) =>
-      `${second.call.endpoint} answered in epoch ${second.epoch}, asked ${later(earlier, second)} than ${earlier.call.endpoint} had answered in epoch ${earlier.epoch}`,
+      `${second.call.endpoint} answered in epoch ${second.epoch} to a request sent ${later(earlier, second)} ${earlier.call.endpoint} had answered in epoch ${earlier.epoch}`,
   );
   const changes = new Set(epochs.map(({ epoch }) => epoch)).size - 1;
   return finding(
     "leaders",
     violations,
-    `${counted(epochs.length, "answer")}, none of a leader that had been replaced; ${counted(changes, "change")} of leader meanwhile`,
+    `${counted(epochs.length, "answer")}, none from a deposed leader; ${counted(changes, "change")} of leader during the run`,
   );
 }
 
@@ -69,7 +69,8 @@ export function judgeClock(facts: Facts, { calls, clockLimitMs, isOriginal }: Hi
   if (!isOriginal || farthestMs < 0 || !isFar(farthestMs))
     return judged(isFar(farthestMs), evidence);
 
-  // Its leases push the timestamps after a restart ahead, without a limit. Its clock may be right.
+  // In Rust tsoracle, leases can push timestamps arbitrarily far ahead after a restart, even if the
+  // server's clock is correct.
   const serverMs = serverClock(facts);
   if (serverMs !== undefined)
     return judged(
@@ -79,14 +80,15 @@ export function judgeClock(facts: Facts, { calls, clockLimitMs, isOriginal }: Hi
   return {
     name: "clock",
     result: "unchecked",
-    evidence: `${evidence}, by earlier leases or a wrong clock: only a new lease could tell`,
+    evidence: `${evidence}, because of earlier leases or a wrong clock; only a new lease could distinguish them`,
     violations: [],
   };
 }
 
 /**
- * How far the clock of a server in Rust is ahead of this machine's: a new lease ends after its
- * length by that clock. An answer for a lease that had been there says less, so the nearest counts.
+ * Estimates how far a Rust server's clock is ahead of this machine's, from the expiry of a new
+ * lease minus its TTL. A response for an existing lease is less accurate, so the smallest offset is
+ * used.
  */
 function serverClock({ leases }: Facts): number | undefined {
   const distances = leases.flatMap(({ expiresAtMs, call }) =>
@@ -95,7 +97,7 @@ function serverClock({ leases }: Facts): number | undefined {
   return distances.toSorted((a, b) => Math.abs(a) - Math.abs(b))[0];
 }
 
-/** How far `ms` is ahead of this machine's clock during the call; behind it if negative. */
+/** Returns how far `ms` is ahead of this machine's clock during the call, or negative if behind. */
 function aheadMs(ms: number, { clockMs, invokedAt, respondedAt }: Call): number {
   const answeredMs = Math.ceil(clockMs + Number(respondedAt - invokedAt) / 1e6);
   return Math.max(ms - answeredMs, 0) + Math.min(ms - clockMs, 0);

@@ -1,9 +1,9 @@
-/** Which requests a server must answer, and the finding for a promise without such answers. */
+/** Determines which requests a server must answer, and reports guarantees that lack responses. */
 import { Status } from "../../grpc/core/status.ts";
 import { GRANT_COUNT_MAX } from "../../oracle/rules/timestamp.ts";
 import { type Call, type Finding, methodName, type PublicMethod } from "./history.ts";
 
-/** The methods that each promise is about. `answers` is about all that were called. */
+/** The methods that each guarantee covers. `answers` covers every method that was called. */
 const METHODS: Readonly<Record<string, readonly PublicMethod[]>> = {
   order: ["getTs"],
   leaders: ["getTs"],
@@ -14,8 +14,8 @@ const METHODS: Readonly<Record<string, readonly PublicMethod[]>> = {
 };
 
 /**
- * A promise holds only if each of its methods has answered a valid request. The refusal of an
- * invalid request does not count: a proxy may pass it on and swallow every answer.
+ * A guarantee holds only if each of its methods has answered a valid request. Refusals of invalid
+ * requests do not count, because a proxy might forward those and drop every successful response.
  */
 export function requireAnswers(found: Finding, calls: readonly Call[]): Finding {
   if (found.result !== "holds") return found;
@@ -38,13 +38,13 @@ export function requireAnswers(found: Finding, calls: readonly Call[]): Finding 
   };
 }
 
-/** Why there is nothing to judge, from the last refusal of these methods. */
+/** Returns the finding for a guarantee without responses, based on the last refusal. */
 export function withoutAnswers(
   name: string,
   calls: readonly Call[],
   methods: readonly PublicMethod[],
 ): Finding {
-  // a server without a method need not look at the request
+  // A server that lacks a method may refuse it without validating the request.
   const last = calls.findLast(
     (call) =>
       methods.includes(call.method) &&
@@ -70,7 +70,7 @@ function isUnimplemented({ reply }: Call): boolean {
 
 const TEXT_BYTES_MAX = 128;
 
-/** The status that a request must get from a leader, whatever its state. */
+/** Returns the status that a leader must return for a request, regardless of its state. */
 export function dueStatus(call: Call): Status {
   const isRight = (): boolean => {
     switch (call.method) {
@@ -93,7 +93,7 @@ export function dueStatus(call: Call): Status {
   return isRight() ? Status.OK : Status.INVALID_ARGUMENT;
 }
 
-/** The keys of this command are ASCII. */
+/** This command uses only ASCII keys, so a key's length is its size in bytes. */
 function isBlock({ key, count }: { readonly key: string; readonly count: number }): boolean {
   return fits(key.length) && count > 0;
 }

@@ -1,9 +1,9 @@
-/** Counts, sizes, durations and times as messages and reports show them. */
+/** Formats counts, sizes, durations and times for messages and reports. */
 
 export const HOUR_MS = 3_600_000;
 export const DAY_MS = 24 * HOUR_MS;
 
-/** The last time that a `Date` can represent, ms since 1970. */
+/** The latest time that a `Date` can represent, in ms since the Unix epoch. */
 export const DATE_MS_MAX = 8_640_000_000_000_000;
 
 /** Rounds to a whole number and groups the digits: `12,345`. */
@@ -11,22 +11,22 @@ export function formatCount(count: number | bigint): string {
   return (typeof count === "number" ? Math.round(count) : count).toLocaleString("en-US");
 }
 
-/** `3 calls`, `1 call`. */
+/** Formats a count with its noun: `3 calls`, `1 call`. */
 export function counted(count: number | bigint, one: string, many = `${one}s`): string {
   return `${formatCount(count)} ${Number(count) === 1 ? one : many}`;
 }
 
-/** `2,048 MiB`. */
+/** Formats a size in MiB: `2,048 MiB`. */
 export function formatSize(bytes: number | bigint): string {
   return `${formatCount(Number(bytes) / 2 ** 20)} MiB`;
 }
 
-/** `250 ms`, or seconds with `digits` decimals from one second on: `3 s`, `3.2 s`. */
+/** Formats a duration as `250 ms` or, from one second, with `digits` decimals: `3 s`, `3.2 s`. */
 export function formatElapsed(ms: number, digits = 0): string {
   return ms < 1_000 ? `${Math.round(ms)} ms` : `${(ms / 1_000).toFixed(digits)} s`;
 }
 
-/** Formats ms since 1970 in ISO 8601, or as a number if no date is that late. */
+/** Formats a time in ISO 8601, or as a number of ms if it is beyond the range of `Date`. */
 export function isoTime(ms: number): string {
   return ms <= DATE_MS_MAX ? new Date(ms).toISOString() : `${ms} ms`;
 }

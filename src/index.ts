@@ -1,6 +1,27 @@
 /**
- * The package `tsoracle`: the client, the server, its drivers and the replicated log. A program
- * that needs only the client loads less code from `tsoracle/client`.
+ * The main entry point, for running the oracle inside an application. It exports the client, the
+ * server, the drivers that store the oracle's state, and the replicated log. A program that needs
+ * only the client should import `tsoracle/client`, which loads less code.
+ *
+ * @example
+ * Start a server that stores its state in a directory, and allocate an invoice number from it.
+ *
+ * ```ts
+ * import { fileDriver, OracleClient, OracleServer } from "tsoracle";
+ *
+ * const driver = await fileDriver({ directory: "./tsoracle-data" });
+ * const server = await OracleServer.start({ driver, listen: "127.0.0.1:50561" });
+ *
+ * const client = OracleClient.connect("127.0.0.1:50561");
+ * const { start } = await client.getSeq("invoices", 1, { claim: "order-1042" });
+ * console.log(`order-1042 has invoice number ${start}`);
+ *
+ * await client.close();
+ * await server.close();
+ * await driver.close();
+ * ```
+ *
+ * @module tsoracle
  */
 
 export type { Frozen, FrozenEntries } from "./base/collections/frozen-views.ts";

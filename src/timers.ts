@@ -1,32 +1,32 @@
-/** Clocks and timers: the interfaces that simulations implement, and the real ones. */
+/** Clock and timer interfaces, which simulations also implement, and their real implementation. */
 
-/** A clock with timers for a node of the log: the system's, or a simulation's. */
+/** The clock and timers of a log node, either real or simulated. */
 export interface PeerTimers {
   /**
-   * Milliseconds since any moment, with fractions. Never goes back, but may stand still while the
-   * machine sleeps.
+   * Returns fractional milliseconds since an arbitrary origin. The value never decreases, but it
+   * may stop advancing while the machine is suspended.
    */
   now(): number;
   /**
-   * Calls `run` once after `ms`; up to a millisecond early, as Node's timers do. Does not keep the
-   * process alive.
-   * @returns a function that cancels it.
+   * Calls `run` once after `ms`. Like Node's timers, it may fire up to a millisecond early. It does
+   * not keep the process alive.
+   * @returns a function that cancels the timer.
    */
   after(ms: number, run: () => void): () => void;
-  /** Calls `run` once the event loop has read everything that arrived together. */
+  /** Calls `run` after the event loop has processed the I/O of its current turn. */
   soon(run: () => void): void;
 }
 
-/** The server's timers do not keep the process alive. The time of day is its `clock` option. */
+/** The server's timers, which do not keep the process alive. Wall time comes from `clock`. */
 export interface ServerTimers extends Pick<PeerTimers, "now" | "soon"> {
-  /** Calls `run` every `ms`. Returns the function that stops it. */
+  /** Calls `run` every `ms`. Returns a function that stops the timer. */
   every(ms: number, run: () => void): () => void;
   /** Returns after `ms` or when `signal` is aborted, whichever is first. */
   wait(ms: number, signal: AbortSignal): Promise<void>;
 }
 
 export interface ClientTimers extends Pick<PeerTimers, "now" | "after"> {
-  /** Milliseconds since 1970. This clock runs while the machine sleeps, but it can be set back. */
+  /** Returns ms since the Unix epoch. This clock advances during suspend, but can be set back. */
   wall(): number;
   /** Like `after`, but keeps the process alive, because a caller is waiting. */
   afterKeepingAlive(ms: number, run: () => void): () => void;
@@ -39,7 +39,7 @@ export const realTimers: Timers = {
   wall: () => Date.now(),
   soon: (run) => void setImmediate(run),
   after: (ms, run) => {
-    const timer = setTimeout(run, Math.max(1, ms)).unref(); // Node warns of a negative time
+    const timer = setTimeout(run, Math.max(1, ms)).unref(); // Node warns about a negative delay
     return () => clearTimeout(timer);
   },
   afterKeepingAlive: (ms, run) => {
@@ -78,8 +78,8 @@ export function waitWith(
 }
 
 /**
- * Runs `work` with a signal that is aborted with any of `signals`, after `ms`, and when the work
- * has ended. `AbortSignal.any` keeps memory in some releases of Node 20.
+ * Runs `work` with a signal that is aborted when any of `signals` is, after `ms`, or when the work
+ * finishes. It avoids `AbortSignal.any`, which leaks memory in some releases of Node 20.
  */
 export async function within<T>(
   signals: readonly AbortSignal[],
@@ -102,8 +102,8 @@ export async function within<T>(
 }
 
 /**
- * For a server whose time of day comes from a clock of its host, as in a test: its leases last by
- * that clock, too, as long as it moves forward.
+ * Returns timers for a server with a custom clock, as in a test. Leases then age by that clock too,
+ * whenever it moves forward.
  */
 export function timersOf(clock: () => number): ServerTimers {
   let latest = 0;
@@ -111,7 +111,7 @@ export function timersOf(clock: () => number): ServerTimers {
     try {
       latest = Math.max(latest, clock());
     } catch {
-      // the gate reads the clock as well, and stops the server
+      // The gate also reads the clock, and stops the server if that fails.
     }
     return latest;
   };

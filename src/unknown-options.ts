@@ -6,13 +6,13 @@
 /** An object whose keys are all options of `T`. The compiler rejects one that is incomplete. */
 export type OptionNames<T> = Readonly<Record<keyof T, unknown>>;
 
-/** Bounds memory and output if a program passes objects with ever new keys. */
+/** Bounds memory use and output if a program keeps passing objects with new keys. */
 const WARNINGS_MAX = 100;
 const emitted = new Set<string>();
 
 /**
  * Emits one process warning for each name in `options` that is not in `known`.
- * @param owner the function or option that was given `options`, for the message
+ * @param owner - The function or option that received `options`, for the message.
  */
 export function warnOfUnknownOptions<T extends object>(
   owner: string,
@@ -33,7 +33,7 @@ export function warnOfUndefinedClaim(owner: string, options: { readonly claim?: 
   if (Object.hasOwn(options, "claim") && options.claim === undefined)
     warnOnce(
       "TSO_UNDEFINED_CLAIM",
-      `${owner} was given claim: undefined, so it takes new values on every call; pass a string, or leave the option out`,
+      `${owner} was given claim: undefined, so it allocates new values on every call; pass a string or omit the option`,
     );
 }
 

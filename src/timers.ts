@@ -105,7 +105,7 @@ export async function within<T>(
  * Returns timers for a server with a custom clock, as in a test. Leases then age by that clock too,
  * whenever it moves forward.
  */
-export function timersOf(clock: () => number): ServerTimers {
+export function createClockTimers(clock: () => number): ServerTimers {
   let latest = 0;
   const now = (): number => {
     try {

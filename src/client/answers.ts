@@ -27,12 +27,12 @@ export interface Malformed {
   readonly detail: string;
 }
 
-/** Validates the response to a request for `asked` timestamps. */
+/** Validates the response to a request for `requested` timestamps. */
 export function readTimestamps(
   { physicalMs, logicalStart, count, epochHi, epochLo }: GetTsResponse,
-  asked: number,
+  requested: number,
 ): { readonly type: "value"; readonly value: TimestampRange } | Malformed {
-  if (count !== asked) return malformed(`returned ${count} timestamps instead of ${asked}`);
+  if (count !== requested) return malformed(`returned ${count} timestamps instead of ${requested}`);
   if (physicalMs > PHYSICAL_MS_MAX || logicalStart + count > GRANT_COUNT_MAX)
     return malformed(
       `returned timestamps out of range: physical part ${physicalMs}, logical parts ${logicalStart} to ${logicalStart + count - 1}`,
@@ -41,22 +41,22 @@ export function readTimestamps(
   return { type: "value", value: { first, count, epoch: epochFromParts(epochHi, epochLo) } };
 }
 
-export function readBlock(asked: BlockRequest, answer: GetSeqResponse): Reading<SequenceBlock> {
+export function readBlock(requested: BlockRequest, answer: GetSeqResponse): Reading<SequenceBlock> {
   if (answer.epoch === undefined) return WITHOUT_EPOCH;
-  return readGrant(asked, answer, epochOf(answer.epoch));
+  return readGrant(requested, answer, decodeEpoch(answer.epoch));
 }
 
 export function readBatch(
-  asked: readonly BlockRequest[],
+  requested: readonly BlockRequest[],
   answer: GetSeqBatchResponse,
 ): Reading<SequenceBlock[]> {
   if (answer.epoch === undefined) return WITHOUT_EPOCH;
   const { grants } = answer;
-  if (grants.length !== asked.length)
-    return malformed(`returned ${grants.length} blocks instead of ${asked.length}`);
-  const epoch = epochOf(answer.epoch);
+  if (grants.length !== requested.length)
+    return malformed(`returned ${grants.length} blocks instead of ${requested.length}`);
+  const epoch = decodeEpoch(answer.epoch);
   const blocks: SequenceBlock[] = [];
-  for (const [index, request] of asked.entries()) {
+  for (const [index, request] of requested.entries()) {
     const reading = readGrant(request, grants[index], epoch);
     if (reading.type !== "value") return reading;
     blocks.push(reading.value);
@@ -78,7 +78,7 @@ export function readLease(
     return malformed(
       `returned a lease out of range: bound ${tsUpperBound} ms, expiry ${expiresAtMs} ms`,
     );
-  const epoch = epochOf(answer.epoch);
+  const epoch = decodeEpoch(answer.epoch);
   const value = {
     id,
     upperBoundMs: Number(tsUpperBound),
@@ -96,24 +96,26 @@ export function readBound(
   const epoch = epochFromParts(epochHi, epochLo);
   if (physicalMs === 0n && epoch === 0n) return { type: "not-leader" };
   if (physicalMs > PHYSICAL_MS_MAX)
-    return malformed(`returned a bound of ${physicalMs} ms, which exceeds the largest possible timestamp`);
+    return malformed(
+      `returned a bound of ${physicalMs} ms, which exceeds the largest possible timestamp`,
+    );
   return { type: "value", value: { physicalMs: Number(physicalMs), epoch }, epoch };
 }
 
 function readGrant(
-  asked: BlockRequest,
+  requested: BlockRequest,
   grant: SeqGrantEntry | undefined,
   epoch: Epoch,
 ): Reading<SequenceBlock> {
-  if (grant === undefined || grant.key !== asked.key || grant.count !== asked.count)
+  if (grant === undefined || grant.key !== requested.key || grant.count !== requested.count)
     return malformed(
-      `returned ${grant?.count} of ${JSON.stringify(grant?.key)} instead of ${asked.count} of ${JSON.stringify(asked.key)}`,
+      `returned ${grant?.count} of ${JSON.stringify(grant?.key)} instead of ${requested.count} of ${JSON.stringify(requested.key)}`,
     );
-  const { key, count } = asked;
+  const { key, count } = requested;
   return { type: "value", value: { key, count, start: grant.start, epoch }, epoch };
 }
 
-function epochOf({ hi, lo }: EpochWire): Epoch {
+function decodeEpoch({ hi, lo }: EpochWire): Epoch {
   return epochFromParts(hi, lo);
 }
 

@@ -25,7 +25,7 @@ export function checkBlock({ key, count }: BlockRequest): void {
   const bytes = key.length > max ? key.length : encodeUtf8(key).length;
   if (bytes < 1 || bytes > max)
     throw invalid(
-      `key ${shown(key)} is ${bytes} bytes long, but must be 1 to ${max} bytes; by default, servers accept at most ${KEY_BYTES}`,
+      `key ${quoteTruncated(key)} is ${bytes} bytes long, but must be 1 to ${max} bytes; by default, servers accept at most ${KEY_BYTES}`,
     );
   checkWellFormed("key", key);
   integerArgument("count", count, LIMIT_RANGES.maxCount);
@@ -49,7 +49,7 @@ export function checkBatch(requests: readonly BlockRequest[]): void {
  * Returns a lease holder's name as bytes. A string is encoded as UTF-8.
  * @throws OracleError TSO_INVALID_ARGUMENT if the type, encoding or length is invalid.
  */
-export function holderBytes(holder: string | Uint8Array): Uint8Array {
+export function encodeHolder(holder: string | Uint8Array): Uint8Array {
   if (typeof holder !== "string" && !(holder instanceof Uint8Array))
     throw invalid(`holder ${holder} must be a string or a Uint8Array`);
   if (typeof holder === "string") checkWellFormed("holder", holder);
@@ -71,8 +71,8 @@ export function u64Argument(name: string, value: bigint): bigint {
 }
 
 /** Formats a block request for an error message. The key is truncated to 40 characters. */
-export function shownBlock({ key, count }: BlockRequest): string {
-  return `${count} of ${shown(key)} (${keySize(key)})`;
+export function formatBlock({ key, count }: BlockRequest): string {
+  return `${count} of ${quoteTruncated(key)} (${keySize(key)})`;
 }
 
 /**
@@ -89,19 +89,21 @@ function isLong(key: string): boolean {
 }
 
 /** Formats up to three blocks of a batch, starting with those whose keys may be too long. */
-export function shownBatch(requests: readonly BlockRequest[]): string {
+export function formatBatch(requests: readonly BlockRequest[]): string {
   const ordered = requests.toSorted((a, b) => Number(isLong(b.key)) - Number(isLong(a.key)));
-  const first = ordered.slice(0, 3).map(shownBlock).join(", ");
+  const first = ordered.slice(0, 3).map(formatBlock).join(", ");
   return `${requests.length} keys: ${first}${requests.length > 3 ? ", ..." : ""}`;
 }
 
 /** Rejects lone surrogates. They all encode to the same bytes, so distinct keys would collide. */
 export function checkWellFormed(name: string, text: string): void {
   if (!text.isWellFormed())
-    throw invalid(`${name} ${shown(text)} has a lone surrogate, which UTF-8 cannot encode`);
+    throw invalid(
+      `${name} ${quoteTruncated(text)} has a lone surrogate, which UTF-8 cannot encode`,
+    );
 }
 
-function shown(text: string): string {
+function quoteTruncated(text: string): string {
   return JSON.stringify(text.slice(0, 40));
 }
 

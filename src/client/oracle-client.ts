@@ -7,7 +7,7 @@ import { GRANT_COUNT_MAX, PHYSICAL_MS_MAX, type Timestamp } from "../oracle/rule
 import { realTimers } from "../timers.ts";
 import { warnOfUnknownOptions } from "../unknown-options.ts";
 import { readBound, readLease } from "./answers.ts";
-import { holderBytes, u64Argument } from "./arguments.ts";
+import { encodeHolder, u64Argument } from "./arguments.ts";
 import { GrpcTransport } from "./connection/grpc-transport.ts";
 import { CALL_OPTIONS, type CallLimits, type CallOptions, callLimits } from "./limits.ts";
 import { type ClientOptions, type ResolvedOptions, resolveClientOptions } from "./options.ts";
@@ -219,7 +219,7 @@ export class OracleClient implements AsyncDisposable {
     holder: string | Uint8Array,
     options: AcquireLeaseOptions = {},
   ): Promise<LeaseGrant> {
-    const bytes = holderBytes(holder);
+    const bytes = encodeHolder(holder);
     warnOfUnknownOptions("acquireLease", options, {
       ...CALL_OPTIONS,
       ttlMs: true,
@@ -229,7 +229,7 @@ export class OracleClient implements AsyncDisposable {
       integerArgument("ttlMs", options.ttlMs ?? 10_000, { from: 1, through: PHYSICAL_MS_MAX }),
     );
     const holderEpoch = u64Argument("holderEpoch", options.holderEpoch ?? 0n);
-    return this.#calls.ask(
+    return this.#calls.admitAndRun(
       "acquireLease",
       { holder: Buffer.from(bytes), holderEpoch, ttlMs },
       callLimits(options, this.#defaults),
@@ -245,7 +245,7 @@ export class OracleClient implements AsyncDisposable {
    */
   async renewLease(id: bigint, options?: CallOptions): Promise<LeaseGrant> {
     const leaseId = u64Argument("lease id", id);
-    return this.#calls.ask(
+    return this.#calls.admitAndRun(
       "renewLease",
       { leaseId },
       this.#limitsOf("renewLease", options),
@@ -259,7 +259,7 @@ export class OracleClient implements AsyncDisposable {
    */
   async releaseLease(id: bigint, options?: CallOptions): Promise<void> {
     const leaseId = u64Argument("lease id", id);
-    return this.#calls.ask(
+    return this.#calls.admitAndRun(
       "releaseLease",
       { leaseId },
       this.#limitsOf("releaseLease", options),
@@ -274,7 +274,7 @@ export class OracleClient implements AsyncDisposable {
    * @throws the same errors as `getTs`.
    */
   async getSafeFrontier(options?: CallOptions): Promise<TimeBound> {
-    return this.#calls.ask(
+    return this.#calls.admitAndRun(
       "getSafeFrontier",
       {},
       this.#limitsOf("getSafeFrontier", options),
@@ -288,7 +288,7 @@ export class OracleClient implements AsyncDisposable {
    * @throws the same errors as `getTs`.
    */
   async getCurrentMaxSafe(options?: CallOptions): Promise<TimeBound> {
-    return this.#calls.ask(
+    return this.#calls.admitAndRun(
       "getCurrentMaxSafe",
       {},
       this.#limitsOf("getCurrentMaxSafe", options),

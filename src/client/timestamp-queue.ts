@@ -18,7 +18,7 @@ import type { TimestampRange } from "./results.ts";
 import { type Attempt, attempt } from "./routing/attempt.ts";
 import { nextPass, type RetryContext, recordAbandoned } from "./routing/retry.ts";
 import type { Search } from "./routing/search.ts";
-import { judge, type Verdict } from "./routing/verdict.ts";
+import { classifyFailure, type Verdict } from "./routing/verdict.ts";
 
 export interface TimestampQueueOptions {
   /** Maximum number of waiting callers. */
@@ -187,7 +187,7 @@ export class TimestampQueue {
     const reply = await this.#attempt.reply;
     this.#attempt = undefined;
     metrics.set("tsoracle_client_in_flight", 0);
-    const result = this.#resultOf(endpoint, reply, total);
+    const result = this.#interpretReply(endpoint, reply, total);
     const now = timers.now();
     if (result.type === "value") {
       leaders.recordAnswer(endpoint, result.value.epoch, now);
@@ -219,19 +219,21 @@ export class TimestampQueue {
   }
 
   /** Returns the timestamps in a reply, or a verdict if it has none that may be delivered. */
-  #resultOf(
+  #interpretReply(
     endpoint: Endpoint,
     reply: Reply<GetTsResponse>,
-    asked: number,
+    requested: number,
   ): { readonly type: "value"; readonly value: TimestampRange } | Verdict {
-    if (reply.type !== "answer") return judge("getTs", endpoint, reply);
-    const reading = readTimestamps(reply.value, asked);
-    if (reading.type === "malformed") return broken(reading.detail);
+    if (reply.type !== "answer") return classifyFailure("getTs", endpoint, reply);
+    const reading = readTimestamps(reply.value, requested);
+    if (reading.type === "malformed") return protocolViolation(reading.detail);
     const { first, epoch } = reading.value;
     const { leaders } = this.#context;
     if (leaders.epoch !== undefined && epoch < leaders.epoch) return { type: "stale", epoch };
     if (first <= this.#last)
-      return broken(`went backwards: returned ${first}, but ${this.#last} was already delivered`);
+      return protocolViolation(
+        `went backwards: returned ${first}, but ${this.#last} was already delivered`,
+      );
     return reading;
   }
 
@@ -343,7 +345,7 @@ export class TimestampQueue {
   }
 }
 
-function broken(detail: string): Verdict {
+function protocolViolation(detail: string): Verdict {
   return { type: "failed", reason: "decode_error", detail, mayBeApplied: false };
 }
 

@@ -109,7 +109,7 @@ export async function holdLease<T>(
   // The holder epoch is a timestamp, so it is higher than that of every earlier run. This run
   // therefore gets a new lease with this `ttlMs`, and supersedes earlier runs of the same holder.
   const holderEpoch = await client.getTs(limits);
-  const began = momentOf(timers);
+  const began = readClocks(timers);
   const granted = await client.acquireLease(holder, { ...limits, ttlMs, holderEpoch });
   const keeper = new LeaseKeeper(context, granted, {
     heldMs: ttlMs - marginMs,
@@ -146,7 +146,7 @@ interface Moment {
   readonly wallMs: number;
 }
 
-function momentOf(timers: ClientTimers): Moment {
+function readClocks(timers: ClientTimers): Moment {
   return { steadyMs: timers.now(), wallMs: timers.wall() };
 }
 
@@ -231,7 +231,7 @@ class LeaseKeeper {
   }
 
   #leftMs(): number {
-    const { steadyMs, wallMs } = momentOf(this.#context.timers);
+    const { steadyMs, wallMs } = readClocks(this.#context.timers);
     return (
       this.#heldMs - Math.max(steadyMs - this.#renewed.steadyMs, wallMs - this.#renewed.wallMs)
     );
@@ -259,7 +259,7 @@ class LeaseKeeper {
   async #renewAll(): Promise<void> {
     let waitMs = this.#untilRenewalMs();
     while (await this.#wait(waitMs)) {
-      const began = momentOf(this.#context.timers);
+      const began = readClocks(this.#context.timers);
       try {
         const { upperBoundMs } = await this.#context.client.renewLease(this.#id, {
           deadlineMs: Math.min(HOUR_MS, Math.max(1, Math.ceil(this.#leftMs()))),

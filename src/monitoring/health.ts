@@ -1,6 +1,6 @@
 /** Liveness and readiness checks, for supervisors and load balancers. */
 
-import { cutOff, NOT_FORMED } from "../server/rpc/diagnosis.ts";
+import { formatUnreachable, NOT_FORMED } from "../server/rpc/diagnosis.ts";
 import { readinessOf } from "../server/rpc/readiness.ts";
 import type { ServerReadings } from "../server/rpc/readings.ts";
 
@@ -54,7 +54,7 @@ function causes({ log, lastFault, store }: ServerReadings): readonly string[] {
     ...log.problems,
     ...log.peers
       .filter(({ connected }) => !connected)
-      .map(({ node, problem }) => cutOff(["this node"], node, problem)),
+      .map(({ node, problem }) => formatUnreachable(["this node"], node, problem)),
     ...(restoring === undefined ? [] : [`it is ${restoring.type} a snapshot`]),
   ];
 }

@@ -193,10 +193,10 @@ function connectionsMax(): number {
 }
 
 /** Maximum responses generated per second. Further requests receive the latest response. */
-const MADE_MAX = 10;
+const GENERATED_PER_SECOND_MAX = 10;
 /** Timeout for generating a response. It is below the port's 30 s response timeout. */
-const MAKING_MS = 20_000;
-const LATE = `not ready within ${MAKING_MS / 1_000} s: a metric in the registry may be hanging`;
+const GENERATE_TIMEOUT_MS = 20_000;
+const LATE = `not ready within ${GENERATE_TIMEOUT_MS / 1_000} s: a metric in the registry may be hanging`;
 
 /**
  * A response that is expensive to generate. Concurrent requests share it, and generation is rate
@@ -223,7 +223,7 @@ export class SharedAnswer {
       this.#made = 0;
       this.#latest = undefined;
     }
-    if (this.#made >= MADE_MAX && this.#latest !== undefined) return this.#latest;
+    if (this.#made >= GENERATED_PER_SECOND_MAX && this.#latest !== undefined) return this.#latest;
     this.#made += 1;
     this.#making = this.#next().finally(() => {
       this.#making = undefined;
@@ -235,7 +235,7 @@ export class SharedAnswer {
     await setImmediate(); // wait for the other requests of this event loop turn
     let timer: NodeJS.Timeout | undefined;
     const late = new Promise<HttpAnswer>((resolve) => {
-      timer = setTimeout(() => resolve(textAnswer(503, LATE)), MAKING_MS).unref();
+      timer = setTimeout(() => resolve(textAnswer(503, LATE)), GENERATE_TIMEOUT_MS).unref();
     });
     try {
       this.#latest = await Promise.race([this.#make(), late]);

@@ -9,7 +9,7 @@ import type { LogStatus } from "../server/shared/log-status.ts";
 import type { History, Latency, Leadership, Rates, TrafficPoint } from "./history.ts";
 import { epochNumber, knownLeader } from "./leader.ts";
 import type { ProcessReadings } from "./process-readings.ts";
-import { findOutage, warningsOf } from "./warnings.ts";
+import { findOutage, findWarnings } from "./warnings.ts";
 
 /** Times are in ms since the Unix epoch, by this node's clock. Inapplicable fields are absent. */
 export interface Status {
@@ -93,7 +93,7 @@ export function statusOf({ server, process, history, nowMs }: StatusParts): Stat
   const { log, serving } = server;
   const leader = knownLeader(server);
   const flush = history.latency("flushes", server.disk?.flushes ?? { bounds: DURATION_BOUNDS_S });
-  const warnings = warningsOf({
+  const warnings = findWarnings({
     server,
     process,
     nowMs,
@@ -103,16 +103,16 @@ export function statusOf({ server, process, history, nowMs }: StatusParts): Stat
     logLinesDropped: history.lost("logLinesDropped"),
     sessionsEvicted: history.lost("sessionsEvicted"),
   });
-  const trouble = findOutage(server);
+  const outage = findOutage(server);
   const isFine = warnings.every(({ severity }) => severity === "note");
-  const nodes = log === undefined ? [] : nodesOf(log, leader?.node, serving);
+  const nodes = log === undefined ? [] : describeNodes(log, leader?.node, serving);
   return {
     version: server.version,
     nowMs,
     startedAtMs: server.startedAtMs,
     node: log?.node,
-    health: trouble !== undefined ? "down" : isFine ? "ok" : "degraded",
-    summary: trouble?.problem ?? summaryOf(server, nodes),
+    health: outage !== undefined ? "down" : isFine ? "ok" : "degraded",
+    summary: outage?.problem ?? summarize(server, nodes),
     serving,
     leader: leader && {
       name: leader.name,
@@ -149,7 +149,7 @@ export function statusOf({ server, process, history, nowMs }: StatusParts): Stat
 }
 
 /** Returns the summary for a cluster or server that is serving clients. */
-function summaryOf(readings: ServerReadings, nodes: readonly NodeStatus[]): string {
+function summarize(readings: ServerReadings, nodes: readonly NodeStatus[]): string {
   const name = knownLeader(readings)?.name ?? "no node";
   if (!readings.serving)
     return readings.log === undefined
@@ -159,31 +159,31 @@ function summaryOf(readings: ServerReadings, nodes: readonly NodeStatus[]): stri
   return inSync(name, nodes.filter(({ isFine }) => isFine).length, nodes.length);
 }
 
-function nodesOf(
+function describeNodes(
   log: LogStatus,
   leader: number | undefined,
   serving: boolean,
 ): readonly NodeStatus[] {
   return log.members.map(({ id, role, address, endpoint }) => {
-    const lag = id === log.node ? ownLag(log) : serving ? peerOf(log, id)?.lag : undefined;
+    const lag = id === log.node ? ownLag(log) : serving ? findPeer(log, id)?.lag : undefined;
     return {
       node: id,
       role: id === leader ? "leader" : role === "learner" ? "learner" : "follower",
       isThisNode: id === log.node,
       address: endpoint ?? address,
       lag,
-      ...stateOf(log, id, lag),
+      ...describeState(log, id, lag),
     };
   });
 }
 
-function stateOf(
+function describeState(
   log: LogStatus,
   id: number,
   lag: number | undefined,
 ): Pick<NodeStatus, "state" | "isFine"> {
   if (id === log.node && log.role === "stopped") return { state: "stopped", isFine: false };
-  if (id !== log.node && peerOf(log, id)?.connected !== true)
+  if (id !== log.node && findPeer(log, id)?.connected !== true)
     return { state: "not connected", isFine: false };
   const work = log.work.find(({ type, peer }) =>
     id === log.node
@@ -211,7 +211,7 @@ function storeMember(member: StoreMember): StoreMemberStatus {
   return { endpoint, leads, state, isFine: true };
 }
 
-function peerOf(log: LogStatus, id: number): LogStatus["peers"][number] | undefined {
+function findPeer(log: LogStatus, id: number): LogStatus["peers"][number] | undefined {
   return log.peers.find(({ node }) => node === id);
 }
 

@@ -21,7 +21,7 @@ import type { Latency } from "./history.ts";
 import { knownLeader } from "./leader.ts";
 import type { ProcessReadings } from "./process-readings.ts";
 
-export interface Signs {
+export interface WarningInputs {
   readonly server: ServerReadings;
   readonly process: ProcessReadings;
   readonly nowMs: number;
@@ -48,21 +48,21 @@ const FREE_BYTES = 256 * 1024 * 1024;
 const AHEAD_MS = 3_600_000 + 60_000;
 
 /** Returns all warnings, most urgent first. */
-export function warningsOf(signs: Signs): readonly Warning[] {
-  const outage = findOutage(signs.server);
+export function findWarnings(inputs: WarningInputs): readonly Warning[] {
+  const outage = findOutage(inputs.server);
   const found = [
     ...(outage === undefined ? [] : [outage]),
-    ...(signs.server.store?.warnings ?? []).map(({ severity, problem, advice }) => ({
+    ...(inputs.server.store?.warnings ?? []).map(({ severity, problem, advice }) => ({
       severity,
       problem,
       advice,
     })),
-    ...aboutDisk(signs),
-    ...aboutPeers(signs),
-    ...aboutState(signs),
-    ...aboutClaims(signs),
-    ...aboutProcess(signs),
-    ...aboutFaults(signs),
+    ...checkDisk(inputs),
+    ...checkPeers(inputs),
+    ...checkState(inputs),
+    ...checkClaimTables(inputs),
+    ...checkProcess(inputs),
+    ...checkFaults(inputs),
   ];
   return (["urgent", "warning", "note"] as const).flatMap((severity) =>
     found.filter((warning) => warning.severity === severity),
@@ -84,7 +84,10 @@ export function findOutage(readings: ServerReadings): Warning | undefined {
   });
 }
 
-function aboutDisk({ server: { disk, log, oldestCommitMs }, flushes }: Signs): readonly Warning[] {
+function checkDisk({
+  server: { disk, log, oldestCommitMs },
+  flushes,
+}: WarningInputs): readonly Warning[] {
   const found: Warning[] = [];
   if (log !== undefined) found.push(...checkDiskRoom(log.node, log.diskRoom));
   if (log === undefined && disk?.freeBytes !== undefined && disk.freeBytes < FREE_BYTES)
@@ -122,7 +125,7 @@ function aboutDisk({ server: { disk, log, oldestCommitMs }, flushes }: Signs): r
   return found;
 }
 
-function aboutPeers({ server: { log, serving } }: Signs): readonly Warning[] {
+function checkPeers({ server: { log, serving } }: WarningInputs): readonly Warning[] {
   if (log === undefined || log.members.length === 0) return [];
   return log.peers.flatMap((peer) =>
     checkPeer({
@@ -135,13 +138,17 @@ function aboutPeers({ server: { log, serving } }: Signs): readonly Warning[] {
   );
 }
 
-function aboutState({ server, nowMs }: Signs): readonly Warning[] {
+function checkState({ server, nowMs }: WarningInputs): readonly Warning[] {
   const { log, sequences, maxSequences = Number.POSITIVE_INFINITY } = server;
   const found: Warning[] = [];
   const own = (log?.decidedThrough ?? 0) - (log?.appliedThrough ?? 0);
   if (log !== undefined)
     found.push(
-      ...checkLag(log.node, own, "The node catches up automatically, unless this machine is too slow."),
+      ...checkLag(
+        log.node,
+        own,
+        "The node catches up automatically, unless this machine is too slow.",
+      ),
     );
   // Until the cluster has formed, `whyDown` reports these problems.
   if (log !== undefined && log.members.length > 0)
@@ -173,7 +180,7 @@ function aboutState({ server, nowMs }: Signs): readonly Warning[] {
   return found;
 }
 
-function aboutClaims({ server, sessionsEvicted }: Signs): readonly Warning[] {
+function checkClaimTables({ server, sessionsEvicted }: WarningInputs): readonly Warning[] {
   if (server.claims === undefined) return [];
   const { claims, maxClaims, sessions, maxSessions, answers, maxAnswers } = server.claims;
   const found = [...checkClaims(claims, maxClaims)];
@@ -190,8 +197,8 @@ function aboutClaims({ server, sessionsEvicted }: Signs): readonly Warning[] {
   return found;
 }
 
-function aboutProcess(signs: Signs): readonly Warning[] {
-  const { process, connectionsRefused, logLinesDropped, lateMs } = signs;
+function checkProcess(inputs: WarningInputs): readonly Warning[] {
+  const { process, connectionsRefused, logLinesDropped, lateMs } = inputs;
   const { openDescriptors = 0, maxDescriptors = Number.POSITIVE_INFINITY } = process;
   const found: Warning[] = [];
   const raise = "Raise the open file limit with systemd's LimitNOFILE= or with ulimit -n.";
@@ -226,14 +233,15 @@ function aboutProcess(signs: Signs): readonly Warning[] {
   return found;
 }
 
-function aboutFaults({ server: { log, lastFault } }: Signs): readonly Warning[] {
+function checkFaults({ server: { log, lastFault } }: WarningInputs): readonly Warning[] {
   const fault = log?.lastFault ?? lastFault;
   if (fault === undefined || fault === "") return [];
   return [
     {
       severity: "note",
       problem: `last fault: ${fault}`,
-      advice: "The fault may already be resolved. It is shown until this node next becomes the leader.",
+      advice:
+        "The fault may already be resolved. It is shown until this node next becomes the leader.",
     },
   ];
 }

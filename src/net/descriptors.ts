@@ -24,8 +24,8 @@ export function descriptorRoom(directory = DIRECTORY): DescriptorRoom | undefine
   try {
     limit ??= openFilesLimit(readFileSync("/proc/self/limits", "latin1"));
     if (limit === undefined) return undefined;
-    const open = countOfKernel(directory);
-    return { limit, open: open > 0 ? open : listed(readdirSync(directory)) };
+    const open = readKernelCount(directory);
+    return { limit, open: open > 0 ? open : countListed(readdirSync(directory)) };
   } catch (error) {
     return roomAfter(error);
   }
@@ -45,7 +45,7 @@ export class DescriptorWatch {
   }
 
   read(): DescriptorRoom | undefined {
-    if (this.#room === undefined || countOfKernel(this.#directory) > 0) {
+    if (this.#room === undefined || readKernelCount(this.#directory) > 0) {
       this.#room = descriptorRoom(this.#directory);
       this.#recountAtMs = performance.now() + RECOUNT_MS;
     } else if (performance.now() >= this.#recountAtMs) void this.#recount(this.#room);
@@ -55,7 +55,7 @@ export class DescriptorWatch {
   async #recount(last: DescriptorRoom): Promise<void> {
     this.#recountAtMs = Number.POSITIVE_INFINITY; // one listing at a time, even if a disk hangs
     try {
-      this.#room = { ...last, open: listed(await readdir(this.#directory)) };
+      this.#room = { ...last, open: countListed(await readdir(this.#directory)) };
     } catch (error) {
       this.#room = roomAfter(error) ?? last;
     }
@@ -64,7 +64,7 @@ export class DescriptorWatch {
 }
 
 /** Returns the kernel's count of open descriptors, or 0 before Linux 6.2, which lacks it. */
-function countOfKernel(directory: string): number {
+function readKernelCount(directory: string): number {
   try {
     return statSync(directory).size;
   } catch {
@@ -73,7 +73,7 @@ function countOfKernel(directory: string): number {
 }
 
 /** Counts a listing, excluding the descriptor that was used to read the directory. */
-function listed(names: readonly string[]): number {
+function countListed(names: readonly string[]): number {
   return names.length - 1;
 }
 

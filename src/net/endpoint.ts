@@ -41,7 +41,9 @@ export function resolveEndpoints(
   tls: boolean,
 ): { readonly endpoints: readonly Endpoint[]; readonly secure: boolean } {
   if (texts.length === 0 || texts.length > ENDPOINTS_MAX)
-    throw invalidOption(`the number of endpoints must be 1 to ${ENDPOINTS_MAX}, not ${texts.length}`);
+    throw invalidOption(
+      `the number of endpoints must be 1 to ${ENDPOINTS_MAX}, not ${texts.length}`,
+    );
   const parsed = texts.map((text) => {
     const endpoint = parseEndpoint(text);
     if (endpoint === undefined)

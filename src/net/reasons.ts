@@ -40,20 +40,20 @@ export function reasonOf(error: Error): string {
   // A host name can have several addresses, and each attempted address has an error.
   if (error instanceof AggregateError)
     return error.errors
-      .map((each: Error) => `${textOf(each, "address")}: ${reasonOf(each)}`)
+      .map((each: Error) => `${readStringProperty(each, "address")}: ${reasonOf(each)}`)
       .join("; ");
-  const code = textOf(error, "code");
+  const code = readStringProperty(error, "code");
   const words = WORDS[code];
   if (words !== undefined) return `${words} (${code})`;
   if (code === "ERR_TLS_CERT_ALTNAME_INVALID")
-    return `its certificate is for another name: ${textOf(error, "reason")}`;
-  const [, alert] = / alert ([^:]+)/.exec(textOf(error, "reason")) ?? [];
+    return `its certificate is for another name: ${readStringProperty(error, "reason")}`;
+  const [, alert] = / alert ([^:]+)/.exec(readStringProperty(error, "reason")) ?? [];
   if (alert !== undefined) return `it refused the TLS connection: ${alert} (${code})`;
   return error.message.replaceAll(/\s+/g, " ").trim(); // OpenSSL messages end in a line feed
 }
 
 /** Reads a property that system and OpenSSL errors have but the `Error` type does not declare. */
-function textOf(error: Error, property: "code" | "address" | "reason"): string {
+function readStringProperty(error: Error, property: "code" | "address" | "reason"): string {
   const value: unknown = Reflect.get(error, property);
   return typeof value === "string" ? value : "";
 }

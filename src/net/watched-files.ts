@@ -21,7 +21,7 @@ export interface WatchedFilesOptions {
   readonly onTrouble: (details: string) => void;
 }
 
-/** The result of a check. `trouble` means that the files cannot be used. */
+/** The result of a check. `problem` means that the files cannot be used. */
 export type FilesCheck =
   | { readonly type: "unchanged" | "changed" }
   | { readonly type: "trouble"; readonly details: string };
@@ -37,7 +37,7 @@ export class WatchedFiles {
   /** Why `onChange` threw for these contents, if it did. */
   #refusal: string | undefined;
   /** The problem last reported to `onTrouble`, if it persists. */
-  #trouble: string | undefined;
+  #problem: string | undefined;
   #checking: Promise<FilesCheck> | undefined;
   #timer: NodeJS.Timeout | undefined;
   #stopped = false;
@@ -79,25 +79,25 @@ export class WatchedFiles {
   async #check(): Promise<FilesCheck> {
     let type: "unchanged" | "changed" = "unchanged";
     const found = new Map<string, Uint8Array>();
-    let trouble: string | undefined;
+    let problem: string | undefined;
     try {
       for (const path of this.#known.keys()) found.set(path, await contentsOf(path));
     } catch (error) {
-      trouble = messageOf(error);
+      problem = messageOf(error);
     }
     if (this.#stopped) return { type };
-    if (trouble === undefined) {
+    if (problem === undefined) {
       if (!isSame(found, this.#known)) {
         this.#apply(found);
         type = "changed";
       }
-      trouble = this.#refusal;
+      problem = this.#refusal;
     }
-    const isNew = trouble !== this.#trouble;
-    this.#trouble = trouble;
-    if (trouble === undefined) return { type };
-    if (isNew) this.#options.onTrouble(trouble);
-    return { type: "trouble", details: trouble };
+    const isNew = problem !== this.#problem;
+    this.#problem = problem;
+    if (problem === undefined) return { type };
+    if (isNew) this.#options.onTrouble(problem);
+    return { type: "trouble", details: problem };
   }
 
   #apply(found: ReadonlyMap<string, Uint8Array>): void {

@@ -9,7 +9,7 @@ import { Listener } from "../grpc/listener.ts";
 import { descriptorRoom } from "../net/descriptors.ts";
 import { bareHost, hostPort } from "../net/host.ts";
 import { LIMIT_RANGES } from "../oracle/rules/limits.ts";
-import { realTimers, timersOf } from "../timers.ts";
+import { createClockTimers, realTimers } from "../timers.ts";
 import { warnOfUnknownOptions } from "../unknown-options.ts";
 import type { ServingState } from "./leader/gate.ts";
 import { Serving } from "./requests/serving.ts";
@@ -138,7 +138,7 @@ export class OracleServer {
     const resolved = resolveServerOptions(options);
     const serving = new Serving(
       resolved,
-      options.clock === undefined ? realTimers : timersOf(resolved.clock),
+      options.clock === undefined ? realTimers : createClockTimers(resolved.clock),
     );
     const startedAtMs = Date.now();
     if (options.listen === undefined)

@@ -38,12 +38,12 @@ export class Caller {
   }
 
   /** Calls the presumed leader. After a refusal, the next call goes to another node. */
-  async askLeader<M extends PublicMethod>(
+  async callLeader<M extends PublicMethod>(
     method: M,
     request: Messages[M]["request"],
   ): Promise<Reply<Messages[M]["response"]>> {
     const asked = this.#leader;
-    const reply = await this.ask(asked, method, request);
+    const reply = await this.callNode(asked, method, request);
     const isRefused = reply.type === "status" && reply.hint !== undefined;
     if (this.#leader === asked && (reply.type === "lost" || isRefused || isLeaderless(reply)))
       this.#leader = (isRefused && readHint(reply.hint).endpoint) || this.#after(asked);
@@ -51,7 +51,7 @@ export class Caller {
   }
 
   /** Never rejects. */
-  async ask<M extends PublicMethod>(
+  async callNode<M extends PublicMethod>(
     endpoint: Endpoint,
     method: M,
     request: Messages[M]["request"],

@@ -13,10 +13,10 @@ let calls: Call[] = [];
 
 /** Sends the recorded calls to the parent, and resolves when the message has been sent. */
 function report(): Promise<void> {
-  const told = calls;
+  const batch = calls;
   calls = [];
   return new Promise((resolve) => {
-    process.send?.(told, () => resolve());
+    process.send?.(batch, () => resolve());
   });
 }
 

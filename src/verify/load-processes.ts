@@ -22,7 +22,7 @@ export class LoadProcesses {
       child.send(plan);
       return child;
     });
-    this.ended = Promise.all(this.#children.map(endOf));
+    this.ended = Promise.all(this.#children.map(waitForExit));
     this.started = Promise.all(this.#children.map((child) => once(child, "message")));
     this.ended.catch(() => undefined); // awaited in `stop`
   }
@@ -34,7 +34,7 @@ export class LoadProcesses {
   }
 }
 
-function endOf(child: ChildProcess): Promise<void> {
+function waitForExit(child: ChildProcess): Promise<void> {
   return new Promise((resolve, reject) => {
     child.once("error", reject);
     child.once("exit", (code, signal) => {

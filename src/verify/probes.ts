@@ -4,7 +4,7 @@ import { Status } from "../grpc/core/status.ts";
 import type { Endpoint } from "../net/endpoint.ts";
 import { GRANT_COUNT_MAX } from "../oracle/rules/timestamp.ts";
 import type { Caller } from "./caller.ts";
-import { batchOf } from "./load.ts";
+import { createBatch } from "./load.ts";
 import { BATCH_KEYS, SINGLE_KEYS } from "./rules/history.ts";
 
 const TOO_LONG = "x".repeat(129);
@@ -13,12 +13,12 @@ const FEW = 3;
 
 /** Records how a node responds to each kind of call. It allocates only one timestamp. */
 export async function probeNode(caller: Caller, endpoint: Endpoint): Promise<void> {
-  const first = await caller.ask(endpoint, "getTs", { count: 1 });
+  const first = await caller.callNode(endpoint, "getTs", { count: 1 });
   if (first.type === "lost") return;
-  await caller.ask(endpoint, "getSafeFrontier", {});
-  await caller.ask(endpoint, "getCurrentMaxSafe", {});
-  await caller.ask(endpoint, "getSafeFrontier", {});
-  await caller.ask(endpoint, "getSeq", { key: SINGLE_KEYS[0], count: 0 });
+  await caller.callNode(endpoint, "getSafeFrontier", {});
+  await caller.callNode(endpoint, "getCurrentMaxSafe", {});
+  await caller.callNode(endpoint, "getSafeFrontier", {});
+  await caller.callNode(endpoint, "getSeq", { key: SINGLE_KEYS[0], count: 0 });
 }
 
 /**
@@ -35,25 +35,25 @@ export async function probeRefusals(
   const twice = { key: first, count: FEW };
   const lease = { holderEpoch: 0n, ttlMs: 5_000n };
   const right = (): Promise<unknown> =>
-    caller.askLeader("getSeqBatch", { entries: batchOf(blockSize) });
+    caller.callLeader("getSeqBatch", { entries: createBatch(blockSize) });
   const wrong = [
     right,
-    () => caller.askLeader("getTs", { count: 0 }),
-    () => caller.askLeader("getTs", { count: GRANT_COUNT_MAX + 1 }),
-    () => caller.askLeader("getSeq", { key, count: 0 }),
-    () => caller.askLeader("getSeq", { key: "", count: 1 }),
-    () => caller.askLeader("getSeq", { key: TOO_LONG, count: 1 }),
-    () => caller.askLeader("getSeqBatch", { entries: [] }),
-    () => caller.askLeader("getSeqBatch", { entries: [twice, twice] }),
-    () => caller.askLeader("getSeqBatch", { entries: [twice, { key: second, count: 0 }] }),
+    () => caller.callLeader("getTs", { count: 0 }),
+    () => caller.callLeader("getTs", { count: GRANT_COUNT_MAX + 1 }),
+    () => caller.callLeader("getSeq", { key, count: 0 }),
+    () => caller.callLeader("getSeq", { key: "", count: 1 }),
+    () => caller.callLeader("getSeq", { key: TOO_LONG, count: 1 }),
+    () => caller.callLeader("getSeqBatch", { entries: [] }),
+    () => caller.callLeader("getSeqBatch", { entries: [twice, twice] }),
+    () => caller.callLeader("getSeqBatch", { entries: [twice, { key: second, count: 0 }] }),
     right,
   ];
   const wrongLeases = [
-    () => caller.askLeader("acquireLease", { ...lease, holder: Buffer.alloc(0) }),
-    () => caller.askLeader("acquireLease", { ...lease, holder: Buffer.from(TOO_LONG) }),
-    () => caller.askLeader("renewLease", { leaseId: 0n }),
+    () => caller.callLeader("acquireLease", { ...lease, holder: Buffer.alloc(0) }),
+    () => caller.callLeader("acquireLease", { ...lease, holder: Buffer.from(TOO_LONG) }),
+    () => caller.callLeader("renewLease", { leaseId: 0n }),
   ];
-  for (const ask of leases ? [...wrong, ...wrongLeases] : wrong) if (!signal.aborted) await ask();
+  for (const send of leases ? [...wrong, ...wrongLeases] : wrong) if (!signal.aborted) await send();
 }
 
 /** A shorter lease would expire before the checks finish. */
@@ -94,29 +94,29 @@ export class LeaseProbe {
     this.#leases += 1;
     const holder = Buffer.from(`${this.#run}/${this.#leases}`);
     const request = { holder, holderEpoch: 1n, ttlMs };
-    const first = await this.#caller.askLeader("acquireLease", request);
+    const first = await this.#caller.callLeader("acquireLease", request);
     if (first.type === "status" && first.code === Status.UNIMPLEMENTED)
       this.#next = Number.POSITIVE_INFINITY;
     // no lease was granted
     if (first.type === "status" && first.code !== Status.UNAVAILABLE) return;
     // This returns the same lease, and also recovers one whose response was lost.
-    const second = await this.#caller.askLeader("acquireLease", request);
+    const second = await this.#caller.callLeader("acquireLease", request);
     const leaseId = [second, first].flatMap((reply) =>
       reply.type === "answer" ? [reply.value.leaseId] : [],
     )[0];
     if (leaseId === undefined) return; // if a lease was granted, it will expire
     for (const use of [
-      () => this.#caller.askLeader("getSafeFrontier", {}),
-      () => this.#caller.askLeader("renewLease", { leaseId }),
-      () => this.#caller.askLeader("getSafeFrontier", {}),
+      () => this.#caller.callLeader("getSafeFrontier", {}),
+      () => this.#caller.callLeader("renewLease", { leaseId }),
+      () => this.#caller.callLeader("getSafeFrontier", {}),
     ])
       if (!this.#signal.aborted) await use();
-    if (await this.#release(leaseId)) await this.#caller.askLeader("renewLease", { leaseId });
+    if (await this.#release(leaseId)) await this.#caller.callLeader("renewLease", { leaseId });
   }
 
   async #release(leaseId: bigint): Promise<boolean> {
     for (let left = RELEASES_MAX; left > 0; left--) {
-      const reply = await this.#caller.askLeader("releaseLease", { leaseId });
+      const reply = await this.#caller.callLeader("releaseLease", { leaseId });
       if (reply.type === "answer") return true;
       await delay(AGAIN_MS);
     }
@@ -127,7 +127,7 @@ export class LeaseProbe {
   async #shortestTtl(): Promise<bigint | undefined> {
     if (this.#ttlMs !== undefined) return this.#ttlMs;
     const holder = Buffer.from(this.#run);
-    const reply = await this.#caller.askLeader("acquireLease", {
+    const reply = await this.#caller.callLeader("acquireLease", {
       holder,
       holderEpoch: 0n,
       ttlMs: 0n,

@@ -10,8 +10,8 @@ import type { LoadPlan } from "./load.ts";
 import { LoadProcesses } from "./load-processes.ts";
 import { LeaseProbe, probeNode, probeRefusals } from "./probes.ts";
 import { type BlockSizes, blockSizes, largestBlock } from "./rules/block-sizes.ts";
+import { checkHistory } from "./rules/check-history.ts";
 import { type Call, type Finding, RUNS_KEY } from "./rules/history.ts";
-import { judge } from "./rules/judge.ts";
 
 export interface VerifyOptions {
   readonly endpoints: readonly [Endpoint, ...Endpoint[]];
@@ -61,18 +61,20 @@ export async function verify(options: VerifyOptions): Promise<Verified> {
   let load: LoadProcesses | undefined;
   let timer: NodeJS.Timeout | undefined;
   try {
-    await Promise.all(endpoints.map((endpoint) => caller.ask(endpoint, "getTs", { count: 1 })));
-    refuseStrangers(calls);
+    await Promise.all(
+      endpoints.map((endpoint) => caller.callNode(endpoint, "getTs", { count: 1 })),
+    );
+    requireTsoracleServer(calls);
     if (signal.aborted) end();
     await findLeader(caller, timeoutMs, over.signal);
     const blocks = await drawBlocks(caller);
-    load = new LoadProcesses(plansOf(options, blocks), (more) => more.forEach(record));
+    load = new LoadProcesses(createPlans(options, blocks), (more) => more.forEach(record));
     load.ended.then(end, end); // `stop` reports any failure
     load.started.then(() => {
       timer = setTimeout(end, durationMs);
     }, end);
     const findings = (isPartial: boolean): readonly Finding[] =>
-      judge({ ...options, calls, blocks, isPartial });
+      checkHistory({ ...options, calls, blocks, isPartial });
     await probe(caller, options, blocks.own, over.signal, () =>
       options.onProgress(findings(true), calls.length),
     );
@@ -86,7 +88,7 @@ export async function verify(options: VerifyOptions): Promise<Verified> {
   }
 }
 
-function plansOf(options: VerifyOptions, blocks: BlockSizes): readonly LoadPlan[] {
+function createPlans(options: VerifyOptions, blocks: BlockSizes): readonly LoadPlan[] {
   const { endpoints, tls, timeoutMs, callsPerSecond } = options;
   return Array.from({ length: PROCESSES }, (_, index) => ({
     process: index + 1,
@@ -124,7 +126,7 @@ async function probe(
 /**
  * @throws OracleError TSO_NO_LEADER if none of the endpoints responded as a `tsoracle.v1` server.
  */
-function refuseStrangers(calls: readonly Call[]): void {
+function requireTsoracleServer(calls: readonly Call[]): void {
   const problems = calls.flatMap(({ endpoint, reply }) => {
     if (reply.type === "lost") return [`${endpoint}: ${reply.details}`];
     const isStranger = reply.type === "status" && reply.code === Status.UNIMPLEMENTED;
@@ -136,7 +138,7 @@ function refuseStrangers(calls: readonly Call[]): void {
 /** Waits up to `timeoutMs` for a leader. Without one, the run reports guarantees as unchecked. */
 async function findLeader(caller: Caller, timeoutMs: number, signal: AbortSignal): Promise<void> {
   const until = performance.now() + timeoutMs;
-  while ((await caller.askLeader("getTs", { count: 1 })).type !== "answer")
+  while ((await caller.callLeader("getTs", { count: 1 })).type !== "answer")
     if (performance.now() > until || !(await pause(ELECTION_MS, signal))) return;
 }
 
@@ -144,7 +146,7 @@ async function findLeader(caller: Caller, timeoutMs: number, signal: AbortSignal
 async function drawBlocks(caller: Caller): Promise<BlockSizes> {
   for (let least = BLOCK_LEAST; least > 1; least /= 2) {
     const count = largestBlock(least);
-    const reply = await caller.askLeader("getSeq", { key: RUNS_KEY, count });
+    const reply = await caller.callLeader("getSeq", { key: RUNS_KEY, count });
     if (reply.type === "answer") return blockSizes(least, reply.value.start / BigInt(count));
     const isTooLarge = reply.type === "status" && reply.code === Status.INVALID_ARGUMENT;
     if (!isTooLarge) return blockSizes(least, BigInt(Date.now())); // probably an unused run number

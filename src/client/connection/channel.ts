@@ -55,21 +55,21 @@ const BACKOFF_MS = { first: 50, last: 1_000 };
  * A connection is replaced once it has used this fraction of its stream IDs or of its call limit.
  * The remainder serves callers while the replacement is opened.
  */
-const WORN = 0.75;
+const REPLACE_AT_FRACTION = 0.75;
 /**
  * A connection that closes after fewer calls than this is not evidence of a call limit. The server
  * has probably restarted.
  */
-const COUNTED_MIN = 100;
+const LIMIT_EVIDENCE_MIN = 100;
 /** Two connections hit the same call limit if the ratio of their call counts is at least this. */
-const ALIKE = 0.9;
+const SAME_LIMIT_RATIO = 0.9;
 /** If a connection closes within this many ms of a call, the channel reconnects immediately. */
 const IN_USE_MS = 1_000;
 
 export class Channel {
   readonly #context: ChannelContext;
   /** Encoded request headers, by path. */
-  readonly #heads = new Map<string, Uint8Array>();
+  readonly #headers = new Map<string, Uint8Array>();
   readonly #waiting = new Set<(result: Connected) => void>();
   #socket: ClientSocket | undefined;
   /** Connections that accept no new calls and close when their last call finishes. */
@@ -134,8 +134,9 @@ export class Channel {
   call(path: string, request: Uint8Array, onAnswer: OnAnswer): () => void {
     const socket = this.#socket;
     if (socket?.isReady === true) {
-      if (socket.wear > WORN || socket.callsBegun >= this.#callsMax) this.#replace(socket);
-      return socket.call(this.#headOf(path), request, onAnswer);
+      if (socket.wear > REPLACE_AT_FRACTION || socket.callsBegun >= this.#callsMax)
+        this.#replace(socket);
+      return socket.call(this.#getHeaders(path), request, onAnswer);
     }
     let cancel = this.connect((result) => {
       if (result.type === "ready") cancel = this.call(path, request, onAnswer);
@@ -165,12 +166,12 @@ export class Channel {
     for (const socket of this.#retired) socket.destroy();
   }
 
-  #headOf(path: string): Uint8Array {
-    const known = this.#heads.get(path);
+  #getHeaders(path: string): Uint8Array {
+    const known = this.#headers.get(path);
     if (known !== undefined) return known;
     const { isSecure, authority, userAgent } = this.#context;
     const head = requestBlock({ isSecure, authority, path, userAgent });
-    this.#heads.set(path, head);
+    this.#headers.set(path, head);
     return head;
   }
 
@@ -267,7 +268,8 @@ export class Channel {
   #learnCallsMax(calls: number): void {
     const [fewer, more] =
       calls < this.#endedAfter ? [calls, this.#endedAfter] : [this.#endedAfter, calls];
-    if (fewer >= COUNTED_MIN && more * ALIKE <= fewer) this.#callsMax = Math.floor(WORN * fewer);
+    if (fewer >= LIMIT_EVIDENCE_MIN && more * SAME_LIMIT_RATIO <= fewer)
+      this.#callsMax = Math.floor(REPLACE_AT_FRACTION * fewer);
     this.#endedAfter = calls;
   }
 

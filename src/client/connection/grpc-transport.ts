@@ -8,8 +8,8 @@ import { type MethodCodec, methodCodecs } from "../../grpc/method-codec.ts";
 import type { Endpoint } from "../../net/endpoint.ts";
 import { type ClientSecurity, type ClientTls, clientSecurity } from "../../net/tls.ts";
 import type { Channel, ConnectOptions } from "./channel.ts";
-import { channelTo } from "./channel-to.ts";
-import { hintIn } from "./leader-hint.ts";
+import { createChannel } from "./create-channel.ts";
+import { findLeaderHint } from "./leader-hint.ts";
 import type { Cancel, Connected, Messages, Method, Reply, Transport } from "./transport.ts";
 
 export interface GrpcTransportOptions {
@@ -100,7 +100,11 @@ export class GrpcTransport implements Transport {
     if (known !== undefined) return known;
     if (this.#closed || !this.#makeRoom(endpoint)) return undefined;
     const { connectTimeoutMs, keepaliveMs, idleMs = IDLE_MS } = this.#options;
-    const channel = channelTo(endpoint, this.#security, { connectTimeoutMs, keepaliveMs, idleMs });
+    const channel = createChannel(endpoint, this.#security, {
+      connectTimeoutMs,
+      keepaliveMs,
+      idleMs,
+    });
     this.#channels.set(endpoint, channel);
     return channel;
   }
@@ -157,7 +161,7 @@ export function replyOf<T>(
       details,
     };
   }
-  const hint = hintIn(end.trailers);
+  const hint = findLeaderHint(end.trailers);
   if (end.code !== Status.OK || message === undefined)
     return { type: "status", code: end.code, details: end.details, hint };
   try {

@@ -11,7 +11,7 @@ import type { CallLimits } from "../limits.ts";
 import { type Attempt, attempt } from "./attempt.ts";
 import { nextPass, type RetryContext, recordAbandoned } from "./retry.ts";
 import type { Search } from "./search.ts";
-import { isFromLeader, judge, REPEATS, type Verdict } from "./verdict.ts";
+import { classifyFailure, isFromLeader, REPEATS, type Verdict } from "./verdict.ts";
 
 export class Calls {
   readonly #context: RetryContext;
@@ -49,7 +49,7 @@ export class Calls {
    * Like `run`, but counts the caller towards `callsMax`. Lease renewals and releases are urgent,
    * so that a busy client does not lose its leases.
    */
-  readonly ask: Calls["run"] = (method, ...rest) =>
+  readonly admitAndRun: Calls["run"] = (method, ...rest) =>
     this.admit(
       () => this.run(method, ...rest),
       method === "renewLease" || method === "releaseLease",
@@ -207,21 +207,21 @@ export class Call {
       const leftMs = this.#leftMs();
       if (leftMs <= 0) throw this.#withUncertainty(this.#search.timeoutError(givenMs));
       // `#withUncertainty` is not needed: such a request is retried only if nothing was applied.
-      if (attempts > 0 && !this.#hasTimeForAnother())
+      if (attempts > 0 && !this.#hasTimeToRetry())
         throw this.#search.timeoutError(givenMs - leftMs);
       attempts += 1;
       const running = attempt(this.#context, endpoint, method, request, this.#expiresAt);
       this.#attempt = running;
       const reply = await running.reply;
       this.#attempt = undefined;
-      const result = this.#resultOf(endpoint, reply, read);
+      const result = this.#interpretReply(endpoint, reply, read);
       if (result.type === "value") return result.value;
       this.#onVerdict(endpoint, result);
     }
   }
 
   /** Returns the value in a reply, or a verdict if the reply has no value or may be stale. */
-  #resultOf<Response, T>(
+  #interpretReply<Response, T>(
     endpoint: Endpoint,
     reply: Reply<Response>,
     read: (response: Response, mayBeDone: boolean) => Reading<T>,
@@ -229,7 +229,7 @@ export class Call {
     const { leaders, timers } = this.#context;
     if (isFromLeader(this.#method, reply))
       leaders.acceptHint({ endpoint, epoch: undefined }, timers.now());
-    if (reply.type !== "answer") return judge(this.#method, endpoint, reply);
+    if (reply.type !== "answer") return classifyFailure(this.#method, endpoint, reply);
     const isRead = REPEATS[this.#method] === "read";
     const reading = read(reply.value, this.#uncertainty !== undefined);
     if (reading.type === "not-leader") return { type: "not-leader", hint: reply.hint };
@@ -265,7 +265,9 @@ export class Call {
   #withUncertainty(error: unknown, uncertainty = this.#uncertainty): unknown {
     if (uncertainty === undefined) return error;
     const isForValues = this.#method === "claimSeq";
-    const what = isForValues ? "the values may have been allocated" : `${this.#method} may have been applied`;
+    const what = isForValues
+      ? "the values may have been allocated"
+      : `${this.#method} may have been applied`;
     return new OracleError("TSO_OUTCOME_UNKNOWN", `${what}; ${uncertainty}`, { cause: error });
   }
 
@@ -273,7 +275,7 @@ export class Call {
    * A non-idempotent request is not retried shortly before the deadline, because it would probably
    * time out with an unknown outcome.
    */
-  #hasTimeForAnother(): boolean {
+  #hasTimeToRetry(): boolean {
     if (REPEATS[this.#method] !== "once") return true;
     return this.#leftMs() >= Math.min(this.#context.timeoutMs, this.#limits.deadlineMs / 5);
   }

@@ -34,7 +34,7 @@ export class Search {
   readonly #context: SearchContext;
   /** Endpoints that this pass has not tried yet, in order. */
   #remaining: Endpoint[];
-  readonly #asked = new Set<Endpoint>();
+  readonly #tried = new Set<Endpoint>();
   /** Index of the configured endpoint at which the next pass starts. */
   #startAt: number;
   #passes = 0;
@@ -61,7 +61,7 @@ export class Search {
   /** Returns the endpoint to try next, or `undefined` at the end of the pass. */
   next(): Endpoint | undefined {
     const endpoint = this.#remaining.shift();
-    if (endpoint !== undefined) this.#asked.add(endpoint);
+    if (endpoint !== undefined) this.#tried.add(endpoint);
     return endpoint;
   }
 
@@ -155,7 +155,7 @@ export class Search {
 
   #newPass(now: number): Endpoint[] {
     const { endpoints, leaders } = this.#context;
-    this.#asked.clear();
+    this.#tried.clear();
     this.#redirectsInPass = 0;
     const leader = leaders.leader(now)?.endpoint;
     const rotated = [...endpoints.slice(this.#startAt), ...endpoints.slice(0, this.#startAt)];
@@ -166,7 +166,7 @@ export class Search {
   #followHint(trailer: Uint8Array | undefined, now: number): void {
     const { leaders, metrics } = this.#context;
     const hint = this.#readHint(trailer);
-    if (hint === undefined || this.#asked.has(hint.endpoint)) return;
+    if (hint === undefined || this.#tried.has(hint.endpoint)) return;
     if (this.#redirects >= REDIRECTS_PER_SEARCH)
       return metrics.add("tsoracle_client_leader_redirect_total_cap_total", 1);
     if (this.#redirectsInPass >= REDIRECTS_PER_PASS)

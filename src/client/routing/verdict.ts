@@ -85,7 +85,7 @@ export function isFromLeader(method: Method, reply: Reply<unknown>): boolean {
   return reply.type === "answer" || (reply.type === "status" && reply.code === Status.NOT_FOUND);
 }
 
-export function judge(
+export function classifyFailure(
   method: Method,
   endpoint: Endpoint,
   reply: Exclude<Reply<unknown>, { type: "answer" }>,
@@ -98,7 +98,7 @@ export function judge(
   // Nodes send the trailer only with "not leader", which they answer before they do anything.
   if (reply.code === Status.FAILED_PRECONDITION && reply.hint !== undefined)
     return { type: "not-leader", hint: reply.hint };
-  const code = definiteCode(method, reply.code, reply.details);
+  const code = findDefiniteCode(method, reply.code, reply.details);
   // The CLI has no caller that could back off, so it retries until the overload is over.
   if (method in ADMIN_REPEATS && reply.code !== Status.UNAVAILABLE)
     return code === "TSO_OVERLOADED"
@@ -129,8 +129,8 @@ const WITHOUT_CLAIMS = "; this server does not support claims, and nothing was g
 /**
  * Returns the error code if the status proves that the request had no effect, or else `undefined`.
  */
-function definiteCode(method: Method, code: number, details: string): ErrorCode | undefined {
-  if (method === "openSession" && !MAY_PASS.has(code)) return "TSO_SERVER_ERROR";
+function findDefiniteCode(method: Method, code: number, details: string): ErrorCode | undefined {
+  if (method === "openSession" && !TRANSIENT_STATUSES.has(code)) return "TSO_SERVER_ERROR";
   switch (code) {
     case Status.INVALID_ARGUMENT:
       return "TSO_INVALID_ARGUMENT";
@@ -153,7 +153,7 @@ function definiteCode(method: Method, code: number, details: string): ErrorCode 
  * Statuses of `openSession` that may be transient. Any other status means that sessions are
  * unavailable: servers without sessions, and their proxies, reject an unknown method in many ways.
  */
-const MAY_PASS: ReadonlySet<number> = new Set([
+const TRANSIENT_STATUSES: ReadonlySet<number> = new Set([
   Status.FAILED_PRECONDITION,
   Status.UNAVAILABLE,
   Status.DEADLINE_EXCEEDED,

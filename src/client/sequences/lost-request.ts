@@ -48,8 +48,8 @@ export function readLostRequest(text: unknown): LostRequest | undefined {
       blocks: blocks.map(([key, count]) => ({ key, count })),
       ...(skip !== undefined && count !== undefined && { part: { skip, count } }),
     };
-    const areWhole = [session, serial].every((each) => Number.isSafeInteger(each) && each > 0);
-    if (areWhole && textOf(request) === trimmed) return request;
+    const areValid = [session, serial].every((each) => Number.isSafeInteger(each) && each > 0);
+    if (areValid && textOf(request) === trimmed) return request;
   } catch {
     // The error is thrown below.
   }
@@ -68,7 +68,7 @@ export function withClaim(error: unknown, lost: LostRequest): unknown {
 }
 
 /** Narrows the claim of `error` to one caller's share of a shared block. */
-export function forPart(error: unknown, part: ValuesPart): unknown {
+export function narrowErrorToPart(error: unknown, part: ValuesPart): unknown {
   if (!(error instanceof OracleError) || error.claim === undefined) return error;
   const lost = readLostRequest(error.claim);
   return lost === undefined ? error : withClaim(error, { ...lost, part });

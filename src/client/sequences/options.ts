@@ -79,8 +79,7 @@ export function resolveClaim({ claim, since }: ClaimOptions): {
   readonly claim: string;
   readonly sinceMs: bigint | undefined;
 } {
-  if (claim === undefined)
-    throw invalid(`since ${since} requires a claim: ${USAGE.getSeq}`);
+  if (claim === undefined) throw invalid(`since ${since} requires a claim: ${USAGE.getSeq}`);
   if (typeof claim !== "string") throw invalid(`claim ${claim} must be a string`);
   const bytes = claim.length > CLAIM_BYTES_MAX ? claim.length : Buffer.byteLength(claim);
   if (bytes < 1 || bytes > CLAIM_BYTES_MAX)

@@ -146,7 +146,8 @@ export function readAnswers(
   { answers, epoch: parts }: ClaimSeqResponse,
   isUncertain: boolean,
 ): Reading<SequenceAnswer[]> {
-  if (parts === undefined) return { type: "malformed", detail: "returned a response without an epoch" };
+  if (parts === undefined)
+    return { type: "malformed", detail: "returned a response without an epoch" };
   const epoch = epochFromParts(parts.hi, parts.lo);
   const value: SequenceAnswer[] = [];
   for (const [index, { starts, refusal }] of answers.entries()) {

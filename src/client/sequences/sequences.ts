@@ -3,7 +3,13 @@
  */
 import { OracleError } from "../../base/errors.ts";
 import { readBatch, readBlock } from "../answers.ts";
-import { type BlockRequest, checkBatch, checkBlock, shownBatch, shownBlock } from "../arguments.ts";
+import {
+  type BlockRequest,
+  checkBatch,
+  checkBlock,
+  formatBatch,
+  formatBlock,
+} from "../arguments.ts";
 import { type CallLimits, callLimits, limitsLeft } from "../limits.ts";
 import type { SequenceBlock } from "../results.ts";
 import type { Calls } from "../routing/calls.ts";
@@ -75,7 +81,7 @@ export class Sequences {
     const entries = requests.map(({ key, count }) => ({ key, count }));
     const limits = callLimits(options, this.#defaults);
     if (hasClaim(options)) return this.#takeClaimed(entries, options, limits);
-    const shown = (): string => shownBatch(entries);
+    const shown = (): string => formatBatch(entries);
     return this.#calls.admit(() =>
       this.#take(entries, limits, shown, (left) =>
         this.#calls.run(
@@ -101,7 +107,7 @@ export class Sequences {
     const lost = readLostRequest(options.claim);
     if (lost !== undefined)
       return this.#calls.admit(() =>
-        this.#sessions.askAgain(lost, blocks, limits, () => shownBatch(blocks)),
+        this.#sessions.resendLost(lost, blocks, limits, () => formatBatch(blocks)),
       );
     const { claim, sinceMs } = resolveClaim(options);
     return this.#calls.admit(async () => {
@@ -112,7 +118,7 @@ export class Sequences {
   }
 
   async #takeBlock(request: BlockRequest, limits: CallLimits): Promise<SequenceBlock> {
-    const shown = (): string => shownBlock(request);
+    const shown = (): string => formatBlock(request);
     return onlyBlock(
       await this.#take([request], limits, shown, async (left) => [
         await this.#calls.run(
@@ -145,6 +151,7 @@ function hasClaim(options: SequenceOptions | undefined): options is SequenceOpti
 }
 
 function onlyBlock([block]: readonly SequenceBlock[]): SequenceBlock {
-  if (block === undefined) throw new OracleError("TSO_SERVER_ERROR", "the server returned no block");
+  if (block === undefined)
+    throw new OracleError("TSO_SERVER_ERROR", "the server returned no block");
   return block;
 }

@@ -23,7 +23,7 @@ import { Refused } from "./refused.ts";
  */
 const IDLE_MS = 3_600_000;
 /** After a server refuses to open a session, calls are made without one for this many ms. */
-const ASK_AGAIN_MS = 10_000;
+const REOPEN_DELAY_MS = 10_000;
 /** Bounds of the two parts of a serial. Their sum stays well below 2^53, the servers' limit. */
 const SERIAL = { randomBelow: 2 ** 52, clockBelow: 2 ** 51 };
 /** Maximum time by which closing a session delays `close()`, in ms. */
@@ -131,14 +131,14 @@ export class Sessions {
         if (session === undefined) return undefined;
         left = this.#left(limits, endsAt);
       }
-      const result = await this.#ask(session, blocks, left).catch(onlyLost);
+      const result = await this.#sendInSession(session, blocks, left).catch(recoverLostSession);
       if (!(result instanceof Refused)) return result;
       if (!result.isOfSession && !result.isOverload) throw result.sessionError(shown);
       this.#onSessionRefused(session, result.message);
       if (result.isUncertain) throw result.sessionError(shown);
       if (used === SESSIONS_PER_CALL) {
         // A new session has no answers, so the limit of all sessions together has been reached.
-        if (result.isOverload) this.#isRefusedUntil = timers.now() + ASK_AGAIN_MS;
+        if (result.isOverload) this.#isRefusedUntil = timers.now() + REOPEN_DELAY_MS;
         this.#warnWithoutSession(result.message);
         return undefined;
       }
@@ -151,7 +151,7 @@ export class Sessions {
    * or allocates them now if the request was never granted.
    * @throws OracleError TSO_CLAIM_DIFFERS if `blocks` differ from those of the lost request.
    */
-  async askAgain(
+  async resendLost(
     lost: LostRequest,
     blocks: readonly BlockRequest[],
     limits: CallLimits,
@@ -255,18 +255,21 @@ export class Sessions {
 
   async #openNow(limits: CallLimits): Promise<Session | undefined> {
     const { timers } = this.#context;
-    const askedAt = this.#moment();
+    const startedAt = this.#moment();
     try {
       const id = await this.#calls.run("openSession", {}, limits, ({ id, epoch }) =>
         epoch === undefined || id > BigInt(Number.MAX_SAFE_INTEGER)
-          ? { type: "malformed", detail: `returned an invalid session: ID ${id}, epoch ${epoch?.lo}` }
+          ? {
+              type: "malformed",
+              detail: `returned an invalid session: ID ${id}, epoch ${epoch?.lo}`,
+            }
           : { type: "value", value: Number(id), epoch: epochFromParts(epoch.hi, epoch.lo) },
       );
-      this.#session = new Session(id, Math.floor(this.#random() * SERIAL.randomBelow), askedAt);
+      this.#session = new Session(id, Math.floor(this.#random() * SERIAL.randomBelow), startedAt);
       return this.#session;
     } catch (error) {
       if (!(error instanceof OracleError) || !REFUSALS.has(error.code)) throw error;
-      this.#isRefusedUntil = timers.now() + ASK_AGAIN_MS;
+      this.#isRefusedUntil = timers.now() + REOPEN_DELAY_MS;
       this.#warnWithoutSession(error.detail);
       return undefined;
     }
@@ -292,13 +295,13 @@ export class Sessions {
     });
   }
 
-  async #ask(
+  async #sendInSession(
     session: Session,
     blocks: readonly BlockRequest[],
     limits: CallLimits,
   ): Promise<SequenceAnswer> {
-    const askedAt = this.#moment();
-    const serial = session.begin(askedAt);
+    const startedAt = this.#moment();
+    const serial = session.begin(startedAt);
     try {
       const result = await this.#send(
         { session: session.id, serial, blocks },
@@ -307,7 +310,7 @@ export class Sessions {
       );
       session.end(serial);
       if (!(result instanceof Refused)) {
-        session.usedAt = askedAt;
+        session.usedAt = startedAt;
         this.#hasWarned = false;
       }
       return result;
@@ -352,7 +355,7 @@ const REFUSALS: ReadonlySet<string> = new Set([
  * Treats TSO_SERVER_ERROR as a lost session and rethrows other errors. The servers may have been
  * replaced by ones without session support, in which case the request had no effect.
  */
-function onlyLost(error: unknown): Refused {
+function recoverLostSession(error: unknown): Refused {
   if (error instanceof OracleError && error.code === "TSO_SERVER_ERROR")
     return Refused.withoutSession(error.detail);
   throw error;

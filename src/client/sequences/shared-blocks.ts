@@ -8,7 +8,7 @@ import { DEFAULT_LIMITS } from "../../oracle/rules/limits.ts";
 import type { ClientTimers } from "../../timers.ts";
 import type { BlockRequest } from "../arguments.ts";
 import type { SequenceBlock } from "../results.ts";
-import { forPart } from "./lost-request.ts";
+import { narrowErrorToPart } from "./lost-request.ts";
 
 export interface SharingCaller {
   readonly count: number;
@@ -69,7 +69,7 @@ export class SharedBlocks {
       }
       return true;
     } catch (error) {
-      if (callers.length > 1 && mayBeTheSum(error)) {
+      if (callers.length > 1 && maySucceedSeparately(error)) {
         const leftMs = Math.max(1, Math.floor(deadlineMs - (timers.now() - startedAt)));
         const granted = await Promise.all(
           callers.map((caller) => this.#request(key, [caller], leftMs)),
@@ -81,7 +81,7 @@ export class SharedBlocks {
       }
       let skip = 0;
       for (const { count, reject } of callers) {
-        reject(forPart(error, { skip, count }));
+        reject(narrowErrorToPart(error, { skip, count }));
         skip += count;
       }
       return false;
@@ -93,7 +93,7 @@ export class SharedBlocks {
  * Whether the request had no effect and smaller ones may succeed. The server may have a lower count
  * limit, or the sequence may be nearly exhausted.
  */
-function mayBeTheSum(error: unknown): error is OracleError {
+function maySucceedSeparately(error: unknown): error is OracleError {
   return (
     error instanceof OracleError &&
     (error.code === "TSO_INVALID_ARGUMENT" || error.code === "TSO_LIMIT_REACHED")

@@ -69,10 +69,10 @@ export function registerMetrics(options: MetricsOptions): () => void {
   for (const name of Object.keys(labels)) checkLabel(name);
   const sources = registered.get(registry) ?? new Set<Source>();
   for (const other of sources)
-    if (textOf(other.labels) === textOf(labels))
+    if (formatLabels(other.labels) === formatLabels(labels))
       throw new OracleError(
         "TSO_INVALID_OPTION",
-        `the registry already has the metrics of another server with the labels ${textOf(labels)}; ` +
+        `the registry already has the metrics of another server with the labels ${formatLabels(labels)}; ` +
           'pass each server different labels, such as { oracle: "orders" }',
       );
   if (sources.size === 0) addMetrics(registry, sources);
@@ -158,12 +158,12 @@ class OracleMetric {
     const { name, read } = this.#series;
     const sources = [...this.#sources];
     if (PROCESS_SERIES.includes(this.#series))
-      return sources.slice(0, 1).flatMap((source) => samplesOf(name, read(source.read()), {}));
-    return sources.flatMap((source) => samplesOf(name, read(source.read()), source.labels));
+      return sources.slice(0, 1).flatMap((source) => toSamples(name, read(source.read()), {}));
+    return sources.flatMap((source) => toSamples(name, read(source.read()), source.labels));
   }
 }
 
-function samplesOf(name: string, value: Value, labels: Labelled["labels"]): readonly Sample[] {
+function toSamples(name: string, value: Value, labels: Labelled["labels"]): readonly Sample[] {
   if (value === undefined) return [];
   if (typeof value === "number") return [{ labels, value }];
   const totals = ({ sum, count }: Histogram | RecentValues): readonly Sample[] => [
@@ -203,7 +203,7 @@ function oncePerScrape(read: () => Readings): () => Readings {
   };
 }
 
-function textOf(labels: Labelled["labels"]): string {
+function formatLabels(labels: Labelled["labels"]): string {
   const names = Object.keys(labels).toSorted();
   return `{${names.map((name) => `${name}="${labels[name]}"`).join(",")}}`;
 }

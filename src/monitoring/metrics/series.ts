@@ -4,8 +4,8 @@
  * depend on it.
  */
 import { LOG_SERIES } from "./log-series.ts";
-import { ORIGINAL_SERIES } from "./original-series.ts";
 import { PROCESS_SERIES } from "./process-series.ts";
+import { RUST_SERIES } from "./rust-series.ts";
 import type { Series } from "./series-types.ts";
 import { SERVER_SERIES } from "./server-series.ts";
 import { STORE_SERIES } from "./store-series.ts";
@@ -17,6 +17,6 @@ export const METRICS: readonly Series[] = [
   ...SERVER_SERIES,
   ...LOG_SERIES,
   ...STORE_SERIES,
-  ...ORIGINAL_SERIES,
+  ...RUST_SERIES,
   ...PROCESS_SERIES,
 ];

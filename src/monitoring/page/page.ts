@@ -108,8 +108,8 @@ export const STATUS_PAGE = {
     "cache-control": "no-cache",
     "content-security-policy": [
       "default-src 'none'",
-      `script-src '${hashOf(SCRIPT)}'`,
-      `style-src '${hashOf(STYLE)}'`,
+      `script-src '${computeCspHash(SCRIPT)}'`,
+      `style-src '${computeCspHash(STYLE)}'`,
       "img-src data:",
       "connect-src 'self'",
       "base-uri 'none'",
@@ -122,6 +122,6 @@ export const STATUS_PAGE = {
 } as const;
 
 /** Returns the Content-Security-Policy hash of an inline script or style. */
-function hashOf(text: string): string {
+function computeCspHash(text: string): string {
   return `sha256-${createHash("sha256").update(text).digest("base64")}`;
 }

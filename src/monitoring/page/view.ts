@@ -73,8 +73,8 @@ export class View {
 
   #about(status: Status): string {
     const { serving, leader, leaderships, nodes } = status;
-    const trouble = status.warnings.find(({ problem }) => problem === status.summary);
-    if (trouble !== undefined) return trouble.advice;
+    const outage = status.warnings.find(({ problem }) => problem === status.summary);
+    if (outage !== undefined) return outage.advice;
     const last = leaderships.at(-1);
     if (leader === undefined || last === undefined) return "";
     const epoch = leader.epoch === undefined ? "" : ` Its epoch is ${leader.epoch}.`;
@@ -185,7 +185,7 @@ export class View {
 
   #showHour(status: Status): void {
     const { leaderships, nowMs, startedAtMs } = status;
-    const isWhole = nowMs - startedAtMs >= 3_600_000;
+    const isFullHour = nowMs - startedAtMs >= 3_600_000;
     const rows = this.#chart.rows(status);
     const changes = this.#chart.changes(leaderships);
     const shown = changes.slice(0, 10);
@@ -193,13 +193,15 @@ export class View {
     this.#elements.show("hour", rows.length > 0);
     this.#elements.setText(
       "hour-title",
-      isWhole ? "The last hour" : `Since the start at ${this.#texts.time(startedAtMs, "minutes")}`,
+      isFullHour
+        ? "The last hour"
+        : `Since the start at ${this.#texts.time(startedAtMs, "minutes")}`,
     );
     this.#elements.fill("chart", nowMs, () => rows);
     this.#elements.setText(
       "changes-title",
       changes.length === 0
-        ? `No leader change ${isWhole ? "in this hour" : `since ${this.#texts.time(startedAtMs)}`}.`
+        ? `No leader change ${isFullHour ? "in this hour" : `since ${this.#texts.time(startedAtMs)}`}.`
         : `${changes.length} leader ${changes.length === 1 ? "change" : "changes"}${latest}:`,
     );
     this.#elements.fill("changes", shown, () =>

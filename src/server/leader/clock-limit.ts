@@ -47,7 +47,7 @@ export class ClockLimit {
  * Returns the error that stops the server when a take-over or a clock reading is refused for a
  * reason that retrying cannot fix.
  */
-export function finalRefusal(refusal: Refusal): OracleError {
+export function createFatalError(refusal: Refusal): OracleError {
   switch (refusal.reason) {
     case "limits-differ":
       return new OracleError(
@@ -58,7 +58,7 @@ export function finalRefusal(refusal: Refusal): OracleError {
     case "clock-too-far":
       return new OracleError(
         "TSO_LIMIT_REACHED",
-        `the clock reads ${isoTime(refusal.now)}, more than ${spanOf(refusal.maxClockJumpMs)} ` +
+        `the clock reads ${isoTime(refusal.now)}, more than ${formatSpan(refusal.maxClockJumpMs)} ` +
           `beyond the latest recorded time ${isoTime(refusal.highWater)}: ` +
           "using it would permanently skip all timestamps in between. " +
           "Correct the clock, or accept it once with --accept-clock-jump (acceptClockJump)",
@@ -70,12 +70,16 @@ export function finalRefusal(refusal: Refusal): OracleError {
           `(at most ${PHYSICAL_MS_MAX}): check the clock`,
       );
     default:
-      invariant(false, "a take-over is refused only because of its limits, its clock or its range", {
-        refusal: refusal.reason,
-      });
+      invariant(
+        false,
+        "a take-over is refused only because of its limits, its clock or its range",
+        {
+          refusal: refusal.reason,
+        },
+      );
   }
 }
 
-function spanOf(ms: number): string {
+function formatSpan(ms: number): string {
   return ms >= DAY_MS && ms % DAY_MS === 0 ? `${ms / DAY_MS} days` : `${ms} ms`;
 }

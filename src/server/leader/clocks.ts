@@ -13,10 +13,10 @@ export interface ClockReading {
   readonly monotonicMs: number;
 }
 
-type ClockOnRecord = Pick<OracleView, "clock" | "leaseCount" | "claims">;
+type StoredClock = Pick<OracleView, "clock" | "leaseCount" | "claims">;
 
 /** Whether any stored lease, claim or session expires by the stored clock. */
-function isClockUsed({ leaseCount, claims }: ClockOnRecord): boolean {
+function isClockUsed({ leaseCount, claims }: StoredClock): boolean {
   const forgets = (claims?.settings?.retentionMs ?? 0) > 0 && (claims?.count ?? 0) > 0;
   return leaseCount > 0 || forgets || (claims?.sessionCount ?? 0) > 0;
 }
@@ -25,14 +25,14 @@ function isClockUsed({ leaseCount, claims }: ClockOnRecord): boolean {
  * Returns the clock value for a take-over command. The wall clock could expire leases early, so it
  * is used only if nothing depends on the stored clock.
  */
-export function clockOfTakeOver(recorded: ClockOnRecord, wallMs: number): number {
+export function clockOfTakeOver(recorded: StoredClock, wallMs: number): number {
   return isClockUsed(recorded) ? recorded.clock : wallMs;
 }
 
 /** The clock that a leader puts in its commands after its take-over. */
 export class LeaseClock {
   #start: { readonly clockMs: number; readonly monotonicMs: number };
-  readonly #record: () => ClockOnRecord;
+  readonly #record: () => StoredClock;
   readonly #monotonic: () => number;
 
   /**
@@ -40,7 +40,7 @@ export class LeaseClock {
    * @param asked - The clock readings from before the take-over was submitted.
    * @param monotonic - Reads the monotonic clock.
    */
-  constructor(record: () => ClockOnRecord, asked: ClockReading, monotonic: () => number) {
+  constructor(record: () => StoredClock, asked: ClockReading, monotonic: () => number) {
     this.#record = record;
     this.#monotonic = monotonic;
     const recorded = record();

@@ -12,7 +12,7 @@ import type { ServerTimers } from "../../timers.ts";
 import { type Hint, notApplied, notLeader, type Refused } from "../shared/answer.ts";
 import { Counters, type Measures } from "../shared/measures.ts";
 import type { ServingOptions } from "../shared/options.ts";
-import { ClockLimit, finalRefusal } from "./clock-limit.ts";
+import { ClockLimit, createFatalError } from "./clock-limit.ts";
 import type { LeaseClock } from "./clocks.ts";
 import { type TakeOverResult, takeOver } from "./take-over.ts";
 import { Window } from "./window.ts";
@@ -209,7 +209,7 @@ export class Gate {
    */
   #mayRecord(now: number): boolean {
     const refusal = this.#clockLimit.refusal(now, this.#leadership?.window.highWater ?? 0);
-    if (refusal !== undefined) this.#fail(finalRefusal(refusal));
+    if (refusal !== undefined) this.#fail(createFatalError(refusal));
     return refusal === undefined;
   }
 

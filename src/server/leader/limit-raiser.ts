@@ -36,7 +36,7 @@ export class LimitRaiser {
   /** The number of checks in the current leadership that found a limit to raise. */
   #checks = 0;
   /** Why the last attempt in this leadership had no effect. */
-  #trouble: string | undefined;
+  #lastFailure: string | undefined;
   readonly #logged = new Set<string>();
 
   constructor(parts: LimitRaiserParts) {
@@ -60,7 +60,7 @@ export class LimitRaiser {
   get waiting(): string | undefined {
     const { driver, given } = this.#parts;
     const { limits } = driver.view();
-    const higher = limits === undefined ? [] : higherThan(limits, given);
+    const higher = limits === undefined ? [] : findHigherLimits(limits, given);
     if (limits === undefined || higher.length === 0) return undefined;
     const values = higher.map(
       (name) => `${LIMIT_OPTIONS[name]} ${given[name]} waits, and ${limits[name]} is in force`,
@@ -71,7 +71,7 @@ export class LimitRaiser {
   async #followLeadership(): Promise<void> {
     for await (const { type } of this.#parts.gate.states()) {
       this.#checks = 0;
-      this.#trouble = undefined;
+      this.#lastFailure = undefined;
       if (type === "serving") this.#check();
     }
   }
@@ -81,7 +81,7 @@ export class LimitRaiser {
     const { limits } = driver.view();
     if (limits === undefined) return;
     this.#warnOfLower(limits);
-    if (gate.leadership === undefined || higherThan(limits, given).length === 0) return;
+    if (gate.leadership === undefined || findHigherLimits(limits, given).length === 0) return;
     this.#checks += 1;
     if (!this.#isRaising && this.#obstacle() === undefined) void this.#raise(limits);
     else if (this.#checks >= CHECKS_BEFORE_LOG) this.#logWaiting();
@@ -92,7 +92,9 @@ export class LimitRaiser {
     const { gate, driver, given, logger } = this.#parts;
     const { leadership } = gate;
     if (leadership === undefined) return;
-    const raised = Object.fromEntries(higherThan(limits, given).map((name) => [name, given[name]]));
+    const raised = Object.fromEntries(
+      findHigherLimits(limits, given).map((name) => [name, given[name]]),
+    );
     this.#isRaising = true;
     const submitted = await driver.submit({
       type: "raise-limits",
@@ -102,11 +104,11 @@ export class LimitRaiser {
     this.#isRaising = false;
     if (submitted.type === "fenced") return leadership.stepDown(submitted.by);
     if (submitted.type === "applied" && submitted.outcome.type === "limits-raised") {
-      this.#trouble = undefined;
+      this.#lastFailure = undefined;
       logger.info({ event: "limits-raised", ...raised }, "limits were raised");
       return;
     }
-    this.#trouble =
+    this.#lastFailure =
       submitted.type === "applied"
         ? `the driver answered with ${submitted.outcome.type}`
         : (submitted.detail ?? submitted.reason);
@@ -115,7 +117,7 @@ export class LimitRaiser {
 
   #whyWaiting(): string {
     if (this.#parts.gate.leadership === undefined) return "this node does not lead";
-    return this.#obstacle() ?? this.#trouble ?? "it is being raised";
+    return this.#obstacle() ?? this.#lastFailure ?? "it is being raised";
   }
 
   /** Returns why the command cannot be submitted, or `undefined` if it can. */
@@ -159,6 +161,9 @@ export class LimitRaiser {
 }
 
 /** Returns the names of the configured limits that are higher than the stored ones. */
-function higherThan(limits: OracleLimits, given: GivenLimits): readonly (keyof OracleLimits)[] {
+function findHigherLimits(
+  limits: OracleLimits,
+  given: GivenLimits,
+): readonly (keyof OracleLimits)[] {
   return LIMIT_NAMES.filter((name) => (given[name] ?? 0) > limits[name]);
 }

@@ -10,7 +10,7 @@ import { LIMIT_NAMES } from "../../oracle/rules/limits.ts";
 import { PHYSICAL_MS_MAX } from "../../oracle/rules/timestamp.ts";
 import type { ServerTimers } from "../../timers.ts";
 import type { ServingOptions } from "../shared/options.ts";
-import { type ClockLimit, finalRefusal } from "./clock-limit.ts";
+import { type ClockLimit, createFatalError } from "./clock-limit.ts";
 import { clockOfTakeOver, LeaseClock } from "./clocks.ts";
 
 export interface TakeOverOptions {
@@ -64,14 +64,14 @@ export async function takeOver(options: TakeOverOptions): Promise<TakeOverResult
   const submit: Submit = async (command) =>
     signal.aborted ? { type: "not-applied", reason: "not-leader" } : driver.submit(command);
   if (failpointsArmed()) await failpoint("server/before-take-over");
-  const unread = await readRecord(driver, submit, epoch);
+  const unread = await loadStoredState(driver, submit, epoch);
   if (unread !== undefined) return unread;
   const enablesClaims = await mayEnableClaims(options);
   const recorded = driver.view();
   const asked = { wallMs: serving.clock(), monotonicMs: timers.now() };
   const latestMs = Math.max(recorded.highWater, recorded.clock);
   const refusal = clockLimit.refusal(asked.wallMs, latestMs, maxClockJumpMs);
-  if (refusal !== undefined) return impossible(finalRefusal(refusal));
+  if (refusal !== undefined) return impossible(createFatalError(refusal));
   const now = hasServed ? recorded.clock : clockOfTakeOver(recorded, asked.wallMs);
   const submitting = submitWithLimits(submit, {
     type: "take-over",
@@ -88,7 +88,7 @@ export async function takeOver(options: TakeOverOptions): Promise<TakeOverResult
   if (failpointsArmed()) await failpoint("server/after-take-over");
   if (submitted.type !== "applied") return submitted;
   const { outcome } = submitted;
-  if (outcome.type === "refused") return impossible(finalRefusal(outcome.refusal));
+  if (outcome.type === "refused") return impossible(createFatalError(outcome.refusal));
   if (outcome.type !== "taken-over" || outcome.highWater < outcome.floor)
     return withoutWindow(outcome);
   const { floor, highWater } = outcome;
@@ -108,7 +108,7 @@ export async function takeOver(options: TakeOverOptions): Promise<TakeOverResult
   });
   if (advanced.type !== "applied") return advanced;
   if (advanced.outcome.type === "refused")
-    return impossible(finalRefusal(advanced.outcome.refusal));
+    return impossible(createFatalError(advanced.outcome.refusal));
   if (advanced.outcome.type !== "advanced") return withoutWindow(advanced.outcome);
   return { type: "taken-over", floor, highWater: advanced.outcome.highWater, leaseClock };
 }
@@ -118,7 +118,7 @@ export async function takeOver(options: TakeOverOptions): Promise<TakeOverResult
  * its store only on first use.
  * @returns the failure, or `undefined` on success.
  */
-async function readRecord(
+async function loadStoredState(
   driver: ConsensusDriver,
   submit: Submit,
   epoch: Epoch,

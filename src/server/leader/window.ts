@@ -88,7 +88,7 @@ export class Window {
     const outcome = this.#allocator.grant(count, now);
     if (outcome.type === "window-exhausted") return "exhausted";
     this.extendAhead(now);
-    return answerOf(outcome);
+    return toAnswer(outcome);
   }
 
   /** Extends the window and then grants. Call it after `take` has returned "exhausted". */
@@ -212,7 +212,7 @@ export class Window {
   }
 }
 
-function answerOf(outcome: Exclude<GrantOutcome, { type: "window-exhausted" }>): Answer<Grant> {
+function toAnswer(outcome: Exclude<GrantOutcome, { type: "window-exhausted" }>): Answer<Grant> {
   switch (outcome.type) {
     case "granted":
       return ok(outcome.grant);

@@ -6,7 +6,7 @@
 import type { ClaimView, StoredClaim } from "../../oracle/rules/claims/state.ts";
 import type { ServerTimers } from "../../timers.ts";
 import { TimeSlice } from "../shared/time-slice.ts";
-import { Smallest, SortedTexts } from "./sorted-texts.ts";
+import { Smallest, SortedStrings } from "./sorted-strings.ts";
 
 export interface WantedClaims {
   readonly key: string;
@@ -27,7 +27,7 @@ export const KEPT_MS = 10_000;
 export class ClaimPages {
   readonly #timers: Pick<ServerTimers, "every">;
   /** The index of the most recently listed sequence. */
-  #order: ClaimOrder | undefined;
+  #order: ClaimIndex | undefined;
   #forgetLater: (() => void) | undefined;
 
   constructor(timers: Pick<ServerTimers, "every">) {
@@ -37,23 +37,23 @@ export class ClaimPages {
   /** Calls must not overlap. */
   async read(claims: ClaimView, wanted: WantedClaims): Promise<readonly StoredClaim[]> {
     const { key, number, after } = wanted;
-    if (number !== undefined) return ownerOf(claims, key, number);
+    if (number !== undefined) return findOwner(claims, key, number);
     const known = this.#order?.isOf(claims, key) === true ? this.#order : undefined;
     // Most listings need only one page, and a small set of claims is cheap to scan.
     if (known === undefined && (after === "" || claims.count <= NEW_CLAIMS_MAX))
-      return smallest(claims, wanted);
-    const order = known ?? new ClaimOrder(claims, key);
+      return scanForPage(claims, wanted);
+    const order = known ?? new ClaimIndex(claims, key);
     this.#order = order;
     this.#forgetLater?.();
     try {
-      return await pageOf(order, claims, wanted);
+      return await readPage(order, claims, wanted);
     } finally {
       this.#forgetLater = this.#forget(order);
     }
   }
 
   /** Discards the index after `KEPT_MS` without use. Returns a function that cancels the timer. */
-  #forget(order: ClaimOrder): () => void {
+  #forget(order: ClaimIndex): () => void {
     const stop = this.#timers.every(KEPT_MS, () => {
       if (order.isUpdating) return;
       stop();
@@ -63,23 +63,23 @@ export class ClaimPages {
   }
 }
 
-async function pageOf(
-  order: ClaimOrder,
+async function readPage(
+  order: ClaimIndex,
   claims: ClaimView,
   wanted: WantedClaims,
 ): Promise<readonly StoredClaim[]> {
   const isFarBehind = order.missing > NEW_CLAIMS_MAX;
   const updated = order.update();
-  if (isFarBehind) return smallest(claims, wanted);
+  if (isFarBehind) return scanForPage(claims, wanted);
   await updated;
   return order.above(wanted);
 }
 
 /** A sorted index of one sequence's claims. Dropped claims stay in it and are filtered on read. */
-class ClaimOrder {
+class ClaimIndex {
   readonly #claims: ClaimView;
   readonly #key: string;
-  readonly #names = new SortedTexts();
+  readonly #names = new SortedStrings();
   /** The ordinal of the first claim that has not been indexed. */
   #next = 0;
   #updating: Promise<void> | undefined;
@@ -129,26 +129,26 @@ class ClaimOrder {
 
   async #addNew(): Promise<void> {
     const { pause } = new TimeSlice();
-    let looked = 0;
+    let scanned = 0;
     for (const { key, name } of this.#claims.claims(this.#next)) {
       if (key === this.#key) this.#names.add(name);
-      looked += 1;
-      if (looked % CLAIMS_PER_CHECK === 0) await pause();
+      scanned += 1;
+      if (scanned % CLAIMS_PER_CHECK === 0) await pause();
     }
     this.#next = this.#claims.recorded;
   }
 }
 
-async function ownerOf(
+async function findOwner(
   claims: ClaimView,
   key: string,
   number: bigint,
 ): Promise<readonly StoredClaim[]> {
   const { pause } = new TimeSlice();
-  let looked = 0;
+  let scanned = 0;
   for (const claim of claims.claims()) {
-    looked += 1;
-    if (looked % CLAIMS_PER_CHECK === 0) await pause();
+    scanned += 1;
+    if (scanned % CLAIMS_PER_CHECK === 0) await pause();
     const { first, count } = claim;
     if (claim.key === key && number >= first && number < first + BigInt(count)) return [claim];
   }
@@ -156,16 +156,16 @@ async function ownerOf(
 }
 
 /** Finds a page in one pass over all claims, without an index. */
-async function smallest(
+async function scanForPage(
   claims: ClaimView,
   { key, after, count }: WantedClaims,
 ): Promise<readonly StoredClaim[]> {
   const { pause } = new TimeSlice();
   const found = new Smallest<StoredClaim>(after, count);
-  let looked = 0;
+  let scanned = 0;
   for (const claim of claims.claims()) {
-    looked += 1;
-    if (looked % CLAIMS_PER_CHECK === 0) await pause();
+    scanned += 1;
+    if (scanned % CLAIMS_PER_CHECK === 0) await pause();
     if (claim.key === key) found.offer(claim.name, claim);
   }
   return found.items;

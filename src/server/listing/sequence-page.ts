@@ -8,7 +8,7 @@ import { ListSeqsResponse, type Sequence } from "../../gen/tsoracle/node/v1/node
 import type { OracleView } from "../../oracle/driver.ts";
 import { encode } from "../rpc/unary.ts";
 import { TimeSlice } from "../shared/time-slice.ts";
-import { Smallest, SortedTexts } from "./sorted-texts.ts";
+import { Smallest, SortedStrings } from "./sorted-strings.ts";
 
 export interface PageRequest {
   /**
@@ -27,7 +27,7 @@ const NEW_KEYS_MAX = 10_000;
 
 export class SequencePages {
   /** Keyed by view, so that an index is discarded when installing a snapshot replaces the view. */
-  readonly #orders = new WeakMap<OracleView, SequenceOrder>();
+  readonly #orders = new WeakMap<OracleView, SequenceIndex>();
 
   /**
    * Returns a page as an encoded message. It is encoded in parts, because concatenated protobuf
@@ -37,13 +37,13 @@ export class SequencePages {
     { view, epoch }: { readonly view: OracleView; readonly epoch: Epoch },
     { after, size }: PageRequest,
   ): Promise<Uint8Array> {
-    const order = this.#orders.get(view) ?? new SequenceOrder();
+    const order = this.#orders.get(view) ?? new SequenceIndex();
     this.#orders.set(view, order);
     const { pause } = new TimeSlice();
     const update = (): Promise<void> => order.update(view, new TimeSlice().pause);
     // Sorting a million keys takes seconds. Until the index is ready, pages are found by scanning.
     if (view.sequenceCount - order.size > NEW_KEYS_MAX) {
-      const keys = await smallest(view, after, size + 1, pause);
+      const keys = await scanForPage(view, after, size + 1, pause);
       void update();
       return encodePage({ view, epoch }, keys, size, pause);
     }
@@ -75,17 +75,17 @@ async function encodePage(
 }
 
 /** Returns the `count` smallest keys above `after`, in one pass over all keys. */
-async function smallest(
+async function scanForPage(
   view: OracleView,
   after: string,
   count: number,
   pause: Pause,
 ): Promise<readonly string[]> {
   const found = new Smallest<string>(after, count);
-  let looked = 0;
+  let scanned = 0;
   for (const [key] of view.sequences()) {
-    looked += 1;
-    if (looked % KEYS_PER_CHECK === 0) await pause();
+    scanned += 1;
+    if (scanned % KEYS_PER_CHECK === 0) await pause();
     found.offer(key, key);
   }
   return found.items;
@@ -95,8 +95,8 @@ async function smallest(
  * An index of all sequence keys in UTF-8 byte order, for paged listings. Sequences are never
  * removed, so the index only needs to add new keys.
  */
-export class SequenceOrder {
-  readonly #keys = new SortedTexts();
+export class SequenceIndex {
+  readonly #keys = new SortedStrings();
   #size = 0;
   #updating: Promise<void> | undefined;
 

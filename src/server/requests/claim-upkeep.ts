@@ -19,7 +19,7 @@ import type { Claims } from "./claims.ts";
 const EVERY_MS = 60_000;
 /** Maximum number of claims and sessions in one command. */
 const PART_ITEMS = 1_000;
-const LOOKED_AT_PER_CHECK = 64;
+const ITEMS_PER_CHECK = 64;
 /**
  * How far the stored clock may be ahead of the wall clock before claims are no longer dropped, as a
  * fraction of the retention. Without a tolerance, the smallest clock error would keep them forever.
@@ -57,7 +57,7 @@ export function startClaimUpkeep(parts: ClaimUpkeepParts): () => void {
   const onKept = (kept: number, times: Times): void => {
     if (timers.now() - warnedAt < WARN_EVERY_MS) return;
     warnedAt = timers.now();
-    logger.warn({ event: "claims-kept", claims: kept, ...times }, keptMessage(kept, times));
+    logger.warn({ event: "claims-kept", claims: kept, ...times }, formatKeptMessage(kept, times));
   };
   return timers.every(EVERY_MS, () => {
     if (isTidying) return;
@@ -104,19 +104,19 @@ async function findDue(claims: ClaimView, times: Times): Promise<Due> {
   const { pause } = new TimeSlice();
   const sessions: number[] = [];
   const due: { readonly key: string; readonly name: string }[] = [];
-  let [looked, units, kept] = [0, 0, 0];
+  let [scanned, units, kept] = [0, 0, 0];
   const isFull = (): boolean =>
     due.length + sessions.length >= PART_ITEMS || units >= BATCH_MAX.units;
   for (const [id, { usedAtMs }] of claims.sessions()) {
-    looked += 1;
-    if (looked % LOOKED_AT_PER_CHECK === 0) await pause();
+    scanned += 1;
+    if (scanned % ITEMS_PER_CHECK === 0) await pause();
     if (times.clock - usedAtMs >= SESSION_MS) sessions.push(id);
     if (isFull()) break;
   }
   if (times.retentionMs > 0 && !isFull())
     for (const claim of claims.claims()) {
-      looked += 1;
-      if (looked % LOOKED_AT_PER_CHECK === 0) await pause();
+      scanned += 1;
+      if (scanned % ITEMS_PER_CHECK === 0) await pause();
       if (!isOld(claim, times)) continue;
       if (wouldRefuseFreshClaims(claim, claims, times)) {
         kept += 1;
@@ -140,7 +140,7 @@ function wouldRefuseFreshClaims(claim: Claim, claims: ClaimView, times: Times): 
   return byDate > latestMs || byClock > latestMs + CLOCK_TOLERANCE * times.retentionMs;
 }
 
-function keptMessage(kept: number, { clock, wallMs, retentionMs }: Times): string {
+function formatKeptMessage(kept: number, { clock, wallMs, retentionMs }: Times): string {
   const cause =
     clock - wallMs > CLOCK_TOLERANCE * retentionMs
       ? `The stored clock reads ${isoTime(clock)} and this machine's clock reads ${isoTime(wallMs)}, so one of them is or was wrong. The claims are kept until the difference is within a tenth of --claim-retention; raise that option or --claims-max`

@@ -51,7 +51,8 @@ export function adminMethods(read: () => LogStatus | undefined): readonly UnaryM
       path: `${SERVICE}/ListMembers`,
       request: adminRequests.ListMembers,
       response: MembershipView,
-      answer: () => withLog((log) => ({ members: log.members.map(entryOf), ...leaderOf(log) })),
+      answer: () =>
+        withLog((log) => ({ members: log.members.map(toMemberEntry), ...toLeaderFields(log) })),
     }),
     immediate({
       path: `${SERVICE}/AddLearner`,
@@ -59,8 +60,8 @@ export function adminMethods(read: () => LogStatus | undefined): readonly UnaryM
       response: ChangeResponse,
       answer: ({ id, raftAddr, serviceEndpoint }) =>
         withLog(({ members }) => {
-          const join = `--join ${listOf(members.map(({ address }) => address))}`;
-          const listens = `--peer-listen ${given(raftAddr)} --listen ${given(serviceEndpoint)}`;
+          const join = `--join ${joinAddresses(members.map(({ address }) => address))}`;
+          const listens = `--peer-listen ${sanitizeAddress(raftAddr)} --listen ${sanitizeAddress(serviceEndpoint)}`;
           return unsupported(
             `the cluster gives a new node its id, ${id} or another: start it with`,
             `serve paxos ${join} ${listens} --data-dir DIR`,
@@ -72,14 +73,14 @@ export function adminMethods(read: () => LogStatus | undefined): readonly UnaryM
       request: adminRequests.Promote,
       response: ChangeResponse,
       answer: ({ id }) =>
-        withLog((log) => unsupported(ELSEWHERE, `admin promote ${id} ${endpointsOf(log)}`)),
+        withLog((log) => unsupported(ELSEWHERE, `admin promote ${id} ${formatEndpoints(log)}`)),
     }),
     immediate({
       path: `${SERVICE}/RemoveNode`,
       request: adminRequests.RemoveNode,
       response: ChangeResponse,
       answer: ({ id }) =>
-        withLog((log) => unsupported(ELSEWHERE, `admin remove ${id} ${endpointsOf(log)}`)),
+        withLog((log) => unsupported(ELSEWHERE, `admin remove ${id} ${formatEndpoints(log)}`)),
     }),
     immediate({
       path: `${SERVICE}/ActivateFormat`,
@@ -94,7 +95,7 @@ export function adminMethods(read: () => LogStatus | undefined): readonly UnaryM
           : withLog((log) =>
               unsupported(
                 `format ${target} is used as soon as every member reads it; who reads it is shown by`,
-                `admin capabilities ${endpointsOf(log)}`,
+                `admin capabilities ${formatEndpoints(log)}`,
               ),
             ),
     }),
@@ -104,8 +105,8 @@ export function adminMethods(read: () => LogStatus | undefined): readonly UnaryM
       response: CapabilityReport,
       answer: () =>
         withLog((log) => ({
-          members: log.members.map((member) => capabilitiesOf(member, log)),
-          ...leaderOf(log),
+          members: log.members.map((member) => toCapabilities(member, log)),
+          ...toLeaderFields(log),
         })),
     }),
   ];
@@ -122,24 +123,27 @@ function unsupported(why: string, command: string): ChangeResponse {
   };
 }
 
-function endpointsOf({ members }: LogStatus): string {
-  return `--endpoints ${listOf(members.flatMap(({ endpoint }) => endpoint ?? []))}`;
+function formatEndpoints({ members }: LogStatus): string {
+  return `--endpoints ${joinAddresses(members.flatMap(({ endpoint }) => endpoint ?? []))}`;
 }
 
-function listOf(addresses: readonly string[]): string {
+function joinAddresses(addresses: readonly string[]): string {
   return addresses.length === 0 ? "HOST:PORT,..." : addresses.join(",");
 }
 
 /** Returns an untrusted address from the request if it is well-formed, or else a placeholder. */
-function given(address: string): string {
+function sanitizeAddress(address: string): string {
   return /^[\w.:[\]-]{1,255}:\d{1,5}$/.test(address) ? address : "HOST:PORT";
 }
 
-function leaderOf({ leader }: LogStatus): { readonly hasLeader: boolean; readonly leader: bigint } {
+function toLeaderFields({ leader }: LogStatus): {
+  readonly hasLeader: boolean;
+  readonly leader: bigint;
+} {
   return { hasLeader: leader !== undefined, leader: BigInt(leader ?? 0) };
 }
 
-function entryOf({ id, role, address, endpoint }: LogStatus["members"][number]): MemberEntry {
+function toMemberEntry({ id, role, address, endpoint }: LogStatus["members"][number]): MemberEntry {
   return {
     id: BigInt(id),
     role: role === "voter" ? MemberRole.MEMBER_ROLE_VOTER : MemberRole.MEMBER_ROLE_LEARNER,
@@ -150,11 +154,11 @@ function entryOf({ id, role, address, endpoint }: LogStatus["members"][number]):
 }
 
 /** Reports the formats that a member can read, as the member announced them to this node. */
-function capabilitiesOf(
+function toCapabilities(
   member: LogStatus["members"][number],
   { node, peers, readings }: LogStatus,
 ): MemberCapabilities {
-  const entry = entryOf(member);
+  const entry = toMemberEntry(member);
   const written = readings?.formats.common ?? 0;
   const reads = (min: number, max: number): MemberCapabilities => ({
     ...entry,

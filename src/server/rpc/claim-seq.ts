@@ -24,14 +24,14 @@ export async function answerClaimSeq(
   claims: Claims,
   request: ClaimSeqRequest,
 ): Promise<Answer<ClaimSeqResponse>> {
-  const flaw = flawOf(request);
-  if (flaw !== undefined) return failed(Status.INVALID_ARGUMENT, flaw);
-  const taken = await claims.take(request.requests.map(requestOf));
+  const problem = validateRequest(request);
+  if (problem !== undefined) return failed(Status.INVALID_ARGUMENT, problem);
+  const taken = await claims.take(request.requests.map(toClaimRequest));
   if (!taken.ok) return taken;
-  return ok({ answers: taken.value.answers.map(messageOf), epoch: epochParts(taken.value.epoch) });
+  return ok({ answers: taken.value.answers.map(toMessage), epoch: epochParts(taken.value.epoch) });
 }
 
-function flawOf({ requests }: ClaimSeqRequest): string | undefined {
+function validateRequest({ requests }: ClaimSeqRequest): string | undefined {
   if (requests.length < 1 || requests.length > BATCH_MAX.requests)
     return `a call has 1 to ${BATCH_MAX.requests} requests, got ${requests.length}`;
   for (const { claim, session } of requests) {
@@ -47,7 +47,7 @@ function flawOf({ requests }: ClaimSeqRequest): string | undefined {
   return undefined;
 }
 
-function requestOf({ blocks, claim: name, sinceMs, session }: ClaimedBlocks): ClaimRequest {
+function toClaimRequest({ blocks, claim: name, sinceMs, session }: ClaimedBlocks): ClaimRequest {
   if (session !== undefined) {
     const { id, serial, done } = session;
     return { type: "session", blocks, id: Number(id), serial: Number(serial), done: Number(done) };
@@ -61,17 +61,17 @@ function requestOf({ blocks, claim: name, sinceMs, session }: ClaimedBlocks): Cl
   };
 }
 
-function messageOf(answer: ClaimAnswer): ClaimedAnswer {
+function toMessage(answer: ClaimAnswer): ClaimedAnswer {
   if (answer.type === "granted")
     return { starts: [...answer.starts], wasKnown: answer.isRepeated, refusal: undefined };
   const { code, details: message }: Failure =
     answer.type === "refused"
       ? refusedBy(answer.refusal).failure
-      : failed(...statusOf(answer.refusal)).failure;
+      : failed(...toStatus(answer.refusal)).failure;
   return { starts: [], wasKnown: false, refusal: { code, message } };
 }
 
-function statusOf(refusal: ClaimRefusal): readonly [Status, string] {
+function toStatus(refusal: ClaimRefusal): readonly [Status, string] {
   switch (refusal.reason) {
     case "invalid-claim":
       return [Status.INVALID_ARGUMENT, `a claim has 1 to ${refusal.max} bytes of UTF-8`];
@@ -90,12 +90,12 @@ function statusOf(refusal: ClaimRefusal): readonly [Status, string] {
     case "claim-too-old":
       return [
         Status.OUT_OF_RANGE,
-        `claims through ${dateOf(refusal.forgottenMs)} were forgotten, and this one may have had numbers: if it never had any, use a new claim`,
+        `claims through ${formatDate(refusal.forgottenMs)} were forgotten, and this one may have had numbers: if it never had any, use a new claim`,
       ];
     case "claim-from-future":
       return [
         Status.INVALID_ARGUMENT,
-        `since ${dateOf(refusal.sinceMs)} lies in the future: the latest is ${dateOf(refusal.latestMs)}`,
+        `since ${formatDate(refusal.sinceMs)} lies in the future: the latest is ${formatDate(refusal.latestMs)}`,
       ];
     case "claim-limit":
       return [
@@ -121,6 +121,6 @@ function statusOf(refusal: ClaimRefusal): readonly [Status, string] {
 }
 
 /** Formats a time in ISO 8601, or as a plain number if it is beyond the range of `Date`. */
-function dateOf(ms: number): string {
+function formatDate(ms: number): string {
   return ms <= 8.64e15 ? new Date(ms).toISOString() : `${ms}`;
 }

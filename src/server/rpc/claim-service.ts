@@ -14,7 +14,7 @@ import type { UnaryMethod } from "../../grpc/core/service.ts";
 import { Status } from "../../grpc/core/status.ts";
 import { realTimers } from "../../timers.ts";
 import { ClaimPages } from "../listing/claim-pages.ts";
-import { Paced } from "../listing/paced.ts";
+import { Throttle } from "../listing/throttle.ts";
 import type { Serving } from "../requests/serving.ts";
 import { failed, ok, refusedBy } from "../shared/answer.ts";
 import { answerClaimSeq } from "./claim-seq.ts";
@@ -36,7 +36,7 @@ export const claimRequests = {
 };
 
 export function claimMethods(serving: Serving): readonly UnaryMethod[] {
-  const paced = new Paced({ everyMs: 0, max: PAGES_WAITING_MAX });
+  const throttle = new Throttle({ everyMs: 0, max: PAGES_WAITING_MAX });
   const pages = new ClaimPages(realTimers);
   return [
     unary(serving, {
@@ -73,7 +73,7 @@ export function claimMethods(serving: Serving): readonly UnaryMethod[] {
         if (!serving.acceptsKey(key)) return refusedBy({ reason: "invalid-key" });
         if (pageSize > PAGE_MAX)
           return failed(Status.INVALID_ARGUMENT, `page_size ${pageSize} outside [0, ${PAGE_MAX}]`);
-        const page = await paced.run(async () => {
+        const page = await throttle.run(async () => {
           const result = await serving.readView();
           if (!result.ok) return result;
           const { view, epoch } = result.value;
@@ -91,7 +91,7 @@ export function claimMethods(serving: Serving): readonly UnaryMethod[] {
           page ??
           failed(
             Status.RESOURCE_EXHAUSTED,
-            `overloaded: ${paced.max} requests for a page of claims wait already`,
+            `overloaded: ${throttle.max} requests for a page of claims wait already`,
           )
         );
       },

@@ -44,7 +44,7 @@ export function reaches(from: Links, node: number | undefined): boolean {
 }
 
 /** What one or more nodes know about the leadership. */
-export interface Outlook {
+export interface LeadershipView {
   /** `isTakingOver` means that the node is the leader but is not serving yet. */
   readonly leader: { readonly name: string; readonly isTakingOver: boolean } | undefined;
   /** The connections of each reporting node. Empty for servers without a log. */
@@ -56,7 +56,7 @@ export interface Outlook {
 }
 
 /** Returns why no leader is available to clients, or `undefined` if one is. */
-export function whyDown({ leader, logs, voters, problems }: Outlook): Warning | undefined {
+export function whyDown({ leader, logs, voters, problems }: LeadershipView): Warning | undefined {
   if (leader?.isTakingOver === true)
     return urgent(
       `${leader.name} is the leader but is not serving yet`,
@@ -134,7 +134,7 @@ export function checkPeer({
   if (cutOffFrom.length > 0)
     found.push(
       warning(
-        cutOff(cutOffFrom, node, problem),
+        formatUnreachable(cutOffFrom, node, problem),
         `Check that node ${node} is running and that ${address ?? "its address in --peers"} is reachable from here.`,
       ),
     );
@@ -171,7 +171,11 @@ export function checkClaims(claims: number, maxClaims: number): readonly Warning
 }
 
 /** @param problem - The transport's description of why there is no connection. */
-export function cutOff(from: readonly string[], node: number, problem: string | undefined): string {
+export function formatUnreachable(
+  from: readonly string[],
+  node: number,
+  problem: string | undefined,
+): string {
   const why = problem === undefined ? "" : `: ${shortReason(problem)}`;
   return `${list(from)} cannot reach node ${node}${why}`;
 }

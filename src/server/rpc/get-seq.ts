@@ -6,7 +6,7 @@ import type { ActiveLeadership } from "../leader/gate.ts";
 import type { BlocksRequest, Serving } from "../requests/serving.ts";
 import { type Failure, invalid } from "../shared/answer.ts";
 import type { MethodMeter } from "../shared/measures.ts";
-import { lastNumber, type Received, strictly } from "./request.ts";
+import { type Received, readFinalVarint, strictly } from "./request.ts";
 import { encode } from "./unary.ts";
 
 const TAG = { key: 0x0a, count: 0x10 };
@@ -36,13 +36,13 @@ export function readGetSeq(bytes: Uint8Array): Received<GetSeqRequest> {
   const end = 2 + length;
   if (bytes[0] !== TAG.key || length >= 0x80 || bytes[end] !== TAG.count)
     return readGenerated(bytes);
-  const count = lastNumber(bytes, end + 1);
+  const count = readFinalVarint(bytes, end + 1);
   if (count === undefined) return readGenerated(bytes);
   const units = new Array<number>(length);
   for (let at = 0; at < length; at++) {
-    const octet = bytes[2 + at] ?? 0;
-    if (octet >= 0x80) return readGenerated(bytes);
-    units[at] = octet;
+    const byte = bytes[2 + at] ?? 0;
+    if (byte >= 0x80) return readGenerated(bytes);
+    units[at] = byte;
   }
   return { type: "read", request: { key: String.fromCharCode.apply(undefined, units), count } };
 }

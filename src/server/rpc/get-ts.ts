@@ -11,12 +11,12 @@ import type { Serving } from "../requests/serving.ts";
 import type { TimestampRequest } from "../requests/timestamp-batcher.ts";
 import { type Failure, invalid, timestampFailure } from "../shared/answer.ts";
 import type { MethodMeter } from "../shared/measures.ts";
-import { lastNumber, type Received, strictly } from "./request.ts";
+import { type Received, readFinalVarint, strictly } from "./request.ts";
 
 /** Field tags. */
 const TAG = { count: 0x08, physicalMs: 0x08, logicalStart: 0x10, grantedCount: 0x18 };
 /** Five tags, plus at most 7, 3, 3, 10 and 10 bytes for their varints. */
-const ANSWER_OCTETS_MAX = 38;
+const ANSWER_BYTES_MAX = 38;
 
 export function getTsMethod(path: string, serving: Serving): UnaryMethod {
   const meter = serving.measures.meterOf(path);
@@ -42,7 +42,7 @@ const readGenerated = strictly(GetTsRequest);
  * code.
  */
 export function readGetTs(bytes: Uint8Array): Received<GetTsRequest> {
-  const count = bytes[0] === TAG.count ? lastNumber(bytes, 1) : undefined;
+  const count = bytes[0] === TAG.count ? readFinalVarint(bytes, 1) : undefined;
   return count === undefined ? readGenerated(bytes) : { type: "read", request: { count } };
 }
 
@@ -75,13 +75,13 @@ class GetTsCall implements TimestampRequest {
 
 /** Encodes the same bytes as the generated code. All responses share one buffer. */
 export class AnswerWriter {
-  readonly #octets = new Uint8Array(ANSWER_OCTETS_MAX);
+  readonly #bytes = new Uint8Array(ANSWER_BYTES_MAX);
   /**
    * A preallocated view for each possible length. Creating a view takes longer than encoding a
    * response.
    */
-  readonly #views = Array.from({ length: ANSWER_OCTETS_MAX + 1 }, (_, length) =>
-    this.#octets.subarray(0, length),
+  readonly #views = Array.from({ length: ANSWER_BYTES_MAX + 1 }, (_, length) =>
+    this.#bytes.subarray(0, length),
   );
   /**
    * The leadership whose epoch is cached in `#epoch`. The epoch fields come last in the message and
@@ -96,20 +96,20 @@ export class AnswerWriter {
     leadership: Pick<ActiveLeadership, "epoch">,
   ): Uint8Array {
     if (leadership !== this.#leadership) this.#begin(leadership);
-    const octets = this.#octets;
+    const bytes = this.#bytes;
     let end = 0;
     if (physicalMs !== 0) {
-      octets[end++] = TAG.physicalMs;
-      end = writeNumber(octets, end, physicalMs);
+      bytes[end++] = TAG.physicalMs;
+      end = writeVarint(bytes, end, physicalMs);
     }
     if (logicalStart !== 0) {
-      octets[end++] = TAG.logicalStart;
-      end = writeNumber(octets, end, logicalStart);
+      bytes[end++] = TAG.logicalStart;
+      end = writeVarint(bytes, end, logicalStart);
     }
-    octets[end++] = TAG.grantedCount;
-    end = writeNumber(octets, end, count);
-    for (const octet of this.#epoch) octets[end++] = octet;
-    return this.#views[end] ?? octets.subarray(0, end);
+    bytes[end++] = TAG.grantedCount;
+    end = writeVarint(bytes, end, count);
+    for (const byte of this.#epoch) bytes[end++] = byte;
+    return this.#views[end] ?? bytes.subarray(0, end);
   }
 
   #begin(leadership: Pick<ActiveLeadership, "epoch">): void {
@@ -126,12 +126,12 @@ export class AnswerWriter {
 }
 
 /** Writes a varint of at most 53 bits. Returns the position after it. */
-function writeNumber(octets: Uint8Array, at: number, value: number): number {
+function writeVarint(bytes: Uint8Array, at: number, value: number): number {
   let end = at;
   let rest = value;
   // `>>>` works on 32 bits only
-  for (; rest >= 2 ** 32; rest = Math.floor(rest / 128)) octets[end++] = (rest & 0x7f) | 0x80;
-  for (; rest >= 0x80; rest >>>= 7) octets[end++] = rest | 0x80;
-  octets[end++] = rest;
+  for (; rest >= 2 ** 32; rest = Math.floor(rest / 128)) bytes[end++] = (rest & 0x7f) | 0x80;
+  for (; rest >= 0x80; rest >>>= 7) bytes[end++] = rest | 0x80;
+  bytes[end++] = rest;
   return end;
 }

@@ -67,11 +67,11 @@ class GrpcJsCall implements UnaryCall {
   }
 
   reply(message: Uint8Array, trailers?: readonly Field[]): void {
-    this.#settle()?.(null, Buffer.from(message), metadataOf(trailers));
+    this.#settle()?.(null, Buffer.from(message), toMetadata(trailers));
   }
 
   fail(code: Status, details: string, trailers?: readonly Field[]): void {
-    this.#settle()?.({ code, details, metadata: metadataOf(trailers) });
+    this.#settle()?.({ code, details, metadata: toMetadata(trailers) });
   }
 
   /**
@@ -85,7 +85,7 @@ class GrpcJsCall implements UnaryCall {
   }
 }
 
-function metadataOf(trailers: readonly Field[] = []): Metadata {
+function toMetadata(trailers: readonly Field[] = []): Metadata {
   const metadata = new Metadata();
   for (const [name, value] of trailers)
     metadata.add(name, name.endsWith("-bin") ? Buffer.from(value, "base64") : value);

@@ -66,7 +66,7 @@ export class HealthStates {
   /**
    * Whether watchers are being notified. "again" means that the states changed during that round.
    */
-  #telling: "no" | "yes" | "again" = "no";
+  #notifying: "no" | "yes" | "again" = "no";
   #stopComparing: (() => void) | undefined;
 
   constructor(read: () => NodeHealth, timers: ServerTimers) {
@@ -97,7 +97,7 @@ export class HealthStates {
     const states = this.#statesNow();
     if (SERVICE_NAMES.every((name) => states.get(name) === this.#states.get(name))) return;
     this.#states = states;
-    this.#tellAll();
+    this.#notifyAll();
   }
 
   /** Marks all services NOT_SERVING, because the node has stopped or is about to close. */
@@ -110,7 +110,7 @@ export class HealthStates {
   close(): void {
     this.#isClosed = true;
     this.end();
-    this.#tellAll();
+    this.#notifyAll();
   }
 
   /** Sends the current state of `service`, and then each change. */
@@ -124,14 +124,14 @@ export class HealthStates {
     this.#watchers.add(watcher);
     this.#stopComparing ??= this.#timers.every(COMPARE_MS, () => this.compare());
     this.compare();
-    this.#tell(watcher);
+    this.#notify(watcher);
     return watcher;
   }
 
   /** Called when the client has read everything that was sent to `watcher`. */
   onSent(watcher: Watcher): void {
     watcher.isBlocked = false;
-    if (this.#watchers.has(watcher)) this.#tell(watcher);
+    if (this.#watchers.has(watcher)) this.#notify(watcher);
   }
 
   remove(watcher: Watcher): void {
@@ -151,30 +151,30 @@ export class HealthStates {
     );
   }
 
-  #tellAll(): void {
-    if (this.#telling !== "no") {
-      this.#telling = "again";
+  #notifyAll(): void {
+    if (this.#notifying !== "no") {
+      this.#notifying = "again";
       return;
     }
-    this.#telling = "yes";
+    this.#notifying = "yes";
     const left = this.#watchers.values();
-    const tellSome = (): void => {
+    const notifySome = (): void => {
       for (let count = 0; count < WATCHERS_AT_A_TIME; count++) {
         const { done, value } = left.next();
         if (done === true) {
-          const isChanged = this.#telling === "again";
-          this.#telling = "no";
-          if (isChanged) this.#tellAll();
+          const isChanged = this.#notifying === "again";
+          this.#notifying = "no";
+          if (isChanged) this.#notifyAll();
           return;
         }
-        this.#tell(value);
+        this.#notify(value);
       }
-      this.#timers.soon(tellSome);
+      this.#timers.soon(notifySome);
     };
-    tellSome();
+    notifySome();
   }
 
-  #tell(watcher: Watcher): void {
+  #notify(watcher: Watcher): void {
     const { service, stream } = watcher;
     const state = service === undefined ? SERVICE_UNKNOWN : this.#states.get(service);
     const message = state !== undefined && MESSAGES.get(state);

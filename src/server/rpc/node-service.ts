@@ -16,9 +16,9 @@ import {
 import type { UnaryMethod } from "../../grpc/core/service.ts";
 import { Status } from "../../grpc/core/status.ts";
 import { realTimers } from "../../timers.ts";
-import { Paced } from "../listing/paced.ts";
 import { SequencePages } from "../listing/sequence-page.ts";
 import { type Captured, StateCopies } from "../listing/state-copies.ts";
+import { Throttle } from "../listing/throttle.ts";
 import type { Serving } from "../requests/serving.ts";
 import { type Answer, failed, ok, refusedBy } from "../shared/answer.ts";
 import { logMessage, storeMessage } from "../shared/log-status.ts";
@@ -52,15 +52,15 @@ export interface NodeInfo {
 }
 
 export function nodeMethods(serving: Serving, info: NodeInfo): readonly UnaryMethod[] {
-  const paced = new Paced({ everyMs: PAGE_EVERY_MS, max: PAGES_WAITING_MAX });
+  const throttle = new Throttle({ everyMs: PAGE_EVERY_MS, max: PAGES_WAITING_MAX });
   const pages = new SequencePages();
-  const copies = new StateCopies(realTimers, () => captured(serving));
+  const copies = new StateCopies(realTimers, () => captureState(serving));
   return [
     unary(serving, {
       path: `${SERVICE}/Status`,
       request: nodeRequests.Status,
       response: StatusResponse,
-      answer: async () => ok(statusOf(serving, info)),
+      answer: async () => ok(buildStatus(serving, info)),
     }),
     unary(serving, {
       path: `${SERVICE}/InitSeq`,
@@ -98,7 +98,7 @@ export function nodeMethods(serving: Serving, info: NodeInfo): readonly UnaryMet
             `page_size ${pageSize} must be at most ${PAGE_MAX}`,
           );
         const size = pageSize === 0 ? PAGE_DEFAULT : pageSize;
-        const page = await paced.run(async () => {
+        const page = await throttle.run(async () => {
           const result = await serving.readView();
           return result.ok
             ? ok(await pages.read(result.value, { after: pageToken, size }))
@@ -107,7 +107,7 @@ export function nodeMethods(serving: Serving, info: NodeInfo): readonly UnaryMet
         if (page !== undefined) return page;
         return failed(
           Status.RESOURCE_EXHAUSTED,
-          `overloaded: ${paced.max} requests for a page of sequences wait already`,
+          `overloaded: ${throttle.max} requests for a page of sequences wait already`,
         );
       },
     }),
@@ -117,16 +117,16 @@ export function nodeMethods(serving: Serving, info: NodeInfo): readonly UnaryMet
       request: nodeRequests.CopyState,
       response: CopyStateResponse,
       answer: async (request) =>
-        (await paced.run(() => copies.read(request))) ??
+        (await throttle.run(() => copies.read(request))) ??
         failed(
           Status.RESOURCE_EXHAUSTED,
-          `overloaded: ${paced.max} requests for a part of the state wait already`,
+          `overloaded: ${throttle.max} requests for a part of the state wait already`,
         ),
     }),
   ];
 }
 
-async function captured(serving: Serving): Promise<Answer<Captured>> {
+async function captureState(serving: Serving): Promise<Answer<Captured>> {
   const result = await serving.readView();
   if (!result.ok) return result;
   const { view } = result.value;
@@ -149,7 +149,7 @@ const alreadyEncoded = {
   encode: (message: Uint8Array, writer: BinaryWriter): BinaryWriter => writer.raw(message),
 };
 
-function statusOf(serving: Serving, { version, startedAtMs }: NodeInfo): StatusResponse {
+function buildStatus(serving: Serving, { version, startedAtMs }: NodeInfo): StatusResponse {
   const { state, view, log, store } = serving;
   const { claims } = view;
   const leads = state.type === "serving";

@@ -34,10 +34,13 @@ export function readinessOf({
       reason: `a write has been in progress for ${Math.floor(writingMs / 1_000)} s; the limit is ${HANGING_WRITE_MS / 1_000} s`,
     };
   if (serving) return { isReady: true, reason: "this node is serving" };
-  const misplaced = misplacement(log);
-  if (misplaced !== undefined) return { isReady: false, reason: misplaced };
+  const problem = findMembershipProblem(log);
+  if (problem !== undefined) return { isReady: false, reason: problem };
   if (log?.leader !== undefined && !reaches(log, log.leader))
-    return { isReady: false, reason: `no leader is known since node ${log.leader} became unreachable` };
+    return {
+      isReady: false,
+      reason: `no leader is known since node ${log.leader} became unreachable`,
+    };
   if (leaderEndpoint !== undefined)
     return { isReady: true, reason: `the leader is at ${leaderEndpoint}` };
   // An embedding application may not know the addresses of the other nodes.
@@ -53,7 +56,7 @@ export function readinessOf({
  * A node that restarted without its disk has no vote, so its cluster is one voter short. It must
  * not report ready, or an orchestrator would consider it safe to stop another node.
  */
-function misplacement(log: ServerReadings["log"]): string | undefined {
+function findMembershipProblem(log: ServerReadings["log"]): string | undefined {
   if (log === undefined || log.members.length === 0) return undefined;
   const self = log.members.find(({ id }) => id === log.node);
   if (self === undefined)

@@ -117,7 +117,7 @@ export function readingsOf({
     epoch: leads ? state.epoch : (state.hint.epoch ?? log?.epoch),
     leaderEndpoint: leads ? undefined : state.hint.endpoint,
     counters: serving.counters,
-    requests: requestsOf(measures),
+    requests: countRequests(measures),
     calls: measures.calls,
     pending: serving.pending,
     connections: listener?.connections ?? 0,
@@ -151,7 +151,7 @@ export function readingsOf({
   };
 }
 
-function requestsOf(measures: Measures): RequestCounts {
+function countRequests(measures: Measures): RequestCounts {
   const getSeq = measures.meterOf("GetSeq");
   const getSeqBatch = measures.meterOf("GetSeqBatch");
   return {

@@ -14,7 +14,7 @@ interface Decoder<T> {
   decode(input: BinaryReader): T;
 }
 
-class InvalidText extends Error {}
+class InvalidUtf8 extends Error {}
 
 /**
  * Creates a strict decoder, which rejects strings that are not valid UTF-8. The default decoders
@@ -31,13 +31,13 @@ export function strictly<Request>(
   return (bytes) => {
     try {
       checkFields(bytes, nested);
-      return { type: "read", request: decoder.decode(new BinaryReader(bytes, strictText)) };
+      return { type: "read", request: decoder.decode(new BinaryReader(bytes, decodeString)) };
     } catch (error) {
       // the reader throws errors of many classes for malformed bytes
       return {
         type: "malformed",
         reason:
-          error instanceof InvalidText
+          error instanceof InvalidUtf8
             ? `invalid ${texts}`
             : `malformed request: ${messageOf(error)}`,
       };
@@ -49,14 +49,14 @@ export function strictly<Request>(
  * Decodes the varint from `at` to the end of the message, for hand-written decoders. Returns
  * `undefined` unless those bytes are exactly one varint of at most 28 bits.
  */
-export function lastNumber(bytes: Uint8Array, at: number): number | undefined {
+export function readFinalVarint(bytes: Uint8Array, at: number): number | undefined {
   const last = bytes.length - 1;
   if (last < at || last > at + 3) return undefined;
   let number = 0;
   for (let place = at; place <= last; place++) {
-    const octet = bytes[place] ?? 0;
-    if (octet < 0x80 !== (place === last)) return undefined;
-    number |= (octet & 0x7f) << (7 * (place - at));
+    const byte = bytes[place] ?? 0;
+    if (byte < 0x80 !== (place === last)) return undefined;
+    number |= (byte & 0x7f) << (7 * (place - at));
   }
   return number;
 }
@@ -92,8 +92,8 @@ function checkLength(reader: BinaryReader): void {
   reader.pos = at;
 }
 
-function strictText(bytes: Uint8Array): string {
+function decodeString(bytes: Uint8Array): string {
   const text = decodeUtf8Strict(bytes);
-  if (text === undefined) throw new InvalidText();
+  if (text === undefined) throw new InvalidUtf8();
   return text;
 }

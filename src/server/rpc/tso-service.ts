@@ -41,10 +41,10 @@ export const tsoRequests = {
 };
 
 export function tsoMethods(serving: Serving): readonly UnaryMethod[] {
-  return methodsOf(serving).map(withFailpoints);
+  return createMethods(serving).map(withFailpoints);
 }
 
-function methodsOf(serving: Serving): readonly UnaryMethod[] {
+function createMethods(serving: Serving): readonly UnaryMethod[] {
   return [
     getTsMethod(`${SERVICE}/GetTs`, serving),
     unary(serving, {

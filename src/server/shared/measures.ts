@@ -231,25 +231,25 @@ export function measuredDriver(
   { commits, confirmations }: Pick<Measures, "commits" | "confirmations">,
   timers: ServerTimers,
 ): MeasuredDriver {
-  const underWay = new UnderWay();
+  const inFlight = new InFlightCommands();
   return {
     get oldestCommitMs() {
-      const { oldest } = underWay;
+      const { oldest } = inFlight;
       return oldest === undefined ? 0 : timers.now() - oldest.since;
     },
     leadership: (options) => driver.leadership(options),
     submit: (command) => {
       const since = timers.now();
       const submitted = driver.submit(command);
-      const work = underWay.add(since);
+      const work = inFlight.add(since);
       return submitted.then(
         (result) => {
-          underWay.remove(work);
+          inFlight.remove(work);
           if (result.type === "applied") commits.observe((timers.now() - since) / 1000);
           return result;
         },
         (error: unknown) => {
-          underWay.remove(work);
+          inFlight.remove(work);
           return { type: "unknown", reason: "storage", detail: messageOf(error) };
         },
       );
@@ -283,7 +283,7 @@ interface Work {
 /**
  * The commands in flight, in submission order. This is a linked list because a `Set` is too slow.
  */
-class UnderWay {
+class InFlightCommands {
   oldest: Work | undefined;
   #newest: Work | undefined;
 

@@ -150,7 +150,7 @@ export function resolveServerOptions(options: OracleServerOptions): ServingOptio
     maxSessions: true,
   });
   warnOfUnknownOptions("limits", options.limits, DEFAULT_LIMITS);
-  const clock = wholeClock(options.clock ?? Date.now);
+  const clock = toIntegerClock(options.clock ?? Date.now);
   clock(); // reject a faulty clock now, not at the first request
   const leaseTtlCeilingMs = integerOption(
     "leaseTtlCeilingMs",
@@ -217,7 +217,7 @@ function claimSettings({
 }
 
 /** Rounds a custom clock down to whole ms, because its readings are stored as integers. */
-function wholeClock(clock: () => number): () => number {
+function toIntegerClock(clock: () => number): () => number {
   return () =>
     integerOption("clock()", Math.floor(clock()), { from: 0, through: Number.MAX_SAFE_INTEGER });
 }

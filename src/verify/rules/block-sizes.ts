@@ -12,7 +12,7 @@ export interface BlockSizes {
 }
 
 /** Below this size, there are too few primes to tell runs apart. */
-const TELLING_MIN = 1_024;
+const DISTINGUISHABLE_MIN = 1_024;
 
 /** @param run - The number of this run. */
 export function blockSizes(least: number, run: bigint): BlockSizes {
@@ -35,7 +35,10 @@ function isPrime(value: number): boolean {
  * Attributes a gap of this length. Returns "none" if no run's blocks could have caused it, "own" if
  * its values were allocated for this run, and "others" otherwise.
  */
-export function takerOf(length: bigint, { least, own }: BlockSizes): "none" | "own" | "others" {
+export function attributeGap(
+  length: bigint,
+  { least, own }: BlockSizes,
+): "none" | "own" | "others" {
   if (length < least) return "none";
-  return least >= TELLING_MIN && length % BigInt(own) === 0n ? "own" : "others";
+  return least >= DISTINGUISHABLE_MIN && length % BigInt(own) === 0n ? "own" : "others";
 }

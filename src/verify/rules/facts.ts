@@ -16,7 +16,7 @@ import {
   readLease,
   readTimestamps,
 } from "../../client/answers.ts";
-import { judge } from "../../client/routing/verdict.ts";
+import { classifyFailure } from "../../client/routing/verdict.ts";
 import type { Call, CallOf } from "./history.ts";
 
 /** A fact that was extracted from the response to `call`. */
@@ -47,7 +47,7 @@ export interface Facts {
   readonly malformed: { readonly call: Call; readonly detail: string }[];
 }
 
-export function factsOf(calls: readonly Call[]): Facts {
+export function extractFacts(calls: readonly Call[]): Facts {
   const facts: Facts = {
     timestamps: [],
     epochs: [],
@@ -153,6 +153,6 @@ function addBlocks(
 /** Whether a call may have taken effect, or still may. */
 export function mayHaveRun({ method, endpoint, reply }: Call): boolean {
   if (reply.type === "answer") return true;
-  const verdict = judge(method, endpoint, reply);
+  const verdict = classifyFailure(method, endpoint, reply);
   return (verdict.type === "lost" || verdict.type === "failed") && verdict.mayBeApplied;
 }

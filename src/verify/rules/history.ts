@@ -95,7 +95,7 @@ export function finding(name: string, violations: readonly string[], evidence: s
 }
 
 /** Formats the time from the response to `earlier` until the second call's request. */
-export function later(earlier: Answered, { invokedAt }: Answered): string {
+export function formatDelay(earlier: Answered, { invokedAt }: Answered): string {
   return `${(Number(invokedAt - earlier.respondedAt) / 1e6).toFixed(1)} ms after`;
 }
 
@@ -105,7 +105,7 @@ export function methodName(method: PublicMethod): string {
 }
 
 /** Formats a call's method and request. */
-export function requestText({ method, request }: Call): string {
+export function formatRequest({ method, request }: Call): string {
   const shown =
     "holder" in request ? { ...request, holder: `${request.holder.length} bytes` } : request;
   const text = JSON.stringify(shown, bigintsAsText);

@@ -12,14 +12,21 @@ import {
 import { type Span, stepsBack } from "../../checkers/real-time.ts";
 import { counted } from "../../format.ts";
 import { type Facts, mayHaveRun } from "./facts.ts";
-import { type Call, type CallOf, type Finding, finding, type History, later } from "./history.ts";
+import {
+  type Call,
+  type CallOf,
+  type Finding,
+  finding,
+  formatDelay,
+  type History,
+} from "./history.ts";
 import { withoutAnswers } from "./without-answers.ts";
 
 /** Above every timestamp and every bound. */
 const HIGHEST = 1n << 64n;
 
 /** A lease keeps its bound and its id until it ends. */
-export function judgeLeases(facts: Facts, history: History): Finding {
+export function verifyLeases(facts: Facts, history: History): Finding {
   if (!history.leases)
     return { name: "leases", result: "absent", evidence: "skipped", violations: [] };
   if (facts.leases.length === 0) return withoutAnswers("leases", history.calls, ["acquireLease"]);
@@ -28,7 +35,7 @@ export function judgeLeases(facts: Facts, history: History): Finding {
   return finding(
     "leases",
     [
-      ...found.map(({ type, ...what }) => `${MEANING[type]}: ${detailsOf(what)}`),
+      ...found.map(({ type, ...what }) => `${MEANING[type]}: ${formatDetails(what)}`),
       ...secondLeases(facts),
       ...lowBounds(facts, history),
     ],
@@ -37,7 +44,7 @@ export function judgeLeases(facts: Facts, history: History): Finding {
 }
 
 /** The safe frontier never goes down, and never passes the bound of a live lease. */
-export function judgeFrontier(facts: Facts, history: History): Finding {
+export function verifyFrontier(facts: Facts, history: History): Finding {
   const { frontiers, safePoints, timestamps } = facts;
   if (frontiers.length < 2) return withoutAnswers("frontier", history.calls, ["getSafeFrontier"]);
   const found = leaseViolations(facts, history).filter(({ type }) => isOfFrontier(type));
@@ -48,10 +55,10 @@ export function judgeFrontier(facts: Facts, history: History): Finding {
   return finding(
     "frontier",
     [
-      ...found.map(({ type, ...what }) => `${MEANING[type]}: ${detailsOf(what)}`),
+      ...found.map(({ type, ...what }) => `${MEANING[type]}: ${formatDetails(what)}`),
       ...below.map(
         ({ read, grant }) =>
-          `${grant.call.endpoint} granted ${grant.first >> 18n} ms for a request sent ${later(read, grant)} ${read.call.endpoint} had answered GetCurrentMaxSafe with ${read.safePhysicalMs} ms`,
+          `${grant.call.endpoint} granted ${grant.first >> 18n} ms for a request sent ${formatDelay(read, grant)} ${read.call.endpoint} had answered GetCurrentMaxSafe with ${read.safePhysicalMs} ms`,
       ),
     ],
     `${counted(frontiers.length, "answer")}, never lower than before${facts.leases.length === 0 ? "" : ", never above a live lease"}${above}`,
@@ -74,7 +81,7 @@ function isOfFrontier(type: LeaseViolation["type"]): boolean {
 }
 
 /** Formats the IDs and bounds in a violation. */
-function detailsOf(what: object): string {
+function formatDetails(what: object): string {
   return Object.entries(what)
     .map(([name, { id, bound, frontierMs }]) => {
       const values = [

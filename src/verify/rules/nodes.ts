@@ -9,13 +9,13 @@ import {
   type CallOf,
   type Finding,
   finding,
+  formatRequest,
   type History,
-  requestText,
 } from "./history.ts";
-import { dueStatus } from "./without-answers.ts";
+import { expectedStatus } from "./without-answers.ts";
 
 /** Statuses with which a node, or a proxy in front of it, may refuse any request. */
-const TROUBLE: ReadonlySet<number> = new Set([
+const ALWAYS_ALLOWED: ReadonlySet<number> = new Set([
   Status.CANCELLED,
   Status.DEADLINE_EXCEEDED,
   Status.RESOURCE_EXHAUSTED,
@@ -33,32 +33,36 @@ const FAILURES: ReadonlySet<number> = new Set([
 ]);
 
 /** Checks that invalid requests get the correct status and valid ones a complete response. */
-export function judgeAnswers({ malformed }: Facts, { calls }: History): Finding {
+export function verifyAnswers({ malformed }: Facts, { calls }: History): Finding {
   const violations = malformed.map(({ call, detail }) => `${call.endpoint} ${detail}`);
   const refused = new Set<string>();
   /** Failed calls by kind, with the first one's details if the failure may be unexpected. */
-  const troubles = new Map<string, { readonly count: number; readonly text: string }>();
+  const failures = new Map<string, { readonly count: number; readonly text: string }>();
   let answers = 0;
   for (const call of calls) {
     const { endpoint, reply } = call;
-    const due = dueStatus(call);
+    const due = expectedStatus(call);
     const code = reply.type === "status" ? reply.code : Status.OK;
-    if (reply.type === "lost" || TROUBLE.has(code) || (due === Status.OK && FAILURES.has(code))) {
-      const name = reply.type === "status" ? statusName(code) : lossOf(reply);
+    if (
+      reply.type === "lost" ||
+      ALWAYS_ALLOWED.has(code) ||
+      (due === Status.OK && FAILURES.has(code))
+    ) {
+      const name = reply.type === "status" ? statusName(code) : describeLoss(reply);
       const text = FAILURES.has(code) && reply.type === "status" ? ` (${reply.details})` : "";
-      const { count, text: first } = troubles.get(name) ?? { count: 0, text };
-      troubles.set(name, { count: count + 1, text: first });
+      const { count, text: first } = failures.get(name) ?? { count: 0, text };
+      failures.set(name, { count: count + 1, text: first });
       continue;
     }
     if (code === due) {
       if (due === Status.OK) answers += 1;
-      else refused.add(requestText(call));
+      else refused.add(formatRequest(call));
     } else if (!isStateful(call))
       violations.push(
-        `${endpoint} answered ${requestText(call)} with ${statusName(code)} instead of ${statusName(due)}`,
+        `${endpoint} answered ${formatRequest(call)} with ${statusName(code)} instead of ${statusName(due)}`,
       );
   }
-  const others = [...troubles].map(
+  const others = [...failures].map(
     ([name, { count, text }]) => `; ${name}: ${counted(count, "call")}${text}`,
   );
   return finding(
@@ -68,7 +72,7 @@ export function judgeAnswers({ malformed }: Facts, { calls }: History): Finding 
   );
 }
 
-function lossOf(reply: Call["reply"]): string {
+function describeLoss(reply: Call["reply"]): string {
   return reply.type === "lost" && !reply.sent ? "no connection" : "no answer";
 }
 
@@ -86,7 +90,7 @@ function isStateful({ method, request, reply }: Call): boolean {
 }
 
 /** Checks that each node either serves or returns a leader hint that clients can follow. */
-export function judgeNodes(_: Facts, { calls, endpoints }: History): Finding {
+export function verifyNodes(_: Facts, { calls, endpoints }: History): Finding {
   const violations = new Set<string>();
   const parts = new Map<string, Endpoint[]>();
   let isComplete = true;
@@ -102,9 +106,10 @@ export function judgeNodes(_: Facts, { calls, endpoints }: History): Finding {
       if (fault !== undefined) violations.add(`${endpoint} ${fault}`);
     }
     const last = asked.findLast(
-      (call): call is CallOf<"getTs"> => call.method === "getTs" && dueStatus(call) === Status.OK,
+      (call): call is CallOf<"getTs"> =>
+        call.method === "getTs" && expectedStatus(call) === Status.OK,
     );
-    const part = partOf(last?.reply);
+    const part = describeRole(last?.reply);
     if (part.isUnknown && endpoints.includes(endpoint)) isComplete = false;
     parts.set(part.text, [...(parts.get(part.text) ?? []), endpoint]);
   }
@@ -113,7 +118,7 @@ export function judgeNodes(_: Facts, { calls, endpoints }: History): Finding {
   return found.result === "holds" && !isComplete ? { ...found, result: "unchecked" } : found;
 }
 
-function partOf(reply: CallOf<"getTs">["reply"] | undefined): {
+function describeRole(reply: CallOf<"getTs">["reply"] | undefined): {
   readonly text: string;
   readonly isUnknown: boolean;
 } {

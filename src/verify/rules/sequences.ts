@@ -5,13 +5,13 @@
 
 import { checkSequence, type SequenceViolation } from "../../checkers/sequences.ts";
 import { counted } from "../../format.ts";
-import { takerOf } from "./block-sizes.ts";
+import { attributeGap } from "./block-sizes.ts";
 import type { BlocksTaken, Facts } from "./facts.ts";
 import { BATCH_KEYS, type Finding, finding, type History } from "./history.ts";
 import { withoutAnswers } from "./without-answers.ts";
 
 /** No value of a sequence is granted twice, and none is skipped. */
-export function judgeSequences(
+export function verifySequences(
   facts: Facts,
   { calls, blocks: sizes, isPartial }: History,
 ): Finding {
@@ -25,15 +25,15 @@ export function judgeSequences(
       if (lowest === undefined || start < lowest) first.set(key, start);
     });
   const { violations, keys } = checkSequence({ requests: blocks, first });
-  const found = violations.flatMap(violationText);
+  const found = violations.flatMap(formatViolation);
   let others = 0n;
   for (const [key, { missing }] of keys) {
     /** The number of blocks of this run's size that appear in no response. */
     let own = 0;
     for (const { start, end } of missing) {
       const length = end - start;
-      const taker = takerOf(length, sizes);
-      if (taker === "none") found.push(`${key}: ${valuesText(start, end)} skipped`);
+      const taker = attributeGap(length, sizes);
+      if (taker === "none") found.push(`${key}: ${formatValues(start, end)} skipped`);
       else if (taker === "own") own += Number(length / BigInt(sizes.own));
       else others += length;
     }
@@ -59,29 +59,33 @@ export function judgeSequences(
 }
 
 /** Gaps are checked separately, because other runs cause some. */
-function violationText(violation: SequenceViolation<BlocksTaken>): readonly string[] {
+function formatViolation(violation: SequenceViolation<BlocksTaken>): readonly string[] {
   switch (violation.type) {
     case "overlap": {
       const { key, earlier, later } = violation;
-      return [`${key}: ${grantText(earlier, key)} and ${grantText(later, key)}: some values were granted twice`];
+      return [
+        `${key}: ${formatGrant(earlier, key)} and ${formatGrant(later, key)}: some values were granted twice`,
+      ];
     }
     case "went-back": {
       const { key, earlier, later } = violation;
       if (!("call" in earlier && "call" in later)) return [];
-      return [`${key}: ${grantText(later, key)} for a request sent after ${grantText(earlier, key)}`];
+      return [
+        `${key}: ${formatGrant(later, key)} for a request sent after ${formatGrant(earlier, key)}`,
+      ];
     }
     default:
       return [];
   }
 }
 
-function grantText({ call, blocks, answer }: BlocksTaken, key: string): string {
+function formatGrant({ call, blocks, answer }: BlocksTaken, key: string): string {
   const index = blocks.findIndex((each) => each.key === key);
   const start = answer?.starts[index] ?? 0n;
-  return `${call.endpoint} granted ${valuesText(start, start + BigInt(blocks[index]?.count ?? 0))}`;
+  return `${call.endpoint} granted ${formatValues(start, start + BigInt(blocks[index]?.count ?? 0))}`;
 }
 
-function valuesText(start: bigint, end: bigint): string {
+function formatValues(start: bigint, end: bigint): string {
   return end - start === 1n ? `${start}` : `${start} to ${end - 1n}`;
 }
 
@@ -89,7 +93,7 @@ function valuesText(start: bigint, end: bigint): string {
  * Checks that batches are atomic. Every batch of every run allocates the same count from each of
  * its sequences, so the distances between those sequences must stay constant.
  */
-export function judgeBatches({ blocks }: Facts, { calls }: History): Finding {
+export function verifyBatches({ blocks }: Facts, { calls }: History): Finding {
   const batches = blocks.filter(({ call }) => call.method === "getSeqBatch");
   const [sample] = batches;
   if (sample === undefined || batches.length < 2)

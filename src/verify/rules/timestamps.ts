@@ -7,16 +7,16 @@ import {
 } from "../../checkers/oracle.ts";
 import { counted, formatElapsed } from "../../format.ts";
 import type { Facts } from "./facts.ts";
-import { type Call, type Finding, finding, type History, later } from "./history.ts";
+import { type Call, type Finding, finding, formatDelay, type History } from "./history.ts";
 import { withoutAnswers } from "./without-answers.ts";
 
 /** Timestamps increase in real time across all connections, and none is granted twice. */
-export function judgeOrder({ timestamps }: Facts, { calls }: History): Finding {
+export function verifyOrder({ timestamps }: Facts, { calls }: History): Finding {
   if (timestamps.length < 2) return withoutAnswers("order", calls, ["getTs"]);
   const violations = checkTimestampOrder(timestamps).map(({ type, earlier, later: second }) =>
     type === "repeated"
-      ? `granted twice: ${spanOf(earlier)} by ${earlier.call.endpoint}, ${spanOf(second)} by ${second.call.endpoint}`
-      : `${second.call.endpoint} granted ${spanOf(second)} for a request sent ${later(earlier, second)} ${earlier.call.endpoint} had granted ${spanOf(earlier)}`,
+      ? `granted twice: ${formatSpan(earlier)} by ${earlier.call.endpoint}, ${formatSpan(second)} by ${second.call.endpoint}`
+      : `${second.call.endpoint} granted ${formatSpan(second)} for a request sent ${formatDelay(earlier, second)} ${earlier.call.endpoint} had granted ${formatSpan(earlier)}`,
   );
   const total = timestamps.reduce((sum, { count }) => sum + count, 0);
   const connections = new Set(timestamps.map(({ call }) => call.connection));
@@ -28,16 +28,16 @@ export function judgeOrder({ timestamps }: Facts, { calls }: History): Finding {
   );
 }
 
-function spanOf({ first, count }: TimestampGrant): string {
+function formatSpan({ first, count }: TimestampGrant): string {
   return count === 1 ? `${first}` : `${first} to ${first + BigInt(count) - 1n}`;
 }
 
 /** No leader answers after a later one has answered. */
-export function judgeLeaders({ epochs }: Facts, { calls }: History): Finding {
+export function verifyLeaders({ epochs }: Facts, { calls }: History): Finding {
   if (epochs.length < 2) return withoutAnswers("leaders", calls, ["getTs"]);
   const violations = checkEpochOrder(epochs).map(
     ({ earlier, later: second }) =>
-      `${second.call.endpoint} answered in epoch ${second.epoch} to a request sent ${later(earlier, second)} ${earlier.call.endpoint} had answered in epoch ${earlier.epoch}`,
+      `${second.call.endpoint} answered in epoch ${second.epoch} to a request sent ${formatDelay(earlier, second)} ${earlier.call.endpoint} had answered in epoch ${earlier.epoch}`,
   );
   const changes = new Set(epochs.map(({ epoch }) => epoch)).size - 1;
   return finding(
@@ -48,7 +48,7 @@ export function judgeLeaders({ epochs }: Facts, { calls }: History): Finding {
 }
 
 /** Timestamps are near this machine's clock. */
-export function judgeClock(facts: Facts, { calls, clockLimitMs, isOriginal }: History): Finding {
+export function verifyClock(facts: Facts, { calls, clockLimitMs, isOriginal }: History): Finding {
   const { timestamps } = facts;
   if (timestamps.length === 0) return withoutAnswers("clock", calls, ["getTs"]);
   const farthestMs = timestamps
@@ -58,24 +58,24 @@ export function judgeClock(facts: Facts, { calls, clockLimitMs, isOriginal }: Hi
   const evidence =
     farthestMs === 0
       ? "timestamps agreed with this machine's clock"
-      : `timestamps were up to ${durationOf(farthestMs)} ${direction} this machine's clock`;
+      : `timestamps were up to ${formatDuration(farthestMs)} ${direction} this machine's clock`;
   const isFar = (ms: number): boolean => Math.abs(ms) > clockLimitMs;
-  const judged = (isWrong: boolean, text: string): Finding =>
+  const toFinding = (isWrong: boolean, text: string): Finding =>
     finding(
       "clock",
-      isWrong ? [`${text}, and the limit is ${durationOf(clockLimitMs)}`] : [],
+      isWrong ? [`${text}, and the limit is ${formatDuration(clockLimitMs)}`] : [],
       text,
     );
   if (!isOriginal || farthestMs < 0 || !isFar(farthestMs))
-    return judged(isFar(farthestMs), evidence);
+    return toFinding(isFar(farthestMs), evidence);
 
   // In Rust tsoracle, leases can push timestamps arbitrarily far ahead after a restart, even if the
   // server's clock is correct.
   const serverMs = serverClock(facts);
   if (serverMs !== undefined)
-    return judged(
+    return toFinding(
       isFar(serverMs),
-      `${evidence}; the server's own clock was ${durationOf(serverMs)} off`,
+      `${evidence}; the server's own clock was ${formatDuration(serverMs)} off`,
     );
   return {
     name: "clock",
@@ -103,6 +103,6 @@ function aheadMs(ms: number, { clockMs, invokedAt, respondedAt }: Call): number 
   return Math.max(ms - answeredMs, 0) + Math.min(ms - clockMs, 0);
 }
 
-function durationOf(distanceMs: number): string {
+function formatDuration(distanceMs: number): string {
   return formatElapsed(Math.abs(distanceMs), 1);
 }

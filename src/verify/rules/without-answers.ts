@@ -21,7 +21,7 @@ export function requireAnswers(found: Finding, calls: readonly Call[]): Finding 
   if (found.result !== "holds") return found;
   const { name, evidence } = found;
   const isOfAll = name === "answers";
-  const valid = calls.filter((call) => dueStatus(call) === Status.OK);
+  const valid = calls.filter((call) => expectedStatus(call) === Status.OK);
   const methods = isOfAll ? new Set(valid.map(({ method }) => method)) : (METHODS[name] ?? []);
   const silent = [...methods]
     .filter(
@@ -49,7 +49,7 @@ export function withoutAnswers(
     (call) =>
       methods.includes(call.method) &&
       call.reply.type !== "answer" &&
-      (dueStatus(call) === Status.OK || isUnimplemented(call)),
+      (expectedStatus(call) === Status.OK || isUnimplemented(call)),
   );
   const reply = last?.reply;
   const isAbsent =
@@ -71,7 +71,7 @@ function isUnimplemented({ reply }: Call): boolean {
 const TEXT_BYTES_MAX = 128;
 
 /** Returns the status that a leader must return for a request, regardless of its state. */
-export function dueStatus(call: Call): Status {
+export function expectedStatus(call: Call): Status {
   const isRight = (): boolean => {
     switch (call.method) {
       case "getTs":

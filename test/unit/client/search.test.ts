@@ -10,7 +10,7 @@ import {
   REDIRECTS_PER_SEARCH,
   Search,
 } from "../../../src/client/routing/search.ts";
-import { judge, type Verdict } from "../../../src/client/routing/verdict.ts";
+import { classifyFailure, type Verdict } from "../../../src/client/routing/verdict.ts";
 import { LeaderHint } from "../../../src/gen/tsoracle/v1/tso.ts";
 import { property } from "../../support/property.ts";
 
@@ -373,7 +373,12 @@ test.each(codes.map((code) => [status[code], code] as const))(
       FAILED_PRECONDITION: "TSO_LIMIT_REACHED",
     };
     for (const method of ["getSeq", "getSeqBatch"] as const) {
-      const verdict = judge(method, A, { type: "status", code, details: "why", hint: undefined });
+      const verdict = classifyFailure(method, A, {
+        type: "status",
+        code,
+        details: "why",
+        hint: undefined,
+      });
       if (name in definite)
         expect(verdict).toMatchObject({
           type: "final",
@@ -385,7 +390,7 @@ test.each(codes.map((code) => [status[code], code] as const))(
           detail: `why (${name})`,
         });
       // Only "not the leader" has the trailer, and that node did nothing.
-      const hinted = judge(method, A, {
+      const hinted = classifyFailure(method, A, {
         type: "status",
         code,
         details: "why",
@@ -398,15 +403,15 @@ test.each(codes.map((code) => [status[code], code] as const))(
 
 test("a request that was sent and has no answer may have been applied", () => {
   const lost = { type: "lost", reason: "transport", details: "gone" } as const;
-  expect(judge("getSeq", A, { ...lost, sent: false })).toMatchObject({
+  expect(classifyFailure("getSeq", A, { ...lost, sent: false })).toMatchObject({
     type: "lost",
     mayBeApplied: false,
   });
-  expect(judge("getSeq", A, { ...lost, sent: true })).toMatchObject({
+  expect(classifyFailure("getSeq", A, { ...lost, sent: true })).toMatchObject({
     type: "lost",
     mayBeApplied: true,
   });
-  expect(judge("getTs", A, { ...lost, sent: true })).toMatchObject({
+  expect(classifyFailure("getTs", A, { ...lost, sent: true })).toMatchObject({
     type: "lost",
     mayBeApplied: false,
   });
@@ -420,14 +425,16 @@ test.each([
   ["getTs", status.INVALID_ARGUMENT, "TSO_INVALID_ARGUMENT"],
   ["getTs", status.OUT_OF_RANGE, "TSO_LIMIT_REACHED"],
 ] as const)("%s answered %i is final", (method, code, expected) => {
-  expect(judge(method, A, { type: "status", code, details: "", hint: undefined })).toMatchObject({
+  expect(
+    classifyFailure(method, A, { type: "status", code, details: "", hint: undefined }),
+  ).toMatchObject({
     type: "final",
     error: { code: expected },
   });
 });
 
 test("an overloaded server has an error code of its own", () => {
-  const verdict = judge("getSeq", A, {
+  const verdict = classifyFailure("getSeq", A, {
     type: "status",
     code: status.RESOURCE_EXHAUSTED,
     details: "overloaded: 3 wait",
@@ -440,7 +447,7 @@ test.each(["getTs", "acquireLease", "getSafeFrontier"] as const)(
   "%s is sent again after a status that settles nothing",
   (method) => {
     const answered = (code: status) =>
-      judge(method, A, { type: "status", code, details: "", hint: undefined });
+      classifyFailure(method, A, { type: "status", code, details: "", hint: undefined });
     const mayBeApplied = method === "acquireLease";
     expect(answered(status.UNAVAILABLE)).toMatchObject({
       type: "lost",
@@ -459,7 +466,7 @@ test.each(["getTs", "acquireLease", "getSafeFrontier"] as const)(
 
 test("a failed precondition of a read is an election", () => {
   expect(
-    judge("getTs", A, {
+    classifyFailure("getTs", A, {
       type: "status",
       code: status.FAILED_PRECONDITION,
       details: "",

@@ -1,6 +1,6 @@
 import { describe, expect, test } from "vitest";
 import { DURATION_BOUNDS_S, Histogram } from "../../../src/base/measures.ts";
-import { type Signs, warningsOf } from "../../../src/monitoring/warnings.ts";
+import { findWarnings, type WarningInputs } from "../../../src/monitoring/warnings.ts";
 import type { Warning } from "../../../src/server/rpc/diagnosis.ts";
 import { readingsOf } from "../../../src/server/rpc/readings.ts";
 import { DAY_MS, LEASE, settle, startServing, value } from "../../support/oracle/serving.ts";
@@ -13,8 +13,8 @@ import {
   serverReadings,
 } from "../../support/readings.ts";
 
-function warnings(signs: Partial<Signs> = {}): readonly Warning[] {
-  return warningsOf({
+function warnings(signs: Partial<WarningInputs> = {}): readonly Warning[] {
+  return findWarnings({
     server: serverReadings({ log: logStatus() }),
     process: processReadings(),
     nowMs: START_MS,
@@ -46,7 +46,9 @@ test("nothing is said of a healthy leader, follower or single server", () => {
 
 describe("each trouble is named with its numbers, and with what to do", () => {
   const cut = { connected: false, problem: "connect ECONNREFUSED 10.0.0.1:50552" };
-  test.each<readonly [severity: Warning["severity"], problem: string, signs: Partial<Signs>]>([
+  test.each<
+    readonly [severity: Warning["severity"], problem: string, signs: Partial<WarningInputs>]
+  >([
     [
       "urgent",
       "no leader: 1 of 3 voters can be reached, but 2 are needed",

@@ -5,6 +5,7 @@ import type { Messages, Reply } from "../../../src/client/connection/transport.t
 import { LeaderHint } from "../../../src/gen/tsoracle/v1/tso.ts";
 import { Status } from "../../../src/grpc/core/status.ts";
 import { blockSizes } from "../../../src/verify/rules/block-sizes.ts";
+import { checkHistory } from "../../../src/verify/rules/check-history.ts";
 import {
   BATCH_KEYS,
   type Call,
@@ -14,7 +15,6 @@ import {
   type PublicMethod,
   SINGLE_KEYS,
 } from "../../../src/verify/rules/history.ts";
-import { judge } from "../../../src/verify/rules/judge.ts";
 import { property } from "../../support/property.ts";
 
 const NODE = "127.0.0.1:1";
@@ -53,7 +53,7 @@ function refusal(code: number, details = "x", hint?: Uint8Array): Reply<never> {
 }
 
 function judged(calls: readonly Call[], rest: Partial<History> = {}): readonly Finding[] {
-  return judge({
+  return checkHistory({
     calls,
     isPartial: false,
     endpoints: [NODE],

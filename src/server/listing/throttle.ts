@@ -1,6 +1,6 @@
 import { setTimeout as delay } from "node:timers/promises";
 
-export interface PacedOptions {
+export interface ThrottleOptions {
   /** Minimum interval between the starts of two tasks, in ms. */
   readonly everyMs: number;
   /** Maximum number of waiting tasks. */
@@ -11,14 +11,14 @@ export interface PacedOptions {
  * Runs expensive tasks one at a time and at a limited rate, so that they do not delay other
  * requests.
  */
-export class Paced {
+export class Throttle {
   readonly max: number;
   readonly #everyMs: number;
   /** The number of waiting tasks, plus the running one. */
   #unfinished = 0;
   #last: Promise<unknown> = Promise.resolve();
 
-  constructor({ everyMs, max }: PacedOptions) {
+  constructor({ everyMs, max }: ThrottleOptions) {
     this.max = max;
     this.#everyMs = everyMs;
   }

@@ -6,7 +6,7 @@ import type { ClientSecurity } from "../../net/tls.ts";
 import { Channel, type ChannelContext, type Route } from "./channel.ts";
 
 /** Creates a channel to `endpoint`. It uses a proxy if the environment specifies one. */
-export function channelTo(
+export function createChannel(
   endpoint: Endpoint,
   tls: ClientSecurity | undefined,
   times: Pick<ChannelContext, "connectTimeoutMs" | "keepaliveMs" | "idleMs">,
@@ -18,7 +18,7 @@ export function channelTo(
     authority: endpoint,
     userAgent: `tsoracle-node/${VERSION}`,
     isSecure: tls !== undefined,
-    route: () => routeTo(address, tls),
+    route: () => resolveRoute(address, tls),
   });
 }
 
@@ -26,7 +26,7 @@ export function channelTo(
  * Ignores an unusable proxy setting, because the setting may be intended for other programs. If the
  * direct connection then fails, its error mentions the ignored setting.
  */
-function routeTo(
+function resolveRoute(
   address: { readonly host: string; readonly port: number },
   tls: ClientSecurity | undefined,
 ): Route {

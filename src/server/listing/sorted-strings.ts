@@ -2,45 +2,45 @@
 import { compareUtf8 } from "../../base/encoding/bytes.ts";
 
 /** Maximum number of strings in a run. Sorting one run is the longest step without a pause. */
-const RUN_TEXTS = 256;
+const RUN_SIZE_MAX = 256;
 
 /** A range of adjacent strings, sorted lazily. */
 interface Run {
   /** The inclusive lower bound of the strings in this run. */
   readonly from: string;
-  texts: string[];
+  strings: string[];
   isSorted: boolean;
 }
 
-export class SortedTexts {
+export class SortedStrings {
   /** The runs in ascending order. The first one starts at the empty string. */
-  readonly #runs: Run[] = [{ from: "", texts: [], isSorted: true }];
+  readonly #runs: Run[] = [{ from: "", strings: [], isSorted: true }];
 
   /** Adds a string. Duplicates are kept. */
   add(text: string): void {
-    const at = this.#runOf(text);
+    const at = this.#findRun(text);
     const run = this.#runs[at];
     if (run === undefined) return;
-    run.texts.push(text);
+    run.strings.push(text);
     run.isSorted = false;
-    if (run.texts.length <= RUN_TEXTS) return;
-    const texts = this.#sorted(at);
-    const upper = texts.slice(texts.length / 2);
-    run.texts = texts.slice(0, texts.length / 2);
-    this.#runs.splice(at + 1, 0, { from: upper[0] ?? "", texts: upper, isSorted: true });
+    if (run.strings.length <= RUN_SIZE_MAX) return;
+    const strings = this.#sorted(at);
+    const upper = strings.slice(strings.length / 2);
+    run.strings = strings.slice(0, strings.length / 2);
+    this.#runs.splice(at + 1, 0, { from: upper[0] ?? "", strings: upper, isSorted: true });
   }
 
   /** Returns the `count` smallest strings above `after`, in ascending order. */
   above(after: string, count: number): readonly string[] {
     const found: string[] = [];
-    for (let at = this.#runOf(after); at < this.#runs.length && found.length < count; at++)
+    for (let at = this.#findRun(after); at < this.#runs.length && found.length < count; at++)
       found.push(...this.#sorted(at).filter((text) => compareUtf8(text, after) > 0));
     return found.slice(0, count);
   }
 
   /** The index of the run to which `text` belongs. */
-  #runOf(text: string): number {
-    const compare = comparatorOf(text);
+  #findRun(text: string): number {
+    const compare = selectComparator(text);
     let [from, to] = [0, this.#runs.length - 1];
     while (from < to) {
       const middle = (from + to + 1) >>> 1;
@@ -54,11 +54,11 @@ export class SortedTexts {
     const run = this.#runs[at];
     if (run === undefined) return [];
     if (!run.isSorted) {
-      if (run.texts.some((text) => SORTS_DIFFERENTLY.test(text))) run.texts.sort(compareUtf8);
-      else run.texts.sort(); // UTF-16 order, which is faster than any custom comparator
+      if (run.strings.some((text) => SORTS_DIFFERENTLY.test(text))) run.strings.sort(compareUtf8);
+      else run.strings.sort(); // UTF-16 order, which is faster than any custom comparator
       run.isSorted = true;
     }
-    return run.texts;
+    return run.strings;
   }
 }
 
@@ -77,7 +77,7 @@ export class Smallest<Item> {
 
   offer(name: string, item: Item): void {
     const names = this.#names;
-    const compare = comparatorOf(name);
+    const compare = selectComparator(name);
     if (compare(name, this.#after) <= 0) return;
     const last = names.at(-1);
     if (names.length === this.#count && last !== undefined && compare(name, last) > 0) return;
@@ -96,7 +96,7 @@ export class Smallest<Item> {
 }
 
 /** Returns a comparator for UTF-8 byte order that is valid with `text` as its first argument. */
-export function comparatorOf(text: string): (text: string, other: string) => number {
+export function selectComparator(text: string): (text: string, other: string) => number {
   return SORTS_DIFFERENTLY.test(text) ? compareUtf8 : compareUnits;
 }
 

@@ -2,7 +2,7 @@
 import type { ServerReadings } from "../../server/rpc/readings.ts";
 import type { Readings, Series } from "./series-types.ts";
 
-export const ORIGINAL_SERIES: readonly Series[] = [
+export const RUST_SERIES: readonly Series[] = [
   {
     name: "tsoracle_get_ts_requests_total",
     type: "counter",
@@ -204,9 +204,9 @@ export const ORIGINAL_SERIES: readonly Series[] = [
 ];
 
 function granted(method: string): (readings: Readings) => number {
-  return ({ server }) => countOf(server, method, "OK");
+  return ({ server }) => countCalls(server, method, "OK");
 }
 
-function countOf({ calls }: ServerReadings, method: string, status: string): number {
+function countCalls({ calls }: ServerReadings, method: string, status: string): number {
   return calls.find((each) => each.method === method && each.status === status)?.count ?? 0;
 }

@@ -85,7 +85,7 @@ describe("the client", () => {
         detail: expect.stringContaining("`since`"),
       });
       await expect(client.getSeq("a", 1, { since: 5 })).rejects.toMatchObject({
-        detail: expect.stringContaining("only for a call with a claim"),
+        detail: expect.stringContaining("requires a claim"),
       });
       const since = new Date(clock.now);
       const { start } = await client.getSeq("a", 1, { claim: "x", since });

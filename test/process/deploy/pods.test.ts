@@ -52,7 +52,7 @@ describe.skipIf(isMissing("helm"))("pods of the chart", () => {
     // so that Kubernetes stops no other pod meanwhile
     await until("the probe says why", async () =>
       (await pods.readiness(1)).startsWith(
-        "503 the disk of node 2 was lost here: run `tsoracle admin replace 2 4`",
+        "503 node 2 lost its disk at this address: run `tsoracle admin replace 2 4`",
       )
         ? true
         : undefined,

@@ -67,8 +67,8 @@ describe("a node that is not admitted, with the reason on both sides, while the 
     [
       "its certificate is from another authority",
       { tls: tlsOf("foreign") },
-      /its certificate comes from an authority that is not trusted here/,
-      /127\.0\.0\.1(:\d+)? is refused: its certificate comes from an authority/,
+      /its certificate is not signed by a trusted CA/,
+      /127\.0\.0\.1(:\d+)? is refused: its certificate is not signed by a trusted CA/,
     ],
     [
       "its certificate has expired",

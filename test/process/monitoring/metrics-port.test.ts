@@ -70,8 +70,8 @@ describe("a single node", () => {
     const { running, address } = await serveFile();
     await running.serving();
     await expectAnswers(address);
-    expect(await ask(address, "/readyz")).toBe("200 this node serves\n");
-    expect(await ask(address, "/readyz?leader")).toBe("200 this node serves\n");
+    expect(await ask(address, "/readyz")).toBe("200 this node is serving\n");
+    expect(await ask(address, "/readyz?leader")).toBe("200 this node is serving\n");
     expect(await ask(address, "/anything")).toMatch(/^tsoracle_serving 1$/m);
     expect(await ask(address, "/")).toMatch(/^tsoracle_serving 1$/m);
     expect(await ask(address, "/", "text/html,*/*")).toMatch(/^200 <!doctype html>/i);
@@ -97,7 +97,7 @@ describe("a single node", () => {
     await expectAnswers(address);
     await expect
       .poll(() => ask(address, "/readyz"))
-      .toMatch(/^503 a write has been under way for 1\d s/);
+      .toMatch(/^503 a write has been in progress for 1\d s/);
     await expectAnswers(address);
     running.signal("SIGTERM");
     await running.logged("shutdown");
@@ -134,7 +134,7 @@ test("a node of a cluster answers while it waits for the others, and says why it
   await expect
     .poll(() => ask(address, "/readyz"))
     .toMatch(
-      /^503 no node is known to lead; the cluster has not formed yet; .*this node cannot reach node 2/,
+      /^503 no leader is known; the cluster has not formed yet; .*this node cannot reach node 2/,
     );
   expect(await running.stop()).toMatchObject({ code: 0 });
 });

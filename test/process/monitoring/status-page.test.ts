@@ -125,14 +125,16 @@ describe.skipIf(isMissing("chromium"))("the status page", () => {
   test("says since when a node does not answer, and recovers by itself", async () => {
     let port = await openPort(serverReadings());
     await open(port.url);
-    expect(await textOf("summary")).toBe("This server answers its clients.");
+    expect(await textOf("summary")).toBe("This server is serving clients.");
     mayFail = true;
     await port.close();
-    await expect.poll(() => textOf("summary")).toBe("This node does not answer.");
-    expect(await textOf("about")).toMatch(/no answer since \d\d:\d\d:\d\d, for \d+ s\. Everything/);
-    expect(await textOf("said")).toMatch(/^This node has not answered since \d\d:\d\d:\d\d\.$/);
+    await expect.poll(() => textOf("summary")).toBe("This node is not responding.");
+    expect(await textOf("about")).toMatch(
+      /no response since \d\d:\d\d:\d\d, for \d+ s\. The data below/,
+    );
+    expect(await textOf("said")).toMatch(/^This node has not responded since \d\d:\d\d:\d\d\.$/);
     port = await openPort(serverReadings(), Number(new URL(port.url).port));
-    await expect.poll(() => textOf("summary")).toBe("This server answers its clients.");
+    await expect.poll(() => textOf("summary")).toBe("This server is serving clients.");
     await port.close();
   });
 
@@ -202,7 +204,7 @@ describe.skipIf(isMissing("chromium"))("the status page", () => {
     const driver = await fileDriver({ directory: join(processes.directory(), "file") });
     const server = await OracleServer.start({ driver });
     port.watch(server);
-    await expect.poll(() => textOf("summary")).toBe("This server answers its clients.");
+    await expect.poll(() => textOf("summary")).toBe("This server is serving clients.");
     expect(await page.evaluate("document.getElementById('nodes').hidden")).toBe(true);
     port.close();
     await server.close();

@@ -360,7 +360,7 @@ describe("a sequence's outcome, where the connection fails", () => {
     [
       "an answer cannot be read",
       (stream) => reply(stream, answer(new Uint8Array([0xff, 0xff])), { "grpc-status": "0" }),
-      "cannot be read",
+      "cannot decode the response",
     ],
     ["a proxy answers 404", http(404), "404"],
     ["a proxy answers 429", http(429), "429"],
@@ -599,9 +599,7 @@ test("hints to many silent endpoints at once cost one connection each, and those
     HINTED_CHANNELS_MAX,
   );
   expect(
-    details.filter((detail) =>
-      detail.startsWith("32 connections to endpoints that are not configured"),
-    ),
+    details.filter((detail) => detail.startsWith("32 connections to endpoints from leader hints")),
   ).toHaveLength(8);
 });
 

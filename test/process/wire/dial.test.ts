@@ -165,7 +165,7 @@ describe("a plain connection", () => {
 
   test("to a name that is none fails, and the cause is told", async () => {
     expect(await failure(50_551, { host: "no-such-host.invalid" })).toMatch(
-      /^name not found \(ENOTFOUND\)$|^the name cannot be looked up.* \(EAI_AGAIN\)$/,
+      /^name not found \(ENOTFOUND\)$|^name lookup failed.* \(EAI_AGAIN\)$/,
     );
   });
 });
@@ -231,13 +231,13 @@ describe("an encrypted connection", () => {
       "another authority",
       {},
       { ca: pem("stranger.pem") },
-      /^its certificate comes from an authority that is not trusted here \([A-Z_]+\)$/,
+      /^its certificate is not signed by a trusted CA \([A-Z_]+\)$/,
     ],
     [
       "an authority that the system does not know",
       {},
       {},
-      /^its certificate comes from an authority that is not trusted here/,
+      /^its certificate is not signed by a trusted CA/,
     ],
     [
       "another name",
@@ -347,8 +347,8 @@ describe("through a proxy", () => {
       "HTTP/1.1 407 Proxy Authentication Required\r\n\r\n",
       " refused: 407 Proxy Authentication Required",
     ],
-    ["220 mail.example ESMTP\r\n", " does not answer as an HTTP proxy"],
-    [`HTTP/1.1 200 OK\r\nA: ${"x".repeat(20_000)}`, " does not answer as an HTTP proxy"],
+    ["220 mail.example ESMTP\r\n", " did not respond as an HTTP proxy"],
+    [`HTTP/1.1 200 OK\r\nA: ${"x".repeat(20_000)}`, " did not respond as an HTTP proxy"],
     ["HTTP/1.1 200 OK\r\nA: b\r\n", ": it closed the connection"],
     ["", ": it closed the connection"],
   ])("a proxy that answers %j is the cause", async (answer, details) => {

@@ -152,5 +152,5 @@ test.each([
   const blocks = keys.map((key) => ({ key, count: 1 }));
   const failure = client.getSeqBatch(blocks, { claim: "a" }).catch((error) => error);
   await world.run(120_000);
-  expect((await failure).message).toContain("answered other claims than those that were asked");
+  expect((await failure).message).toContain("returned results that do not match the requests");
 });

@@ -49,7 +49,7 @@ test("there must be 1 to 64 endpoints, all valid", () => {
     Array.from({ length: count }, (_, index) => `node-${index}:1`);
   expect(resolveEndpoints(many(64), false).endpoints).toHaveLength(64);
   expect(() => resolveEndpoints(many(65), false)).toThrow(
-    "TSO_INVALID_OPTION: endpoints must be 1 to 64, not 65",
+    "TSO_INVALID_OPTION: the number of endpoints must be 1 to 64, not 65",
   );
   expect(() => resolveEndpoints([], false)).toThrow("endpoints must be 1 to 64, not 0");
   expect(resolveEndpoints(["a:1", "A:1", "http://a:1"], false).endpoints).toEqual(["a:1"]);
@@ -58,7 +58,7 @@ test("there must be 1 to 64 endpoints, all valid", () => {
 test("an endpoint with https turns TLS on for all, and http is refused then", () => {
   expect(resolveEndpoints(["https://a:1", "b:1"], false).secure).toBe(true);
   expect(() => resolveEndpoints(["https://a:1", "http://b:1"], false)).toThrow(
-    "endpoint http://b:1 would not be encrypted, and the client uses TLS",
+    "endpoint http://b:1 would not be encrypted, but the client uses TLS; remove http:// or use https://",
   );
   expect(() => resolveEndpoints(["http://b:1"], true)).toThrow(
     expect.objectContaining({ code: "TSO_INVALID_OPTION" }),
@@ -111,8 +111,8 @@ test.each(wrong.map((options) => [JSON.stringify(options), options] as const))(
 );
 
 test.each([
-  [{ cert: "x" }, "tls.cert and tls.key go together"],
-  [{ key: "x" }, "tls.cert and tls.key go together"],
+  [{ cert: "x" }, "tls.cert and tls.key must be set together"],
+  [{ key: "x" }, "tls.cert and tls.key must be set together"],
   [{ ca: "no PEM at all" }, "tls: "],
   [{ ca: "no PEM at all", cert: "x", key: "y" }, "tls: "],
 ])("tls %j is refused", (tls, message) => {

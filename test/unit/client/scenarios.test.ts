@@ -114,7 +114,7 @@ test("callers beyond queueMax are refused at once, and the others are served", a
     watched(each, world),
   );
   await expect(client.getTs()).rejects.toThrow(
-    "TSO_OVERLOADED: queueMax 3 callers wait for timestamps already",
+    "TSO_OVERLOADED: too many callers are waiting for timestamps (queueMax 3); reduce concurrency or raise queueMax",
   );
   await world.run(100);
   expect(waiting.map(({ error }) => error)).toEqual([undefined, undefined, undefined]);
@@ -140,7 +140,7 @@ test("calls beyond callsMax are refused at once, and the others are served", asy
     watched<unknown>(each, world),
   );
   await expect(client.getSeq("y")).rejects.toThrow(
-    "TSO_OVERLOADED: callsMax 2 calls are under way already",
+    "TSO_OVERLOADED: too many calls are in flight (callsMax 2); reduce concurrency or raise callsMax",
   );
   await world.run(100);
   expect(calls.map(({ error }) => error)).toEqual([undefined, undefined]);
@@ -567,7 +567,7 @@ test("the error names an answer of an earlier epoch", async () => {
   await world.run(world.now + 1_000);
   for (const { error } of calls)
     expect(String(error)).toMatch(
-      /TSO_NO_LEADER.*answered in epoch 1, and an answer of epoch 2 was seen before/,
+      /TSO_NO_LEADER.*responded in epoch 1, but this client has already seen epoch 2/,
     );
 });
 
@@ -683,7 +683,7 @@ test("metrics count redirects, retries, connections and the queue; an error in t
     });
     await connectFirst(hurt.client, hurt.world);
     expect(errors.splice(0)).toEqual([
-      "the client's metrics threw an error and are not called again",
+      "a metrics callback threw an error; client metrics are now disabled",
     ]);
   }
   const mute = createWorld({
@@ -735,9 +735,9 @@ test("the error names the refused value where the node does not", async () => {
   ].map((each) => watched<unknown>(each, world));
   await world.run(100);
   expect(calls.map(({ error }) => (error as OracleError).detail)).toEqual([
-    'a:1: scripted; asked for 70000 of "é" (2 bytes)',
-    'a:1: scripted; asked for 4 keys: 70000 of "a" (1 bytes), 70000 of "b" (1 bytes), 70000 of "c" (1 bytes), ...',
-    "a:1: scripted; asked for ttlMs 1, holder of 1 bytes",
+    'a:1: scripted; requested 70000 of "é" (2 bytes)',
+    'a:1: scripted; requested 4 keys: 70000 of "a" (1 bytes), 70000 of "b" (1 bytes), 70000 of "c" (1 bytes), ...',
+    "a:1: scripted; requested ttlMs 1, holder of 1 bytes",
   ]);
 });
 
@@ -783,12 +783,12 @@ test.each([
   [
     "an empty key",
     (client: OracleClient) => client.getSeq(""),
-    'key "" of 0 bytes must have 1 to 1024',
+    'key "" is 0 bytes long, but must be 1 to 1024',
   ],
   [
     "a long key",
     (client: OracleClient) => client.getSeq("é".repeat(513)),
-    "of 1026 bytes must have 1 to 1024",
+    "is 1026 bytes long, but must be 1 to 1024",
   ],
   ["a lone surrogate", (client: OracleClient) => client.getSeq("\ud800"), "has a lone surrogate"],
   [
@@ -799,17 +799,17 @@ test.each([
   [
     "an empty batch",
     (client: OracleClient) => client.getSeqBatch([]),
-    "a batch of 0 keys must have 1 to 1024",
+    "the batch has 0 keys, but must have 1 to 1024",
   ],
   [
     "a key twice",
     (client: OracleClient) => client.getSeqBatch(["a", "b", "a"].map((key) => ({ key, count: 1 }))),
-    'key "a" is in the batch twice',
+    'key "a" appears more than once in the batch',
   ],
   [
     "an empty holder",
     (client: OracleClient) => client.acquireLease(""),
-    "holder of 0 bytes must have 1 to 1024",
+    "holder is 0 bytes long, but must be 1 to 1024",
   ],
   [
     "a ttl of 0",

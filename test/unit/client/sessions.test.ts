@@ -55,7 +55,7 @@ test("a call that is aborted in the turn in which it was made takes nothing", as
 
 test.each([0, -1, 1.5, 2 ** 53])("the claim of an error with serial %d is refused", (serial) => {
   const text = textOf({ session: 1, serial, blocks: [{ key: "k", count: 1 }] });
-  expect(() => readLostRequest(text)).toThrow("was cut off or changed");
+  expect(() => readLostRequest(text)).toThrow("was truncated or modified");
 });
 
 /** A client whose calls are recorded. `intercept` may replace the reply to a request. */

@@ -50,7 +50,7 @@ test("a leader that a node has lost is no leader: without a quorum there is no o
   expect(ready(stateOf({ ...known, log }))).toMatch(/^200 /);
   expect(
     ready(stateOf({ ...known, log: { ...log, peers: [{ ...peer, connected: false }] } })),
-  ).toBe("503 no leader is known since node 2 was lost; this node cannot reach node 2");
+  ).toBe("503 no leader is known since node 2 became unreachable; this node cannot reach node 2");
 });
 
 test("a node without its disk is not ready until it has replaced the member that had it", () => {
@@ -66,11 +66,11 @@ test("a node without its disk is not ready until it has replaced the member that
       }),
     );
   expect(readyAmong(learner, voter(1, "10.0.0.1:51001"))).toMatch(
-    /^503 the disk of node 1 was lost here: run `tsoracle admin replace 1 4`/,
+    /^503 node 1 lost its disk at this address: run `tsoracle admin replace 1 4`/,
   );
   expect(readyAmong(learner)).toMatch(/^200 /);
   expect(readyAmong(voter(4, "10.0.0.1:51001"))).toMatch(/^200 /);
-  expect(readyAmong()).toMatch(/^503 this node is no member/);
+  expect(readyAmong()).toMatch(/^503 this node is not a member/);
 });
 
 test("only the node that serves is ready for a balancer that needs the leader", () => {

@@ -47,7 +47,7 @@ test("two servers share a registry if their labels differ", async () => {
   const [orders, users] = [await started(), await started()];
   register({ server: orders, registry, labels: { oracle: "orders" } });
   expect(() => register({ server: users, registry, labels: { oracle: "orders" } })).toThrow(
-    /has the metrics of another server with the labels {oracle="orders"} already/,
+    /already has the metrics of another server with the labels {oracle="orders"}/,
   );
   const remove = register({ server: users, registry, labels: { oracle: "users" } });
   expect(await linesOf(registry, "tsoracle_leases")).toEqual([
@@ -92,8 +92,6 @@ test("what cannot be registered is refused, and says why", async () => {
   // @ts-expect-error a host without types
   expect(() => register({ server })).toThrow(/registry .*a Registry of prom-client/);
   new Gauge({ name: "tsoracle_serving", help: "Another.", registers: [registry] });
-  expect(() => register({ server, registry })).toThrow(
-    /another metric with the name tsoracle_serv/,
-  );
+  expect(() => register({ server, registry })).toThrow(/another metric named tsoracle_serv/);
   expect(registry.getMetricsAsArray()).toHaveLength(1);
 });

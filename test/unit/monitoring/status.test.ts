@@ -38,7 +38,7 @@ test("a leader shows how far each node is", () => {
 test("a node that loads a snapshot shows how much of it is there", () => {
   const work = [{ type: "sending", peer: 3, slot: 9, bytes: 30, of: 120 }] as const;
   expect(rowsOf(status(serverReadings({ log: logStatus({ work }) })))).toContain(
-    "3 follower: loads a snapshot, 25 %",
+    "3 follower: loading a snapshot, 25 %",
   );
 });
 
@@ -68,7 +68,7 @@ test("without a leader the reason is the summary", () => {
 test("a single server has no peers, and its last fault is no trouble", () => {
   expect(status(serverReadings({ lastFault: "epoch 3 has ended" }))).toMatchObject({
     health: "ok",
-    summary: "this server answers its clients",
+    summary: "this server is serving clients",
     nodes: [],
   });
 });

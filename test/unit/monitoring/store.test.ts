@@ -49,7 +49,7 @@ test("the status page has the members and the warnings", () => {
   expect(shown.store?.members).toEqual([
     { endpoint: "e1:2379", leads: true, state: "300 of 2,048 MiB, release 3.6.9", isFine: true },
     { endpoint: "e2:2379", leads: false, state: "gone", isFine: false },
-    { endpoint: "e3:2379", leads: false, state: "answers", isFine: true },
+    { endpoint: "e3:2379", leads: false, state: "responding", isFine: true },
   ]);
   expect(shown).toMatchObject({
     health: "degraded",
@@ -91,6 +91,6 @@ test("a server that waits is ready while it knows who serves", () => {
   const state = { readings: lost, fault: undefined, isStopping: false };
   expect(readiness(state, { mustLead: false })).toEqual({
     isHealthy: false,
-    text: "no node is known to lead; something urgent",
+    text: "no leader is known; something urgent",
   });
 });

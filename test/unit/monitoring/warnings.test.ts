@@ -73,7 +73,7 @@ describe("each trouble is named with its numbers, and with what to do", () => {
     ["urgent", "node 2 has stopped", { server: followerReadings({ role: "stopped" }) }],
     [
       "urgent",
-      "node 1 leads but does not serve yet",
+      "node 1 is the leader but is not serving yet",
       { server: serverReadings({ serving: false, log: logStatus() }) },
     ],
     [
@@ -119,12 +119,12 @@ describe("each trouble is named with its numbers, and with what to do", () => {
     ],
     [
       "warning",
-      "a write to the disk has been under way for 4 s",
+      "a write to the disk has been in progress for 4 s",
       { server: serverReadings({ disk: { ...disk, writingForMs: 4_000 } }) },
     ],
     [
       "urgent",
-      "a write to the disk has been under way for 11 s",
+      "a write to the disk has been in progress for 11 s",
       { server: serverReadings({ disk: { ...disk, writingForMs: 11_000 } }) },
     ],
     [
@@ -144,7 +144,7 @@ describe("each trouble is named with its numbers, and with what to do", () => {
     ],
     [
       "warning",
-      "9,000 of at most 10,000 sequences exist, and no new ones are created beyond that",
+      "9,000 of at most 10,000 sequences exist, and new ones are refused at the limit",
       { server: serverReadings({ sequences: 9_000 }) },
     ],
     [
@@ -154,7 +154,7 @@ describe("each trouble is named with its numbers, and with what to do", () => {
     ],
     [
       "warning",
-      "17 connections of clients were refused in the last hour, because too many were open",
+      "17 client connections were refused in the last hour because too many were open",
       { connectionsRefused: 17 },
     ],
     [
@@ -187,10 +187,10 @@ describe("each trouble is named with its numbers, and with what to do", () => {
           { server: serverReadings({ claims: { ...CLAIMS, sessions, answers } }), sessionsEvicted },
         ] as const,
     ),
-    ["warning", "2,000 lines of the log were dropped in the last hour", { logLinesDropped: 2_000 }],
+    ["warning", "2,000 log lines were dropped in the last hour", { logLinesDropped: 2_000 }],
     [
       "warning",
-      "this process stood still for 400 ms in the last minute, and every call waited",
+      "the event loop stalled for 400 ms in the last minute, which delayed every call",
       { lateMs: 400 },
     ],
     [

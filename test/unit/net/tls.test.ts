@@ -23,12 +23,12 @@ describe("a client's TLS options", () => {
     [
       "a certificate without its key",
       { cert: pem("client.pem") },
-      /tls\.cert and tls\.key go together/,
+      /tls\.cert and tls\.key must be set together/,
     ],
     [
       "a key without its certificate",
       { key: pem("client.key") },
-      /tls\.cert and tls\.key go together/,
+      /tls\.cert and tls\.key must be set together/,
     ],
     ["an authority that is no PEM", { ca: "nonsense" }, /tls: .*PEM/],
     ["an authority of nothing", { ca: "" }, /tls: /],

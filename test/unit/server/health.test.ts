@@ -199,22 +199,22 @@ test("a connection has a limited number of streaming calls", () => {
 });
 
 test.each([
-  ["serves", { serving: true }, true, "this node serves"],
+  ["serves", { serving: true }, true, "this node is serving"],
   ["knows the leader", { leaderEndpoint: "b:1" }, true, "the leader is at b:1"],
   [
     "knows that another node leads",
     { role: "follower", epoch: epoch(3n) },
     true,
-    "another node leads",
+    "another node is the leader",
   ],
-  ["knows nothing", {}, false, "no node is known to lead"],
+  ["knows nothing", {}, false, "no leader is known"],
   ["takes over", { role: "leader" }, false, "this node is taking over"],
-  ["has written for 10 s", { serving: true, oldestCommitMs: 10_000 }, true, "this node serves"],
+  ["has written for 10 s", { serving: true, oldestCommitMs: 10_000 }, true, "this node is serving"],
   [
     "has written for longer",
     { serving: true, oldestCommitMs: 12_900 },
     false,
-    "a write has been under way for 12 s; the limit is 10 s",
+    "a write has been in progress for 12 s; the limit is 10 s",
   ],
 ] as const)("a node that %s", (_, readings, isReady, reason) => {
   const none = {
@@ -235,5 +235,8 @@ test("a node whose host cannot tell its log's status is not ready, and goes on",
   };
   const { serving, log } = await startServing({ logStatus });
   expect(nodeHealth(serving)).toEqual({ isReady: false, isServing: true });
-  expect(log.at(-1)).toMatchObject({ level: "error", message: "a request met a bug" });
+  expect(log.at(-1)).toMatchObject({
+    level: "error",
+    message: "internal error while handling a request",
+  });
 });

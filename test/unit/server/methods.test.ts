@@ -85,7 +85,10 @@ describe("a bug", () => {
     const world = await startServing({ logStatus });
     expect(await call(world, "Status")).toEqual({ ...told, details: "internal error: no status" });
     expect(world.log).toContainEqual(
-      expect.objectContaining({ level: "error", message: "a request met a bug" }),
+      expect.objectContaining({
+        level: "error",
+        message: "internal error while handling a request",
+      }),
     );
   });
 

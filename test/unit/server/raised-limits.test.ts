@@ -60,7 +60,7 @@ describe("the limits on record are those that a server serves with", () => {
     await world.pass(5_000);
     expect(driver.view().limits?.maxKeys).toBe(2);
     expect(warnings(world)).toEqual([
-      "--max-seq-keys (limits.maxKeys) 1 is ignored: 2 is on record, and a limit can only be raised",
+      "--max-seq-keys (limits.maxKeys) 1 is ignored: the stored limit is 2, and a limit can only be raised",
     ]);
     expect(world.serving.waitingLimits).toBeUndefined();
   });

@@ -237,7 +237,7 @@ describe("taking over", () => {
       [
         isFenced
           ? "this node stopped serving: a newer leader has taken over"
-          : "this node no longer leads in this epoch",
+          : "this node is no longer the leader for this epoch",
       ],
     );
     world.driver.answer = undefined;
@@ -316,7 +316,7 @@ describe("a failure that no retry can resolve ends the server", () => {
     await expectEnd(
       world,
       "TSO_STORAGE",
-      "the driver refuses maxKeys 10006, although it has said that this is on record",
+      "the driver refused maxKeys 10006, although it reported that value as the stored limit",
     );
     expect(world.commandsOf("take-over")).toHaveLength(7);
   });
@@ -327,8 +327,8 @@ describe("a failure that no retry can resolve ends the server", () => {
     await expectEnd(
       world,
       "TSO_LIMIT_REACHED",
-      "the clock reads 2023-11-14T22:13:20.000Z, more than 3650 days beyond the latest recorded time 2013-11-16T22:13:19.999Z: using it would skip " +
-        "all timestamps between them for good. Correct the clock, or accept it once with --accept-clock-jump (acceptClockJump)",
+      "the clock reads 2023-11-14T22:13:20.000Z, more than 3650 days beyond the latest recorded time 2013-11-16T22:13:19.999Z: using it would permanently skip " +
+        "all timestamps in between. Correct the clock, or accept it once with --accept-clock-jump (acceptClockJump)",
     );
     expect(world.driver.view()).toMatchObject({ highWater, clock: 0 });
   });
@@ -351,7 +351,7 @@ describe("a failure that no retry can resolve ends the server", () => {
     await expectEnd(
       world,
       "TSO_STORAGE",
-      `the driver answered a take-over with "${type}", which has no valid window`,
+      `the driver returned the outcome "${type}" for a take-over, without a valid window`,
     );
   });
 
@@ -438,7 +438,7 @@ test("an unexpected error is reported to the client, and logged in full", async 
   expect(world.serving.lastFault).toBe("it does not hold");
   expect(world.log).toContainEqual({
     level: "error",
-    message: "a request met a bug",
+    message: "internal error while handling a request",
     fields: { event: "request-bug", error: bug.stack },
   });
 });

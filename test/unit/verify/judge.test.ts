@@ -1,4 +1,4 @@
-/** The judgement of `tsoracle verify`: nothing that a correct deployment can answer is broken. */
+/** The checks of `tsoracle verify`: nothing that a correct deployment can answer is broken. */
 import fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import type { Messages, Reply } from "../../../src/client/connection/transport.ts";
@@ -220,12 +220,15 @@ describe("what cannot be", () => {
 
   const wrong: readonly (readonly [violation: RegExp, calls: readonly Call[]])[] = [
     [/^order: granted twice/, [ts([0, 5], 1), ts([1, 6], 1)]],
-    [/^order: .* granted .*, asked 1\.0 ms later than/, [ts([0, 1], 2), ts([2, 3], 1)]],
-    [/^leaders: .* in epoch 6, asked 1\.0 ms/, [ts([0, 1], 1), ts([2, 3], 2, 0, 6n)]],
-    [/^sequences: .*some values twice/, [seq([0, 5], 0), seq([1, 6], 4_999)]],
-    [/^sequences: .*asked after/, [seq([0, 1], 5_000), seq([2, 3], 0)]],
+    [/^order: .* granted .* for a request sent 1\.0 ms after/, [ts([0, 1], 2), ts([2, 3], 1)]],
+    [
+      /^leaders: .* in epoch 6 to a request sent 1\.0 ms after/,
+      [ts([0, 1], 1), ts([2, 3], 2, 0, 6n)],
+    ],
+    [/^sequences: .*some values were granted twice/, [seq([0, 5], 0), seq([1, 6], 4_999)]],
+    [/^sequences: .* for a request sent after/, [seq([0, 1], 5_000), seq([2, 3], 0)]],
     [/^sequences: .*\/4: 5000 skipped/, [seq([0, 1], 0), seq([2, 3], 5_001)]],
-    [/^sequences: .*: 2 blocks of 5000 values taken/, [seq([0, 1], 0), seq([2, 3], 15_000)]],
+    [/^sequences: .*: 2 blocks of 5000 values allocated/, [seq([0, 1], 0), seq([2, 3], 15_000)]],
     [
       /^batches: .*from 0, 1 to 0, 9/,
       [batch([0, 1], [0, 0, 1]), batch([2, 3], [9_097, 9_097, 9_106])],
@@ -254,7 +257,7 @@ describe("what cannot be", () => {
       [lease("acquireLease", [0, 1], 50), lease("acquireLease", [2, 3], 60, { id: 10n })],
     ],
     [
-      /^leases: one id for two holders/,
+      /^leases: two holders received the same lease ID/,
       [lease("acquireLease", [0, 1], 50), lease("acquireLease", [2, 3], 60, { holder: "b" })],
     ],
     [/^frontier: the safe frontier went down/, [frontier([0, 1], 5), frontier([2, 3], 4)]],
@@ -277,7 +280,7 @@ describe("what cannot be", () => {
       ],
     ],
     [
-      /^answers: .*answered 2 timestamps instead of 1/,
+      /^answers: .*returned 2 timestamps instead of 1/,
       [
         call(
           [0, 1],
@@ -307,7 +310,7 @@ describe("what cannot be", () => {
       ],
     ],
     [
-      /^nodes: .* without the trailer/,
+      /^nodes: .* without the leader-hint trailer/,
       [call([0, 1], "getSeq", { key: "a", count: 1 }, notLeader())],
     ],
     [
@@ -318,7 +321,7 @@ describe("what cannot be", () => {
       /^nodes: .*cannot be decoded/,
       [call([0, 1], "getTs", { count: 1 }, notLeader(Uint8Array.of(255, 255)))],
     ],
-    [/^nodes: .*answers with zeros/, [call([0, 1], "getSafeFrontier", {}, notLeader())]],
+    [/^nodes: .*must answer it with zeros/, [call([0, 1], "getSafeFrontier", {}, notLeader())]],
     [/^clock: .* 10\.1 s ahead of this machine's clock, .* 10\.0 s/, [ts([0, 1], 10_101)]],
     [/^clock: .* 11\.0 s behind/, [ts([0, 1], -11_000)]],
   ];

@@ -5,7 +5,7 @@ if (existsSync(new URL("../dist/cli/main.js", import.meta.url))) {
   const { main } = await import("../dist/cli/main.js");
   await main(process.argv.slice(2));
 } else {
-  // Imported only here: a container image may have no more than bin/ and dist/.
+  // This import is lazy because a container image may contain only bin/ and dist/.
   const { howToBuild } = await import("../cjs/how-to-build.cjs");
   process.stderr.write(`error: ${howToBuild()}\n`);
   process.exitCode = 1;

@@ -1,4 +1,4 @@
-/** The `tsoracle` command: puts the subcommands together, and turns errors into exit codes. */
+/** The `tsoracle` command: assembles the subcommands and maps errors to exit codes. */
 import { Command, CommanderError } from "commander";
 import { messageOf } from "../base/errors.ts";
 import { EXIT, usageError } from "../base/exit-codes.ts";
@@ -22,19 +22,18 @@ import { addStatus } from "./status/status.ts";
 import { addVerify } from "./verify.ts";
 
 const HELP = `
-Most options can also be set by an environment variable (TSORACLE_STATE_DIR for
---state-dir), and those of \`serve\` in a JSON file (--config). A flag takes
-precedence over the environment, the environment over the file, and the file
-over the default. Either of --state-dir and --data-dir can be given for the
-other, but only as a flag.
+Most options can also be set with an environment variable (TSORACLE_STATE_DIR
+for --state-dir), and the options of \`serve\` in a JSON file (--config). Flags
+override the environment, which overrides the file. The flags --state-dir and
+--data-dir are interchangeable, but their variables and file keys are not.
 
 Exit codes:
-  0  done
-  1  failed
-  2  wrong usage
-  3  not applied: nothing happened, and it is safe to try again
-  4  unknown outcome: the request may have taken effect, or may still`;
-const USAGE_HINT = "(--help shows the usage)";
+  0  success
+  1  failure
+  2  usage error
+  3  not applied: the request had no effect, and it is safe to retry
+  4  unknown outcome: the request may have taken effect, or may still do so`;
+const USAGE_HINT = "(run with --help for usage)";
 
 /** The sections of `--help`, with the everyday commands first. */
 const GROUPS: readonly (readonly [
@@ -69,17 +68,17 @@ export async function runCommand(
     await program.parseAsync(args, { from: "user" });
     return EXIT.done;
   } catch (error) {
-    // commander has already printed the error, or the help
+    // Commander has already printed the error or the help.
     if (error instanceof CommanderError) return error.exitCode === 0 ? EXIT.done : EXIT.usage;
     report(`error: ${messageOf(error)}`);
     return exitCodeOf(error);
   }
 }
 
-/** The command with all its subcommands and options. */
+/** Creates the command with all its subcommands and options. */
 export function createProgram(): Command {
   const program = new Command("tsoracle")
-    .description("A server of strictly increasing timestamps, gapless sequences and leases.")
+    .description("A server for strictly increasing timestamps, gapless sequences and leases.")
     .version(VERSION)
     .addHelpText("after", HELP)
     .showHelpAfterError(USAGE_HINT)
@@ -99,8 +98,8 @@ export function createProgram(): Command {
 }
 
 /**
- * Refuses an unknown command. Commander would take it for an argument of `serve file`, which runs
- * when no command is given.
+ * Rejects an unknown command. Commander would treat it as an argument of the default command,
+ * `serve file`.
  */
 function checkCommand(program: Command, word: string | undefined): void {
   const known = ["help", ...program.commands.map((each) => each.name())];

@@ -1,7 +1,7 @@
 /**
- * `tsoracle verify`: checks that a running deployment keeps the promises of `tsoracle.v1`, beside
- * its production traffic. `src/verify` does the work. It is loaded only when the command runs,
- * because it needs the checkers.
+ * `tsoracle verify`: checks that a running deployment meets the guarantees of `tsoracle.v1`,
+ * alongside its production traffic. The implementation is in `src/verify`, which is loaded lazily
+ * because it imports the checkers.
  */
 import { type Command, Option } from "commander";
 import { OracleError } from "../base/errors.ts";
@@ -14,21 +14,21 @@ import { addConnectionOptions, type ConnectionFlags, readClientTls } from "./rem
 import { fetchStatus } from "./remote/leader-calls.ts";
 
 const HELP = `
-Each promise has a line with its result and what this is based on:
-  ok         it held for all that was asked
-  BROKEN     it did not; the line says where
-  unchecked  there were too few answers to tell
-  -          the servers do not offer it, or it was left out
+The report has one line per guarantee, with the result and the evidence:
+  ok         the guarantee held for all calls
+  BROKEN     the guarantee was violated; the line has the details
+  unchecked  there were too few responses to decide
+  -          the servers do not support the feature, or the check was disabled
 
 Exit codes:
-  0  every promise holds
-  1  one is broken
-  3  none is broken, but some could not be checked
+  0  all guarantees held
+  1  at least one guarantee was violated
+  3  no guarantee was violated, but some could not be checked
 
-Run it while the deployment works as usual: it asks a little, and for long.
-SIGINT ends it early, with what it has found so far.`;
+Run the command alongside normal traffic: it applies a light load over a long
+period. SIGINT stops it early and prints the results so far.`;
 
-/** All are judged together at the end, which takes up to 3 KB of memory for each. */
+/** All calls are checked together at the end, which needs up to 3 KB of memory per call. */
 const CALLS_MAX = 200_000;
 const STATUS_MS = 2_000;
 
@@ -42,20 +42,20 @@ interface VerifyFlags extends ConnectionFlags {
 
 export function addVerify(program: Command): void {
   addConnectionOptions(program.command("verify"))
-    .description("check that a running deployment keeps its promises")
+    .description("check that a running deployment meets its guarantees")
     .addOption(
       new Option("--duration <time>", "how long to check")
         .argParser(parseDurationBetween("1s", "1d"))
         .default(30_000, "30s"),
     )
     .addOption(
-      new Option("--rate <n>", "calls a second, about")
+      new Option("--rate <n>", "approximate number of calls per second")
         .argParser(parseWhole(1, 1_000))
         .default(100),
     )
-    .option("--no-leases", "acquire no leases")
+    .option("--no-leases", "skip the lease checks, so that no leases are acquired")
     .addOption(
-      new Option("--clock-limit <time>", "how far timestamps may be from this machine's clock")
+      new Option("--clock-limit <time>", "maximum allowed difference between timestamps and this machine's clock")
         .argParser(parseDurationBetween("10ms", "1d"))
         .default(360_000, "6m"),
     )
@@ -68,7 +68,7 @@ async function run(flags: VerifyFlags): Promise<void> {
   const calls = (duration / 1_000) * rate;
   if (calls > CALLS_MAX)
     throw usageError(
-      `--duration ${formatDuration(duration)} with --rate ${rate} makes ${calls} calls, and at most ${CALLS_MAX} can be checked: lower one of them`,
+      `--duration ${formatDuration(duration)} with --rate ${rate} makes ${calls} calls, but at most ${CALLS_MAX} can be checked: lower one of them`,
     );
   const tls = await readClientTls(flags);
   const [first = "", ...others] = resolveEndpoints(flags.endpoints, tls !== undefined).endpoints;
@@ -80,7 +80,7 @@ async function run(flags: VerifyFlags): Promise<void> {
 
   const stop = new AbortController();
   const interrupt = (): void => stop.abort();
-  // a second one ends the process
+  // A second signal terminates the process.
   for (const signal of ["SIGINT", "SIGTERM"] as const) process.once(signal, interrupt);
   const startedAt = performance.now();
   const { verify } = await import("../verify/run.ts");
@@ -93,7 +93,7 @@ async function run(flags: VerifyFlags): Promise<void> {
       callsPerSecond: rate,
       leases: flags.leases,
       clockLimitMs: flags.clockLimit,
-      // this project's servers alone have a status
+      // Rust tsoracle has no status method.
       isOriginal: statuses.every(({ type }) => type !== "responded"),
       durationMs: duration,
       signal: stop.signal,
@@ -123,14 +123,14 @@ async function run(flags: VerifyFlags): Promise<void> {
   }
 }
 
-/** What the run does, and what it leaves behind. */
+/** Describes the load that the run generates and the state that it leaves behind. */
 function noticeOf({ rate, duration, leases }: VerifyFlags, nodes: number): string {
   return [
-    `asks ${nodes === 1 ? "one node" : `${nodes} nodes`} about ${rate} times a second for ${formatDuration(duration)}`,
-    "leaves behind: the sequences tsoracle-verify/1 to tsoracle-verify/8, the same for every run",
+    `sending about ${rate} calls per second to ${nodes === 1 ? "one node" : `${nodes} nodes`} for ${formatDuration(duration)}`,
+    "the sequences tsoracle-verify/1 to tsoracle-verify/8 remain afterwards; every run reuses them",
     ...(leases
       ? [
-          "takes leases: one at a time, as short as the server allows, each released at once (--no-leases: none)",
+          "leases are acquired one at a time with the minimum TTL and released immediately (--no-leases disables this)",
         ]
       : []),
     "",

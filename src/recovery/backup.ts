@@ -1,4 +1,4 @@
-/** Copies the state of a running oracle from its leader, as of one moment. */
+/** Copies a point-in-time snapshot of a running oracle's state from its leader. */
 import { createHash, type Hash, randomBytes } from "node:crypto";
 import { EXIT, ExitError } from "../base/exit-codes.ts";
 import type { CopyStateRequest, CopyStateResponse } from "../gen/tsoracle/node/v1/node.ts";
@@ -8,13 +8,13 @@ import { KEPT_MS } from "../server/listing/state-copies.ts";
 import { type Reporter, silentReporter } from "./reporter.ts";
 
 const PART_CHANGES = 1_000;
-/** How often a copy is begun again, after the leader has changed. */
+/** The maximum number of attempts. A copy is restarted if the leader changes. */
 const ATTEMPTS = 3;
 
 export interface Backup {
   readonly head: ExportHead;
   readonly bytes: number;
-  /** Of the whole file. */
+  /** The SHA-256 hash of the entire file. */
   readonly sha256: string;
 }
 
@@ -27,9 +27,9 @@ export type CopyState = (
 >;
 
 /**
- * Writes the state of a running server or cluster.
- * @param write returns the size in bytes. It passes an error of `chunks` on only if it has left no
- * output, because it may then be called again.
+ * Writes a backup of a running server or cluster.
+ * @param write returns the size in bytes. It may rethrow an error from `chunks` unchanged only if
+ * it has left no output, because it may then be called again.
  */
 export async function backUpState(
   copyState: CopyState,
@@ -55,12 +55,12 @@ async function* hashed(pieces: AsyncIterable<Uint8Array>, hash: Hash): AsyncIter
   }
 }
 
-/** The node that made the copy is gone, or no longer leads. `backup` begins another copy then. */
+/** Thrown when the node that made the copy is gone or no longer leads. The backup then restarts. */
 class CopyLost extends ExitError {}
 
 interface LiveState {
   readonly head: ExportHead;
-  /** Of a snapshot of the oracle. @throws CopyLost */
+  /** The chunks of an oracle snapshot. Iterating over them may throw `CopyLost`. */
   readonly chunks: AsyncIterable<Uint8Array>;
 }
 
@@ -70,7 +70,7 @@ async function readLiveState(copyState: CopyState, reporter: Reporter): Promise<
   const first = await partOf(copyState, copy, 0);
   async function* chunks(): AsyncIterable<Uint8Array> {
     const progress = reporter.progress("reading the state", "parts");
-    // an estimate: parts have the same number of sequences and leases, as long as there are any
+    // This is an estimate: it assumes that every part has `PART_CHANGES` sequences and leases.
     const parts = Math.ceil((first.sequences + first.leases) / PART_CHANGES);
     let answer = first;
     for (let part = 1; ; part++) {
@@ -79,11 +79,11 @@ async function readLiveState(copyState: CopyState, reporter: Reporter): Promise<
       progress.update(part, Math.max(part, parts));
       const askedAt = performance.now();
       answer = await partOf(copyState, copy, part);
-      // servers of earlier releases end a copy early, without an error, if they stall for that long
+      // Servers of earlier releases silently truncate a copy if they stall for `KEPT_MS`.
       if (answer.isLast && performance.now() - askedAt >= KEPT_MS)
         throw new CopyLost(
           EXIT.notApplied,
-          `the leader took more than ${KEPT_MS / 1_000} s for a part of its state, which may be incomplete: repeat the command`,
+          `the leader took more than ${KEPT_MS / 1_000} s to send a part of its state, so the copy may be incomplete: retry the command`,
         );
     }
     progress.end();
@@ -101,13 +101,13 @@ async function partOf(
   if (part > 0 && reply.code === Status.NOT_FOUND)
     throw new CopyLost(
       EXIT.notApplied,
-      `the leader changed while its state was read, or the reading paused for more than ${KEPT_MS / 1_000} s: repeat the command once the cluster is stable`,
+      `the leader changed during the backup, or the transfer stalled for more than ${KEPT_MS / 1_000} s: retry the command once the cluster is stable`,
     );
   throw new ExitError(
     EXIT.notApplied,
     reply.code === Status.UNIMPLEMENTED
-      ? `the leader cannot copy its state while it runs (${reply.details}): update it, or stop it and use \`tsoracle export\``
-      : `the leader refuses to copy its state: ${reply.details} (${statusName(reply.code)})`,
+      ? `the leader does not support online backups (${reply.details}): upgrade it, or stop it and use \`tsoracle export\``
+      : `the leader refused to copy its state: ${reply.details} (${statusName(reply.code)})`,
   );
 }
 

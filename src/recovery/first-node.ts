@@ -20,9 +20,9 @@ export interface FirstNode {
 }
 
 /**
- * What the disk of a cluster's only node holds if the cluster begins with this state. The log
- * begins after entry 2: a machine that joins has entry 1 from the start, and with entry 2 as its
- * next it would get the log from there, and never the snapshot.
+ * Returns the directory contents for the only node of a new cluster that starts with this state.
+ * The log starts after entry 2. A joining node already has entry 1, so if entry 2 were in the log,
+ * that node would replicate the log from there and never receive the snapshot.
  */
 export function firstNode(
   { clusterId, node, address }: FirstNode,
@@ -31,7 +31,7 @@ export function firstNode(
   const storageId = randomId();
   const charter: Charter = { clusterId, founders: [{ id: node, storageId, address }] };
   const { image } = genesisOf(membersOf(charter));
-  // the epochs of a single node are lower, unless its state was imported from a cluster
+  // A single server's epochs have round 0, unless its state was imported from a cluster.
   const origin: Ballot = { round: Number(epochParts(tables.fence).hi) + 1, prio: 0, node };
   const { slot: last, chain } = createEntry({
     slot: slot(image.last + 1),
@@ -67,17 +67,18 @@ export function firstNode(
   };
 }
 
-/** 128 random bits in hex. */
+/** Returns 128 random bits in hex. */
 export function randomId(): string {
   return randomBytes(16).toString("hex");
 }
 
-/** The channel of the oracle on the log of `serve paxos`. */
+/** The oracle's channel on the log of `serve paxos`. */
 const CHANNEL = "oracle";
 
 /**
- * An oracle's state as the snapshot that `envelope({ oracle })` restores. The channel counts as
- * used, so a program without an oracle refuses the snapshot, and never skips the state.
+ * Returns an oracle's state as a snapshot that `envelope({ oracle })` can restore. The channel is
+ * marked as used, so a program without an oracle rejects the snapshot instead of skipping the
+ * state.
  */
 export function oracleSnapshot(tables: OracleTables): SnapshotView {
   return captureSections(new Map([[CHANNEL, new OracleMachine(tables)]]), new Set([CHANNEL]));

@@ -1,4 +1,4 @@
-/** Merges an export, a backup or the state of Rust tsoracle into a single node, or into etcd. */
+/** Merges an export, a backup or a Rust tsoracle state into a single server's directory or etcd. */
 
 import { createHash } from "node:crypto";
 import { join } from "node:path";
@@ -19,7 +19,7 @@ import { readReceipt } from "./rust/takeover-receipt.ts";
 import type { StatePlace } from "./state/place.ts";
 
 export interface ImportSource {
-  /** For messages. */
+  /** The name by which messages refer to the source. */
   readonly name: string;
   /** The file or directory; `undefined` for a stream, which can be read only once. */
   readonly path: string | undefined;
@@ -28,17 +28,17 @@ export interface ImportSource {
 }
 
 export interface Imported {
-  /** Made to the state there. */
+  /** The changes that were made to the target. */
   readonly changes: readonly OracleChange[];
-  /** Of a backup. */
+  /** Present if the source was restored as a backup. */
   readonly restored?: Restored;
-  /** Whether the epochs there may be below those that running clients remember. */
+  /** Whether the target's epochs may be lower than those that running clients have cached. */
   readonly needsNewClients?: boolean;
 }
 
 /**
- * @param since what the source lacks. A backup needs its `list` or `skip`.
- * @throws ExitError for a backup without them. Nothing is changed then.
+ * @param since what was issued after the source was written. A backup requires `list` or `skip`.
+ * @throws ExitError, without changing anything, if a backup has neither.
  */
 export async function importState(
   place: StatePlace,
@@ -51,7 +51,7 @@ export async function importState(
   if (since?.list === undefined && since?.skip === undefined) {
     if (backup !== undefined) throw lacksNumbers(source.name, backup);
     if (since?.above !== undefined)
-      throw usageError("--above goes together with --sequences FILE or --skip N");
+      throw usageError("--above requires --sequences FILE or --skip N");
     return { changes: await merge(place, tables, digest) };
   }
   const target = await readTarget(place);
@@ -61,7 +61,7 @@ export async function importState(
   return { changes, restored, needsNewClients: tables.fence === EPOCH_ZERO };
 }
 
-/** What `place` holds before an import; empty if it holds nothing. Changes nothing. */
+/** Reads the target's state before the import, without changing it. The state may be empty. */
 async function readTarget(place: StatePlace): Promise<OracleTables> {
   if ("directory" in place) return readImportTarget(place);
   const { readEtcdTarget } = await import("./state/etcd.ts");
@@ -70,13 +70,13 @@ async function readTarget(place: StatePlace): Promise<OracleTables> {
 
 interface Importable {
   readonly tables: OracleTables;
-  /** Identifies the contents. */
+  /** A hash that identifies the contents. */
   readonly digest: string;
-  /** Of a server that ran, and has granted more since. */
+  /** Present if the source is a backup of a running server, which may have issued more since. */
   readonly backup?: ExportHead;
 }
 
-/** Reads any file, or directory, that can be imported. A stream must be an export or a backup. */
+/** Reads any importable file or directory. A stream must be an export or a backup. */
 export async function readImportable(
   source: ImportSource,
   reporter: Reporter,
@@ -89,7 +89,8 @@ export async function readImportable(
   if (old !== undefined) return { tables: old, digest: digestOf(old) };
   const { head, tables, digest } = await readExport(source);
   if (head.running !== undefined) return { tables, digest, backup: head };
-  // commit 4bad028 can open the directory then: it cannot serve in epochs that were raised
+  // Reset the fence so that the first release (commit 4bad028) can use the directory. That release
+  // cannot serve after the epoch has been raised.
   tables.change({ type: "fence", fence: EPOCH_ZERO });
   return { tables, digest };
 }
@@ -113,17 +114,17 @@ async function merge(
 
 function lacksNumbers(file: string, { exportedAtMs }: ExportHead): ExitError {
   return usageError(
-    `${file} is a backup of a running server, and lacks what was granted after ${isoTime(exportedAtMs)}. ` +
-      "Give --sequences FILE, with the next value of each sequence from your own records, " +
-      "or --skip N, with more values than any sequence can have granted since; or both. Nothing was changed",
+    `${file} is a backup of a running server, so it does not include values issued after ${isoTime(exportedAtMs)}. ` +
+      "Specify --sequences FILE with the next value of each sequence from your own records, " +
+      "or --skip N with more values than any sequence can have issued since then, or both. Nothing was changed",
   );
 }
 
-/** What a node of a cluster holds is decided by the cluster. */
+/** The state of a cluster node may change only through the replicated log. */
 async function refuseClusterNode(directory: string): Promise<void> {
   if (!(await isLogDirectory(nodeDisk, directory))) return;
   throw usageError(
-    `${directory} belongs to a node of a cluster (it has the file ${join(directory, "ENGINE")}): only the directory of a single node can be imported into. \`tsoracle serve paxos --move-from\` begins a cluster with that`,
+    `${directory} belongs to a cluster node (it contains ${join(directory, "ENGINE")}), but an import requires the directory of a single server. Import into a new directory, then create a cluster from it with \`tsoracle serve paxos --move-from\``,
   );
 }
 

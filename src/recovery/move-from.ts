@@ -1,9 +1,13 @@
 /**
- * Moves the data of a single node into the directory of a cluster's first node, for `serve paxos
- * --move-from`. Each step is durable before the next one begins: the new directory is complete but
- * for its last file; the old one is sealed, and cannot serve any more; the new one gets that file,
- * and can. A run that finds the old directory unsealed begins anew, because a single node may have
- * granted more on it since. One that finds it sealed does the last step.
+ * Moves a single server's data into the directory of a new cluster's first node, for
+ * `serve paxos --move-from`. Each step is durable before the next one starts:
+ *
+ * 1. The new directory is built, except for the final file that makes it usable.
+ * 2. The old directory is sealed, so that it can no longer serve.
+ * 3. The final file is written to the new directory.
+ *
+ * If the old directory is not sealed yet, a retry starts again from step 1, because a single server
+ * may have issued more values from it in the meantime. Otherwise a retry only performs step 3.
  */
 
 import { realpath } from "node:fs/promises";
@@ -43,22 +47,22 @@ import {
 } from "../paxos/storage/offline/new-directory.ts";
 import { firstNode, randomId } from "./first-node.ts";
 
-/** In the new directory, so that each later start can tell that the old one is done with. */
+/** A record in the new directory, from which later starts know that the move is complete. */
 const MOVED_FROM: MovePlace = { name: "MOVED-FROM", unfinished: "MOVED-FROM.tmp" };
 
 export interface MoveOptions {
-  /** The directory of the single node: `--move-from`. */
+  /** The single server's directory (`--move-from`). */
   readonly from: string;
-  /** The new node. For the move it must be the only one in `--peers`. */
+  /** The new node. It must be the only node in `--peers` for the move. */
   readonly membership: {
     readonly node: NodeId | undefined;
     readonly peers: readonly ListedNode[];
-    /** Where the other nodes will reach it. */
+    /** The node's peer address. */
     readonly address: string;
     readonly join: JoinOptions | undefined;
     readonly dataDir: string;
   };
-  /** `--storage`. */
+  /** The storage engine (`--storage`). */
   readonly engine: StorageEngine;
   readonly logger: Logger;
   /** @defaultValue this machine's file system */
@@ -70,27 +74,28 @@ interface Places {
   readonly from: string;
   readonly to: string;
   /**
-   * The name in `from` that leads to `to`, if any: some services may write to one directory only.
-   * From the moment that it exists, no release starts a single node on `from`.
+   * The entry of `from` that contains `to`, if any. `to` may be inside `from` because some services
+   * can write to only one directory. Once that entry exists, no release starts a single server on
+   * `from`.
    */
   readonly beside: ReadonlySet<string>;
 }
 
 /**
- * Returns once the node can be started with the data of `from`. Does nothing if that was moved
- * before.
- * @throws ExitError or OracleError if `from` has no data, is in use or damaged, or was moved
- * elsewhere, or if the node's own directory has other data
+ * Returns once the node can be started with the data of `from`. Does nothing if the data was
+ * already moved.
+ * @throws ExitError or OracleError if `from` has no data, is in use, is damaged or was moved
+ * elsewhere, or if the node's own directory contains other data
  */
 export async function moveFrom(options: MoveOptions): Promise<void> {
   const { membership, engine, logger, disk = nodeDisk } = options;
-  if (options.from === "") throw usageError("--move-from is empty, and must be a directory");
+  if (options.from === "") throw usageError("--move-from is empty: specify a directory");
   const [from, to] = [resolve(options.from), resolve(membership.dataDir)];
   const places = { disk, from, to, beside: await namesInside(from, to) };
   if (await isLogDirectory(disk, to)) return checkEarlierMove(places);
   if (engine !== "wal")
     throw usageError(
-      `--move-from makes a directory of the engine wal: leave out --storage ${engine}`,
+      `--move-from supports only the wal storage engine: remove --storage ${engine}`,
     );
   await checkPlaces(places);
   if ((await readMove(disk, from, MOVED_TO)) === undefined) {
@@ -106,7 +111,7 @@ export async function moveFrom(options: MoveOptions): Promise<void> {
     const earlier = await readMove(disk, from, MOVED_TO);
     if (earlier === undefined) await buildAndSeal(places, membership);
     else await checkInterrupted(places, earlier);
-    await disk.syncDirectory(from); // a killed run may have left the seal in the page cache alone
+    await disk.syncDirectory(from); // A killed run may have left the seal only in the page cache.
     if (failpointsArmed()) await failpoint("move/sealed");
     await completeDirectory(disk, to);
     if (failpointsArmed()) await failpoint("move/completed");
@@ -116,11 +121,11 @@ export async function moveFrom(options: MoveOptions): Promise<void> {
   logger.info({ event: "data-moved", from, to }, `the data of ${from} was moved to ${to}`);
 }
 
-/** @throws ExitError unless the node begins a cluster of its own */
+/** @throws ExitError unless the node is the sole founder of a new cluster */
 function onlyNode({ node, peers, join }: MoveOptions["membership"]): NodeId {
   if (node !== undefined && peers.length === 1 && join === undefined) return node;
   throw usageError(
-    "--move-from begins a cluster of one node: list only this one in --peers and --tso-peers, without --join, and add the others when it serves",
+    "--move-from creates a one-node cluster: list only this node in --peers and --tso-peers, omit --join, and add the other nodes once it is serving",
   );
 }
 
@@ -141,7 +146,8 @@ async function buildAndSeal(places: Places, membership: MoveOptions["membership"
 }
 
 /**
- * @throws ExitError if the new node would find its disk nearly full, and the old one were sealed
+ * Checks the free space before the old directory is sealed.
+ * @throws ExitError if the new node's disk is nearly full
  */
 async function checkRoom(disk: Disk, to: string): Promise<void> {
   const free = await freeBytesFor(disk, to);
@@ -150,11 +156,11 @@ async function checkRoom(disk: Disk, to: string): Promise<void> {
   const mebibytes = (bytes: number): number => Math.floor(bytes / 1024 / 1024);
   throw new ExitError(
     EXIT.failed,
-    `the disk of --data-dir ${to} has ${mebibytes(free)} MiB free, and a node needs ${mebibytes(lowBytes)}. Nothing was changed`,
+    `the disk of --data-dir ${to} has ${mebibytes(free)} MiB free, but a node needs ${mebibytes(lowBytes)} MiB. Nothing was changed`,
   );
 }
 
-/** Also for a directory that does not exist yet. */
+/** Uses the nearest existing ancestor if the directory does not exist yet. */
 async function freeBytesFor(disk: Disk, directory: string): Promise<number> {
   return disk.freeBytes(directory).catch((error: unknown) => {
     if (!isErrno(error, "ENOENT") || dirname(directory) === directory) throw error;
@@ -163,48 +169,51 @@ async function freeBytesFor(disk: Disk, directory: string): Promise<number> {
 }
 
 /**
- * An interrupted run for `from` may have left a record in `to`, which would count as a foreign file
- * there. One for another directory may have sealed that: what it has built must stay.
+ * Removes the record that an interrupted move of `from` left in `to`, where it would count as a
+ * foreign file. An interrupted move of another directory may already have sealed its source, so its
+ * files must be kept.
  */
 async function refuseOtherMove({ disk, from, to }: Places): Promise<void> {
   if (!(await isIncomplete(disk, to))) return;
   const other = await readMove(disk, to, MOVED_FROM);
   if (other !== undefined && other.from !== from)
     throw usageError(
-      `--data-dir ${to} is for the data of ${other.from}, which was not moved completely: give another directory`,
+      `--data-dir ${to} contains an incomplete move from ${other.from}: specify another directory`,
     );
   for (const name of [MOVED_FROM.name, MOVED_FROM.unfinished])
     await removeIfExists(disk, join(to, name));
 }
 
-/** The old directory is sealed, and no node can start on the new one: is it that of this move? */
+/**
+ * The old directory is sealed and the new one is incomplete. Checks that both are from one move.
+ */
 async function checkInterrupted({ disk, from, to }: Places, earlier: Move): Promise<void> {
   const found = await readMove(disk, to, MOVED_FROM);
   if (found?.clusterId === earlier.clusterId && (await isIncomplete(disk, to))) return;
-  await findDirectory(disk, to, "wal"); // another command may have been interrupted there since
+  await findDirectory(disk, to, "wal"); // Another command may have been interrupted there since.
   throw usageError(
-    `the data of --move-from ${from} was moved to ${earlier.to}, and --data-dir ${to} does not have it: ` +
-      `mount its disk, and give that directory. If it is lost, ${from} is no substitute, because it would ` +
-      "grant values twice: replace this node if the cluster has others",
+    `the data of --move-from ${from} was moved to ${earlier.to}, but --data-dir ${to} does not contain it: ` +
+      `mount that disk and specify that directory. If it is lost, ${from} cannot be used instead, because it would ` +
+      "issue values twice: replace this node if the cluster has other nodes",
   );
 }
 
-/** A start after the move: the node's own directory must have the data of `from`. */
+/** On a start after the move, checks that the node's directory contains the data of `from`. */
 async function checkEarlierMove({ disk, from, to, beside }: Places): Promise<void> {
   const [sealed, own] = [
     await readMove(disk, from, MOVED_TO),
     await readMove(disk, to, MOVED_FROM),
   ];
   const isSame = sealed !== undefined && sealed.clusterId === own?.clusterId;
-  // the operator may delete a directory that nothing needs
+  // The operator may have deleted the old directory, which is no longer needed.
   const isGone = async (): Promise<boolean> =>
     sealed === undefined &&
     own?.from === from &&
     !(await hasJournal({ disk, directory: from, beside }));
   if (isSame || (await isGone())) return completeDirectory(disk, to);
   throw usageError(
-    `--data-dir ${to} has the data of a node already, and not that of --move-from ${from}: ` +
-      `to go on with it, leave out --move-from; to move the data of ${from}, give an empty directory`,
+    `--data-dir ${to} already contains a node's data, which did not come from --move-from ${from}: ` +
+      `to keep using that data, remove --move-from; to move the data of ${from}, specify an empty directory`,
   );
 }
 
@@ -217,7 +226,7 @@ async function checkPlaces({ disk, from }: Places): Promise<void> {
   if (names.some((name) => name.endsWith(".seg") || name === MOVED_TO.name)) return;
   if ((await findOriginal(disk, from)).stage !== "absent") return;
   throw usageError(
-    `--move-from ${from}: there is no data of \`tsoracle serve file\`; give its --state-dir`,
+    `--move-from ${from} contains no data from \`tsoracle serve file\`: specify that server's --state-dir`,
   );
 }
 
@@ -226,12 +235,12 @@ async function namesInside(from: string, to: string): Promise<ReadonlySet<string
   const [name = ""] = relative(await realPathOf(from), await realPathOf(to)).split("/");
   if (name === "")
     throw usageError(
-      `--data-dir and --move-from are both ${from}: give a new directory, which may be ${join(from, "node")}`,
+      `--data-dir and --move-from are both ${from}: specify a new directory, such as ${join(from, "node")}`,
     );
   return new Set(name === ".." ? [] : [name]);
 }
 
-/** The path without symbolic links, also of a directory that does not exist yet. */
+/** Resolves symbolic links, even if the directory does not exist yet. */
 async function realPathOf(path: string): Promise<string> {
   try {
     return await realpath(path);

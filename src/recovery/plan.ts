@@ -1,6 +1,7 @@
 /**
- * A backup, or the last disk of a cluster, lacks what was granted after it was written. This plans
- * how far `import` and `recover` raise such a state, from what the operator knows.
+ * A backup, or the last surviving disk of a cluster, does not include the values issued after it
+ * was written. This module plans how far `import` and `recover` raise such a state, based on what
+ * the operator knows.
  */
 
 import { encodeUtf8 } from "../base/encoding/bytes.ts";
@@ -37,46 +38,46 @@ export interface OutdatedState {
   readonly tables: Pick<OracleState, "highWater" | "clock" | "leases" | "limits">;
   /** All stored sequences, including the effects of earlier runs. */
   readonly sequences: ReadonlyMap<string, SequenceState>;
-  /** The sequences before the first run. `--skip` counts from these, so it never adds up. */
+  /** The sequences before the first run. `--skip` counts from these, so it is not cumulative. */
   readonly original: ReadonlyMap<string, SequenceState>;
   /**
-   * Sequences from which an application may have taken more values, in entries that only it can
-   * read. They continue that much later than planned.
+   * The sequences from which an application may have allocated more values, in entries that only
+   * the application can interpret. They resume later than planned by that number of values.
    */
   readonly uncertain?: ReadonlySet<string>;
 }
 
-/** A sequence after the restore. If `first` equals `next`, it has granted nothing. */
+/** A sequence after the restore. If `first` equals `next`, it has not issued any values. */
 export interface PlannedSequence extends SequenceState {
   readonly key: string;
 }
 
 export interface RestorePlan {
-  /** Stored sequences that continue at a higher value than `from`, the stored one. */
+  /** Stored sequences that resume at a higher value. `from` is the stored next value. */
   readonly raised: readonly (PlannedSequence & { readonly from: bigint })[];
-  /** Sequences that only the list has. */
+  /** Sequences that are in the list but not stored. */
   readonly created: readonly PlannedSequence[];
-  /** Stored sequences that the list lacks; without a list, those that `--skip` does not cover. */
+  /** Stored sequences missing from the list or, without a list, not covered by `--skip`. */
   readonly unlisted: readonly (PlannedSequence & { readonly isSkipped: boolean })[];
-  /** With room for all sequences: the lost servers may have raised the limits. */
+  /** Limits that fit all sequences, because the lost servers may have raised theirs. */
   readonly limits: OracleLimits;
-  /** No timestamp up to this time, ms, will be granted. */
+  /** No timestamp at or below this time, in ms, will be issued. */
   readonly highWater: number;
-  /** The longest duration of a lost lease, ms. */
+  /** The longest possible TTL of a lost lease, in ms. */
   readonly leaseTtlMs: number;
-  /** The time, ms, at which all lost leases have ended. */
+  /** The time, in ms, by which all lost leases have expired. */
   readonly leasesEnd: number;
 }
 
 export interface Restored extends RestorePlan {
-  /** Holds the safe frontier back for the lost leases. Absent if the limits leave no room. */
+  /** The lease that holds back the safe frontier for the lost leases, if the limits allow one. */
   readonly hold: Lease | undefined;
 }
 
 /**
- * Each sequence continues at the highest of its stored value, its line and its skipped value.
- * @param nowMs a time after which the lost servers grant nothing
- * @throws ExitError for wrong usage if the state cannot be raised as asked.
+ * Each sequence resumes at the highest of its stored, listed and skipped-to values.
+ * @param nowMs a time after which the lost servers issue nothing
+ * @throws ExitError with `EXIT.usage` if the state cannot be raised as requested.
  */
 export function planRestore(state: OutdatedState, since: GrantedSince, nowMs: number): RestorePlan {
   if (since.list !== undefined) refuseGarbledKeys(since.list, state.sequences);
@@ -106,7 +107,7 @@ function planSequences(
     const line = listed.get(key);
     const skipped = skipFrom(key, original.get(key), skip);
     const next = [line ?? 0n, skipped ?? 0n].reduce((a, b) => (a > b ? a : b), from);
-    // a sequence that has granted nothing may begin anywhere
+    // A sequence that has not issued any values may start at any value.
     const beginsAtLine = next === line && from === first && uncertain?.has(key) !== true;
     const planned = { key, first: beginsAtLine ? next : first, next };
     if (next > from) raised.push({ ...planned, from });
@@ -129,7 +130,7 @@ function skipFrom(
   const skipped = original.next + BigInt(skip);
   if (skipped <= U64_MAX) return skipped;
   throw usageError(
-    `the sequence ${JSON.stringify(key)} stands at ${original.next}, and cannot go on ${skip} later: values end at ${U64_MAX}`,
+    `the sequence ${JSON.stringify(key)} is at ${original.next} and cannot skip ${skip} values: the maximum value is ${U64_MAX}`,
   );
 }
 
@@ -140,30 +141,30 @@ function limitsFor(
   const keys = [...sequences.keys(), ...created.map(({ key }) => key)];
   const { through } = LIMIT_RANGES.maxKeys;
   if (keys.length > through)
-    throw usageError(`there would be ${keys.length} sequences, and there may be ${through}`);
+    throw usageError(`there would be ${keys.length} sequences, but the limit is ${through}`);
   const maxKeyBytes = keys.reduce((max, key) => Math.max(max, encodeUtf8(key).length), 1);
   return higherLimits(limits, { ...limits, maxKeys: keys.length, maxKeyBytes });
 }
 
 /**
- * @returns the time of `above`, ms; 0 without it.
+ * @returns the physical time of `above` in ms, or 0 if it is not set.
  * @throws ExitError if `above` is not a timestamp, or a time is implausibly far ahead.
  */
 function checkTimes({ tables }: OutdatedState, above: bigint | undefined, nowMs: number): number {
   const latest = Math.max(tables.highWater, tables.clock);
   if (latest > 0 && nowMs > latest + CLOCK_JUMP_MS)
     throw usageError(
-      `the clock of this machine reads ${isoTime(nowMs)}, and the last time in this state is ${isoTime(latest)}: correct the clock`,
+      `the clock of this machine reads ${isoTime(nowMs)}, but the latest time in this state is ${isoTime(latest)}: correct the clock`,
     );
   if (above === undefined) return 0;
   const aboveMs = physicalMsOf(timestamp(above));
   if (aboveMs < EARLIEST_MS)
     throw usageError(
-      `--above ${above} is of ${isoTime(aboveMs)}: give a timestamp as \`tsoracle ts\` prints it, not a time`,
+      `--above ${above} corresponds to ${isoTime(aboveMs)}: specify a timestamp as printed by \`tsoracle ts\`, not a time`,
     );
   if (aboveMs > Math.max(nowMs, latest) + CLOCK_JUMP_MS)
     throw usageError(
-      `--above ${above} is of ${isoTime(aboveMs)}, and the clock of this machine reads ${isoTime(nowMs)}: all timestamps between them would be skipped`,
+      `--above ${above} corresponds to ${isoTime(aboveMs)}, but the clock of this machine reads ${isoTime(nowMs)}: all timestamps in between would be skipped. Check the value and the clock`,
     );
   return aboveMs;
 }

@@ -1,4 +1,4 @@
-/** What `recover` and `set-addresses` share when they check that no node runs at an address. */
+/** Shared by `recover` and `set-addresses`, which check that no node is running at an address. */
 
 import { EXIT, ExitError } from "../base/exit-codes.ts";
 import type { PeerTls } from "../paxos/transport/peer-certificate.ts";
@@ -10,10 +10,10 @@ export interface ProbeOptions {
   readonly oldMachinesAreOff: boolean;
 }
 
-/** The error for a listener that does not identify itself. */
+/** Creates the error for a listener that does not identify itself. */
 export function unknownListener(problem: string): ExitError {
   return new ExitError(
     EXIT.failed,
-    `${problem}. If the nodes use TLS, add --peer-tls-cert, --peer-tls-key and --peer-tls-ca. If it is no node, add --old-machines-are-off. Nothing was changed`,
+    `${problem}. If the nodes use TLS, add --peer-tls-cert, --peer-tls-key and --peer-tls-ca. If the process is not a node, add --old-machines-are-off. Nothing was changed`,
   );
 }

@@ -1,4 +1,4 @@
-/** Raises the state of a backup above what the running oracle granted after it. */
+/** Raises the state of a backup above the values that the oracle issued after the backup. */
 import { encodeUtf8 } from "../base/encoding/bytes.ts";
 import {
   EPOCH_ZERO,
@@ -11,15 +11,15 @@ import type { Lease, OracleTables, SequenceState } from "../oracle/rules/state.t
 import { type GrantedSince, planRestore, type Restored, type RestorePlan } from "./plan.ts";
 
 /**
- * The lease that holds the safe frontier back. The ids of granted leases are times, so none has
- * this one, and a repeated import finds it again.
+ * The lease that holds back the safe frontier. Regular lease IDs are times, so this ID never
+ * collides with one, and a repeated import finds the same lease.
  */
 const HOLD = { id: 1, holder: encodeUtf8("tsoracle:import"), holderEpoch: 0n } as const;
 
 /**
- * Changes `backup`, which can then be merged into `target`.
- * @param target the state that is imported into, which an earlier import may have raised
- * @throws ExitError for wrong usage if a sequence cannot be raised as asked.
+ * Modifies `backup` so that it can be merged into `target`.
+ * @param target the state to import into, which an earlier import may have raised
+ * @throws ExitError with `EXIT.usage` if a sequence cannot be raised as requested.
  */
 export function raiseBackup(
   backup: OracleTables,
@@ -47,8 +47,8 @@ export function raiseBackup(
 }
 
 /**
- * The higher next value, with the first value of a state that has granted any. If both have, and
- * began differently, the merge refuses them.
+ * Returns the higher next value, with the first value of a state that has issued values. If both
+ * have issued values and their first values differ, the merge rejects them later.
  */
 function laterSequence(backup: SequenceState | undefined, target: SequenceState): SequenceState {
   if (backup === undefined) return target;
@@ -58,8 +58,8 @@ function laterSequence(backup: SequenceState | undefined, target: SequenceState)
 }
 
 /**
- * Every lease that was granted or renewed after the backup has a bound of at least its high water.
- * The frontier of a target that has served does not go back for it.
+ * Every lease that was granted or renewed after the backup has a bound of at least the backup's
+ * high water. The hold never lowers the frontier of a target that has already served.
  */
 function holdOf(backup: OracleTables, target: OracleTables, plan: RestorePlan): Lease {
   const lowest = backup.lease(HOLD.id)?.bound ?? backup.highWater;

@@ -1,14 +1,14 @@
-/** What `import` and `recover` both print after they have raised a state. */
+/** The output that `import` and `recover` share after raising a state. */
 import { isoTime } from "../format.ts";
 import type { Restored } from "./plan.ts";
 
 export interface Report {
-  /** For JSON. */
+  /** The output for `--json`. */
   readonly value: object;
   readonly lines: readonly string[];
 }
 
-/** @param source what the state was restored from, as in "the backup" */
+/** @param source describes what the state was restored from, such as "the backup" */
 export function reportOfRestore(restored: Restored, source: string): Report {
   const { raised, created, unlisted, highWater, leasesEnd, hold } = restored;
   const warnings = warningsOf(restored, source);
@@ -28,7 +28,7 @@ export function reportOfRestore(restored: Restored, source: string): Report {
       ...section("new", created, ({ next }) => `begins at ${next}`),
       ...section("not in the list", unlisted, ({ next }) => `continues at ${next}`),
       hold === undefined
-        ? "the safe frontier is not held back: the limits on leases leave no room"
+        ? "the safe frontier is not held back: the lease limits do not allow the required lease"
         : `lease ${hold.id} holds the safe frontier at ${isoTime(hold.bound)} for the first ${Math.ceil(hold.ttlMs / 1_000)} s of service`,
       ...warnings.map((warning) => `warning: ${warning}`),
     ],
@@ -51,10 +51,10 @@ function warningsOf({ unlisted, leasesEnd }: Restored, source: string): readonly
     ...(unraised === 0
       ? []
       : [
-          `${unraised} of the sequences that are not in the list were not raised. If they have granted more, repeat this command with a complete list before you start the server`,
+          `${unraised} of the sequences that are not in the list were not raised. If they have issued more values, repeat this command with a complete list before you start the server`,
         ]),
-    `a sequence that was created after ${source}, and is not in the list, begins at 0`,
-    `claims that were made after ${source} are lost: a request that repeats one gets a second number. Check such orders against your own records`,
+    `a sequence that was created after ${source} and is not in the list restarts at 0`,
+    `claims that were made after ${source} are lost: a request that repeats one gets a second number. Check those requests against your own records`,
     `if you use leases, wait until ${isoTime(leasesEnd)} before you start the server: leases that were granted or renewed after ${source} may be live until then`,
   ];
 }

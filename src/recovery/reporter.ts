@@ -1,8 +1,8 @@
-/** Progress and remarks for the operator. The caller decides where they are shown. */
+/** Receives progress and notes for the operator. The caller decides where they are shown. */
 export interface Reporter {
-  /** Begins a step, such as `reading snapshots`. It is measured in bytes, or in `items`. */
+  /** Starts a step, such as `reading snapshots`. Its unit is `items`, or bytes by default. */
   progress(label: string, items?: string): ProgressMeter;
-  /** A remark that is not part of the result. */
+  /** Shows a note that is not part of the result. */
   note(line: string): void;
 }
 

@@ -1,7 +1,7 @@
 /**
- * Writes new addresses of the members beside a stopped node's log, for `tsoracle set-addresses`.
- * Votes are counted by disk, so a wrong address costs a connection, and never splits a cluster. A
- * second running copy of a disk can: so nothing is written while one answers.
+ * Stores new peer addresses alongside a stopped node's log, for `tsoracle set-addresses`. Votes are
+ * counted by storage ID, so a wrong address only breaks a connection and never splits a cluster. A
+ * second running copy of a disk can split it, so nothing is written while such a copy responds.
  */
 
 import { EXIT, ExitError, usageError } from "../base/exit-codes.ts";
@@ -19,14 +19,14 @@ import type { Reporter } from "./reporter.ts";
 
 export interface SetAddressesOptions extends ProbeOptions {
   readonly dataDir: string;
-  /** Reads the new addresses of all members, ascending by id. `node` must be among them. */
+  /** Reads the new addresses of all members in ascending order of ID. They must include `node`. */
   readonly readList: (node: NodeId) => readonly ListedNode[];
   readonly reporter: Reporter;
 }
 
 /**
- * @throws ExitError if the list does not name exactly the members, or another process may be
- * running on a copy of this disk. Nothing is changed then.
+ * @throws ExitError, without changing anything, if the list does not match the members exactly, or
+ * another process may be running on a copy of this disk.
  */
 export async function setAddresses(options: SetAddressesOptions): Promise<{
   readonly node: number;
@@ -42,12 +42,12 @@ export async function setAddresses(options: SetAddressesOptions): Promise<{
     const configuration = image?.configuration;
     if (founding.type === "unformed")
       throw usageError(
-        `${dataDir} belongs to no cluster yet: start the node with the new list in --peers`,
+        `${dataDir} does not belong to a cluster yet: start the node with the new list in --peers`,
       );
     const list = readList(node);
     const stored = configuration?.members ?? listOf(founding.charter);
     checkMembers(list, stored);
-    // a damaged file is replaced
+    // A damaged file is ignored here and replaced below.
     const earlier = await readNewAddresses(nodeDisk, dataDir).catch(() => undefined);
     const lists = [stored, earlier?.list ?? [], list];
     const own = lists.flat().filter(({ id, address }) => id === node && address !== "");
@@ -67,7 +67,7 @@ function checkMembers(list: readonly ListedNode[], members: readonly ListedNode[
   const ids = (nodes: readonly ListedNode[]): string => nodes.map(({ id }) => id).join(", ");
   if (ids(list) !== ids(members))
     throw usageError(
-      `--peers has nodes ${ids(list)}, and the cluster has ${ids(members)}: list each of these, and no other`,
+      `--peers has nodes ${ids(list)}, but the cluster has ${ids(members)}: list exactly the cluster's nodes`,
     );
 }
 
@@ -83,11 +83,11 @@ async function refuseCopy(
     if (listener.type === "same")
       throw new ExitError(
         EXIT.failed,
-        `node ${disk.node} answers at ${address}, with the id of this disk: it runs on another copy of this directory. Stop it for good, and go on with its directory instead of this one. Nothing was changed`,
+        `node ${disk.node} is running at ${address} on another copy of this directory (it has the same storage ID). Stop it permanently, and use its directory instead of this one. Nothing was changed`,
       );
     if (listener.type === "unknown" && !oldMachinesAreOff)
       throw unknownListener(
-        `something answers at ${address}, and does not say whether it is a copy of this node: ${listener.reason}`,
+        `an unidentified process is listening at ${address}, and it may be a copy of this node: ${listener.reason}`,
       );
   }
 }

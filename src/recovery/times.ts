@@ -4,5 +4,5 @@ import { DAY_MS } from "../format.ts";
 /** A time before the year 2000 was probably given in the wrong unit. */
 export const EARLIEST_MS: number = Date.UTC(2000);
 
-/** A clock that is further ahead of the stored state is probably wrong: ten years. */
+/** Ten years. A clock that is further ahead of the stored state is probably wrong. */
 export const CLOCK_JUMP_MS: number = 3_650 * DAY_MS;

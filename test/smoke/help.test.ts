@@ -97,7 +97,7 @@ describe("help", () => {
       "bench",
       "TSORACLE_STATE_DIR",
       "--config",
-      "Exit codes:\n  0  done",
+      "Exit codes:\n  0  success",
     ]) {
       expect(help).toContain(word);
     }

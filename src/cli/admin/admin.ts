@@ -1,4 +1,4 @@
-/** `tsoracle admin`: the members of a running cluster. */
+/** `tsoracle admin`: shows and changes the membership of a running cluster. */
 import type { Command } from "commander";
 import { print } from "../io/print.ts";
 import { addPeerTlsOptions } from "../options/tls.ts";
@@ -8,39 +8,41 @@ import type { ChangeReport } from "./changes.ts";
 import type { AdminCluster, AdminFlags } from "./cluster.ts";
 
 const HELP = `
-Changes go to the port on which the nodes reach each other: run them where that
-port can be reached, on one of the nodes for example. Each can be repeated, also
-after it was interrupted. A new machine joins by itself: tsoracle serve paxos
---join HOST:PORT,...`;
+Membership changes are sent to the peer port, which the nodes use to reach each
+other. Run them on a machine that can reach that port, such as one of the nodes.
+Every change is safe to retry, even after an interruption.
+
+To add a machine, start it with \`tsoracle serve paxos --join HOST:PORT,...\`. It
+joins as a learner, which has no vote until you promote it.`;
 
 export function addAdmin(program: Command): void {
   const admin = program
     .command("admin")
-    .description("show and change the members of a cluster")
+    .description("show and change the membership of a cluster")
     .addHelpText("after", HELP);
   addConnectionOptions(admin.command("members"))
-    .description("show the members, and who has the whole log")
+    .description("list the members with their roles, addresses and replication lag")
     .action(async (flags: AdminFlags) => {
       await (await import("./views.ts")).showMembers(flags);
     });
   addConnectionOptions(admin.command("capabilities"))
-    .description("show which formats of the log each member reads")
+    .description("show which log formats each member supports")
     .action(async (flags: AdminFlags) => {
       await (await import("./views.ts")).showCapabilities(flags);
     });
-  const id = ["<node>", "id of a member", parseWhole(1, 0xffff_ffff)] as const;
-  const address = ["<host:port>", "where the other nodes reach it", parseAddress] as const;
+  const id = ["<node>", "ID of the member", parseWhole(1, 0xffff_ffff)] as const;
+  const address = ["<host:port>", "peer address of the node", parseAddress] as const;
   changing(admin.command("add-learner"))
-    .description("let a node join that was started with `--join wait`")
+    .description("add a node that was started with `--join wait` as a learner")
     .argument(...address)
     .action(async (at: string, flags: AdminFlags) => {
       const { addLearner } = await import("./changes.ts");
       await run(flags, (cluster) => addLearner(cluster, at));
     });
   for (const [type, description] of [
-    ["promote", "give a learner a vote"],
-    ["demote", "take a member's vote, and go on sending it everything"],
-    ["remove", "remove a member for good; its id is never used again"],
+    ["promote", "promote a learner to a voter"],
+    ["demote", "demote a voter to a learner, which still receives the log"],
+    ["remove", "remove a member permanently; its ID is never reused"],
   ] as const) {
     changing(admin.command(type))
       .description(description)
@@ -51,15 +53,15 @@ export function addAdmin(program: Command): void {
       });
   }
   changing(admin.command("replace"))
-    .description("give the place of a member to another that has joined, once it has caught up")
-    .argument("<old>", "id of the member that leaves", parseWhole(1, 0xffff_ffff))
-    .argument("<new>", "id of the one that takes its place", parseWhole(1, 0xffff_ffff))
+    .description("replace a member with a node that has joined, once that node has caught up")
+    .argument("<old>", "ID of the member to remove", parseWhole(1, 0xffff_ffff))
+    .argument("<new>", "ID of the member that replaces it", parseWhole(1, 0xffff_ffff))
     .action(async (old: number, fresh: number, flags: AdminFlags) => {
       const { replaceMember } = await import("./replace.ts");
       await run(flags, (cluster) => replaceMember(cluster, { old, fresh }));
     });
   changing(admin.command("set-address"))
-    .description("change where the other nodes reach a member that is down or has moved")
+    .description("change the peer address of a member that is down or has moved")
     .argument(...id)
     .argument(...address)
     .action(async (node: number, at: string, flags: AdminFlags) => {
@@ -77,10 +79,10 @@ async function run(
   await print(flags, value, [line]);
 }
 
-/** The options of a command that changes something. */
+/** Adds the options of a command that changes the membership. */
 function changing(command: Command): Command {
   return addPeerTlsOptions(
     addConnectionOptions(command),
-    "PEM certificate of a node, if the nodes use TLS",
+    "PEM certificate of any node, if the cluster uses peer TLS",
   );
 }

@@ -1,6 +1,6 @@
 /**
- * The commands of `tsoracle admin` that change members. One ends with `EXIT.notApplied` only if
- * nothing that it asked for has taken effect or still can.
+ * The `tsoracle admin` commands that change the membership. A command exits with `EXIT.notApplied`
+ * only if none of its requests has taken effect or can still do so.
  */
 import { messageOf, OracleError } from "../../base/errors.ts";
 import { EXIT, ExitError } from "../../base/exit-codes.ts";
@@ -10,13 +10,13 @@ import type { Answer, RefusalKind } from "../../paxos/joining/messages.ts";
 import { type AdminCluster, AGAIN_MS, awaitView } from "./cluster.ts";
 import { type ClusterView, isLeadersView, type MemberView } from "./cluster-view.ts";
 
-/** What a command prints: `value` as JSON, or `line`. */
+/** The output of a command: `value` with `--json`, otherwise `line`. */
 export interface ChangeReport {
   readonly value: object;
   readonly line: string;
 }
 
-/** Time for a node to show that it answers, before the next one is asked for a change, ms. */
+/** How long to wait for a node to respond before trying the next node, in ms. */
 const REACH_MS = 1_000;
 
 export async function changeMember(
@@ -25,7 +25,7 @@ export async function changeMember(
   node: number,
 ): Promise<ChangeReport> {
   await change(cluster, { type, id: node as NodeId }, await awaitView(cluster));
-  const done = { promote: "votes", demote: "is a learner", remove: "is no member" };
+  const done = { promote: "is a voter", demote: "is a learner", remove: "has been removed" };
   return { value: { node, done: type }, line: `node ${node} ${done[type]}` };
 }
 
@@ -38,12 +38,14 @@ export async function setAddress(
   await change(cluster, { type: "set-address", id: node as NodeId, address }, view);
   if ((await clusterAt(cluster, address).catch(() => undefined)) === undefined)
     cluster.say(
-      `node ${node} does not answer at ${address} yet: start it with --peer-listen ${address}`,
+      `node ${node} is not reachable at ${address} yet: start it with --peer-listen ${address}`,
     );
-  return { value: { node, address }, line: `the other nodes reach node ${node} at ${address}` };
+  return { value: { node, address }, line: `the peer address of node ${node} is now ${address}` };
 }
 
-/** Names the members to a node that waits for them, and waits until it has joined. */
+/**
+ * Sends the member list to a node that was started with `--join wait`, and waits until it joins.
+ */
 export async function addLearner(cluster: AdminCluster, address: string): Promise<ChangeReport> {
   const view = await awaitView(cluster);
   const own = await clusterAt(cluster, address, cluster.timeoutMs).catch((error: unknown) => {
@@ -55,7 +57,7 @@ export async function addLearner(cluster: AdminCluster, address: string): Promis
   if (own !== undefined && own !== view.clusterId)
     throw new ExitError(
       EXIT.notApplied,
-      `the node at ${address} belongs to cluster ${own}, and this is cluster ${view.clusterId}`,
+      `the node at ${address} belongs to cluster ${own}, but this is cluster ${view.clusterId}`,
     );
   if (own === undefined) await invite(cluster, address, view);
   const { id, isVoter } = await awaitJoined(cluster, address, own === undefined).catch(
@@ -63,7 +65,7 @@ export async function addLearner(cluster: AdminCluster, address: string): Promis
       if (own !== undefined) throw error;
       throw new ExitError(
         EXIT.unknown,
-        `the node at ${address} was told to join, and may still: ${messageOf(error)}`,
+        `the node at ${address} was invited and may still join: ${messageOf(error)}`,
       );
     },
   );
@@ -80,7 +82,7 @@ async function invite(cluster: AdminCluster, address: string, view: ClusterView)
     .catch((error: unknown) => {
       throw new ExitError(
         EXIT.unknown,
-        `the node may have been told to join: ${reasonOf(error)}. The command can be repeated`,
+        `the node may have received the invitation to join: ${reasonOf(error)}. It is safe to retry the command`,
       );
     });
   if (answer.type !== "refused") return;
@@ -89,7 +91,7 @@ async function invite(cluster: AdminCluster, address: string, view: ClusterView)
     throw new ExitError(EXIT.notApplied, answer.detail);
 }
 
-/** @param isInvited whether the node belonged to no cluster when the command began */
+/** @param isInvited whether the node belonged to no cluster when the command started */
 async function awaitJoined(
   cluster: AdminCluster,
   address: string,
@@ -97,7 +99,8 @@ async function awaitJoined(
 ): Promise<MemberView> {
   const deadline = cluster.now() + cluster.timeoutMs;
   for (;;) {
-    // Before the node has joined, a member at its address is one whose disk was lost.
+    // Until the node has joined, a member with the same address is its predecessor, whose disk was
+    // lost.
     const hasJoined =
       !isInvited || (await clusterAt(cluster, address, cluster.timeoutMs)) !== undefined;
     const view = await awaitView(cluster);
@@ -106,23 +109,23 @@ async function awaitJoined(
     if (hasJoined && member === undefined && isLeadersView(view))
       throw new ExitError(
         EXIT.notApplied,
-        `the node belongs to a cluster, but no member has the address ${address}: it was removed, or \`tsoracle admin members\` shows it under another address`,
+        `the node belongs to a cluster, but no member has the address ${address}: either it was removed, or \`tsoracle admin members\` lists it under another address`,
       );
     if (cluster.now() > deadline)
       throw new ExitError(
         EXIT.unknown,
         hasJoined
           ? `the node has joined, but node ${view.seenBy} is not connected to it: ${member?.problem ?? "no reason is known yet"}`
-          : "it is not a member yet, and its log says why",
+          : "it is not a member yet; check its log for the reason",
       );
     await cluster.pause(AGAIN_MS);
   }
 }
 
 /**
- * Asks the leader for a change, and repeats the question where that helps: every change can be
- * repeated.
- * @throws RefusedChange if the leader refuses it; ExitError if no leader answers in time
+ * Requests a change from the leader, and retries after temporary failures. Every change is
+ * idempotent.
+ * @throws RefusedChange if the leader refuses the change; ExitError if no leader responds in time
  */
 export async function change(
   cluster: AdminCluster,
@@ -132,18 +135,18 @@ export async function change(
   const others = members
     .toSorted((a, b) => Number(b.leads) - Number(a.leads))
     .map(({ address }) => address);
-  // The only voter of a cluster leads at its new address before the members name it.
+  // A sole voter that has moved already leads at its new address, before the configuration has it.
   if (wanted.type === "set-address" && members.some(({ id, leads }) => leads && id === wanted.id))
     others.push(wanted.address);
   const deadline = cluster.now() + cluster.timeoutMs;
-  let problem = "no time for a question";
+  let problem = "the timeout expired before a request was sent";
   let mayHaveChanged = false;
   for (let address = others.shift(); cluster.now() < deadline; ) {
     let answer: Answer | undefined;
     const at = address ?? "";
     let isAsked = false;
     try {
-      // Only a node that has answered once may have read the question for a change.
+      // Probe first: if the node is unreachable, the change was certainly not delivered.
       isAsked = (await clusterAt(cluster, at)) === clusterId;
       if (!isAsked)
         problem = `the node at ${at} is starting, or does not belong to cluster ${clusterId}`;
@@ -163,19 +166,19 @@ export async function change(
       address = answer.leader;
       continue;
     }
-    // each in turn: another may lead by now
+    // Try the nodes in rotation, because the leader may have changed.
     others.push(at);
     address = others.shift();
     await cluster.pause(AGAIN_MS);
   }
-  throw new FailedChange(`${problem}. The command can be repeated`, mayHaveChanged);
+  throw new FailedChange(`${problem}. It is safe to retry the command`, mayHaveChanged);
 }
 
-const MAY_HAVE_CHANGED = "the members may have changed, or may still";
+const MAY_HAVE_CHANGED = "the membership may have changed, or may still change";
 
-/** A change is not known to be complete. */
+/** Thrown when a change is not known to have completed. */
 export class FailedChange extends ExitError {
-  /** The message without its claim about what has changed. */
+  /** The message without the prefix that states whether the membership has changed. */
   readonly reason: string;
 
   constructor(reason: string, mayHaveChanged: boolean) {
@@ -187,7 +190,7 @@ export class FailedChange extends ExitError {
   }
 }
 
-/** The leader has refused a change. */
+/** Thrown when the leader refuses a change. */
 export class RefusedChange extends ExitError {
   readonly kind: RefusalKind;
 
@@ -195,15 +198,15 @@ export class RefusedChange extends ExitError {
   constructor({ kind, detail }: Extract<Answer, { type: "refused" }>, mayHaveChanged: boolean) {
     super(
       mayHaveChanged ? EXIT.unknown : EXIT.notApplied,
-      mayHaveChanged ? `${MAY_HAVE_CHANGED}; a second attempt was refused: ${detail}` : detail,
+      mayHaveChanged ? `${MAY_HAVE_CHANGED}; the retry was refused: ${detail}` : detail,
     );
     this.kind = kind;
   }
 }
 
 /**
- * The cluster of the node at `address`; undefined if it belongs to none.
- * @throws OracleError if no node answers there
+ * Returns the cluster ID of the node at `address`, or `undefined` if it belongs to no cluster.
+ * @throws OracleError if no node responds at that address
  */
 async function clusterAt(
   cluster: AdminCluster,

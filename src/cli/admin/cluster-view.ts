@@ -1,4 +1,4 @@
-/** The members of a running cluster, as its leader sees them. */
+/** Fetches the membership of a running cluster, preferably from its leader. */
 import { setTimeout as delay } from "node:timers/promises";
 import { EXIT, ExitError, usageError } from "../../base/exit-codes.ts";
 import {
@@ -13,32 +13,32 @@ export interface MemberView {
   readonly id: number;
   readonly isVoter: boolean;
   readonly leads: boolean;
-  /** HOST:PORT for the other nodes, and for clients where known. */
+  /** The peer address and, if known, the client address, both as HOST:PORT. */
   readonly address: string;
   readonly endpoint: string | undefined;
-  /** Whether the node that was asked has a connection to it. */
+  /** Whether the queried node is connected to this member. */
   readonly isConnected: boolean;
   readonly problem: string | undefined;
-  /** Decided entries that it did not know of when it last spoke. */
+  /** The number of decided entries that the member was missing when it last reported. */
   readonly lag: number | undefined;
-  /** Formats of entries that it reads, where known. */
+  /** The entry formats that the member can read, if known. */
   readonly formats: readonly number[] | undefined;
 }
 
 export interface ClusterView {
   readonly clusterId: string | undefined;
-  /** The node whose view this is: the leader, if one could be asked. */
+  /** The node that reported this view. It is the leader if the leader could be reached. */
   readonly seenBy: number;
   readonly members: readonly MemberView[];
 }
 
-/** Once a node has answered, the others have this time to show that they lead, ms. */
+/** How long to wait for the leader's response after the first node has responded, in ms. */
 const LEADER_MS = 1_000;
 
 /**
- * Asks the given nodes, and then the leader that they name. No node that hangs is waited for once
- * others have answered: it is often the reason for the question.
- * @throws ExitError if none answers, or they belong to no cluster
+ * Queries the given nodes, and then the leader that they report. Once one node has responded, a
+ * node that hangs is not awaited: it is often the reason why the operator runs the command.
+ * @throws ExitError if no node responds, or the nodes belong to no cluster
  */
 export async function viewCluster(flags: ConnectionFlags): Promise<ClusterView> {
   const tls = await readClientTls(flags);
@@ -70,8 +70,8 @@ export async function viewCluster(flags: ConnectionFlags): Promise<ClusterView> 
 }
 
 /**
- * The view of the leader, or else of the node that knows most of the log.
- * @throws ExitError if none of the nodes knows members
+ * Returns the leader's view, or else the view of the node with the most decided entries.
+ * @throws ExitError if no node reports any members
  */
 export function bestView(answered: readonly Pick<StatusResponse, "log">[]): ClusterView {
   const logs = answered.flatMap(({ log }) => log ?? []);
@@ -83,31 +83,31 @@ export function bestView(answered: readonly Pick<StatusResponse, "log">[]): Clus
     );
   if (best !== undefined) return viewOf(best);
   if (logs.length === 0)
-    throw usageError("this server is no node of `serve paxos`, and has no members");
+    throw usageError("this server is not part of a Paxos cluster (`serve paxos`), so it has no members");
   throw logs.some(({ clusterId }) => clusterId !== undefined)
     ? new NodesStarting()
-    : new ExitError(EXIT.notApplied, "the nodes that answer do not belong to a cluster yet");
+    : new ExitError(EXIT.notApplied, "the nodes that responded do not belong to a cluster yet");
 }
 
-/** The nodes that answer belong to a cluster, and have not loaded their state yet. */
+/** Thrown when the responding nodes belong to a cluster but have not loaded their state yet. */
 export class NodesStarting extends ExitError {
   constructor() {
-    super(EXIT.notApplied, "the nodes that answer are still starting: repeat the command later");
+    super(EXIT.notApplied, "the nodes that responded are still starting: retry the command later");
   }
 }
 
-/** Whether the node whose view this is leads, and so knows the current members. */
+/** Whether the view comes from the leader, which knows the current membership. */
 export function isLeadersView({ members, seenBy }: ClusterView): boolean {
   return members.some(({ id, leads }) => leads && id === seenBy);
 }
 
-/** Returns `LEADER_MS` after the first answer, or at once if there is none. */
+/** Resolves `LEADER_MS` after the first response, or as soon as all requests have failed. */
 async function afterAnswer(
   asked: readonly Promise<NodeResponse>[],
   signal: AbortSignal,
 ): Promise<undefined> {
   const answers = asked.map(async (each) => {
-    if ((await each).type !== "responded") throw new Error("no answer");
+    if ((await each).type !== "responded") throw new Error("the node did not respond");
   });
   await Promise.any(answers)
     .then(() => delay(LEADER_MS, undefined, { signal }))
@@ -115,12 +115,12 @@ async function afterAnswer(
   return undefined;
 }
 
-/** Rejects if that node does not lead. */
+/** Rejects if the node is not the leader. */
 async function logOfLeader(asked: Promise<NodeResponse>): Promise<LogStatus> {
   const response = await asked;
   const log = response.type === "responded" ? response.status.log : undefined;
   if (log?.members.length && isLeader(log)) return log;
-  throw new Error("this node does not lead");
+  throw new Error("the node is not the leader");
 }
 
 function isLeader({ role }: LogStatus): boolean {
@@ -135,10 +135,10 @@ function noAnswer(responses: readonly NodeResponse[]): ExitError {
   const problems = responses.flatMap((each) =>
     each.type === "unreachable" ? `${each.endpoint}: ${each.problem}` : [],
   );
-  // the port of --admin-listen, which the commands of tsoracle in Rust ask
+  // UNIMPLEMENTED suggests the --admin-listen port, which Rust tsoracle's admin commands use.
   const isOther = problems.some((each) => each.includes("(UNIMPLEMENTED)"));
-  const hint = isOther ? ". Name the port for clients: no other answers these commands" : "";
-  return new ExitError(EXIT.notApplied, `no node answers: ${problems.join("; ")}${hint}`);
+  const hint = isOther ? ". Specify the client port: these commands do not work on any other port" : "";
+  return new ExitError(EXIT.notApplied, `no node responded: ${problems.join("; ")}${hint}`);
 }
 
 function viewOf({

@@ -1,4 +1,4 @@
-/** A running cluster, as the commands of `tsoracle admin` reach it. */
+/** The interface through which the `tsoracle admin` commands reach a running cluster. */
 import { setTimeout as delay } from "node:timers/promises";
 import {
   type Answer,
@@ -16,23 +16,23 @@ import { type ClusterView, NodesStarting, viewCluster } from "./cluster-view.ts"
 export interface AdminFlags extends ConnectionFlags, PeerTlsFlags {}
 
 export interface AdminCluster {
-  /** Time limit of each step of a command, retries included, ms. */
+  /** The timeout for each step of a command, including retries, in ms. */
   readonly timeoutMs: number;
-  /** As `viewCluster`. */
+  /** See `viewCluster`. */
   view(): Promise<ClusterView>;
   /**
-   * Asks the node that listens for its peers at `address`.
-   * @throws OracleError with the reason if there is no answer
+   * Sends a request to the node whose peer address is `address`.
+   * @throws OracleError with the reason if the node does not respond
    */
   ask(address: string, question: Question, timeoutMs: number): Promise<Answer>;
-  /** A monotonic clock, ms. */
+  /** Reads a monotonic clock, in ms. */
   now(): number;
   pause(ms: number): Promise<void>;
   /** Shows progress or a warning to the operator. */
   say(line: string): void;
 }
 
-/** Pause before a question is repeated, ms. */
+/** The delay before a request is retried, in ms. */
 export const AGAIN_MS = 200;
 
 export function clusterOf(flags: AdminFlags): AdminCluster {
@@ -50,7 +50,7 @@ export function clusterOf(flags: AdminFlags): AdminCluster {
   };
 }
 
-/** As `AdminCluster.view`, but waits within the time limit for nodes that are starting. */
+/** Like `AdminCluster.view`, but waits up to the timeout for nodes that are starting. */
 export async function awaitView(cluster: AdminCluster): Promise<ClusterView> {
   const deadline = cluster.now() + cluster.timeoutMs;
   for (;;) {

@@ -1,6 +1,6 @@
 /**
- * `tsoracle admin replace`: each step follows from the members as they are, so that the command can
- * be repeated after it was interrupted.
+ * `tsoracle admin replace`. Each step is derived from the current membership, so the command can be
+ * retried after an interruption.
  */
 import { messageOf } from "../../base/errors.ts";
 import { EXIT, ExitError, usageError } from "../../base/exit-codes.ts";
@@ -20,36 +20,36 @@ interface Replacement {
 type Step =
   | { readonly type: "done" }
   | { readonly type: "promote" | "remove"; readonly id: number }
-  /** The new member lacks entries, or is not connected. */
+  /** The new member is behind, or is not connected. */
   | { readonly type: "wait"; readonly why: string };
 
-/** Entries that a learner may lack when it is promoted: fewer than the leader allows. */
+/** The maximum lag, in entries, at which a learner is promoted. The leader allows more. */
 const IN_STEP = 500;
 const LOOK_EVERY_MS = 300;
 const SAY_EVERY_MS = 5_000;
 
 /** What one run of the command has done so far. */
 interface Progress {
-  /** The complete steps, in sentences. */
+  /** Descriptions of the completed steps. */
   readonly done: string[];
-  /** Whether a step with an unknown outcome was asked for since the last complete one. */
+  /** Whether a request has had an unknown outcome since the last completed step. */
   isUncertain: boolean;
 }
 
-/** @throws ExitError with `EXIT.unknown` if it fails after a step was taken, or may have been */
+/** @throws ExitError with `EXIT.unknown` if it fails after a step has, or may have, taken effect */
 export async function replaceMember(
   cluster: AdminCluster,
   wanted: Replacement,
 ): Promise<ChangeReport> {
   const { old, fresh } = wanted;
   if (old === fresh)
-    throw usageError(`node ${old} cannot replace itself: name the new node second`);
+    throw usageError(`node ${old} cannot replace itself: pass the ID of the new node as the second argument`);
   const progress: Progress = { done: [], isUncertain: false };
   try {
     await takeSteps(cluster, wanted, progress);
   } catch (error) {
     if (progress.done.length === 0 && !progress.isUncertain) throw error;
-    const uncertain = progress.isUncertain ? ["a step may have been taken, or may still be"] : [];
+    const uncertain = progress.isUncertain ? ["a step may have taken effect, or may still take effect"] : [];
     const reason = error instanceof FailedChange ? error.reason : messageOf(error);
     throw new ExitError(
       EXIT.unknown,
@@ -75,7 +75,8 @@ async function takeSteps(
   let isOldGone = false;
   for (;;) {
     const view = await awaitCurrentView(cluster, wanted, isOldGone);
-    // Only the leader knows whether it ever was a member, and whether its removal is complete (M6).
+    // Only the leader knows whether the old node was ever a member, and whether its removal is
+    // complete (M6).
     if (!isOldGone && memberOf(view, wanted.old) === undefined) {
       await change(cluster, { type: "remove", id: wanted.old as NodeId }, view);
       isOldGone = true;
@@ -90,26 +91,26 @@ async function takeSteps(
       await change(cluster, { type: step.type, id: step.id as NodeId }, view);
     } catch (error) {
       progress.isUncertain ||= exitCodeOf(error) === EXIT.unknown;
-      // It may lack few entries, and a large snapshot: the leader knows.
+      // A learner with a small lag may still need a large snapshot, which only the leader knows.
       const isEarly = error instanceof RefusedChange && error.kind === "later";
       if (!isEarly || step.type !== "promote") throw error;
       await wait(error.message);
       continue;
     }
-    const line = `node ${step.id} ${step.type === "promote" ? "votes" : "is removed"}`;
+    const line = `node ${step.id} ${step.type === "promote" ? "is a voter" : "has been removed"}`;
     progress.isUncertain = false;
     if (!progress.done.includes(line)) progress.done.push(line);
     cluster.say(line);
     isOldGone ||= step.type === "remove";
-    // Without another look at the members, which could fail although the replacement is complete.
+    // Do not fetch the membership again: that could fail although the replacement is complete.
     if (isOldGone && (step.type === "promote" || memberOf(view, wanted.fresh)?.isVoter)) return;
   }
 }
 
 /**
- * A node without a leader may know old members. A follower may too, so only the leader's view
+ * A follower, or a node without a leader, may report a stale membership, so only the leader's view
  * proves that a node is not a member.
- * @throws ExitError if there is no such view in time, or the new node is not a member
+ * @throws ExitError if no usable view arrives in time, or the new node is not a member
  */
 async function awaitCurrentView(
   cluster: AdminCluster,
@@ -120,7 +121,7 @@ async function awaitCurrentView(
   for (;;) {
     const view = await awaitView(cluster);
     const ids = view.members.map(({ id }) => id);
-    // Ids rise, so a node that knows a higher one has seen this one come.
+    // IDs increase, so a node that knows a higher ID has also seen the old node join.
     const isOldUnknown = !isOldGone && old > Math.max(...ids);
     const missing = !ids.includes(fresh) ? fresh : isOldUnknown ? old : undefined;
     const leader = view.members.find(({ leads }) => leads);
@@ -129,26 +130,27 @@ async function awaitCurrentView(
     if (isLeadersView(view))
       throw new ExitError(
         EXIT.notApplied,
-        `node ${missing} is no member: \`tsoracle admin members\` shows them. A new machine joins with \`tsoracle serve paxos --join\``,
+        `node ${missing} is not a member: \`tsoracle admin members\` lists the members. To add a machine, start it with \`tsoracle serve paxos --join\``,
       );
     if (cluster.now() >= deadline) {
       const problem =
         leader === undefined
-          ? "no node that answers knows a leader"
-          : `node ${view.seenBy} does not know node ${missing}, and the leader, node ${leader.id}, cannot be asked`;
-      throw new FailedChange(`${problem}. The command can be repeated`, false);
+          ? "none of the responding nodes knows a leader"
+          : `node ${view.seenBy} does not know node ${missing}, and the leader, node ${leader.id}, cannot be reached`;
+      throw new FailedChange(`${problem}. It is safe to retry the command`, false);
     }
     await cluster.pause(LOOK_EVERY_MS);
   }
 }
 
 /**
- * A member that answers keeps its vote until the new one has its own: so the loss of any other node
- * is survived meanwhile. One that is gone leaves first: it would only count against the majority.
+ * A connected member keeps its vote until the new member is a voter, so that the cluster tolerates
+ * the loss of any other node during the replacement. A disconnected member is removed first,
+ * because it counts towards the quorum size but cannot vote.
  */
 function nextStep(view: ClusterView, { old, fresh }: Replacement): Step {
   const [leaving, coming] = [memberOf(view, old), memberOf(view, fresh)];
-  invariant(coming !== undefined, "the view has the new member");
+  invariant(coming !== undefined, "the view includes the new member");
   if (leaving === undefined) return coming.isVoter ? { type: "done" } : promotionOf(coming);
   if (coming.isVoter || !leaving.isVoter) return { type: "remove", id: old };
   const promotion = promotionOf(coming);
@@ -167,7 +169,7 @@ function promotionOf({ id, isConnected, problem, lag }: MemberView): Step {
   if (lag === undefined || lag > IN_STEP)
     return {
       type: "wait",
-      why: `node ${id} is catching up${lag === undefined ? "" : `: it lacks ${lag} entries`}`,
+      why: `node ${id} is catching up${lag === undefined ? "" : `: it is ${lag} entries behind`}`,
     };
   return { type: "promote", id };
 }

@@ -1,4 +1,4 @@
-/** What `tsoracle admin members` and `tsoracle admin capabilities` print. */
+/** The output of `tsoracle admin members` and `tsoracle admin capabilities`. */
 
 import { aligned } from "../io/columns.ts";
 import { print } from "../io/print.ts";
@@ -26,14 +26,14 @@ export async function showCapabilities(flags: AdminFlags): Promise<void> {
   const common = commonFormat(members);
   const rows = members.map(({ id, formats, problem }) =>
     formats === undefined
-      ? [`${id}`, problem ?? "has not said yet"]
+      ? [`${id}`, problem ?? "not reported yet"]
       : [`${id}`, formats.join(", "), ""],
   );
   await print(flags, { seenBy, members, common }, [
     ...aligned(["NODE", "READS FORMATS", ""], rows),
     common === undefined
-      ? "a member has not said what it reads: only format 1 is written"
-      : `every member reads format ${common}, so entries may have it`,
+      ? "a member has not reported its formats, so only format 1 is written"
+      : `every member reads format ${common}, so new entries may use it`,
   ]);
 }
 
@@ -41,11 +41,11 @@ async function readView(flags: AdminFlags): Promise<ClusterView> {
   const cluster = clusterOf(flags);
   const view = await awaitView(cluster);
   if (!isLeadersView(view))
-    cluster.say(`no leader could be asked: what node ${view.seenBy} knows may be out of date`);
+    cluster.say(`the leader could not be reached: the view of node ${view.seenBy} may be out of date`);
   return view;
 }
 
-/** The highest format that all members read; undefined where one has not said so. */
+/** Returns the highest format that all members read, or `undefined` if one has not reported any. */
 function commonFormat(members: ClusterView["members"]): number | undefined {
   const [first = [], ...others] = members.map(({ formats }) => formats ?? []);
   const common = first.filter((format) => others.every((formats) => formats.includes(format)));
@@ -59,7 +59,10 @@ function stateOf({ isConnected, problem, lag, leads }: MemberView): string {
   return lag === 0 ? "has the whole log" : `lacks ${lag} entries`;
 }
 
-/** A learner at the address of a member that does not answer has replaced its disk. */
+/**
+ * Suggests `admin replace` for a learner that has the address of a disconnected member, which
+ * usually means that the member's disk was replaced.
+ */
 function lostMembers(members: ClusterView["members"]): readonly string[] {
   return members.flatMap(({ id, address, isVoter }) => {
     const lost = members.find(

@@ -1,6 +1,6 @@
 /**
- * `tsoracle bench`: a closed-loop load test. Each caller sends its next call when the last one has
- * ended. A line every second goes to stderr, and the report to stdout.
+ * `tsoracle bench`: a closed-loop load test. Each caller starts its next call when the previous one
+ * has completed. Progress goes to stderr once per second, and the report goes to stdout.
  */
 
 import { type Command, Option } from "commander";
@@ -16,11 +16,11 @@ import { LiveLine, reportOf, textOf } from "./report.ts";
 
 export function addBench(program: Command): void {
   addConnectionOptions(program.command("bench"))
-    .description("measure throughput, latency and errors of a server")
+    .description("measure the throughput, latency and errors of a server")
     .addOption(
       new Option(
         "--mode <mode>",
-        "what a call gets: a timestamp (ts), --batch timestamps (batch), or a value of the sequence --key, which is used up (seq)",
+        "what each call requests: one timestamp (ts), --batch timestamps (batch), or one value of the sequence --key (seq), which consumes that value",
       )
         .choices(MODES)
         .default("ts"),
@@ -30,7 +30,7 @@ export function addBench(program: Command): void {
         .argParser(parseWhole(1, GRANT_COUNT_MAX))
         .default(100),
     )
-    .option("--key <key>", "sequence that --mode seq takes values from", "tsoracle-bench")
+    .option("--key <key>", "sequence whose values --mode seq consumes", "tsoracle-bench")
     .addOption(
       new Option("--callers <n>", "number of concurrent callers, each with one call at a time")
         .argParser(parseWhole(1, 10_000))
@@ -53,7 +53,7 @@ export function addBench(program: Command): void {
       ] as const) {
         if (flags.mode === mode || command.getOptionValueSource(name) !== "cli") continue;
         throw usageError(
-          `--${name} ${flags[name]} needs --mode ${mode}, but the mode is ${flags.mode}`,
+          `--${name} ${flags[name]} requires --mode ${mode}, but the mode is ${flags.mode}`,
         );
       }
       await checkNames(flags, flags.key);
@@ -64,7 +64,7 @@ export function addBench(program: Command): void {
 async function bench(flags: BenchFlags): Promise<void> {
   const stop = new AbortController();
   const interrupt = (): void => stop.abort();
-  process.once("SIGINT", interrupt); // a second SIGINT ends the process
+  process.once("SIGINT", interrupt); // A second SIGINT terminates the process.
   const load = new Load();
   let interrupted = false;
   try {
@@ -87,8 +87,8 @@ async function bench(flags: BenchFlags): Promise<void> {
 }
 
 /**
- * Runs the callers through warm-up and measured time. Returns when the last call has ended: calls
- * that are answered after the measured time are counted separately.
+ * Runs the callers through the warm-up and the measurement, and returns when the last call has
+ * completed. Calls that complete after the measurement are counted separately.
  */
 async function run(
   load: Load,
@@ -104,7 +104,7 @@ async function run(
   const live = new LiveLine(load);
   try {
     const calling = Promise.all(Array.from({ length: callers }, () => load.keepCalling(call)));
-    // `calling` settles first only if a call was refused as invalid
+    // `calling` settles first only if a call was rejected as invalid.
     await Promise.race([calling, phases()]);
     load.end();
     await calling;

@@ -1,4 +1,4 @@
-/** The load of `tsoracle bench`: callers, what they call, and the counts and latencies. */
+/** The load generator of `tsoracle bench`. */
 import { createHistogram, type RecordableHistogram } from "node:perf_hooks";
 import { setTimeout as delay } from "node:timers/promises";
 import { messageOf, OracleError } from "../../base/errors.ts";
@@ -17,12 +17,12 @@ export interface BenchFlags extends ConnectionFlags {
   readonly warmup: number;
 }
 
-/** A caller's pause after a failure, so that callers do not spin while the server is down. */
+/** How long a caller pauses after a failure, so that it does not spin while the server is down. */
 const AFTER_FAILURE_MS = 100;
-/** Longer than any call may take. */
+/** One day, which exceeds the longest possible call. */
 const LATENCY_MAX_US = 86_400_000_000;
 
-/** The call that each caller repeats. */
+/** Returns the call that each caller repeats. */
 export function callOf(
   client: OracleClient,
   { mode, batch, key }: BenchFlags,
@@ -39,17 +39,17 @@ export function callOf(
   }
 }
 
-/** The callers, and the counts and latencies of their calls. */
+/** Runs the callers and records the counts and latencies of their calls. */
 export class Load {
-  /** Latencies of the measured calls, µs. */
+  /** Latencies of the measured calls, in µs. */
   readonly measured = newHistogram();
-  /** Latencies of the calls that succeeded since the last live line, µs. */
+  /** Latencies of the calls that succeeded since the last progress line, in µs. */
   readonly recent = newHistogram();
-  /** Number of calls that succeeded before or after the measured time. */
+  /** The number of calls that succeeded before or after the measurement. */
   unmeasured = 0;
-  /** Number of errors of the whole run, by code. */
+  /** The number of errors in the entire run, by error code. */
   readonly errors = new Map<string, number>();
-  /** The last error as the end of a message, `: ...`; empty if there was none. */
+  /** The last error, formatted as a message suffix (`: ...`). Empty if there was no error. */
   lastFailure = "";
   elapsedMs = 0;
   #phase: "warm-up" | "measured" | "ending" = "warm-up";
@@ -85,7 +85,7 @@ export class Load {
       }
       const now = performance.now();
       this.#onSuccess(Math.max(1, Math.round((now - calledAt) * 1_000)));
-      calledAt = now; // one clock reading per call
+      calledAt = now; // Reused so that each call reads the clock only once.
     }
   }
 

@@ -1,4 +1,4 @@
-/** What `tsoracle bench` prints: a live line on stderr, and the report on stdout. */
+/** The output of `tsoracle bench`: a progress line on stderr, and the report on stdout. */
 
 import { arch, cpus, release, type } from "node:os";
 import type { RecordableHistogram } from "node:perf_hooks";
@@ -39,7 +39,7 @@ export class LiveLine {
       ...(recent.count === 0 ? [] : latencies),
     ].join("  ");
     const { isTTY, columns } = process.stderr;
-    // on a terminal the line is cut: one that wraps could not be overwritten
+    // On a terminal the line is truncated, because a wrapped line cannot be overwritten.
     process.stderr.write(
       isTTY ? `\r${line.slice(0, Math.max(40, columns) - 1)}\u001b[K` : `${line}\n`,
     );
@@ -50,7 +50,7 @@ export class LiveLine {
 
 /** The output of --json. `batch` and `key` are present only in the modes that use them. */
 interface Report {
-  /** The command line that repeats this run, with all defaults. */
+  /** The command line that repeats this run, with all defaults spelled out. */
   readonly command: string;
   readonly version: string;
   readonly node: string;
@@ -164,7 +164,7 @@ function commandOf(flags: BenchFlags): string {
   return ["tsoracle bench", ...given, ...(json === true ? ["--json"] : [])].join(" ");
 }
 
-/** The report for people. */
+/** Formats the human-readable report. */
 export function textOf(report: Report): readonly string[] {
   const { latency, errors, unmeasured } = report;
   return [

@@ -1,4 +1,4 @@
-/** The commands that talk to a server: timestamps, leases and the frontier. */
+/** The client commands for timestamps, leases and the safe frontier. */
 
 import { type Command, Option } from "commander";
 import { EPOCH_ZERO, type Epoch, epochParts } from "../../base/epoch.ts";
@@ -16,12 +16,12 @@ import { addConnectionOptions, type ConnectionFlags, withClient } from "../remot
 import { warnIfGarbled } from "../remote/garbled-names.ts";
 
 const FRONTIER_HELP = `
-The safe frontier is the lowest upper bound of all live leases and of the
-timestamp window. It never goes down.`;
+The safe frontier is the lowest of the upper bounds of all live leases and of
+the timestamp window. It never decreases.`;
 
 export function addTimestamps(program: Command): void {
   addConnectionOptions(program.command("ts"))
-    .description("get timestamps; each is higher than all that were granted before")
+    .description("get timestamps, each higher than all timestamps issued before")
     .addOption(
       new Option("-n, --count <n>", "number of timestamps")
         .argParser(parseWhole(1, 10_000_000))
@@ -43,8 +43,8 @@ export function addTimestamps(program: Command): void {
     });
   program
     .command("decode")
-    .description("show the time and the counter in a timestamp; contacts no server")
-    .argument("<timestamp>", "a decimal number", parseU64)
+    .description("show the physical time and logical counter of a timestamp; works offline")
+    .argument("<timestamp>", "timestamp as a decimal number", parseU64)
     .option("--json", "print JSON; 64-bit numbers are strings")
     .action(async (value: bigint, flags: { readonly json?: boolean }) => {
       const parts = timestamp(value);
@@ -52,7 +52,7 @@ export function addTimestamps(program: Command): void {
       const time = physicalMs <= DATE_MS_MAX ? new Date(physicalMs).toISOString() : undefined;
       await print(flags, { timestamp: value, physicalMs, logical: logicalOf(parts), time }, [
         `physical ms  ${physicalMs}`,
-        `time         ${time ?? "beyond the last date"}`,
+        `time         ${time ?? "out of range for a date"}`,
         `logical      ${logicalOf(parts)}`,
       ]);
     });
@@ -61,18 +61,18 @@ export function addTimestamps(program: Command): void {
 export function addLeases(program: Command): void {
   const lease = program
     .command("lease")
-    .description("leases: the right to stamp records with times up to a bound");
-  const id = ["<id>", "id of the lease", parseU64] as const;
+    .description("manage leases, which let a holder assign its own timestamps up to a bound");
+  const id = ["<id>", "ID of the lease", parseU64] as const;
   addConnectionOptions(lease.command("acquire"))
-    .description("acquire a lease, or return the one this holder already has")
+    .description("acquire a lease, or return the holder's existing lease")
     .argument("<holder>", "name of the holder, 1 to 128 bytes")
     .addOption(
-      new Option("--holder-epoch <n>", "replaces a lease that this holder has with a lower epoch")
+      new Option("--holder-epoch <n>", "epoch of the holder; a higher epoch supersedes the holder's existing lease")
         .argParser(parseU64)
         .default(0n, "0"),
     )
     .addOption(
-      new Option("--ttl <time>", "time until the lease expires, if it is not renewed")
+      new Option("--ttl <time>", "time to live: the lease expires after this time unless it is renewed")
         .argParser(parseDuration)
         .default(10_000, "10s"),
     )
@@ -104,7 +104,7 @@ export function addLeases(program: Command): void {
       });
     });
   addConnectionOptions(lease.command("release"))
-    .description("end a lease; an unknown id is no error")
+    .description("release a lease; succeeds even if the ID is unknown")
     .argument(...id)
     .action(async (leaseId: bigint, flags: ConnectionFlags) => {
       await withClient(flags, async (client) => {
@@ -118,7 +118,7 @@ function boundsOf({ upperBoundMs, expiresAtMs }: LeaseGrant): readonly string[] 
   return [`upper bound  ${upperBoundMs} ms`, `expires at   ${expiresAtMs} ms`];
 }
 
-/** The grant as JSON, with the names and types of the protocol. */
+/** Converts a grant for JSON output, using the field names and types of the protocol. */
 function wireOf({ upperBoundMs, expiresAtMs, epoch }: LeaseGrant): object {
   return {
     tsUpperBound: BigInt(upperBoundMs),

@@ -1,6 +1,6 @@
 /**
- * The `seq` commands. `next` goes through `OracleClient`; the others are not part of its API, so
- * they call the leader directly.
+ * The `seq` commands. `next` uses `OracleClient`. The other operations are not part of its API, so
+ * those commands call the leader directly.
  */
 import { type Command, Option } from "commander";
 import { epochParts } from "../../base/epoch.ts";
@@ -22,26 +22,27 @@ import { withLeader } from "../remote/leader-calls.ts";
 import { initSequences, listClaims, listSequences } from "../remote/sequences.ts";
 
 const INIT_HELP = `
-FILE has a row for each sequence: the key and the next value, which is one more
-than the highest value in use. It may also have the three columns of \`seq list\`,
-of which the last one counts. Columns are separated by tabs, commas, semicolons
-or bars. Quoted cells, a header, titles and the tables of psql and mysql are
-recognised. A list that is ambiguous or was cut off is refused.
+The --from file has one row per sequence: the key and the next value, which is
+one more than the highest value in use. The three-column output of \`seq list\` is
+also accepted; its last column is the next value. Columns are separated by tabs,
+commas, semicolons or vertical bars. Quoted cells, a header, titles and the
+table output of psql and mysql are recognised. An ambiguous or truncated list is
+rejected.
 
-With tabs, \\t, \\n, \\r, \\" and \\\\ in a key stand for a tab, a line feed, a
-carriage return, a quotation mark and a backslash.
+In a tab-separated list, \\t, \\n, \\r, \\" and \\\\ in a key stand for a tab, a line
+feed, a carriage return, a quotation mark and a backslash.
 
-Nothing is changed if a line is wrong, or names a sequence that has granted
-values and began elsewhere. A run that was cut off can be repeated: a sequence
-that began where its line says counts as done.
+Nothing is changed if a line is invalid, or if its sequence has already issued
+values and has a different first value. An interrupted run is safe to retry:
+sequences that already have the listed first value are skipped.
 
-A KEY that begins with a hyphen comes last: seq init --first 7 -- -key`;
+If a key begins with a hyphen, put it last: seq init --first 7 -- -key`;
 
 export function addSequences(program: Command): void {
-  const seq = program.command("seq").description("gapless sequences, one per key");
+  const seq = program.command("seq").description("use and manage gapless sequences, one per key");
   const key = ["<key>", "name of the sequence, 1 to 128 bytes of UTF-8"] as const;
   addConnectionOptions(seq.command("next"))
-    .description("take the next values; after exit code 4 they may be used up, see the message")
+    .description("allocate the next values; exit code 4 means that they may have been consumed, and the error message has the details")
     .argument(...key)
     .addOption(
       new Option("-n, --count <n>", "number of values")
@@ -50,12 +51,12 @@ export function addSequences(program: Command): void {
     )
     .option(
       "--claim <text>",
-      "what the values are for, such as an order's id: the same claim gets the same values again",
+      "idempotency key, such as an order ID: the same claim always returns the same values",
     )
     .addOption(
       new Option(
         "--since <time>",
-        "when nobody had used the claim yet, like 2026-12-24T12:00Z: for servers that forget old ones",
+        "a time before the claim was first used, such as 2026-12-24T12:00Z; needed if the server expires claims (--claim-retention)",
       ).argParser(parseTime),
     )
     .action(async (name: string, flags: NextFlags) => {
@@ -78,7 +79,7 @@ export function addSequences(program: Command): void {
       });
     });
   addConnectionOptions(seq.command("peek"))
-    .description("show the next value without taking it")
+    .description("show the next value without allocating it")
     .argument(...key)
     .action(async (name: string, flags: ConnectionFlags) => {
       await withLeader(flags, async (calls) => {
@@ -87,9 +88,9 @@ export function addSequences(program: Command): void {
       });
     });
   addConnectionOptions(seq.command("claims"))
-    .description("list who has which values: claim, first value, next value")
+    .description("list the claims of a sequence: claim, first value, next value")
     .argument(...key)
-    .addOption(new Option("--number <n>", "only the claim with this value").argParser(parseU64))
+    .addOption(new Option("--number <n>", "show only the claim that received this value").argParser(parseU64))
     .action(async (name: string, flags: ConnectionFlags & { readonly number?: bigint }) => {
       await withLeader(flags, (calls) =>
         printList(flags, "claims", listClaims(calls, { key: name, number: flags.number }), {
@@ -111,19 +112,19 @@ interface NextFlags extends ConnectionFlags {
 
 function warnOfEarlyTime(since: Date): void {
   process.stderr.write(
-    `warning: --since is ${since.toISOString()}, before the year 2000: a number counts milliseconds since 1970, not seconds. Once the server has forgotten any claim, it refuses new claims with this time\n`,
+    `warning: --since is ${since.toISOString()}, before the year 2000: a number is read as milliseconds since 1970, not seconds. Once any claim has expired, the server rejects new claims with this time\n`,
   );
 }
 
-/** Says how the values can be had that may have been taken. */
+/** Adds instructions for retrieving values that may have been allocated. */
 function withNextStep(error: unknown): unknown {
   if (!(error instanceof OracleError) || error.claim === undefined) return error;
   const { code, detail, claim, cause } = error;
-  const step = `to get what was taken, repeat the command within an hour with --claim ${claim}`;
+  const step = `to retrieve any values that were allocated, repeat the command within an hour with --claim ${claim}`;
   return new OracleError(code, `${detail}; ${step}`, { cause, claim });
 }
 
-/** The values are granted, and no other caller gets them. */
+/** Creates the error for values that were allocated but not printed. They are never reissued. */
 function lostBlock(
   { key, start, count }: { readonly key: string; readonly start: bigint; readonly count: number },
   reason: unknown,
@@ -131,12 +132,12 @@ function lostBlock(
   const of = `of ${JSON.stringify(key)}`;
   const what =
     count === 1
-      ? `value ${start} ${of} is used up, but was not printed`
-      : `values ${start} to ${start + BigInt(count) - 1n} ${of} are used up, but not all were printed`;
+      ? `value ${start} ${of} was allocated but not printed`
+      : `values ${start} to ${start + BigInt(count) - 1n} ${of} were allocated, but not all were printed`;
   return new ExitError(EXIT.unknown, `${what}: ${messageOf(reason)}`);
 }
 
-/** Adds the size of the key to the server's refusal, which does not say what is wrong with it. */
+/** Adds the key's size to the server's error, which does not explain why the key is invalid. */
 async function sized<T>(key: string, reply: Promise<T>): Promise<T> {
   return reply.catch((error: unknown) => {
     if (!(error instanceof ExitError) || error.exitCode !== EXIT.usage) throw error;
@@ -151,9 +152,9 @@ interface InitFlags extends ConnectionFlags {
 
 function addInit(seq: Command): void {
   addConnectionOptions(seq.command("init"))
-    .description("set the first value of sequences that have granted none yet")
+    .description("set the first value of sequences that have not issued any values")
     .argument("[key]", "name of the sequence, 1 to 128 bytes of UTF-8")
-    .addOption(new Option("--first <n>", "the first value").argParser(parseU64))
+    .addOption(new Option("--first <n>", "first value of the sequence").argParser(parseU64))
     .option("--from <file>", "read keys and first values from a file, or - for standard input")
     .addHelpText("after", INIT_HELP)
     .action(async (key: string | undefined, flags: InitFlags) => {
@@ -161,7 +162,7 @@ function addInit(seq: Command): void {
       if (from !== undefined && key === undefined && first === undefined)
         return initFrom(from, flags);
       if (key === undefined || first === undefined || from !== undefined)
-        throw usageError("seq init needs either a KEY and --first N, or --from FILE");
+        throw usageError("seq init requires either KEY and --first N, or --from FILE");
       await checkNames(flags, key);
       await withLeader(flags, async (calls) => {
         const { sequence } = await sized(key, calls.value("initSeq", { key, first }));
@@ -177,12 +178,12 @@ async function initFrom(file: string, flags: ConnectionFlags): Promise<void> {
     return initSequences(calls, name, sequences);
   });
   await print(flags, { sequences: sequences.length, set, before }, [
-    `${sequences.length} sequences: ${set} set, ${before} had begun there before`,
+    `${sequences.length} sequences: ${set} set, ${before} already set`,
   ]);
 }
 
 const LISTED_IN_ETCD =
-  "list those that this etcd cluster holds, HOST:PORT,HOST:PORT,HOST:PORT; asks no server";
+  "read directly from this etcd cluster instead of a server: HOST:PORT,HOST:PORT,HOST:PORT";
 
 interface ListFlags extends ConnectionFlags, EtcdFlags {
   readonly limit?: number;
@@ -195,14 +196,15 @@ function addList(seq: Command): void {
   const command: Command = addConnectionOptions(seq.command("list"))
     .description("list the sequences: key, first value, next value")
     .addOption(
-      new Option("--limit <n>", "maximum number of sequences").argParser(parseWhole(1, 1_000_000)),
+      new Option("--limit <n>", "maximum number of sequences to list").argParser(parseWhole(1, 1_000_000)),
     )
     .option("--after <key>", "list only the keys after this one", "")
-    // without a variable: a machine that sets it for its node would never ask the server
-    .option("--data-dir <dir>", "list those in the directory of a stopped node; asks no server")
+    // This option has no environment variable. Otherwise, on a machine that sets the variable for
+    // its node, the command would never query the server.
+    .option("--data-dir <dir>", "read from the data directory of a stopped node instead of a server")
     .option(
       "--with-undecided",
-      "with --data-dir: include the last entries of the log, which may be undecided",
+      "with --data-dir: include the last log entries, which may be undecided",
     )
     .action(async (flags: ListFlags) => {
       const { dataDir, etcdEndpoints } = flags;
@@ -217,7 +219,7 @@ function addList(seq: Command): void {
       const place = await existingPlace(command, flags);
       await printed(storedSequences(place, { ...flags, reporter: stderrReporter }));
     });
-  // without a variable, too
+  // Like --data-dir, this option has no environment variable.
   addEtcdOptions(command, new Option("--etcd-endpoints <list>", LISTED_IN_ETCD));
 }
 

@@ -17,7 +17,7 @@ export function addCluster(program: Command): void {
   program
     .command("cluster")
     .description(
-      "run three nodes on this machine, to try out a cluster; the next start continues with their data",
+      "run a three-node cluster on this machine for evaluation; its data is kept across restarts",
     )
     .addOption(
       option(
@@ -28,9 +28,9 @@ export function addCluster(program: Command): void {
     .addOption(
       option(
         "--ports <a,b,c>",
-        "ports for clients, on 127.0.0.1 (default: as at the last start; the first start takes 50551 to 50553, or others if one is in use)",
+        "client ports on 127.0.0.1 (default: the ports of the previous run; on the first run 50551 to 50553, or free ports if any of those is in use)",
       )
-        // without the second argument, the value of an earlier use of the flag: the last one counts
+        // Ignore commander's second argument, the previous value, so that the last flag wins.
         .argParser((text) => parsePorts(text)),
     )
     .addOption(maxClockJump())
@@ -43,5 +43,5 @@ export function addCluster(program: Command): void {
 function parsePorts(text: string): readonly number[] {
   const ports = text.split(",").map(parseWhole(1, 65_535));
   if (ports.length === 3 && new Set(ports).size === 3) return ports;
-  throw new InvalidArgumentError(`"${text}" is not three different ports, like 50551,50552,50553.`);
+  throw new InvalidArgumentError(`"${text}" is not a list of three different ports, such as 50551,50552,50553.`);
 }

@@ -1,6 +1,6 @@
 /**
- * The ports of `tsoracle cluster`. The nodes' addresses for each other are part of the cluster's
- * configuration, so every start must use the same ones: a file in the data directory keeps them.
+ * Chooses the ports of `tsoracle cluster`. The peer addresses are part of the cluster's
+ * configuration and must be the same at every start, so they are stored in the data directory.
  */
 import { once } from "node:events";
 import { readFile, rename, writeFile } from "node:fs/promises";
@@ -13,15 +13,15 @@ import { isErrno, listIfExists } from "../../disk/disk.ts";
 import { nodeDisk } from "../../disk/node-disk.ts";
 
 interface Ports {
-  /** Ports of nodes 1, 2 and 3 for clients. */
+  /** The client ports of nodes 1, 2 and 3. */
   readonly clients: readonly number[];
-  /** Ports of nodes 1, 2 and 3 for each other. They never change after the first start. */
+  /** The peer ports of nodes 1, 2 and 3. They never change after the first start. */
   readonly peers: readonly number[];
-  /** Ports of nodes 1, 2 and 3 for metrics and the status page. */
+  /** The ports of nodes 1, 2 and 3 for metrics and the status page. */
   readonly metrics: readonly number[];
 }
 
-/** A directory of an earlier release has no ports for metrics. */
+/** A directory written by an earlier release has no metrics ports. */
 type LastPorts = Omit<Ports, "metrics"> & Partial<Pick<Ports, "metrics">>;
 
 export interface ClusterPlan extends Ports {
@@ -29,18 +29,18 @@ export interface ClusterPlan extends Ports {
 }
 
 const FILE = "cluster.json";
-/** Becomes `FILE` once it is complete. An interrupted start can leave it behind. */
+/** Renamed to `FILE` once it is complete. An interrupted start can leave it behind. */
 const UNFINISHED = `${FILE}.tmp`;
 const PREFERRED = [50_551, 50_552, 50_553] as const;
 const PREFERRED_METRICS = [9_551, 9_552, 9_553] as const;
-/** Free ports that the system chooses. */
+/** Port 0 lets the operating system choose a free port. */
 const ANY = [0, 0, 0] as const;
 
 /**
- * Chooses the ports. If they are not those of the last start, writes them to the data directory,
- * which it creates. `clientPorts` are those that the user asked for.
- * @throws OracleError for a directory that holds something else; ExitError for a port that cannot
- * be used, or if the ports cannot be written.
+ * Chooses the ports and, if they differ from those of the previous run, stores them in the data
+ * directory, which is created if necessary. `clientPorts` are the ports that the user requested.
+ * @throws OracleError if the directory contains other data; ExitError if a port is unavailable or
+ * the ports cannot be stored.
  */
 export async function planCluster(
   directory: string,
@@ -51,7 +51,7 @@ export async function planCluster(
   const peers = last?.peers ?? ANY;
   const ports = await firstFree(
     (clients === undefined ? [PREFERRED, ANY] : [clients]).flatMap((each) =>
-      // nothing depends on the ports for metrics: others will do
+      // Nothing depends on the metrics ports, so any free ports are acceptable.
       [last?.metrics ?? PREFERRED_METRICS, ANY].map((metrics) => [...each, ...peers, ...metrics]),
     ),
   );
@@ -65,8 +65,8 @@ export async function planCluster(
 }
 
 /**
- * Replaces the file in one step. If this is interrupted, the ports of the last start must remain:
- * without them, the nodes' data cannot be used.
+ * Replaces the file atomically. The previous ports must survive an interruption, because the nodes'
+ * data cannot be used without them.
  */
 async function writePorts(directory: string, ports: Ports): Promise<void> {
   await nodeDisk.makeDirectory(directory);
@@ -81,7 +81,7 @@ async function writePorts(directory: string, ports: Ports): Promise<void> {
   }
 }
 
-/** The ports of the last start; `undefined` if this is the first. */
+/** Returns the ports of the previous run, or `undefined` on the first run. */
 async function readPorts(directory: string): Promise<LastPorts | undefined> {
   const found = await listIfExists(nodeDisk, directory);
   const names = found.filter((name) => name !== UNFINISHED);
@@ -89,9 +89,9 @@ async function readPorts(directory: string): Promise<LastPorts | undefined> {
   const fault = (why: string): OracleError =>
     new OracleError(
       "TSO_WRONG_FORMAT",
-      `${directory} is not a directory of \`tsoracle cluster\`: ${why}. Check --data-dir; a cluster in another directory begins every sequence at 0`,
+      `${directory} is not a \`tsoracle cluster\` directory: ${why}. Check --data-dir; a cluster in a new directory starts every sequence at 0`,
     );
-  if (!names.includes(FILE)) throw fault(`it holds ${names[0]} but no ${FILE}`);
+  if (!names.includes(FILE)) throw fault(`it contains ${names[0]} but no ${FILE}`);
   try {
     const text = await readFile(join(directory, FILE), "utf8");
     const { clients, peers, metrics }: LastPorts = JSON.parse(text);
@@ -102,12 +102,12 @@ async function readPorts(directory: string): Promise<LastPorts | undefined> {
   } catch (error) {
     throw fault(`${FILE}: ${messageOf(error)}`);
   }
-  throw fault(`${FILE} does not have three ports for each purpose`);
+  throw fault(`${FILE} does not list three valid ports for each purpose`);
 }
 
 /**
- * The first of `choices` whose ports are free, as `freePorts` returns it.
- * @throws ExitError about the last one, if none is
+ * Returns the result of `freePorts` for the first choice whose ports are all free.
+ * @throws ExitError for the last choice if no choice is free
  */
 async function firstFree(choices: readonly (readonly number[])[]): Promise<readonly number[]> {
   const [choice = [], ...others] = choices;
@@ -116,8 +116,8 @@ async function firstFree(choices: readonly (readonly number[])[]): Promise<reado
 }
 
 /**
- * `ports`, with a free port for each 0.
- * @throws ExitError naming a port that is in use, or that this user may not use.
+ * Returns `ports` with each 0 replaced by a free port.
+ * @throws ExitError if a port is in use, or this user is not permitted to use it.
  */
 async function freePorts(ports: readonly number[]): Promise<readonly number[]> {
   const servers = ports.map((port) => createServer().listen(port, "127.0.0.1"));

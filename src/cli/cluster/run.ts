@@ -1,6 +1,4 @@
-/**
- * Runs the processes of `tsoracle cluster`: restarts a killed node, and stops all nodes together.
- */
+/** Supervises the nodes of `tsoracle cluster`: restarts killed nodes and stops all together. */
 
 import { type ChildProcess, spawn } from "node:child_process";
 import { once } from "node:events";
@@ -19,20 +17,20 @@ import type { ClusterPlan } from "./plan.ts";
 const COMMAND = fileURLToPath(new URL("../../../bin/tsoracle.js", import.meta.url));
 const IDS = [1, 2, 3] as const;
 /**
- * Delay before a killed node is restarted: long enough to see that the other nodes continue without
- * it.
+ * The delay before a killed node is restarted. It is long enough for the user to see that the other
+ * nodes continue without it.
  */
 const RESTART_DELAY_MS = 5_000;
 /**
- * A module that each node loads first. It ends the node when this process ends, even if this
- * process was killed and could not send a signal.
+ * A module that each node preloads. It stops the node when this process exits, even if this process
+ * was killed and could not send a signal.
  */
 const END_TOGETHER =
   'data:text/javascript,process.on("disconnect",()=>process.kill(process.pid,"SIGTERM"));process.channel.unref()';
 
 /**
  * Returns when a signal has stopped all nodes.
- * @throws ExitError if two nodes have failed: the third alone has no majority, and cannot serve.
+ * @throws ExitError if two nodes have failed, because the third has no quorum.
  */
 export async function runCluster(plan: ClusterPlan, clock: ClockFlags): Promise<void> {
   const cluster = new Cluster(plan, clock);
@@ -41,7 +39,7 @@ export async function runCluster(plan: ClusterPlan, clock: ClockFlags): Promise<
     cluster.stop();
   };
   onStopSignals({ stop, force: () => cluster.kill() });
-  onReloadSignal(() => say("SIGHUP: the nodes go on; SIGTERM stops them"));
+  onReloadSignal(() => say("SIGHUP: ignored; send SIGTERM to stop the nodes"));
   await cluster.run();
   say(`stopped; the next start continues with the data in ${plan.directory}`);
 }
@@ -51,7 +49,7 @@ class Cluster {
   readonly #clock: ClockFlags;
   readonly #nodes = new Map<number, ChildProcess>();
   readonly #stopping = new AbortController();
-  /** Why nodes have failed, one text each. */
+  /** The failure reason of each failed node. */
   readonly #faults: string[] = [];
   #hasLed = false;
 
@@ -66,14 +64,14 @@ class Cluster {
     try {
       await Promise.all(running);
     } catch (error) {
-      this.stop(); // the other nodes would keep running without a supervisor
+      this.stop(); // Otherwise the other nodes would keep running unsupervised.
       await Promise.allSettled(running);
       throw error;
     }
     if (this.#faults.length > 1)
       throw new ExitError(
         EXIT.failed,
-        `two of three nodes have failed, and one alone cannot serve: ${this.#faults.join("; ")}`,
+        `two of three nodes have failed, so the cluster has no quorum: ${this.#faults.join("; ")}`,
       );
   }
 
@@ -87,12 +85,12 @@ class Cluster {
     for (const node of this.#nodes.values()) node.kill("SIGKILL");
   }
 
-  /** Starts a node, and restarts it after it was killed or stopped, but not after it has failed. */
+  /** Starts a node, and restarts it if it is killed or stopped, but not if it fails. */
   async #keepRunning(id: number): Promise<void> {
     const { signal } = this.#stopping;
     for (let isFirst = true; !signal.aborted; isFirst = false) {
       const node = this.#start(id, isFirst);
-      const ended = once(node, "close"); // once its log is complete
+      const ended = once(node, "close"); // Unlike "exit", "close" waits until the log is complete.
       say(
         isFirst
           ? `  node ${id}  ${this.#endpoint(id)}  pid ${node.pid}  log ${this.#logOf(id)}  metrics ${this.#metricsOf(id)}`
@@ -108,7 +106,7 @@ class Cluster {
     }
   }
 
-  /** A clock is accepted once, at the node's first start. */
+  /** `--accept-clock-jump` is passed only at the node's first start. */
   #start(id: number, isFirst: boolean): ChildProcess {
     const { maxClockJump } = this.#clock;
     const { directory, clients, peers } = this.#plan;
@@ -133,8 +131,8 @@ class Cluster {
       ["--import", END_TOGETHER, COMMAND, "serve", "paxos", ...args],
       {
         stdio: ["ignore", "ignore", "pipe", "ipc"],
-        // Ctrl-C signals the whole process group of a terminal. The signal from `stop` would then
-        // be the node's second one, which ends it without a clean close.
+        // Ctrl-C signals the terminal's entire process group. The signal from `stop` would then be
+        // the node's second signal, which skips the graceful shutdown.
         detached: true,
         env: Object.fromEntries(
           Object.entries(process.env).filter(([name]) => !name.startsWith("TSORACLE_")),
@@ -146,7 +144,7 @@ class Cluster {
     return node;
   }
 
-  /** Writes what the node logs to its file, which it closes, and tells when the node leads. */
+  /** Copies the node's stderr to `log`, closes `log` afterwards, and reports leadership. */
   #follow(id: number, node: ChildProcess, log: number): void {
     const { stderr } = node;
     if (stderr === null) return;
@@ -154,7 +152,7 @@ class Cluster {
       try {
         writeSync(log, bytes);
       } catch {
-        // a full disk: the node goes on without its log
+        // If the disk is full, the node keeps running without its log file.
       }
     });
     stderr.once("close", () => closeSync(log));
@@ -179,7 +177,7 @@ Ctrl-C stops all three.
   }
 
   #onFault(id: number, reason: string): void {
-    say(`node ${id} has failed and is not restarted: ${reason}`);
+    say(`node ${id} has failed and will not be restarted: ${reason}`);
     this.#faults.push(`node ${id}: ${reason}`);
     if (this.#faults.length > 1) this.stop();
   }
@@ -197,7 +195,7 @@ Ctrl-C stops all three.
   }
 }
 
-/** The last line of a node's log says why it ended. */
+/** Returns the last line of a node's log, which contains the reason for its exit. */
 async function reasonIn(log: string): Promise<string> {
   return (
     (await readFile(log, "utf8"))

@@ -15,11 +15,11 @@ import { Progress, stderrReporter } from "../io/progress.ts";
 import { unusableText } from "./snapshot-report.ts";
 
 export interface Inspection {
-  /** For JSON. */
+  /** The output for `--json`. */
   readonly report: object;
-  /** For people: a row each. */
+  /** The human-readable output, one row per entry. */
   readonly lines: Readonly<Record<string, string>>;
-  /** What is wrong although the files could be read. */
+  /** A problem that was found although the files could be read. */
   readonly fault?: string | undefined;
 }
 
@@ -84,7 +84,7 @@ async function inspectStoppedNode(
         cluster === undefined
           ? "none yet"
           : `${cluster}, ${founding.type === "pledged" ? "not formed yet" : `members ${members?.join(", ")}`}`,
-      ...(superseded && { superseded: `${superseded.path} keeps this node from starting` }),
+      ...(superseded && { superseded: `${superseded.path} prevents this node from starting` }),
       log:
         log === undefined
           ? "none yet"
@@ -108,7 +108,7 @@ function filesOf({ entries, frames, segments, torn }: StoppedWal): object {
   return { entries, frames, segments, torn };
 }
 
-/** The addresses that `set-addresses` has written, if there are any. */
+/** Reads the addresses that `set-addresses` has written, if any. */
 async function inspectAddresses(
   cluster: string | undefined,
   directory: string,
@@ -120,7 +120,7 @@ async function inspectAddresses(
   }
 }
 
-/** An application of its own may use the log: that is no damage. */
+/** An unreadable oracle state is not reported as damage: a custom application may own the log. */
 async function inspectState(
   stopped: StoppedLog,
 ): Promise<{ readonly report: object; readonly line: string }> {
@@ -165,7 +165,7 @@ function fileRows({
   return {
     files: `${frames} frames, in ${segments.first === segments.last ? `segment ${segments.first}` : `segments ${segments.first} to ${segments.last}`}`,
     end: torn
-      ? "an unfinished write, left by a crash: the next start removes it. It was never acknowledged"
+      ? "an incomplete write from a crash; it was never acknowledged, and the next start removes it"
       : "clean",
   };
 }

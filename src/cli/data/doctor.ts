@@ -1,4 +1,4 @@
-/** `tsoracle doctor` and `snapshot inspect`: verify stored data and describe it. Both only read. */
+/** `tsoracle doctor` and `snapshot inspect`: read-only commands that verify stored data. */
 import type { Command } from "commander";
 import { EXIT, ExitError } from "../../base/exit-codes.ts";
 import type { StatePlace } from "../../recovery/state/place.ts";
@@ -14,9 +14,9 @@ export function addDoctor(program: Command): void {
   const command = program
     .command("doctor")
     .description(
-      "verify the files of a stopped node, or what etcd holds, and show it; changes nothing",
+      "verify and summarise the data of a stopped node or in etcd (read-only)",
     );
-  addPlaceOptions(command, "directory of a stopped node, single or of a cluster")
+  addPlaceOptions(command, "data directory of a stopped single server or cluster node")
     .option("--json", "print JSON")
     .action(async (flags: DoctorFlags) => {
       const place = await existingPlace(command, flags);
@@ -48,9 +48,9 @@ export function addSnapshots(program: Command): void {
     .description("verify snapshots")
     .command("inspect")
     .description(
-      "verify a snapshot, an exported file, or all snapshots of a stopped node; changes nothing",
+      "verify a snapshot, an export, a backup, or all snapshots of a stopped node (read-only)",
     )
-    .argument("<path>", "a file, or the directory of a stopped node of a cluster")
+    .argument("<path>", "a file, or the data directory of a stopped cluster node")
     .option("--json", "print JSON")
     .action(async (path: string, flags: { readonly json?: boolean }) => {
       const { inspectSnapshots } = await import("./snapshot-report.ts");

@@ -1,4 +1,4 @@
-/** Reads what etcd holds for `tsoracle doctor`. Servers may keep running. */
+/** Reads the state in etcd for `tsoracle doctor`. The servers may keep running. */
 
 import { type EtcdPlace, findFault } from "../../recovery/state/etcd.ts";
 import { holdsText } from "../../recovery/state/stopped-node.ts";
@@ -41,7 +41,7 @@ export async function inspectEtcd(access: EtcdPlace): Promise<Inspection> {
         ...Object.fromEntries(
           (status?.members ?? []).map(({ endpoint, version, problem }, at) => [
             `member ${at + 1}`,
-            `${endpoint}, ${problem ?? `etcd ${version ?? "of an unknown release"}`}`,
+            `${endpoint}, ${problem ?? `etcd ${version ?? "(unknown version)"}`}`,
           ]),
         ),
         ...Object.fromEntries(
@@ -55,8 +55,8 @@ export async function inspectEtcd(access: EtcdPlace): Promise<Inspection> {
 
 function servesText(leader: Leader | undefined): string {
   if (leader === undefined) return "no server";
-  if (leader.instance.startsWith(SET_BACK)) return "no server may: etcd was set back";
-  return leader.endpoint === "" ? "none: an import holds it" : leader.endpoint;
+  if (leader.instance.startsWith(SET_BACK)) return "no server can serve: etcd was rolled back";
+  return leader.endpoint === "" ? "no server: an import holds the lock" : leader.endpoint;
 }
 
 function lastCommit({ reign, commit }: { readonly reign: bigint; readonly commit: number }) {

@@ -1,4 +1,4 @@
-/** The commands `export`, `import` and `backup`. */
+/** The `export`, `import` and `backup` commands. */
 import type { Command } from "commander";
 import { usageError } from "../../base/exit-codes.ts";
 import type { Imported } from "../../recovery/import.ts";
@@ -20,33 +20,37 @@ import { addConnectionOptions, type ConnectionFlags } from "../remote/connection
 import { withLeader } from "../remote/leader-calls.ts";
 
 const EXPORT_HELP = `
-Of a node of a cluster: the state after the last entry of the log that this node
-knows to be decided. The cluster may have granted more. To have all of it, stop
-all nodes, and export the one for which \`tsoracle doctor\` shows the highest
-\`accepted\`, then the longest log, with --with-undecided.
+For a cluster node, the export contains the state after the last log entry that
+the node knows to be decided. The cluster may have issued more values. For a
+complete export, stop all nodes and run \`tsoracle doctor\` on each. Choose the
+node with the highest \`accepted\` ballot (on a tie, the longest log), and export
+it with --with-undecided.
 
-Of servers on etcd: all that they have granted. Stop all of them first.`;
+For etcd, the export contains everything that the servers have issued. Stop all
+servers first.`;
 
 const IMPORT_HELP = `
-The node then grants no timestamp and no value of a sequence that the exported
-node had granted. Importing a file again changes nothing.
+After the import, the target never issues a timestamp or sequence value that is
+recorded as issued in the file. Importing the same export again changes nothing.
 
-With --endpoints: into a server or cluster that runs, and has granted nothing
-yet. Start its clients afterwards. A file with claims or leases is refused.
+With --endpoints, the target is a running server or cluster that has not issued
+any values yet. Start its clients only after the import. A backup, or a file
+that contains claims or leases, is rejected.
 
-Into etcd: stop all servers that use it first. If a large import is cut off, no
-server serves until it was repeated.
+To import into etcd, first stop all servers that use it. If a large import is
+interrupted, no server can serve until you run the import again.
 
-A file of \`tsoracle backup\` lacks what the server granted afterwards, so one of
-these is needed, or both:
-  --sequences FILE  keys and next values from your own records: one more than
-                    the highest number in use
-  --skip N          each sequence continues at least N values after the backup
-A sequence that was made after the backup begins at 0 if FILE does not have it,
-and claims that were made after it are lost. The import can be repeated with a
-corrected list: it only raises values.
-Timestamps go on above the present time and the longest lease. Use a backup only
-if the old server, or all of its cluster, is gone for good.`;
+A file from \`tsoracle backup\` does not include the values issued after the
+backup, so it requires one or both of these options:
+  --sequences FILE  keys and next values from your own records; the next value
+                    is one more than the highest value in use
+  --skip N          advance each sequence at least N values past the backup
+
+A sequence created after the backup starts at 0 unless it is listed in FILE, and
+claims made after the backup are lost. An import only raises values, so you can
+run it again with a corrected list. Timestamps resume above the current time
+plus the longest lease TTL. Restore a backup only if the old server, or its
+entire cluster, is permanently lost.`;
 
 interface ExportFlags extends PlaceFlags {
   readonly withUndecided?: boolean;
@@ -56,11 +60,11 @@ interface ExportFlags extends PlaceFlags {
 export function addExport(program: Command): void {
   const command = program
     .command("export")
-    .description("write the state of a stopped node, or of stopped servers on etcd, to a file")
+    .description("export the state of a stopped node, or of stopped servers on etcd, to a file")
     .addHelpText("after", EXPORT_HELP);
-  addPlaceOptions(command, "directory of the stopped node")
+  addPlaceOptions(command, "data directory of the stopped node")
     .argument("<file>", "file to create, or - for standard output")
-    .option("--with-undecided", "include the last entries of the log, which may be undecided")
+    .option("--with-undecided", "include the last log entries, which may be undecided")
     .option("--json", "print JSON")
     .action(async (file: string, flags: ExportFlags) => {
       const place = await existingPlace(command, flags);
@@ -87,28 +91,28 @@ export function addImport(program: Command): void {
   const command = program
     .command("import")
     .description(
-      "merge an exported state, or a backup, into a stopped single node, or into etcd; or begin a running cluster with it",
+      "import an export or a backup into a stopped single server or etcd, or an export into a new running cluster",
     )
     .addHelpText("after", IMPORT_HELP);
-  addMissingOptions(addPlaceOptions(command, "directory of the stopped node; created if missing"));
+  addMissingOptions(addPlaceOptions(command, "data directory of the stopped single server; created if missing"));
   addConnectionOptions(command)
     .argument(
       "<file>",
-      "a file of `tsoracle export` or `tsoracle backup` (- for standard input), a receipt of `tsoracle takeover`, or of the original tsoracle: the directory of a stopped server, or its receipt (`export file`)",
+      "a file from `tsoracle export` or `tsoracle backup` (- for standard input), a receipt from `tsoracle takeover`, the directory of a stopped Rust tsoracle server, or the receipt from that server's `export file`",
     )
     .action(async (file: string, flags: ImportFlags) => {
       const given = (name: keyof ImportFlags) => command.getOptionValueSource(name) === "cli";
       if (given("endpoints")) {
         if (NOT_RUNNING.some(given))
           throw usageError(
-            "--endpoints names a server that runs, and goes together with none of --data-dir, --etcd-endpoints, --sequences, --skip and --above",
+            "--endpoints imports into a running server, and cannot be combined with --data-dir, --etcd-endpoints, --sequences, --skip or --above",
           );
         return importRunning(file, flags);
       }
       const place = await placeOf(command, flags);
       if (file === "-" && flags.sequences === "-")
         throw usageError(
-          "the file and --sequences cannot both be standard input: name a file for one",
+          "the file and --sequences cannot both be standard input: specify a path for one of them",
         );
       const since = await readGrantedSince(flags);
       const { importState } = await import("../../recovery/import.ts");
@@ -133,7 +137,7 @@ async function importRunning(file: string, flags: ImportFlags): Promise<void> {
   const { importIntoRunning } = await import("./import-running.ts");
   const { set, before } = await importIntoRunning(file, flags);
   await print(flags, { file, endpoints, sequences: set + before, set, before }, [
-    `imported ${inputName(file)} into ${endpoints.join(", ")}: ${set} sequences were set, ${before} had begun there before`,
+    `imported ${inputName(file)} into ${endpoints.join(", ")}: ${set} sequences were set, ${before} were already set`,
   ]);
 }
 
@@ -147,17 +151,17 @@ function restoredReport(
   const unraised = restored.unlisted.filter(({ isSkipped }) => !isSkipped).map(({ key }) => key);
   const restart =
     "etcd" in place
-      ? ["restart all clients, unless they have only used etcd: they may remember later epochs"]
+      ? ["restart all clients, unless they have only ever used servers on etcd: they may have cached higher epochs"]
       : needsNewClients === true
-        ? ["restart all clients: they may remember later epochs"]
+        ? ["restart all clients: they may have cached higher epochs"]
         : [];
   return {
     value: { ...value, unraised, goOn },
     lines: [
-      `timestamps go on after ${new Date(restored.highWater).toISOString()}`,
+      `timestamps resume after ${new Date(restored.highWater).toISOString()}`,
       ...lines,
       ...restart,
-      ...(goOn.length === 0 ? [] : ["these were added or raised (key, first value, next value):"]),
+      ...(goOn.length === 0 ? [] : ["sequences added or raised (key, first value, next value):"]),
       ...goOn.map(({ key, first, next }) => sequenceLine(key, first, next)),
     ],
   };
@@ -168,19 +172,20 @@ function nameOf(place: StatePlace): string {
 }
 
 const BACKUP_HELP = `
-The copy is complete as of one moment. It lacks what is granted afterwards, so
-\`tsoracle import\` takes it only together with the highest numbers in use, or with
-a distance to skip: see \`tsoracle import --help\`. Record both with your backups.
+A backup is a consistent snapshot of one point in time. It does not include
+values issued afterwards, so \`tsoracle import\` also requires the next value of
+each sequence, or a number of values to skip (see \`tsoracle import --help\`).
+Keep that information with your backups.
 
-With -, the report goes to standard error. Check the exit code: after a failure,
-the output is incomplete, and \`tsoracle import\` refuses it.
+If the file is -, the report goes to standard error. Check the exit code: after
+a failure the output is incomplete, and \`tsoracle import\` rejects it.
 
-It is for the loss of all disks. A node of a cluster that has lost its disk gets
-its data from the others; never give it a copy.`;
+A backup is for the loss of all disks. A cluster node that has lost its disk
+gets its data from the other nodes: never restore a backup onto it.`;
 
 export function addBackup(program: Command): void {
   addConnectionOptions(program.command("backup"))
-    .description("copy the state of a running server or cluster to a file")
+    .description("back up the state of a running server or cluster to a file")
     .addHelpText("after", BACKUP_HELP)
     .argument("<file>", "file to create, or - for standard output")
     .action(async (file: string, flags: ConnectionFlags) => {

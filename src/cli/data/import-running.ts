@@ -1,7 +1,7 @@
 /**
- * Imports a stopped state into a server or cluster that runs, and has granted nothing yet: each
- * sequence begins with its next value. Timestamps need no change once the clock has passed those of
- * the old server. A run that is cut off can be repeated.
+ * Imports the state of a stopped server into a running server or cluster that has not issued any
+ * values. Each sequence is initialised to its next value. Timestamps need no change once the clock
+ * has passed the old server's high water. An interrupted run is safe to retry.
  */
 
 import { EXIT, ExitError, usageError } from "../../base/exit-codes.ts";
@@ -16,9 +16,9 @@ import { withLeader } from "../remote/leader-calls.ts";
 import { type BatchResult, initSequences } from "../remote/sequences.ts";
 
 const NEW_CLUSTER =
-  "Import it into a new directory instead (--data-dir), and begin the cluster with `tsoracle serve paxos --move-from`";
+  "Import it into a new directory instead (--data-dir), and start the cluster with `tsoracle serve paxos --move-from`";
 
-/** @throws ExitError if the state cannot be taken over as it is; nothing is changed then */
+/** @throws ExitError, without changing anything, if a running server cannot accept this state */
 export async function importIntoRunning(
   path: string,
   flags: ConnectionFlags,
@@ -26,7 +26,7 @@ export async function importIntoRunning(
   const { tables, backup } = await readImportable(await openImport(path), stderrReporter);
   const file = inputName(path);
   if (backup !== undefined)
-    throw usageError(`${file} is a backup, which a running server cannot take. ${NEW_CLUSTER}`);
+    throw usageError(`${file} is a backup, which cannot be imported into a running server. ${NEW_CLUSTER}`);
   checkClaims(file, tables);
   checkLeases(file, tables);
   await checkTimestamps(tables, flags);
@@ -34,29 +34,31 @@ export async function importIntoRunning(
   return withLeader(flags, (calls) => initSequences(calls, file, lines));
 }
 
-/** Without its claim, or the record that it was forgotten, an order gets a second number. */
+/**
+ * If a claim, or the record that claims have expired, were lost, a retry would get a new number.
+ */
 function checkClaims(file: string, { claims: { count, forgottenMs } }: OracleTables): void {
   if (count === 0 && forgottenMs === 0) return;
   const has =
-    count > 0 ? `${count} claims` : `a record of claims forgotten through ${isoTime(forgottenMs)}`;
+    count > 0 ? `${count} claims` : `a record of claims that expired through ${isoTime(forgottenMs)}`;
   throw new ExitError(
     EXIT.notApplied,
-    `${file} has ${has}, which a running server cannot take over: a repeated claim would get a second number. ${NEW_CLUSTER}. Nothing was changed`,
+    `${file} has ${has}, which cannot be imported into a running server: a repeated claim would get a second number. ${NEW_CLUSTER}. Nothing was changed`,
   );
 }
 
-/** Their holders may still stamp records with times that this server would call final. */
+/** Lease holders may still assign timestamps below this server's safe frontier. */
 function checkLeases(file: string, tables: OracleTables): void {
   if (tables.leaseCount === 0) return;
   const last = [...tables.leases()].reduce((ms, { expiresAtMs }) => Math.max(ms, expiresAtMs), 0);
   throw new ExitError(
     EXIT.notApplied,
-    `${file} has ${tables.leaseCount} leases, which a running server cannot take over. ${NEW_CLUSTER}. ` +
-      `Leases of the original tsoracle end by the clock: you can also repeat this after ${isoTime(last)}`,
+    `${file} has ${tables.leaseCount} leases, which cannot be imported into a running server. ${NEW_CLUSTER}. ` +
+      `Leases from Rust tsoracle expire by the wall clock, so for those you can also retry after ${isoTime(last)}`,
   );
 }
 
-/** @throws ExitError unless all later timestamps, and hints with epochs, are above the old ones */
+/** @throws ExitError unless the new server's timestamps and epoch are above the old server's */
 async function checkTimestamps(
   { highWater, fence }: OracleTables,
   flags: ConnectionFlags,
@@ -66,13 +68,13 @@ async function checkTimestamps(
     if (granted <= highWater)
       throw new ExitError(
         EXIT.notApplied,
-        `the old server has reserved timestamps through ${isoTime(highWater)}, and ${flags.endpoints.join(", ")} ` +
-          `is at ${isoTime(granted)}: repeat this after that time, and start no client before. Nothing was changed`,
+        `the old server has reserved timestamps through ${isoTime(highWater)}, but ${flags.endpoints.join(", ")} ` +
+          `is at ${isoTime(granted)}: retry after that time, and do not start any clients until then. Nothing was changed`,
       );
     if ((client.epoch ?? 0n) <= fence)
       throw new ExitError(
         EXIT.notApplied,
-        `clients of the old cluster remember higher epochs than that of ${flags.endpoints.join(", ")}. ${NEW_CLUSTER}`,
+        `clients of the old cluster have cached higher epochs than the epoch of ${flags.endpoints.join(", ")}. ${NEW_CLUSTER}`,
       );
   });
 }

@@ -16,22 +16,25 @@ import {
 import { addPeerTlsOptions, type PeerTlsFlags } from "../options/tls.ts";
 
 const RECOVER_HELP = `
-Only if fewer than a majority of the nodes' directories can still be read: start
-those nodes otherwise. Stop all that is left, run \`tsoracle doctor\` on each, and
-use the directory with the highest \`accepted\`, then the longest log. The others
-must never be used again: delete them first.
+Use this command only if a majority of the data directories is lost. If a
+majority is still readable, start those nodes instead.
 
-The node keeps its whole log, and is then the only one of a new cluster. What the
-lost nodes alone knew is gone, so give one or both of the first two, or the third:
-  --sequences FILE      keys and next values from your own records, as for
-                        \`seq init --from\`
-  --skip N              each sequence continues at least N values later
-  --nothing-is-missing  nothing was granted after the last entry on this disk
-Without any, it only shows what the disk holds.
+Stop all surviving nodes and run \`tsoracle doctor\` on each. Choose the directory
+with the highest \`accepted\` ballot (on a tie, the longest log). The other
+directories must never be used again: delete them first.
 
-The command can be repeated, also with a corrected list, while this node is the
-only voter. It only raises values. --skip always counts from the values before
-the first run, so repeating it does not add up.`;
+The node keeps its entire log and becomes the only member of a new cluster.
+Entries that only the lost nodes stored are gone, so specify --sequences, --skip
+or both, or else --nothing-is-missing:
+  --sequences FILE      keys and next values from your own records, in the
+                        format of \`seq init --from\`
+  --skip N              advance each sequence by at least N values
+  --nothing-is-missing  nothing was issued after the last entry on this disk
+Without any of these options, the command only shows what the disk contains.
+
+While this node is the only voter, you can run the command again, for example
+with a corrected list. It only raises values. --skip always counts from the
+values before the first run, so repeated runs are not cumulative.`;
 
 /** The flags of a command that changes the directory of a stopped node. */
 interface OfflineFlags extends PeerTlsFlags {
@@ -50,7 +53,7 @@ export function addRecover(program: Command): void {
     .description("recover from quorum loss using one surviving node")
     .addHelpText("after", RECOVER_HELP);
   addMissingOptions(addOfflineOptions(command))
-    .option("--nothing-is-missing", "this disk has everything that was granted")
+    .option("--nothing-is-missing", "confirm that this disk contains everything that was issued")
     .action(async (flags: RecoverFlags) => {
       await checkDataDir(flags.dataDir);
       const since = await readAnswer(flags);
@@ -59,7 +62,7 @@ export function addRecover(program: Command): void {
       const { value, lines } = await recover({
         ...offlineOptions(flags),
         since,
-        // with --json, the final report includes it
+        // With --json, the final report includes this information.
         onDisk: async (found) => {
           if (flags.json !== true || since === undefined)
             await print(flags, found.value, found.lines);
@@ -69,29 +72,30 @@ export function addRecover(program: Command): void {
     });
 }
 
-/** What the operator says that the disk lacks; `undefined` if nothing is said. */
+/** Reads the options that describe what the disk is missing. Returns `undefined` if none is set. */
 async function readAnswer(flags: RecoverFlags): Promise<GrantedSince | undefined> {
   const isMissing = flags.sequences !== undefined || flags.skip !== undefined;
   const isComplete = flags.nothingIsMissing === true;
   if (isMissing && isComplete)
-    throw usageError("--nothing-is-missing contradicts --sequences FILE and --skip N");
+    throw usageError("--nothing-is-missing cannot be combined with --sequences FILE or --skip N");
   return isMissing || isComplete ? readGrantedSince(flags) : undefined;
 }
 
 const SET_ADDRESSES_HELP = `
-Stop all nodes, run this on each of them with the same list, and start them. If
-they have moved to other machines, the old ones must stay off: a second running
-copy of a directory can forget what the first one has promised. With TLS, the
-certificate of a node must name the host of its new address.`;
+Stop all nodes, run this command on each of them with the same list, and then
+start them. If the nodes have moved to other machines, the old machines must
+stay off: a second running copy of a data directory can break the promises that
+the first copy has made. With peer TLS, each node's certificate must be valid
+for the host of its new address.`;
 
 export function addSetAddresses(program: Command): void {
   addOfflineOptions(program.command("set-addresses"))
-    .description("give the nodes of a stopped cluster new addresses for each other")
+    .description("change the peer addresses of a stopped cluster")
     .addHelpText("after", SET_ADDRESSES_HELP)
     .addOption(
       option(
         "--peers <list>",
-        "new addresses of all nodes, as for `serve paxos`: 1=HOST:PORT,2=HOST:PORT,3=HOST:PORT",
+        "new peer addresses of all nodes, as for `serve paxos`: 1=HOST:PORT,2=HOST:PORT,3=HOST:PORT",
       ).makeOptionMandatory(),
     )
     .action(async (flags: OfflineFlags & { readonly peers: string }) => {
@@ -103,7 +107,7 @@ export function addSetAddresses(program: Command): void {
         readList: (self) => readNodeList("--peers", flags.peers, self),
       });
       await print(flags, { node, cluster: clusterId, configuration: version, members }, [
-        `node ${node} of cluster ${clusterId} reaches the others at ${members}`,
+        `node ${node} of cluster ${clusterId} now uses the peer addresses ${members}`,
         "Run the same command on every other node, then start them. The old machines must stay off",
       ]);
     });
@@ -111,12 +115,12 @@ export function addSetAddresses(program: Command): void {
 
 function addOfflineOptions(command: Command): Command {
   command.addOption(
-    option("--data-dir <dir>", "directory of the stopped node").makeOptionMandatory(),
+    option("--data-dir <dir>", "data directory of the stopped node").makeOptionMandatory(),
   );
-  return addPeerTlsOptions(command, "PEM certificate of this node, if the nodes use TLS")
+  return addPeerTlsOptions(command, "PEM certificate of this node, if the cluster uses peer TLS")
     .option(
       "--old-machines-are-off",
-      "continue although something answers at the address of a node and does not identify itself",
+      "continue even if an unidentified process is listening at a node's address",
     )
     .option("--json", "print JSON");
 }

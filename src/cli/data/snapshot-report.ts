@@ -11,11 +11,11 @@ import { readPieces, statInput } from "../io/input-files.ts";
 import { Progress } from "../io/progress.ts";
 
 interface Inspection {
-  /** For JSON. */
+  /** The output for `--json`. */
   readonly report: object;
-  /** For people. */
+  /** The human-readable output. */
   readonly lines: readonly string[];
-  /** What is damaged. */
+  /** A description of the damage, if any. */
   readonly fault?: string | undefined;
 }
 
@@ -28,7 +28,7 @@ export async function inspectSnapshots(path: string): Promise<Inspection> {
 async function inspectDirectory(directory: string): Promise<Inspection> {
   if (!(await isLogDirectory(nodeDisk, directory)))
     throw usageError(
-      `${directory} is not the directory of a node of a cluster, so it has no snapshots`,
+      `${directory} is not the data directory of a cluster node, so it has no snapshots`,
     );
   const progress = new Progress("reading snapshots");
   const { node, snapshots, unusable, image } = await withStoppedLog(
@@ -56,7 +56,7 @@ async function inspectDirectory(directory: string): Promise<Inspection> {
   };
 }
 
-/** `undefined` if all snapshots can be used. `unusable` has a reason for each that cannot. */
+/** Summarises the reasons in `unusable`. Returns `undefined` if all snapshots are usable. */
 export function unusableText(
   usable: readonly unknown[],
   unusable: readonly string[],
@@ -67,8 +67,8 @@ export function unusableText(
 }
 
 /**
- * `path` is a snapshot or an exported file. Both have the same format, but different contents in
- * their chunks.
+ * Inspects a snapshot or an exported file. Both use the same container format, and differ only in
+ * the contents of their chunks.
  */
 async function inspectFile(path: string): Promise<Inspection> {
   const hash = createHash("sha256");
@@ -89,9 +89,9 @@ async function inspectFile(path: string): Promise<Inspection> {
     return {
       report: { kind: "snapshot", bytes, chunks, largest, sha256 },
       lines: [
-        `a snapshot: ${chunks} chunks, the largest has ${largest} bytes, ${bytes} bytes in all`,
+        `a snapshot: ${chunks} chunks, the largest has ${largest} bytes, ${bytes} bytes in total`,
         `sha256 ${sha256}`,
-        "ok: the checksum of every chunk is right",
+        "ok: all chunk checksums are valid",
       ],
     };
   }
@@ -106,7 +106,7 @@ async function inspectFile(path: string): Promise<Inspection> {
     lines: [
       `${running === undefined ? "an exported state" : "a backup of a running server"}: ${head.sequences} sequences, ${head.leases} leases, high water ${head.highWater} ms`,
       `exported at ${new Date(head.exportedAtMs).toISOString()}${entry}, ${bytes} bytes, sha256 ${sha256}`,
-      "ok: the whole file can be read",
+      "ok: the entire file can be read",
     ],
   };
 }

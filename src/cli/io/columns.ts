@@ -1,8 +1,8 @@
 /** Aligned columns of text. */
 
 /**
- * The last cell of a row with fewer cells than there are titles runs across the other columns, and
- * does not widen them: it says why there is nothing else.
+ * Formats a table. If a row has fewer cells than there are titles, its last cell (usually an error
+ * message) spans the remaining columns and does not affect their widths.
  */
 export function aligned(
   titles: readonly string[],

@@ -4,7 +4,7 @@ import { EXIT, type ExitCode, ExitError } from "../../base/exit-codes.ts";
 import { isErrno } from "../../disk/disk.ts";
 import { Status } from "../../grpc/core/status.ts";
 
-/** The exit code for any thrown value. */
+/** Returns the exit code for any thrown value. */
 export function exitCodeOf(error: unknown): ExitCode {
   if (error instanceof ExitError) return error.exitCode;
   const isForPerson = error instanceof OracleError && isUsage(error) && !mayPass(error.cause);
@@ -12,14 +12,14 @@ export function exitCodeOf(error: unknown): ExitCode {
 }
 
 /**
- * Whether it may be right to try again: a machine that starts may know its name or have its address
- * only later. Service managers do not start a server again after `EXIT.usage`.
+ * Whether the failure may be temporary: while a machine boots, its name or address may not be
+ * available yet. Service managers do not restart a server after `EXIT.usage`.
  */
 function mayPass(cause: unknown): boolean {
   return ["ENOTFOUND", "EAI_AGAIN", "EADDRNOTAVAIL"].some((code) => isErrno(cause, code));
 }
 
-/** The exit code for an error that `OracleClient` threw. */
+/** Returns the exit code for an error that `OracleClient` threw. */
 export function exitCodeOfCall(error: OracleError): ExitCode {
   if (isUsage(error)) return EXIT.usage;
   return error.outcome === "unknown" ? EXIT.unknown : EXIT.notApplied;
@@ -29,7 +29,7 @@ function isUsage({ code }: OracleError): boolean {
   return code === "TSO_INVALID_OPTION" || code === "TSO_INVALID_ARGUMENT";
 }
 
-/** Statuses with which a server refuses a request: it has done nothing. */
+/** The statuses with which a server rejects a request without applying it. */
 const REFUSALS: ReadonlySet<number> = new Set([
   Status.FAILED_PRECONDITION,
   Status.NOT_FOUND,
@@ -41,8 +41,8 @@ const REFUSALS: ReadonlySet<number> = new Set([
 ]);
 
 /**
- * The exit code for a gRPC status other than OK, of a call that was made without `OracleClient`.
- * `changes`: whether the call changes durable state.
+ * Returns the exit code for a non-OK gRPC status of a call that was made without `OracleClient`.
+ * @param changes whether the call changes durable state
  */
 export function exitCodeOfStatus(code: number, changes: boolean): ExitCode {
   if (code === Status.INVALID_ARGUMENT) return EXIT.usage;

@@ -1,4 +1,4 @@
-/** Files and directories that the user names: checked before use, and read piece by piece. */
+/** Validates the files and directories that the user specifies, and reads files in chunks. */
 import { createReadStream } from "node:fs";
 import { stat } from "node:fs/promises";
 import { basename } from "node:path";
@@ -11,32 +11,29 @@ import type { NamedLines } from "../../recovery/lists/lines.ts";
 import { Progress } from "./progress.ts";
 
 const PIECE_BYTES = 1024 * 1024;
-/** The size limit of a list: a million of the longest keys that the default limit allows. */
+/** The size limit of a list. It fits a million keys of the default maximum length. */
 const LIST_BYTES_MAX = 256 * 1024 * 1024;
 
-/** @throws ExitError for wrong usage if `--data-dir` does not name a directory. */
+/** @throws ExitError with `EXIT.usage` if `--data-dir` is not a directory. */
 export async function checkDataDir(directory: string): Promise<void> {
   const found = await stat(directory).catch((error: unknown) => {
     throw isErrno(error, "ENOENT")
-      ? usageError(`--data-dir ${directory}: there is no such directory`)
+      ? usageError(`--data-dir ${directory}: no such directory`)
       : error;
   });
   if (!found.isDirectory()) throw usageError(`--data-dir ${directory} is not a directory`);
 }
 
-/**
- * `stat`.
- * @throws ExitError for wrong usage if `path` does not exist.
- */
+/** @throws ExitError with `EXIT.usage` if `path` does not exist. */
 export async function statInput(path: string): ReturnType<typeof stat> {
   return stat(path).catch((error: unknown) => {
-    throw isErrno(error, "ENOENT") ? usageError(`there is no ${path}`) : error;
+    throw isErrno(error, "ENOENT") ? usageError(`${path} does not exist`) : error;
   });
 }
 
 /**
  * Reads a small file, or standard input for `-`.
- * @throws ExitError for wrong usage if it cannot be read, or is longer than `max` bytes.
+ * @throws ExitError with `EXIT.usage` if the input cannot be read or exceeds `max` bytes.
  */
 export async function readInput(path: string, max: number): Promise<Uint8Array> {
   const pieces: Uint8Array[] = [];
@@ -54,26 +51,26 @@ export async function readInput(path: string, max: number): Promise<Uint8Array> 
   return Buffer.concat(pieces);
 }
 
-/** The name of an input for messages. */
+/** Returns the name by which messages refer to an input. */
 export function inputName(path: string): string {
   return path === "-" ? "standard input" : path;
 }
 
 /**
- * Whether `path` can be read only once: standard input for `-`, or a pipe.
- * @throws ExitError for wrong usage if it does not exist, or is standard input on a terminal.
+ * Whether `path` can be read only once, as is the case for a pipe and for `-` (standard input).
+ * @throws ExitError with `EXIT.usage` if it does not exist, or is standard input on a terminal.
  */
 async function isStream(path: string): Promise<boolean> {
   if (path === "-" && isatty(0))
-    throw usageError("standard input is a terminal: redirect it, or name a file instead of -");
+    throw usageError("standard input is a terminal: redirect it, or specify a file instead of -");
   if (path === "-") return true;
   const found = await statInput(path);
   return !found.isFile() && !found.isDirectory();
 }
 
 /**
- * Passes a whole file or stream to `take`, at most 1 MiB at a time. For a file, it shows the
- * progress.
+ * Passes the contents of a file or stream to `take` in chunks of at most 1 MiB. Shows progress for
+ * a file.
  */
 export async function readPieces(path: string, take: (piece: Uint8Array) => void): Promise<void> {
   const size = (await isStream(path)) ? undefined : (await stat(path)).size;
@@ -92,7 +89,7 @@ export async function readPieces(path: string, take: (piece: Uint8Array) => void
   }
 }
 
-/** @throws ExitError as `isStream` does. */
+/** @throws ExitError in the same cases as `isStream`. */
 export async function openImport(path: string): Promise<ImportSource> {
   return {
     name: inputName(path),
@@ -101,23 +98,24 @@ export async function openImport(path: string): Promise<ImportSource> {
   };
 }
 
-/** @throws ExitError if the node could not use files that this process makes. */
+/** @throws ExitError if this process would create files that the directory's owner cannot use. */
 export async function checkOwner(directory: string): Promise<void> {
   const { uid } = await stat(directory);
   if (process.getuid?.() !== 0 || uid === 0) return;
   throw usageError(
-    `${directory} belongs to user ${uid}, who could not use what root makes there: run this as that user, as with sudo -u '#${uid}'`,
+    `${directory} belongs to user ${uid}, who could not use files created by root: run the command as that user, for example with sudo -u '#${uid}'`,
   );
 }
 
 /**
- * Reads a list of sequences from a file, or from standard input for `-`. Prints how it was read,
- * and warnings about doubtful lines, on stderr.
- * @throws ExitError for wrong usage, naming the line.
+ * Reads a list of sequences from a file, or from standard input for `-`. Prints the detected layout
+ * and warnings about suspicious lines to stderr.
+ * @throws ExitError with `EXIT.usage` and the line number if the list is invalid.
  */
 export async function readSequenceFile(path: string): Promise<NamedLines> {
   const name = inputName(path);
-  const { readSequenceLines } = await import("../../recovery/lists/reader.ts"); // loads the CSV library
+  // Imported lazily because it loads the CSV library.
+  const { readSequenceLines } = await import("../../recovery/lists/reader.ts");
   const { sequences, layout, warnings } = readSequenceLines(
     name,
     await readInput(path, LIST_BYTES_MAX),

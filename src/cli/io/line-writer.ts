@@ -1,19 +1,19 @@
-/** Writes lines to a reader that may be slow, or not read at all, without ever waiting for it. */
+/** Writes lines without blocking, even if the reader is slow or has stopped reading. */
 import { isErrno } from "../../disk/disk.ts";
 
 /**
- * Hands bytes to the system without waiting. Returns how many it took, or throws its error:
- * `EAGAIN` if the reader has to read first.
+ * Performs a non-blocking write and returns the number of bytes written. Throws the system error,
+ * which is `EAGAIN` if the reader must catch up first.
  */
 export type Output = (bytes: Uint8Array) => number;
 
-/** Lines that wait for the reader: about 15,000, more than an hour of leader changes brings. */
+/** The buffer limit: about 15,000 lines, more than an hour of leader changes produces. */
 export const WAITING_BYTES_MAX = 4 * 1_048_576;
-/** Written in one turn of the event loop: as much as a pipe holds. */
+/** The bytes written per turn of the event loop, equal to the capacity of a pipe. */
 const TURN_BYTES = 65_536;
-/** Between two attempts, ms: doubled while the reader takes nothing. */
+/** The delay between attempts, in ms. It doubles while the reader makes no progress. */
 const RETRY_MS = { first: 4, last: 64 } as const;
-/** How long a process that ends waits for its reader, ms: one that takes nothing, and any. */
+/** How long an exiting process waits for the reader, in ms: without progress, and in total. */
 const LAST_WAIT_MS = { idle: 3_000, total: 5_000 } as const;
 
 interface Waiting {
@@ -22,48 +22,48 @@ interface Waiting {
 }
 
 /**
- * Gives each line to the system at once, so that it arrives even if the process crashes right
- * after it. Lines that the system does not take wait in a buffer. When that is full, the oldest are
- * dropped: the newest say more about a server that is in trouble.
+ * Writes each line immediately, so that it is delivered even if the process crashes right
+ * afterwards. Lines that cannot be written yet are buffered. When the buffer is full, the oldest
+ * lines are dropped, because the newest are more useful for diagnosing a failure.
  */
 export class LineWriter {
   readonly #output: Output;
   readonly #gapLine: ((lines: number) => string) | undefined;
-  /** The end of a line whose beginning was written. */
+  /** The unwritten remainder of a partially written line. */
   #rest: Uint8Array = new Uint8Array();
   #first: Waiting | undefined;
   #last: Waiting | undefined;
   #waitingBytes = 0;
-  /** Lines dropped since `gapLine` was last written. */
+  /** The number of lines dropped since `gapLine` was last written. */
   #gap = 0;
   #dropped = 0;
-  /** Bytes. */
+  /** The total number of bytes written. */
   #written = 0;
-  /** Why the last attempt wrote nothing. */
+  /** The error of the last attempt, if it failed. */
   #refusal: unknown;
   #retryMs: number = RETRY_MS.first;
   #timer: NodeJS.Timeout | undefined;
 
-  /** `gapLine` makes the line that stands in the place of dropped ones. */
+  /** @param gapLine creates the line that is written in place of dropped lines */
   constructor(output: Output, gapLine?: (lines: number) => string) {
     this.#output = output;
     this.#gapLine = gapLine;
   }
 
-  /** How many lines were dropped since the start. */
+  /** The total number of dropped lines. */
   get dropped(): number {
     return this.#dropped;
   }
 
-  /** `line` ends with a line feed. Never throws. */
+  /** Writes or buffers `line`, which must end with a line feed. Never throws. */
   write(line: string): void {
     this.#add(Buffer.from(line));
-    // While the reader is behind, a line costs its caller no system call.
+    // While the reader is behind, only the retry timer makes system calls.
     if (this.#timer !== undefined) return;
     if (this.#refusal !== undefined || !this.#flush(TURN_BYTES)) this.#retryLater();
   }
 
-  /** Called when the process ends: gives the reader a last chance to take what waits. */
+  /** Flushes the buffer when the process exits, blocking for at most `LAST_WAIT_MS`. */
   end(now: () => number, sleep: (ms: number) => void): void {
     clearTimeout(this.#timer);
     this.#timer = undefined;
@@ -112,7 +112,7 @@ export class LineWriter {
     if (this.#first === undefined) this.#last = undefined;
   }
 
-  /** Writes up to about `bytesMax`. Returns whether nothing waits any more. */
+  /** Writes up to about `bytesMax` bytes. Returns whether the buffer is now empty. */
   #flush(bytesMax: number): boolean {
     for (let left = bytesMax; left > 0; ) {
       const isRest = this.#rest.length > 0;
@@ -133,7 +133,7 @@ export class LineWriter {
     return false;
   }
 
-  /** Returns how many bytes the system took. */
+  /** Returns the number of bytes written. */
   #put(bytes: Uint8Array): number {
     try {
       const written = this.#output(bytes);
@@ -148,7 +148,10 @@ export class LineWriter {
     }
   }
 
-  /** The reader is gone. Another one, of a named pipe, starts with a whole line. */
+  /**
+   * Drops all output after the reader has gone, so that the next reader of a named pipe starts at a
+   * line boundary.
+   */
   #discard(): void {
     if (this.#rest.length > 0) this.#count();
     this.#rest = new Uint8Array();

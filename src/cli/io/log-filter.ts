@@ -1,10 +1,10 @@
-/** The value of `--log`: a level, or a filter as programs with `tracing` (Rust) have them. */
+/** Parses `--log`, which is a level or a filter in the syntax of Rust's `tracing` library. */
 import { InvalidArgumentError } from "commander";
 
 export type LogLevel = "debug" | "info" | "warn" | "error" | "silent";
 
 const LEVELS: ReadonlyMap<string, LogLevel> = new Map([
-  ["trace", "debug"], // nothing is logged below debug
+  ["trace", "debug"], // Nothing is logged below debug.
   ["debug", "debug"],
   ["info", "info"],
   ["warn", "warn"],
@@ -15,13 +15,13 @@ const LEVELS: ReadonlyMap<string, LogLevel> = new Map([
 
 export interface LogFilter {
   readonly level: LogLevel;
-  /** Parts of the filter that have no effect: they are for modules of another program. */
+  /** The directives that have no effect, because they target modules of another program. */
   readonly ignored: readonly string[];
 }
 
 /**
- * Reads `info`, or directives for single targets beside it: `info,tsoracle_server=debug`. Only
- * those for the whole program, `tsoracle=debug`, have an effect.
+ * Parses a level, optionally with per-target directives: `info,tsoracle_server=debug`. Only the
+ * target `tsoracle`, as in `tsoracle=debug`, has an effect.
  */
 export function parseLogFilter(text: string): LogFilter {
   let general: LogLevel | undefined;
@@ -32,7 +32,7 @@ export function parseLogFilter(text: string): LogFilter {
     const level = LEVELS.get(name.toLowerCase());
     if (target === undefined && level === undefined)
       throw new InvalidArgumentError(
-        `"${part}" is none of trace, debug, info, warn, error and off.`,
+        `"${part}" is not a log level: use trace, debug, info, warn, error or off.`,
       );
     if (target === undefined) general = level;
     else if (target === "tsoracle" && level !== undefined) own = level;

@@ -4,8 +4,8 @@ import type { LogLevel } from "./log-filter.ts";
 import { logWriter } from "./standard-streams.ts";
 
 /**
- * Writes a JSON object a line to stderr, and never waits for its reader. 64-bit numbers are
- * strings, as in all JSON of this command. `ignored`: see `LogFilter`.
+ * Creates a logger that writes one JSON object per line to stderr without blocking. 64-bit numbers
+ * are strings, as in all JSON output of the command. For `ignored`, see `LogFilter`.
  */
 export function createLogger(level: LogLevel, ignored: readonly string[] = []): Logger {
   const logger: Logger = pino(
@@ -20,7 +20,7 @@ export function createLogger(level: LogLevel, ignored: readonly string[] = []): 
   if (ignored.length > 0)
     logger.warn(
       { event: "log-filter", ignored, level },
-      "parts of --log have no effect: one level is for everything here",
+      "some --log directives are ignored: a single level applies to the entire server",
     );
   return logger;
 }

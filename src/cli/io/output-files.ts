@@ -11,34 +11,34 @@ import { jsonOf, print } from "./print.ts";
 
 const STDOUT = 1;
 /**
- * Bytes that are collected before the first one goes to standard output. Most states are smaller,
- * so a slow reader does not hold the server's copy, and a copy that fails can begin again.
+ * The number of bytes buffered before output starts. Most states are smaller, so a slow reader does
+ * not hold up the server's copy, and a failed copy can be restarted.
  */
 const READ_AHEAD_BYTES = 64 * 1024 * 1024;
 
 type Pieces = Iterable<Uint8Array> | AsyncIterable<Uint8Array>;
 
-/** The name of an output for messages. */
+/** Returns the name by which messages refer to an output. */
 export function outputName(path: string): string {
   return path === "-" ? "standard output" : path;
 }
 
-/** @throws ExitError for wrong usage if `path` is `-`, and standard output is a terminal. */
+/** @throws ExitError with `EXIT.usage` if `path` is `-` and standard output is a terminal. */
 export function checkOutput(path: string): void {
   if (path === "-" && isatty(STDOUT))
-    throw usageError("standard output is a terminal: redirect it, or name a file instead of -");
+    throw usageError("standard output is a terminal: redirect it, or specify a file instead of -");
 }
 
 /**
  * Creates the file at `path` atomically and durably, or writes to standard output for `-`.
  * @returns the size in bytes.
- * @throws a ExitError of `pieces` itself only if no output remains, so that it can be tried again.
+ * @throws an ExitError from `pieces` unchanged only if no output remains, so the caller can retry.
  */
 export function writeOutput(path: string, pieces: Pieces): Promise<number> {
   return path === "-" ? writeStream(pieces) : writeNew(path, pieces);
 }
 
-/** As `print`, but on standard error if the data has gone to standard output. */
+/** Like `print`, but writes to standard error if the data went to standard output. */
 export async function printAlongside(
   path: string,
   ...[flags, value, lines]: Parameters<typeof print>
@@ -62,24 +62,24 @@ async function writeStream(pieces: Pieces): Promise<number> {
   }
   try {
     if (fstatSync(STDOUT).isFile()) {
-      // `process.stdout` ignores a partial write to a file, as on a full disk
+      // `process.stdout` ignores a partial write to a file, which happens on a full disk.
       for await (const piece of readAhead()) writeFileSync(STDOUT, piece);
       fdatasyncSync(STDOUT);
     } else await writePipe(readAhead());
     return bytes;
   } catch (error) {
     if (!hasBegun) throw error;
-    const reason = isErrno(error, "EPIPE") ? "its reader has closed the pipe" : messageOf(error);
+    const reason = isErrno(error, "EPIPE") ? "the reader closed the pipe" : messageOf(error);
     throw new ExitError(
       EXIT.failed,
-      `standard output is incomplete, and cannot be imported: ${reason}`,
+      `the output is incomplete and cannot be imported: ${reason}`,
     );
   }
 }
 
-/** Returns when the system has taken the last byte. */
+/** Resolves when the operating system has accepted the last byte. */
 async function writePipe(pieces: AsyncIterable<Uint8Array>): Promise<void> {
-  process.stdout.on("error", () => undefined); // the callback of the write gets it
+  process.stdout.on("error", () => undefined); // The write callback receives the error.
   for await (const piece of pieces)
     await new Promise<void>((resolve, reject) => {
       process.stdout.write(piece, (error) => (error ? reject(error) : resolve()));
@@ -91,8 +91,8 @@ async function writeNew(path: string, pieces: Pieces): Promise<number> {
   const unfinished = `${path}.tmp`;
   let file: FileHandle | undefined;
   try {
-    // found at the end otherwise, after all the work
-    if (existsSync(path)) throw usageError(`${path} already exists and is not overwritten`);
+    // Fail early: `link` would detect this only after all the work is done.
+    if (existsSync(path)) throw usageError(`${path} already exists and will not be overwritten`);
     file = await open(unfinished, "wx");
     let bytes = 0;
     for await (const piece of pieces) {
@@ -107,10 +107,10 @@ async function writeNew(path: string, pieces: Pieces): Promise<number> {
     if (error instanceof ExitError) throw error;
     if (isErrno(error, "EEXIST"))
       throw usageError(
-        `${file === undefined ? unfinished : path} already exists and is not overwritten`,
+        `${file === undefined ? unfinished : path} already exists and will not be overwritten`,
       );
     if (isErrno(error, "ENOENT"))
-      throw usageError(`cannot create ${path}: there is no directory ${dirname(path)}`);
+      throw usageError(`cannot create ${path}: the directory ${dirname(path)} does not exist`);
     throw new ExitError(EXIT.failed, `cannot write ${path}: ${messageOf(error)}`);
   } finally {
     await file?.close();

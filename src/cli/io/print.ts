@@ -1,12 +1,12 @@
-/** Output of the commands on stdout: plain values, one a line, or JSON. */
+/** Prints command output to stdout, either as plain values, one per line, or as JSON. */
 import { Readable } from "node:stream";
 import { pipeline } from "node:stream/promises";
 import { Timestamps } from "../../client/index.ts";
 import { isErrno } from "../../disk/disk.ts";
 
 /**
- * Prints `value` if JSON is wanted, else `lines`. It writes in chunks and waits for stdout after
- * each one, so that long output neither fills the memory nor is cut off when the process exits.
+ * Prints `value` with `--json`, otherwise `lines`. Writes in chunks and waits for stdout after each
+ * one, so that long output neither fills memory nor is truncated when the process exits.
  */
 export async function print(
   { json }: PrintFlags,
@@ -17,8 +17,8 @@ export async function print(
 }
 
 /**
- * As `print`, for what cannot be had again.
- * @throws what `lost` returns if not all of it was printed, also because its reader has gone.
+ * Like `print`, but for values that cannot be requested again.
+ * @throws the error that `lost` creates if the output is incomplete, even if the reader closed it.
  */
 export async function printOnce(
   { json }: PrintFlags,
@@ -31,7 +31,7 @@ export async function printOnce(
   });
 }
 
-/** Prints each report when it comes. Returns after the last one, or when stdout is closed. */
+/** Prints each report as it arrives. Returns after the last report, or when stdout is closed. */
 export async function printEach(
   { json }: PrintFlags,
   reports: AsyncIterable<{ readonly value: object; readonly lines: readonly string[] }>,
@@ -45,13 +45,11 @@ export async function printEach(
 
 export interface ListLines<T> {
   readonly lineOf: (item: T, isFirst: boolean) => string;
-  /** The last line, where the rest of the list could not be read. */
+  /** Creates the last line if the rest of the list could not be read. */
   readonly incompleteLine: (error: unknown) => string;
 }
 
-/**
- * Prints a list while it is read: a line for each item, or one JSON object with the list as `name`.
- */
+/** Streams a list: one line per item, or one JSON object with the list under the key `name`. */
 export async function printList<T>(
   { json }: PrintFlags,
   name: string,
@@ -68,7 +66,7 @@ export async function printList<T>(
         hasBegun ||= page.length > 0;
       }
     } catch (error) {
-      // thrown only after all of this is written: a stream that fails drops what it still holds
+      // Rethrown after the output is written, because a failed stream discards its buffer.
       failure = { error };
       if (hasBegun) yield `${incompleteLine(error)}\n`;
     }
@@ -84,7 +82,7 @@ export async function printList<T>(
     yield "]}\n";
   }
   await write(json === true ? document() : lines());
-  // closing stdout early also ends `lines` with that error
+  // If stdout is closed early, `lines` also catches that error.
   if (failure !== undefined && !isErrno(failure.error, "EPIPE")) throw failure.error;
 }
 
@@ -96,7 +94,7 @@ export function jsonOf(value: object): string {
   return JSON.stringify(value, Timestamps.bigintsAsText);
 }
 
-/** A reader that closes the pipe early, as `head` does, is no error. */
+/** Ignores a reader that closes the pipe early, as `head` does. */
 async function write(texts: Iterable<string> | AsyncIterable<string>): Promise<void> {
   await writeAll(texts).catch((error: unknown) => {
     if (!isErrno(error, "EPIPE")) throw error;
@@ -120,7 +118,7 @@ function* chunksOf(lines: Iterable<unknown>): Iterable<string> {
   yield chunk.join("");
 }
 
-/** Quotes a word only if a shell needs that. */
+/** Quotes a word only if a shell requires it. */
 export function quoteForShell(word: string): string {
   return /^[\w./:,[\]@%+=-]+$/.test(word) ? word : `'${word.replaceAll("'", "'\\''")}'`;
 }

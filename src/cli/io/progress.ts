@@ -1,12 +1,12 @@
 import type { ProgressMeter, Reporter } from "../../recovery/reporter.ts";
 
-/** Time between two lines, ms. */
+/** The interval between updates, in ms. */
 const EVERY_MS = 5_000;
 const ON_TERMINAL_MS = 200;
 
 /**
- * Shows the progress of long work on stderr: on a terminal a line that is overwritten, elsewhere a
- * new line every few seconds. Work that takes less time shows nothing.
+ * Shows the progress of a long operation on stderr. On a terminal it overwrites one line; otherwise
+ * it prints a new line every few seconds. A short operation prints nothing.
  */
 export class Progress implements ProgressMeter {
   readonly #label: string;
@@ -16,8 +16,8 @@ export class Progress implements ProgressMeter {
   #wrote = false;
 
   /**
-   * `label` names the work, as in `reading snapshots`. It is measured in bytes, or in `items`, as
-   * in `sequences`.
+   * @param label describes the operation, such as `reading snapshots`
+   * @param items the unit of progress, such as `sequences`; the default is bytes
    */
   constructor(label: string, items?: string) {
     this.#label = label;

@@ -1,7 +1,8 @@
 /**
- * stdout and stderr of a server and of `tsoracle cluster`: a reader that stops reading must not
- * stop them. `process.stdout` and `process.stderr` wait for a terminal, keep everything for a pipe
- * in memory, and keep the process from ending while a pipe is full.
+ * Non-blocking stdout and stderr for a server and for `tsoracle cluster`, which must keep running
+ * if a reader stalls. `process.stdout` and `process.stderr` are unsuitable: they block on a
+ * terminal, buffer without limit for a pipe, and prevent the process from exiting while a pipe is
+ * full.
  */
 import { execFileSync, spawn } from "node:child_process";
 import { closeSync, constants, fstatSync, mkdtempSync, openSync, rmSync, writeSync } from "node:fs";
@@ -17,31 +18,31 @@ const { O_RDONLY, O_WRONLY, O_NONBLOCK, O_NOCTTY } = constants;
 let stdout: LineWriter | undefined;
 let stderr: LineWriter | undefined;
 
-/** Writes a line to stdout. `line` does not end with a line feed. */
+/** Writes `line` and a line feed to stdout. */
 export function say(line: string): void {
   stdout ??= lineWriter(STDOUT);
   stdout.write(`${line}\n`);
 }
 
-/** The writer of the log. */
+/** Returns the writer for log lines, which go to stderr. */
 export function logWriter(): LineWriter {
   stderr ??= lineWriter(STDERR, gapLine);
   return stderr;
 }
 
-/** How many lines of the log were dropped because its reader was too slow, or gone. */
+/** Returns the number of log lines dropped because the reader was too slow or had gone. */
 export function droppedLogLines(): number {
   return stderr?.dropped ?? 0;
 }
 
-/** Writes a line to stderr: after all lines of the log, if this process has one. */
+/** Writes a line to stderr, after any buffered log lines. */
 export function complain(line: string): void {
   if (stderr === undefined) process.stderr.write(`${line}\n`);
   else stderr.write(`${line}\n`);
 }
 
 function gapLine(lines: number): string {
-  const msg = "the reader of this log was too slow: lines before this one were dropped";
+  const msg = "earlier log lines were dropped because the log reader was too slow";
   const time = new Date().toISOString();
   return `${JSON.stringify({ level: "warn", time, event: "log-lines-dropped", lines, msg })}\n`;
 }
@@ -64,10 +65,10 @@ function outputTo(fd: number): Output {
 }
 
 /**
- * A descriptor for the same pipe or terminal whose writes do not wait. Whether they wait is a
- * property that all processes share which inherited `fd`, so this opens it anew where the system
- * can: a shell that writes to the same pipe would fail if it no longer waited. A regular file is
- * used as it is, since it has no reader.
+ * Returns a non-blocking descriptor for the same pipe or terminal. The blocking mode is shared by
+ * all processes that inherited `fd`, and a shell that writes to the same pipe would fail if the
+ * mode changed, so the pipe or terminal is reopened if possible. A regular file has no reader and
+ * is used unchanged.
  */
 function nonBlocking(fd: number): number {
   const isPipe = fstatSync(fd).isFIFO();
@@ -76,31 +77,31 @@ function nonBlocking(fd: number): number {
     try {
       return openSync(`/proc/self/fd/${fd}`, O_WRONLY | O_NONBLOCK | O_NOCTTY);
     } catch {
-      // no Linux, or another user's: `su` leaves the terminal to the user who has called it
+      // This fails outside Linux, and if another user owns the terminal, as happens after `su`.
     }
   }
   if (isTerminal) {
     try {
       return pipeTo(fd);
     } catch {
-      // no `mkfifo`, or no directory for it
+      // This fails if `mkfifo` or a temporary directory is not available.
     }
   }
-  // Node makes a pipe or socket non-blocking as soon as its stream is asked for.
+  // Node makes a pipe or socket non-blocking when its stream is first accessed.
   if (isPipe || fstatSync(fd).isSocket()) void (fd === STDOUT ? process.stdout : process.stderr);
   return fd;
 }
 
 /**
- * A pipe to a process that writes to `terminal`, and waits for it in place of this one. It is in a
- * session of its own: after Ctrl-C, the last lines are still to come.
+ * Returns a pipe to a child process that writes to `terminal` and blocks in place of this process.
+ * The child runs in a separate session, so that it survives Ctrl-C and prints the last lines.
  */
 function pipeTo(terminal: number): number {
   const folder = mkdtempSync(join(tmpdir(), "tsoracle-"));
   try {
     const path = join(folder, "log");
     execFileSync("mkfifo", [path], { stdio: "ignore" });
-    // a pipe without a reader cannot be opened for writing, and `cat` needs one that waits
+    // A FIFO cannot be opened for writing without a reader, and `cat` needs a blocking one.
     const first = openSync(path, O_RDONLY | O_NONBLOCK);
     const writer = openSync(path, O_WRONLY | O_NONBLOCK);
     const reader = openSync(path, O_RDONLY);

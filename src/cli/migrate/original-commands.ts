@@ -1,17 +1,20 @@
 /**
- * Command lines of tsoracle in Rust that this command cannot run as they are, with those that do
- * the same here.
+ * Recognises Rust tsoracle command lines that this command cannot run unchanged, and suggests the
+ * equivalent command line.
  */
 
 import { quoteForShell } from "../io/print.ts";
 
-/** The value of each flag that was given, and `undefined` for one without a value. */
+/** Maps each flag to its value, or to `undefined` if it has no value. */
 type Flags = ReadonlyMap<string, string | undefined>;
 
-/** The original's commands ask the port of its `--admin-listen`. */
-const ADMIN_PORT = "With --endpoint, name the port for clients, not the one for administrators";
+/** The admin commands of Rust tsoracle connect to its `--admin-listen` port. */
+const ADMIN_PORT = "With --endpoint, specify the client port, not the admin port";
 
-/** A sentence, and the command line in a line of its own; `undefined` if `args` are not such. */
+/**
+ * Returns an explanation followed by the equivalent command line, or `undefined` if `args` need no
+ * translation.
+ */
 export function commandInstead(args: readonly string[]): string | undefined {
   const found = translated(args);
   return found !== undefined && args[0] === "admin" ? `${found}\n${ADMIN_PORT}` : found;
@@ -28,13 +31,13 @@ function translated(args: readonly string[]): string | undefined {
       return openraft(flags);
     case "export file":
       if (!flags.has("--state-dir")) return undefined;
-      return instead("a state is exported to a file", "export oracle.export", [
+      return instead("export writes the state to a file", "export oracle.export", [
         ["--data-dir", flags.get("--state-dir")],
       ]);
     case "admin add-learner":
       if (!flags.has("--raft-addr")) return undefined;
       return instead(
-        "a node that was started with `--join wait` is named by its address",
+        "add-learner takes the peer address of a node that was started with `--join wait`",
         `${command} ${quoteForShell(flags.get("--raft-addr") ?? "HOST:PORT")}`,
         without(flags, ["--id", "--raft-addr", "--service-endpoint", "--admin-endpoint"]),
       );
@@ -42,13 +45,13 @@ function translated(args: readonly string[]): string | undefined {
     case "admin remove":
       if (!flags.has("--id")) return undefined;
       return instead(
-        "the member is an argument",
+        "the member ID is a positional argument",
         `${command} ${quoteForShell(flags.get("--id") ?? "ID")}`,
         without(flags, ["--id"]),
       );
     case "admin activate-format":
       return instead(
-        "a format is used as soon as all members read it; this shows which they read",
+        "a format is activated automatically once all members support it; to see the supported formats, run",
         "admin capabilities",
         without(flags, ["--target"]),
       );
@@ -57,7 +60,7 @@ function translated(args: readonly string[]): string | undefined {
   }
 }
 
-/** Flags of `serve openraft` that `serve paxos` does not have, under any name. */
+/** The flags of `serve openraft` that have no equivalent in `serve paxos`. */
 const WITHOUT_COUNTERPART = [
   "--heartbeat-ms",
   "--election-min-ms",
@@ -83,7 +86,7 @@ function openraft(flags: Flags): string {
   const isListed = members.some(({ node, peer }) => node === id && peer === listens);
   const directory = flags.get("--raft-dir");
   const leftOut = WITHOUT_COUNTERPART.filter((each) => flags.has(each));
-  const command = instead("this package has a replicated log of its own", "serve paxos", [
+  const command = instead("this package uses its own replicated log instead of openraft", "serve paxos", [
     ["--node-id", id],
     ["--peers", listOf("peer")],
     ["--tso-peers", listOf("client")],
@@ -99,8 +102,8 @@ function openraft(flags: Flags): string {
       : []),
     ...(leftOut.length === 0
       ? []
-      : [`Left out, since nothing here is like it: ${leftOut.join(", ")}`]),
-    "The new cluster begins at 0. It goes on after the old one with `tsoracle takeover`, before clients use it",
+      : [`Omitted because they have no equivalent: ${leftOut.join(", ")}`]),
+    "The new cluster starts every sequence at 0. To continue from the old cluster, migrate its state with `tsoracle takeover` before any client uses the new one",
   ].join("\n");
 }
 

@@ -1,4 +1,4 @@
-/** Asks an old cluster for all that a new one must know to go on after it. */
+/** Queries a Rust tsoracle cluster for the state that a new cluster needs to continue from it. */
 
 import { randomUUID } from "node:crypto";
 import { encodeUtf8 } from "../../base/encoding/bytes.ts";
@@ -16,17 +16,17 @@ import { print } from "../io/print.ts";
 import { Progress } from "../io/progress.ts";
 import { type ConnectionFlags, withClient } from "../remote/connection.ts";
 
-/** How often one sequence is asked for, if answers are lost. */
+/** The maximum number of attempts per sequence when responses are lost. */
 const ATTEMPTS = 3;
-/** The usual lower limit of servers. */
+/** The default minimum lease TTL of a server. */
 const LEASE_TTL_MS = 5_000;
 const NAMED_MAX = 10;
-/** A run that was cut off is repeated soon: an older receipt may be that of a rehearsal. */
+/** An interrupted run is retried soon, so an older receipt may be from a rehearsal. */
 const AGE_MAX_MS = 3_600_000;
-/** The most that a server of the original keeps. */
+/** The maximum number of sequences on a Rust tsoracle server. */
 const KEYS_MAX = 10_000;
 const KEY_BYTES_MAX = 128;
-/** All keys of the greatest length, with every byte escaped. */
+/** Fits `KEYS_MAX` keys of the maximum length with every byte escaped. */
 const FILE_MAX = 4 * 1024 * 1024;
 
 export interface TakeoverFlags extends ConnectionFlags {
@@ -41,7 +41,7 @@ export async function takeOver(flags: TakeoverFlags): Promise<void> {
   const keys = await keysOf(flags);
   if (flags.callersAreStopped !== true)
     throw usageError(
-      "the old cluster must not serve anybody after the first question: stop all its callers for good, then add --callers-are-stopped. Nothing was asked",
+      "the old cluster must not serve any client once the takeover starts: stop all its clients permanently, then add --callers-are-stopped. No request was sent",
     );
   const receipt = await Receipt.open(flags.receipt);
   const { answers } = receipt;
@@ -64,29 +64,29 @@ export async function takeOver(flags: TakeoverFlags): Promise<void> {
 async function keysOf({ keys, sequences }: TakeoverFlags): Promise<readonly string[]> {
   if ((keys === undefined) === sequences)
     throw usageError(
-      "give --keys FILE, with the keys of all sequences: any other begins at 0. If the old cluster has none, give --no-sequences",
+      "specify --keys FILE with the keys of all sequences (an unlisted sequence restarts at 0), or --no-sequences if the old cluster has none",
     );
   return keys === undefined ? [] : readKeys(keys);
 }
 
-/** The answers of two clusters must never be mixed. */
+/** Responses from two clusters must never be mixed in one receipt. */
 function checkSource({ endpoints, receipt }: TakeoverFlags, answers: Answers): void {
   if (answers.from.size === 0 || endpoints.some((endpoint) => answers.from.has(endpoint))) return;
   throw usageError(
-    `${receipt} has answers of ${[...answers.from].join(", ")}: give another --receipt for another cluster`,
+    `${receipt} contains responses from ${[...answers.from].join(", ")}: use a different --receipt for a different cluster`,
   );
 }
 
-/** The numbers in a receipt are the last ones only while the old cluster serves nobody. */
+/** The values in a receipt are current only as long as the old cluster serves no clients. */
 function checkAge({ receipt: path }: TakeoverFlags, { writtenAtMs }: Receipt): void {
   if (writtenAtMs === undefined || Date.now() - writtenAtMs <= AGE_MAX_MS) return;
   throw usageError(
-    `${path} has answers of ${isoTime(Math.floor(writtenAtMs))}, and the old cluster may have served callers since: give another --receipt, which skips one number of each sequence. Nothing was asked`,
+    `${path} was last written at ${isoTime(Math.floor(writtenAtMs))}, and the old cluster may have served clients since then: use a new --receipt, which skips one number in each sequence. No request was sent`,
   );
 }
 
 async function ask(client: OracleClient, receipt: Receipt, keys: readonly string[]): Promise<void> {
-  const progress = new Progress("asking", "sequences");
+  const progress = new Progress("querying", "sequences");
   let done = 0;
   let latest = receipt.answers.bound?.epoch ?? EPOCH_ZERO;
   const seen = (epoch: Epoch): void => {
@@ -107,8 +107,9 @@ async function ask(client: OracleClient, receipt: Receipt, keys: readonly string
 }
 
 /**
- * Takes one number, which nobody else gets then: the new sequence begins with it.
- * @throws ExitError if the cluster refuses, or answers are lost again and again
+ * Allocates one value from the old cluster. No client receives it, so the new sequence starts with
+ * that value.
+ * @throws ExitError if the cluster rejects the request, or `ATTEMPTS` responses are lost
  */
 async function numberOf(
   client: OracleClient,
@@ -128,29 +129,29 @@ async function numberOf(
         const isRefused = error.code === "TSO_LIMIT_REACHED" || error.code === "TSO_SERVER_ERROR";
         throw new ExitError(
           EXIT.notApplied,
-          `sequence ${name}: ${error.message}. The receipt has the answers so far: run this again to go on${isRefused ? ". If the cluster has no such sequence, leave it out; if it has none at all, give --no-sequences" : ""}`,
+          `sequence ${name}: ${error.message}. The responses so far are saved in the receipt: run the command again to resume${isRefused ? ". If the cluster has no such sequence, remove it from the list; if it has no sequences at all, use --no-sequences" : ""}`,
         );
       }
       if (attempt === ATTEMPTS)
         throw new ExitError(
           EXIT.unknown,
-          `sequence ${name}: ${error.message}. ${ATTEMPTS} answers were lost, so up to ${ATTEMPTS} of its numbers may be unused: run this again to go on`,
+          `sequence ${name}: ${error.message}. ${ATTEMPTS} responses were lost, so up to ${ATTEMPTS} of its numbers may be unused: run the command again to resume`,
         );
     }
   }
 }
 
-/** No timestamp, and no bound of a lease, is above it. */
+/** Returns an upper bound on all timestamps and lease bounds of the old cluster. */
 async function boundOf(client: OracleClient): Promise<OldBound> {
   const { first, epoch } = await client.getTsRange(1);
   const bounds = [physicalMsOf(first), (await client.getSafeFrontier()).physicalMs];
-  // a new lease is above all that were granted, and those are above the timestamps
+  // A new lease's bound is above all earlier lease bounds, which are above the timestamps.
   const lease = await leaseOf(client, LEASE_TTL_MS);
   if (lease !== undefined) bounds.push(lease);
   return { highWater: Math.max(...bounds), epoch };
 }
 
-/** `undefined` if the cluster has never had leases. */
+/** Acquires a lease and returns its bound, or `undefined` if the cluster has never had leases. */
 async function leaseOf(client: OracleClient, ttlMs: number): Promise<number | undefined> {
   try {
     return (await client.acquireLease(`takeover ${randomUUID()}`, { ttlMs })).upperBoundMs;
@@ -185,17 +186,17 @@ async function report(
       untouched,
     },
     [
-      `${receipt} has the next values of ${next.size} sequences, ${asked} of them asked for by this run`,
-      `timestamps go on after ${isoTime(highWater)}`,
+      `${receipt} has the next values of ${next.size} sequences, ${asked} of them fetched by this run`,
+      `timestamps resume after ${isoTime(highWater)}`,
       ...unused.map(
         ({ key, count, next: value }) =>
-          `up to ${count} of the numbers of ${JSON.stringify(key)} below ${value} may be unused: the answer was lost`,
+          `up to ${count} of the numbers of ${JSON.stringify(key)} below ${value} may be unused: the response was lost`,
       ),
       ...(untouched.length === 0
         ? []
-        : [`had granted nothing, so check their names: ${namesOf(untouched)}`]),
+        : [`these sequences had issued no values, so check their keys: ${namesOf(untouched)}`]),
       "Next:",
-      "1. stop the old cluster for good: whatever it grants from now on is granted twice",
+      "1. stop the old cluster permanently: any value that it issues from now on will be issued twice",
       `2. tsoracle import ${receipt} --data-dir NEW-DIRECTORY`,
       "3. tsoracle serve file --state-dir NEW-DIRECTORY, or for a cluster: tsoracle serve paxos --move-from NEW-DIRECTORY ...",
     ],
@@ -208,8 +209,8 @@ function namesOf(keys: readonly string[]): string {
 }
 
 /**
- * Reads the keys to ask for, one a line.
- * @throws ExitError for wrong usage, with the line.
+ * Reads the sequence keys, one per line.
+ * @throws ExitError with `EXIT.usage` and the line number if the list is invalid.
  */
 async function readKeys(path: string): Promise<readonly string[]> {
   const name = inputName(path);
@@ -220,15 +221,15 @@ async function readKeys(path: string): Promise<readonly string[]> {
     if (text.trim() === "") continue;
     const problem = (what: string) => usageError(`${name} line ${line}: ${what}`);
     if (text.includes("\t"))
-      throw problem("it has a tab: give one key a line, and write \\t for a tab in a key");
+      throw problem("the line contains a tab: list one key per line, and write \\t for a tab in a key");
     const key = unescaped(text, problem);
     if (encodeUtf8(key).length > KEY_BYTES_MAX)
-      throw problem(`the key has more than ${KEY_BYTES_MAX} bytes`);
+      throw problem(`the key is longer than ${KEY_BYTES_MAX} bytes`);
     const earlier = lineOf.get(key);
     if (earlier !== undefined)
-      throw problem(`the key ${JSON.stringify(key)} stands in line ${earlier} already`);
+      throw problem(`the key ${JSON.stringify(key)} already appears on line ${earlier}`);
     if (lineOf.size === KEYS_MAX)
-      throw problem(`there are more than ${KEYS_MAX} keys, which is all that such a server has`);
+      throw problem(`there are more than ${KEYS_MAX} keys, the maximum for a Rust tsoracle server`);
     lineOf.set(key, line);
   }
   if (lineOf.size === 0) throw usageError(`${name} has no keys`);

@@ -1,6 +1,6 @@
 /**
- * Where options come from: flags take precedence over the environment, the environment over the
- * configuration file, and the file over the defaults. An option has the same name everywhere.
+ * Reads options from the environment and the configuration file. Flags override the environment,
+ * which overrides the file. An option has the same name in all three.
  */
 
 import { readFile } from "node:fs/promises";
@@ -13,8 +13,9 @@ import { decodeText } from "../../recovery/lists/text-encoding.ts";
 
 const PREFIX = "TSORACLE_";
 /**
- * How the variables end that Kubernetes sets in each pod, for each service of the namespace: those
- * of a service `tsoracle-client` begin with TSORACLE_CLIENT. No option's name may end like this.
+ * Matches the suffixes of the variables that Kubernetes sets in each pod for each service in the
+ * namespace. For a service `tsoracle-client`, they begin with TSORACLE_CLIENT. No option name may
+ * have such a suffix.
  */
 const OF_A_SERVICE = /_(?:SERVICE_HOST|SERVICE_PORT(?:_.+)?|PORT(?:_\d+_.+)?)$/;
 
@@ -29,7 +30,7 @@ export const FAILPOINTS_SEED = "TSORACLE_FAILPOINTS_SEED";
 /** Flags that a configuration file cannot set. */
 const NOT_IN_FILE: readonly (string | undefined)[] = ["--config", "--enable-failpoints"];
 
-/** The allowed texts of an environment variable that sets an option without a value. */
+/** The values that an environment variable may have for a boolean option. */
 const SWITCH: Readonly<Record<string, boolean>> = {
   true: true,
   "1": true,
@@ -39,8 +40,8 @@ const SWITCH: Readonly<Record<string, boolean>> = {
 };
 
 /**
- * Corrects the options without a value that are set by the environment: commander turns them on for
- * any text, even for `false`.
+ * Parses the boolean options that are set in the environment. Commander enables them for any value,
+ * including `false`.
  */
 export function readSwitches(command: Command): void {
   for (const each of command.options) {
@@ -61,7 +62,7 @@ export function readSwitches(command: Command): void {
   }
 }
 
-/** An option that an environment variable can set, too: `--state-dir` is TSORACLE_STATE_DIR. */
+/** Creates an option with an environment variable, such as TSORACLE_STATE_DIR for `--state-dir`. */
 export function option(flags: string, description: string): Option {
   const created = new Option(flags, description);
   return created.env(environmentName(created));
@@ -74,7 +75,7 @@ class Alias extends Option {
   readonly target: Option;
 
   constructor(flags: string, target: Option) {
-    super(flags, `the same as ${target.long}`);
+    super(flags, `alias for ${target.long}`);
     this.target = target;
   }
 
@@ -98,14 +99,14 @@ export function addDirectoryAlias(command: Command): void {
     const [first, second] = [given.get(own), given.get(alias)];
     if (first !== undefined && second !== undefined && resolve(first) !== resolve(second))
       throw usageError(
-        `${own.long} ${first} and ${alias.long} ${second} name different directories, but are the same option: give one of them`,
+        `${own.long} ${first} and ${alias.long} ${second} are the same option but refer to different directories: specify only one`,
       );
   });
 }
 
 /**
- * A sentence for each variable that begins with TSORACLE_, belongs to no option and does not look
- * like one of a Kubernetes service.
+ * Returns a warning for each TSORACLE_ variable that belongs to no option and does not look like a
+ * Kubernetes service variable.
  */
 export function unknownVariables(program: Command, names: readonly string[]): readonly string[] {
   const options = everyOption(program);
@@ -119,26 +120,26 @@ export function unknownVariables(program: Command, names: readonly string[]): re
     .map((name) => {
       const flag = options.find((each) => environmentName(each) === name)?.long;
       const why =
-        flag === undefined ? suggestion(name, known) : `: the environment cannot set ${flag}`;
-      return `environment variable ${name} is not known${why}`;
+        flag === undefined ? suggestion(name, known) : `: ${flag} cannot be set in the environment`;
+      return `unknown environment variable ${name}${why}`;
     });
 }
 
 /**
- * Text to add to the error for an option's value, if the value is from the environment and looks
- * like one that Kubernetes sets for a service.
+ * Returns a hint for an invalid option value that comes from the environment and looks like a
+ * Kubernetes service variable. Returns an empty string for any other error.
  */
 export function serviceHint(error: string): string {
   const [, name] = /value '(?:tcp|udp|sctp):\/\/.*' from env '(\w+)'/.exec(error) ?? [];
   return name === undefined
     ? ""
-    : `Kubernetes sets such values for services: check where ${name} comes from; enableServiceLinks: false in the pod's spec leaves them out.\n`;
+    : `Kubernetes sets such variables for services. Check where ${name} comes from; enableServiceLinks: false in the pod spec disables them.\n`;
 }
 
 /**
- * Sets the options that neither a flag nor the environment has set from a JSON file. Its keys are
- * the flags' names without the leading dashes.
- * @throws ExitError naming the file, and the key if it is unknown or its value does not fit.
+ * Applies a JSON file to the options that neither a flag nor the environment has set. The keys are
+ * the flag names without the leading dashes.
+ * @throws ExitError with the file name, and with the key if it is unknown or its value is invalid.
  */
 export async function applyConfigFile(
   command: Command,
@@ -153,12 +154,12 @@ export async function applyConfigFile(
   for (const [key, value] of Object.entries(await readObject(path, read))) {
     const known = byName.get(key);
     if (known instanceof Alias)
-      throw usageError(`${path}: key "${key}" is not known: write "${nameOf(known.target)}"`);
+      throw usageError(`${path}: unknown key "${key}": use "${nameOf(known.target)}"`);
     if (known === undefined) {
       const why = NOT_IN_FILE.includes(`--${key}`)
-        ? `: a file cannot set --${key}`
+        ? `: --${key} cannot be set in a file`
         : suggestion(key, byName.keys());
-      throw usageError(`${path}: key "${key}" is not known${why}`);
+      throw usageError(`${path}: unknown key "${key}"${why}`);
     }
     const source = command.getOptionValueSource(known.attributeName());
     if (source === "cli" || source === "env") continue;
@@ -178,7 +179,7 @@ function readValue(path: string, key: string, known: Option, value: unknown): un
   }
   if (typeof value !== "string" && typeof value !== "number") {
     throw usageError(
-      `${path}: "${key}" is ${JSON.stringify(value)}, but must be a string or a number, as after --${key}`,
+      `${path}: "${key}" is ${JSON.stringify(value)}, but must be a string or a number, as for --${key}`,
     );
   }
   const text = String(value);
@@ -199,7 +200,7 @@ async function readObject(
     const text = decodeText(path, await read(path));
     if (text.includes("\0"))
       throw usageError(
-        `${path} has zero bytes between the characters, as UTF-16 without a byte order mark: save the file as UTF-8`,
+        `${path} contains NUL bytes, which suggests UTF-16 without a byte order mark: save the file as UTF-8`,
       );
     parsed = JSON.parse(text);
   } catch (error) {
@@ -207,11 +208,11 @@ async function readObject(
     throw usageError(`${path} cannot be read as JSON: ${messageOf(error)}`);
   }
   if (typeof parsed !== "object" || parsed === null || Array.isArray(parsed))
-    throw usageError(`${path} must hold one JSON object`);
+    throw usageError(`${path} must contain a single JSON object`);
   return parsed;
 }
 
-/** ` (did you mean X?)` if a known name is similar, else nothing. */
+/** Returns ` (did you mean X?)` if a known name is similar, otherwise an empty string. */
 export function suggestion(name: string, known: Iterable<string>): string {
   const names = [...known];
   if (names.length === 0) return "";
@@ -221,7 +222,7 @@ export function suggestion(name: string, known: Iterable<string>): string {
     : "";
 }
 
-/** The options of the command and of all its subcommands. */
+/** Returns the options of the command and of all its subcommands. */
 function everyOption(command: Command): readonly Option[] {
   return [
     ...command.options,

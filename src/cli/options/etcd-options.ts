@@ -9,7 +9,9 @@ import type { EtcdAccess } from "../../stores/etcd/options.ts";
 import { readInput } from "../io/input-files.ts";
 import { option } from "./config.ts";
 
-/** How to reach etcd. Commands that only read its keys have these, too. */
+/**
+ * The etcd connection options, shared by `serve etcd` and the commands that access etcd directly.
+ */
 export interface EtcdFlags {
   readonly etcdEndpoints?: string;
   readonly etcdPrefix: string;
@@ -20,7 +22,7 @@ export interface EtcdFlags {
   readonly etcdKey?: string;
 }
 
-/** Describes `--etcd-endpoints`. */
+/** The help text of `--etcd-endpoints`. */
 const ENDPOINTS =
   "client addresses of all members of the etcd cluster: HOST:PORT,HOST:PORT,HOST:PORT";
 
@@ -35,27 +37,27 @@ export function addEtcdOptions(
     .addOption(
       option(
         "--etcd-prefix <prefix>",
-        "what the oracle's keys begin with; nothing else may write below it",
+        "prefix of the oracle's keys; no other application may write under it",
       ).default("/tsoracle/"),
     )
     .addOption(
-      option("--etcd-user <name>", "user of etcd, who may read and write below the prefix"),
+      option("--etcd-user <name>", "etcd user with read and write access to the prefix"),
     )
-    .addOption(option("--etcd-password-file <file>", "file with that user's password"))
+    .addOption(option("--etcd-password-file <file>", "file that contains the password of --etcd-user"))
     .addOption(
-      option("--etcd-ca <file>", "PEM authorities to trust for etcd; turns TLS to etcd on"),
+      option("--etcd-ca <file>", "PEM CA certificates for verifying etcd; enables TLS to etcd"),
     )
-    .addOption(option("--etcd-cert <file>", "PEM certificate for etcd, if it asks for one"))
-    .addOption(option("--etcd-key <file>", "PEM key of --etcd-cert"));
+    .addOption(option("--etcd-cert <file>", "PEM client certificate, if etcd requires one"))
+    .addOption(option("--etcd-key <file>", "PEM private key for --etcd-cert"));
 }
 
-/** @throws ExitError naming the option */
+/** @throws ExitError that identifies the invalid option */
 export async function etcdOptions(flags: EtcdFlags): Promise<EtcdPlace> {
   const { etcdEndpoints, etcdPrefix, etcdUser, etcdPasswordFile } = flags;
   if (etcdEndpoints === undefined)
-    throw usageError("--etcd-endpoints HOST:PORT,HOST:PORT,HOST:PORT is missing");
+    throw usageError("--etcd-endpoints HOST:PORT,HOST:PORT,HOST:PORT is required");
   if ((etcdUser === undefined) !== (etcdPasswordFile === undefined))
-    throw usageError("--etcd-user and --etcd-password-file go together");
+    throw usageError("--etcd-user and --etcd-password-file must be used together");
   return {
     endpoints: etcdEndpoints
       .split(",")
@@ -68,19 +70,19 @@ export async function etcdOptions(flags: EtcdFlags): Promise<EtcdPlace> {
   };
 }
 
-/** As editors and shells save it: with a line end, and perhaps a byte-order mark. */
+/** Strips the trailing line ending and the byte order mark that editors and shells may add. */
 async function readPassword(path: string): Promise<string> {
   const text = Buffer.from(await readInput(path, PASSWORD_MAX)).toString("utf8");
   const password = text.replace(/^\uFEFF/, "").replace(/\r?\n$/, "");
   if (password === "" || /[\r\n\0]/.test(password))
-    throw usageError(`--etcd-password-file ${path} must hold one line, in UTF-8: the password`);
+    throw usageError(`--etcd-password-file ${path} must contain the password as a single line of UTF-8`);
   return password;
 }
 
 async function readTls({ etcdCa, etcdCert, etcdKey }: EtcdFlags): Promise<EtcdAccess["tls"]> {
   if (etcdCa === undefined && etcdCert === undefined && etcdKey === undefined) return undefined;
   if ((etcdCert === undefined) !== (etcdKey === undefined))
-    throw usageError("--etcd-cert and --etcd-key go together");
+    throw usageError("--etcd-cert and --etcd-key must be used together");
   const [ca, cert, key] = await Promise.all([
     readPem("--etcd-ca", etcdCa),
     readPem("--etcd-cert", etcdCert),

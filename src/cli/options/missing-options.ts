@@ -1,6 +1,5 @@
 /**
- * Options for a state that lacks what was granted last: that of a disk which is left of a cluster,
- * or a backup.
+ * The options for restoring an outdated state: a backup, or the last surviving disk of a cluster.
  */
 import { type Command, Option } from "commander";
 import type { GrantedSince } from "../../recovery/plan.ts";
@@ -14,35 +13,35 @@ export interface MissingFlags extends Omit<GrantedSince, "list"> {
 
 export function addMissingOptions(command: Command): Command {
   return command
-    .option("--sequences <file>", "the next values of sequences, or - for standard input")
+    .option("--sequences <file>", "file with the next value of each sequence, or - for standard input")
     .option(
       "--allow-similar-keys",
-      "accept new keys in the list that differ from stored ones only in spelling",
+      "accept new keys in the list that differ from stored keys only by case, padding, quotes, Unicode form or leading zeros",
     )
     .addOption(
-      new Option("--skip <n>", "how many values of each sequence are left out").argParser(
+      new Option("--skip <n>", "number of values to skip in each sequence").argParser(
         parseWhole(1, Number.MAX_SAFE_INTEGER),
       ),
     )
     .addOption(
       new Option(
         "--above <timestamp>",
-        "the highest timestamp that is known to have been granted",
+        "highest timestamp that is known to have been issued",
       ).argParser(parseU64),
     )
     .addOption(
-      option("--lease-ttl-ceiling <time>", "that of the nodes, if it was higher")
+      option("--lease-ttl-ceiling <time>", "--lease-ttl-ceiling of the lost servers, if it was above the default")
         .argParser(parseDurationBetween("1ms", "365d"))
         .default(300_000, "300s"),
     )
     .addOption(
-      option("--window-ahead <time>", "that of the nodes, if it was higher")
+      option("--window-ahead <time>", "--window-ahead of the lost servers, if it was above the default")
         .argParser(parseDurationBetween("1ms", "1h"))
         .default(3_000, "3s"),
     );
 }
 
-/** @throws ExitError for wrong usage if the list cannot be read. */
+/** @throws ExitError with `EXIT.usage` if the list cannot be read. */
 export async function readGrantedSince(flags: MissingFlags): Promise<GrantedSince> {
   const { sequences } = flags;
   return {

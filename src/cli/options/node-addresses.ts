@@ -1,4 +1,4 @@
-/** The lists of nodes on a command line, and the address that a node serves its peers on. */
+/** Parses the node lists on the command line, and validates a node's peer listen address. */
 import { messageOf } from "../../base/errors.ts";
 import { usageError } from "../../base/exit-codes.ts";
 import type { NodeId } from "../../base/ids.ts";
@@ -9,8 +9,8 @@ import { isLoopback, isUnspecified } from "../../paxos/transport/address-kinds.t
 import type { PeerTlsFlags } from "./tls.ts";
 
 /**
- * Reads `1=HOST:PORT,2=HOST:PORT`, ascending by id.
- * @throws ExitError if it is no such list, `node` is not in it, or an address cannot be reached.
+ * Parses `1=HOST:PORT,2=HOST:PORT` and returns the nodes in ascending order of ID.
+ * @throws ExitError if the list is malformed, omits `node`, or contains a wildcard address.
  */
 export function readNodeList(flag: string, text: string, node: NodeId): readonly ListedNode[] {
   let list: readonly ListedNode[];
@@ -19,14 +19,14 @@ export function readNodeList(flag: string, text: string, node: NodeId): readonly
   } catch (error) {
     throw usageError(`${flag}: ${messageOf(error)}`);
   }
-  // A node that connects to such an address reaches itself, and the addresses in --peers become
+  // A node that connects to a wildcard address reaches itself, and the addresses in --peers become
   // part of the cluster's configuration.
   const unspecified = list.find(({ address }) => isUnspecified(address));
   if (unspecified === undefined) return list;
   const { id, address } = unspecified;
   const listenFlag = flag === "--peers" ? "--peer-listen" : "--listen";
   throw usageError(
-    `${flag}: node ${id} cannot be reached at ${address}. Give its own address here, and ${listenFlag} ${address} to listen on all addresses`,
+    `${flag}: node ${id} cannot be reached at ${address}. List its real address here, and add ${listenFlag} ${address} to listen on all interfaces`,
   );
 }
 
@@ -34,12 +34,12 @@ export function addressOf(list: readonly ListedNode[], node: NodeId): string {
   return list.find(({ id }) => id === node)?.address ?? "";
 }
 
-/** The host of HOST:PORT, without the brackets of an IPv6 address. */
+/** Returns the host of HOST:PORT, without the brackets of an IPv6 address. */
 export function hostOf(address: string): string {
   return bareHost(address.slice(0, address.lastIndexOf(":")));
 }
 
-/** @throws ExitError if strangers could connect to `peerListen` and impersonate a node. */
+/** @throws ExitError if an unauthenticated host could connect and impersonate a node. */
 export function checkPeerListen(
   peerListen: string,
   {
@@ -52,7 +52,7 @@ export function checkPeerListen(
   if (allowInsecurePeer || isSecure || isLoopback(peerListen)) return;
   const reason = isTlsOptional
     ? "--peer-tls-optional accepts nodes without TLS"
-    : "there is no TLS between nodes";
+    : "peer TLS is not enabled";
   const remedy = isTlsOptional
     ? ""
     : "Give each node a certificate with --peer-tls-cert, --peer-tls-key and --peer-tls-ca. ";

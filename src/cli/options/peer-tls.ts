@@ -1,4 +1,4 @@
-/** The PEM files that `--peer-tls-*` name: the certificate that a node shows to its peers. */
+/** Reads the `--peer-tls-*` PEM files, with which nodes authenticate each other. */
 import { X509Certificate } from "node:crypto";
 import { isIP } from "node:net";
 import { messageOf } from "../../base/errors.ts";
@@ -13,18 +13,18 @@ import { type PeerTlsFlags, readPem } from "./tls.ts";
 /** The extended key usages serverAuth and clientAuth. */
 const USAGES = ["1.3.6.1.5.5.7.3.1", "1.3.6.1.5.5.7.3.2"];
 
-/** The certificate in use, and where it came from. */
+/** The certificate in use, and the paths of its files. */
 export interface PeerTlsFiles {
   readonly paths: { readonly cert: string; readonly key: string; readonly ca: string };
   readonly tls: PeerTls;
-  /** The host of this node's address for the others. Absent for a process that is no node. */
+  /** The host of this node's peer address. Absent for a process that is not a node. */
   readonly host: string | undefined;
 }
 
 /**
- * Returns `undefined` if the nodes do not use TLS.
- * @param host that the certificate must name
- * @throws ExitError naming flag and file.
+ * Reads and validates the files. Returns `undefined` if peer TLS is not enabled.
+ * @param host the host for which the certificate must be valid
+ * @throws ExitError that identifies the flag and the file.
  */
 export async function readPeerTls(
   { peerTlsCert: cert, peerTlsKey: key, peerTlsCa: ca, peerTlsOptional }: PeerTlsFlags,
@@ -33,7 +33,7 @@ export async function readPeerTls(
   if (cert === undefined || key === undefined || ca === undefined) {
     if (cert !== undefined || key !== undefined || ca !== undefined || peerTlsOptional === true)
       throw usageError(
-        `--peer-tls-cert, --peer-tls-key and --peer-tls-ca go together${peerTlsOptional === true ? ", and --peer-tls-optional needs them" : ""}`,
+        `--peer-tls-cert, --peer-tls-key and --peer-tls-ca must be used together${peerTlsOptional === true ? ", and --peer-tls-optional requires them" : ""}`,
       );
     return undefined;
   }
@@ -53,8 +53,8 @@ export async function readPeerTls(
 }
 
 /**
- * The certificate with which a command asks nodes. Any that they accept will do.
- * @throws ExitError as `readPeerTls`
+ * Reads the certificate with which a command connects to the peer port. Its host is not checked.
+ * @throws ExitError in the same cases as `readPeerTls`
  */
 export async function readOutsideTls(flags: PeerTlsFlags): Promise<PeerTls | undefined> {
   return (await readPeerTls(flags, undefined))?.tls;
@@ -89,13 +89,13 @@ export function reloadPeerTlsOnChange(
     logger,
     event: "peer-tls",
     option: "peerTlsCert",
-    renewed: "new connections between nodes use the renewed certificate",
+    renewed: "new peer connections use the renewed certificate",
     refused:
-      "the files of --peer-tls-* have changed but cannot be used; the node keeps the earlier ones",
+      "the --peer-tls-* files have changed but cannot be used; the node keeps using the previous files",
   });
 }
 
-/** What would keep every peer from accepting the certificate, as far as one node can tell. */
+/** Returns a locally detectable reason why every peer would reject the certificate, if any. */
 function problemOf({ paths: { cert, key, ca }, tls, host }: PeerTlsFiles): string | undefined {
   try {
     peerContext(tls);
@@ -107,8 +107,8 @@ function problemOf({ paths: { cert, key, ca }, tls, host }: PeerTlsFiles): strin
   const { checked } = serverNames(host, undefined);
   const name = isIP(checked) === 0 ? certificate.checkHost(checked) : certificate.checkIP(checked);
   if (name === undefined)
-    return `--peer-tls-cert ${cert} is a certificate for ${certificate.subjectAltName ?? "no name"}, but must name ${checked}, the host at which the other nodes reach this one`;
+    return `--peer-tls-cert ${cert} is a certificate for ${certificate.subjectAltName ?? "no name"}, but must be valid for ${checked}, the host of this node's peer address`;
   const usages: readonly string[] | undefined = certificate.keyUsage;
   if (usages === undefined || USAGES.every((usage) => usages.includes(usage))) return undefined;
-  return `--peer-tls-cert ${cert} has extended key usages without serverAuth or clientAuth, and nodes need both`;
+  return `--peer-tls-cert ${cert} must have both serverAuth and clientAuth among its extended key usages`;
 }

@@ -1,11 +1,11 @@
-/** Takes renewed certificates into use while a server runs, and warns before one expires. */
+/** Reloads renewed certificates while a server runs, and warns before a certificate expires. */
 
 import { X509Certificate } from "node:crypto";
 import type { Logger } from "../../base/logger.ts";
 import { DAY_MS } from "../../format.ts";
 import { WatchedFiles, type WatchedFilesOptions } from "../../net/watched-files.ts";
 
-/** How often the files are checked for changes, ms. */
+/** How often the files are checked for changes, in ms. */
 const CHECK_MS = 10_000;
 
 export interface Renewal extends Pick<WatchedFilesOptions, "files"> {
@@ -14,17 +14,17 @@ export interface Renewal extends Pick<WatchedFilesOptions, "files"> {
   /** Uses the changed files for new connections. Throws if they cannot be used. */
   readonly use: WatchedFilesOptions["onChange"];
   readonly logger: Logger;
-  /** Of the log lines: `<event>-renewed` names the certificate as `<option>`. */
+  /** The log event prefix. The event `<event>-renewed` has the certificate path in `<option>`. */
   readonly event: string;
   readonly option: string;
   readonly renewed: string;
   readonly refused: string;
 }
 
-/** The certificates that this process uses now, with their files. */
+/** The certificates that this process is using, with their files. */
 const inUse = new Set<{ readonly path: string; readonly files: WatchedFiles }>();
 
-/** Reads the certificates again at once, and logs what came of it: SIGHUP asks for that. */
+/** Reloads the certificates immediately and logs the result. Called on SIGHUP. */
 export async function renewNow(logger: Logger): Promise<void> {
   const checks = await Promise.all(
     [...inUse].map(async ({ path, files }) => ({ path, check: await files.checkAgain() })),
@@ -38,17 +38,17 @@ export async function renewNow(logger: Logger): Promise<void> {
   if (refused.length > 0)
     logger.warn(
       { ...fields, refused },
-      "SIGHUP: read the certificates again; some cannot be used, and the server keeps the earlier ones",
+      "SIGHUP: reloaded the certificates; some cannot be used, so the server keeps their previous versions",
     );
-  else if (checks.length > 0) logger.info(fields, "SIGHUP: read the certificates again");
+  else if (checks.length > 0) logger.info(fields, "SIGHUP: reloaded the certificates");
   else
     logger.info(
       fields,
-      "SIGHUP: there are no certificates to read again; the server goes on, and SIGTERM stops it",
+      "SIGHUP: no certificates to reload; the server keeps running (send SIGTERM to stop it)",
     );
 }
 
-/** Returns a function that stops the checks. */
+/** Starts watching for renewed files and for expiry. Returns a function that stops both. */
 export function useRenewals(renewal: Renewal): () => void {
   const { files, cert, use, logger, event, option, renewed, refused } = renewal;
   let current = files.get(cert) ?? new Uint8Array();
@@ -80,7 +80,7 @@ export function useRenewals(renewal: Renewal): () => void {
   };
 }
 
-/** `undefined` if the certificate is valid for more than `days`. */
+/** Returns `undefined` if the certificate is valid for more than `days` days. */
 export function expiryWarning(
   path: string,
   cert: Uint8Array,

@@ -1,4 +1,4 @@
-/** The options for TLS, and the PEM files that `--tls-*` and `--client-tls-*` name. */
+/** The TLS options, and the reading of the `--tls-*` and `--client-tls-*` PEM files. */
 
 import { readFile } from "node:fs/promises";
 import { createSecureContext } from "node:tls";
@@ -23,17 +23,17 @@ export interface PeerTlsFlags {
   readonly peerTlsOptional?: boolean;
 }
 
-/** @param cert describes `--peer-tls-cert` */
+/** @param cert the help text of `--peer-tls-cert` */
 export function addPeerTlsOptions(command: Command, cert: string): Command {
   return command
     .addOption(option("--peer-tls-cert <file>", cert))
-    .addOption(option("--peer-tls-key <file>", "PEM key of --peer-tls-cert"))
-    .addOption(option("--peer-tls-ca <file>", "PEM CA certificates that the nodes trust"));
+    .addOption(option("--peer-tls-key <file>", "PEM private key for --peer-tls-cert"))
+    .addOption(option("--peer-tls-ca <file>", "PEM CA certificates for verifying nodes"));
 }
 
 /**
- * Reads the server's certificate. Returns `undefined` if no flag turns TLS on.
- * @throws ExitError naming flag and file.
+ * Reads the server's certificate. Returns `undefined` if TLS is not enabled.
+ * @throws ExitError that identifies the flag and the file.
  */
 export async function readTls({
   tlsCert,
@@ -42,11 +42,11 @@ export async function readTls({
 }: ServerTlsFlags): Promise<TlsOptions | undefined> {
   if (tlsCert === undefined && tlsKey === undefined) {
     if (tlsClientCa !== undefined)
-      throw usageError("--tls-client-ca needs --tls-cert and --tls-key");
+      throw usageError("--tls-client-ca requires --tls-cert and --tls-key");
     return undefined;
   }
   if (tlsCert === undefined || tlsKey === undefined)
-    throw usageError("--tls-cert and --tls-key go together");
+    throw usageError("--tls-cert and --tls-key must be used together");
   const [cert, key, clientCa] = await Promise.all([
     readPem("--tls-cert", tlsCert),
     readPem("--tls-key", tlsKey),
@@ -87,11 +87,11 @@ export function reloadTlsOnChange(
     event: "tls",
     option: "tlsCert",
     renewed: "new connections use the renewed certificate",
-    refused: "the TLS files have changed but cannot be used; the server keeps the earlier ones",
+    refused: "the TLS files have changed but cannot be used; the server keeps using the previous files",
   });
 }
 
-/** @throws ExitError with `files` if the certificate and the key do not belong together. */
+/** @throws ExitError that quotes `files` if the certificate and the key do not match. */
 export function checkPair(
   files: string,
   { cert, key }: { readonly cert: Buffer; readonly key: Buffer },

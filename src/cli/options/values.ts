@@ -1,6 +1,6 @@
 /**
- * Parsers for the values of options and arguments, from wherever they come. Each error names the
- * value and what is expected.
+ * Parsers for the values of options and arguments, whether from a flag, a variable or a file. Each
+ * error includes the value and the expected form.
  */
 import { InvalidArgumentError } from "commander";
 import { U64_MAX } from "../../base/encoding/u64.ts";
@@ -24,7 +24,7 @@ const UNIT_NS = new Map(
   UNITS.flatMap(([names, ns]) => names.split(" ").map((name) => [name, ns] as const)),
 );
 
-/** `250ms`, `3s`, `2min`, `1m 30s`, `1h`, `1d` as milliseconds. */
+/** Parses a duration such as `250ms`, `3s`, `2min`, `1m 30s`, `1h` or `1d` into milliseconds. */
 export function parseDuration(text: string): number {
   let ns = 0n;
   const rest = text.replace(
@@ -39,19 +39,19 @@ export function parseDuration(text: string): number {
   if (text === "0") return 0;
   if (text.trim() === "" || rest.trim() !== "")
     throw new InvalidArgumentError(
-      `"${text}" is not a duration: whole numbers with a unit (ms, s, m, h or d), like 250ms or 3s.`,
+      `"${text}" is not a duration: use whole numbers with a unit (ms, s, m, h or d), such as 250ms or 3s.`,
     );
   if (ns % MS_NS !== 0n)
     throw new InvalidArgumentError(`"${text}" is not a whole number of milliseconds.`);
   return Number(ns / MS_NS);
 }
 
-/** In the form that `parseDuration` reads. */
+/** Formats a duration so that `parseDuration` can read it. */
 export function formatDuration(ms: number): string {
   return ms % 1_000 === 0 ? `${ms / 1_000}s` : `${ms}ms`;
 }
 
-/** A parser for durations within bounds, both inclusive and written like `250ms`. */
+/** Creates a parser for durations within inclusive bounds, which are written like `250ms`. */
 export function parseDurationBetween(from: string, through: string): (text: string) => number {
   const [fromMs, throughMs] = [parseDuration(from), parseDuration(through)];
   return (text) => {
@@ -61,7 +61,7 @@ export function parseDurationBetween(from: string, through: string): (text: stri
   };
 }
 
-/** A duration for a timer: at most a day, since Node's timers overflow after 24.8 days. */
+/** Parses a timer duration of at most one day. Node's timers overflow after 24.8 days. */
 export const parseWait: (text: string) => number = parseDurationBetween("0s", "1d");
 
 export function parseWhole(from: number, through: number): (text: string) => number {
@@ -72,7 +72,7 @@ export function parseWhole(from: number, through: number): (text: string) => num
   };
 }
 
-/** An unsigned 64-bit number, in decimal. */
+/** Parses an unsigned 64-bit decimal integer. */
 export function parseU64(text: string): bigint {
   const value = /^\d{1,20}$/.test(text) ? BigInt(text) : undefined;
   if (value === undefined || value > U64_MAX)
@@ -80,26 +80,26 @@ export function parseU64(text: string): bigint {
   return value;
 }
 
-/** A date as ISO 8601, or ms since 1970. */
+/** Parses an ISO 8601 date, or milliseconds since 1970. */
 export function parseTime(text: string): Date {
   const time = new Date(/^\d{5,16}$/.test(text) ? Number(text) : text);
   if (text.trim() !== "" && !Number.isNaN(time.getTime())) return time;
   throw new InvalidArgumentError(
-    `"${text}" is not a time, like 2026-12-24T12:00Z or ms since 1970.`,
+    `"${text}" is not a time: use ISO 8601, such as 2026-12-24T12:00Z, or milliseconds since 1970.`,
   );
 }
 
-/** `HOST:PORT`, without a scheme. An IPv6 host is in brackets. */
+/** Validates `HOST:PORT` without a scheme. An IPv6 host must be in brackets. */
 export function parseAddress(text: string): string {
   const [, port] = /^(?:\[[0-9a-fA-F:.]+\]|[^\s:/[\]]+):(\d{1,5})$/.exec(text) ?? [];
   if (port === undefined || Number(port) > 65_535)
     throw new InvalidArgumentError(
-      `"${text}" is not HOST:PORT, like 127.0.0.1:50551, with a port up to 65535.`,
+      `"${text}" is not HOST:PORT with a port of at most 65535, such as 127.0.0.1:50551.`,
     );
   return text;
 }
 
-/** The `count` numbers from `start` on. */
+/** Yields `count` consecutive numbers, starting at `start`. */
 export function* valuesOf(start: bigint, count: number): Iterable<bigint> {
   for (let i = 0; i < count; i++) yield start + BigInt(i);
 }

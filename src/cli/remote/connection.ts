@@ -1,4 +1,4 @@
-/** The options with which commands connect to a server, and the client that they describe. */
+/** The connection options of the client commands, and the client that is built from them. */
 import { type Command, Option } from "commander";
 import { OracleError } from "../../base/errors.ts";
 import { EXIT, type ExitCode, ExitError, usageError } from "../../base/exit-codes.ts";
@@ -12,7 +12,7 @@ import { parseAddress, parseDurationBetween } from "../options/values.ts";
 export interface ConnectionFlags {
   /** HOST:PORT, without a scheme. */
   readonly endpoints: readonly string[];
-  /** Set by an endpoint with `https://`: TLS even where no file is given for it. */
+  /** Set by an `https://` endpoint, which enables TLS even without any `--client-tls-*` file. */
   readonly tls?: boolean;
   readonly timeout: number;
   readonly clientTlsCa?: string;
@@ -23,7 +23,7 @@ export interface ConnectionFlags {
 
 const DEFAULT_ENDPOINTS: readonly string[] = ["127.0.0.1:50551"];
 const ENDPOINTS =
-  "HOST:PORT of one or more nodes of a cluster, separated by commas or given repeatedly";
+  "HOST:PORT of one or more nodes; separate them with commas or repeat the option";
 
 function endpointsOption(): Option {
   return option("--endpoint, --endpoints <list>", ENDPOINTS).default(
@@ -33,8 +33,8 @@ function endpointsOption(): Option {
 }
 
 /**
- * Adds the options of every command that talks to a server. `from`: the endpoints are those of
- * another cluster, `--from`, and must be given.
+ * Adds the options of every command that connects to a server. With `from`, the endpoints belong to
+ * another cluster and are set by the mandatory option `--from`.
  */
 export function addConnectionOptions(
   command: Command,
@@ -47,27 +47,27 @@ export function addConnectionOptions(
   return command
     .addOption(endpoints.makeOptionMandatory(from))
     .addOption(
-      option("--timeout <time>", "time limit of a call, retries included")
+      option("--timeout <time>", "timeout for each call, including retries")
         .argParser(parseDurationBetween("1ms", "1h"))
         .default(5_000, "5s"),
     )
     .addOption(
-      option("--client-tls-ca <file>", "PEM certificate authority of the server; turns TLS on"),
+      option("--client-tls-ca <file>", "PEM CA certificates for verifying the server; enables TLS"),
     )
-    .addOption(option("--client-tls-cert <file>", "PEM certificate of this client"))
-    .addOption(option("--client-tls-key <file>", "PEM private key of that certificate"))
+    .addOption(option("--client-tls-cert <file>", "PEM client certificate, for mutual TLS"))
+    .addOption(option("--client-tls-key <file>", "PEM private key for --client-tls-cert"))
     .option("--json", "print JSON; 64-bit numbers are strings")
     .hook("preAction", (_, command) => resolveSchemes(command));
 }
 
-/** Turns the schemes of the endpoints, which `parseEndpoints` has left, into the option `tls`. */
+/** Strips the schemes that `parseEndpoints` kept, and sets the `tls` option from them. */
 function resolveSchemes(command: Command): void {
   const { endpoints, clientTlsCa, clientTlsCert } = command.opts<ConnectionFlags>();
   const isSecure = endpoints.some((each) => each.startsWith("https:"));
   const plain = endpoints.find((each) => each.startsWith("http:"));
   if (plain !== undefined && (isSecure || clientTlsCa !== undefined || clientTlsCert !== undefined))
     throw usageError(
-      `${plain} is without TLS, but other options turn TLS on: write https://, or leave them out`,
+      `${plain} is a plaintext endpoint, but other options enable TLS: use https://, or remove those options`,
     );
   command.setOptionValueWithSource(
     "endpoints",
@@ -79,7 +79,7 @@ function resolveSchemes(command: Command): void {
 
 const SCHEME = /^https?:\/\//;
 
-/** `previous`: from earlier uses of the flag, or the default. */
+/** @param previous the endpoints from earlier uses of the flag, or the default */
 function parseEndpoints(text: string, previous: readonly string[] | undefined): readonly string[] {
   const added = text.split(",").map((each) => {
     const [scheme = ""] = SCHEME.exec(each) ?? [];
@@ -124,8 +124,8 @@ interface TlsFiles {
 }
 
 /**
- * Reads and checks the files; `undefined` without TLS.
- * @throws ExitError or OracleError for wrong usage.
+ * Reads and validates the TLS files. Returns `undefined` if TLS is not enabled.
+ * @throws ExitError or OracleError if the options or files are invalid.
  */
 export async function readClientTls({
   tls = false,
@@ -143,7 +143,7 @@ export async function readClientTls({
   if ((clientTlsCert === undefined) !== (clientTlsKey === undefined)) {
     throw new OracleError(
       "TSO_INVALID_OPTION",
-      "--client-tls-cert and --client-tls-key go together",
+      "--client-tls-cert and --client-tls-key must be used together",
     );
   }
   const read = async (flag: string, path: string | undefined) =>
@@ -158,12 +158,12 @@ export async function readClientTls({
       cert,
       key,
     });
-  clientSecurity({ ca, cert, key }); // throws now what would otherwise fail each connection
+  clientSecurity({ ca, cert, key }); // Fail now instead of on every connection attempt.
   return { ca, cert, key };
 }
 
 export function outcomeHint(exitCode: ExitCode): string {
   return exitCode === EXIT.unknown
-    ? ": the outcome is unknown, the request may have taken effect or may still"
+    ? ": the outcome is unknown; the request may have taken effect, or may still do so"
     : "";
 }

@@ -1,7 +1,7 @@
 /**
- * Node decodes arguments as UTF-8, and replaces every invalid byte with U+FFFD. Names in Latin-1
- * that differ in an accented letter therefore arrive as the same name, and two orders would get the
- * same number. Such names are not created. Those that are already stored stay usable.
+ * Node decodes arguments as UTF-8 and replaces every invalid byte with U+FFFD. Latin-1 names that
+ * differ only in an accented letter therefore arrive as the same name, and two orders would get the
+ * same number. The commands refuse to create such names, but stored ones remain usable.
  */
 import { Status } from "../../grpc/core/status.ts";
 import { GARBLED, garbledError, isGarbled } from "../../recovery/lists/keys.ts";
@@ -12,8 +12,8 @@ import { listClaims } from "./sequences.ts";
 
 /**
  * Checks the arguments of a command that may create a sequence or a claim. Calls the server only if
- * one of them is garbled.
- * @throws ExitError for wrong usage if that one is not stored yet.
+ * the key or the claim is garbled.
+ * @throws ExitError with `EXIT.usage` if a garbled name is not stored yet.
  */
 export async function checkNames(flags: ConnectionFlags, key: string, claim = ""): Promise<void> {
   if (!isGarbled(key) && !isGarbled(claim)) return;
@@ -26,31 +26,29 @@ export async function checkNames(flags: ConnectionFlags, key: string, claim = ""
   warnIfGarbled("the claim", claim);
 }
 
-/**
- * @throws ExitError for wrong usage if the list has a garbled key that the server does not have.
- */
+/** @throws ExitError with `EXIT.usage` if the list has a garbled key that is not stored yet. */
 export async function checkListedKeys(calls: LeaderCalls, list: NamedLines): Promise<void> {
   for (const { line, key } of list.sequences)
     if (isGarbled(key) && (await isNewKey(calls, key)))
       throw garbledError(`${list.name} line ${line}: the new key`, key);
 }
 
-/** For a name that is used although it may stand for several others. */
+/** Warns that a garbled name is used although it may stand for several different names. */
 export function warnIfGarbled(what: string, name: string): void {
   if (!isGarbled(name)) return;
   process.stderr.write(
-    `warning: ${what} ${JSON.stringify(name)} ${GARBLED}: names that differ only in such bytes are the same name\n`,
+    `warning: ${what} ${JSON.stringify(name)} ${GARBLED}: names that differ only in such bytes are treated as the same name\n`,
   );
 }
 
-/** False for a server that cannot tell, such as Rust tsoracle: its keys must stay usable. */
+/** Returns false for a server without PeekSeq, such as Rust tsoracle, so its keys stay usable. */
 async function isNewKey(calls: LeaderCalls, key: string): Promise<boolean> {
   const reply = await calls.call("peekSeq", { key });
   return reply.type === "status" && reply.code === Status.NOT_FOUND;
 }
 
 async function isNewClaim(calls: LeaderCalls, key: string, claim: string): Promise<boolean> {
-  // In the order of the list, all claims that begin with this prefix come directly after it.
+  // Claims are listed in order, so all claims with this prefix directly follow the prefix.
   const prefix = [...claim].slice(0, -1).join("");
   for await (const page of listClaims(calls, { key, after: prefix }))
     for (const stored of page) {

@@ -1,6 +1,6 @@
 /**
- * Calls the administrative methods of `tsoracle.node.v1`, which `OracleClient` does not offer. The
- * leader search and the retries are those of the client.
+ * Calls the administrative methods of `tsoracle.node.v1`, which `OracleClient` does not expose,
+ * using the client's leader discovery and retry logic.
  */
 
 import { Aborts } from "../../base/aborts.ts";
@@ -32,8 +32,8 @@ import { type ConnectionFlags, errorOfCall, outcomeHint, readClientTls } from ".
 type AdminMethod = keyof AdminMessages;
 
 /**
- * Runs `use` with calls to the leader, and closes their connections.
- * @throws ExitError immediately if there is only one endpoint, and no connection to it.
+ * Runs `use` with calls to the leader, and then closes the connections.
+ * @throws ExitError immediately if there is only one endpoint and it cannot be reached.
  */
 export async function withLeader<T>(
   flags: ConnectionFlags,
@@ -44,7 +44,7 @@ export async function withLeader<T>(
   const isAlone = others.length === 0;
   const transport = openTransport(options, isAlone ? flags.timeout : options.attemptTimeoutMs);
   const context = createRetryContext(
-    // a page of a large state may take long, and would take as long again
+    // A page of a large state can be slow, and a retry would be just as slow.
     { ...options, attemptTimeoutMs: flags.timeout },
     { transport, timers: realTimers, random: Math.random },
     new Aborts(),
@@ -59,7 +59,7 @@ export async function withLeader<T>(
       );
     return await use(new LeaderCalls(calls, flags));
   } finally {
-    calls.close(new OracleError("TSO_CLOSED", "the command has ended"));
+    calls.close(new OracleError("TSO_CLOSED", "the command has finished"));
     transport.close();
   }
 }
@@ -74,8 +74,8 @@ export class LeaderCalls {
   }
 
   /**
-   * Returns the response, or a status that a retry would not change. `--timeout` limits each call
-   * with its retries.
+   * Returns the response, or a non-retryable status. `--timeout` limits each call, including its
+   * retries.
    * @throws ExitError with `EXIT.unknown` if a change may have been made, else `EXIT.notApplied`.
    */
   async call<M extends AdminMethod>(
@@ -86,7 +86,7 @@ export class LeaderCalls {
     return result instanceof AdminRefusal ? result.reply : { type: "answer", value: result };
   }
 
-  /** As `call`, but a status is thrown too, with its exit code. */
+  /** Like `call`, but throws a status as an ExitError. */
   async value<M extends AdminMethod>(
     method: M,
     request: Messages[M]["request"],
@@ -104,8 +104,8 @@ export class LeaderCalls {
     const result = await this.#search(method, request);
     if (!(result instanceof AdminRefusal) || result.reply.code !== Status.UNIMPLEMENTED)
       return result;
-    // During an upgrade, a follower may lack a method that the leader has. Every release of this
-    // server has PeekSeq, which only the leader answers.
+    // During a rolling upgrade, a follower may lack a method that the leader has. Find the leader
+    // with PeekSeq, which every release has and only the leader serves.
     await this.#search("peekSeq", { key: "tsoracle" });
     return this.#search(method, request);
   }
@@ -123,7 +123,7 @@ export class LeaderCalls {
       }));
     } catch (error) {
       if (!(error instanceof OracleError)) throw error;
-      // After a lost attempt of `ensureSeq`, the refusal is the cause of an unknown outcome.
+      // If an earlier `ensureSeq` attempt was lost, the refusal is wrapped in an unknown outcome.
       const refusal = [error, error.cause].find((each) => each instanceof AdminRefusal);
       if (refusal === undefined) throw errorOfCall(error, this.#flags.endpoints);
       return refusal;
@@ -131,14 +131,14 @@ export class LeaderCalls {
   }
 }
 
-/** The response of a node to a request for its status, or the reason why there is none. */
+/** A node's status, or the reason why it could not be fetched. */
 export type NodeResponse =
   | { readonly type: "responded"; readonly endpoint: string; readonly status: StatusResponse }
   | { readonly type: "unreachable"; readonly endpoint: string; readonly problem: string };
 
 /**
- * Asks one given node, once. Returns immediately if it refuses the connection or `signal` aborts,
- * else within `timeoutMs`.
+ * Requests the status of one node, without retries. Returns immediately if the node refuses the
+ * connection or `signal` aborts, and otherwise within `timeoutMs`.
  */
 export async function fetchStatus(
   endpoint: string,
@@ -146,11 +146,11 @@ export async function fetchStatus(
   timeoutMs: number,
   signal?: AbortSignal,
 ): Promise<NodeResponse> {
-  // one timer limits the connection and the answer together
+  // A single timer covers both connecting and waiting for the response.
   const transport = openTransport({ endpoints: [endpoint], tls }, DAY_MS);
   const context = { transport, timers: realTimers, metrics: NO_METRICS, timeoutMs: DAY_MS };
   const asking = attempt(context, endpoint, "status", () => ({}), realTimers.now() + timeoutMs);
-  const giveUp = (): void => asking.abandon("the time is over", "drop");
+  const giveUp = (): void => asking.abandon("the timeout expired", "drop");
   const timer = setTimeout(giveUp, timeoutMs);
   signal?.addEventListener("abort", giveUp);
   const reply = await asking.reply;
@@ -172,7 +172,7 @@ function describeFailure(
   return reply.details.replace(/^No connection established: /, "");
 }
 
-/** Sends no pings: a server that is busy with a call must not be dropped for a late answer. */
+/** Keepalive pings are disabled, so that a busy server is not dropped for a late ping response. */
 function openTransport(
   { endpoints, tls }: Pick<ResolvedOptions, "endpoints" | "tls">,
   connectTimeoutMs: number,

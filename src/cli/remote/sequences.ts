@@ -1,4 +1,4 @@
-/** Initializes and lists many sequences, and lists claims, on a running server. */
+/** Bulk operations on a running server: initialising and listing sequences, and listing claims. */
 
 import { messageOf } from "../../base/errors.ts";
 import { EXIT, ExitError, usageError } from "../../base/exit-codes.ts";
@@ -9,23 +9,23 @@ import type { SequenceLine } from "../../recovery/lists/lines.ts";
 import { Progress } from "../io/progress.ts";
 import type { LeaderCalls } from "./leader-calls.ts";
 
-/** Sequences or claims in one request: the server's maximum. */
+/** The number of sequences or claims per request, which is the server's maximum. */
 const PAGE = 1_000;
-/** Calls in flight. */
+/** The maximum number of calls in flight. */
 const PARALLEL = 256;
-/** Refused lines that an error names. */
+/** The maximum number of rejected lines that an error lists. */
 const NAMED_MAX = 10;
 
 export interface BatchResult {
-  /** Sequences that this run set. */
+  /** The number of sequences that this run set. */
   readonly set: number;
-  /** Sequences that began where their lines say before this run. */
+  /** The number of sequences that already had the listed first value. */
   readonly before: number;
 }
 
 /**
- * Sets the first values. Every line is checked before the first change. An interrupted run can be
- * repeated: a sequence that begins where its line says counts as done.
+ * Sets the first values. Every line is validated before the first change. An interrupted run is
+ * safe to retry, because sequences that already have the listed first value are skipped.
  * @throws ExitError with `EXIT.notApplied` or `EXIT.usage` if nothing was changed; with
  * `EXIT.unknown` if some sequences may have been set.
  */
@@ -40,7 +40,8 @@ export async function initSequences(
     await inParallel("setting", open, async ({ line, key, next }) => {
       const reply = await calls.call("ensureSeq", { key, first: next });
       if (reply.type === "status") {
-        // An attempt whose answer was lost may have set it, and a caller may have used it since.
+        // An attempt whose response was lost may have set the sequence, and a client may have used
+        // it since.
         const found = await calls.call("peekSeq", { key });
         const isDone = found.type === "answer" && found.value.sequence?.first === next;
         if (!isDone) throw new Error(`${name} line ${line}: ${reply.details}`);
@@ -50,15 +51,15 @@ export async function initSequences(
   } catch (error) {
     throw new ExitError(
       EXIT.unknown,
-      `${messageOf(error)}. ${set} or more of ${open.length} sequences were set: the same command, run again, goes on from there`,
+      `${messageOf(error)}. At least ${set} of ${open.length} sequences were set: run the same command again to resume`,
     );
   }
   return { set, before: lines.length - open.length };
 }
 
 /**
- * The lines whose sequences must be set.
- * @throws ExitError if a line cannot be carried out.
+ * Validates the lines, and returns those whose sequences still need to be set.
+ * @throws ExitError if a line cannot be applied.
  */
 async function checked(
   calls: LeaderCalls,
@@ -74,7 +75,7 @@ async function checked(
     const found = known.get(key);
     if (found === undefined || found.first === next || found.next === found.first) return [];
     return [
-      `${name} line ${line}: ${JSON.stringify(key)} has granted [${found.first}, ${found.next}), so it cannot begin at ${next}`,
+      `${name} line ${line}: ${JSON.stringify(key)} has already issued [${found.first}, ${found.next}), so it cannot start at ${next}`,
     ];
   });
   if (refused.length > 0) {
@@ -82,24 +83,24 @@ async function checked(
     const others = refused.length > NAMED_MAX ? `\nand ${refused.length - NAMED_MAX} others` : "";
     throw new ExitError(
       EXIT.notApplied,
-      `${named}${others}\n${refused.length} of ${lines.length} lines were refused, and nothing was changed`,
+      `${named}${others}\n${refused.length} of ${lines.length} lines were rejected, and nothing was changed`,
     );
   }
   const created = lines.filter(({ key }) => !known.has(key)).length;
-  // Again: a follower answers this call, too, and its numbers may be old. The leader, which alone
-  // answers the others, has been found by now.
+  // Fetch the status again: the first response may have come from a follower with stale counts. The
+  // calls above are served only by the leader, so the leader is known by now.
   const { sequences, maxSequences } = await calls.value("status", {});
-  // servers of the first release do not tell their limit
+  // Servers of the first release do not report their limit.
   if (maxSequences !== undefined && created > 0 && sequences + created > maxSequences) {
     throw new ExitError(
       EXIT.notApplied,
-      `the file has ${created} new sequences, but there are ${sequences} of at most ${maxSequences} (--max-seq-keys) already. Nothing was changed`,
+      `the file has ${created} new sequences, but the server already has ${sequences} of at most ${maxSequences} (--max-seq-keys). Nothing was changed`,
     );
   }
   return lines.filter(({ key, next }) => known.get(key)?.first !== next);
 }
 
-/** The sequences of these lines that exist. */
+/** Fetches the listed sequences that already exist. */
 async function statesOf(
   calls: LeaderCalls,
   name: string,
@@ -118,7 +119,7 @@ async function statesOf(
   return known;
 }
 
-/** As `statesOf`, from the list of all sequences: faster if the server has fewer than the file. */
+/** Like `statesOf`, but lists all sequences. Faster if the server has fewer than the file. */
 async function listedStates(
   calls: LeaderCalls,
   name: string,
@@ -128,7 +129,7 @@ async function listedStates(
   const known = new Map<string, Sequence>();
   for await (const page of listSequences(calls))
     for (const sequence of page) if (keys.has(sequence.key)) known.set(sequence.key, sequence);
-  // servers limit the length of keys: if the longest one is accepted, all are
+  // Servers limit the key length. If the longest key is accepted, all keys are.
   const longest = lines.reduce((a, b) => (bytesOf(b.key) > bytesOf(a.key) ? b : a));
   await statesOf(calls, name, [longest]);
   return known;
@@ -137,8 +138,8 @@ async function listedStates(
 const bytesOf = (key: string): number => Buffer.byteLength(key);
 
 /**
- * Runs `work` for each line, several at a time, and shows the progress. After a failure it begins
- * nothing more.
+ * Runs `work` for each line with bounded concurrency, and shows progress. After a failure, no
+ * further work is started.
  */
 async function inParallel(
   label: string,
@@ -172,7 +173,7 @@ export interface ListOptions {
   readonly limit?: number | undefined;
 }
 
-/** Lists the sequences in the order of their keys. Asks for a page when the one before was used. */
+/** Lists the sequences in key order. Each page is requested after the previous one is consumed. */
 export async function* listSequences(
   calls: LeaderCalls,
   { after = "", limit = Number.POSITIVE_INFINITY }: ListOptions = {},
@@ -190,13 +191,13 @@ export async function* listSequences(
 
 interface ClaimQuery {
   readonly key: string;
-  /** Lists only the claim that has this value. */
+  /** Lists only the claim that received this value. */
   readonly number?: bigint | undefined;
   /** Lists only the claims after this one. */
   readonly after?: string;
 }
 
-/** Lists the claims of a sequence in the order of their names. */
+/** Lists the claims of a sequence in name order. */
 export async function* listClaims(
   calls: LeaderCalls,
   { key, number, after = "" }: ClaimQuery,

@@ -1,4 +1,4 @@
-/** The port of --admin-listen: `tsoracle.admin.v1`, which only reads. */
+/** Serves the read-only `tsoracle.admin.v1` service on `--admin-listen`. */
 import { messageOf, OracleError } from "../../base/errors.ts";
 import type { Logger } from "../../base/logger.ts";
 import type { Method } from "../../grpc/core/service.ts";
@@ -11,18 +11,18 @@ import { hostOf } from "../options/node-addresses.ts";
 import type { ServePaxosFlags } from "./options.ts";
 import type { Backend } from "./run-server.ts";
 
-/** As in tsoracle in Rust. */
+/** The same limit as in Rust tsoracle. */
 const REQUEST_BYTES_MAX = 65_536;
-/** The port for clients leaves 128 descriptors to the rest of the process, the disk included. */
+/** The client port reserves 128 descriptors for the rest of the process, including disk I/O. */
 const CONNECTIONS_MAX = 32;
-/** Time for open connections to end, ms. Every call is answered at once. */
+/** How long open connections have to close, in ms. Every call completes immediately. */
 const CLOSING_MS = 1_000;
 
 /**
- * Opens the backend, with the port beside it if there is to be one. The port is first: a wrong
- * address ends the start before anything else is touched, and opening a node's data can take
+ * Opens the admin port, if one is configured, and then the backend. The port comes first so that a
+ * bad address fails the startup before anything else is touched: opening a node's data can take
  * minutes.
- * @throws OracleError TSO_INVALID_OPTION if it cannot listen there
+ * @throws OracleError TSO_INVALID_OPTION if the address cannot be bound
  */
 export async function withAdminPort(
   { adminListen, reflection }: Pick<ServePaxosFlags, "adminListen" | "reflection">,
@@ -69,7 +69,7 @@ async function listen(
         if (count === 1)
           logger.warn(
             { event: "admin-connection-refused", connectionsMax: CONNECTIONS_MAX },
-            "a connection to --admin-listen was refused: the limit of open connections is reached",
+            "refused a connection to --admin-listen: the connection limit has been reached",
           );
       },
     });

@@ -1,4 +1,4 @@
-/** Runs a node of a cluster for `tsoracle serve paxos`. */
+/** Runs a cluster node for `tsoracle serve paxos`. */
 import { messageOf, OracleError } from "../../base/errors.ts";
 import { ExitError } from "../../base/exit-codes.ts";
 import { failpoint, failpointsArmed } from "../../base/failpoints.ts";
@@ -64,7 +64,7 @@ async function openNode(
     if (flags.peerListen !== undefined || !hasMoved(error)) throw error;
     throw new ExitError(
       exitCodeOf(error),
-      `${messageOf(error)}. The other nodes reach this one there. If the nodes have new addresses, stop all of them and run \`tsoracle set-addresses\` on each; if only this machine listens elsewhere, add --peer-listen`,
+      `${messageOf(error)}. This is the node's peer address in the cluster. If the nodes have new addresses, stop all of them and run \`tsoracle set-addresses\` on each; if this machine only needs to listen on a different address, add --peer-listen`,
     );
   });
   const stopReloading = tls && reloadPeerTlsOnChange(tls, transport, logger);
@@ -79,10 +79,10 @@ async function openNode(
     stopReloading?.();
     await driver.close();
     await node.close();
-    await node.done; // rejects with the reason if the node had failed
+    await node.done; // Rejects with the reason if the node has failed.
   };
   const handOver = async (): Promise<void> => {
-    if (node.status().members.length === 1) return; // there is no other node to take over
+    if (node.status().members.length === 1) return; // No other node can take over.
     if (failpointsArmed()) await failpoint("handover/before");
     let outcome = await node.transferLeadership();
     // The chosen successor was lost, and this node was elected again.
@@ -111,8 +111,8 @@ async function openNode(
 }
 
 /**
- * Opens the data directory, and finds the address for the other nodes. They reach a member at its
- * address in the cluster, whatever --peers says.
+ * Opens the data directory and resolves the peer address. For an existing member, the address in
+ * the cluster's configuration overrides --peers.
  */
 async function openStorage(
   flags: ServePaxosFlags,
@@ -120,7 +120,7 @@ async function openStorage(
   logger: Logger,
 ): Promise<{ readonly storage: LogStorage } & PeerPort> {
   const { node, address, join, dataDir } = membership;
-  // flags that are wrong create no directory
+  // Validate the flags first, so that invalid flags do not create a directory.
   if (!(await isLogDirectory(nodeDisk, dataDir))) await peerPort(flags, address);
   if (flags.moveFrom !== undefined) {
     const { moveFrom } = await import("../../recovery/move-from.ts");
@@ -142,7 +142,7 @@ async function openStorage(
   }
 }
 
-/** Whether a node cannot listen at its address because this machine does not have it. */
+/** Whether listening failed because the address does not belong to this machine. */
 function hasMoved(error: unknown): boolean {
   return error instanceof OracleError && isErrno(error.cause, "EADDRNOTAVAIL");
 }
@@ -152,7 +152,7 @@ interface PeerPort {
   readonly tls: PeerTlsFiles | undefined;
 }
 
-/** @throws ExitError if the other nodes would not accept this one there, or strangers could. */
+/** @throws ExitError if peers would reject the certificate, or the port would be unprotected. */
 async function peerPort(flags: ServePaxosFlags, address: string): Promise<PeerPort> {
   const { peerListen = address } = flags;
   checkPeerListen(peerListen, flags);

@@ -1,4 +1,4 @@
-/** `tsoracle serve etcd`: one of several servers whose state is in an etcd cluster. */
+/** `tsoracle serve etcd`: runs one of several servers that store their state in etcd. */
 
 import type { Command } from "commander";
 import { usageError } from "../../base/exit-codes.ts";
@@ -17,24 +17,24 @@ export function addServeEtcd(serveCommand: Command): void {
     serveCommand
       .command("etcd")
       .description(
-        "run one of several servers that keep their state in an etcd cluster; one of them serves",
+        "run a server that stores its state in etcd; of the servers that share the state, one is the leader and the others stand by",
       )
       .addOption(
         option(
           "--advertise <host:port>",
-          "address at which clients reach this server (default: that of --listen)",
+          "address that clients use to reach this server (default: --listen)",
         ).argParser(parseAddress),
       )
       .addOption(
         option(
           "--etcd-lease <time>",
-          "another server takes over when this one has been silent for this long",
+          "TTL of the leader's etcd lease: another server takes over if the leader is unresponsive for this long",
         )
           .argParser(parseDurationBetween("2s", "60s"))
           .default(3_000, "3s"),
       ),
   );
-  const listen = option("--listen <host:port>", "address to serve clients on");
+  const listen = option("--listen <host:port>", "address to listen on for clients");
   addServeOptions(command, listen.default("127.0.0.1:50551")).action(
     async (_: unknown, command: Command) => {
       await runEtcdServer(await readServeFlags<ServeEtcdFlags>(command));
@@ -47,11 +47,11 @@ async function runEtcdServer(flags: ServeEtcdFlags): Promise<void> {
   const advertise = flags.advertise ?? flags.listen;
   if (flags.advertise === undefined && /^(?:0\.0\.0\.0|\[[0:]+\]):/.test(advertise))
     throw usageError(
-      `--listen ${advertise} is no address that clients can connect to: add --advertise HOST:PORT with this machine's name`,
+      `clients cannot connect to the wildcard address in --listen ${advertise}: add --advertise HOST:PORT with this machine's host name`,
     );
   if (/:0+$/.test(advertise))
     throw usageError(
-      `port 0 in ${advertise}: the other servers refer clients to it, so name a port`,
+      `port 0 in ${advertise} is not allowed, because the other servers redirect clients to this address: specify a fixed port`,
     );
   const { storeDriver } = await import("../../oracle/drivers/store.ts");
   const { etcdStore } = await import("../../stores/etcd/store.ts");

@@ -1,4 +1,4 @@
-/** `--enable-failpoints`: lets a server of a staging cluster fail on purpose. */
+/** `--enable-failpoints`: injects failures into a server, for use in a staging cluster. */
 import { randomInt } from "node:crypto";
 import { messageOf, OracleError } from "../../base/errors.ts";
 import { usageError } from "../../base/exit-codes.ts";
@@ -7,7 +7,7 @@ import { FAILPOINTS, FAILPOINTS_SEED } from "../options/config.ts";
 import { parseWhole } from "../options/values.ts";
 
 const SEED_MAX = 2 ** 32 - 1;
-/** Time between reminders in the log, if heartbeats are turned off. */
+/** The interval between reminders in the log if heartbeats are disabled. */
 const REMINDER_MS = 10_000;
 
 export interface FailpointFlags {
@@ -16,10 +16,10 @@ export interface FailpointFlags {
 }
 
 /**
- * Arms the failures in TSORACLE_FAILPOINTS if the flag is set. Call it before the backend is
- * opened, whose first write can be made to fail, too.
- * @returns a function that disarms them, and releases everything that they have stalled.
- * @throws ExitError for a schedule that is missing or cannot be read.
+ * Arms the failures in TSORACLE_FAILPOINTS if the flag is set. Call this before opening the
+ * backend, so that its first write can also be made to fail.
+ * @returns a function that disarms the failures and releases everything that they have stalled.
+ * @throws ExitError if the schedule is missing or invalid.
  */
 export async function enableFailpoints(
   { enableFailpoints, heartbeatInterval }: FailpointFlags,
@@ -36,7 +36,7 @@ export async function enableFailpoints(
   }
   if (text === "")
     throw usageError(
-      `--enable-failpoints needs a schedule in ${FAILPOINTS}, like journal/after-write=kill@100 (docs/reference/failpoints.md)`,
+      `--enable-failpoints requires a schedule in ${FAILPOINTS}, such as journal/after-write=kill@100 (see docs/reference/failpoints.md)`,
     );
   const seed = readSeed();
   const { formatFailures, parseFailures } = await import("../../testing/failpoints/schedule.ts");
@@ -78,7 +78,7 @@ export async function enableFailpoints(
     heartbeatInterval === 0 ? REMINDER_MS : heartbeatInterval,
   ).unref();
   const release = (): void => {
-    logger.warn({ event: "failpoints-released" }, "SIGUSR2: stalled failpoints continue");
+    logger.warn({ event: "failpoints-released" }, "SIGUSR2: releasing stalled failpoints");
     armed.release();
   };
   process.on("SIGUSR2", release);
@@ -90,8 +90,8 @@ export async function enableFailpoints(
 }
 
 /**
- * Random unless TSORACLE_FAILPOINTS_SEED is set, so that a server that is restarted does not fail
- * at the same moment each time.
+ * Returns a random seed unless TSORACLE_FAILPOINTS_SEED is set, so that a restarted server does not
+ * fail at the same point every time.
  */
 function readSeed(): number {
   const text = process.env[FAILPOINTS_SEED] ?? "";

@@ -1,4 +1,4 @@
-/** How V8 collects garbage in a server's own process. The library leaves that to its host. */
+/** Tunes V8's garbage collector in a server process. The library leaves this to the application. */
 import {
   constants,
   type NodeGCPerformanceDetail,
@@ -11,10 +11,11 @@ const FLAG = "--heap-growing-percent";
 const ROOM_BYTES = 64 * 1024 * 1024;
 
 /**
- * Lets the heap double between two collections of all of it, and a small one grow by `ROOM_BYTES`,
- * unless Node was started with another value. V8 counts new buffers against the heap's room, but
- * chooses that room by the rate of new objects alone. So it leaves 8 MiB to a node that passes on
- * long entries, and collects the whole heap twice a second, in a fifth of the node's time.
+ * Lets the heap double between major collections, and a small heap grow by `ROOM_BYTES`, unless
+ * Node was started with the flag. V8 counts new buffers against the heap's headroom, but sizes the
+ * headroom only from the object allocation rate. A node that replicates large entries would
+ * otherwise get 8 MiB of headroom, and spend a fifth of its time on two major collections per
+ * second.
  */
 export function leaveRoomForBuffers(): void {
   const isChosen = process.execArgv.some((flag) => flag.replaceAll("_", "-").startsWith(FLAG));

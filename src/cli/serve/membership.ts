@@ -1,4 +1,4 @@
-/** The place of a node in its cluster, as the flags of `tsoracle serve paxos` describe it. */
+/** Derives a node's identity and addresses from the flags of `tsoracle serve paxos`. */
 import { messageOf } from "../../base/errors.ts";
 import { usageError } from "../../base/exit-codes.ts";
 import type { NodeId } from "../../base/ids.ts";
@@ -10,16 +10,13 @@ import { parseAddress } from "../options/values.ts";
 import type { ServePaxosFlags } from "./options.ts";
 
 export interface Membership {
-  /** As which founder it forms a cluster. Absent for a node that can only join one. */
+  /** The node's ID as a founder. Absent for a node that can only join an existing cluster. */
   readonly node: NodeId | undefined;
-  /**
-   * All founders, including this node, with the addresses that they use for each other. Empty for a
-   * node that can only join.
-   */
+  /** All founders, including this node, with their peer addresses. Empty if it can only join. */
   readonly peers: readonly ListedNode[];
-  /** Each founder's address for clients. */
+  /** Each founder's client address. */
   readonly endpoints: ReadonlyMap<NodeId, string>;
-  /** Where the other nodes reach this one, and where clients do. */
+  /** This node's advertised peer address (`address`) and client address (`endpoint`). */
   readonly address: string;
   readonly endpoint: string;
   readonly listen: string;
@@ -27,10 +24,10 @@ export interface Membership {
   readonly join: JoinOptions | undefined;
 }
 
-/** In place of members to join: an operator names them later. */
+/** The `--join` value that makes the node wait for `tsoracle admin add-learner`. */
 const WAIT = "wait";
 
-/** @throws ExitError for a flag that is missing, or lists that do not name the same nodes. */
+/** @throws ExitError if a required flag is missing, or the lists contain different nodes. */
 export function resolveMembership(flags: ServePaxosFlags): Membership {
   const through = flags.join === undefined ? undefined : readMembers(flags.join);
   const isFounder = flags.peers !== undefined || flags.nodeId !== undefined || !through;
@@ -73,8 +70,8 @@ function founderOf(flags: ServePaxosFlags): Place {
 }
 
 /**
- * Where clients reach a member, by the lists. A node that has joined may have another id than the
- * one in the lists, so its address counts first.
+ * Looks up a member's client address in `--tso-peers`. A node that joined later may have a
+ * different ID than in the lists, so the lookup tries its peer address first.
  */
 export function listedEndpoint(
   { peers, endpoints }: Pick<Membership, "peers" | "endpoints">,
@@ -84,7 +81,7 @@ export function listedEndpoint(
   return endpoints.get(listed);
 }
 
-/** A new machine has no list: the others learn from it where it is. */
+/** A joining node has no lists. It sends its own addresses to the other nodes. */
 function joinerOf(flags: ServePaxosFlags): Place {
   const listen = required("--listen HOST:PORT", flags.listen);
   return {
@@ -111,7 +108,7 @@ function readMembers(text: string): readonly string[] {
   });
 }
 
-/** Whether it names a machine and a port. */
+/** Whether the address has a specific host and a non-zero port. */
 function isReachable(address: string): boolean {
   return !isUnspecified(address) && !/:0+$/.test(address);
 }
@@ -120,12 +117,12 @@ function isReachable(address: string): boolean {
 function reachable(flag: string, address: string): string {
   if (isReachable(address)) return address;
   throw usageError(
-    `other machines cannot reach this one at ${address}: add ${flag} HOST:PORT with its own address`,
+    `other machines cannot reach this node at ${address}: add ${flag} HOST:PORT with its real address`,
   );
 }
 
-/** Commander's own check of mandatory options runs before the configuration file is read. */
+/** Replaces commander's check of mandatory options, which runs before the config file is read. */
 function required<T>(flag: string, value: T | undefined): T {
-  if (value === undefined) throw usageError(`${flag} is missing: \`serve paxos\` needs it`);
+  if (value === undefined) throw usageError(`${flag} is required by \`serve paxos\``);
   return value;
 }

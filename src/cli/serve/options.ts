@@ -1,4 +1,4 @@
-/** The options that `serve file` and `serve paxos` share. */
+/** The options that all `serve` commands share. */
 
 import { type Command, InvalidArgumentError, Option } from "commander";
 import { usageError } from "../../base/exit-codes.ts";
@@ -21,7 +21,7 @@ export interface ServeFlags extends ClockFlags, ServerTlsFlags, FailpointFlags {
   readonly failoverAdvance: number;
   readonly leaseTtlFloor: number;
   readonly leaseTtlCeiling: number;
-  /** Present only where they were given: a default never raises a limit. */
+  /** The limits are present only if they were set explicitly: a default never raises a limit. */
   readonly maxSeqKeys?: number;
   readonly maxSeqCount?: number;
   readonly maxSeqBatchKeys?: number;
@@ -56,20 +56,18 @@ export interface ServePaxosFlags extends Omit<ServeFlags, "listen">, PeerTlsFlag
 
 export const METRICS_LISTEN_DEFAULT = "127.0.0.1:9551";
 
-/**
- * Adds the shared options. `--listen` has another default in each command, which passes its own.
- */
+/** Adds the shared options. Each command passes its own `--listen`, because the defaults differ. */
 export function addServeOptions(command: Command, listen: Option): Command {
   return command
     .hook("preAction", keepStopSignals)
     .addOption(
-      option("--config <file>", "JSON file with these options as keys, without the leading dashes"),
+      option("--config <file>", "JSON configuration file; its keys are the option names without the leading dashes"),
     )
     .addOption(listen.argParser(parseAddress))
     .addOption(
       duration(
         "--window-ahead <time>",
-        "how far ahead of the clock timestamps are reserved on disk",
+        "how far ahead of the clock timestamps are durably reserved",
         "3s",
         parseDurationBetween("1ms", "1h"),
       ),
@@ -87,7 +85,7 @@ export function addServeOptions(command: Command, listen: Option): Command {
     .addOption(
       duration(
         "--lease-ttl-floor <time>",
-        "shortest time to live of a lease",
+        "minimum time to live of a lease",
         "5s",
         parseDurationBetween("1ms", "365d"),
       ),
@@ -95,47 +93,47 @@ export function addServeOptions(command: Command, listen: Option): Command {
     .addOption(
       duration(
         "--lease-ttl-ceiling <time>",
-        "longest time to live of a lease",
+        "maximum time to live of a lease",
         "300s",
         parseDurationBetween("1ms", "365d"),
       ),
     )
     .addOption(limit("--max-seq-keys <n>", "maximum number of sequences", "maxKeys"))
-    .addOption(limit("--max-seq-count <n>", "maximum number of values in a block", "maxCount"))
+    .addOption(limit("--max-seq-count <n>", "maximum number of sequence values per block", "maxCount"))
     .addOption(
-      limit("--max-seq-batch-keys <n>", "maximum number of sequences in a batch", "maxBatchKeys"),
+      limit("--max-seq-batch-keys <n>", "maximum number of sequences per batch", "maxBatchKeys"),
     )
-    .addOption(limit("--max-leases <n>", "maximum number of leases at a time", "maxLeases"))
+    .addOption(limit("--max-leases <n>", "maximum number of concurrent leases", "maxLeases"))
     .addOption(
-      option("--claims-max <n>", "maximum number of claims: `seq next KEY --claim TEXT`")
+      option("--claims-max <n>", "maximum number of stored claims (idempotency keys of sequence requests)")
         .argParser(parseWhole(1, 10_000_000))
         .default(1_000_000),
     )
     .addOption(
       duration(
         "--claim-retention <time>",
-        "how long claims are kept, 1h or longer; 0s keeps them for ever",
+        "how long claims are kept, at least 1h; 0s keeps them forever",
         "0s",
         parseRetention,
       ),
     )
     .addOption(
-      option("--sessions-max <n>", "maximum number of clients that can repeat a request for values")
+      option("--sessions-max <n>", "maximum number of client sessions, which make sequence requests safe to retry")
         .argParser(parseWhole(0, 1_000_000))
         .default(100_000),
     )
-    .addOption(option("--tls-cert <file>", "PEM certificate of this server; turns TLS on"))
-    .addOption(option("--tls-key <file>", "PEM private key of that certificate"))
+    .addOption(option("--tls-cert <file>", "PEM certificate of this server; enables TLS for clients"))
+    .addOption(option("--tls-key <file>", "PEM private key for --tls-cert"))
     .addOption(
       option(
         "--tls-client-ca <file>",
-        "PEM certificate authority; only clients with a certificate from it are served",
+        "PEM CA certificates; clients must present a certificate signed by one of them",
       ),
     )
     .addOption(
       duration(
         "--heartbeat-interval <time>",
-        "time between heartbeat lines in the log; 0s turns them off",
+        "interval between heartbeat lines in the log; 0s disables them",
         "10s",
         parseWait,
       ),
@@ -143,7 +141,7 @@ export function addServeOptions(command: Command, listen: Option): Command {
     .addOption(
       duration(
         "--shutdown-grace <time>",
-        "time that calls in progress have to finish when the server shuts down",
+        "how long calls in flight may take to finish during shutdown",
         "10s",
         parseWait,
       ),
@@ -151,35 +149,34 @@ export function addServeOptions(command: Command, listen: Option): Command {
     .addOption(
       option(
         "--log <level>",
-        "lowest level that is logged, to stderr: trace, debug, info, warn, error or off",
+        "minimum level of the log on stderr: trace, debug, info, warn, error or off",
       )
         .argParser(parseLogFilter)
         .default(parseLogFilter("info"), "info"),
     )
     .addOption(
-      option("--no-reflection", "do not tell clients such as grpcurl which methods the server has"),
+      option("--no-reflection", "disable gRPC server reflection, which tools such as grpcurl use"),
     )
     .addOption(
       option(
         "--metrics-listen <host:port>",
-        "address to serve metrics, health checks and the status page on, over HTTP",
+        "HTTP address for metrics, health checks and the status page",
       )
         .argParser(parseAddress)
         .default(METRICS_LISTEN_DEFAULT),
     )
-    .addOption(option("--no-metrics", "do not serve metrics, health checks and the status page"))
+    .addOption(option("--no-metrics", "disable metrics, health checks and the status page"))
     .addOption(
       new Option(
         "--enable-failpoints",
-        "fail on purpose, as TSORACLE_FAILPOINTS says; never in production",
+        "inject the failures listed in TSORACLE_FAILPOINTS; never use this in production",
       ),
     );
 }
 
 /**
- * The flags of a command with the shared options, complemented from the environment and the
- * configuration file.
- * @throws ExitError for a value that does not fit, or flags that contradict each other.
+ * Returns the flags of a `serve` command, merged with the environment and the configuration file.
+ * @throws ExitError if a value is invalid, or flags contradict each other.
  */
 export async function readServeFlags<Flags extends Omit<ServeFlags, "listen">>(
   command: Command,
@@ -205,7 +202,7 @@ function duration(
 function parseRetention(text: string): number {
   const ms = parseDurationBetween("0s", "3650d")(text);
   if (ms === 0 || ms >= RETENTION_MS_MIN) return ms;
-  throw new InvalidArgumentError(`"${text}" must be 0s, or 1h or longer.`);
+  throw new InvalidArgumentError(`"${text}" must be 0s or at least 1h.`);
 }
 
 function limit(flags: string, description: string, name: keyof OracleLimits): Option {
@@ -213,6 +210,6 @@ function limit(flags: string, description: string, name: keyof OracleLimits): Op
   const standard = DEFAULT_LIMITS[name];
   return option(
     flags,
-    `${description}; can be raised, never lowered (default: ${standard})`,
+    `${description}; can be raised but never lowered (default: ${standard})`,
   ).argParser(parseWhole(from, through));
 }

@@ -1,4 +1,4 @@
-/** `tsoracle serve paxos`: one node of a cluster whose state is in a replicated log. */
+/** `tsoracle serve paxos`: runs one node of a cluster whose state is in a replicated log. */
 import { type Command, Option } from "commander";
 import { FOUNDER_ID_MAX } from "../../base/ids.ts";
 import { option } from "../options/config.ts";
@@ -11,92 +11,92 @@ export function addServePaxos(serveCommand: Command): void {
     .command("paxos")
     .description("run one node of a cluster; start it with the same options every time")
     .addOption(
-      option("--node-id <n>", "this node's number in --peers").argParser(
+      option("--node-id <n>", "ID of this node in --peers").argParser(
         parseWhole(1, FOUNDER_ID_MAX),
       ),
     )
     .addOption(
       option(
         "--peers <list>",
-        "addresses that the nodes use to reach each other, the same list on all: 1=HOST:PORT,2=HOST:PORT,3=HOST:PORT",
+        "peer addresses, which the nodes use to reach each other; must be the same on all nodes: 1=HOST:PORT,2=HOST:PORT,3=HOST:PORT",
       ),
     )
     .addOption(
       option(
         "--tso-peers <list>",
-        "addresses that clients use to reach the nodes, in the same form",
+        "addresses that clients use to reach the nodes, in the same format as --peers",
       ),
     )
     .addOption(option("--data-dir <dir>", "directory for this node's data; created if missing"))
     .addOption(
       option(
         "--peer-listen <host:port>",
-        "address to serve the other nodes on (default: this node's address in --peers)",
+        "address to listen on for peers (default: this node's address in --peers)",
       ).argParser(parseAddress),
     )
     .addOption(
       option(
         "--join <list>",
-        "join a running cluster through these nodes, where they listen for their peers: HOST:PORT,HOST:PORT; `wait` waits for `tsoracle admin add-learner`. With --peers, only where that cluster is formed and does not know this disk",
+        "join a running cluster through these peer addresses (HOST:PORT,HOST:PORT), or `wait` to wait for `tsoracle admin add-learner`. With --peers, the node joins only if that cluster has already formed and does not know this data directory",
       ),
     )
     .addOption(
       option(
         "--peer-advertise <host:port>",
-        "address at which the other nodes reach this one (default: its address in --peers, or --peer-listen)",
+        "address that peers use to reach this node (default: its address in --peers, or --peer-listen)",
       ).argParser(parseAddress),
     )
     .addOption(
       option(
         "--advertise <host:port>",
-        "address at which clients reach this node (default: its address in --tso-peers, or --listen)",
+        "address that clients use to reach this node (default: its address in --tso-peers, or --listen)",
       ).argParser(parseAddress),
     )
     .addOption(
       option(
         "--admin-listen <host:port>",
-        "address to serve tsoracle.admin.v1 on, for tools made for tsoracle in Rust. It only reads, but has no TLS and no password: only administrators should be able to reach it",
+        "address for the tsoracle.admin.v1 service, which tools for Rust tsoracle use. It is read-only, but has no TLS or authentication: restrict access to administrators",
       ).argParser(parseAddress),
     )
     .addOption(
       option(
         "--tick-interval <time>",
-        "unit of the log's timeouts, the same on all nodes: an election starts after the leader was silent for 100 to 200 ticks",
+        "time unit of the Paxos timeouts; must be the same on all nodes. An election starts after 100 to 200 ticks without a message from the leader",
       )
         .argParser(parseDurationBetween("1ms", "1s"))
         .default(10, "10ms"),
     )
     .addOption(
-      option("--storage <engine>", "storage engine of the log; cannot change after the first start")
+      option("--storage <engine>", "storage engine for the log; cannot be changed after the first start")
         .choices(["wal", "rocksdb"])
         .default("wal"),
     )
     .addOption(
       option(
         "--move-from <dir>",
-        "begin a cluster with the data of a stopped `serve file`: its --state-dir, which can never serve again; ignored once this is done",
+        "create a cluster from the --state-dir of a stopped `serve file`, which can then never serve from that directory again; ignored once the move is complete",
       ),
     )
-    .addOption(new Option("--init", "let a --peers list of one node form a new cluster"));
+    .addOption(new Option("--init", "allow a --peers list with a single node to form a new cluster"));
   addPeerTlsOptions(
     command,
-    "PEM certificate of this node, for connections between nodes; it must name the host of its address in --peers",
+    "PEM certificate of this node for peer connections; must be valid for the host of its address in --peers",
   )
     .addOption(
       option(
         "--peer-tls-optional",
-        "also connect to nodes without TLS, while a running cluster moves to TLS or back",
+        "also allow peer connections without TLS, while enabling or disabling TLS in a running cluster",
       ),
     )
     .addOption(
       option(
         "--allow-insecure-peer",
-        "allow a --peer-listen without TLS that other machines can reach: anyone who can connect can impersonate a node",
+        "allow a non-loopback --peer-listen without TLS; anyone who can connect to it can impersonate a node",
       ),
     );
   const listen = option(
     "--listen <host:port>",
-    "address to serve clients on (default: this node's address in --tso-peers)",
+    "address to listen on for clients (default: this node's address in --tso-peers)",
   );
   addServeOptions(command, listen).action(async (_: unknown, command: Command) => {
     const flags = await readServeFlags<ServePaxosFlags>(command);

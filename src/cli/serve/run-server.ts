@@ -1,4 +1,4 @@
-/** Runs a server: from opening its backend until a signal or a failure ends it. */
+/** Runs a server, from opening its backend until a signal or a failure stops it. */
 
 import { setTimeout as delay } from "node:timers/promises";
 import { messageOf } from "../../base/errors.ts";
@@ -18,16 +18,14 @@ import { enableFailpoints } from "./failpoints.ts";
 import { leaveRoomForBuffers } from "./heap.ts";
 import { METRICS_LISTEN_DEFAULT, type ServeFlags } from "./options.ts";
 
-/** Time limit for handing leadership over, and the shortest time limit for closing the backend. */
+/** The timeout for the leadership handover, and the minimum timeout for closing the backend. */
 const CLOSING_MS = 5_000;
 
-/**
- * What a server runs on: a data directory for `serve file`, a node of the log for `serve paxos`.
- */
+/** The storage behind a server: a data directory, a node of the replicated log, or etcd. */
 export interface Backend {
   readonly driver: ConsensusDriver;
   readonly logStatus?: (() => LogStatus) | undefined;
-  /** Moves leadership to another node, if one can take it. Called before the server closes. */
+  /** Transfers leadership to another node, if possible. Called before the server closes. */
   readonly handOver?: (() => Promise<void>) | undefined;
   /** Called after the server has closed. Rejects with the reason if the backend had failed. */
   close(): Promise<void>;
@@ -41,8 +39,8 @@ interface Setup {
 }
 
 /**
- * Returns after SIGINT or SIGTERM, or when the terminal was closed, once everything is closed.
- * @throws the failure that ended the server, once everything is closed.
+ * Returns after SIGINT, SIGTERM or the closing of the terminal, once everything is closed.
+ * @throws the failure that stopped the server, once everything is closed.
  */
 export async function runServer(
   flags: ServeFlags,
@@ -116,7 +114,7 @@ async function runUntilEnd(
   const stop = (signal: NodeJS.Signals): void => {
     logger.info(
       { event: "shutdown", signal, graceMs },
-      "shutting down; a second signal exits at once",
+      "shutting down; a second signal forces an immediate exit",
     );
     monitoring?.stopping();
     void (async () => {
@@ -126,15 +124,15 @@ async function runUntilEnd(
           "no node took over leadership; an election follows",
         ),
       );
-      // The log limits a hand-over in ticks, and --tick-interval may make ticks long.
+      // The log's own handover timeout is in ticks, which --tick-interval can make long.
       await Promise.race([handedOver, delay(CLOSING_MS, undefined, { ref: false })]);
       await server.close({ graceMs });
     })();
   };
   const onClosing = onStopSignals({ stop, force: exitBy });
   try {
-    // One of several servers may never lead, and names the leader to clients. A single one prints
-    // its address once it can answer.
+    // A server in a cluster may never become leader, but can already redirect clients, so it prints
+    // its address now. A single server prints its address once it can serve.
     const isAlone = handOver === undefined;
     if (!isAlone) say(`serving on ${server.address}`);
     for await (const state of server.states())
@@ -162,10 +160,10 @@ async function closeBackend(backend: Backend, graceMs: number, logger: Logger): 
 type Monitoring = Pick<MonitoringPort, "watch" | "stopping" | "close">;
 
 /**
- * Returns `undefined` where there are no metrics: with --no-metrics, or because the default address
- * is not available. A second server on a machine must start without a flag for this, and also where
- * a script names the default.
- * @throws ExitError if another address is not available
+ * Returns `undefined` with --no-metrics, or if the default address is unavailable. A second server
+ * on the same machine must be able to start without extra flags, even if a script passes the
+ * default address explicitly.
+ * @throws ExitError if a non-default address is unavailable
  */
 async function openMonitoring(
   { metrics, metricsListen }: Pick<ServeFlags, "metrics" | "metricsListen">,
@@ -185,7 +183,7 @@ async function openMonitoring(
       throw new ExitError(exitCodeOf(error), `--metrics-listen: ${messageOf(error)}`);
     logger.warn(
       { event: "metrics-off", address: metricsListen, error: messageOf(error) },
-      "there are no metrics, because the default port is not available; choose one with --metrics-listen, or turn them off with --no-metrics",
+      "metrics are disabled because the default port is unavailable; choose another with --metrics-listen, or pass --no-metrics",
     );
     return undefined;
   }

@@ -17,20 +17,20 @@ interface ServeFileFlags extends ServeFlags {
 export function addServe(program: Command): void {
   const command = program
     .command("serve", { isDefault: true })
-    .description("run a server; `tsoracle` alone means `tsoracle serve file`");
+    .description("run a server; `tsoracle` without a command runs `tsoracle serve file`");
   const file = command
     .command("file", { isDefault: true })
-    .description("run a single node that keeps its state in a directory")
+    .description("run a single server that stores its state in a directory")
     .addOption(
       option("--state-dir <dir>", "directory for the state; created if missing").default(STATE_DIR),
     )
     .addOption(
       option(
         "--require-data",
-        "refuse to start if the directory holds no data, instead of starting from zero",
+        "refuse to start if the directory contains no data, instead of starting from zero",
       ),
     );
-  const listen = option("--listen <host:port>", "address to serve on; port 0 picks a free port");
+  const listen = option("--listen <host:port>", "address to listen on for clients; port 0 picks a free port");
   addServeOptions(file, listen.default("127.0.0.1:50551")).action(
     async (_: unknown, command: Command) => {
       const flags = await readServeFlags<ServeFileFlags>(command);
@@ -60,7 +60,7 @@ interface InitFlags {
 export function addInit(program: Command): void {
   program
     .command("init")
-    .description("create the directory of a single node whose timestamps start above a given time")
+    .description("create a data directory for a single server whose timestamps start above a given time")
     .addOption(option("--state-dir <dir>", "directory to create").default(STATE_DIR))
     .addOption(
       new Option(
@@ -78,7 +78,7 @@ export function addInit(program: Command): void {
       );
       if (seedPhysicalMs > 0 && Date.now() > seedPhysicalMs + CLOCK_JUMP_MS) {
         process.stderr.write(
-          `note: that is more than 10 years before this machine's clock, ${new Date().toISOString()}, and the server would refuse to start. If the clock is right, start it once with --accept-clock-jump\n`,
+          `note: that time is more than 10 years before this machine's clock (${new Date().toISOString()}), so the server would refuse to start. If the clock is correct, start it once with --accept-clock-jump\n`,
         );
       }
     });

@@ -1,6 +1,6 @@
 /**
- * Derives the health of a cluster from the responses of its nodes: which node leads, which
- * followers are in sync, and what is wrong. Pure: no calls, and no clock.
+ * Derives the health of a cluster from the responses of its nodes: which node is the leader, which
+ * followers are in sync, and what is wrong. This module does no I/O and reads no clock.
  */
 
 import { type Epoch, epochFromParts } from "../../base/epoch.ts";
@@ -41,21 +41,21 @@ export interface ClusterReport {
   readonly findings: readonly string[];
   /** In the order in which the endpoints were given. */
   readonly nodes: readonly NodeReport[];
-  /** Where the servers keep their state in a store that other machines run. */
+  /** Present if the servers keep their state in an external store, such as etcd. */
   readonly store?: SeenStore | undefined;
 }
 
-/** A store, and the endpoint of the server that describes it. */
+/** The status of a store, with the endpoint of the server that reported it. */
 export interface SeenStore extends StoreStatus {
   readonly seenBy: string;
 }
 
 export interface NodeReport {
   readonly response: NodeResponse;
-  /** The node's id in the cluster. `undefined` if it is not known, or if the server has no log. */
+  /** The node's ID in the cluster. `undefined` if it is unknown, or if the server has no log. */
   readonly node: number | undefined;
   readonly leads: boolean;
-  /** Number of entries that the leader knew to be decided, but that this node had not applied. */
+  /** The number of entries that the leader knew to be decided but this node had not applied. */
   readonly lag: bigint | undefined;
 }
 
@@ -66,24 +66,24 @@ interface Leader {
   readonly endpoint: string | undefined;
 }
 
-/** The responses of all nodes, and what follows from them. */
+/** The responses of all nodes, and the facts derived from them. */
 interface Cluster {
   readonly responded: readonly Responded[];
   readonly unreachable: readonly Unreachable[];
   readonly leader: Leader | undefined;
-  /** The leader's own response, if it was asked and has responded. */
+  /** The leader's own response, if it was queried and responded. */
   readonly leaderResponse: Responded | undefined;
   readonly logs: readonly LogStatus[];
   readonly members: readonly LogMember[];
 }
 
-/** `responses` has one element for each node that was asked. */
+/** Diagnoses the cluster from one response per queried node. */
 export function readCluster(responses: readonly NodeResponse[]): ClusterReport {
   const responded = responses.filter((response) => response.type === "responded");
   const unreachable = responses.filter((response) => response.type === "unreachable");
   const clusters = clustersOf(responded);
   if (clusters.length > 1) {
-    // leaders and lags of different clusters cannot be compared
+    // Leaders and lags of different clusters cannot be compared.
     const nodes = responses.map((response) => ({
       response,
       node: nodeIdOf(response),
@@ -137,7 +137,7 @@ export function readCluster(responses: readonly NodeResponse[]): ClusterReport {
   return { health, summary, findings, nodes, store };
 }
 
-/** As the leader sees it, or else the server that has asked last. */
+/** Returns the store status that the leader reports, or else the most recent one. */
 function storeOf({ responded, leaderResponse }: Cluster): SeenStore | undefined {
   const seen = responded.flatMap(({ endpoint, status: { store } }) =>
     store === undefined ? [] : [{ ...store, seenBy: endpoint }],
@@ -163,7 +163,7 @@ function newestLeader(responded: readonly Responded[]): Leader | undefined {
       ? { node: status.log?.node, endpoint }
       : { node: status.log?.leader, endpoint: status.leaderEndpoint };
     if (named.node === undefined && named.endpoint === undefined) continue;
-    // its own answer counts more than another name for it
+    // For the same epoch, prefer the leader's own response to a follower's report.
     const isNewer =
       newest === undefined ||
       epoch > newest.epoch ||
@@ -191,7 +191,7 @@ function isLeaderCutOff(logs: readonly LogStatus[], leader: Leader | undefined):
   return isPeer && !logs.some((log) => reaches(log, leader?.node));
 }
 
-/** Why clients of these nodes are not served; `undefined` if they are. */
+/** Returns the reason why clients of these nodes are not served, or `undefined` if they are. */
 function findOutage(cluster: Cluster): string | undefined {
   const { responded, unreachable, leader, leaderResponse, logs, members } = cluster;
   if (responded.length === 0)
@@ -210,13 +210,13 @@ function findOutage(cluster: Cluster): string | undefined {
     },
     logs,
     voters: members.filter(({ voter }) => voter).map(({ node }) => node),
-    problems: [], // they are listed as findings, for each node
+    problems: [], // Problems are listed separately, as findings for each node.
   })?.problem;
 }
 
 /**
- * Describes each cluster that the nodes belong to. A server without a log is a cluster of its own
- * if it serves.
+ * Describes each cluster that the nodes belong to. A serving server without a log counts as a
+ * separate cluster.
  */
 function clustersOf(responded: readonly Responded[]): readonly string[] {
   const members = new Map<string, string[]>();
@@ -231,7 +231,7 @@ function clustersOf(responded: readonly Responded[]): readonly string[] {
   ];
 }
 
-/** The summary of a cluster that serves. */
+/** Summarises a cluster that is serving. */
 function servedBy(cluster: Cluster): string {
   const { leader, leaderResponse, members, responded } = cluster;
   if (leaderResponse === undefined)
@@ -245,7 +245,7 @@ function servedBy(cluster: Cluster): string {
   return inSync(nameOf(leaderResponse), synced.length, members.length);
 }
 
-/** Whether it takes over when the server that serves from the same store is gone. */
+/** Whether the server is a standby, which takes over if the leader on the same store fails. */
 export function isWaiting({ store, serving, leaderEndpoint }: StatusResponse): boolean {
   return store !== undefined && !serving && leaderEndpoint !== undefined;
 }
@@ -258,7 +258,7 @@ function isInSync(cluster: Cluster, node: number): boolean {
   return !isDisconnected && lag !== undefined && lag <= IN_SYNC_ENTRIES;
 }
 
-/** The lag of `node`, from its own response, or from the leader's if the node was not asked. */
+/** Returns the lag of `node` from its own response, or from the leader's if it was not queried. */
 function lagOf(
   { responded, unreachable, leaderResponse, members }: Cluster,
   node: number,
@@ -282,7 +282,7 @@ function lagOf(
 
 function allFindings(cluster: Cluster): readonly string[] {
   const { logs, leaderResponse, responded } = cluster;
-  // all nodes have the same claims, so one finding is enough
+  // All nodes have the same claims, so one finding is enough.
   const { claims, maxClaims } = (leaderResponse ?? responded[0])?.status ?? {};
   const full =
     claims === undefined || maxClaims === undefined ? [] : checkClaims(claims, maxClaims);
@@ -296,7 +296,7 @@ function allFindings(cluster: Cluster): readonly string[] {
   ];
 }
 
-/** Problems that follow from what a node reports about itself. */
+/** Returns the problems that a node reports about itself. */
 function selfReportedProblems({ leader }: Cluster, response: Responded): readonly string[] {
   const name = nameOf(response);
   const { log } = response.status;
@@ -321,7 +321,7 @@ const DISK_ROOMS: Readonly<Record<number, "low" | "none">> = {
   [LogStatus_DiskRoom.DISK_ROOM_NONE]: "none",
 };
 
-/** Problems with `node` that its peers report. */
+/** Returns the problems with `node` that its peers report. */
 function problemsSeenByPeers(cluster: Cluster, node: number): readonly string[] {
   const links = cluster.logs.flatMap((log) =>
     log.peers

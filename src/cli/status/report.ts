@@ -1,4 +1,4 @@
-/** A cluster's status as text and as JSON. */
+/** Formats a cluster's status as text and as JSON. */
 import { formatSize } from "../../format.ts";
 import {
   type Epoch,
@@ -14,7 +14,7 @@ import {
 import { aligned } from "../io/columns.ts";
 import { type ClusterReport, isWaiting, type NodeReport, type SeenStore } from "./health.ts";
 
-/** The whole report, with the field names of the protocol. */
+/** Returns the full report for JSON output, with the field names of the protocol. */
 export function reportDocument({ health, summary, findings, nodes }: ClusterReport): object {
   return { health, summary, findings, nodes: nodes.map(nodeDocument) };
 }
@@ -54,16 +54,16 @@ function logDocument(log: NonNullable<StatusResponse["log"]>): object {
   };
 }
 
-/** The name of an enum's value: `follower` for ROLE_FOLLOWER. */
+/** Returns the short name of an enum value, such as `follower` for ROLE_FOLLOWER. */
 function nameIn(names: Readonly<Record<string, number>>, value: number): string {
   const name = Object.keys(names).find((each) => names[each] === value) ?? "UNRECOGNIZED";
   return name.slice(name.lastIndexOf("_") + 1).toLowerCase();
 }
 
 /**
- * The summary, the findings, a table with a row per node, and what else there is to say of a node:
- * its last fault, and limits that are not in force yet. Those are no finding: an operator who
- * updates one node after the other waits until there is none.
+ * Returns the summary, the findings, a table with one row per node, and remarks: each node's last
+ * fault and any limits that are not in force yet. Remarks are not findings, because during a
+ * rolling upgrade the operator waits after each node until there are no findings.
  */
 export function reportLines({ summary, findings, nodes, store }: ClusterReport): readonly string[] {
   const remarks = nodes.flatMap(({ response, node }) => {
@@ -85,7 +85,7 @@ export function reportLines({ summary, findings, nodes, store }: ClusterReport):
   ];
 }
 
-/** Columns for nodes that responded. A column is left out if no node has a value for it. */
+/** The columns for nodes that responded. A column is omitted if no node has a value for it. */
 const COLUMNS: readonly (readonly [
   title: string,
   cell: (node: NodeReport, status: StatusResponse) => string | undefined,

@@ -1,6 +1,4 @@
-/**
- * `tsoracle status`: requests the status of all nodes at once, and reports the cluster's health.
- */
+/** `tsoracle status`: queries all nodes concurrently and reports the cluster's health. */
 import { setTimeout as delay } from "node:timers/promises";
 import { type Command, Option } from "commander";
 import { EXIT, ExitError } from "../../base/exit-codes.ts";
@@ -12,11 +10,11 @@ import { reportDocument, reportLines } from "./report.ts";
 
 const HELP = `
 Exit codes:
-  0  all nodes that were asked answered, and their clients are served
-  1  otherwise; stderr says why
+  0  all queried nodes responded, and their clients are being served
+  1  otherwise; the reason is on stderr
 
-A probe may ask a single node: a follower that can reach the leader counts as
-served. With --watch the exit code is 0 after SIGINT.`;
+A health probe can query a single node: a follower that can reach the leader
+counts as healthy. With --watch, the exit code after SIGINT is 0.`;
 
 const WATCH_INTERVAL_MS = 1_000;
 
@@ -33,7 +31,7 @@ export function addStatus(program: Command): void {
         .choices(["table", "json"])
         .default("table"),
     )
-    .option("--watch", "repeat every second until SIGINT; --timeout is then at most 1s")
+    .option("--watch", "refresh every second until SIGINT; limits --timeout to 1s")
     .addHelpText("after", HELP)
     .action(async (flags: StatusFlags) => {
       const json = flags.json === true || flags.writeOut === "json";
@@ -47,13 +45,13 @@ export function addStatus(program: Command): void {
         response.type === "unreachable" ? [response.endpoint] : [],
       );
       if (unreachable.length > 0)
-        throw new ExitError(EXIT.failed, `no answer from ${unreachable.join(", ")}`);
+        throw new ExitError(EXIT.failed, `no response from ${unreachable.join(", ")}`);
       if (report.health === "down")
-        throw new ExitError(EXIT.failed, "clients of these nodes are not served");
+        throw new ExitError(EXIT.failed, "these nodes cannot serve clients");
     });
 }
 
-/** Yields a report every second. On a terminal, each report replaces the one before. */
+/** Yields a report every second. On a terminal, each report replaces the previous one. */
 async function* watch(
   flags: StatusFlags,
 ): AsyncIterable<{ readonly value: object; readonly lines: readonly string[] }> {

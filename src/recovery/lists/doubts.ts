@@ -1,10 +1,10 @@
-/** Keys of a list that are valid, but may not be what was meant. */
+/** Warns about keys in a list that are valid but probably unintended. */
 import { ESCAPES } from "./lines.ts";
 import type { Row } from "./table.ts";
 
-/** Spaces and quotation marks that editors and spreadsheets add; or characters without a width. */
+/** Matches spaces and quotes that editors and spreadsheets add, and invisible characters. */
 const DOUBTFUL = /^[\s"]|[\s"]$|\p{Cc}|\u00ad|\u200b|\ufeff/u;
-/** What a query or a spreadsheet puts where a key would be. */
+/** Matches words that a query or a spreadsheet puts in the key column, such as totals. */
 const NOT_A_KEY = /^(?:NULL|Total|TOTAL|Grand [Tt]otal|Subtotal|Sum):?$/;
 const NAMES: Readonly<Record<string, string>> = {
   "\t": "a tab",
@@ -18,7 +18,7 @@ interface ListForm {
   readonly isListing: boolean;
 }
 
-/** Collects one warning for each kind of doubt, which names its first line. */
+/** Collects one warning per kind of problem, with the first line on which it occurs. */
 export class DoubtfulKeys {
   readonly #list: ListForm;
   readonly #kinds = new Map<string, { readonly text: string; others: number }>();
@@ -29,7 +29,7 @@ export class DoubtfulKeys {
 
   get warnings(): readonly string[] {
     return [...this.#kinds.values()].map(({ text, others }) =>
-      others > 0 ? `${text} (and ${others} more such lines)` : text,
+      others > 0 ? `${text} (and ${others} similar lines)` : text,
     );
   }
 
@@ -44,22 +44,22 @@ export class DoubtfulKeys {
     if (DOUBTFUL.test(cell))
       add(
         "invisible",
-        `${theKey()} has a space or quotation mark at an end, or an invisible character, and is used as it is`,
+        `${theKey()} has a leading or trailing space or quotation mark, or an invisible character, and is used unchanged`,
       );
     if (isListing && /^".*"\t\d/.test(text))
       add(
         "quoted",
-        `${theKey()} is read without its quotation marks. If they are part of it, as in a \`seq list\` of an earlier release, write \\" for the first one`,
+        `${theKey()} is read without its quotation marks. If they are part of the key, as in \`seq list\` output from an earlier release, write \\" for the first one`,
       );
     if (NOT_A_KEY.test(key))
-      add("word", `${theKey()} is used as a sequence: delete the line if it is not one`);
+      add("word", `${theKey()} is treated as a sequence: delete the line if it is not one`);
     if (separator !== "\t" && /\\[tnr"\\]/.test(key))
-      add("backslash", `the key ${key} keeps its backslashes: only lists with tabs have escapes`);
+      add("backslash", `the key ${key} keeps its backslashes: escapes apply only to tab-separated lists`);
     const [control] = key === cell ? [] : (/[\t\n\r]/.exec(key) ?? []);
     if (control !== undefined)
       add(
         "escape",
-        `\\${ESCAPES[control]} in the key stands for ${NAMES[control]}. Lists of the first release have backslashes as they are: in those, write \\\\${ESCAPES[control]}`,
+        `\\${ESCAPES[control]} in the key stands for ${NAMES[control]}. The first release did not escape backslashes: if it wrote this list, use \\\\${ESCAPES[control]}`,
       );
   }
 }

@@ -1,6 +1,6 @@
 /**
- * Tells the titles and the header of a list from its data. A data row that is skipped by mistake
- * lets its sequence repeat numbers, so a row that could be either is refused.
+ * Separates the titles and the header of a list from its data. If a data row were skipped by
+ * mistake, its sequence would reissue numbers, so an ambiguous row is rejected.
  */
 import { type Problem, type Row, SEPARATORS, type Table } from "./table.ts";
 
@@ -10,16 +10,16 @@ export interface Sections {
   readonly data: readonly Row[];
 }
 
-/** What databases, spreadsheets and people write in place of a value. */
+/** Matches the placeholders that databases, spreadsheets and people write for a missing value. */
 const PLACEHOLDER =
   /^(?:\P{L}*|#.*[!?]|\\N|\W*(?:null|nil|none|nan?|n\/[av]|n\.a|inf|infinity|tbd|todo|unknown)\W*)$/iu;
 const NEXT_NAME = /next|\?column\?/i;
 const FIRST_NAME = /first|start|begin|initial|^min/i;
 const USUAL_NAME = /^(?:key|name|sequence|value|number|first|start)$/i;
-/** Names of columns that usually hold the highest value in use. */
+/** Matches the names of columns that usually contain the highest value in use. */
 const USED_NAME = /max|last|highest|latest|current|count(?!er)/i;
 
-/** @throws what `problem` creates, for a title or a header that is ambiguous. */
+/** @throws the error that `problem` creates if a title or the header is ambiguous. */
 export function findSections({ rows, separator }: Table, problem: Problem): Sections {
   const firstData = rows.findIndex(isData);
   const before = firstData < 0 ? rows : rows.slice(0, firstData);
@@ -31,7 +31,7 @@ export function findSections({ rows, separator }: Table, problem: Problem): Sect
     throw problem(
       title.line,
       title.cells.length > 1
-        ? `${JSON.stringify(title.text)} has no number as its value: give it one, or delete the line if it is a title`
+        ? `${JSON.stringify(title.text)} has no numeric value: add one, or delete the line if it is a title`
         : `${JSON.stringify(title.text)} has no ${firstData < 0 ? "tabs, commas, semicolons or bars" : SEPARATORS.get(separator)} between a key and a value: separate them, or delete the line if it is a title`,
     );
   }
@@ -40,22 +40,22 @@ export function findSections({ rows, separator }: Table, problem: Problem): Sect
   return { titles, header, data };
 }
 
-/** The number of cells without the empty ones at the end. */
+/** Returns the number of cells, excluding trailing empty cells. */
 export function widthOf({ cells }: Row): number {
   return cells.findLastIndex((cell) => cell.trim() !== "") + 1;
 }
 
-/** Warns of a header that may be data, and of `max(number)` in place of `max(number) + 1`. */
+/** Warns about a header that may be data, and about `max(number)` instead of `max(number) + 1`. */
 export function warningsOfHeader(header: Row | undefined): readonly string[] {
   const name = header?.cells[widthOf(header) - 1] ?? "";
   if (header === undefined || isNextName(name)) return [];
   if (USED_NAME.test(name))
     return [
-      `line ${header.line}: the column ${JSON.stringify(name)} is read as the next value to grant. If it holds the highest value in use, that value will be granted again: add 1`,
+      `line ${header.line}: the column ${JSON.stringify(name)} is read as the next value to issue. If it contains the highest value in use, that value will be issued again: add 1`,
     ];
   if (header.cells.some((cell) => USUAL_NAME.test(cell.trim()))) return [];
   return [
-    `line ${header.line}: it is skipped as the header. If ${JSON.stringify(header.cells[0])} is a sequence, replace ${JSON.stringify(name)} with its next value`,
+    `line ${header.line}: this line is skipped as the header. If ${JSON.stringify(header.cells[0])} is a sequence, replace ${JSON.stringify(name)} with its next value`,
   ];
 }
 
@@ -65,12 +65,12 @@ function isData({ cells: [key = "", ...values] }: Row): boolean {
   return filled.some((value) => /\p{N}/u.test(value) || PLACEHOLDER.test(value));
 }
 
-/** Whether a line above the table may be a row that lacks its value, or has another separator. */
+/** Whether a line above the table may be a data row with a missing value or another separator. */
 function couldBeData(title: Row, header: Row | undefined): boolean {
   const text = title.cells[0]?.trim() ?? "";
   if (header === undefined) return title.cells.length > 1 || /\d"?$/.test(text);
   if (/[\t,;|]"?\d+"?$/.test(text)) return true;
-  // Of two rows without numbers, the second may be data.
+  // If two rows have no numbers, the second may be data instead of the header.
   const isSetApart = header.line > title.line + 1 && !title.cells.some(isNextName);
   return widthOf(title) > 1 && !isSetApart && !header.cells.some(isNextName);
 }

@@ -5,10 +5,10 @@ import type { NamedLines } from "./lines.ts";
 
 export const GARBLED = "contains U+FFFD, which replaces bytes that are not UTF-8";
 
-/** Pairs of keys that an error names. */
+/** The maximum number of key pairs that an error lists. */
 const NAMED_MAX = 10;
 
-/** @throws ExitError for wrong usage if the list has a garbled key that is not among `stored`. */
+/** @throws ExitError with `EXIT.usage` if the list has a garbled key that is not in `stored`. */
 export function refuseGarbledKeys(list: NamedLines, stored: ReadonlyMap<string, unknown>): void {
   const found = list.sequences.find(({ key }) => isGarbled(key) && !stored.has(key));
   if (found !== undefined)
@@ -21,13 +21,14 @@ export function isGarbled(name: string): boolean {
 
 export function garbledError(what: string, name: string): Error {
   return usageError(
-    `${what} ${JSON.stringify(name)} ${GARBLED}, so different names would become the same: convert it to UTF-8 at its source. Nothing was changed`,
+    `${what} ${JSON.stringify(name)} ${GARBLED}, so different names could collide: convert it to UTF-8 at its source. Nothing was changed`,
   );
 }
 
 /**
- * Such a line would create a second sequence, and the intended one would repeat its numbers.
- * @throws ExitError for wrong usage if a listed key is not stored, and is similar to a stored key
+ * Rejects a probable misspelling of a stored key. Such a line would create a second sequence, and
+ * the intended sequence would reissue its numbers.
+ * @throws ExitError with `EXIT.usage` if a listed key is not stored but is similar to a stored key
  * that is not listed.
  */
 export function refuseSimilarKeys(
@@ -47,7 +48,7 @@ export function refuseSimilarKeys(
     const [given, meant] = pair.map((each) =>
       looksAlike ? quoteInAscii(each) : JSON.stringify(each),
     );
-    return [`${name} line ${line}: ${given} is not stored, but ${meant} is, and is not listed`];
+    return [`${name} line ${line}: ${given} is a new key, but the similar stored key ${meant} is not listed`];
   });
   if (faults.length === 0) return;
   const others = faults.length > NAMED_MAX ? [`and ${faults.length - NAMED_MAX} others`] : [];
@@ -60,18 +61,18 @@ export function refuseSimilarKeys(
   );
 }
 
-/** The same string for all spellings of a key. */
+/** Maps all spellings of a key to the same string. */
 function normalize(key: string): string {
   const unquoted = normalizeForm(key)
-    .replace(/^\s*=(?=")/, "") // ="007" is how a spreadsheet keeps zeros
+    .replace(/^\s*=(?=")/, "") // Spreadsheets write ="007" to keep leading zeros.
     .replace(/["'`\p{Pi}\p{Pf}„‚]/gu, "")
     .replace(/\p{Cc}/gu, " ")
     .trim();
-  // both directions, so that ß, ẞ and ss are equal
+  // Convert the case in both directions, so that ß, ẞ and ss are equal.
   return normalizeForm(unquoted.toLowerCase().toUpperCase()).replace(/(?<!\d)0+(?=\d)/g, "");
 }
 
-/** Also removes characters without a width. */
+/** Applies NFKC and removes zero-width characters. */
 function normalizeForm(key: string): string {
   return key.replace(/\p{Cf}/gu, "").normalize("NFKC");
 }

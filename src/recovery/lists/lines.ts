@@ -1,6 +1,6 @@
 /**
- * Sequences as lines of text, as `seq list` writes them. Columns are separated by tabs; inside a
- * key, a backslash begins an escape for what would end the column or the line.
+ * The line format that `seq list` writes. Columns are separated by tabs. Inside a key, backslash
+ * escapes represent the characters that would end the column or the line.
  */
 import { messageOf } from "../../base/errors.ts";
 
@@ -11,7 +11,7 @@ export interface SequenceLine {
 }
 
 export interface NamedLines {
-  /** The name of the file, for errors. */
+  /** The file name, for error messages. */
   readonly name: string;
   readonly sequences: readonly SequenceLine[];
 }
@@ -25,21 +25,26 @@ export const ESCAPES: Readonly<Record<string, string>> = {
 };
 const CHARACTERS = new Map(Object.entries(ESCAPES).map(([character, name]) => [name, character]));
 
-/** A leading quotation mark is escaped, too: it would begin a quoted cell. */
+/** Also escapes a leading quotation mark, which would otherwise start a quoted cell. */
 export function sequenceLine(key: string, first: bigint, next: bigint, isFirst = false): string {
   return `${key.startsWith('"') ? "\\" : ""}${claimLine(key, first, next, isFirst)}`;
 }
 
-/** `isFirst`: a reader takes a U+FEFF there for a byte order mark, so it gets one more. */
+/**
+ * @param isFirst whether this is the first line. A reader strips a leading U+FEFF there as a byte
+ * order mark, so it is doubled.
+ */
 export function claimLine(name: string, first: bigint, next: bigint, isFirst: boolean): string {
   const mark = isFirst && name.startsWith("\ufeff") ? "\ufeff" : "";
   return `${mark}${escaped(name)}\t${first}\t${next}`;
 }
 
-/** Begins the last line of an incomplete list. Without a tab, it cannot be a sequence's line. */
+/**
+ * The prefix of an incomplete list's last line. That line has no tab, so it is never a data row.
+ */
 export const INCOMPLETE = "incomplete list: ";
 
-/** Ends a list of which only a part could be read, so that it is not taken for whole. */
+/** Returns the line that marks a partial list, so that it is not mistaken for a complete one. */
 export function incompleteLine(error: unknown): string {
   return `${INCOMPLETE}${messageOf(error).replace(/\s+/g, " ")}`;
 }
@@ -50,14 +55,14 @@ function escaped(key: string): string {
     : key;
 }
 
-/** The key that `text` stands for in a line. */
+/** Decodes the escapes in a key. */
 export function unescaped(text: string, problem: (what: string) => Error): string {
   if (!text.includes("\\")) return text;
   return text.replace(/\\(.?)/gsu, (sequence, name: string) => {
     const character = CHARACTERS.get(name);
     if (character === undefined)
       throw problem(
-        `"${sequence}" in the key is none of \\t, \\n, \\r, \\" and \\\\: write a backslash as \\\\`,
+        `"${sequence}" in the key is not a valid escape (\\t, \\n, \\r, \\" or \\\\): write a backslash as \\\\`,
       );
     return character;
   });

@@ -18,29 +18,29 @@ import { decodeText } from "./text-encoding.ts";
 
 export interface SequenceFile {
   readonly sequences: readonly SequenceLine[];
-  /** Names the separator and the skipped lines; `undefined` for tabs and nothing but sequences. */
+  /** Describes the separator and skipped lines. `undefined` for a plain tab-separated list. */
   readonly layout: string | undefined;
-  /** About what may not be what was meant, although it is valid. */
+  /** Warnings about input that is valid but probably unintended. */
   readonly warnings: readonly string[];
 }
 
 interface List extends Table, Sections {
-  /** The header or the first row: all rows have as many columns. */
+  /** The header or the first row. All rows must have the same number of columns as this row. */
   readonly model: Row;
   readonly width: number;
-  /** Whether it has the form that `seq list` prints: three columns with tabs, and no header. */
+  /** Whether the list has the format of `seq list`: three tab-separated columns and no header. */
   readonly isListing: boolean;
 }
 
 const KEY_BYTES_MAX = LIMIT_RANGES.maxKeyBytes.through;
-/** Skipped titles that the layout quotes. */
+/** The maximum number of skipped titles that the layout description quotes. */
 const NAMED_MAX = 5;
 const YEAR = /^(?:19|20)\d\d,/;
 
 /**
- * Reads rows of a key and a next value, or of a key, a first value and a next value, in UTF-8, or
- * in UTF-16 with a byte order mark.
- * @throws ExitError for wrong usage, with the name of the file, the line and the cause.
+ * Reads rows of (key, next value) or (key, first value, next value). The encoding is UTF-8, or
+ * UTF-16 with a byte order mark.
+ * @throws ExitError with `EXIT.usage`, the file name, the line number and the cause.
  */
 export function readSequenceLines(name: string, bytes: Uint8Array): SequenceFile {
   const problem: Problem = (line, what) => usageError(`${name} line ${line}: ${what}`);
@@ -49,7 +49,7 @@ export function readSequenceLines(name: string, bytes: Uint8Array): SequenceFile
   const { header, data } = sections;
   const [first] = data;
   if (first === undefined) {
-    const why = table.rows.length === 0 ? "" : ": no row has a key and then a number";
+    const why = table.rows.length === 0 ? "" : ": no row has a key followed by a number";
     throw usageError(`${name} has no sequences${why}`);
   }
   const model = header ?? first;
@@ -66,10 +66,10 @@ export function readSequenceLines(name: string, bytes: Uint8Array): SequenceFile
     if (earlier !== undefined)
       throw problem(
         row.line,
-        `the key ${JSON.stringify(sequence.key)} stands in line ${earlier} already`,
+        `the key ${JSON.stringify(sequence.key)} already appears on line ${earlier}`,
       );
     if (lineOf.size === SEQUENCES_MAX)
-      throw problem(row.line, `a batch holds at most ${SEQUENCES_MAX} sequences`);
+      throw problem(row.line, `a list may contain at most ${SEQUENCES_MAX} sequences`);
     lineOf.set(sequence.key, row.line);
     doubts.check(row, sequence.key);
     return sequence;
@@ -87,18 +87,18 @@ function checkIsComplete(list: List, problem: Problem): void {
   if (footer !== undefined && footer.count !== data.length)
     throw problem(
       footer.line,
-      `it counts ${footer.count} rows, but ${data.length} were read as sequences: export the list again, or delete this line if you have edited the list`,
+      `the footer reports ${footer.count} rows, but ${data.length} were read as sequences: export the list again, or delete this line if you have edited the list`,
     );
-  // `seq list` ends each line. Lists of two columns are also written by hand.
+  // `seq list` terminates every line. Two-column lists are exempt, as they may be hand-written.
   const endsInFirstLine = separator === "\t" && model.line === lastLine && model.cells.length === 3;
   if ((list.isListing && data.at(-1)?.line === lastLine) || endsInFirstLine)
     throw problem(
       lastLine,
-      "it has no line end, so the list may have been cut off: list the sequences again, or end the line if it is whole",
+      "the line has no line ending, so the list may be truncated: list the sequences again, or add a line ending if it is complete",
     );
 }
 
-/** Refuses the lists that need a header to have only one meaning. */
+/** Rejects lists that are ambiguous without a header. */
 function checkIsUnambiguous(list: List, problem: Problem): void {
   const { data, separator, model, width } = list;
   if (separator === "," && !list.isDeclared) {
@@ -128,7 +128,7 @@ function allValuesMatch({ data }: List, pattern: RegExp): boolean {
   return data.every((row) => widthOf(row) < 3 || pattern.test(row.cells.slice(1, 3).join()));
 }
 
-/** `seq list` may print such a list, too, so it cannot be refused. */
+/** Only warns, because `seq list` can also print a list whose first values look like years. */
 function warningsOfYears(list: List): readonly string[] {
   if (!list.isListing || !allValuesMatch(list, YEAR)) return [];
   return [
@@ -142,21 +142,21 @@ function sequenceOf(row: Row, list: List, problem: (what: string) => Error): Seq
   const columns = `${count} ${count === 1 ? "column" : "columns"}`;
   if (width > 3)
     throw problem(
-      `it has ${columns} between ${SEPARATORS.get(separator)}, not 2 (key, next value) or 3 (key, first value, next value)`,
+      `the line has ${columns} separated by ${SEPARATORS.get(separator)}, but must have 2 (key, next value) or 3 (key, first value, next value)`,
     );
   if (count > width || row.cells.length < width)
     throw problem(
-      `it has ${columns}, and line ${model.line} has ${width}: all lines must have the same`,
+      `the line has ${columns}, but line ${model.line} has ${width}: all lines must have the same number of columns`,
     );
   const [cell = "", ...numbers] = row.cells.slice(0, width);
   const values = numbers.map((text) => wholeNumber(text, adviceFor(row, list), problem));
   const [first = 0n, next = first] = values;
   if (next < first) throw problem(`the next value ${next} is below the first value ${first}`);
-  // Of the programs that write lists, only those that use tabs escape with backslashes.
+  // Only programs that write tab-separated lists use backslash escapes.
   const key = separator === "\t" ? unescaped(cell, problem) : cell;
   if (key === "") throw problem("the key is empty");
   if (encodeUtf8(key).length > KEY_BYTES_MAX)
-    throw problem(`the key has more than ${KEY_BYTES_MAX} bytes`);
+    throw problem(`the key is longer than ${KEY_BYTES_MAX} bytes`);
   return { line: row.line, key, next };
 }
 
@@ -169,7 +169,7 @@ function wholeNumber(text: string, advice: string, problem: (what: string) => Er
   return value;
 }
 
-/** What to do if a value of this row is not a number. */
+/** Returns advice for a row whose value is not a number. */
 function adviceFor(row: Row, { model, width }: List): string {
   if (/^\s*\d+\s*$/.test(row.cells[0] ?? "") && /\p{L}/u.test(row.cells[1] ?? ""))
     return ". The key must come first, and the next value last";

@@ -7,7 +7,7 @@ import { LIMIT_RANGES } from "../../oracle/rules/limits.ts";
 import { INCOMPLETE } from "./lines.ts";
 
 export interface Line {
-  /** The number of the line in the file, from 1. */
+  /** The 1-based line number in the file. */
   readonly line: number;
   readonly text: string;
 }
@@ -18,20 +18,20 @@ export interface Row extends Line {
 
 export interface Table {
   readonly separator: string;
-  /** Whether a `sep=` line names the separator. */
+  /** Whether a `sep=` line declares the separator. */
   readonly isDeclared: boolean;
   /** Titles, the header and the data, without empty rows. */
   readonly rows: readonly Row[];
   /** The number of rows according to the footer of a database client. */
   readonly footer: { readonly line: number; readonly count: number } | undefined;
-  /** The number of the file's last line, which is empty if the file ends with a line end. */
+  /** The number of the file's last line. That line is empty if the file ends with a line ending. */
   readonly lastLine: number;
 }
 
 /** Creates the error for a line of the file. */
 export type Problem = (line: number, what: string) => Error;
 
-/** The names of the separators. The last one is the bar of tables that are drawn in Unicode. */
+/** The names of the separators. The last is the vertical bar of Unicode box drawing. */
 export const SEPARATORS: ReadonlyMap<string, string> = new Map([
   ["\t", "tabs"],
   [",", "commas"],
@@ -41,26 +41,26 @@ export const SEPARATORS: ReadonlyMap<string, string> = new Map([
 ]);
 
 export const SEQUENCES_MAX: number = LIMIT_RANGES.maxKeys.through;
-/** Titles, the header, rules and the footer. */
+/** The allowance for lines that are not data: titles, the header, rules and the footer. */
 const OTHER_LINES_MAX = 100;
-/** The longest key with escapes, and all 16,384 columns of a spreadsheet. */
+/** Fits the longest escaped key and all 16,384 columns of a spreadsheet. */
 const LINE_LENGTH_MAX = 20_000;
-/** How many lines decide on the separator. */
+/** The number of lines that are sampled to detect the separator. */
 const SAMPLE_LINES = 200;
 /**
- * Lines for one call of the parser. It is ten times slower for each row that has another number of
- * cells than the first, which after a title would be all of them.
+ * The number of lines per parser call. The parser is ten times slower for rows whose cell count
+ * differs from that of the first row, and after a title that would be every row.
  */
 const BATCH_LINES = 1_000;
 
-// None of these matches a line that has a tab and a number after it.
+// None of these patterns matches a line that has a tab followed by a number.
 const EMPTY_ROW = /^(?:[\s,;|]|"")*$/;
 const RULE = /^(?=.*[-=\u2500\u2550]{2})[-=+|: \u2500-\u257f]+$/;
 const DECLARATION = /^"?sep=([\t,;|])"?[\t,;|]*$/i;
-/** `(2 rows)` of psql, in any language, and `2 rows in set (0.00 sec)` of mysql. */
+/** Matches psql's `(2 rows)` in any language, and mysql's `2 rows in set (0.00 sec)`. */
 const FOOTER = /^(?:\((\d+) [\p{L} ]+\)|(\d+) rows? in set(?:, \d+ warnings?)?(?: \([^\t]*\))?)$/u;
 
-/** @throws what `problem` creates, if the text is not a complete table. */
+/** @throws the error that `problem` creates if the text is not a complete table. */
 export function readTable(text: string, problem: Problem): Table {
   const all = text.split(/\r\n|\n|\r/);
   const lines = linesWithContent(all, problem);
@@ -74,7 +74,7 @@ export function readTable(text: string, problem: Problem): Table {
   const isDrawn = isBar && content.length < lines.length;
   if (isDrawn) checkBoxIsClosed(lines, problem);
   const inner = isBar ? content.map((line) => withoutBorders(line, separator)) : content;
-  // Programs that draw tables print values as they are, so quotation marks belong to the key.
+  // Programs that draw tables print values verbatim, so quotation marks are part of the key.
   const dialect = { separator, hasQuoting: !isDrawn };
   const rows: Row[] = [];
   for (let at = 0; at < inner.length; at += BATCH_LINES)
@@ -87,10 +87,10 @@ function linesWithContent(all: readonly string[], problem: Problem): Line[] {
   for (const [index, text] of all.entries()) {
     const line = index + 1;
     if (text.length > LINE_LENGTH_MAX)
-      throw problem(line, `it has ${text.length} characters, more than ${LINE_LENGTH_MAX}`);
+      throw problem(line, `the line has ${text.length} characters, but the limit is ${LINE_LENGTH_MAX}`);
     if (EMPTY_ROW.test(text)) continue;
     if (text.endsWith("\0"))
-      throw problem(line, "there are zero bytes between the characters: save the file as UTF-8");
+      throw problem(line, "the line contains NUL bytes: save the file as UTF-8");
     if (text.startsWith(INCOMPLETE) && !text.includes("\t"))
       throw problem(
         line,
@@ -99,7 +99,7 @@ function linesWithContent(all: readonly string[], problem: Problem): Line[] {
     if (/^[-+\u2500-\u257f]+\[ RECORD \d+ \][^\t]*$/.test(text))
       throw problem(line, "this is the expanded output of psql: run the query without -x or \\x");
     if (lines.length === SEQUENCES_MAX + OTHER_LINES_MAX)
-      throw problem(line, `a batch holds at most ${SEQUENCES_MAX} sequences`);
+      throw problem(line, `a list may contain at most ${SEQUENCES_MAX} sequences`);
     lines.push({ line, text });
   }
   return lines;
@@ -113,8 +113,8 @@ function footerOf(last: Line | undefined): Table["footer"] {
 }
 
 /**
- * The separator is the one that divides the most lines. Keys may contain the others, so a tie goes
- * to the tab, and then to the one that is closest to the value of the last line.
+ * Returns the separator that occurs in the most lines. Keys may contain other separators, so a tie
+ * goes to the tab, and then to the separator that is closest to the value in the last line.
  */
 function findSeparator(lines: readonly Line[]): string {
   const unquoted = lines.map(({ text }) => text.replace(/"[^"\t]*"/g, "_").trim());
@@ -134,7 +134,7 @@ function checkBoxIsClosed(lines: readonly Line[], problem: Problem): void {
   if (isBox && last !== undefined && !RULE.test(last.text))
     throw problem(
       last.line,
-      "the table does not end with its bottom border, so it may have been cut off: export it again",
+      "the table has no bottom border, so it may be truncated: export it again",
     );
 }
 
@@ -145,7 +145,7 @@ function withoutBorders({ line, text }: Line, bar: string): Line {
 }
 
 const UNCLOSED_QUOTE =
-  'a quoted cell does not end at a separator in this line. In a list with tabs, write \\" for a quotation mark that begins a key, and \\n for a line feed';
+  'a quoted cell is not closed before a separator or the end of the line. In a tab-separated list, write \\" for a quotation mark at the start of a key, and \\n for a line feed';
 
 /** A cell never spans lines: a stray quotation mark would swallow the rows after it. */
 function splitCells(
@@ -162,7 +162,7 @@ function splitCells(
       quote: hasQuoting,
       relax_quotes: true,
       relax_column_count: true,
-      // `seq list` prints the spaces that a key has
+      // `seq list` prints keys verbatim, including leading and trailing spaces.
       trim: separator !== "\t",
     });
   } catch (error) {

@@ -1,10 +1,9 @@
-/** Text files as editors, shells and spreadsheets save them. */
+/** Decodes text files in the encodings that editors, shells and spreadsheets use. */
 import { usageError } from "../../base/exit-codes.ts";
 
 /**
- * Decodes a file, whose encoding is that of its byte order mark, or else UTF-8. The mark is not
- * part of the result.
- * @throws ExitError for wrong usage, with the name of the file, and the line that is not UTF-8.
+ * Decodes a file according to its byte order mark, or as UTF-8 if it has none. The mark is removed.
+ * @throws ExitError with `EXIT.usage`, the file name and, for UTF-8, the first invalid line.
  */
 export function decodeText(name: string, bytes: Uint8Array): string {
   const encoding =
@@ -18,7 +17,7 @@ export function decodeText(name: string, bytes: Uint8Array): string {
   } catch {
     if (encoding !== "utf-8") throw usageError(`${name} is not valid ${encoding.toUpperCase()}`);
     throw usageError(
-      `${name} line ${firstBadLine(bytes)}: it is not UTF-8: save the file as UTF-8`,
+      `${name} line ${firstBadLine(bytes)}: invalid UTF-8: save the file as UTF-8`,
     );
   }
 }

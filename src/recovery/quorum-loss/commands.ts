@@ -1,4 +1,4 @@
-/** The oracle's commands that carry out the plan of a recovery. */
+/** Builds the oracle commands that carry out a recovery plan. */
 import { encodeUtf8 } from "../../base/encoding/bytes.ts";
 import { NewerFormat } from "../../base/encoding/shape.ts";
 import type { Epoch } from "../../base/epoch.ts";
@@ -15,11 +15,11 @@ import { PHYSICAL_MS_MAX } from "../../oracle/rules/timestamp.ts";
 import type { Restored, RestorePlan } from "../plan.ts";
 
 /**
- * A command takes blocks of at most `maxCount` values. More blocks than this would slow down every
- * start, and a step that needs them is more likely a wrong line.
+ * The maximum number of blocks, of at most `maxCount` values each, that a recovery allocates. More
+ * would slow down every start, and a step that large is more likely a mistake in the list.
  */
 const BLOCKS_MAX = 1_000_000;
-/** Blocks in one command. */
+/** The number of blocks per command. */
 const COMMAND_BLOCKS = 1_000;
 
 /** The holder of the lease that holds the safe frontier back. */
@@ -35,9 +35,9 @@ export class RecoveryCommands {
   }
 
   /**
-   * Executes the commands on the tables. Call it once.
-   * @returns the payloads of their entries, in order.
-   * @throws ExitError for wrong usage if a sequence cannot be raised as planned.
+   * Executes the commands on the tables. Call this only once.
+   * @returns the payloads of their log entries, in order.
+   * @throws ExitError with `EXIT.usage` if a sequence cannot be raised as planned.
    */
   readonly execute = (epoch: Epoch): readonly Uint8Array[] => {
     const commands = commandsOf(this.#tables, this.#plan, epoch);
@@ -56,7 +56,7 @@ export class RecoveryCommands {
 
 function commandsOf(tables: OracleTables, plan: RestorePlan, epoch: Epoch): OracleCommand[] {
   const { limits, highWater, raised, created } = plan;
-  const now = tables.clock; // leases last by it, so it stays where it is
+  const now = tables.clock; // Leases expire by this clock, so it must not advance.
   const known = tables.limits ?? DEFAULT_LIMITS;
   const unused = [...raised, ...created].filter(({ first, next }) => first === next);
   return [
@@ -75,8 +75,9 @@ function commandsOf(tables: OracleTables, plan: RestorePlan, epoch: Epoch): Orac
 }
 
 /**
- * A lease cannot have a bound below the high water, or below the clock plus its duration. So it is
- * acquired before the high water is raised, and a shorter lost lease may still have a lower bound.
+ * A lease's bound cannot be below the high water, or below the clock plus its TTL. The lease is
+ * therefore acquired before the high water is raised. A lost lease with a shorter TTL may still
+ * have a lower bound.
  */
 function holdCommands(
   tables: OracleTables,
@@ -87,12 +88,12 @@ function holdCommands(
   const earlier = tables.leaseOf(HOLDER);
   if (earlier !== undefined && earlier.expiresAtMs >= now + ttlMs) return [];
   if (leaseCount >= limits.maxLeases || HOLDER.length > limits.maxHolderBytes) return [];
-  // a superseded lease keeps holding the frontier until it expires
+  // A superseded lease keeps holding back the frontier until it expires.
   const holderEpoch = (earlier?.holderEpoch ?? 0n) + 1n;
   return [{ type: "lease-acquire", epoch, now, holder: HOLDER, holderEpoch, ttlMs }];
 }
 
-/** Executes all commands, or none. */
+/** Executes the commands atomically. */
 function executeAll(tables: OracleTables, commands: readonly OracleCommand[], epoch: Epoch): void {
   const transaction = new OracleMachine(tables).begin({ epoch });
   for (const command of commands) {
@@ -107,13 +108,13 @@ function executeAll(tables: OracleTables, commands: readonly OracleCommand[], ep
     transaction.abandon();
     throw new ExitError(
       EXIT.failed,
-      `the oracle refuses ${command.type}: ${JSON.stringify(refused, (_, value) => (typeof value === "bigint" ? `${value}` : value))}`,
+      `the oracle rejected ${command.type}: ${JSON.stringify(refused, (_, value) => (typeof value === "bigint" ? `${value}` : value))}`,
     );
   }
   transaction.commit();
 }
 
-/** The keys of the sequences that a command takes blocks of; none if it is another command. */
+/** Returns the keys of the sequences from which a command allocates blocks, if any. */
 export function sequencesIn(command: Uint8Array): readonly string[] {
   try {
     const decoded = commandCodec.decode(command);
@@ -121,12 +122,13 @@ export function sequencesIn(command: Uint8Array): readonly string[] {
       return decoded.requests.flatMap(({ blocks }) => blocks.map(({ key }) => key));
     return decoded.type === "sequence" ? decoded.groups.flat().map(({ key }) => key) : [];
   } catch (error) {
-    if (error instanceof OracleError && !(error instanceof NewerFormat)) return []; // refused by all
+    // Every node rejects a malformed command.
+    if (error instanceof OracleError && !(error instanceof NewerFormat)) return [];
     throw error;
   }
 }
 
-/** The blocks that use up the values which the lost nodes may have granted. */
+/** Returns the blocks that consume the values that the lost nodes may have issued. */
 function blocksOf({ raised, limits: { maxCount } }: RestorePlan): readonly BlockRequest[] {
   const blocks: BlockRequest[] = [];
   for (const { key, from, first, next } of raised) {
@@ -134,7 +136,7 @@ function blocksOf({ raised, limits: { maxCount } }: RestorePlan): readonly Block
     const count = next - from;
     if (BigInt(blocks.length) + count / BigInt(maxCount) >= BLOCKS_MAX)
       throw usageError(
-        `the sequence ${JSON.stringify(key)} stands at ${from}, and would go on ${count} later: all sequences together can go on ${BLOCKS_MAX} blocks of ${maxCount} later (--max-seq-count)`,
+        `the sequence ${JSON.stringify(key)} is at ${from} and would advance by ${count}, but all sequences together can advance by at most ${BLOCKS_MAX} blocks of ${maxCount} values (--max-seq-count)`,
       );
     for (let left = count; left > 0n; left -= BigInt(maxCount))
       blocks.push({ key, count: Number(left < maxCount ? left : BigInt(maxCount)) });
@@ -142,7 +144,7 @@ function blocksOf({ raised, limits: { maxCount } }: RestorePlan): readonly Block
   return blocks;
 }
 
-/** Each block is a group of its own: the blocks of a group must be of different sequences. */
+/** Puts each block in a separate group, because a group cannot contain a sequence twice. */
 function* inCommands(blocks: readonly BlockRequest[]): Iterable<OracleCommand> {
   for (let at = 0; at < blocks.length; at += COMMAND_BLOCKS)
     yield {

@@ -1,4 +1,4 @@
-/** The members of a cluster that has lost a majority of its disks. None of them may run. */
+/** Reads the members of a cluster after quorum loss, and checks that none of them is running. */
 import { LEADERSHIPS_MAX } from "../../base/epoch.ts";
 import { EXIT, ExitError, usageError } from "../../base/exit-codes.ts";
 import { nodeDisk } from "../../disk/node-disk.ts";
@@ -11,22 +11,20 @@ import { type ProbeOptions, unknownListener } from "../probe.ts";
 
 export interface LostCluster {
   readonly clusterId: string;
-  /** With the addresses in force. */
+  /** The members, with their current addresses. */
   readonly members: readonly Member[];
   readonly self: Member;
   /** Whether this node is the only voter of a cluster that began with a recovery or a backup. */
   readonly isRecovered: boolean;
 }
 
-/**
- * @throws ExitError if this node is none of them, or needs no help.
- */
+/** @throws ExitError if this node is not a member, or needs no recovery. */
 export async function membersOn(
   dataDir: string,
   { node, founding, image, engine }: StoppedLog,
 ): Promise<LostCluster> {
   if (founding.type !== "formed" || image === undefined)
-    throw usageError(`${dataDir} belongs to no cluster yet, so there is nothing to recover`);
+    throw usageError(`${dataDir} does not belong to a cluster yet, so there is nothing to recover`);
   const { configuration, promised } = image;
   const { clusterId } = founding.charter;
   const addresses = await newAddressesIn(clusterId, nodeDisk, dataDir).catch(() => undefined);
@@ -34,20 +32,20 @@ export async function membersOn(
   const self = members.find(({ id }) => id === node);
   if (self === undefined)
     throw usageError(
-      `node ${node} was removed from the cluster, so its disk lacks what came later: use the directory of a member`,
+      `node ${node} was removed from the cluster, so its disk is missing later entries: use the directory of a current member`,
     );
   const isAlone = votersOf(configuration).join() === `${node}`;
-  // only a restore skips that many rounds, and it makes a directory of this engine
+  // Only a restore skips that many rounds, and a restore always creates a wal directory.
   const isRestored = promised.round >= LEADERSHIPS_MAX && engine === "wal";
   if (isAlone && !isRestored)
-    throw usageError(`node ${node} is the only voter of its cluster: start it, nothing is lost`);
+    throw usageError(`node ${node} is the only voter of its cluster, so it needs no recovery: start it normally`);
   return { clusterId, members, self, isRecovered: isAlone };
 }
 
 /**
- * Another disk at a member's address counts, too: it may have replaced that member, in a
- * configuration that this disk does not know.
- * @throws ExitError if something answers at the address of a member.
+ * A node with another disk at a member's address also counts, because it may have replaced that
+ * member in a configuration that this disk has not seen.
+ * @throws ExitError if a process is listening at the address of a member.
  */
 export async function refuseMembers(
   { readTls, oldMachinesAreOff }: ProbeOptions,
@@ -61,11 +59,11 @@ export async function refuseMembers(
       if (listener.type === "same" || listener.type === "another")
         throw new ExitError(
           EXIT.failed,
-          `a node answers at ${address}, the address of node ${node}: if its data is still there, the cluster may need no recovery; otherwise stop it. Nothing was changed`,
+          `a node is running at ${address}, the address of node ${node}: if its data is intact, the cluster may not need recovery; otherwise stop it. Nothing was changed`,
         );
       if (listener.type === "unknown" && !oldMachinesAreOff)
         throw unknownListener(
-          `something answers at ${address}, the address of node ${node}, and does not say what it is: ${listener.reason}`,
+          `an unidentified process is listening at ${address}, the address of node ${node}: ${listener.reason}`,
         );
     }),
   );

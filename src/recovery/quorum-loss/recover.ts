@@ -1,7 +1,8 @@
 /**
- * Recovers a cluster from quorum loss using one surviving disk, for `tsoracle recover`. Only one
- * cluster may come out of it: nothing is changed while another member answers, and the old files
- * are sealed before the new ones can be used. A later run only appends to the new cluster's log.
+ * Recovers a cluster from quorum loss using one surviving disk, for `tsoracle recover`. The result
+ * must be exactly one cluster, so nothing is changed while another member responds, and the old
+ * files are sealed before the new ones become usable. A later run only appends to the new cluster's
+ * log.
  */
 import { existsSync } from "node:fs";
 import { messageOf } from "../../base/errors.ts";
@@ -31,14 +32,16 @@ import { readSurvivor } from "./survivor.ts";
 
 export interface RecoverOptions extends ProbeOptions {
   readonly dataDir: string;
-  /** What the disk lacks. Without it, only an interrupted run is completed. */
+  /** What the disk is missing. If absent, the command only completes an interrupted run. */
   readonly since: GrantedSince | undefined;
-  /** Receives what the disk holds, before anything is changed. */
+  /** Receives a report of the disk's contents before anything is changed. */
   readonly onDisk: (found: Report) => Promise<void>;
   readonly reporter: Reporter;
 }
 
-/** @throws ExitError if the cluster may not continue from here. Nothing is changed then. */
+/**
+ * @throws ExitError, without changing anything, if the cluster must not continue from this disk.
+ */
 export async function recover(options: RecoverOptions): Promise<Report> {
   const { dataDir, since } = options;
   const lock = await nodeDisk.lock(dataDir);
@@ -57,7 +60,7 @@ function reportOfResumed(dataDir: string): Report {
   return {
     value: { oldFiles },
     lines: [
-      "ended what an earlier run had begun, with the options of that run. Repeat that command to see its report and warnings",
+      "completed an interrupted run, using the options of that run. Repeat that command to see its report and warnings",
       ...nextSteps({ oldFiles }),
     ],
   };
@@ -85,23 +88,23 @@ async function raise(options: RecoverOptions): Promise<Report> {
     }
     throw new ExitError(
       EXIT.failed,
-      `${messageOf(error)}. The old files are sealed already: run this command again to go on`,
+      `${messageOf(error)}. The old files are already sealed: run this command again to resume`,
     );
   }
 }
 
-/** The new files are ready; or the log can be appended to, once it is no longer being read. */
+/** Either the new files are ready, or `append` must be called once the log has been closed. */
 type Outcome = { readonly report: Report } | { readonly append: () => Promise<Report> };
 
 interface Recovery {
   readonly cluster: LostCluster;
   readonly nowMs: number;
   readonly commands: RecoveryCommands;
-  /** To be called after the commands were made. */
+  /** Call this after the commands have been executed. */
   report(clusterId: string, oldFiles: string | undefined): Report;
 }
 
-/** Reports what the disk holds, and checks everything. Changes nothing. */
+/** Reports the disk's contents and runs all checks, without changing anything. */
 async function planRecovery(options: RecoverOptions, log: StoppedLog): Promise<Recovery> {
   const { dataDir, since, onDisk, reporter } = options;
   const cluster = await membersOn(dataDir, log);
@@ -112,16 +115,16 @@ async function planRecovery(options: RecoverOptions, log: StoppedLog): Promise<R
   if (since === undefined)
     throw usageError(
       isRecovered
-        ? `nothing was changed: node ${log.node} was restored already, and can be started. To raise its sequences further, give --sequences FILE or --skip N (see --help)`
-        : "nothing was changed: say what this disk lacks, with --sequences FILE, --skip N or --nothing-is-missing (see --help)",
+        ? `nothing was changed: node ${log.node} has already been recovered and can be started. To raise its sequences further, specify --sequences FILE or --skip N (see --help)`
+        : "nothing was changed: specify what this disk is missing with --sequences FILE, --skip N or --nothing-is-missing (see --help)",
     );
   const original = isRecovered ? survivor.beforeRecovery : survivor.sequences;
   if (original === undefined && since.skip !== undefined)
     throw usageError(
-      `--skip ${since.skip} counts from the values before the recovery, and the log of node ${log.node} no longer has them: give the next values with --sequences FILE alone. Nothing was changed`,
+      `--skip ${since.skip} counts from the values before the recovery, which the log of node ${log.node} no longer contains: specify the next values with --sequences FILE only. Nothing was changed`,
     );
   if (!isRecovered) await refuseMembers(options, members, self.address);
-  const nowMs = Date.now(); // the lost nodes grant nothing from here on
+  const nowMs = Date.now(); // The lost nodes issue nothing after this time.
   const plan = planRestore({ ...survivor, original: original ?? new Map() }, since, nowMs);
   const commands = new RecoveryCommands(survivor.tables, plan);
   const report = (clusterId: string, oldFiles: string | undefined): Report => {
@@ -134,7 +137,7 @@ async function planRecovery(options: RecoverOptions, log: StoppedLog): Promise<R
   return { cluster, nowMs, commands, report };
 }
 
-/** Makes the new files alongside the old ones. */
+/** Creates the new files alongside the old ones. */
 async function prepareSuccessor(
   dataDir: string,
   log: StoppedLog,
@@ -142,12 +145,12 @@ async function prepareSuccessor(
 ): Promise<Report> {
   const { address } = cluster.self;
   const content = await loneVoter(log, { address, nowMs, commandsOf: commands.execute });
-  // without the directory, which may have another path when this is repeated
+  // The stored command omits the directory, whose path may be different on a retry.
   await prepareReplacement(nodeDisk, dataDir, { ...content, command: "tsoracle recover" });
   return report(content.charter.clusterId, oldPlace(dataDir));
 }
 
-/** Raises a cluster that an earlier run has made. */
+/** Raises the state of a cluster that an earlier run has created. */
 async function append(
   dataDir: string,
   { node, boot }: StoppedLog,
@@ -158,7 +161,7 @@ async function append(
     if (storage.boot !== boot + 1)
       throw new ExitError(
         EXIT.failed,
-        `node ${node} was started meanwhile: run this command again`,
+        `node ${node} was started during the recovery: run this command again`,
       );
     await appendAsLoneVoter(storage, nowMs, commands.execute);
   } finally {

@@ -1,4 +1,4 @@
-/** What `tsoracle recover` prints. */
+/** The output of `tsoracle recover`. */
 import { isoTime } from "../../format.ts";
 import type { Restored } from "../plan.ts";
 import { type Report, reportOfRestore } from "../report.ts";
@@ -6,9 +6,9 @@ import { holdsText } from "../state/stopped-node.ts";
 import type { Survivor } from "./survivor.ts";
 
 /**
- * Of the disk as it is. To be called before its state is raised. Entries have no time of their own.
- * A leader records its clock, which lags behind while there are leases, and reserves timestamps
- * ahead of the time, again and again.
+ * Reports the disk's contents. Call this before the state is raised. Entries have no timestamps, so
+ * the time of the last entry is reported as a range: from the stored clock, which lags while there
+ * are leases, to the high water, which the leader keeps ahead of real time.
  */
 export function reportOfDisk(node: number, { tables, through, undecided }: Survivor): Report {
   const { clock, highWater } = tables;
@@ -24,11 +24,11 @@ export function reportOfDisk(node: number, { tables, through, undecided }: Survi
 export interface Successor {
   readonly clusterId: string;
   readonly node: number;
-  /** Whether `--skip` has counted from the values before an earlier run. */
+  /** Whether `--skip` counted from the values before an earlier run. */
   readonly isSkipRepeated: boolean;
 }
 
-/** Of the cluster that continues. To be called after the state is raised. */
+/** Reports on the recovered cluster. Call this after the state is raised. */
 export function reportOfSuccessor(
   { tables, uncertain }: Survivor,
   restored: Restored,
@@ -40,14 +40,14 @@ export function reportOfSuccessor(
     ...(isSkipRepeated ? ["--skip counts from the values before the first run"] : []),
     ...(uncertain.size === 0
       ? []
-      : [`${uncertain.size} may go on later: only the application can read all their entries`]),
+      : [`${uncertain.size} may resume at a higher value: some of their entries can be read only by the application`]),
   ];
   const counts = { raised: raised.length, unlisted: unlisted.length };
   return {
     value: { cluster: clusterId, sequences: tables.sequenceCount, ...counts, ...value },
     lines: [
-      `cluster      ${clusterId}, with node ${node} alone`,
-      `timestamps   go on after ${isoTime(highWater)}`,
+      `cluster      ${clusterId}, with node ${node} as its only member`,
+      `timestamps   resume after ${isoTime(highWater)}`,
       `sequences    ${raised.length} raised, ${created.length} added`,
       ...notes.map((note) => `             ${note}`),
       ...lines,
@@ -56,11 +56,11 @@ export function reportOfSuccessor(
 }
 
 export interface NextSteps {
-  /** Absent if they were deleted. */
+  /** The path of the old files. Absent if they were deleted. */
   readonly oldFiles: string | undefined;
-  /** For machines that join. */
+  /** The peer address through which other machines join. */
   readonly address?: string | undefined;
-  /** Whether the node must be started with another engine than before. */
+  /** Whether the node's storage engine has changed to wal. */
   readonly isWalNow?: boolean | undefined;
 }
 
@@ -69,10 +69,10 @@ export function nextSteps({ oldFiles, address, isWalNow = false }: NextSteps): r
   return [
     "Next:",
     "1. delete the data directories of all other nodes of the old cluster: none of them may ever run again",
-    `2. start this node${engine}: it serves immediately. If a value is too low, first run this command again with a corrected list`,
-    `3. start the other machines with empty directories and --join ${address ?? "HOST:PORT of this node"}; \`tsoracle admin promote\` gives each a vote`,
+    `2. start this node${engine}: it starts serving immediately. If a value is too low, first run this command again with a corrected list`,
+    `3. start the other machines with empty directories and --join ${address ?? "HOST:PORT of this node"}, then make each a voter with \`tsoracle admin promote\``,
     ...(oldFiles === undefined
       ? []
-      : [`4. once all is well, delete ${oldFiles}, which has the old files`]),
+      : [`4. once the cluster is healthy, delete ${oldFiles}, which contains the old files`]),
   ];
 }

@@ -1,4 +1,4 @@
-/** The oracle on the only disk that is left of a cluster. */
+/** Reads the oracle's state from the last surviving disk of a cluster. */
 import { LEADERSHIPS_MAX } from "../../base/epoch.ts";
 import type { OracleTables, SequenceState } from "../../oracle/rules/state.ts";
 import type { StoppedLog } from "../../paxos/storage/log-storage.ts";
@@ -11,13 +11,13 @@ type Sequences = ReadonlyMap<string, SequenceState>;
 export interface Survivor extends StoppedState {
   /** See `OutdatedState`. */
   readonly uncertain: ReadonlySet<string>;
-  /** Those of `tables`, and the uncertain ones. */
+  /** The sequences in `tables`, plus the uncertain sequences. */
   readonly sequences: Sequences;
   /** The sequences before the last recovery, unless a snapshot has been taken since. */
   readonly beforeRecovery: Sequences | undefined;
 }
 
-/** Reads all entries, undecided ones too: callers may have been answered from them. */
+/** Reads all entries, including undecided ones, whose results clients may have received. */
 export async function readSurvivor(log: StoppedLog, reporter?: Reporter): Promise<Survivor> {
   const uncertain = new Set<string>();
   const sequencesOf = (tables: OracleTables): Sequences => {
@@ -34,7 +34,7 @@ export async function readSurvivor(log: StoppedLog, reporter?: Reporter): Promis
       for (const key of sequencesIn(command)) uncertain.add(key);
     },
     beforeEntry: ({ kind, origin }, previous, tables) => {
-      // only a recovery begins a ballot with a configuration, and skips that many rounds
+      // Only a recovery starts a ballot with a configuration entry and skips that many rounds.
       if (kind === "config" && origin.round - previous.round >= LEADERSHIPS_MAX)
         beforeRecovery = sequencesOf(tables);
     },

@@ -1,6 +1,6 @@
 /**
- * Reads the receipt of a stopped server of the original tsoracle: one JSON object, which its
- * command `export file` prints. Its numbers go up to 2^64-1, and `JSON.parse` would round them.
+ * Reads the receipt of a stopped Rust tsoracle server: the JSON object that its `export file`
+ * command prints. The numbers go up to 2^64-1, so plain `JSON.parse` would round them.
  */
 
 import { U64_MAX } from "../../base/encoding/u64.ts";
@@ -12,18 +12,18 @@ import { PHYSICAL_MS_MAX } from "../../oracle/rules/timestamp.ts";
 
 const SCHEMA = "tsoracle.stopped-file-state";
 const VERSION = 1n;
-/** A string, which is left as it is, or a number. */
+/** Matches a JSON string or number. Strings are matched so that digits inside them are skipped. */
 const STRING_OR_NUMBER = /"[^"\\]*(?:\\.[^"\\]*)*"|-?\d[\d.eE+-]*/g;
 
-/** @throws OracleError TSO_WRONG_FORMAT, naming `path` and the field */
+/** @throws OracleError TSO_WRONG_FORMAT with `path` and the invalid field */
 export function decodeReceipt(path: string, text: string): OriginalState {
   const receipt = new Field(path, "", parse(path, text));
   const schema = receipt.get("schema").text();
   if (schema !== SCHEMA)
-    throw receipt.wrong(`has the schema "${schema}", and must have "${SCHEMA}"`);
+    throw receipt.wrong(`has the schema "${schema}", but must have "${SCHEMA}"`);
   const version = receipt.get("schema_version").number();
   if (version !== VERSION)
-    throw receipt.wrong(`has version ${version} of its schema, and this release reads ${VERSION}`);
+    throw receipt.wrong(`has schema version ${version}, but this release reads version ${VERSION}`);
   const next = receipt.get("dense_next_unallocated").all();
   return {
     highWater: receipt.get("committed_reservation_high_water_physical_ms").ms(),
@@ -37,7 +37,7 @@ export function decodeReceipt(path: string, text: string): OriginalState {
 
 function nextOf([key, value]: readonly [string, Field]): readonly [string, bigint] {
   if (!isSequenceKey(key, DEFAULT_LIMITS))
-    throw value.wrong(`is no key: it must have 1 to ${DEFAULT_LIMITS.maxKeyBytes} bytes of UTF-8`);
+    throw value.wrong(`is not a valid sequence key: it must be 1 to ${DEFAULT_LIMITS.maxKeyBytes} bytes of UTF-8`);
   return [key, value.number()];
 }
 
@@ -53,14 +53,14 @@ function leaseOf(lease: Field): OriginalLease {
   };
 }
 
-/** Numbers become strings of their digits. */
+/** Parses the JSON, converting numbers to strings of digits. */
 function parse(path: string, text: string): unknown {
   try {
-    JSON.parse(text); // for its error, which names the position
+    JSON.parse(text); // Parse the original first, so that an error has the correct position.
   } catch (error) {
     throw new OracleError(
       "TSO_WRONG_FORMAT",
-      `${path} is damaged or cut off: ${messageOf(error)}`,
+      `${path} is damaged or truncated: ${messageOf(error)}`,
       { cause: error },
     );
   }
@@ -69,7 +69,7 @@ function parse(path: string, text: string): unknown {
   );
 }
 
-/** A value in the receipt, and its place for errors. */
+/** A value in the receipt, with its location for error messages. */
 class Field {
   readonly #path: string;
   readonly #place: string;
@@ -85,7 +85,7 @@ class Field {
     return new OracleError("TSO_WRONG_FORMAT", `${this.#path}${this.#place} ${what}`);
   }
 
-  /** A field of an object; the value is undefined where it is missing. */
+  /** Returns a field of an object. Its value is `undefined` if the field is missing. */
   get(name: string): Field {
     const entry = this.#entries().find(([key]) => key === name);
     return new Field(this.#path, `${this.#place || ":"} ${name}`, entry?.[1]);
@@ -99,14 +99,14 @@ class Field {
   }
 
   items(): readonly Field[] {
-    if (!Array.isArray(this.#value)) throw this.wrong("must be a list");
+    if (!Array.isArray(this.#value)) throw this.wrong("must be an array");
     return this.#value.map(
       (value, at) => new Field(this.#path, `${this.#place} ${at + 1}:`, value),
     );
   }
 
   text(): string {
-    if (typeof this.#value !== "string") throw this.wrong("must be a text");
+    if (typeof this.#value !== "string") throw this.wrong("must be a string");
     return this.#value;
   }
 
@@ -125,7 +125,7 @@ class Field {
 
   bytes(): Uint8Array {
     const hex = this.text();
-    if (!/^(?:[0-9a-f]{2})+$/i.test(hex)) throw this.wrong("must be bytes in hex");
+    if (!/^(?:[0-9a-f]{2})+$/i.test(hex)) throw this.wrong("must be a hex string");
     return new Uint8Array(Buffer.from(hex, "hex"));
   }
 

@@ -1,6 +1,6 @@
 /**
- * What `tsoracle import` takes from the original tsoracle: the directory of a stopped server, or
- * the receipt for it.
+ * Reads the Rust tsoracle inputs of `tsoracle import`: the directory of a stopped server, or its
+ * export receipt.
  */
 import { open, readFile, stat } from "node:fs/promises";
 import { OracleError } from "../../base/errors.ts";
@@ -16,8 +16,8 @@ import { decodeReceipt } from "./export-receipt.ts";
 const RECEIPT_BYTES_MAX = 256 * 1024 * 1024;
 
 /**
- * Returns undefined for a file that is not of the original. Changes nothing.
- * @throws OracleError if a server uses the directory, or anything in it is damaged
+ * Returns `undefined` if the file is not from Rust tsoracle. Does not modify the input.
+ * @throws OracleError if a server is using the directory, or its contents are damaged
  */
 export async function readOriginalInput(
   path: string,
@@ -38,14 +38,14 @@ async function readDirectory(directory: string, reporter: Reporter): Promise<Ora
   if (stage !== "original" && stage !== "sealed")
     throw new OracleError(
       "TSO_WRONG_FORMAT",
-      `${directory} is no directory of the original tsoracle: write the state of a node of this one to a file with \`tsoracle export\``,
+      `${directory} is not a Rust tsoracle directory. If it belongs to a node of this package, write its state to a file with \`tsoracle export\` and import that file`,
     );
   const lock = await lockOriginal(nodeDisk, directory);
   try {
     const found = await findOriginal(nodeDisk, directory);
     const tables = await readOriginal(place, found, Date.now());
     reporter.note(
-      `note: never start the original tsoracle on ${directory} again: it would grant the same values`,
+      `note: never start Rust tsoracle on ${directory} again: it would issue duplicate values`,
     );
     return tables;
   } finally {
@@ -53,7 +53,7 @@ async function readDirectory(directory: string, reporter: Reporter): Promise<Ora
   }
 }
 
-/** Whether it begins with a brace, in any encoding. Files of this program do not. */
+/** Whether the file starts with a brace, in any encoding. Exports and backups never do. */
 async function isJson(path: string): Promise<boolean> {
   const file = await open(path, "r");
   try {

@@ -1,6 +1,6 @@
 /**
- * What an old cluster has answered to `tsoracle takeover`: a line for each question and answer,
- * flushed before the next question. `tsoracle import` reads it.
+ * The receipt of `tsoracle takeover`, which `tsoracle import` reads. It has one line for each
+ * request to the old cluster and for each response, and is flushed before the next request.
  */
 import { createHash, type Hash } from "node:crypto";
 import { type FileHandle, open } from "node:fs/promises";
@@ -17,41 +17,41 @@ import { OracleTables } from "../../oracle/rules/state.ts";
 import { PHYSICAL_MS_MAX } from "../../oracle/rules/timestamp.ts";
 
 const FORMAT_LINE = "tsoracle takeover, format 1";
-/** 10,000 keys take 3 MB, if none was asked for twice. */
+/** 10,000 keys need 3 MB if no request is retried. */
 const BYTES_MAX = 64 * 1024 * 1024;
-/** No epoch of ours can be above a higher one. */
+/** The highest epoch that this package's epochs can still exceed. */
 const EPOCH_MAX = BigInt(Number.MAX_SAFE_INTEGER - 2 ** 32) << 64n;
 
-/** Numbers are text: they may have more bits than those of JSON. */
+/** Numbers are stored as strings, because they can exceed the precision of JSON numbers. */
 type Line =
   | { readonly from: readonly string[] }
-  /** Written before the question: without an answer, one number may be used up. */
+  /** Written before the request. If no response follows, one number may have been consumed. */
   | { readonly asked: string }
-  /** Nothing was taken. */
+  /** The request was rejected, so no number was consumed. */
   | { readonly refused: string }
   | { readonly sequence: string; readonly next: string }
   | { readonly highWaterMs: string; readonly epoch: string }
-  /** Ends a receipt that has all answers: the checksum of everything before this line. */
+  /** Ends a complete receipt with the checksum of everything before this line. */
   | { readonly sha256: string };
 
 export interface OldBound {
-  /** Nothing later was granted, ms. */
+  /** The upper bound, in ms, on everything that the old cluster issued. */
   readonly highWater: number;
-  /** The highest that clients can have seen. */
+  /** The highest epoch that clients can have seen. */
   readonly epoch: Epoch;
 }
 
-/** What a receipt says. */
+/** The contents of a receipt. */
 export class Answers {
   readonly from = new Set<string>();
   /** The next value of each sequence. */
   readonly next = new Map<string, bigint>();
-  /** How many questions about a sequence have no answer. */
+  /** The number of requests without a response, by sequence key. */
   readonly lost = new Map<string, number>();
   bound: OldBound | undefined;
   isComplete = false;
 
-  /** @throws Error for anything but a line of a receipt. */
+  /** @throws Error if `line` is not a valid receipt line. */
   add(line: Line): void {
     this.isComplete = false;
     if ("from" in line) for (const endpoint of line.from) this.from.add(endpoint);
@@ -66,7 +66,7 @@ export class Answers {
         epoch: epoch(wholeOf(line.epoch, EPOCH_MAX)),
       };
     else if ("sha256" in line) this.isComplete = true;
-    else throw new Error("it is none of a receipt");
+    else throw new Error("it is not a valid receipt line");
   }
 
   #lose(key: string, count: 1 | -1): void {
@@ -78,7 +78,7 @@ export class Answers {
 
 function keyOf(text: unknown): string {
   if (typeof text === "string" && isSequenceKey(text, DEFAULT_LIMITS)) return text;
-  throw new Error(`${JSON.stringify(text)} is no key of a sequence`);
+  throw new Error(`${JSON.stringify(text)} is not a valid sequence key`);
 }
 
 function wholeOf(text: unknown, max: bigint): bigint {
@@ -88,10 +88,10 @@ function wholeOf(text: unknown, max: bigint): bigint {
   return value;
 }
 
-/** The receipt while questions are asked. */
+/** A receipt that is open for appending. */
 export class Receipt {
   readonly answers: Answers;
-  /** When an earlier run has written the last answer, ms since 1970. */
+  /** When an earlier run last wrote to the file, in ms since 1970. */
   readonly writtenAtMs: number | undefined;
   readonly #path: string;
   readonly #file: FileHandle;
@@ -113,7 +113,7 @@ export class Receipt {
     this.answers = found.answers;
   }
 
-  /** Creates the file, or goes on with the one of an earlier run. */
+  /** Creates the file, or resumes the file of an earlier run. */
   static async open(path: string): Promise<Receipt> {
     const file = await open(path, "a+").catch((error: unknown) => {
       throw new ExitError(EXIT.failed, `cannot write ${path}: ${messageOf(error)}`);
@@ -122,7 +122,7 @@ export class Receipt {
       const { mtimeMs } = await file.stat();
       const bytes = await file.readFile();
       const found = readLines(path, bytes);
-      // the end of a line that a killed run has begun
+      // Remove a partial line that a killed run left behind.
       if (found.bytes < bytes.length) await file.truncate(found.bytes);
       const receipt = new Receipt(path, file, found, found.bytes === 0 ? undefined : mtimeMs);
       if (found.bytes === 0) receipt.#waiting = `${FORMAT_LINE}\n`;
@@ -148,7 +148,7 @@ export class Receipt {
     if (size !== this.#bytes)
       throw new ExitError(
         EXIT.failed,
-        `another process has written to ${this.#path}: let only one run use it`,
+        `another process has written to ${this.#path}: only one run may use a receipt at a time`,
       );
     try {
       await this.#file.appendFile(text);
@@ -156,14 +156,14 @@ export class Receipt {
     } catch (error) {
       throw new ExitError(
         EXIT.unknown,
-        `cannot write ${this.#path}: ${messageOf(error)}. The last answer is lost: run this again once there is room`,
+        `cannot write ${this.#path}: ${messageOf(error)}. The last response is lost: free some disk space and run the command again`,
       );
     }
     this.#hash.update(text);
     this.#bytes += Buffer.byteLength(text);
   }
 
-  /** All answers are there. */
+  /** Marks the receipt as complete by appending its checksum. */
   async complete(): Promise<void> {
     await this.flush();
     this.add({ sha256: this.#hash.copy().digest("hex") });
@@ -177,12 +177,12 @@ export class Receipt {
 
 interface Found {
   readonly answers: Answers;
-  /** Of the whole lines. */
+  /** The total length of the complete lines. */
   readonly bytes: number;
   readonly hash: Hash;
 }
 
-/** @throws OracleError TSO_WRONG_FORMAT for a file that is no receipt, or is damaged. */
+/** @throws OracleError TSO_WRONG_FORMAT if the file is not a receipt, or is damaged. */
 function readLines(path: string, bytes: Uint8Array): Found {
   const answers = new Answers();
   const hash = createHash("sha256");
@@ -196,7 +196,7 @@ function readLines(path: string, bytes: Uint8Array): Found {
         const line: Line = JSON.parse(text);
         answers.add(line);
         if ("sha256" in line && line.sha256 !== hash.copy().digest("hex"))
-          throw new Error("the checksum of the lines before it differs");
+          throw new Error("the checksum does not match the preceding lines");
       } else if (text !== FORMAT_LINE) throw new Error(`it is not "${FORMAT_LINE}"`);
     } catch (error) {
       throw new OracleError(
@@ -208,7 +208,7 @@ function readLines(path: string, bytes: Uint8Array): Found {
     at = end + 1;
   }
   if (at === 0 && bytes.length > 0 && !isStartOfReceipt(bytes))
-    throw new OracleError("TSO_WRONG_FORMAT", `${path} is no receipt of \`tsoracle takeover\``);
+    throw new OracleError("TSO_WRONG_FORMAT", `${path} is not a receipt from \`tsoracle takeover\``);
   return { answers, bytes: at, hash };
 }
 
@@ -217,8 +217,9 @@ function isStartOfReceipt(bytes: Uint8Array): boolean {
 }
 
 /**
- * The state that goes on where the old cluster has ended; `undefined` if the file is no receipt.
- * @throws OracleError TSO_WRONG_FORMAT if it is damaged, or has not all answers yet.
+ * Returns the state that continues from the old cluster, or `undefined` if the file is not a
+ * receipt.
+ * @throws OracleError TSO_WRONG_FORMAT if the receipt is damaged or incomplete.
  */
 export async function readReceipt(path: string): Promise<OracleTables | undefined> {
   const bytes = await readIfReceipt(path);
@@ -228,12 +229,12 @@ export async function readReceipt(path: string): Promise<OracleTables | undefine
   if (bound === undefined || !isComplete || read < bytes.length)
     throw new OracleError(
       "TSO_WRONG_FORMAT",
-      `${path} has not all answers of the old cluster: run the same \`tsoracle takeover\` again`,
+      `${path} is incomplete: run the same \`tsoracle takeover\` command again`,
     );
   const tables = new OracleTables();
   tables.change({ type: "high-water", highWater: bound.highWater });
   tables.change({ type: "fence", fence: bound.epoch });
-  // sequences of the original begin at 0
+  // Sequences in Rust tsoracle always start at 0.
   for (const [key, value] of next) tables.change({ type: "sequence", key, first: 0n, next: value });
   return tables;
 }

@@ -1,4 +1,4 @@
-/** The state of servers that keep it in etcd, for commands that work without a server. */
+/** Reads and writes the state in etcd directly, for commands that work without a server. */
 
 import { messageOf, OracleError } from "../../base/errors.ts";
 import { EXIT, ExitError } from "../../base/exit-codes.ts";
@@ -8,24 +8,24 @@ import { SET_BACK } from "../../stores/etcd/keys.ts";
 import type { EtcdAccess } from "../../stores/etcd/options.ts";
 
 const HOW_TO_STOP =
-  "Stop all servers that use it, those that wait, too: end each `tsoracle serve etcd` with SIGTERM";
+  "Stop all servers that use it, including standbys: send SIGTERM to each `tsoracle serve etcd`";
 
 export interface EtcdPlace extends EtcdAccess {
   readonly prefix: string;
 }
 
-/** Why the contents are not the state of an oracle; `undefined` if they are. */
+/** Returns the reason why the contents are not a valid oracle state, or `undefined` if they are. */
 export function findFault(
   { prefix }: EtcdPlace,
   { fence, faults }: Pick<ReadContents, "fence" | "faults">,
 ): string | undefined {
   if (faults.length > 0) return `the state is damaged:\n${faults.join("\n")}`;
-  return fence === undefined ? `there is no oracle in etcd below ${prefix}` : undefined;
+  return fence === undefined ? `etcd has no oracle state under ${prefix}` : undefined;
 }
 
 /**
- * The state of one moment; a server may go on meanwhile.
- * @throws ExitError if it is damaged, or there is none
+ * Reads a point-in-time snapshot of the state. A server may keep running.
+ * @throws ExitError if the state is damaged or missing
  */
 export async function readEtcd(place: EtcdPlace): Promise<ReadContents> {
   const contents = await withEtcd(place, (etcd) => etcd.read());
@@ -35,8 +35,8 @@ export async function readEtcd(place: EtcdPlace): Promise<ReadContents> {
 }
 
 /**
- * The state, complete.
- * @throws ExitError while a server serves: what it grants next would be missing
+ * Reads the final state of stopped servers.
+ * @throws ExitError if a server is serving, because the values that it issues next would be missing
  */
 export async function readStoppedEtcd(place: EtcdPlace): Promise<ReadContents> {
   const contents = await readEtcd(place);
@@ -47,16 +47,16 @@ export async function readStoppedEtcd(place: EtcdPlace): Promise<ReadContents> {
 function checkStopped({ leader }: ReadContents, { prefix }: EtcdPlace): void {
   if (leader === undefined) return;
   const { endpoint, instance } = leader.value;
-  if (instance.startsWith(SET_BACK)) return; // what is left of it may be read
+  if (instance.startsWith(SET_BACK)) return; // The state that remains after a rollback may be read.
   throw new ExitError(
     EXIT.failed,
     endpoint === ""
-      ? `an import into ${prefix} is under way, or was cut off: repeat it first`
-      : `the server at ${endpoint} serves from ${prefix}, and a copy would lack what it grants next. ${HOW_TO_STOP}`,
+      ? `an import into ${prefix} is in progress or was interrupted: let it finish, or run it again`
+      : `the server at ${endpoint} is serving from ${prefix}, so a copy would miss the values that it issues next. ${HOW_TO_STOP}`,
   );
 }
 
-/** The state that an import would merge into. It may be empty, or a part of an earlier import. */
+/** Reads the state that an import would merge into. It may be empty or partially imported. */
 export async function readEtcdTarget(place: EtcdPlace): Promise<OracleTables> {
   return (await withEtcd(place, (etcd) => etcd.read())).tables;
 }

@@ -1,4 +1,4 @@
-/** Reads the state of an oracle without a server. The client for etcd is loaded only if needed. */
+/** Reads the state of an oracle without a server. The etcd client is loaded only if needed. */
 import { compareUtf8 } from "../../base/encoding/bytes.ts";
 import type { OracleTables, SequenceState } from "../../oracle/rules/state.ts";
 import type { EtcdPlace } from "./etcd.ts";
@@ -19,7 +19,7 @@ const PAGE = 4_096;
 
 /**
  * Reads the complete state.
- * @throws if a server still uses it: what that server grants next would be missing.
+ * @throws if a server is still using it, because the values that it issues next would be missing.
  */
 export async function readStopped(
   place: StatePlace,

@@ -1,6 +1,6 @@
 /**
- * The state of the oracle on a stopped node of a cluster: its newest snapshot, and the entries
- * after it that the node knows to be decided. Other nodes may know more.
+ * Reads the oracle's state on a stopped cluster node from its newest snapshot and the later entries
+ * that the node knows to be decided. Other nodes may have more entries.
  */
 import { OracleError } from "../../base/errors.ts";
 import { type Slot, slot } from "../../base/ids.ts";
@@ -22,14 +22,14 @@ import { type Reporter, silentReporter } from "../reporter.ts";
 
 export interface StoppedState {
   readonly tables: OracleTables;
-  /** The state is that after this entry. */
+  /** The last entry that the state includes. */
   readonly through: Slot;
   /**
-   * The last entries on this disk that this node does not know to be decided. Callers may have been
-   * answered from them.
+   * The number of trailing entries on this disk that the node does not know to be decided. Clients
+   * may already have received their results.
    */
   readonly undecided: number;
-  /** Whether the state includes those. */
+  /** Whether the state includes the undecided entries. */
   readonly withUndecided: boolean;
   /** Whether other nodes may know later entries to be decided. */
   readonly hasPeers: boolean;
@@ -42,18 +42,22 @@ export function holdsText({ sequenceCount, leaseCount, highWater }: OracleTables
 export function placeText({ through, undecided, withUndecided, hasPeers }: StoppedState): string {
   const place = `after entry ${through}`;
   if (!hasPeers) return place;
-  if (undecided === 0) return `${place}; other nodes may have later ones`;
+  if (undecided === 0) return `${place}; other nodes may have later entries`;
   return withUndecided
-    ? `${place}, including ${undecided} that may be undecided; other nodes may have later ones`
-    : `${place}; this disk has ${undecided} later ones that may be decided, and other nodes may have more`;
+    ? `${place}, including ${undecided} that may be undecided; other nodes may have later entries`
+    : `${place}; this disk has ${undecided} later entries that may be decided, and other nodes may have more`;
 }
 
 export interface StoppedStateOptions {
-  /** Take the last entries for decided, too. @defaultValue false */
+  /**
+   * Whether to treat the undecided entries as decided.
+   * @defaultValue false
+   */
   readonly withUndecided?: boolean | undefined;
   /**
-   * Skip entries for the oracle and other machines together, of which only the application knows
-   * whether they took effect, and pass the commands for the oracle here.
+   * If set, entries that address both the oracle and other state machines are skipped, and their
+   * oracle commands are passed to this callback. Only the application knows whether they took
+   * effect.
    * @defaultValue such an entry is an error
    */
   readonly onShared?: ((command: Uint8Array) => void) | undefined;
@@ -62,18 +66,18 @@ export interface StoppedStateOptions {
   readonly reporter?: Reporter | undefined;
 }
 
-/** What a directory holds: of a single node, or of a node of a cluster. */
+/** The contents of the directory of a single server or a cluster node. */
 export interface StoredOracle {
   readonly tables: OracleTables;
-  /** Of a node of a cluster. */
+  /** Present for a cluster node. */
   readonly stopped?: StoppedState;
 }
 
 const READ_BYTES = 4 * 1024 * 1024;
 
 /**
- * Reads the state in the directory of a stopped node. Changes nothing.
- * @throws OracleError as a start would; TSO_WRONG_FORMAT if it holds no oracle.
+ * Reads the state in the directory of a stopped node, without modifying it.
+ * @throws OracleError in the same cases as a server start; TSO_WRONG_FORMAT if it has no oracle.
  */
 export async function readOracle(
   directory: string,
@@ -95,8 +99,8 @@ export async function readOracle(
 }
 
 /**
- * @throws OracleError TSO_WRONG_FORMAT if the log is not that of an oracle, or belongs to a newer
- * release; TSO_STORAGE if no snapshot can be read that the log continues.
+ * @throws OracleError TSO_WRONG_FORMAT if the log is not an oracle's log, or was written by a newer
+ * release; TSO_STORAGE if the snapshot that precedes the log cannot be read.
  */
 export async function readStoppedState(
   log: StoppedLog,
@@ -109,14 +113,14 @@ export async function readStoppedState(
 ): Promise<StoppedState> {
   const { image, snapshots } = log;
   if (image === undefined)
-    throw new OracleError("TSO_WRONG_FORMAT", "the disk belongs to no cluster yet");
+    throw new OracleError("TSO_WRONG_FORMAT", "the disk does not belong to a cluster yet");
   const hasPeers = !isAlone(log, image.configuration);
-  // a disk that is a majority by itself has decided everything that it holds
+  // A sole voter is a quorum, so every entry on its disk is decided.
   const known = hasPeers ? image.decidedThrough : image.last;
   const through = withUndecided ? image.last : known;
   const oracle = new OracleMachine();
   const used = new Set<string>();
-  // an application may have others beside it
+  // An application may run other state machines alongside the oracle.
   const machine = envelopePart(
     { oracle },
     used,
@@ -132,7 +136,7 @@ export async function readStoppedState(
   else if (image.compactedThrough > 0)
     throw new OracleError(
       "TSO_STORAGE",
-      `the log begins after entry ${image.compactedThrough}, and no snapshot of the state before can be read`,
+      `the log starts after entry ${image.compactedThrough}, but no snapshot of the earlier state can be read`,
     );
   let previous = snapshot?.origin ?? BALLOT_ZERO;
   await replay(log, { after: snapshot?.slot ?? slot(0), through }, (entry) => {
@@ -144,7 +148,7 @@ export async function readStoppedState(
   if (used.size > 0 && !used.has("oracle"))
     throw new OracleError(
       "TSO_WRONG_FORMAT",
-      `no entry is for an oracle: all are for ${[...used].join(", ")}`,
+      `the log has no oracle entries, only entries for ${[...used].join(", ")}`,
     );
   const undecided = image.last - known;
   return { tables: oracle.state, through, undecided, withUndecided, hasPeers };

@@ -436,7 +436,7 @@ describe.concurrent("exit codes", () => {
     expect(refusal).toMatchObject({
       code: 4,
       reason: expect.stringMatching(
-        /: the outcome is unknown, the request may have taken effect or may still$/,
+        /: the outcome is unknown; the request may have taken effect, or may still do so$/,
       ),
     });
     expect(refusal.reason, "says where").toContain(dying.address);

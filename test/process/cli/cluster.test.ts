@@ -220,7 +220,7 @@ test("a node whose disk is gone stays away, with the reason, and two of them end
   rmSync(join(directory, "2"), { recursive: true });
   const second = new Cluster(directory);
   await second.line(
-    /^node 2 has failed and is not restarted: TSO_INVALID_OPTION: node 2 is bound to another disk/m,
+    /^node 2 has failed and will not be restarted: TSO_INVALID_OPTION: node 2 is bound to another disk/m,
   );
   expect(await run(await second.suggested("ts"))).toMatchObject({ code: 0 });
   await second.running.stop();
@@ -229,7 +229,7 @@ test("a node whose disk is gone stays away, with the reason, and two of them end
   expect(await new Cluster(directory).running.ended).toMatchObject({
     code: 1,
     stderr: expect.stringMatching(
-      /^error: two of three nodes have failed, and one alone cannot serve: node \d: TSO_.*; node \d: TSO_.*\n$/,
+      /^error: two of three nodes have failed, so the cluster has no quorum: node \d: TSO_.*; node \d: TSO_.*\n$/,
     ),
   });
 });
@@ -285,14 +285,14 @@ describe("what cannot be started is refused, with the reason, and nothing is cha
     const refused = (why: string) => ({
       code: 1,
       stdout: "",
-      stderr: `error: TSO_WRONG_FORMAT: ${directory} is not a directory of \`tsoracle cluster\`: ${why}. Check --data-dir; a cluster in another directory begins every sequence at 0\n`,
+      stderr: `error: TSO_WRONG_FORMAT: ${directory} is not a \`tsoracle cluster\` directory: ${why}. Check --data-dir; a cluster in a new directory starts every sequence at 0\n`,
     });
     expect(await run(["cluster", "--data-dir", directory])).toMatchObject(
-      refused("it holds photos but no cluster.json"),
+      refused("it contains photos but no cluster.json"),
     );
     writeFileSync(join(directory, "cluster.json"), '{ "clients": [1, 2], "peers": [3, 4, 5] }');
     expect(await run(["cluster", "--data-dir", directory])).toMatchObject(
-      refused("cluster.json does not have three ports for each purpose"),
+      refused("cluster.json does not list three valid ports for each purpose"),
     );
   });
 });

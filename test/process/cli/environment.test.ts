@@ -21,7 +21,7 @@ test("services called tsoracle-client, tsoracle-0 and tsoracle-peer stop neither
 test("another variable that is not known is reported once, with the nearest name", async () => {
   const env = { TSORACLE_LISTN: "127.0.0.1:1" };
   const warning =
-    "warning: environment variable TSORACLE_LISTN is not known (did you mean TSORACLE_LISTEN?)\n";
+    "warning: unknown environment variable TSORACLE_LISTN (did you mean TSORACLE_LISTEN?)\n";
   expect(await processes.run(["decode", "1"], { env })).toMatchObject({ code: 0, stderr: warning });
   const server = await processes.serve(processes.directory(), [], { env });
   const { code, stderr } = await server.stop();

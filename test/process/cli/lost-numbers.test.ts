@@ -18,11 +18,11 @@ test.skipIf(!existsSync("/dev/full"))("to a full disk", async () => {
   const reason = "ENOSPC: no space left on device, write\n";
   expect(await next(["invoices"], full).ended).toMatchObject({
     code: 4,
-    stderr: `error: value 0 of "invoices" is used up, but was not printed: ${reason}`,
+    stderr: `error: value 0 of "invoices" was allocated but not printed: ${reason}`,
   });
   expect(await next(["invoices", "-n", "3", "--json"], full).ended).toMatchObject({
     code: 4,
-    stderr: `error: values 1 to 3 of "invoices" are used up, but not all were printed: ${reason}`,
+    stderr: `error: values 1 to 3 of "invoices" were allocated, but not all were printed: ${reason}`,
   });
   closeSync(full);
   expect(await next(["invoices"]).ended).toMatchObject({ code: 0, stdout: "4\n" });
@@ -33,6 +33,6 @@ test("to a program that has ended", async () => {
   running.child.stdout?.destroy();
   expect(await running.ended).toMatchObject({
     code: 4,
-    stderr: 'error: value 0 of "orders" is used up, but was not printed: write EPIPE\n',
+    stderr: 'error: value 0 of "orders" was allocated but not printed: write EPIPE\n',
   });
 });

@@ -54,7 +54,7 @@ describe("a file of sequences", () => {
     const from = ["init", "--from", fileOf(listed)];
     expect(await seq(from, next.address)).toMatchObject({
       code: 0,
-      stdout: "4 sequences: 4 set, 0 had begun there before\n",
+      stdout: "4 sequences: 4 set, 0 already set\n",
     });
     expect(await listOf(next.address)).toBe(listed.replaceAll("\t7\t", "\t12\t"));
     expect(await seq(["next", "orders"], next.address)).toMatchObject({ stdout: "12\n" });
@@ -81,7 +81,7 @@ describe("a file of sequences", () => {
     await refused(
       "new\t5\nused\t9\ntaken\t2\n",
       3,
-      /line 2: "used" has granted \[0, 3\), so it cannot begin at 9\n.* line 3: "taken" .*\n2 of 3 lines were refused, and nothing was changed\n$/,
+      /line 2: "used" has already issued \[0, 3\), so it cannot start at 9\n.* line 3: "taken" .*\n2 of 3 lines were rejected, and nothing was changed\n$/,
     );
     await refused("new\t5\nnewer\t5\n", 3, /2 new sequences, .* 2 of at most 3 \(--max-seq-keys\)/);
     await refused(
@@ -89,7 +89,7 @@ describe("a file of sequences", () => {
       2,
       /line 2: .*: invalid sequence key.* 129 bytes; the limit is 128/,
     );
-    await refused("new\t5\nnewer\n", 2, /line 2: it has 1 column, and line 1 has 2/);
+    await refused("new\t5\nnewer\n", 2, /line 2: the line has 1 column, but line 1 has 2/);
   });
 
   test("is checked against the limit of the leader, although a follower was asked", async () => {
@@ -113,7 +113,7 @@ describe("a file of sequences", () => {
     const args = ["seq", "init", "--from", "-", "--endpoints", address];
     expect(await processes.start(args, { wrapper }).ended).toMatchObject({
       code: 0,
-      stdout: "1 sequences: 1 set, 0 had begun there before\n",
+      stdout: "1 sequences: 1 set, 0 already set\n",
     });
   });
 
@@ -131,12 +131,12 @@ describe("a file of sequences", () => {
       code: 4,
       stdout: "",
       stderr: expect.stringContaining(
-        `of ${MANY} sequences were set: the same command, run again,`,
+        `of ${MANY} sequences were set: run the same command again`,
       ),
     });
     const again = await processes.serve(directory);
     const { code, stdout } = await seq(from, again.address);
-    const [, set, before] = / sequences: (\d+) set, (\d+) had begun/.exec(stdout) ?? [];
+    const [, set, before] = / sequences: (\d+) set, (\d+) already set/.exec(stdout) ?? [];
     expect({ code, sum: Number(set) + Number(before) }).toEqual({ code: 0, sum: MANY });
     expect(Number(before)).toBeGreaterThan(0);
     expect(Number(set)).toBeGreaterThan(0);
@@ -159,7 +159,7 @@ describe("a file of sequences", () => {
     cluster.signal(leader, "SIGKILL");
     expect(await moving).toMatchObject({
       code: 0,
-      stdout: `${MANY} sequences: ${MANY} set, 0 had begun there before\n`,
+      stdout: `${MANY} sequences: ${MANY} set, 0 already set\n`,
     });
     const lines = (await listOf(cluster.endpoints)).trimEnd().split("\n");
     expect(lines).toHaveLength(MANY);

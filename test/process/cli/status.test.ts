@@ -88,7 +88,7 @@ describe("a cluster's status", () => {
     ]);
     expect({ code, stderr }).toEqual({
       code: 1,
-      stderr: `error: no answer from ${endpoints.join(", ")}\n`,
+      stderr: `error: no response from ${endpoints.join(", ")}\n`,
     });
   });
 
@@ -107,7 +107,7 @@ describe("a cluster's status", () => {
     ]);
     expect({ code, stderr }).toEqual({
       code: 1,
-      stderr: "error: clients of these nodes are not served\n",
+      stderr: "error: these nodes cannot serve clients\n",
     });
   });
 

@@ -51,7 +51,7 @@ test("0: every promise of a correct server holds, and has a line", async () => {
   expect({ code, stderr }).toEqual({
     code: 0,
     stderr: expect.stringMatching(
-      /^asks one node about 100 times .*\nleaves behind: .*tsoracle-verify\/1 to .*\/8.*\ntakes leases: /,
+      /^sending about 100 calls per second to one node .*\nthe sequences tsoracle-verify\/1 to .*\/8 remain.*\nleases are acquired /,
     ),
   });
   const lines = stdout.trimEnd().split("\n");

@@ -78,7 +78,7 @@ describe("three founders, and machines that come and go", () => {
       ["promote 9", 3, /^error: node 9 is no member$/],
       ["remove 9", 3, /^error: node 9 is no member$/],
       ["replace 1 1", 2, /node 1 cannot replace itself/],
-      ["replace 1 9", 3, /node 9 is no member: `tsoracle admin members` shows them/],
+      ["replace 1 9", 3, /node 9 is not a member: `tsoracle admin members` lists the members/],
       ["remove 0", 2, /"0" is not a whole number from 1/],
       ["set-address 1 nowhere", 2, /"nowhere" is not HOST:PORT/],
       [`set-address 1 ${off.address}`, 3, /nothing answers at .*, and node 1 is running at/],
@@ -94,8 +94,8 @@ describe("three founders, and machines that come and go", () => {
     }
     // the second is where the nodes reach each other
     for (const [endpoints, reason] of [
-      [off.endpoint, /no node answers: .*ECONNREFUSED/],
-      [address, /no node answers: .*UNIMPLEMENTED/],
+      [off.endpoint, /no node responded: .*ECONNREFUSED/],
+      [address, /no node responded: .*UNIMPLEMENTED/],
     ] as const) {
       const command = ["admin", "remove", "1", "--endpoints", endpoints];
       expect(await cluster.run(command)).toMatchObject({
@@ -132,7 +132,7 @@ describe("three founders, and machines that come and go", () => {
     // only a command that gives up the hanging node ends before the test does
     const changed = await admin("promote", "4", "--timeout", "10m").ended;
     leader.process.signal("SIGCONT");
-    expect(summary(changed)).toEqual({ code: 0, stdout: "node 4 votes\n", stderr: "" });
+    expect(summary(changed)).toEqual({ code: 0, stdout: "node 4 is a voter\n", stderr: "" });
     expect(await printed(admin("demote", "4"))).toBe("node 4 is a learner\n");
   });
 
@@ -144,7 +144,7 @@ describe("three founders, and machines that come and go", () => {
       .start(["--join", "wait", ...listen])
       .logged("cluster-joined");
     expect(await printed(admin("set-address", "5", address))).toBe(
-      `the other nodes reach node 5 at ${address}\n`,
+      `the peer address of node 5 is now ${address}\n`,
     );
     await until("the leader reaches it there", async () =>
       (await printed(admin("members"))).match(`5     learner  ${address}.*has the whole log`),
@@ -153,13 +153,13 @@ describe("three founders, and machines that come and go", () => {
 
   test("get votes, lose them and leave, the leader too", async () => {
     for (const _ of ["the first time", "again"])
-      expect(await printed(admin("promote", "4"))).toBe("node 4 votes\n");
+      expect(await printed(admin("promote", "4"))).toBe("node 4 is a voter\n");
     expect(await printed(admin("demote", "4"))).toBe("node 4 is a learner\n");
-    expect(await printed(admin("promote", "4"))).toBe("node 4 votes\n");
+    expect(await printed(admin("promote", "4"))).toBe("node 4 is a voter\n");
     const leader = await cluster.leader();
     const id = `${leader.number}`;
     for (const _ of ["the first time", "again"])
-      expect(await printed(admin("remove", id))).toBe(`node ${id} is no member\n`);
+      expect(await printed(admin("remove", id))).toBe(`node ${id} has been removed\n`);
     await leader.process.until("it knows", () => /"event":"removed"/.exec(leader.process.stderr));
     expect((await leader.stop()).code).toBe(0);
     expect(await leader.startInVain()).toMatchObject({
@@ -210,7 +210,7 @@ test("a server without a cluster has no members", async () => {
     ).toEqual({
       code: 2,
       stdout: "",
-      stderr: "error: this server is no node of `serve paxos`, and has no members\n",
+      stderr: "error: this server is not part of a Paxos cluster (`serve paxos`), so it has no members\n",
     });
 });
 
@@ -230,7 +230,7 @@ describe("nodes that use TLS", () => {
     // it names another host
     expect(await fresh.join(founder.address, certificate("elsewhere")).ended).toMatchObject({
       code: 2,
-      stderr: expect.stringMatching(/elsewhere\.example, but must name 127\.0\.0\.1/),
+      stderr: expect.stringMatching(/elsewhere\.example, but must be valid for 127\.0\.0\.1/),
     });
     fresh.join(founder.address, certificate("renewed"));
     expect(await fresh.memberId()).toBe(2);
@@ -244,7 +244,7 @@ describe("nodes that use TLS", () => {
       });
     // an administrator's machine is no node, and has no address that a certificate must name
     expect(await printed(cluster.admin("promote", "2", ...certificate("elsewhere")))).toBe(
-      "node 2 votes\n",
+      "node 2 is a voter\n",
     );
     const misdirected = cluster.admin("set-address", "1", fresh.address, ...certificate("node"));
     expect(await misdirected.ended).toMatchObject({

@@ -33,7 +33,7 @@ test("a stopped server's directory is imported, and stays as it is", async () =>
   expect(await processes.run(["import", root, "--data-dir", to])).toMatchObject({
     code: 0,
     stdout: `imported ${root} into ${to}: 2 sequences and 0 leases were added or raised\n`,
-    stderr: expect.stringContaining(`never start the original tsoracle on ${root} again`),
+    stderr: expect.stringContaining(`never start Rust tsoracle on ${root} again`),
   });
   expect(readdirSync(root)).toEqual(["LOCK", "dense", "state"]);
   await expectGoesOn(to, highWater);
@@ -92,13 +92,13 @@ test("a cluster that runs begins with it, once nothing of the old server is abov
   };
   expect(await imported(receipt(now, [lease]))).toMatchObject({
     code: 3,
-    stderr: expect.stringContaining("has 1 leases, which a running server cannot take over"),
+    stderr: expect.stringContaining("has 1 leases, which cannot be imported into a running server"),
   });
   const file = receipt(now - 1_000);
-  for (const counts of ["2 sequences were set, 0 had", "0 sequences were set, 2 had"])
+  for (const counts of ["2 sequences were set, 0", "0 sequences were set, 2"])
     expect(await imported(file)).toMatchObject({
       code: 0,
-      stdout: `imported ${file} into ${endpoint}: ${counts} begun there before\n`,
+      stdout: `imported ${file} into ${endpoint}: ${counts} were already set\n`,
     });
   const client = OracleClient.connect([endpoint], { deadlineMs: 60_000 });
   expect(await client.getSeq("orders")).toMatchObject({ start: 7n });

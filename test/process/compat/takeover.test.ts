@@ -71,7 +71,7 @@ test("a new server goes on where an openraft cluster has ended, and clients foll
   expect(await move.run([follower, leader], ["invoices", "a\\tb", "new"], STOPPED)).toMatchObject({
     code: 0,
     stdout: expect.stringMatching(
-      /next values of 3 sequences, 3 of them .*\n(.*\n)*had granted nothing, .*: "new"\n/,
+      /next values of 3 sequences, 3 of them .*\n(.*\n)*these sequences had issued no values, .*: "new"\n/,
     ),
     stderr: "",
   });
@@ -97,7 +97,7 @@ test("nothing is asked before the callers are stopped, and nothing twice", async
   expect(await move.run(old.endpoints, ["a", "b"])).toMatchObject({
     code: 2,
     stderr: expect.stringMatching(
-      /stop all its callers .*--callers-are-stopped. Nothing was asked/,
+      /stop all its clients .*--callers-are-stopped. No request was sent/,
     ),
   });
   expect([old.asked, existsSync(move.receipt)]).toEqual([[], false]);
@@ -109,13 +109,13 @@ test("nothing is asked before the callers are stopped, and nothing twice", async
   });
   expect(await move.import()).toMatchObject({
     code: 1,
-    stderr: expect.stringContaining("has not all answers of the old cluster"),
+    stderr: expect.stringContaining("is incomplete: run the same"),
   });
   expect(await move.run(old.endpoints, ["a", "b"], STOPPED)).toMatchObject({ code: 0 });
   expect(await move.run(old.endpoints, ["a", "b"], STOPPED)).toMatchObject({ code: 0 });
   expect(old.asked).toEqual(["a", "c", "b"]);
   const { stdout } = await processes.run(["takeover", "--help"]);
-  expect(stdout).toContain("one that is not in FILE begins at 0");
+  expect(stdout).toMatch(/missing from the\s+--keys file restarts at 0/);
 });
 
 test("an answer that was lost is named, and so is one that a killed run did not write", async () => {
@@ -191,7 +191,7 @@ test("the receipt of a rehearsal is not used for the move", async () => {
   utimesSync(move.receipt, anHourAgo, anHourAgo);
   expect(await move.run(old.endpoints, ["a"], STOPPED)).toMatchObject({
     code: 2,
-    stderr: expect.stringMatching(/the old cluster may have served .*another --receipt/),
+    stderr: expect.stringMatching(/the old cluster may have served .*a new --receipt/),
   });
   expect(old.asked).toEqual(["a"]);
 });

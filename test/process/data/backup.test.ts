@@ -54,7 +54,7 @@ test("a single server is restored from a backup, above what it granted later", a
     code: 2,
     stdout: "",
     stderr: expect.stringMatching(
-      /is a backup of a running server, and lacks .*--sequences FILE.*--skip N.*Nothing was changed/,
+      /is a backup of a running server, so it does not include .*--sequences FILE.*--skip N.*Nothing was changed/,
     ),
   });
   expect(existsSync(directory)).toBe(false);
@@ -63,7 +63,7 @@ test("a single server is restored from a backup, above what it granted later", a
   writeFileSync(records, "Invoices\t12\n");
   expect(await restore("--sequences", records, "--skip", "1")).toMatchObject({
     code: 2,
-    stderr: expect.stringContaining('line 1: "Invoices" is not stored, but "invoices" is'),
+    stderr: expect.stringContaining('line 1: "Invoices" is a new key, but the similar stored key "invoices" is'),
   });
   expect(existsSync(directory)).toBe(false);
 
@@ -158,7 +158,7 @@ test("a backup is written as a whole, or not at all, and overwrites nothing", as
   const server = await processes.serve(processes.directory());
   expect(await run("backup", file, "--endpoints", server.address)).toMatchObject({
     code: 2,
-    stderr: expect.stringContaining(`${file} already exists and is not overwritten`),
+    stderr: expect.stringContaining(`${file} already exists and will not be overwritten`),
   });
   expect(readFileSync(file, "utf8")).toBe("mine");
   expect(readdirSync(directory)).toEqual(["oracle.backup"]);

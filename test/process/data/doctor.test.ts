@@ -162,7 +162,7 @@ describe.concurrent("a directory that is sound", () => {
     writeFileSync(segment, after);
     const { code, stdout } = await doctor(directory);
     expect(code).toBe(0);
-    expect(stdout).toMatch(/^end {10}an unfinished write, left by a crash/m);
+    expect(stdout).toMatch(/^end {10}an incomplete write from a crash/m);
     expect(stdout).toMatch(/^log {10}entries 1 to 1,/m);
   });
 });
@@ -238,7 +238,7 @@ describe.concurrent("a directory that is not", () => {
     });
     expect(await processes.run(["doctor"])).toMatchObject({
       code: 2,
-      stderr: expect.stringContaining("give --data-dir DIR, or --etcd-endpoints"),
+      stderr: expect.stringContaining("specify --data-dir DIR or --etcd-endpoints"),
     });
     expect(readdirSync(directory)).toEqual(["file"]);
   });

@@ -99,7 +99,7 @@ test("while another node answers, nothing is changed", async () => {
   expect(await recover(dataDir(1), "--nothing-is-missing")).toMatchObject({
     code: 1,
     stderr: expect.stringMatching(
-      /a node answers at \S+, the address of node 2.*Nothing was changed/,
+      /a node is running at \S+, the address of node 2.*Nothing was changed/,
     ),
   });
   const running = start(1);
@@ -113,19 +113,19 @@ test("while another node answers, nothing is changed", async () => {
 
 describe("wrong input changes nothing", () => {
   test.each([
-    ["no answer", [], /^error: nothing was changed: say what this disk lacks/m],
-    ["two answers", ["--skip", "5", "--nothing-is-missing"], /--nothing-is-missing contradicts/],
+    ["no answer", [], /^error: nothing was changed: specify what this disk is missing/m],
+    ["two answers", ["--skip", "5", "--nothing-is-missing"], /--nothing-is-missing cannot be combined with/],
     ["no number", ["--skip", "0"], /"0" is not a whole number from 1/],
     [
       "a time for a timestamp",
       ["--skip", "1", "--above", "1766536659000"],
-      /is of 1970-.*not a time/,
+      /corresponds to 1970-.*not a time/,
     ],
     ["a far timestamp", ["--skip", "1", "--above", "9223372036854775807"], /would be skipped/],
     [
       "a far number",
       ["--skip", "999999999999999"],
-      /stands at \d+, and would go on 999999999999999 later/,
+      /is at \d+ and would advance by 999999999999999,/,
     ],
   ] as const)("%s", async (_, args, message) => {
     const { code, stderr } = await runInProcess(["recover", "--data-dir", dataDir(1), ...args]);
@@ -186,7 +186,7 @@ test("a second run only raises, in the same cluster, and counts --skip from the 
   const misspelt = ["--sequences", fileOf(["Orders\t500000\n"]), "--skip", "10"];
   expect(await recover(directory, ...misspelt)).toMatchObject({
     code: 2,
-    stderr: expect.stringContaining('"Orders" is not stored, but "orders" is'),
+    stderr: expect.stringContaining('"Orders" is a new key, but the similar stored key "orders" is'),
   });
   const first = await run(...misspelt, "--allow-similar-keys");
   expect(first.keys).toMatchObject({ created: ["Orders"], unlisted: expect.arrayContaining(KEYS) });

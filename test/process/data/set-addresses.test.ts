@@ -119,8 +119,8 @@ describe("three nodes that are stopped", () => {
   test("take no wrong list", async () => {
     const [one, two, three] = moved;
     for (const [peers, reason] of [
-      [`1=${one},2=${two}`, "--peers has nodes 1, 2, and the cluster has 1, 2, 3"],
-      [`1=${one},2=${two},4=${three}`, "--peers has nodes 1, 2, 4, and the cluster has 1, 2, 3"],
+      [`1=${one},2=${two}`, "--peers has nodes 1, 2, but the cluster has 1, 2, 3"],
+      [`1=${one},2=${two},4=${three}`, "--peers has nodes 1, 2, 4, but the cluster has 1, 2, 3"],
       [`1=${one},2=${two},3=${two}`, `nodes 2 and 3 have one address, ${two}`],
       [`2=${two},3=${three}`, "peers does not have this node, 1"],
       [`1=${one},2=${two},3=0.0.0.0:1`, "node 3 cannot be reached at 0.0.0.0:1"],
@@ -147,7 +147,7 @@ describe("three nodes that are stopped", () => {
     await running.logged("cluster-joined");
     expect(await refusal(nodes.dataDir(1))).toMatch(/TSO_LOCKED/);
     expect(await refusal(original, "--old-machines-are-off")).toContain(
-      `node 1 answers at ${nodes.addresses[0]}, with the id of this disk`,
+      `node 1 is running at ${nodes.addresses[0]} on another copy of this directory`,
     );
     await running.stop();
 
@@ -155,7 +155,7 @@ describe("three nodes that are stopped", () => {
     const server = createServer((socket) => socket.on("error", () => undefined).end("hello"));
     await once(server.listen(port, "127.0.0.1"), "listening");
     try {
-      expect(await refusal(original)).toMatch(/does not say whether it is a copy of this node/);
+      expect(await refusal(original)).toMatch(/unidentified process .* may be a copy of this node/);
       expect(filesOf(original)).toEqual(before);
       const args = ["--data-dir", original, "--peers", listOf(moved), "--old-machines-are-off"];
       expect(await processes.run(["set-addresses", ...args])).toMatchObject({ code: 0 });
@@ -192,10 +192,10 @@ test("with TLS between the nodes, a copy of a node is recognised with a certific
   copyDirectory(nodes.dataDir(1), copy);
   const command = ["set-addresses", "--data-dir", copy, "--peers", nodes.peers];
   const { stderr } = await processes.run(command);
-  expect(stderr).toMatch(/does not say whether it is a copy .* add --peer-tls-cert/);
+  expect(stderr).toMatch(/unidentified process .* may be a copy .* add --peer-tls-cert/);
   expect(await processes.run([...command, ...tls])).toMatchObject({
     code: 1,
-    stderr: expect.stringContaining("with the id of this disk"),
+    stderr: expect.stringContaining("on another copy of this directory"),
   });
   await running.stop();
 });

@@ -91,7 +91,7 @@ describe.concurrent("an oracle that is carried to another place", () => {
     const { code, stdout } = await processes.run(["snapshot", "inspect", exported]);
     expect(code).toBe(0);
     expect(stdout).toMatch(
-      /^an exported state: 1 sequences, 1 leases, high water \d+ ms\nexported at .*, \d+ bytes, sha256 [0-9a-f]{64}\nok: the whole file can be read\n$/,
+      /^an exported state: 1 sequences, 1 leases, high water \d+ ms\nexported at .*, \d+ bytes, sha256 [0-9a-f]{64}\nok: the entire file can be read\n$/,
     );
     const json = JSON.parse(
       (await processes.run(["snapshot", "inspect", exported, "--json"])).stdout,
@@ -177,12 +177,12 @@ describe.concurrent("an oracle that is carried to another place", () => {
     refusedWith(
       await processes.run(["export", "--data-dir", used, exported]),
       2,
-      /oracle\.export already exists and is not overwritten/,
+      /oracle\.export already exists and will not be overwritten/,
     );
     refusedWith(
       await processes.run(["export", "--data-dir", used, join(root, "no", "dir")]),
       2,
-      /cannot create .*: there is no directory/,
+      /cannot create .*: the directory .* does not exist/,
     );
     expect(readdirSync(root).filter((name) => name.endsWith(".tmp"))).toEqual([]);
   });
@@ -227,7 +227,7 @@ describe.concurrent("the directory of a node of the log", () => {
     const file = join(directory, "snapshots", `${"ab".repeat(16)}.data`);
     const one = await processes.run(["snapshot", "inspect", file]);
     expect(one.stdout).toMatch(
-      /^a snapshot: 2 chunks, the largest has 20 bytes, \d+ bytes in all\nsha256 [0-9a-f]{64}\nok: the checksum of every chunk is right\n$/,
+      /^a snapshot: 2 chunks, the largest has 20 bytes, \d+ bytes in total\nsha256 [0-9a-f]{64}\nok: all chunk checksums are valid\n$/,
     );
     const bytes = readFileSync(file);
     bytes[20] = (bytes[20] ?? 0) ^ 1;
@@ -240,7 +240,7 @@ describe.concurrent("the directory of a node of the log", () => {
     refusedWith(
       await processes.run(["snapshot", "inspect", used]),
       2,
-      /is not the directory of a node of a cluster/,
+      /is not the data directory of a cluster node/,
     );
     refusedWith(
       await processes.run(["export", "--data-dir", directory, join(root, "z")]),
@@ -250,7 +250,7 @@ describe.concurrent("the directory of a node of the log", () => {
     refusedWith(
       await processes.run(["import", "--data-dir", directory, exported]),
       2,
-      /only the directory of a single node can be imported into/,
+      /an import requires the directory of a single server/,
     );
   });
 });

@@ -145,7 +145,7 @@ describe.skipIf(isMissing("etcd"))("the commands for servers on etcd", () => {
     expect((await onEtcd("doctor")).stdout).toMatch(/^ok: every record can be read/m);
     expect(await onEtcd("export", exported)).toMatchObject({
       code: 1,
-      stderr: expect.stringMatching(/the server at 127\.0\.0\.1:\d+ serves.* with SIGTERM/),
+      stderr: expect.stringMatching(/the server at 127\.0\.0\.1:\d+ is serving.* send SIGTERM/),
     });
   });
 

@@ -216,7 +216,7 @@ describe("a node alone", () => {
     const members = ["admin", "members", "--endpoint"];
     expect(await processes.run([...members, `http://${address}`])).toMatchObject({
       code: 3,
-      stderr: expect.stringContaining("Name the port for clients"),
+      stderr: expect.stringContaining("Specify the client port"),
     });
     expect(await processes.run([...members, `http://${serving}`])).toMatchObject({ code: 0 });
     expect(await running.stop()).toMatchObject({ code: 0 });

@@ -90,7 +90,7 @@ describe.concurrent("wrong usage is refused before anything is opened, with 2 an
     stderr: `error: ${reason}\n`,
   });
   const missing =
-    "--enable-failpoints needs a schedule in TSORACLE_FAILPOINTS, like journal/after-write=kill@100 (docs/reference/failpoints.md)";
+    "--enable-failpoints requires a schedule in TSORACLE_FAILPOINTS, such as journal/after-write=kill@100 (see docs/reference/failpoints.md)";
 
   test.each<readonly [string, Readonly<Record<string, string>>, string]>([
     ["the flag alone", {}, missing],
@@ -114,7 +114,7 @@ describe.concurrent("wrong usage is refused before anything is opened, with 2 an
     writeFileSync(config, '{ "enable-failpoints": true }');
     expect(await start(["--config", config])).toEqual(
       refusal(
-        `${config}: key "enable-failpoints" is not known: a file cannot set --enable-failpoints`,
+        `${config}: unknown key "enable-failpoints": --enable-failpoints cannot be set in a file`,
       ),
     );
   });

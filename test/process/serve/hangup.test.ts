@@ -82,7 +82,7 @@ describe("without a terminal", () => {
   test("a server without certificates says so", async () => {
     const server = await processes.serve(processes.directory());
     server.signal("SIGHUP");
-    expect((await reloads(server, 1)).at(0)?.["msg"]).toContain("there are no certificates");
+    expect((await reloads(server, 1)).at(0)?.["msg"]).toContain("no certificates to reload");
     expect(await server.stop()).toMatchObject({ code: 0 });
   });
 

@@ -98,7 +98,7 @@ test("a replacement that fails after its first step names that step, and can be 
     if (answer.type === "changed") crash(1, 2, 3);
   };
   await expect(replaceMember(admin, wanted)).rejects.toMatchObject(
-    failure(4, /^the replacement is not complete \(node 4 votes\): (?!.*nothing was changed)/),
+    failure(4, /^the replacement is not complete \(node 4 is a voter\): (?!.*nothing was changed)/),
   );
   onAnswer = ignore;
   await world.startAll();
@@ -124,7 +124,7 @@ test("the replacement of the newest member can be repeated, unlike that of no me
   await changeMember(admin, "remove", 4);
   expect((await replaceMember(admin, { old: 4, fresh: 1 })).line).toMatch(/has replaced node 4/);
   await expect(replaceMember(admin, { old: 9, fresh: 1 })).rejects.toMatchObject(
-    failure(3, /^node 9 is no member/),
+    failure(3, /^node 9 is not a member/),
   );
 });
 
@@ -135,7 +135,7 @@ test("a node that missed a new member does not make it count as no member", asyn
   crash(2, 3, 4);
   await world.start(1);
   await expect(replaceMember(admin, { old: 1, fresh: 4 })).rejects.toMatchObject(
-    failure(3, /^nothing was changed: no node that answers knows a leader/),
+    failure(3, /^nothing was changed: none of the responding nodes knows a leader/),
   );
   await world.start(2);
   await world.until("it has started", () => world.running(2).node.status().members.length > 0);
@@ -152,7 +152,7 @@ test("a command waits for nodes that are still starting", async () => {
   await expect(
     changeMember({ ...admin, view, timeoutMs: 100 }, "promote", 4),
   ).rejects.toMatchObject(failure(3, /still starting/));
-  expect((await changeMember({ ...admin, view }, "promote", 4)).line).toBe("node 4 votes");
+  expect((await changeMember({ ...admin, view }, "promote", 4)).line).toBe("node 4 is a voter");
 });
 
 test("a refusal after an attempt whose answer was lost does not claim that nothing changed", async () => {
@@ -203,7 +203,7 @@ test("add-learner says when a node was told to join and has not", async () => {
   await startLearner([]);
   crash(2, 3);
   await expect(addLearner(admin, LEARNER)).rejects.toMatchObject(
-    failure(4, /was told to join, and may still/),
+    failure(4, /was invited and may still join/),
   );
 });
 
@@ -215,7 +215,7 @@ test("add-learner refuses a removed node, and a node of another cluster", async 
   await world.start(5, { peers: "5=node-5:7000", init: true });
   await world.until("it has formed", () => world.running(5).node.status().epoch);
   await expect(addLearner(admin, "node-5:7000")).rejects.toMatchObject(
-    failure(3, /belongs to cluster \w+, and this is cluster/),
+    failure(3, /belongs to cluster \w+, but this is cluster/),
   );
 });
 

@@ -31,7 +31,7 @@ test.each<readonly [string, Buffer]>([
 });
 
 const UNMARKED =
-  "has zero bytes between the characters, as UTF-16 without a byte order mark: save the file as UTF-8";
+  "contains NUL bytes, which suggests UTF-16 without a byte order mark: save the file as UTF-8";
 
 test.each<readonly [string, Buffer, string]>([
   ["UTF-16LE without a mark", littleEndian('{ "log": "info" }'), UNMARKED],
@@ -39,7 +39,7 @@ test.each<readonly [string, Buffer, string]>([
   [
     "Latin-1",
     Buffer.from('{\n"state-dir": "größe" }', "latin1"),
-    "line 2: it is not UTF-8: save the file as UTF-8",
+    "line 2: invalid UTF-8: save the file as UTF-8",
   ],
   ["half of a character in UTF-16", Buffer.from([0xff, 0xfe, 0x7b]), "is not valid UTF-16LE"],
 ])("%s is refused, and the encoding named", async (_, bytes, reason) => {

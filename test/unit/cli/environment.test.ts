@@ -62,12 +62,12 @@ test("other variables are reported with the nearest name", () => {
   const names = ["PATH", "TSORACLE_LISTEN", "TSORACLE_LISTN", "TSORACLE_MAX_SEQ_KEY"];
   const others = ["TSORACLE_QQQQQQQQQQ", "TSORACLE_INIT", "TSORACLE_PORTAL", "TSORACLE_SERVICE"];
   expect(unknownVariables(program, [...names, ...others])).toEqual([
-    "environment variable TSORACLE_LISTN is not known (did you mean TSORACLE_LISTEN?)",
-    "environment variable TSORACLE_MAX_SEQ_KEY is not known (did you mean TSORACLE_MAX_SEQ_KEYS?)",
-    "environment variable TSORACLE_QQQQQQQQQQ is not known",
-    "environment variable TSORACLE_INIT is not known: the environment cannot set --init",
-    expect.stringMatching(/^environment variable TSORACLE_PORTAL is not known/),
-    expect.stringMatching(/^environment variable TSORACLE_SERVICE is not known/),
+    "unknown environment variable TSORACLE_LISTN (did you mean TSORACLE_LISTEN?)",
+    "unknown environment variable TSORACLE_MAX_SEQ_KEY (did you mean TSORACLE_MAX_SEQ_KEYS?)",
+    "unknown environment variable TSORACLE_QQQQQQQQQQ",
+    "unknown environment variable TSORACLE_INIT: --init cannot be set in the environment",
+    expect.stringMatching(/^unknown environment variable TSORACLE_PORTAL\b/),
+    expect.stringMatching(/^unknown environment variable TSORACLE_SERVICE\b/),
   ]);
 });
 

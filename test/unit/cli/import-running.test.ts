@@ -12,7 +12,7 @@ test.each([
     "1 claims",
     { type: "claim", key: "k", name: "order-1", claim: { first: 0n, count: 1, atMs: 1 } },
   ],
-  ["claims forgotten through 1970-01-01", { type: "claims-forgotten", throughMs: 5 }],
+  ["claims that expired through 1970-01-01", { type: "claims-forgotten", throughMs: 5 }],
 ] as const)("an export with %s is refused", async (has, change) => {
   const directory = mkdtempSync(join(tmpdir(), "import-running-"));
   onTestFinished(() => rmSync(directory, { recursive: true }));

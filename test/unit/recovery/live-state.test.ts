@@ -68,7 +68,7 @@ test("while no leader lasts, the backup ends with the reason, and leaves nothing
   const calls = callsTo((call) => leader(BigInt(call)));
   await expect(backUp(calls, join(path, "backup"))).rejects.toMatchObject({
     exitCode: 3,
-    message: expect.stringContaining("the leader changed while its state was read"),
+    message: expect.stringContaining("the leader changed during the backup"),
   });
   expect(readdirSync(path)).toEqual([]);
 });

@@ -66,7 +66,7 @@ async function expectRefused(disk: FaultyDisk, reason: string, flags?: Flags) {
 
 test("a directory without the data of a single node", async () => {
   const disk = await singleNodes();
-  const nothing = "--move-from /old: there is no data of `tsoracle serve file`";
+  const nothing = "--move-from /old contains no data from `tsoracle serve file`";
   await expectRefused(disk, nothing);
   await expectRefused(disk, "--move-from is empty", { from: "" });
   await disk.makeDirectory("/old");
@@ -90,8 +90,8 @@ test("a directory that is in use, and one that is damaged", async () => {
 test("flags that fit no cluster of one node, or no new directory", async () => {
   const disk = await singleNodes("/old");
   for (const flags of [{ nodes: 2 }, { nodes: 0, join: {} }, { join: {} }])
-    await expectRefused(disk, "list only this one", flags);
-  await expectRefused(disk, "leave out --storage rocksdb", { engine: "rocksdb" });
+    await expectRefused(disk, "list only this node", flags);
+  await expectRefused(disk, "remove --storage rocksdb", { engine: "rocksdb" });
   await expectRefused(disk, "--data-dir and --move-from are both /old", { to: "/new/../old/" });
   await disk.makeDirectory("/new");
   await write(disk, "/new/notes.txt");
@@ -102,7 +102,7 @@ test("flags that fit no cluster of one node, or no new directory", async () => {
 test("a directory that has the data of another cluster", async () => {
   const disk = await singleNodes("/old", "/other");
   const refusal = (from: string) =>
-    `--data-dir /new has the data of a node already, and not that of --move-from ${from}`;
+    `--data-dir /new already contains a node's data, which did not come from --move-from ${from}`;
   await move(disk, { from: "/other" });
   await expectRefused(disk, refusal("/old"));
   await expectRefused(disk, refusal("/missing"), { from: "/missing" });
@@ -123,8 +123,8 @@ test("an unfinished move is finished by its own command alone", async () => {
   };
   await expectRefused(disk, "full");
   disk.before = undefined;
-  await expectRefused(disk, "--data-dir /new is for the data of /old", { from: "/other" });
-  await expectRefused(disk, "was moved to /new, and --data-dir /newer does not have it", {
+  await expectRefused(disk, "--data-dir /new contains an incomplete move from /old", { from: "/other" });
+  await expectRefused(disk, "was moved to /new, but --data-dir /newer does not contain it", {
     to: "/newer",
   });
   await expect(openWal({ directory: "/new", node: 1, disk })).rejects.toThrow("is not complete");
@@ -143,7 +143,7 @@ test("a recovery that was interrupted in the new directory is not taken for a mo
 test("a disk without room for a node changes nothing for the single one", async () => {
   const disk = await singleNodes("/old");
   disk.capacityBytes = 200 * 1024 * 1024;
-  await expectRefused(disk, "has 199 MiB free, and a node needs 256");
+  await expectRefused(disk, "has 199 MiB free, but a node needs 256 MiB");
   await expect(disk.list("/new")).rejects.toThrow("ENOENT");
   disk.capacityBytes = Number.POSITIVE_INFINITY;
   disk.before = ({ name, path }) => {
@@ -191,5 +191,5 @@ test("later starts ignore the old directory, also when it was deleted", async ()
   for (const name of await disk.list("/old")) await disk.remove(`/old/${name}`);
   await move(disk);
   await (await fileDriver({ directory: "/old", disk })).close();
-  await expectRefused(disk, "--data-dir /new has the data of a node already");
+  await expectRefused(disk, "--data-dir /new already contains a node's data");
 });

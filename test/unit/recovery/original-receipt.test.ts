@@ -64,10 +64,10 @@ property(
 
 test.each<[unknown, string]>([
   [{ schema: "other" }, 'receipt has the schema "other"'],
-  [{ schema_version: 2 }, "receipt has version 2 of its schema"],
-  [{ leases: undefined }, "receipt: leases must be a list"],
+  [{ schema_version: 2 }, "receipt has schema version 2"],
+  [{ leases: undefined }, "receipt: leases must be an array"],
   [{ leases: [{ ...LEASE, ttl_ms: 1.5 }] }, "receipt: leases 1: ttl_ms must be a whole number"],
-  [{ leases: [{ ...LEASE, holder_hex: "0" }] }, "receipt: leases 1: holder_hex must be bytes"],
+  [{ leases: [{ ...LEASE, holder_hex: "0" }] }, "receipt: leases 1: holder_hex must be a hex string"],
   [{ dense_next_unallocated: { "": 1 } }, 'receipt: dense_next_unallocated "" is no key'],
   [{ dense_next_unallocated: { "\ud800": 1 } }, 'dense_next_unallocated "\\ud800" is no key'],
   [{ dense_next_unallocated: { a: -1 } }, 'receipt: dense_next_unallocated "a" must be a whole'],
@@ -82,5 +82,5 @@ test.each<[unknown, string]>([
 
 test("one that is cut off is refused", () => {
   const text = JSON.stringify(RECEIPT).slice(0, 300);
-  expect(() => decodeReceipt("receipt", text)).toThrow("receipt is damaged or cut off: ");
+  expect(() => decodeReceipt("receipt", text)).toThrow("receipt is damaged or truncated: ");
 });

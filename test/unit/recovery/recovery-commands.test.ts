@@ -100,10 +100,10 @@ describe("sequences", () => {
 
   test("a value that cannot be right is refused, with the sequence", () => {
     expect(() => raised(tablesOf({ a: [0n, 1n] }), listed({ a: 2n ** 40n }))).toThrow(
-      'the sequence "a" stands at 1, and would go on 1099511627775 later: all sequences together can go on 1000000 blocks of 10 later',
+      'the sequence "a" is at 1 and would advance by 1099511627775, but all sequences together can advance by at most 1000000 blocks of 10 values',
     );
     expect(() => raised(tablesOf({ a: [0n, 2n ** 64n - 5n] }), grantedSince({ skip: 9 }))).toThrow(
-      /cannot go on 9 later/,
+      /cannot skip 9 values/,
     );
   });
 

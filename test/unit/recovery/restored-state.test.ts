@@ -86,7 +86,7 @@ property(
 test("a key is compared with those that only an earlier import has created", () => {
   const target = restore(backupOf(), grantedSince({ list: { fresh: 4n } }));
   expect(() => restore(backupOf(), grantedSince({ list: { Fresh: 9n } }), target)).toThrow(
-    '"Fresh" is not stored, but "fresh" is',
+    '"Fresh" is a new key, but the similar stored key "fresh" is',
   );
 });
 
@@ -98,7 +98,7 @@ test("sequences of the list get room, also those with longer keys than were allo
 
 test("a distance beyond the last value is refused", () => {
   expect(() => restore(backupOf({ a: [0n, U64_MAX - 3n] }), grantedSince({ skip: 4 }))).toThrow(
-    /"a" stands at 18446744073709551612, and cannot go on 4 later/,
+    /"a" is at 18446744073709551612 and cannot skip 4 values/,
   );
 });
 

@@ -92,7 +92,7 @@ describe("files as people save them are read:", () => {
   test("a key that may not be what was meant is reported", () => {
     const { warnings } = readSequenceLines("FILE", utf8('a\t1\n b\t1\nc,d"\t1\ne\u200b\t1\n'));
     expect(warnings).toEqual([
-      'FILE line 2: the key " b" has a space or quotation mark at an end, or an invisible character, and is used as it is (and 2 more such lines)',
+      'FILE line 2: the key " b" has a leading or trailing space or quotation mark, or an invisible character, and is used unchanged (and 2 similar lines)',
     ]);
   });
 
@@ -103,7 +103,7 @@ describe("files as people save them are read:", () => {
   ])("the key %s of a list of the first release is reported, with the remedy", (key, what) => {
     const { warnings } = readSequenceLines("FILE", utf8(`a\\\\new\t0\t1\n${key}\t0\t500\n`));
     expect(warnings).toEqual([
-      `FILE line 2: ${what}. Lists of the first release have backslashes as they are: in those, write \\${what.slice(0, 2)}`,
+      `FILE line 2: ${what}. The first release did not escape backslashes: if it wrote this list, use \\${what.slice(0, 2)}`,
     ]);
   });
 
@@ -115,11 +115,11 @@ describe("files as people save them are read:", () => {
 
 describe("a list that was cut off is refused:", () => {
   test.each(["b", "b\t", "b\t0", "b\t0\t", "b\t0\t12"])("its last line is %j", (last) => {
-    expect(refusal(`a\t0\t5\n${last}`)).toMatch(/^FILE line 2: .* cut off/);
+    expect(refusal(`a\t0\t5\n${last}`)).toMatch(/^FILE line 2: .* truncated/);
   });
 
   test("its only line has no end", () => {
-    expect(refusal("b\t0\t12")).toMatch(/^FILE line 1: .* cut off/);
+    expect(refusal("b\t0\t12")).toMatch(/^FILE line 1: .* truncated/);
   });
 
   test("seq list said so", () => {
@@ -134,14 +134,14 @@ describe("a list that was cut off is refused:", () => {
 test.each<readonly [string, string | Uint8Array, RegExp]>([
   ["nothing", "", /^FILE has no sequences$/],
   ["only blank lines", "\n \n", /^FILE has no sequences$/],
-  ["a tab in a key", "a\tb\t0\t7\n", /^FILE line 1: it has 4 columns between tabs, not 2/],
+  ["a tab in a key", "a\tb\t0\t7\n", /^FILE line 1: the line has 4 columns separated by tabs, but must have 2/],
   ["a missing last column", "a\t1\t2\norders\t0\t\n", /^FILE line 2: a value is missing$/],
   [
     "a line of fewer columns",
     "a\t0\t5\n\nb\t7\n",
-    /^FILE line 3: it has 2 columns, and line 1 has 3: all lines must have the same$/,
+    /^FILE line 3: the line has 2 columns, but line 1 has 3: all lines must have the same number of columns$/,
   ],
-  ["only a header", "key\tfirst\tnext\n", /^FILE has no sequences: no row has a key and then a/],
+  ["only a header", "key\tfirst\tnext\n", /^FILE has no sequences: no row has a key followed by a/],
   ["a number of a spreadsheet", "a\t4.7E+03\n", /^FILE line 1: "4\.7E\+03" is not a whole number/],
   [
     "a number beyond 64 bits",
@@ -154,24 +154,24 @@ test.each<readonly [string, string | Uint8Array, RegExp]>([
   [
     "a key that is too long",
     `${"ä".repeat(513)}\t5\n`,
-    /^FILE line 1: the key has more than 1024 b/,
+    /^FILE line 1: the key is longer than 1024 b/,
   ],
   [
     "a key that comes twice",
     "a\t1\nb\t1\n\na\t1\n",
-    /^FILE line 4: the key "a" stands in line 1 al/,
+    /^FILE line 4: the key "a" already appears on line 1$/,
   ],
   [
     "another escape",
     "a\t1\nC:\\new\\data\t1\n",
-    /^FILE line 2: "\\d" in the key is none of \\t, \\n/,
+    /^FILE line 2: "\\d" in the key is not a valid escape \(\\t, \\n/,
   ],
-  ["a backslash at the end", "a\\\t1\n", /^FILE line 1: "\\" in the key is none of/],
-  ["Latin-1", Buffer.from("a\t1\nmünchen\t1\n", "latin1"), /^FILE line 2: it is not UTF-8/],
+  ["a backslash at the end", "a\\\t1\n", /^FILE line 1: "\\" in the key is not a valid escape/],
+  ["Latin-1", Buffer.from("a\t1\nmünchen\t1\n", "latin1"), /^FILE line 2: invalid UTF-8/],
   [
     "UTF-16 without a byte order mark",
     Buffer.from("a\t1\n", "utf16le"),
-    /^FILE line 1: there are zero bytes .*: save the file as UTF-8$/,
+    /^FILE line 1: the line contains NUL bytes: save the file as UTF-8$/,
   ],
 ])("%s is refused, with the line and the cause", (_, file, message) => {
   expect(refusal(file)).toMatch(message);

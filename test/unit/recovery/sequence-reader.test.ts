@@ -171,9 +171,9 @@ test.each([
 
 test.each([
   ["tenant,max\na,41\n", /^FILE line 1: the column "max" is read as the next value .*: add 1$/],
-  ["invoices,pending\na,41\n", /^FILE line 1: it is skipped as the header. If "invoices" is a seq/],
-  ["a,1\nb,2\nTotal,3\n", /^FILE line 3: the key "Total" is used as a sequence/],
-  ["name\tnext\nNULL\t3\n", /^FILE line 2: the key "NULL" is used as a sequence/],
+  ["invoices,pending\na,41\n", /^FILE line 1: this line is skipped as the header. If "invoices" is a seq/],
+  ["a,1\nb,2\nTotal,3\n", /^FILE line 3: the key "Total" is treated as a sequence/],
+  ["name\tnext\nNULL\t3\n", /^FILE line 2: the key "NULL" is treated as a sequence/],
   ["acme\t2026\t4711\n", /^FILE line 1: 2026 is read as a first value. If it is a year/],
   ['"a"\t0\t5\n', /^FILE line 1: the key "a" is read without its quotation marks/],
   ["a\\\\b,5\n", /^FILE line 1: the key a\\\\b keeps its backslashes/],
@@ -184,9 +184,9 @@ test.each([
 describe("a list that could be misread is refused:", () => {
   test.each([
     ["invoices,1,042\n", /line 1: "1,042" may be one number with a thousands separator/],
-    ["a,7\ninvoices,1,042\n", /line 2: it has 3 columns, and line 1 has 2/],
-    ["key,next\ninvoices,1,042\n", /line 2: it has 3 columns, and line 1 has 2/],
-    ["invoices,1,042,000\n", /line 1: it has 4 columns between commas/],
+    ["a,7\ninvoices,1,042\n", /line 2: the line has 3 columns, but line 1 has 2/],
+    ["key,next\ninvoices,1,042\n", /line 2: the line has 3 columns, but line 1 has 2/],
+    ["invoices,1,042,000\n", /line 1: the line has 4 columns separated by commas/],
     ['invoices,"1,042"\n', /line 1: "1,042" is not a whole number/],
     ["invoices;1,042\n", /line 1: the comma in "invoices;1,042" may separate columns or be part/],
     ["invoices | 1.042,00\n", /line 1: the comma in .* may separate columns/],
@@ -196,12 +196,12 @@ describe("a list that could be misread is refused:", () => {
     ["invoices;1 042\na;7\n", /line 1: "1 042" is not a whole number/],
     ["invoices,INV-0042\na,7\n", /line 1: "INV-0042" is not a whole number/],
     ["invoices,４２\na,7\n", /line 1: "４２" is not a whole number/],
-    ["invoices,\na,7\n", /line 1: "invoices," has no number as its value/],
+    ["invoices,\na,7\n", /line 1: "invoices," has no numeric value/],
     ["key,next\ninvoices,\na,7\n", /line 2: a value is missing/],
-    ["key,next\ninvoices\na,7\n", /line 2: it has 1 column, and line 1 has 2/],
-    ["key,value\ninvoices,open\na,7\n", /line 1: "key,value" has no number as its value/],
-    ["key,next\ninvoices,open\n\na,7\n", /line 1: "key,next" has no number as its value/],
-    ["key,next\n\ninvoices,open\na,7\n", /line 1: "key,next" has no number as its value/],
+    ["key,next\ninvoices\na,7\n", /line 2: the line has 1 column, but line 1 has 2/],
+    ["key,value\ninvoices,open\na,7\n", /line 1: "key,value" has no numeric value/],
+    ["key,next\ninvoices,open\n\na,7\n", /line 1: "key,next" has no numeric value/],
+    ["key,next\n\ninvoices,open\na,7\n", /line 1: "key,next" has no numeric value/],
     ["key,first,next\ninvoices,0,\n", /line 2: a value is missing/],
     ["acme|2026|4711\nbeta|2026|3000\n", /line 1: 2026 may be a year that belongs to the key/],
     [
@@ -218,13 +218,13 @@ describe("a list that could be misread is refused:", () => {
     ["invoices 42\na\t7\n", /line 1: "invoices 42" has no tabs between a key and a value/],
     ["invoices 42\n", /line 1: "invoices 42" has no tabs, commas, semicolons or bars/],
     ["invoices;42\nkey,next\na,7\n", /line 1: "invoices;42" has no commas between a key and a/],
-    ["a,1\nb,2\nc;3\n", /line 3: it has 1 column, and line 1 has 2/],
+    ["a,1\nb,2\nc;3\n", /line 3: the line has 1 column, but line 1 has 2/],
     ["key,next\na,1\nkey,next\nb,2\n", /line 3: "next" is not a whole number/],
     ["|42\n", /line 1: the key is empty/],
-    ['a,1\n\n"b,2\nc",3\n', /line 3: a quoted cell does not end at a separator in this line/],
-    ['a,1\n"b,2\nc,3\n', /line 2: a quoted cell does not end at a separator in this line/],
-    ["key|next\na|1\n(2 rows)\n", /line 3: it counts 2 rows, but 1 were read as sequences/],
-    ["+---+---+\n| a | 1 |\n| b | 2", /line 3: the table does not end with its bottom border/],
+    ['a,1\n\n"b,2\nc",3\n', /line 3: a quoted cell is not closed before a separator/],
+    ['a,1\n"b,2\nc,3\n', /line 2: a quoted cell is not closed before a separator/],
+    ["key|next\na|1\n(2 rows)\n", /line 3: the footer reports 2 rows, but 1 were read as sequences/],
+    ["+---+---+\n| a | 1 |\n| b | 2", /line 3: the table has no bottom border/],
     ["-[ RECORD 1 ]--\nname | a\nnext | 42\n", /line 1: this is the expanded output of psql/],
   ])("%j", (file, message) => {
     expect(() => read(file)).toThrow(message);
@@ -241,7 +241,7 @@ describe("a list that could be misread is refused:", () => {
 });
 
 test("a line that is longer than any row of a list is refused", () => {
-  expect(() => read(`a,1${",".repeat(20_000)}\n`)).toThrow("20003 characters, more than 20000");
+  expect(() => read(`a,1${",".repeat(20_000)}\n`)).toThrow("20003 characters, but the limit is 20000");
 });
 
 test("a long list keeps all its rows and their line numbers", () => {

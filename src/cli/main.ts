@@ -13,8 +13,8 @@ import { addBackup, addExport, addImport } from "./data/export.ts";
 import { addRecover, addSetAddresses } from "./data/recover.ts";
 import { exitCodeOf } from "./io/exit-codes.ts";
 import { handleSignalsUntilExit } from "./io/signals.ts";
-import { complain } from "./io/standard-streams.ts";
-import { commandInstead } from "./migrate/original-commands.ts";
+import { printError } from "./io/standard-streams.ts";
+import { suggestEquivalent } from "./migrate/rust-commands.ts";
 import { addTakeover } from "./migrate/takeover.ts";
 import { addDirectoryAlias, serviceHint, suggestion, unknownVariables } from "./options/config.ts";
 import { addInit, addServe } from "./serve/serve.ts";
@@ -49,7 +49,7 @@ const GROUPS: readonly (readonly [
 
 /** Runs the command line, and sets the exit code of the process. */
 export async function main(args: readonly string[]): Promise<void> {
-  process.exitCode = await runCommand(args, complain);
+  process.exitCode = await runCommand(args, printError);
   handleSignalsUntilExit();
 }
 
@@ -62,8 +62,8 @@ export async function runCommand(
   try {
     for (const each of unknownVariables(program, Object.keys(process.env)))
       report(`warning: ${each}`);
-    const instead = commandInstead(args);
-    if (instead !== undefined) throw usageError(instead);
+    const equivalent = suggestEquivalent(args);
+    if (equivalent !== undefined) throw usageError(equivalent);
     checkCommand(program, args[0]);
     await program.parseAsync(args, { from: "user" });
     return EXIT.done;

@@ -55,7 +55,10 @@ export function addVerify(program: Command): void {
     )
     .option("--no-leases", "skip the lease checks, so that no leases are acquired")
     .addOption(
-      new Option("--clock-limit <time>", "maximum allowed difference between timestamps and this machine's clock")
+      new Option(
+        "--clock-limit <time>",
+        "maximum allowed difference between timestamps and this machine's clock",
+      )
         .argParser(parseDurationBetween("10ms", "1d"))
         .default(360_000, "6m"),
     )
@@ -76,7 +79,7 @@ async function run(flags: VerifyFlags): Promise<void> {
   const statuses = await Promise.all(
     endpoints.map((each) => fetchStatus(each, tls, Math.min(STATUS_MS, flags.timeout))),
   );
-  process.stderr.write(noticeOf(flags, endpoints.length));
+  process.stderr.write(formatNotice(flags, endpoints.length));
 
   const stop = new AbortController();
   const interrupt = (): void => stop.abort();
@@ -124,7 +127,7 @@ async function run(flags: VerifyFlags): Promise<void> {
 }
 
 /** Describes the load that the run generates and the state that it leaves behind. */
-function noticeOf({ rate, duration, leases }: VerifyFlags, nodes: number): string {
+function formatNotice({ rate, duration, leases }: VerifyFlags, nodes: number): string {
   return [
     `sending about ${rate} calls per second to ${nodes === 1 ? "one node" : `${nodes} nodes`} for ${formatDuration(duration)}`,
     "the sequences tsoracle-verify/1 to tsoracle-verify/8 remain afterwards; every run reuses them",

@@ -40,7 +40,7 @@ export async function backUpState(
     const { head, chunks } = await readLiveState(copyState, reporter);
     const hash = createHash("sha256");
     try {
-      const bytes = await write(hashed(copyBytes(head, chunks), hash));
+      const bytes = await write(hashChunks(copyBytes(head, chunks), hash));
       return { head, bytes, sha256: hash.digest("hex") };
     } catch (error) {
       if (!(error instanceof CopyLost) || attempt === ATTEMPTS) throw error;
@@ -48,10 +48,13 @@ export async function backUpState(
   }
 }
 
-async function* hashed(pieces: AsyncIterable<Uint8Array>, hash: Hash): AsyncIterable<Uint8Array> {
-  for await (const piece of pieces) {
-    hash.update(piece);
-    yield piece;
+async function* hashChunks(
+  chunks: AsyncIterable<Uint8Array>,
+  hash: Hash,
+): AsyncIterable<Uint8Array> {
+  for await (const chunk of chunks) {
+    hash.update(chunk);
+    yield chunk;
   }
 }
 
@@ -67,7 +70,7 @@ interface LiveState {
 /** @throws ExitError if there is no leader, or it cannot copy its state. */
 async function readLiveState(copyState: CopyState, reporter: Reporter): Promise<LiveState> {
   const copy = randomBytes(8).readBigUInt64LE();
-  const first = await partOf(copyState, copy, 0);
+  const first = await fetchPart(copyState, copy, 0);
   async function* chunks(): AsyncIterable<Uint8Array> {
     const progress = reporter.progress("reading the state", "parts");
     // This is an estimate: it assumes that every part has `PART_CHANGES` sequences and leases.
@@ -77,10 +80,10 @@ async function readLiveState(copyState: CopyState, reporter: Reporter): Promise<
       yield* answer.chunks;
       if (answer.isLast) break;
       progress.update(part, Math.max(part, parts));
-      const askedAt = performance.now();
-      answer = await partOf(copyState, copy, part);
+      const requestedAt = performance.now();
+      answer = await fetchPart(copyState, copy, part);
       // Servers of earlier releases silently truncate a copy if they stall for `KEPT_MS`.
-      if (answer.isLast && performance.now() - askedAt >= KEPT_MS)
+      if (answer.isLast && performance.now() - requestedAt >= KEPT_MS)
         throw new CopyLost(
           EXIT.notApplied,
           `the leader took more than ${KEPT_MS / 1_000} s to send a part of its state, so the copy may be incomplete: retry the command`,
@@ -88,10 +91,10 @@ async function readLiveState(copyState: CopyState, reporter: Reporter): Promise<
     }
     progress.end();
   }
-  return { head: headOf(first), chunks: chunks() };
+  return { head: buildHead(first), chunks: chunks() };
 }
 
-async function partOf(
+async function fetchPart(
   copyState: CopyState,
   copy: bigint,
   part: number,
@@ -111,7 +114,7 @@ async function partOf(
   );
 }
 
-function headOf(answer: CopyStateResponse): ExportHead {
+function buildHead(answer: CopyStateResponse): ExportHead {
   const { atMs, highWaterMs, sequences, leases, entry, clusterId } = answer;
   return {
     exportedAtMs: Number(atMs),

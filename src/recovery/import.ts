@@ -14,17 +14,17 @@ import { isLogDirectory } from "../paxos/storage/directory.ts";
 import type { GrantedSince, Restored } from "./plan.ts";
 import { raiseBackup } from "./raise-backup.ts";
 import { type Reporter, silentReporter } from "./reporter.ts";
-import { readOriginalInput } from "./rust/input.ts";
+import { readRustInput } from "./rust/input.ts";
 import { readReceipt } from "./rust/takeover-receipt.ts";
-import type { StatePlace } from "./state/place.ts";
+import type { StateLocation } from "./state/location.ts";
 
 export interface ImportSource {
   /** The name by which messages refer to the source. */
   readonly name: string;
   /** The file or directory; `undefined` for a stream, which can be read only once. */
   readonly path: string | undefined;
-  /** Passes all bytes to `take`, in order. */
-  read(take: (chunk: Uint8Array) => void): Promise<void>;
+  /** Passes all bytes to `onChunk`, in order. */
+  read(onChunk: (chunk: Uint8Array) => void): Promise<void>;
 }
 
 export interface Imported {
@@ -41,31 +41,31 @@ export interface Imported {
  * @throws ExitError, without changing anything, if a backup has neither.
  */
 export async function importState(
-  place: StatePlace,
+  location: StateLocation,
   source: ImportSource,
   since?: GrantedSince,
   reporter: Reporter = silentReporter,
 ): Promise<Imported> {
-  if ("directory" in place) await refuseClusterNode(place.directory);
+  if ("directory" in location) await refuseClusterNode(location.directory);
   const { tables, digest, backup } = await readImportable(source, reporter);
   if (since?.list === undefined && since?.skip === undefined) {
-    if (backup !== undefined) throw lacksNumbers(source.name, backup);
+    if (backup !== undefined) throw missingNumbersError(source.name, backup);
     if (since?.above !== undefined)
       throw usageError("--above requires --sequences FILE or --skip N");
-    return { changes: await merge(place, tables, digest) };
+    return { changes: await merge(location, tables, digest) };
   }
-  const target = await readTarget(place);
+  const target = await readTarget(location);
   const restoredAtMs = Date.now();
   const restored = raiseBackup(tables, target, since, restoredAtMs);
-  const changes = await merge(place, tables, digest, restoredAtMs);
+  const changes = await merge(location, tables, digest, restoredAtMs);
   return { changes, restored, needsNewClients: tables.fence === EPOCH_ZERO };
 }
 
 /** Reads the target's state before the import, without changing it. The state may be empty. */
-async function readTarget(place: StatePlace): Promise<OracleTables> {
-  if ("directory" in place) return readImportTarget(place);
+async function readTarget(location: StateLocation): Promise<OracleTables> {
+  if ("directory" in location) return readImportTarget(location);
   const { readEtcdTarget } = await import("./state/etcd.ts");
-  return readEtcdTarget(place.etcd);
+  return readEtcdTarget(location.etcd);
 }
 
 interface Importable {
@@ -85,8 +85,8 @@ export async function readImportable(
   const old =
     path === undefined
       ? undefined
-      : ((await readOriginalInput(path, reporter)) ?? (await readReceipt(path)));
-  if (old !== undefined) return { tables: old, digest: digestOf(old) };
+      : ((await readRustInput(path, reporter)) ?? (await readReceipt(path)));
+  if (old !== undefined) return { tables: old, digest: computeDigest(old) };
   const { head, tables, digest } = await readExport(source);
   if (head.running !== undefined) return { tables, digest, backup: head };
   // Reset the fence so that the first release (commit 4bad028) can use the directory. That release
@@ -95,24 +95,25 @@ export async function readImportable(
   return { tables, digest };
 }
 
-function digestOf(tables: OracleTables): string {
+function computeDigest(tables: OracleTables): string {
   const hash = createHash("sha256");
-  for (const piece of exportBytes(tables, 0)) hash.update(piece);
+  for (const chunk of exportBytes(tables, 0)) hash.update(chunk);
   return hash.digest("hex");
 }
 
 async function merge(
-  place: StatePlace,
+  location: StateLocation,
   tables: OracleTables,
   digest: string,
   restoredAtMs?: number,
 ): Promise<readonly OracleChange[]> {
-  if ("directory" in place) return importIntoFileDirectory({ directory: place.directory }, tables);
+  if ("directory" in location)
+    return importIntoFileDirectory({ directory: location.directory }, tables);
   const { importIntoEtcd } = await import("./state/etcd.ts");
-  return importIntoEtcd(place.etcd, tables, digest, restoredAtMs);
+  return importIntoEtcd(location.etcd, tables, digest, restoredAtMs);
 }
 
-function lacksNumbers(file: string, { exportedAtMs }: ExportHead): ExitError {
+function missingNumbersError(file: string, { exportedAtMs }: ExportHead): ExitError {
   return usageError(
     `${file} is a backup of a running server, so it does not include values issued after ${isoTime(exportedAtMs)}. ` +
       "Specify --sequences FILE with the next value of each sequence from your own records, " +
@@ -134,9 +135,9 @@ async function readExport(
   const reader = new ExportReader();
   const hash = createHash("sha256");
   try {
-    await source.read((piece) => {
-      hash.update(piece);
-      reader.push(piece);
+    await source.read((chunk) => {
+      hash.update(chunk);
+      reader.push(chunk);
     });
     return { ...reader.finish(), digest: hash.digest("hex") };
   } catch (error) {

@@ -69,7 +69,7 @@ export interface MoveOptions {
   readonly disk?: ReplacingDisk | undefined;
 }
 
-interface Places {
+interface MovePaths {
   readonly disk: Disk;
   readonly from: string;
   readonly to: string;
@@ -91,16 +91,16 @@ export async function moveFrom(options: MoveOptions): Promise<void> {
   const { membership, engine, logger, disk = nodeDisk } = options;
   if (options.from === "") throw usageError("--move-from is empty: specify a directory");
   const [from, to] = [resolve(options.from), resolve(membership.dataDir)];
-  const places = { disk, from, to, beside: await namesInside(from, to) };
-  if (await isLogDirectory(disk, to)) return checkEarlierMove(places);
+  const paths = { disk, from, to, beside: await namesInside(from, to) };
+  if (await isLogDirectory(disk, to)) return checkEarlierMove(paths);
   if (engine !== "wal")
     throw usageError(
       `--move-from supports only the wal storage engine: remove --storage ${engine}`,
     );
-  await checkPlaces(places);
+  await checkSource(paths);
   if ((await readMove(disk, from, MOVED_TO)) === undefined) {
-    onlyNode(membership);
-    await checkRoom(disk, to);
+    requireOnlyNode(membership);
+    await checkFreeSpace(disk, to);
     await takeOverOriginal({ directory: from, disk, logger });
   }
   const lock = await disk.lock(from);
@@ -109,8 +109,8 @@ export async function moveFrom(options: MoveOptions): Promise<void> {
     for (const warning of lock.warnings ?? [])
       logger.warn({ event: "directory-lock-weak", directory: from }, warning);
     const earlier = await readMove(disk, from, MOVED_TO);
-    if (earlier === undefined) await buildAndSeal(places, membership);
-    else await checkInterrupted(places, earlier);
+    if (earlier === undefined) await buildAndSeal(paths, membership);
+    else await checkInterrupted(paths, earlier);
     await disk.syncDirectory(from); // A killed run may have left the seal only in the page cache.
     if (failpointsArmed()) await failpoint("move/sealed");
     await completeDirectory(disk, to);
@@ -122,17 +122,20 @@ export async function moveFrom(options: MoveOptions): Promise<void> {
 }
 
 /** @throws ExitError unless the node is the sole founder of a new cluster */
-function onlyNode({ node, peers, join }: MoveOptions["membership"]): NodeId {
+function requireOnlyNode({ node, peers, join }: MoveOptions["membership"]): NodeId {
   if (node !== undefined && peers.length === 1 && join === undefined) return node;
   throw usageError(
     "--move-from creates a one-node cluster: list only this node in --peers and --tso-peers, omit --join, and add the other nodes once it is serving",
   );
 }
 
-async function buildAndSeal(places: Places, membership: MoveOptions["membership"]): Promise<void> {
-  const node = onlyNode(membership);
-  const { disk, from, to, beside } = places;
-  await refuseOtherMove(places);
+async function buildAndSeal(
+  paths: MovePaths,
+  membership: MoveOptions["membership"],
+): Promise<void> {
+  const node = requireOnlyNode(membership);
+  const { disk, from, to, beside } = paths;
+  await refuseOtherMove(paths);
   const tables = await readLockedFileDirectory({ directory: from, disk }, beside);
   const clusterId = randomId();
   await buildDirectory(disk, to, {
@@ -149,7 +152,7 @@ async function buildAndSeal(places: Places, membership: MoveOptions["membership"
  * Checks the free space before the old directory is sealed.
  * @throws ExitError if the new node's disk is nearly full
  */
-async function checkRoom(disk: Disk, to: string): Promise<void> {
+async function checkFreeSpace(disk: Disk, to: string): Promise<void> {
   const free = await freeBytesFor(disk, to);
   const { lowBytes } = resolveDiskRoom();
   if (free >= lowBytes) return;
@@ -173,7 +176,7 @@ async function freeBytesFor(disk: Disk, directory: string): Promise<number> {
  * foreign file. An interrupted move of another directory may already have sealed its source, so its
  * files must be kept.
  */
-async function refuseOtherMove({ disk, from, to }: Places): Promise<void> {
+async function refuseOtherMove({ disk, from, to }: MovePaths): Promise<void> {
   if (!(await isIncomplete(disk, to))) return;
   const other = await readMove(disk, to, MOVED_FROM);
   if (other !== undefined && other.from !== from)
@@ -187,7 +190,7 @@ async function refuseOtherMove({ disk, from, to }: Places): Promise<void> {
 /**
  * The old directory is sealed and the new one is incomplete. Checks that both are from one move.
  */
-async function checkInterrupted({ disk, from, to }: Places, earlier: Move): Promise<void> {
+async function checkInterrupted({ disk, from, to }: MovePaths, earlier: Move): Promise<void> {
   const found = await readMove(disk, to, MOVED_FROM);
   if (found?.clusterId === earlier.clusterId && (await isIncomplete(disk, to))) return;
   await findDirectory(disk, to, "wal"); // Another command may have been interrupted there since.
@@ -199,7 +202,7 @@ async function checkInterrupted({ disk, from, to }: Places, earlier: Move): Prom
 }
 
 /** On a start after the move, checks that the node's directory contains the data of `from`. */
-async function checkEarlierMove({ disk, from, to, beside }: Places): Promise<void> {
+async function checkEarlierMove({ disk, from, to, beside }: MovePaths): Promise<void> {
   const [sealed, own] = [
     await readMove(disk, from, MOVED_TO),
     await readMove(disk, to, MOVED_FROM),
@@ -218,7 +221,7 @@ async function checkEarlierMove({ disk, from, to, beside }: Places): Promise<voi
 }
 
 /** @throws ExitError if there is nothing to move */
-async function checkPlaces({ disk, from }: Places): Promise<void> {
+async function checkSource({ disk, from }: MovePaths): Promise<void> {
   const names = await listIfExists(disk, from).catch((error: unknown) => {
     if (isErrno(error, "ENOTDIR")) return [];
     throw error;
@@ -232,7 +235,7 @@ async function checkPlaces({ disk, from }: Places): Promise<void> {
 
 /** @throws ExitError if both are the same directory */
 async function namesInside(from: string, to: string): Promise<ReadonlySet<string>> {
-  const [name = ""] = relative(await realPathOf(from), await realPathOf(to)).split("/");
+  const [name = ""] = relative(await resolveRealPath(from), await resolveRealPath(to)).split("/");
   if (name === "")
     throw usageError(
       `--data-dir and --move-from are both ${from}: specify a new directory, such as ${join(from, "node")}`,
@@ -241,11 +244,11 @@ async function namesInside(from: string, to: string): Promise<ReadonlySet<string
 }
 
 /** Resolves symbolic links, even if the directory does not exist yet. */
-async function realPathOf(path: string): Promise<string> {
+async function resolveRealPath(path: string): Promise<string> {
   try {
     return await realpath(path);
   } catch (error) {
     if (!isErrno(error, "ENOENT") || dirname(path) === path) throw error;
-    return join(await realPathOf(dirname(path)), basename(path));
+    return join(await resolveRealPath(dirname(path)), basename(path));
   }
 }

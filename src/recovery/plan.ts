@@ -27,9 +27,9 @@ export interface GrantedSince {
   readonly skip?: number;
   readonly allowSimilarKeys?: boolean;
   readonly above?: bigint;
-  /** In ms. */
+  /** The maximum lease TTL of the lost servers, in ms. */
   readonly leaseTtlCeiling: number;
-  /** In ms. */
+  /** How far ahead the lost servers reserved timestamps, in ms. */
   readonly windowAhead: number;
 }
 

@@ -11,7 +11,7 @@ export interface ProbeOptions {
 }
 
 /** Creates the error for a listener that does not identify itself. */
-export function unknownListener(problem: string): ExitError {
+export function unknownListenerError(problem: string): ExitError {
   return new ExitError(
     EXIT.failed,
     `${problem}. If the nodes use TLS, add --peer-tls-cert, --peer-tls-key and --peer-tls-ca. If the process is not a node, add --old-machines-are-off. Nothing was changed`,

@@ -32,7 +32,7 @@ export function raiseBackup(
   for (const [key, stored] of target.sequences())
     sequences.set(key, laterSequence(original.get(key), stored));
   const plan = planRestore({ tables: backup, sequences, original }, since, nowMs);
-  const hold = holdOf(backup, target, plan);
+  const hold = buildHold(backup, target, plan);
 
   for (const [key, merged] of sequences) backup.change({ type: "sequence", key, ...merged });
   for (const { key, first, next } of [...plan.raised, ...plan.created])
@@ -61,7 +61,7 @@ function laterSequence(backup: SequenceState | undefined, target: SequenceState)
  * Every lease that was granted or renewed after the backup has a bound of at least the backup's
  * high water. The hold never lowers the frontier of a target that has already served.
  */
-function holdOf(backup: OracleTables, target: OracleTables, plan: RestorePlan): Lease {
+function buildHold(backup: OracleTables, target: OracleTables, plan: RestorePlan): Lease {
   const lowest = backup.lease(HOLD.id)?.bound ?? backup.highWater;
   const { leaseTtlMs: ttlMs } = plan;
   const bound = Math.max(HOLD.id, lowest, target.frontier);

@@ -9,9 +9,9 @@ export interface Report {
 }
 
 /** @param source describes what the state was restored from, such as "the backup" */
-export function reportOfRestore(restored: Restored, source: string): Report {
+export function buildRestoreReport(restored: Restored, source: string): Report {
   const { raised, created, unlisted, highWater, leasesEnd, hold } = restored;
-  const warnings = warningsOf(restored, source);
+  const warnings = collectWarnings(restored, source);
   const keysOf = (sequences: readonly { readonly key: string }[]) =>
     sequences.map(({ key }) => key);
   return {
@@ -24,9 +24,9 @@ export function reportOfRestore(restored: Restored, source: string): Report {
       warnings,
     },
     lines: [
-      ...section("raised", raised, ({ from, next }) => `from ${from} to ${next}`),
-      ...section("new", created, ({ next }) => `begins at ${next}`),
-      ...section("not in the list", unlisted, ({ next }) => `continues at ${next}`),
+      ...formatSection("raised", raised, ({ from, next }) => `from ${from} to ${next}`),
+      ...formatSection("new", created, ({ next }) => `begins at ${next}`),
+      ...formatSection("not in the list", unlisted, ({ next }) => `continues at ${next}`),
       hold === undefined
         ? "the safe frontier is not held back: the lease limits do not allow the required lease"
         : `lease ${hold.id} holds the safe frontier at ${isoTime(hold.bound)} for the first ${Math.ceil(hold.ttlMs / 1_000)} s of service`,
@@ -35,7 +35,7 @@ export function reportOfRestore(restored: Restored, source: string): Report {
   };
 }
 
-function section<T extends { readonly key: string }>(
+function formatSection<T extends { readonly key: string }>(
   title: string,
   sequences: readonly T[],
   describe: (sequence: T) => string,
@@ -45,7 +45,7 @@ function section<T extends { readonly key: string }>(
   return [`${title} (${sequences.length}):`, ...lines];
 }
 
-function warningsOf({ unlisted, leasesEnd }: Restored, source: string): readonly string[] {
+function collectWarnings({ unlisted, leasesEnd }: Restored, source: string): readonly string[] {
   const unraised = unlisted.filter(({ isSkipped }) => !isSkipped).length;
   return [
     ...(unraised === 0

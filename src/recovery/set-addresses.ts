@@ -14,7 +14,7 @@ import type { StoppedLog } from "../paxos/storage/log-storage.ts";
 import { readNewAddresses, writeNewAddresses } from "../paxos/storage/new-addresses.ts";
 import { withStoppedLog } from "../paxos/storage/offline/stopped-log.ts";
 import { whoListens } from "../paxos/transport/outside.ts";
-import { type ProbeOptions, unknownListener } from "./probe.ts";
+import { type ProbeOptions, unknownListenerError } from "./probe.ts";
 import type { Reporter } from "./reporter.ts";
 
 export interface SetAddressesOptions extends ProbeOptions {
@@ -86,7 +86,7 @@ async function refuseCopy(
         `node ${disk.node} is running at ${address} on another copy of this directory (it has the same storage ID). Stop it permanently, and use its directory instead of this one. Nothing was changed`,
       );
     if (listener.type === "unknown" && !oldMachinesAreOff)
-      throw unknownListener(
+      throw unknownListenerError(
         `an unidentified process is listening at ${address}, and it may be a copy of this node: ${listener.reason}`,
       );
   }

@@ -22,7 +22,7 @@ import { PaxosNode } from "../../src/paxos/node/node.ts";
 import { openWal } from "../../src/paxos/storage/wal.ts";
 import { MemoryNetwork } from "../../src/paxos/transport/memory.ts";
 import { importState } from "../../src/recovery/import.ts";
-import { readStopped } from "../../src/recovery/state/place.ts";
+import { readStopped } from "../../src/recovery/state/location.ts";
 import { OracleServer } from "../../src/server/index.ts";
 import { unpack } from "../support/disk/unpack.ts";
 

@@ -54,7 +54,9 @@ test.each(["5", "null", '""', '"\\ud800"'])(
     const lines = `tsoracle takeover, format 1\n{"sequence":${key},"next":"42"}\n{"highWaterMs":"1","epoch":"7"}\n`;
     const sha256 = createHash("sha256").update(lines).digest("hex");
     writeFileSync(path, `${lines}{"sha256":"${sha256}"}\n`);
-    await expect(readReceipt(path)).rejects.toThrow(/line 2 cannot be used: .* is not a valid sequence key/);
+    await expect(readReceipt(path)).rejects.toThrow(
+      /line 2 cannot be used: .* is not a valid sequence key/,
+    );
   },
 );
 

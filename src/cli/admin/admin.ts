@@ -32,7 +32,7 @@ export function addAdmin(program: Command): void {
     });
   const id = ["<node>", "ID of the member", parseWhole(1, 0xffff_ffff)] as const;
   const address = ["<host:port>", "peer address of the node", parseAddress] as const;
-  changing(admin.command("add-learner"))
+  addChangeOptions(admin.command("add-learner"))
     .description("add a node that was started with `--join wait` as a learner")
     .argument(...address)
     .action(async (at: string, flags: AdminFlags) => {
@@ -44,7 +44,7 @@ export function addAdmin(program: Command): void {
     ["demote", "demote a voter to a learner, which still receives the log"],
     ["remove", "remove a member permanently; its ID is never reused"],
   ] as const) {
-    changing(admin.command(type))
+    addChangeOptions(admin.command(type))
       .description(description)
       .argument(...id)
       .action(async (node: number, flags: AdminFlags) => {
@@ -52,7 +52,7 @@ export function addAdmin(program: Command): void {
         await run(flags, (cluster) => changeMember(cluster, type, node));
       });
   }
-  changing(admin.command("replace"))
+  addChangeOptions(admin.command("replace"))
     .description("replace a member with a node that has joined, once that node has caught up")
     .argument("<old>", "ID of the member to remove", parseWhole(1, 0xffff_ffff))
     .argument("<new>", "ID of the member that replaces it", parseWhole(1, 0xffff_ffff))
@@ -60,7 +60,7 @@ export function addAdmin(program: Command): void {
       const { replaceMember } = await import("./replace.ts");
       await run(flags, (cluster) => replaceMember(cluster, { old, fresh }));
     });
-  changing(admin.command("set-address"))
+  addChangeOptions(admin.command("set-address"))
     .description("change the peer address of a member that is down or has moved")
     .argument(...id)
     .argument(...address)
@@ -74,13 +74,13 @@ async function run(
   flags: AdminFlags,
   command: (cluster: AdminCluster) => Promise<ChangeReport>,
 ): Promise<void> {
-  const { clusterOf } = await import("./cluster.ts");
-  const { value, line } = await command(clusterOf(flags));
+  const { createAdminCluster } = await import("./cluster.ts");
+  const { value, line } = await command(createAdminCluster(flags));
   await print(flags, value, [line]);
 }
 
 /** Adds the options of a command that changes the membership. */
-function changing(command: Command): Command {
+function addChangeOptions(command: Command): Command {
   return addPeerTlsOptions(
     addConnectionOptions(command),
     "PEM certificate of any node, if the cluster uses peer TLS",

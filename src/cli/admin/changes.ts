@@ -7,7 +7,7 @@ import { EXIT, ExitError } from "../../base/exit-codes.ts";
 import type { NodeId } from "../../base/ids.ts";
 import type { MemberChange } from "../../paxos/core/model/configuration.ts";
 import type { Answer, RefusalKind } from "../../paxos/joining/messages.ts";
-import { type AdminCluster, AGAIN_MS, awaitView } from "./cluster.ts";
+import { type AdminCluster, awaitView, RETRY_DELAY_MS } from "./cluster.ts";
 import { type ClusterView, isLeadersView, type MemberView } from "./cluster-view.ts";
 
 /** The output of a command: `value` with `--json`, otherwise `line`. */
@@ -17,14 +17,14 @@ export interface ChangeReport {
 }
 
 /** How long to wait for a node to respond before trying the next node, in ms. */
-const REACH_MS = 1_000;
+const PROBE_TIMEOUT_MS = 1_000;
 
 export async function changeMember(
   cluster: AdminCluster,
   type: "promote" | "demote" | "remove",
   node: number,
 ): Promise<ChangeReport> {
-  await change(cluster, { type, id: node as NodeId }, await awaitView(cluster));
+  await requestChange(cluster, { type, id: node as NodeId }, await awaitView(cluster));
   const done = { promote: "is a voter", demote: "is a learner", remove: "has been removed" };
   return { value: { node, done: type }, line: `node ${node} ${done[type]}` };
 }
@@ -35,9 +35,9 @@ export async function setAddress(
   address: string,
 ): Promise<ChangeReport> {
   const view = await awaitView(cluster);
-  await change(cluster, { type: "set-address", id: node as NodeId, address }, view);
-  if ((await clusterAt(cluster, address).catch(() => undefined)) === undefined)
-    cluster.say(
+  await requestChange(cluster, { type: "set-address", id: node as NodeId, address }, view);
+  if ((await fetchClusterId(cluster, address).catch(() => undefined)) === undefined)
+    cluster.report(
       `node ${node} is not reachable at ${address} yet: start it with --peer-listen ${address}`,
     );
   return { value: { node, address }, line: `the peer address of node ${node} is now ${address}` };
@@ -48,10 +48,10 @@ export async function setAddress(
  */
 export async function addLearner(cluster: AdminCluster, address: string): Promise<ChangeReport> {
   const view = await awaitView(cluster);
-  const own = await clusterAt(cluster, address, cluster.timeoutMs).catch((error: unknown) => {
+  const own = await fetchClusterId(cluster, address, cluster.timeoutMs).catch((error: unknown) => {
     throw new ExitError(
       EXIT.notApplied,
-      `${reasonOf(error)}. Start the new node with \`tsoracle serve paxos --join wait\``,
+      `${describeError(error)}. Start the new node with \`tsoracle serve paxos --join wait\``,
     );
   });
   if (own !== undefined && own !== view.clusterId)
@@ -78,16 +78,16 @@ export async function addLearner(cluster: AdminCluster, address: string): Promis
 async function invite(cluster: AdminCluster, address: string, view: ClusterView): Promise<void> {
   const members = view.members.map((each) => each.address);
   const answer = await cluster
-    .ask(address, { type: "invite", members }, cluster.timeoutMs)
+    .request(address, { type: "invite", members }, cluster.timeoutMs)
     .catch((error: unknown) => {
       throw new ExitError(
         EXIT.unknown,
-        `the node may have received the invitation to join: ${reasonOf(error)}. It is safe to retry the command`,
+        `the node may have received the invitation to join: ${describeError(error)}. It is safe to retry the command`,
       );
     });
   if (answer.type !== "refused") return;
   // An earlier invitation may have taken effect just now.
-  if ((await clusterAt(cluster, address).catch(() => undefined)) !== view.clusterId)
+  if ((await fetchClusterId(cluster, address).catch(() => undefined)) !== view.clusterId)
     throw new ExitError(EXIT.notApplied, answer.detail);
 }
 
@@ -102,7 +102,7 @@ async function awaitJoined(
     // Until the node has joined, a member with the same address is its predecessor, whose disk was
     // lost.
     const hasJoined =
-      !isInvited || (await clusterAt(cluster, address, cluster.timeoutMs)) !== undefined;
+      !isInvited || (await fetchClusterId(cluster, address, cluster.timeoutMs)) !== undefined;
     const view = await awaitView(cluster);
     const member = view.members.findLast((each) => each.address === address);
     if (hasJoined && member?.isConnected) return member;
@@ -118,7 +118,7 @@ async function awaitJoined(
           ? `the node has joined, but node ${view.seenBy} is not connected to it: ${member?.problem ?? "no reason is known yet"}`
           : "it is not a member yet; check its log for the reason",
       );
-    await cluster.pause(AGAIN_MS);
+    await cluster.pause(RETRY_DELAY_MS);
   }
 }
 
@@ -127,7 +127,7 @@ async function awaitJoined(
  * idempotent.
  * @throws RefusedChange if the leader refuses the change; ExitError if no leader responds in time
  */
-export async function change(
+export async function requestChange(
   cluster: AdminCluster,
   wanted: MemberChange,
   { members, clusterId }: ClusterView,
@@ -144,16 +144,17 @@ export async function change(
   for (let address = others.shift(); cluster.now() < deadline; ) {
     let answer: Answer | undefined;
     const at = address ?? "";
-    let isAsked = false;
+    let isSent = false;
     try {
       // Probe first: if the node is unreachable, the change was certainly not delivered.
-      isAsked = (await clusterAt(cluster, at)) === clusterId;
-      if (!isAsked)
+      isSent = (await fetchClusterId(cluster, at)) === clusterId;
+      if (!isSent)
         problem = `the node at ${at} is starting, or does not belong to cluster ${clusterId}`;
-      else answer = await cluster.ask(at, { type: "change", change: wanted }, cluster.timeoutMs);
+      else
+        answer = await cluster.request(at, { type: "change", change: wanted }, cluster.timeoutMs);
     } catch (error) {
-      problem = reasonOf(error);
-      mayHaveChanged ||= isAsked;
+      problem = describeError(error);
+      mayHaveChanged ||= isSent;
     }
     if (answer?.type === "changed") return;
     if (answer?.type === "refused") {
@@ -169,7 +170,7 @@ export async function change(
     // Try the nodes in rotation, because the leader may have changed.
     others.push(at);
     address = others.shift();
-    await cluster.pause(AGAIN_MS);
+    await cluster.pause(RETRY_DELAY_MS);
   }
   throw new FailedChange(`${problem}. It is safe to retry the command`, mayHaveChanged);
 }
@@ -208,15 +209,15 @@ export class RefusedChange extends ExitError {
  * Returns the cluster ID of the node at `address`, or `undefined` if it belongs to no cluster.
  * @throws OracleError if no node responds at that address
  */
-async function clusterAt(
+async function fetchClusterId(
   cluster: AdminCluster,
   address: string,
-  timeoutMs = Math.min(REACH_MS, cluster.timeoutMs),
+  timeoutMs = Math.min(PROBE_TIMEOUT_MS, cluster.timeoutMs),
 ): Promise<string | undefined> {
-  const answer = await cluster.ask(address, { type: "member" }, timeoutMs);
+  const answer = await cluster.request(address, { type: "member" }, timeoutMs);
   return answer.type === "member" ? answer.clusterId : undefined;
 }
 
-function reasonOf(error: unknown): string {
+function describeError(error: unknown): string {
   return error instanceof OracleError ? error.detail : messageOf(error);
 }

@@ -33,7 +33,7 @@ export interface ClusterView {
 }
 
 /** How long to wait for the leader's response after the first node has responded, in ms. */
-const LEADER_MS = 1_000;
+const LEADER_WAIT_MS = 1_000;
 
 /**
  * Queries the given nodes, and then the leader that they report. Once one node has responded, a
@@ -43,27 +43,30 @@ const LEADER_MS = 1_000;
 export async function viewCluster(flags: ConnectionFlags): Promise<ClusterView> {
   const tls = await readClientTls(flags);
   const done = new AbortController();
-  const ask = (endpoint: string, timeoutMs = flags.timeout): Promise<NodeResponse> =>
+  const query = (endpoint: string, timeoutMs = flags.timeout): Promise<NodeResponse> =>
     fetchStatus(endpoint, tls, timeoutMs, done.signal);
   const responses: NodeResponse[] = [];
-  const asked = [...new Set(flags.endpoints)].map(async (endpoint) => {
-    const response = await ask(endpoint);
+  const requests = [...new Set(flags.endpoints)].map(async (endpoint) => {
+    const response = await query(endpoint);
     responses.push(response);
     return response;
   });
   try {
     const leading = await Promise.race([
-      Promise.any(asked.map(logOfLeader)).catch(() => undefined),
-      afterAnswer(asked, done.signal),
+      Promise.any(requests.map(awaitLeaderLog)).catch(() => undefined),
+      delayAfterFirstResponse(requests, done.signal),
     ]);
-    if (leading !== undefined) return viewOf(leading);
+    if (leading !== undefined) return buildView(leading);
     const answered = responses.flatMap((each) => (each.type === "responded" ? [each.status] : []));
     const logs = answered.flatMap(({ log }) => (log?.members.length ? [log] : []));
-    const named = logs.map(leaderEndpoint).find((endpoint) => endpoint !== undefined);
-    const patienceMs = Math.min(LEADER_MS, flags.timeout);
-    const led = named === undefined ? undefined : await ask(named, patienceMs);
-    if (answered.length === 0) throw noAnswer(responses);
-    return bestView(led?.type === "responded" ? [...answered, led.status] : answered);
+    const leaderAddress = logs.map(leaderEndpoint).find((endpoint) => endpoint !== undefined);
+    const timeoutMs = Math.min(LEADER_WAIT_MS, flags.timeout);
+    const leaderResponse =
+      leaderAddress === undefined ? undefined : await query(leaderAddress, timeoutMs);
+    if (answered.length === 0) throw noResponseError(responses);
+    return bestView(
+      leaderResponse?.type === "responded" ? [...answered, leaderResponse.status] : answered,
+    );
   } finally {
     done.abort();
   }
@@ -81,9 +84,11 @@ export function bestView(answered: readonly Pick<StatusResponse, "log">[]): Clus
       (a, b) =>
         Number(isLeader(b)) - Number(isLeader(a)) || Number(b.decidedThrough - a.decidedThrough),
     );
-  if (best !== undefined) return viewOf(best);
+  if (best !== undefined) return buildView(best);
   if (logs.length === 0)
-    throw usageError("this server is not part of a Paxos cluster (`serve paxos`), so it has no members");
+    throw usageError(
+      "this server is not part of a Paxos cluster (`serve paxos`), so it has no members",
+    );
   throw logs.some(({ clusterId }) => clusterId !== undefined)
     ? new NodesStarting()
     : new ExitError(EXIT.notApplied, "the nodes that responded do not belong to a cluster yet");
@@ -101,23 +106,23 @@ export function isLeadersView({ members, seenBy }: ClusterView): boolean {
   return members.some(({ id, leads }) => leads && id === seenBy);
 }
 
-/** Resolves `LEADER_MS` after the first response, or as soon as all requests have failed. */
-async function afterAnswer(
-  asked: readonly Promise<NodeResponse>[],
+/** Resolves `LEADER_WAIT_MS` after the first response, or as soon as all requests have failed. */
+async function delayAfterFirstResponse(
+  requests: readonly Promise<NodeResponse>[],
   signal: AbortSignal,
 ): Promise<undefined> {
-  const answers = asked.map(async (each) => {
+  const answers = requests.map(async (each) => {
     if ((await each).type !== "responded") throw new Error("the node did not respond");
   });
   await Promise.any(answers)
-    .then(() => delay(LEADER_MS, undefined, { signal }))
+    .then(() => delay(LEADER_WAIT_MS, undefined, { signal }))
     .catch(() => undefined);
   return undefined;
 }
 
 /** Rejects if the node is not the leader. */
-async function logOfLeader(asked: Promise<NodeResponse>): Promise<LogStatus> {
-  const response = await asked;
+async function awaitLeaderLog(requests: Promise<NodeResponse>): Promise<LogStatus> {
+  const response = await requests;
   const log = response.type === "responded" ? response.status.log : undefined;
   if (log?.members.length && isLeader(log)) return log;
   throw new Error("the node is not the leader");
@@ -131,17 +136,19 @@ function leaderEndpoint({ leader, members }: LogStatus): string | undefined {
   return members.find(({ node }) => node === leader)?.endpoint;
 }
 
-function noAnswer(responses: readonly NodeResponse[]): ExitError {
+function noResponseError(responses: readonly NodeResponse[]): ExitError {
   const problems = responses.flatMap((each) =>
     each.type === "unreachable" ? `${each.endpoint}: ${each.problem}` : [],
   );
   // UNIMPLEMENTED suggests the --admin-listen port, which Rust tsoracle's admin commands use.
-  const isOther = problems.some((each) => each.includes("(UNIMPLEMENTED)"));
-  const hint = isOther ? ". Specify the client port: these commands do not work on any other port" : "";
+  const isOtherPort = problems.some((each) => each.includes("(UNIMPLEMENTED)"));
+  const hint = isOtherPort
+    ? ". Specify the client port: these commands do not work on any other port"
+    : "";
   return new ExitError(EXIT.notApplied, `no node responded: ${problems.join("; ")}${hint}`);
 }
 
-function viewOf({
+function buildView({
   node: seenBy,
   clusterId,
   leader,

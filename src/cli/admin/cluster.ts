@@ -24,29 +24,29 @@ export interface AdminCluster {
    * Sends a request to the node whose peer address is `address`.
    * @throws OracleError with the reason if the node does not respond
    */
-  ask(address: string, question: Question, timeoutMs: number): Promise<Answer>;
+  request(address: string, question: Question, timeoutMs: number): Promise<Answer>;
   /** Reads a monotonic clock, in ms. */
   now(): number;
   pause(ms: number): Promise<void>;
   /** Shows progress or a warning to the operator. */
-  say(line: string): void;
+  report(line: string): void;
 }
 
 /** The delay before a request is retried, in ms. */
-export const AGAIN_MS = 200;
+export const RETRY_DELAY_MS = 200;
 
-export function clusterOf(flags: AdminFlags): AdminCluster {
+export function createAdminCluster(flags: AdminFlags): AdminCluster {
   return {
     timeoutMs: flags.timeout,
     view: () => viewCluster(flags),
-    ask: async (address, question, timeoutMs) => {
+    request: async (address, question, timeoutMs) => {
       const tls = await readOutsideTls(flags);
       const bytes = questionCodec.encode(question);
       return answerCodec.decode(await askNode({ address, bytes, timeoutMs }, tls));
     },
     now: () => performance.now(),
     pause: (ms) => delay(ms),
-    say: stderrReporter.note,
+    report: stderrReporter.note,
   };
 }
 
@@ -59,6 +59,6 @@ export async function awaitView(cluster: AdminCluster): Promise<ClusterView> {
     } catch (error) {
       if (!(error instanceof NodesStarting) || cluster.now() >= deadline) throw error;
     }
-    await cluster.pause(AGAIN_MS);
+    await cluster.pause(RETRY_DELAY_MS);
   }
 }

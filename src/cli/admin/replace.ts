@@ -8,7 +8,7 @@ import type { NodeId } from "../../base/ids.ts";
 import { invariant } from "../../base/invariant.ts";
 import { VOTERS_MAX } from "../../paxos/core/model/configuration.ts";
 import { exitCodeOf } from "../io/exit-codes.ts";
-import { type ChangeReport, change, FailedChange, RefusedChange } from "./changes.ts";
+import { type ChangeReport, FailedChange, RefusedChange, requestChange } from "./changes.ts";
 import { type AdminCluster, awaitView } from "./cluster.ts";
 import { type ClusterView, isLeadersView, type MemberView } from "./cluster-view.ts";
 
@@ -21,12 +21,12 @@ type Step =
   | { readonly type: "done" }
   | { readonly type: "promote" | "remove"; readonly id: number }
   /** The new member is behind, or is not connected. */
-  | { readonly type: "wait"; readonly why: string };
+  | { readonly type: "wait"; readonly reason: string };
 
 /** The maximum lag, in entries, at which a learner is promoted. The leader allows more. */
-const IN_STEP = 500;
-const LOOK_EVERY_MS = 300;
-const SAY_EVERY_MS = 5_000;
+const PROMOTION_LAG_MAX = 500;
+const POLL_INTERVAL_MS = 300;
+const REPORT_INTERVAL_MS = 5_000;
 
 /** What one run of the command has done so far. */
 interface Progress {
@@ -43,13 +43,17 @@ export async function replaceMember(
 ): Promise<ChangeReport> {
   const { old, fresh } = wanted;
   if (old === fresh)
-    throw usageError(`node ${old} cannot replace itself: pass the ID of the new node as the second argument`);
+    throw usageError(
+      `node ${old} cannot replace itself: pass the ID of the new node as the second argument`,
+    );
   const progress: Progress = { done: [], isUncertain: false };
   try {
-    await takeSteps(cluster, wanted, progress);
+    await runSteps(cluster, wanted, progress);
   } catch (error) {
     if (progress.done.length === 0 && !progress.isUncertain) throw error;
-    const uncertain = progress.isUncertain ? ["a step may have taken effect, or may still take effect"] : [];
+    const uncertain = progress.isUncertain
+      ? ["a step may have taken effect, or may still take effect"]
+      : [];
     const reason = error instanceof FailedChange ? error.reason : messageOf(error);
     throw new ExitError(
       EXIT.unknown,
@@ -59,36 +63,36 @@ export async function replaceMember(
   return { value: { old, new: fresh }, line: `node ${fresh} has replaced node ${old}` };
 }
 
-async function takeSteps(
+async function runSteps(
   cluster: AdminCluster,
   wanted: Replacement,
   progress: Progress,
 ): Promise<void> {
-  let saidAt = Number.NEGATIVE_INFINITY;
-  const wait = async (why: string): Promise<void> => {
-    if (cluster.now() >= saidAt + SAY_EVERY_MS) {
-      saidAt = cluster.now();
-      cluster.say(why);
+  let reportedAt = Number.NEGATIVE_INFINITY;
+  const wait = async (reason: string): Promise<void> => {
+    if (cluster.now() >= reportedAt + REPORT_INTERVAL_MS) {
+      reportedAt = cluster.now();
+      cluster.report(reason);
     }
-    await cluster.pause(LOOK_EVERY_MS);
+    await cluster.pause(POLL_INTERVAL_MS);
   };
   let isOldGone = false;
   for (;;) {
     const view = await awaitCurrentView(cluster, wanted, isOldGone);
     // Only the leader knows whether the old node was ever a member, and whether its removal is
     // complete (M6).
-    if (!isOldGone && memberOf(view, wanted.old) === undefined) {
-      await change(cluster, { type: "remove", id: wanted.old as NodeId }, view);
+    if (!isOldGone && findMember(view, wanted.old) === undefined) {
+      await requestChange(cluster, { type: "remove", id: wanted.old as NodeId }, view);
       isOldGone = true;
     }
-    const step = nextStep(view, wanted);
+    const step = planNextStep(view, wanted);
     if (step.type === "done") return;
     if (step.type === "wait") {
-      await wait(step.why);
+      await wait(step.reason);
       continue;
     }
     try {
-      await change(cluster, { type: step.type, id: step.id as NodeId }, view);
+      await requestChange(cluster, { type: step.type, id: step.id as NodeId }, view);
     } catch (error) {
       progress.isUncertain ||= exitCodeOf(error) === EXIT.unknown;
       // A learner with a small lag may still need a large snapshot, which only the leader knows.
@@ -100,10 +104,10 @@ async function takeSteps(
     const line = `node ${step.id} ${step.type === "promote" ? "is a voter" : "has been removed"}`;
     progress.isUncertain = false;
     if (!progress.done.includes(line)) progress.done.push(line);
-    cluster.say(line);
+    cluster.report(line);
     isOldGone ||= step.type === "remove";
     // Do not fetch the membership again: that could fail although the replacement is complete.
-    if (isOldGone && (step.type === "promote" || memberOf(view, wanted.fresh)?.isVoter)) return;
+    if (isOldGone && (step.type === "promote" || findMember(view, wanted.fresh)?.isVoter)) return;
   }
 }
 
@@ -139,7 +143,7 @@ async function awaitCurrentView(
           : `node ${view.seenBy} does not know node ${missing}, and the leader, node ${leader.id}, cannot be reached`;
       throw new FailedChange(`${problem}. It is safe to retry the command`, false);
     }
-    await cluster.pause(LOOK_EVERY_MS);
+    await cluster.pause(POLL_INTERVAL_MS);
   }
 }
 
@@ -148,28 +152,28 @@ async function awaitCurrentView(
  * the loss of any other node during the replacement. A disconnected member is removed first,
  * because it counts towards the quorum size but cannot vote.
  */
-function nextStep(view: ClusterView, { old, fresh }: Replacement): Step {
-  const [leaving, coming] = [memberOf(view, old), memberOf(view, fresh)];
-  invariant(coming !== undefined, "the view includes the new member");
-  if (leaving === undefined) return coming.isVoter ? { type: "done" } : promotionOf(coming);
-  if (coming.isVoter || !leaving.isVoter) return { type: "remove", id: old };
-  const promotion = promotionOf(coming);
+function planNextStep(view: ClusterView, { old, fresh }: Replacement): Step {
+  const [leaving, joining] = [findMember(view, old), findMember(view, fresh)];
+  invariant(joining !== undefined, "the view includes the new member");
+  if (leaving === undefined) return joining.isVoter ? { type: "done" } : planPromotion(joining);
+  if (joining.isVoter || !leaving.isVoter) return { type: "remove", id: old };
+  const promotion = planPromotion(joining);
   if (promotion.type === "wait") return promotion;
   const voters = view.members.filter(({ isVoter }) => isVoter).length;
   return leaving.isConnected && voters < VOTERS_MAX ? promotion : { type: "remove", id: old };
 }
 
-function memberOf({ members }: ClusterView, node: number): MemberView | undefined {
+function findMember({ members }: ClusterView, node: number): MemberView | undefined {
   return members.find(({ id }) => id === node);
 }
 
-function promotionOf({ id, isConnected, problem, lag }: MemberView): Step {
+function planPromotion({ id, isConnected, problem, lag }: MemberView): Step {
   if (!isConnected)
-    return { type: "wait", why: `waiting for node ${id}: ${problem ?? "it is not connected"}` };
-  if (lag === undefined || lag > IN_STEP)
+    return { type: "wait", reason: `waiting for node ${id}: ${problem ?? "it is not connected"}` };
+  if (lag === undefined || lag > PROMOTION_LAG_MAX)
     return {
       type: "wait",
-      why: `node ${id} is catching up${lag === undefined ? "" : `: it is ${lag} entries behind`}`,
+      reason: `node ${id} is catching up${lag === undefined ? "" : `: it is ${lag} entries behind`}`,
     };
   return { type: "promote", id };
 }

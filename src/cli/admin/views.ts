@@ -1,8 +1,8 @@
 /** The output of `tsoracle admin members` and `tsoracle admin capabilities`. */
 
-import { aligned } from "../io/columns.ts";
+import { formatColumns } from "../io/columns.ts";
 import { print } from "../io/print.ts";
-import { type AdminFlags, awaitView, clusterOf } from "./cluster.ts";
+import { type AdminFlags, awaitView, createAdminCluster } from "./cluster.ts";
 import { type ClusterView, isLeadersView, type MemberView } from "./cluster-view.ts";
 
 export async function showMembers(flags: AdminFlags): Promise<void> {
@@ -13,24 +13,24 @@ export async function showMembers(flags: AdminFlags): Promise<void> {
     member.isVoter ? "voter" : "learner",
     member.address,
     member.endpoint ?? "-",
-    stateOf(member),
+    describeState(member),
   ]);
   await print(flags, { clusterId, seenBy, members }, [
-    ...aligned(["", "NODE", "ROLE", "PEERS", "CLIENTS", `SEEN BY NODE ${seenBy}`], rows),
-    ...lostMembers(members),
+    ...formatColumns(["", "NODE", "ROLE", "PEERS", "CLIENTS", `SEEN BY NODE ${seenBy}`], rows),
+    ...suggestReplacements(members),
   ]);
 }
 
 export async function showCapabilities(flags: AdminFlags): Promise<void> {
   const { members, seenBy } = await readView(flags);
-  const common = commonFormat(members);
+  const common = findCommonFormat(members);
   const rows = members.map(({ id, formats, problem }) =>
     formats === undefined
       ? [`${id}`, problem ?? "not reported yet"]
       : [`${id}`, formats.join(", "), ""],
   );
   await print(flags, { seenBy, members, common }, [
-    ...aligned(["NODE", "READS FORMATS", ""], rows),
+    ...formatColumns(["NODE", "READS FORMATS", ""], rows),
     common === undefined
       ? "a member has not reported its formats, so only format 1 is written"
       : `every member reads format ${common}, so new entries may use it`,
@@ -38,21 +38,23 @@ export async function showCapabilities(flags: AdminFlags): Promise<void> {
 }
 
 async function readView(flags: AdminFlags): Promise<ClusterView> {
-  const cluster = clusterOf(flags);
+  const cluster = createAdminCluster(flags);
   const view = await awaitView(cluster);
   if (!isLeadersView(view))
-    cluster.say(`the leader could not be reached: the view of node ${view.seenBy} may be out of date`);
+    cluster.report(
+      `the leader could not be reached: the view of node ${view.seenBy} may be out of date`,
+    );
   return view;
 }
 
 /** Returns the highest format that all members read, or `undefined` if one has not reported any. */
-function commonFormat(members: ClusterView["members"]): number | undefined {
+function findCommonFormat(members: ClusterView["members"]): number | undefined {
   const [first = [], ...others] = members.map(({ formats }) => formats ?? []);
   const common = first.filter((format) => others.every((formats) => formats.includes(format)));
   return common.length === 0 ? undefined : Math.max(...common);
 }
 
-function stateOf({ isConnected, problem, lag, leads }: MemberView): string {
+function describeState({ isConnected, problem, lag, leads }: MemberView): string {
   if (leads) return "leads";
   if (!isConnected) return `not connected${problem === undefined ? "" : `: ${problem}`}`;
   if (lag === undefined) return "connected";
@@ -63,7 +65,7 @@ function stateOf({ isConnected, problem, lag, leads }: MemberView): string {
  * Suggests `admin replace` for a learner that has the address of a disconnected member, which
  * usually means that the member's disk was replaced.
  */
-function lostMembers(members: ClusterView["members"]): readonly string[] {
+function suggestReplacements(members: ClusterView["members"]): readonly string[] {
   return members.flatMap(({ id, address, isVoter }) => {
     const lost = members.find(
       (each) => each.id !== id && each.address === address && !each.isConnected,

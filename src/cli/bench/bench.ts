@@ -11,8 +11,8 @@ import { print } from "../io/print.ts";
 import { parseDurationBetween, parseWhole } from "../options/values.ts";
 import { addConnectionOptions, withClient } from "../remote/connection.ts";
 import { checkNames } from "../remote/garbled-names.ts";
-import { type BenchFlags, callOf, Load, MODES } from "./load.ts";
-import { LiveLine, reportOf, textOf } from "./report.ts";
+import { type BenchFlags, createCall, Load, MODES } from "./load.ts";
+import { buildReport, formatReport, ProgressLine } from "./report.ts";
 
 export function addBench(program: Command): void {
   addConnectionOptions(program.command("bench"))
@@ -71,7 +71,7 @@ async function bench(flags: BenchFlags): Promise<void> {
     await withClient(
       flags,
       async (client) => {
-        await run(load, callOf(client, flags), flags, stop.signal);
+        await run(load, createCall(client, flags), flags, stop.signal);
         interrupted = stop.signal.aborted;
       },
       { callsMax: flags.callers },
@@ -80,8 +80,8 @@ async function bench(flags: BenchFlags): Promise<void> {
     stop.abort();
     process.off("SIGINT", interrupt);
   }
-  const report = reportOf(load, flags, interrupted);
-  await print(flags, report, textOf(report));
+  const report = buildReport(load, flags, interrupted);
+  await print(flags, report, formatReport(report));
   if (!report.succeeded)
     throw new ExitError(EXIT.notApplied, `no call succeeded${load.lastFailure}`);
 }
@@ -101,7 +101,7 @@ async function run(
     load.measure();
     await pauseAtLeast(duration, signal);
   };
-  const live = new LiveLine(load);
+  const live = new ProgressLine(load);
   try {
     const calling = Promise.all(Array.from({ length: callers }, () => load.keepCalling(call)));
     // `calling` settles first only if a call was rejected as invalid.

@@ -18,12 +18,12 @@ export interface BenchFlags extends ConnectionFlags {
 }
 
 /** How long a caller pauses after a failure, so that it does not spin while the server is down. */
-const AFTER_FAILURE_MS = 100;
+const FAILURE_PAUSE_MS = 100;
 /** One day, which exceeds the longest possible call. */
 const LATENCY_MAX_US = 86_400_000_000;
 
 /** Returns the call that each caller repeats. */
-export function callOf(
+export function createCall(
   client: OracleClient,
   { mode, batch, key }: BenchFlags,
 ): () => Promise<unknown> {
@@ -42,9 +42,9 @@ export function callOf(
 /** Runs the callers and records the counts and latencies of their calls. */
 export class Load {
   /** Latencies of the measured calls, in µs. */
-  readonly measured = newHistogram();
+  readonly measured = createLatencyHistogram();
   /** Latencies of the calls that succeeded since the last progress line, in µs. */
-  readonly recent = newHistogram();
+  readonly recent = createLatencyHistogram();
   /** The number of calls that succeeded before or after the measurement. */
   unmeasured = 0;
   /** The number of errors in the entire run, by error code. */
@@ -79,7 +79,7 @@ export class Load {
         await call();
       } catch (error) {
         this.#onFailure(error);
-        if (!this.#isEnding()) await delay(AFTER_FAILURE_MS);
+        if (!this.#isEnding()) await delay(FAILURE_PAUSE_MS);
         calledAt = performance.now();
         continue;
       }
@@ -106,6 +106,6 @@ export class Load {
   }
 }
 
-function newHistogram(): RecordableHistogram {
+function createLatencyHistogram(): RecordableHistogram {
   return createHistogram({ lowest: 1, highest: LATENCY_MAX_US, figures: 3 });
 }

@@ -9,7 +9,7 @@ import { formatDuration } from "../options/values.ts";
 import type { BenchFlags, Load } from "./load.ts";
 
 /** Prints a line every second on stderr, with the rate and latencies since the last line. */
-export class LiveLine {
+export class ProgressLine {
   readonly #load: Load;
   readonly #timer: NodeJS.Timeout;
   readonly #startedAt = performance.now();
@@ -30,7 +30,7 @@ export class LiveLine {
     const now = performance.now();
     const perSecond = recent.count / ((now - this.#writtenAt) / 1_000);
     const latencies = ([50, 99, 99.9] as const).map(
-      (each) => `p${String(each).replace(".", "")} ${microseconds(recent.percentile(each))}`,
+      (each) => `p${String(each).replace(".", "")} ${formatMicroseconds(recent.percentile(each))}`,
     );
     const line = [
       `${Math.round((now - this.#startedAt) / 1_000)} s ${phase}`,
@@ -83,7 +83,7 @@ interface Report {
   readonly errors: Readonly<Record<string, number>>;
 }
 
-export function reportOf(
+export function buildReport(
   { measured, unmeasured, errors, elapsedMs }: Load,
   flags: BenchFlags,
   interrupted: boolean,
@@ -94,7 +94,7 @@ export function reportOf(
   const callsPerSecond = elapsedMs === 0 ? 0 : calls / (elapsedMs / 1_000);
   const machine = cpus();
   return {
-    command: commandOf(flags),
+    command: formatCommand(flags),
     version: VERSION,
     node: process.version,
     os: `${type()} ${release()} ${arch()}`,
@@ -114,13 +114,13 @@ export function reportOf(
     values: calls * perCall,
     callsPerSecond: Math.round(callsPerSecond),
     valuesPerSecond: Math.round(callsPerSecond * perCall),
-    ...(calls === 0 ? {} : { latency: latencyOf(measured) }),
+    ...(calls === 0 ? {} : { latency: summariseLatency(measured) }),
     unmeasured: { calls: unmeasured, values: unmeasured * perCall },
     errors: Object.fromEntries([...errors].sort(([, a], [, b]) => b - a)),
   };
 }
 
-function latencyOf(measured: RecordableHistogram): NonNullable<Report["latency"]> {
+function summariseLatency(measured: RecordableHistogram): NonNullable<Report["latency"]> {
   const [p50Us, p90Us, p99Us, p999Us] = [
     measured.percentile(50),
     measured.percentile(90),
@@ -130,7 +130,7 @@ function latencyOf(measured: RecordableHistogram): NonNullable<Report["latency"]
   return { p50Us, p90Us, p99Us, p999Us, maxUs: measured.max };
 }
 
-function commandOf(flags: BenchFlags): string {
+function formatCommand(flags: BenchFlags): string {
   const {
     mode,
     batch,
@@ -165,7 +165,7 @@ function commandOf(flags: BenchFlags): string {
 }
 
 /** Formats the human-readable report. */
-export function textOf(report: Report): readonly string[] {
+export function formatReport(report: Report): readonly string[] {
   const { latency, errors, unmeasured } = report;
   return [
     report.command,
@@ -175,7 +175,7 @@ export function textOf(report: Report): readonly string[] {
     `measured      ${(report.elapsedMs / 1_000).toFixed(2)} s${report.interrupted ? ", ended early by SIGINT" : ""}`,
     `calls         ${formatCount(report.calls)}, ${formatCount(report.callsPerSecond)}/s`,
     `values        ${formatCount(report.values)}, ${formatCount(report.valuesPerSecond)}/s`,
-    `latency       ${latency === undefined ? "-" : shownLatency(latency)}`,
+    `latency       ${latency === undefined ? "-" : formatLatency(latency)}`,
     `not measured  ${formatCount(unmeasured.calls)} calls, ${formatCount(unmeasured.values)} values: during warm-up, or answered after the end`,
     `errors        ${Object.keys(errors).length === 0 ? "none" : ""}`.trimEnd(),
     ...Object.entries(errors).map(([code, count]) => `  ${code} ${formatCount(count)}`),
@@ -183,7 +183,7 @@ export function textOf(report: Report): readonly string[] {
   ];
 }
 
-function shownLatency({
+function formatLatency({
   p50Us,
   p90Us,
   p99Us,
@@ -192,11 +192,11 @@ function shownLatency({
 }: NonNullable<Report["latency"]>): string {
   const all = { p50: p50Us, p90: p90Us, p99: p99Us, p999: p999Us, max: maxUs };
   return Object.entries(all)
-    .map(([name, us]) => `${name} ${microseconds(us)}`)
+    .map(([name, us]) => `${name} ${formatMicroseconds(us)}`)
     .join("  ");
 }
 
-function microseconds(us: number): string {
+function formatMicroseconds(us: number): string {
   return us < 1_000 ? `${us} µs` : `${(us / 1_000).toFixed(2)} ms`;
 }
 

@@ -11,7 +11,7 @@ import {
   timestamp,
 } from "../../oracle/rules/timestamp.ts";
 import { print } from "../io/print.ts";
-import { parseDuration, parseU64, parseWhole, valuesOf } from "../options/values.ts";
+import { generateValues, parseDuration, parseU64, parseWhole } from "../options/values.ts";
 import { addConnectionOptions, type ConnectionFlags, withClient } from "../remote/connection.ts";
 import { warnIfGarbled } from "../remote/garbled-names.ts";
 
@@ -35,7 +35,7 @@ export function addTimestamps(program: Command): void {
           const range = await client.getTsRange(
             Math.min(flags.count - timestamps.length, GRANT_COUNT_MAX),
           );
-          for (const value of valuesOf(range.first, range.count)) timestamps.push(value);
+          for (const value of generateValues(range.first, range.count)) timestamps.push(value);
           epoch = range.epoch;
         }
         await print(flags, { timestamps, epoch: epochParts(epoch) }, timestamps);
@@ -67,12 +67,18 @@ export function addLeases(program: Command): void {
     .description("acquire a lease, or return the holder's existing lease")
     .argument("<holder>", "name of the holder, 1 to 128 bytes")
     .addOption(
-      new Option("--holder-epoch <n>", "epoch of the holder; a higher epoch supersedes the holder's existing lease")
+      new Option(
+        "--holder-epoch <n>",
+        "epoch of the holder; a higher epoch supersedes the holder's existing lease",
+      )
         .argParser(parseU64)
         .default(0n, "0"),
     )
     .addOption(
-      new Option("--ttl <time>", "time to live: the lease expires after this time unless it is renewed")
+      new Option(
+        "--ttl <time>",
+        "time to live: the lease expires after this time unless it is renewed",
+      )
         .argParser(parseDuration)
         .default(10_000, "10s"),
     )
@@ -87,9 +93,9 @@ export function addLeases(program: Command): void {
             holderEpoch: flags.holderEpoch,
             ttlMs: flags.ttl,
           });
-          await print(flags, { leaseId: granted.id, ...wireOf(granted) }, [
+          await print(flags, { leaseId: granted.id, ...toProtocolFields(granted) }, [
             `lease id     ${granted.id}`,
-            ...boundsOf(granted),
+            ...formatBounds(granted),
           ]);
         });
       },
@@ -100,7 +106,7 @@ export function addLeases(program: Command): void {
     .action(async (leaseId: bigint, flags: ConnectionFlags) => {
       await withClient(flags, async (client) => {
         const renewed = await client.renewLease(leaseId);
-        await print(flags, wireOf(renewed), boundsOf(renewed));
+        await print(flags, toProtocolFields(renewed), formatBounds(renewed));
       });
     });
   addConnectionOptions(lease.command("release"))
@@ -114,12 +120,12 @@ export function addLeases(program: Command): void {
     });
 }
 
-function boundsOf({ upperBoundMs, expiresAtMs }: LeaseGrant): readonly string[] {
+function formatBounds({ upperBoundMs, expiresAtMs }: LeaseGrant): readonly string[] {
   return [`upper bound  ${upperBoundMs} ms`, `expires at   ${expiresAtMs} ms`];
 }
 
 /** Converts a grant for JSON output, using the field names and types of the protocol. */
-function wireOf({ upperBoundMs, expiresAtMs, epoch }: LeaseGrant): object {
+function toProtocolFields({ upperBoundMs, expiresAtMs, epoch }: LeaseGrant): object {
   return {
     tsUpperBound: BigInt(upperBoundMs),
     expiresAtMs: BigInt(expiresAtMs),

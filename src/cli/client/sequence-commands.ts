@@ -14,8 +14,8 @@ import { readSequenceFile } from "../io/input-files.ts";
 import { print, printList, printOnce } from "../io/print.ts";
 import { stderrReporter } from "../io/progress.ts";
 import { addEtcdOptions, type EtcdFlags } from "../options/etcd-options.ts";
-import { existingPlace } from "../options/place.ts";
-import { parseTime, parseU64, parseWhole, valuesOf } from "../options/values.ts";
+import { resolveExistingLocation } from "../options/location.ts";
+import { generateValues, parseTime, parseU64, parseWhole } from "../options/values.ts";
 import { addConnectionOptions, type ConnectionFlags, withClient } from "../remote/connection.ts";
 import { checkListedKeys, checkNames } from "../remote/garbled-names.ts";
 import { withLeader } from "../remote/leader-calls.ts";
@@ -42,7 +42,9 @@ export function addSequences(program: Command): void {
   const seq = program.command("seq").description("use and manage gapless sequences, one per key");
   const key = ["<key>", "name of the sequence, 1 to 128 bytes of UTF-8"] as const;
   addConnectionOptions(seq.command("next"))
-    .description("allocate the next values; exit code 4 means that they may have been consumed, and the error message has the details")
+    .description(
+      "allocate the next values; exit code 4 means that they may have been consumed, and the error message has the details",
+    )
     .argument(...key)
     .addOption(
       new Option("-n, --count <n>", "number of values")
@@ -71,11 +73,13 @@ export function addSequences(program: Command): void {
             claim === undefined && since === undefined ? undefined : { claim, since },
           )
           .catch((error: unknown) => {
-            throw withNextStep(error);
+            throw addRetryAdvice(error);
           });
         const taken = { key, start, count, epoch: epochParts(epoch) };
-        if (claim !== undefined) return print(flags, taken, valuesOf(start, count));
-        await printOnce(flags, taken, valuesOf(start, count), (reason) => lostBlock(taken, reason));
+        if (claim !== undefined) return print(flags, taken, generateValues(start, count));
+        await printOnce(flags, taken, generateValues(start, count), (reason) =>
+          unprintedBlockError(taken, reason),
+        );
       });
     });
   addConnectionOptions(seq.command("peek"))
@@ -83,14 +87,18 @@ export function addSequences(program: Command): void {
     .argument(...key)
     .action(async (name: string, flags: ConnectionFlags) => {
       await withLeader(flags, async (calls) => {
-        const { sequence } = await sized(name, calls.value("peekSeq", { key: name }));
+        const { sequence } = await addKeySizeOnError(name, calls.value("peekSeq", { key: name }));
         await print(flags, { ...sequence }, [sequence?.next]);
       });
     });
   addConnectionOptions(seq.command("claims"))
     .description("list the claims of a sequence: claim, first value, next value")
     .argument(...key)
-    .addOption(new Option("--number <n>", "show only the claim that received this value").argParser(parseU64))
+    .addOption(
+      new Option("--number <n>", "show only the claim that received this value").argParser(
+        parseU64,
+      ),
+    )
     .action(async (name: string, flags: ConnectionFlags & { readonly number?: bigint }) => {
       await withLeader(flags, (calls) =>
         printList(flags, "claims", listClaims(calls, { key: name, number: flags.number }), {
@@ -117,7 +125,7 @@ function warnOfEarlyTime(since: Date): void {
 }
 
 /** Adds instructions for retrieving values that may have been allocated. */
-function withNextStep(error: unknown): unknown {
+function addRetryAdvice(error: unknown): unknown {
   if (!(error instanceof OracleError) || error.claim === undefined) return error;
   const { code, detail, claim, cause } = error;
   const step = `to retrieve any values that were allocated, repeat the command within an hour with --claim ${claim}`;
@@ -125,7 +133,7 @@ function withNextStep(error: unknown): unknown {
 }
 
 /** Creates the error for values that were allocated but not printed. They are never reissued. */
-function lostBlock(
+function unprintedBlockError(
   { key, start, count }: { readonly key: string; readonly start: bigint; readonly count: number },
   reason: unknown,
 ): ExitError {
@@ -138,7 +146,7 @@ function lostBlock(
 }
 
 /** Adds the key's size to the server's error, which does not explain why the key is invalid. */
-async function sized<T>(key: string, reply: Promise<T>): Promise<T> {
+async function addKeySizeOnError<T>(key: string, reply: Promise<T>): Promise<T> {
   return reply.catch((error: unknown) => {
     if (!(error instanceof ExitError) || error.exitCode !== EXIT.usage) throw error;
     throw usageError(`${error.message}: the key has ${keySize(key)}`);
@@ -165,7 +173,7 @@ function addInit(seq: Command): void {
         throw usageError("seq init requires either KEY and --first N, or --from FILE");
       await checkNames(flags, key);
       await withLeader(flags, async (calls) => {
-        const { sequence } = await sized(key, calls.value("initSeq", { key, first }));
+        const { sequence } = await addKeySizeOnError(key, calls.value("initSeq", { key, first }));
         await print(flags, { ...sequence }, [sequence?.next]);
       });
     });
@@ -182,7 +190,7 @@ async function initFrom(file: string, flags: ConnectionFlags): Promise<void> {
   ]);
 }
 
-const LISTED_IN_ETCD =
+const ETCD_ENDPOINTS_HELP =
   "read directly from this etcd cluster instead of a server: HOST:PORT,HOST:PORT,HOST:PORT";
 
 interface ListFlags extends ConnectionFlags, EtcdFlags {
@@ -196,31 +204,36 @@ function addList(seq: Command): void {
   const command: Command = addConnectionOptions(seq.command("list"))
     .description("list the sequences: key, first value, next value")
     .addOption(
-      new Option("--limit <n>", "maximum number of sequences to list").argParser(parseWhole(1, 1_000_000)),
+      new Option("--limit <n>", "maximum number of sequences to list").argParser(
+        parseWhole(1, 1_000_000),
+      ),
     )
     .option("--after <key>", "list only the keys after this one", "")
     // This option has no environment variable. Otherwise, on a machine that sets the variable for
     // its node, the command would never query the server.
-    .option("--data-dir <dir>", "read from the data directory of a stopped node instead of a server")
+    .option(
+      "--data-dir <dir>",
+      "read from the data directory of a stopped node instead of a server",
+    )
     .option(
       "--with-undecided",
       "with --data-dir: include the last log entries, which may be undecided",
     )
     .action(async (flags: ListFlags) => {
       const { dataDir, etcdEndpoints } = flags;
-      const printed = (pages: AsyncIterable<readonly Listed[]>): Promise<void> =>
+      const printPages = (pages: AsyncIterable<readonly Listed[]>): Promise<void> =>
         printList(flags, "sequences", pages, {
           lineOf: ({ key, first, next }, isFirst) => sequenceLine(key, first, next, isFirst),
           incompleteLine,
         });
       if (dataDir === undefined && etcdEndpoints === undefined)
-        return withLeader(flags, (calls) => printed(listSequences(calls, flags)));
-      const { storedSequences } = await import("../../recovery/state/place.ts");
-      const place = await existingPlace(command, flags);
-      await printed(storedSequences(place, { ...flags, reporter: stderrReporter }));
+        return withLeader(flags, (calls) => printPages(listSequences(calls, flags)));
+      const { listStoredSequences } = await import("../../recovery/state/location.ts");
+      const location = await resolveExistingLocation(command, flags);
+      await printPages(listStoredSequences(location, { ...flags, reporter: stderrReporter }));
     });
   // Like --data-dir, this option has no environment variable.
-  addEtcdOptions(command, new Option("--etcd-endpoints <list>", LISTED_IN_ETCD));
+  addEtcdOptions(command, new Option("--etcd-endpoints <list>", ETCD_ENDPOINTS_HELP));
 }
 
 type Listed = Pick<Sequence, "key" | "first" | "next">;

@@ -43,5 +43,7 @@ export function addCluster(program: Command): void {
 function parsePorts(text: string): readonly number[] {
   const ports = text.split(",").map(parseWhole(1, 65_535));
   if (ports.length === 3 && new Set(ports).size === 3) return ports;
-  throw new InvalidArgumentError(`"${text}" is not a list of three different ports, such as 50551,50552,50553.`);
+  throw new InvalidArgumentError(
+    `"${text}" is not a list of three different ports, such as 50551,50552,50553.`,
+  );
 }

@@ -49,7 +49,7 @@ export async function planCluster(
   const last = await readPorts(directory);
   const clients = clientPorts ?? last?.clients;
   const peers = last?.peers ?? ANY;
-  const ports = await firstFree(
+  const ports = await findFreeChoice(
     (clients === undefined ? [PREFERRED, ANY] : [clients]).flatMap((each) =>
       // Nothing depends on the metrics ports, so any free ports are acceptable.
       [last?.metrics ?? PREFERRED_METRICS, ANY].map((metrics) => [...each, ...peers, ...metrics]),
@@ -106,20 +106,20 @@ async function readPorts(directory: string): Promise<LastPorts | undefined> {
 }
 
 /**
- * Returns the result of `freePorts` for the first choice whose ports are all free.
+ * Returns the result of `probePorts` for the first choice whose ports are all free.
  * @throws ExitError for the last choice if no choice is free
  */
-async function firstFree(choices: readonly (readonly number[])[]): Promise<readonly number[]> {
+async function findFreeChoice(choices: readonly (readonly number[])[]): Promise<readonly number[]> {
   const [choice = [], ...others] = choices;
-  if (others.length === 0) return freePorts(choice);
-  return freePorts(choice).catch(() => firstFree(others));
+  if (others.length === 0) return probePorts(choice);
+  return probePorts(choice).catch(() => findFreeChoice(others));
 }
 
 /**
  * Returns `ports` with each 0 replaced by a free port.
  * @throws ExitError if a port is in use, or this user is not permitted to use it.
  */
-async function freePorts(ports: readonly number[]): Promise<readonly number[]> {
+async function probePorts(ports: readonly number[]): Promise<readonly number[]> {
   const servers = ports.map((port) => createServer().listen(port, "127.0.0.1"));
   try {
     await Promise.all(servers.map((server) => once(server, "listening")));

@@ -10,7 +10,7 @@ import { fileURLToPath } from "node:url";
 import { EXIT, ExitError } from "../../base/exit-codes.ts";
 import { pause } from "../../timers.ts";
 import { onReloadSignal, onStopSignals } from "../io/signals.ts";
-import { say } from "../io/standard-streams.ts";
+import { printLine } from "../io/standard-streams.ts";
 import { type ClockFlags, clockArguments } from "../options/clock-options.ts";
 import type { ClusterPlan } from "./plan.ts";
 
@@ -25,7 +25,7 @@ const RESTART_DELAY_MS = 5_000;
  * A module that each node preloads. It stops the node when this process exits, even if this process
  * was killed and could not send a signal.
  */
-const END_TOGETHER =
+const EXIT_WITH_PARENT =
   'data:text/javascript,process.on("disconnect",()=>process.kill(process.pid,"SIGTERM"));process.channel.unref()';
 
 /**
@@ -35,13 +35,13 @@ const END_TOGETHER =
 export async function runCluster(plan: ClusterPlan, clock: ClockFlags): Promise<void> {
   const cluster = new Cluster(plan, clock);
   const stop = (signal: NodeJS.Signals): void => {
-    say(`${signal}: stopping; a second signal kills all nodes`);
+    printLine(`${signal}: stopping; a second signal kills all nodes`);
     cluster.stop();
   };
   onStopSignals({ stop, force: () => cluster.kill() });
-  onReloadSignal(() => say("SIGHUP: ignored; send SIGTERM to stop the nodes"));
+  onReloadSignal(() => printLine("SIGHUP: ignored; send SIGTERM to stop the nodes"));
   await cluster.run();
-  say(`stopped; the next start continues with the data in ${plan.directory}`);
+  printLine(`stopped; the next start continues with the data in ${plan.directory}`);
 }
 
 class Cluster {
@@ -59,7 +59,7 @@ class Cluster {
   }
 
   async run(): Promise<void> {
-    say(`three nodes with their data in ${this.#plan.directory}\n`);
+    printLine(`three nodes with their data in ${this.#plan.directory}\n`);
     const running = IDS.map((id) => this.#keepRunning(id));
     try {
       await Promise.all(running);
@@ -91,15 +91,15 @@ class Cluster {
     for (let isFirst = true; !signal.aborted; isFirst = false) {
       const node = this.#start(id, isFirst);
       const ended = once(node, "close"); // Unlike "exit", "close" waits until the log is complete.
-      say(
+      printLine(
         isFirst
-          ? `  node ${id}  ${this.#endpoint(id)}  pid ${node.pid}  log ${this.#logOf(id)}  metrics ${this.#metricsOf(id)}`
+          ? `  node ${id}  ${this.#endpoint(id)}  pid ${node.pid}  log ${this.#logPath(id)}  metrics ${this.#metricsAddress(id)}`
           : `node ${id} is back (pid ${node.pid})`,
       );
       const [code, killedBy] = await ended;
       if (signal.aborted) return;
-      if (code > 0) return this.#onFault(id, await reasonIn(this.#logOf(id)));
-      say(
+      if (code > 0) return this.#onFault(id, await readExitReason(this.#logPath(id)));
+      printLine(
         `node ${id} was ${killedBy === null ? "stopped" : `killed by ${killedBy}`}; restarting it in ${RESTART_DELAY_MS / 1_000} s`,
       );
       await pause(RESTART_DELAY_MS, signal);
@@ -110,25 +110,25 @@ class Cluster {
   #start(id: number, isFirst: boolean): ChildProcess {
     const { maxClockJump } = this.#clock;
     const { directory, clients, peers } = this.#plan;
-    const listOf = (ports: readonly number[]): string =>
+    const formatList = (ports: readonly number[]): string =>
       ports.map((port, index) => `${index + 1}=127.0.0.1:${port}`).join(",");
     const args = [
       "--node-id",
       `${id}`,
       "--peers",
-      listOf(peers),
+      formatList(peers),
       "--tso-peers",
-      listOf(clients),
+      formatList(clients),
       "--data-dir",
       join(directory, `${id}`),
       "--metrics-listen",
-      this.#metricsOf(id),
+      this.#metricsAddress(id),
       ...clockArguments(isFirst ? this.#clock : { maxClockJump }),
     ];
-    const log = openSync(this.#logOf(id), "a");
+    const log = openSync(this.#logPath(id), "a");
     const node = spawn(
       process.execPath,
-      ["--import", END_TOGETHER, COMMAND, "serve", "paxos", ...args],
+      ["--import", EXIT_WITH_PARENT, COMMAND, "serve", "paxos", ...args],
       {
         stdio: ["ignore", "ignore", "pipe", "ipc"],
         // Ctrl-C signals the terminal's entire process group. The signal from `stop` would then be
@@ -162,22 +162,22 @@ class Cluster {
   }
 
   #onLeader(id: number, { pid }: ChildProcess): void {
-    say(`${this.#hasLed ? "" : "\n"}node ${id} leads (pid ${pid})`);
+    printLine(`${this.#hasLed ? "" : "\n"}node ${id} leads (pid ${pid})`);
     if (this.#hasLed) return;
     this.#hasLed = true;
     const endpoints = IDS.map((each) => this.#endpoint(each)).join(",");
-    say(`
+    printLine(`
 In another terminal, in this directory:
   npx tsoracle ts --endpoints ${endpoints}
   npx tsoracle status --endpoints ${endpoints}
   kill -9 ${pid}    # kills the leader: another node takes over, and this one is restarted
-In a browser, the status of the cluster: http://${this.#metricsOf(id)}/
+In a browser, the status of the cluster: http://${this.#metricsAddress(id)}/
 Ctrl-C stops all three.
 `);
   }
 
   #onFault(id: number, reason: string): void {
-    say(`node ${id} has failed and will not be restarted: ${reason}`);
+    printLine(`node ${id} has failed and will not be restarted: ${reason}`);
     this.#faults.push(`node ${id}: ${reason}`);
     if (this.#faults.length > 1) this.stop();
   }
@@ -186,17 +186,17 @@ Ctrl-C stops all three.
     return `127.0.0.1:${this.#plan.clients[id - 1]}`;
   }
 
-  #metricsOf(id: number): string {
+  #metricsAddress(id: number): string {
     return `127.0.0.1:${this.#plan.metrics[id - 1]}`;
   }
 
-  #logOf(id: number): string {
+  #logPath(id: number): string {
     return join(this.#plan.directory, `${id}.log`);
   }
 }
 
 /** Returns the last line of a node's log, which contains the reason for its exit. */
-async function reasonIn(log: string): Promise<string> {
+async function readExitReason(log: string): Promise<string> {
   return (
     (await readFile(log, "utf8"))
       .trimEnd()

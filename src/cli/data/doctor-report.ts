@@ -10,9 +10,13 @@ import type { StoppedLog } from "../../paxos/storage/log-storage.ts";
 import { type NewAddresses, newAddressesIn } from "../../paxos/storage/new-addresses.ts";
 import { withStoppedLog } from "../../paxos/storage/offline/stopped-log.ts";
 import type { StoppedWal } from "../../paxos/storage/offline/stopped-wal.ts";
-import { holdsText, placeText, readStoppedState } from "../../recovery/state/stopped-node.ts";
+import {
+  describeContents,
+  describePosition,
+  readStoppedState,
+} from "../../recovery/state/stopped-node.ts";
 import { Progress, stderrReporter } from "../io/progress.ts";
-import { unusableText } from "./snapshot-report.ts";
+import { describeUnusable } from "./snapshot-report.ts";
 
 export interface Inspection {
   /** The output for `--json`. */
@@ -73,7 +77,7 @@ async function inspectStoppedNode(
       log,
       state: state?.report,
       ...ballots,
-      ...("frames" in stopped ? filesOf(stopped) : {}),
+      ...("frames" in stopped ? summariseFiles(stopped) : {}),
       snapshots,
       unusable,
     },
@@ -93,18 +97,18 @@ async function inspectStoppedNode(
       ...(ballots === undefined
         ? {}
         : { promised: `${ballots.promised}, accepted ${ballots.accepted}` }),
-      ...("frames" in stopped ? fileRows(stopped) : {}),
+      ...("frames" in stopped ? formatFileRows(stopped) : {}),
       snapshots:
         [
           ...snapshots.map(({ id, slot, bytes }) => `${id} through entry ${slot}, ${bytes} bytes`),
           ...unusable,
         ].join("; ") || "none",
     },
-    fault: superseded?.detail ?? fault ?? unusableText(snapshots, unusable),
+    fault: superseded?.detail ?? fault ?? describeUnusable(snapshots, unusable),
   };
 }
 
-function filesOf({ entries, frames, segments, torn }: StoppedWal): object {
+function summariseFiles({ entries, frames, segments, torn }: StoppedWal): object {
   return { entries, frames, segments, torn };
 }
 
@@ -130,7 +134,7 @@ async function inspectState(
     const { highWater, sequenceCount: sequences, leaseCount: leases } = tables;
     return {
       report: { through, undecided, highWater, sequences, leases },
-      line: `${holdsText(tables)}, ${placeText(state)}`,
+      line: `${describeContents(tables)}, ${describePosition(state)}`,
     };
   } catch (error) {
     if (!(error instanceof OracleError)) throw error;
@@ -148,12 +152,12 @@ async function inspectSingleNode(directory: string): Promise<Inspection> {
       epoch: `${epoch}`,
       "high water": `${highWater} ms`,
       holds: `${sequences} sequences, ${leases} leases`,
-      ...fileRows(files),
+      ...formatFileRows(files),
     },
   };
 }
 
-function fileRows({
+function formatFileRows({
   frames,
   segments,
   torn,

@@ -1,27 +1,29 @@
 /** `tsoracle doctor` and `snapshot inspect`: read-only commands that verify stored data. */
 import type { Command } from "commander";
 import { EXIT, ExitError } from "../../base/exit-codes.ts";
-import type { StatePlace } from "../../recovery/state/place.ts";
+import type { StateLocation } from "../../recovery/state/location.ts";
 import { print } from "../io/print.ts";
-import { addPlaceOptions, existingPlace, type PlaceFlags } from "../options/place.ts";
+import {
+  addLocationOptions,
+  type LocationFlags,
+  resolveExistingLocation,
+} from "../options/location.ts";
 import type { Inspection } from "./doctor-report.ts";
 
-interface DoctorFlags extends PlaceFlags {
+interface DoctorFlags extends LocationFlags {
   readonly json?: boolean;
 }
 
 export function addDoctor(program: Command): void {
   const command = program
     .command("doctor")
-    .description(
-      "verify and summarise the data of a stopped node or in etcd (read-only)",
-    );
-  addPlaceOptions(command, "data directory of a stopped single server or cluster node")
+    .description("verify and summarise the data of a stopped node or in etcd (read-only)");
+  addLocationOptions(command, "data directory of a stopped single server or cluster node")
     .option("--json", "print JSON")
     .action(async (flags: DoctorFlags) => {
-      const place = await existingPlace(command, flags);
-      const { report, lines, fault } = await inspect(place);
-      const named = "directory" in place ? place : {};
+      const location = await resolveExistingLocation(command, flags);
+      const { report, lines, fault } = await inspect(location);
+      const named = "directory" in location ? location : {};
       const verdict =
         fault === undefined ? ["ok: every record can be read; nothing was changed"] : [];
       await print(flags, { ...named, ...report }, [...rows({ ...named, ...lines }), ...verdict]);
@@ -29,13 +31,13 @@ export function addDoctor(program: Command): void {
     });
 }
 
-async function inspect(place: StatePlace): Promise<Inspection> {
-  if ("etcd" in place) {
+async function inspect(location: StateLocation): Promise<Inspection> {
+  if ("etcd" in location) {
     const { inspectEtcd } = await import("./etcd-report.ts");
-    return inspectEtcd(place.etcd);
+    return inspectEtcd(location.etcd);
   }
   const { inspectNode } = await import("./doctor-report.ts");
-  return inspectNode(place.directory);
+  return inspectNode(location.directory);
 }
 
 function rows(lines: Readonly<Record<string, string>>): readonly string[] {

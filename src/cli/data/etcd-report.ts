@@ -1,12 +1,12 @@
 /** Reads the state in etcd for `tsoracle doctor`. The servers may keep running. */
 
-import { type EtcdPlace, findFault } from "../../recovery/state/etcd.ts";
-import { holdsText } from "../../recovery/state/stopped-node.ts";
+import { type EtcdLocation, findFault } from "../../recovery/state/etcd.ts";
+import { describeContents } from "../../recovery/state/stopped-node.ts";
 import { withEtcd } from "../../stores/etcd/administration.ts";
 import { type Leader, SET_BACK } from "../../stores/etcd/keys.ts";
 import type { Inspection } from "./doctor-report.ts";
 
-export async function inspectEtcd(access: EtcdPlace): Promise<Inspection> {
+export async function inspectEtcd(access: EtcdLocation): Promise<Inspection> {
   return withEtcd(access, async (etcd) => {
     const { revision, leader, fence, head, tables, faults } = await etcd.read();
     const status = await etcd.status();
@@ -31,13 +31,13 @@ export async function inspectEtcd(access: EtcdPlace): Promise<Inspection> {
       },
       lines: {
         kind: `state in etcd, below ${access.prefix}, at revision ${revision}`,
-        serves: servesText(leader?.value),
+        serves: describeLeader(leader?.value),
         epoch: epoch === undefined ? "none yet" : `${epoch}`,
         "last commit":
           head === undefined
             ? "none yet"
             : `${head.value.commit} of epoch ${head.value.reign}, at revision ${head.revision}`,
-        holds: holdsText(tables),
+        holds: describeContents(tables),
         ...Object.fromEntries(
           (status?.members ?? []).map(({ endpoint, version, problem }, at) => [
             `member ${at + 1}`,
@@ -53,7 +53,7 @@ export async function inspectEtcd(access: EtcdPlace): Promise<Inspection> {
   });
 }
 
-function servesText(leader: Leader | undefined): string {
+function describeLeader(leader: Leader | undefined): string {
   if (leader === undefined) return "no server";
   if (leader.instance.startsWith(SET_BACK)) return "no server can serve: etcd was rolled back";
   return leader.endpoint === "" ? "no server: an import holds the lock" : leader.endpoint;

@@ -4,18 +4,23 @@ import { usageError } from "../../base/exit-codes.ts";
 import type { Imported } from "../../recovery/import.ts";
 import { sequenceLine } from "../../recovery/lists/lines.ts";
 import type { Restored } from "../../recovery/plan.ts";
-import { type Report, reportOfRestore } from "../../recovery/report.ts";
-import type { StatePlace } from "../../recovery/state/place.ts";
+import { buildRestoreReport, type Report } from "../../recovery/report.ts";
+import type { StateLocation } from "../../recovery/state/location.ts";
 import { inputName, openImport } from "../io/input-files.ts";
 import { checkOutput, outputName, printAlongside, writeOutput } from "../io/output-files.ts";
 import { print } from "../io/print.ts";
 import { stderrReporter } from "../io/progress.ts";
 import {
-  addMissingOptions,
-  type MissingFlags,
+  addLocationOptions,
+  type LocationFlags,
+  resolveExistingLocation,
+  resolveLocation,
+} from "../options/location.ts";
+import {
+  addRestoreOptions,
+  type RestoreFlags,
   readGrantedSince,
-} from "../options/missing-options.ts";
-import { addPlaceOptions, existingPlace, type PlaceFlags, placeOf } from "../options/place.ts";
+} from "../options/restore-options.ts";
 import { addConnectionOptions, type ConnectionFlags } from "../remote/connection.ts";
 import { withLeader } from "../remote/leader-calls.ts";
 
@@ -52,7 +57,7 @@ run it again with a corrected list. Timestamps resume above the current time
 plus the longest lease TTL. Restore a backup only if the old server, or its
 entire cluster, is permanently lost.`;
 
-interface ExportFlags extends PlaceFlags {
+interface ExportFlags extends LocationFlags {
   readonly withUndecided?: boolean;
   readonly json?: boolean;
 }
@@ -62,30 +67,35 @@ export function addExport(program: Command): void {
     .command("export")
     .description("export the state of a stopped node, or of stopped servers on etcd, to a file")
     .addHelpText("after", EXPORT_HELP);
-  addPlaceOptions(command, "data directory of the stopped node")
+  addLocationOptions(command, "data directory of the stopped node")
     .argument("<file>", "file to create, or - for standard output")
     .option("--with-undecided", "include the last log entries, which may be undecided")
     .option("--json", "print JSON")
     .action(async (file: string, flags: ExportFlags) => {
-      const place = await existingPlace(command, flags);
+      const location = await resolveExistingLocation(command, flags);
       checkOutput(file);
       const { exportBytes } = await import("../../oracle/portable.ts");
-      const { readStopped } = await import("../../recovery/state/place.ts");
-      const { holdsText, placeText } = await import("../../recovery/state/stopped-node.ts");
-      const { tables, stopped } = await readStopped(place, { ...flags, reporter: stderrReporter });
+      const { readStopped } = await import("../../recovery/state/location.ts");
+      const { describeContents, describePosition } = await import(
+        "../../recovery/state/stopped-node.ts"
+      );
+      const { tables, stopped } = await readStopped(location, {
+        ...flags,
+        reporter: stderrReporter,
+      });
       const bytes = await writeOutput(file, exportBytes(tables, Date.now()));
       const { highWater, sequenceCount: sequences, leaseCount: leases } = tables;
       const through = stopped && { through: stopped.through, undecided: stopped.undecided };
       await printAlongside(file, flags, { file, bytes, highWater, sequences, leases, ...through }, [
-        `exported ${nameOf(place)} to ${outputName(file)}: ${holdsText(tables)}, ${bytes} bytes`,
-        ...(stopped === undefined ? [] : [`the state ${placeText(stopped)}`]),
+        `exported ${describeLocation(location)} to ${outputName(file)}: ${describeContents(tables)}, ${bytes} bytes`,
+        ...(stopped === undefined ? [] : [`the state ${describePosition(stopped)}`]),
       ]);
     });
 }
 
-type ImportFlags = PlaceFlags & MissingFlags & ConnectionFlags;
+type ImportFlags = LocationFlags & RestoreFlags & ConnectionFlags;
 
-const NOT_RUNNING = ["dataDir", "etcdEndpoints", "sequences", "skip", "above"] as const;
+const OFFLINE_OPTIONS = ["dataDir", "etcdEndpoints", "sequences", "skip", "above"] as const;
 
 export function addImport(program: Command): void {
   const command = program
@@ -94,7 +104,9 @@ export function addImport(program: Command): void {
       "import an export or a backup into a stopped single server or etcd, or an export into a new running cluster",
     )
     .addHelpText("after", IMPORT_HELP);
-  addMissingOptions(addPlaceOptions(command, "data directory of the stopped single server; created if missing"));
+  addRestoreOptions(
+    addLocationOptions(command, "data directory of the stopped single server; created if missing"),
+  );
   addConnectionOptions(command)
     .argument(
       "<file>",
@@ -103,30 +115,30 @@ export function addImport(program: Command): void {
     .action(async (file: string, flags: ImportFlags) => {
       const given = (name: keyof ImportFlags) => command.getOptionValueSource(name) === "cli";
       if (given("endpoints")) {
-        if (NOT_RUNNING.some(given))
+        if (OFFLINE_OPTIONS.some(given))
           throw usageError(
             "--endpoints imports into a running server, and cannot be combined with --data-dir, --etcd-endpoints, --sequences, --skip or --above",
           );
         return importRunning(file, flags);
       }
-      const place = await placeOf(command, flags);
+      const location = await resolveLocation(command, flags);
       if (file === "-" && flags.sequences === "-")
         throw usageError(
           "the file and --sequences cannot both be standard input: specify a path for one of them",
         );
       const since = await readGrantedSince(flags);
       const { importState } = await import("../../recovery/import.ts");
-      const imported = await importState(place, await openImport(file), since, stderrReporter);
+      const imported = await importState(location, await openImport(file), since, stderrReporter);
       const { changes, restored } = imported;
       const sequences = changes.filter((change) => change.type === "sequence");
       const leases = changes.filter(({ type }) => type === "lease").length;
-      const named = "directory" in place ? place : { prefix: place.etcd.prefix };
+      const named = "directory" in location ? location : { prefix: location.etcd.prefix };
       const counts = { changes: changes.length, sequences: sequences.length, leases };
-      const report = restored && restoredReport(place, imported, restored, sequences);
+      const report = restored && buildImportReport(location, imported, restored, sequences);
       await print(flags, { file, ...named, ...counts, ...report?.value }, [
         changes.length === 0
-          ? `${nameOf(place)} already has everything in ${inputName(file)}; nothing was changed`
-          : `imported ${inputName(file)} into ${nameOf(place)}: ${sequences.length} sequences and ${leases} leases were added or raised`,
+          ? `${describeLocation(location)} already has everything in ${inputName(file)}; nothing was changed`
+          : `imported ${inputName(file)} into ${describeLocation(location)}: ${sequences.length} sequences and ${leases} leases were added or raised`,
         ...(report?.lines ?? []),
       ]);
     });
@@ -141,17 +153,19 @@ async function importRunning(file: string, flags: ImportFlags): Promise<void> {
   ]);
 }
 
-function restoredReport(
-  place: StatePlace,
+function buildImportReport(
+  location: StateLocation,
   { needsNewClients }: Imported,
   restored: Restored,
   goOn: readonly { readonly key: string; readonly first: bigint; readonly next: bigint }[],
 ): Report {
-  const { value, lines } = reportOfRestore(restored, "the backup");
+  const { value, lines } = buildRestoreReport(restored, "the backup");
   const unraised = restored.unlisted.filter(({ isSkipped }) => !isSkipped).map(({ key }) => key);
   const restart =
-    "etcd" in place
-      ? ["restart all clients, unless they have only ever used servers on etcd: they may have cached higher epochs"]
+    "etcd" in location
+      ? [
+          "restart all clients, unless they have only ever used servers on etcd: they may have cached higher epochs",
+        ]
       : needsNewClients === true
         ? ["restart all clients: they may have cached higher epochs"]
         : [];
@@ -167,8 +181,8 @@ function restoredReport(
   };
 }
 
-function nameOf(place: StatePlace): string {
-  return "directory" in place ? place.directory : `etcd ${place.etcd.prefix}`;
+function describeLocation(location: StateLocation): string {
+  return "directory" in location ? location.directory : `etcd ${location.etcd.prefix}`;
 }
 
 const BACKUP_HELP = `

@@ -26,7 +26,9 @@ export async function importIntoRunning(
   const { tables, backup } = await readImportable(await openImport(path), stderrReporter);
   const file = inputName(path);
   if (backup !== undefined)
-    throw usageError(`${file} is a backup, which cannot be imported into a running server. ${NEW_CLUSTER}`);
+    throw usageError(
+      `${file} is a backup, which cannot be imported into a running server. ${NEW_CLUSTER}`,
+    );
   checkClaims(file, tables);
   checkLeases(file, tables);
   await checkTimestamps(tables, flags);
@@ -40,7 +42,9 @@ export async function importIntoRunning(
 function checkClaims(file: string, { claims: { count, forgottenMs } }: OracleTables): void {
   if (count === 0 && forgottenMs === 0) return;
   const has =
-    count > 0 ? `${count} claims` : `a record of claims that expired through ${isoTime(forgottenMs)}`;
+    count > 0
+      ? `${count} claims`
+      : `a record of claims that expired through ${isoTime(forgottenMs)}`;
   throw new ExitError(
     EXIT.notApplied,
     `${file} has ${has}, which cannot be imported into a running server: a repeated claim would get a second number. ${NEW_CLUSTER}. Nothing was changed`,

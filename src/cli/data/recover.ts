@@ -9,10 +9,10 @@ import { print } from "../io/print.ts";
 import { stderrReporter } from "../io/progress.ts";
 import { option } from "../options/config.ts";
 import {
-  addMissingOptions,
-  type MissingFlags,
+  addRestoreOptions,
+  type RestoreFlags,
   readGrantedSince,
-} from "../options/missing-options.ts";
+} from "../options/restore-options.ts";
 import { addPeerTlsOptions, type PeerTlsFlags } from "../options/tls.ts";
 
 const RECOVER_HELP = `
@@ -43,7 +43,7 @@ interface OfflineFlags extends PeerTlsFlags {
   readonly json?: boolean;
 }
 
-interface RecoverFlags extends OfflineFlags, MissingFlags {
+interface RecoverFlags extends OfflineFlags, RestoreFlags {
   readonly nothingIsMissing?: boolean;
 }
 
@@ -52,11 +52,11 @@ export function addRecover(program: Command): void {
     .command("recover")
     .description("recover from quorum loss using one surviving node")
     .addHelpText("after", RECOVER_HELP);
-  addMissingOptions(addOfflineOptions(command))
+  addRestoreOptions(addOfflineOptions(command))
     .option("--nothing-is-missing", "confirm that this disk contains everything that was issued")
     .action(async (flags: RecoverFlags) => {
       await checkDataDir(flags.dataDir);
-      const since = await readAnswer(flags);
+      const since = await readRestoreFlags(flags);
       await checkOwner(flags.dataDir);
       const { recover } = await import("../../recovery/quorum-loss/recover.ts");
       const { value, lines } = await recover({
@@ -73,7 +73,7 @@ export function addRecover(program: Command): void {
 }
 
 /** Reads the options that describe what the disk is missing. Returns `undefined` if none is set. */
-async function readAnswer(flags: RecoverFlags): Promise<GrantedSince | undefined> {
+async function readRestoreFlags(flags: RecoverFlags): Promise<GrantedSince | undefined> {
   const isMissing = flags.sequences !== undefined || flags.skip !== undefined;
   const isComplete = flags.nothingIsMissing === true;
   if (isMissing && isComplete)

@@ -7,7 +7,7 @@ import { SnapshotReader } from "../../disk/snapshot-format.ts";
 import { ExportReader } from "../../oracle/portable.ts";
 import { isLogDirectory } from "../../paxos/storage/directory.ts";
 import { withStoppedLog } from "../../paxos/storage/offline/stopped-log.ts";
-import { readPieces, statInput } from "../io/input-files.ts";
+import { readChunks, statInput } from "../io/input-files.ts";
 import { Progress } from "../io/progress.ts";
 
 interface Inspection {
@@ -52,12 +52,12 @@ async function inspectDirectory(directory: string): Promise<Inspection> {
       compactedThrough: image?.compactedThrough,
     },
     lines: [`node ${node}: ${snapshots.length} snapshots, ${begins}`, ...lines, ...unusable],
-    fault: unusableText(snapshots, unusable),
+    fault: describeUnusable(snapshots, unusable),
   };
 }
 
 /** Summarises the reasons in `unusable`. Returns `undefined` if all snapshots are usable. */
-export function unusableText(
+export function describeUnusable(
   usable: readonly unknown[],
   unusable: readonly string[],
 ): string | undefined {
@@ -76,11 +76,11 @@ async function inspectFile(path: string): Promise<Inspection> {
   const exported = new ExportReader();
   let [bytes, largest] = [0, 0];
   let isExport = true;
-  await readPieces(path, (piece) => {
-    hash.update(piece);
-    bytes += piece.length;
-    for (const chunk of reader.push(piece)) largest = Math.max(largest, chunk.length);
-    if (isExport) isExport = accepts(() => exported.push(piece));
+  await readChunks(path, (data) => {
+    hash.update(data);
+    bytes += data.length;
+    for (const chunk of reader.push(data)) largest = Math.max(largest, chunk.length);
+    if (isExport) isExport = accepts(() => exported.push(data));
   });
   reader.end();
   const sha256 = hash.digest("hex");

@@ -4,7 +4,7 @@
  * Formats a table. If a row has fewer cells than there are titles, its last cell (usually an error
  * message) spans the remaining columns and does not affect their widths.
  */
-export function aligned(
+export function formatColumns(
   titles: readonly string[],
   rows: readonly (readonly string[])[],
 ): readonly string[] {

@@ -7,15 +7,16 @@ import { Status } from "../../grpc/core/status.ts";
 /** Returns the exit code for any thrown value. */
 export function exitCodeOf(error: unknown): ExitCode {
   if (error instanceof ExitError) return error.exitCode;
-  const isForPerson = error instanceof OracleError && isUsage(error) && !mayPass(error.cause);
-  return isForPerson ? EXIT.usage : EXIT.failed;
+  const needsOperator =
+    error instanceof OracleError && isUsage(error) && !mayBeTemporary(error.cause);
+  return needsOperator ? EXIT.usage : EXIT.failed;
 }
 
 /**
  * Whether the failure may be temporary: while a machine boots, its name or address may not be
  * available yet. Service managers do not restart a server after `EXIT.usage`.
  */
-function mayPass(cause: unknown): boolean {
+function mayBeTemporary(cause: unknown): boolean {
   return ["ENOTFOUND", "EAI_AGAIN", "EADDRNOTAVAIL"].some((code) => isErrno(cause, code));
 }
 

@@ -10,7 +10,7 @@ import type { ImportSource } from "../../recovery/import.ts";
 import type { NamedLines } from "../../recovery/lists/lines.ts";
 import { Progress } from "./progress.ts";
 
-const PIECE_BYTES = 1024 * 1024;
+const CHUNK_BYTES = 1024 * 1024;
 /** The size limit of a list. It fits a million keys of the default maximum length. */
 const LIST_BYTES_MAX = 256 * 1024 * 1024;
 
@@ -36,19 +36,19 @@ export async function statInput(path: string): ReturnType<typeof stat> {
  * @throws ExitError with `EXIT.usage` if the input cannot be read or exceeds `max` bytes.
  */
 export async function readInput(path: string, max: number): Promise<Uint8Array> {
-  const pieces: Uint8Array[] = [];
+  const chunks: Uint8Array[] = [];
   let length = 0;
   try {
-    for await (const piece of path === "-" ? process.stdin : createReadStream(path)) {
-      length += piece.length;
+    for await (const chunk of path === "-" ? process.stdin : createReadStream(path)) {
+      length += chunk.length;
       if (length > max) break;
-      pieces.push(piece);
+      chunks.push(chunk);
     }
   } catch (error) {
     throw usageError(`cannot read ${path}: ${messageOf(error)}`);
   }
   if (length > max) throw usageError(`${path} is longer than ${max} bytes`);
-  return Buffer.concat(pieces);
+  return Buffer.concat(chunks);
 }
 
 /** Returns the name by which messages refer to an input. */
@@ -69,19 +69,22 @@ async function isStream(path: string): Promise<boolean> {
 }
 
 /**
- * Passes the contents of a file or stream to `take` in chunks of at most 1 MiB. Shows progress for
- * a file.
+ * Passes the contents of a file or stream to `onChunk` in chunks of at most 1 MiB. Shows progress
+ * for a file.
  */
-export async function readPieces(path: string, take: (piece: Uint8Array) => void): Promise<void> {
+export async function readChunks(
+  path: string,
+  onChunk: (chunk: Uint8Array) => void,
+): Promise<void> {
   const size = (await isStream(path)) ? undefined : (await stat(path)).size;
   const progress = new Progress(`reading ${basename(path)}`);
-  const pieces: AsyncIterable<Uint8Array> =
-    path === "-" ? process.stdin : createReadStream(path, { highWaterMark: PIECE_BYTES });
+  const chunks: AsyncIterable<Uint8Array> =
+    path === "-" ? process.stdin : createReadStream(path, { highWaterMark: CHUNK_BYTES });
   let bytes = 0;
   try {
-    for await (const piece of pieces) {
-      take(piece);
-      bytes += piece.length;
+    for await (const chunk of chunks) {
+      onChunk(chunk);
+      bytes += chunk.length;
       if (size !== undefined) progress.update(bytes, size);
     }
   } finally {
@@ -94,7 +97,7 @@ export async function openImport(path: string): Promise<ImportSource> {
   return {
     name: inputName(path),
     path: (await isStream(path)) ? undefined : path,
-    read: (take) => readPieces(path, take),
+    read: (onChunk) => readChunks(path, onChunk),
   };
 }
 

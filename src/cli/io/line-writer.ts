@@ -40,7 +40,7 @@ export class LineWriter {
   /** The total number of bytes written. */
   #written = 0;
   /** The error of the last attempt, if it failed. */
-  #refusal: unknown;
+  #lastError: unknown;
   #retryMs: number = RETRY_MS.first;
   #timer: NodeJS.Timeout | undefined;
 
@@ -60,7 +60,7 @@ export class LineWriter {
     this.#add(Buffer.from(line));
     // While the reader is behind, only the retry timer makes system calls.
     if (this.#timer !== undefined) return;
-    if (this.#refusal !== undefined || !this.#flush(TURN_BYTES)) this.#retryLater();
+    if (this.#lastError !== undefined || !this.#flush(TURN_BYTES)) this.#retryLater();
   }
 
   /** Flushes the buffer when the process exits, blocking for at most `LAST_WAIT_MS`. */
@@ -71,7 +71,7 @@ export class LineWriter {
     let progress = start;
     for (;;) {
       const before = this.#written;
-      if (this.#flush(Number.POSITIVE_INFINITY) || !isErrno(this.#refusal, "EAGAIN")) return;
+      if (this.#flush(Number.POSITIVE_INFINITY) || !isErrno(this.#lastError, "EAGAIN")) return;
       if (this.#written > before) progress = now();
       else if (now() - progress >= LAST_WAIT_MS.idle) return;
       if (now() - start >= LAST_WAIT_MS.total) return;
@@ -138,11 +138,11 @@ export class LineWriter {
     try {
       const written = this.#output(bytes);
       this.#written += written;
-      this.#refusal = undefined;
+      this.#lastError = undefined;
       this.#retryMs = RETRY_MS.first;
       return written;
     } catch (error) {
-      this.#refusal = error;
+      this.#lastError = error;
       if (isErrno(error, "EPIPE")) this.#discard();
       return 0;
     }

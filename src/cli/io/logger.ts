@@ -13,7 +13,7 @@ export function createLogger(level: LogLevel, ignored: readonly string[] = []): 
       level,
       base: null,
       timestamp: pino.stdTimeFunctions.isoTime,
-      formatters: { level: (label) => ({ level: label }), log: withBigintsAsText },
+      formatters: { level: (label) => ({ level: label }), log: stringifyBigints },
     },
     logWriter(),
   );
@@ -25,13 +25,13 @@ export function createLogger(level: LogLevel, ignored: readonly string[] = []): 
   return logger;
 }
 
-function withBigintsAsText(fields: object): Record<string, unknown> {
-  const texts: Record<string, unknown> = {};
+function stringifyBigints(fields: object): Record<string, unknown> {
+  const converted: Record<string, unknown> = {};
   for (const [name, value] of Object.entries(fields as LogFields)) {
-    texts[name] =
-      typeof value === "bigint" ? String(value) : isPlain(value) ? withBigintsAsText(value) : value;
+    converted[name] =
+      typeof value === "bigint" ? String(value) : isPlain(value) ? stringifyBigints(value) : value;
   }
-  return texts;
+  return converted;
 }
 
 function isPlain(value: unknown): value is object {

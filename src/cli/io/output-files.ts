@@ -7,7 +7,7 @@ import { messageOf } from "../../base/errors.ts";
 import { EXIT, ExitError, usageError } from "../../base/exit-codes.ts";
 import { isErrno } from "../../disk/disk.ts";
 import { nodeDisk } from "../../disk/node-disk.ts";
-import { jsonOf, print } from "./print.ts";
+import { formatJson, print } from "./print.ts";
 
 const STDOUT = 1;
 /**
@@ -16,7 +16,7 @@ const STDOUT = 1;
  */
 const READ_AHEAD_BYTES = 64 * 1024 * 1024;
 
-type Pieces = Iterable<Uint8Array> | AsyncIterable<Uint8Array>;
+type Chunks = Iterable<Uint8Array> | AsyncIterable<Uint8Array>;
 
 /** Returns the name by which messages refer to an output. */
 export function outputName(path: string): string {
@@ -32,10 +32,10 @@ export function checkOutput(path: string): void {
 /**
  * Creates the file at `path` atomically and durably, or writes to standard output for `-`.
  * @returns the size in bytes.
- * @throws an ExitError from `pieces` unchanged only if no output remains, so the caller can retry.
+ * @throws an ExitError from `chunks` unchanged only if no output remains, so the caller can retry.
  */
-export function writeOutput(path: string, pieces: Pieces): Promise<number> {
-  return path === "-" ? writeStream(pieces) : writeNew(path, pieces);
+export function writeOutput(path: string, chunks: Chunks): Promise<number> {
+  return path === "-" ? writeStream(chunks) : writeNew(path, chunks);
 }
 
 /** Like `print`, but writes to standard error if the data went to standard output. */
@@ -44,16 +44,16 @@ export async function printAlongside(
   ...[flags, value, lines]: Parameters<typeof print>
 ): Promise<void> {
   if (path !== "-") return print(flags, value, lines);
-  process.stderr.write(`${flags.json === true ? jsonOf(value) : [...lines].join("\n")}\n`);
+  process.stderr.write(`${flags.json === true ? formatJson(value) : [...lines].join("\n")}\n`);
 }
 
-async function writeStream(pieces: Pieces): Promise<number> {
+async function writeStream(chunks: Chunks): Promise<number> {
   let [bytes, hasBegun] = [0, false];
   async function* readAhead(): AsyncIterable<Uint8Array> {
     const held: Uint8Array[] = [];
-    for await (const piece of pieces) {
-      bytes += piece.length;
-      held.push(new Uint8Array(piece));
+    for await (const chunk of chunks) {
+      bytes += chunk.length;
+      held.push(new Uint8Array(chunk));
       hasBegun ||= bytes > READ_AHEAD_BYTES;
       if (hasBegun) yield* held.splice(0);
     }
@@ -63,31 +63,28 @@ async function writeStream(pieces: Pieces): Promise<number> {
   try {
     if (fstatSync(STDOUT).isFile()) {
       // `process.stdout` ignores a partial write to a file, which happens on a full disk.
-      for await (const piece of readAhead()) writeFileSync(STDOUT, piece);
+      for await (const chunk of readAhead()) writeFileSync(STDOUT, chunk);
       fdatasyncSync(STDOUT);
     } else await writePipe(readAhead());
     return bytes;
   } catch (error) {
     if (!hasBegun) throw error;
     const reason = isErrno(error, "EPIPE") ? "the reader closed the pipe" : messageOf(error);
-    throw new ExitError(
-      EXIT.failed,
-      `the output is incomplete and cannot be imported: ${reason}`,
-    );
+    throw new ExitError(EXIT.failed, `the output is incomplete and cannot be imported: ${reason}`);
   }
 }
 
 /** Resolves when the operating system has accepted the last byte. */
-async function writePipe(pieces: AsyncIterable<Uint8Array>): Promise<void> {
+async function writePipe(chunks: AsyncIterable<Uint8Array>): Promise<void> {
   process.stdout.on("error", () => undefined); // The write callback receives the error.
-  for await (const piece of pieces)
+  for await (const chunk of chunks)
     await new Promise<void>((resolve, reject) => {
-      process.stdout.write(piece, (error) => (error ? reject(error) : resolve()));
+      process.stdout.write(chunk, (error) => (error ? reject(error) : resolve()));
     });
 }
 
 /** Never overwrites a file. */
-async function writeNew(path: string, pieces: Pieces): Promise<number> {
+async function writeNew(path: string, chunks: Chunks): Promise<number> {
   const unfinished = `${path}.tmp`;
   let file: FileHandle | undefined;
   try {
@@ -95,9 +92,9 @@ async function writeNew(path: string, pieces: Pieces): Promise<number> {
     if (existsSync(path)) throw usageError(`${path} already exists and will not be overwritten`);
     file = await open(unfinished, "wx");
     let bytes = 0;
-    for await (const piece of pieces) {
-      await file.writeFile(piece);
-      bytes += piece.length;
+    for await (const chunk of chunks) {
+      await file.writeFile(chunk);
+      bytes += chunk.length;
     }
     await file.datasync();
     await nodeDisk.link(unfinished, path);

@@ -13,7 +13,7 @@ export async function print(
   value: object,
   lines: Iterable<unknown>,
 ): Promise<void> {
-  await write(chunksOf(json === true ? [jsonOf(value)] : lines));
+  await write(joinInChunks(json === true ? [formatJson(value)] : lines));
 }
 
 /**
@@ -26,9 +26,11 @@ export async function printOnce(
   lines: Iterable<unknown>,
   lost: (reason: unknown) => Error,
 ): Promise<void> {
-  await writeAll(chunksOf(json === true ? [jsonOf(value)] : lines)).catch((error: unknown) => {
-    throw lost(error);
-  });
+  await writeAll(joinInChunks(json === true ? [formatJson(value)] : lines)).catch(
+    (error: unknown) => {
+      throw lost(error);
+    },
+  );
 }
 
 /** Prints each report as it arrives. Returns after the last report, or when stdout is closed. */
@@ -38,7 +40,7 @@ export async function printEach(
 ): Promise<void> {
   async function* texts(): AsyncIterable<string> {
     for await (const { value, lines } of reports)
-      yield `${json === true ? jsonOf(value) : lines.join("\n")}\n`;
+      yield `${json === true ? formatJson(value) : lines.join("\n")}\n`;
   }
   await write(texts());
 }
@@ -90,7 +92,7 @@ interface PrintFlags {
   readonly json?: boolean | undefined;
 }
 
-export function jsonOf(value: object): string {
+export function formatJson(value: object): string {
   return JSON.stringify(value, Timestamps.bigintsAsText);
 }
 
@@ -107,7 +109,7 @@ function writeAll(texts: Iterable<string> | AsyncIterable<string>): Promise<void
 
 const CHUNK_LINES = 4_096;
 
-function* chunksOf(lines: Iterable<unknown>): Iterable<string> {
+function* joinInChunks(lines: Iterable<unknown>): Iterable<string> {
   let chunk: string[] = [];
   for (const line of lines) {
     chunk.push(`${line}\n`);

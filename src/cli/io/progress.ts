@@ -1,8 +1,8 @@
 import type { ProgressMeter, Reporter } from "../../recovery/reporter.ts";
 
 /** The interval between updates, in ms. */
-const EVERY_MS = 5_000;
-const ON_TERMINAL_MS = 200;
+const INTERVAL_MS = 5_000;
+const TERMINAL_INTERVAL_MS = 200;
 
 /**
  * Shows the progress of a long operation on stderr. On a terminal it overwrites one line; otherwise
@@ -27,12 +27,12 @@ export class Progress implements ProgressMeter {
   readonly update = (done: number, total: number): void => {
     const { isTTY } = process.stderr;
     const now = performance.now();
-    if (now - this.#writtenAt < (isTTY ? ON_TERMINAL_MS : EVERY_MS)) return;
+    if (now - this.#writtenAt < (isTTY ? TERMINAL_INTERVAL_MS : INTERVAL_MS)) return;
     this.#writtenAt = now;
     this.#wrote = true;
     const amount =
       this.#items === undefined
-        ? `${mebibytes(done)} of ${mebibytes(total)} MiB`
+        ? `${formatMebibytes(done)} of ${formatMebibytes(total)} MiB`
         : `${done} of ${total} ${this.#items}`;
     const line = `${this.#label}: ${amount}, ${total === 0 ? 100 : Math.floor((100 * done) / total)} %, ${Math.round((now - this.#began) / 1_000)} s`;
     process.stderr.write(isTTY ? `\r${line}\u001b[K` : `${line}\n`);
@@ -48,6 +48,6 @@ export const stderrReporter: Reporter = {
   note: (line) => void process.stderr.write(`${line}\n`),
 };
 
-function mebibytes(bytes: number): string {
+function formatMebibytes(bytes: number): string {
   return (bytes / 1024 / 1024).toFixed(1);
 }

@@ -44,15 +44,15 @@ export interface StopActions {
  */
 export function onStopSignals({ stop, force }: StopActions): () => void {
   let isStopping = false;
-  let isAsked = false;
+  let wasSignalled = false;
   const begin = (signal: NodeJS.Signals): void => {
     if (isStopping) return;
     isStopping = true;
     stop(signal);
   };
   const onSignal = (signal: NodeJS.Signals): void => {
-    if (isAsked) force(signal);
-    isAsked = true;
+    if (wasSignalled) force(signal);
+    wasSignalled = true;
     begin(signal);
   };
   for (const each of STOP_SIGNALS) process.on(each, onSignal).off(each, keep);
@@ -61,7 +61,7 @@ export function onStopSignals({ stop, force }: StopActions): () => void {
   // signal, in either order, without intending a forced exit.
   if (TERMINALS.length > 0) process.on("SIGHUP", begin).once("exit", replaceClosedTerminals);
   return () => {
-    isAsked ||= !isStopping;
+    wasSignalled ||= !isStopping;
     isStopping = true;
   };
 }

@@ -19,14 +19,14 @@ let stdout: LineWriter | undefined;
 let stderr: LineWriter | undefined;
 
 /** Writes `line` and a line feed to stdout. */
-export function say(line: string): void {
-  stdout ??= lineWriter(STDOUT);
+export function printLine(line: string): void {
+  stdout ??= createLineWriter(STDOUT);
   stdout.write(`${line}\n`);
 }
 
 /** Returns the writer for log lines, which go to stderr. */
 export function logWriter(): LineWriter {
-  stderr ??= lineWriter(STDERR, gapLine);
+  stderr ??= createLineWriter(STDERR, gapLine);
   return stderr;
 }
 
@@ -36,7 +36,7 @@ export function droppedLogLines(): number {
 }
 
 /** Writes a line to stderr, after any buffered log lines. */
-export function complain(line: string): void {
+export function printError(line: string): void {
   if (stderr === undefined) process.stderr.write(`${line}\n`);
   else stderr.write(`${line}\n`);
 }
@@ -47,8 +47,8 @@ function gapLine(lines: number): string {
   return `${JSON.stringify({ level: "warn", time, event: "log-lines-dropped", lines, msg })}\n`;
 }
 
-function lineWriter(fd: number, gap?: (lines: number) => string): LineWriter {
-  const writer = new LineWriter(outputTo(fd), gap);
+function createLineWriter(fd: number, gap?: (lines: number) => string): LineWriter {
+  const writer = new LineWriter(createOutput(fd), gap);
   const sleeper = new Int32Array(new SharedArrayBuffer(4));
   process.once("exit", () =>
     writer.end(
@@ -59,8 +59,8 @@ function lineWriter(fd: number, gap?: (lines: number) => string): LineWriter {
   return writer;
 }
 
-function outputTo(fd: number): Output {
-  const own = nonBlocking(fd);
+function createOutput(fd: number): Output {
+  const own = openNonBlocking(fd);
   return (bytes) => writeSync(own, bytes);
 }
 
@@ -70,7 +70,7 @@ function outputTo(fd: number): Output {
  * mode changed, so the pipe or terminal is reopened if possible. A regular file has no reader and
  * is used unchanged.
  */
-function nonBlocking(fd: number): number {
+function openNonBlocking(fd: number): number {
   const isPipe = fstatSync(fd).isFIFO();
   const isTerminal = isatty(fd);
   if (isPipe || isTerminal) {
@@ -82,7 +82,7 @@ function nonBlocking(fd: number): number {
   }
   if (isTerminal) {
     try {
-      return pipeTo(fd);
+      return openPipeTo(fd);
     } catch {
       // This fails if `mkfifo` or a temporary directory is not available.
     }
@@ -96,7 +96,7 @@ function nonBlocking(fd: number): number {
  * Returns a pipe to a child process that writes to `terminal` and blocks in place of this process.
  * The child runs in a separate session, so that it survives Ctrl-C and prints the last lines.
  */
-function pipeTo(terminal: number): number {
+function openPipeTo(terminal: number): number {
   const folder = mkdtempSync(join(tmpdir(), "tsoracle-"));
   try {
     const path = join(folder, "log");

@@ -8,7 +8,7 @@ import { EXIT, ExitError, usageError } from "../../base/exit-codes.ts";
 import type { OracleClient } from "../../client/index.ts";
 import { isoTime } from "../../format.ts";
 import { physicalMsOf } from "../../oracle/rules/timestamp.ts";
-import { unescaped } from "../../recovery/lists/lines.ts";
+import { unescapeKey } from "../../recovery/lists/lines.ts";
 import { decodeText } from "../../recovery/lists/text-encoding.ts";
 import { type Answers, type OldBound, Receipt } from "../../recovery/rust/takeover-receipt.ts";
 import { inputName, readInput } from "../io/input-files.ts";
@@ -20,7 +20,7 @@ import { type ConnectionFlags, withClient } from "../remote/connection.ts";
 const ATTEMPTS = 3;
 /** The default minimum lease TTL of a server. */
 const LEASE_TTL_MS = 5_000;
-const NAMED_MAX = 10;
+const SHOWN_MAX = 10;
 /** An interrupted run is retried soon, so an older receipt may be from a rehearsal. */
 const AGE_MAX_MS = 3_600_000;
 /** The maximum number of sequences on a Rust tsoracle server. */
@@ -37,8 +37,8 @@ export interface TakeoverFlags extends ConnectionFlags {
   readonly callersAreStopped?: boolean;
 }
 
-export async function takeOver(flags: TakeoverFlags): Promise<void> {
-  const keys = await keysOf(flags);
+export async function runTakeover(flags: TakeoverFlags): Promise<void> {
+  const keys = await resolveKeys(flags);
   if (flags.callersAreStopped !== true)
     throw usageError(
       "the old cluster must not serve any client once the takeover starts: stop all its clients permanently, then add --callers-are-stopped. No request was sent",
@@ -51,7 +51,7 @@ export async function takeOver(flags: TakeoverFlags): Promise<void> {
     const missing = keys.filter((key) => !answers.next.has(key));
     if (missing.length > 0 || !answers.isComplete) {
       receipt.add({ from: flags.endpoints });
-      await withClient(flags, (client) => ask(client, receipt, missing));
+      await withClient(flags, (client) => queryCluster(client, receipt, missing));
       await receipt.complete();
     }
     await report(flags, answers, { asked: missing.length, keys });
@@ -61,7 +61,7 @@ export async function takeOver(flags: TakeoverFlags): Promise<void> {
   }
 }
 
-async function keysOf({ keys, sequences }: TakeoverFlags): Promise<readonly string[]> {
+async function resolveKeys({ keys, sequences }: TakeoverFlags): Promise<readonly string[]> {
   if ((keys === undefined) === sequences)
     throw usageError(
       "specify --keys FILE with the keys of all sequences (an unlisted sequence restarts at 0), or --no-sequences if the old cluster has none",
@@ -85,7 +85,11 @@ function checkAge({ receipt: path }: TakeoverFlags, { writtenAtMs }: Receipt): v
   );
 }
 
-async function ask(client: OracleClient, receipt: Receipt, keys: readonly string[]): Promise<void> {
+async function queryCluster(
+  client: OracleClient,
+  receipt: Receipt,
+  keys: readonly string[],
+): Promise<void> {
   const progress = new Progress("querying", "sequences");
   let done = 0;
   let latest = receipt.answers.bound?.epoch ?? EPOCH_ZERO;
@@ -93,7 +97,7 @@ async function ask(client: OracleClient, receipt: Receipt, keys: readonly string
     if (epoch > latest) latest = epoch;
   };
   for (const key of keys) {
-    const { start, epoch } = await numberOf(client, receipt, key);
+    const { start, epoch } = await allocateNumber(client, receipt, key);
     receipt.add({ sequence: key, next: `${start}` });
     seen(epoch);
     done += 1;
@@ -101,7 +105,7 @@ async function ask(client: OracleClient, receipt: Receipt, keys: readonly string
   }
   progress.end();
   await receipt.flush();
-  const { highWater, epoch } = await boundOf(client);
+  const { highWater, epoch } = await fetchBound(client);
   seen(epoch);
   receipt.add({ highWaterMs: `${highWater}`, epoch: `${latest}` });
 }
@@ -111,7 +115,7 @@ async function ask(client: OracleClient, receipt: Receipt, keys: readonly string
  * that value.
  * @throws ExitError if the cluster rejects the request, or `ATTEMPTS` responses are lost
  */
-async function numberOf(
+async function allocateNumber(
   client: OracleClient,
   receipt: Receipt,
   key: string,
@@ -142,17 +146,17 @@ async function numberOf(
 }
 
 /** Returns an upper bound on all timestamps and lease bounds of the old cluster. */
-async function boundOf(client: OracleClient): Promise<OldBound> {
+async function fetchBound(client: OracleClient): Promise<OldBound> {
   const { first, epoch } = await client.getTsRange(1);
   const bounds = [physicalMsOf(first), (await client.getSafeFrontier()).physicalMs];
   // A new lease's bound is above all earlier lease bounds, which are above the timestamps.
-  const lease = await leaseOf(client, LEASE_TTL_MS);
+  const lease = await fetchLeaseBound(client, LEASE_TTL_MS);
   if (lease !== undefined) bounds.push(lease);
   return { highWater: Math.max(...bounds), epoch };
 }
 
 /** Acquires a lease and returns its bound, or `undefined` if the cluster has never had leases. */
-async function leaseOf(client: OracleClient, ttlMs: number): Promise<number | undefined> {
+async function fetchLeaseBound(client: OracleClient, ttlMs: number): Promise<number | undefined> {
   try {
     return (await client.acquireLease(`takeover ${randomUUID()}`, { ttlMs })).upperBoundMs;
   } catch (error) {
@@ -161,7 +165,7 @@ async function leaseOf(client: OracleClient, ttlMs: number): Promise<number | un
       return undefined;
     const [, floor] = /outside server bounds \[(\d{1,12}),/.exec(error.detail) ?? [];
     if (floor === undefined || Number(floor) <= ttlMs) throw error;
-    return leaseOf(client, Number(floor));
+    return fetchLeaseBound(client, Number(floor));
   }
 }
 
@@ -194,7 +198,7 @@ async function report(
       ),
       ...(untouched.length === 0
         ? []
-        : [`these sequences had issued no values, so check their keys: ${namesOf(untouched)}`]),
+        : [`these sequences had issued no values, so check their keys: ${formatKeys(untouched)}`]),
       "Next:",
       "1. stop the old cluster permanently: any value that it issues from now on will be issued twice",
       `2. tsoracle import ${receipt} --data-dir NEW-DIRECTORY`,
@@ -203,9 +207,9 @@ async function report(
   );
 }
 
-function namesOf(keys: readonly string[]): string {
-  const named = keys.slice(0, NAMED_MAX).map((key) => JSON.stringify(key));
-  return `${named.join(", ")}${keys.length > NAMED_MAX ? ` and ${keys.length - NAMED_MAX} others` : ""}`;
+function formatKeys(keys: readonly string[]): string {
+  const named = keys.slice(0, SHOWN_MAX).map((key) => JSON.stringify(key));
+  return `${named.join(", ")}${keys.length > SHOWN_MAX ? ` and ${keys.length - SHOWN_MAX} others` : ""}`;
 }
 
 /**
@@ -221,8 +225,10 @@ async function readKeys(path: string): Promise<readonly string[]> {
     if (text.trim() === "") continue;
     const problem = (what: string) => usageError(`${name} line ${line}: ${what}`);
     if (text.includes("\t"))
-      throw problem("the line contains a tab: list one key per line, and write \\t for a tab in a key");
-    const key = unescaped(text, problem);
+      throw problem(
+        "the line contains a tab: list one key per line, and write \\t for a tab in a key",
+      );
+    const key = unescapeKey(text, problem);
     if (encodeUtf8(key).length > KEY_BYTES_MAX)
       throw problem(`the key is longer than ${KEY_BYTES_MAX} bytes`);
     const earlier = lineOf.get(key);

@@ -22,10 +22,16 @@ export function addTakeover(program: Command): void {
     .description("export the state of a Rust tsoracle cluster for migration")
     .addHelpText("after", HELP)
     .option("--keys <file>", "file with the keys of all sequences, or - for standard input")
-    .option("--no-sequences", "the old cluster has no sequences, as with Rust tsoracle's Paxos driver")
+    .option(
+      "--no-sequences",
+      "the old cluster has no sequences, as with Rust tsoracle's Paxos driver",
+    )
     .option("--receipt <file>", "file in which to record the responses", "takeover.receipt")
-    .option("--callers-are-stopped", "confirm that all clients of the old cluster are permanently stopped")
+    .option(
+      "--callers-are-stopped",
+      "confirm that all clients of the old cluster are permanently stopped",
+    )
     .action(async (flags: TakeoverFlags) => {
-      await (await import("./takeover-run.ts")).takeOver(flags);
+      await (await import("./takeover-run.ts")).runTakeover(flags);
     });
 }

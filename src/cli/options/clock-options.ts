@@ -5,7 +5,7 @@ import { option } from "./config.ts";
 import { formatDuration, parseDurationBetween } from "./values.ts";
 
 export interface ClockFlags {
-  /** In ms. */
+  /** The maximum clock jump, in ms. */
   readonly maxClockJump: number;
   readonly acceptClockJump?: boolean;
 }

@@ -17,7 +17,7 @@ const PREFIX = "TSORACLE_";
  * namespace. For a service `tsoracle-client`, they begin with TSORACLE_CLIENT. No option name may
  * have such a suffix.
  */
-const OF_A_SERVICE = /_(?:SERVICE_HOST|SERVICE_PORT(?:_.+)?|PORT(?:_\d+_.+)?)$/;
+const SERVICE_VARIABLE = /_(?:SERVICE_HOST|SERVICE_PORT(?:_.+)?|PORT(?:_\d+_.+)?)$/;
 
 /**
  * The schedule of failures, and the seed for failures that happen with a probability. Both
@@ -109,14 +109,14 @@ export function addDirectoryAlias(command: Command): void {
  * Kubernetes service variable.
  */
 export function unknownVariables(program: Command, names: readonly string[]): readonly string[] {
-  const options = everyOption(program);
+  const options = collectOptions(program);
   const known = new Set([
     FAILPOINTS,
     FAILPOINTS_SEED,
     ...options.flatMap((each) => each.envVar ?? []),
   ]);
   return names
-    .filter((name) => name.startsWith(PREFIX) && !known.has(name) && !OF_A_SERVICE.test(name))
+    .filter((name) => name.startsWith(PREFIX) && !known.has(name) && !SERVICE_VARIABLE.test(name))
     .map((name) => {
       const flag = options.find((each) => environmentName(each) === name)?.long;
       const why =
@@ -223,10 +223,10 @@ export function suggestion(name: string, known: Iterable<string>): string {
 }
 
 /** Returns the options of the command and of all its subcommands. */
-function everyOption(command: Command): readonly Option[] {
+function collectOptions(command: Command): readonly Option[] {
   return [
     ...command.options,
-    ...command.commands.flatMap((inner) => everyOption(inner as Command)),
+    ...command.commands.flatMap((inner) => collectOptions(inner as Command)),
   ];
 }
 

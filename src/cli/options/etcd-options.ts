@@ -4,7 +4,7 @@ import { readFile } from "node:fs/promises";
 import type { Command, Option } from "commander";
 import { messageOf } from "../../base/errors.ts";
 import { usageError } from "../../base/exit-codes.ts";
-import type { EtcdPlace } from "../../recovery/state/etcd.ts";
+import type { EtcdLocation } from "../../recovery/state/etcd.ts";
 import type { EtcdAccess } from "../../stores/etcd/options.ts";
 import { readInput } from "../io/input-files.ts";
 import { option } from "./config.ts";
@@ -40,10 +40,10 @@ export function addEtcdOptions(
         "prefix of the oracle's keys; no other application may write under it",
       ).default("/tsoracle/"),
     )
+    .addOption(option("--etcd-user <name>", "etcd user with read and write access to the prefix"))
     .addOption(
-      option("--etcd-user <name>", "etcd user with read and write access to the prefix"),
+      option("--etcd-password-file <file>", "file that contains the password of --etcd-user"),
     )
-    .addOption(option("--etcd-password-file <file>", "file that contains the password of --etcd-user"))
     .addOption(
       option("--etcd-ca <file>", "PEM CA certificates for verifying etcd; enables TLS to etcd"),
     )
@@ -52,7 +52,7 @@ export function addEtcdOptions(
 }
 
 /** @throws ExitError that identifies the invalid option */
-export async function etcdOptions(flags: EtcdFlags): Promise<EtcdPlace> {
+export async function etcdOptions(flags: EtcdFlags): Promise<EtcdLocation> {
   const { etcdEndpoints, etcdPrefix, etcdUser, etcdPasswordFile } = flags;
   if (etcdEndpoints === undefined)
     throw usageError("--etcd-endpoints HOST:PORT,HOST:PORT,HOST:PORT is required");
@@ -75,7 +75,9 @@ async function readPassword(path: string): Promise<string> {
   const text = Buffer.from(await readInput(path, PASSWORD_MAX)).toString("utf8");
   const password = text.replace(/^\uFEFF/, "").replace(/\r?\n$/, "");
   if (password === "" || /[\r\n\0]/.test(password))
-    throw usageError(`--etcd-password-file ${path} must contain the password as a single line of UTF-8`);
+    throw usageError(
+      `--etcd-password-file ${path} must contain the password as a single line of UTF-8`,
+    );
   return password;
 }
 

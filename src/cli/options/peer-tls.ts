@@ -7,7 +7,7 @@ import type { Logger } from "../../base/logger.ts";
 import { serverNames } from "../../net/tls.ts";
 import type { GrpcTransport } from "../../paxos/transport/grpc.ts";
 import { type PeerTls, peerContext } from "../../paxos/transport/peer-certificate.ts";
-import { useRenewals } from "./renewal.ts";
+import { watchRenewals } from "./renewal.ts";
 import { type PeerTlsFlags, readPem } from "./tls.ts";
 
 /** The extended key usages serverAuth and clientAuth. */
@@ -47,7 +47,7 @@ export async function readPeerTls(
     tls: { cert: certPem, key: keyPem, ca: caPem },
     host,
   };
-  const problem = problemOf(files);
+  const problem = findProblem(files);
   if (problem !== undefined) throw usageError(problem);
   return files;
 }
@@ -69,7 +69,7 @@ export function reloadPeerTlsOnChange(
   transport: GrpcTransport,
   logger: Logger,
 ): () => void {
-  return useRenewals({
+  return watchRenewals({
     files: new Map([
       [paths.cert, Buffer.from(tls.cert)],
       [paths.key, Buffer.from(tls.key)],
@@ -82,7 +82,7 @@ export function reloadPeerTlsOnChange(
         key: contentsOf(paths.key),
         ca: contentsOf(paths.ca),
       };
-      const problem = problemOf({ paths, tls: renewed, host });
+      const problem = findProblem({ paths, tls: renewed, host });
       if (problem !== undefined) throw new Error(problem);
       transport.renewTls(renewed);
     },
@@ -96,7 +96,7 @@ export function reloadPeerTlsOnChange(
 }
 
 /** Returns a locally detectable reason why every peer would reject the certificate, if any. */
-function problemOf({ paths: { cert, key, ca }, tls, host }: PeerTlsFiles): string | undefined {
+function findProblem({ paths: { cert, key, ca }, tls, host }: PeerTlsFiles): string | undefined {
   try {
     peerContext(tls);
   } catch (error) {

@@ -25,7 +25,7 @@ export interface Renewal extends Pick<WatchedFilesOptions, "files"> {
 const inUse = new Set<{ readonly path: string; readonly files: WatchedFiles }>();
 
 /** Reloads the certificates immediately and logs the result. Called on SIGHUP. */
-export async function renewNow(logger: Logger): Promise<void> {
+export async function reloadCertificates(logger: Logger): Promise<void> {
   const checks = await Promise.all(
     [...inUse].map(async ({ path, files }) => ({ path, check: await files.checkAgain() })),
   );
@@ -49,7 +49,7 @@ export async function renewNow(logger: Logger): Promise<void> {
 }
 
 /** Starts watching for renewed files and for expiry. Returns a function that stops both. */
-export function useRenewals(renewal: Renewal): () => void {
+export function watchRenewals(renewal: Renewal): () => void {
   const { files, cert, use, logger, event, option, renewed, refused } = renewal;
   let current = files.get(cert) ?? new Uint8Array();
   const watched = new WatchedFiles({

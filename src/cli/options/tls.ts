@@ -8,7 +8,7 @@ import { usageError } from "../../base/exit-codes.ts";
 import type { Logger } from "../../base/logger.ts";
 import type { OracleServer, TlsOptions } from "../../server/server.ts";
 import { option } from "./config.ts";
-import { useRenewals } from "./renewal.ts";
+import { watchRenewals } from "./renewal.ts";
 
 export interface ServerTlsFlags {
   readonly tlsCert?: string;
@@ -72,7 +72,7 @@ export function reloadTlsOnChange(
     [tlsKey, tls.key],
   ]);
   if (tlsClientCa !== undefined && tls.clientCa !== undefined) files.set(tlsClientCa, tls.clientCa);
-  return useRenewals({
+  return watchRenewals({
     files,
     cert: tlsCert,
     use: (contentsOf) => {
@@ -87,7 +87,8 @@ export function reloadTlsOnChange(
     event: "tls",
     option: "tlsCert",
     renewed: "new connections use the renewed certificate",
-    refused: "the TLS files have changed but cannot be used; the server keeps using the previous files",
+    refused:
+      "the TLS files have changed but cannot be used; the server keeps using the previous files",
   });
 }
 

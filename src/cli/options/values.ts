@@ -100,6 +100,6 @@ export function parseAddress(text: string): string {
 }
 
 /** Yields `count` consecutive numbers, starting at `start`. */
-export function* valuesOf(start: bigint, count: number): Iterable<bigint> {
+export function* generateValues(start: bigint, count: number): Iterable<bigint> {
   for (let i = 0; i < count; i++) yield start + BigInt(i);
 }

@@ -22,8 +22,7 @@ export interface ConnectionFlags {
 }
 
 const DEFAULT_ENDPOINTS: readonly string[] = ["127.0.0.1:50551"];
-const ENDPOINTS =
-  "HOST:PORT of one or more nodes; separate them with commas or repeat the option";
+const ENDPOINTS = "HOST:PORT of one or more nodes; separate them with commas or repeat the option";
 
 function endpointsOption(): Option {
   return option("--endpoint, --endpoints <list>", ENDPOINTS).default(

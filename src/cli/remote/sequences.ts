@@ -14,7 +14,7 @@ const PAGE = 1_000;
 /** The maximum number of calls in flight. */
 const PARALLEL = 256;
 /** The maximum number of rejected lines that an error lists. */
-const NAMED_MAX = 10;
+const SHOWN_MAX = 10;
 
 export interface BatchResult {
   /** The number of sequences that this run set. */
@@ -34,10 +34,10 @@ export async function initSequences(
   name: string,
   lines: readonly SequenceLine[],
 ): Promise<BatchResult> {
-  const open = await checked(calls, name, lines);
+  const open = await validateLines(calls, name, lines);
   let set = 0;
   try {
-    await inParallel("setting", open, async ({ line, key, next }) => {
+    await runConcurrently("setting", open, async ({ line, key, next }) => {
       const reply = await calls.call("ensureSeq", { key, first: next });
       if (reply.type === "status") {
         // An attempt whose response was lost may have set the sequence, and a client may have used
@@ -61,16 +61,16 @@ export async function initSequences(
  * Validates the lines, and returns those whose sequences still need to be set.
  * @throws ExitError if a line cannot be applied.
  */
-async function checked(
+async function validateLines(
   calls: LeaderCalls,
   name: string,
   lines: readonly SequenceLine[],
 ): Promise<readonly SequenceLine[]> {
-  const asked = await calls.value("status", {});
+  const status = await calls.value("status", {});
   const known =
-    asked.sequences < lines.length
-      ? await listedStates(calls, name, lines)
-      : await statesOf(calls, name, lines);
+    status.sequences < lines.length
+      ? await listStates(calls, name, lines)
+      : await peekStates(calls, name, lines);
   const refused = lines.flatMap(({ line, key, next }) => {
     const found = known.get(key);
     if (found === undefined || found.first === next || found.next === found.first) return [];
@@ -79,8 +79,8 @@ async function checked(
     ];
   });
   if (refused.length > 0) {
-    const named = refused.slice(0, NAMED_MAX).join("\n");
-    const others = refused.length > NAMED_MAX ? `\nand ${refused.length - NAMED_MAX} others` : "";
+    const named = refused.slice(0, SHOWN_MAX).join("\n");
+    const others = refused.length > SHOWN_MAX ? `\nand ${refused.length - SHOWN_MAX} others` : "";
     throw new ExitError(
       EXIT.notApplied,
       `${named}${others}\n${refused.length} of ${lines.length} lines were rejected, and nothing was changed`,
@@ -101,13 +101,13 @@ async function checked(
 }
 
 /** Fetches the listed sequences that already exist. */
-async function statesOf(
+async function peekStates(
   calls: LeaderCalls,
   name: string,
   lines: readonly SequenceLine[],
 ): Promise<ReadonlyMap<string, Sequence>> {
   const known = new Map<string, Sequence>();
-  await inParallel("checking", lines, async ({ line, key }) => {
+  await runConcurrently("checking", lines, async ({ line, key }) => {
     const reply = await calls.call("peekSeq", { key });
     if (reply.type === "answer" && reply.value.sequence !== undefined)
       known.set(key, reply.value.sequence);
@@ -119,8 +119,8 @@ async function statesOf(
   return known;
 }
 
-/** Like `statesOf`, but lists all sequences. Faster if the server has fewer than the file. */
-async function listedStates(
+/** Like `peekStates`, but lists all sequences. Faster if the server has fewer than the file. */
+async function listStates(
   calls: LeaderCalls,
   name: string,
   lines: readonly SequenceLine[],
@@ -130,18 +130,18 @@ async function listedStates(
   for await (const page of listSequences(calls))
     for (const sequence of page) if (keys.has(sequence.key)) known.set(sequence.key, sequence);
   // Servers limit the key length. If the longest key is accepted, all keys are.
-  const longest = lines.reduce((a, b) => (bytesOf(b.key) > bytesOf(a.key) ? b : a));
-  await statesOf(calls, name, [longest]);
+  const longest = lines.reduce((a, b) => (byteLength(b.key) > byteLength(a.key) ? b : a));
+  await peekStates(calls, name, [longest]);
   return known;
 }
 
-const bytesOf = (key: string): number => Buffer.byteLength(key);
+const byteLength = (key: string): number => Buffer.byteLength(key);
 
 /**
  * Runs `work` for each line with bounded concurrency, and shows progress. After a failure, no
  * further work is started.
  */
-async function inParallel(
+async function runConcurrently(
   label: string,
   lines: readonly SequenceLine[],
   work: (line: SequenceLine) => Promise<void>,

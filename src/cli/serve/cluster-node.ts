@@ -121,7 +121,7 @@ async function openStorage(
 ): Promise<{ readonly storage: LogStorage } & PeerPort> {
   const { node, address, join, dataDir } = membership;
   // Validate the flags first, so that invalid flags do not create a directory.
-  if (!(await isLogDirectory(nodeDisk, dataDir))) await peerPort(flags, address);
+  if (!(await isLogDirectory(nodeDisk, dataDir))) await resolvePeerPort(flags, address);
   if (flags.moveFrom !== undefined) {
     const { moveFrom } = await import("../../recovery/move-from.ts");
     await moveFrom({ from: flags.moveFrom, membership, engine: flags.storage, logger });
@@ -135,7 +135,7 @@ async function openStorage(
     logger.warn({ event: "storage-opened", directory: dataDir }, repair);
   try {
     const known = addressOf(membersOn(storage) ?? [], storage.node);
-    return { storage, ...(await peerPort(flags, known === "" ? address : known)) };
+    return { storage, ...(await resolvePeerPort(flags, known === "" ? address : known)) };
   } catch (error) {
     await storage.close();
     throw error;
@@ -153,7 +153,7 @@ interface PeerPort {
 }
 
 /** @throws ExitError if peers would reject the certificate, or the port would be unprotected. */
-async function peerPort(flags: ServePaxosFlags, address: string): Promise<PeerPort> {
+async function resolvePeerPort(flags: ServePaxosFlags, address: string): Promise<PeerPort> {
   const { peerListen = address } = flags;
   checkPeerListen(peerListen, flags);
   return { peerListen, tls: await readPeerTls(flags, hostOf(address)) };

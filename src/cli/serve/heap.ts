@@ -8,31 +8,31 @@ import {
 import { getHeapStatistics, setFlagsFromString } from "node:v8";
 
 const FLAG = "--heap-growing-percent";
-const ROOM_BYTES = 64 * 1024 * 1024;
+const HEADROOM_BYTES = 64 * 1024 * 1024;
 
 /**
- * Lets the heap double between major collections, and a small heap grow by `ROOM_BYTES`, unless
+ * Lets the heap double between major collections, and a small heap grow by `HEADROOM_BYTES`, unless
  * Node was started with the flag. V8 counts new buffers against the heap's headroom, but sizes the
  * headroom only from the object allocation rate. A node that replicates large entries would
  * otherwise get 8 MiB of headroom, and spend a fifth of its time on two major collections per
  * second.
  */
-export function leaveRoomForBuffers(): void {
-  const isChosen = process.execArgv.some((flag) => flag.replaceAll("_", "-").startsWith(FLAG));
-  if (isChosen) return;
-  const chooseRoom = (): void =>
+export function tuneHeapGrowth(): void {
+  const isSetByUser = process.execArgv.some((flag) => flag.replaceAll("_", "-").startsWith(FLAG));
+  if (isSetByUser) return;
+  const updateHeadroom = (): void =>
     setFlagsFromString(`${FLAG}=${growingPercent(getHeapStatistics().used_heap_size)}`);
-  chooseRoom();
+  updateHeadroom();
   new PerformanceObserver((collections) => {
-    if (collections.getEntries().some(isOfWholeHeap)) chooseRoom();
+    if (collections.getEntries().some(isMajorCollection)) updateHeadroom();
   }).observe({ type: "gc" });
 }
 
 export function growingPercent(heapBytes: number): number {
-  return Math.max(100, Math.min(400, Math.round((100 * ROOM_BYTES) / heapBytes)));
+  return Math.max(100, Math.min(400, Math.round((100 * HEADROOM_BYTES) / heapBytes)));
 }
 
-function isOfWholeHeap(collection: PerformanceEntry): boolean {
+function isMajorCollection(collection: PerformanceEntry): boolean {
   const { detail } = collection as { readonly detail?: NodeGCPerformanceDetail };
   return detail?.kind === constants.NODE_PERFORMANCE_GC_MAJOR;
 }

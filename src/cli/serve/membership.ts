@@ -31,20 +31,20 @@ const WAIT = "wait";
 export function resolveMembership(flags: ServePaxosFlags): Membership {
   const through = flags.join === undefined ? undefined : readMembers(flags.join);
   const isFounder = flags.peers !== undefined || flags.nodeId !== undefined || !through;
-  const place = isFounder ? founderOf(flags) : joinerOf(flags);
-  const address = reachable("--peer-advertise", flags.peerAdvertise ?? place.address);
+  const addresses = isFounder ? resolveFounder(flags) : resolveJoiner(flags);
+  const address = requireReachable("--peer-advertise", flags.peerAdvertise ?? addresses.address);
   return {
-    ...place,
+    ...addresses,
     address,
-    endpoint: reachable("--advertise", flags.advertise ?? place.endpoint),
+    endpoint: requireReachable("--advertise", flags.advertise ?? addresses.endpoint),
     join: through && { through, address },
     dataDir: required("--data-dir <dir>", flags.dataDir),
   };
 }
 
-type Place = Omit<Membership, "join" | "dataDir">;
+type Addresses = Omit<Membership, "join" | "dataDir">;
 
-function founderOf(flags: ServePaxosFlags): Place {
+function resolveFounder(flags: ServePaxosFlags): Addresses {
   const form = "1=HOST:PORT,2=HOST:PORT,3=HOST:PORT";
   const node = required("--node-id <n>", flags.nodeId) as NodeId;
   const peers = readNodeList("--peers", required(`--peers ${form}`, flags.peers), node);
@@ -82,7 +82,7 @@ export function listedEndpoint(
 }
 
 /** A joining node has no lists. It sends its own addresses to the other nodes. */
-function joinerOf(flags: ServePaxosFlags): Place {
+function resolveJoiner(flags: ServePaxosFlags): Addresses {
   const listen = required("--listen HOST:PORT", flags.listen);
   return {
     node: undefined,
@@ -114,7 +114,7 @@ function isReachable(address: string): boolean {
 }
 
 /** @throws ExitError for an address that other machines cannot use */
-function reachable(flag: string, address: string): string {
+function requireReachable(flag: string, address: string): string {
   if (isReachable(address)) return address;
   throw usageError(
     `other machines cannot reach this node at ${address}: add ${flag} HOST:PORT with its real address`,

@@ -61,7 +61,10 @@ export function addServeOptions(command: Command, listen: Option): Command {
   return command
     .hook("preAction", keepStopSignals)
     .addOption(
-      option("--config <file>", "JSON configuration file; its keys are the option names without the leading dashes"),
+      option(
+        "--config <file>",
+        "JSON configuration file; its keys are the option names without the leading dashes",
+      ),
     )
     .addOption(listen.argParser(parseAddress))
     .addOption(
@@ -99,13 +102,18 @@ export function addServeOptions(command: Command, listen: Option): Command {
       ),
     )
     .addOption(limit("--max-seq-keys <n>", "maximum number of sequences", "maxKeys"))
-    .addOption(limit("--max-seq-count <n>", "maximum number of sequence values per block", "maxCount"))
+    .addOption(
+      limit("--max-seq-count <n>", "maximum number of sequence values per block", "maxCount"),
+    )
     .addOption(
       limit("--max-seq-batch-keys <n>", "maximum number of sequences per batch", "maxBatchKeys"),
     )
     .addOption(limit("--max-leases <n>", "maximum number of concurrent leases", "maxLeases"))
     .addOption(
-      option("--claims-max <n>", "maximum number of stored claims (idempotency keys of sequence requests)")
+      option(
+        "--claims-max <n>",
+        "maximum number of stored claims (idempotency keys of sequence requests)",
+      )
         .argParser(parseWhole(1, 10_000_000))
         .default(1_000_000),
     )
@@ -118,11 +126,16 @@ export function addServeOptions(command: Command, listen: Option): Command {
       ),
     )
     .addOption(
-      option("--sessions-max <n>", "maximum number of client sessions, which make sequence requests safe to retry")
+      option(
+        "--sessions-max <n>",
+        "maximum number of client sessions, which make sequence requests safe to retry",
+      )
         .argParser(parseWhole(0, 1_000_000))
         .default(100_000),
     )
-    .addOption(option("--tls-cert <file>", "PEM certificate of this server; enables TLS for clients"))
+    .addOption(
+      option("--tls-cert <file>", "PEM certificate of this server; enables TLS for clients"),
+    )
     .addOption(option("--tls-key <file>", "PEM private key for --tls-cert"))
     .addOption(
       option(
@@ -193,10 +206,10 @@ export async function readServeFlags<Flags extends Omit<ServeFlags, "listen">>(
 function duration(
   flags: string,
   description: string,
-  standard: string,
+  defaultValue: string,
   parse: (text: string) => number,
 ): Option {
-  return option(flags, description).argParser(parse).default(parse(standard), standard);
+  return option(flags, description).argParser(parse).default(parse(defaultValue), defaultValue);
 }
 
 function parseRetention(text: string): number {
@@ -207,9 +220,9 @@ function parseRetention(text: string): number {
 
 function limit(flags: string, description: string, name: keyof OracleLimits): Option {
   const { from, through } = LIMIT_RANGES[name];
-  const standard = DEFAULT_LIMITS[name];
+  const defaultValue = DEFAULT_LIMITS[name];
   return option(
     flags,
-    `${description}; can be raised but never lowered (default: ${standard})`,
+    `${description}; can be raised but never lowered (default: ${defaultValue})`,
   ).argParser(parseWhole(from, through));
 }

@@ -67,7 +67,10 @@ export function addServePaxos(serveCommand: Command): void {
         .default(10, "10ms"),
     )
     .addOption(
-      option("--storage <engine>", "storage engine for the log; cannot be changed after the first start")
+      option(
+        "--storage <engine>",
+        "storage engine for the log; cannot be changed after the first start",
+      )
         .choices(["wal", "rocksdb"])
         .default("wal"),
     )
@@ -77,7 +80,9 @@ export function addServePaxos(serveCommand: Command): void {
         "create a cluster from the --state-dir of a stopped `serve file`, which can then never serve from that directory again; ignored once the move is complete",
       ),
     )
-    .addOption(new Option("--init", "allow a --peers list with a single node to form a new cluster"));
+    .addOption(
+      new Option("--init", "allow a --peers list with a single node to form a new cluster"),
+    );
   addPeerTlsOptions(
     command,
     "PEM certificate of this node for peer connections; must be valid for the host of its address in --peers",

@@ -11,11 +11,11 @@ import type { LogStatus } from "../../server/shared/log-status.ts";
 import { exitCodeOf } from "../io/exit-codes.ts";
 import { createLogger } from "../io/logger.ts";
 import { exitBy, onReloadSignal, onStopSignals } from "../io/signals.ts";
-import { droppedLogLines, say } from "../io/standard-streams.ts";
-import { renewNow } from "../options/renewal.ts";
+import { droppedLogLines, printLine } from "../io/standard-streams.ts";
+import { reloadCertificates } from "../options/renewal.ts";
 import { readTls, reloadTlsOnChange } from "../options/tls.ts";
 import { enableFailpoints } from "./failpoints.ts";
-import { leaveRoomForBuffers } from "./heap.ts";
+import { tuneHeapGrowth } from "./heap.ts";
 import { METRICS_LISTEN_DEFAULT, type ServeFlags } from "./options.ts";
 
 /** The timeout for the leadership handover, and the minimum timeout for closing the backend. */
@@ -46,9 +46,9 @@ export async function runServer(
   flags: ServeFlags,
   openBackend: (logger: Logger) => Promise<Backend>,
 ): Promise<void> {
-  leaveRoomForBuffers();
+  tuneHeapGrowth();
   const logger = createLogger(flags.log.level, flags.log.ignored);
-  onReloadSignal(() => void renewNow(logger));
+  onReloadSignal(() => void reloadCertificates(logger));
   const tls = await readTls(flags);
   const monitoring = await openMonitoring(flags, logger);
   try {
@@ -134,9 +134,9 @@ async function runUntilEnd(
     // A server in a cluster may never become leader, but can already redirect clients, so it prints
     // its address now. A single server prints its address once it can serve.
     const isAlone = handOver === undefined;
-    if (!isAlone) say(`serving on ${server.address}`);
+    if (!isAlone) printLine(`serving on ${server.address}`);
     for await (const state of server.states())
-      if (isAlone && state.type === "serving") say(`serving on ${server.address}`);
+      if (isAlone && state.type === "serving") printLine(`serving on ${server.address}`);
     await server.done;
   } finally {
     onClosing();

@@ -30,7 +30,10 @@ export function addServe(program: Command): void {
         "refuse to start if the directory contains no data, instead of starting from zero",
       ),
     );
-  const listen = option("--listen <host:port>", "address to listen on for clients; port 0 picks a free port");
+  const listen = option(
+    "--listen <host:port>",
+    "address to listen on for clients; port 0 picks a free port",
+  );
   addServeOptions(file, listen.default("127.0.0.1:50551")).action(
     async (_: unknown, command: Command) => {
       const flags = await readServeFlags<ServeFileFlags>(command);
@@ -60,7 +63,9 @@ interface InitFlags {
 export function addInit(program: Command): void {
   program
     .command("init")
-    .description("create a data directory for a single server whose timestamps start above a given time")
+    .description(
+      "create a data directory for a single server whose timestamps start above a given time",
+    )
     .addOption(option("--state-dir <dir>", "directory to create").default(STATE_DIR))
     .addOption(
       new Option(

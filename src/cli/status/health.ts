@@ -39,7 +39,7 @@ export interface ClusterReport {
   readonly summary: string;
   /** One sentence for each problem that neither the summary nor the table of nodes shows. */
   readonly findings: readonly string[];
-  /** In the order in which the endpoints were given. */
+  /** The nodes, in the order in which their endpoints were given. */
   readonly nodes: readonly NodeReport[];
   /** Present if the servers keep their state in an external store, such as etcd. */
   readonly store?: SeenStore | undefined;
@@ -81,7 +81,7 @@ interface Cluster {
 export function readCluster(responses: readonly NodeResponse[]): ClusterReport {
   const responded = responses.filter((response) => response.type === "responded");
   const unreachable = responses.filter((response) => response.type === "unreachable");
-  const clusters = clustersOf(responded);
+  const clusters = describeClusters(responded);
   if (clusters.length > 1) {
     // Leaders and lags of different clusters cannot be compared.
     const nodes = responses.map((response) => ({
@@ -98,27 +98,27 @@ export function readCluster(responses: readonly NodeResponse[]): ClusterReport {
     };
   }
   const logs = responded.flatMap(({ status }) => status.log ?? []);
-  const reported = newestLeader(responded);
+  const reported = findNewestLeader(responded);
   const leaderResponse =
     reported &&
     responded.find((response) => isLeader(reported, response.endpoint, response.status.log?.node));
   const leader =
-    leaderResponse === undefined && isLeaderCutOff(logs, reported) ? undefined : reported;
+    leaderResponse === undefined && isLeaderPartitioned(logs, reported) ? undefined : reported;
   const members =
     (leaderResponse ?? responded.find(({ status }) => status.log?.members.length))?.status.log
       ?.members ?? [];
   const cluster: Cluster = { responded, unreachable, leader, leaderResponse, logs, members };
 
-  const trouble = findOutage(cluster);
-  const store = storeOf(cluster);
+  const outage = findOutage(cluster);
+  const store = selectStore(cluster);
   const findings = [
-    ...allFindings(cluster),
+    ...collectFindings(cluster),
     ...(store?.warnings ?? [])
       .filter(({ severity }) => severity !== StoreWarning_Severity.SEVERITY_NOTE)
       .map(({ problem, advice }) => `${problem}. ${advice}`),
   ];
   const health =
-    trouble !== undefined
+    outage !== undefined
       ? "down"
       : unreachable.length > 0 || findings.length > 0
         ? "degraded"
@@ -133,12 +133,12 @@ export function readCluster(responses: readonly NodeResponse[]): ClusterReport {
       lag: node === undefined ? undefined : lagOf(cluster, node),
     };
   });
-  const summary = `${health}: ${trouble ?? servedBy(cluster)}`;
+  const summary = `${health}: ${outage ?? describeService(cluster)}`;
   return { health, summary, findings, nodes, store };
 }
 
 /** Returns the store status that the leader reports, or else the most recent one. */
-function storeOf({ responded, leaderResponse }: Cluster): SeenStore | undefined {
+function selectStore({ responded, leaderResponse }: Cluster): SeenStore | undefined {
   const seen = responded.flatMap(({ endpoint, status: { store } }) =>
     store === undefined ? [] : [{ ...store, seenBy: endpoint }],
   );
@@ -154,7 +154,7 @@ function nodeIdOf(response: NodeResponse): number | undefined {
  * Leaders and followers report the leader that they know, with its epoch. The highest epoch belongs
  * to the newest leader.
  */
-function newestLeader(responded: readonly Responded[]): Leader | undefined {
+function findNewestLeader(responded: readonly Responded[]): Leader | undefined {
   let newest: Leader | undefined;
   for (const { endpoint, status } of responded) {
     const epoch = epochOf(status);
@@ -186,7 +186,7 @@ function isLeader(leader: Leader, endpoint: string, node: number | undefined): b
 }
 
 /** Whether the nodes have the leader as a peer, but none of them reaches it. */
-function isLeaderCutOff(logs: readonly LogStatus[], leader: Leader | undefined): boolean {
+function isLeaderPartitioned(logs: readonly LogStatus[], leader: Leader | undefined): boolean {
   const isPeer = logs.some(({ peers }) => peers.some(({ node }) => node === leader?.node));
   return isPeer && !logs.some((log) => reaches(log, leader?.node));
 }
@@ -202,7 +202,7 @@ function findOutage(cluster: Cluster): string | undefined {
     leader !== undefined &&
     leaderResponse === undefined &&
     unreachable.some(({ endpoint }) => endpoint === endpointOf(cluster, leader));
-  if (isSilent) return `${servedBy(cluster)}, but does not answer`;
+  if (isSilent) return `${describeService(cluster)}, but does not answer`;
   return whyDown({
     leader: leader && {
       name: nameOfLeader(leader),
@@ -218,7 +218,7 @@ function findOutage(cluster: Cluster): string | undefined {
  * Describes each cluster that the nodes belong to. A serving server without a log counts as a
  * separate cluster.
  */
-function clustersOf(responded: readonly Responded[]): readonly string[] {
+function describeClusters(responded: readonly Responded[]): readonly string[] {
   const members = new Map<string, string[]>();
   for (const response of responded) {
     const id = response.status.log?.clusterId;
@@ -232,7 +232,7 @@ function clustersOf(responded: readonly Responded[]): readonly string[] {
 }
 
 /** Summarises a cluster that is serving. */
-function servedBy(cluster: Cluster): string {
+function describeService(cluster: Cluster): string {
   const { leader, leaderResponse, members, responded } = cluster;
   if (leaderResponse === undefined)
     return `${nameOfLeader(leader)} leads, according to ${list(responded.map(nameOf))}`;
@@ -280,7 +280,7 @@ function lagOf(
   return mayBeUnreachable || !peer?.connected ? undefined : peer.lag;
 }
 
-function allFindings(cluster: Cluster): readonly string[] {
+function collectFindings(cluster: Cluster): readonly string[] {
   const { logs, leaderResponse, responded } = cluster;
   // All nodes have the same claims, so one finding is enough.
   const { claims, maxClaims } = (leaderResponse ?? responded[0])?.status ?? {};

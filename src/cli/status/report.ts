@@ -11,7 +11,7 @@ import {
   type StoreStatus,
   StoreWarning_Severity,
 } from "../../gen/tsoracle/node/v1/node.ts";
-import { aligned } from "../io/columns.ts";
+import { formatColumns } from "../io/columns.ts";
 import { type ClusterReport, isWaiting, type NodeReport, type SeenStore } from "./health.ts";
 
 /** Returns the full report for JSON output, with the field names of the protocol. */
@@ -26,7 +26,7 @@ function nodeDocument({ response, node, leads, lag }: NodeReport): object {
   return {
     endpoint,
     node,
-    role: nameIn(StatusResponse_Role, role),
+    role: enumName(StatusResponse_Role, role),
     leads,
     lag,
     ...status,
@@ -40,7 +40,7 @@ function storeDocument({ warnings, ...store }: StoreStatus): object {
     ...store,
     warnings: warnings.map((each) => ({
       ...each,
-      severity: nameIn(StoreWarning_Severity, each.severity),
+      severity: enumName(StoreWarning_Severity, each.severity),
     })),
   };
 }
@@ -48,14 +48,14 @@ function storeDocument({ warnings, ...store }: StoreStatus): object {
 function logDocument(log: NonNullable<StatusResponse["log"]>): object {
   return {
     ...log,
-    role: nameIn(LogStatus_Role, log.role),
-    diskRoom: nameIn(LogStatus_DiskRoom, log.diskRoom),
-    work: log.work.map((each) => ({ ...each, type: nameIn(SnapshotWork_Type, each.type) })),
+    role: enumName(LogStatus_Role, log.role),
+    diskRoom: enumName(LogStatus_DiskRoom, log.diskRoom),
+    work: log.work.map((each) => ({ ...each, type: enumName(SnapshotWork_Type, each.type) })),
   };
 }
 
 /** Returns the short name of an enum value, such as `follower` for ROLE_FOLLOWER. */
-function nameIn(names: Readonly<Record<string, number>>, value: number): string {
+function enumName(names: Readonly<Record<string, number>>, value: number): string {
   const name = Object.keys(names).find((each) => names[each] === value) ?? "UNRECOGNIZED";
   return name.slice(name.lastIndexOf("_") + 1).toLowerCase();
 }
@@ -79,8 +79,8 @@ export function reportLines({ summary, findings, nodes, store }: ClusterReport):
     summary,
     ...findings.map((each) => `  ${each}`),
     "",
-    ...tableOf(nodes),
-    ...(store === undefined ? [] : ["", ...storeLines(store)]),
+    ...formatTable(nodes),
+    ...(store === undefined ? [] : ["", ...formatStore(store)]),
     ...(remarks.length === 0 ? [] : ["", ...remarks]),
   ];
 }
@@ -93,7 +93,7 @@ const COLUMNS: readonly (readonly [
   [
     "ROLE",
     (_, { role, log }) =>
-      log === undefined ? nameIn(StatusResponse_Role, role) : nameIn(LogStatus_Role, log.role),
+      log === undefined ? enumName(StatusResponse_Role, role) : enumName(LogStatus_Role, log.role),
   ],
   [
     "SERVES",
@@ -103,7 +103,7 @@ const COLUMNS: readonly (readonly [
       return status.role === StatusResponse_Role.ROLE_FOLLOWER ? undefined : "no";
     },
   ],
-  ["EPOCH", (_, { epoch, log }) => log?.ballot ?? epochText(epoch)],
+  ["EPOCH", (_, { epoch, log }) => log?.ballot ?? formatEpoch(epoch)],
   ["DECIDED", (_, { log }) => log?.decidedThrough.toLocaleString("en-US")],
   ["APPLIED", (_, { log }) => log?.appliedThrough.toLocaleString("en-US")],
   ["LAG", ({ lag }) => lag?.toLocaleString("en-US")],
@@ -112,10 +112,10 @@ const COLUMNS: readonly (readonly [
     (_, { highWaterMs }) =>
       highWaterMs === 0n ? undefined : new Date(Number(highWaterMs)).toISOString(),
   ],
-  ["UP", (_, { uptimeSeconds }) => ageText(uptimeSeconds)],
+  ["UP", (_, { uptimeSeconds }) => formatAge(uptimeSeconds)],
 ];
 
-function tableOf(nodes: readonly NodeReport[]): readonly string[] {
+function formatTable(nodes: readonly NodeReport[]): readonly string[] {
   const columns = COLUMNS.filter(([, cell]) =>
     nodes.some(
       (node) =>
@@ -139,34 +139,36 @@ function tableOf(nodes: readonly NodeReport[]): readonly string[] {
     "ENDPOINT",
     ...columns.map(([title]) => title),
   ];
-  return aligned(titles, rows);
+  return formatColumns(titles, rows);
 }
 
-function storeLines({ kind, seenBy, members, warnings }: SeenStore): readonly string[] {
+function formatStore({ kind, seenBy, members, warnings }: SeenStore): readonly string[] {
   const rows = members.map((member) => {
     const { endpoint, problem, leads, version = "-" } = member;
     const start = [leads === true ? "*" : "", endpoint];
-    return problem === undefined ? [...start, version, sizeText(member)] : [...start, problem];
+    return problem === undefined
+      ? [...start, version, formatDatabaseSize(member)]
+      : [...start, problem];
   });
   const notes = warnings.filter(({ severity }) => severity === StoreWarning_Severity.SEVERITY_NOTE);
   return [
     `${kind}, as ${seenBy} sees it:`,
-    ...aligned(["", "MEMBER", "VERSION", "DATABASE"], rows),
+    ...formatColumns(["", "MEMBER", "VERSION", "DATABASE"], rows),
     ...notes.map(({ problem, advice }) => `${problem}. ${advice}`),
   ];
 }
 
-function sizeText({ sizeBytes, quotaBytes, isQuotaAssumed }: StoreMember): string {
+function formatDatabaseSize({ sizeBytes, quotaBytes, isQuotaAssumed }: StoreMember): string {
   if (sizeBytes === undefined) return "-";
   if (quotaBytes === undefined) return formatSize(sizeBytes);
   return `${formatSize(sizeBytes)} of ${formatSize(quotaBytes)}${isQuotaAssumed ? ", if the quota is the default" : ""}`;
 }
 
-function epochText(epoch: Epoch | undefined): string | undefined {
+function formatEpoch(epoch: Epoch | undefined): string | undefined {
   return epoch && (epoch.hi === 0n ? `${epoch.lo}` : `${epoch.hi}.${epoch.lo}`);
 }
 
-function ageText(seconds: number): string {
+function formatAge(seconds: number): string {
   if (seconds < 60) return `${Math.floor(seconds)}s`;
   if (seconds < 3_600) return `${Math.floor(seconds / 60)}m`;
   return seconds < 86_400 ? `${Math.floor(seconds / 3_600)}h` : `${Math.floor(seconds / 86_400)}d`;

@@ -46,7 +46,7 @@ export function widthOf({ cells }: Row): number {
 }
 
 /** Warns about a header that may be data, and about `max(number)` instead of `max(number) + 1`. */
-export function warningsOfHeader(header: Row | undefined): readonly string[] {
+export function collectHeaderWarnings(header: Row | undefined): readonly string[] {
   const name = header?.cells[widthOf(header) - 1] ?? "";
   if (header === undefined || isNextName(name)) return [];
   if (USED_NAME.test(name))

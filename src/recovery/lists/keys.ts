@@ -6,7 +6,7 @@ import type { NamedLines } from "./lines.ts";
 export const GARBLED = "contains U+FFFD, which replaces bytes that are not UTF-8";
 
 /** The maximum number of key pairs that an error lists. */
-const NAMED_MAX = 10;
+const SHOWN_MAX = 10;
 
 /** @throws ExitError with `EXIT.usage` if the list has a garbled key that is not in `stored`. */
 export function refuseGarbledKeys(list: NamedLines, stored: ReadonlyMap<string, unknown>): void {
@@ -48,13 +48,15 @@ export function refuseSimilarKeys(
     const [given, meant] = pair.map((each) =>
       looksAlike ? quoteInAscii(each) : JSON.stringify(each),
     );
-    return [`${name} line ${line}: ${given} is a new key, but the similar stored key ${meant} is not listed`];
+    return [
+      `${name} line ${line}: ${given} is a new key, but the similar stored key ${meant} is not listed`,
+    ];
   });
   if (faults.length === 0) return;
-  const others = faults.length > NAMED_MAX ? [`and ${faults.length - NAMED_MAX} others`] : [];
+  const others = faults.length > SHOWN_MAX ? [`and ${faults.length - SHOWN_MAX} others`] : [];
   throw usageError(
     [
-      ...faults.slice(0, NAMED_MAX),
+      ...faults.slice(0, SHOWN_MAX),
       ...others,
       "These keys differ only by case, padding, quotes, Unicode form or leading zeros. Correct the list, or add --allow-similar-keys if they are different sequences. Nothing was changed",
     ].join("\n"),

@@ -36,7 +36,7 @@ export function sequenceLine(key: string, first: bigint, next: bigint, isFirst =
  */
 export function claimLine(name: string, first: bigint, next: bigint, isFirst: boolean): string {
   const mark = isFirst && name.startsWith("\ufeff") ? "\ufeff" : "";
-  return `${mark}${escaped(name)}\t${first}\t${next}`;
+  return `${mark}${escapeKey(name)}\t${first}\t${next}`;
 }
 
 /**
@@ -49,14 +49,14 @@ export function incompleteLine(error: unknown): string {
   return `${INCOMPLETE}${messageOf(error).replace(/\s+/g, " ")}`;
 }
 
-function escaped(key: string): string {
+function escapeKey(key: string): string {
   return /[\t\n\r\\]/.test(key)
     ? key.replace(/[\t\n\r\\]/g, (character) => `\\${ESCAPES[character]}`)
     : key;
 }
 
 /** Decodes the escapes in a key. */
-export function unescaped(text: string, problem: (what: string) => Error): string {
+export function unescapeKey(text: string, problem: (what: string) => Error): string {
   if (!text.includes("\\")) return text;
   return text.replace(/\\(.?)/gsu, (sequence, name: string) => {
     const character = CHARACTERS.get(name);

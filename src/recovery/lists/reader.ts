@@ -3,9 +3,9 @@ import { encodeUtf8 } from "../../base/encoding/bytes.ts";
 import { U64_MAX } from "../../base/encoding/u64.ts";
 import { usageError } from "../../base/exit-codes.ts";
 import { LIMIT_RANGES } from "../../oracle/rules/limits.ts";
-import { DoubtfulKeys } from "./doubts.ts";
-import { findSections, type Sections, warningsOfHeader, widthOf } from "./header.ts";
-import { type SequenceLine, unescaped } from "./lines.ts";
+import { collectHeaderWarnings, findSections, type Sections, widthOf } from "./header.ts";
+import { type SequenceLine, unescapeKey } from "./lines.ts";
+import { SuspiciousKeys } from "./suspicious-keys.ts";
 import {
   type Problem,
   type Row,
@@ -34,7 +34,7 @@ interface List extends Table, Sections {
 
 const KEY_BYTES_MAX = LIMIT_RANGES.maxKeyBytes.through;
 /** The maximum number of skipped titles that the layout description quotes. */
-const NAMED_MAX = 5;
+const SHOWN_MAX = 5;
 const YEAR = /^(?:19|20)\d\d,/;
 
 /**
@@ -59,9 +59,9 @@ export function readSequenceLines(name: string, bytes: Uint8Array): SequenceFile
   checkIsComplete(list, problem);
   if (header === undefined) checkIsUnambiguous(list, problem);
   const lineOf = new Map<string, number>();
-  const doubts = new DoubtfulKeys(list);
+  const suspicious = new SuspiciousKeys(list);
   const sequences = data.map((row) => {
-    const sequence = sequenceOf(row, list, (what) => problem(row.line, what));
+    const sequence = parseSequence(row, list, (what) => problem(row.line, what));
     const earlier = lineOf.get(sequence.key);
     if (earlier !== undefined)
       throw problem(
@@ -71,13 +71,17 @@ export function readSequenceLines(name: string, bytes: Uint8Array): SequenceFile
     if (lineOf.size === SEQUENCES_MAX)
       throw problem(row.line, `a list may contain at most ${SEQUENCES_MAX} sequences`);
     lineOf.set(sequence.key, row.line);
-    doubts.check(row, sequence.key);
+    suspicious.check(row, sequence.key);
     return sequence;
   });
-  const warnings = [...warningsOfHeader(header), ...warningsOfYears(list), ...doubts.warnings];
+  const warnings = [
+    ...collectHeaderWarnings(header),
+    ...collectYearWarnings(list),
+    ...suspicious.warnings,
+  ];
   return {
     sequences,
-    layout: layoutOf(name, list),
+    layout: describeLayout(name, list),
     warnings: warnings.map((text) => `${name} ${text}`),
   };
 }
@@ -129,14 +133,14 @@ function allValuesMatch({ data }: List, pattern: RegExp): boolean {
 }
 
 /** Only warns, because `seq list` can also print a list whose first values look like years. */
-function warningsOfYears(list: List): readonly string[] {
+function collectYearWarnings(list: List): readonly string[] {
   if (!list.isListing || !allValuesMatch(list, YEAR)) return [];
   return [
     `line ${list.model.line}: ${list.model.cells[1]} is read as a first value. If it is a year that belongs to the key, join the parts of the key into one column`,
   ];
 }
 
-function sequenceOf(row: Row, list: List, problem: (what: string) => Error): SequenceLine {
+function parseSequence(row: Row, list: List, problem: (what: string) => Error): SequenceLine {
   const { width, model, separator } = list;
   const count = widthOf(row);
   const columns = `${count} ${count === 1 ? "column" : "columns"}`;
@@ -149,18 +153,18 @@ function sequenceOf(row: Row, list: List, problem: (what: string) => Error): Seq
       `the line has ${columns}, but line ${model.line} has ${width}: all lines must have the same number of columns`,
     );
   const [cell = "", ...numbers] = row.cells.slice(0, width);
-  const values = numbers.map((text) => wholeNumber(text, adviceFor(row, list), problem));
+  const values = numbers.map((text) => parseValue(text, adviceFor(row, list), problem));
   const [first = 0n, next = first] = values;
   if (next < first) throw problem(`the next value ${next} is below the first value ${first}`);
   // Only programs that write tab-separated lists use backslash escapes.
-  const key = separator === "\t" ? unescaped(cell, problem) : cell;
+  const key = separator === "\t" ? unescapeKey(cell, problem) : cell;
   if (key === "") throw problem("the key is empty");
   if (encodeUtf8(key).length > KEY_BYTES_MAX)
     throw problem(`the key is longer than ${KEY_BYTES_MAX} bytes`);
   return { line: row.line, key, next };
 }
 
-function wholeNumber(text: string, advice: string, problem: (what: string) => Error): bigint {
+function parseValue(text: string, advice: string, problem: (what: string) => Error): bigint {
   const digits = text.trim();
   if (digits === "") throw problem("a value is missing");
   const value = /^\d{1,20}$/.test(digits) ? BigInt(digits) : undefined;
@@ -178,7 +182,7 @@ function adviceFor(row: Row, { model, width }: List): string {
   return "";
 }
 
-function layoutOf(name: string, list: List): string | undefined {
+function describeLayout(name: string, list: List): string | undefined {
   const { separator, titles, header, width } = list;
   const hasEmptyColumn = width === 2 && list.model.cells.length > width;
   if (separator === "\t" && header === undefined && titles.length === 0 && !hasEmptyColumn)
@@ -187,7 +191,7 @@ function layoutOf(name: string, list: List): string | undefined {
   return [
     `${name}: read as ${width === 2 ? "key and next value" : "key, first value and next value"}, separated by ${SEPARATORS.get(separator)}`,
     header === undefined ? "no header" : `${quote(header)} is the header`,
-    ...titles.slice(0, NAMED_MAX).map((title) => `${quote(title)} is a title`),
-    ...(titles.length > NAMED_MAX ? [`${titles.length - NAMED_MAX} more lines are titles`] : []),
+    ...titles.slice(0, SHOWN_MAX).map((title) => `${quote(title)} is a title`),
+    ...(titles.length > SHOWN_MAX ? [`${titles.length - SHOWN_MAX} more lines are titles`] : []),
   ].join("; ");
 }

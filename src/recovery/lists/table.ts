@@ -63,17 +63,17 @@ const FOOTER = /^(?:\((\d+) [\p{L} ]+\)|(\d+) rows? in set(?:, \d+ warnings?)?(?
 /** @throws the error that `problem` creates if the text is not a complete table. */
 export function readTable(text: string, problem: Problem): Table {
   const all = text.split(/\r\n|\n|\r/);
-  const lines = linesWithContent(all, problem);
+  const lines = collectContentLines(all, problem);
   const declared = DECLARATION.exec(lines[0]?.text ?? "")?.[1];
   if (declared !== undefined) lines.shift();
-  const footer = footerOf(lines.at(-1));
+  const footer = parseFooter(lines.at(-1));
   if (footer !== undefined) lines.pop();
   const content = lines.filter(({ text }) => !RULE.test(text));
   const separator = declared ?? findSeparator(content.slice(0, SAMPLE_LINES));
   const isBar = SEPARATORS.get(separator) === "bars";
   const isDrawn = isBar && content.length < lines.length;
   if (isDrawn) checkBoxIsClosed(lines, problem);
-  const inner = isBar ? content.map((line) => withoutBorders(line, separator)) : content;
+  const inner = isBar ? content.map((line) => stripBorders(line, separator)) : content;
   // Programs that draw tables print values verbatim, so quotation marks are part of the key.
   const dialect = { separator, hasQuoting: !isDrawn };
   const rows: Row[] = [];
@@ -82,12 +82,15 @@ export function readTable(text: string, problem: Problem): Table {
   return { separator, isDeclared: declared !== undefined, rows, footer, lastLine: all.length };
 }
 
-function linesWithContent(all: readonly string[], problem: Problem): Line[] {
+function collectContentLines(all: readonly string[], problem: Problem): Line[] {
   const lines: Line[] = [];
   for (const [index, text] of all.entries()) {
     const line = index + 1;
     if (text.length > LINE_LENGTH_MAX)
-      throw problem(line, `the line has ${text.length} characters, but the limit is ${LINE_LENGTH_MAX}`);
+      throw problem(
+        line,
+        `the line has ${text.length} characters, but the limit is ${LINE_LENGTH_MAX}`,
+      );
     if (EMPTY_ROW.test(text)) continue;
     if (text.endsWith("\0"))
       throw problem(line, "the line contains NUL bytes: save the file as UTF-8");
@@ -105,7 +108,7 @@ function linesWithContent(all: readonly string[], problem: Problem): Line[] {
   return lines;
 }
 
-function footerOf(last: Line | undefined): Table["footer"] {
+function parseFooter(last: Line | undefined): Table["footer"] {
   const [, psql, mysql] = FOOTER.exec(last?.text.trim() ?? "") ?? [];
   const count = psql ?? mysql;
   if (last === undefined || count === undefined) return undefined;
@@ -138,7 +141,7 @@ function checkBoxIsClosed(lines: readonly Line[], problem: Problem): void {
     );
 }
 
-function withoutBorders({ line, text }: Line, bar: string): Line {
+function stripBorders({ line, text }: Line, bar: string): Line {
   const trimmed = text.trim();
   const hasBorders = trimmed.startsWith(bar) && trimmed.endsWith(bar);
   return { line, text: hasBorders ? trimmed.slice(1, -1) : text };

@@ -16,9 +16,7 @@ export function decodeText(name: string, bytes: Uint8Array): string {
     return new TextDecoder(encoding, { fatal: true }).decode(bytes);
   } catch {
     if (encoding !== "utf-8") throw usageError(`${name} is not valid ${encoding.toUpperCase()}`);
-    throw usageError(
-      `${name} line ${firstBadLine(bytes)}: invalid UTF-8: save the file as UTF-8`,
-    );
+    throw usageError(`${name} line ${firstBadLine(bytes)}: invalid UTF-8: save the file as UTF-8`);
   }
 }
 

@@ -40,7 +40,7 @@ export class RecoveryCommands {
    * @throws ExitError with `EXIT.usage` if a sequence cannot be raised as planned.
    */
   readonly execute = (epoch: Epoch): readonly Uint8Array[] => {
-    const commands = commandsOf(this.#tables, this.#plan, epoch);
+    const commands = buildCommands(this.#tables, this.#plan, epoch);
     executeAll(this.#tables, commands, epoch);
     return commands.map((command) =>
       frameCodec.encode([{ channel: "oracle", command: commandCodec.encode(command) }]),
@@ -54,7 +54,7 @@ export class RecoveryCommands {
   }
 }
 
-function commandsOf(tables: OracleTables, plan: RestorePlan, epoch: Epoch): OracleCommand[] {
+function buildCommands(tables: OracleTables, plan: RestorePlan, epoch: Epoch): OracleCommand[] {
   const { limits, highWater, raised, created } = plan;
   const now = tables.clock; // Leases expire by this clock, so it must not advance.
   const known = tables.limits ?? DEFAULT_LIMITS;
@@ -64,13 +64,13 @@ function commandsOf(tables: OracleTables, plan: RestorePlan, epoch: Epoch): Orac
       ...{ type: "take-over", epoch, now, limits: known },
       ...{ failoverAdvanceMs: 0, maxClockJumpMs: PHYSICAL_MS_MAX },
     },
-    ...holdCommands(tables, plan, epoch),
+    ...buildHoldCommands(tables, plan, epoch),
     { type: "advance", epoch, now, atLeast: highWater },
     ...(differingLimit(known, limits) === undefined
       ? []
       : [{ type: "raise-limits", epoch, limits } as const]),
     ...unused.map(({ key, first }) => ({ type: "sequence-init", key, first }) as const),
-    ...inCommands(blocksOf(plan)),
+    ...batchIntoCommands(buildBlocks(plan)),
   ];
 }
 
@@ -79,7 +79,7 @@ function commandsOf(tables: OracleTables, plan: RestorePlan, epoch: Epoch): Orac
  * therefore acquired before the high water is raised. A lost lease with a shorter TTL may still
  * have a lower bound.
  */
-function holdCommands(
+function buildHoldCommands(
   tables: OracleTables,
   { limits, leaseTtlMs: ttlMs }: RestorePlan,
   epoch: Epoch,
@@ -129,7 +129,7 @@ export function sequencesIn(command: Uint8Array): readonly string[] {
 }
 
 /** Returns the blocks that consume the values that the lost nodes may have issued. */
-function blocksOf({ raised, limits: { maxCount } }: RestorePlan): readonly BlockRequest[] {
+function buildBlocks({ raised, limits: { maxCount } }: RestorePlan): readonly BlockRequest[] {
   const blocks: BlockRequest[] = [];
   for (const { key, from, first, next } of raised) {
     if (first === next) continue;
@@ -145,7 +145,7 @@ function blocksOf({ raised, limits: { maxCount } }: RestorePlan): readonly Block
 }
 
 /** Puts each block in a separate group, because a group cannot contain a sequence twice. */
-function* inCommands(blocks: readonly BlockRequest[]): Iterable<OracleCommand> {
+function* batchIntoCommands(blocks: readonly BlockRequest[]): Iterable<OracleCommand> {
   for (let at = 0; at < blocks.length; at += COMMAND_BLOCKS)
     yield {
       type: "sequence",

@@ -7,7 +7,7 @@ import { membersOf } from "../../paxos/node/member-addresses.ts";
 import type { StoppedLog } from "../../paxos/storage/log-storage.ts";
 import { newAddressesIn } from "../../paxos/storage/new-addresses.ts";
 import { whoListens } from "../../paxos/transport/outside.ts";
-import { type ProbeOptions, unknownListener } from "../probe.ts";
+import { type ProbeOptions, unknownListenerError } from "../probe.ts";
 
 export interface LostCluster {
   readonly clusterId: string;
@@ -19,7 +19,7 @@ export interface LostCluster {
 }
 
 /** @throws ExitError if this node is not a member, or needs no recovery. */
-export async function membersOn(
+export async function readLostCluster(
   dataDir: string,
   { node, founding, image, engine }: StoppedLog,
 ): Promise<LostCluster> {
@@ -38,7 +38,9 @@ export async function membersOn(
   // Only a restore skips that many rounds, and a restore always creates a wal directory.
   const isRestored = promised.round >= LEADERSHIPS_MAX && engine === "wal";
   if (isAlone && !isRestored)
-    throw usageError(`node ${node} is the only voter of its cluster, so it needs no recovery: start it normally`);
+    throw usageError(
+      `node ${node} is the only voter of its cluster, so it needs no recovery: start it normally`,
+    );
   return { clusterId, members, self, isRecovered: isAlone };
 }
 
@@ -47,7 +49,7 @@ export async function membersOn(
  * member in a configuration that this disk has not seen.
  * @throws ExitError if a process is listening at the address of a member.
  */
-export async function refuseMembers(
+export async function refuseRunningMembers(
   { readTls, oldMachinesAreOff }: ProbeOptions,
   members: readonly Member[],
   own: string,
@@ -62,7 +64,7 @@ export async function refuseMembers(
           `a node is running at ${address}, the address of node ${node}: if its data is intact, the cluster may not need recovery; otherwise stop it. Nothing was changed`,
         );
       if (listener.type === "unknown" && !oldMachinesAreOff)
-        throw unknownListener(
+        throw unknownListenerError(
           `an unidentified process is listening at ${address}, the address of node ${node}: ${listener.reason}`,
         );
     }),

@@ -26,8 +26,8 @@ import type { ProbeOptions } from "../probe.ts";
 import type { Report } from "../report.ts";
 import type { Reporter } from "../reporter.ts";
 import { RecoveryCommands } from "./commands.ts";
-import { type LostCluster, membersOn, refuseMembers } from "./members.ts";
-import { nextSteps, reportOfDisk, reportOfSuccessor } from "./report.ts";
+import { type LostCluster, readLostCluster, refuseRunningMembers } from "./members.ts";
+import { buildDiskReport, buildSuccessorReport, nextSteps } from "./report.ts";
 import { readSurvivor } from "./survivor.ts";
 
 export interface RecoverOptions extends ProbeOptions {
@@ -48,14 +48,14 @@ export async function recover(options: RecoverOptions): Promise<Report> {
   try {
     const resumed = await finishReplacement(nodeDisk, dataDir);
     const { value, lines } =
-      resumed && since === undefined ? reportOfResumed(dataDir) : await raise(options);
+      resumed && since === undefined ? buildResumedReport(dataDir) : await raise(options);
     return { value: { ...(resumed && { resumed }), ...value }, lines };
   } finally {
     await lock.release();
   }
 }
 
-function reportOfResumed(dataDir: string): Report {
+function buildResumedReport(dataDir: string): Report {
   const oldFiles = oldPlace(dataDir);
   return {
     value: { oldFiles },
@@ -107,10 +107,10 @@ interface Recovery {
 /** Reports the disk's contents and runs all checks, without changing anything. */
 async function planRecovery(options: RecoverOptions, log: StoppedLog): Promise<Recovery> {
   const { dataDir, since, onDisk, reporter } = options;
-  const cluster = await membersOn(dataDir, log);
+  const cluster = await readLostCluster(dataDir, log);
   const { members, self, isRecovered } = cluster;
   const survivor = await readSurvivor(log, reporter);
-  const found = reportOfDisk(log.node, survivor);
+  const found = buildDiskReport(log.node, survivor);
   await onDisk(found);
   if (since === undefined)
     throw usageError(
@@ -123,14 +123,14 @@ async function planRecovery(options: RecoverOptions, log: StoppedLog): Promise<R
     throw usageError(
       `--skip ${since.skip} counts from the values before the recovery, which the log of node ${log.node} no longer contains: specify the next values with --sequences FILE only. Nothing was changed`,
     );
-  if (!isRecovered) await refuseMembers(options, members, self.address);
+  if (!isRecovered) await refuseRunningMembers(options, members, self.address);
   const nowMs = Date.now(); // The lost nodes issue nothing after this time.
   const plan = planRestore({ ...survivor, original: original ?? new Map() }, since, nowMs);
   const commands = new RecoveryCommands(survivor.tables, plan);
   const report = (clusterId: string, oldFiles: string | undefined): Report => {
     const isSkipRepeated = isRecovered && since.skip !== undefined;
     const successor = { clusterId, node: log.node, isSkipRepeated };
-    const { value, lines } = reportOfSuccessor(survivor, commands.restored, successor);
+    const { value, lines } = buildSuccessorReport(survivor, commands.restored, successor);
     const next = nextSteps({ oldFiles, address: self.address, isWalNow: log.engine !== "wal" });
     return { value: { ...found.value, ...value, oldFiles }, lines: [...lines, ...next] };
   };

@@ -1,8 +1,8 @@
 /** The output of `tsoracle recover`. */
 import { isoTime } from "../../format.ts";
 import type { Restored } from "../plan.ts";
-import { type Report, reportOfRestore } from "../report.ts";
-import { holdsText } from "../state/stopped-node.ts";
+import { buildRestoreReport, type Report } from "../report.ts";
+import { describeContents } from "../state/stopped-node.ts";
 import type { Survivor } from "./survivor.ts";
 
 /**
@@ -10,14 +10,14 @@ import type { Survivor } from "./survivor.ts";
  * the time of the last entry is reported as a range: from the stored clock, which lags while there
  * are leases, to the high water, which the leader keeps ahead of real time.
  */
-export function reportOfDisk(node: number, { tables, through, undecided }: Survivor): Report {
+export function buildDiskReport(node: number, { tables, through, undecided }: Survivor): Report {
   const { clock, highWater } = tables;
   const written = highWater === 0 ? {} : { after: isoTime(clock), before: isoTime(highWater) };
   const time = highWater === 0 ? "" : `, written between ${written.after} and ${written.before}`;
   const doubt = undecided === 0 ? "" : `; the last ${undecided} may be undecided, and are kept`;
   return {
     value: { node, lastEntry: through, written, undecided },
-    lines: [`last entry   ${through}${time}${doubt}`, `holds        ${holdsText(tables)}`],
+    lines: [`last entry   ${through}${time}${doubt}`, `holds        ${describeContents(tables)}`],
   };
 }
 
@@ -29,18 +29,20 @@ export interface Successor {
 }
 
 /** Reports on the recovered cluster. Call this after the state is raised. */
-export function reportOfSuccessor(
+export function buildSuccessorReport(
   { tables, uncertain }: Survivor,
   restored: Restored,
   { clusterId, node, isSkipRepeated }: Successor,
 ): Report {
   const { raised, created, unlisted, highWater } = restored;
-  const { value, lines } = reportOfRestore(restored, "the last entry on this disk");
+  const { value, lines } = buildRestoreReport(restored, "the last entry on this disk");
   const notes = [
     ...(isSkipRepeated ? ["--skip counts from the values before the first run"] : []),
     ...(uncertain.size === 0
       ? []
-      : [`${uncertain.size} may resume at a higher value: some of their entries can be read only by the application`]),
+      : [
+          `${uncertain.size} may resume at a higher value: some of their entries can be read only by the application`,
+        ]),
   ];
   const counts = { raised: raised.length, unlisted: unlisted.length };
   return {

@@ -9,7 +9,7 @@ import { sequencesIn } from "./commands.ts";
 type Sequences = ReadonlyMap<string, SequenceState>;
 
 export interface Survivor extends StoppedState {
-  /** See `OutdatedState`. */
+  /** See `OutdatedState.uncertain`. */
   readonly uncertain: ReadonlySet<string>;
   /** The sequences in `tables`, plus the uncertain sequences. */
   readonly sequences: Sequences;

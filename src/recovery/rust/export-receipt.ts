@@ -20,28 +20,30 @@ export function decodeReceipt(path: string, text: string): OriginalState {
   const receipt = new Field(path, "", parse(path, text));
   const schema = receipt.get("schema").text();
   if (schema !== SCHEMA)
-    throw receipt.wrong(`has the schema "${schema}", but must have "${SCHEMA}"`);
+    throw receipt.error(`has the schema "${schema}", but must have "${SCHEMA}"`);
   const version = receipt.get("schema_version").number();
   if (version !== VERSION)
-    throw receipt.wrong(`has schema version ${version}, but this release reads version ${VERSION}`);
+    throw receipt.error(`has schema version ${version}, but this release reads version ${VERSION}`);
   const next = receipt.get("dense_next_unallocated").all();
   return {
     highWater: receipt.get("committed_reservation_high_water_physical_ms").ms(),
     sequences: {
       maxKeys: receipt.get("dense_cardinality_cap").number(),
-      next: new Map(next.map(nextOf)),
+      next: new Map(next.map(decodeNext)),
     },
-    leases: receipt.get("leases").items().map(leaseOf),
+    leases: receipt.get("leases").items().map(decodeLease),
   };
 }
 
-function nextOf([key, value]: readonly [string, Field]): readonly [string, bigint] {
+function decodeNext([key, value]: readonly [string, Field]): readonly [string, bigint] {
   if (!isSequenceKey(key, DEFAULT_LIMITS))
-    throw value.wrong(`is not a valid sequence key: it must be 1 to ${DEFAULT_LIMITS.maxKeyBytes} bytes of UTF-8`);
+    throw value.error(
+      `is not a valid sequence key: it must be 1 to ${DEFAULT_LIMITS.maxKeyBytes} bytes of UTF-8`,
+    );
   return [key, value.number()];
 }
 
-function leaseOf(lease: Field): OriginalLease {
+function decodeLease(lease: Field): OriginalLease {
   return {
     id: lease.get("lease_id").ms(),
     holder: lease.get("holder_hex").bytes(),
@@ -81,7 +83,7 @@ class Field {
     this.#value = value;
   }
 
-  wrong(what: string): OracleError {
+  error(what: string): OracleError {
     return new OracleError("TSO_WRONG_FORMAT", `${this.#path}${this.#place} ${what}`);
   }
 
@@ -99,44 +101,44 @@ class Field {
   }
 
   items(): readonly Field[] {
-    if (!Array.isArray(this.#value)) throw this.wrong("must be an array");
+    if (!Array.isArray(this.#value)) throw this.error("must be an array");
     return this.#value.map(
       (value, at) => new Field(this.#path, `${this.#place} ${at + 1}:`, value),
     );
   }
 
   text(): string {
-    if (typeof this.#value !== "string") throw this.wrong("must be a string");
+    if (typeof this.#value !== "string") throw this.error("must be a string");
     return this.#value;
   }
 
   number(): bigint {
     const digits = typeof this.#value === "string" ? this.#value : "";
     const value = /^\d{1,20}$/.test(digits) ? BigInt(digits) : U64_MAX + 1n;
-    if (value > U64_MAX) throw this.wrong("must be a whole number from 0 to 2^64-1");
+    if (value > U64_MAX) throw this.error("must be a whole number from 0 to 2^64-1");
     return value;
   }
 
   ms(): number {
     const value = this.number();
-    if (value > BigInt(PHYSICAL_MS_MAX)) throw this.wrong(`is ${value} ms, which is above 2^46-1`);
+    if (value > BigInt(PHYSICAL_MS_MAX)) throw this.error(`is ${value} ms, which is above 2^46-1`);
     return Number(value);
   }
 
   bytes(): Uint8Array {
     const hex = this.text();
-    if (!/^(?:[0-9a-f]{2})+$/i.test(hex)) throw this.wrong("must be a hex string");
+    if (!/^(?:[0-9a-f]{2})+$/i.test(hex)) throw this.error("must be a hex string");
     return new Uint8Array(Buffer.from(hex, "hex"));
   }
 
   flag(): boolean {
-    if (typeof this.#value !== "boolean") throw this.wrong("must be true or false");
+    if (typeof this.#value !== "boolean") throw this.error("must be true or false");
     return this.#value;
   }
 
   #entries(): readonly (readonly [string, unknown])[] {
     if (typeof this.#value !== "object" || this.#value === null)
-      throw this.wrong("must be an object");
+      throw this.error("must be an object");
     return Object.entries(this.#value);
   }
 }

@@ -19,7 +19,7 @@ const RECEIPT_BYTES_MAX = 256 * 1024 * 1024;
  * Returns `undefined` if the file is not from Rust tsoracle. Does not modify the input.
  * @throws OracleError if a server is using the directory, or its contents are damaged
  */
-export async function readOriginalInput(
+export async function readRustInput(
   path: string,
   reporter: Reporter,
 ): Promise<OracleTables | undefined> {

@@ -58,12 +58,12 @@ export class Answers {
     else if ("asked" in line) this.#lose(line.asked, 1);
     else if ("refused" in line) this.#lose(line.refused, -1);
     else if ("sequence" in line) {
-      this.next.set(keyOf(line.sequence), wholeOf(line.next, U64_MAX));
+      this.next.set(parseKey(line.sequence), parseUnsigned(line.next, U64_MAX));
       this.#lose(line.sequence, -1);
     } else if ("highWaterMs" in line)
       this.bound = {
-        highWater: Number(wholeOf(line.highWaterMs, BigInt(PHYSICAL_MS_MAX))),
-        epoch: epoch(wholeOf(line.epoch, EPOCH_MAX)),
+        highWater: Number(parseUnsigned(line.highWaterMs, BigInt(PHYSICAL_MS_MAX))),
+        epoch: epoch(parseUnsigned(line.epoch, EPOCH_MAX)),
       };
     else if ("sha256" in line) this.isComplete = true;
     else throw new Error("it is not a valid receipt line");
@@ -76,12 +76,12 @@ export class Answers {
   }
 }
 
-function keyOf(text: unknown): string {
+function parseKey(text: unknown): string {
   if (typeof text === "string" && isSequenceKey(text, DEFAULT_LIMITS)) return text;
   throw new Error(`${JSON.stringify(text)} is not a valid sequence key`);
 }
 
-function wholeOf(text: unknown, max: bigint): bigint {
+function parseUnsigned(text: unknown, max: bigint): bigint {
   const value = typeof text === "string" && /^\d{1,39}$/.test(text) ? BigInt(text) : undefined;
   if (value === undefined || value > max)
     throw new Error(`${JSON.stringify(text)} is not a whole number up to ${max}`);
@@ -208,7 +208,10 @@ function readLines(path: string, bytes: Uint8Array): Found {
     at = end + 1;
   }
   if (at === 0 && bytes.length > 0 && !isStartOfReceipt(bytes))
-    throw new OracleError("TSO_WRONG_FORMAT", `${path} is not a receipt from \`tsoracle takeover\``);
+    throw new OracleError(
+      "TSO_WRONG_FORMAT",
+      `${path} is not a receipt from \`tsoracle takeover\``,
+    );
   return { answers, bytes: at, hash };
 }
 

@@ -10,13 +10,13 @@ import type { EtcdAccess } from "../../stores/etcd/options.ts";
 const HOW_TO_STOP =
   "Stop all servers that use it, including standbys: send SIGTERM to each `tsoracle serve etcd`";
 
-export interface EtcdPlace extends EtcdAccess {
+export interface EtcdLocation extends EtcdAccess {
   readonly prefix: string;
 }
 
 /** Returns the reason why the contents are not a valid oracle state, or `undefined` if they are. */
 export function findFault(
-  { prefix }: EtcdPlace,
+  { prefix }: EtcdLocation,
   { fence, faults }: Pick<ReadContents, "fence" | "faults">,
 ): string | undefined {
   if (faults.length > 0) return `the state is damaged:\n${faults.join("\n")}`;
@@ -27,9 +27,9 @@ export function findFault(
  * Reads a point-in-time snapshot of the state. A server may keep running.
  * @throws ExitError if the state is damaged or missing
  */
-export async function readEtcd(place: EtcdPlace): Promise<ReadContents> {
-  const contents = await withEtcd(place, (etcd) => etcd.read());
-  const fault = findFault(place, contents);
+export async function readEtcd(location: EtcdLocation): Promise<ReadContents> {
+  const contents = await withEtcd(location, (etcd) => etcd.read());
+  const fault = findFault(location, contents);
   if (fault !== undefined) throw new ExitError(EXIT.failed, fault);
   return contents;
 }
@@ -38,13 +38,13 @@ export async function readEtcd(place: EtcdPlace): Promise<ReadContents> {
  * Reads the final state of stopped servers.
  * @throws ExitError if a server is serving, because the values that it issues next would be missing
  */
-export async function readStoppedEtcd(place: EtcdPlace): Promise<ReadContents> {
-  const contents = await readEtcd(place);
-  checkStopped(contents, place);
+export async function readStoppedEtcd(location: EtcdLocation): Promise<ReadContents> {
+  const contents = await readEtcd(location);
+  checkStopped(contents, location);
   return contents;
 }
 
-function checkStopped({ leader }: ReadContents, { prefix }: EtcdPlace): void {
+function checkStopped({ leader }: ReadContents, { prefix }: EtcdLocation): void {
   if (leader === undefined) return;
   const { endpoint, instance } = leader.value;
   if (instance.startsWith(SET_BACK)) return; // The state that remains after a rollback may be read.
@@ -57,18 +57,18 @@ function checkStopped({ leader }: ReadContents, { prefix }: EtcdPlace): void {
 }
 
 /** Reads the state that an import would merge into. It may be empty or partially imported. */
-export async function readEtcdTarget(place: EtcdPlace): Promise<OracleTables> {
-  return (await withEtcd(place, (etcd) => etcd.read())).tables;
+export async function readEtcdTarget(location: EtcdLocation): Promise<OracleTables> {
+  return (await withEtcd(location, (etcd) => etcd.read())).tables;
 }
 
 /** Returns the changes made to the state in etcd. See `importInto`. */
 export async function importIntoEtcd(
-  place: EtcdPlace,
+  location: EtcdLocation,
   imported: OracleTables,
   file: string,
   restoredAtMs?: number,
 ): Promise<readonly OracleChange[]> {
-  return withEtcd(place, (etcd) => etcd.merge(imported, file, restoredAtMs)).catch(
+  return withEtcd(location, (etcd) => etcd.merge(imported, file, restoredAtMs)).catch(
     (error: unknown) => {
       if (error instanceof OracleError && error.code === "TSO_LOCKED")
         throw new ExitError(EXIT.failed, `${messageOf(error)}. Nothing was changed`);

@@ -35,11 +35,16 @@ export interface StoppedState {
   readonly hasPeers: boolean;
 }
 
-export function holdsText({ sequenceCount, leaseCount, highWater }: OracleTables): string {
+export function describeContents({ sequenceCount, leaseCount, highWater }: OracleTables): string {
   return `${sequenceCount} sequences, ${leaseCount} leases, high water ${highWater} ms`;
 }
 
-export function placeText({ through, undecided, withUndecided, hasPeers }: StoppedState): string {
+export function describePosition({
+  through,
+  undecided,
+  withUndecided,
+  hasPeers,
+}: StoppedState): string {
   const place = `after entry ${through}`;
   if (!hasPeers) return place;
   if (undecided === 0) return `${place}; other nodes may have later entries`;
@@ -168,9 +173,9 @@ async function restore(
   const sink = machine.stage();
   const reader = new SnapshotReader();
   for (let at = 0; at < meta.bytes; at += READ_BYTES) {
-    const piece = await log.readSnapshot(meta.id, at, Math.min(READ_BYTES, meta.bytes - at));
-    for (const chunk of reader.push(piece)) await sink.write(chunk);
-    progress.update(at + piece.length, meta.bytes);
+    const data = await log.readSnapshot(meta.id, at, Math.min(READ_BYTES, meta.bytes - at));
+    for (const chunk of reader.push(data)) await sink.write(chunk);
+    progress.update(at + data.length, meta.bytes);
   }
   reader.end();
   (await sink.finish()).install();

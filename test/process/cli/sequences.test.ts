@@ -130,9 +130,7 @@ describe("a file of sequences", () => {
     expect(await first).toMatchObject({
       code: 4,
       stdout: "",
-      stderr: expect.stringContaining(
-        `of ${MANY} sequences were set: run the same command again`,
-      ),
+      stderr: expect.stringContaining(`of ${MANY} sequences were set: run the same command again`),
     });
     const again = await processes.serve(directory);
     const { code, stdout } = await seq(from, again.address);

@@ -210,7 +210,8 @@ test("a server without a cluster has no members", async () => {
     ).toEqual({
       code: 2,
       stdout: "",
-      stderr: "error: this server is not part of a Paxos cluster (`serve paxos`), so it has no members\n",
+      stderr:
+        "error: this server is not part of a Paxos cluster (`serve paxos`), so it has no members\n",
     });
 });
 

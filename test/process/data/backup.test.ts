@@ -63,7 +63,9 @@ test("a single server is restored from a backup, above what it granted later", a
   writeFileSync(records, "Invoices\t12\n");
   expect(await restore("--sequences", records, "--skip", "1")).toMatchObject({
     code: 2,
-    stderr: expect.stringContaining('line 1: "Invoices" is a new key, but the similar stored key "invoices" is'),
+    stderr: expect.stringContaining(
+      'line 1: "Invoices" is a new key, but the similar stored key "invoices" is',
+    ),
   });
   expect(existsSync(directory)).toBe(false);
 

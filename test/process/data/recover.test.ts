@@ -114,7 +114,11 @@ test("while another node answers, nothing is changed", async () => {
 describe("wrong input changes nothing", () => {
   test.each([
     ["no answer", [], /^error: nothing was changed: specify what this disk is missing/m],
-    ["two answers", ["--skip", "5", "--nothing-is-missing"], /--nothing-is-missing cannot be combined with/],
+    [
+      "two answers",
+      ["--skip", "5", "--nothing-is-missing"],
+      /--nothing-is-missing cannot be combined with/,
+    ],
     ["no number", ["--skip", "0"], /"0" is not a whole number from 1/],
     [
       "a time for a timestamp",
@@ -186,7 +190,9 @@ test("a second run only raises, in the same cluster, and counts --skip from the 
   const misspelt = ["--sequences", fileOf(["Orders\t500000\n"]), "--skip", "10"];
   expect(await recover(directory, ...misspelt)).toMatchObject({
     code: 2,
-    stderr: expect.stringContaining('"Orders" is a new key, but the similar stored key "orders" is'),
+    stderr: expect.stringContaining(
+      '"Orders" is a new key, but the similar stored key "orders" is',
+    ),
   });
   const first = await run(...misspelt, "--allow-similar-keys");
   expect(first.keys).toMatchObject({ created: ["Orders"], unlisted: expect.arrayContaining(KEYS) });

@@ -30,7 +30,7 @@ const admin: AdminCluster = {
         .filter((id) => world.isRunning(id))
         .map((id) => ({ log: logMessage(world.running(id).node.status()) })),
     ),
-  ask: async (address, question, timeoutMs) => {
+  request: async (address, question, timeoutMs) => {
     const bytes = await transport.ask?.({
       address,
       bytes: questionCodec.encode(question),
@@ -42,7 +42,7 @@ const admin: AdminCluster = {
   },
   now: () => world.timers.now(),
   pause: (ms) => world.pass(ms),
-  say: (line) => void said.push(line),
+  report: (line) => void said.push(line),
 };
 
 async function found(nodes = 3): Promise<void> {
@@ -187,7 +187,7 @@ test("add-learner can be repeated while the new node has not received the log ye
   await found();
   await startLearner([]);
   const members = world.peers.map(({ address }) => address);
-  await admin.ask(LEARNER, { type: "invite", members }, 1_000);
+  await admin.request(LEARNER, { type: "invite", members }, 1_000);
   const { node } = world.running(4);
   await world.until("it has an id", () => node.node === 4);
   for (const address of members) world.network.hold(LEARNER, address, true);

@@ -63,8 +63,16 @@ describe("a listed key that is not stored", () => {
   );
 
   test.each([
-    ["007", '="007"', 'list line 1: "=\\"007\\"" is a new key, but the similar stored key "007" is'],
-    ["müller", "mu\u0308ller", '"mu\\u0308ller" is a new key, but the similar stored key "m\\u00fcller" is'],
+    [
+      "007",
+      '="007"',
+      'list line 1: "=\\"007\\"" is a new key, but the similar stored key "007" is',
+    ],
+    [
+      "müller",
+      "mu\u0308ller",
+      '"mu\\u0308ller" is a new key, but the similar stored key "m\\u00fcller" is',
+    ],
   ])("is named with %s, so that the difference can be seen", (stored, key, message) => {
     expect(() => plan([stored], listing(key))).toThrow(message);
   });

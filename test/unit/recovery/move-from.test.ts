@@ -123,7 +123,9 @@ test("an unfinished move is finished by its own command alone", async () => {
   };
   await expectRefused(disk, "full");
   disk.before = undefined;
-  await expectRefused(disk, "--data-dir /new contains an incomplete move from /old", { from: "/other" });
+  await expectRefused(disk, "--data-dir /new contains an incomplete move from /old", {
+    from: "/other",
+  });
   await expectRefused(disk, "was moved to /new, but --data-dir /newer does not contain it", {
     to: "/newer",
   });

@@ -67,7 +67,10 @@ test.each<[unknown, string]>([
   [{ schema_version: 2 }, "receipt has schema version 2"],
   [{ leases: undefined }, "receipt: leases must be an array"],
   [{ leases: [{ ...LEASE, ttl_ms: 1.5 }] }, "receipt: leases 1: ttl_ms must be a whole number"],
-  [{ leases: [{ ...LEASE, holder_hex: "0" }] }, "receipt: leases 1: holder_hex must be a hex string"],
+  [
+    { leases: [{ ...LEASE, holder_hex: "0" }] },
+    "receipt: leases 1: holder_hex must be a hex string",
+  ],
   [{ dense_next_unallocated: { "": 1 } }, 'receipt: dense_next_unallocated "" is no key'],
   [{ dense_next_unallocated: { "\ud800": 1 } }, 'dense_next_unallocated "\\ud800" is no key'],
   [{ dense_next_unallocated: { a: -1 } }, 'receipt: dense_next_unallocated "a" must be a whole'],

@@ -134,7 +134,11 @@ describe("a list that was cut off is refused:", () => {
 test.each<readonly [string, string | Uint8Array, RegExp]>([
   ["nothing", "", /^FILE has no sequences$/],
   ["only blank lines", "\n \n", /^FILE has no sequences$/],
-  ["a tab in a key", "a\tb\t0\t7\n", /^FILE line 1: the line has 4 columns separated by tabs, but must have 2/],
+  [
+    "a tab in a key",
+    "a\tb\t0\t7\n",
+    /^FILE line 1: the line has 4 columns separated by tabs, but must have 2/,
+  ],
   ["a missing last column", "a\t1\t2\norders\t0\t\n", /^FILE line 2: a value is missing$/],
   [
     "a line of fewer columns",

@@ -171,7 +171,10 @@ test.each([
 
 test.each([
   ["tenant,max\na,41\n", /^FILE line 1: the column "max" is read as the next value .*: add 1$/],
-  ["invoices,pending\na,41\n", /^FILE line 1: this line is skipped as the header. If "invoices" is a seq/],
+  [
+    "invoices,pending\na,41\n",
+    /^FILE line 1: this line is skipped as the header. If "invoices" is a seq/,
+  ],
   ["a,1\nb,2\nTotal,3\n", /^FILE line 3: the key "Total" is treated as a sequence/],
   ["name\tnext\nNULL\t3\n", /^FILE line 2: the key "NULL" is treated as a sequence/],
   ["acme\t2026\t4711\n", /^FILE line 1: 2026 is read as a first value. If it is a year/],
@@ -223,7 +226,10 @@ describe("a list that could be misread is refused:", () => {
     ["|42\n", /line 1: the key is empty/],
     ['a,1\n\n"b,2\nc",3\n', /line 3: a quoted cell is not closed before a separator/],
     ['a,1\n"b,2\nc,3\n', /line 2: a quoted cell is not closed before a separator/],
-    ["key|next\na|1\n(2 rows)\n", /line 3: the footer reports 2 rows, but 1 were read as sequences/],
+    [
+      "key|next\na|1\n(2 rows)\n",
+      /line 3: the footer reports 2 rows, but 1 were read as sequences/,
+    ],
     ["+---+---+\n| a | 1 |\n| b | 2", /line 3: the table has no bottom border/],
     ["-[ RECORD 1 ]--\nname | a\nnext | 42\n", /line 1: this is the expanded output of psql/],
   ])("%j", (file, message) => {
@@ -241,7 +247,9 @@ describe("a list that could be misread is refused:", () => {
 });
 
 test("a line that is longer than any row of a list is refused", () => {
-  expect(() => read(`a,1${",".repeat(20_000)}\n`)).toThrow("20003 characters, but the limit is 20000");
+  expect(() => read(`a,1${",".repeat(20_000)}\n`)).toThrow(
+    "20003 characters, but the limit is 20000",
+  );
 });
 
 test("a long list keeps all its rows and their line numbers", () => {

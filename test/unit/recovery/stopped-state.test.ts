@@ -132,7 +132,9 @@ describe("an application that has a machine of its own beside the oracle", () =>
     const node = await startOne(100_000);
     await world.leader();
     await channel(node, "orders").propose(order);
-    await expect(stateOf(node)).rejects.toThrow("the log has no oracle entries, only entries for orders");
+    await expect(stateOf(node)).rejects.toThrow(
+      "the log has no oracle entries, only entries for orders",
+    );
   });
 });
 

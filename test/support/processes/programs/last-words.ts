@@ -3,14 +3,14 @@
  * when the lines are written.
  */
 import { createLogger } from "../../../../src/cli/io/logger.ts";
-import { complain, say } from "../../../../src/cli/io/standard-streams.ts";
+import { printError, printLine } from "../../../../src/cli/io/standard-streams.ts";
 
 const LINES = 5_000;
 
 const logger = createLogger("info");
 for (let line = 1; line <= LINES; line++) logger.info({ line }, "x".repeat(100));
-say("written");
-complain("error: the last words");
+printLine("written");
+printError("error: the last words");
 switch (process.argv[2]) {
   case "exit":
     process.exit(3);

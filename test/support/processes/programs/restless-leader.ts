@@ -4,7 +4,7 @@
  */
 import { setImmediate as turn } from "node:timers/promises";
 import { createLogger } from "../../../../src/cli/io/logger.ts";
-import { droppedLogLines, say } from "../../../../src/cli/io/standard-streams.ts";
+import { droppedLogLines, printLine } from "../../../../src/cli/io/standard-streams.ts";
 import { memoryDriver } from "../../../../src/oracle/drivers/memory.ts";
 import { OracleServer } from "../../../../src/server/index.ts";
 
@@ -19,15 +19,15 @@ const server = await OracleServer.start({
   heartbeatMs: 0,
   logger,
 });
-say(`serving on ${server.address}`);
+printLine(`serving on ${server.address}`);
 process.on("SIGTERM", () => void server.close({ graceMs: 0 }));
 let changes = 0;
 for await (const { type } of server.states()) {
   if (type !== "serving") continue;
   changes += 1;
   logger.debug({ changes, filler: FILLER }, "changed");
-  if (changes % 500 === 0) say(`changes ${changes} dropped ${droppedLogLines()}`);
+  if (changes % 500 === 0) printLine(`changes ${changes} dropped ${droppedLogLines()}`);
   await turn();
   driver.lead();
 }
-say(`in all: changes ${changes} dropped ${droppedLogLines()}`);
+printLine(`in all: changes ${changes} dropped ${droppedLogLines()}`);

@@ -1,15 +1,15 @@
 /** Reads the state of an oracle without a server. The etcd client is loaded only if needed. */
 import { compareUtf8 } from "../../base/encoding/bytes.ts";
 import type { OracleTables, SequenceState } from "../../oracle/rules/state.ts";
-import type { EtcdPlace } from "./etcd.ts";
+import type { EtcdLocation } from "./etcd.ts";
 import {
-  placeText,
+  describePosition,
   readOracle,
   type StoppedStateOptions,
   type StoredOracle,
 } from "./stopped-node.ts";
 
-export type StatePlace = { readonly directory: string } | { readonly etcd: EtcdPlace };
+export type StateLocation = { readonly directory: string } | { readonly etcd: EtcdLocation };
 
 interface StoredSequence extends SequenceState {
   readonly key: string;
@@ -22,26 +22,26 @@ const PAGE = 4_096;
  * @throws if a server is still using it, because the values that it issues next would be missing.
  */
 export async function readStopped(
-  place: StatePlace,
+  location: StateLocation,
   options?: StoppedStateOptions,
 ): Promise<StoredOracle> {
-  if ("directory" in place) return readOracle(place.directory, options);
+  if ("directory" in location) return readOracle(location.directory, options);
   const { readStoppedEtcd } = await import("./etcd.ts");
-  return { tables: (await readStoppedEtcd(place.etcd)).tables };
+  return { tables: (await readStoppedEtcd(location.etcd)).tables };
 }
 
 /**
  * Yields the sequences in the order in which a server lists them. Servers on etcd may be running.
  */
-export async function* storedSequences(
-  place: StatePlace,
+export async function* listStoredSequences(
+  location: StateLocation,
   {
     after,
     limit = Number.POSITIVE_INFINITY,
     ...options
   }: StoppedStateOptions & { readonly after: string; readonly limit?: number },
 ): AsyncIterable<readonly StoredSequence[]> {
-  const tables = await readTables(place, options);
+  const tables = await readTables(location, options);
   const listed = [...tables.sequences()]
     .filter(([key]) => compareUtf8(key, after) > 0)
     .sort(([a], [b]) => compareUtf8(a, b))
@@ -50,12 +50,15 @@ export async function* storedSequences(
     yield listed.slice(at, at + PAGE).map(([key, { first, next }]) => ({ key, first, next }));
 }
 
-async function readTables(place: StatePlace, options: StoppedStateOptions): Promise<OracleTables> {
-  if ("etcd" in place) {
+async function readTables(
+  location: StateLocation,
+  options: StoppedStateOptions,
+): Promise<OracleTables> {
+  if ("etcd" in location) {
     const { readEtcd } = await import("./etcd.ts");
-    return (await readEtcd(place.etcd)).tables;
+    return (await readEtcd(location.etcd)).tables;
   }
-  const { tables, stopped } = await readOracle(place.directory, options);
-  if (stopped !== undefined) options.reporter?.note(`the state ${placeText(stopped)}`);
+  const { tables, stopped } = await readOracle(location.directory, options);
+  if (stopped !== undefined) options.reporter?.note(`the state ${describePosition(stopped)}`);
   return tables;
 }

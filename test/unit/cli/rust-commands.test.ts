@@ -5,7 +5,7 @@
 import type { Command } from "commander";
 import { expect, test } from "vitest";
 import { createProgram } from "../../../src/cli/main.ts";
-import { commandInstead } from "../../../src/cli/migrate/original-commands.ts";
+import { suggestEquivalent } from "../../../src/cli/migrate/rust-commands.ts";
 import { resolveMembership } from "../../../src/cli/serve/membership.ts";
 import { readServeFlags, type ServePaxosFlags } from "../../../src/cli/serve/options.ts";
 
@@ -171,12 +171,12 @@ test("they are at least sixty", () => {
 const lines = accepted.map(([line, options = {}]) => ({ line, options }));
 test.each(lines)("tsoracle $line", async ({ line, options }) => {
   const words = wordsOf(line);
-  expect(commandInstead(words)).toBeUndefined();
+  expect(suggestEquivalent(words)).toBeUndefined();
   expect(await parsed(words)).toMatchObject(options);
 });
 
 test.each(replaced)("%s is refused: %s", async (line, instead) => {
-  const [, named = ""] = /^ {2}(tsoracle .*)$/m.exec(commandInstead(wordsOf(line)) ?? "") ?? [];
+  const [, named = ""] = /^ {2}(tsoracle .*)$/m.exec(suggestEquivalent(wordsOf(line)) ?? "") ?? [];
   expect(named).toBe(instead);
   const complete = instead.replace("LIST", PEERS).replace("LIST", CLIENTS);
   await parsed(wordsOf(complete).slice(1));
@@ -189,5 +189,5 @@ test("the commands of this package with the same names are left alone", () => {
     "admin add-learner 10.0.0.4:51001",
     "serve openraft --help",
   ])
-    expect(commandInstead(wordsOf(line))).toBeUndefined();
+    expect(suggestEquivalent(wordsOf(line))).toBeUndefined();
 });

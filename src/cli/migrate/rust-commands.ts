@@ -15,28 +15,28 @@ const ADMIN_PORT = "With --endpoint, specify the client port, not the admin port
  * Returns an explanation followed by the equivalent command line, or `undefined` if `args` need no
  * translation.
  */
-export function commandInstead(args: readonly string[]): string | undefined {
-  const found = translated(args);
+export function suggestEquivalent(args: readonly string[]): string | undefined {
+  const found = translate(args);
   return found !== undefined && args[0] === "admin" ? `${found}\n${ADMIN_PORT}` : found;
 }
 
-function translated(args: readonly string[]): string | undefined {
+function translate(args: readonly string[]): string | undefined {
   const firstFlag = args.findIndex((each) => each.startsWith("-"));
   const words = firstFlag === -1 ? args : args.slice(0, firstFlag);
-  const flags = flagsOf(args.slice(words.length));
+  const flags = parseFlags(args.slice(words.length));
   if (flags.has("--help") || flags.has("-h")) return undefined;
   const command = words.join(" ");
   switch (command) {
     case "serve openraft":
-      return openraft(flags);
+      return translateOpenraft(flags);
     case "export file":
       if (!flags.has("--state-dir")) return undefined;
-      return instead("export writes the state to a file", "export oracle.export", [
+      return formatSuggestion("export writes the state to a file", "export oracle.export", [
         ["--data-dir", flags.get("--state-dir")],
       ]);
     case "admin add-learner":
       if (!flags.has("--raft-addr")) return undefined;
-      return instead(
+      return formatSuggestion(
         "add-learner takes the peer address of a node that was started with `--join wait`",
         `${command} ${quoteForShell(flags.get("--raft-addr") ?? "HOST:PORT")}`,
         without(flags, ["--id", "--raft-addr", "--service-endpoint", "--admin-endpoint"]),
@@ -44,13 +44,13 @@ function translated(args: readonly string[]): string | undefined {
     case "admin promote":
     case "admin remove":
       if (!flags.has("--id")) return undefined;
-      return instead(
+      return formatSuggestion(
         "the member ID is a positional argument",
         `${command} ${quoteForShell(flags.get("--id") ?? "ID")}`,
         without(flags, ["--id"]),
       );
     case "admin activate-format":
-      return instead(
+      return formatSuggestion(
         "a format is activated automatically once all members support it; to see the supported formats, run",
         "admin capabilities",
         without(flags, ["--target"]),
@@ -71,43 +71,47 @@ const WITHOUT_COUNTERPART = [
 ];
 const TRANSLATED = ["--id", "--raft-addr", "--raft-dir", "--bootstrap", "--members"];
 
-function openraft(flags: Flags): string {
+function translateOpenraft(flags: Flags): string {
   const id = flags.get("--id") ?? "ID";
   const members = (flags.get("--members") ?? "").split(",").flatMap((member) => {
     const [node = "", addresses = ""] = member.split("=");
     const [peer, client] = addresses.replaceAll(/https?:\/\//g, "").split("/");
     return peer === undefined || client === undefined ? [] : [{ node, peer, client }];
   });
-  const listOf = (address: "peer" | "client"): string =>
+  const formatList = (address: "peer" | "client"): string =>
     members.length === 0
       ? "LIST"
       : members.map((each) => `${each.node}=${each[address]}`).join(",");
   const listens = flags.get("--raft-addr");
   const isListed = members.some(({ node, peer }) => node === id && peer === listens);
   const directory = flags.get("--raft-dir");
-  const leftOut = WITHOUT_COUNTERPART.filter((each) => flags.has(each));
-  const command = instead("this package uses its own replicated log instead of openraft", "serve paxos", [
-    ["--node-id", id],
-    ["--peers", listOf("peer")],
-    ["--tso-peers", listOf("client")],
-    ["--data-dir", directory === undefined ? "DIR" : `${directory.replace(/\/+$/, "")}-paxos`],
-    ...(listens === undefined || isListed ? [] : [["--peer-listen", listens] as const]),
-    ...(members.length === 1 ? [["--init", undefined] as const] : []),
-    ...without(flags, [...TRANSLATED, ...WITHOUT_COUNTERPART]),
-  ]);
+  const omitted = WITHOUT_COUNTERPART.filter((each) => flags.has(each));
+  const command = formatSuggestion(
+    "this package uses its own replicated log instead of openraft",
+    "serve paxos",
+    [
+      ["--node-id", id],
+      ["--peers", formatList("peer")],
+      ["--tso-peers", formatList("client")],
+      ["--data-dir", directory === undefined ? "DIR" : `${directory.replace(/\/+$/, "")}-paxos`],
+      ...(listens === undefined || isListed ? [] : [["--peer-listen", listens] as const]),
+      ...(members.length === 1 ? [["--init", undefined] as const] : []),
+      ...without(flags, [...TRANSLATED, ...WITHOUT_COUNTERPART]),
+    ],
+  );
   return [
     command,
     ...(members.length === 0
       ? ["LIST: 1=HOST:PORT,2=HOST:PORT,3=HOST:PORT, as on the node with --bootstrap"]
       : []),
-    ...(leftOut.length === 0
+    ...(omitted.length === 0
       ? []
-      : [`Omitted because they have no equivalent: ${leftOut.join(", ")}`]),
+      : [`Omitted because they have no equivalent: ${omitted.join(", ")}`]),
     "The new cluster starts every sequence at 0. To continue from the old cluster, migrate its state with `tsoracle takeover` before any client uses the new one",
   ].join("\n");
 }
 
-function instead(
+function formatSuggestion(
   why: string,
   command: string,
   flags: Iterable<readonly [string, string | undefined]>,
@@ -122,7 +126,7 @@ function without(flags: Flags, names: readonly string[]): Flags {
   return new Map([...flags].filter(([flag]) => !names.includes(flag)));
 }
 
-function flagsOf(args: readonly string[]): Flags {
+function parseFlags(args: readonly string[]): Flags {
   const flags = new Map<string, string | undefined>();
   for (const [index, arg] of args.entries()) {
     if (!arg.startsWith("-")) continue;

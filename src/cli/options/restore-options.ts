@@ -7,13 +7,16 @@ import { readSequenceFile } from "../io/input-files.ts";
 import { option } from "./config.ts";
 import { parseDurationBetween, parseU64, parseWhole } from "./values.ts";
 
-export interface MissingFlags extends Omit<GrantedSince, "list"> {
+export interface RestoreFlags extends Omit<GrantedSince, "list"> {
   readonly sequences?: string;
 }
 
-export function addMissingOptions(command: Command): Command {
+export function addRestoreOptions(command: Command): Command {
   return command
-    .option("--sequences <file>", "file with the next value of each sequence, or - for standard input")
+    .option(
+      "--sequences <file>",
+      "file with the next value of each sequence, or - for standard input",
+    )
     .option(
       "--allow-similar-keys",
       "accept new keys in the list that differ from stored keys only by case, padding, quotes, Unicode form or leading zeros",
@@ -30,19 +33,25 @@ export function addMissingOptions(command: Command): Command {
       ).argParser(parseU64),
     )
     .addOption(
-      option("--lease-ttl-ceiling <time>", "--lease-ttl-ceiling of the lost servers, if it was above the default")
+      option(
+        "--lease-ttl-ceiling <time>",
+        "--lease-ttl-ceiling of the lost servers, if it was above the default",
+      )
         .argParser(parseDurationBetween("1ms", "365d"))
         .default(300_000, "300s"),
     )
     .addOption(
-      option("--window-ahead <time>", "--window-ahead of the lost servers, if it was above the default")
+      option(
+        "--window-ahead <time>",
+        "--window-ahead of the lost servers, if it was above the default",
+      )
         .argParser(parseDurationBetween("1ms", "1h"))
         .default(3_000, "3s"),
     );
 }
 
 /** @throws ExitError with `EXIT.usage` if the list cannot be read. */
-export async function readGrantedSince(flags: MissingFlags): Promise<GrantedSince> {
+export async function readGrantedSince(flags: RestoreFlags): Promise<GrantedSince> {
   const { sequences } = flags;
   return {
     ...flags,

@@ -3,7 +3,7 @@ import { ESCAPES } from "./lines.ts";
 import type { Row } from "./table.ts";
 
 /** Matches spaces and quotes that editors and spreadsheets add, and invisible characters. */
-const DOUBTFUL = /^[\s"]|[\s"]$|\p{Cc}|\u00ad|\u200b|\ufeff/u;
+const SUSPICIOUS = /^[\s"]|[\s"]$|\p{Cc}|\u00ad|\u200b|\ufeff/u;
 /** Matches words that a query or a spreadsheet puts in the key column, such as totals. */
 const NOT_A_KEY = /^(?:NULL|Total|TOTAL|Grand [Tt]otal|Subtotal|Sum):?$/;
 const NAMES: Readonly<Record<string, string>> = {
@@ -19,7 +19,7 @@ interface ListForm {
 }
 
 /** Collects one warning per kind of problem, with the first line on which it occurs. */
-export class DoubtfulKeys {
+export class SuspiciousKeys {
   readonly #list: ListForm;
   readonly #kinds = new Map<string, { readonly text: string; others: number }>();
 
@@ -41,7 +41,7 @@ export class DoubtfulKeys {
       else known.others += 1;
     };
     const theKey = (): string => `the key ${JSON.stringify(key)}`;
-    if (DOUBTFUL.test(cell))
+    if (SUSPICIOUS.test(cell))
       add(
         "invisible",
         `${theKey()} has a leading or trailing space or quotation mark, or an invisible character, and is used unchanged`,
@@ -54,7 +54,10 @@ export class DoubtfulKeys {
     if (NOT_A_KEY.test(key))
       add("word", `${theKey()} is treated as a sequence: delete the line if it is not one`);
     if (separator !== "\t" && /\\[tnr"\\]/.test(key))
-      add("backslash", `the key ${key} keeps its backslashes: escapes apply only to tab-separated lists`);
+      add(
+        "backslash",
+        `the key ${key} keeps its backslashes: escapes apply only to tab-separated lists`,
+      );
     const [control] = key === cell ? [] : (/[\t\n\r]/.exec(key) ?? []);
     if (control !== undefined)
       add(

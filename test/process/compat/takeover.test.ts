@@ -105,7 +105,7 @@ test("nothing is asked before the callers are stopped, and nothing twice", async
   // the second one is refused, so the run ends there
   expect(await move.run(old.endpoints, ["a", "c", "b"], STOPPED)).toMatchObject({
     code: 3,
-    stderr: expect.stringMatching(/sequence "c": .*cap 2 reached.* leave it out/),
+    stderr: expect.stringMatching(/sequence "c": .*cap 2 reached.* remove it from the list/),
   });
   expect(await move.import()).toMatchObject({
     code: 1,

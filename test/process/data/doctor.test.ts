@@ -228,7 +228,7 @@ describe.concurrent("a directory that is not", () => {
     const missing = join(directory, "nowhere");
     expect(await processes.run(["doctor", "--data-dir", missing])).toMatchObject({
       code: 2,
-      stderr: `error: --data-dir ${missing}: there is no such directory\n`,
+      stderr: `error: --data-dir ${missing}: no such directory\n`,
     });
     const file = join(directory, "file");
     writeFileSync(file, "");

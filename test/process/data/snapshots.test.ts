@@ -172,7 +172,7 @@ describe.concurrent("an oracle that is carried to another place", () => {
     refusedWith(
       await processes.run(["export", "--data-dir", join(root, "nowhere"), join(root, "y")]),
       2,
-      /^error: --data-dir .*nowhere: there is no such directory$/m,
+      /^error: --data-dir .*nowhere: no such directory$/m,
     );
     refusedWith(
       await processes.run(["export", "--data-dir", used, exported]),

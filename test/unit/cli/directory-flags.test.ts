@@ -63,6 +63,6 @@ test.each([
   expect(await apply(own, [`--${other}`, "flag"])).toBe("flag");
   await expect(apply(other)).rejects.toMatchObject({
     exitCode: 2,
-    message: expect.stringContaining(`write "${own}"`),
+    message: expect.stringContaining(`use "${own}"`),
   });
 });

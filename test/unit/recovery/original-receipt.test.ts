@@ -71,8 +71,14 @@ test.each<[unknown, string]>([
     { leases: [{ ...LEASE, holder_hex: "0" }] },
     "receipt: leases 1: holder_hex must be a hex string",
   ],
-  [{ dense_next_unallocated: { "": 1 } }, 'receipt: dense_next_unallocated "" is no key'],
-  [{ dense_next_unallocated: { "\ud800": 1 } }, 'dense_next_unallocated "\\ud800" is no key'],
+  [
+    { dense_next_unallocated: { "": 1 } },
+    'receipt: dense_next_unallocated "" is not a valid sequence key',
+  ],
+  [
+    { dense_next_unallocated: { "\ud800": 1 } },
+    'dense_next_unallocated "\\ud800" is not a valid sequence key',
+  ],
   [{ dense_next_unallocated: { a: -1 } }, 'receipt: dense_next_unallocated "a" must be a whole'],
   [
     { committed_reservation_high_water_physical_ms: 2 ** 46 },

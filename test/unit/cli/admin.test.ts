@@ -124,7 +124,7 @@ test("the replacement of the newest member can be repeated, unlike that of no me
   await changeMember(admin, "remove", 4);
   expect((await replaceMember(admin, { old: 4, fresh: 1 })).line).toMatch(/has replaced node 4/);
   await expect(replaceMember(admin, { old: 9, fresh: 1 })).rejects.toMatchObject(
-    failure(3, /^node 9 is not a member/),
+    failure(3, /^node 9 is no member/),
   );
 });
 

@@ -68,7 +68,7 @@ function sharedDirectory(directory: string, ownEpoch: Epoch): FencedStore {
       return isCurrent ? "committed" : "fenced";
     },
     async *leadership({ signal } = {}) {
-      // the operator picks the leader by starting it with a higher epoch, which must never be reused
+      // the operator picks the leader by giving it a higher epoch, which must never be reused
       yield { role: "leader", epoch: ownEpoch };
       await new Promise((resolve) => signal?.addEventListener("abort", resolve));
     },

@@ -1,8 +1,8 @@
 /**
- * An invoice ledger that shares its log with the oracle. An invoice and its number are one log entry,
- * so no number is lost or used twice, whichever process fails. The program starts three processes,
- * kills the leader with SIGKILL while invoices are being written, and then verifies the ledger.
- * `docs/guides/shared-log.md` explains the parts.
+ * An invoice ledger that shares its log with the oracle. An invoice and its number are one log
+ * entry, so no number is lost or used twice, whichever process fails. The program starts three
+ * processes, kills the leader with SIGKILL while invoices are being written, and then verifies the
+ * ledger. `docs/guides/shared-log.md` explains the parts.
  *
  *     npx tsx examples/paxos-piggyback.ts
  */

@@ -1,4 +1,4 @@
-/** Reads an oracle's state from etcd, and imports into it, without being a server. */
+/** Reads and imports an oracle's state in etcd without running a server. */
 
 import { silentLogger } from "../../base/logger.ts";
 import type { OracleChange, OracleTables } from "../../oracle/rules/state.ts";
@@ -15,15 +15,15 @@ import { rangeOf } from "./transactions.ts";
 import { GrpcMember, METHODS } from "./wire.ts";
 
 const ANSWER_MS = 3_000;
-/** History may be deleted while it is read: then all is read again. */
+/** etcd may compact the revision during a read, in which case the read starts again. */
 const ATTEMPTS = 5;
 
 export interface ReadContents extends Contents {
-  /** All of it is from this moment. */
+  /** The revision at which all of the contents were read. */
   readonly revision: bigint;
 }
 
-/** Releases the connections when `work` has ended. */
+/** Connects to etcd, runs `work`, and closes the connections when it settles. */
 export async function withEtcd<T>(
   access: EtcdAccess,
   work: (oracle: OracleInEtcd) => Promise<T>,
@@ -52,7 +52,7 @@ export class OracleInEtcd {
   }
 
   /**
-   * Reads and checks everything, also while a server serves. Changes nothing.
+   * Reads and checks the entire state without modifying it. Safe to call while a server is running.
    * @throws EtcdError
    */
   async read(): Promise<ReadContents> {
@@ -71,13 +71,13 @@ export class OracleInEtcd {
     }
   }
 
-  /** What the members say of themselves, and what operators should know. */
+  /** Returns the status of the etcd members, with any warnings for operators. */
   async status(): Promise<StoreStatus | undefined> {
     await this.#survey.look();
     return this.#survey.status;
   }
 
-  /** As `importInto`. */
+  /** Imports a state. See `importInto`. */
   async merge(
     imported: OracleTables,
     file: string,
@@ -89,8 +89,8 @@ export class OracleInEtcd {
   }
 
   /**
-   * In releases with stale reads a member may answer with an older state; then another one has the
-   * newest.
+   * Queries all members, because in etcd releases with stale reads one member may return an older
+   * revision than another.
    */
   async #newestRevision(): Promise<bigint> {
     const request = rangeOf(this.#keys.fence, { keysOnly: true });

@@ -1,6 +1,6 @@
 /**
- * Checks what etcd holds of an oracle: each value, and how all of them fit together. Everything
- * must come from one revision.
+ * Checks an oracle's data in etcd: each value, and the consistency of all values with each other.
+ * All keys must be read at the same revision.
  */
 
 import type { Codec } from "../../base/encoding/shape.ts";
@@ -17,19 +17,19 @@ import {
   leaderCodec,
 } from "./keys.ts";
 
-/** A value of etcd, and the revision that has written it. */
+/** A value in etcd and the revision at which it was written. */
 export interface Written<T> {
   readonly value: T;
   readonly revision: bigint;
 }
 
 export interface Contents {
-  /** The server that serves, or an import. */
+  /** The holder of the leader key: the active server or an import. */
   readonly leader: Written<Leader> | undefined;
   readonly fence: Written<Fence> | undefined;
   readonly head: Written<Head> | undefined;
   readonly tables: OracleTables;
-  /** A sentence for each thing that is wrong; the first ones, if there are many. */
+  /** A description of each problem that was found, truncated if there are many. */
   readonly faults: readonly string[];
 }
 
@@ -40,7 +40,7 @@ export class Audit {
   readonly #faults: string[] = [];
   #faultCount = 0;
   readonly #items: Written<OracleChange>[] = [];
-  /** When each key was made, by its place in `#items`. */
+  /** The creation revision of each key, in the same order as `#items`. */
   readonly #made: bigint[] = [];
   #leader: (Written<Leader> & { readonly lease: bigint }) | undefined;
   #fence: Written<Fence> | undefined;
@@ -64,13 +64,13 @@ export class Audit {
       const item = this.#decode({ decode: () => this.#keys.itemIn(found) }, found);
       if (item === undefined) return;
       if (this.#keys.keyOf(item.value)?.equals(key) !== true)
-        return this.#fault(`${key} holds something else than its name says`);
+        return this.#fault(`the value of ${key} does not match its key`);
       this.#items.push(item);
       this.#made.push(createRevision);
     }
   }
 
-  /** Call it once, after the last key. */
+  /** Must be called once, after the last key has been added. */
   finish(): Contents {
     const [leader, fence, head] = [this.#leader, this.#fence, this.#head];
     const tables = new OracleTables();
@@ -91,15 +91,15 @@ export class Audit {
     return { leader, fence, head, tables, faults };
   }
 
-  /** Every commit writes the head, so nothing can be newer. */
+  /** Every commit writes the head, so no item can be newer than the head. */
   #checkOrder(): void {
     const [head, newest] = [this.#head, this.#newest];
     if (newest.revision === 0n) return;
     if (head === undefined)
-      this.#fault(`${this.#keys.head} is missing, although there is ${newest.value}`);
+      this.#fault(`${this.#keys.head} is missing, although ${newest.value} exists`);
     else if (newest.revision > head.revision)
       this.#fault(
-        `${newest.value} was written at revision ${newest.revision}, after the last commit, which was at ${head.revision}: something else writes here`,
+        `${newest.value} was written at revision ${newest.revision}, after the last commit at revision ${head.revision}: another program writes to this prefix`,
       );
   }
 
@@ -107,18 +107,18 @@ export class Audit {
     const [leader, fence, head] = [this.#leader, this.#fence, this.#head];
     if (fence === undefined) {
       if (head !== undefined || leader !== undefined)
-        this.#fault(`${this.#keys.fence} is missing: a server could get an epoch that has been`);
+        this.#fault(`${this.#keys.fence} is missing: a server could reuse an earlier epoch`);
       return;
     }
     const { reign, instance } = fence.value;
     if (leader !== undefined) {
       if (leader.value.reign !== reign || leader.value.instance !== instance)
         this.#fault(
-          `${this.#keys.leader} is of epoch ${leader.value.reign}, and the fence is of epoch ${reign}: nobody can serve until it is deleted`,
+          `${this.#keys.leader} has epoch ${leader.value.reign}, but the fence has epoch ${reign}: no server can lead until the leader key is deleted`,
         );
       else if (leader.lease === 0n && leader.value.endpoint !== "")
         this.#fault(
-          `${this.#keys.leader} is bound to no lease: no other server would ever take over`,
+          `${this.#keys.leader} is not attached to a lease: no other server would ever take over`,
         );
     }
     if (head === undefined) return;
@@ -127,23 +127,23 @@ export class Audit {
       (each, at) => at === 0 || each < (reigns[at - 1] ?? 0n) || (at === 1 && each === reign),
     );
     if (!isRising)
-      this.#fault(`the epochs do not follow each other: ${reigns.join(", ")}, the newest first`);
+      this.#fault(`the epochs are out of order: ${reigns.join(", ")} (newest first)`);
   }
 
   #checkState(tables: OracleTables, reign: bigint): void {
     if (tables.fence > reign)
-      this.#fault(`a server of epoch ${tables.fence} has written, but the head is of ${reign}`);
+      this.#fault(`the state was written in epoch ${tables.fence}, but the head has epoch ${reign}`);
     for (const [key, { first, next }] of tables.sequences())
       if (next < first)
-        this.#fault(`sequence ${JSON.stringify(key)} began with ${first}, and is at ${next}`);
+        this.#fault(`sequence ${JSON.stringify(key)} started at ${first}, but its next value is ${next}`);
     for (const { id, bound } of tables.leases())
       if (bound > tables.highWater)
-        this.#fault(`lease ${id} reaches to ${bound}, beyond the high water ${tables.highWater}`);
+        this.#fault(`lease ${id} has the bound ${bound}, which is above the high water ${tables.highWater}`);
     for (const { key, name, first, count } of tables.claims.claims()) {
       const [end, next] = [first + BigInt(count), tables.sequence(key)?.next ?? 0n];
       if (end > next)
         this.#fault(
-          `claim ${JSON.stringify(name)} has ${first} to ${end - 1n} of ${JSON.stringify(key)}, which is at ${next}`,
+          `claim ${JSON.stringify(name)} has values ${first} to ${end - 1n} of sequence ${JSON.stringify(key)}, but the next value of that sequence is ${next}`,
         );
     }
   }

@@ -1,6 +1,7 @@
 /**
- * The chain of commits. Each commit names the revision of the one before it, so at most one copy of
- * a request can take effect, and a request whose answer was lost can be sent again.
+ * The chain of commits. Each commit is conditional on the revision of the previous one. At most one
+ * copy of a request can therefore take effect, and a request whose response was lost is safe to
+ * retry.
  */
 import type { Epoch } from "../../base/epoch.ts";
 import { OracleError } from "../../base/errors.ts";
@@ -24,16 +25,16 @@ import {
 } from "./transactions.ts";
 import { METHODS } from "./wire.ts";
 
-/** For one copy of the write that begins a reign, ms; it is sent again. */
+/** The timeout for one attempt of the write that begins an epoch, in ms. The write is retried. */
 const ATTEMPT_MS = 1_000;
 
 interface Place {
   readonly head: Head;
-  /** The revision that has written it. */
+  /** The revision at which the head was written. */
   readonly revision: bigint;
 }
 
-/** A commit, and what it was decided on. */
+/** A commit that was sent, with the leadership and the head on which it is conditional. */
 interface Sent {
   readonly head: Head;
   readonly reign: Reign;
@@ -45,7 +46,7 @@ export class Chain {
   readonly #keys: Keys;
   /** The last commit that is known to have taken effect. */
   #place: Place | undefined;
-  /** Of the last attempt to commit something. */
+  /** The number of the most recent commit attempt. */
   #number = 0;
   readonly #history: History;
 
@@ -56,8 +57,9 @@ export class Chain {
   }
 
   /**
-   * Writes the head under this reign. Nothing that is still on its way can take effect after that.
-   * @returns the revision of the state
+   * Writes the head under this leadership. After that, no earlier commit that is still in flight
+   * can take effect.
+   * @returns The head and the revision at which to read the state.
    * @throws OracleError TSO_FENCED
    */
   async begin(reign: Reign): Promise<{ readonly revision: bigint; readonly head: Head }> {
@@ -87,7 +89,7 @@ export class Chain {
           this.#place = { head, revision };
           return { revision, head };
         }
-        // unlike a read, which may be stale, the answer to a write is true
+        // A read may be stale, but the response to a write is always current.
         if (readBy(answer, 0)?.modRevision !== reign.fence) throw fenced(reign.epoch);
         found = placeOf(readBy(answer, 1));
       } catch (error) {
@@ -98,7 +100,7 @@ export class Chain {
     }
   }
 
-  /** As `FencedStore.commit`. `place` must have been begun under this reign. */
+  /** Implements `FencedStore.commit`. `begin` must have succeeded under the same leadership. */
   async commit(changes: readonly OracleChange[], reign: Reign): Promise<Committed> {
     const place = this.#place;
     if (place === undefined || place.head.reign !== reign.epoch) return "fenced";
@@ -131,7 +133,7 @@ export class Chain {
     );
   }
 
-  /** What became of a request that was refused, if no copy of it can follow. */
+  /** Returns the outcome of a failed request, or `undefined` if it is not yet certain. */
   async #settle(
     sent: Sent,
     { error, member, mayFollow }: Extract<Reply, { type: "error" }>,
@@ -139,8 +141,8 @@ export class Chain {
     const { fate, message } = error;
     if (fate === "lost") return undefined;
     if (fate === "refused") return mayFollow ? undefined : { notApplied: message };
-    // The write that meets the quota is applied, and then answered as an error. The member that has
-    // answered knows; another one might not have heard of it yet.
+    // etcd applies the write that exceeds the quota and then returns an error. Read from the member
+    // that responded, because another member may not have applied the write yet.
     const keys = this.#keys;
     const read = await this.#members
       .call(METHODS.txn, transaction([], [get(keys.fence), get(keys.head)], []), {
@@ -156,8 +158,8 @@ export class Chain {
   }
 
   /**
-   * The outcome of the commit `sent`, which was refused because fence or head had changed. An
-   * earlier copy of it may have been the change.
+   * Determines the outcome of the commit `sent`, which etcd rejected because the fence or the head
+   * had changed. An earlier copy of the same commit may have caused that change.
    */
   #judge(
     { head, reign, place }: Sent,
@@ -166,12 +168,12 @@ export class Chain {
   ): Committed {
     const last = lastCommitOf(head.reign, found?.head);
     if (last === head.commit && found !== undefined) {
-      // where this reign has ended, nothing can follow
+      // If this leadership has ended, no further commit may follow.
       this.#place = found.head.reign === head.reign ? found : undefined;
       return "committed";
     }
     const isFenced = fence?.modRevision !== reign.fence;
-    if (isFenced && last === place.head.commit) return "fenced"; // no copy can take effect any more
+    if (isFenced && last === place.head.commit) return "fenced"; // no copy can take effect now
     if (isFenced && last === undefined)
       throw new Error(
         `whether a change was stored is unknown: etcd names the last ${ENDED_MAX} servers, and more have taken over since`,
@@ -182,13 +184,13 @@ export class Chain {
     );
   }
 
-  /** An attempt that was refused, and yet stored, is never taken for the next one. */
+  /** Numbers each attempt, so that one that failed but was stored is not mistaken for the next. */
   #nextNumber(): number {
     this.#number += 1;
     return this.#number;
   }
 
-  /** The next head, and the writes of everything that has a key of its own. */
+  /** Returns the next head, and the writes for all changes that are stored under separate keys. */
   #write(
     changes: readonly OracleChange[],
     before: Head,
@@ -206,7 +208,7 @@ function placeOf(found: KeyValue | undefined): Place | undefined {
   return found && { head: headCodec.decode(found.value), revision: found.modRevision };
 }
 
-/** The head that opens a reign, or opens the state again in the same one. */
+/** Returns the head that begins a new epoch, or that reopens the state in the same epoch. */
 function successor(before: Head | undefined, epoch: Epoch, number: number): Head {
   if (before === undefined) return { reign: epoch, commit: number, ended: [], changes: [] };
   if (before.reign === epoch) return { ...before, commit: number };
@@ -225,26 +227,26 @@ function lastCommitOf(reign: bigint, head: Head | undefined): number | undefined
     : head?.ended.find((ended) => ended.reign === reign)?.commit;
 }
 
-// What the changes of one commit write.
+// Conversion of a commit's changes to etcd writes.
 
 interface Writes {
-  /** What stands in the head after them. */
+  /** The contents of the head after the changes. */
   readonly inHead: readonly OracleChange[];
-  /** Those of the other keys. */
+  /** The writes to all other keys. */
   readonly writes: readonly RequestOp[];
 }
 
-/** @param before what stood in the head */
+/** @param before The previous contents of the head. */
 export function writesOf(
   keys: Keys,
   changes: readonly OracleChange[],
   before: readonly OracleChange[],
 ): Writes {
   const inHead = new Map(before.map((change) => [change.type, change]));
-  // by key: one transaction may not write a key twice
+  // Deduplicated by key, because a transaction may not write the same key twice.
   const writes = new Map<string, RequestOp>();
   const answers: Extract<OracleChange, { readonly type: "session-answer" }>[] = [];
-  /** The serial through which the answers of a session are dropped. */
+  /** For each session, the serial through which its answers are dropped. */
   const dropped = new Map<number, number>();
   for (const change of changes) {
     switch (change.type) {
@@ -283,7 +285,7 @@ export function writesOf(
       case "session-answer":
         answers.push(change);
         break;
-      case "session-dropped": // for good: no id is used again
+      case "session-dropped": // permanent: session IDs are never reused
         writes.set(
           `i${change.id}`,
           removeRange(keys.session(change.id), keys.endOfSession(change.id)),
@@ -291,7 +293,7 @@ export function writesOf(
         dropped.set(change.id, Number.POSITIVE_INFINITY);
         break;
       default:
-        // a later release may bring more, and what is not stored would be lost
+        // A later release may add change types, and ignoring one would lose data.
         return unreachable(change);
     }
   }
@@ -306,13 +308,14 @@ export function writesOf(
   return { inHead: [...inHead.values()], writes: [...writes.values()] };
 }
 
-// Sends a write to etcd until its outcome is known.
+// Retrying a write until its outcome is known.
 
-/** After this time the outcome stays unknown, ms. */
+/** The time after which the outcome of a write is reported as unknown, in ms. */
 export const SETTLE_MS = 10_000;
 /**
- * A further copy is sent to the next member if none was answered for so long, ms. The earlier ones
- * stay under way: a busy etcd may need longer, and their answers count as well.
+ * If no copy of a request is answered within this time, in ms, another copy is sent to the next
+ * member. Earlier copies stay in flight and their responses still count, because a busy etcd may
+ * need longer.
  */
 const NEXT_COPY_MS = 1_000;
 const PAUSE_MS = { first: 5, last: 200 };
@@ -323,7 +326,7 @@ export type Reply =
       readonly type: "error";
       readonly error: EtcdError;
       readonly member: number;
-      /** Whether another copy may be carried out after this answer. */
+      /** Whether another copy of the request may still take effect after this reply. */
       readonly mayFollow: boolean;
     };
 
@@ -333,8 +336,9 @@ interface Copy {
 }
 
 /**
- * The replies to copies of `request`, which may take effect only once. Ends when the time is over;
- * time in which this process stood still does not count.
+ * Sends copies of `request` and yields their replies. The request must be one that can take effect
+ * only once. The generator ends after `SETTLE_MS`, not counting time in which this process was
+ * paused.
  */
 export async function* repliesTo(
   members: Members,
@@ -358,7 +362,7 @@ export async function* repliesTo(
       }
       const { member } = next.copy;
       yield { type: "error", error: found, member, mayFollow: isLost || underWay.size > 0 };
-      // the caller asks for more only if it could not find out what became of this copy
+      // The caller continues only if it could not determine the outcome of this copy.
       if (found.fate !== "refused") isLost = true;
       members.leave(member);
       await new Promise((resolve) => setTimeout(resolve, pauseMs));
@@ -376,11 +380,12 @@ function send(members: Members, request: TxnRequest, timeoutMs: number): Copy {
       if (error instanceof EtcdError) return error;
       throw error;
     });
-  reply.catch(() => undefined); // only a bug rejects it: `nextOf` reports that, unless it has ended
+  // Only a bug rejects the promise. `nextOf` reports the rejection if it is still waiting.
+  reply.catch(() => undefined);
   return { member, reply };
 }
 
-/** Absent if there is none in time. */
+/** Returns the next reply, or `undefined` if none arrives within `NEXT_COPY_MS`. */
 async function nextOf(
   underWay: ReadonlySet<Copy>,
 ): Promise<{ readonly copy: Copy; readonly found: TxnResponse | EtcdError } | undefined> {

@@ -6,7 +6,7 @@ import type { Members } from "./members.ts";
 import { rangeOf } from "./transactions.ts";
 import { METHODS } from "./wire.ts";
 
-/** Keys in one answer. */
+/** The maximum number of keys per response. */
 const PAGE_KEYS = 2_000n;
 const PAGE_MS = { all: 10_000, attempt: 2_000 };
 
@@ -16,8 +16,8 @@ interface Part {
 }
 
 /**
- * Everything below `prefix`, in pages and in the order of the keys. What a revision holds never
- * changes, so any member may answer.
+ * Yields all keys under `prefix` in pages, in key order. The contents of a revision are immutable,
+ * so any member may serve the read.
  */
 export async function* readPages(
   members: Members,
@@ -42,7 +42,7 @@ export async function* readPages(
   }
 }
 
-/** The whole state at the revision that has written `head`, as the changes that build it. */
+/** Reads the entire state, as a list of changes, at the revision at which `head` was written. */
 export async function readState(
   members: Members,
   keys: Keys,
@@ -55,7 +55,7 @@ export async function readState(
   return [head.changes, ...(await Promise.all(items))].flat();
 }
 
-/** What has keys of its own, each kind in the order in which it was made. */
+/** Reads the items under one prefix and returns them in creation order. */
 async function readItems(
   members: Members,
   keys: Keys,

@@ -1,8 +1,8 @@
 /**
- * Decides which process serves: the one whose key is in etcd. A lease of etcd deletes the key when
- * the process is gone. The key excludes nobody: a process that was paused may believe that it still
- * leads. What excludes it is the fence, which each campaign raises, and which every commit and
- * every confirmation compares.
+ * Leader election. The process that holds the leader key in etcd serves requests, and an etcd lease
+ * deletes the key when that process dies. The key does not guarantee mutual exclusion, because a
+ * paused process may believe that it still leads. The fence does: each successful campaign raises
+ * it, and every commit and every leadership check compares it.
  */
 import { type Epoch, epoch } from "../../base/epoch.ts";
 import type { Logger } from "../../base/logger.ts";
@@ -16,10 +16,10 @@ import type { Members } from "./members.ts";
 import { get, lastWrittenAt, missing, put, readBy, transaction } from "./transactions.ts";
 import { METHODS } from "./wire.ts";
 
-/** The time under which this process leads. */
+/** One period of leadership of this process. */
 export interface Reign {
   readonly epoch: Epoch;
-  /** The revision at which the campaign has written the fence. */
+  /** The revision at which the campaign wrote the fence. */
   readonly fence: bigint;
 }
 
@@ -35,15 +35,15 @@ export interface ElectionOptions {
 }
 
 const ASK_MS = 5_000;
-/** Pause after etcd could not be asked, ms. */
+/** The delay after a failed request to etcd, in ms. */
 const PAUSE_MS = 200;
 
 interface Found {
   readonly leader: Leader | undefined;
   readonly fence: Fence | undefined;
-  /** The revision of the fence; 0 without one. */
+  /** The revision of the fence, or 0 if there is no fence. */
   readonly fenceAt: bigint;
-  /** The lease that the leader's key is bound to. */
+  /** The lease to which the leader key is attached. */
   readonly lease: bigint | undefined;
   readonly revision: bigint;
 }
@@ -51,32 +51,33 @@ interface Found {
 export class Election {
   readonly #options: ElectionOptions;
   #reign: Reign | undefined;
-  /** The one that the leader's key is bound to, or will be. */
+  /** The lease to which the leader key is attached, or will be after the next campaign. */
   #lease: KeptLease | undefined;
   #takingLease: Promise<bigint> | undefined;
   #campaigning: Promise<unknown> | undefined;
   #isResigned = false;
-  /** Somebody was told that this process does not lead any more. */
+  /** Whether a caller was told that this process no longer leads. */
   #isDoubted = false;
-  /** Whether etcd did not answer, and the log says so. */
+  /** Whether etcd is unreachable. Prevents repeated log messages. */
   #isSilent = false;
-  /** Whether etcd refused the last campaign, and the log says so. */
+  /** Whether etcd rejected the last campaign. Prevents repeated log messages. */
   #isRefused = false;
-  /** Ends what the current state waits for: the state is then read again. */
+  /** Interrupts the current wait, so that the election state is read again. */
   #wake = new AbortController();
 
   constructor(options: ElectionOptions) {
     this.#options = options;
   }
 
-  /** Absent where this process does not lead, as far as it knows. */
+  /** The current leadership, or `undefined` if this process does not believe that it leads. */
   get reign(): Reign | undefined {
     return this.#reign;
   }
 
   /**
-   * A commit or a confirmation has found another fence. If this process leads all the same, its
-   * leadership is announced again: some releases of etcd answer reads from an old state.
+   * Reports that a commit or a leadership check found a different fence. If this process turns out
+   * to be the leader after all, its leadership is announced again. This can happen because some
+   * etcd releases serve stale reads.
    */
   noteFenced(reign: Reign): void {
     if (this.#reign?.fence !== reign.fence) return;
@@ -85,8 +86,8 @@ export class Election {
   }
 
   /**
-   * Gives leadership up, for good: another process takes over at once. The caller has ended its
-   * commits.
+   * Gives up leadership permanently, so that another process can take over immediately. The caller
+   * must have finished its commits.
    */
   async resign(): Promise<void> {
     this.#isResigned = true;
@@ -95,7 +96,7 @@ export class Election {
     await this.#giveBackLease();
   }
 
-  /** The current leadership, then its changes, until `signal` is aborted. */
+  /** Yields the current leadership and then every change, until `signal` is aborted. */
   async *events(signal: AbortSignal): AsyncGenerator<ServedLeadership, void, void> {
     let told: ServedLeadership | undefined;
     try {
@@ -106,11 +107,11 @@ export class Election {
         yield event;
       }
     } finally {
-      this.#lease?.stop(); // nobody serves here any more
+      this.#lease?.stop(); // this process no longer serves
     }
   }
 
-  /** Takes one step: waits, campaigns, or returns what has changed since `told`. */
+  /** Runs one step: waits, campaigns, or returns the leadership if it differs from `told`. */
   #next(
     signal: AbortSignal,
     told: ServedLeadership | undefined,
@@ -120,14 +121,15 @@ export class Election {
       try {
         return await this.#step(waking, told);
       } catch (error) {
-        if (!(error instanceof EtcdError)) throw error; // what is in etcd cannot be read
+        if (!(error instanceof EtcdError)) throw error; // the data in etcd cannot be decoded
         if (!this.#isSilent)
           this.#options.logger.warn(
             { event: "etcd-unreachable", reason: error.message },
-            "etcd cannot be asked who leads; trying again",
+            "cannot read the current leader from etcd; retrying",
           );
         this.#isSilent = true;
-        // a leader goes on: nothing is confirmed meanwhile, and others may find etcd silent, too
+        // A leader keeps its role: it cannot confirm any request during the outage, and etcd may be
+        // unreachable for the other servers too.
         if (this.#reign === undefined && told?.role !== "unknown") return { role: "unknown" };
         await pause(PAUSE_MS, waking);
         return undefined;
@@ -150,7 +152,7 @@ export class Election {
       this.#isRefused = false;
       this.#keep(found.lease);
     } else if (found.leader?.instance === this.#options.instance) this.#dropLease();
-    // the next campaign needs no lease any more
+    // Acquire a lease in advance, so that the next campaign does not have to wait for one.
     else this.#takeLease().catch(() => undefined);
     if (found.leader !== undefined || this.#isResigned) {
       if (isNews) return event;
@@ -162,14 +164,14 @@ export class Election {
     const outcome = await campaign;
     if (outcome !== "lost" && outcome !== "refused") return outcome;
     if (isNews) return event;
-    // a user without the right to write, or a full quota, stays so for a while
+    // Back off, because a missing write permission or a full quota is unlikely to clear quickly.
     if (outcome === "refused") await pause(this.#options.leaseSeconds * 1_000, waking);
     return undefined;
   }
 
   #eventOf({ leader }: Found, own: Reign | undefined): ServedLeadership {
     if (own !== undefined) return { role: "leader", epoch: own.epoch };
-    const isServer = leader !== undefined && leader.endpoint !== ""; // else an import
+    const isServer = leader !== undefined && leader.endpoint !== ""; // otherwise it is an import
     if (!isServer || leader.instance === this.#options.instance) return { role: "unknown" };
     return {
       role: "follower",
@@ -196,7 +198,7 @@ export class Election {
     };
   }
 
-  /** What this process has won, also if the answer to its campaign was lost. */
+  /** Returns the leadership that this process holds, even if its campaign's response was lost. */
   #reignIn({ leader, fence, fenceAt }: Found): Reign | undefined {
     const { instance } = this.#options;
     const isOwn =
@@ -207,7 +209,7 @@ export class Election {
     return isOwn ? { epoch: epoch(leader.reign), fence: fenceAt } : undefined;
   }
 
-  /** Of several servers the first to write wins. Where the answer was lost, a read tells. */
+  /** The first server to write wins. If the response is lost, the next read reveals the winner. */
   async #campaign({ fence, fenceAt }: Found): Promise<ServedLeadership | "lost" | "refused"> {
     const { members, keys, history, instance, endpoint } = this.#options;
     const reign = (fence?.reign ?? 0n) + 1n;
@@ -240,7 +242,7 @@ export class Election {
     if (!this.#isRefused)
       this.#options.logger.warn(
         { event: "etcd-refuses", reason: message },
-        "etcd refuses the write by which this server would lead; trying again",
+        "etcd rejected the write that would make this server the leader; retrying",
       );
     this.#isRefused = true;
     await this.#giveBackLease();
@@ -287,15 +289,16 @@ export class Election {
   async #giveBackLease(): Promise<void> {
     const id = this.#dropLease();
     if (id === undefined) return;
-    // if it fails, the lease ends by itself
+    // If the revocation fails, the lease expires.
     await this.#options.members
       .ask(METHODS.leaseRevoke, { id }, { timeoutMs: ASK_MS })
       .catch(() => undefined);
   }
 
   /**
-   * Returns when the leader's key may have changed since it was read, and after the time of a lease
-   * in any case: a member that stands still keeps its watches open, and silent.
+   * Waits until the leader key may have changed since it was read, but at most for one lease
+   * duration. The timeout is needed because a stalled member keeps its watches open without sending
+   * events.
    */
   async #change({ revision }: Found, signal: AbortSignal): Promise<void> {
     const { members, keys, leaseSeconds } = this.#options;
@@ -323,18 +326,18 @@ function isSame(a: ServedLeadership, b: ServedLeadership | undefined): boolean {
   );
 }
 
-/** Pause after a member did not answer, ms. */
+/** The delay after a member fails to respond, in ms. */
 const RETRY_MS = 200;
 
 export interface KeptLeaseOptions {
   readonly members: Members;
   readonly id: bigint;
   readonly seconds: number;
-  /** The lease has ended, and whatever was bound to it is gone. */
+  /** Called when the lease has expired and the keys attached to it have been deleted. */
   readonly onEnd: () => void;
 }
 
-/** Prolongs a lease of etcd until it is stopped, beside all other requests. */
+/** Renews an etcd lease in the background until it is stopped. */
 export class KeptLease {
   readonly id: bigint;
   readonly #stopping = new AbortController();

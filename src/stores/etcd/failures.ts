@@ -1,26 +1,29 @@
-/** What an error of etcd says about a write. */
+/** Classifies etcd errors by what they imply about the outcome of a write. */
 import { type ServiceError, status } from "@grpc/grpc-js";
 
 /**
- * - `refused`: nothing happened, and nothing will
- * - `full`: etcd has finished with the request, but may have carried it out all the same: the write
- *   that meets the quota is applied, and then answered as an error
- * - `lost`: it may have happened, or may happen later
+ * The outcome of a failed write:
+ * - `refused`: the write was not applied and never will be.
+ * - `full`: etcd has finished processing the write and may have applied it. etcd applies the write
+ *   that exceeds the quota and then returns an error.
+ * - `lost`: the write may have been applied, or may be applied later.
  */
 export type Fate = "refused" | "full" | "lost";
 
 export class EtcdError extends Error {
   override readonly name = "EtcdError";
   readonly fate: Fate;
-  /** Authenticating again may help: tokens expire, and end when users or roles change. */
+  /**
+   * Whether reauthenticating may help. Tokens expire, and are revoked when users or roles change.
+   */
   readonly needsToken: boolean;
-  /** Another member, or a later attempt, may answer. */
+  /** Whether the error is transient: another member or a later attempt may succeed. */
   readonly isPassing: boolean;
 
   constructor(member: string, { code, details }: Pick<ServiceError, "code" | "details">) {
     super(`etcd at ${member}: ${reasonIn(details)}`);
     this.fate = fateOf(code, details);
-    // a member that is behind has not heard of the revision yet
+    // A lagging member has not reached the revision yet.
     const isBehind = code === status.OUT_OF_RANGE && details.includes("future revision");
     this.isPassing = this.fate === "lost" || code === status.UNAVAILABLE || isBehind;
     this.needsToken =
@@ -44,14 +47,14 @@ function fateOf(code: number, details: string): Fate {
   if (REFUSALS.has(code)) return "refused";
   if (code === status.RESOURCE_EXHAUSTED) {
     if (details.includes("database space exceeded")) return "full";
-    // grpc-js has the same code for a connection that was cut, or an answer that is too long
+    // grpc-js uses the same code for a dropped connection and for an oversized response.
     return /^etcdserver: |^grpc: received message larger/.test(details) ? "refused" : "lost";
   }
-  // the answer to a call with `hasleader`, before etcd does anything
+  // etcd returns this error for a call with `hasleader` before it processes the request.
   return code === status.UNAVAILABLE && details === "etcdserver: no leader" ? "refused" : "lost";
 }
 
-/** grpc-js puts the cause of a failed connection between two sentences of its own. */
+/** Extracts the cause of a failed connection from the boilerplate that grpc-js adds to it. */
 function reasonIn(details: string): string {
   return details
     .replace(/^No connection established\. Last error: (?:Error: )?/, "")

@@ -1,6 +1,6 @@
 /**
- * Notices that etcd was set back: its revisions only rise, and a cluster keeps its id. Otherwise it
- * was restored from a copy, and has forgotten what was granted since.
+ * Detects an etcd rollback. Revisions only increase, and a cluster keeps its ID. If either rule is
+ * violated, etcd was restored from a backup and has lost everything that was granted since.
  */
 import { randomUUID } from "node:crypto";
 import { OracleError } from "../../base/errors.ts";
@@ -16,7 +16,7 @@ interface Answer {
   readonly header?: ResponseHeader | undefined;
 }
 
-/** The newest revision that an answer has named. */
+/** The highest revision seen in any response. */
 export interface Seen {
   readonly revision: bigint;
   readonly cluster: bigint | undefined;
@@ -32,20 +32,22 @@ export class History {
     this.#keys = keys;
   }
 
-  /** Take it before a request is sent, for its answer. */
+  /** Read this before sending a request, and pass it to `noteWrite` or `noteRead` afterwards. */
   get seen(): Seen {
     return this.#seen;
   }
 
   /**
-   * The revision in the answer to a write.
-   * @throws OracleError TSO_STORAGE if etcd was set back. Then no server leads any more until
-   * somebody has raised the sequences: others may know nothing of the lost revisions
+   * Checks the response to a write and returns its revision.
+   * @throws OracleError TSO_STORAGE if etcd was rolled back. All servers are then blocked from
+   * leading until an operator has advanced the sequences, because the other servers may not have
+   * seen the lost revisions.
    */
   async noteWrite(answer: Answer, before: Seen): Promise<bigint> {
     const { revision, cluster } = seenIn(answer);
     if (!this.#isOlder(answer, before)) return revision;
-    await this.#keepServersFromLeading().catch(() => undefined); // then only this one is stopped
+    // If this write fails, only this server stops.
+    await this.#keepServersFromLeading().catch(() => undefined);
     throw new OracleError(
       "TSO_STORAGE",
       `etcd was set back: revision ${revision} of cluster ${cluster?.toString(16)} follows ${before.revision} of ${before.cluster?.toString(16)}. Numbers granted since would be granted again: docs/operations/etcd.md says how to go on`,
@@ -53,8 +55,8 @@ export class History {
   }
 
   /**
-   * As `noteWrite`, for a read. Some releases answer reads from an old state, so what looks older
-   * is decided by a write, which changes nothing.
+   * Like `noteWrite`, but for a read. Some etcd releases serve stale reads, so an apparent rollback
+   * is verified with a no-op write.
    */
   async noteRead(answer: Answer, before: Seen): Promise<void> {
     if (!this.#isOlder(answer, before)) return;

@@ -1,7 +1,8 @@
 /**
- * Imports the state of another oracle as a server's reign would write it: fence first, then commits
- * in one chain. Meanwhile its key keeps servers from leading. An import of several commits that is
- * cut off leaves the key behind, since no server may serve with a part of the state.
+ * Imports the state of another oracle in the same way as a leader writes: it raises the fence and
+ * then writes a chain of commits. During the import it holds the leader key, which prevents servers
+ * from leading. If an import that needs several commits is interrupted, the key remains, because no
+ * server may serve a partial state.
  */
 import { randomUUID } from "node:crypto";
 import { epoch, leadershipAfterLoss } from "../../base/epoch.ts";
@@ -17,14 +18,17 @@ import type { Members } from "./members.ts";
 import { get, lastWrittenAt, put, readBy, remove, transaction } from "./transactions.ts";
 import { METHODS } from "./wire.ts";
 
-/** Bytes of one commit: etcd takes 1.5 MiB. */
+/** The maximum size of one commit, in bytes. etcd accepts requests of up to 1.5 MiB. */
 const COMMIT_BYTES = 1_000_000;
-/** Changes of one commit: etcd needs some 100 ms for them, and its other users wait. */
+/**
+ * The maximum number of changes per commit. etcd needs about 100 ms for this many, and its other
+ * clients wait during that time.
+ */
 const COMMIT_CHANGES = 4_000;
-/** For the key and the frame of each change. */
+/** An allowance for the key and the framing of each change. */
 const OVERHEAD_BYTES = 64;
 
-/** For as long servers wait where an import is cut off before it has written anything, seconds. */
+/** How long servers wait if an import is interrupted before its first commit, in seconds. */
 const LEASE_SECONDS = 60n;
 const ASK_MS = 10_000;
 
@@ -39,12 +43,13 @@ interface Held extends Reign {
 }
 
 /**
- * @param file identifies what is imported: after an import that was cut off, only the same may
- * follow
- * @param restoredAtMs for a backup, the wall clock: epochs continue above those that were lost
- * @returns the changes made; none if etcd had all of it already.
- * @throws OracleError TSO_LOCKED while a server serves; TSO_INVALID_ARGUMENT where the two states
- * contradict each other (`importChanges`); TSO_FENCED where another import has begun meanwhile
+ * @param file Identifies the imported data. After an interrupted import, only the same data may be
+ * imported.
+ * @param restoredAtMs The wall-clock time, if a backup is being restored. Epochs then continue
+ * above those that were lost.
+ * @returns The changes that were made, or an empty list if etcd already had all of the data.
+ * @throws OracleError TSO_LOCKED if a server is running; TSO_INVALID_ARGUMENT if the two states
+ * conflict (see `importChanges`); TSO_FENCED if another import started concurrently.
  */
 export async function importInto(
   place: Place,
@@ -57,7 +62,7 @@ export async function importInto(
   try {
     const chain = new Chain(place.members, place.keys);
     const current = await openState(place, chain, held);
-    // here epochs are the numbers of reigns, which go on
+    // The imported fence is skipped, because on etcd epochs come from the election counter.
     const changes = importChanges(current, imported).filter(({ type }) => type !== "fence");
     const commits = commitsOf(changes, current);
     if (commits.length > 1 && !isPartial) {
@@ -67,7 +72,7 @@ export async function importInto(
     for (const commit of commits) {
       const committed = await chain.commit(commit, held);
       if (committed === "fenced")
-        throw new OracleError("TSO_FENCED", "another import, or a server, has begun meanwhile");
+        throw new OracleError("TSO_FENCED", "another import or a server started during this import");
       if (committed !== "committed") throw new Error(committed.notApplied);
     }
     await release(place, held);
@@ -75,15 +80,15 @@ export async function importInto(
   } catch (error) {
     if (isPartial)
       throw new Error(
-        `${messageOf(error)}. A part may be imported, and no server serves before all is: repeat the import`,
+        `${messageOf(error)}. The import may be incomplete, and no server can lead until it is complete: repeat the import`,
         { cause: error },
       );
-    await release(place, held).catch(() => undefined); // its lease ends by itself
+    await release(place, held).catch(() => undefined); // on failure, the lease expires
     throw error;
   }
 }
 
-/** Takes the leader's key and raises the fence. */
+/** Acquires the leader key and raises the fence. */
 async function hold(
   { members, keys }: Place,
   file: string,
@@ -97,7 +102,7 @@ async function hold(
   const [leaderFound, fenceFound] = [readBy(read, 0), readBy(read, 1)];
   const before = leaderFound && leaderCodec.decode(leaderFound.value);
   if (before !== undefined) checkMayFollow(before, file, keys);
-  // the key of an import that was cut off stays until all is imported
+  // The key of an interrupted import remains until the import is complete.
   const isRepeated = leaderFound?.lease === 0n;
   const lease = isRepeated
     ? 0n
@@ -126,7 +131,7 @@ async function hold(
       { timeoutMs: ASK_MS },
     )
     .catch((error: unknown) => {
-      // otherwise the answer may be lost: the fence tells
+      // After any other error the write may have been applied, so the fence is read below.
       if (!(error instanceof EtcdError) || error.fate === "refused") throw error;
     });
   const after = await members.ask(METHODS.txn, transaction([], [get(keys.fence)], []), {
@@ -134,7 +139,7 @@ async function hold(
   });
   const fence = readBy(after, 0);
   if (fence === undefined || fenceCodec.decode(fence.value).instance !== instance)
-    throw new OracleError("TSO_LOCKED", "a server, or another import, has begun at the same time");
+    throw new OracleError("TSO_LOCKED", "a server or another import started at the same time");
   return { epoch: epoch(reign), fence: fence.modRevision, leader, lease };
 }
 
@@ -142,13 +147,13 @@ function checkMayFollow({ endpoint, instance }: Leader, file: string, keys: Keys
   if (endpoint !== "")
     throw new OracleError(
       "TSO_LOCKED",
-      `the server at ${endpoint} serves from ${keys.all}: stop all servers that use it first, those that wait, too`,
+      `the server at ${endpoint} is using ${keys.all}: first stop all servers that use this prefix, including standby servers`,
     );
-  if (instance.startsWith(SET_BACK)) return; // what was lost may be imported
+  if (instance.startsWith(SET_BACK)) return; // the lost data may be imported
   if (!instance.startsWith(`${file} `))
     throw new OracleError(
       "TSO_LOCKED",
-      `the import of another file is under way, or was cut off: repeat that one first. To give it up, which may repeat numbers of that file: etcdctl del ${keys.leader}`,
+      `an import of another file is in progress or was interrupted: repeat that import first. To abandon it, at the risk of reissuing numbers from that file, run: etcdctl del ${keys.leader}`,
     );
 }
 
@@ -164,12 +169,13 @@ async function openState(
 }
 
 /**
- * Splits the changes so that the same import, made again after a part of it, does the rest. Leases
- * and sessions last by the clock on record, so they change in one commit with it. New claims come
- * after that: their age is by this clock, and a release that does not know claims refuses the state
- * once it has the settings for them. Claims that are here already are moved along with the clock,
- * and so before it: an import that is cut off may keep them for longer, but never forgets them
- * earlier.
+ * Splits the changes into commits such that repeating an interrupted import completes it.
+ *
+ * - Leases and sessions expire by the stored clock, so they change in the same commit as the clock.
+ * - New claims come after that commit. Their age is measured by the new clock, and a release
+ *   without claims rejects the state as soon as it contains claim settings.
+ * - Existing claims are shifted along with the clock, and come before that commit. An interrupted
+ *   import may therefore retain them for longer, but never drops them early.
  */
 function commitsOf(
   changes: readonly OracleChange[],
@@ -205,8 +211,8 @@ function alone(change: OracleChange): readonly OracleChange[] {
 }
 
 /**
- * What has to be in one commit. Sessions are left out if there are too many: their clients open
- * others.
+ * Returns the changes that must be committed atomically. Sessions are omitted if they do not fit,
+ * and their clients then open new ones.
  */
 function fitting(changes: readonly OracleChange[]): readonly OracleChange[] {
   if (sizeOf(changes) <= COMMIT_BYTES) return changes;
@@ -214,7 +220,7 @@ function fitting(changes: readonly OracleChange[]): readonly OracleChange[] {
   if (sizeOf(needed) <= COMMIT_BYTES) return needed;
   throw new OracleError(
     "TSO_INVALID_ARGUMENT",
-    `${needed.length} leases need more than one transaction of etcd, which takes ${COMMIT_BYTES} bytes: export again when most of them have ended`,
+    `${needed.length} leases do not fit in one etcd transaction of ${COMMIT_BYTES} bytes: export again after most of them have expired`,
   );
 }
 
@@ -232,7 +238,7 @@ function bytesOf(change: OracleChange): number {
   return encodeItem(change).length + Buffer.byteLength(names) + OVERHEAD_BYTES;
 }
 
-/** From now on the key stays until the import is complete. */
+/** Detaches the leader key from its lease, so that it remains until the import is complete. */
 async function keep({ members, keys }: Place, { leader, fence }: Held): Promise<void> {
   const answer = await members.ask(
     METHODS.txn,
@@ -244,10 +250,10 @@ async function keep({ members, keys }: Place, { leader, fence }: Held): Promise<
     { timeoutMs: ASK_MS },
   );
   if (!answer.succeeded)
-    throw new OracleError("TSO_FENCED", "another import, or a server, has begun meanwhile");
+    throw new OracleError("TSO_FENCED", "another import or a server started during this import");
 }
 
-/** Lets servers lead. */
+/** Deletes the leader key, which allows servers to lead again. */
 async function release({ members, keys }: Place, { fence, lease }: Held): Promise<void> {
   const free = transaction([lastWrittenAt(keys.fence, fence)], [remove(keys.leader)], []);
   await members.ask(METHODS.txn, free, { timeoutMs: ASK_MS });

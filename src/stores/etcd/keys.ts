@@ -1,4 +1,4 @@
-/** Where the oracle's state is in etcd, and how it is encoded. `docs/operations/etcd.md` has the table. */
+/** The layout and encoding of the oracle's keys in etcd. See `docs/operations/etcd.md`. */
 import {
   createCodec,
   createFormatsCodec,
@@ -13,46 +13,46 @@ import type { KeyValue } from "../../gen/etcdserverpb/rpc.ts";
 import { changeShape, changeShapeOfFormat3, formatOfChanges } from "../../oracle/rules/codec.ts";
 import type { OracleChange } from "../../oracle/rules/state.ts";
 
-/** Which process leads. Bound to a lease of etcd, which deletes it when the process is gone. */
+/**
+ * Identifies the leader. The key is attached to an etcd lease, so it expires if the leader dies.
+ */
 export interface Leader {
   readonly reign: bigint;
-  /** Drawn by the process at its start. */
+  /** A random ID that the process generates at startup. */
   readonly instance: string;
-  /** Where clients reach it, HOST:PORT. Empty: an import keeps servers from leading. */
+  /** The leader's client address, as HOST:PORT. Empty if an import or a rollback blocks servers. */
   readonly endpoint: string;
 }
 
-/** Written by a campaign, and by nothing else: an old leader cannot hold a new one up. */
+/** Commits never write the fence, so a former leader cannot delay a new one. */
 export interface Fence {
   readonly reign: bigint;
   readonly instance: string;
 }
 
-/** Names the last commit, and so joins all commits into one chain. Every commit writes it. */
+/** Identifies the last commit. Every commit writes the head, which links them into a chain. */
 export interface Head {
   readonly reign: bigint;
-  /** Number of the last commit of this reign. Each attempt has one of its own. */
+  /** The number of the last commit in this epoch. Each attempt has a distinct number. */
   readonly commit: number;
-  /** The last commits of earlier reigns, newest first, for commits whose answer was lost. */
+  /** The last commits of earlier epochs, newest first. Resolves commits whose response was lost. */
   readonly ended: readonly { readonly reign: bigint; readonly commit: number }[];
-  /** Clock, high water, fence and limits; of claims and sessions, what is one value for all. */
+  /** The clock, high water, fence and limits, and the global values of claims and sessions. */
   readonly changes: readonly OracleChange[];
 }
 
-/**
- * Begins the `instance` of a leader's key that keeps servers from leading since etcd was set back.
- */
+/** The prefix of `instance` in a leader key that blocks all servers after an etcd rollback. */
 export const SET_BACK = "set-back";
 
-/** How many earlier reigns `Head.ended` has. */
+/** The maximum number of earlier epochs in `Head.ended`. */
 export const ENDED_MAX = 8;
 
-/** Digits of the highest serial: answers of a session are sorted by it. */
+/** Serials are padded to this many digits, so that a session's answers sort by serial. */
 const SERIAL_DIGITS = String(Number.MAX_SAFE_INTEGER).length;
 
 /**
- * There can be a million claims, and etcd looks at every key of a range for each page of it. So
- * claims and sessions are spread over folders, which are read one by one.
+ * There can be a million claims, and etcd scans every key in a range for each page that it returns.
+ * Claims and sessions are therefore spread over folders, which are read one at a time.
  */
 const FOLDERS: readonly string[] = Array.from({ length: 256 }, (_, folder) =>
   folder.toString(16).padStart(2, "0"),
@@ -62,7 +62,7 @@ const instance = text;
 const commitNumber = whole();
 
 export const leaderCodec = createCodec<Leader>(
-  "the leader's key in etcd",
+  "the leader key in etcd",
   1,
   record({ reign: u64, instance, endpoint: text }),
 );
@@ -72,7 +72,7 @@ export const fenceCodec = createCodec<Fence>(
   record({ reign: u64, instance }),
 );
 
-/** As the releases without claims know them. */
+/** The shape of a change in releases without claims. */
 const firstChange = changeShape as Shape<OracleChange>;
 
 const headShape = (change: Shape<OracleChange>): Shape<Head> =>
@@ -84,8 +84,8 @@ const headShape = (change: Shape<OracleChange>): Shape<Head> =>
   });
 
 /**
- * Once there are settings for claims, a release without claims cannot read the head, and so never
- * serves without them: it does not look at their keys.
+ * Once claim settings exist, the head uses format 3. A release without claims cannot decode it, and
+ * therefore cannot serve while ignoring the claim keys.
  */
 export const headCodec = createFormatsCodec<Head>(
   "the head in etcd",
@@ -96,7 +96,7 @@ export const headCodec = createFormatsCodec<Head>(
   ({ changes }) => formatOfChanges(changes),
 );
 
-/** What has a key of its own. Names can be long, so they are in the key only. */
+/** Encodes items that have separate keys. Names can be long, so they are stored only in the key. */
 const itemCodec = createFormatsCodec<OracleChange>(
   "a value in etcd",
   new Map([
@@ -107,19 +107,19 @@ const itemCodec = createFormatsCodec<OracleChange>(
 );
 
 export class Keys {
-  /** Everything that belongs to the oracle. */
+  /** The prefix of all of the oracle's keys. */
   readonly all: Buffer;
   readonly leader: Buffer;
   readonly fence: Buffer;
   readonly head: Buffer;
-  /** Never written. */
+  /** A key that is never written. Deleting it is a no-op write. */
   readonly nothing: Buffer;
-  /** Everything below these four is state. */
+  /** This prefix and the next three contain the items of the state. */
   readonly sequences: Buffer;
   readonly leases: Buffer;
   readonly claims: Buffer;
   readonly sessions: Buffer;
-  /** Where the folders of a long range begin, in the order of the keys. */
+  /** The folder boundaries at which a long range read is split, in key order. */
   readonly cuts: readonly Buffer[];
 
   constructor(prefix: string) {
@@ -147,7 +147,7 @@ export class Keys {
     return Buffer.concat([this.leases, Buffer.from(`${id}`)]);
   }
 
-  /** The length keeps apart the claim "b/c" of "a", and "c" of "a/b". */
+  /** The length prefix distinguishes claim "b/c" of sequence "a" from claim "c" of "a/b". */
   claim(sequence: string, name: string): Buffer {
     const claim = Buffer.from(`${Buffer.byteLength(sequence)}:${sequence}/${name}`);
     return Buffer.concat([this.claims, Buffer.from(`${folderOf(claim)}/`), claim]);
@@ -157,12 +157,12 @@ export class Keys {
     return this.#inSession(id, "");
   }
 
-  /** Below the key of its session, in the order of the serials. */
+  /** Answers are stored under the key of their session, and sort by serial. */
   answer(id: number, serial: number): Buffer {
     return this.#inSession(id, `/${String(serial).padStart(SERIAL_DIGITS, "0")}`);
   }
 
-  /** The end of the keys of a session and its answers: "0" follows "/". */
+  /** Returns the range end for a session and its answers. "0" is the character after "/". */
   endOfSession(id: number): Buffer {
     return this.#inSession(id, "0");
   }
@@ -172,7 +172,7 @@ export class Keys {
     return Buffer.concat([this.sessions, Buffer.from(`${folder}/${id}${rest}`)]);
   }
 
-  /** Absent for what has no key of its own. */
+  /** Returns `undefined` for a change that is not stored under a separate key. */
   keyOf(change: OracleChange): Buffer | undefined {
     switch (change.type) {
       case "sequence":
@@ -206,21 +206,21 @@ export class Keys {
   }
 }
 
-/** The value for what has a key of its own. */
+/** Encodes the value of an item that is stored under a separate key. */
 export function encodeItem(change: OracleChange): Uint8Array {
   if (change.type === "sequence") return itemCodec.encode({ ...change, key: "" });
   if (change.type !== "claim") return itemCodec.encode(change);
   return itemCodec.encode({ type: "claim", key: "", name: "", claim: change.claim });
 }
 
-/** A part of the keys for good, like everything else in them. */
+/** This hash is part of the key format and must never change. */
 function folderOf(claim: Buffer): string {
   let hash = 0x811c9dc5; // FNV-1a
   for (const byte of claim) hash = Math.imul(hash ^ byte, 0x01000193);
   return FOLDERS[(hash ^ (hash >>> 8) ^ (hash >>> 16) ^ (hash >>> 24)) & 0xff] ?? "";
 }
 
-/** The end of the range of all keys that begin with `prefix`. */
+/** Returns the range end for all keys that start with `prefix`. */
 export function endOf(prefix: Buffer): Buffer {
   const end = Buffer.from(prefix);
   end[end.length - 1] = (end.at(-1) ?? 0) + 1; // a prefix ends in "/"

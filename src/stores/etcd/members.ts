@@ -1,4 +1,4 @@
-/** The members of an etcd cluster: one of them is asked, until it fails. */
+/** A client for an etcd cluster. It sends requests to one member until that member fails. */
 import type { StatusResponse } from "../../gen/etcdserverpb/rpc.ts";
 import { EtcdError } from "./failures.ts";
 import type { Version } from "./versions.ts";
@@ -9,7 +9,7 @@ export interface Login {
   readonly password: string;
 }
 
-/** Pause before the next member is asked, ms. */
+/** The delay before a request is retried on the next member, in ms. */
 const RETRY_MS = 20;
 
 const AUTHENTICATE_MS = 1_000;
@@ -31,12 +31,12 @@ export class Members {
     return this.#members.map(({ endpoint }) => endpoint);
   }
 
-  /** The member that is asked. */
+  /** The index of the member that receives requests. */
   get preferred(): number {
     return this.#preferred;
   }
 
-  /** Asks the next member from now on, unless that was changed since `member` was asked. */
+  /** Switches to the next member, unless another call has already switched away from `member`. */
   leave(member: number): void {
     if (this.#preferred === member) this.#preferred = (member + 1) % this.#members.length;
   }
@@ -60,8 +60,8 @@ export class Members {
   }
 
   /**
-   * For requests that may be repeated: asks one member after another until one answers.
-   * @throws EtcdError of the last one, if the time is over or the request was refused
+   * Sends a request that is safe to retry to each member in turn, until one responds.
+   * @throws EtcdError from the last attempt, if the timeout expires or the request is rejected.
    */
   async ask<Request, Answer>(
     method: Method<Request, Answer>,
@@ -84,7 +84,7 @@ export class Members {
     }
   }
 
-  /** As `Member.follow`, on the preferred member. */
+  /** Calls `Member.follow` on the preferred member. */
   async follow<Request, Answer>(
     method: Method<Request, Answer>,
     request: Request,
@@ -97,7 +97,7 @@ export class Members {
     const isDone = await follow().catch(async (error: unknown) => {
       if (!(error instanceof EtcdError)) throw error;
       if (this.#login === undefined) return false;
-      // tokens expire while a stream is open, too
+      // A token can also expire while a stream is open.
       return this.#authenticate(asked, AUTHENTICATE_MS).then(follow).catch(ignoreEtcd);
     });
     if (!isDone) this.leave(member);
@@ -105,9 +105,9 @@ export class Members {
   }
 
   /**
-   * Asks every member for its status, and prefers the one that leads etcd: its writes take one
-   * round less. An error does not mean that a member is away: it may tell only users with more
-   * rights.
+   * Requests the status of every member, and prefers the etcd leader from then on, because writes
+   * to it save a round trip. An error does not imply that a member is down: it may report its
+   * status only to more privileged users.
    */
   async survey(timeoutMs: number): Promise<readonly (StatusResponse | EtcdError)[]> {
     const found = await Promise.all(
@@ -125,7 +125,7 @@ export class Members {
     return found;
   }
 
-  /** The release of each member, if it tells. */
+  /** Returns the version of each member, or `undefined` for a member that does not report it. */
   versions(timeoutMs: number): Promise<readonly (Version | undefined)[]> {
     return Promise.all(this.#members.map((member) => member.version(timeoutMs)));
   }
@@ -153,7 +153,7 @@ export class Members {
   }
 }
 
-/** For a stream that could not be opened: it counts as ended. */
+/** Treats a stream that could not be opened as one that has ended. */
 function ignoreEtcd(error: unknown): false {
   if (error instanceof EtcdError) return false;
   throw error;

@@ -1,4 +1,4 @@
-/** The options of `etcdStore`, their defaults and their checks. */
+/** The options of `etcdStore`, with their defaults and validation. */
 
 import type { SecureContext } from "node:tls";
 import { invalidOption } from "../../base/errors.ts";
@@ -8,30 +8,37 @@ import { parseEndpoint, resolveEndpoints } from "../../net/endpoint.ts";
 import { type ClientTls, clientSecurity } from "../../net/tls.ts";
 import type { Login } from "./members.ts";
 
-/** How to reach the keys of an oracle in etcd. */
+/** The connection settings for etcd, and the location of an oracle's keys. */
 export interface EtcdAccess {
-  /** The client addresses of all members of the etcd cluster, HOST:PORT. */
+  /** The client addresses of all members of the etcd cluster, as HOST:PORT. */
   readonly endpoints: readonly string[];
   /**
-   * All keys begin with it. Each oracle needs one of its own, and nothing else may write below it.
+   * The prefix of all keys. Each oracle needs a separate prefix, and no other program may write
+   * under it.
    * @defaultValue "/tsoracle/"
    */
   readonly prefix?: string | undefined;
-  /** For an etcd with users. The user needs to read and write below `prefix`. */
+  /**
+   * The user name, if etcd requires authentication. The user needs read and write permission for
+   * `prefix`.
+   */
   readonly user?: string | undefined;
+  /** The password of `user`. */
   readonly password?: string | undefined;
-  /** Encrypts the connections to etcd. `https://` before an endpoint does the same. */
+  /** Enables TLS for the connections to etcd. An endpoint that starts with `https://` does too. */
   readonly tls?: ClientTls | undefined;
 }
 
+/** The options of {@link etcdStore}. */
 export interface EtcdStoreOptions extends EtcdAccess {
   /**
-   * Where clients reach this process, HOST:PORT. The other processes refer them to it while it
-   * serves.
+   * The address at which clients reach this process, as HOST:PORT. While this process leads, the
+   * other servers redirect clients to this address.
    */
   readonly advertise: string;
   /**
-   * Another process takes over when this one has been silent for this long, seconds, 2 to 60.
+   * The TTL of the leader's etcd lease, from 2 to 60 seconds. Another process takes over if this
+   * one fails to renew the lease for this long.
    * @defaultValue 3
    */
   readonly leaseSeconds?: number | undefined;
@@ -75,7 +82,7 @@ export function resolveAccess(options: EtcdAccess): ResolvedAccess {
   if (prefix === "" || prefix.length > PREFIX_MAX)
     throw invalidOption(`prefix ${JSON.stringify(prefix)} must have 1 to ${PREFIX_MAX} characters`);
   if ((user === undefined) !== (password === undefined))
-    throw invalidOption("user and password go together");
+    throw invalidOption("user and password must be specified together");
   return {
     endpoints,
     login: user === undefined || password === undefined ? undefined : { name: user, password },
@@ -87,11 +94,11 @@ export function resolveAccess(options: EtcdAccess): ResolvedAccess {
 function advertised(text: string): string {
   const parsed = parseEndpoint(text);
   if (parsed === undefined)
-    throw invalidOption(`advertise ${JSON.stringify(text)} must be HOST:PORT, with a port from 1`);
+    throw invalidOption(`advertise ${JSON.stringify(text)} must be HOST:PORT, with a nonzero port`);
   const { endpoint } = parsed;
   if (/^(?:0\.0\.0\.0|\[(?:0*:)*:?0*\]):/.test(endpoint))
     throw invalidOption(
-      `advertise ${endpoint} is no address that clients can connect to: give this machine's name`,
+      `advertise ${endpoint} is a wildcard address that clients cannot connect to: use this machine's host name`,
     );
   return endpoint;
 }

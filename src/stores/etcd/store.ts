@@ -1,7 +1,7 @@
 /**
- * The oracle's state in an etcd cluster. Any number of processes use one prefix: one of them
- * serves, and the others take over when it is gone. `docs/operations/etcd.md` says why no number is granted
- * twice.
+ * Stores the oracle's state in an etcd cluster. Any number of processes can share a prefix: one of
+ * them serves, and another takes over if it fails. `docs/operations/etcd.md` explains why no number
+ * is granted twice.
  */
 
 import { randomUUID } from "node:crypto";
@@ -23,33 +23,35 @@ import { Survey } from "./survey.ts";
 import { rangeOf } from "./transactions.ts";
 import { GrpcMember, METHODS } from "./wire.ts";
 
-/** An answer without it counts as none, ms. */
+/** The timeout for a read, in ms. */
 const READ_MS = 2_000;
-/** etcd's other users wait while it applies a write: at this size some 10 ms. */
+/** Other etcd clients wait while etcd applies a write, which takes about 10 ms at this size. */
 const BATCH_BYTES = 128 * 1024;
 
-/** A store for `storeDriver`. */
+/** A `FencedStore` backed by etcd. Pass it to `storeDriver`. */
 export interface EtcdStore extends FencedStore {
   /**
-   * Asks etcd once. Not needed: a store whose etcd cannot be reached goes on trying.
-   * @throws OracleError TSO_INVALID_OPTION if etcd refuses the login, or this user's reads
+   * Verifies the credentials with one read. This call is optional. It does not fail if etcd is
+   * unreachable, because the store keeps retrying in that case.
+   * @throws OracleError TSO_INVALID_OPTION if etcd rejects the credentials or denies the read.
    */
   check(): Promise<void>;
   /**
-   * Gives leadership up for good, so that another process takes over at once. Call it before the
-   * server is closed.
+   * Gives up leadership permanently, so that another process can take over immediately. Call this
+   * before closing the server.
    */
   resign(): Promise<void>;
   /**
-   * What the last look at the members of etcd has found: one is taken every minute. Absent before
-   * the first.
+   * Returns the result of the latest check of the etcd members, which runs every minute. Returns
+   * `undefined` until the first check has finished.
    */
   readonly status: () => StoreStatus | undefined;
 }
 
 /**
- * Does not wait for etcd: `leadership()` reports who leads once it answers.
- * @throws OracleError TSO_INVALID_OPTION
+ * Creates a store that keeps the oracle's state in etcd. It returns without waiting for a
+ * connection, and `leadership()` reports the leader once etcd responds.
+ * @throws OracleError TSO_INVALID_OPTION if an option is invalid.
  */
 export function etcdStore(options: EtcdStoreOptions): EtcdStore {
   warnOfUnknownOptions("etcdStore", options, {
@@ -70,7 +72,7 @@ export function etcdStore(options: EtcdStoreOptions): EtcdStore {
 
 export type OwnOptions = Omit<ResolvedOptions, "endpoints" | "login" | "tls">;
 
-/** Exported for tests with members of their own. */
+/** Exported so that tests can supply custom members. */
 export class StoreOnEtcd implements EtcdStore {
   readonly batchBytes = BATCH_BYTES;
   readonly claims = true;
@@ -132,7 +134,7 @@ export class StoreOnEtcd implements EtcdStore {
   async open(epoch: Epoch): Promise<Iterable<OracleChange>> {
     const { reign } = this.#election;
     if (reign?.epoch !== epoch)
-      throw new OracleError("TSO_FENCED", `this server does not lead under epoch ${epoch}`);
+      throw new OracleError("TSO_FENCED", `this server is not the leader in epoch ${epoch}`);
     await this.#survey.checkReleases();
     const begun = await this.#chain.begin(reign).catch((error: unknown) => {
       if (error instanceof OracleError && error.code === "TSO_FENCED")
@@ -152,7 +154,7 @@ export class StoreOnEtcd implements EtcdStore {
     return committed;
   }
 
-  /** One read of the fence, for which a majority of etcd's members answers its leader. */
+  /** Confirms leadership with one linearizable read of the fence, which needs an etcd quorum. */
   readonly confirm = async (epoch: Epoch): Promise<boolean | undefined> => {
     const { reign } = this.#election;
     if (reign?.epoch !== epoch) return false;
@@ -170,7 +172,7 @@ export class StoreOnEtcd implements EtcdStore {
   readonly status = (): StoreStatus | undefined => this.#survey.status;
 
   async resign(): Promise<void> {
-    // Commits that come later are refused by the successor's fence.
+    // The next leader's fence rejects any later commits.
     await this.#committing;
     await this.#election.resign();
   }

@@ -1,6 +1,6 @@
 /**
- * Looks at the members of etcd every minute, beside all calls: which one leads, whether their
- * releases can be trusted, and what operators should know.
+ * Checks the etcd members every minute in the background: which member leads, whether their
+ * releases have known bugs, and whether operators need to be warned.
  */
 
 import { messageOf, OracleError } from "../../base/errors.ts";
@@ -17,19 +17,20 @@ import { type HeldKey, type KeptHistory, warningsOf } from "./warnings.ts";
 import { METHODS } from "./wire.ts";
 
 const EVERY_MS = 60_000;
-/** A member that needs longer counts as silent, ms. */
+/** A member that takes longer than this to respond is considered unreachable, in ms. */
 const ANSWER_MS = 2_000;
-/** As long a server that has just started waits for the releases before it serves, ms. */
+/** How long a newly started server waits for the members' versions before it serves, in ms. */
 const RELEASES_MS = 500;
-/** The default of every release: before 3.6, etcd does not tell its quota. */
+/** etcd's default quota. Releases before 3.6 do not report their quota. */
 const QUOTA_BYTES = 2 * 2 ** 30;
 
-/** Time between two revisions that are remembered, ms. */
+/** The interval at which revisions are sampled, in ms. */
 const NOTE_EVERY_MS = 600_000;
 /**
- * No API tells whether etcd deletes its history. It does not if so old a revision can be read, and
- * so many have followed. A commit adds some 200 bytes. Where an hour or more is to be kept, etcd
- * deletes once an hour, so a revision may be there for an hour longer.
+ * etcd does not report whether auto-compaction is enabled. It is assumed to be off if a revision of
+ * age `ageMs` is still readable and at least `followed` revisions came after it. A commit adds
+ * about 200 bytes. With a retention of an hour or more, etcd compacts hourly, so a revision may
+ * remain for one additional hour.
  */
 const KEPT: readonly { readonly ageMs: number; readonly followed: bigint }[] = [
   { ageMs: 3 * HOUR_MS, followed: 100_000n },
@@ -53,12 +54,12 @@ export class Survey {
   readonly #keys: Keys;
   readonly #logger: Logger;
   readonly #warningLog: WarningLog;
-  /** Revisions and when they were the newest, the oldest first. */
+  /** The sampled revisions and their times, oldest first. */
   readonly #notes: Note[] = [];
-  /** As each member last said: one that is silent cannot answer wrongly either. */
+  /** The last version that each member reported. An unreachable member cannot serve stale reads. */
   readonly #versions: (Version | undefined)[];
   #hasTrueReads = false;
-  /** Settles once the releases were asked for the first time. */
+  /** Settles when the first request for the versions has finished. */
   #releasesAsked: Promise<void> | undefined;
   #status: StoreStatus | undefined;
   #timer: NodeJS.Timeout | undefined;
@@ -73,12 +74,12 @@ export class Survey {
     this.#versions = members.endpoints.map(() => undefined);
   }
 
-  /** Whether every member is of a release whose reads prove who leads. */
+  /** Whether every member runs a release whose reads are safe for confirming leadership. */
   get hasTrueReads(): boolean {
     return this.#hasTrueReads;
   }
 
-  /** @throws OracleError TSO_STORAGE if a member may lose what it has committed */
+  /** @throws OracleError TSO_STORAGE if a member runs a release that can lose committed writes. */
   async checkReleases(): Promise<void> {
     await this.#releasesAsked;
     if (this.#versions.some((version) => version !== undefined && losesWrites(version)))
@@ -88,32 +89,32 @@ export class Survey {
       );
   }
 
-  /** Of the last look; absent before the first. */
+  /** The result of the latest check, or `undefined` before the first check has finished. */
   get status(): StoreStatus | undefined {
     return this.#status;
   }
 
-  /** Looks at once, then every minute. It does not keep the process running. */
+  /** Checks immediately and then every minute. The timer does not keep the process alive. */
   start(): void {
     if (this.#timer !== undefined) return;
     this.#timer = setInterval(() => void this.look(), EVERY_MS).unref();
     void this.look();
   }
 
-  /** A look that is under way says nothing any more. */
+  /** Stops checking. The result of a check in progress is discarded. */
   close(): void {
     this.#isClosed = true;
     clearInterval(this.#timer);
   }
 
-  /** Never rejects. Calls at the same time share one look. */
+  /** Runs one check and never rejects. Concurrent calls share the same check. */
   look(): Promise<void> {
     this.#asking ??= this.#look()
       .catch((error: unknown) => {
-        if (this.#isClosed) return; // the connections are, too
+        if (this.#isClosed) return; // the connections are closed too
         this.#logger.error(
           { event: "etcd-survey-failed", error: messageOf(error) },
-          "a look at the members of etcd met a bug",
+          "internal error while checking etcd members",
         );
       })
       .finally(() => {
@@ -155,12 +156,12 @@ export class Survey {
     this.#logger.info(
       { event: "etcd-confirmation", by: trusted ? "read" : "write" },
       trusted
-        ? "reads of etcd prove that this server leads"
-        : "writes to etcd prove that this server leads: reads of these releases can be stale, or a member does not tell its release",
+        ? "confirming leadership with etcd reads"
+        : "confirming leadership with etcd writes: a member runs a release that can serve stale reads, or did not report its version",
     );
   }
 
-  /** The newest revision, and what holds the leader's key if it is no server. */
+  /** Reads the latest revision, and the holder of the leader key if it is not a server. */
   async #read(
     member: number,
   ): Promise<
@@ -175,7 +176,7 @@ export class Survey {
       const by = leader?.instance.startsWith(SET_BACK) ? "set-back" : "import";
       return { revision: header?.revision ?? 0n, heldBy: leader?.endpoint === "" ? by : undefined };
     } catch {
-      return undefined; // the election reads the same key, and reports what is wrong with it
+      return undefined; // the election reads the same key and reports any error
     }
   }
 
@@ -241,10 +242,10 @@ function memberOf(
   };
 }
 
-/** Writes each warning to the log when it is new, and again when it has lasted for a day. */
+/** Logs each warning when it first appears, and once per day while it persists. */
 class WarningLog {
   readonly #logger: Logger;
-  /** When each was written. */
+  /** The time at which each warning was last logged. */
   readonly #written = new Map<string, number>();
 
   constructor(logger: Logger) {
@@ -263,7 +264,7 @@ class WarningLog {
         this.#written.delete(name);
         const [about] = name.split(" ");
         if (!warnings.some((warning) => warning.about === about))
-          this.#logger.info({ event: "etcd-warning-over", about }, "a warning about etcd is over");
+          this.#logger.info({ event: "etcd-warning-over", about }, "an etcd warning has cleared");
       }
     for (const [name, { about, severity, problem, advice }] of current) {
       const writtenAt = this.#written.get(name);

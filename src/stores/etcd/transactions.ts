@@ -1,5 +1,6 @@
 /**
- * Builds transactions of etcd: comparisons, then one of two lists of operations, all or nothing.
+ * Builds etcd transactions. A transaction evaluates its comparisons and then atomically executes
+ * one of two lists of operations.
  */
 import type {
   Compare,
@@ -10,12 +11,12 @@ import type {
   TxnResponse,
 } from "../../gen/etcdserverpb/rpc.ts";
 
-/** Operations in one transaction, by etcd's default `--max-txn-ops`. */
+/** The maximum number of operations per transaction: the default of etcd's `--max-txn-ops`. */
 const OPERATIONS_MAX = 128;
 
 const NONE = Buffer.alloc(0);
 
-/** That `key` was last written at `revision`; 0: that it does not exist. */
+/** Requires that `key` was last written at `revision`, or does not exist if `revision` is 0. */
 export function lastWrittenAt(key: Buffer, revision: bigint): Compare {
   return { result: 0, target: 2, key, modRevision: revision };
 }
@@ -32,7 +33,7 @@ export function remove(key: Buffer): RequestOp {
   return { requestDeleteRange: { key, rangeEnd: NONE } };
 }
 
-/** Deletes every key from `key` on and before `rangeEnd`. There may be none. */
+/** Deletes the keys in `[key, rangeEnd)`. The range may be empty. */
 export function removeRange(key: Buffer, rangeEnd: Buffer): RequestOp {
   return { requestDeleteRange: { key, rangeEnd } };
 }
@@ -53,15 +54,16 @@ export function rangeOf(key: Buffer, more: Partial<RangeRequest> = {}): RangeReq
   };
 }
 
-/** The key and value that the `index`-th operation has read. */
+/** Returns the key and value that the operation at `index` read. */
 export function readBy(answer: TxnResponse, index: number): KeyValue | undefined {
   return answer.responses[index]?.responseRange?.kvs[0];
 }
 
 /**
- * One transaction, however many writes there are: beyond etcd's limit they are put into nested
- * ones. The limit counts the longest list of each level, added up. The first write is never nested:
- * etcd compares its quota only with transactions that write by themselves.
+ * Builds a single transaction from any number of writes. Writes that exceed etcd's limit are placed
+ * in nested transactions; the limit applies to the sum of the longest list at each level. The first
+ * write is never nested, because etcd checks its quota only for transactions that contain a
+ * top-level write.
  */
 export function transaction(
   compare: Compare[],
@@ -75,7 +77,7 @@ export function transaction(
 
 function nested(operations: readonly RequestOp[], room: number): RequestOp[] {
   if (operations.length <= room) return [...operations];
-  // as few levels as possible: each costs etcd time
+  // Use as few levels as possible, because each level slows etcd down.
   const half = Math.floor(room / 2);
   const width = operations.length <= half * half ? half : Math.floor(room / 3);
   const size = Math.ceil(operations.length / width);

@@ -1,4 +1,4 @@
-/** Which releases of etcd can be trusted with what. */
+/** The known bugs of etcd releases, and detection of a member's version. */
 import { request as httpRequest } from "node:http";
 import { connect } from "node:net";
 import { connect as connectTls, type SecureContext } from "node:tls";
@@ -7,7 +7,7 @@ import { serverNames } from "../../net/tls.ts";
 
 export type Version = readonly [major: number, minor: number, patch: number];
 
-/** Per minor release: the first patch in which linearizable reads are never stale. */
+/** For each minor release, the first patch release in which linearizable reads are never stale. */
 const TRUE_READS: Readonly<Record<string, number>> = { "3.4": 42, "3.5": 28, "3.6": 9 };
 const TRUE_READS_SINCE: Version = [3, 7, 0];
 
@@ -17,8 +17,8 @@ export function parseVersion(text: string): Version | undefined {
 }
 
 /**
- * Whether a linearizable read sees every write that was answered before it. In earlier releases it
- * could miss some after a member was paused, or the leader changed.
+ * Whether a linearizable read sees every write that was acknowledged before it. Earlier releases
+ * could miss writes after a member was paused or the leader changed.
  */
 export function hasTrueReads(version: Version): boolean {
   const [major, minor, patch] = version;
@@ -26,16 +26,16 @@ export function hasTrueReads(version: Version): boolean {
   return fixedIn === undefined ? !isBefore(version, TRUE_READS_SINCE) : patch >= fixedIn;
 }
 
-/** Per minor release: the first patch that never ends a lease before its time. */
+/** For each minor release, the first patch release that never revokes a lease prematurely. */
 const TRUE_LEASES: Readonly<Record<string, number>> = { "3.4": 31, "3.5": 13 };
 
-/** Whether a lease that is kept alive lasts. Earlier releases could revoke it all the same. */
+/** Whether a lease stays valid while it is renewed. Earlier releases could revoke it anyway. */
 export function hasTrueLeases([major, minor, patch]: Version): boolean {
   const fixedIn = TRUE_LEASES[`${major}.${minor}`];
   return fixedIn === undefined ? major > 3 || (major === 3 && minor > 5) : patch >= fixedIn;
 }
 
-/** The releases to update to, one for each minor release that is still mended. */
+/** The recommended upgrade targets, one for each maintained minor release. */
 export const SOUND_RELEASES: readonly string[] = Object.entries(TRUE_READS).map(
   ([minor, patch]) => `${minor}.${patch}`,
 );
@@ -52,7 +52,7 @@ function isBefore(a: Version, b: Version): boolean {
 
 const ANSWER_MAX = 10_000;
 
-/** Asks a member for its version; this needs no login. `undefined` where it does not say. */
+/** Requests a member's version, which needs no authentication. Returns `undefined` on failure. */
 export function versionOf(
   endpoint: string,
   { tls, timeoutMs }: { readonly tls: SecureContext | undefined; readonly timeoutMs: number },
@@ -61,7 +61,8 @@ export function versionOf(
     const [, host = "", port = ""] = /^(.*):(\d+)$/.exec(endpoint) ?? [];
     const at = { host: bareHost(host), port: Number(port) };
     const request = httpRequest(`http://${endpoint}/version`, {
-      // with `agent`, even false, Node would ignore it, and speak plain text to TLS
+      // If `agent` were set, even to false, Node would ignore this option and send plaintext to a
+      // TLS port.
       createConnection: () =>
         tls === undefined
           ? connect(at)

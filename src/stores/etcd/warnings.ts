@@ -1,6 +1,6 @@
 /**
- * What is wrong with an etcd cluster, or will be soon, and what to do about it. Each text is one
- * sentence without its full stop, or a few.
+ * Current and imminent problems of an etcd cluster, with advice for each. A `problem` has no final
+ * full stop.
  */
 import { formatSize } from "../../format.ts";
 import type { StoreMember, StoreWarning } from "../../oracle/store-status.ts";
@@ -12,7 +12,7 @@ import {
   SOUND_RELEASES,
 } from "./versions.ts";
 
-/** What one look at etcd has found. */
+/** The findings of one check of the etcd members. */
 export interface Findings {
   readonly members: readonly StoreMember[];
   /** The newest revision. */
@@ -21,10 +21,10 @@ export interface Findings {
   readonly heldKey: HeldKey | undefined;
 }
 
-/** The leader's key, where no server holds it. */
+/** The leader key, when it is held by something other than a server. */
 export interface HeldKey {
   readonly by: "import" | "set-back";
-  /** As etcdctl takes it. */
+  /** The key in the form that etcdctl accepts. */
   readonly key: string;
 }
 
@@ -32,18 +32,18 @@ export interface HeldKey {
 export interface KeptHistory {
   readonly revision: bigint;
   readonly ageMs: number;
-  /** Revisions since then. */
+  /** The number of later revisions. */
   readonly followed: bigint;
 }
 
 const NEARLY_FULL = 0.75;
 const FULL = 0.9;
-/** Below this share of used space, a smaller file is worth the time. */
+/** Defragmentation is worthwhile if less than this fraction of the database file is in use. */
 const SPARSE = 0.5;
 
 const COMPACTION_FLAGS = "--auto-compaction-mode periodic --auto-compaction-retention 5m";
 
-/** The most urgent first. */
+/** Returns the warnings, most urgent first. */
 export function warningsOf(found: Findings): readonly StoreWarning[] {
   const all = [
     ...aboutHeldKey(found),
@@ -66,14 +66,14 @@ function aboutHeldKey({ heldKey }: Findings): readonly StoreWarning[] {
     by === "import"
       ? {
           about: "import",
-          problem: "no server serves: an import into etcd is under way, or was cut off",
-          advice: `If no \`tsoracle import\` runs, repeat it with the same file. To give it up, which may repeat numbers of that file: etcdctl del ${key}`,
+          problem: "no server can lead: an import into etcd is in progress or was interrupted",
+          advice: `If \`tsoracle import\` is not running, repeat it with the same file. To abandon the import, at the risk of reissuing numbers from that file, run: etcdctl del ${key}`,
         }
       : {
           about: "set-back",
           problem:
-            "no server serves: etcd was set back, and has forgotten numbers that were granted",
-          advice: `Follow "When etcd was set back" in docs/operations/etcd.md, which ends with: etcdctl del ${key}`,
+            "no server can lead: etcd was rolled back and has lost numbers that were already granted",
+          advice: `Follow "Recover from an etcd rollback" in docs/operations/etcd.md. As part of that procedure, remove the blocking key with: etcdctl del ${key}`,
         };
   return [{ severity: "urgent", members: [], ...what }];
 }
@@ -83,13 +83,13 @@ function aboutAlarms({ members, revision }: Findings): readonly StoreWarning[] {
   const damaged = members.filter(({ alarms }) => alarms.includes("CORRUPT"));
   return [
     ...warn("urgent", "full", full, (names) => ({
-      problem: `etcd refuses every write: the database of ${names} has reached its quota`,
-      advice: `${makeRoom(members, revision)} Then, once: etcdctl alarm disarm`,
+      problem: `etcd is rejecting all writes: the database of ${names} has reached its quota`,
+      advice: `${makeRoom(members, revision)} Finally, clear the alarm: etcdctl alarm disarm`,
     })),
     ...warn("urgent", "damage", damaged, (names) => ({
-      problem: `etcd has found damaged data on ${names} (alarm CORRUPT)`,
+      problem: `etcd has detected corrupt data on ${names} (alarm CORRUPT)`,
       advice:
-        "Replace that member: etcdctl member remove, then member add with an empty data directory.",
+        "Replace that member: run etcdctl member remove, then etcdctl member add, and start it with an empty data directory.",
     })),
   ];
 }
@@ -100,9 +100,9 @@ function aboutAnswers({ members }: Findings): readonly StoreWarning[] {
   const severity = answering > members.length / 2 ? "warning" : "urgent";
   const reasons = silent.map(({ endpoint, problem }) => `${endpoint} (${problem})`);
   return warn(severity, "members", silent, () => ({
-    problem: `${answering} of ${members.length} members of etcd answer, but not ${reasons.join(", ")}`,
+    problem: `${answering} of ${members.length} etcd members are reachable; no response from ${reasons.join(", ")}`,
     advice:
-      "Start the members that are down, or repair the network to them. etcd needs a majority of its members.",
+      "Start the members that are down, or restore network connectivity to them. etcd needs a majority of its members.",
   }));
 }
 
@@ -114,7 +114,7 @@ function aboutSize({ members, revision }: Findings): readonly StoreWarning[] {
       `${formatSize(sizeBytes)} of ${formatSize(quotaBytes)}${isQuotaAssumed ? " (the default quota)" : ""} on ${endpoint}`,
   );
   return warn(isFull ? "urgent" : "warning", "quota", large, () => ({
-    problem: `the database of etcd is nearly full, and then it refuses every write: ${sizes.join(", ")}`,
+    problem: `the etcd database is nearly full, and etcd will reject all writes when it is full: ${sizes.join(", ")}`,
     advice: makeRoom(large, revision),
   }));
 }
@@ -129,9 +129,9 @@ function aboutHistory({ history, members }: Findings): readonly StoreWarning[] {
       about: "compaction",
       members: [],
       problem:
-        `auto-compaction of etcd seems to be off, or to keep too much: revision ${revision} is still kept after ` +
-        `${Math.floor(ageMs / 3_600_000)} h and ${followed} later ones${size === 0 ? "" : `, and the database has ${formatSize(size)}`}`,
-      advice: `Start each member of etcd with ${COMPACTION_FLAGS}. Otherwise its database grows with every commit until it is full.`,
+        `etcd auto-compaction appears to be off or to retain too much history: revision ${revision} is still readable after ` +
+        `${Math.floor(ageMs / 3_600_000)} h and ${followed} later revisions${size === 0 ? "" : `, and the database size is ${formatSize(size)}`}`,
+      advice: `Start each etcd member with ${COMPACTION_FLAGS}. Otherwise the database grows with every commit until it is full.`,
     },
   ];
 }
@@ -147,17 +147,17 @@ function aboutReleases({ members }: Findings): readonly StoreWarning[] {
     found.length === members.length ? "all members" : names;
   const endsLeases = stale.some(({ version }) => !hasTrueLeases(version));
   const releases = [...new Set(stale.map(({ version }) => version.join(".")))].join(" and ");
-  const update = `Update it to ${SOUND_RELEASES.join(", ")} or a later release`;
+  const update = `Upgrade etcd to ${SOUND_RELEASES.join(", ")} or a later release`;
   return [
     ...warn("urgent", "lost-writes", losing, (names) => ({
-      problem: `etcd 3.5.0 to 3.5.2 can lose committed writes, so no server serves on it: ${on(losing, names)}`,
-      advice: `${update}, one member after the other.`,
+      problem: `etcd 3.5.0 to 3.5.2 can lose committed writes, so servers refuse to use it: ${on(losing, names)}`,
+      advice: `${update}, one member at a time.`,
     })),
     ...warn("warning", "release", stale, (names) => ({
       problem:
-        `etcd ${releases} can answer reads with old data${endsLeases ? ", and can end the lease of the server that serves too early" : ""}: ` +
+        `etcd ${releases} can serve stale reads${endsLeases ? " and can revoke the active server's lease prematurely" : ""}: ` +
         on(stale, names),
-      advice: `${update}, one member after the other. Until then each timestamp waits for a write to etcd.`,
+      advice: `${update}, one member at a time. Until then, each timestamp request waits for a write to etcd.`,
     })),
   ];
 }
@@ -167,8 +167,8 @@ function aboutRights({ members }: Findings): readonly StoreWarning[] {
     ({ problem, sizeBytes }) => problem === undefined && sizeBytes === undefined,
   );
   return warn("note", "rights", silent, (names) => ({
-    problem: `the size of etcd's database and its alarms are not known: ${names} tells them to users with the role root only`,
-    advice: "Watch them with `etcdctl endpoint status`, or with the metrics of etcd itself.",
+    problem: `the etcd database size and alarms are unknown: only users with the root role can read them from ${names}`,
+    advice: "Monitor them with `etcdctl endpoint status` or with etcd's metrics.",
   }));
 }
 
@@ -190,8 +190,8 @@ function makeRoom(members: readonly StoreMember[], revision: bigint): string {
     ({ sizeBytes = 0, usedBytes = sizeBytes }) => usedBytes < SPARSE * sizeBytes,
   );
   return isSparse
-    ? `Most of it is free space inside the file. Give it back: ${defrag}`
-    : `Delete its history and give the space back: etcdctl compact --physical ${revision}; ${defrag}. Then start each member with ${COMPACTION_FLAGS}, or with a higher --quota-backend-bytes.`;
+    ? `Most of the database file is free space. Reclaim it: ${defrag}`
+    : `Compact the history and reclaim the space: etcdctl compact --physical ${revision}; ${defrag}. Then start each member with ${COMPACTION_FLAGS}, or with a higher --quota-backend-bytes.`;
 }
 
 function shareOf({ sizeBytes = 0, quotaBytes = 0 }: StoreMember): number {

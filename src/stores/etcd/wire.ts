@@ -1,4 +1,4 @@
-/** Calls to one member of etcd, over gRPC. */
+/** The gRPC client for one etcd member. */
 import type { SecureContext } from "node:tls";
 import {
   type ChannelCredentials,
@@ -42,12 +42,12 @@ export interface CallOptions {
 
 export interface FollowOptions<Answer> {
   readonly token: string | undefined;
-  /** Returns true where it needs no further answer. */
+  /** Handles a response, and returns true if no further responses are needed. */
   readonly onAnswer: (answer: Answer) => boolean;
   readonly signal: AbortSignal;
 }
 
-/** One member of etcd. */
+/** One etcd member. */
 export interface Member {
   /** HOST:PORT. */
   readonly endpoint: string;
@@ -58,29 +58,29 @@ export interface Member {
     options: CallOptions,
   ): Promise<Answer>;
   /**
-   * Opens a stream and sends `request`. Returns true when `onAnswer` has, or the signal is aborted;
-   * false when the stream has ended by itself.
-   * @throws EtcdError if it needs another token
+   * Opens a stream and sends `request`. Resolves to true when `onAnswer` returns true or the signal
+   * is aborted, and to false if the stream ends first.
+   * @throws EtcdError if a new token is needed.
    */
   follow<Request, Answer>(
     method: Method<Request, Answer>,
     request: Request,
     options: FollowOptions<Answer>,
   ): Promise<boolean>;
-  /** Its release, if it tells. */
+  /** Returns the member's version, or `undefined` if the member does not report it. */
   version(timeoutMs: number): Promise<Version | undefined>;
   close(): void;
 }
 
 const CHANNEL: ChannelOptions = {
-  // a page of the state, with the longest keys
+  // Large enough for one page of the state with the longest possible keys.
   "grpc.max_receive_message_length": 64 * 1024 * 1024,
-  // etcd ends connections that are pinged more often than every 5 s, or without an open call
+  // etcd closes connections that ping more often than every 5 s, or that ping without an open call.
   "grpc.keepalive_time_ms": 10_000,
   "grpc.keepalive_timeout_ms": 3_000,
   "grpc.initial_reconnect_backoff_ms": 100,
   "grpc.max_reconnect_backoff_ms": 1_000,
-  // what may be repeated is decided by the caller
+  // The caller decides which requests are safe to retry.
   "grpc.enable_retries": 0,
   "grpc.enable_channelz": 0,
 };
@@ -167,7 +167,7 @@ function credentialsOf(tls: SecureContext | undefined): ChannelCredentials {
     : forAddresses(credentials.createFromSecureContext(tls));
 }
 
-/** With `hasleader`, a member that knows no leader says so at once, and ends its streams. */
+/** With `hasleader`, a member that has no leader fails calls immediately and closes its streams. */
 function metadataWith(token: string | undefined): Metadata {
   const metadata = new Metadata();
   metadata.set("hasleader", "true");

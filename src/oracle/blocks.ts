@@ -1,6 +1,6 @@
 /**
- * Sequence numbers in a compound entry: the application puts `takeBlocks` before its own part, and
- * reads the numbers in its `check` and `apply`.
+ * Allocates sequence numbers in a compound entry. The application places a `takeBlocks` part before
+ * its own part, and reads the numbers in its `check` and `apply` methods.
  */
 
 import { OracleError } from "../base/errors.ts";
@@ -11,31 +11,34 @@ import { commandCodec, outcomeCodec } from "./rules/codec.ts";
 import type { OracleOutcome } from "./rules/command.ts";
 import type { Refusal } from "./rules/refusal.ts";
 
-/** A block for `takeBlocks`. */
+/** A block to allocate with `takeBlocks`. */
 export interface TakenBlock extends BlockRequest {
   /**
-   * What the block is for, such as an order's id: 1 to 256 bytes. It takes one block of a sequence,
-   * whether by an entry or by `getSeq`. A further entry with it is refused as a whole.
+   * An idempotency key of 1 to 256 bytes, such as an order ID. A claim is allocated at most one
+   * block per sequence, whether through an entry or through `getSeq`. A later entry with the same
+   * claim is refused in its entirety.
    */
   readonly claim?: string | undefined;
   /**
-   * A time at which nobody had used this claim yet, such as the order's date. Needed where servers
-   * forget old claims.
+   * A time before this claim was first used, such as the order's creation time. Required if the
+   * servers expire old claims.
    */
   readonly since?: Date | number | undefined;
 }
 
 /**
- * Encodes the command that takes these blocks, all or none, for the oracle's part of a compound
- * entry. Keys must be distinct. The oracle's part cannot be the last one.
+ * Encodes a command that allocates these blocks atomically, for use as the oracle's part of a
+ * compound entry. The keys must be distinct, and the oracle's part must not be the last part.
  *
- * With claims, the entry can be proposed again after any outcome: it takes effect once. A further
- * copy is refused, and `blockStarts` returns the first one's blocks from the result. A new cluster
- * accepts claims as soon as its server serves. One that was upgraded, or created with sessions
- * turned off, refuses the first such entries with the reason `claims-off`, and then turns claims
- * on: propose them again.
- * @throws OracleError TSO_INVALID_ARGUMENT where a key, a count or a claim cannot be encoded, or
- * only some of the blocks have a claim; the oracle itself refuses everything else that is invalid
+ * An entry with claims is safe to retry after any outcome, because it takes effect only once. A
+ * duplicate is refused, and `blockStarts` returns the original blocks from its result.
+ *
+ * A new cluster accepts claims as soon as its server is serving. A cluster that was upgraded, or
+ * created with sessions disabled, refuses the first such entries with the reason `claims-off` and
+ * then enables claims. Retry those entries.
+ * @throws OracleError TSO_INVALID_ARGUMENT if a key, count or claim cannot be encoded, or if only
+ * some of the blocks have a claim. The oracle refuses all other invalid requests when it executes
+ * the entry.
  */
 export function takeBlocks(...blocks: readonly TakenBlock[]): Uint8Array {
   for (const block of blocks) {
@@ -58,7 +61,7 @@ export function takeBlocks(...blocks: readonly TakenBlock[]): Uint8Array {
 
 function claimRequest({ key, count, claim, since }: TakenBlock): ClaimRequest {
   if (claim === undefined)
-    throw new OracleError("TSO_INVALID_ARGUMENT", "either all blocks have a claim, or none");
+    throw new OracleError("TSO_INVALID_ARGUMENT", "either every block or no block must have a claim");
   return {
     type: "claim",
     blocks: [{ key, count }],
@@ -68,10 +71,12 @@ function claimRequest({ key, count, claim, since }: TakenBlock): ClaimRequest {
 }
 
 /**
- * The first value of each block, from the result of `takeBlocks`: `at.earlier[0]` where it was the
- * first part. Where an entry was refused because its claims have their blocks already, it returns
- * those. Returns an empty list for any other bytes. It never throws: a caller may have proposed
- * anything, and a state machine that throws stops every node.
+ * Returns the first value of each block from the result of a `takeBlocks` part. That result is
+ * `at.earlier[0]` if the part came first in the entry. If the entry was refused because its claims
+ * already have blocks, this function returns those blocks.
+ *
+ * It returns an empty list for any other input and never throws, because an entry can contain
+ * arbitrary bytes and a state machine that throws stops every node.
  */
 export function blockStarts(result: Uint8Array | undefined): readonly bigint[] {
   const outcome = result && decodeOutcome(result);
@@ -80,7 +85,7 @@ export function blockStarts(result: Uint8Array | undefined): readonly bigint[] {
   return group?.type === "granted" ? group.starts : [];
 }
 
-/** Where only some claims had their blocks, the entry was refused, and the others got none. */
+/** If only some claims already had blocks, the entry was refused and the others received none. */
 function claimedStarts(answers: readonly ClaimAnswer[]): readonly bigint[] {
   const granted = answers.filter((answer) => answer.type === "granted");
   const repeated = granted.filter(({ isRepeated }) => isRepeated).length;
@@ -89,17 +94,17 @@ function claimedStarts(answers: readonly ClaimAnswer[]): readonly bigint[] {
 }
 
 /**
- * The result of a `takeBlocks` command whose blocks begin with these values, to test a state
- * machine without an oracle.
+ * Builds the result of a `takeBlocks` command whose blocks start at these values. Use it to test a
+ * state machine without an oracle.
  */
 export function grantedBlocks(...starts: readonly bigint[]): Uint8Array {
   return outcomeCodec.encode({ type: "sequence", groups: [{ type: "granted", starts }] });
 }
 
 /**
- * Explains a refusal by the oracle's part of a compound entry, for people.
- * @throws OracleError TSO_WRONG_FORMAT for a result that no oracle returned: check the outcome's
- * `channel` first
+ * Returns a human-readable reason why the oracle refused its part of a compound entry.
+ * @throws OracleError TSO_WRONG_FORMAT if the result did not come from an oracle. Check the
+ * outcome's `channel` first.
  */
 export function describeRefusal(result: Uint8Array): string {
   const outcome = outcomeCodec.decode(result);

@@ -1,5 +1,5 @@
 /**
- * The interface between the server and the log or store that keeps its state: leadership, commands
+ * The interface between the server and the log or store that holds its state: leadership, commands
  * and the applied state.
  */
 import type { Epoch } from "../base/epoch.ts";
@@ -12,7 +12,7 @@ import type { CapturedState, OracleChange, OracleState, SequenceState } from "./
 import type { StoreStatus } from "./store-status.ts";
 
 /**
- * The leadership as clients need it: with the endpoint at which the leader serves, `host:port`
+ * The leadership as reported to clients. It includes the leader's client endpoint, as `host:port`
  * without a scheme.
  */
 export type ServedLeadership =
@@ -23,20 +23,21 @@ export type ServedLeadership =
         | { readonly epoch: Epoch; readonly endpoint?: string | undefined }
         | undefined;
     }
-  /** `disk-low`: no node can lead, because the disks are full. */
+  /** The reason `disk-low` means that no node can lead because the disks are full. */
   | { readonly role: "unknown"; readonly reason?: "disk-low" | undefined };
 
+/** The result of submitting a command to a driver. */
 export type Submitted =
-  /** Durable, and applied on this node. */
+  /** The command is durable and has been applied on this node. */
   | { readonly type: "applied"; readonly outcome: Exclude<OracleOutcome, { type: "fenced" }> }
   /**
-   * Not applied: the command's epoch is not the current one of this node. `by` is the epoch that
-   * replaced it, if known.
+   * The command was not applied, because its epoch is not this node's current epoch. `by` is the
+   * epoch that replaced it, if known.
    */
   | { readonly type: "fenced"; readonly by?: Epoch | undefined }
   /**
-   * Not applied, and it never will be. `unavailable`: the store cannot be used now; a retry may
-   * succeed, here or on another node.
+   * The command was not applied and never will be. The reason `unavailable` means that the store is
+   * temporarily unusable; a retry may succeed on this node or another one.
    */
   | {
       readonly type: "not-applied";
@@ -44,8 +45,8 @@ export type Submitted =
       readonly detail?: string | undefined;
     }
   /**
-   * It may have been applied, or may still be. `storage`: the disk failed for good, and
-   * `leadership()` ends with the error.
+   * The command may have been applied, or may be applied later. The reason `storage` means that the
+   * disk has failed permanently, and `leadership()` then throws the error.
    */
   | {
       readonly type: "unknown";
@@ -55,22 +56,23 @@ export type Submitted =
 
 /** The state applied on this node. */
 export interface OracleView extends Omit<OracleState, "claims"> {
-  /** Absent where `ConsensusDriver.claims` is. */
+  /** The claims and sessions. Absent if the driver does not set `ConsensusDriver.claims`. */
   readonly claims?: ClaimView | undefined;
   /**
-   * The safe frontier, in physical ms: the lowest bound of any recorded lease, or the high water if
+   * The safe frontier, in physical ms: the lowest bound of any stored lease, or the high water if
    * that is lower.
    */
   readonly frontier: number;
-  /** In the order in which they were created: a new one comes last. */
+  /** Returns the sequences in creation order. */
   sequences(): Iterable<readonly [string, SequenceState]>;
   /**
-   * The whole state at this moment, while the view goes on changing. Absent: a running server of
-   * this driver cannot be backed up.
+   * Captures a point-in-time copy of the entire state while the view continues to change. If a
+   * driver omits this method, its server cannot be backed up while it is running.
    */
   capture?(): CapturedState;
 }
 
+/** The options of `ConsensusDriver.confirm`. */
 export interface ConfirmOptions {
   /**
    * Whether `view()` must also contain every command that was applied anywhere before the call.
@@ -80,126 +82,134 @@ export interface ConfirmOptions {
 }
 
 /**
- * Executes the server's commands, makes their results durable and reports who leads. Sequences and
- * leases work on every driver. A driver has one server at a time: its leadership has one
- * subscriber.
+ * Executes the server's commands, makes their results durable and reports which node leads. Every
+ * driver supports sequences and leases. A driver can be used by only one server at a time, because
+ * its leadership stream accepts only one subscriber.
  */
 export interface ConsensusDriver {
   /**
-   * The current leadership first, then changes. A slow reader misses changes, never the newest one.
-   * It ends only with an error, after which the driver is unusable.
-   * @throws OracleError TSO_ALREADY_SUBSCRIBED on the first `next()` while there is another
-   * subscriber: two servers on one driver would grant the same timestamps.
+   * Yields the current leadership and then its changes. A slow reader may miss intermediate
+   * changes, but always receives the latest one. The stream ends only with an error, after which
+   * the driver is unusable.
+   * @throws OracleError TSO_ALREADY_SUBSCRIBED from the first `next()` if there is another
+   * subscriber. Two servers on one driver would grant the same timestamps.
    */
   leadership(options?: {
     readonly signal?: AbortSignal | undefined;
   }): AsyncIterable<ServedLeadership>;
   /**
-   * Never rejects, except for a bug. "applied" means durable. Commands are applied in the order in
-   * which they were submitted.
+   * Submits a command. Commands are applied in submission order, and the result "applied" implies
+   * that the command is durable. The promise rejects only because of a bug.
    */
   submit(command: OracleCommand): Promise<Submitted>;
   /**
-   * Whether `epoch` was still the newest when this was called. False if a newer leadership has
-   * begun, or if this could not be proven. With the option `view`, `view()` then contains every
-   * command that was applied anywhere before the call: on a replicated log, another node may have
-   * applied an entry, and answered from it, before this node has. A new leader asks so before its
-   * take-over: it must see the leases that are on record.
+   * Returns whether `epoch` was still the latest epoch when this method was called. Returns false
+   * if a newer leadership has begun, or if the driver could not rule that out.
+   *
+   * With the option `view`, a true result also guarantees that `view()` contains every command that
+   * was applied on any node before the call. On a replicated log, another node may apply an entry
+   * and respond before this node applies it. A new leader uses this option before its take-over,
+   * because it must see all stored leases.
    */
   confirm(epoch: Epoch, options?: ConfirmOptions): Promise<boolean>;
-  /** The state applied on this node. */
+  /** Returns the state applied on this node. */
   view(): OracleView;
   /**
-   * The members that are not known to execute commands of this format: such a command is not
-   * applied while there are any. Absent: it takes commands of format 1 only, which are all but
-   * `raise-limits` and those about claims.
+   * Returns the members that are not known to support this command format. A command is not applied
+   * while any such member exists. A driver that omits this function accepts only format 1, which
+   * covers all commands except `raise-limits` and the claim commands.
    */
   readonly membersWithoutFormat?: ((format: number) => readonly NodeId[]) | undefined;
-  /** @deprecated Use `membersWithoutFormat`. A driver may have either name. */
+  /** @deprecated Use `membersWithoutFormat`. A driver may implement either name. */
   readonly notReading?: ((format: number) => readonly NodeId[]) | undefined;
-  /** Whether it can keep claims and sessions. @defaultValue false */
+  /** Whether the driver can store claims and sessions. @defaultValue false */
   readonly claims?: boolean | undefined;
   /**
-   * Present if an application can put `takeBlocks` into entries that bypass the server, so that no
-   * request turns claims on. Returns whether such an entry was refused because they are off.
+   * Returns whether an entry was refused because claims are not enabled. A driver provides this
+   * function if applications can propose `takeBlocks` entries that bypass the server, in which case
+   * the server receives no request that would make it enable claims.
    */
   readonly hasRefusedClaim?: (() => boolean) | undefined;
-  /** What monitoring should know of this node's disk, from memory: it must not read the disk. */
+  /** Returns this node's disk readings for monitoring. It must not perform I/O. */
   readonly disk?: (() => DiskReadings | undefined) | undefined;
-  /** What the store behind this driver says of itself, from memory. */
+  /** Returns the cached status of the underlying store. */
   readonly storeStatus?: (() => StoreStatus | undefined) | undefined;
   /**
-   * Releases everything. Commands in flight get an outcome first: a store finishes them, and this
-   * waits for it; on a log their outcome is unknown at once. Safe to call twice.
+   * Releases all resources. Commands in flight are resolved first: a store driver waits for them to
+   * finish, and a log driver immediately reports their outcome as unknown. Safe to call twice.
    */
   close(): Promise<void>;
 }
 
 /**
- * What became of a commit. `notApplied`: the changes are not in the store and never will be, for
- * this reason, and the state is as before; for a store that can tell.
+ * The result of a commit. `notApplied` gives the reason why the changes were not stored. A store
+ * may return it only if it is certain that the state is unchanged and that the changes will never
+ * be stored.
  */
 export type Committed = "committed" | "fenced" | { readonly notApplied: string };
 
 /**
- * Durable state behind a fence: a file, a row in a database, a key in etcd. `storeDriver` adds the
- * rest: rules, group commit and outcomes. A rejection with OracleError TSO_STORAGE,
- * TSO_WRONG_FORMAT or TSO_LOCKED is final. After any other rejection the driver opens the store
- * again. No two processes may use the same epoch. Every promise must resolve or reject in the end:
- * the driver waits for it before it calls again.
+ * Durable state protected by a fence, such as a file, a database row or a key in etcd.
+ * `storeDriver` adds the rules, group commit and outcome reporting.
+ *
+ * - A rejection with OracleError TSO_STORAGE, TSO_WRONG_FORMAT or TSO_LOCKED is fatal. After any
+ *   other rejection, the driver reopens the store.
+ * - Two processes must never use the same epoch.
+ * - Every promise must eventually settle, because the driver waits for it before the next call.
  */
 export interface FencedStore {
   /**
-   * True where no other process can open the store while this one has it open. `confirm` then needs
-   * no access to the store.
+   * True if no other process can open the store while this process has it open. The driver then
+   * confirms leadership without accessing the store.
    */
   readonly exclusive?: boolean | undefined;
   /**
-   * Durably raises the fence to `epoch`, THEN reads the state. Returns it as the changes that build
-   * it.
+   * Durably raises the fence to `epoch`, and only then reads the state. Returns the state as a list
+   * of changes that rebuild it.
    *
-   * Afterwards no earlier commit may take effect: neither one of a lower epoch, nor one of this
-   * epoch that is still in flight although its call has failed. Changes are absolute values, so a
-   * late commit would revert the state. A store where that can happen needs a version as well: each
-   * open and each commit raises it, and a commit names the version that it follows.
-   * @throws OracleError TSO_FENCED where the fence is higher already.
+   * After this call, no earlier commit may take effect. That includes commits of lower epochs, and
+   * commits of this epoch that are still in flight although their calls have failed. Changes
+   * contain absolute values, so a late commit would revert the state. If late commits are possible,
+   * the store also needs a version number: every open and every commit increments it, and each
+   * commit is conditional on the previous version.
+   * @throws OracleError TSO_FENCED if the fence is already higher.
    */
   open(epoch: Epoch): Promise<Iterable<OracleChange>>;
   /**
-   * Makes the changes durable, all or none, if the fence still is `epoch`. A call without changes
-   * only checks the fence. A store that keeps changes by their type must refuse one that it does
-   * not know: later releases may bring more. After a rejection the outcome is unknown: the driver
-   * discards its state and opens the store again. One call at a time.
+   * Makes the changes durable atomically, provided that the fence is still `epoch`. A call without
+   * changes only checks the fence. The driver makes one call at a time.
+   *
+   * A store that handles changes by type must reject unknown types, because later releases may add
+   * more. After a rejection the outcome is unknown, so the driver discards its state and reopens
+   * the store.
    */
   commit(changes: readonly OracleChange[], epoch: Epoch): Promise<Committed>;
   /**
-   * Proves that the fence was still `epoch` when this was called, without a write, beside the
-   * commit in flight. `undefined`: this store cannot prove it so at present.
-   * @defaultValue an empty commit proves it
+   * Checks, without writing, that the fence was still `epoch` when this function was called. It may
+   * run concurrently with a commit. Resolves to `undefined` if the store currently cannot check the
+   * fence this way.
+   * @defaultValue The driver checks the fence with an empty commit.
    */
   readonly confirm?: ((epoch: Epoch) => Promise<boolean | undefined>) | undefined;
   /**
-   * Whether it keeps every `OracleChange`, also those about claims and sessions. Without it the
-   * store is given none of them, and requests with a claim are refused.
+   * Whether the store persists every `OracleChange`, including those for claims and sessions. If
+   * false, the store never receives such changes, and requests with a claim are refused.
    * @defaultValue false
    */
   readonly claims?: boolean | undefined;
   /**
-   * A commit takes no further command once its changes have about this many bytes: for stores whose
-   * other users have to wait for a large write. One command can have more.
-   * @defaultValue no limit but that of their number
+   * The approximate size, in bytes, at which the driver stops adding commands to a commit. Set it
+   * if a large write would delay the store's other clients. A single command can exceed this size.
+   * @defaultValue Only the number of changes is limited.
    */
   readonly batchBytes?: number | undefined;
-  /** As `ConsensusDriver.leadership`, for one subscriber. */
+  /** Reports the leadership to a single subscriber. See `ConsensusDriver.leadership`. */
   leadership(options?: {
     readonly signal?: AbortSignal | undefined;
   }): AsyncIterable<ServedLeadership>;
-  /** As `ConsensusDriver.disk`. */
+  /** Returns the disk readings for monitoring. See `ConsensusDriver.disk`. */
   readonly disk?: (() => DiskReadings | undefined) | undefined;
-  /**
-   * For a store that other machines run: what monitoring should know of them, from memory. It must
-   * not ask them.
-   */
+  /** Returns the cached status of a remote store for monitoring. It must not contact the store. */
   readonly status?: (() => StoreStatus | undefined) | undefined;
   close(): Promise<void>;
 }

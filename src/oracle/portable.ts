@@ -1,6 +1,6 @@
 /**
- * The export format: an oracle's state in one file, independent of the storage it came from, so
- * that another oracle can import it.
+ * The export format: an oracle's state in one file that is independent of the storage backend, so
+ * that any other oracle can import it.
  */
 
 import {
@@ -24,18 +24,18 @@ import { OracleTables } from "./rules/state.ts";
 
 /** The first record of the file. */
 export interface ExportHead {
-  /** When the state was read, ms since 1970, by the clock of the machine that read it. */
+  /** When the state was read, in ms since 1970 on the clock of the machine that read it. */
   readonly exportedAtMs: number;
   readonly highWater: number;
   readonly sequences: number;
   readonly leases: number;
-  /** Present if the oracle was running, and has granted more since. */
+  /** Present if the oracle was running, in which case it may have granted more since. */
   readonly running?: RunningOracle | undefined;
 }
 
-/** Absent fields: a server that decides alone. */
+/** The fields are absent for a server that does not use a replicated log. */
 export interface RunningOracle {
-  /** The last entry of the log that the state contains. */
+  /** The last log entry that the state includes. */
   readonly entry?: number | undefined;
   readonly clusterId?: string | undefined;
 }
@@ -49,8 +49,8 @@ const stopped = {
 const running = record<RunningOracle>({ entry: optional(whole()), clusterId: optional(text) });
 
 /**
- * Format 2 is that of a running oracle. Earlier releases refuse it: they would import it as if
- * nothing had been granted since.
+ * Format 2 marks an export of a running oracle. Earlier releases reject it, because they would
+ * import it as if nothing had been granted since.
  */
 const headCodec = createFormatsCodec<ExportHead>(
   "an exported oracle",
@@ -61,7 +61,7 @@ const headCodec = createFormatsCodec<ExportHead>(
   (head) => (head.running === undefined ? 1 : 2),
 );
 
-/** The bytes of the file, in pieces. The state must not change while they are read. */
+/** Yields the bytes of the file in chunks. The state must not change during the iteration. */
 export function* exportBytes(tables: OracleTables, exportedAtMs: number): Iterable<Uint8Array> {
   const { highWater, sequenceCount: sequences, leaseCount: leases } = tables;
   const head = headCodec.encode({ exportedAtMs, highWater, sequences, leases });
@@ -78,8 +78,8 @@ export function* exportBytes(tables: OracleTables, exportedAtMs: number): Iterab
 }
 
 /**
- * The bytes of a file with a state that arrives in the chunks of a snapshot.
- * @throws OracleError TSO_WRONG_FORMAT, before the last piece, if they are not what `head` lists
+ * Yields the bytes of an export file for a state that arrives as snapshot chunks.
+ * @throws OracleError TSO_WRONG_FORMAT, before the final bytes, if the state does not match `head`.
  */
 export async function* copyBytes(
   head: ExportHead,
@@ -103,7 +103,7 @@ export async function* copyBytes(
   yield* encodeSnapshot(checked());
 }
 
-/** Reads an exported file in pieces of any size, and verifies all of it. */
+/** Reads and verifies an export file, which may be pushed in chunks of any size. */
 export class ExportReader {
   readonly #chunks = new SnapshotReader();
   readonly #tables = new OracleTables();
@@ -119,8 +119,7 @@ export class ExportReader {
   }
 
   /**
-   * @throws OracleError TSO_WRONG_FORMAT where the file is incomplete, or its contents differ from
-   * its head
+   * @throws OracleError TSO_WRONG_FORMAT if the file is incomplete or does not match its header.
    */
   finish(): { readonly head: ExportHead; readonly tables: OracleTables } {
     this.#chunks.end();
@@ -143,6 +142,6 @@ function checkHead(
     return head;
   throw new OracleError(
     "TSO_WRONG_FORMAT",
-    "the exported oracle is damaged: its contents differ from what its head lists",
+    "the exported oracle is damaged: its contents do not match its header",
   );
 }

@@ -1,44 +1,46 @@
-/** What a store that other machines run says of itself, for monitoring. */
+/** The status of a remote store, for monitoring. */
 export interface StoreStatus {
-  /** `etcd` */
+  /** The type of store, such as `etcd`. */
   readonly kind: string;
-  /** When its members were asked last, ms since 1970. */
+  /** When the members were last checked, in ms since 1970. */
   readonly askedAtMs: number;
   readonly members: readonly StoreMember[];
-  /** The most urgent first. */
+  /** The current warnings, most urgent first. */
   readonly warnings: readonly StoreWarning[];
 }
 
+/** The status of one member of a remote store. Values that it does not report are `undefined`. */
 export interface StoreMember {
-  /** HOST:PORT. */
+  /** The member's address, as HOST:PORT. */
   readonly endpoint: string;
-  /** Why it does not answer; absent if it does. */
+  /** The reason why the member is unreachable, or `undefined` if it is reachable. */
   readonly problem: string | undefined;
-  /** The others are absent where it does not tell. */
+  /** The member's software version. */
   readonly version: string | undefined;
-  /** Whether it leads the store's own cluster. */
+  /** Whether the member is the leader of the store's cluster. */
   readonly leads: boolean | undefined;
   readonly sizeBytes: number | undefined;
-  /** The part of `sizeBytes` that holds data; the rest is free for new data. */
+  /** The part of `sizeBytes` that contains data. The rest is free for reuse. */
   readonly usedBytes: number | undefined;
   readonly quotaBytes: number | undefined;
-  /** Whether `quotaBytes` is only the default of its release. */
+  /** Whether `quotaBytes` is an assumed default, because the member does not report its quota. */
   readonly isQuotaAssumed: boolean;
-  /** As the store names them: `NOSPACE`. */
+  /** The active alarms, by the store's names for them, such as `NOSPACE`. */
   readonly alarms: readonly string[];
 }
 
+/** A problem with a remote store, and advice on how to fix it. */
 export interface StoreWarning {
   /**
-   * `urgent`: the store does not work, or will not soon. `note`: nothing is wrong, but something
-   * cannot be watched.
+   * `urgent` means that the store is not working or is about to fail. `note` means that nothing is
+   * wrong, but something cannot be monitored.
    */
   readonly severity: "urgent" | "warning" | "note";
-  /** One word for the kind of trouble: there is one warning of each kind at a time. */
+  /** A short identifier for the kind of problem. There is at most one warning of each kind. */
   readonly about: string;
-  /** The endpoints of the members that have it, if it is not about all. */
+  /** The endpoints of the affected members. Empty if the warning concerns the entire store. */
   readonly members: readonly string[];
-  /** What is wrong, with the numbers: one sentence without its full stop. */
+  /** A description of the problem, with its values, as one sentence without a full stop. */
   readonly problem: string;
   readonly advice: string;
 }

@@ -1,7 +1,7 @@
 /**
- * Writes a store's whole state into a new segment, while commits go on in the old ones. What they
- * change meanwhile is written after it, and the journal then continues in the new segment: commits
- * wait only for that last step.
+ * Writes a base, a copy of the entire state, to a new segment while commits continue in the old
+ * segments. Changes committed during that time are appended after the base, and the journal then
+ * switches to the new segment. Commits wait only for this last step.
  */
 import { SnapshotMap } from "../../base/collections/snapshot-map.ts";
 import type { Journal } from "../../disk/journal-writer.ts";
@@ -9,15 +9,15 @@ import type { Successor } from "../../disk/successor.ts";
 import type { CapturedState, OracleChange, OracleTables } from "../rules/state.ts";
 import { baseFrameOf, type Image } from "./file-ops.ts";
 
-/** Changes in one part. Encoding them is the longest time for which the event loop is held. */
+/** The number of changes per part. Encoding one part is the longest pause of the event loop. */
 const PART_CHANGES = 1_000;
-/** How often the changes that came meanwhile are written before the last step, at most. */
+/** The maximum number of catch-up rounds before the last step. */
 const ROUNDS_MAX = 5;
 
 export interface BaseSurroundings {
-  /** Runs its argument while no commit is written. */
+  /** Runs `work` while commits are blocked. */
   readonly exclusively: (work: () => Promise<void>) => Promise<void>;
-  /** The base is in use, but segments before it could not be deleted. */
+  /** Called if the new base is in use but the earlier segments could not be deleted. */
   readonly onSegmentsKept: (error: unknown) => void;
 }
 
@@ -29,14 +29,14 @@ export class BaseWriter {
   #isStopped = false;
   #parts = 0;
 
-  /** Captures the state as it is now. */
+  /** Captures the current state. */
   constructor(journal: Journal, image: Image, tables: OracleTables) {
     this.#journal = journal;
     this.#image = image;
     this.#state = tables.captureInOctets();
   }
 
-  /** Must be called for every commit since the constructor. */
+  /** Must be called for every commit after construction. */
   addCommitted(changes: readonly OracleChange[]): void {
     this.#later.add(changes);
   }
@@ -46,7 +46,7 @@ export class BaseWriter {
     this.#isStopped = true;
   }
 
-  /** Returns the size of the base in bytes; 0 if it was stopped. */
+  /** Returns the size of the base in bytes, or 0 if the writer was stopped. */
   async write(surroundings: BaseSurroundings): Promise<number> {
     try {
       return await this.#writeTo(await this.#journal.beginSuccessor(), surroundings);
@@ -78,7 +78,7 @@ export class BaseWriter {
     }
   }
 
-  /** Leaves room after them, or the next commit would have to fill a whole segment with zeros. */
+  /** Also preallocates space, or the next commit would have to zero-fill an entire segment. */
   async #append(successor: Successor, changes: Iterable<OracleChange>): Promise<void> {
     let part: OracleChange[] = [];
     for (const change of changes) {
@@ -98,11 +98,14 @@ export class BaseWriter {
 }
 
 /**
- * The last change of each sequence, lease and value: no more than there is state, however long the
- * writing takes. A claim changes once an hour at most.
+ * The latest change to each sequence, lease and scalar value. Its size is bounded by the size of
+ * the state, however long the base takes to write. Claims need no deduplication, because a claim
+ * changes at most once per hour.
  */
 class LatestChanges {
-  /** It may become large, and a `Map` holds up commits while it grows. */
+  /**
+   * A `SnapshotMap`, because it may become large and resizing a large `Map` would stall commits.
+   */
   #changes = new SnapshotMap<string, OracleChange>();
   #claims: OracleChange[] = [];
 
@@ -117,7 +120,7 @@ class LatestChanges {
         continue;
       }
       const name = nameOf(change);
-      this.#changes.delete(name); // so that the order is that of the last changes
+      this.#changes.delete(name); // keeps the map ordered by latest change
       this.#changes.set(name, change);
     }
   }

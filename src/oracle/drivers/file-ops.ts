@@ -1,4 +1,4 @@
-/** What the journal of a single node's oracle holds, and how the state is rebuilt from it. */
+/** The contents of a single server's journal, and how the state is rebuilt from them. */
 
 import {
   createCodec,
@@ -16,17 +16,18 @@ import { BATCH_FORMATS, batchChangesShape } from "../rules/claims/batch-formats.
 import { changeShape, changeShapeOfFormat3, formatOfChanges } from "../rules/codec.ts";
 import { type OracleChange, OracleTables } from "../rules/state.ts";
 
-/** Repeated in every frame, because older segments are deleted. */
+/** Metadata that is repeated in every frame, because older segments are deleted. */
 export interface Image {
-  /**
-   * How often this directory was opened. It serves as the epoch of the process that has it open.
-   */
+  /** The number of times this directory has been opened. It is the epoch of the current process. */
   readonly opens: number;
 }
 
 type JournalOp =
   | { readonly type: "changes"; readonly changes: readonly OracleChange[] }
-  /** A part of the whole state. Once the last part is durable, older segments can be deleted. */
+  /**
+   * One part of a copy of the entire state. Older segments can be deleted once the last part is
+   * durable.
+   */
   | {
       readonly type: "base";
       readonly part: number;
@@ -89,8 +90,8 @@ function encodeBase({ part, last, changes }: Omit<BaseOp, "type">): Uint8Array {
 }
 
 /**
- * Rebuilds the state from frames. A base that a crash left unfinished is ignored: the changes that
- * it was made from are still there.
+ * Rebuilds the state from frames. A base that a crash left incomplete is ignored, because the
+ * changes from which it was built are still in the journal.
  */
 export class Replay {
   tables = new OracleTables();
@@ -110,7 +111,7 @@ export class Replay {
     if (base === undefined || base.parts !== op.part) {
       throw new OracleError(
         "TSO_STORAGE",
-        `the journal is damaged: part ${op.part} of its base follows where part ${base?.parts ?? 0} belongs`,
+        `the journal is damaged: expected part ${base?.parts ?? 0} of its base, but found part ${op.part}`,
       );
     }
     for (const change of op.changes) base.tables.change(change);

@@ -1,6 +1,6 @@
 /**
- * A journal of changes as a store: one flush for all commands that arrived together. From time to
- * time the whole state is written to a new segment, and the old ones are deleted.
+ * A store backed by a journal of changes. Commands that arrive together share one flush.
+ * Periodically, the entire state is written to a new segment and the old segments are deleted.
  */
 import { type Epoch, epoch } from "../../base/epoch.ts";
 import { messageOf, OracleError } from "../../base/errors.ts";
@@ -16,11 +16,11 @@ import { BaseWriter } from "./file-base.ts";
 import { frameOf, type Image } from "./file-ops.ts";
 import { HandedOver } from "./store.ts";
 
-/** How often the free space of the disk is measured, ms. */
+/** The interval at which free disk space is measured, in ms. */
 const FREE_EVERY_MS = 10_000;
-/** Each restart begins a segment. With this many, the next start writes the whole state. */
+/** Each restart begins a new segment. At this many segments, startup writes a new base. */
 const SEGMENTS_MAX = 4;
-/** A large state is written while the server already serves, up to this many segments. */
+/** For a large state, startup defers the base to the background, up to `segmentsMax` segments. */
 const LARGE = { entries: 10_000, segmentsMax: 100 };
 
 export interface FileStoreParts {
@@ -46,31 +46,31 @@ export class FileStore implements FencedStore {
    */
   readonly #tables: OracleTables;
   readonly #leadership: Watched<ServedLeadership>;
-  /** The whole state, while it is written beside the commits. */
+  /** The base that is being written in the background, if any. */
   #base: { readonly writer: BaseWriter; readonly ended: Promise<void> } | undefined;
-  /** The next commit begins a base. */
+  /** Whether the next commit starts writing a base. */
   #isBaseDue = false;
-  /** The last base: its size, and how many entries the state had at its end. */
+  /** The size of the last base, and the number of entries in the state when it was completed. */
   #last = { bytes: 0, entries: 0 };
   #bytesSinceBase = 0;
   readonly #meter = new DiskMeter(() => performance.now());
-  /** When the free space was last asked for; infinite while the disk has not answered. */
+  /** When the free space was last requested. Infinite while a request is pending. */
   #freeAskedAt = Number.NEGATIVE_INFINITY;
-  /** Ends with the last use of the journal that was begun or waits. */
+  /** Resolves when all running and queued journal operations have finished. */
   #journalIsFree: Promise<void> = Promise.resolve();
 
   private constructor(parts: FileStoreParts) {
     this.#parts = parts;
     this.#journal = parts.journal;
     this.#tables = parts.tables;
-    // an imported state may come from an oracle with higher epochs, which its clients remember
+    // An imported state may come from an oracle with higher epochs, which its clients remember.
     const { fence } = parts.tables;
     const opens = BigInt(parts.image.opens);
     this.#epoch = epoch(opens > fence ? opens : fence + 1n);
     this.#leadership = new Watched<ServedLeadership>({ role: "leader", epoch: this.#epoch });
   }
 
-  /** The epoch that opening the directory began. */
+  /** The epoch that began when the directory was opened. */
   get epoch(): Epoch {
     return this.#epoch;
   }
@@ -97,7 +97,7 @@ export class FileStore implements FencedStore {
   }
 
   async open(epoch: Epoch): Promise<HandedOver> {
-    invariant(epoch === this.#epoch, "the epoch is the one that opening the directory began", {
+    invariant(epoch === this.#epoch, "the epoch is the one that began when the directory was opened", {
       epoch,
     });
     if (this.#journal.failure !== undefined) throw this.#journal.failure;
@@ -105,7 +105,7 @@ export class FileStore implements FencedStore {
   }
 
   async commit(changes: readonly OracleChange[], epoch: Epoch): Promise<"committed" | "fenced"> {
-    invariant(epoch === this.#epoch, "the epoch is the one that opening the directory began", {
+    invariant(epoch === this.#epoch, "the epoch is the one that began when the directory was opened", {
       epoch,
     });
     const frame = encodable(() => frameOf(this.#parts.image, changes));
@@ -143,8 +143,8 @@ export class FileStore implements FencedStore {
   }
 
   /**
-   * Called after each commit: an idle server has some as well, to extend its window. It needs no
-   * timer, and a disk that hangs is not asked again.
+   * Called after each commit. No timer is needed, because an idle server also commits to extend its
+   * window. A disk that hangs is not queried again.
    */
   #measureFree(): void {
     const now = performance.now();
@@ -157,14 +157,15 @@ export class FileStore implements FencedStore {
         this.#freeAskedAt = now;
       },
       () => {
-        this.#freeAskedAt = now; // a disk that fails ends the server with the next commit
+        this.#freeAskedAt = now; // a failed disk stops the server at the next commit
       },
     );
   }
 
   /**
-   * Whether the journal is three times as long as its state. What only grows, as claims do, need
-   * not be written again, until there are so many segments that the next start would have to.
+   * Whether the journal is at least three times as large as its state. A state that only grows, as
+   * claims do, is not rewritten until there are so many segments that the next startup would have
+   * to rewrite it.
    */
   #isMostlyOutdated(): boolean {
     const { segment, firstSegment } = this.#journal;
@@ -178,7 +179,7 @@ export class FileStore implements FencedStore {
     return new BaseWriter(this.#journal, this.#parts.image, this.#tables);
   }
 
-  /** Writes a base while commits go on. If that fails, the next segment is another occasion. */
+  /** Writes a base while commits continue. A failed attempt is retried at the next segment. */
   #beginBase(): void {
     this.#isBaseDue = false;
     if (this.#base !== undefined) return;
@@ -188,7 +189,7 @@ export class FileStore implements FencedStore {
         const { logger, directory } = this.#parts;
         logger.warn(
           { event: "compaction-failed", directory, error: messageOf(error) },
-          "could not write the whole state into a new segment: the old ones are kept",
+          "journal compaction failed: keeping the old segments",
         );
       })
       .finally(() => {
@@ -205,7 +206,7 @@ export class FileStore implements FencedStore {
       onSegmentsKept: (error) =>
         logger.warn(
           { event: "segments-kept", directory, error: messageOf(error) },
-          "old segments could not be deleted: they are tried again with the next ones",
+          "could not delete old segments: the next compaction will retry",
         ),
     });
     if (bytes === 0) return;
@@ -213,7 +214,7 @@ export class FileStore implements FencedStore {
     this.#bytesSinceBase -= bytesBefore;
   }
 
-  /** Runs `work` when all earlier work with the journal has ended. */
+  /** Runs `work` after all earlier journal operations have finished. */
   async #exclusively(work: () => Promise<void>): Promise<void> {
     const before = this.#journalIsFree;
     const done = before.then(work);
@@ -222,12 +223,12 @@ export class FileStore implements FencedStore {
   }
 }
 
-/** How many changes it takes to write this state. */
+/** Returns the number of changes needed to write this state. */
 function entriesOf({ sequenceCount, leaseCount, claims }: OracleTables): number {
   return sequenceCount + leaseCount + claims.count + claims.sessionCount + claims.answerCount;
 }
 
-/** Reports a value that cannot be encoded as the caller's mistake. */
+/** Reports a value that cannot be encoded as an invalid argument. */
 function encodable<T>(encode: () => T): T {
   try {
     return encode();

@@ -24,25 +24,27 @@ import { refuseMoved } from "./moved.ts";
 import { takenOverFiles } from "./rust/directory.ts";
 import { storeDriver } from "./store.ts";
 
+/** The options of {@link fileDriver}. */
 export interface FileDriverOptions {
-  /** The directory for this driver's files, and nothing else. Created if it is missing. */
+  /** The data directory, which must not contain other files. It is created if it is missing. */
   readonly directory: string;
   /**
-   * False refuses a directory without a journal, which is what a missing mount looks like.
+   * Whether to initialize a directory that has no journal. Set this to false to detect a missing
+   * mount, which looks like an empty directory.
    * @defaultValue true
    */
   readonly create?: boolean | undefined;
-  /** Size of a segment in bytes, from 4096 up. @defaultValue 8 MiB */
+  /** The size of a journal segment in bytes, at least 4096. @defaultValue 8 MiB */
   readonly segmentBytes?: number | undefined;
   /** @defaultValue the file system of this machine */
   readonly disk?: Disk | undefined;
   readonly logger?: Logger | undefined;
 }
 
-/** Where a directory is damaged. */
+/** The advice that is appended to errors about a damaged directory. */
 export const REMEDY =
-  "Do not restore an older copy, which would grant values twice: " +
-  "create a new directory that begins above everything granted (docs/operations/backup.md)";
+  "Do not restore an older copy, because it would grant values twice. " +
+  "Create a new directory that starts above everything that was granted (docs/operations/recovery.md)";
 
 const FILE_OPTIONS = {
   directory: true,
@@ -53,11 +55,12 @@ const FILE_OPTIONS = {
 };
 
 /**
- * A single node's oracle in a directory: a journal of changes, with one flush for all commands that
- * arrived together. Its epoch is the number of times the directory was opened, from 1.
- * @throws OracleError TSO_LOCKED where another process has the directory open; TSO_STORAGE where it
- * is damaged or the disk fails; TSO_WRONG_FORMAT where it holds other data, or a newer release
- * wrote it.
+ * Creates a driver for a single server that stores its state in a directory. The state is a journal
+ * of changes, and commands that arrive together share one flush. The epoch is the number of times
+ * the directory has been opened, starting at 1.
+ * @throws OracleError TSO_LOCKED if another process has the directory open; TSO_STORAGE if the
+ * directory is damaged or the disk fails; TSO_WRONG_FORMAT if the directory contains other data or
+ * was written by a newer release.
  */
 export async function fileDriver(options: FileDriverOptions): Promise<ConsensusDriver> {
   warnOfUnknownOptions("fileDriver", options, FILE_OPTIONS);
@@ -65,10 +68,10 @@ export async function fileDriver(options: FileDriverOptions): Promise<ConsensusD
 }
 
 /**
- * Creates a directory whose timestamps begin above `seedPhysicalMs`, for an oracle that replaces
- * another one.
- * @throws OracleError TSO_INVALID_OPTION for a seed outside 0 to 2^46-1; TSO_WRONG_FORMAT where the
- * directory is not empty.
+ * Creates a data directory whose timestamps start above `seedPhysicalMs`. Use it for an oracle that
+ * replaces another one.
+ * @throws OracleError TSO_INVALID_OPTION if the seed is outside 0 to 2^46-1; TSO_WRONG_FORMAT if
+ * the directory is not empty.
  */
 export async function initFileDirectory(
   options: FileDriverOptions & { readonly seedPhysicalMs?: number | undefined },
@@ -88,22 +91,23 @@ export async function initFileDirectory(
 
 /** The contents of a stopped server's directory. */
 export interface FileDirectoryReport {
-  /** How often it was opened. */
+  /** The number of times the directory has been opened. */
   readonly opens: number;
-  /** That of its last server: the same number, unless a state with higher epochs was imported. */
+  /** The last server's epoch. It equals `opens` unless a state with higher epochs was imported. */
   readonly epoch: Epoch;
   readonly highWater: number;
   readonly sequences: number;
   readonly leases: number;
   readonly frames: number;
   readonly segments: { readonly first: number; readonly last: number };
-  /** Whether the last write was interrupted by a crash; the next start removes it. */
+  /** Whether a crash interrupted the last write. The next startup removes that write. */
   readonly torn: boolean;
 }
 
 /**
- * Reads and verifies everything that a start would; changes nothing.
- * @throws OracleError as `fileDriver` does; TSO_WRONG_FORMAT also where there is no journal yet.
+ * Reads and verifies everything that a server reads at startup, without modifying any data.
+ * @throws OracleError in the same cases as `fileDriver`, and TSO_WRONG_FORMAT if there is no
+ * journal.
  */
 export async function inspectFileDirectory(
   options: FileDriverOptions,
@@ -116,7 +120,7 @@ export async function inspectFileDirectory(
   return { opens, epoch, highWater, sequences, leases, frames, segments, torn };
 }
 
-/** Reads the state of a stopped server. @throws OracleError as `inspectFileDirectory` does. */
+/** Reads the state of a stopped server. @throws OracleError, see `inspectFileDirectory`. */
 export async function readFileDirectory(options: FileDriverOptions): Promise<OracleTables> {
   return (await inspected(options)).tables;
 }
@@ -131,8 +135,8 @@ async function inspected(
 }
 
 /**
- * As `readFileDirectory`, for a caller that holds the lock of the directory, and keeps it.
- * @param beside names of other files that may be in the directory
+ * Like `readFileDirectory`, for a caller that already holds the directory lock.
+ * @param beside The names of other files that are allowed in the directory.
  */
 export async function readLockedFileDirectory(
   options: FileDriverOptions,
@@ -144,16 +148,17 @@ export async function readLockedFileDirectory(
   const { meta } = await guardStorage(place.directory, () =>
     inspectLocked({ ...place, beside: names, replay: (frame) => replay.frame(frame) }),
   );
-  imageCodec.decode(meta); // a node of a cluster has another kind of journal
+  imageCodec.decode(meta); // rejects a cluster node's journal
   return replay.tables;
 }
 
 /**
- * Imports what another oracle has granted, in one write: with only a part of it, this oracle would
- * grant some values again. Creates the directory if it is missing.
- * @returns the changes made; none if the directory had all of it already.
- * @throws OracleError as `fileDriver` does; TSO_INVALID_ARGUMENT where the two states contradict
- * each other (`importChanges`).
+ * Imports the state of another oracle in one atomic write, because a partial import would cause
+ * some values to be granted again. Creates the directory if it is missing.
+ * @returns The changes that were made, or an empty list if the directory already had all of the
+ * data.
+ * @throws OracleError in the same cases as `fileDriver`, and TSO_INVALID_ARGUMENT if the two states
+ * conflict (see `importChanges`).
  */
 export async function importIntoFileDirectory(
   options: FileDriverOptions,
@@ -172,9 +177,9 @@ export async function importIntoFileDirectory(
 }
 
 /**
- * The state that `importIntoFileDirectory` would merge into: empty if there is no journal yet.
- * Changes nothing.
- * @throws OracleError as `fileDriver` does.
+ * Returns the state that `importIntoFileDirectory` would merge into, without modifying it. The
+ * state is empty if there is no journal yet.
+ * @throws OracleError in the same cases as `fileDriver`.
  */
 export async function readImportTarget(options: FileDriverOptions): Promise<OracleTables> {
   const isNew = !(await hasJournal(await journalPlace(options)));
@@ -189,7 +194,7 @@ async function openFileStore(options: FileDriverOptions): Promise<FileStore> {
     if (!create)
       throw new OracleError(
         "TSO_WRONG_FORMAT",
-        `${directory} holds no data: mount the missing disk, or create the data with \`tsoracle init\``,
+        `${directory} contains no data: mount the missing disk, or initialize the directory with \`tsoracle init\``,
       );
     logger.info(
       { event: "data-created", directory },
@@ -212,12 +217,12 @@ async function openFileStore(options: FileDriverOptions): Promise<FileStore> {
   if (journal.torn)
     logger.warn(
       { event: "torn-write-removed", directory },
-      "removed the last write, which a crash had interrupted; no caller was told that it succeeded",
+      "removed an incomplete last write left by a crash; it was never acknowledged to a caller",
     );
   return FileStore.create({ ...parts, journal, image, tables: replay.tables });
 }
 
-/** @throws OracleError if the data was moved, or is still that of the original tsoracle */
+/** @throws OracleError if the data was moved to a cluster or still belongs to Rust tsoracle. */
 async function journalPlace({ disk = nodeDisk, directory, segmentBytes }: FileDriverOptions) {
   if (segmentBytes !== undefined)
     integerOption("segmentBytes", segmentBytes, { from: 4096, through: 1024 * 1024 * 1024 });

@@ -1,6 +1,6 @@
 /**
- * The oracle on a replicated log: each command is an entry, and its outcome is what the state
- * machine returned when this node applied that entry.
+ * Runs the oracle on a replicated log. Each command is an entry, and its outcome is the result that
+ * the state machine returns when this node applies the entry.
  */
 
 import { Aborts } from "../../base/aborts.ts";
@@ -22,23 +22,24 @@ import { commandCodec, formatOf, outcomeCodec } from "../rules/codec.ts";
 import type { OracleCommand } from "../rules/command.ts";
 import type { OracleMachine } from "../rules/machine.ts";
 
+/** The options of {@link logDriver}. */
 export interface LogDriverOptions {
   /**
-   * The log whose entries `machine` applies: the whole log, or the machine's channel of a shared
-   * one. The driver does not close it.
+   * The log whose entries `machine` applies: either a dedicated log or the machine's channel of a
+   * shared log. The driver does not close it.
    */
   readonly log: ReplicatedLog;
   readonly machine: OracleMachine;
   /**
-   * The endpoint at which a node serves clients, `host:port` without a scheme; `undefined` if
+   * Returns the client endpoint of a node, as `host:port` without a scheme, or `undefined` if it is
    * unknown.
-   * @defaultValue no endpoint is known
+   * @defaultValue No endpoints are known.
    */
   readonly endpointOf?: ((node: NodeId) => string | undefined) | undefined;
 }
 
 /**
- * Reasons why a log refuses an entry because its leadership has ended. The log never accepts such
+ * The refusal reasons which mean that the entry's leadership has ended. The log never accepts such
  * an entry later.
  */
 const LEADERSHIP_ENDED: ReadonlySet<NotAppliedReason> = new Set([
@@ -50,17 +51,17 @@ const LEADERSHIP_ENDED: ReadonlySet<NotAppliedReason> = new Set([
 const FORMAT_OF_CLAIMS = formatOf({ type: "claim-settings" });
 
 /**
- * Machines that a server uses at the moment, through any driver. Two servers on one machine under
- * the same epoch would both take over, and each would grant timestamps from the window that the
- * other has extended.
+ * The machines that a server is currently using, through any driver. Two servers on one machine
+ * would both take over in the same epoch, and each would grant timestamps from a window that the
+ * other had extended.
  */
 const inUse = new WeakSet<OracleMachine>();
 
 /**
- * A driver on a replicated log. It needs no disk of its own: its state is in the log. A machine has
- * one server at a time, however many drivers are created for it.
- * @throws OracleError TSO_INVALID_OPTION where `log` is no ReplicatedLog or `machine` no
- * OracleMachine
+ * Creates a driver that stores its state in a replicated log, and needs no separate storage. Only
+ * one server can use a machine at a time, regardless of how many drivers are created for it.
+ * @throws OracleError TSO_INVALID_OPTION if `log` is not a ReplicatedLog or `machine` is not an
+ * OracleMachine.
  */
 export function logDriver(options: LogDriverOptions): ConsensusDriver {
   warnOfUnknownOptions("logDriver", options, { log: true, machine: true, endpointOf: true });
@@ -68,7 +69,7 @@ export function logDriver(options: LogDriverOptions): ConsensusDriver {
     "log",
     options.log,
     ["propose", "confirm", "leadership"],
-    "a ReplicatedLog: channel(node, NAME), where it is shared",
+    "a ReplicatedLog (for a shared log, use channel(node, NAME))",
   );
   mustHave(
     "machine",
@@ -103,8 +104,8 @@ class LogDriver implements ConsensusDriver {
   }
 
   /**
-   * Not a plain generator: its `return()` would wait for the next event, but a subscriber that
-   * leaves must make room for another subscriber at once.
+   * This is not a plain generator, because a generator's `return()` waits for the next event. A
+   * subscriber that leaves must free the subscription immediately.
    */
   leadership({
     signal,
@@ -132,7 +133,7 @@ class LogDriver implements ConsensusDriver {
 
   async confirm(epoch: Epoch, { view = false }: ConfirmOptions = {}): Promise<boolean> {
     if (this.#closed.signal.aborted) return false;
-    // barrier and confirmation start together, so that one round of messages serves both
+    // The barrier and the confirmation start together, so that they share one round of messages.
     const applied = view ? this.#isApplied() : true;
     return (await this.#log.confirm(epoch)) && applied;
   }
@@ -142,8 +143,8 @@ class LogDriver implements ConsensusDriver {
   }
 
   /**
-   * Does not wait for proposals: a node without a quorum settles them only when it is closed
-   * itself, which happens after its driver is closed.
+   * Does not wait for proposals. A node without a quorum settles them only when the node is closed,
+   * which happens after its driver is closed.
    */
   async close(): Promise<void> {
     this.#closed.abort();
@@ -153,8 +154,8 @@ class LogDriver implements ConsensusDriver {
     if (inUse.has(this.#machine)) {
       throw new OracleError(
         "TSO_ALREADY_SUBSCRIBED",
-        "another server uses this machine already, through this driver or another one: " +
-          "create a machine for each server",
+        "another server is already using this machine, through this or another driver: " +
+          "create a separate machine for each server",
       );
     }
     inUse.add(this.#machine);
@@ -168,8 +169,8 @@ class LogDriver implements ConsensusDriver {
   }
 
   /**
-   * Whether the machine has applied every entry that was decided before the call. Also false where
-   * this could not be proven.
+   * Returns whether the machine has applied every entry that was decided before the call. Returns
+   * false if that could not be confirmed.
    */
   async #isApplied(): Promise<boolean> {
     try {
@@ -181,8 +182,8 @@ class LogDriver implements ConsensusDriver {
   }
 
   /**
-   * Proposes a command and returns the outcome of its own entry. A change of the state would not
-   * prove that this command was applied.
+   * Proposes a command and returns the outcome of its entry. Observing a state change would not
+   * prove that this particular command was applied.
    */
   async #propose(command: OracleCommand): Promise<Submitted> {
     let bytes: Uint8Array;
@@ -215,14 +216,15 @@ class LogDriver implements ConsensusDriver {
   }
 
   /**
-   * Whether the log has entries of this format, or of a later one. Then no member can go on without
-   * it, and one that was not heard since this process began must not end the service.
+   * Whether the log already contains entries in this format or a later one. If so, every working
+   * member must support the format, and a member that this process has not heard from yet must not
+   * block requests.
    */
   #isInUse(format: number): boolean {
     return format <= FORMAT_OF_CLAIMS && this.#machine.state.claims.settings !== undefined;
   }
 
-  /** A member that does not read an entry's format stops at it, so none must be left. */
+  /** Returns why a format cannot be used yet. A member stops at an entry that it cannot decode. */
   #whyUnread(format: number): string | undefined {
     if (format === 1) return undefined;
     if (this.membersWithoutFormat === undefined)
@@ -234,14 +236,14 @@ class LogDriver implements ConsensusDriver {
   }
 
   /**
-   * Ends the driver because `machine` is not the one that the log applies entries to. Commands
-   * would still get correct outcomes, from the log's own machine, but everything read from
-   * `machine` would stay empty.
+   * Fails the driver because `machine` is not the machine that the log applies entries to. Commands
+   * would still receive correct outcomes from the log's machine, but all reads from `machine` would
+   * return an empty state.
    */
   #failForWrongMachine(): Submitted {
     this.#failure = new OracleError(
       "TSO_INVALID_OPTION",
-      "machine is not the one that the log applies its entries to: " +
+      "machine is not the state machine that the log applies its entries to: " +
         "pass logDriver the same OracleMachine object that the node was started with",
     );
     this.#closed.abort();

@@ -8,47 +8,48 @@ import { type OracleChange, OracleTables } from "../rules/state.ts";
 import { storeDriver } from "./store.ts";
 
 /**
- * A driver in memory, whose leadership and failures tests and examples control. Its state is lost
- * with the driver, so it can show a failover but not a restart.
+ * An in-memory driver whose leadership and failures are controlled by the caller, for tests and
+ * examples. Its state is lost with the driver, so it can simulate a failover but not a restart.
  */
 export interface MemoryDriver extends ConsensusDriver {
   /**
-   * This node leads from now on, under the epoch that is returned.
-   * @defaultValue one above every epoch seen
+   * Makes this node the leader and returns its epoch.
+   * @defaultValue `newEpoch` is one above the highest epoch seen so far.
    */
   lead(newEpoch?: Epoch): Epoch;
-  /** Another node leads. */
+  /** Reports that another node is the leader. */
   follow(leader?: { readonly epoch: Epoch; readonly endpoint?: string | undefined }): void;
-  /** No leader is known. */
+  /** Reports that no leader is known. */
   loseLeader(): void;
   /**
-   * Raises the store's fence as a new leader on another node would: commits of lower epochs are
-   * refused from now on.
+   * Raises the store's fence, as a new leader on another node would. Commits with lower epochs are
+   * refused from then on.
    */
   fence(by: Epoch): void;
-  /** Ends `leadership()` with this error. */
+  /** Makes the `leadership()` stream throw this error. */
   fail(error: Error): void;
   /**
-   * The results of the next commits, in order; after those, commits succeed. A promise delays its
-   * commit until it settles.
+   * Sets the results of the next commits, in order. Later commits succeed. A promise delays its
+   * commit until the promise settles.
    */
   script(...steps: readonly MemoryCommit[]): void;
   /**
-   * Answers commands instead of the oracle's rules, unless it returns `undefined`: to imitate a
-   * faulty driver.
+   * Overrides the results of commands, to simulate a faulty driver. If it returns `undefined`, the
+   * command is executed normally.
    */
   answer: ((command: OracleCommand) => Submitted | undefined) | undefined;
-  /** Answers `confirm` instead of the store. */
+  /** Overrides the result of `confirm`. */
   confirms: ((epoch: Epoch) => boolean | Promise<boolean>) | undefined;
-  /** Commits that succeeded. On a disk, each would be one flush. */
+  /** The number of successful commits. On a disk, each would be one flush. */
   readonly commits: number;
 }
 
 /**
- * - `committed`: succeeds
- * - `fenced`: refused, nothing is stored
- * - an error: rejects with it, nothing is stored
- * - `lost`: everything is stored, and the commit rejects all the same
+ * The scripted result of a commit:
+ * - `committed`: the commit succeeds.
+ * - `fenced`: the commit is refused, and nothing is stored.
+ * - An `Error`: the commit rejects with that error, and nothing is stored.
+ * - `lost`: the changes are stored, but the commit rejects.
  */
 export type MemoryCommit =
   | "committed"
@@ -57,15 +58,20 @@ export type MemoryCommit =
   | Error
   | Promise<"committed" | "fenced" | "lost" | Error>;
 
+/** The options of {@link memoryDriver}. */
 export interface MemoryDriverOptions {
-  /** Whether this node leads from the start. @defaultValue true */
+  /** Whether this node starts as the leader. @defaultValue true */
   readonly leads?: boolean | undefined;
-  /** Timestamps begin above this physical ms. @defaultValue 0 */
+  /** Timestamps start above this physical time, in ms. @defaultValue 0 */
   readonly highWater?: number | undefined;
-  /** Commands that may wait; further ones are refused as overloaded. @defaultValue 16384 */
+  /**
+   * The maximum number of queued commands. Further commands are refused as overloaded.
+   * @defaultValue 16384
+   */
   readonly queueMax?: number | undefined;
 }
 
+/** Creates an in-memory driver for tests and examples. Nothing that it grants is durable. */
 export function memoryDriver(options: MemoryDriverOptions = {}): MemoryDriver {
   warnOfUnknownOptions("memoryDriver", options, { leads: true, highWater: true, queueMax: true });
   const store = new MemoryStore(options);

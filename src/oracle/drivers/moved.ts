@@ -1,7 +1,7 @@
 /**
- * The record of a move: the data of a single node's directory went to the first node of a cluster.
- * The old directory has it under a name that makes every build refuse the directory. The new one
- * has it, too, so that a move that was interrupted can be recognized.
+ * Records that a single server's data was moved to the first node of a cluster. The old directory
+ * stores the record under a name that makes every release reject the directory. The new directory
+ * stores it too, so that an interrupted move can be recognized.
  */
 import { join } from "node:path";
 import { crc32 } from "node:zlib";
@@ -11,24 +11,25 @@ import { type Disk, isErrno, removeIfExists } from "../../disk/disk.ts";
 import { storageError } from "../../disk/storage-error.ts";
 
 export interface Move {
-  /** The new cluster: 128 random bits in hex, drawn for this move. */
+  /** The ID of the new cluster: 128 random bits in hex, generated for this move. */
   readonly clusterId: string;
   /** The first node of that cluster. */
   readonly node: number;
-  /** Absolute paths, as the command that moved the data saw them. */
+  /** The absolute source and destination paths at the time of the move. */
   readonly from: string;
   readonly to: string;
 }
 
-/** Where a record is kept, and its name until it is complete. */
+/** The file name of a record, and its temporary name while it is being written. */
 export interface MovePlace {
   readonly name: string;
   readonly unfinished: string;
 }
 
 /**
- * In the old directory. A build that does not know the name refuses it as a foreign file. The
- * unfinished name is that of a segment that no journal has: every build deletes it and serves.
+ * The record in the old directory. A release that does not know this name rejects it as a foreign
+ * file. The temporary name is that of a segment that no journal uses, so every release deletes it
+ * and starts normally.
  */
 export const MOVED_TO: MovePlace = {
   name: "MOVED-TO-CLUSTER",
@@ -41,8 +42,9 @@ const TEXT = '("(?:[^"\\\\]|\\\\.)*")';
 const FIELDS = new RegExp(`^cluster ([0-9a-f]{32}), node (\\d{1,10}), from ${TEXT}, to ${TEXT}$`);
 
 /**
- * Reads a record; undefined if there is none.
- * @throws OracleError TSO_STORAGE if it is damaged, TSO_WRONG_FORMAT if it has another format
+ * Reads a move record, or returns `undefined` if there is none.
+ * @throws OracleError TSO_STORAGE if the record is damaged; TSO_WRONG_FORMAT if its format is not
+ * supported.
  */
 export async function readMove(
   disk: Disk,
@@ -57,7 +59,7 @@ export async function readMove(
   if (bytes === undefined) return undefined;
   const damage = new OracleError(
     "TSO_STORAGE",
-    `${path} is damaged. It said to which node of a cluster the data of a single node was moved: start that one, without --move-from`,
+    `${path} is damaged. It recorded the cluster node to which this single server's data was moved: start that node without --move-from`,
   );
   const [, body = "", format, fields = "", sum] = LINE.exec(new TextDecoder().decode(bytes)) ?? [];
   if (sum !== checksumOf(body)) throw damage;
@@ -65,19 +67,16 @@ export async function readMove(
   if (Number(format) !== FORMAT || clusterId === undefined)
     throw new OracleError(
       "TSO_WRONG_FORMAT",
-      `${path} has format ${format}, and this release reads ${FORMAT}`,
+      `${path} has format ${format}, but this release reads only format ${FORMAT}`,
     );
   try {
     return { clusterId, node: Number(node), from: parsed(from), to: parsed(to) };
   } catch {
-    throw damage; // a path that no command has written
+    throw damage; // a path is not valid JSON
   }
 }
 
-/**
- * Creates a record, durably: a crash leaves all of it, or none. The caller holds the lock of the
- * directory.
- */
+/** Writes a move record durably and atomically. The caller must hold the directory lock. */
 export async function writeMove(
   disk: Disk,
   directory: string,

@@ -2,22 +2,22 @@ import type { Epoch } from "../../base/epoch.ts";
 import { type Resolvers, withResolvers } from "../../base/resolvers.ts";
 import type { FencedStore } from "../driver.ts";
 
-/** Callers who want to know whether `epoch` still leads. The first thing that proves it counts. */
+/** A leadership check that several callers share. The first result resolves it. */
 interface Proof extends Resolvers<boolean> {
   readonly epoch: Epoch;
 }
 
 /**
- * Asks the store who leads, beside its commits: one question at a time, for all callers that came
- * while the one before was under way.
+ * Confirms leadership with the store, concurrently with commits. One check is in flight at a time,
+ * and all callers that arrive during a check share the next one.
  */
 export class Proofs {
   readonly #confirm: NonNullable<FencedStore["confirm"]>;
-  /** Proves it by a commit, where the store cannot by a question. */
+  /** Confirms leadership with a commit, if the store cannot confirm it with a read. */
   readonly #byCommit: (epoch: Epoch) => Promise<boolean>;
-  /** Callers join it until a question is sent, or a commit begins. */
+  /** The check that new callers join, until it is sent or a commit begins. */
   #joinable: Proof | undefined;
-  /** All that wait for the next question. */
+  /** The checks that have not been sent yet. */
   readonly #waiting = new Set<Proof>();
   #asking: Promise<void> | undefined;
 
@@ -43,8 +43,9 @@ export class Proofs {
   }
 
   /**
-   * A commit under `epoch` begins. Call the result when it has succeeded: it proves what was asked
-   * before it began, and nothing to those who ask later. Another leader may have begun meanwhile.
+   * Registers the start of a commit under `epoch`. Call the returned function when the commit
+   * succeeds. The commit confirms only the checks that were requested before it began, because
+   * another leader may have taken over since then.
    */
   beside(epoch: Epoch): () => void {
     const earlier = this.#of((proof) => proof.epoch === epoch);
@@ -53,12 +54,12 @@ export class Proofs {
   }
 
   async #askAll(): Promise<void> {
-    await undefined; // callers of this turn of the event loop share the question
+    await undefined; // callers in the same event loop turn share one check
     while (this.#waiting.size > 0) {
       const asked = [...this.#waiting];
       this.#waiting.clear();
       this.#joinable = undefined;
-      const epoch = asked[0]?.epoch as Epoch; // `ask` keeps those of one epoch
+      const epoch = asked[0]?.epoch as Epoch; // all waiting checks have the same epoch
       const leads = await this.#confirm(epoch).catch(() => false);
       if (leads !== undefined) this.#settle(asked, leads);
       else void this.#byCommit(epoch).then((proven) => this.#settle(asked, proven));

@@ -18,23 +18,24 @@ import { type OracleChange, OracleTables } from "../rules/state.ts";
 import type { StoreStatus } from "../store-status.ts";
 import { Proofs } from "./proofs.ts";
 
-/** Commands that may wait for the store. */
+/** The default maximum number of queued commands. */
 const QUEUE_MAX = 16_384;
-/** A commit takes no further command once those that it has made this many changes. */
+/** No more commands are added to a commit once its commands have made this many changes. */
 const BATCH_CHANGES = 8_192;
 
+/** The options of {@link storeDriver}. */
 export interface StoreDriverOptions {
   /**
-   * Commands that may wait for the store; further ones are refused as overloaded.
+   * The maximum number of queued commands. Further commands are refused as overloaded.
    * @defaultValue 16384
    */
   readonly queueMax?: number | undefined;
 }
 
 /**
- * The oracle on a fenced store. Commands that arrive while a commit is in flight are executed
- * together and stored by the next commit, so many callers share one flush without a timer. `view()`
- * shows a change only after its commit has returned.
+ * Creates a driver on a `FencedStore`. It uses group commit: commands that arrive while a commit is
+ * in flight are executed together and stored by the next commit, so many callers share one flush
+ * without a timer. `view()` reflects a change only after its commit has returned.
  */
 export function storeDriver(store: FencedStore, options: StoreDriverOptions = {}): ConsensusDriver {
   warnOfUnknownOptions("storeDriver", options, { queueMax: true });
@@ -42,8 +43,8 @@ export function storeDriver(store: FencedStore, options: StoreDriverOptions = {}
 }
 
 /**
- * What a store's `open` returns if it has the state as tables already: the driver takes them over
- * and applies each commit to them, so that a large state is in memory once.
+ * The result of `open` for a store that already has its state in tables. The driver adopts the
+ * tables and applies each commit to them, so that a large state is not held in memory twice.
  */
 export class HandedOver implements Iterable<OracleChange> {
   readonly tables: OracleTables;
@@ -58,8 +59,8 @@ export class HandedOver implements Iterable<OracleChange> {
 }
 
 /**
- * A command, or a check that `epoch` still leads. Any commit that begins after the check was queued
- * proves it.
+ * A command, or a check that `epoch` still leads. Any successful commit that begins after a check
+ * was queued confirms it.
  */
 type Waiting =
   | {
@@ -75,9 +76,7 @@ class StoreDriver implements ConsensusDriver {
   readonly #queueMax: number;
   #queue: Waiting[] = [];
   #working: Promise<void> | undefined;
-  /**
-   * The epoch under which this node leads, as the store last reported; `undefined` if it does not.
-   */
+  /** This node's epoch as last reported by the store, or `undefined` if it is not the leader. */
   #epoch: Epoch | undefined;
   /**
    * The state that was read after the fence was raised to `epoch`. Dropped whenever it may differ
@@ -85,19 +84,19 @@ class StoreDriver implements ConsensusDriver {
    */
   #opened: { readonly epoch: Epoch; readonly machine: OracleMachine } | undefined;
   /**
-   * The state that `view()` returns. It stays while the store is being read again, so that readers
-   * never see an older state after a newer one.
+   * The state that `view()` returns. It is retained while the store is being reopened, so that
+   * readers never see an older state after a newer one.
    */
   #published = new OracleTables();
-  /** Makes the last commit part of the state: soon, and before anybody reads it. */
+  /** Applies the last commit to the state. It is deferred, but always runs before a read. */
   #publish: (() => void) | undefined;
-  /** The check that waits in the queue. Calls of `confirm` share it until a commit begins. */
+  /** The queued leadership check. Calls to `confirm` share it until a commit begins. */
   #proof: { readonly epoch: Epoch; readonly answer: Promise<boolean> } | undefined;
-  /** Present where the store can prove it beside its commits. */
+  /** Present if the store can confirm leadership concurrently with its commits. */
   readonly #proofs: Proofs | undefined;
   #subscribed = false;
   #closing: Promise<void> | undefined;
-  /** Set once the store has failed for good. */
+  /** Set once the store has failed permanently. */
   #failure: Error | undefined;
   /** Wakes the subscriber, which then finds the reason in `#failure` or its signal. */
   #interrupt: (() => void) | undefined;
@@ -121,7 +120,7 @@ class StoreDriver implements ConsensusDriver {
     if (this.#subscribed)
       throw new OracleError(
         "TSO_ALREADY_SUBSCRIBED",
-        "another server uses this driver already: create a driver for each server",
+        "another server is already using this driver: create a separate driver for each server",
       );
     this.#subscribed = true;
     const leaving = new AbortController();
@@ -139,7 +138,7 @@ class StoreDriver implements ConsensusDriver {
       signal?.removeEventListener("abort", end);
       this.#epoch = undefined;
       this.#subscribed = false;
-      // `return` alone would wait for the next event, and the store would go on leading until then
+      // `return` alone would wait for the next event, and the store would keep leading until then.
       leaving.abort();
       // Neither awaited nor checked: a store that hangs must not keep its server from closing.
       void Promise.resolve(events.return?.()).catch(() => undefined);
@@ -147,8 +146,8 @@ class StoreDriver implements ConsensusDriver {
   }
 
   /**
-   * The store's next event, or `undefined` once the subscriber has left.
-   * @throws the store's final failure
+   * Returns the store's next event, or `undefined` once the subscriber has left.
+   * @throws The store's fatal error.
    */
   async #nextEvent(
     events: AsyncIterator<ServedLeadership>,
@@ -185,7 +184,7 @@ class StoreDriver implements ConsensusDriver {
   confirm(epoch: Epoch, { view = false }: ConfirmOptions = {}): Promise<boolean> {
     if (this.#epoch !== epoch || this.#failure !== undefined || this.#closing !== undefined)
       return Promise.resolve(false);
-    // the lock on the store proves it, but the state may not have been read yet
+    // An exclusive store's lock proves leadership, but the state may not have been read yet.
     const isRead = this.#opened?.epoch === epoch;
     if (this.#store.exclusive === true && (!view || isRead)) return Promise.resolve(true);
     if (this.#proofs !== undefined && isRead) return this.#proofs.ask(epoch);
@@ -207,7 +206,7 @@ class StoreDriver implements ConsensusDriver {
     return this.#published;
   }
 
-  /** A store holds changes, not commands, and every release reads all of those. */
+  /** A store holds changes instead of commands, so no member has to support a command format. */
   readonly membersWithoutFormat = (): readonly NodeId[] => [];
   readonly notReading = this.membersWithoutFormat;
 
@@ -234,17 +233,17 @@ class StoreDriver implements ConsensusDriver {
 
   /** Processes the queue until it is empty: one batch and one commit at a time. */
   async #work(): Promise<void> {
-    await undefined; // commands submitted in this turn of the event loop belong to one batch
+    await undefined; // commands submitted in the same event loop turn form one batch
     while (this.#queue.length > 0) {
       const waiting = this.#queue;
       this.#queue = [];
-      // the commit that begins now proves nothing for later calls of `confirm`
+      // The commit that begins now cannot confirm leadership for later calls to `confirm`.
       this.#proof = undefined;
       try {
         await this.#process(waiting);
       } catch (error) {
-        // Only a bug gets here. The subscriber of the leadership gets the error, and every waiting
-        // call an unknown outcome.
+        // Only a bug can throw here. The leadership subscriber receives the error, and every
+        // waiting call receives an unknown outcome.
         this.#fail(error instanceof Error ? error : new Error(messageOf(error)));
         settleAll(waiting.splice(0), {
           type: "unknown",
@@ -267,8 +266,8 @@ class StoreDriver implements ConsensusDriver {
   }
 
   /**
-   * Executes as many commands as fit in one commit, commits them, and answers the callers. Removes
-   * them from `waiting`.
+   * Executes as many commands as fit in one commit, commits them, and responds to the callers.
+   * Removes those commands from `waiting`.
    */
   async #commitBatch(machine: OracleMachine, epoch: Epoch, waiting: Waiting[]): Promise<void> {
     this.#publish?.();
@@ -289,8 +288,8 @@ class StoreDriver implements ConsensusDriver {
       }
     }
     waiting.splice(0, batch.length);
-    // A batch without changes may be answered from memory only where no other process can have
-    // changed the store meanwhile.
+    // A batch without changes may be answered from memory only if no other process can have changed
+    // the store.
     const isProven = this.#proofs?.beside(epoch);
     const mustCommit = transaction.changes.length > 0 || this.#store.exclusive !== true;
     const committed = mustCommit ? await this.#commit(transaction.changes, epoch) : "committed";
@@ -302,7 +301,7 @@ class StoreDriver implements ConsensusDriver {
         transaction.commit();
       };
       this.#publish = publish;
-      setImmediate(publish); // the answers are sent first
+      setImmediate(publish); // deferred, so that the responses are sent first
       for (const answer of answers) answer();
       return;
     }
@@ -338,7 +337,7 @@ class StoreDriver implements ConsensusDriver {
     }
   }
 
-  /** Raises the store's fence to this epoch and reads the state, unless that was done already. */
+  /** Raises the store's fence to this epoch and reads the state, unless it is already open. */
   async #openedMachine(epoch: Epoch): Promise<OracleMachine | Submitted> {
     if (this.#opened?.epoch === epoch) return this.#opened.machine;
     this.#opened = undefined;
@@ -368,7 +367,7 @@ class StoreDriver implements ConsensusDriver {
   }
 }
 
-/** Tells when a commit has enough changes. */
+/** Detects when a commit has reached its size limit. */
 class BatchSize {
   readonly #transaction: Transaction;
   readonly #bytesMax: number;
@@ -390,7 +389,7 @@ class BatchSize {
   }
 }
 
-/** About as many as a store writes for it. */
+/** Estimates the number of bytes that a store writes for a change. */
 function bytesOf(change: OracleChange | undefined): number {
   const text =
     change?.type === "sequence"
@@ -418,8 +417,8 @@ function isFinal(error: unknown): error is OracleError {
 }
 
 /**
- * `unavailable`, although this store has failed for good: the command may succeed on another node,
- * or here after a restart.
+ * Reports `unavailable` although this store has failed permanently, because the command may succeed
+ * on another node, or on this one after a restart.
  */
 function storageFailed(failure: Error): Submitted {
   return { type: "not-applied", reason: "unavailable", detail: failure.message };

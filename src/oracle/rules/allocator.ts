@@ -19,7 +19,7 @@ export type GrantOutcome =
   | { readonly type: "out-of-range"; readonly physicalMs: number };
 
 /**
- * The timestamps that a leader may grant: from the next one up to and including the last of the
+ * The timestamps that a leader may grant: from the next timestamp through the last one in the
  * millisecond `highWater`, which is durable.
  */
 interface Window {
@@ -31,13 +31,13 @@ interface Window {
 
 /**
  * Grants timestamps from a durable window. Grants strictly increase, never span two milliseconds
- * and never exceed the durable high water. Pure: each call is given a clock reading. A clock that
- * stands still or goes back does no harm: grants go on with the next logical numbers.
+ * and never exceed the durable high water. The allocator is pure: each call receives a clock
+ * reading. If the clock stops or goes backwards, grants continue with the next logical numbers.
  */
 export class Allocator {
   #window: Window | undefined;
 
-  /** The epoch whose window this is; `undefined` while not leading. */
+  /** The epoch of the window, or `undefined` while not leading. */
   get epoch(): Epoch | undefined {
     return this.#window?.epoch;
   }
@@ -48,8 +48,8 @@ export class Allocator {
   }
 
   /**
-   * Begins a leadership with the window from its take-over. `clear()` must come first: no window
-   * outlives its leadership.
+   * Begins a leadership with the window from its take-over. The previous window must have been
+   * removed with `clear()`, because a window must not outlive its leadership.
    */
   lead(initial: {
     readonly epoch: Epoch;
@@ -75,12 +75,12 @@ export class Allocator {
     };
   }
 
-  /** Ends the leadership: grants nothing until the next `lead()`. */
+  /** Ends the leadership. Nothing is granted until the next `lead()`. */
   clear(): void {
     this.#window = undefined;
   }
 
-  /** Takes the next `count` timestamps. Any outcome but "granted" leaves the state unchanged. */
+  /** Allocates the next `count` timestamps. Only the outcome "granted" changes the state. */
   grant(count: number, now: number): GrantOutcome {
     const window = this.#window;
     if (window === undefined) return { type: "not-leading" };
@@ -107,8 +107,8 @@ export class Allocator {
   }
 
   /**
-   * Raises the window to a high water that `epoch` has made durable. Returns false, and does
-   * nothing, where the epoch is not the current one or the high water is not above the current one.
+   * Extends the window to a high water that `epoch` has made durable. Returns false and does
+   * nothing if the epoch is not current or the high water does not increase.
    */
   extend(epoch: Epoch, highWater: number): boolean {
     const window = this.#window;
@@ -120,8 +120,8 @@ export class Allocator {
   }
 
   /**
-   * Milliseconds left in the window beyond `now` and beyond the last grant; negative where it is
-   * used up.
+   * Returns the ms left in the window after both `now` and the last grant. The result is negative
+   * if the window is exhausted.
    */
   remainingMs(now: number): number {
     return this.#window === undefined
@@ -130,8 +130,9 @@ export class Allocator {
   }
 
   /**
-   * The high water to request: `aheadMs` beyond the clock and the last grant, and always above the
-   * current one. At most the 46-bit maximum, unless that is used up.
+   * Returns the high water to request: `aheadMs` beyond both the clock and the last grant, and
+   * always above the current high water. It is capped at the 46-bit maximum unless that has been
+   * reached.
    */
   extensionTarget(now: number, aheadMs: number): number {
     const window = this.#window;
@@ -145,9 +146,8 @@ export class Allocator {
   }
 
   /**
-   * Returns a physical ms below every later grant; 0 while not leading. Also moves the next grant
-   * up to the clock, within the window. Otherwise the safe point of an idle leader would stand
-   * still.
+   * Returns a physical ms below every future grant, or 0 while not leading. Also advances the next
+   * grant to the clock, within the window, so that an idle leader's safe point keeps advancing.
    */
   safePoint(now: number, aheadMs: number): number {
     const window = this.#window;

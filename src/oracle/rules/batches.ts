@@ -1,22 +1,22 @@
 /**
- * How many requests one command, and so one `ClaimSeq` call, may carry. A command is one entry of a
- * log, and a log refuses an entry that is too large, with every request in it.
+ * Limits the number of requests in one command, and therefore in one `ClaimSeq` call. A command is
+ * one log entry, and if the log refuses an oversized entry, every request in it fails.
  */
 import type { SequenceGroup } from "./blocks.ts";
 
-/** `units`: the length of all keys and claims in UTF-16 units, of at most 3 bytes each. */
+/** `units` is the total length of all keys and claims in UTF-16 units, each at most 3 bytes. */
 export const BATCH_MAX = { requests: 1_024, blocks: 8_192, units: 262_144 } as const;
 
 export interface BatchedRequest {
   readonly blocks: SequenceGroup;
-  /** Its claim, if it has one. */
+  /** The request's claim, if it has one. */
   readonly name?: string | undefined;
 }
 
 /**
- * Divides `items` into as few batches as the limits allow, in order. The requests of an item stay
- * together, so an item that exceeds the limits is a batch by itself.
- * @param areApart whether two items cannot share a batch
+ * Splits `items` into as few batches as the limits allow, preserving their order. The requests of
+ * an item stay together, so an item that exceeds the limits forms a separate batch.
+ * @param areApart Returns whether two items must not share a batch.
  */
 export function splitIntoBatches<T>(
   items: readonly T[],

@@ -1,9 +1,10 @@
-/** Blocks of sequences: how they are asked for, and what came of it. */
+/** Requests for blocks of sequences, and their outcomes. */
 import type { Refusal } from "./refusal.ts";
 
-/** The blocks of one caller, granted all or none. */
+/** The blocks of one caller, which are granted atomically. */
 export type SequenceGroup = readonly BlockRequest[];
 
+/** A request for `count` consecutive values of the sequence `key`. */
 export interface BlockRequest {
   readonly key: string;
   readonly count: number;

@@ -1,6 +1,7 @@
 /**
- * Encodes lists of changes by hand, to the same bytes as the shapes: in entries of the journal and
- * in snapshots. A commit may have thousands of claims, and the shapes take six times as long.
+ * A fast encoder for the lists of changes in journal entries and snapshots. It produces the same
+ * bytes as the generic shapes, which take six times as long. That matters because a commit may
+ * contain thousands of claims.
  */
 import { enlarged, putAscii } from "../../base/encoding/octets.ts";
 import { pack } from "../../base/encoding/pack.ts";
@@ -14,19 +15,19 @@ import type { OracleChange } from "./state.ts";
 import { PHYSICAL_MS_MAX } from "./timestamp.ts";
 
 const FORMAT = 3;
-/** Texts up to this length, in ASCII, are encoded here. */
+/** The fast path encodes ASCII strings up to this length. */
 const TEXT_MAX = 0xff;
-/** Two texts, the name of a stored claim being one, four numbers, and what is around them. */
+/** An upper bound for one change: two strings such as a claim name, four numbers, and framing. */
 const CHANGE_OCTETS_MAX = 2 * (2 + CLAIM_BYTES_MAX) + 4 * 9 + 8;
 const U32_MAX = 0xffff_ffff;
 const I64_MAX = 0x7fff_ffff_ffff_ffffn;
 
-/** Every entry is written here first, so it grows to the longest one. */
+/** The scratch buffer for all entries. It grows to the size of the largest one. */
 let octets = new Uint8Array(65_536);
 let view = new DataView(octets.buffer);
 let at = 0;
 
-/** An entry with these changes. */
+/** Encodes a journal entry that contains these changes. */
 export function encodeChangesOp(changes: readonly OracleChange[]): Uint8Array {
   at = 0;
   beginList(2);
@@ -35,7 +36,7 @@ export function encodeChangesOp(changes: readonly OracleChange[]): Uint8Array {
   return withChanges(changes);
 }
 
-/** A part of the whole state. */
+/** Encodes one part of a base. */
 export function encodeBaseOp(
   part: number,
   last: boolean,
@@ -50,7 +51,7 @@ export function encodeBaseOp(
   return withChanges(changes);
 }
 
-/** Changes in a snapshot: see `snapshotChunks`. */
+/** Encodes one chunk of a snapshot. See `snapshotChunks`. */
 export function encodeChunk(index: number, changes: readonly OracleChange[]): Uint8Array {
   at = 0;
   beginList(2);
@@ -74,7 +75,7 @@ function appendEach(change: OracleChange): void {
   append(joined(pack(changeShapeOfFormat3.write(change))));
 }
 
-/** Returns false where only the shapes can tell what to do with the change. */
+/** Returns false if the change needs the generic encoder. */
 function appendChange(change: OracleChange): boolean {
   switch (change.type) {
     case "clock":
@@ -127,7 +128,7 @@ function appendClaim({ first, count, atMs, sinceMs }: Claim): boolean {
   return true;
 }
 
-/** A case of a union, with so many fields. */
+/** Begins a union case with the given tag and number of fields. */
 function beginCase(tag: number, fields: number): void {
   beginList(2);
   appendNumber(tag);

@@ -1,6 +1,6 @@
 /**
- * The encodings of commands, outcomes and changes. Decoding checks every value, so the
- * rules never see one that its type excludes.
+ * The encodings of commands, outcomes and changes. Decoding validates every value, so the rules
+ * never see a value that violates its type.
  */
 
 import {
@@ -39,19 +39,21 @@ import {
 import type { Lease, OracleChange, SequenceState } from "./state.ts";
 
 /**
- * The format of everything that the first release knows. What one of its commands does with a given
- * state never changes: members of both releases execute it, and new releases replay old logs.
+ * The format of everything that the first release supports. The effect of a command on a given
+ * state must never change, because members of different releases execute the same commands, and new
+ * releases replay old logs.
  */
 const FORMAT = 1;
 /**
- * The format of the commands, and of their outcomes, that came later. A release without it stops at
- * such a command, so a leader proposes one only once every member reads it: see
- * `membersWithoutFormat`. Once a release has this format, a further command needs the next one, and
- * an entry in `FORMATS` of the nodes: as an unknown command of this format, that release would skip
- * it.
+ * The format of `raise-limits` and its outcome. A release that does not support a format stops at a
+ * command in that format, so a leader proposes one only when every member supports it (see
+ * `membersWithoutFormat`).
+ *
+ * Once a format has been released, a new command needs a new format and an entry in the nodes'
+ * `FORMATS`. Otherwise that release would skip it as an unknown command in a known format.
  */
 const FORMAT_2 = 2;
-/** That of claims and sessions. Formats 4 to 6 are only read: see `batch-formats.ts`. */
+/** The format of claims and sessions. Formats 4 to 6 are read-only; see `batch-formats.ts`. */
 const FORMAT_3 = 3;
 
 const limit = (name: keyof OracleLimits) =>
@@ -79,10 +81,10 @@ const lease = record<Lease>({
 });
 
 /**
- * Claims in a compound entry have format 1, although releases without claims do not know them: an
- * application proposes them without asking what the members read. Such a release refuses them as
- * malformed, and stays equal to the others: they refuse them, too, until settings are on record,
- * and the command for that has format 3.
+ * Claims in a compound entry use format 1, although older releases do not support claims, because
+ * an application proposes them without checking the members' formats. An older release refuses them
+ * as malformed. Its state does not diverge, because newer releases also refuse them until claim
+ * settings are stored, and the command that stores the settings uses format 3.
  */
 type ClaimsInEntry = Pick<ClaimBlocksCommand, "type" | "requests">;
 
@@ -151,12 +153,12 @@ const outcomeOfFormat2 = union<LimitsRaised, "type">("type", {
   "limits-raised": [10, record({ limits })],
 });
 
-/** Changes that every release reads. */
+/** The changes that every release can decode. */
 type FirstChange = Exclude<OracleChange, ClaimChange>;
 
 /**
- * Exported, like `changeShapeOfFormat3`, for storage that keeps changes inside records of its own:
- * see `formatOfChanges`.
+ * Exported, like `changeShapeOfFormat3`, for stores that embed changes in custom records. See
+ * `formatOfChanges`.
  */
 export const changeShape = union<FirstChange, "type">("type", {
   limits: [1, record({ limits })],
@@ -183,7 +185,7 @@ function isClaimChange(change: OracleChange): boolean {
   return CLAIM_CHANGES.has(change.type);
 }
 
-/** Every change. */
+/** The shape of any change, including claim changes. */
 export const changeShapeOfFormat3: Shape<OracleChange> = {
   write: (change) =>
     isClaimChange(change)
@@ -195,17 +197,17 @@ export const changeShapeOfFormat3: Shape<OracleChange> = {
   },
 };
 
-/** The oldest format that has all these changes: a release without it refuses the record. */
+/** Returns the oldest format that can encode all of these changes. Older releases reject it. */
 export function formatOfChanges(changes: readonly OracleChange[]): 1 | 3 {
   return changes.some(isClaimChange) ? FORMAT_3 : FORMAT;
 }
 
-/** Whether a command is about claims or sessions. */
+/** Whether a command concerns claims or sessions. */
 export function isClaimCommand({ type }: Pick<OracleCommand, "type">): boolean {
   return CLAIM_COMMANDS.has(type);
 }
 
-/** The format that members must read to execute this command. */
+/** Returns the format that members must support to execute this command. */
 export function formatOf(command: Pick<OracleCommand, "type">): number {
   if (command.type === "raise-limits") return FORMAT_2;
   return CLAIM_COMMANDS.has(command.type) ? FORMAT_3 : FORMAT;

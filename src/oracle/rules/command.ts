@@ -28,16 +28,14 @@ export interface TakeOverCommand {
   readonly epoch: Epoch;
   /** The leader's clock, ms since 1970. */
   readonly now: number;
-  /** How far the first window reaches beyond its first timestamp, ms. */
+  /** How far the first window extends beyond its first timestamp, in ms. */
   readonly failoverAdvanceMs: number;
   /**
-   * A clock further than this beyond the high water, and beyond the recorded clock, is refused:
-   * using it would skip the timestamps between them for good.
+   * The command is refused if `now` is more than this far ahead of both the high water and the
+   * stored clock. Using such a clock would permanently skip the timestamps in between.
    */
   readonly maxClockJumpMs: number;
-  /**
-   * Those on record; any others are refused. The first take-over sets them.
-   */
+  /** The limits, which must equal the stored limits. The first take-over stores them. */
   readonly limits: OracleLimits;
 }
 
@@ -49,7 +47,7 @@ export interface AdvanceCommand {
   readonly atLeast: number;
 }
 
-/** Drops expired leases. Until it is applied they still hold the safe frontier back. */
+/** Drops expired leases. Until this command is applied, they hold back the safe frontier. */
 export interface ExpireCommand {
   readonly type: "expire";
   readonly epoch: Epoch;
@@ -63,7 +61,7 @@ export interface SequenceCommand {
   readonly groups: readonly SequenceGroup[];
 }
 
-/** Sets the first value of a sequence that has not granted any yet. */
+/** Sets the first value of a sequence that has not granted any values yet. */
 export interface SequenceInitCommand {
   readonly type: "sequence-init";
   readonly epoch?: Epoch | undefined;
@@ -94,21 +92,20 @@ export interface LeaseReleaseCommand {
   readonly id: number;
 }
 
-/**
- * Raises each limit on record that is lower than the one given here. Format 2: see `formatOf`.
- */
+/** Raises each stored limit that is lower than the given one. Uses format 2; see `formatOf`. */
 export interface RaiseLimitsCommand {
   readonly type: "raise-limits";
   readonly epoch: Epoch;
   readonly limits: OracleLimits;
 }
 
+/** The result of executing an `OracleCommand`. */
 export type OracleOutcome =
   | { readonly type: "fenced"; readonly by: Epoch }
   | { readonly type: "refused"; readonly refusal: Refusal }
   /**
-   * Grants begin at `floor`; `highWater` is durable. The leases are not repeated here: the driver's
-   * view has them as of this entry or a later one.
+   * Grants start at `floor`, and `highWater` is durable. The outcome omits the leases, because the
+   * driver's view contains them as of this entry or a later one.
    */
   | { readonly type: "taken-over"; readonly floor: number; readonly highWater: number }
   | { readonly type: "advanced"; readonly highWater: number }
@@ -119,6 +116,6 @@ export type OracleOutcome =
   /** The lease after the command, and a high water that is at least its bound. */
   | { readonly type: "lease"; readonly lease: Lease; readonly highWater: number }
   | { readonly type: "released" }
-  /** The limits on record after the command. */
+  /** The stored limits after the command. */
   | { readonly type: "limits-raised"; readonly limits: OracleLimits }
   | ClaimOutcome;

@@ -5,10 +5,10 @@ import { differingLimit, higherLimits } from "./limits.ts";
 import type { Lease, OracleChange, OracleTables, SequenceState } from "./state.ts";
 
 /**
- * Returns the changes after which `current` grants nothing that `imported` has granted. No bound
- * goes down. If both states have the same sequence or lease, one must be a later state of the
- * other.
- * @throws OracleError TSO_INVALID_ARGUMENT where the two contradict each other, with the reason
+ * Returns the changes that ensure that `current` never grants a value that `imported` has granted.
+ * No bound decreases. If both states contain the same sequence or lease, one must be a later
+ * version of the other.
+ * @throws OracleError TSO_INVALID_ARGUMENT, with the reason, if the two states conflict.
  */
 export function importChanges(
   current: OracleTables,
@@ -34,14 +34,15 @@ export function importChanges(
     const ours = current.lease(lease.id);
     if (ours === undefined || !isSameState(ours, lease)) changes.push({ type: "lease", lease });
   }
-  // one at a time: there may be more claims than a call can have arguments
+  // Not a spread, because there may be more claims than a call can have arguments.
   for (const change of claimChanges(current, imported, clock)) changes.push(change);
   return changes;
 }
 
 /**
- * Claims keep their age by the merged `clock`. Sessions are those of clients that are gone, except
- * where this oracle never had any: then it goes on in place of the other one.
+ * Claims retain their age relative to the merged `clock`. Imported sessions are discarded because
+ * their clients are gone, unless this oracle has never had a session. In that case it is the
+ * successor of the other oracle, and adopts them.
  */
 function* claimChanges(
   current: OracleTables,
@@ -74,7 +75,7 @@ function* claimChanges(
       };
     else if (known.first !== claim.first || known.count !== claim.count)
       throw incompatible(
-        `claim ${JSON.stringify(name)} has ${known.first} of ${JSON.stringify(key)} here, and ${claim.first} in the imported state`,
+        `claim ${JSON.stringify(name)} of sequence ${JSON.stringify(key)} has the value ${known.first} here, but ${claim.first} in the imported state`,
       );
   }
   if (theirs.sessionsOpened <= ours.sessionsOpened) return;
@@ -90,7 +91,7 @@ function* claimChanges(
   }
 }
 
-/** When a claim without a date was first used at the latest, ms since 1970; 0 if there is none. */
+/** Returns the latest time at which an undated claim was first used, or 0 without claims. */
 function lastUndatedMs({ claims, highWater, clock }: OracleTables): number {
   if (claims.count === 0) return 0;
   const forgets = (claims.settings?.retentionMs ?? 0) > 0;
@@ -98,8 +99,8 @@ function lastUndatedMs({ claims, highWater, clock }: OracleTables): number {
 }
 
 /**
- * The later of two states of a sequence; `undefined` if that is `ours`. A state that has granted
- * values replaces one that only has a first value.
+ * Returns the later of two states of a sequence, or `undefined` if that is `ours`. A state that has
+ * granted values replaces a state that has only a first value.
  */
 function raisedSequence(
   key: string,
@@ -110,7 +111,7 @@ function raisedSequence(
   if (hasGranted(ours) !== hasGranted(theirs)) return hasGranted(theirs) ? theirs : undefined;
   if (hasGranted(ours) && ours.first !== theirs.first)
     throw incompatible(
-      `sequence ${JSON.stringify(key)} began with ${ours.first} here and with ${theirs.first} ` +
+      `sequence ${JSON.stringify(key)} started at ${ours.first} here but at ${theirs.first} ` +
         "in the imported state, so merging them would leave a gap",
     );
   return theirs.next > ours.next ? theirs : undefined;
@@ -121,8 +122,9 @@ function hasGranted({ first, next }: SequenceState): boolean {
 }
 
 /**
- * The leases of both states, by the merged `clock`. Each keeps the time that it has left: the clock
- * on record is no wall clock, so those of two oracles may be days apart.
+ * Yields the leases of both states, adjusted to the merged `clock`. Each lease retains its
+ * remaining time. The stored clock is not a wall clock, so the clocks of two oracles may be days
+ * apart.
  */
 function* mergedLeases(
   current: OracleTables,
@@ -136,7 +138,7 @@ function* mergedLeases(
   for (const lease of current.leases()) {
     const ours = keepingTime(lease, current);
     const theirs = imported.lease(lease.id);
-    // what was imported before gets no time again, although the clock has moved on since
+    // Importing the same lease again does not extend it, although the clock has advanced since.
     const isRenewed = theirs !== undefined && hasRenewals(theirs, lease);
     yield theirs === undefined
       ? ours
@@ -159,7 +161,7 @@ function hasRenewals(a: Lease, b: Lease): boolean {
 
 function laterLease(ours: Lease, theirs: Lease): Lease {
   if (!sameBytes(ours.holder, theirs.holder) || ours.holderEpoch !== theirs.holderEpoch)
-    throw incompatible(`lease ${ours.id} has another holder here than in the imported state`);
+    throw incompatible(`lease ${ours.id} has a different holder in the imported state`);
   return {
     ...ours,
     bound: Math.max(ours.bound, theirs.bound),

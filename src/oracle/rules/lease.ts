@@ -5,9 +5,10 @@ import type { Lease, OracleDraft } from "./state.ts";
 import { PHYSICAL_MS_MAX } from "./timestamp.ts";
 
 /**
- * Grants a lease whose bound is above every timestamp that may have been granted so far, and raises
- * the high water to that bound, so that no later window begins below what the holder may stamp. If
- * the same holder and holder epoch have a live lease already, returns that one unchanged.
+ * Grants a lease whose bound is above every timestamp that may have been granted so far. It raises
+ * the high water to that bound, so that no later window starts below the timestamps that the holder
+ * may use. If the same holder and holder epoch already have a live lease, that lease is returned
+ * unchanged.
  */
 export function acquireLease(
   draft: OracleDraft,
@@ -50,9 +51,9 @@ export function acquireLease(
 }
 
 /**
- * Extends a live lease by its `ttlMs`. The new bound is at least the high water, so it never goes
- * down. A new lease needs a bound above the high water, because the bound is also its id. A renewal
- * does not, so however many there are, they raise the high water to at most one ttl ahead of the
+ * Extends a live lease by its `ttlMs`. The new bound is at least the high water, so it never
+ * decreases. A new lease needs a bound above the high water, because the bound is also its ID. A
+ * renewal does not, so any number of renewals raises the high water to at most one TTL ahead of the
  * clock.
  */
 export function renewLease(draft: OracleDraft, id: number): OracleOutcome {
@@ -72,22 +73,22 @@ export function renewLease(draft: OracleDraft, id: number): OracleOutcome {
 }
 
 /**
- * Ends a lease at once, superseded or not. An unknown id is no error, because the lease may just
- * have expired.
+ * Drops a lease immediately, even if it is superseded. An unknown ID is not an error, because the
+ * lease may just have expired.
  */
 export function releaseLease(draft: OracleDraft, id: number): OracleOutcome {
   if (draft.lease(id) !== undefined) draft.change({ type: "lease-dropped", id });
   return { type: "released" };
 }
 
-/** Drops the leases that have expired by the recorded clock. */
+/** Drops the leases that have expired according to the stored clock. */
 export function expireLeases(draft: OracleDraft): OracleOutcome {
   const expired = [...draft.leases()].filter((lease) => isExpired(draft, lease));
   for (const { id } of expired) draft.change({ type: "lease-dropped", id });
   return { type: "expired", count: expired.length };
 }
 
-/** Uses the recorded clock: replicas never read their own clocks, which would differ. */
+/** Uses the stored clock. Replicas never read their local clocks, which would differ. */
 export function isExpired(state: { readonly clock: number }, lease: Lease): boolean {
   return state.clock >= lease.expiresAtMs;
 }

@@ -1,25 +1,26 @@
 import { integerOption, type WholeRange } from "../../base/options.ts";
 
 /**
- * Limits of the oracle's state. They are a part of it, because every replica must refuse the same
- * commands. The first take-over sets them; after that they can be raised, and never go down.
+ * The limits of the oracle's state. They are stored in the state, because every replica must refuse
+ * the same commands. The first take-over sets them. After that they can be raised, but never
+ * lowered.
  */
 export interface OracleLimits {
-  /** How many sequences may exist. */
+  /** The maximum number of sequences. */
   readonly maxKeys: number;
-  /** Bytes of a sequence's key, in UTF-8. */
+  /** The maximum length of a sequence key, in UTF-8 bytes. */
   readonly maxKeyBytes: number;
-  /** How many values one block may have. */
+  /** The maximum number of values in one block. */
   readonly maxCount: number;
-  /** How many sequences one batch may use. */
+  /** The maximum number of sequences in one batch. */
   readonly maxBatchKeys: number;
-  /** How many leases may exist at a time, superseded ones included. */
+  /** The maximum number of leases, including superseded ones. */
   readonly maxLeases: number;
-  /** Bytes of a lease holder's name. */
+  /** The maximum length of a lease holder's name, in bytes. */
   readonly maxHolderBytes: number;
 }
 
-/** Bytes of a claim, in UTF-8. A part of the rules: it never changes. */
+/** The maximum length of a claim, in UTF-8 bytes. It is part of the rules and must not change. */
 export const CLAIM_BYTES_MAX = 256;
 
 export const DEFAULT_LIMITS: OracleLimits = {
@@ -31,7 +32,7 @@ export const DEFAULT_LIMITS: OracleLimits = {
   maxHolderBytes: 128,
 };
 
-/** Upper ends keep the state small: it lives in memory, and snapshots copy it. */
+/** The upper bounds keep the state small, because it is held in memory and copied by snapshots. */
 export const LIMIT_RANGES: Readonly<Record<keyof OracleLimits, WholeRange>> = {
   maxKeys: { from: 1, through: 1_000_000 },
   maxKeyBytes: { from: 1, through: 1_024 },
@@ -42,8 +43,8 @@ export const LIMIT_RANGES: Readonly<Record<keyof OracleLimits, WholeRange>> = {
 };
 
 /**
- * From this share of a limit on claims, sessions or their answers, servers warn. Above it, they
- * evict sessions.
+ * Servers warn when claims, sessions or session answers reach this fraction of their limit. Above
+ * it, they evict sessions.
  */
 export const NEARLY_FULL = 0.8;
 
@@ -57,10 +58,10 @@ export const LIMIT_NAMES: readonly (keyof OracleLimits)[] = [
   "maxHolderBytes",
 ];
 
-/** The limits that somebody has set; defaults stand for the others. */
+/** The limits that were set explicitly. The others use their defaults. */
 export type GivenLimits = { readonly [Name in keyof OracleLimits]?: number | undefined };
 
-/** Fills in defaults. @throws OracleError TSO_INVALID_OPTION, naming the limit and its range. */
+/** Fills in defaults. @throws OracleError TSO_INVALID_OPTION, with the limit and its range. */
 export function resolveLimits(limits: GivenLimits = {}): OracleLimits {
   const resolved = (name: keyof OracleLimits): number =>
     integerOption(name, limits[name] ?? DEFAULT_LIMITS[name], LIMIT_RANGES[name]);
@@ -74,7 +75,7 @@ export function resolveLimits(limits: GivenLimits = {}): OracleLimits {
   };
 }
 
-/** Each limit as the higher of the two. */
+/** Returns the higher value of each limit. */
 export function higherLimits(a: OracleLimits, b: OracleLimits): OracleLimits {
   const higher = (name: keyof OracleLimits): number => Math.max(a[name], b[name]);
   return {

@@ -29,15 +29,15 @@ import { type OracleChange, OracleDraft, OracleTables } from "./state.ts";
 import { PHYSICAL_MS_MAX } from "./timestamp.ts";
 
 /**
- * Commands that were executed but whose changes are not part of the state yet. Must end with
- * `commit` or `abandon`. One transaction can be open at a time.
+ * A group of executed commands whose changes are not yet part of the state. It must end with
+ * `commit` or `abandon`. Only one transaction can be open at a time.
  */
 export interface Transaction {
-  /** Executes a command on the state with the changes of this transaction so far. */
+  /** Executes a command against the state, including this transaction's earlier changes. */
   apply(command: OracleCommand): OracleOutcome;
   /** The changes so far, which the caller makes durable before `commit`. */
   readonly changes: readonly OracleChange[];
-  /** How many changes the commands made: a later one may have replaced an earlier one. */
+  /** Returns the number of changes made, including those that later changes have replaced. */
   made(): number;
   /** Makes the changes part of the state. */
   commit(): void;
@@ -45,10 +45,12 @@ export interface Transaction {
 }
 
 /**
- * The oracle as a replicated state machine. Deterministic: it reads no clock and uses no
- * randomness; everything it needs is in the commands. Executing and committing are separate steps,
- * so that the same rules serve a log (its entries are durable before they are executed), a store
- * (changes are made durable after the command was executed) and compound entries.
+ * The oracle as a replicated state machine. It is deterministic: it reads no clock and uses no
+ * randomness, and the commands contain all of its inputs.
+ *
+ * Execution and commit are separate steps, so that the same rules work for a log (where entries are
+ * durable before they are executed), for a store (where changes are made durable after execution)
+ * and for compound entries.
  */
 export class OracleMachine implements StateMachine {
   #tables: OracleTables;
@@ -59,14 +61,14 @@ export class OracleMachine implements StateMachine {
     this.#tables = tables;
   }
 
-  /** The applied state. The same object until a snapshot is installed. */
+  /** The applied state. It remains the same object until a snapshot is installed. */
   get state(): OracleTables {
     return this.#tables;
   }
 
   /**
-   * Whether a compound entry had a claim while claims were off. Only a hint for the leader: it is
-   * not part of the state, and no outcome depends on it.
+   * Whether a compound entry contained a claim while claims were disabled. This is only a hint for
+   * the leader. It is not part of the state, and no outcome depends on it.
    * @internal
    */
   get hasRefusedClaim(): boolean {
@@ -84,7 +86,7 @@ export class OracleMachine implements StateMachine {
     };
     return {
       changes: draft.changes,
-      made: () => draft.made, // a getter in such an object would cost more than all else here
+      made: () => draft.made, // a getter on this object literal would dominate the cost of `begin`
       apply: (command) => {
         invariant(this.#open === draft, "a transaction that has ended executes nothing");
         return execute(draft, command, at.epoch);
@@ -108,9 +110,9 @@ export class OracleMachine implements StateMachine {
   }
 
   /**
-   * Takes part in compound entries: grants blocks of sequences, at least one, all or none. Where a
-   * claim has its block already, the entry is refused: its other parts took effect with that block.
-   * Every other command must be alone in its entry.
+   * Executes the oracle's parts of a compound entry. Each part atomically grants one or more blocks
+   * of sequences. If a claim already has its block, the entry is refused, because its other parts
+   * took effect when that block was granted. All other commands must be alone in their entry.
    */
   draft(at: AppliedAt): Draft {
     const transaction = this.begin(at);
@@ -156,9 +158,9 @@ export class OracleMachine implements StateMachine {
 }
 
 /**
- * Decodes a command and runs it. Every replica refuses bytes that are no command in the same way. A
- * command in a newer format stops this replica: newer replicas execute it, so their states would
- * differ from this one.
+ * Decodes a command and runs it. Every replica refuses malformed bytes in the same way. A command
+ * in a newer format stops this replica, because newer replicas execute it and the states would
+ * diverge.
  */
 function withCommand(
   bytes: Uint8Array,
@@ -175,19 +177,19 @@ function withCommand(
 }
 
 /**
- * Why a command cannot be a part of a compound entry.
- * @param claims those of the entry's earlier parts, by sequence; this command's are added
+ * Returns the reason why a command cannot be part of a compound entry, if there is one.
+ * @param claims The claim IDs of the entry's earlier parts. This command's claims are added.
  */
 function faultOfPart(command: OracleCommand, claims: Set<string>): string | undefined {
   if (command.type === "sequence") return undefined;
-  // a session must remember its refusals, and an entry that is refused leaves nothing
+  // A session must store its refusals, but a refused entry changes nothing.
   if (command.type !== "claim-blocks" || command.requests.some(({ type }) => type === "session"))
     return `${command.type} must be alone in its entry`;
   for (const request of command.requests) {
     if (request.type === "session") continue;
     for (const { key } of request.blocks) {
       const before = claims.size;
-      // the second use would look like a repetition of a block that was never taken
+      // The second use would look like a retry for a block that was never allocated.
       if (claims.add(claimId(key, request.name)).size === before)
         return "a claim can take one block of a sequence in an entry";
     }
@@ -195,7 +197,7 @@ function faultOfPart(command: OracleCommand, claims: Set<string>): string | unde
   return undefined;
 }
 
-/** Whether all blocks were granted, and none to an earlier entry. */
+/** Whether all blocks were granted by this entry, and none by an earlier one. */
 function isGrantedNow(outcome: OracleOutcome): boolean {
   if (outcome.type === "sequence")
     return outcome.groups.length > 0 && outcome.groups.every(({ type }) => type === "granted");
@@ -265,11 +267,11 @@ function execute(draft: OracleDraft, command: OracleCommand, entryEpoch: Epoch):
 }
 
 /**
- * The epoch that fences a command, if any. A command is valid only under the epoch in which it was
- * issued: that must be the epoch of the entry that carries it, and of the last take-over. So a
- * late, forwarded or repeated command of a deposed leader has no effect. A take-over may name a
- * later epoch than the last one. Sequence commands may name none, and are then valid under any
- * leader.
+ * Returns the epoch that fences a command, if any. A command is valid only in the epoch in which it
+ * was issued, which must be the epoch of both its entry and the last take-over. A delayed,
+ * forwarded or repeated command from a deposed leader therefore has no effect. A take-over may have
+ * a later epoch than the previous one. Sequence commands may omit the epoch, and are then valid
+ * under any leader.
  */
 function fencingEpoch(
   draft: OracleDraft,
@@ -298,7 +300,7 @@ function takeOver(draft: OracleDraft, command: TakeOverCommand): OracleOutcome {
         asked: limits[name],
       });
   }
-  // a recorded clock reading was accepted, so it counts too
+  // The stored clock was accepted earlier, so it is a valid reference too.
   const latestRecordedMs = Math.max(draft.highWater, draft.clock);
   if (draft.highWater > 0 && now > latestRecordedMs + maxClockJumpMs)
     return refused({ reason: "clock-too-far", now, highWater: latestRecordedMs, maxClockJumpMs });

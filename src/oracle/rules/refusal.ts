@@ -1,9 +1,9 @@
-/** Why the oracle did not do what a command asked for. */
+/** The reasons why the oracle refuses a command. */
 import type { OracleLimits } from "./limits.ts";
 
 /**
- * Refusals are ordinary outcomes, the same on every replica. A refused command may advance the
- * recorded clock, and changes nothing else.
+ * The reason why a command was refused. Refusals are ordinary outcomes, and are the same on every
+ * replica. A refused command may advance the stored clock, but changes nothing else.
  */
 export type Refusal =
   | { readonly reason: "malformed"; readonly detail: string }
@@ -18,7 +18,7 @@ export type Refusal =
   | {
       readonly reason: "clock-too-far";
       readonly now: number;
-      /** The high water, or the recorded clock if that is later. */
+      /** The high water, or the stored clock if that is later. */
       readonly highWater: number;
       readonly maxClockJumpMs: number;
     }
@@ -43,7 +43,7 @@ export type Refusal =
   | { readonly reason: "lease-expired"; readonly id: number; readonly expiresAtMs: number }
   | { readonly reason: "lease-superseded"; readonly id: number; readonly by: bigint };
 
-/** The refusal of a physical ms beyond 46 bits. A value that is too large to encode is capped. */
+/** Returns the refusal for a physical ms above 46 bits. A value too large to encode is capped. */
 export function outOfRange(value: number): Refusal {
   return { reason: "out-of-range", value: Math.min(value, Number.MAX_SAFE_INTEGER) };
 }

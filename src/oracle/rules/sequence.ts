@@ -5,7 +5,7 @@ import type { OracleLimits } from "./limits.ts";
 import type { Refusal } from "./refusal.ts";
 import type { OracleDraft } from "./state.ts";
 
-/** Grants the blocks of one caller, all or none. A refusal changes nothing. */
+/** Grants the blocks of one caller atomically. A refusal changes nothing. */
 export function grantGroup(
   draft: OracleDraft,
   limits: OracleLimits,
@@ -17,7 +17,7 @@ export function grantGroup(
     : { type: "refused", refusal };
 }
 
-/** `grantGroup` for a group that `validateGroup` accepts. */
+/** Like `grantGroup`, for a group that has already passed `validateGroup`. */
 export function grantValidGroup(
   draft: OracleDraft,
   limits: OracleLimits,
@@ -34,8 +34,8 @@ export function grantValidGroup(
 }
 
 /**
- * Whether `key` may name a sequence: 1 to `maxKeyBytes` bytes of well-formed text. Lone surrogates
- * are refused, because all of them encode to the same bytes.
+ * Whether `key` is a valid sequence key: a well-formed string of 1 to `maxKeyBytes` UTF-8 bytes.
+ * Lone surrogates are rejected, because they all encode to the same bytes.
  */
 export function isSequenceKey(key: string, limits: OracleLimits): boolean {
   return (
@@ -47,8 +47,8 @@ export function isSequenceKey(key: string, limits: OracleLimits): boolean {
 }
 
 /**
- * Encodes only text that may be too long, because encoding costs more than all other checks of a
- * key. A UTF-16 unit takes at most 3 bytes.
+ * Encodes the string only if it may be too long, because encoding costs more than all other key
+ * checks. A UTF-16 unit needs at most 3 bytes.
  */
 function fitsUtf8(text: string, maxBytes: number): boolean {
   return text.length * 3 <= maxBytes || encodeUtf8(text).length <= maxBytes;
@@ -74,8 +74,8 @@ export function initSequence(
 }
 
 /**
- * The checks of a group that need no state. A server makes them before it proposes, and the state
- * machine makes them again.
+ * Runs the checks that need no state. A server runs them before it proposes a command, and the
+ * state machine runs them again.
  */
 export function validateGroup(limits: OracleLimits, group: SequenceGroup): Refusal | undefined {
   if (group.length === 0) return { reason: "empty-group" };
@@ -83,7 +83,7 @@ export function validateGroup(limits: OracleLimits, group: SequenceGroup): Refus
     return { reason: "too-many-keys", count: group.length, max: limits.maxBatchKeys };
   const duplicate = duplicateOf(group);
   if (duplicate !== undefined) {
-    // A refusal never includes a key that is longer than allowed: it could have any length.
+    // A refusal never includes an oversized key, because its length is unbounded.
     return fitsUtf8(duplicate, limits.maxKeyBytes)
       ? { reason: "duplicate-key", key: duplicate }
       : { reason: "invalid-key" };

@@ -1,4 +1,4 @@
-/** The encodings that commands of several formats share: see `codec.ts`. */
+/** The encodings that are shared by commands in several formats. See `codec.ts`. */
 import { empty, list, oneOf, record, text, u64, union, whole } from "../../base/encoding/shape.ts";
 import type { BlockRequest, GroupOutcome } from "./blocks.ts";
 import { LIMIT_NAMES } from "./limits.ts";
@@ -6,9 +6,7 @@ import type { Refusal } from "./refusal.ts";
 import { PHYSICAL_MS_MAX } from "./timestamp.ts";
 
 export const physicalMs = whole(PHYSICAL_MS_MAX);
-/**
- * Requested values may lie outside the 46-bit range: the state machine refuses them with a reason.
- */
+/** A requested value may exceed 46 bits, so that the state machine can refuse it with a reason. */
 export const requestedMs = whole();
 
 export const groupShape = list(record<BlockRequest>({ key: text, count: whole(0xffff_ffff) }));

@@ -1,4 +1,4 @@
-/** Snapshots of the state: changes in numbered chunks. */
+/** Encodes snapshots of the state as numbered chunks of changes. */
 
 import {
   createFormatsCodec,
@@ -13,7 +13,7 @@ import { encodeChunk } from "./changes-by-hand.ts";
 import { changeShape, changeShapeOfFormat3, formatOfChanges } from "./codec.ts";
 import type { OracleChange } from "./state.ts";
 
-/** Changes in one chunk of a snapshot, unless the caller wants smaller ones. */
+/** The default number of changes per snapshot chunk. */
 const CHUNK_CHANGES = 1_000;
 
 /**
@@ -40,8 +40,8 @@ const chunkCodec = createFormatsCodec<Chunk>(
 );
 
 /**
- * Encodes a snapshot: the state as changes in numbered chunks, then a chunk that marks the end.
- * @param size changes in one chunk
+ * Encodes a snapshot as numbered chunks of changes, followed by an end marker.
+ * @param size The number of changes per chunk.
  */
 export function* snapshotChunks(
   changes: Iterable<OracleChange>,
@@ -64,8 +64,8 @@ export function* snapshotChunks(
 }
 
 /**
- * Decodes the chunks of one snapshot, in order. Both functions throw OracleError TSO_WRONG_FORMAT:
- * `write` for an invalid or misplaced chunk, `finish` where the last chunk is missing.
+ * Decodes the chunks of one snapshot, in order. Both methods throw OracleError TSO_WRONG_FORMAT:
+ * `write` if a chunk is invalid or out of order, and `finish` if the last chunk is missing.
  */
 export function snapshotReader(onChange: (change: OracleChange) => void): {
   write(bytes: Uint8Array): void;
@@ -81,7 +81,7 @@ export function snapshotReader(onChange: (change: OracleChange) => void): {
       if (decoded.index !== expected)
         throw new OracleError(
           "TSO_WRONG_FORMAT",
-          `the oracle snapshot has chunk ${decoded.index} where chunk ${expected} must follow`,
+          `the oracle snapshot has chunk ${decoded.index} where chunk ${expected} was expected`,
         );
       expected += 1;
       if (decoded.type === "end") ended = true;

@@ -6,7 +6,7 @@ import { type ClaimState, ClaimTables } from "./claims/state.ts";
 import { StoredClaim } from "./claims/store.ts";
 import type { OracleLimits } from "./limits.ts";
 
-/** The counter of a key: every value in `[first, next)` was granted exactly once. */
+/** The counter of a sequence. Every value in `[first, next)` was granted exactly once. */
 export interface SequenceState {
   readonly first: bigint;
   readonly next: bigint;
@@ -15,14 +15,14 @@ export interface SequenceState {
 /** Allows `holder` to stamp records with times up to `bound`, until `expiresAtMs`. */
 export interface Lease {
   /**
-   * The bound with which it was acquired. Each new lease raises the high water, so no id is used
-   * twice.
+   * The bound at which the lease was acquired. Each new lease raises the high water, so IDs are
+   * never reused.
    */
   readonly id: number;
   readonly holder: Uint8Array;
   readonly holderEpoch: bigint;
   readonly ttlMs: number;
-  /** Inclusive, physical ms; at most the high water. */
+  /** The inclusive upper bound, in physical ms. It never exceeds the high water. */
   readonly bound: number;
   readonly expiresAtMs: number;
   /**
@@ -33,8 +33,8 @@ export interface Lease {
 }
 
 /**
- * A change made by a command, in absolute values, so that applying it twice is the same as once. A
- * list of changes also represents a whole state.
+ * A change made by a command. It contains absolute values, so applying it is idempotent. A list of
+ * changes can also represent an entire state.
  */
 export type OracleChange =
   | { readonly type: "limits"; readonly limits: OracleLimits }
@@ -56,26 +56,26 @@ export interface OracleState {
   /** Set by the first take-over. */
   readonly limits: OracleLimits | undefined;
   /**
-   * The highest clock reading that any leader has recorded, ms since 1970. Leases expire by this
-   * clock only.
+   * The stored clock: the highest clock reading that any leader has recorded, in ms since 1970.
+   * Leases expire only by this clock.
    */
   readonly clock: number;
-  /** Inclusive upper bound of every physical ms that was or may be granted. */
+  /** The inclusive upper bound on every physical ms that was or may be granted. */
   readonly highWater: number;
   /** The epoch of the last take-over. */
   readonly fence: Epoch;
   readonly sequenceCount: number;
   readonly leaseCount: number;
-  /** Which blocks were taken with which claims, and the sessions of clients. */
+  /** The blocks allocated to claims, and the client sessions. */
   readonly claims: ClaimState;
   sequence(key: string): SequenceState | undefined;
   lease(id: number): Lease | undefined;
-  /** The holder's lease that is not superseded; it may have expired. */
+  /** Returns the holder's lease that is not superseded. It may have expired. */
   leaseOf(holder: Uint8Array): Lease | undefined;
   leases(): Iterable<Lease>;
 }
 
-/** The committed state. Changed only by `change`. */
+/** The committed state. Only `change` modifies it. */
 export class OracleTables implements OracleState {
   limits: OracleLimits | undefined;
   clock = 0;
@@ -84,7 +84,7 @@ export class OracleTables implements OracleState {
   readonly claims = new ClaimTables();
   readonly #sequences = new SnapshotMap<string, SequenceState>();
   readonly #leases = new SnapshotMap<number, Lease>();
-  /** Index derived from `#leases`: a holder's key to the id of its lease that is not superseded. */
+  /** An index of `#leases` that maps each holder to the ID of its non-superseded lease. */
   readonly #idsByHolder = new Map<string, number>();
   #frontier: number | undefined;
 
@@ -119,7 +119,7 @@ export class OracleTables implements OracleState {
   }
 
   /**
-   * The safe frontier, in physical ms: the lowest bound of any recorded lease, or the high water if
+   * The safe frontier, in physical ms: the lowest bound of any stored lease, or the high water if
    * that is lower.
    */
   get frontier(): number {
@@ -165,8 +165,8 @@ export class OracleTables implements OracleState {
   }
 
   /**
-   * The whole state at this moment, as the changes that build it. Takes constant time: the changes
-   * are created on demand. Can be iterated once; call `release` if it is not read to its end.
+   * Captures the current state as a list of changes, in constant time. The changes are created on
+   * demand, and can be iterated only once. Call `release` if the iteration stops early.
    */
   capture(): CapturedState {
     const captured = this.captureInOctets();
@@ -180,8 +180,8 @@ export class OracleTables implements OracleState {
   }
 
   /**
-   * As `capture`, for an encoder: it must read each change before it asks for the next, and copies
-   * none.
+   * Like `capture`, but without copying claims, for use by encoders. The caller must finish reading
+   * each change before it requests the next one.
    */
   captureInOctets(): CapturedState {
     const { limits, clock, highWater, fence } = this;
@@ -208,6 +208,7 @@ export class OracleTables implements OracleState {
   }
 }
 
+/** A point-in-time copy of the state. Call `release` if it is not read to the end. */
 export interface CapturedState extends Iterable<OracleChange> {
   release(): void;
 }
@@ -215,14 +216,14 @@ export interface CapturedState extends Iterable<OracleChange> {
 type SequenceChange = Extract<OracleChange, { readonly type: "sequence" }>;
 
 /**
- * Changes on top of a state. Reads of the draft include them; the state itself stays the same until
- * its owner applies `changes`. So a command can be executed first, made durable next, and published
- * last.
+ * Uncommitted changes on top of a base state. Reads from the draft include them, and the base state
+ * is unchanged until its owner applies `changes`. This allows a command to be executed, then made
+ * durable, and then published.
  */
 export class OracleDraft implements OracleState {
-  /** Has one change of each sequence and session: many callers share the same few. */
+  /** Contains one change per sequence and session, because many callers use the same few. */
   readonly changes: OracleChange[] = [];
-  /** How many changes were made, with those that others have replaced. */
+  /** The number of changes made, including those that were replaced. */
   made = 0;
   readonly #base: OracleState;
   limits: OracleLimits | undefined;
@@ -232,9 +233,9 @@ export class OracleDraft implements OracleState {
   sequenceCount: number;
   leaseCount: number;
   readonly claims: ClaimDraft;
-  /** With their places in `changes`. */
+  /** The changed sequences, with their indexes in `changes`. */
   readonly #sequences = new Map<string, { state: SequenceState; readonly at: number }>();
-  /** Places of their changes. */
+  /** The index in `changes` of each changed session. */
   readonly #sessions = new Map<number, number>();
   readonly #leases = new Map<number, Lease | undefined>();
   readonly #idsByHolder = new Map<string, number>();

@@ -20,7 +20,7 @@ export const LOGICAL_MAX = 2 ** 18 - 1;
 /** The largest number of timestamps in one grant: a grant never spans two milliseconds. */
 export const GRANT_COUNT_MAX = LOGICAL_MAX + 1;
 
-/** @throws OracleError TSO_INVALID_ARGUMENT where a part is not an integer in its range. */
+/** @throws OracleError TSO_INVALID_ARGUMENT if a part is not an integer in its range. */
 export function packTimestamp(parts: {
   readonly physicalMs: number;
   readonly logical: number;
@@ -30,7 +30,7 @@ export function packTimestamp(parts: {
   return ((BigInt(parts.physicalMs) << LOGICAL_BITS) | BigInt(parts.logical)) as Timestamp;
 }
 
-/** @throws OracleError TSO_INVALID_ARGUMENT where `value` does not fit 64 bits. */
+/** @throws OracleError TSO_INVALID_ARGUMENT if `value` does not fit in 64 bits. */
 export function timestamp(value: bigint): Timestamp {
   const fits = value >= 0n && value <= U64_MAX;
   if (!fits)
@@ -38,7 +38,7 @@ export function timestamp(value: bigint): Timestamp {
   return value as Timestamp;
 }
 
-/** Milliseconds since 1970. */
+/** Returns the physical part, in ms since 1970. */
 export function physicalMsOf(value: Timestamp): number {
   return Number(value >> LOGICAL_BITS);
 }

@@ -1,6 +1,6 @@
 /**
- * Finds and reads the directory of a single server of the original tsoracle, before and after
- * `take-over.ts` has made it one of ours.
+ * Detects and reads the data directory of a single Rust tsoracle server, before and after
+ * `migration.ts` has converted it.
  */
 import { join } from "node:path";
 import { OracleError } from "../../../base/errors.ts";
@@ -12,46 +12,48 @@ import type { OracleTables } from "../../rules/state.ts";
 import { decodeDense, decodeLeases, decodeState } from "./format.ts";
 import { tablesOfOriginal } from "./state.ts";
 
-/** Where the original begins: without this file it grants everything again. */
+/** The file that Rust tsoracle reads first. If it is missing, Rust tsoracle reissues all values. */
 export const STATE = "state";
 const DENSE = "dense";
 const LEASES = "leases";
-/** What it writes before it renames the file; a crash may leave it. */
+/** The temporary name that Rust tsoracle writes to before a rename. A crash may leave this file. */
 const unfinished = (name: string): string => `${name}.tmp`;
-/** The name of a file of the original once it was taken over. */
+/** The name under which a Rust tsoracle file is preserved after the takeover. */
 export const kept = (name: string): string => `${name}.before-takeover`;
-/** The text that takes the place of `state`, until it does. */
+/** The temporary name of the seal, until it replaces `state`. */
 export const SEAL_UNFINISHED = "state.takeover";
 
 const FILES = [STATE, DENSE, LEASES].flatMap((name) => [name, unfinished(name)]);
-/** Names that may stand beside the journal, and while a take-over is under way. */
+/** The file names that are allowed alongside the journal. `NAMES` applies during a takeover. */
 const TAKEN_OVER: ReadonlySet<string> = new Set([STATE, ...FILES.map(kept)]);
 export const NAMES: ReadonlySet<string> = new Set([...FILES, ...TAKEN_OVER, SEAL_UNFINISHED]);
 const NONE: ReadonlySet<string> = new Set();
 
-/** Stands in `state` once a directory is taken over. The original refuses it. */
+/** The contents of `state` after a takeover. Rust tsoracle refuses to start with this file. */
 export const SEAL =
   "tsoracle for Node.js has taken over this directory: its data is in the files wal-*.seg.\n";
 const MAGIC = "TSOR";
 
-/** Of each file of the original. */
+/** The maximum size of a Rust tsoracle file. */
 const FILE_BYTES_MAX = 64 * 1024 * 1024;
 
 /**
- * `original`: it can go on there. `sealed`: it refuses the directory, which has no journal yet.
- * `written`: the journal has everything, and files of the original still have their names.
+ * The progress of a takeover:
+ * - `original`: Rust tsoracle can still use the directory.
+ * - `sealed`: Rust tsoracle rejects the directory, but there is no journal yet.
+ * - `written`: the journal is complete, but some Rust tsoracle files have not been renamed yet.
  */
 type Stage = "absent" | "original" | "sealed" | "written" | "taken-over";
 
 export interface Found {
   readonly stage: Stage;
-  /** Files of the original that still have their names, without `state`. */
+  /** The Rust tsoracle files that have not been renamed, excluding `state`. */
   readonly left: readonly string[];
 }
 
 /**
- * @throws OracleError TSO_STORAGE if `state` is damaged; TSO_WRONG_FORMAT if a file is missing that
- * says what was granted, or if the directory has data of both programs
+ * @throws OracleError TSO_STORAGE if `state` is damaged; TSO_WRONG_FORMAT if a file that records
+ * granted values is missing, or if the directory contains data from both programs.
  */
 export async function findOriginal(disk: Disk, directory: string): Promise<Found> {
   return guardStorage(directory, async () => {
@@ -63,49 +65,49 @@ export async function findOriginal(disk: Disk, directory: string): Promise<Found
     if (isSealed && hasJournal) return { stage: left.length > 0 ? "written" : "taken-over", left };
     if (hasJournal && names.includes(STATE))
       throw wrong(
-        `${directory} has a journal (wal-*.seg), and ${STATE} is of the original tsoracle: both may have granted values since. ` +
-          "Move the files of one of them to another directory; `tsoracle import` merges them",
+        `${directory} contains both a journal (wal-*.seg) and the ${STATE} file of Rust tsoracle, and both programs may have granted values. ` +
+          "Move the files of one program to another directory, then merge them with `tsoracle import`",
       );
     for (const name of [STATE, DENSE, LEASES]) {
       const isMissing = name === STATE || names.includes(kept(name));
       if (isMissing && !names.includes(name))
         throw wrong(
-          `${join(directory, name)} is missing: it says what was granted, so bring it back`,
+          `${join(directory, name)} is missing: restore it, because it records which values were granted`,
         );
     }
     return { stage: isSealed ? "sealed" : "original", left };
   });
 }
 
-/** Whether the original refuses `state`. */
+/** Returns whether `state` contains the seal, which makes Rust tsoracle reject it. */
 async function readSeal(disk: Disk, directory: string): Promise<boolean> {
   const path = join(directory, STATE);
   const text = new TextDecoder().decode(await disk.readPart(path, 0, SEAL.length + 1));
   if (text !== SEAL && !text.startsWith(MAGIC))
-    throw damaged(path, 0, "it is no file of the original tsoracle, or is damaged");
+    throw damaged(path, 0, "it is not a Rust tsoracle file, or it is damaged");
   return text === SEAL;
 }
 
 /**
- * Names of files that may stand beside the journal.
- * @throws OracleError as `findOriginal`; TSO_WRONG_FORMAT if the original can go on there, or its
- * take-over was cut off
+ * Returns the file names that are allowed alongside the journal.
+ * @throws OracleError in the same cases as `findOriginal`; TSO_WRONG_FORMAT if Rust tsoracle can
+ * still use the directory, or if its takeover was interrupted.
  */
 export async function takenOverFiles(disk: Disk, directory: string): Promise<ReadonlySet<string>> {
   const { stage } = await findOriginal(disk, directory);
   if (stage === "absent") return NONE;
   if (stage === "taken-over") return TAKEN_OVER;
   throw wrong(
-    `${directory} has the data of a server of the original tsoracle: \`tsoracle serve file --state-dir ${directory}\` takes it over`,
+    `${directory} contains the data of a Rust tsoracle server: run \`tsoracle serve file --state-dir ${directory}\` to take it over`,
   );
 }
 
-/** Takes the lock of an original server. @defaultValue `holdFlock` */
+/** Acquires the lock that a Rust tsoracle server uses. @defaultValue `holdFlock` */
 export type LockFile = (path: string) => Promise<DirectoryLock>;
 
 /**
- * Locks the directory for this program, and against the original.
- * @throws OracleError TSO_LOCKED if one of them uses it
+ * Acquires the directory locks of both this program and Rust tsoracle.
+ * @throws OracleError TSO_LOCKED if either program is using the directory.
  */
 export async function lockOriginal(
   disk: Disk,
@@ -113,7 +115,7 @@ export async function lockOriginal(
   lockFile: LockFile = holdFlock,
 ): Promise<DirectoryLock> {
   const own = await disk.lock(directory);
-  // on macOS both programs lock the same file in the same way
+  // On macOS, both programs lock the same file in the same way.
   if (process.platform === "darwin") return own;
   try {
     const theirs = await lockFile(join(directory, "LOCK"));
@@ -128,15 +130,15 @@ export async function lockOriginal(
     if (error instanceof OracleError && error.code === "TSO_LOCKED")
       throw new OracleError(
         "TSO_LOCKED",
-        `${error.detail}: stop the server of the original tsoracle that uses ${directory} first`,
+        `${error.detail}: first stop the Rust tsoracle server that is using ${directory}`,
       );
     throw error;
   }
 }
 
 /**
- * Reads everything that the original has granted, and verifies it. The caller holds the lock.
- * @throws OracleError TSO_STORAGE for damage, with file and offset
+ * Reads and verifies everything that Rust tsoracle has granted. The caller must hold the lock.
+ * @throws OracleError TSO_STORAGE, with the file and offset, if a file is damaged.
  */
 export async function readOriginal(
   place: { readonly disk: Disk; readonly directory: string },
@@ -186,19 +188,22 @@ class OriginalFiles {
     this.#names = names;
   }
 
-  /** Returns nothing for a file that does not exist: the original creates it when it needs it. */
+  /**
+   * Returns an empty list if the file does not exist. Rust tsoracle creates its files on demand.
+   */
   async read<T>(name: string, decode: Decode<T>): Promise<readonly T[]> {
     if (!this.#names.includes(name)) return [];
     const path = join(this.#directory, name);
     const bytes = await this.#disk.readPart(path, 0, FILE_BYTES_MAX + 1);
     if (bytes.length > FILE_BYTES_MAX)
-      throw damaged(path, FILE_BYTES_MAX, "the original tsoracle writes no file of this length");
+      throw damaged(path, FILE_BYTES_MAX, "the file is larger than any that Rust tsoracle writes");
     return [decode(path, bytes)];
   }
 
   /**
-   * Reads what a crash has left of a write. Usually no caller was answered from it. But if it is
-   * whole, the disk may have lost the file's new name after the answer; so it counts.
+   * Reads a temporary file that a crash left behind. Usually no caller has received the values in
+   * it. A complete file still counts, because the disk may have lost the rename after the response
+   * was sent.
    */
   async readUnfinished<T>(name: string, decode: Decode<T>): Promise<readonly T[]> {
     try {

@@ -1,16 +1,15 @@
 /**
- * The files of the original tsoracle, which is written in Rust: what its single server keeps in a
- * directory. Numbers are little-endian. The last four bytes of each file are the CRC-32C of all
- * bytes before them.
+ * Decodes the files that a single Rust tsoracle server stores in its data directory. Numbers are
+ * little-endian. The last four bytes of each file are the CRC-32C of all preceding bytes.
  *
  *     state   'TSOR' | 1 u8 | high water u64
- *     dense   'TSOD' | 1 u8 | most keys u64 | count u32
+ *     dense   'TSOD' | 1 u8 | max keys u64 | count u32
  *             | count x (key length u16 | key in UTF-8 | next value u64)
  *     leases  'TSOO' | 1 u8 | count u32
  *             | count x (id u64 | holder length u16 | holder | holder epoch u64 | ttl u64
  *             | bound u64 | expires at u64 | superseded u8)
  *
- * Times are in ms. Keys and ids ascend.
+ * Times are in ms. Keys and IDs are in ascending order.
  */
 import { compareUtf8, decodeUtf8Strict } from "../../../base/encoding/bytes.ts";
 import { OracleError } from "../../../base/errors.ts";
@@ -22,10 +21,10 @@ import type { OriginalLease, OriginalSequences } from "./state.ts";
 const FORMAT = 1;
 const HEAD_BYTES = 5;
 const CRC_BYTES = 4;
-/** Of a key and of a holder. */
+/** The maximum length of a key or a lease holder. */
 const NAME_BYTES_MAX = 128;
 
-/** Each function throws OracleError TSO_STORAGE for damage, with `path` and the offset. */
+/** All decoders throw OracleError TSO_STORAGE, with `path` and the offset, if a file is damaged. */
 export function decodeState(path: string, bytes: Uint8Array): number {
   const fields = new Fields(path, bytes, "TSOR");
   const highWater = fields.ms("high water");
@@ -41,8 +40,8 @@ export function decodeDense(path: string, bytes: Uint8Array): OriginalSequences 
   for (let left = fields.u32(); left > 0; left--) {
     const { at } = fields;
     const key = decodeUtf8Strict(fields.name("key"));
-    if (key === undefined) throw fields.wrong(at, "its key is not UTF-8");
-    if (compareUtf8(key, last) <= 0) throw fields.wrong(at, "its keys do not ascend");
+    if (key === undefined) throw fields.wrong(at, "a key is not valid UTF-8");
+    if (compareUtf8(key, last) <= 0) throw fields.wrong(at, "the keys are not in ascending order");
     next.set(key, fields.u64());
     last = key;
   }
@@ -65,16 +64,16 @@ export function decodeLeases(path: string, bytes: Uint8Array): readonly Original
       isSuperseded: fields.flag(),
     };
     if (lease.id <= (leases.at(-1)?.id ?? -1))
-      throw fields.wrong(at, "its lease ids do not ascend");
+      throw fields.wrong(at, "the lease IDs are not in ascending order");
     if (lease.ttlMs === 0 || lease.id > lease.bound)
-      throw fields.wrong(at, `lease ${lease.id} has a ttl of 0, or a bound below its id`);
+      throw fields.wrong(at, `lease ${lease.id} has a TTL of 0 or a bound below its ID`);
     leases.push(lease);
   }
   fields.end();
   return leases;
 }
 
-/** Reads the fields of one file, whose checksum is verified first. */
+/** Verifies the checksum of one file, and then reads its fields. */
 class Fields {
   readonly #path: string;
   readonly #bytes: Uint8Array;
@@ -89,16 +88,16 @@ class Fields {
     this.#bytes = bytes;
     this.#view = new DataView(bytes.buffer, bytes.byteOffset, bytes.length);
     this.#end = bytes.length - CRC_BYTES;
-    if (this.#end < HEAD_BYTES) throw this.wrong(bytes.length, "it is cut off");
+    if (this.#end < HEAD_BYTES) throw this.wrong(bytes.length, "the file is truncated");
     if (String.fromCharCode(...bytes.subarray(0, magic.length)) !== magic)
-      throw this.wrong(0, `it does not begin with ${magic}`);
+      throw this.wrong(0, `the file does not start with ${magic}`);
     if (this.#view.getUint32(this.#end, true) !== crc32c(bytes.subarray(0, this.#end)))
-      throw this.wrong(this.#end, "its checksum is wrong: the file is damaged or cut off");
+      throw this.wrong(this.#end, "checksum mismatch: the file is damaged or truncated");
     const format = this.#view.getUint8(HEAD_BYTES - 1);
     if (format !== FORMAT)
       throw new OracleError(
         "TSO_WRONG_FORMAT",
-        `${path} has format ${format} of the original tsoracle, and this release reads ${FORMAT}`,
+        `${path} uses Rust tsoracle format ${format}, but this release reads only format ${FORMAT}`,
       );
   }
 
@@ -118,14 +117,14 @@ class Fields {
     const { at } = this;
     const value = this.u64();
     if (value > BigInt(PHYSICAL_MS_MAX))
-      throw this.wrong(at, `its ${name}, ${value} ms, is above 2^46-1`);
+      throw this.wrong(at, `the ${name}, ${value} ms, is above 2^46-1`);
     return Number(value);
   }
 
   flag(): boolean {
     const { at } = this;
     const value = this.#view.getUint8(this.#take(1));
-    if (value > 1) throw this.wrong(at, `its flag is ${value}, and must be 0 or 1`);
+    if (value > 1) throw this.wrong(at, `a flag is ${value}, but must be 0 or 1`);
     return value === 1;
   }
 
@@ -133,19 +132,19 @@ class Fields {
     const { at } = this;
     const length = this.#view.getUint16(this.#take(2), true);
     if (length < 1 || length > NAME_BYTES_MAX)
-      throw this.wrong(at, `its ${what} has ${length} bytes, and must have 1 to ${NAME_BYTES_MAX}`);
+      throw this.wrong(at, `a ${what} has ${length} bytes, but must have 1 to ${NAME_BYTES_MAX}`);
     const from = this.#take(length);
     return new Uint8Array(this.#bytes.subarray(from, from + length));
   }
 
   end(): void {
     if (this.at < this.#end)
-      throw this.wrong(this.at, `${this.#end - this.at} bytes follow its last field`);
+      throw this.wrong(this.at, `${this.#end - this.at} unexpected bytes follow the last field`);
   }
 
   #take(length: number): number {
     const { at } = this;
-    if (at + length > this.#end) throw this.wrong(at, "a field is cut off");
+    if (at + length > this.#end) throw this.wrong(at, "a field is truncated");
     this.at += length;
     return at;
   }

@@ -1,15 +1,17 @@
 /**
- * Takes over the directory of a single server of the original tsoracle: our journal gets all that
- * was granted, and the original can never go on there. Each step is durable before the next one.
+ * Takes over the data directory of a single Rust tsoracle server. Everything that was granted is
+ * copied to a journal, and Rust tsoracle can no longer use the directory. Each step is durable
+ * before the next one starts.
  *
- * 1. Both programs' locks are taken, and all files are read and verified.
- * 2. `state` gets a second name. A text that the original refuses then takes the first one, in one
- *    step: without a file of this name, the original would grant everything again.
- * 3. The journal gets its first segment, with the whole state in it.
- * 4. The other files get their second names, too.
+ * 1. Acquire the locks of both programs, then read and verify all files.
+ * 2. Create a hard link to `state` under its backup name, then atomically replace `state` with a
+ *    seal that Rust tsoracle rejects. The file must never be missing, because Rust tsoracle would
+ *    then reissue all values.
+ * 3. Write the first journal segment, which contains the entire state.
+ * 4. Rename the remaining files to their backup names.
  *
- * A run that finds the original's `state` begins anew, because the original may have granted more
- * since. One that finds the text goes on from there.
+ * A run that finds an unsealed `state` starts from the beginning, because Rust tsoracle may have
+ * granted more values since the last run. A run that finds the seal resumes after step 2.
  */
 import { join } from "node:path";
 import { encodeUtf8 } from "../../../base/encoding/bytes.ts";
@@ -43,9 +45,9 @@ export interface TakeOverOptions {
   readonly logger?: Logger | undefined;
   /** @defaultValue the file system of this machine */
   readonly disk?: ReplacingDisk | undefined;
-  /** Takes a lock that the original respects. @defaultValue `holdFlock` */
+  /** Acquires the lock that Rust tsoracle uses. @defaultValue `holdFlock` */
   readonly lockFile?: LockFile | undefined;
-  /** ms since 1970. @defaultValue `Date.now` */
+  /** Returns the current time in ms since 1970. @defaultValue `Date.now` */
   readonly now?: (() => number) | undefined;
 }
 
@@ -54,13 +56,15 @@ interface Place {
   readonly directory: string;
 }
 
-/** Room that the first segments need, beside the state. */
+/** The disk space that the first segments need in addition to the state. */
 const ROOM_BYTES = 1024 * 1024;
 
 /**
- * Returns once `fileDriver` can open the directory. Does nothing if it has no data of the original.
- * @throws OracleError TSO_LOCKED if a server uses the directory; TSO_STORAGE for damage, with file
- * and offset, or if the disk fails; TSO_WRONG_FORMAT if the directory has other data, too
+ * Converts a Rust tsoracle data directory so that `fileDriver` can open it. Does nothing if the
+ * directory contains no Rust tsoracle data.
+ * @throws OracleError TSO_LOCKED if a server is using the directory; TSO_STORAGE if the disk fails
+ * or a file is damaged (with the file and offset); TSO_WRONG_FORMAT if the directory also contains
+ * other data.
  */
 export async function takeOverOriginal({
   directory,
@@ -107,15 +111,15 @@ async function write(place: Place, found: Found, nowMs: number): Promise<void> {
     if (free < bytes)
       throw new OracleError(
         "TSO_STORAGE",
-        `the disk under ${directory} has ${free} free bytes, and taking over its data needs ${bytes}. Nothing was changed`,
+        `the disk that contains ${directory} has ${free} bytes free, but the takeover needs ${bytes}. Nothing was changed`,
       );
     await seal(place);
   }
-  // a run that was cut off may have left the seal under both names, or in the page cache alone
+  // An interrupted run may have left the seal under both names, or only in the page cache.
   await removeIfExists(disk, join(directory, SEAL_UNFINISHED));
   await disk.syncDirectory(directory);
   if (failpointsArmed()) await failpoint("takeover/sealed");
-  const lock: DirectoryLock = { release: async () => undefined }; // held to the end
+  const lock: DirectoryLock = { release: async () => undefined }; // the caller holds the lock
   const journal = await createJournal({ ...place, beside: NAMES, lock }, first);
   await journal.close();
   if (failpointsArmed()) await failpoint("takeover/written");
@@ -124,7 +128,7 @@ async function write(place: Place, found: Found, nowMs: number): Promise<void> {
 /** Step 2. */
 async function seal({ disk, directory }: Place): Promise<void> {
   const [state, text] = [join(directory, STATE), join(directory, SEAL_UNFINISHED)];
-  // what a run has left that was cut off
+  // Remove any files that an interrupted run left behind.
   for (const path of [join(directory, kept(STATE)), text]) await removeIfExists(disk, path);
   await disk.link(state, join(directory, kept(STATE)));
   const file = await disk.create(text);
@@ -147,7 +151,7 @@ async function renameRest({ disk, directory }: Place, names: readonly string[]):
 
 function textOf(directory: string, { sequenceCount, leaseCount, highWater }: OracleTables): string {
   return (
-    `took over ${directory} from the original tsoracle: ${sequenceCount} sequences, ${leaseCount} leases, high water ${highWater} ms. ` +
-    `Its files are kept as *${kept("")}; going back to them is safe only while this server has granted nothing`
+    `took over ${directory} from Rust tsoracle: ${sequenceCount} sequences, ${leaseCount} leases, high water ${highWater} ms. ` +
+    `The old files are preserved as *${kept("")}; reverting to them is safe only until this server grants a value`
   );
 }

@@ -1,15 +1,15 @@
-/** What the original tsoracle has granted, as the state of this one. */
+/** Converts the state of Rust tsoracle to the state of this oracle. */
 import { DEFAULT_LIMITS, LIMIT_RANGES } from "../../rules/limits.ts";
 import { type Lease, OracleTables } from "../../rules/state.ts";
 
 export interface OriginalSequences {
-  /** How many there may be. */
+  /** The maximum number of sequences. */
   readonly maxKeys: bigint;
-  /** The next value of each key. All begin at 0. */
+  /** The next value of each key. All sequences start at 0. */
   readonly next: ReadonlyMap<string, bigint>;
 }
 
-/** It does not record which holder epoch has superseded a lease. */
+/** Rust tsoracle does not record which holder epoch superseded a lease. */
 export interface OriginalLease extends Omit<Lease, "supersededBy"> {
   readonly isSuperseded: boolean;
 }
@@ -21,15 +21,15 @@ export interface OriginalState {
 }
 
 /**
- * The lowest high water, 2025-01-01. The original's `init` takes any time; this oracle would take a
- * clock that is more than 10 years beyond it for wrong, and refuse to start.
+ * The minimum high water, 2025-01-01. The `init` command of Rust tsoracle accepts any time, but
+ * this oracle refuses to start if the clock is more than 10 years ahead of the high water.
  */
 export const HIGH_WATER_MIN = Date.UTC(2025, 0, 1);
 
 /**
- * The state from which this oracle goes on at `nowMs`, ms since 1970. Leases of the original expire
- * by the wall clock: it has answered as if those before `nowMs` did not exist, so they are left
- * out.
+ * Returns the state from which this oracle continues at `nowMs`, in ms since 1970. Rust tsoracle
+ * expires leases by the wall clock, and already treats leases that expired before `nowMs` as
+ * nonexistent, so they are omitted.
  */
 export function tablesOfOriginal(
   { highWater, sequences, leases }: OriginalState,
@@ -60,8 +60,9 @@ export function tablesOfOriginal(
 }
 
 /**
- * A clock reading that the original has certainly seen, and by which the leases before `nowMs` have
- * expired. The wall clock itself is not recorded: if it were wrong, timestamps could not go back.
+ * Returns a time that the clock of Rust tsoracle has certainly reached, and at which all leases
+ * that expired before `nowMs` have expired. The wall clock itself is not stored: if it were wrong,
+ * timestamps could never return to the correct time.
  */
 function clockOf(leases: readonly OriginalLease[], nowMs: number): number {
   let clock = 0;
@@ -70,7 +71,7 @@ function clockOf(leases: readonly OriginalLease[], nowMs: number): number {
   return clock;
 }
 
-/** The highest epoch with which each holder has a lease. */
+/** Returns the highest epoch among each holder's leases. */
 function epochsByHolder(leases: readonly OriginalLease[]): ReadonlyMap<string, bigint> {
   const epochs = new Map<string, bigint>();
   for (const { holder, holderEpoch } of leases) {
@@ -80,7 +81,7 @@ function epochsByHolder(leases: readonly OriginalLease[]): ReadonlyMap<string, b
   return epochs;
 }
 
-/** A text for each sequence of bytes. */
+/** Maps each byte string to a distinct string. */
 function keyOf(holder: Uint8Array): string {
   return Buffer.from(holder).toString("latin1");
 }

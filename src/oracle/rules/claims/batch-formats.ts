@@ -1,9 +1,10 @@
 /**
- * Reads formats 4 to 6, which earlier releases wrote to logs and journals. They are compact forms
- * of format 3 for a batch of claims with the same key and count, and are converted to it here.
- * Format 5 adds dates, and format 6 names that are not ASCII.
+ * Decodes formats 4 to 6, which earlier releases wrote to logs and journals. They are compact
+ * encodings of format 3 for a batch of claims with the same key and count, and are converted to
+ * format 3 here. Format 5 adds dates, and format 6 adds non-ASCII names.
  *
- * Replicas of those releases execute the same entries, so this must refuse exactly what they do.
+ * Replicas that run those releases execute the same entries, so this decoder must reject exactly
+ * the same inputs as theirs.
  */
 import { decodeUtf8Strict } from "../../../base/encoding/bytes.ts";
 import {
@@ -35,9 +36,12 @@ const DATE_BYTES = 6;
 interface Batch {
   readonly key: string;
   readonly count: number;
-  /** For each name: the length of the prefix it shares with the last, that of its rest, the rest. */
+  /**
+   * Prefix-compressed names. Each has the length of the prefix that it shares with the previous
+   * name, the length of its suffix, and the suffix.
+   */
   readonly names: Uint8Array;
-  /** For each name: its date plus one, or 0 without a date; little-endian. */
+  /** The date of each name plus one, or 0 if it has no date. Little-endian. */
   readonly dates?: Uint8Array | undefined;
 }
 
@@ -70,7 +74,7 @@ const CHANGES = {
   6: [18, record({ ...CHANGE, dates: optional(longBytes) })],
 } as const;
 
-/** The shape of a command in `format`. It can only be read. */
+/** Returns the read-only shape of a command in `format`. */
 export function batchCommandShape(format: BatchFormat): Shape<ClaimBlocksCommand> {
   const shape = union<BatchCommand, "type">("type", { "claim-blocks": COMMANDS[format] });
   return readOnly((raw) => {
@@ -86,8 +90,8 @@ export function batchCommandShape(format: BatchFormat): Shape<ClaimBlocksCommand
 }
 
 /**
- * The shape of a list of changes in `format`, which may have batches of that and earlier formats
- * among `others`. It can only be read.
+ * Returns the read-only shape of a list of changes in `format`. Besides the changes that `others`
+ * decodes, the list may contain batches in that format or an earlier one.
  */
 export function batchChangesShape<T>(
   format: BatchFormat,

@@ -1,48 +1,52 @@
 /** Claims, sessions and their settings, and the changes that store them. */
 import type { SessionAnswer } from "./session-answers.ts";
 
-/** On record, because every replica must decide the same. */
+/**
+ * The settings are part of the stored state, because every replica must make the same decisions.
+ */
 export interface ClaimSettings {
-  /** New claims are refused while there are so many. */
+  /** The maximum number of stored claims. At this limit, new claims are refused. */
   readonly maxClaims: number;
-  /** For how long a claim is kept, ms by the clock on record; 0: for ever. */
+  /** How long a claim is retained, in ms on the stored clock. 0 retains claims forever. */
   readonly retentionMs: number;
   readonly maxSessions: number;
 }
 
-/** The block of one sequence that was taken with a claim. */
+/** The block that was allocated to a claim in one sequence. */
 export interface Claim {
   readonly first: bigint;
   readonly count: number;
-  /** The clock on record at that time. */
+  /** The value of the stored clock when the block was allocated. */
   readonly atMs: number;
-  /** A time at which the claim had not been used yet, as its caller said; ms since 1970. */
+  /** A time before the claim was first used, supplied by the caller, in ms since 1970. */
   readonly sinceMs?: number | undefined;
 }
 
 export interface Session {
-  /** Requests with serials up to this one were answered, and their callers know it. */
+  /** The client has acknowledged the responses to all requests up to and including this serial. */
   readonly done: number;
-  /** The clock on record at its last request. */
+  /** The value of the stored clock at the session's last request. */
   readonly usedAtMs: number;
 }
 
-/** In absolute values, like every `OracleChange`. */
+/** A change to the claim state. Like every `OracleChange`, it contains absolute values. */
 export type ClaimChange =
   | {
       readonly type: "claim-settings";
       readonly settings: ClaimSettings;
-      /** A claim without a date was first used at this time at the latest, ms since 1970. */
+      /**
+       * The latest time at which a claim without a date can have been first used, in ms since 1970.
+       */
       readonly undatedUntilMs: number;
     }
   | { readonly type: "claim"; readonly key: string; readonly name: string; readonly claim: Claim }
   | { readonly type: "claim-dropped"; readonly key: string; readonly name: string }
-  /** Claims that were first used at this time or before may have been dropped. */
+  /** Claims that were first used at or before this time may have been dropped. */
   | { readonly type: "claims-forgotten"; readonly throughMs: number }
   | { readonly type: "session"; readonly id: number; readonly session: Session }
   | SessionAnswer
   | { readonly type: "session-dropped"; readonly id: number }
-  /** Ids through this one were given to sessions. */
+  /** Session IDs up to and including this one have been assigned. */
   | { readonly type: "sessions-opened"; readonly through: number };
 
 export type ClaimRecorded = Extract<ClaimChange, { readonly type: "claim" }>;

@@ -40,7 +40,7 @@ const request = union<ClaimRequest, "type">("type", {
   session: [2, record({ blocks: groupShape, id: whole(), serial: whole(), done: whole() })],
 });
 
-/** Those of `claim-blocks`, also in a compound entry. */
+/** The requests of a `claim-blocks` command. Compound entries use the same shape. */
 export const claimRequestsShape = list(request);
 
 export const claimCommandShape = union<ClaimCommand, "type">("type", {
@@ -95,7 +95,7 @@ export const claimOutcomeShape = union<ClaimOutcome, "type">("type", {
   "claims-refused": [16, record({ refusal })],
 });
 
-/** No change of format 1 has a number from this one on. */
+/** The lowest tag of a claim change. All changes in format 1 have lower tags. */
 export const FIRST_CLAIM_TAG = 8;
 
 export const claimChangeShape = union<ClaimChange, "type">("type", {

@@ -1,10 +1,10 @@
-/** The commands about claims and sessions, their outcomes, and the reasons for refusals. */
+/** The commands for claims and sessions, their outcomes, and the reasons for refusals. */
 import type { Epoch } from "../../../base/epoch.ts";
 import type { SequenceGroup } from "../blocks.ts";
 import type { Refusal } from "../refusal.ts";
 import type { ClaimSettings } from "./claim.ts";
 
-/** All have format 3: see `formatOf`. */
+/** All of these commands use format 3. See `formatOf`. */
 export type ClaimCommand =
   | ClaimSettingsCommand
   | ClaimBlocksCommand
@@ -12,7 +12,7 @@ export type ClaimCommand =
   | CloseSessionCommand
   | TidyCommand;
 
-/** Begins to keep claims and sessions, or changes how. */
+/** Enables claims and sessions, or changes their settings. */
 export interface ClaimSettingsCommand {
   readonly type: "claim-settings";
   readonly epoch: Epoch;
@@ -21,8 +21,8 @@ export interface ClaimSettingsCommand {
 }
 
 /**
- * The requests of several callers in one entry. Without an epoch it is valid under any leader; then
- * it has no clock either, and the one on record counts.
+ * The requests of several callers in one entry. A command without an epoch is valid under any
+ * leader. Such a command has no `now` either, so the stored clock is used.
  */
 export interface ClaimBlocksCommand {
   readonly type: "claim-blocks";
@@ -31,22 +31,24 @@ export interface ClaimBlocksCommand {
   readonly requests: readonly ClaimRequest[];
 }
 
-/** The blocks of one caller, granted all or none, and once, however often it is asked. */
+/** One caller's blocks. They are granted atomically and only once, however often it retries. */
 export type ClaimRequest =
   | {
       readonly type: "claim";
       readonly blocks: SequenceGroup;
       readonly name: string;
-      /** A time at which nobody had asked with it yet, ms since 1970. */
+      /** A time before the claim was first used, in ms since 1970. */
       readonly sinceMs?: number | undefined;
     }
   | {
       readonly type: "session";
       readonly blocks: SequenceGroup;
       readonly id: number;
-      /** Each request of a session has its own; copies of it have the same. */
+      /** Identifies the request within its session. Retries use the same serial. */
       readonly serial: number;
-      /** All requests through this one were answered: their answers can be forgotten. */
+      /**
+       * Acknowledges all responses up to and including this serial, so that they can be dropped.
+       */
       readonly done: number;
     };
 
@@ -63,8 +65,8 @@ export interface CloseSessionCommand {
 }
 
 /**
- * Drops the claims and sessions named here that are old enough. The leader finds them: replicas do
- * not have them in the same order.
+ * Drops the listed claims and sessions if they are old enough. The leader selects the candidates,
+ * because replicas do not store them in the same order.
  */
 export interface TidyCommand {
   readonly type: "claims-tidy";
@@ -88,31 +90,31 @@ export type ClaimAnswer =
       readonly type: "granted";
       /** The first value of each block, in the order of the request. */
       readonly starts: readonly bigint[];
-      /** Whether they were granted to an earlier request with the same claim or serial. */
+      /** Whether the blocks were granted to an earlier request with the same claim or serial. */
       readonly isRepeated: boolean;
     }
   | { readonly type: "refused"; readonly refusal: Refusal }
   | { readonly type: "claim-refused"; readonly refusal: ClaimRefusal };
 
 export type ClaimRefusal =
-  /** Claims are not kept yet. */
+  /** Claims are not enabled yet. */
   | { readonly reason: "claims-off" }
   | { readonly reason: "invalid-claim"; readonly max: number }
-  /** The claim has this block of the sequence, and was asked for another count or other keys. */
+  /** The claim already has this block, and the request has a different count or different keys. */
   | {
       readonly reason: "claim-differs";
       readonly key: string;
       readonly first: bigint;
       readonly count: number;
     }
-  /** Claims of that time may have been forgotten, so this one may have had numbers. */
+  /** Claims from that time may have been dropped, so this claim may already have had a block. */
   | { readonly reason: "claim-too-old"; readonly forgottenMs: number }
-  /** Claims are forgotten after a while, so each has to say its date. */
+  /** Claims expire, so every request must include the claim's date. */
   | { readonly reason: "claim-undated" }
   | { readonly reason: "claim-from-future"; readonly sinceMs: number; readonly latestMs: number }
   | { readonly reason: "claim-limit"; readonly limit: number }
   | { readonly reason: "unknown-session"; readonly id: number }
-  /** The caller has said that it has the answer. */
+  /** The client has already acknowledged the response to this request. */
   | { readonly reason: "serial-done"; readonly serial: number; readonly done: number }
   | { readonly reason: "answer-limit"; readonly limit: number }
   | { readonly reason: "session-limit"; readonly limit: number };

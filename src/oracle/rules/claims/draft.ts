@@ -4,17 +4,17 @@ import type { Claim, ClaimChange, ClaimSettings, Session } from "./claim.ts";
 import { SessionAnswers } from "./session-answers.ts";
 import type { ClaimState } from "./state.ts";
 
-/** What a draft has changed of one session. */
+/** A draft's changes to one session. */
 interface ChangedSession {
-  /** `undefined`: there is none. */
+  /** `undefined` if the session does not exist. */
   session: Session | undefined;
-  /** Those that the draft has added. */
+  /** The answers that the draft has added. */
   readonly added: SessionAnswers;
-  /** How many answers are kept, with those of the base. */
+  /** The number of retained answers, including those in the base state. */
   kept: number;
 }
 
-/** Changes on top of a state: see `OracleDraft`. */
+/** Uncommitted changes on top of a base state. See `OracleDraft`. */
 export class ClaimDraft implements ClaimState {
   readonly #base: ClaimState;
   settings: ClaimSettings | undefined;
@@ -24,9 +24,9 @@ export class ClaimDraft implements ClaimState {
   count: number;
   sessionCount: number;
   answerCount: number;
-  /** By sequence, then by name. */
+  /** Changed claims, by sequence key and then by claim name. */
   readonly #claims = new Map<string, Map<string, Claim | undefined>>();
-  /** The claim that was looked up last: what changes was looked up just before. */
+  /** Caches the last lookup, because a claim is looked up immediately before it is changed. */
   readonly #latest = { key: "", name: "", claim: undefined as Claim | undefined };
   readonly #sessions = new Map<number, ChangedSession>();
 

@@ -1,4 +1,4 @@
-/** The memory of a `ClaimStore`: the names and blocks of some thousand claims. */
+/** The storage of a `ClaimStore`. A page holds the names and blocks of a few thousand claims. */
 
 import { lastingMemory } from "../../../base/collections/lasting-memory.ts";
 import { decodeUtf8Strict, encodeUtf8 } from "../../../base/encoding/bytes.ts";
@@ -8,42 +8,43 @@ import type { Claim, ClaimRecorded } from "./claim.ts";
 import { ClaimRuns } from "./runs.ts";
 
 /**
- * A page is kept until all of its claims are dropped. With many small ones, V8 would collect the
- * whole heap several times a second from some millions of claims on.
+ * The number of claims per page. A page is retained until all of its claims are dropped. With many
+ * small pages and a few million claims, V8 would run a full garbage collection several times per
+ * second.
  */
 export const PAGE_CLAIMS = 4_096;
-/** In place of the date of a claim that has none. */
+/** The date that is stored for a claim without a date. */
 const UNDATED = -1;
-/** Added to the run of a claim that was dropped. */
+/** A flag that is added to the run number of a dropped claim. */
 const GONE = 0x8000;
-/** What the first page has room for before it grows. */
+/** The initial capacity of the first page. */
 const FIRST = { octets: 131_072, runs: 16 };
 
-/** Neighbours in the order in which they were recorded. */
+/** Consecutive claims, in insertion order. */
 export class Page {
-  /** Their names as UTF-8, one after the other. */
+  /** The claim names, concatenated as UTF-8. */
   #octets: Uint8Array;
   #view: DataView;
-  /** Where the name of each ends. */
+  /** The end offset of each name. */
   readonly #ends: Uint32Array;
   readonly #runs: ClaimRuns;
-  /** The run of each. */
+  /** The run number of each claim. */
   readonly #runOf: Uint16Array;
-  /** The date of each, or `UNDATED`. Absent until one has a date: most pages need none. */
+  /** The date of each claim, or `UNDATED`. Allocated lazily, because most pages have no dates. */
   #dates: Float64Array | undefined;
-  /** Those that were recorded again with another block, by place. No rule does that. */
+  /** Claims that were overwritten with a different block, by position. No rule causes this. */
   readonly #rewritten = new Map<number, Claim>();
   #length = 0;
   #dropped = 0;
 
-  /** It has room for claims like those of the page `before`, and a little more. */
+  /** Allocates slightly more capacity than the previous page, `before`, needed. */
   constructor(before: Page | undefined) {
     const octets = before?.octets ?? FIRST.octets;
     const runs = before === undefined ? FIRST.runs : before.#runs.length;
     this.#octets = new Uint8Array(lastingMemory(Math.ceil(1.0625 * octets) + CLAIM_BYTES_MAX));
     this.#view = new DataView(this.#octets.buffer);
     this.#runs = new ClaimRuns(Math.min(2 * runs, PAGE_CLAIMS));
-    const numbers = lastingMemory(PAGE_CLAIMS * (4 + 2)); // one, as each costs time
+    const numbers = lastingMemory(PAGE_CLAIMS * (4 + 2)); // one buffer, as allocations are slow
     this.#ends = new Uint32Array(numbers, 0, PAGE_CLAIMS);
     this.#runOf = new Uint16Array(numbers, 4 * PAGE_CLAIMS, PAGE_CLAIMS);
   }
@@ -52,12 +53,12 @@ export class Page {
     return this.#length;
   }
 
-  /** Of its names. */
+  /** The total length of the names, in bytes. */
   get octets(): number {
     return this.#startOf(this.#length);
   }
 
-  /** Whether no claim is there, and none will be. */
+  /** Whether the page was filled and all of its claims have been dropped. */
   get isOver(): boolean {
     return this.#dropped === PAGE_CLAIMS;
   }
@@ -69,7 +70,7 @@ export class Page {
     if (claim.sinceMs !== undefined) this.#datesOfAll()[at] = claim.sinceMs;
   }
 
-  /** For a claim that is there: a journal may have its change twice. */
+  /** Overwrites an existing claim. A journal may contain the same change twice. */
   write(at: number, claim: Claim): void {
     const isSameDate = (this.#dates?.[at] ?? UNDATED) === (claim.sinceMs ?? UNDATED);
     if (isSameDate && this.#runs.has(this.#runAt(at), at, claim)) this.#rewritten.delete(at);
@@ -119,7 +120,7 @@ export class Page {
     if (length > name.length) return isEqual(this.#octets.subarray(from, from + length), name);
     for (let index = 0; index < length; index++) {
       const unit = name.charCodeAt(index);
-      // as many octets as characters: all of them are ASCII
+      // The byte length equals the string length, so a matching name must be ASCII.
       if (unit >= 0x80 || unit !== this.#octets[from + index]) return false;
     }
     return true;
@@ -138,7 +139,7 @@ export class Page {
     return at === 0 ? 0 : (this.#ends[at - 1] ?? 0);
   }
 
-  /** Returns where the name ends. */
+  /** Returns the end offset of the name. */
   #append(name: string, from: number): number {
     this.#makeRoom(from + name.length);
     const end = putAscii(this.#octets, from, name);

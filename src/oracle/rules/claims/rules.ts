@@ -1,6 +1,6 @@
 /**
- * Numbers exactly once: a repeated request gets the blocks of the first one, even much later and
- * from another leader. One command grants them and records the claim.
+ * Exactly-once allocation: a retried request receives the same blocks as the first request, even
+ * much later and from another leader. A single command grants the blocks and records the claim.
  */
 import { encodeUtf8 } from "../../../base/encoding/bytes.ts";
 import type { GroupOutcome, SequenceGroup } from "../blocks.ts";
@@ -17,12 +17,17 @@ import type {
 } from "./commands.ts";
 import type { ClaimState } from "./state.ts";
 
-/** Requests of one session that may be in flight, and of all. A part of the rules. */
+/**
+ * The maximum number of requests in flight per session; `ANSWERS_MAX` is the maximum across all
+ * sessions. Both are part of the rules, so every replica must use the same values.
+ */
 export const SESSION_ANSWERS_MAX = 8_192;
 export const ANSWERS_MAX = 1_000_000;
-/** A session that was not used for so long is dropped, ms. A part of the rules. */
+/**
+ * A session that has been idle for this long is dropped, in ms. This value is part of the rules.
+ */
 export const SESSION_MS = 2 * 60 * 60 * 1_000;
-/** The shortest time for which claims are kept, ms. */
+/** The minimum retention of claims, in ms. */
 export const RETENTION_MS_MIN = 60 * 60 * 1_000;
 
 type ClaimedBlocks = Extract<ClaimRequest, { type: "claim" }>;
@@ -59,7 +64,7 @@ export function grantClaim(
     : grantInSession(draft, limits, request);
 }
 
-/** Creates as few objects as possible: thousands of claims may come at once. */
+/** Allocates as few objects as possible, because one command may contain thousands of claims. */
 function grantOnce(
   draft: OracleDraft,
   limits: OracleLimits,
@@ -67,7 +72,7 @@ function grantOnce(
   { blocks, name, sinceMs }: ClaimedBlocks,
 ): ClaimAnswer {
   if (!isClaim(name)) return refused({ reason: "invalid-claim", max: CLAIM_BYTES_MAX });
-  // Limits only go up, so this refuses no blocks that the claim has.
+  // Limits only increase, so this check never refuses blocks that the claim already has.
   const refusal = validateGroup(limits, blocks);
   if (refusal !== undefined) return { type: "refused", refusal };
   const known = knownClaims(draft, blocks, name);
@@ -86,7 +91,7 @@ function grantOnce(
   return { type: "granted", starts, isRepeated: false };
 }
 
-/** One for each block; `undefined` where none of them was taken with this name. */
+/** Returns the stored claim for each block, or `undefined` if no block has one with this name. */
 function knownClaims(
   draft: OracleDraft,
   blocks: SequenceGroup,
@@ -98,7 +103,10 @@ function knownClaims(
   return undefined;
 }
 
-/** The same blocks again, or the first one that the claim has where others are asked for. */
+/**
+ * Returns the stored blocks if the request matches them. Otherwise returns a refusal that reports
+ * the first stored block.
+ */
 function answerOfKnown(blocks: SequenceGroup, known: readonly (Claim | undefined)[]): ClaimAnswer {
   if (blocks.every(({ count }, index) => known[index]?.count === count))
     return { type: "granted", starts: known.map((claim) => claim?.first ?? 0n), isRepeated: true };
@@ -108,8 +116,9 @@ function answerOfKnown(blocks: SequenceGroup, known: readonly (Claim | undefined
 }
 
 /**
- * Why a claim that is not on record cannot be used. It may have been forgotten: then its date
- * tells, because `forgottenMs` reaches that when the claim is dropped.
+ * Returns the reason why a claim that is not stored cannot be used, if there is one. The claim may
+ * have been used and then dropped. Its date reveals that case, because dropping a claim raises
+ * `forgottenMs` to at least the claim's date.
  */
 export function refusalOfNew(
   draft: OracleDraft,
@@ -150,7 +159,8 @@ function grantInSession(
 
   draft.change({ type: "session", id, session: { done: doneNow, usedAtMs: draft.clock } });
   const outcome = grantGroup(draft, limits, blocks);
-  // A refusal too: a late copy could be granted after its caller was told that nothing happened.
+  // Refusals are stored too. Otherwise a delayed copy of the request could be granted after the
+  // caller was told that nothing was allocated.
   draft.change({ type: "session-answer", id, serial, outcome });
   return answerOf(outcome, false);
 }
@@ -172,7 +182,7 @@ export function openSession(draft: OracleDraft): ClaimOutcome {
   return { type: "session-opened", id };
 }
 
-/** Closing an unknown session is no error: it may just have been dropped. */
+/** Closing an unknown session is not an error, because the session may just have been dropped. */
 export function closeSession(draft: OracleDraft, id: number): ClaimOutcome {
   if (draft.claims.session(id) !== undefined) draft.change({ type: "session-dropped", id });
   return { type: "session-closed" };
@@ -202,9 +212,9 @@ export function tidyClaims(draft: OracleDraft, command: TidyCommand): ClaimOutco
 }
 
 /**
- * The times to which dropping a claim raises `forgottenMs`. `byDate` covers a caller who retries
- * with the same date. `byClock` covers one who gives a later date, as long as the clocks differ by
- * less than half of the retention.
+ * Returns the times to which dropping a claim raises `forgottenMs`. `byDate` covers a caller that
+ * retries with the same date. `byClock` covers a caller that passes a later date, provided that the
+ * clocks differ by less than half of the retention.
  */
 export function forgottenBounds(
   { sinceMs }: Claim,
@@ -222,7 +232,7 @@ export function isOld(
   return retentionMs > 0 && clock - claim.atMs >= retentionMs;
 }
 
-/** Whether `name` may be a claim: 1 to `CLAIM_BYTES_MAX` bytes of well-formed text. */
+/** Whether `name` is a valid claim: a well-formed string of 1 to `CLAIM_BYTES_MAX` UTF-8 bytes. */
 export function isClaim(name: string): boolean {
   return (
     name.length > 0 &&
@@ -233,8 +243,8 @@ export function isClaim(name: string): boolean {
 }
 
 /**
- * The latest time on record, ms since 1970. The high water follows the leaders' wall clocks, while
- * the clock on record stands still without a leader.
+ * Returns the latest time in the stored state, in ms since 1970. The high water follows the
+ * leaders' wall clocks, whereas the stored clock does not advance while there is no leader.
  */
 function latestMs({ highWater, clock }: OracleDraft): number {
   return Math.max(highWater, clock);

@@ -1,6 +1,6 @@
 /**
- * The blocks of a page of claims. Consecutive claims with the same sequence, count and clock, each
- * with the values after those of the one before, form a run, which is stored once.
+ * The blocks of a page of claims, run-length encoded. Consecutive claims form a run if they have
+ * the same sequence, count and clock, and their blocks are contiguous. Each run is stored once.
  */
 import { lastingMemory } from "../../../base/collections/lasting-memory.ts";
 import { viewOf } from "../../../base/encoding/octets.ts";
@@ -8,16 +8,19 @@ import type { Claim } from "./claim.ts";
 
 type Block = Omit<Claim, "sinceMs">;
 
-/** Where the fields of a run are. `base`: the first value that place 0 would have, modulo 2^64. */
+/**
+ * The byte offsets of a run's fields. `base` is the first value that a claim at position 0 would
+ * have, modulo 2^64.
+ */
 const FIELD = { base: 0, atMs: 8, count: 16, key: 20 };
 const RUN_OCTETS = 24;
 
-/** `at` is the place of a claim in its page; `key` is the number of its sequence. */
+/** In all methods, `at` is a claim's position in its page and `key` is its sequence's number. */
 export class ClaimRuns {
   #view: DataView;
   #length = 0;
 
-  /** @param expected how many it has room for before it grows, 1 or more */
+  /** @param expected The initial capacity in runs, at least 1. */
   constructor(expected: number) {
     this.#view = new DataView(lastingMemory(expected * RUN_OCTETS));
   }
@@ -26,7 +29,9 @@ export class ClaimRuns {
     return this.#length;
   }
 
-  /** The run of a new claim: the last one if the claim continues that, or else a new one. */
+  /**
+   * Adds a claim to the last run if it continues that run, or else to a new run. Returns the run.
+   */
   add(at: number, key: number, claim: Block): number {
     const last = this.#length - 1;
     if (last >= 0 && this.keyOf(last) === key && this.has(last, at, claim)) return last;
@@ -53,7 +58,7 @@ export class ClaimRuns {
     return { first, count, atMs };
   }
 
-  /** Whether `claim` is what the run has at this place. */
+  /** Whether the run yields `claim` at position `at`. */
   has(run: number, at: number, claim: Block): boolean {
     const [view, from] = [this.#view, run * RUN_OCTETS];
     return (

@@ -1,6 +1,6 @@
 import type { GroupOutcome } from "../blocks.ts";
 
-/** The change that records what a request of a session was answered. */
+/** The change that records the answer to a request in a session. */
 export interface SessionAnswer {
   readonly type: "session-answer";
   readonly id: number;
@@ -9,8 +9,9 @@ export interface SessionAnswer {
 }
 
 /**
- * The answers that are kept for one session, in a list by serial: mostly one is added at the end
- * and one dropped at the start, which makes a small `Map` allocate a new table each time.
+ * The retained answers of one session, in an array sorted by serial. Typically one answer is
+ * appended and one is removed from the front, a pattern that makes a small `Map` allocate a new
+ * table each time.
  */
 export class SessionAnswers {
   #list: SessionAnswer[] = [];
@@ -29,7 +30,7 @@ export class SessionAnswers {
     return answer?.serial === serial ? answer.outcome : undefined;
   }
 
-  /** How many have a serial above `after`, and not above `through`. */
+  /** Counts the answers whose serial is greater than `after` and at most `through`. */
   countBetween(after: number, through: number): number {
     return Math.max(0, this.#countThrough(through) - this.#countThrough(after));
   }

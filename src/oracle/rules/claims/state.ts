@@ -1,7 +1,7 @@
 /**
- * What is on record of claims and sessions: which block was taken with which claim, and what the
- * requests of a session were answered. A claim is a text of the application's, and outlives every
- * process. A session is a client's, and outlives its connections.
+ * The stored state of claims and sessions: the block allocated to each claim, and the answers to
+ * each session's requests. A claim is an idempotency key chosen by the application, and outlives
+ * every process. A session belongs to a client, and outlives that client's connections.
  */
 
 import { SnapshotMap } from "../../../base/collections/snapshot-map.ts";
@@ -11,9 +11,9 @@ import type { Claim, ClaimChange, ClaimSettings, Session } from "./claim.ts";
 import { type SessionAnswer, SessionAnswers } from "./session-answers.ts";
 import { ClaimStore } from "./store.ts";
 
-/** What the rules read. */
+/** The part of the state that the rules read. */
 export interface ClaimState {
-  /** Absent: no claims are kept yet, because some members might not know them. */
+  /** Undefined until claims are enabled, which requires that all members support them. */
   readonly settings: ClaimSettings | undefined;
   readonly undatedUntilMs: number;
   readonly forgottenMs: number;
@@ -23,18 +23,18 @@ export interface ClaimState {
   readonly answerCount: number;
   claim(key: string, name: string): Claim | undefined;
   session(id: number): Session | undefined;
-  /** How many answers are kept for a session. */
+  /** Returns the number of answers retained for a session. */
   answersOf(id: number): number;
-  /** The same for serials above `after`, and not above `through`. */
+  /** Like `answersOf`, but counts only serials greater than `after` and at most `through`. */
   answersBetween(id: number, after: number, through: number): number;
   answer(id: number, serial: number): GroupOutcome | undefined;
 }
 
-/** What a server reads. */
+/** The part of the state that a server reads. */
 export interface ClaimView extends ClaimState {
-  /** How many claims were ever recorded here. */
+  /** The number of claims that were added to this view, including those that were dropped since. */
   readonly recorded: number;
-  /** In the order in which they were recorded, without the first `recorded` ones. */
+  /** Returns the claims in insertion order, skipping the first `recorded` that were added. */
   claims(recorded?: number): Iterable<StoredClaim>;
   sessions(): Iterable<readonly [id: number, session: Session]>;
 }
@@ -44,7 +44,7 @@ export interface StoredClaim extends Claim {
   readonly name: string;
 }
 
-/** The committed state. Changed only by `change`. */
+/** The committed claim state. Only `change` modifies it. */
 export class ClaimTables implements ClaimView {
   settings: ClaimSettings | undefined;
   undatedUntilMs = 0;
@@ -52,9 +52,9 @@ export class ClaimTables implements ClaimView {
   sessionsOpened = 0;
   readonly #claims = new ClaimStore();
   readonly #sessions = new SnapshotMap<number, Session>();
-  /** By session. */
+  /** The retained answers, by session ID. */
   readonly #answers = new SnapshotMap<number, SessionAnswers>();
-  /** Those that no capture has seen: they can be changed in place. */
+  /** Answer lists that no capture references, and that can therefore be modified in place. */
   #unshared = new WeakSet<SessionAnswers>();
   #answerCount = 0;
 
@@ -78,7 +78,7 @@ export class ClaimTables implements ClaimView {
     return this.#sessions.get(id);
   }
 
-  /** The serials whose answers are kept. */
+  /** Returns the serials of a session's retained answers. */
   serials(id: number): Iterable<number> {
     return this.#answers.get(id)?.all.map(({ serial }) => serial) ?? [];
   }
@@ -141,7 +141,7 @@ export class ClaimTables implements ClaimView {
     }
   }
 
-  /** The state at this moment, as the changes that build it: see `OracleTables.capture`. */
+  /** Captures the current state as a list of changes. See `OracleTables.capture`. */
   capture(): Iterable<ClaimChange> & { release(): void } {
     const { settings, undatedUntilMs, forgottenMs, sessionsOpened } = this;
     const claims = this.#claims.freeze();
@@ -166,7 +166,7 @@ export class ClaimTables implements ClaimView {
     };
   }
 
-  /** One change of a session may come before answers that were forgotten with it. */
+  /** Ignores acknowledged answers, which may follow the session change that acknowledged them. */
   #addAnswer(answer: SessionAnswer): void {
     const { id, serial } = answer;
     if (serial <= (this.#sessions.get(id)?.done ?? 0)) return;

@@ -1,6 +1,6 @@
 /**
- * Claims as octets and numbers, without an object for any of them: a million objects would hold up
- * the garbage collector, and take three times the memory.
+ * Stores claims in typed arrays instead of one object per claim. A million objects would slow down
+ * the garbage collector and use three times as much memory.
  */
 
 import { DividedMap } from "../../../base/collections/divided-map.ts";
@@ -10,19 +10,19 @@ import { HashIndex } from "../../../base/collections/hash-index.ts";
 import type { Claim, ClaimRecorded } from "./claim.ts";
 import { PAGE_CLAIMS, Page } from "./page.ts";
 
-/** A claim belongs to a sequence: each may have one of this name. */
+/** Identifies a claim. Claim names are scoped to a sequence. */
 export interface ClaimName {
   readonly key: string;
   readonly name: string;
 }
 
 export class ClaimStore {
-  /** By number, ascending, in the order in which claims were recorded. */
+  /** The pages by page number, in ascending order, which is the insertion order of the claims. */
   readonly #pages = new Map<number, Page>();
-  /** The sequences that have claims, and their places there. */
+  /** The keys of the sequences that have claims. `#keyNumbers` maps each key to its index here. */
   readonly #keys: string[] = [];
   readonly #keyNumbers = new DividedMap<string, number>();
-  /** Most claims of a moment are of one sequence. */
+  /** Caches the last key lookup, because consecutive claims usually belong to the same sequence. */
   #latestKey = { key: "", number: -1 };
   readonly #index = new HashIndex<ClaimName>({
     isAt: (order, { key, name }) =>
@@ -37,7 +37,7 @@ export class ClaimStore {
     return this.#index.size;
   }
 
-  /** How many were ever added. */
+  /** The number of claims that were ever added. */
   get added(): number {
     return this.#added;
   }
@@ -75,12 +75,12 @@ export class ClaimStore {
   }
 
   /**
-   * In the order in which they were recorded, without the first `added` ones. Each must be read
-   * before the store changes.
+   * Yields the claims in insertion order, skipping the first `added` that were added. Each entry
+   * must be read before the store changes.
    */
   *entries(added = 0): IterableIterator<Entry<ClaimRecorded>> {
     const first = Math.floor(added / PAGE_CLAIMS);
-    // what is added meanwhile comes last
+    // Claims that are added during the iteration are yielded last.
     for (let number = first; number * PAGE_CLAIMS < this.#added; number++) {
       const page = this.#pages.get(number);
       if (page === undefined) continue;
@@ -92,12 +92,12 @@ export class ClaimStore {
     }
   }
 
-  /** The claims of this moment: see `SnapshotMap.freeze`, and `entries`. */
+  /** Returns a point-in-time view of the claims. See `SnapshotMap.freeze` and `entries`. */
   freeze(): Frozen<ClaimRecorded> {
     return this.#views.open(this.entries(), this.#added);
   }
 
-  /** Saves the claim for the open views before it changes. */
+  /** Copies a claim for the open views before it is modified. */
   #keep(order: number): void {
     if (!this.#views.need(order)) return;
     const [page, at] = [this.#pageOf(order), order % PAGE_CLAIMS];
@@ -119,7 +119,7 @@ export class ClaimStore {
     return this.#pages.get(Math.floor(order / PAGE_CLAIMS)) as Page;
   }
 
-  /** -1: the sequence has no claims. */
+  /** Returns -1 if the sequence has never had a claim in this store. */
   #numberOf(key: string): number {
     if (this.#latestKey.key !== key)
       this.#latestKey = { key, number: this.#keyNumbers.get(key) ?? -1 };
@@ -136,7 +136,10 @@ export class ClaimStore {
   }
 }
 
-/** A claim where it is stored: a base has a million of them, and needs no text of any. */
+/**
+ * A reference to a claim in its page. A base may contain a million claims, and this class allows
+ * writing them without decoding their names into strings.
+ */
 export class StoredClaim implements ClaimRecorded {
   readonly type = "claim";
   readonly key: string;
@@ -157,23 +160,23 @@ export class StoredClaim implements ClaimRecorded {
     return this.#page.claim(this.#at);
   }
 
-  /** Writes the name as UTF-8. Returns where it ends. */
+  /** Writes the name as UTF-8 and returns the end offset. */
   copyName(octets: DataView, to: number): number {
     return this.#page.copyName(this.#at, octets, to);
   }
 
-  /** A plain object, which can be copied and kept. */
+  /** Returns a plain object that is safe to copy and retain. */
   toPlain(): ClaimRecorded {
     return { type: this.type, key: this.key, name: this.name, claim: this.claim };
   }
 }
 
-/** Identifies a claim of a sequence. The length keeps apart "a", "bc" and "ab", "c". */
+/** Identifies a claim of a sequence. The length prefix distinguishes "a", "bc" from "ab", "c". */
 export function claimId(key: string, name: string): string {
   return `${key.length}:${key}${name}`;
 }
 
-/** Claims of several sequences often have the same name. */
+/** Mixes in the sequence, because claims of different sequences often have the same name. */
 function hashFor(keyNumber: number, name: string): number {
   return hashOfText(name) ^ Math.imul(keyNumber, 0x9e3779b1);
 }

@@ -1,4 +1,4 @@
-/** CRC-32C (Castagnoli), as other programs use it in their files. Node's zlib has only CRC-32. */
+/** CRC-32C (Castagnoli), which other programs use in their files. Node's zlib has only CRC-32. */
 const REFLECTED_POLYNOMIAL = 0x82f63b78;
 
 const TABLE = Uint32Array.from({ length: 256 }, (_, byte) => {

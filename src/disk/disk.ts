@@ -3,57 +3,58 @@ import { isSystemFile } from "./foreign-files.ts";
 
 /**
  * The file operations that durable storage needs. Paths are absolute or relative to the working
- * directory. A failure is the system's own error, with its `code`. `FaultyDisk` in `testing/`
- * implements the same with crashes, torn writes and other failures.
+ * directory. Operations reject with the operating system's error, including its `code`.
+ * `FaultyDisk` in `tsoracle/testing` implements this interface with crashes, torn writes and other
+ * faults.
  */
 export interface Disk {
   /** Creates a directory and its parents, durably. Does nothing if it exists. */
   makeDirectory(path: string): Promise<void>;
-  /** The names in a directory, sorted, without those of locks. */
+  /** Returns the sorted file names in a directory, excluding lock sockets. */
   list(directory: string): Promise<readonly string[]>;
   read(path: string): Promise<Uint8Array>;
   /**
    * Reads `length` bytes from `position`, or fewer at the end of the file.
-   * @param into a buffer of at least this length, which may be used for the result.
+   * @param into A buffer of at least `length` bytes, which may be used for the result.
    */
   readPart(path: string, position: number, length: number, into?: Uint8Array): Promise<Uint8Array>;
-  /** Free space for files in this directory, in bytes. */
+  /** Returns the free space for files in this directory, in bytes. */
   freeBytes(directory: string): Promise<number>;
-  /** Creates a file for writing; fails with EEXIST if the name is taken. */
+  /** Creates a file for writing. Fails with EEXIST if the file exists. */
   create(path: string): Promise<DiskFile>;
   /** Like `create`, for a file whose writes are durable when they return. */
   createDurable(path: string): Promise<DurableFile>;
   /** Opens an existing file for writing. */
   open(path: string): Promise<DiskFile>;
   /**
-   * Gives a file a second name; fails with EEXIST if that is taken. So of two writers only one can
-   * succeed.
+   * Creates a hard link. Fails with EEXIST if `to` exists, so only one of two concurrent writers
+   * can succeed.
    */
   link(from: string, to: string): Promise<void>;
   remove(path: string, options?: RemoveOptions): Promise<void>;
-  /** Makes the names in the directory durable. */
+  /** Flushes the directory, which makes its entries durable. */
   syncDirectory(path: string): Promise<void>;
   /**
-   * Locks the directory for this caller.
-   * @throws OracleError TSO_LOCKED if another process, or another caller in this process, has
-   * locked it
+   * Acquires an exclusive lock on the directory.
+   * @throws OracleError TSO_LOCKED if another process, or another caller in this process, holds the
+   * lock.
    */
   lock(directory: string): Promise<DirectoryLock>;
 }
 
 export interface RemoveOptions {
   /**
-   * For a large file that nobody reads any more: its space may be freed a part at a time. Some file
-   * systems hold up all writes while they free it, for about 1 ms a MiB.
+   * Allows the space to be freed incrementally. Use it for a large file that has no more readers.
+   * Some file systems block all writes while they free space, for about 1 ms per MiB.
    */
   readonly gradually?: boolean | undefined;
 }
 
-/** A disk that can also replace a file in one step, and delete directories. */
+/** A disk that can also replace a file atomically and delete directories. */
 export interface ReplacingDisk extends Disk {
   /** Deletes an empty directory. */
   removeDirectory(path: string): Promise<void>;
-  /** Gives a file another name. A file that had this name is gone. */
+  /** Renames a file, atomically replacing any existing file at `to`. */
   rename(from: string, to: string): Promise<void>;
 }
 
@@ -66,23 +67,23 @@ export interface DiskFile {
   close(): Promise<void>;
 }
 
-/** A file that flushes every write. After a failed write, its bytes may be on disk or not. */
+/** A file that flushes every write. After a failed write, the bytes may or may not be on disk. */
 export interface DurableFile {
   /** Writes all of `bytes` at `position`, durably. */
   write(bytes: Uint8Array, position: number): Promise<void>;
   close(): Promise<void>;
 }
 
-/** Held until `release` or the end of the process, however it ends. */
+/** A lock that is held until `release` is called or the process exits for any reason. */
 export interface DirectoryLock {
-  /** Why the lock was lost. Nothing may be written from then on. */
+  /** The reason why the lock was lost, if it was. Nothing may be written after that. */
   readonly failure?: OracleError | undefined;
-  /** Which other processes it may not keep out, in sentences. */
+  /** Warnings about other processes that this lock may be unable to exclude. */
   readonly warnings?: readonly string[] | undefined;
   /**
-   * Called before the directory is read by a process that is going to write there. Where the lock
-   * cannot refuse a process of another machine, this makes that one lose its lock.
-   * @throws OracleError TSO_LOCKED if that one has done the same
+   * Must be called before a process reads a directory that it intends to write to. If the lock
+   * cannot exclude a process on another machine, this call revokes that process's lock.
+   * @throws OracleError TSO_LOCKED if the other process has revoked this lock in the same way.
    */
   beginWriting?(): Promise<void>;
   release(): Promise<void>;
@@ -96,7 +97,7 @@ export function isErrno(error: unknown, code: string): boolean {
   return error instanceof Error && "code" in error && error.code === code;
 }
 
-/** The names in a directory, sorted and without system files; none if it does not exist. */
+/** Returns the sorted names in a directory without system files, or none if it does not exist. */
 export async function listIfExists(disk: Disk, directory: string): Promise<readonly string[]> {
   try {
     return (await disk.list(directory)).filter((name) => !isSystemFile(name));

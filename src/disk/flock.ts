@@ -1,32 +1,33 @@
 /**
- * Takes a flock(2) lock, with which programs in other languages lock their files. Node cannot take
- * one, so a child process holds it: `flock` of util-linux runs `cat`, which ends when its standard
- * input does. So the lock is gone once this process is, however it ends.
+ * Acquires a flock(2) lock, which programs in other languages use to lock their files. Node has no
+ * API for it, so a child process holds the lock: `flock` from util-linux runs `cat`, which exits
+ * when its standard input closes. The lock is therefore released when this process exits for any
+ * reason.
  */
 import { spawn } from "node:child_process";
 import { OracleError } from "../base/errors.ts";
 import { type DirectoryLock, isErrno } from "./disk.ts";
 
-/** The command answers at once; only a file system that hangs takes longer. */
+/** The command responds immediately unless the file system hangs. */
 const ANSWER_MS = 10_000;
-/** Its exit code where another process has the lock. */
+/** The exit code of `flock` if another process holds the lock. */
 const HELD = 1;
 
 /**
- * Creates the file if it is missing.
- * @throws OracleError TSO_LOCKED if another process holds the lock; TSO_STORAGE if it cannot be
- * taken, for example because the command is missing
+ * Locks the file, and creates it if it is missing.
+ * @throws OracleError TSO_LOCKED if another process holds the lock; TSO_STORAGE if locking fails
+ * for another reason, such as a missing `flock` command.
  */
 export function holdFlock(path: string): Promise<DirectoryLock> {
   return new Promise((resolve, reject) => {
     const refuse = (code: "TSO_LOCKED" | "TSO_STORAGE", reason: string): void =>
       reject(new OracleError(code, reason));
-    // in a session of its own, so that Ctrl-C in a terminal does not end it before this process
+    // Detached, so that Ctrl-C in a terminal does not kill the child before this process exits.
     const child = spawn("flock", ["-n", "-x", path, "cat"], { stdio: "pipe", detached: true });
     const late = setTimeout(() => {
       child.kill("SIGKILL");
       child.stdin.destroy();
-      refuse("TSO_STORAGE", `cannot lock ${path}: no answer in ${ANSWER_MS / 1_000} s`);
+      refuse("TSO_STORAGE", `cannot lock ${path}: timed out after ${ANSWER_MS / 1_000} s`);
     }, ANSWER_MS);
     const ended = new Promise<void>((resolveEnded) => child.once("close", () => resolveEnded()));
     let complaint = "";
@@ -47,7 +48,7 @@ export function holdFlock(path: string): Promise<DirectoryLock> {
         refuse("TSO_LOCKED", `${path} is locked by another process`);
       else refuse("TSO_STORAGE", `cannot lock ${path}: ${complaint.trim() || `exit code ${code}`}`);
     });
-    child.stdin.on("error", () => undefined); // it has ended, and `close` tells why
+    child.stdin.on("error", () => undefined); // the child has exited; `close` reports why
     child.stdout.once("data", () => {
       clearTimeout(late);
       resolve({
@@ -57,6 +58,6 @@ export function holdFlock(path: string): Promise<DirectoryLock> {
         },
       });
     });
-    child.stdin.write("\n"); // `cat` repeats it once it runs, and it runs once the lock is held
+    child.stdin.write("\n"); // `cat` echoes this, and it runs only once the lock is held
   });
 }

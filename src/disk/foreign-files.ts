@@ -1,9 +1,9 @@
 /** Files in a data directory that this program did not write. */
 
-/** What operating systems, file systems and file servers add to any directory. */
+/** Files that operating systems, file systems and file servers add to any directory. */
 const SYSTEM_NAMES: readonly RegExp[] = [
   /^lost\+found$/,
-  // macOS; `._NAME` holds the attributes of NAME on a volume that has no place for them
+  // macOS; `._NAME` stores the attributes of NAME on a volume that does not support them
   /^\.(?:DS_Store|_.*|localized|fseventsd|Spotlight-V100|TemporaryItems|Trashes|AppleDouble)$/,
   // Windows
   /^(?:Thumbs\.db|desktop\.ini|\$RECYCLE\.BIN|System Volume Information)$/i,
@@ -15,9 +15,9 @@ const SYSTEM_NAMES: readonly RegExp[] = [
   /^(?:\.snapshots?|\.zfs|[#@~]snapshot|[#@]recycle|@eaDir)$/,
 ];
 
-/** Names that show that a directory has, or had, the data of a server. */
+/** Names that indicate that a directory contains, or once contained, a server's data. */
 const DATA_NAME = /^(?:wal-.*\.seg|ENGINE.*|MOVED-.*|cluster\.json|node)$/;
-/** Names of parts of that data that people also give to other files. */
+/** Names that a server uses for its data, but that unrelated files may also have. */
 const PART_NAME = /^(?:log|snapshots|db|state|raft)$/;
 
 /** Whether the name is ignored in every data directory. */
@@ -26,9 +26,9 @@ export function isSystemFile(name: string): boolean {
 }
 
 /**
- * What to do about unexpected files in a data directory. The advice never leads to a start without
- * the existing data, which would grant every number again.
- * @param hasOwnData whether the directory also holds the data that the caller is looking for
+ * Returns advice about unexpected files in a data directory. The advice must never lead to starting
+ * without the existing data, which would grant every number again.
+ * @param hasOwnData Whether the directory also contains the data that the caller is looking for.
  */
 export function adviseOnForeignFiles(foreign: readonly string[], hasOwnData: boolean): string {
   const data = foreign.find(
@@ -38,5 +38,5 @@ export function adviseOnForeignFiles(foreign: readonly string[], hasOwnData: boo
     return `${data} may belong to the data of a tsoracle server, so do not delete it. Check the path, and whether the directory is for \`serve file\` or \`serve paxos\` (docs/operations/backup.md)`;
   return hasOwnData
     ? "move it out of the directory. Keep the other files: they record what was granted"
-    : "check the path. A server needs a directory of its own, and the same one at every start";
+    : "check the path. A server needs a dedicated directory, and must use the same one at every start";
 }

@@ -1,13 +1,14 @@
 /**
- * Format of a journal's segments and frames. Numbers are little-endian. A frame begins on a sector
- * and fills whole sectors, so no two frames share one. A byte is never written twice.
+ * The format of a journal's segments and frames. Numbers are little-endian. A frame starts at a
+ * sector boundary and is padded to full sectors, so frames never share a sector. No byte is written
+ * twice.
  *
- * Segment, `wal-<number, 16 hex>.seg`; its first sector:
+ * The first sector of a segment, `wal-<number, 16 hex>.seg`:
  *
  *     'TWS1' u32 | crc u32 (of bytes 8..511) | format u16 | sector size u16 | 0 u32 | number u64
  *     | nonce 16 B | storageId 16 B | prevSeq u64 | prevBodyCrc u32 | 0 u32 | file size u64 | zeros
  *
- * Frame:
+ * A frame:
  *
  *     'TWF1' u32 | headCrc u32 (of bytes 8..79) | nonce 16 B (the segment's) | seq u64
  *     | syncedThrough u64 | firstSegment u64 | length u32 | bodyCrc u32 (of bytes 80..length)
@@ -15,14 +16,14 @@
  *     | zeroMapCrc u32
  *     | zero map | meta | operations, each after its length as u32
  *
- * The zero map marks sectors of a frame that hold only zeros. It tells them from sectors that were
- * never written.
+ * The zero map marks the sectors of a frame that contain only zeros, to distinguish them from
+ * sectors that were never written.
  */
 import { crc32 } from "node:zlib";
 import { viewOf } from "../base/encoding/octets.ts";
 import { invariant } from "../base/invariant.ts";
 
-/** The unit, in bytes, that a disk is assumed to write completely or not at all. */
+/** The unit that a disk is assumed to write atomically, in bytes. */
 export const SECTOR = 512;
 
 export const FORMAT = 1;
@@ -32,36 +33,36 @@ const FRAME_MAGIC = 0x31465754; // "TWF1"
 const HEAD = 80;
 const NONCE = 16;
 
-/** Longest frame, in bytes. A length field above it is damaged. */
+/** The maximum length of a frame, in bytes. A larger length field indicates damage. */
 export const FRAME_BYTES_MAX = 256 * 1024 * 1024;
 
 export interface SegmentHeader {
   readonly number: number;
   /**
-   * Random, and repeated in every frame of this segment. So a frame of another segment inside a
-   * payload is not taken for a frame of this one.
+   * A random value that is repeated in every frame of this segment, so that a frame from another
+   * segment embedded in a payload is not mistaken for one of this segment's frames.
    */
   readonly nonce: Uint8Array;
-  /** Random, drawn once per directory. */
+  /** A random ID that is generated once per directory. */
   readonly storageId: Uint8Array;
-  /** `seq` and body checksum of the last frame before this segment; 0 in the first segment. */
+  /** The `seq` and body checksum of the last frame before this segment, or 0 in the first one. */
   readonly prevSeq: number;
   readonly prevBodyCrc: number;
   /**
-   * Length of the file. It has this length before it gets its name, so a shorter file was cut off
-   * later.
+   * The length of the file. It has this length before it receives its final name, so a shorter file
+   * must have been truncated later.
    */
   readonly fileBytes: number;
 }
 
 /**
- * `batch`: the normal kind. `recover`: the newest frame of an earlier process, written again at the
- * next start.
+ * `batch` is a normal frame. `recover` is the last frame of the previous process, rewritten at
+ * startup.
  */
 export type FrameKind = "batch" | "recover";
 
 export interface FrameContent {
-  /** The caller's image of its small state. The newest frame's replaces all earlier ones. */
+  /** The caller's metadata. The value in the newest frame replaces all earlier values. */
   readonly meta: Uint8Array;
   /** The caller's operations, replayed in order. */
   readonly ops: readonly Uint8Array[];
@@ -77,8 +78,8 @@ export interface Frame extends FrameContent {
 }
 
 /**
- * What a frame must match at its place: the nonce of its segment, and the body checksum of the
- * frame before it.
+ * The values that a frame must match at its position: the nonce of its segment and the body
+ * checksum of the previous frame.
  */
 export interface FramePlace {
   readonly nonce: Uint8Array;
@@ -86,17 +87,17 @@ export interface FramePlace {
 }
 
 export interface EncodedFrame {
-  /** Padded to whole sectors. */
+  /** The frame, padded to full sectors. */
   readonly bytes: Uint8Array;
   readonly bodyCrc: number;
   /** Offset of the operations in `bytes`. */
   readonly opsAt: number;
 }
 
-/** Length field before each operation of a frame. */
+/** The size of the length field that precedes each operation in a frame. */
 export const OP_LENGTH_BYTES = 4;
 
-/** Place of a frame's operations on disk. */
+/** The location of a frame's operations on disk. */
 export interface FrameAddress {
   readonly segment: number;
   /** Offset of the first operation's length field in the segment's file. */
@@ -121,7 +122,7 @@ export function encodeSegmentHeader(header: SegmentHeader): Uint8Array {
 
 export type DecodedSegmentHeader = SegmentHeader | { readonly newerFormat: number } | undefined;
 
-/** Returns undefined if the header is damaged, or the file is no segment. */
+/** Returns undefined if the header is damaged or the file is not a segment. */
 export function decodeSegmentHeader(segment: Uint8Array): DecodedSegmentHeader {
   if (segment.length < SECTOR) return undefined;
   const view = viewOf(segment);
@@ -146,7 +147,7 @@ export function decodeSegmentHeader(segment: Uint8Array): DecodedSegmentHeader {
 export function encodeFrame(frame: Frame, place: FramePlace): EncodedFrame {
   const opsLength = frame.ops.reduce((sum, op) => sum + 4 + op.length, 0);
   const payload = frame.meta.length + opsLength;
-  // A byte of the zero map covers seven sectors, and the map makes the frame longer itself.
+  // Each byte of the zero map covers seven sectors, and the map itself adds to the frame's length.
   let mapLength = 1;
   while (mapLength * 7 * SECTOR < HEAD + mapLength + payload) mapLength += 1;
   const length = HEAD + mapLength + payload;
@@ -186,7 +187,7 @@ export function encodeFrame(frame: Frame, place: FramePlace): EncodedFrame {
   return { bytes, bodyCrc, opsAt };
 }
 
-/** The header of a frame, which has a checksum of its own. */
+/** The header of a frame, which has a separate checksum. */
 export interface FrameHead {
   readonly kind: FrameKind;
   readonly seq: number;
@@ -239,7 +240,7 @@ export function decodeFrameBody(
   const end = at + head.length;
   let position = at + HEAD + head.mapLength;
   if (position + head.metaLength > end) return undefined;
-  // a copy, because a view would keep the whole segment in memory
+  // Copied, because a view would keep the entire segment in memory.
   const meta = new Uint8Array(segment.subarray(position, position + head.metaLength));
   position += head.metaLength;
   const ops: Uint8Array[] = [];
@@ -264,13 +265,15 @@ export function paddedLength(length: number): number {
 }
 
 /**
- * Whether a sector of the frame was never written. Such a sector is all zero or beyond the end of
- * the file, although the frame's zero map does not say that it has only zeros. Then the write was
- * interrupted, so no caller relies on the frame. If every sector was written, a wrong checksum
- * means damage. So does a wrong checksum of the zero map, which can then tell nothing.
+ * Whether a sector of the frame was never written. Such a sector is beyond the end of the file, or
+ * is all zeros although the zero map does not mark it. The write was then interrupted, so no caller
+ * relies on the frame.
+ *
+ * If every sector was written, a checksum mismatch indicates damage. So does a mismatch in the
+ * checksum of the zero map, because the map cannot be trusted in that case.
  */
 export function hasUnwrittenSector(segment: Uint8Array, at: number, head: FrameHead): boolean {
-  if (HEAD + head.mapLength > head.length) return false; // no write, whole or not, has such a head
+  if (HEAD + head.mapLength > head.length) return false; // not even a torn write has such a header
   const sectors = paddedLength(head.length) / SECTOR;
   if (at + sectors * SECTOR > segment.length) return true;
   const isUnwritten = (sector: number): boolean =>
@@ -292,8 +295,8 @@ export function isZero(bytes: Uint8Array, from: number, to: number): boolean {
 }
 
 /**
- * Writes the frame's zero map: bit i is set if sector i contains only zeros. Each byte has seven
- * such bits, and its eighth is always set. So no written sector of the map itself is all zero.
+ * Writes the frame's zero map: bit i is set if sector i contains only zeros. Each byte holds seven
+ * such bits, and its eighth bit is always set, so that no written sector of the map is all zeros.
  */
 function writeZeroMap(bytes: Uint8Array, mapLength: number): void {
   const firstAfterMap = Math.ceil((HEAD + mapLength) / SECTOR);

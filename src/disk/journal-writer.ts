@@ -1,6 +1,6 @@
 /**
- * The open journal. Appends frames, each with one durable write, and begins a new segment when one
- * is full.
+ * An open journal. It appends each frame with one durable write, and begins a new segment when the
+ * current one is full.
  */
 import { randomBytes } from "node:crypto";
 import { join } from "node:path";
@@ -49,8 +49,8 @@ export interface SegmentStart {
   readonly number: number;
   readonly firstSegment: number;
   /**
-   * `seq` and body checksum of the frame that the segment's first frame follows; zeros in a new
-   * journal.
+   * The `seq` and body checksum of the frame before the segment's first frame. Both are zero in a
+   * new journal.
    */
   readonly before: { readonly seq: number; readonly bodyCrc: number };
   readonly kind: Frame["kind"];
@@ -64,7 +64,7 @@ interface OpenSegment {
   readonly file: DurableFile;
   readonly number: number;
   readonly nonce: Uint8Array;
-  /** Length of its file. */
+  /** The length of the segment's file. */
   readonly bytes: number;
   /** Offset of the next frame. */
   end: number;
@@ -73,8 +73,8 @@ interface OpenSegment {
 export class Journal {
   readonly storageId: Uint8Array;
   /**
-   * Whether opening the journal discarded a write that a crash had interrupted. No caller was told
-   * that this write had succeeded.
+   * Whether opening the journal discarded a write that a crash had interrupted. That write was
+   * never acknowledged to a caller.
    */
   readonly torn: boolean;
   readonly #disk: Disk;
@@ -88,15 +88,15 @@ export class Journal {
   #newest: FrameAddress = { segment: 0, opsAt: 0 };
   #last = { seq: 0, bodyCrc: 0 };
   #firstSegment: number;
-  /** Number of the oldest segment whose file nothing has tried to delete yet. */
+  /** The number of the oldest segment for which deletion has not been attempted yet. */
   #oldestFile: number;
   /** Older segments whose files could not be deleted. */
   #undeleted: number[] = [];
   #busy = false;
   #closed = false;
   /**
-   * The error of the first write or flush that failed. No other one follows: it could succeed
-   * without being durable.
+   * The error of the first failed write or flush. No further write is attempted, because it could
+   * report success without being durable.
    */
   #failure: OracleError | undefined;
 
@@ -118,7 +118,7 @@ export class Journal {
     return this.#segment?.number ?? 0;
   }
 
-  /** Place of the newest frame. After `openJournal` this is the frame that was written again. */
+  /** The location of the newest frame. After `openJournal`, this is the rewritten frame. */
   get newest(): FrameAddress {
     return this.#newest;
   }
@@ -128,13 +128,13 @@ export class Journal {
     return this.#firstSegment;
   }
 
-  /** Why the journal refuses all further frames. */
+  /** The error that makes the journal reject all further frames, if any. */
   get failure(): OracleError | undefined {
     this.#failure ??= this.#lock.failure;
     return this.#failure;
   }
 
-  /** Which other processes may use the directory, too, in sentences. */
+  /** Warnings about other processes that may also be using the directory. */
   get warnings(): readonly string[] {
     return this.#lock.warnings ?? [];
   }
@@ -150,11 +150,11 @@ export class Journal {
   }
 
   /**
-   * Appends a frame, and returns its size on disk once it is durable. Call it again only after it
-   * has returned.
-   * @throws OracleError TSO_STORAGE if the write failed: the frame may be durable or not.
-   * TSO_LOCKED if another process writes to the same directory: the next segment exists, or the
-   * lock was lost. After either, the journal takes no more frames. TSO_CLOSED after `close`.
+   * Appends a frame, and returns its size on disk once it is durable. Calls must not overlap.
+   * @throws OracleError TSO_STORAGE if the write failed, in which case the frame may or may not be
+   * durable; TSO_LOCKED if another process writes to the directory (the next segment already
+   * exists, or the lock was lost). After either error, the journal accepts no more frames. Throws
+   * TSO_CLOSED after `close`.
    */
   async append(content: FrameContent, options: AppendOptions = {}): Promise<number> {
     if (this.failure !== undefined) throw this.failure;
@@ -164,7 +164,7 @@ export class Journal {
     invariant(!this.#busy, "one frame is written at a time");
     const firstSegment = options.firstSegment ?? this.#firstSegment;
     const newestSegment = options.roll === true ? segment.number + 1 : segment.number;
-    invariant(firstSegment >= this.#firstSegment, "the oldest needed segment never goes back", {
+    invariant(firstSegment >= this.#firstSegment, "the oldest needed segment number never decreases", {
       firstSegment,
     });
     invariant(firstSegment <= newestSegment, "the newest segment is always needed", {
@@ -204,17 +204,17 @@ export class Journal {
     }
   }
 
-  /** Begins a segment that is written beside this journal, for `replaceBy`. */
+  /** Begins a segment that is written alongside this journal, for use with `replaceBy`. */
   beginSuccessor(): Promise<Successor> {
     return Successor.begin(this.#disk, this.#directory, this.#last);
   }
 
   /**
-   * Continues in `successor`, whose frames, with `content` as the last one, hold all that is still
-   * needed. Returns once that is durable; `removeOldSegments` then frees the space. As with
-   * `append`, one call at a time.
-   * @throws the error of a write to `successor`: the journal continues without it. Otherwise as
-   * `append` does.
+   * Switches to `successor`, after appending `content` as its last frame. Its frames must contain
+   * everything that is still needed. Returns once the switch is durable, after which
+   * `removeOldSegments` frees the space. Calls must not overlap with each other or with `append`.
+   * @throws The error of a failed write to `successor`, in which case the journal continues without
+   * it. Also throws the same errors as `append`.
    */
   async replaceBy(successor: Successor, content: FrameContent): Promise<void> {
     if (this.failure !== undefined) throw this.failure;
@@ -247,8 +247,9 @@ export class Journal {
   }
 
   /**
-   * Deletes the segments before the first one that is needed. Frames can be appended meanwhile.
-   * @throws the first error, after all were tried; the next call tries the rest again
+   * Deletes the segments that are no longer needed. Frames can be appended concurrently.
+   * @throws The first error, after all deletions were attempted. The next call retries the failed
+   * ones.
    */
   async removeOldSegments(options?: RemoveOptions): Promise<void> {
     const numbers = this.#undeleted;
@@ -283,9 +284,9 @@ export class Journal {
   }
 
   /**
-   * Begins a segment. Its file is filled with zeros and gets its first frame, durably, before it
-   * gets its final name. So a segment without a good frame is damage, never the result of a crash.
-   * If the name is taken, another process writes to this directory.
+   * Begins a segment. Its file is zero-filled and its first frame is made durable before it
+   * receives its final name. A segment without a valid frame therefore indicates damage, and never
+   * results from a crash. If the name already exists, another process is writing to this directory.
    * @internal
    */
   async beginSegment({
@@ -311,7 +312,7 @@ export class Journal {
       fileBytes,
     });
     if (failpointsArmed()) await failpoint("journal/before-roll");
-    // a spare file already holds its zeros
+    // A spare file is already zero-filled.
     const spare = await this.#spare.take(fileBytes);
     const bytes = new Uint8Array(spare === undefined ? fileBytes : filled);
     bytes.set(header, 0);
@@ -338,10 +339,7 @@ export class Journal {
     this.#last = { seq: this.#last.seq + 1, bodyCrc };
   }
 
-  /**
-   * Gives a segment its final name, after its first frame is durable. So a segment without a good
-   * first frame is damage, and a name that is taken means that another process writes here.
-   */
+  /** Gives a segment its final name, after its first frame is durable. See `beginSegment`. */
   async #publish(unfinished: string, path: string): Promise<void> {
     try {
       await this.#disk.link(unfinished, path);

@@ -1,8 +1,8 @@
 /**
  * Creates, opens and inspects a journal: an append-only sequence of checksummed frames in segment
- * files. A frame carries what the caller gives it: a small image of the caller's whole state
- * (`meta`), which each frame repeats, and operations that are replayed in order (`ops`).
- * `frame.ts` has the format, `recovery.ts` reads it, `journal-writer.ts` appends.
+ * files. Each frame contains the caller's metadata (`meta`), which is repeated in every frame, and
+ * operations that are replayed in order (`ops`). `frame.ts` defines the format, `recovery.ts` reads
+ * it and `journal-writer.ts` appends to it.
  */
 import { randomBytes } from "node:crypto";
 import { join } from "node:path";
@@ -29,39 +29,38 @@ export interface JournalOptions {
 }
 
 export interface JournalCreation extends JournalOptions {
-  /** The lock of the directory, if the caller has it; the journal releases it when it closes. */
+  /** The directory lock, if the caller already holds it. The journal releases it on close. */
   readonly lock?: DirectoryLock | undefined;
 }
 
 export interface JournalOpening extends JournalOptions {
   /**
-   * Called with every frame that is still needed, in order, before the journal can be used. If it
-   * throws, the directory is refused.
+   * Called in order with every frame that is still needed, before the journal can be used. If it
+   * throws, opening fails.
    */
   readonly replay: (frame: Frame & FrameAddress) => void;
-  /**
-   * Called after the last frame, for checks that need all of them. If it throws, the directory is
-   * refused.
-   */
+  /** Called after the last frame, for checks that need all frames. If it throws, opening fails. */
   readonly verify?: (() => void) | undefined;
   /**
-   * Returns the image that this process begins with, given the newest one on disk. `openJournal`
-   * makes it durable before it returns.
+   * Returns this process's initial metadata, given the newest metadata on disk. `openJournal` makes
+   * it durable before it returns.
    */
   readonly revive: (newestMeta: Uint8Array) => Uint8Array;
 }
 
 const SEGMENT_BYTES = 8 * 1024 * 1024;
 /**
- * Length of the first segment of each process. It is small because writing it delays the start, and
- * because every start adds one, which stays until neither it nor an older segment is needed.
+ * The length of the first segment of each process. It is small because writing it delays startup,
+ * and because every startup adds one, which remains until neither it nor any older segment is
+ * needed.
  */
 const FIRST_SEGMENT_BYTES = 256 * 1024;
 
 /**
- * Creates the directory, with a journal that has one frame.
- * @param storageId 16 random bytes, drawn here unless the caller's own records name them.
- * @throws OracleError TSO_WRONG_FORMAT if the directory holds a journal already, or foreign files
+ * Creates the directory and a journal with one frame.
+ * @param storageId 16 random bytes. Pass them if the caller's other records refer to the ID.
+ * @throws OracleError TSO_WRONG_FORMAT if the directory already contains a journal or foreign
+ * files.
  */
 export async function createJournal(
   options: JournalCreation,
@@ -75,7 +74,7 @@ export async function createJournal(
       await lock.beginWriting?.();
       const { segments, unfinished } = await listSegments(disk, directory, beside);
       if (segments.length > 0)
-        throw new OracleError("TSO_WRONG_FORMAT", `${directory} holds a journal already`);
+        throw new OracleError("TSO_WRONG_FORMAT", `${directory} already contains a journal`);
       for (const name of unfinished) await disk.remove(join(directory, name));
       const journal = new Journal({
         disk,
@@ -101,8 +100,8 @@ export async function createJournal(
 }
 
 /**
- * Whether the directory holds a journal. False if it is missing or empty, or if a crash interrupted
- * `createJournal`.
+ * Whether the directory contains a journal. False if the directory is missing or empty, or if a
+ * crash interrupted `createJournal`.
  */
 export async function hasJournal({ disk, directory, beside }: JournalOptions): Promise<boolean> {
   return guardStorage(
@@ -112,11 +111,10 @@ export async function hasJournal({ disk, directory, beside }: JournalOptions): P
 }
 
 /**
- * Opens the journal that an earlier process left. The newest frame may have been read from the page
- * cache without being on the disk. So it is written again, into a new segment, before the caller
- * can rely on it.
- * @throws OracleError TSO_LOCKED if the directory is in use; TSO_STORAGE for damage or a failing
- * disk; TSO_WRONG_FORMAT for a newer format or foreign files
+ * Opens an existing journal. The newest frame may exist only in the page cache, so it is rewritten
+ * to a new segment before the caller can rely on it.
+ * @throws OracleError TSO_LOCKED if the directory is in use; TSO_STORAGE if it is damaged or the
+ * disk fails; TSO_WRONG_FORMAT if it has a newer format or contains foreign files.
  */
 export async function openJournal(options: JournalOpening): Promise<Journal> {
   const { disk, directory, beside, segmentBytes = SEGMENT_BYTES, revive } = options;
@@ -125,11 +123,11 @@ export async function openJournal(options: JournalOpening): Promise<Journal> {
       await lock.beginWriting?.();
       const { segments, unfinished } = await listSegments(disk, directory, beside);
       if (segments.length === 0)
-        throw new OracleError("TSO_WRONG_FORMAT", `${directory} holds no journal`);
+        throw new OracleError("TSO_WRONG_FORMAT", `${directory} contains no journal`);
       const recovered = await replayAll(options, segments);
       const { newest, before, lastSegment, storageId } = recovered;
-      // A killed process may have left a segment's name that is not durable. If only the next
-      // segment's name survived a power loss, this one would count as missing.
+      // A killed process may have left a segment whose directory entry is not durable. If only the
+      // next segment's entry survived a power loss, that segment would appear to be missing.
       await disk.syncDirectory(directory);
       for (const name of unfinished) await disk.remove(join(directory, name));
       const { torn } = recovered;
@@ -162,7 +160,7 @@ export async function openJournal(options: JournalOpening): Promise<Journal> {
   );
 }
 
-/** What a journal on disk consists of. */
+/** A summary of a journal on disk. */
 export interface JournalFound {
   readonly storageId: Uint8Array;
   /** The oldest and the newest segment that are needed. */
@@ -176,8 +174,8 @@ export interface JournalFound {
 }
 
 /**
- * Reads and checks everything as `openJournal` does, but changes nothing.
- * @throws OracleError as `openJournal` does
+ * Performs the same reads and checks as `openJournal`, without modifying anything.
+ * @throws OracleError in the same cases as `openJournal`.
  */
 export async function inspectJournal(
   options: Omit<JournalOpening, "revive">,
@@ -191,14 +189,14 @@ export async function inspectJournal(
   );
 }
 
-/** As `inspectJournal`, for a caller that holds the lock of the directory. */
+/** Like `inspectJournal`, for a caller that already holds the directory lock. */
 export async function inspectLocked(
   options: Omit<JournalOpening, "revive">,
 ): Promise<JournalFound> {
   const { disk, directory, beside, replay } = options;
   const { segments } = await listSegments(disk, directory, beside);
   if (segments.length === 0)
-    throw new OracleError("TSO_WRONG_FORMAT", `${directory} holds no journal`);
+    throw new OracleError("TSO_WRONG_FORMAT", `${directory} contains no journal`);
   let frames = 0;
   const counted = (frame: Frame & FrameAddress): void => {
     replay(frame);
@@ -212,7 +210,7 @@ export async function inspectLocked(
   return { storageId, firstSegment, lastSegment, frames, torn, seq, meta };
 }
 
-/** Replays every needed frame, and adds `wayOut` to the error for damage. */
+/** Replays every needed frame, and appends `wayOut` to any error about damage. */
 async function replayAll(
   { disk, directory, wayOut, replay, verify }: Omit<JournalOpening, "revive">,
   segments: readonly number[],
@@ -232,7 +230,7 @@ async function replayAll(
   }
 }
 
-/** Adds the frame's place to an error of the caller's `replay`. */
+/** Adds the frame's location to any error from the caller's `replay`. */
 function replayOne(
   directory: string,
   replay: JournalOpening["replay"],

@@ -1,10 +1,10 @@
 /**
- * A lock that is in the directory: a Unix socket on which the process that uses the directory
- * listens. Every process of the machine that sees the files sees it, also from another container.
- * The socket refuses connections once its process has ended, however that happened.
+ * A lock inside the directory: a Unix socket on which the owning process listens. It is visible to
+ * every process on the machine that can see the files, including processes in other containers. The
+ * socket refuses connections once its process has exited for any reason.
  *
- * A process gives its socket a name, and only then looks for others. So of two that start at once,
- * at least one sees the other. Both may, and then both are refused.
+ * A process publishes its socket before it looks for other sockets. If two processes start
+ * concurrently, at least one therefore sees the other. If both do, both fail.
  */
 import { constants } from "node:fs";
 import { open, readdir, realpath } from "node:fs/promises";
@@ -21,17 +21,17 @@ import {
   removeSocket,
 } from "./lock-socket.ts";
 
-/** A process whose socket was removed writes no more after this time, ms. */
+/** A process stops writing within this time after its socket is removed, in ms. */
 const STOPPED_AFTER_MS = 3 * CHECK_EVERY_MS;
 
 /**
- * Locks a directory against all processes of this machine that do the same. On a file system
- * without sockets it only finds others.
+ * Locks a directory against all processes on this machine that use the same protocol. On a file
+ * system that does not support sockets, it only detects other owners.
  *
- * If several machines share the directory, their sockets refuse connections from here, whether they
- * are in use or not. So the last one that begins to write keeps the directory: it removes the
- * sockets of the others, and reads the directory when they have had the time to notice that.
- * @throws OracleError TSO_LOCKED if another process has locked the directory, or tries to
+ * If several machines share the directory, their sockets refuse connections from this machine
+ * whether or not they are in use. The last process that begins writing therefore wins: it removes
+ * the other sockets, and reads the directory only after their owners have had time to notice.
+ * @throws OracleError TSO_LOCKED if another process holds the lock or is trying to acquire it.
  */
 export async function lockInside(directory: string): Promise<DirectoryLock> {
   const path = await realpath(directory);
@@ -50,7 +50,7 @@ export async function lockInside(directory: string): Promise<DirectoryLock> {
           own.watch();
           for (const name of elsewhere) await removeSocket(join(path, name));
           if (elsewhere.length > 0) await wait(STOPPED_AFTER_MS);
-          if (own.failure !== undefined) throw own.failure; // both began at the same moment
+          if (own.failure !== undefined) throw own.failure; // both processes started simultaneously
         },
       };
     } catch (error) {
@@ -60,7 +60,7 @@ export async function lockInside(directory: string): Promise<DirectoryLock> {
   });
 }
 
-/** Removes what ended processes have left, so that the directory can be deleted. */
+/** Removes the sockets of exited processes, so that the directory can be deleted. */
 export async function removeDeadLocks(directory: string): Promise<void> {
   const names = (await readdir(directory)).filter((name) => bootOf(name) !== undefined);
   if (names.length === 0) return;
@@ -70,7 +70,7 @@ export async function removeDeadLocks(directory: string): Promise<void> {
   });
 }
 
-/** The path of a socket has at most 107 bytes, and that of its directory may be longer. */
+/** A socket path is limited to 107 bytes, and the directory's path may be longer. */
 async function withShortPath<T>(directory: string, use: (place: string) => Promise<T>): Promise<T> {
   const handle = await open(directory, constants.O_RDONLY | constants.O_DIRECTORY);
   try {
@@ -88,9 +88,9 @@ interface Search {
 }
 
 /**
- * Removes the sockets of processes that have ended.
- * @returns those of other machines, or of this one before it was restarted.
- * @throws OracleError TSO_LOCKED if one answers
+ * Removes the sockets of processes that have exited.
+ * @returns The sockets from other machines, or from earlier boots of this machine.
+ * @throws OracleError TSO_LOCKED if a socket accepts a connection.
  */
 async function findOthers({ path, place, boot, own }: Search): Promise<readonly string[]> {
   const elsewhere: string[] = [];
@@ -98,12 +98,12 @@ async function findOthers({ path, place, boot, own }: Search): Promise<readonly 
     const itsBoot = bootOf(name);
     if (itsBoot === undefined || name === own) continue;
     const answer = await ask(join(place, name));
-    // without a socket of its own, this process cannot tell what an unclear answer means
+    // If this process could not create a socket either, an unclear result proves nothing.
     if (answer === "answers" || (answer === "unclear" && own !== undefined))
       throw new OracleError(
         "TSO_LOCKED",
-        `${path} is in use by another process, perhaps in another container: it answers at the socket ${name}. ` +
-          "Stop that one first, or give this one a directory of its own",
+        `${path} is in use by another process, possibly in another container, which is listening on the socket ${name}. ` +
+          "Stop that process first, or use a separate directory",
       );
     if (answer === "refuses" && itsBoot === boot) await removeSocket(join(place, name));
     else if (answer === "refuses") elsewhere.push(name);
@@ -113,7 +113,7 @@ async function findOthers({ path, place, boot, own }: Search): Promise<readonly 
 
 function usedElsewhere(path: string): string {
   return (
-    `the last process that used ${path} did not close it, and ran on another machine, or on this one before it was restarted. ` +
-    `A server that still uses it there was given ${STOPPED_AFTER_MS / 1_000} s to notice this one and stop. Make sure that none does: both would grant the same values`
+    `the last process that used ${path} did not close it, and ran on another machine or before this machine was restarted. ` +
+    `Any server that is still using it was given ${STOPPED_AFTER_MS / 1_000} s to detect this server and stop. Make sure that no such server is running, because both would grant the same values`
   );
 }

@@ -1,4 +1,4 @@
-/** The socket with which a process shows that it uses a directory: see `lock-inside.ts`. */
+/** The socket that marks a directory as in use by a process. See `lock-inside.ts`. */
 import { randomBytes } from "node:crypto";
 import { unlinkSync } from "node:fs";
 import { chmod, readdir, readFile, rename, unlink } from "node:fs/promises";
@@ -8,25 +8,25 @@ import { OracleError } from "../base/errors.ts";
 import { isErrno } from "./disk.ts";
 
 /**
- * Begins with the boot of the machine. Builds that do not know these sockets take them for segments
- * that were not finished, and delete them when they open the directory. So a process that was
- * killed does not prevent the return to an older build.
+ * The socket name starts with the machine's boot ID. Releases that predate these sockets treat them
+ * as unfinished segments and delete them on open, so a socket left by a killed process does not
+ * prevent a downgrade.
  */
 const NAME = /^wal-ff([0-9a-f]{6})[0-9a-f]{8}\.tmp$/;
-/** How often a process checks that its socket is still there, ms. */
+/** The interval at which a process checks that its socket still exists, in ms. */
 export const CHECK_EVERY_MS = 1_000;
-/** A file system may lose a socket's name each time; other processes do so hardly ever. */
+/** Another process rarely removes a new socket, but a file system may lose it on every attempt. */
 const ATTEMPTS = 5;
 
-/** Sockets to remove if this process ends without releasing them. */
+/** The sockets to remove if this process exits without releasing them. */
 const held = new Set<string>();
 
-/** The boot in the name of a lock's socket; undefined for the names of all other files. */
+/** Returns the boot ID in a lock socket's name, or undefined for any other file name. */
 export function bootOf(name: string): string | undefined {
   return NAME.exec(name)?.[1];
 }
 
-/** Differs between machines, and between two boots of one. The same in all its containers. */
+/** Returns an ID that differs between machines and boots, but not between containers. */
 export async function bootOfMachine(): Promise<string> {
   const id = await readFile("/proc/sys/kernel/random/boot_id", "utf8").catch(() => "");
   return /^[0-9a-f]{6}/.exec(id)?.[0] ?? "000000";
@@ -35,13 +35,13 @@ export async function bootOfMachine(): Promise<string> {
 export interface SocketPlace {
   /** The directory, without symbolic links. */
   readonly path: string;
-  /** A short path to it, for as long as it is being locked. */
+  /** A short path to the directory, valid only while the lock is being acquired. */
   readonly place: string;
   readonly boot: string;
 }
 
 export class LockSocket {
-  /** Undefined if the file system has no sockets. */
+  /** Undefined if the file system does not support sockets. */
   readonly name: string | undefined;
   readonly warnings: readonly string[];
   readonly #path: string;
@@ -57,7 +57,7 @@ export class LockSocket {
     this.#server = server;
   }
 
-  /** Listens before the socket gets its name, because others remove one that refuses them. */
+  /** Listens before it publishes the name, as other processes remove unresponsive sockets. */
   static async publish({ path, place, boot }: SocketPlace): Promise<LockSocket> {
     for (let attempt = 1; attempt <= ATTEMPTS; attempt++) {
       const server = createServer((socket) => socket.destroy());
@@ -65,40 +65,40 @@ export class LockSocket {
       try {
         await listen(server, join(place, unfinished));
         server.unref();
-        // processes of other users are to be answered, too; some file systems have no modes
+        // Allow other users' processes to connect. Some file systems do not support modes.
         await chmod(join(place, unfinished), 0o666).catch(() => undefined);
         await rename(join(place, unfinished), join(place, name));
       } catch (error) {
         await closeServer(server);
-        if (isErrno(error, "ENOENT")) continue; // another process was faster than `listen`
+        if (isErrno(error, "ENOENT")) continue; // another process removed the socket
         return LockSocket.#withoutSocket(path, reasonOf(error));
       }
-      // some network file systems keep the name of a socket, and connect nobody to it
+      // Some network file systems create the socket file but do not support connecting to it.
       if ((await ask(join(place, name))) !== "answers") {
         await removeSocket(join(place, name));
         await closeServer(server);
-        return LockSocket.#withoutSocket(path, "it does not answer");
+        return LockSocket.#withoutSocket(path, "it does not accept connections");
       }
       if (held.size === 0) process.once("exit", removeHeld);
       held.add(join(path, name));
       return new LockSocket(path, server, { name, warnings: [] });
     }
-    return LockSocket.#withoutSocket(path, "its name does not stay");
+    return LockSocket.#withoutSocket(path, "the socket file keeps disappearing");
   }
 
   static #withoutSocket(path: string, reason: string): LockSocket {
     const warning =
-      `no socket can be used in ${path} (${reason}): this process does not notice another one that uses the directory ` +
-      "from a container or network namespace of its own. See to it that there is none";
+      `cannot use a lock socket in ${path} (${reason}): this process cannot detect another process that uses the directory ` +
+      "from a different container or network namespace. Make sure that there is no such process";
     return new LockSocket(path, undefined, { name: undefined, warnings: [warning] });
   }
 
-  /** Why the directory is not locked any more. */
+  /** The reason why the lock was lost, if it was. */
   get failure(): OracleError | undefined {
     return this.#failure;
   }
 
-  /** Notices from now on if another machine, or an older build, removes the socket. */
+  /** Starts watching for removal of the socket by another machine or an older release. */
   watch(): void {
     if (this.name === undefined || this.#isReleased || this.#failure !== undefined) return;
     this.#timer = setTimeout(() => void this.#check(), CHECK_EVERY_MS).unref();
@@ -116,7 +116,7 @@ export class LockSocket {
   }
 
   async #check(): Promise<void> {
-    // Opening a directory makes NFS ask its server. A failing disk is met by the next write.
+    // Opening a directory forces NFS to query its server. The next write detects a failing disk.
     const names = await readdir(dirname(this.#path)).catch(() => undefined);
     if (names?.includes(basename(this.#path)) === false && !this.#isReleased)
       this.#failure = new OracleError(
@@ -133,8 +133,9 @@ interface Found {
 }
 
 /**
- * `refuses`: its process has ended, or runs on another machine. `unclear`: its queue may be full, a
- * policy may forbid the connection, or this process has no file descriptor left.
+ * `refuses` means that the socket's process has exited or runs on another machine. `unclear` means
+ * that its backlog may be full, a policy may forbid the connection, or this process has run out of
+ * file descriptors.
  */
 export type Answer = "answers" | "refuses" | "gone" | "unclear";
 
@@ -152,7 +153,7 @@ export function ask(path: string): Promise<Answer> {
   });
 }
 
-/** One that cannot be removed does no harm: it refuses the next process, too. */
+/** Ignores errors. A leftover socket is harmless, because it refuses all later connections. */
 export async function removeSocket(path: string): Promise<void> {
   await unlink(path).catch(() => undefined);
 }
@@ -162,7 +163,7 @@ function removeHeld(): void {
     try {
       unlinkSync(path);
     } catch {
-      // as `removeSocket`
+      // A leftover socket is harmless; see `removeSocket`.
     }
   }
 }

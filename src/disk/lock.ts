@@ -14,13 +14,14 @@ const O_EXLOCK_DARWIN = 0x20;
 const O_NONBLOCK_DARWIN = 0x4;
 
 /**
- * Locks a directory with a lock that the kernel holds for the process, and releases when the
- * process ends. So there is no timeout, no pid to check, and nothing to clean up after a kill. The
- * lock belongs to the directory's device and inode, so every path to it leads to the same lock.
+ * Locks a directory with a kernel lock that is released when the process exits. There is no
+ * timeout, no PID to check, and nothing to clean up after a kill. The lock is identified by the
+ * directory's device and inode, so all paths to the directory lead to the same lock.
  *
- * On Linux this is a socket with an abstract name, which each network namespace has for itself. So
- * there is a second lock, inside the directory. The first one decides at once between processes
- * that start together, and older builds respect it.
+ * On Linux the lock is an abstract socket. Abstract names are local to a network namespace, so a
+ * second lock is placed inside the directory. The abstract socket is still needed because it
+ * arbitrates atomically between processes that start together, and because older releases respect
+ * it.
  */
 export async function lockDirectory(directory: string): Promise<DirectoryLock> {
   switch (process.platform) {
@@ -31,7 +32,7 @@ export async function lockDirectory(directory: string): Promise<DirectoryLock> {
     default:
       throw new OracleError(
         "TSO_STORAGE",
-        `cannot lock ${directory}: this works on Linux and macOS only, not on ${process.platform}`,
+        `cannot lock ${directory}: locking is supported only on Linux and macOS, not on ${process.platform}`,
       );
   }
 }
@@ -40,8 +41,8 @@ async function lockBySocket(directory: string): Promise<DirectoryLock> {
   const { dev, ino } = await stat(directory, { bigint: true });
   const server = createServer((socket) => socket.destroy());
   try {
-    // Some versions of Node pad the name to the full length of an address, others do not. A name
-    // that has the full length is the same for all.
+    // Some Node versions pad the name to the full address length and others do not. A name that
+    // already has the full length is the same in all versions.
     await listen(server, `\0tsoracle/lock/${dev}/${ino}`.padEnd(SOCKET_NAME_BYTES, "\0"));
   } catch (error) {
     if (isErrno(error, "EADDRINUSE")) throw locked(directory);
@@ -84,6 +85,6 @@ async function lockByFile(directory: string): Promise<DirectoryLock> {
 function locked(directory: string): OracleError {
   return new OracleError(
     "TSO_LOCKED",
-    `${directory} is in use by another process: stop that one first, or give this one a directory of its own`,
+    `${directory} is in use by another process: stop that process first, or use a separate directory`,
   );
 }

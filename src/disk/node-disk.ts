@@ -28,7 +28,7 @@ export const nodeDisk: ReplacingDisk = {
     } catch (error) {
       if (!isErrno(error, "ENOENT")) throw error;
       await nodeDisk.makeDirectory(dirname(absolute));
-      // tried only once: if the parent is still missing, it is a dangling link
+      // Retried only once: if the parent is still missing, it is a dangling symlink.
       await makeName(absolute);
     }
   },
@@ -52,7 +52,7 @@ export const nodeDisk: ReplacingDisk = {
   },
   async freeBytes(directory) {
     const { blocks, bavail, bsize } = await statfs(directory);
-    // a tmpfs without a limit and some FUSE file systems count nothing
+    // An unlimited tmpfs and some FUSE file systems report zero blocks.
     return blocks === 0 ? Number.POSITIVE_INFINITY : bavail * bsize;
   },
   create: (path) => openFile(path, "wx"),
@@ -77,8 +77,8 @@ export const nodeDisk: ReplacingDisk = {
 };
 
 /**
- * Creates one directory in an existing parent. If it exists, its name is still made durable,
- * because the process that created it may have been killed before it did that.
+ * Creates one directory in an existing parent. The parent is flushed even if the directory already
+ * exists, because the process that created it may have been killed before the flush.
  */
 async function makeName(path: string): Promise<void> {
   let found = false;
@@ -92,12 +92,12 @@ async function makeName(path: string): Promise<void> {
     await nodeDisk.syncDirectory(dirname(path));
   } catch (error) {
     // If this process may not open the parent, another program created the directory and is
-    // responsible for its name.
+    // responsible for making it durable.
     if (!found || !["EACCES", "EPERM", "EROFS"].some((code) => isErrno(error, code))) throw error;
   }
 }
 
-/** Shortens the file only once it has no name: not a second one, nor one that a crash restores. */
+/** Truncates the file only after its last link has been durably removed. */
 async function removeGradually(path: string): Promise<void> {
   const handle = await open(path, "r+").catch(() => undefined);
   if (handle === undefined) return unlink(path);
@@ -132,7 +132,7 @@ async function createDurable(path: string): Promise<DurableFile> {
   };
 }
 
-/** With a callback, because a write of `FileHandle` takes about 10 us more. */
+/** Uses the callback API, because `FileHandle.write` takes about 10 us longer. */
 function writeAt(fd: number, bytes: Uint8Array, position: number): Promise<number> {
   return new Promise((resolve, reject) => {
     write(fd, bytes, 0, bytes.length, position, (error, written) =>

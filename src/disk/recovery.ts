@@ -1,8 +1,7 @@
 /**
- * Recovery: finds the frames that are still needed in a directory of segments, after any crash. It
- * only reads. A torn frame at the end is discarded, because no caller was told that it was durable.
- * Anything else that does not fit is damage and is refused, because an acknowledged frame may be
- * lost.
+ * Crash recovery: finds the frames that are still needed in a directory of segments, without
+ * modifying it. A torn frame at the end is discarded, because it was never acknowledged. Any other
+ * inconsistency is reported as damage, because an acknowledged frame may have been lost.
  */
 import { join } from "node:path";
 import { OracleError } from "../base/errors.ts";
@@ -44,8 +43,8 @@ export interface DirectoryContents {
 }
 
 /**
- * `beside`: names of other files that may be there.
- * @throws OracleError TSO_WRONG_FORMAT if the directory holds foreign files
+ * @param beside The names of other files that are allowed in the directory.
+ * @throws OracleError TSO_WRONG_FORMAT if the directory contains foreign files.
  */
 export async function listSegments(
   disk: Disk,
@@ -65,7 +64,7 @@ export async function listSegments(
   if (name !== undefined)
     throw new OracleError(
       "TSO_WRONG_FORMAT",
-      `${join(directory, name)} is not a file of this program: ${adviseOnForeignFiles(foreign, segments.length > 0 || beside.size > 0)}`,
+      `${join(directory, name)} is an unexpected file: ${adviseOnForeignFiles(foreign, segments.length > 0 || beside.size > 0)}`,
     );
   return { segments: segments.sort((a, b) => a - b), unfinished };
 }
@@ -75,11 +74,11 @@ interface SegmentRead {
   readonly path: string;
   readonly header: SegmentHeader;
   readonly frames: readonly PlacedFrame[];
-  /** Whether a torn frame was discarded after the last good one. */
+  /** Whether a torn frame was discarded after the last valid frame. */
   readonly torn: boolean;
 }
 
-/** A frame and its place on disk. */
+/** A frame and its location on disk. */
 export interface PlacedFrame extends Frame, FrameAddress {
   readonly bodyCrc: number;
 }
@@ -89,8 +88,8 @@ export interface Recovered {
   /** All frames that are still needed, oldest first. */
   readonly frames: AsyncIterable<PlacedFrame>;
   /**
-   * The newest good frame. It alone may not be durable yet, so it is written again before a caller
-   * relies on it.
+   * The newest valid frame. It is the only frame that may not be durable yet, so it is rewritten
+   * before a caller relies on it.
    */
   readonly newest: Frame;
   /** The frame before `newest`. */
@@ -103,8 +102,8 @@ export interface Recovered {
 }
 
 /**
- * @throws OracleError TSO_STORAGE for damage, with file and offset; TSO_WRONG_FORMAT for a newer
- * format or foreign files
+ * @throws OracleError TSO_STORAGE, with the file and offset, if the journal is damaged;
+ * TSO_WRONG_FORMAT if it has a newer format or the directory contains foreign files.
  */
 export async function recoverSegments(
   disk: Disk,
@@ -119,7 +118,7 @@ export async function recoverSegments(
     throw damaged(
       newestSegment.path,
       SECTOR,
-      "its first frame, which was durable before the file had its name, is gone",
+      "the first frame is missing, although it was durable before the segment was published",
     );
   const first = newest.firstSegment;
   const live = numbers.filter((number) => number >= first);
@@ -135,7 +134,7 @@ export async function recoverSegments(
       const successor = await readHeader(disk, directory, number + 1);
       const segment = await readSegment(disk, directory, { number, successor });
       if (!sameBytes(segment.header.storageId, header.storageId))
-        throw damaged(segment.path, 0, "it belongs to another directory");
+        throw damaged(segment.path, 0, "the segment belongs to another data directory");
       yield* segment.frames;
     }
     yield* newestSegment.frames;
@@ -153,7 +152,7 @@ export async function recoverSegments(
 
 interface SegmentToRead {
   readonly number: number;
-  /** Header of the next segment, which tells where this one ends; undefined for the newest. */
+  /** The next segment's header, which determines where this one ends. Undefined for the newest. */
   readonly successor?: SegmentHeader | undefined;
 }
 
@@ -169,7 +168,7 @@ async function readSegment(
     throw damaged(
       path,
       bytes.length,
-      `the file was cut off: it had ${header.fileBytes} bytes before it had its name`,
+      `the file is truncated: it was created with ${header.fileBytes} bytes`,
     );
   const frames: PlacedFrame[] = [];
   let at = SECTOR;
@@ -180,7 +179,7 @@ async function readSegment(
     const frame = head === undefined ? undefined : goodFrame({ bytes, number }, at, head, expected);
     if (head === undefined || frame === undefined) {
       if (successor !== undefined)
-        throw damaged(path, at, `frame ${expected.seq}, which was durable, does not read back`);
+        throw damaged(path, at, `frame ${expected.seq} was durable, but is unreadable`);
       torn =
         classifyEnd(path, bytes, { at, head, expectedSeq: expected.seq, nonce: header.nonce }) ===
         "torn";
@@ -194,7 +193,7 @@ async function readSegment(
     successor === undefined ||
     (successor.prevSeq === expected.seq - 1 && successor.prevBodyCrc === expected.prevBodyCrc);
   if (!continues) {
-    throw damaged(path, at, `segment ${segmentName(number + 1)} continues another history`);
+    throw damaged(path, at, `segment ${segmentName(number + 1)} does not continue this segment's history`);
   }
   return { path, header, frames, torn };
 }
@@ -229,8 +228,9 @@ interface FirstBadPlace {
 }
 
 /**
- * Called for the first place in the newest segment without a good frame. `clean`: the journal ends
- * there. `torn`: a crash interrupted the next write. Throws if the place is damaged.
+ * Classifies the first position in the newest segment that has no valid frame. `clean` means that
+ * the journal ends there, and `torn` means that a crash interrupted the next write. Throws if the
+ * data is damaged.
  */
 function classifyEnd(
   path: string,
@@ -244,18 +244,18 @@ function classifyEnd(
       throw damaged(
         path,
         at,
-        `frame ${expectedSeq} does not read back, and frame ${found.seq} behind it says that it was durable`,
+        `frame ${expectedSeq} is unreadable, but the later frame ${found.seq} records that it was durable`,
       );
     }
   }
   if (head === undefined) {
     if (isZero(bytes, at, Math.min(at + SECTOR, bytes.length))) return "torn";
-    throw damaged(path, at, "no frame begins here, and it is not empty");
+    throw damaged(path, at, "found data that is not the start of a frame");
   }
   if (head.seq !== expectedSeq)
-    throw damaged(path, at, `frame ${head.seq} stands where frame ${expectedSeq} belongs`);
+    throw damaged(path, at, `expected frame ${expectedSeq}, but found frame ${head.seq}`);
   if (hasUnwrittenSector(bytes, at, head)) return "torn";
-  throw damaged(path, at, `frame ${expectedSeq} was written whole, and its checksum is wrong`);
+  throw damaged(path, at, `frame ${expectedSeq} was written completely, but its checksum is wrong`);
 }
 
 async function readHeader(disk: Disk, directory: string, number: number): Promise<SegmentHeader> {
@@ -265,18 +265,18 @@ async function readHeader(disk: Disk, directory: string, number: number): Promis
 
 function checkHeader(path: string, number: number, bytes: Uint8Array): SegmentHeader {
   const header = decodeSegmentHeader(bytes);
-  if (header === undefined) throw damaged(path, 0, "its header is damaged, or it is not a segment");
+  if (header === undefined) throw damaged(path, 0, "the segment header is damaged, or the file is not a segment");
   if ("newerFormat" in header)
     throw new OracleError(
       "TSO_WRONG_FORMAT",
-      `${path} has format ${header.newerFormat}, and this release reads up to 1`,
+      `${path} has format ${header.newerFormat}, but this release reads only up to format 1`,
     );
   if (header.number !== number)
-    throw damaged(path, 0, `it is segment ${header.number} under another name`);
+    throw damaged(path, 0, `the file contains segment ${header.number}, which does not match its name`);
   return header;
 }
 
-/** An error that names the file, the offset and what is wrong there. */
+/** Creates an error that reports the file, the offset and the damage. */
 export function damaged(path: string, offset: number, what: string): OracleError {
   return new OracleError("TSO_STORAGE", `${path} at byte ${offset}: ${what}`);
 }

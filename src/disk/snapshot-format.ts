@@ -1,12 +1,12 @@
 /**
- * Format of a snapshot: `magic "TSSNAP" | version u16`, then `length u32 | crc32 u32 | bytes` for
- * each chunk of the state machine, then `0xffffffff u32 | count u32`. Little-endian. Restoring
- * gives the state machine the same chunks, one by one.
+ * The snapshot format: `magic "TSSNAP" | version u16`, then `length u32 | crc32 u32 | bytes` for
+ * each chunk of the state machine, then `0xffffffff u32 | count u32`. Numbers are little-endian. A
+ * restore passes the same chunks to the state machine, one at a time.
  */
 import { crc32 } from "node:zlib";
 import { OracleError } from "../base/errors.ts";
 
-/** Longest chunk of a state machine. Chunks are held in memory as a whole. */
+/** The maximum length of a state machine's chunk. Each chunk is held entirely in memory. */
 export const CHUNK_BYTES_MAX = 16 * 1024 * 1024;
 
 const VERSION = 1;
@@ -26,7 +26,7 @@ export function chunkHead(chunk: Uint8Array): Uint8Array {
   if (chunk.length > CHUNK_BYTES_MAX)
     throw new OracleError(
       "TSO_INVALID_ARGUMENT",
-      `a chunk of the state machine's snapshot has ${chunk.length} bytes, and may have ${CHUNK_BYTES_MAX}`,
+      `a chunk of the state machine's snapshot has ${chunk.length} bytes, but the limit is ${CHUNK_BYTES_MAX}`,
     );
   return words(chunk.length, crc32(chunk));
 }
@@ -35,7 +35,7 @@ export function snapshotEnd(chunks: number): Uint8Array {
   return words(END, chunks);
 }
 
-/** The bytes of a snapshot with these chunks. @throws OracleError as `chunkHead` does */
+/** Encodes a snapshot with these chunks. @throws OracleError, see `chunkHead`. */
 export async function* encodeSnapshot(
   chunks: AsyncIterable<Uint8Array> | Iterable<Uint8Array>,
 ): AsyncGenerator<Uint8Array> {
@@ -57,9 +57,9 @@ function words(first: number, second: number): Uint8Array {
   return bytes;
 }
 
-/** Decodes a snapshot that arrives in pieces of any size. */
+/** Incrementally decodes a snapshot that arrives in buffers of any size. */
 export class SnapshotReader {
-  /** What has arrived and is not decoded yet: a part of `#held`, which is used again and again. */
+  /** The bytes that have not been decoded yet. This is a view of `#held`, which is reused. */
   #rest = new Uint8Array(0);
   #held = new Uint8Array(0);
   #begun = false;
@@ -71,8 +71,8 @@ export class SnapshotReader {
   }
 
   /**
-   * Takes the next bytes of the snapshot, and yields the chunks that are now complete. Each has its
-   * own memory.
+   * Consumes the next bytes of the snapshot, and yields the chunks that are now complete. Each
+   * chunk is a separate copy.
    * @throws OracleError TSO_WRONG_FORMAT
    */
   *push(piece: Uint8Array): Generator<Uint8Array> {
@@ -82,11 +82,11 @@ export class SnapshotReader {
   }
 
   /**
-   * Call after the last piece.
-   * @throws OracleError TSO_WRONG_FORMAT if the snapshot is incomplete
+   * Must be called after the last `push`.
+   * @throws OracleError TSO_WRONG_FORMAT if the snapshot is incomplete.
    */
   end(): void {
-    if (!this.#ended) throw wrong(`it is cut off after ${this.#chunks} chunks`);
+    if (!this.#ended) throw wrong(`it is truncated after ${this.#chunks} chunks`);
   }
 
   #hold(piece: Uint8Array): void {
@@ -101,10 +101,10 @@ export class SnapshotReader {
   #takeHead(): boolean {
     if (this.#rest.length < HEAD.length) return false;
     if (Buffer.compare(this.#rest.subarray(0, 6), HEAD.subarray(0, 6)) !== 0)
-      throw wrong("it does not begin like one");
+      throw wrong("it does not start with the snapshot magic");
     const version = (this.#rest[6] ?? 0) + 256 * (this.#rest[7] ?? 0);
     if (version !== VERSION)
-      throw wrong(`it has format ${version}, and this release reads ${VERSION}`);
+      throw wrong(`it has format ${version}, but this release reads only format ${VERSION}`);
     this.#rest = this.#rest.subarray(HEAD.length);
     this.#begun = true;
     return true;
@@ -120,14 +120,14 @@ export class SnapshotReader {
     const [length, crc] = [view.getUint32(0, true), view.getUint32(4, true)];
     if (length === END) {
       if (crc !== this.#chunks)
-        throw wrong(`it should have ${crc} chunks, and has ${this.#chunks}`);
+        throw wrong(`it should have ${crc} chunks, but has ${this.#chunks}`);
       this.#ended = true;
       this.#rest = this.#rest.subarray(CHUNK_HEAD);
       return this.#take();
     }
     if (length > CHUNK_BYTES_MAX)
       throw wrong(
-        `chunk ${this.#chunks} would have ${length} bytes, and may have ${CHUNK_BYTES_MAX}`,
+        `chunk ${this.#chunks} declares ${length} bytes, but the limit is ${CHUNK_BYTES_MAX}`,
       );
     if (this.#rest.length < CHUNK_HEAD + length) return undefined;
     const chunk = new Uint8Array(this.#rest.subarray(CHUNK_HEAD, CHUNK_HEAD + length));

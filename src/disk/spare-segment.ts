@@ -1,18 +1,18 @@
 /**
- * The file of the next segment, made in advance and filled with zeros, so that beginning the
- * segment takes one small write.
+ * The preallocated, zero-filled file for the next segment. With it, beginning a segment needs only
+ * one small write.
  */
 import { join } from "node:path";
 import type { Disk, DurableFile } from "./disk.ts";
 import { unfinishedName } from "./recovery.ts";
 
-/** A segment's file before it has its name. */
+/** A segment's file before it receives its final name. */
 export interface UnfinishedFile {
   readonly file: DurableFile;
   readonly path: string;
 }
 
-/** Written one after the other, so that a frame waits for no more than one of them. */
+/** Zeros are written in small sequential blocks, so that a frame waits for at most one block. */
 const ZEROS = new Uint8Array(262_144);
 
 export interface SpareOptions {
@@ -23,19 +23,19 @@ export interface SpareOptions {
 
 export class SpareSegment {
   readonly #options: SpareOptions;
-  /** Resolves to undefined if the file could not be made. */
+  /** Resolves to undefined if the file could not be created. */
   #spare: Promise<UnfinishedFile | undefined> | undefined;
 
   constructor(options: SpareOptions) {
     this.#options = options;
   }
 
-  /** Begins to make the file, unless there is one. If this fails, it is made when it is needed. */
+  /** Starts preallocating the file, if there is none. After a failure it is created on demand. */
   prepare(number: number): void {
     this.#spare ??= this.#fill(number);
   }
 
-  /** The file that was prepared, if it has this length. */
+  /** Returns the preallocated file, if it has this length. */
   async take(fileBytes: number): Promise<UnfinishedFile | undefined> {
     if (fileBytes === this.#options.segmentBytes) {
       const spare = await this.#spare;
@@ -52,7 +52,7 @@ export class SpareSegment {
     if (spare !== undefined) await this.discard(spare);
   }
 
-  /** An empty file for a segment. */
+  /** Creates an empty file for a segment. */
   async create(number: number): Promise<UnfinishedFile> {
     const { disk, directory } = this.#options;
     const path = join(directory, unfinishedName(number));
@@ -60,8 +60,8 @@ export class SpareSegment {
   }
 
   /**
-   * Frees the space at once, because the disk may be full. A file that cannot be removed now is
-   * removed at the next start.
+   * Frees the space immediately, because the disk may be full. A file that cannot be removed now is
+   * removed at the next startup.
    */
   async discard({ file, path }: UnfinishedFile): Promise<void> {
     await file.close().catch(() => undefined);

@@ -1,7 +1,7 @@
 import { messageOf, OracleError } from "../base/errors.ts";
 import { InvariantViolation } from "../base/invariant.ts";
 
-/** Runs `use`, and turns the system's errors into an OracleError that names the directory. */
+/** Runs `use`, and converts system errors to an OracleError that includes the directory. */
 export async function guardStorage<T>(directory: string, use: () => Promise<T>): Promise<T> {
   try {
     return await use();

@@ -1,7 +1,8 @@
 /**
- * A segment that is written beside the running journal, to take the place of all others: its frames
- * hold the caller's whole state. Until the journal gives it a name, it is an unfinished file, which
- * the next start removes. Its frames continue the numbers that the journal had when it was begun.
+ * A segment that is written alongside the running journal and replaces all other segments. Its
+ * frames contain the caller's entire state. Until the journal publishes it, it is an unfinished
+ * file that the next startup removes. Its frame numbers continue from the journal's position when
+ * it was begun.
  */
 import { randomBytes } from "node:crypto";
 import { join } from "node:path";
@@ -15,9 +16,9 @@ import {
 } from "./frame.ts";
 import { unfinishedName } from "./recovery.ts";
 
-/** Number in the name of the unfinished file; no segment gets as far. */
+/** The segment number in the unfinished file's name. No real segment reaches it. */
 const NUMBER = Number.MAX_SAFE_INTEGER;
-/** Zeros written at a time, so that a commit of the journal waits for a short write only. */
+/** The number of zeros per write. It is small, so that a concurrent commit is not delayed long. */
 const ZEROS = 1024 * 1024;
 
 interface FrameEnd {
@@ -25,7 +26,7 @@ interface FrameEnd {
   readonly bodyCrc: number;
 }
 
-/** The segment as the journal continues it. */
+/** The completed segment, in which the journal continues. */
 export interface FinishedSegment {
   readonly path: string;
   readonly file: DurableFile;
@@ -56,14 +57,14 @@ export class Successor {
     this.#last = before;
   }
 
-  /** `before`: the journal's newest frame. */
+  /** @param before The journal's newest frame. */
   static async begin(disk: Disk, directory: string, before: FrameEnd): Promise<Successor> {
     const path = join(directory, unfinishedName(NUMBER));
-    // one that could not be removed when it was given up
+    // Remove any file that an abandoned attempt could not delete.
     await disk.remove(path).catch(() => undefined);
     const successor = new Successor(disk, path, await disk.createDurable(path), before);
     try {
-      // the header's sector, which is written last
+      // Reserve the sector for the header, which is written last.
       await successor.#file.write(new Uint8Array(SECTOR), 0);
     } catch (error) {
       await successor.discard();
@@ -72,7 +73,7 @@ export class Successor {
     return successor;
   }
 
-  /** Bytes of all frames so far. */
+  /** The total size of the frames written so far, in bytes. */
   get written(): number {
     return this.#end - SECTOR;
   }
@@ -82,8 +83,8 @@ export class Successor {
   }
 
   /**
-   * Fills the file with zeros to a multiple of `segmentBytes`, with at least half of one left: the
-   * journal writes its next frames there.
+   * Zero-fills the file to a multiple of `segmentBytes`, leaving at least half a segment free for
+   * the journal's next frames.
    */
   async addRoom(segmentBytes: number): Promise<void> {
     const length = Math.ceil(this.#end / segmentBytes + 0.5) * segmentBytes;
@@ -94,7 +95,7 @@ export class Successor {
     }
   }
 
-  /** Writes the last frame and the header. The segment then only needs its name. */
+  /** Writes the last frame and the header. After that, the segment only has to be published. */
   async finish(
     content: FrameContent,
     { number, storageId }: { readonly number: number; readonly storageId: Uint8Array },
@@ -119,13 +120,13 @@ export class Successor {
     };
   }
 
-  /** Removes the file. One that cannot be removed now is removed at the next start. */
+  /** Removes the file. If that fails, the next startup removes it. */
   async discard(): Promise<void> {
     await this.#file.close().catch(() => undefined);
     await this.#disk.remove(this.path).catch(() => undefined);
   }
 
-  /** `firstSegment` counts in the newest frame only: the others are replayed because of it. */
+  /** Only the newest frame's `firstSegment` matters: it causes the other frames to be replayed. */
   async #write(content: FrameContent, firstSegment: number): Promise<EncodedFrame> {
     const { seq, bodyCrc } = this.#last;
     const encoded = encodeFrame(

@@ -1,6 +1,6 @@
 /**
- * The log of one tenant, on a log that several tenants share. A tenant sees only its own results.
- * Each has limits of its own, so it waits at most for what the other tenants may have in flight.
+ * One tenant's view of a shared log. A tenant sees only its own results. Each tenant has separate
+ * limits, which bounds how long it can delay the other tenants.
  */
 
 import { Aborts } from "../base/aborts.ts";
@@ -20,33 +20,37 @@ import {
 import type { Leadership, NotAppliedReason, ProposalOutcome, ReplicatedLog } from "../log.ts";
 import { warnOfUnknownOptions } from "../unknown-options.ts";
 
+/** The limits of a {@link channel}. */
 export interface ChannelOptions {
-  /** Bytes of one command, or of all parts of a compound entry. @defaultValue 1 MiB */
+  /**
+   * The maximum size of a command, or of all parts of a compound entry, in bytes.
+   * @defaultValue 1 MiB
+   */
   readonly maxCommandBytes?: number | undefined;
   /**
-   * How many entries may be in flight in the shared log at a time. Further proposals wait in the
-   * channel. The limit is small, because all other channels wait behind these entries.
+   * The maximum number of this channel's entries in flight in the shared log. Further proposals are
+   * queued in the channel. The limit is small because all other channels wait behind these entries.
    * @defaultValue 1024
    */
   readonly windowEntries?: number | undefined;
   /**
-   * How many bytes the commands of these entries may have together. A single entry may exceed this.
+   * The maximum total size of the commands in flight, in bytes. A single entry may exceed it.
    * @defaultValue 1 MiB
    */
   readonly windowBytes?: number | undefined;
   /**
-   * How many proposals may wait in the channel. Further ones are refused as overloaded.
+   * The maximum number of queued proposals. Further proposals are refused as overloaded.
    * @defaultValue 65536
    */
   readonly maxWaiting?: number | undefined;
   /**
-   * How many bytes the waiting proposals may have together. A single proposal may exceed this.
+   * The maximum total size of the queued proposals, in bytes. A single proposal may exceed it.
    * @defaultValue 64 MiB
    */
   readonly maxWaitingBytes?: number | undefined;
   /**
-   * Barriers and confirmations that may be in flight. Further barriers reject, and further
-   * confirmations return false.
+   * The maximum number of barriers and confirmations in flight. Further barriers reject, and
+   * further confirmations return false.
    * @defaultValue 16384
    */
   readonly maxReads?: number | undefined;
@@ -54,31 +58,37 @@ export interface ChannelOptions {
 
 export type ProposeOptions = NonNullable<Parameters<ReplicatedLog["propose"]>[1]>;
 
+/** The outcome of `Channel.proposeTogether`. */
 export type CompoundOutcome =
   /**
-   * `result` is what this channel's machine returned, as after `propose`. `earlier` holds the
+   * `result` is the result from this channel's machine, as for `propose`. `earlier` contains the
    * results of the earlier parts, which that machine saw.
    */
   | (Extract<ProposalOutcome, { type: "applied" }> & { readonly earlier: readonly Uint8Array[] })
-  /** The machine of `channel` refused its part with this result: no part has any effect. */
+  /** The machine of `channel` refused its part with this result, so no part took effect. */
   | { readonly type: "refused"; readonly channel: string; readonly result: Uint8Array }
   | Exclude<ProposalOutcome, { type: "applied" }>;
 
-/** The log of one machine of an envelope. */
+/** The log as seen by one machine of an envelope. */
 export interface Channel extends ReplicatedLog {
   /**
-   * Proposes one entry for several state machines: every part takes effect, or none does. The
-   * machines of `earlier` decide first, in order (`StateMachine.draft`). This channel's machine
-   * then sees their results and accepts or refuses `command` (`check`); if it refuses, no part
-   * takes effect. Options and other outcomes are those of `propose`. Without earlier parts this is
-   * `propose`, and `check` is not called.
+   * Proposes one entry that changes several state machines atomically.
+   *
+   * The machines of the `earlier` parts execute first, in order (`StateMachine.draft`). This
+   * channel's machine then sees their results and accepts or refuses `command` (`check`). If it
+   * refuses, no part takes effect. The options and the other outcomes are the same as for
+   * `propose`. Without earlier parts, this method is equivalent to `propose`, and `check` is not
+   * called.
    *
    * @example
-   * // the next invoice number and the invoice, in one entry
+   * ```ts
+   * // Allocate the next invoice number and store the invoice in one entry.
    * const number = { channel: "oracle", command: takeBlocks({ key: "invoices", count: 1 }) };
    * const outcome = await log.proposeTogether([number], command);
-   * @throws OracleError TSO_INVALID_ARGUMENT where a command is no Uint8Array, there are more than
-   * 15 earlier parts, or a machine cannot take part. Nothing has changed then.
+   * ```
+   * @throws OracleError TSO_INVALID_ARGUMENT if a command is not a Uint8Array, there are more than
+   * 15 earlier parts, or a machine does not support compound entries. No part takes effect in these
+   * cases.
    */
   proposeTogether(
     earlier: readonly Part[],
@@ -88,14 +98,16 @@ export interface Channel extends ReplicatedLog {
 }
 
 /**
- * The part of `log` that belongs to the state machine called `name` (`envelope`). Limits apply to
- * the returned object: create one for each name, and share it.
+ * Returns the view of `log` for the state machine called `name` in its `envelope`. The limits apply
+ * to the returned object, so create one channel per name and share it.
  *
  * @example
+ * ```ts
  * const node = await PaxosNode.start({ machine: envelope({ oracle, ledger }), ...options });
  * const log = channel(node, "ledger");
- * @throws OracleError TSO_INVALID_OPTION where `log` is no ReplicatedLog, the name is invalid, or a
- * limit is out of its range
+ * ```
+ * @throws OracleError TSO_INVALID_OPTION if `log` is not a ReplicatedLog, the name is invalid, or a
+ * limit is out of range.
  */
 export function channel(log: ReplicatedLog, name: string, options: ChannelOptions = {}): Channel {
   mustHave(
@@ -149,7 +161,7 @@ interface Waiting {
   admit(): void;
 }
 
-/** An entry that the window has room for. `bytes` counts its commands. */
+/** An entry that has been admitted to the window. `bytes` is the total size of its commands. */
 interface Admitted extends ProposeOptions {
   readonly parts: readonly Part[];
   readonly bytes: number;
@@ -164,13 +176,13 @@ class LogChannel implements Channel {
   readonly #options: { readonly [Name in keyof ChannelOptions]-?: number };
   readonly #aborts = new Aborts();
   /**
-   * Waiting proposals by number, in the order of their calls; some are cancelled before their turn.
-   * A Map, because removing the first element takes constant time.
+   * The queued proposals by number, in call order. Some are cancelled before they are admitted. A
+   * Map is used because it removes the first element in constant time.
    */
   readonly #waiting = new Map<number, Waiting>();
   #waitingBytes = 0;
   #nextNumber = 0;
-  /** No proposal with a lower number waits. */
+  /** No queued proposal has a lower number. */
   #firstNumber = 0;
   #entries = 0;
   #bytes = 0;
@@ -191,7 +203,7 @@ class LogChannel implements Channel {
   async propose(command: Uint8Array, options: ProposeOptions = {}): Promise<ProposalOutcome> {
     const outcome = await this.proposeTogether([], command, options);
     if (outcome.type === "refused")
-      throw new InvariantViolation("a part that stands alone is never refused", {
+      throw new InvariantViolation("an entry with a single part is never refused", {
         channel: this.#name,
       });
     if (outcome.type !== "applied") return outcome;
@@ -210,7 +222,7 @@ class LogChannel implements Channel {
     if (parts.length > PARTS_MAX)
       throw new OracleError(
         "TSO_INVALID_ARGUMENT",
-        `an entry has ${parts.length} parts, and the limit is ${PARTS_MAX}`,
+        `an entry has ${parts.length} parts, but the limit is ${PARTS_MAX}`,
       );
     let bytes = 0;
     for (const part of parts) {
@@ -218,13 +230,13 @@ class LogChannel implements Channel {
       if (!isBytes(part.command)) {
         throw new OracleError(
           "TSO_INVALID_ARGUMENT",
-          `a command must be a Uint8Array, but the one for ${part.channel} is ${kindOf(part.command)}`,
+          `a command must be a Uint8Array, but the command for ${part.channel} is ${kindOf(part.command)}`,
         );
       }
       bytes += part.command.length;
     }
     if (bytes > this.#options.maxCommandBytes) return { type: "not-applied", reason: "too-large" };
-    // refused before anything is copied
+    // Refuse before anything is copied.
     if (this.#isFull(bytes)) return { type: "not-applied", reason: "overloaded" };
     const entry = frameCodec.encode(parts); // a copy, so that the caller may reuse its buffers
     const refusal = await this.#waitForRoom(bytes, signal);
@@ -285,8 +297,8 @@ class LogChannel implements Channel {
   }
 
   /**
-   * Waits until the window has room. Returns why the proposal may not go on, or nothing if it may;
-   * `undefined` instead of a promise where there is room at once.
+   * Waits until the window has room. Resolves to the reason if the proposal must be dropped, and to
+   * `undefined` otherwise. Returns `undefined` synchronously if there is room already.
    */
   #waitForRoom(
     bytes: number,
@@ -309,7 +321,7 @@ class LogChannel implements Channel {
           forget?.();
           this.#forget(number);
           resolve("aborted");
-          // its size may have held up smaller ones behind it
+          // The aborted proposal may have been blocking smaller ones behind it.
           this.#admitWaiting();
         });
       this.#waiting.set(number, { bytes, admit });

@@ -1,7 +1,7 @@
 /**
- * Several state machines on one log. Each entry names the machine that it is for. A compound entry
- * is for several machines and changes all of them or none. One snapshot holds the state of all
- * machines after the same entry. No machine sees the data of another.
+ * Runs several state machines on one log. Each entry identifies its target machine. A compound
+ * entry targets several machines and changes them atomically. One snapshot contains the state of
+ * all machines as of the same entry. Machines cannot see each other's data.
  */
 import { isBytes, kindOf } from "../base/encoding/bytes.ts";
 import { NewerFormat } from "../base/encoding/shape.ts";
@@ -21,24 +21,24 @@ import {
 import { captureSections, stageSections } from "./snapshot.ts";
 
 /**
- * Combines state machines into one. The keys of `machines` are the names of their channels.
+ * Combines several state machines into one. The keys of `machines` are their channel names.
  *
- * Propose commands on a `channel()` of the log, never on the log itself. The log must have been
- * used with an envelope from its first entry on; otherwise the node stops. A new release may add
- * machines but not remove any, because snapshots contain their state.
- * @throws OracleError TSO_INVALID_OPTION where there is no machine, a name is invalid, a value is
- * no StateMachine, or one machine has two names
+ * Always propose commands through a `channel()`, never directly on the log. The log must have used
+ * an envelope since its first entry; otherwise the node stops. A new release of the application may
+ * add machines but must not remove any, because snapshots contain their state.
+ * @throws OracleError TSO_INVALID_OPTION if `machines` is empty, a name is invalid, a value is not
+ * a StateMachine, or one machine appears under two names.
  */
 export function envelope(machines: Readonly<Record<string, StateMachine>>): StateMachine {
   return new Envelope(new Map(Object.entries(machines)), { used: new Set(), isPart: false });
 }
 
 /**
- * Some machines of an envelope without the others, to read the log of a stopped node. Skips what is
- * for other channels alone. The outcome of an entry that is for both depends on machines that are
- * not there: `apply` throws for it, unless there is `onShared`.
- * @param used is given the names of all channels for which there was an entry
- * @param onShared is given the parts of such an entry, which is then skipped
+ * Creates an envelope with only some of its machines, for reading the log of a stopped node. It
+ * skips entries that target only absent machines. The outcome of an entry that targets both present
+ * and absent machines cannot be computed, so `apply` throws for it unless `onShared` is given.
+ * @param used Receives the name of every channel that had an entry.
+ * @param onShared Receives the parts of such a mixed entry, which is then skipped.
  */
 export function envelopePart(
   machines: Readonly<Record<string, StateMachine>>,
@@ -52,8 +52,8 @@ class Envelope implements StateMachine {
   readonly channels: readonly string[];
   readonly #machines: ReadonlyMap<string, StateMachine>;
   /**
-   * Channels for which an entry was applied. A release that lacks one of the other channels can
-   * still read a snapshot.
+   * The channels to which an entry has been applied. A release can read a snapshot even if it lacks
+   * a channel that is not in this set.
    */
   readonly #used: Set<string>;
   readonly #isPart: boolean;
@@ -80,7 +80,7 @@ class Envelope implements StateMachine {
     if (new Set(machines.values()).size < machines.size)
       throw new OracleError(
         "TSO_INVALID_OPTION",
-        "an envelope has the same machine under two names: create a machine for each name",
+        "an envelope has the same machine under two names: create a separate machine for each name",
       );
     this.#machines = machines;
     this.#used = used;
@@ -131,9 +131,9 @@ class Envelope implements StateMachine {
   }
 
   /**
-   * Applies all parts or none. First the earlier parts are executed on drafts. Then the machine of
-   * the last part accepts or refuses its command. Only if it accepts does any state change, so the
-   * earlier results that it sees (`at.earlier`) take effect if and only if its own command does.
+   * Applies all parts atomically. The earlier parts are first executed on drafts, and the last
+   * part's machine then accepts or refuses its command. State changes only if it accepts, so the
+   * earlier results that it sees (`at.earlier`) take effect if and only if its command does.
    */
   #applyTogether(parts: readonly Part[], at: AppliedAt): EntryOutcome {
     const last = parts.at(-1);
@@ -195,8 +195,8 @@ class Envelope implements StateMachine {
       throw new OracleError(
         "TSO_WRONG_FORMAT",
         this.#isPart
-          ? `entry ${at.slot} is for ${known} and ${channel} together, and only the application ` +
-              "that has both can tell what it did: start that, and ask it"
+          ? `entry ${at.slot} is a compound entry for ${known} and ${channel}, and only the application ` +
+              "that has both machines can determine its outcome: start that application and query it"
           : `entry ${at.slot} is for channel ${channel}, but this release has only ${known}: ` +
               "install the release that the other members run",
       );
@@ -206,24 +206,26 @@ class Envelope implements StateMachine {
 }
 
 /**
- * The error for a log that began without an envelope. Skipping its entries would silently leave the
- * machines empty.
+ * Creates the error for a log that began without an envelope. Skipping its entries would silently
+ * leave the machines empty.
  */
 function beganWithoutEnvelope(slot: Slot): OracleError {
   const withoutEnvelope =
     "the log was started by a machine without an envelope " +
     "(copy its state into the first entries of a new log)";
   const onTheNode =
-    "the entry was proposed on the node instead of a channel() of it " +
+    "the entry was proposed directly on the node instead of through channel() " +
     "(start a new log in empty directories)";
   return new OracleError(
     "TSO_WRONG_FORMAT",
-    `entry ${slot} is not an envelope's entry, and there is none before it: ` +
+    `entry ${slot} is not an envelope entry, and no envelope entry precedes it: ` +
       `either ${withoutEnvelope}, or ${onTheNode}`,
   );
 }
 
-/** Adds the channel and the slot to an error of a machine, which is a bug and stops the node. */
+/**
+ * Adds the channel and slot to an error from a machine. Such an error is a bug and stops the node.
+ */
 function withContext<T>(channel: string, { slot }: AppliedAt, use: () => T): T {
   try {
     return use();
@@ -238,8 +240,8 @@ function withContext<T>(channel: string, { slot }: AppliedAt, use: () => T): T {
 }
 
 /**
- * Throws where a result is not bytes. Otherwise only the proposer would notice, when it decodes the
- * outcome, and by then every node has applied more entries.
+ * Throws if a result is not a Uint8Array. Without this check, only the proposer would notice when
+ * it decodes the outcome, and by then every node would have applied more entries.
  */
 function checkedResult(result: unknown): Uint8Array {
   if (!isBytes(result))

@@ -14,7 +14,7 @@ import { type ErrorCode, OracleError } from "../base/errors.ts";
 
 /** The command for one machine within an entry. */
 export interface Part {
-  /** The name of its machine in the envelope. */
+  /** The name of the target machine in the envelope. */
   readonly channel: string;
   readonly command: Uint8Array;
 }
@@ -25,17 +25,17 @@ export type EntryOutcome =
   | { readonly type: "applied"; readonly results: readonly Uint8Array[] }
   /** The machine of this part refused it, so no part had any effect. */
   | { readonly type: "refused"; readonly part: number; readonly result: Uint8Array }
-  /** The entry cannot be decoded, or its parts cannot be combined: nothing has changed. */
+  /** The entry cannot be decoded, or its parts cannot be combined. Nothing has changed. */
   | { readonly type: "malformed"; readonly detail: string };
 
-/** How many parts one entry may have. */
+/** The maximum number of parts in one entry. */
 export const PARTS_MAX = 16;
 
 const CHANNEL_NAME = /^[a-z][a-z0-9-]{0,31}$/;
 
 /**
- * Names are part of every entry, and members of different releases compare them.
- * @throws OracleError with `code` where `name` is invalid
+ * Validates a channel name. Names are stored in every entry and compared across releases.
+ * @throws OracleError with `code` if `name` is invalid.
  */
 export function checkChannelName(name: string, code: ErrorCode = "TSO_INVALID_OPTION"): void {
   const fault = faultOfName(name);
@@ -50,7 +50,7 @@ function faultOfName(name: string): string | undefined {
 
 /**
  * An entry with an invalid name is malformed in every release. An entry with a valid name that this
- * release lacks stops it, because other releases may know the channel.
+ * release does not have stops the node, because other releases may have that channel.
  */
 const channelName = refined(text, faultOfName);
 
@@ -60,16 +60,16 @@ const parts = refined(
 );
 
 /**
- * Formats of entries count from 100, so that other bytes proposed by mistake never look like an
- * entry of a newer release, which would stop every node.
+ * Entry formats start at 100, so that unrelated bytes that are proposed by mistake never look like
+ * an entry from a newer release, which would stop every node.
  */
 const FORMAT = 100;
 
 export const frameCodec = createCodec("an entry of an envelope", FORMAT, parts);
 
 /**
- * Whether the first bytes are those of an entry, `[format, ...]`: a cheap check that catches a
- * mistake before it is in the log.
+ * Whether the bytes start like an entry, `[format, ...]`. This cheap check catches a mistake before
+ * it reaches the log.
  */
 export function looksLikeEntry(entry: Uint8Array): boolean {
   const [list, format] = entry;

@@ -1,7 +1,7 @@
 /**
- * One snapshot of all machines of an envelope, after the same entry. It begins with the names of
- * the channels. A section for each machine follows: numbered pieces, then their count, so that a
- * missing, repeated or misplaced piece is detected. The log adds checksums.
+ * A snapshot of all machines in an envelope, as of the same entry. It starts with the channel
+ * names, followed by one section per machine. A section consists of numbered fragments and their
+ * count, so that a missing, duplicated or misplaced fragment is detected. The log adds checksums.
  */
 
 import {
@@ -18,15 +18,16 @@ import { OracleError } from "../base/errors.ts";
 import type { Prepared, RestoreSink, SnapshotView, StateMachine } from "../log.ts";
 
 type Piece =
-  /** `unused`: the channels for which no entry was applied. */
+  /** `unused` lists the channels to which no entry has been applied. */
   | {
       readonly type: "head";
       readonly channels: readonly string[];
       readonly unused: readonly string[];
     }
   /**
-   * `channel`: the index of the section's channel in the head. `index` counts the pieces of a
-   * section. A chunk above `PIECE_BYTES` is split into pieces; all but the last have `continues`.
+   * `channel` is the index of the section's channel in the head, and `index` numbers the fragments
+   * of a section. A chunk larger than `PIECE_BYTES` is split into fragments, and all but the last
+   * have `continues` set.
    */
   | {
       readonly type: "chunk";
@@ -38,7 +39,7 @@ type Piece =
   | { readonly type: "end"; readonly channel: number; readonly index: number };
 
 const pieceCodec = createCodec(
-  "a piece of an envelope's snapshot",
+  "a fragment of an envelope's snapshot",
   1,
   union<Piece, "type">("type", {
     head: [1, record({ channels: list(text), unused: list(text) })],
@@ -48,12 +49,12 @@ const pieceCodec = createCodec(
 );
 
 /**
- * Bytes of a machine's chunk in one piece. A log accepts chunks of up to 16 MiB. A machine's chunk
- * may be as long, and encoding adds some bytes, so long chunks are split.
+ * The maximum size of a fragment. A log accepts chunks of up to 16 MiB. A machine's chunk may be
+ * equally long, and encoding adds a few bytes, so long chunks are split.
  */
 const PIECE_BYTES = 8 * 1024 * 1024;
 
-/** Captures all machines now. Their chunks are read later, one machine after the other. */
+/** Captures all machines immediately. Their chunks are read later, one machine at a time. */
 export function captureSections(
   machines: ReadonlyMap<string, StateMachine>,
   used: ReadonlySet<string>,
@@ -110,7 +111,7 @@ async function* asyncPieces(
   }
 }
 
-/** The pieces of a chunk; at least one, because a chunk may be empty. */
+/** Splits a chunk into fragments. An empty chunk yields one empty fragment. */
 function* splitChunk(
   chunk: Uint8Array,
 ): Generator<{ readonly continues: boolean; readonly bytes: Uint8Array }> {
@@ -121,13 +122,15 @@ function* splitChunk(
 }
 
 /**
- * Restores the state of all machines beside their current state.
+ * Restores the state of all machines without replacing their current state yet.
  *
- * A machine without a section in the snapshot keeps its state. The node that took the snapshot ran
- * a release without that machine, and would have stopped at an entry for it, so there was none.
- * A section without a machine here comes from a newer release. It is skipped if its channel is
- * unused, and refused otherwise; with `isPart` it is always skipped. Installing the snapshot adds
- * its used channels to `used`.
+ * A machine that has no section in the snapshot keeps its state. The node that took the snapshot
+ * ran a release without that machine and would have stopped at an entry for it, so there was no
+ * such entry.
+ *
+ * A section that has no machine here comes from a newer release. It is skipped if its channel is
+ * unused or `isPart` is set, and is rejected otherwise. Installing the snapshot adds its used
+ * channels to `used`.
  */
 export function stageSections(
   machines: ReadonlyMap<string, StateMachine>,
@@ -152,11 +155,11 @@ class SectionReader implements RestoreSink {
   readonly #used: Set<string>;
   readonly #isPart: boolean;
   #sections: readonly Section[] = [];
-  /** Sections that are complete. The next piece belongs to the one after them. */
+  /** The number of complete sections, which is also the index of the current section. */
   #completed = 0;
-  /** Pieces received of that section. */
+  /** The number of fragments received for the current section. */
   #index = 0;
-  /** Pieces received of an incomplete chunk. */
+  /** The fragments received for the current, incomplete chunk. */
   #chunk: Uint8Array[] = [];
 
   constructor(machines: ReadonlyMap<string, StateMachine>, { used, isPart }: SectionOptions) {
@@ -176,7 +179,7 @@ class SectionReader implements RestoreSink {
       (piece.type === "chunk" || this.#chunk.length === 0);
     if (section === undefined || !isNext) {
       throw notRestorable(
-        `${piece.type} ${piece.index} of section ${piece.channel} is out of place, ${this.#position(section)}`,
+        `${piece.type} ${piece.index} of section ${piece.channel} is out of order, ${this.#position(section)}`,
       );
     }
     if (piece.type === "end") {
@@ -193,8 +196,8 @@ class SectionReader implements RestoreSink {
   }
 
   /**
-   * Finishes all sections, so that either all machines can be installed or none.
-   * @throws OracleError TSO_WRONG_FORMAT where a piece is missing
+   * Finishes all sections, so that the machines can be installed atomically.
+   * @throws OracleError TSO_WRONG_FORMAT if a fragment is missing.
    */
   finish(): Prepared | Promise<Prepared> {
     const incomplete = this.#sections[this.#completed];
@@ -240,13 +243,13 @@ class SectionReader implements RestoreSink {
   }
 
   #position(section: Section | undefined): string {
-    if (section !== undefined) return `after ${this.#index} pieces of ${section.channel}`;
+    if (section !== undefined) return `after ${this.#index} fragments of ${section.channel}`;
     return this.#sections.length === 0 ? "before the list of its channels" : "after its end";
   }
 }
 
 /**
- * Finishes one machine at a time: if several ran at once, a second rejection would be unhandled.
+ * Finishes one machine at a time. If they ran concurrently, a second rejection would be unhandled.
  */
 async function finishRest(
   finished: readonly Prepared[],

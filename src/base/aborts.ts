@@ -1,6 +1,6 @@
 /**
- * Abort signals that many calls share. Each signal gets one listener, because Node warns of a leak
- * at more than ten.
+ * Multiplexes abort signals that many calls share. Each signal gets one listener, because Node
+ * warns about a leak at more than ten.
  */
 export class Aborts {
   readonly #listeners = new Map<

@@ -3,13 +3,13 @@ import type { Brand } from "./ids.ts";
 import { invariant } from "./invariant.ts";
 
 /**
- * The fencing number of a leadership: an unsigned 128-bit integer, higher for every later
- * leadership. On the wire it is two 64-bit halves. It must never be cut to 64 bits, because two
- * epochs may differ in the upper half only.
+ * The fencing number of a leadership: an unsigned 128-bit integer that increases with every new
+ * leadership. On the wire it is sent as two 64-bit halves. Never truncate it to 64 bits, because
+ * two epochs may differ only in the upper half.
  */
 export type Epoch = Brand<bigint, "Epoch">;
 
-/** Below the epoch of every leadership. */
+/** An epoch that is lower than that of any leadership. */
 export const EPOCH_ZERO = 0n as Epoch;
 
 /**
@@ -40,18 +40,19 @@ export function epochParts(value: Epoch): { readonly hi: bigint; readonly lo: bi
   return { hi: value >> 64n, lo: value & U64_MAX };
 }
 
-/** More leaderships than a cluster or a server has in its life. */
+/** An upper bound on the number of leaderships in the lifetime of a cluster or server. */
 export const LEADERSHIPS_MAX = 1_000_000;
 
-/** In the year 2223. It leaves room for later leaderships below 2^53, the limit of a round. */
+/** A time in the year 2223. It leaves room for later leaderships below 2^53, the maximum round. */
 const MICROSECONDS_MAX = 8e15;
 
 /**
- * The number of the first leadership after a restore or a recovery. Clients remember epochs that
- * the restored state does not know, including those of an earlier restore of the same state. The
- * wall clock in microseconds is above all of these, because it advances faster than leaders change.
- * @param highest the highest number that the state knows; it counts if the clock is behind
- * @param nowMs the wall clock, ms since 1970
+ * Returns the number of the first leadership after a restore or recovery. Clients remember epochs
+ * that the restored state does not contain, including those from an earlier restore of the same
+ * state. The wall clock in microseconds exceeds all of them, because it advances faster than
+ * leaders change.
+ * @param highest The highest number in the state, which is used if the clock is behind.
+ * @param nowMs The wall-clock time, in ms since 1970.
  */
 export function leadershipAfterLoss(highest: number, nowMs: number): number {
   return Math.max(highest + LEADERSHIPS_MAX, Math.min(nowMs * 1_000, MICROSECONDS_MAX));

@@ -1,12 +1,13 @@
 /**
- * What an error says about the requested work. "not-applied": the work has no effect and never
- * will, so it can be retried. "unknown": the work may have taken effect, or may still do so.
+ * What an error implies about the request. "not-applied" means that the request had no effect and
+ * never will, so it is safe to retry. "unknown" means that it may have taken effect, or may still
+ * do so.
  */
 export type Outcome = "not-applied" | "unknown";
 
 /**
- * All error codes with their outcome. Adding a code is a minor change, changing or removing one is
- * a major change. `docs/reference/errors.md` says what to do about each.
+ * All error codes and their outcomes. Adding a code is a minor change; changing or removing one is
+ * a breaking change. `docs/reference/errors.md` describes how to handle each code.
  */
 export const ERROR_OUTCOMES = {
   TSO_NOT_LEADER: "not-applied",
@@ -29,12 +30,12 @@ export const ERROR_OUTCOMES = {
   TSO_ALREADY_SUBSCRIBED: "not-applied",
 } as const satisfies Readonly<Record<string, Outcome>>;
 
-/** A code of `ERROR_OUTCOMES`. */
+/** An error code: one of the keys of `ERROR_OUTCOMES`. */
 export type ErrorCode = keyof typeof ERROR_OUTCOMES;
 
 /**
- * An expected failure. Programs should test `code`; the message is for people and may change in any
- * release.
+ * An expected failure. Programs should check `code`. The message is intended for humans and may
+ * change in any release.
  */
 export class OracleError extends Error {
   override readonly name = "OracleError";
@@ -42,10 +43,13 @@ export class OracleError extends Error {
   /** The message without the code. */
   readonly detail: string;
   /**
-   * Where values of a sequence may have been taken: `getSeq` with the same key, count and this
-   * claim returns them, or takes them now. It is valid for at least an hour, unless the servers
-   * evict its session to make room; after that it is refused with TSO_CLAIM_FORGOTTEN. Absent if
-   * the request had no session, so its absence does not mean that nothing was taken: test `code`.
+   * A claim for recovering a sequence request whose values may have been allocated. Calling
+   * `getSeq` with the same key and count and this claim returns those values, or allocates them if
+   * the original request had no effect.
+   *
+   * The claim is valid for at least an hour, unless the servers evict its session to make room.
+   * After that it is refused with TSO_CLAIM_FORGOTTEN. It is absent if the request had no session,
+   * so its absence does not imply that nothing was allocated. Check `code` instead.
    */
   declare readonly claim?: string;
 
@@ -60,12 +64,14 @@ export class OracleError extends Error {
     if (options?.claim !== undefined) this.claim = options.claim;
   }
 
-  /** Whether the requested work may still take effect. */
+  /** Whether the request may have taken effect. */
   get outcome(): Outcome {
     return ERROR_OUTCOMES[this.code];
   }
 
-  /** Includes the detail, which JSON leaves out of ordinary errors. */
+  /**
+   * Serializes the error including its detail. `JSON.stringify` omits an ordinary error's message.
+   */
   toJSON(): {
     readonly name: string;
     readonly code: ErrorCode;
@@ -78,12 +84,12 @@ export class OracleError extends Error {
   }
 }
 
-/** The message of anything that was thrown. */
+/** Returns the message of any thrown value. */
 export function messageOf(error: unknown): string {
   return error instanceof Error ? error.message : String(error);
 }
 
-/** The error for an option that is refused. `message` names the option, its value and the limit. */
+/** Creates an invalid-option error. `message` should state the option, its value and the limit. */
 export function invalidOption(message: string, options?: ErrorOptions): OracleError {
   return new OracleError("TSO_INVALID_OPTION", message, options);
 }

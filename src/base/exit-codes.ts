@@ -1,21 +1,21 @@
-/** Failures of the `tsoracle` command, and of the procedures that it runs for an operator. */
+/** Failures of the `tsoracle` command and of the operational procedures that it runs. */
 
-/** The exit codes of all commands: scripts branch on them. */
+/** The exit codes of all commands. Scripts depend on these values. */
 export const EXIT = {
   done: 0,
-  /** Any other failure: a server that cannot continue, a damaged directory. */
+  /** Any other failure, such as a server that cannot continue or a damaged directory. */
   failed: 1,
-  /** The command line, the environment, the configuration file or an argument is wrong. */
+  /** The command line, the environment, the configuration file or an argument is invalid. */
   usage: 2,
-  /** The request did not take effect and never will: it is safe to try again. */
+  /** The request did not take effect and never will, so it is safe to retry. */
   notApplied: 3,
-  /** The request may have taken effect, or may still: a block of a sequence may be used up. */
+  /** The request may have taken effect or may still do so. A sequence block may be consumed. */
   unknown: 4,
 } as const;
 
 export type ExitCode = (typeof EXIT)[keyof typeof EXIT];
 
-/** Ends the command: the message goes to stderr. */
+/** Terminates the command. The message is written to stderr. */
 export class ExitError extends Error {
   override readonly name = "ExitError";
   readonly exitCode: ExitCode;

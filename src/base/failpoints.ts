@@ -1,18 +1,18 @@
 import type { FailpointName } from "./failpoint-sites.ts";
 import { invariant } from "./invariant.ts";
 
-/** `"drop"` skips the step after the site, where the site allows that. */
+/** `"drop"` skips the step that follows the site, if the site supports that. */
 export type FailpointResult = "drop" | void;
 
-/** What an armed site does: return, throw, or wait by returning a promise. */
+/** The action of an armed site: it returns, throws, or delays by returning a promise. */
 export type Failure = () => FailpointResult | Promise<FailpointResult>;
 
 const armed = new Map<string, Failure>();
 let anyArmed = false;
 
 /**
- * A place where a test can make the real code throw, wait or die. While no failpoint is armed, it
- * costs one comparison and returns undefined, so hot paths need not await it: `if
+ * A site at which a test can make production code throw, wait or crash. While no failpoint is
+ * armed, it costs one comparison and returns undefined. Hot paths avoid the `await` with `if
  * (failpointsArmed()) await failpoint("x")`.
  */
 export function failpoint(name: FailpointName): FailpointResult | Promise<FailpointResult> {

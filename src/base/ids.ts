@@ -3,11 +3,11 @@ import { invariant } from "./invariant.ts";
 declare const brand: unique symbol;
 export type Brand<T, Name extends string> = T & { readonly [brand]: Name };
 
-/** Id of a cluster's member: a small integer that is never reused. */
+/** The ID of a cluster member: a small integer that is never reused. */
 export type NodeId = Brand<number, "NodeId">;
 
 /**
- * The greatest id of a cluster's first members. One less than the greatest id of all, because
+ * The highest ID of a founding member. It is one less than the highest possible ID, because
  * `nextNodeId` must be above it (rule I7.5).
  */
 export const FOUNDER_ID_MAX = 0xffff_fffe;
@@ -16,11 +16,11 @@ export const FOUNDER_ID_MAX = 0xffff_fffe;
 export type Slot = Brand<number, "Slot">;
 
 /**
- * Converts a safe integer from 0 to a slot.
- * @throws InvariantViolation for anything else
+ * Converts a non-negative safe integer to a slot.
+ * @throws InvariantViolation for any other value.
  */
 export function slot(value: number): Slot {
-  invariant(Number.isSafeInteger(value) && value >= 0, "a slot is a safe integer from 0", {
+  invariant(Number.isSafeInteger(value) && value >= 0, "a slot is a non-negative safe integer", {
     value,
   });
   return value as Slot;

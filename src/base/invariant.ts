@@ -1,8 +1,8 @@
 export type Details = Readonly<Record<string, unknown>>;
 
 /**
- * A bug in this package, or damaged state; the node stops. `claim` is the sentence that should be
- * true and is not.
+ * Indicates a bug in this package or corrupt state, and stops the node. `claim` describes the
+ * invariant that was violated.
  */
 export class InvariantViolation extends Error {
   override readonly name = "InvariantViolation";

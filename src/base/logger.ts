@@ -1,6 +1,6 @@
 /**
- * Receives the library's log lines for operators; the library never prints. `fields` come first, as
- * in pino.
+ * Receives the library's log messages. The library never prints them itself. As in pino, `fields`
+ * is the first argument.
  */
 export interface Logger {
   debug(fields: LogFields, message: string): void;
@@ -9,10 +9,12 @@ export interface Logger {
   error(fields: LogFields, message: string): void;
 }
 
-/** Named values of a log line. `event` identifies a line that an operator may want to watch. */
+/**
+ * The structured fields of a log message. `event` identifies messages that are worth monitoring.
+ */
 export type LogFields = Readonly<Record<string, unknown>>;
 
 const ignore = (): void => undefined;
 
-/** The default: discards everything. */
+/** The default logger, which discards all messages. */
 export const silentLogger: Logger = { debug: ignore, info: ignore, warn: ignore, error: ignore };

@@ -1,10 +1,10 @@
 /**
- * Coverage marks: named rare paths. A simulation reports which of these paths its runs have taken.
- * Line coverage does not show whether a rare combination of events was tested.
+ * Coverage marks name rare code paths, and a simulation reports which of them its runs reached.
+ * Line coverage cannot show whether a rare combination of events was tested.
  */
 import { invariant } from "./invariant.ts";
 
-/** What happens at each mark. Rule ids refer to `docs/internals/protocol.md`. */
+/** The event that each mark represents. Rule IDs refer to `docs/internals/protocol.md`. */
 export const MARKS = {
   "single-voter-election": "the only voter of a cluster campaigns",
   "candidate-yields": "a candidate promises a higher ballot",
@@ -15,12 +15,12 @@ export const MARKS = {
   "transfer-ok": "a leader steps down for the follower that it asked to take over (T2)",
   "transfer-refused": "a follower that is asked to take over cannot do so (T2)",
   "transfer-timeout": "a follower that is asked to take over is lost, or too slow (T3)",
-  "transfer-given-up": "no voter takes over, so the leader goes on (T3)",
+  "transfer-given-up": "no voter takes over, so the leader continues to lead (T3)",
   "held-up":
     "a follower abandons a leader that decides nothing, because a quorum is connected without it (E3)",
-  "sticky-reject": "a prepare is refused by a node that has a working leader, or is one (P1)",
+  "sticky-reject": "a prepare is refused by a node that is a working leader or follows one (P1)",
   "grace-reject": "a prepare is refused by a node that has just promised another candidate (P1)",
-  "probation-timeout": "a restarted node may vote again although few peers have answered (I4)",
+  "probation-timeout": "a restarted node may vote again although few peers have responded (I4)",
 
   "promise-inline-tail": "a promise includes the entries that the candidate lacks (P3)",
   "promise-re-same-ballot": "a promise is repeated (P1)",
@@ -28,9 +28,9 @@ export const MARKS = {
   "adopt-with-gap":
     "a new leader's log ended before the last entry that a promise reports as decided (P6)",
   "adopt-facts-first":
-    "a candidate fetches entries of which the first are decided and no longer in memory (C2)",
+    "the first entries that a candidate fetches are decided and no longer in memory (C2)",
   "adopt-tail-mismatch":
-    "a candidate's log is no prefix of the source's: it fetches from the last decided entry (P6)",
+    "a candidate's log is not a prefix of the source's, so it fetches from the last decided entry (P6)",
   "adopt-source-cut-short":
     "entries that a candidate fetches were replaced by a later leader's (P6)",
   "adopt-facts-from-above":
@@ -39,9 +39,9 @@ export const MARKS = {
   "adopt-needs-snapshot": "a candidate lacks entries that the source of its log has compacted (P6)",
 
   "snapshot-pull": "a follower pulls a snapshot, because no peer has the entries (S1)",
-  "snapshot-restart": "a follower gives up a pull, and looks for another source (S1)",
-  "snapshot-refused": "a pulled snapshot is damaged, so its source is told (S1)",
-  "snapshot-lost": "a damaged snapshot is given up, and a new one is taken from memory (S5)",
+  "snapshot-restart": "a follower abandons a pull and looks for another source (S1)",
+  "snapshot-refused": "a pulled snapshot is damaged, so its source is notified (S1)",
+  "snapshot-lost": "a damaged snapshot is discarded, and a new one is taken from memory (S5)",
   "snapshot-resume": "a pull continues where an earlier one of the same snapshot ended (S1)",
   "snapshot-install": "a snapshot replaces a log that ends before it (S2)",
   "snapshot-keeps-tail": "the log keeps the entries after an installed snapshot (S2)",
@@ -54,46 +54,46 @@ export const MARKS = {
 
   "sync-truncates": "a sync removes entries of the follower (A2)",
   "sync-same-ballot-extend": "a second sync under one ballot brings more entries (A2)",
-  "sync-base-mismatch": "a sync begins where the follower has another entry (A2)",
+  "sync-base-mismatch": "a sync starts at a slot where the follower has a different entry (A2)",
   "sync-reject-stale": "a sync contradicts decided entries, so its leader has been deposed (A2)",
   "accept-gap-nack": "an accept arrives before the entries that it follows (A4)",
-  "accept-dup-prefix": "an accept begins with entries that the follower has already (A4)",
+  "accept-dup-prefix": "an accept starts with entries that the follower already has (A4)",
   "accept-vs-facts": "an accept contradicts decided entries, so its leader has been deposed (A4)",
   "busy-nack": "an accept is refused because too many bytes wait for the disk (A4, F3)",
   "catchup-hint": "a peer needs entries that are no longer in its leader's memory (C1)",
   "facts-truncate": "decided entries replace undecided ones (C3)",
   "facts-while-unsynced": "a follower receives decided entries before a sync (C3)",
-  "serve-from-disk": "a peer asks for decided entries that are no longer in memory (C2)",
+  "serve-from-disk": "a peer requests decided entries that are no longer in memory (C2)",
   "load-to-apply": "entries to apply are no longer in memory",
 
   "deposed-by-prepare": "a leader promises another node's ballot (P2)",
   "deposed-by-info": "a leader learns from a promise that a later leader has decided entries (A1)",
   "check-quorum-stepdown": "a leader steps down because it has lost its quorum (Q1)",
   "disk-stall-abdicate": "a leader steps down because its disk does not respond (Q4)",
-  "disk-low-abdicate": "a leader whose disk is nearly full steps down for a voter with room (F6)",
+  "disk-low-abdicate": "a leader whose disk is nearly full steps down for a voter with space (F6)",
   "disk-full-abdicate": "a leader steps down because its disk is full (F6)",
   "no-progress-abdicate":
     "a leader steps down because it decides nothing although it has a quorum (Q4)",
   "self-ack-last-to-arrive": "the leader's own disk completes the quorum (D1)",
   "quorum-without-leader-disk": "an entry is decided before the leader's own disk has it (D1, W3)",
   "outcome-dropped-by-origin": "another entry is decided in the slot of a proposal (D4)",
-  "leader-removed": "a leader decides a configuration in which it is no voter, and steps down (M4)",
+  "leader-removed": "a leader decides a configuration in which it is not a voter, and steps down (M4)",
   "peer-added": "a leader begins to send to a member that a configuration has added (M4)",
-  "peer-removed": "a leader tells a removed member that its removal is decided (M4)",
+  "peer-removed": "a leader notifies a removed member that its removal is decided (M4)",
   "proposal-held": "a proposal waits until a configuration is decided (M3)",
   "outcome-overtaken": "a proposal fails because a later leader has decided an earlier slot (D4)",
-  "overload-drop": "a proposal is refused because too much is undecided (F1)",
+  "overload-drop": "a proposal is refused because too many entries are undecided (F1)",
   "disk-low-drop": "a proposal is refused because the leader's disk is nearly full (F6)",
   "sync-without-room": "a follower with a full disk drops a sync that brings new entries (F6)",
   "persist-merged": "the writes of several steps are merged into one",
-  "persist-split": "more waits for the disk than one write takes",
+  "persist-split": "the pending data is too large for one write, so it is split",
 
-  "read-waits-reign": "a read waits until its leader has decided an entry of its own (R1)",
-  "read-asks-all": "a voter does not confirm a read in time, so all voters are asked (R2)",
+  "read-waits-reign": "a read waits until the leader has decided an entry in its epoch (R1)",
+  "read-asks-all": "a voter does not confirm a read in time, so all voters are queried (R2)",
   "read-at-follower": "a follower forwards a read to its leader (R4)",
   "read-failed-stepdown": "a read fails because its leader steps down (Q2)",
 
-  "identity-drop": "a message is dropped because its sender is no member, or has another disk (I1)",
+  "identity-drop": "a message is dropped because its sender is not a member or has a different disk (I1)",
   "duplicate-process": "two processes use copies of one disk (I2)",
   "reversion-fence": "a node learns that its disk was rolled back (I3)",
 } as const;
@@ -102,12 +102,12 @@ export type Mark = keyof typeof MARKS;
 
 let counts: Map<Mark, number> | undefined;
 
-/** Counts one pass of this place. While marks are not counted, it costs one comparison. */
+/** Counts one hit of a mark. While counting is disabled, it costs one comparison. */
 export function mark(name: Mark): void {
   if (counts !== undefined) counts.set(name, (counts.get(name) ?? 0) + 1);
 }
 
-/** For places that must compute which mark applies. */
+/** Whether marks are being counted, for sites that must compute which mark applies. */
 export function marksCounted(): boolean {
   return counts !== undefined;
 }

@@ -1,10 +1,10 @@
-/** Distributions of measured values, cheap enough for every call of a hot path. */
+/** Distributions of measured values, cheap enough to update on every call of a hot path. */
 
-/** Counts values by size. */
+/** Counts values in buckets. */
 export class Histogram {
-  /** Upper bounds, inclusive, ascending. */
+  /** The inclusive upper bounds of the buckets, in ascending order. */
   readonly bounds: readonly number[];
-  /** How many values fell under each bound and above the one before; the last is for the rest. */
+  /** The non-cumulative count of each bucket. The last counts values above the highest bound. */
   readonly counts: number[];
   sum = 0;
 
@@ -25,13 +25,13 @@ export class Histogram {
   }
 }
 
-/** For durations of disks and networks: 100 us to 26 s, each bound twice the one before. */
+/** Buckets for disk and network latencies: 100 us to 26 s, doubling each time. */
 export const DURATION_BOUNDS_S: readonly number[] = Array.from(
   { length: 19 },
   (_, index) => 0.0001 * 2 ** index,
 );
 
-/** Keeps the latest values of something that happens rarely, for exact quantiles. */
+/** Retains the most recent values of an infrequent measurement, for exact quantiles. */
 export class RecentValues {
   readonly #values: number[] = [];
   #next = 0;
@@ -45,7 +45,7 @@ export class RecentValues {
     this.sum += value;
   }
 
-  /** One value for each of `quantiles`, which are from 0 to 1; none before the first value. */
+  /** Returns a value for each of `quantiles` (0 to 1), or an empty list if nothing was observed. */
   quantiles(quantiles: readonly number[]): readonly number[] {
     const sorted = this.#values.toSorted((a, b) => a - b);
     if (sorted.length === 0) return [];
@@ -57,7 +57,7 @@ export class RecentValues {
 
 const RECENT_MAX = 512;
 
-/** Measures the writes to a disk, of which one is under way at a time. */
+/** Measures the writes to a disk. Only one write may be in flight at a time. */
 export class DiskMeter {
   readonly #flushes = new Histogram(DURATION_BOUNDS_S);
   readonly #now: () => number;
@@ -65,7 +65,7 @@ export class DiskMeter {
   /** Free space, as last measured. */
   freeBytes: number | undefined;
 
-  /** @param now ms of a clock that never goes back */
+  /** @param now Returns the time of a monotonic clock, in ms. */
   constructor(now: () => number) {
     this.#now = now;
   }
@@ -89,27 +89,27 @@ export class DiskMeter {
   }
 }
 
-/** What a node of the log has counted and measured since its start. */
+/** The counters and measurements of a log node since it started. */
 export interface LogReadings {
   readonly disk: DiskReadings;
-  /** Snapshots of its state machine, without those of peers. */
+  /** The snapshots that this node took of its state machine, excluding those from peers. */
   readonly snapshots: { readonly taken: number; readonly failed: number };
-  /** Formats of entries: a leader uses one only if all members read it. */
+  /** The entry formats. A leader uses a format only if all members support it. */
   readonly formats: {
-    /** The lowest and the highest one that this node reads. */
+    /** The lowest and highest formats that this node supports. */
     readonly min: number;
     readonly max: number;
-    /** The highest one that all members are known to read. */
+    /** The highest format that all members are known to support. */
     readonly common: number;
   };
 }
 
-/** What is known about a disk that commands are written to. */
+/** Measurements of the disk to which commands are written. */
 export interface DiskReadings {
-  /** In seconds: writes with their flush. */
+  /** The durations of writes, including their flush, in seconds. */
   readonly flushes: Histogram;
-  /** For how long the write that is under way has been, ms; 0 if there is none. */
+  /** How long the current write has been in flight, in ms, or 0 if there is none. */
   readonly writingForMs: number;
-  /** As last measured; absent before that. */
+  /** The most recently measured free space, or `undefined` before the first measurement. */
   readonly freeBytes: number | undefined;
 }

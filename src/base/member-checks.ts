@@ -1,7 +1,7 @@
 /**
- * Two optional methods of logs and drivers have a current and a deprecated name, and a user's
- * object may have either. If it has both, both are asked: a wrapper may override one name and
- * inherit the other, and a member that either lists would stop at the entry.
+ * Two optional methods of logs and drivers have both a current and a deprecated name, and a user's
+ * object may implement either. If it implements both, both are called: a wrapper may override one
+ * and inherit the other, and a member that either one reports would stop at the entry.
  */
 import type { NodeId } from "./ids.ts";
 

@@ -23,9 +23,9 @@ export function integerArgument(name: string, value: number, range: WholeRange):
 }
 
 /**
- * Checks that an object passed in by the application has these methods. This reports a promise that
- * was not awaited at once, instead of at the first call of a method.
- * @throws OracleError TSO_INVALID_OPTION, naming the option and `what` it must be
+ * Checks that an object supplied by the application has these methods. This reports a missing
+ * `await` immediately, instead of at the first method call.
+ * @throws OracleError TSO_INVALID_OPTION, with the option's name and `what` it must be.
  */
 export function mustHave(
   name: string,
@@ -39,7 +39,7 @@ export function mustHave(
   if (missing !== undefined)
     throw new OracleError(
       "TSO_INVALID_OPTION",
-      `${name} is ${kindOf(value)} without ${missing}(), and must be ${what}`,
+      `${name} must be ${what}, but is ${kindOf(value)} without ${missing}()`,
     );
 }
 

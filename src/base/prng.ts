@@ -1,6 +1,6 @@
 /**
- * A seeded source of random numbers. The same seed gives the same numbers on every machine. Not for
- * secrets.
+ * A seeded pseudorandom number generator. The same seed yields the same numbers on every machine.
+ * It is not cryptographically secure.
  */
 export interface Prng {
   /** A number in [0, 1) with 32 random bits. */

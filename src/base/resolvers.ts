@@ -1,4 +1,4 @@
-/** What `Promise.withResolvers` returns, which Node 20 does not have. */
+/** The result of `Promise.withResolvers`, which is not available in Node 20. */
 export interface Resolvers<T> {
   readonly promise: Promise<T>;
   readonly resolve: (value: T) => void;

@@ -1,9 +1,8 @@
 import { invariant } from "./invariant.ts";
 
 /**
- * A value whose changes can be followed. A reader gets the current value first, and then later
- * ones. If several values were set while it was busy, it gets only the newest, so a slow reader
- * needs no queue.
+ * An observable value. A reader receives the current value and then its updates. If several values
+ * are set while a reader is busy, it receives only the latest, so a slow reader needs no queue.
  */
 export class Watched<T> {
   #value: T;
@@ -26,8 +25,8 @@ export class Watched<T> {
   }
 
   /**
-   * Ends all readers, present and future, by throwing `error` to them if there is one. Later calls
-   * do nothing.
+   * Ends all current and future readers. If `error` is given, they throw it. Later calls have no
+   * effect.
    */
   end(error?: Error): void {
     if (this.#ended !== undefined) return;

@@ -1,30 +1,30 @@
 /**
- * A map that stays quick while it grows. A `Map` copies all of its entries whenever it has doubled:
- * half a million of them stop the process for about 100 ms. This one consists of small maps, and
- * divides one that has become too large.
+ * A map that grows without long pauses. A `Map` copies all of its entries whenever it doubles in
+ * size, which blocks the process for about 100 ms at half a million entries. This map consists of
+ * small maps, called parts, and splits a part when it becomes too large.
  */
 
 import { hashOfNumber, hashOfText } from "./hash.ts";
 
-/** Entries of one part. Dividing it takes about a millisecond. */
+/** The maximum number of entries per part. Splitting a part takes about a millisecond. */
 const PART_MAX = 8_192;
-/** Parts are not divided further than by so many bits of the hash, however alike the keys are. */
+/** The maximum number of hash bits by which parts are split, however similar the keys are. */
 const BITS_MAX = 16;
 
 interface Part<K, V> {
-  /** The lowest bits of the hash, as many as its keys have in common. */
+  /** The number of low hash bits that all keys in this part share. */
   readonly bits: number;
   readonly entries: Map<K, V>;
 }
 
-/** Without an order. Keys that are neither texts nor numbers stay in one part. */
+/** The map is unordered. Keys that are neither strings nor numbers stay in one part. */
 export class DividedMap<K, V> {
-  /** By the lowest bits of a hash. A part whose keys share fewer bits is there several times. */
+  /** Indexed by the low bits of a hash. A part whose keys share fewer bits appears repeatedly. */
   #parts: readonly Part<K, V>[] = [{ bits: 0, entries: new Map() }];
   #size = 0;
   readonly #partMax: number;
 
-  /** @param partMax entries of one part, for tests */
+  /** @param partMax The maximum number of entries per part. Only tests override it. */
   constructor(partMax = PART_MAX) {
     this.#partMax = partMax;
   }
@@ -33,7 +33,7 @@ export class DividedMap<K, V> {
     return this.#size;
   }
 
-  /** How many entries its largest part has. */
+  /** The number of entries in the largest part. */
   get largestPart(): number {
     return Math.max(...this.#parts.map(({ entries }) => entries.size));
   }
@@ -71,7 +71,7 @@ export class DividedMap<K, V> {
     return parts.length === 1 ? parts[0] : parts[hashOf(key) & (parts.length - 1)];
   }
 
-  /** Divides a part by the next bit of its keys' hashes. `hash` is that of one of its keys. */
+  /** Splits a part by the next bit of its keys' hashes. `hash` belongs to one of its keys. */
   #divide({ bits, entries }: Part<K, V>, hash: number): void {
     const bit = 2 ** bits;
     const lower = { bits: bits + 1, entries: new Map<K, V>() };

@@ -1,6 +1,6 @@
 /**
- * Views of a collection at one moment, while it goes on changing: it saves the old value of an
- * entry for the views that have not read it yet.
+ * Point-in-time views of a collection that continues to change. Before an entry changes, the
+ * collection saves its old value for the views that have not read it yet.
  */
 
 import { OracleError } from "../errors.ts";
@@ -10,15 +10,15 @@ import { MinHeap } from "./min-heap.ts";
 
 export interface Entry<T> {
   readonly item: T;
-  /** How many were added before this one. */
+  /** The insertion index: the number of entries that were added before this one. */
   readonly order: number;
 }
 
-/** The items at one moment, in insertion order. It can be read once. */
+/** A point-in-time view of a collection, in insertion order. It can be iterated only once. */
 export interface Frozen<T> extends Iterable<T> {
   /**
-   * Frees the memory of the view. Reading it afterwards throws `TSO_CLOSED`, also in a loop that
-   * has already begun, so that a part of the items is never mistaken for all of them.
+   * Frees the view's memory. Any later read throws `TSO_CLOSED`, even in a loop that has already
+   * started, so that a partial result is never mistaken for a complete one.
    */
   release(): void;
 }
@@ -27,12 +27,12 @@ export interface Frozen<T> extends Iterable<T> {
 export interface FrozenEntries<K, V> extends Frozen<[K, V]> {}
 
 export class FrozenViews<T> {
-  /** Those that are neither read to the end nor released. */
+  /** The views that have been neither fully read nor released. */
   #open: readonly View<T>[] = [];
 
   /**
-   * @param entries in order; those that are added meanwhile come last
-   * @param added how many were added so far
+   * @param entries The live entries in insertion order, including any that are added later.
+   * @param added The number of entries added so far.
    */
   open(entries: IterableIterator<Entry<T>>, added: number): Frozen<T> {
     const view: View<T> = new View(entries, added, () => {
@@ -57,13 +57,13 @@ export class FrozenViews<T> {
 }
 
 class View<T> implements Frozen<T> {
-  /** Entries from this one on were added later. */
+  /** Entries with this order or a higher one were added after the view was opened. */
   readonly #end: number;
   readonly #onEnd: () => void;
   #rest: IterableIterator<Entry<T>> | undefined;
   /** The order of the last entry that was read. */
   #read = -1;
-  /** By order: the old entries of those that changed, or were deleted, before they were read. */
+  /** The old values of entries that were changed or deleted before they were read, by order. */
   readonly #kept = new DividedMap<number, Entry<T>>();
   /** The keys of `#kept`. Deleted entries are found only here, and must be merged back in order. */
   readonly #keptOrders = new MinHeap();
@@ -110,7 +110,7 @@ class View<T> implements Frozen<T> {
     this.#onEnd();
   }
 
-  /** The next entry that the collection still has, unless it is newer than the view. */
+  /** Returns the next entry that is still in the collection, unless it is newer than the view. */
   #nextLive(): Entry<T> | undefined {
     if (this.#rest === undefined) throw released();
     const next = this.#rest.next();

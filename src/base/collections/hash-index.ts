@@ -1,48 +1,48 @@
 /**
- * Finds entries by the hashes of their keys, without an object for any of them: there may be
- * millions. The keys themselves are elsewhere. It consists of small parts, and divides one that has
- * become too large, so nobody waits while it grows.
+ * A hash index for millions of entries that allocates no object per entry. The keys are stored
+ * elsewhere. The index consists of small parts and splits a part when it becomes too large, so it
+ * grows without long pauses.
  *
- * Reading memory takes longer than everything else here, and so does getting more of it. So a part
- * is a table with linear probing and eight bytes a slot: a key is mostly looked for, and then
- * added, within one line of the processor's cache.
+ * Memory access and allocation dominate its cost. Each part is therefore a linear-probing table
+ * with eight bytes per slot, so that a lookup and the following insert usually touch one cache
+ * line.
  */
 import { invariant } from "../invariant.ts";
 import { lastingMemory } from "./lasting-memory.ts";
 
-/** The highest bits of a hash choose its slot in a part, the lowest ones choose the part. */
+/** The high bits of a hash select its slot within a part, and the low bits select the part. */
 const SLOT_BITS = 9;
-/** Of a part. A slot has two words: a hash, or `FREE`, and the lower half of an order. */
+/** Words per part. A slot has two words: a hash or `FREE`, and the low 32 bits of an order. */
 const PART_WORDS = 2 << SLOT_BITS;
 const FREE = 0;
 const LOWER_HALF = 2 ** 32;
-/** Entries of one part, at most: three quarters of its slots. */
+/** The maximum number of entries per part: three quarters of its slots. */
 const ENTRIES = 384;
 const CHUNK_BITS = 7;
-/** Parts that are allocated together. */
+/** The number of parts that are allocated together. */
 const CHUNK_PARTS = 1 << CHUNK_BITS;
-/** Parts are not divided further than by so many bits of the hash, however alike the keys are. */
+/** The maximum number of hash bits by which parts are split, however similar the keys are. */
 const BITS_MAX = 20;
 
-/** The slots of a part while it is divided. */
+/** Scratch space for the slots of a part that is being split. */
 const moving = new Int32Array(PART_WORDS);
 
 export interface Keys<K> {
   /** Whether there is an entry with this order, and its key is `key`. */
   isAt(order: number, key: K): boolean;
-  /** Tells all keys apart. */
+  /** Returns a string that uniquely identifies the key. */
   textOf(key: K): string;
 }
 
 export class HashIndex<K> {
   readonly #keys: Keys<K>;
   readonly #chunks: Int32Array[] = [];
-  /** By the lowest bits of a hash. A part whose keys share fewer bits is there several times. */
+  /** Indexed by the low bits of a hash. A part whose keys share fewer bits appears repeatedly. */
   #parts = new Int32Array(1);
-  /** Of each part: how many of the lowest bits its keys have in common, and its entries. */
+  /** For each part, the number of low hash bits that its keys share, and its entry count. */
   readonly #bits: number[] = [];
   readonly #counts: number[] = [];
-  /** Those whose part is full: somebody chooses keys with equal hashes, or there are billions. */
+  /** Overflow from full parts, needed only with deliberate hash collisions or billions of keys. */
   readonly #others = new Map<string, number>();
   #highestOrder = 0;
   #size = 0;
@@ -55,7 +55,7 @@ export class HashIndex<K> {
     return this.#size;
   }
 
-  /** The order of `key`; -1 where it is not there. */
+  /** Returns the order of `key`, or -1 if it is not in the index. */
   find(key: K, given: number): number {
     if (this.#size === 0) return -1;
     const hash = stored(given);
@@ -68,7 +68,7 @@ export class HashIndex<K> {
     return this.#others.size === 0 ? -1 : (this.#others.get(this.#keys.textOf(key)) ?? -1);
   }
 
-  /** `key` must be new. `given` has 32 bits, with a sign. */
+  /** `key` must be new. `given` is its hash, a signed 32-bit integer. */
   add(key: K, given: number, order: number): void {
     if (this.#bits.length === 0) this.#newPart(0);
     this.#size += 1;
@@ -79,7 +79,7 @@ export class HashIndex<K> {
     else this.#others.set(this.#keys.textOf(key), order);
   }
 
-  /** `key` must be there, with this order. */
+  /** `key` must be in the index with this order. */
   delete(key: K, given: number, order: number): void {
     this.#size -= 1;
     if (this.#others.size > 0 && this.#others.delete(this.#keys.textOf(key))) return;
@@ -89,8 +89,8 @@ export class HashIndex<K> {
     let gap = homeOf(part, hash);
     while (words[gap] !== FREE && (words[gap] !== hash || words[gap + 1] !== (order | 0)))
       gap = after(gap);
-    invariant(words[gap] !== FREE, "only a key of the index is deleted", { order });
-    // a search ends at a free slot, so each entry that it would not reach moves into the gap
+    invariant(words[gap] !== FREE, "only a key that is in the index is deleted", { order });
+    // A search stops at a free slot, so move any entry that would become unreachable into the gap.
     for (let at = after(gap); words[at] !== FREE; at = after(at)) {
       if (distance(homeOf(part, words[at] as number), at) < distance(gap, at)) continue;
       words.copyWithin(gap, at, at + 2);
@@ -100,7 +100,7 @@ export class HashIndex<K> {
     this.#counts[part] = (this.#counts[part] as number) - 1;
   }
 
-  /** Tries each order that has this lower half: there is one, until billions were added. */
+  /** Tries each order with these low 32 bits. There is only one until 2^32 entries were added. */
   #orderOf(key: K, lower: number): number {
     let order = this.#highestOrder - ((this.#highestOrder - lower) >>> 0);
     while (order >= 0 && !this.#keys.isAt(order, key)) order -= LOWER_HALF;
@@ -116,7 +116,7 @@ export class HashIndex<K> {
     this.#counts[part] = (this.#counts[part] as number) + 1;
   }
 
-  /** Divides the part of `hash` until there is room for it; -1 where that does not help. */
+  /** Splits the part of `hash` until it has room. Returns -1 if it cannot be split further. */
   #partWithRoom(hash: number): number {
     for (;;) {
       const part = this.#partOf(hash);
@@ -126,7 +126,7 @@ export class HashIndex<K> {
     }
   }
 
-  /** Divides a part by the next bit of the hashes. `hash` is one of those that belong there. */
+  /** Splits a part by the next bit of the hashes. `hash` is any hash that maps to the part. */
   #divide(lower: number, hash: number): void {
     const bits = this.#bits[lower] as number;
     const bit = 1 << bits;
@@ -156,12 +156,12 @@ export class HashIndex<K> {
     const part = this.#bits.push(bits) - 1;
     this.#counts.push(0);
     if (part === 1 || part % CHUNK_PARTS === 0) {
-      const parts = part === 0 ? 1 : CHUNK_PARTS; // most indexes never have a second one
+      const parts = part === 0 ? 1 : CHUNK_PARTS; // most indexes need only one part
       const words = new Int32Array(lastingMemory(4 * parts * PART_WORDS));
       words.set(this.#chunks[part >>> CHUNK_BITS] ?? []);
       this.#chunks[part >>> CHUNK_BITS] = words;
     }
-    // Memory that is read before it was ever written takes the system two page faults.
+    // Reading memory before its first write would cause two page faults instead of one.
     this.#chunkOf(part).fill(FREE, startOf(part), startOf(part) + PART_WORDS);
     return part;
   }
@@ -175,12 +175,12 @@ export class HashIndex<K> {
   }
 }
 
-/** A hash as a slot holds it. */
+/** Maps a hash to the value that a slot stores, which is never `FREE`. */
 function stored(hash: number): number {
   return hash === FREE ? 1 : hash;
 }
 
-/** Where a part begins in its chunk. */
+/** Returns the offset of a part in its chunk. */
 function startOf(part: number): number {
   return (part & (CHUNK_PARTS - 1)) * PART_WORDS;
 }
@@ -190,7 +190,7 @@ function homeOf(part: number, hash: number): number {
   return startOf(part) + 2 * (hash >>> (32 - SLOT_BITS));
 }
 
-/** The first slot of a part follows its last. */
+/** Returns the next slot, wrapping around at the end of the part. */
 function after(at: number): number {
   return (at & -PART_WORDS) | ((at + 2) & (PART_WORDS - 1));
 }

@@ -1,6 +1,6 @@
-/** For tables in memory: 32 bits, with a sign. */
+/** Signed 32-bit hash functions for in-memory tables. */
 
-/** Every character counts: texts often differ in a few only. */
+/** Hashes every character, because keys often differ in only a few. */
 export function hashOfText(text: string): number {
   const { length } = text;
   let hash = length;
@@ -16,7 +16,7 @@ export function hashOfNumber(number: number): number {
   return mixed(number ^ (number / 2 ** 32));
 }
 
-/** Four characters are one word if they fit into it. */
+/** Packs four characters into one word if each fits in a byte. */
 function withFour(hash: number, text: string, at: number): number {
   const even = text.charCodeAt(at) | (text.charCodeAt(at + 2) << 16);
   const odd = text.charCodeAt(at + 1) | (text.charCodeAt(at + 3) << 16);
@@ -24,13 +24,15 @@ function withFour(hash: number, text: string, at: number): number {
   return fitsOctets ? withWord(hash, even | (odd << 8)) : withWord(withWord(hash, even), odd);
 }
 
-/** With one multiplication only, a difference in the next word would often undo one in this. */
+/**
+ * With only one multiplication, a difference in the next word would often cancel one in this word.
+ */
 function withWord(hash: number, word: number): number {
   const product = Math.imul(hash ^ word, 0x9e3779b1);
   return Math.imul(product ^ (product >>> 15), 0x85ebca6b);
 }
 
-/** Spreads what the bits say over all of them. */
+/** Mixes the bits, so that every input bit affects the low bits of the result. */
 function mixed(bits: number): number {
   const hash = Math.imul(bits ^ (bits >>> 16), 0x85ebca6b);
   return hash ^ (hash >>> 13);

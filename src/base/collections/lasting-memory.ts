@@ -1,7 +1,8 @@
 /**
- * Memory for what stays. V8 collects the whole heap each time some megabytes of ordinary buffers
- * were made, even if all of them are still in use. Shared ones do not count, although nobody shares
- * these. An unused one is freed all the same.
+ * Allocates long-lived memory. V8 runs a full garbage collection after every few megabytes of
+ * ordinary buffer allocations, even if all of the buffers are still in use. Shared buffers do not
+ * count towards that threshold, so one is used although it is never shared. It is still freed when
+ * it becomes unreachable.
  */
 export function lastingMemory(bytes: number): SharedArrayBuffer {
   return new SharedArrayBuffer(bytes);

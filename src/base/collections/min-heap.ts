@@ -1,4 +1,4 @@
-/** A binary heap of numbers: adding one and removing the least take logarithmic time. */
+/** A binary min-heap of numbers. Insertion and removal of the minimum take logarithmic time. */
 export class MinHeap {
   #numbers: number[] = [];
 

@@ -1,34 +1,34 @@
 import { DividedMap } from "./divided-map.ts";
 import { type Entry, type FrozenEntries, FrozenViews } from "./frozen-views.ts";
 
-/** Neighbours in the order in which keys were added. */
+/** Consecutive entries, in insertion order. */
 interface Page<K, V> {
-  /** `GONE` where the key was deleted. */
+  /** `GONE` marks a deleted key. */
   readonly keys: (K | typeof GONE)[];
-  /** `undefined` where the key was deleted, so that no page keeps the memory of old values. */
+  /** A deleted key has the value `undefined`, so that the page does not retain its old value. */
   readonly values: (V | undefined)[];
-  /** How many are not deleted. */
+  /** The number of entries that have not been deleted. */
   count: number;
 }
 
 const GONE = Symbol("deleted");
-/** A page is kept until all of its entries are deleted, so it is small. */
+/** Pages are small, because a page is retained until all of its entries are deleted. */
 const PAGE_ENTRIES = 128;
 
 /**
- * A map with frozen views: a view shows the entries at the time of `freeze`, while the map keeps
- * changing. Freezing takes the same short time for a map of any size, and so does every change,
- * where keys are texts or numbers. While a view is being read, a change also saves the old value
- * for the view. Made for `StateMachine.capture()`.
+ * A map with point-in-time views, designed for `StateMachine.capture()`. A view shows the entries
+ * at the time of `freeze`, while the map continues to change. Freezing takes constant time, and so
+ * does every change if the keys are strings or numbers. While a view is open, a change also saves
+ * the old value for that view.
  *
  * The map and its views iterate in insertion order, like a `Map`: setting an existing key keeps its
- * position, and a key that is deleted and set again comes last. A map that is filled from a view
- * therefore has the order of the original, and a state machine may depend on that order.
+ * position, and a key that is deleted and set again moves to the end. A map that is filled from a
+ * view therefore has the same order as the original, and a state machine may depend on that order.
  */
 export class SnapshotMap<K, V> {
-  /** The order of each key. */
+  /** The insertion index of each key. */
   readonly #orders = new DividedMap<K, number>();
-  /** By number, ascending. */
+  /** The pages by page number, in ascending order. */
   readonly #pages = new Map<number, Page<K, V>>();
   #added = 0;
   readonly #views = new FrozenViews<[K, V]>();
@@ -73,7 +73,7 @@ export class SnapshotMap<K, V> {
     page.keys[order % PAGE_ENTRIES] = GONE;
     page.values[order % PAGE_ENTRIES] = undefined;
     page.count -= 1;
-    // the newest page goes on being filled
+    // The newest page is retained until it has been filled.
     if (page.count === 0 && page.keys.length === PAGE_ENTRIES)
       this.#pages.delete(Math.floor(order / PAGE_ENTRIES));
     return true;
@@ -82,7 +82,8 @@ export class SnapshotMap<K, V> {
   clear(): void {
     if (this.#views.areOpen) for (const entry of entriesOf(this.#pages)) this.#views.keep(entry);
     this.#orders.clear();
-    for (const { keys } of this.#pages.values()) keys.length = 0; // an iterator may be inside one
+    // an iterator may be inside a page
+    for (const { keys } of this.#pages.values()) keys.length = 0;
     this.#pages.clear();
   }
 
@@ -103,9 +104,9 @@ export class SnapshotMap<K, V> {
   }
 
   /**
-   * Returns a view of the current entries, in insertion order, which can be read once. Several can
-   * be open. `release` frees the memory of a view; reading it to the end does the same. Reading a
-   * released view throws `TSO_CLOSED`.
+   * Returns a view of the current entries in insertion order. A view can be iterated only once, and
+   * several views can be open at the same time. Its memory is freed when it is read to the end or
+   * `release` is called. Reading a released view throws `TSO_CLOSED`.
    */
   freeze(): FrozenEntries<K, V> {
     return this.#views.open(entriesOf(this.#pages), this.#added);
@@ -116,7 +117,7 @@ export class SnapshotMap<K, V> {
   }
 
   #newPage(order: number): Page<K, V> {
-    // a `clear` has removed the entries before this one
+    // If the page starts partway, `clear` has removed the earlier entries.
     const keys = new Array<typeof GONE>(order % PAGE_ENTRIES).fill(GONE);
     const page = { keys, values: [], count: 0 };
     this.#pages.set(Math.floor(order / PAGE_ENTRIES), page);
@@ -131,7 +132,7 @@ export class SnapshotMap<K, V> {
   }
 }
 
-/** In order. Those that are added meanwhile come last. */
+/** Yields the entries in insertion order, including any that are added during the iteration. */
 function* entriesOf<K, V>(
   pages: Iterable<readonly [number, Page<K, V>]>,
 ): IterableIterator<Entry<[K, V]>> {

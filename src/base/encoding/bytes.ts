@@ -4,7 +4,7 @@ const SHORT = 64;
 
 /**
  * Decodes well-formed UTF-8, and returns undefined for anything else. A lenient decoder would map
- * different keys to the same text.
+ * different keys to the same string.
  */
 export function decodeUtf8Strict(bytes: Uint8Array): string | undefined {
   try {
@@ -14,9 +14,7 @@ export function decodeUtf8Strict(bytes: Uint8Array): string | undefined {
   }
 }
 
-/**
- * Encodes as UTF-8. For short ASCII texts, a loop is five times as fast as a call of TextEncoder.
- */
+/** Encodes as UTF-8. For short ASCII strings, a loop is five times as fast as TextEncoder. */
 export function encodeUtf8(text: string): Uint8Array {
   const { length } = text;
   if (length > SHORT) return encoder.encode(text);
@@ -30,9 +28,9 @@ export function encodeUtf8(text: string): Uint8Array {
 }
 
 /**
- * Compares well-formed texts in the order of their UTF-8 bytes, without encoding them. JavaScript
- * compares UTF-16 units instead, which puts characters beyond U+FFFF (surrogates, from U+D800)
- * before those from U+E000 to U+FFFF.
+ * Compares well-formed strings in UTF-8 byte order, without encoding them. JavaScript compares
+ * UTF-16 units instead, which sorts characters above U+FFFF (surrogates, from U+D800) before those
+ * from U+E000 to U+FFFF.
  */
 export function compareUtf8(a: string, b: string): number {
   const shared = Math.min(a.length, b.length);
@@ -48,7 +46,7 @@ function isSurrogate(unit: number): boolean {
   return unit >= 0xd800 && unit <= 0xdfff;
 }
 
-/** Whether `value` is a `Uint8Array`, also one of another realm: some test runners have several. */
+/** Whether `value` is a `Uint8Array` from any realm. Some test runners use several realms. */
 export function isBytes(value: unknown): value is Uint8Array {
   return value instanceof Uint8Array || tagOf(value) === "Uint8Array";
 }

@@ -1,13 +1,13 @@
-/** For what is encoded and decoded by hand. */
+/** Helpers for encoders and decoders that work directly on byte arrays. */
 
-/** A copy with room until `end`, and as much again. */
+/** Returns a copy with a capacity of twice `end`. */
 export function enlarged(octets: Uint8Array<ArrayBuffer>, end: number): Uint8Array<ArrayBuffer> {
   const larger = new Uint8Array(2 * end);
   larger.set(octets);
   return larger;
 }
 
-/** Returns where the text ends; -1 where it is not ASCII. */
+/** Writes an ASCII string and returns its end offset, or -1 if the string is not ASCII. */
 export function putAscii(octets: Uint8Array, at: number, text: string): number {
   const { length } = text;
   for (let index = 0; index < length; index++) {

@@ -1,11 +1,11 @@
 /**
- * Encodes what shapes write as msgpack, with the same bytes as msgpackr, but in pieces: long values
- * are not copied.
+ * Encodes the output of shapes as msgpack. It produces the same bytes as msgpackr, but as a list of
+ * buffers, so that long values are not copied.
  */
 import { invariant } from "../invariant.ts";
 import { type Pieces, PiecesWriter } from "./pieces.ts";
 
-/** A value that was packed before. */
+/** A value that has already been encoded. */
 export class Packed {
   readonly pieces: Pieces;
 
@@ -36,13 +36,13 @@ function write(out: PiecesWriter, value: unknown): void {
   }
   invariant(
     Array.isArray(value),
-    "a shape writes lists, whole numbers, bytes, true, false and null",
+    "a shape writes only lists, integers, bytes, booleans and null",
   );
   writeHead(out, value.length, LIST);
   for (const item of value) write(out, item);
 }
 
-/** Used again for each number. */
+/** Scratch space for encoding floating-point numbers. */
 const float = new DataView(new ArrayBuffer(8));
 
 function writeNumber(out: PiecesWriter, value: number): void {
@@ -62,9 +62,9 @@ function writeNumber(out: PiecesWriter, value: number): void {
   else out.uint32(value);
 }
 
-/** The first octets of a value with a length: the shortest that fits is used. */
+/** The msgpack type bytes for a value with a length. The shortest form that fits is used. */
 interface Heads {
-  /** For lengths below 16, which are added to it. */
+  /** The type byte for lengths below 16. The length is added to it. */
   readonly fixed: number | undefined;
   readonly uint8: number | undefined;
   readonly uint16: number;

@@ -1,14 +1,14 @@
 /**
- * Bytes in several pieces, to be written one after the other: long values are passed on as they
- * are, instead of being copied into the bytes around them.
+ * A byte sequence stored as a list of buffers, for vectored writes. Long values are passed by
+ * reference instead of being copied into the surrounding bytes.
  */
 
-/** The bytes must not change any more. */
+/** The buffers must not be modified afterwards. */
 export type Pieces = readonly Uint8Array[];
 
 /**
- * From this length on, bytes are a piece of their own: to copy them would cost more than one more
- * piece in the socket's write.
+ * Values of at least this length get a separate buffer, because copying them would cost more than
+ * an additional buffer in the socket write.
  */
 export const LONG_BYTES = 4_096;
 const SLAB_BYTES = 65_536;
@@ -31,7 +31,7 @@ export function joined(pieces: Pieces): Uint8Array {
   return bytes;
 }
 
-/** The bytes from `from` to `to`, or to the end if there are fewer. */
+/** Returns the bytes in `[from, to)`, or up to the end if there are fewer. */
 export function sliceOf(pieces: Pieces, from: number, to: number): Pieces {
   const [first] = pieces;
   if (pieces.length === 1 && first !== undefined) return [first.subarray(from, to)];
@@ -45,11 +45,11 @@ export function sliceOf(pieces: Pieces, from: number, to: number): Pieces {
   return slice;
 }
 
-/** Shared by all writers. Bytes that were written are never written again. */
+/** Shared by all writers. Bytes are never overwritten. */
 let slab = new Uint8Array(SLAB_BYTES);
 let slabAt = 0;
 
-/** Writes pieces. Only one writer may be in use at a time: each ends with `take`. */
+/** Builds a list of buffers. Only one writer may be active at a time, until it calls `take`. */
 export class PiecesWriter {
   #pieces: Uint8Array[] = [];
   #from = slabAt;
@@ -71,14 +71,14 @@ export class PiecesWriter {
     this.uint16(value);
   }
 
-  /** A number of protobuf, below 2^32. */
+  /** Writes a protobuf varint below 2^32. */
   varint(value: number): void {
     let rest = value;
     for (; rest > 0x7f; rest = Math.floor(rest / 128)) this.uint8((rest & 0x7f) | 0x80);
     this.uint8(rest);
   }
 
-  /** `bytes` must not change any more. */
+  /** `bytes` must not be modified afterwards. */
   bytes(bytes: Uint8Array): void {
     if (bytes.length >= LONG_BYTES) {
       this.#endPiece();

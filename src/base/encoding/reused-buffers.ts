@@ -1,10 +1,10 @@
 /**
- * Large buffers that are filled again once a socket has written what was in them. As garbage, the
- * pieces of a snapshot that a node sends, 32 MiB a second, make V8 collect its whole heap about
- * twice a second: it counts buffers outside of the heap as part of it.
+ * A pool of large buffers that are reused once a socket has written their contents. V8 counts
+ * off-heap buffers towards its heap size, so without the pool, sending snapshot chunks at 32 MiB
+ * per second would trigger a full garbage collection about twice per second.
  */
 
-/** Free buffers that a pool keeps: as many as the pieces that one peer has asked for by default. */
+/** The maximum number of free buffers: the default number of chunks that a peer has requested. */
 const FREE_MAX = 16;
 
 const pools = new WeakMap<ArrayBufferLike, ReusedBuffers>();
@@ -13,8 +13,8 @@ export class ReusedBuffers {
   #free: Uint8Array[] = [];
 
   /**
-   * A copy that is sent in one message, and to which nothing keeps a reference after that. If it is
-   * never written, it becomes garbage.
+   * Returns a pooled copy. It must be sent in a single message and not referenced afterwards. If it
+   * is never written, it is garbage collected.
    */
   copy(bytes: Uint8Array): Uint8Array {
     const known = this.#free.findIndex(({ length }) => length === bytes.length);
@@ -24,7 +24,7 @@ export class ReusedBuffers {
     return buffer;
   }
 
-  /** The parts with which a copy ends. */
+  /** Returns the parts that contain the last byte of a pooled copy. */
   static endsOf(parts: readonly Uint8Array[]): readonly Uint8Array[] {
     return parts.filter(
       ({ buffer, byteOffset, byteLength }) =>
@@ -33,8 +33,8 @@ export class ReusedBuffers {
   }
 
   /**
-   * To be called when a socket has written these bytes, and everything before them. The buffer of a
-   * copy is free once its last byte is written.
+   * Must be called when a socket has written these bytes and everything before them. The buffer of
+   * a copy becomes free once its last byte has been written.
    */
   static written(parts: readonly Uint8Array[]): void {
     for (const { buffer } of ReusedBuffers.endsOf(parts)) {

@@ -1,7 +1,7 @@
 /**
- * A shape describes a type that is stored or sent, and provides both its encoding and its decoding.
- * `write` turns a value into plain arrays, numbers, texts and bytes for msgpack. `read` checks its
- * whole input, so a decoded value always has the right type.
+ * A shape describes a type that is stored or sent, and provides its encoder and decoder. `write`
+ * converts a value to plain arrays, numbers and bytes for msgpack. `read` validates its entire
+ * input, so a decoded value always has the declared type.
  */
 import { Unpackr } from "msgpackr";
 import { type Epoch, epochFromParts, epochParts } from "../epoch.ts";
@@ -21,21 +21,21 @@ export interface Shape<T> {
   read(raw: unknown): T;
 }
 
-/** Encodes one kind of value on its own, as `[version, value]`. */
+/** Encodes one kind of top-level value as `[version, value]`. */
 export interface Codec<T> {
   encode(value: T): Uint8Array;
-  /** The same bytes. Long values in them are not copied, so `value` must not change any more. */
+  /** Like `encode`, but without copying long values. `value` must not be modified afterwards. */
   encodePieces(value: T): Pieces;
   /**
-   * @throws OracleError TSO_WRONG_FORMAT, naming what was expected; NewerFormat for a version that
-   * only later releases know
+   * @throws OracleError TSO_WRONG_FORMAT if the bytes are malformed; NewerFormat if only later
+   * releases support the version.
    */
   decode(bytes: Uint8Array): T;
 }
 
 /**
- * Only a later release can read the value. It must not be treated as malformed: replicas that run
- * the later release accept it, and the states would differ.
+ * Thrown for a value that only a later release can read. The value must not be treated as
+ * malformed, because replicas that run the later release accept it and the states would diverge.
  */
 export class NewerFormat extends OracleError {
   constructor(what: string, found: number, known: number) {
@@ -43,7 +43,7 @@ export class NewerFormat extends OracleError {
   }
 }
 
-// `structuredClone: false`: no references, with which a few bytes could decode to gigabytes.
+// `structuredClone: false` disables references, which could expand a few bytes to gigabytes.
 const unpacker = new Unpackr({ useRecords: false, int64AsType: "bigint", structuredClone: false });
 
 export function createCodec<T>(what: string, version: number, shape: Shape<T>): Codec<T> {
@@ -51,11 +51,11 @@ export function createCodec<T>(what: string, version: number, shape: Shape<T>): 
 }
 
 /**
- * A codec for values that came with different releases. Each kind of value has one format for good,
- * so its bytes stay the same. A release that does not know a format refuses its values with
- * NewerFormat; as a new case of a format that it knows, it would take them for malformed.
- * @param shapes by format
- * @param formatOf returns the format of a value, which is a key of `shapes`
+ * Creates a codec for values that were introduced in different releases. Each kind of value keeps
+ * its format permanently, so its encoding never changes. A release rejects a value in an unknown
+ * format with NewerFormat, whereas it would treat a new case in a known format as malformed.
+ * @param shapes The shape of each format.
+ * @param formatOf Returns the format of a value, which must be a key of `shapes`.
  */
 export function createFormatsCodec<T>(
   what: string,
@@ -71,7 +71,7 @@ export function createFormatsCodec<T>(
   return {
     encode: (value) => {
       const pieces = packed(value);
-      // the writer's memory is shared by many values
+      // Copy a single buffer, because the writer's memory is shared by many values.
       return pieces.length === 1 ? joined(pieces).slice() : joined(pieces);
     },
     encodePieces: packed,
@@ -113,8 +113,8 @@ export const u64: Shape<bigint> = checked(
 );
 
 /**
- * Well-formed text, stored as bytes. The strings of msgpack are decoded leniently, so two different
- * ones could become equal.
+ * A well-formed string, stored as bytes. The msgpack string type is not used because it is decoded
+ * leniently, so two different strings could become equal.
  */
 export const text: Shape<string> = {
   write: (value: unknown) =>
@@ -127,9 +127,9 @@ export const text: Shape<string> = {
 };
 
 /**
- * Bytes, decoded as a copy: a small value must not keep a large buffer in memory. The copy is never
- * a `Buffer`. A `Uint8Array` of another realm is copied before encoding, because msgpack would take
- * it for an object.
+ * Bytes, decoded as a copy so that a small value does not keep a large buffer in memory. The copy
+ * is never a `Buffer`. A `Uint8Array` from another realm is copied before encoding, because msgpack
+ * would treat it as an object.
  */
 export const bytes: Shape<Uint8Array> = {
   write: (value: unknown) =>
@@ -142,8 +142,8 @@ export const bytes: Shape<Uint8Array> = {
 };
 
 /**
- * Bytes, decoded as a copy only if they are the smaller part of the buffer that they are in. For
- * long values in a buffer that nothing else will write to.
+ * Bytes, decoded as a copy only if they occupy less than half of their buffer. Use this shape for
+ * long values in a buffer that will not be modified.
  */
 export const longBytes: Shape<Uint8Array> = {
   write: bytes.write,
@@ -272,7 +272,7 @@ export function packedOnce<T extends object>(shape: Shape<T>): Shape<T> {
 /** An object without fields. */
 export const empty: Shape<object> = record({});
 
-/** A shape that encodes a value as it is, and applies the same check in both directions. */
+/** A shape that encodes a value unchanged, and applies the same check in both directions. */
 function checked<T>(fits: (raw: unknown) => raw is T, expected: string): Shape<T> {
   const check = (raw: unknown): T => (fits(raw) ? raw : fail(expected, raw));
   return { write: check, read: check };
@@ -292,8 +292,8 @@ function unpack(what: string, packed: Uint8Array): unknown {
 }
 
 /**
- * The message does not quote the input or the cause: replicas send it as a result, and all of them
- * must send the same.
+ * The message omits the input and the cause, because replicas return it as a result and all of them
+ * must return the same result.
  */
 function malformed(what: string, cause?: unknown): OracleError {
   return new OracleError("TSO_WRONG_FORMAT", `${what} is malformed`, { cause });

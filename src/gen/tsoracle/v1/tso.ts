@@ -12,14 +12,15 @@ export const protobufPackage = "tsoracle.v1";
 export const protobufFileName = "tsoracle/v1/tso.proto";
 
 /**
- * The public surface: timestamps, gapless sequences, leases.
+ * The public API: timestamps, gapless sequences and leases.
  *
- * Names and numbers here are a contract with clients in other languages and never change.
- * A timestamp is `physical_ms << 18 | logical`; an epoch is a 128-bit fencing number, ordered by (hi, lo).
+ * The names and field numbers in this file are a contract with clients in other languages, and
+ * never change. A timestamp is `physical_ms << 18 | logical`. An epoch is a 128-bit fencing number,
+ * ordered by (hi, lo).
  */
 
 export interface GetTsRequest {
-  /** 1..=262144 */
+  /** 1 to 262144. */
   count: number;
 }
 
@@ -41,7 +42,7 @@ export interface GetCurrentMaxSafeResponse {
 }
 
 export interface GetSeqRequest {
-  /** 1..=128 bytes of UTF-8 */
+  /** 1 to 128 bytes of UTF-8. */
   key: string;
   count: number;
 }
@@ -59,7 +60,7 @@ export interface SeqRequestEntry {
 }
 
 export interface GetSeqBatchRequest {
-  /** Keys must differ. */
+  /** The keys must be distinct. */
   entries: SeqRequestEntry[];
 }
 
@@ -70,14 +71,14 @@ export interface SeqGrantEntry {
 }
 
 export interface GetSeqBatchResponse {
-  /** In the order of the request. */
+  /** One grant for each entry, in request order. */
   grants: SeqGrantEntry[];
   epoch: EpochWire | undefined;
 }
 
 /** The value of the trailer `tsoracle-leader-hint-bin` on FAILED_PRECONDITION `not leader`. */
 export interface LeaderHint {
-  /** host:port, without a scheme */
+  /** The leader's endpoint, as host:port without a scheme. */
   leaderEndpoint?: string | undefined;
   leaderEpoch?: EpochWire | undefined;
 }
@@ -88,7 +89,7 @@ export interface EpochWire {
 }
 
 export interface AcquireLeaseRequest {
-  /** 1..=128 bytes */
+  /** 1 to 128 bytes. */
   holder: Buffer;
   holderEpoch: bigint;
   ttlMs: bigint;
@@ -96,7 +97,7 @@ export interface AcquireLeaseRequest {
 
 export interface AcquireLeaseResponse {
   leaseId: bigint;
-  /** physical milliseconds */
+  /** In physical milliseconds. */
   tsUpperBound: bigint;
   expiresAtMs: bigint;
   epoch: EpochWire | undefined;
@@ -1361,7 +1362,7 @@ export const TsoServiceDefinition = {
   name: "TsoService",
   fullName: "tsoracle.v1.TsoService",
   methods: {
-    /** A block of timestamps in one millisecond: [logical_start, logical_start + count). */
+    /** Allocates a block of timestamps within one millisecond: [logical_start, logical_start + count). */
     getTs: {
       name: "GetTs",
       requestType: GetTsRequest as typeof GetTsRequest,
@@ -1370,7 +1371,10 @@ export const TsoServiceDefinition = {
       responseStream: false,
       options: {},
     },
-    /** A bound that every timestamp granted after the reply is above. All zero where this node does not serve. */
+    /**
+     * Returns a bound that is below every timestamp granted after the response. All fields are zero
+     * if this node is not serving.
+     */
     getCurrentMaxSafe: {
       name: "GetCurrentMaxSafe",
       requestType: GetCurrentMaxSafeRequest as typeof GetCurrentMaxSafeRequest,
@@ -1379,7 +1383,10 @@ export const TsoServiceDefinition = {
       responseStream: false,
       options: {},
     },
-    /** The next block of one sequence: [start, start + count), nothing skipped, nothing twice. */
+    /**
+     * Allocates the next block of one sequence: [start, start + count). No value is skipped or
+     * granted twice.
+     */
     getSeq: {
       name: "GetSeq",
       requestType: GetSeqRequest as typeof GetSeqRequest,
@@ -1388,7 +1395,7 @@ export const TsoServiceDefinition = {
       responseStream: false,
       options: {},
     },
-    /** Blocks of several sequences, all or none. */
+    /** Allocates blocks from several sequences atomically. */
     getSeqBatch: {
       name: "GetSeqBatch",
       requestType: GetSeqBatchRequest as typeof GetSeqBatchRequest,
@@ -1397,7 +1404,7 @@ export const TsoServiceDefinition = {
       responseStream: false,
       options: {},
     },
-    /** The right to stamp records up to ts_upper_bound until the lease expires. */
+    /** Acquires the right to stamp records with times up to ts_upper_bound, until the lease expires. */
     acquireLease: {
       name: "AcquireLease",
       requestType: AcquireLeaseRequest as typeof AcquireLeaseRequest,
@@ -1414,7 +1421,7 @@ export const TsoServiceDefinition = {
       responseStream: false,
       options: {},
     },
-    /** Ends a lease at once. An unknown id is not an error. */
+    /** Releases a lease immediately. An unknown ID is not an error. */
     releaseLease: {
       name: "ReleaseLease",
       requestType: ReleaseLeaseRequest as typeof ReleaseLeaseRequest,
@@ -1423,7 +1430,10 @@ export const TsoServiceDefinition = {
       responseStream: false,
       options: {},
     },
-    /** The lowest bound that any live lease, or the window, is held to. All zero where this node does not serve. */
+    /**
+     * Returns the lowest bound of any live lease or of the timestamp window. All fields are zero if
+     * this node is not serving.
+     */
     getSafeFrontier: {
       name: "GetSafeFrontier",
       requestType: GetSafeFrontierRequest as typeof GetSafeFrontierRequest,

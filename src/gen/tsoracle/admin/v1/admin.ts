@@ -11,7 +11,7 @@ export const protobufPackage = "tsoracle.admin.v1";
 
 export const protobufFileName = "tsoracle/admin/v1/admin.proto";
 
-/** The members of a cluster, as tsoracle in Rust serves them on its port for administrators. */
+/** Cluster membership, compatible with the admin service of Rust tsoracle. */
 
 export const MemberRole = {
   MEMBER_ROLE_UNSPECIFIED: 0,
@@ -64,23 +64,23 @@ export namespace AdminErrorKind {
 export interface ListMembersRequest {
 }
 
-/** Addresses are HOST:PORT, and empty where the node that is asked does not know them. */
+/** Addresses are HOST:PORT, and are empty if the queried node does not know them. */
 export interface MemberEntry {
   id: bigint;
   role: MemberRole;
-  /** For the other nodes. */
+  /** The address for peer traffic. */
   raftAddr: string;
-  /** For clients. */
+  /** The address for clients. */
   serviceEndpoint: string;
-  /** For this service. Always empty: nodes do not tell each other. */
+  /** The address of this service. Always empty, because nodes do not exchange it. */
   adminEndpoint: string;
 }
 
 export interface MembershipView {
-  /** None until the cluster is formed. */
+  /** Empty until the cluster has formed. */
   members: MemberEntry[];
   hasLeader: boolean;
-  /** Counts only with has_leader. */
+  /** Valid only if has_leader is true. */
   leader: bigint;
 }
 
@@ -100,7 +100,7 @@ export interface RemoveNodeRequest {
 }
 
 export interface ActivateFormatRequest {
-  /** Up to 255. */
+  /** At most 255. */
   target: number;
 }
 
@@ -120,20 +120,20 @@ export interface MemberCapabilities {
   raftAddr: string;
   serviceEndpoint: string;
   adminEndpoint: string;
-  /** The versions count only with it. */
+  /** The version fields are valid only if this is true. */
   reachable: boolean;
   minReadableVersion: number;
   maxReadableVersion: number;
-  /** The highest version that a leader may write: every member reads it. */
+  /** The highest version that a leader may write, because every member can read it. */
   activeWriteVersion: number;
-  /** Why it is not reachable. */
+  /** The reason why the member is unreachable. */
   unreachableDetail: string;
 }
 
 export interface CapabilityReport {
   members: MemberCapabilities[];
   hasLeader: boolean;
-  /** Counts only with has_leader. */
+  /** Valid only if has_leader is true. */
   leader: bigint;
 }
 
@@ -919,7 +919,7 @@ export const MembershipAdminDefinition = {
       responseStream: false,
       options: {},
     },
-    /** These four change nothing: they answer UNSUPPORTED, and name the command that does it. */
+    /** The next four methods change nothing. They return UNSUPPORTED with the equivalent command. */
     addLearner: {
       name: "AddLearner",
       requestType: AddLearnerRequest as typeof AddLearnerRequest,
@@ -952,7 +952,7 @@ export const MembershipAdminDefinition = {
       responseStream: false,
       options: {},
     },
-    /** Which formats of the log each member reads, according to the node that is asked. */
+    /** Reports the log formats that each member supports, as known to the queried node. */
     reportCapabilities: {
       name: "ReportCapabilities",
       requestType: ReportCapabilitiesRequest as typeof ReportCapabilitiesRequest,

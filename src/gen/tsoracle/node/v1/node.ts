@@ -11,7 +11,10 @@ export const protobufPackage = "tsoracle.node.v1";
 
 export const protobufFileName = "tsoracle/node/v1/node.proto";
 
-/** What is this implementation's own: the state of a node, and the administration of sequences. */
+/**
+ * Extensions specific to this implementation: node status, sequence administration, claims,
+ * sessions and backups.
+ */
 
 export interface Epoch {
   hi: bigint;
@@ -35,25 +38,34 @@ export interface StatusResponse {
   sequences: number;
   leases: number;
   uptimeSeconds: number;
-  /** Why the node does not serve, or the last trouble it had. Empty if none. */
+  /** The reason why the node is not serving, or its most recent failure. Empty if there is none. */
   lastFault: string;
-  /** The node of the replicated log that decides for this server. Absent where it decides alone, or on a log that says nothing of itself. */
+  /**
+   * The status of this server's node in the replicated log. Absent if the server does not use a
+   * log, or if the log does not report its status.
+   */
   log:
     | LogStatus
     | undefined;
-  /** How many sequences may exist. Absent before the first leader has taken over. */
+  /** The maximum number of sequences. Absent until the first leader has taken over. */
   maxSequences?:
     | number
     | undefined;
-  /** Limits that this node was given but that are not in force yet, and why. Absent if none. */
+  /**
+   * The limits that are configured on this node but not yet in effect, and the reason. Absent if
+   * there are none.
+   */
   waitingLimits?:
     | string
     | undefined;
-  /** The store that keeps the state, where other machines run it. Absent if none, or before its members were asked. */
+  /**
+   * The status of the remote store that holds the state. Absent if there is none, or before its
+   * members were first checked.
+   */
   store:
     | StoreStatus
     | undefined;
-  /** How many claims are kept, and how many may be. Absent before the first one. */
+  /** The number of stored claims, and the maximum. Absent before the first claim. */
   claims?: number | undefined;
   maxClaims?: number | undefined;
 }
@@ -76,59 +88,59 @@ export namespace StatusResponse_Role {
   export type UNRECOGNIZED = typeof StatusResponse_Role.UNRECOGNIZED;
 }
 
-/** What this server has seen of its store. */
+/** The status of the store, as seen by this server. */
 export interface StoreStatus {
-  /** "etcd" */
+  /** The type of store, such as "etcd". */
   kind: string;
-  /** When the members were asked last, by this server's clock. */
+  /** When the members were last checked, by this server's clock. */
   askedAtMs: bigint;
   members: StoreMember[];
-  /** The most urgent first. */
+  /** Most urgent first. */
   warnings: StoreWarning[];
 }
 
 export interface StoreMember {
   endpoint: string;
-  /** Why it does not answer. Absent if it does. */
+  /** The reason why the member is unreachable. Absent if it is reachable. */
   problem?:
     | string
     | undefined;
-  /** The others are absent where it does not tell. */
+  /** This field and the following optional fields are absent if the member does not report them. */
   version?:
     | string
     | undefined;
-  /** Whether it leads the store's own cluster. */
+  /** Whether the member is the leader of the store's cluster. */
   leads?: boolean | undefined;
   sizeBytes?:
     | bigint
     | undefined;
-  /** The part of size_bytes that holds data. */
+  /** The part of size_bytes that contains data. */
   usedBytes?: bigint | undefined;
   quotaBytes?:
     | bigint
     | undefined;
-  /** Whether quota_bytes is only the default of its release. */
+  /** Whether quota_bytes is an assumed default, because the member does not report its quota. */
   isQuotaAssumed: boolean;
-  /** As the store names them: "NOSPACE". */
+  /** The active alarms, by the store's names for them, such as "NOSPACE". */
   alarms: string[];
 }
 
 export interface StoreWarning {
   severity: StoreWarning_Severity;
-  /** One word for the kind of trouble. */
+  /** A short identifier for the kind of problem. */
   about: string;
   problem: string;
   advice: string;
-  /** The endpoints of the members that have it, if it is not about all. */
+  /** The endpoints of the affected members. Empty if the warning concerns the entire store. */
   members: string[];
 }
 
 export const StoreWarning_Severity = {
   SEVERITY_UNSPECIFIED: 0,
-  /** SEVERITY_NOTE - Nothing is wrong, but something cannot be watched. */
+  /** SEVERITY_NOTE - Nothing is wrong, but something cannot be monitored. */
   SEVERITY_NOTE: 1,
   SEVERITY_WARNING: 2,
-  /** SEVERITY_URGENT - The store does not work, or will not soon. */
+  /** SEVERITY_URGENT - The store is not working or is about to fail. */
   SEVERITY_URGENT: 3,
   UNRECOGNIZED: -1,
 } as const;
@@ -143,41 +155,44 @@ export namespace StoreWarning_Severity {
   export type UNRECOGNIZED = typeof StoreWarning_Severity.UNRECOGNIZED;
 }
 
-/** Slots are those of the log, inclusive; 0 is before its first entry. */
+/** Log positions are inclusive slot numbers. Slot 0 precedes the first entry. */
 export interface LogStatus {
   node: number;
-  /** Absent before it belongs to one. */
+  /** Absent until the node belongs to a cluster. */
   clusterId?: string | undefined;
   role: LogStatus_Role;
-  /** That it leads, campaigns with or follows: `round.prio.node`. */
+  /** The ballot with which the node leads, campaigns or follows, as `round.prio.node`. */
   ballot?:
     | string
     | undefined;
-  /** The node that leads, where this one knows. */
+  /** The current leader, if this node knows it. */
   leader?:
     | number
     | undefined;
-  /** End of the log; what is durable on this disk; what this node knows to be decided; what it has applied. */
+  /**
+   * The last slot in the log, followed by the last slots that are durable on this node's disk,
+   * known to be decided, and applied.
+   */
   last: bigint;
   durableThrough: bigint;
   decidedThrough: bigint;
   appliedThrough: bigint;
-  /** The log begins after this slot; what came before is in a snapshot. */
+  /** The log starts after this slot. Earlier entries are covered by a snapshot. */
   compactedThrough: bigint;
   diskRoom: LogStatus_DiskRoom;
   members: LogMember[];
-  /** As this node sees them. */
+  /** The peers, as seen by this node. */
   peers: LogPeer[];
-  /** What keeps the cluster from being formed. */
+  /** The problems that prevent the cluster from forming. */
   problems: string[];
   work: SnapshotWork[];
-  /** Formats of entries that this node reads. Empty from earlier releases. */
+  /** The entry formats that this node supports. Earlier releases leave it empty. */
   formats: number[];
 }
 
 export const LogStatus_Role = {
   ROLE_UNSPECIFIED: 0,
-  /** ROLE_FORMING - Its cluster is being formed, or it begins with a snapshot. */
+  /** ROLE_FORMING - The cluster is forming, or the node is starting from a snapshot. */
   ROLE_FORMING: 1,
   ROLE_FOLLOWER: 2,
   ROLE_CANDIDATE: 3,
@@ -201,9 +216,9 @@ export namespace LogStatus_Role {
 export const LogStatus_DiskRoom = {
   DISK_ROOM_UNSPECIFIED: 0,
   DISK_ROOM_ENOUGH: 1,
-  /** DISK_ROOM_LOW - As a leader, it takes only small proposals. */
+  /** DISK_ROOM_LOW - As leader, the node accepts only small proposals. */
   DISK_ROOM_LOW: 2,
-  /** DISK_ROOM_NONE - It takes no entries. */
+  /** DISK_ROOM_NONE - The node accepts no entries. */
   DISK_ROOM_NONE: 3,
   UNRECOGNIZED: -1,
 } as const;
@@ -220,9 +235,9 @@ export namespace LogStatus_DiskRoom {
 
 export interface LogMember {
   node: number;
-  /** Learners get every entry, and are not counted. */
+  /** False for a learner, which receives every entry but does not count towards a quorum. */
   voter: boolean;
-  /** Where its peers find it, and where clients do. */
+  /** The member's peer address, followed by its client endpoint. */
   address: string;
   endpoint?: string | undefined;
 }
@@ -230,27 +245,30 @@ export interface LogMember {
 export interface LogPeer {
   node: number;
   connected: boolean;
-  /** Why it is not connected. */
+  /** The reason why the peer is not connected. */
   problem?:
     | string
     | undefined;
-  /** Decided entries that it did not know of when it last spoke. Absent before it has spoken. */
+  /**
+   * The number of decided entries that the peer was missing at its last message. Absent before its
+   * first message.
+   */
   lag?:
     | bigint
     | undefined;
-  /** Channels that its release does not have: nothing is proposed on them. */
+  /** The channels that the peer's release does not have. Nothing is proposed on them. */
   lacking: string[];
-  /** Formats of entries that it reads. Empty until it has said so. */
+  /** The entry formats that the peer supports. Empty until it has reported them. */
   formats: number[];
 }
 
-/** A snapshot on its way. */
+/** A snapshot operation in progress. */
 export interface SnapshotWork {
   type: SnapshotWork_Type;
   peer?: number | undefined;
   slot: bigint;
   bytes: bigint;
-  /** All of them. Absent while it is taken. */
+  /** The total size in bytes. Absent while the snapshot is being taken. */
   of?: bigint | undefined;
 }
 
@@ -294,9 +312,9 @@ export interface PeekSeqResponse {
 }
 
 export interface ListSeqsRequest {
-  /** 1..=1000; 0 means 100 */
+  /** 1 to 1000. 0 selects the default of 100. */
   pageSize: number;
-  /** Empty for the first page, then `next_page_token` of the page before. */
+  /** Empty for the first page; otherwise the `next_page_token` of the previous page. */
   pageToken: string;
 }
 
@@ -308,21 +326,24 @@ export interface ListSeqsResponse {
 }
 
 export interface CopyStateRequest {
-  /** Chosen at random by the caller. */
+  /** A random ID for the copy, chosen by the caller. */
   copy: bigint;
-  /** From 0, which begins the copy. The part that was read last can be read again. */
+  /** The part number. Part 0 starts the copy. The most recently read part can be read again. */
   part: number;
 }
 
-/** All parts of a copy have the same values in the fields from `at_ms` on. */
+/** `at_ms` and all later fields are the same in every part of a copy. */
 export interface CopyStateResponse {
   /** The next chunks of a snapshot of the oracle. */
   chunks: Buffer[];
-  /** Whether no part follows. */
+  /** Whether this is the last part. */
   isLast: boolean;
-  /** By this server's clock. */
+  /** The time of the copy, by this server's clock. */
   atMs: bigint;
-  /** The last entry of the log that the copy contains, and the log's cluster. Absent where the server decides alone. */
+  /**
+   * The last log entry that the copy includes, and the log's cluster. Absent if the server does not
+   * use a replicated log.
+   */
   entry?: bigint | undefined;
   clusterId?: string | undefined;
   highWaterMs: bigint;
@@ -331,33 +352,42 @@ export interface CopyStateResponse {
 }
 
 export interface ClaimSeqRequest {
-  /** 1..=1024 */
+  /** 1 to 1024 requests. */
   requests: ClaimedBlocks[];
 }
 
-/** Granted all or none. */
+/** The blocks of one request, which are granted atomically. */
 export interface ClaimedBlocks {
-  /** Each key once. */
+  /** The keys must be distinct. */
   blocks: SeqBlock[];
-  /** The application's own text, 1 to 256 bytes. Every request with it gets the same values. */
+  /**
+   * An idempotency key of 1 to 256 bytes, chosen by the application. Every request with the same
+   * claim receives the same values.
+   */
   claim: string;
-  /** A time at which nobody had asked with this claim yet, ms since 1970. Needed where claims are forgotten. */
+  /**
+   * A time before this claim was first used, in ms since 1970. Required if the servers expire
+   * claims.
+   */
   sinceMs?:
     | bigint
     | undefined;
-  /** Instead of a claim. */
+  /** Set instead of a claim. */
   session: SessionRequest | undefined;
 }
 
-/** Identifies a request of a session: each copy gets the same answer. */
+/** Identifies a request in a session. Every retry receives the same answer. */
 export interface SessionRequest {
   id: bigint;
   /**
-   * Each request has one above those before it. Begin at a random number below 2^52: after a recovery, another client
-   * may have the same session.
+   * Must increase with each request. Start at a random number below 2^52, because after a recovery
+   * another client may have the same session ID.
    */
   serial: bigint;
-  /** All requests through this serial were answered, or are never sent again: their answers can be forgotten. */
+  /**
+   * All requests through this serial were answered or will never be retried, so their answers can
+   * be dropped.
+   */
   done: bigint;
 }
 
@@ -383,7 +413,7 @@ export interface SeqBlock {
 }
 
 export interface ClaimSeqResponse {
-  /** One for each request, in order. */
+  /** One answer for each request, in order. */
   answers: ClaimedAnswer[];
   epoch: Epoch | undefined;
 }
@@ -391,9 +421,9 @@ export interface ClaimSeqResponse {
 export interface ClaimedAnswer {
   /** The first value of each block, in order. Empty if refused. */
   starts: bigint[];
-  /** Whether an earlier request with this claim was granted them. */
+  /** Whether the blocks were granted to an earlier request with this claim. */
   wasKnown: boolean;
-  /** Why nothing was granted, as a gRPC status. Absent if granted. */
+  /** The reason for the refusal, as a gRPC status. Absent if the blocks were granted. */
   refusal: ClaimRefusal | undefined;
 }
 
@@ -404,13 +434,13 @@ export interface ClaimRefusal {
 
 export interface ListClaimsRequest {
   key: string;
-  /** Only the claim that has this value. */
+  /** If set, only the claim whose block contains this value is returned. */
   number?:
     | bigint
     | undefined;
-  /** 1..=1000; 0 means 100 */
+  /** 1 to 1000. 0 selects the default of 100. */
   pageSize: number;
-  /** Empty for the first page, then `next_page_token` of the page before. */
+  /** Empty for the first page; otherwise the `next_page_token` of the previous page. */
   pageToken: string;
 }
 
@@ -421,14 +451,14 @@ export interface ListClaimsResponse {
   epoch: Epoch | undefined;
 }
 
-/** The values [first, first + count). */
+/** A claim and its values, [first, first + count). */
 export interface Claim {
   claim: string;
   first: bigint;
   count: number;
 }
 
-/** Everything in [first, next) was granted, once. */
+/** Every value in [first, next) was granted exactly once. */
 export interface Sequence {
   key: string;
   first: bigint;
@@ -3184,7 +3214,7 @@ export const NodeServiceDefinition = {
   name: "NodeService",
   fullName: "tsoracle.node.v1.NodeService",
   methods: {
-    /** Answers on every node, serving or not. */
+    /** Returns the node's status. Available on every node, whether or not it is serving. */
     status: {
       name: "Status",
       requestType: StatusRequest as typeof StatusRequest,
@@ -3193,7 +3223,10 @@ export const NodeServiceDefinition = {
       responseStream: false,
       options: {},
     },
-    /** Sets a sequence's first value, before its first grant. FAILED_PRECONDITION once something was granted. */
+    /**
+     * Sets the first value of a sequence. Fails with FAILED_PRECONDITION if the sequence has already
+     * granted a value.
+     */
     initSeq: {
       name: "InitSeq",
       requestType: InitSeqRequest as typeof InitSeqRequest,
@@ -3202,7 +3235,10 @@ export const NodeServiceDefinition = {
       responseStream: false,
       options: {},
     },
-    /** What a sequence will give next, without taking it. NOT_FOUND where the key was never used. */
+    /**
+     * Returns the next value of a sequence without allocating it. Fails with NOT_FOUND if the key was
+     * never used.
+     */
     peekSeq: {
       name: "PeekSeq",
       requestType: PeekSeqRequest as typeof PeekSeqRequest,
@@ -3211,7 +3247,7 @@ export const NodeServiceDefinition = {
       responseStream: false,
       options: {},
     },
-    /** The sequences in the order of their keys' bytes, a page at a time. */
+    /** Lists the sequences in pages, sorted by the bytes of their keys. */
     listSeqs: {
       name: "ListSeqs",
       requestType: ListSeqsRequest as typeof ListSeqsRequest,
@@ -3221,8 +3257,9 @@ export const NodeServiceDefinition = {
       options: {},
     },
     /**
-     * Blocks for many independent requests, each with an outcome of its own. A request is granted once, even if it is sent
-     * again or the leader changes: its claim identifies it. UNIMPLEMENTED where no claims can be kept: nothing was done.
+     * Allocates blocks for several independent requests, each with a separate outcome. A request is
+     * identified by its claim and is granted only once, even if it is retried or the leader changes.
+     * Fails with UNIMPLEMENTED, without any effect, if the server cannot store claims.
      */
     claimSeq: {
       name: "ClaimSeq",
@@ -3233,9 +3270,9 @@ export const NodeServiceDefinition = {
       options: {},
     },
     /**
-     * Begins a session, in which a client library can send requests again that have no claim of the application's. It ends
-     * two hours after its last request, or earlier if the leader needs room for others. UNIMPLEMENTED and
-     * RESOURCE_EXHAUSTED: no session is available.
+     * Opens a session, which lets a client library safely retry requests that have no application
+     * claim. A session expires two hours after its last request, or earlier if the leader evicts it
+     * to make room. UNIMPLEMENTED and RESOURCE_EXHAUSTED mean that no session is available.
      */
     openSession: {
       name: "OpenSession",
@@ -3245,7 +3282,7 @@ export const NodeServiceDefinition = {
       responseStream: false,
       options: {},
     },
-    /** Ends a session at once. Its requests get no answers any more. */
+    /** Closes a session immediately. Its requests can no longer be retried. */
     closeSession: {
       name: "CloseSession",
       requestType: CloseSessionRequest as typeof CloseSessionRequest,
@@ -3254,7 +3291,7 @@ export const NodeServiceDefinition = {
       responseStream: false,
       options: {},
     },
-    /** Which values of a sequence were taken with which claims, in the order of the claims' bytes, a page at a time. */
+    /** Lists the claims of a sequence and their values in pages, sorted by the bytes of the claims. */
     listClaims: {
       name: "ListClaims",
       requestType: ListClaimsRequest as typeof ListClaimsRequest,
@@ -3264,8 +3301,9 @@ export const NodeServiceDefinition = {
       options: {},
     },
     /**
-     * A copy of the whole state as of one entry, a part at a time, for backups. A node makes one copy at a time, and
-     * keeps it for 10 s after the last request. NOT_FOUND where it has no such copy: begin another one.
+     * Reads a consistent copy of the entire state in parts, for backups. A node serves one copy at a
+     * time, and retains it for 10 s after the last request. Fails with NOT_FOUND if the node does not
+     * have the copy; start a new copy in that case.
      */
     copyState: {
       name: "CopyState",

@@ -12,10 +12,12 @@ export const protobufPackage = "tsoracle.paxos.v1";
 export const protobufFileName = "tsoracle/paxos/v1/peer.proto";
 
 /**
- * What the nodes of one cluster say to each other. Private to this implementation: all nodes of a cluster run releases that speak the same version of it.
+ * The protocol between the nodes of a cluster. It is private to this implementation, and all nodes
+ * of a cluster must use the same protocol version.
  *
- * Each node dials each other node, once for each lane, and what it says goes on the streams that it dialled. The other direction of such a stream carries what
- * keeps it alive: who is there, what arrived, and the end.
+ * Each node dials every other node once per lane, and sends its messages on the streams that it
+ * dialled. The reverse direction of a stream carries only the handshake response, acknowledgements
+ * and the goodbye.
  */
 
 export const Lane = { LANE_UNSPECIFIED: 0, LANE_CONTROL: 1, LANE_BULK: 2, LANE_TRANSFER: 3, UNRECOGNIZED: -1 } as const;
@@ -61,12 +63,15 @@ export interface ConnectRequest {
   messages?:
     | Messages
     | undefined;
-  /** What nodes say to each other while they form a cluster. */
+  /** A message that nodes exchange while they form a cluster. */
   forming?: Buffer | undefined;
   bye?:
     | Bye
     | undefined;
-  /** Instead of a hello: one question of a process that is no member, for one answer. */
+  /**
+   * Sent instead of a Hello by a process that is not a member: a single request that receives a
+   * single response.
+   */
   question?: Buffer | undefined;
 }
 
@@ -78,53 +83,63 @@ export interface ConnectResponse {
   answer?: Buffer | undefined;
 }
 
-/** Who a process is. */
+/** The identity of a process. */
 export interface Claim {
   node: number;
-  /** Of its disk: 32 hex digits. */
+  /** The ID of the process's disk, as 32 hex digits. */
   storageId: string;
-  /** Counts the processes on its disk. */
+  /** The number of processes that have started on this disk. */
   boot: bigint;
-  /** Drawn at random by each process. */
+  /** A random value that each process generates. */
   nonce: bigint;
-  /** 32 hex digits; empty while it belongs to no cluster. */
+  /** 32 hex digits. Empty until the node belongs to a cluster. */
   clusterId: string;
-  /** Of its state machine: 256 names at most, of 1 to 64 characters. Empty where it has none. */
+  /**
+   * The channels of the node's state machine: at most 256 names of 1 to 64 characters. Empty if it
+   * has none.
+   */
   channels: string[];
-  /** Formats of the log and of snapshots that it reads. Empty: only format 1. */
+  /** The log and snapshot formats that the node supports. Empty means format 1 only. */
   formats: number[];
-  /** HOST:PORT where the other nodes reach it. Empty: only their lists of members say so. */
+  /** The node's peer address, as HOST:PORT. If empty, peers use the address in their member lists. */
   address: string;
-  /** HOST:PORT where clients reach it. Empty where it did not say. */
+  /** The node's client endpoint, as HOST:PORT. Empty if the node did not report one. */
   endpoint: string;
-  /** The clusters that its cluster was recovered from, the latest first: 64 ids at most. Empty from older releases. */
+  /**
+   * The IDs of the clusters from which this cluster was recovered, newest first, at most 64. Older
+   * releases leave it empty.
+   */
   predecessors: string[];
 }
 
 export interface Hello {
-  /** Of this protocol. Raised with every change that an older release would misread. */
+  /** The protocol version. It increases with every change that an older release would misinterpret. */
   version: number;
   claim:
     | Claim
     | undefined;
-  /** The node that the sender looks for at this address. */
+  /** The node that the sender expects at this address. */
   toNode: number;
   lane: Lane;
 }
 
-/** Messages in order, as many as fit into one frame. */
+/** As many messages as fit in one frame, in order. */
 export interface Messages {
   parts: Buffer[];
-  /** The last part goes on in the first part of the next frame. */
+  /** Whether the last part continues in the first part of the next frame. */
   unfinished: boolean;
   /**
-   * Of each message that ends in this frame, in order: the CRC-32 of its bytes. If it has more than 32,768, only of the first and last 16,384: between them are
-   * records and pieces of snapshots, which have checksums of their own. Empty from older releases.
+   * The CRC-32 of each message that ends in this frame, in order. For a message of more than 32,768
+   * bytes, it covers only the first and last 16,384 bytes; the bytes in between are records and
+   * snapshot chunks, which have separate checksums. Older releases leave it empty.
    */
   checksums: number[];
 }
 
-/** The stream ends because it was meant to end: whoever says so lives, or ends in good order. */
+/**
+ * Announces an intentional close of the stream: the sender is still running, or is shutting down
+ * gracefully.
+ */
 export interface Bye {
 }
 
@@ -135,15 +150,18 @@ export interface Welcome {
 
 export interface Refusal {
   fault: Fault;
-  /** A sentence that names both sides. */
+  /** A description that identifies both sides. */
   detail: string;
-  /** Of the process that refuses, if its cluster was recovered from that of the refused one. */
+  /**
+   * The identity of the refusing process, if its cluster was recovered from the cluster of the
+   * refused process.
+   */
   successor: Claim | undefined;
 }
 
-/** On the control lane: proof that the other side still reads. */
+/** An acknowledgement on the control lane, which proves that the receiver is still reading. */
 export interface Heard {
-  /** Of this stream, after the hello. */
+  /** The number of frames received on this stream after the Hello. */
   frames: bigint;
 }
 
@@ -878,7 +896,7 @@ export const PeerServiceDefinition = {
   name: "PeerService",
   fullName: "tsoracle.paxos.v1.PeerService",
   methods: {
-    /** A lane. Its first request is a hello, and so its first response is a welcome or a refusal. */
+    /** Opens a lane. The first request is a Hello, and the first response is a Welcome or a Refusal. */
     connect: {
       name: "Connect",
       requestType: ConnectRequest as typeof ConnectRequest,

@@ -77,7 +77,8 @@ export const MARKS = {
   "self-ack-last-to-arrive": "the leader's own disk completes the quorum (D1)",
   "quorum-without-leader-disk": "an entry is decided before the leader's own disk has it (D1, W3)",
   "outcome-dropped-by-origin": "another entry is decided in the slot of a proposal (D4)",
-  "leader-removed": "a leader decides a configuration in which it is not a voter, and steps down (M4)",
+  "leader-removed":
+    "a leader decides a configuration in which it is not a voter, and steps down (M4)",
   "peer-added": "a leader begins to send to a member that a configuration has added (M4)",
   "peer-removed": "a leader notifies a removed member that its removal is decided (M4)",
   "proposal-held": "a proposal waits until a configuration is decided (M3)",
@@ -93,7 +94,8 @@ export const MARKS = {
   "read-at-follower": "a follower forwards a read to its leader (R4)",
   "read-failed-stepdown": "a read fails because its leader steps down (Q2)",
 
-  "identity-drop": "a message is dropped because its sender is not a member or has a different disk (I1)",
+  "identity-drop":
+    "a message is dropped because its sender is not a member or has a different disk (I1)",
   "duplicate-process": "two processes use copies of one disk (I2)",
   "reversion-fence": "a node learns that its disk was rolled back (I3)",
 } as const;

@@ -164,9 +164,13 @@ export class Journal {
     invariant(!this.#busy, "one frame is written at a time");
     const firstSegment = options.firstSegment ?? this.#firstSegment;
     const newestSegment = options.roll === true ? segment.number + 1 : segment.number;
-    invariant(firstSegment >= this.#firstSegment, "the oldest needed segment number never decreases", {
-      firstSegment,
-    });
+    invariant(
+      firstSegment >= this.#firstSegment,
+      "the oldest needed segment number never decreases",
+      {
+        firstSegment,
+      },
+    );
     invariant(firstSegment <= newestSegment, "the newest segment is always needed", {
       firstSegment,
       newestSegment,

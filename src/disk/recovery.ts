@@ -193,7 +193,11 @@ async function readSegment(
     successor === undefined ||
     (successor.prevSeq === expected.seq - 1 && successor.prevBodyCrc === expected.prevBodyCrc);
   if (!continues) {
-    throw damaged(path, at, `segment ${segmentName(number + 1)} does not continue this segment's history`);
+    throw damaged(
+      path,
+      at,
+      `segment ${segmentName(number + 1)} does not continue this segment's history`,
+    );
   }
   return { path, header, frames, torn };
 }
@@ -265,14 +269,19 @@ async function readHeader(disk: Disk, directory: string, number: number): Promis
 
 function checkHeader(path: string, number: number, bytes: Uint8Array): SegmentHeader {
   const header = decodeSegmentHeader(bytes);
-  if (header === undefined) throw damaged(path, 0, "the segment header is damaged, or the file is not a segment");
+  if (header === undefined)
+    throw damaged(path, 0, "the segment header is damaged, or the file is not a segment");
   if ("newerFormat" in header)
     throw new OracleError(
       "TSO_WRONG_FORMAT",
       `${path} has format ${header.newerFormat}, but this release reads only up to format 1`,
     );
   if (header.number !== number)
-    throw damaged(path, 0, `the file contains segment ${header.number}, which does not match its name`);
+    throw damaged(
+      path,
+      0,
+      `the file contains segment ${header.number}, which does not match its name`,
+    );
   return header;
 }
 

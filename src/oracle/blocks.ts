@@ -61,7 +61,10 @@ export function takeBlocks(...blocks: readonly TakenBlock[]): Uint8Array {
 
 function claimRequest({ key, count, claim, since }: TakenBlock): ClaimRequest {
   if (claim === undefined)
-    throw new OracleError("TSO_INVALID_ARGUMENT", "either every block or no block must have a claim");
+    throw new OracleError(
+      "TSO_INVALID_ARGUMENT",
+      "either every block or no block must have a claim",
+    );
   return {
     type: "claim",
     blocks: [{ key, count }],

@@ -34,10 +34,7 @@ function write(out: PiecesWriter, value: unknown): void {
     writeHead(out, value.length, BYTES);
     return out.bytes(value);
   }
-  invariant(
-    Array.isArray(value),
-    "a shape writes only lists, integers, bytes, booleans and null",
-  );
+  invariant(Array.isArray(value), "a shape writes only lists, integers, bytes, booleans and null");
   writeHead(out, value.length, LIST);
   for (const item of value) write(out, item);
 }

@@ -97,17 +97,25 @@ export class FileStore implements FencedStore {
   }
 
   async open(epoch: Epoch): Promise<HandedOver> {
-    invariant(epoch === this.#epoch, "the epoch is the one that began when the directory was opened", {
-      epoch,
-    });
+    invariant(
+      epoch === this.#epoch,
+      "the epoch is the one that began when the directory was opened",
+      {
+        epoch,
+      },
+    );
     if (this.#journal.failure !== undefined) throw this.#journal.failure;
     return new HandedOver(this.#tables);
   }
 
   async commit(changes: readonly OracleChange[], epoch: Epoch): Promise<"committed" | "fenced"> {
-    invariant(epoch === this.#epoch, "the epoch is the one that began when the directory was opened", {
-      epoch,
-    });
+    invariant(
+      epoch === this.#epoch,
+      "the epoch is the one that began when the directory was opened",
+      {
+        epoch,
+      },
+    );
     const frame = encodable(() => frameOf(this.#parts.image, changes));
     const bytes = frame.ops.reduce((sum, op) => sum + op.length, 0);
     this.#isBaseDue ||= this.#journal.wouldRoll(bytes) && this.#isMostlyOutdated();

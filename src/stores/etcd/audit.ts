@@ -126,19 +126,24 @@ export class Audit {
     const isRising = reigns.every(
       (each, at) => at === 0 || each < (reigns[at - 1] ?? 0n) || (at === 1 && each === reign),
     );
-    if (!isRising)
-      this.#fault(`the epochs are out of order: ${reigns.join(", ")} (newest first)`);
+    if (!isRising) this.#fault(`the epochs are out of order: ${reigns.join(", ")} (newest first)`);
   }
 
   #checkState(tables: OracleTables, reign: bigint): void {
     if (tables.fence > reign)
-      this.#fault(`the state was written in epoch ${tables.fence}, but the head has epoch ${reign}`);
+      this.#fault(
+        `the state was written in epoch ${tables.fence}, but the head has epoch ${reign}`,
+      );
     for (const [key, { first, next }] of tables.sequences())
       if (next < first)
-        this.#fault(`sequence ${JSON.stringify(key)} started at ${first}, but its next value is ${next}`);
+        this.#fault(
+          `sequence ${JSON.stringify(key)} started at ${first}, but its next value is ${next}`,
+        );
     for (const { id, bound } of tables.leases())
       if (bound > tables.highWater)
-        this.#fault(`lease ${id} has the bound ${bound}, which is above the high water ${tables.highWater}`);
+        this.#fault(
+          `lease ${id} has the bound ${bound}, which is above the high water ${tables.highWater}`,
+        );
     for (const { key, name, first, count } of tables.claims.claims()) {
       const [end, next] = [first + BigInt(count), tables.sequence(key)?.next ?? 0n];
       if (end > next)

@@ -72,7 +72,10 @@ export async function importInto(
     for (const commit of commits) {
       const committed = await chain.commit(commit, held);
       if (committed === "fenced")
-        throw new OracleError("TSO_FENCED", "another import or a server started during this import");
+        throw new OracleError(
+          "TSO_FENCED",
+          "another import or a server started during this import",
+        );
       if (committed !== "committed") throw new Error(committed.notApplied);
     }
     await release(place, held);

@@ -39,7 +39,7 @@ export function mustHave(
   if (missing !== undefined)
     throw new OracleError(
       "TSO_INVALID_OPTION",
-      `${name} must be ${what}, but is ${kindOf(value)} without ${missing}()`,
+      `${name} is ${kindOf(value)} without ${missing}(), and must be ${what}`,
     );
 }
 

@@ -274,7 +274,7 @@ function checkHeader(path: string, number: number, bytes: Uint8Array): SegmentHe
   if ("newerFormat" in header)
     throw new OracleError(
       "TSO_WRONG_FORMAT",
-      `${path} has format ${header.newerFormat}, but this release reads only up to format 1`,
+      `${path} has format ${header.newerFormat}, and this release reads up to 1`,
     );
   if (header.number !== number)
     throw damaged(

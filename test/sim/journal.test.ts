@@ -148,7 +148,7 @@ describe("a journal", () => {
     const journal = await makeJournal(new FaultyDisk());
     await journal.append(contentOf(2), { roll: true, firstSegment: 2 });
     await expect(journal.append(contentOf(3), { firstSegment: 1 })).rejects.toThrow(
-      /the oldest needed segment never goes back/,
+      /the oldest needed segment number never decreases/,
     );
     await expect(journal.append(contentOf(3), { firstSegment: 3 })).rejects.toThrow(
       /the newest segment is always needed/,
@@ -204,7 +204,7 @@ describe("a journal", () => {
     expect(await hasJournal({ disk, directory: DIRECTORY })).toBe(false);
     expect(await refusalOf(reopen(disk))).toMatchObject({
       code: "TSO_WRONG_FORMAT",
-      message: expect.stringContaining("holds no journal"),
+      message: expect.stringContaining("contains no journal"),
     });
     const journal = await makeJournal(disk);
     await journal.close();

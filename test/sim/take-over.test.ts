@@ -80,7 +80,7 @@ async function grantOurs(
   try {
     driver = await fileDriver({ directory: DIRECTORY, disk });
   } catch (error) {
-    expect(String(error)).toContain("has the data of a server of the original tsoracle");
+    expect(String(error)).toContain("contains the data of a Rust tsoracle server");
     return undefined;
   }
   await driver.leadership()[Symbol.asyncIterator]().next();

@@ -115,7 +115,7 @@ describe.runIf(process.platform === "linux")("the lock in a directory", () => {
     const socket = await LockSocket.publish({ path, place, boot: "abcdef" });
     expect(socket.name).toBeUndefined();
     expect(socket.warnings).toEqual([
-      expect.stringMatching(/^no socket can be used in .*\(E[A-Z]+\)/),
+      expect.stringMatching(/^cannot use a lock socket in .*\(E[A-Z]+\)/),
     ]);
     await socket.release();
   });
@@ -173,7 +173,7 @@ describe.runIf(hasNamespaces)("of two servers in network namespaces of their own
       await first.leading();
       expect(await processes.run(args, { wrapper: ELSEWHERE })).toMatchObject({
         code: 1,
-        stderr: expect.stringContaining("by another process, perhaps in another container"),
+        stderr: expect.stringContaining("by another process, possibly in another container"),
       });
       await first.kill();
       const next = processes.start(args, { wrapper: ELSEWHERE });

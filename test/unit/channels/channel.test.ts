@@ -246,11 +246,11 @@ describe("a compound entry", () => {
 describe("invalid arguments are refused before anything is encoded, and take no room", () => {
   const command = encodeUtf8("a");
   test.each<readonly [string, Parameters<ReturnType<typeof channel>["proposeTogether"]>, string]>([
-    ["a text for a command", [[], "a" as never], "the one for orders is a String"],
+    ["a text for a command", [[], "a" as never], "the command for orders is a String"],
     [
       "nothing for an earlier command",
       [[{ channel: "oracle", command: undefined as never }], command],
-      "the one for oracle is undefined",
+      "the command for oracle is undefined",
     ],
     [
       "a name that no machine can have: every node would stop at it",
@@ -260,7 +260,7 @@ describe("invalid arguments are refused before anything is encoded, and take no 
     [
       "17 parts",
       [Array(16).fill({ channel: "oracle", command }), command],
-      "an entry has 17 parts, and the limit is 16",
+      "an entry has 17 parts, but the limit is 16",
     ],
   ])("%s", async (_, proposal, message) => {
     const log = new ScriptedLog();

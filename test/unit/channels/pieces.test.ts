@@ -28,7 +28,7 @@ test.each<readonly [message: string, make: () => unknown]>([
     () => Reflect.apply(channel, undefined, [Promise.resolve(log), "ledger"]),
   ],
   [
-    "log is undefined without propose(), and must be a ReplicatedLog: channel(",
+    "log is undefined without propose(), and must be a ReplicatedLog (for a shared log, use channel(",
     () => Reflect.apply(logDriver, undefined, [{ machine }]),
   ],
   [

@@ -62,17 +62,17 @@ property(
 test("a chunk that is too long is refused, and the error names its length and the limit", () => {
   expect(chunkHead(new Uint8Array(CHUNK_BYTES_MAX))).toHaveLength(8);
   expect(() => chunkHead(new Uint8Array(CHUNK_BYTES_MAX + 1))).toThrow(
-    `TSO_INVALID_ARGUMENT: a chunk of the state machine's snapshot has ${CHUNK_BYTES_MAX + 1} bytes, and may have ${CHUNK_BYTES_MAX}`,
+    `TSO_INVALID_ARGUMENT: a chunk of the state machine's snapshot has ${CHUNK_BYTES_MAX + 1} bytes, but the limit is ${CHUNK_BYTES_MAX}`,
   );
 });
 
 test("another kind of file is refused, and so is a later format", () => {
   expect(() => read(new TextEncoder().encode("something else"), [100])).toThrow(
-    "TSO_WRONG_FORMAT: not a snapshot: it does not begin like one",
+    "TSO_WRONG_FORMAT: not a snapshot: it does not start with the snapshot magic",
   );
   const later = bytesOf([]);
   later[6] = 9;
   expect(() => read(later, [100])).toThrow(
-    "TSO_WRONG_FORMAT: not a snapshot: it has format 9, and this release reads 1",
+    "TSO_WRONG_FORMAT: not a snapshot: it has format 9, but this release reads only format 1",
   );
 });

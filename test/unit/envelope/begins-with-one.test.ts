@@ -12,7 +12,7 @@ const at = (slot: number): AppliedAt => ({ slot: slot as Slot, epoch: epoch(1n),
 test("a log that began without an envelope stops a node with one, so that no state is lost", () => {
   const app = new ListMachine();
   expect(() => envelope({ app }).apply(encodeUtf8("of the time before"), at(2))).toThrow(
-    /TSO_WRONG_FORMAT: entry 2 is not an envelope's entry, and there is none before it: either the log was started by a machine without an envelope/,
+    /TSO_WRONG_FORMAT: entry 2 is not an envelope entry, and no envelope entry precedes it: either the log was started by a machine without an envelope/,
   );
 });
 

@@ -61,7 +61,7 @@ property(
     const met = whatComesOf(here.whole, bytes);
     expect(met).toEqual(whatComesOf(there.whole, bytes));
     expect(met).toMatch(
-      /an entry of an envelope (is malformed|has format)|is not an envelope's entry, and there is none before it/,
+      /an entry of an envelope (is malformed|has format)|is not an envelope entry, and no envelope entry precedes it/,
     );
     expect(here.sums()).toEqual(before);
   }),

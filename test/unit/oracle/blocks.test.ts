@@ -191,7 +191,7 @@ describe("with a claim", () => {
       { key: "line", count: 1, since: 5 },
     ])
       expect(() => takeBlocks(page("one"), other)).toThrow(
-        "TSO_INVALID_ARGUMENT: takeBlocks({ key, count }): either all blocks have a claim, or none",
+        "TSO_INVALID_ARGUMENT: takeBlocks({ key, count }): either every block or no block must have a claim",
       );
   });
 });

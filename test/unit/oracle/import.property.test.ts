@@ -168,13 +168,13 @@ describe("states that contradict each other are refused, and nothing is changed"
       "a sequence of another beginning",
       [sequence("a", 1n, 5n)],
       [sequence("a", 3n, 9n)],
-      'sequence "a" began with 1 here and with 3 in the imported state',
+      'sequence "a" started at 1 here but at 3 in the imported state',
     ],
     [
       "a lease of another holder",
       [lease()],
       [lease({ holder: Uint8Array.of(2) })],
-      "lease 7 has another holder here than in the imported state",
+      "lease 7 has a different holder in the imported state",
     ],
     [
       "another lease of the same holder",

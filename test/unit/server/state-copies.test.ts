@@ -92,7 +92,7 @@ test("a file is not finished if the server sent something else than it had annou
     (async () => {
       for await (const _ of pieces);
     })(),
-  ).rejects.toThrow("its contents differ from what its head lists");
+  ).rejects.toThrow("its contents do not match its header");
 });
 
 test("a copy is kept while a part of it is made, however long that takes", async () => {

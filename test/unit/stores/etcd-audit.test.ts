@@ -109,36 +109,42 @@ test.each<readonly [string, Readonly<Record<string, Found | undefined>>]>([
   ["/o/seq/x cannot be read: a value in etcd", { "seq/x": { value: new Uint8Array([1, 2]) } }],
   ["/o/notes cannot be read", { notes: { value: Buffer.from("hello") } }],
   [
-    "/o/lease/901 holds something else than its name",
+    "the value of /o/lease/901 does not match its key",
     { "lease/901": { value: encodeItem({ type: "lease", lease: LEASE }) } },
   ],
   [
-    "/o/seq/x was written at revision 101, after the last commit, which was at 100",
+    "/o/seq/x was written at revision 101, after the last commit at revision 100",
     { "seq/x": { value: sequence("x", 1n, 9n), modRevision: 101n } },
   ],
-  ["/o/head is missing, although there is /o/seq/x", { head: undefined }],
+  ["/o/head is missing, although /o/seq/x exists", { head: undefined }],
   ["/o/fence is missing", { fence: undefined }],
   [
-    "/o/leader is of epoch 7, and the fence is of epoch 8",
+    "/o/leader has epoch 7, but the fence has epoch 8",
     { fence: { value: fenceCodec.encode({ reign: 8n, instance: "b" }) } },
   ],
-  ["/o/leader is bound to no lease", { leader: { value: SOUND["leader"]?.value ?? Buffer.of() } }],
-  ["the epochs do not follow each other: 7, 8, 6, 4", { head: head({ reign: 8n }) }],
   [
-    "the epochs do not follow each other: 7, 7, 7",
-    { head: head({ ended: [{ reign: 7n, commit: 1 }] }) },
+    "/o/leader is not attached to a lease",
+    { leader: { value: SOUND["leader"]?.value ?? Buffer.of() } },
   ],
+  ["the epochs are out of order: 7, 8, 6, 4", { head: head({ reign: 8n }) }],
+  ["the epochs are out of order: 7, 7, 7", { head: head({ ended: [{ reign: 7n, commit: 1 }] }) }],
   [
-    "a server of epoch 9 has written, but the head is of 7",
+    "the state was written in epoch 9, but the head has epoch 7",
     { head: head({ changes: [...HEAD.changes, { type: "fence", fence: 9n as never }] }) },
   ],
-  ['sequence "x" began with 9, and is at 1', { "seq/x": { value: sequence("x", 9n, 1n) } }],
-  ['claim "order" has 8 to 9 of "x", which is at 9', { "claim/01/1:x/order": claim("x", "order") }],
   [
-    "/o/claim/01/1:x/order/2 holds something else than its name says",
+    'sequence "x" started at 9, but its next value is 1',
+    { "seq/x": { value: sequence("x", 9n, 1n) } },
+  ],
+  [
+    'claim "order" has values 8 to 9 of sequence "x", but the next value of that sequence is 9',
+    { "claim/01/1:x/order": claim("x", "order") },
+  ],
+  [
+    "the value of /o/claim/01/1:x/order/2 does not match its key",
     { "claim/01/1:x/order/2": { value: encodeItem({ type: "clock", clock: 1 }) } },
   ],
-  ["lease 900 reaches to 900, beyond the high water 0", { head: head({ changes: [] }) }],
+  ["lease 900 has the bound 900, which is above the high water 0", { head: head({ changes: [] }) }],
 ])("finds: %s", (fault, changed) => {
   expect(audit(changed).faults).toEqual([expect.stringContaining(fault)]);
 });

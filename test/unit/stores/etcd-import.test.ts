@@ -74,7 +74,7 @@ test("servers lead after an import, and none is taken while one serves", async (
   await vi.advanceTimersByTimeAsync(5_000);
   expect(waiting.hears()).toMatchObject({ role: "leader" });
   await expect(during(oracle().merge(state(10, 5n), "file"))).rejects.toThrow(
-    /server at s:1 serves/,
+    /server at s:1 is using/,
   );
 });
 

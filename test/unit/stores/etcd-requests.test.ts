@@ -67,11 +67,14 @@ describe("options", () => {
     expect(resolveOptions(good).prefix).toBe("/tsoracle/");
   });
   test.each([
-    [{ advertise: "0.0.0.0:50551" }, /0\.0\.0\.0:50551 is no address that clients can connect to/],
-    [{ advertise: "[::]:50551" }, /is no address/],
+    [
+      { advertise: "0.0.0.0:50551" },
+      /0\.0\.0\.0:50551 is a wildcard address that clients cannot connect to/,
+    ],
+    [{ advertise: "[::]:50551" }, /is a wildcard address/],
     [{ advertise: "b" }, /must be HOST:PORT/],
     [{ endpoints: [] }, /endpoints must be 1 to/],
-    [{ user: "a" }, /user and password go together/],
+    [{ user: "a" }, /user and password must be specified together/],
     [{ leaseSeconds: 1 }, /leaseSeconds 1 must be a whole number from 2 to 60/],
     [{ prefix: "" }, /prefix "" must have 1 to 256 characters/],
   ])("%j is refused", (wrong, why) => {

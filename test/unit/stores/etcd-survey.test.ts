@@ -149,7 +149,7 @@ test("a quota that is nearly reached becomes urgent, and the advice has the comm
 test("a file that is mostly free space only has to be made smaller", async () => {
   etcd.answers[0] = { dbSize: BigInt(80 * MIB), dbSizeInUse: BigInt(8 * MIB) };
   const [warning] = (await pass(MINUTE_MS)).warnings;
-  expect(warning?.advice).toContain("free space inside the file");
+  expect(warning?.advice).toContain("database file is free space");
   expect(warning?.advice).not.toContain("compact");
 });
 
@@ -158,18 +158,18 @@ test("alarms, members that are away, and one without rights", async () => {
   etcd.answers[1] = failure(status.UNAVAILABLE, "connect ECONNREFUSED 10.0.0.2:2379");
   etcd.answers[2] = failure(status.PERMISSION_DENIED, "etcdserver: permission denied");
   expect(await warnings()).toEqual({
-    "urgent full": "etcd refuses every write: the database of e0:1 has reached its quota",
+    "urgent full": "etcd is rejecting all writes: the database of e0:1 has reached its quota",
     "warning members":
-      "2 of 3 members of etcd answer, but not e1:1 (connect ECONNREFUSED 10.0.0.2:2379)",
-    "note rights": expect.stringContaining("e2:1 tells them to users with the role root only"),
+      "2 of 3 etcd members are reachable; no response from e1:1 (connect ECONNREFUSED 10.0.0.2:2379)",
+    "note rights": expect.stringContaining("only users with the root role can read them from e2:1"),
   });
   etcd.answers[0] = failure(status.UNAVAILABLE, "etcdserver: no leader");
   expect(await warnings()).toHaveProperty(["urgent members"]);
 });
 
 test.each([
-  ["3.4.23", "warning release", "can answer reads with old data, and can end the lease"],
-  ["3.5.20", "warning release", "etcd 3.5.20 can answer reads with old data: e0:1"],
+  ["3.4.23", "warning release", "can serve stale reads and can revoke the active server's lease"],
+  ["3.5.20", "warning release", "etcd 3.5.20 can serve stale reads: e0:1"],
   ["3.5.1", "urgent lost-writes", "can lose committed writes"],
 ])("release %s is one to leave", async (version, kind, problem) => {
   etcd.answers[0] = { version };
@@ -178,7 +178,7 @@ test.each([
 
 test("history that is kept for three hours of many commits means no auto-compaction", async () => {
   const kept = {
-    "warning compaction": expect.stringMatching(/revision \d+ is still kept after 3 h/),
+    "warning compaction": expect.stringMatching(/revision \d+ is still readable after 3 h/),
   };
   for (let minute = 0; minute < 179; minute++) {
     etcd.revision += 1_000n;
@@ -195,7 +195,7 @@ test("few commits count after a day, and none do not", async () => {
   expect(await warnings(27 * HOUR_MS)).toEqual({});
   etcd.revision += 20_000n;
   expect(await warnings()).toEqual({
-    "warning compaction": expect.stringContaining("after 26 h and 20000 later ones"),
+    "warning compaction": expect.stringContaining("after 26 h and 20000 later revisions"),
   });
 });
 

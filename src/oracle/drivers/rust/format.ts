@@ -92,7 +92,7 @@ class Fields {
     if (String.fromCharCode(...bytes.subarray(0, magic.length)) !== magic)
       throw this.wrong(0, `the file does not start with ${magic}`);
     if (this.#view.getUint32(this.#end, true) !== crc32c(bytes.subarray(0, this.#end)))
-      throw this.wrong(this.#end, "checksum mismatch: the file is damaged or truncated");
+      throw this.wrong(this.#end, "the checksum is wrong: the file is damaged or truncated");
     const format = this.#view.getUint8(HEAD_BYTES - 1);
     if (format !== FORMAT)
       throw new OracleError(

@@ -95,7 +95,7 @@ describe("a directory without data", () => {
     const said = recorded();
     expect(await refusalOf(fileDriver({ ...place, create: false }))).toMatchObject({
       code: "TSO_WRONG_FORMAT",
-      message: expect.stringContaining(`${DIRECTORY} holds no data`),
+      message: expect.stringContaining(`${DIRECTORY} contains no data`),
     });
     expect(await place.disk.list(DIRECTORY).catch(() => "missing")).toBe("missing");
     const { driver, leaderEpoch } = await open({ ...place, logger: said.logger });
@@ -296,25 +296,25 @@ describe("what is refused, clearly, and without a write:", () => {
       "damage in the middle",
       2,
       (bytes) => flip(bytes, 2 * 512 + 90),
-      /wal-0+2\.seg at byte 1024: frame \d+ does not read back, and frame \d+ /,
+      /wal-0+2\.seg at byte 1024: frame \d+ is unreadable, but the later frame \d+ /,
     ],
     [
       "damage in the tail",
       2,
       (bytes) => flip(bytes, newestFrame(bytes) + 90),
-      /wal-0+2\.seg at byte \d+: frame \d+ was written whole, and its checksum/,
+      /wal-0+2\.seg at byte \d+: frame \d+ was written completely, but its checksum/,
     ],
     [
       "damage in an older segment",
       1,
       (bytes) => flip(bytes, 512 + 82),
-      /wal-0+1\.seg at byte 512: frame 1, which was durable, does not read back/,
+      /wal-0+1\.seg at byte 512: frame 1 was durable, but is unreadable/,
     ],
     [
       "a damaged header",
       2,
       (bytes) => flip(bytes, 20),
-      /wal-0+2\.seg at byte 0: its header is damaged/,
+      /wal-0+2\.seg at byte 0: the segment header is damaged/,
     ],
   ];
 
@@ -391,7 +391,7 @@ test("a write that a crash interrupted is removed and logged", async () => {
   torn.bytesOf(segmentPath(1)).fill(0, 3 * 512, 4 * 512); // of the frame that was not flushed
   const { driver: next } = await open({ ...inMemory(torn), logger: said.logger });
   expect(said.lines).toEqual([
-    "warn: removed the last write, which a crash had interrupted; no caller was told that it succeeded",
+    "warn: removed an incomplete last write left by a crash; it was never acknowledged to a caller",
   ]);
   await next.submit({ type: "sequence", groups: [] });
   expect([next.view().sequenceCount, next.view().highWater]).toEqual([0, NOW + 100]);
@@ -493,7 +493,7 @@ describe("on the file system", () => {
     await expect(fileDriver(place)).rejects.toThrow(`TSO_STORAGE: ${path} at byte `);
     await truncate(path, 100);
     await expect(fileDriver(place)).rejects.toThrow(
-      `TSO_STORAGE: ${path} at byte 0: its header is damaged`,
+      `TSO_STORAGE: ${path} at byte 0: the segment header is damaged`,
     );
     await writeFile(path, good);
     const { driver: next } = await led(place);

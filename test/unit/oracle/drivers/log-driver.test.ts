@@ -259,7 +259,7 @@ test("a machine that is not the log's own is detected at the first take-over, an
     } as const;
     expect(await driver.submit(takeOver)).toEqual({ type: "unknown", reason: "closed" });
     await expect(first(driver, () => false)).rejects.toThrow(
-      "TSO_INVALID_OPTION: machine is not the one that the log applies its entries to",
+      "TSO_INVALID_OPTION: machine is not the state machine that the log applies its entries to",
     );
   } finally {
     await world.end();

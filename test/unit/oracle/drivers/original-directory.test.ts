@@ -95,7 +95,7 @@ property(
 
 test("the driver alone never begins at 0 beside the files of the original", async () => {
   await expect(fileDriver({ directory, disk })).rejects.toThrow(
-    "`tsoracle serve file --state-dir /data` takes it over",
+    "`tsoracle serve file --state-dir /data` to take it over",
   );
 });
 
@@ -105,7 +105,7 @@ test("a server that runs keeps it", async () => {
     throw new OracleError("TSO_LOCKED", "/data/LOCK is locked by another process");
   };
   await expect(takeOverOriginal({ directory, disk, lockFile: held })).rejects.toThrow(
-    "TSO_LOCKED: /data/LOCK is locked by another process: stop the server of the original tsoracle",
+    "TSO_LOCKED: /data/LOCK is locked by another process: first stop the Rust tsoracle server",
   );
   expect(await contents()).toEqual(before);
   expect((await taken()).highWater).toBe(HIGH_WATER);
@@ -114,34 +114,38 @@ test("a server that runs keeps it", async () => {
 describe("refused, and left as it is:", () => {
   test("a file named `state` that is somebody else's", async () => {
     await write("state", encodeUtf8("mine"));
-    await expectRefused("/data/state at byte 0: it is no file of the original tsoracle");
+    await expectRefused("/data/state at byte 0: it is not a Rust tsoracle file");
   });
 
   test("one without `state`", async () => {
     await disk.remove(`${directory}/state`);
-    await expectRefused("/data/state is missing: it says what was granted, so bring it back");
+    await expectRefused(
+      "/data/state is missing: restore it, because it records which values were granted",
+    );
   });
 
   test("one with a foreign file", async () => {
     await write("notes.txt", encodeUtf8("mine"));
-    await expectRefused("/data/notes.txt is not a file of this program");
+    await expectRefused("/data/notes.txt is an unexpected file");
   });
 
   test("one on a disk without room for the journal", async () => {
     disk.capacityBytes = 500_000;
-    await expectRefused("free bytes, and taking over its data needs");
+    await expectRefused("bytes free, but the takeover needs");
   });
 
   test("one in which the original was started again, with its old `state`", async () => {
     await takeOver();
     await write("state", stateFile(HIGH_WATER + 100));
-    await expectRefused("both may have granted values since");
+    await expectRefused("both programs may have granted values");
   });
 
   test("one that was taken over, and whose journal is gone", async () => {
     await takeOver();
     await disk.remove(`${directory}/${SEGMENT}`);
-    await expectRefused("/data/dense is missing: it says what was granted, so bring it back");
+    await expectRefused(
+      "/data/dense is missing: restore it, because it records which values were granted",
+    );
   });
 });
 

@@ -121,24 +121,28 @@ property(
 );
 
 test.each([
-  ["state", "54534f5202f401000000000000", /^TSO_WRONG_FORMAT: state has format 2 of the original/],
-  ["state", "54534f5201f4010000000000005a", /^TSO_STORAGE: state at byte 13: 1 bytes follow/],
+  ["state", "54534f5202f401000000000000", /^TSO_WRONG_FORMAT: state uses Rust tsoracle format 2/],
+  [
+    "state",
+    "54534f5201f4010000000000005a",
+    /^TSO_STORAGE: state at byte 13: 1 unexpected bytes follow/,
+  ],
   [
     "state",
     "54534f52010000000000400000",
-    /^TSO_STORAGE: state at byte 5: its high water, 7036.* ms/,
+    /^TSO_STORAGE: state at byte 5: the high water, 7036.* ms/,
   ],
   [
     "dense",
     "54534f4401102700000000000002000000",
-    /^TSO_STORAGE: dense at byte 17: a field is cut off/,
+    /^TSO_STORAGE: dense at byte 17: a field is truncated/,
   ],
   [
     "dense",
     "54534f44011027000000000000010000000000",
-    /^TSO_STORAGE: dense at byte 17: its key has 0/,
+    /^TSO_STORAGE: dense at byte 17: a key has 0/,
   ],
-  ["leases", "54534f4f01ffffffff", /^TSO_STORAGE: leases at byte 9: a field is cut off/],
+  ["leases", "54534f4f01ffffffff", /^TSO_STORAGE: leases at byte 9: a field is truncated/],
 ])("%s with a good checksum and an impossible content is refused: %s", (name, bytes, reason) => {
   expect(() => decodeAny(name, withChecksum(hex(bytes)))).toThrow(reason);
 });

@@ -8,13 +8,13 @@ import { readPages } from "./contents.ts";
 import { EtcdError } from "./failures.ts";
 import { importInto } from "./importing.ts";
 import { Keys } from "./keys.ts";
+import { MemberMonitor } from "./member-monitor.ts";
 import { Members } from "./members.ts";
 import { type EtcdAccess, resolveAccess } from "./options.ts";
-import { Survey } from "./survey.ts";
-import { rangeOf } from "./transactions.ts";
+import { rangeRequest } from "./transactions.ts";
 import { GrpcMember, METHODS } from "./wire.ts";
 
-const ANSWER_MS = 3_000;
+const REQUEST_TIMEOUT_MS = 3_000;
 /** etcd may compact the revision during a read, in which case the read starts again. */
 const ATTEMPTS = 5;
 
@@ -43,12 +43,12 @@ export async function withEtcd<T>(
 export class OracleInEtcd {
   readonly #members: Members;
   readonly #keys: Keys;
-  readonly #survey: Survey;
+  readonly #monitor: MemberMonitor;
 
   constructor(members: Members, keys: Keys) {
     this.#members = members;
     this.#keys = keys;
-    this.#survey = new Survey({ members, keys, logger: silentLogger });
+    this.#monitor = new MemberMonitor({ members, keys, logger: silentLogger });
   }
 
   /**
@@ -73,8 +73,8 @@ export class OracleInEtcd {
 
   /** Returns the status of the etcd members, with any warnings for operators. */
   async status(): Promise<StoreStatus | undefined> {
-    await this.#survey.look();
-    return this.#survey.status;
+    await this.#monitor.poll();
+    return this.#monitor.status;
   }
 
   /** Imports a state. See `importInto`. */
@@ -83,8 +83,8 @@ export class OracleInEtcd {
     file: string,
     restoredAtMs?: number,
   ): Promise<readonly OracleChange[]> {
-    await this.#survey.look();
-    await this.#survey.checkReleases();
+    await this.#monitor.poll();
+    await this.#monitor.checkReleases();
     return importInto({ members: this.#members, keys: this.#keys }, imported, file, restoredAtMs);
   }
 
@@ -93,10 +93,10 @@ export class OracleInEtcd {
    * revision than another.
    */
   async #newestRevision(): Promise<bigint> {
-    const request = rangeOf(this.#keys.fence, { keysOnly: true });
+    const request = rangeRequest(this.#keys.fence, { keysOnly: true });
     const answers = await Promise.allSettled(
       this.#members.endpoints.map((_, member) =>
-        this.#members.call(METHODS.range, request, { timeoutMs: ANSWER_MS, member }),
+        this.#members.call(METHODS.range, request, { timeoutMs: REQUEST_TIMEOUT_MS, member }),
       ),
     );
     let newest = 0n;

@@ -122,17 +122,17 @@ export class Audit {
         );
     }
     if (head === undefined) return;
-    const reigns = [reign, head.value.reign, ...head.value.ended.map((ended) => ended.reign)];
-    const isRising = reigns.every(
-      (each, at) => at === 0 || each < (reigns[at - 1] ?? 0n) || (at === 1 && each === reign),
+    const epochs = [reign, head.value.reign, ...head.value.ended.map((ended) => ended.reign)];
+    const isRising = epochs.every(
+      (each, at) => at === 0 || each < (epochs[at - 1] ?? 0n) || (at === 1 && each === reign),
     );
-    if (!isRising) this.#fault(`the epochs are out of order: ${reigns.join(", ")} (newest first)`);
+    if (!isRising) this.#fault(`the epochs are out of order: ${epochs.join(", ")} (newest first)`);
   }
 
-  #checkState(tables: OracleTables, reign: bigint): void {
-    if (tables.fence > reign)
+  #checkState(tables: OracleTables, headEpoch: bigint): void {
+    if (tables.fence > headEpoch)
       this.#fault(
-        `the state was written in epoch ${tables.fence}, but the head has epoch ${reign}`,
+        `the state was written in epoch ${tables.fence}, but the head has epoch ${headEpoch}`,
       );
     for (const [key, { first, next }] of tables.sequences())
       if (next < first)

@@ -9,7 +9,7 @@ import { unreachable } from "../../base/invariant.ts";
 import type { KeyValue, RequestOp, TxnRequest, TxnResponse } from "../../gen/etcdserverpb/rpc.ts";
 import type { Committed } from "../../oracle/driver.ts";
 import type { OracleChange } from "../../oracle/rules/state.ts";
-import type { Reign } from "./election.ts";
+import type { HeldLeadership } from "./election.ts";
 import { EtcdError } from "./failures.ts";
 import { History } from "./history.ts";
 import { ENDED_MAX, encodeItem, type Head, headCodec, type Keys } from "./keys.ts";
@@ -37,7 +37,7 @@ interface Place {
 /** A commit that was sent, with the leadership and the head on which it is conditional. */
 interface Sent {
   readonly head: Head;
-  readonly reign: Reign;
+  readonly leadership: HeldLeadership;
   readonly place: Place;
 }
 
@@ -62,18 +62,23 @@ export class Chain {
    * @returns The head and the revision at which to read the state.
    * @throws OracleError TSO_FENCED
    */
-  async begin(reign: Reign): Promise<{ readonly revision: bigint; readonly head: Head }> {
+  async begin(
+    leadership: HeldLeadership,
+  ): Promise<{ readonly revision: bigint; readonly head: Head }> {
     const keys = this.#keys;
     const reads = [get(keys.fence), get(keys.head)];
-    const read = await this.#members.ask(METHODS.txn, transaction([], reads, []), {
+    const read = await this.#members.callWithRetry(METHODS.txn, transaction([], reads, []), {
       timeoutMs: SETTLE_MS,
     });
-    let found = placeOf(readBy(read, 1));
+    let found = decodeHead(readBy(read, 1));
     const endsAt = performance.now() + SETTLE_MS;
     for (;;) {
-      const head = successor(found?.head, reign.epoch, this.#nextNumber());
+      const head = successor(found?.head, leadership.epoch, this.#nextNumber());
       const request = transaction(
-        [lastWrittenAt(keys.fence, reign.fence), lastWrittenAt(keys.head, found?.revision ?? 0n)],
+        [
+          lastWrittenAt(keys.fence, leadership.fence),
+          lastWrittenAt(keys.head, found?.revision ?? 0n),
+        ],
         [put(keys.head, headCodec.encode(head))],
         reads,
       );
@@ -90,31 +95,31 @@ export class Chain {
           return { revision, head };
         }
         // A read may be stale, but the response to a write is always current.
-        if (readBy(answer, 0)?.modRevision !== reign.fence) throw fenced(reign.epoch);
-        found = placeOf(readBy(answer, 1));
+        if (readBy(answer, 0)?.modRevision !== leadership.fence) throw fenced(leadership.epoch);
+        found = decodeHead(readBy(answer, 1));
       } catch (error) {
-        const mayPass = error instanceof EtcdError && error.fate === "lost";
-        if (!mayPass || performance.now() > endsAt) throw error;
-        this.#members.leave(member);
+        const mayRetry = error instanceof EtcdError && error.fate === "lost";
+        if (!mayRetry || performance.now() > endsAt) throw error;
+        this.#members.failOver(member);
       }
     }
   }
 
   /** Implements `FencedStore.commit`. `begin` must have succeeded under the same leadership. */
-  async commit(changes: readonly OracleChange[], reign: Reign): Promise<Committed> {
+  async commit(changes: readonly OracleChange[], leadership: HeldLeadership): Promise<Committed> {
     const place = this.#place;
-    if (place === undefined || place.head.reign !== reign.epoch) return "fenced";
+    if (place === undefined || place.head.reign !== leadership.epoch) return "fenced";
     const { head, writes } = this.#write(changes, place.head);
     const keys = this.#keys;
     const request = transaction(
-      [lastWrittenAt(keys.fence, reign.fence), lastWrittenAt(keys.head, place.revision)],
+      [lastWrittenAt(keys.fence, leadership.fence), lastWrittenAt(keys.head, place.revision)],
       [put(keys.head, headCodec.encode(head)), ...writes],
       [get(keys.fence), get(keys.head)],
     );
-    const sent = { head, reign, place };
+    const sent = { head, leadership, place };
     const before = this.#history.seen;
     let failure = "no member has answered";
-    for await (const reply of repliesTo(this.#members, request)) {
+    for await (const reply of sendWithRetries(this.#members, request)) {
       if (reply.type === "answer") {
         const { answer } = reply;
         const revision = await this.#history.noteWrite(answer, before);
@@ -122,7 +127,7 @@ export class Chain {
           this.#place = { head, revision };
           return "committed";
         }
-        return this.#judge(sent, readBy(answer, 0), placeOf(readBy(answer, 1)));
+        return this.#determineOutcome(sent, readBy(answer, 0), decodeHead(readBy(answer, 1)));
       }
       const settled = await this.#settle(sent, reply);
       if (settled !== undefined) return settled;
@@ -151,18 +156,18 @@ export class Chain {
       })
       .catch(() => undefined);
     if (read === undefined) return undefined;
-    const found = placeOf(readBy(read, 1));
+    const found = decodeHead(readBy(read, 1));
     if (found?.revision === sent.place.revision)
       return mayFollow ? undefined : { notApplied: message };
-    return this.#judge(sent, readBy(read, 0), found);
+    return this.#determineOutcome(sent, readBy(read, 0), found);
   }
 
   /**
    * Determines the outcome of the commit `sent`, which etcd rejected because the fence or the head
    * had changed. An earlier copy of the same commit may have caused that change.
    */
-  #judge(
-    { head, reign, place }: Sent,
+  #determineOutcome(
+    { head, leadership, place }: Sent,
     fence: KeyValue | undefined,
     found: Place | undefined,
   ): Committed {
@@ -172,7 +177,7 @@ export class Chain {
       this.#place = found.head.reign === head.reign ? found : undefined;
       return "committed";
     }
-    const isFenced = fence?.modRevision !== reign.fence;
+    const isFenced = fence?.modRevision !== leadership.fence;
     if (isFenced && last === place.head.commit) return "fenced"; // no copy can take effect now
     if (isFenced && last === undefined)
       throw new Error(
@@ -195,7 +200,7 @@ export class Chain {
     changes: readonly OracleChange[],
     before: Head,
   ): { readonly head: Head; readonly writes: readonly RequestOp[] } {
-    const { inHead, writes } = writesOf(this.#keys, changes, before.changes);
+    const { inHead, writes } = buildWrites(this.#keys, changes, before.changes);
     return { head: { ...before, commit: this.#nextNumber(), changes: inHead }, writes };
   }
 }
@@ -204,7 +209,7 @@ function fenced(epoch: Epoch): OracleError {
   return new OracleError("TSO_FENCED", `another server has taken over since epoch ${epoch} began`);
 }
 
-function placeOf(found: KeyValue | undefined): Place | undefined {
+function decodeHead(found: KeyValue | undefined): Place | undefined {
   return found && { head: headCodec.decode(found.value), revision: found.modRevision };
 }
 
@@ -221,10 +226,10 @@ function successor(before: Head | undefined, epoch: Epoch, number: number): Head
   };
 }
 
-function lastCommitOf(reign: bigint, head: Head | undefined): number | undefined {
-  return head?.reign === reign
+function lastCommitOf(epoch: bigint, head: Head | undefined): number | undefined {
+  return head?.reign === epoch
     ? head.commit
-    : head?.ended.find((ended) => ended.reign === reign)?.commit;
+    : head?.ended.find((ended) => ended.reign === epoch)?.commit;
 }
 
 // Conversion of a commit's changes to etcd writes.
@@ -237,7 +242,7 @@ interface Writes {
 }
 
 /** @param before The previous contents of the head. */
-export function writesOf(
+export function buildWrites(
   keys: Keys,
   changes: readonly OracleChange[],
   before: readonly OracleChange[],
@@ -340,31 +345,31 @@ interface Copy {
  * only once. The generator ends after `SETTLE_MS`, not counting time in which this process was
  * paused.
  */
-export async function* repliesTo(
+export async function* sendWithRetries(
   members: Members,
   request: TxnRequest,
 ): AsyncGenerator<Reply, void, void> {
-  const underWay = new Set<Copy>();
+  const inFlight = new Set<Copy>();
   let isLost = false;
   let pauseMs = PAUSE_MS.first;
   for (let leftMs = SETTLE_MS; leftMs > 0; ) {
     const began = performance.now();
     const copy = send(members, request, leftMs);
-    underWay.add(copy);
-    const next = await nextOf(underWay);
-    if (next === undefined) members.leave(copy.member);
+    inFlight.add(copy);
+    const next = await waitForReply(inFlight);
+    if (next === undefined) members.failOver(copy.member);
     else {
-      underWay.delete(next.copy);
+      inFlight.delete(next.copy);
       const { found } = next;
       if (!(found instanceof EtcdError)) {
         yield { type: "answer", answer: found };
         return;
       }
       const { member } = next.copy;
-      yield { type: "error", error: found, member, mayFollow: isLost || underWay.size > 0 };
+      yield { type: "error", error: found, member, mayFollow: isLost || inFlight.size > 0 };
       // The caller continues only if it could not determine the outcome of this copy.
       if (found.fate !== "refused") isLost = true;
-      members.leave(member);
+      members.failOver(member);
       await new Promise((resolve) => setTimeout(resolve, pauseMs));
       pauseMs = Math.min(pauseMs * 2, PAUSE_MS.last);
     }
@@ -380,20 +385,20 @@ function send(members: Members, request: TxnRequest, timeoutMs: number): Copy {
       if (error instanceof EtcdError) return error;
       throw error;
     });
-  // Only a bug rejects the promise. `nextOf` reports the rejection if it is still waiting.
+  // Only a bug rejects the promise. `waitForReply` reports the rejection if it is still waiting.
   reply.catch(() => undefined);
   return { member, reply };
 }
 
 /** Returns the next reply, or `undefined` if none arrives within `NEXT_COPY_MS`. */
-async function nextOf(
-  underWay: ReadonlySet<Copy>,
+async function waitForReply(
+  inFlight: ReadonlySet<Copy>,
 ): Promise<{ readonly copy: Copy; readonly found: TxnResponse | EtcdError } | undefined> {
   let timer: NodeJS.Timeout | undefined;
   const silence = new Promise<undefined>((resolve) => {
     timer = setTimeout(() => resolve(undefined), NEXT_COPY_MS);
   });
-  const replies = [...underWay].map(async (copy) => ({ copy, found: await copy.reply }));
+  const replies = [...inFlight].map(async (copy) => ({ copy, found: await copy.reply }));
   try {
     return await Promise.race([...replies, silence]);
   } finally {

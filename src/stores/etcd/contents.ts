@@ -3,7 +3,7 @@ import type { KeyValue } from "../../gen/etcdserverpb/rpc.ts";
 import type { OracleChange } from "../../oracle/rules/state.ts";
 import { endOf, type Head, type Keys } from "./keys.ts";
 import type { Members } from "./members.ts";
-import { rangeOf } from "./transactions.ts";
+import { rangeRequest } from "./transactions.ts";
 import { METHODS } from "./wire.ts";
 
 /** The maximum number of keys per response. */
@@ -27,9 +27,9 @@ export async function* readPages(
   const end = endOf(prefix);
   let rangeEnd = end;
   for (let key = prefix; ; ) {
-    const { kvs, more } = await members.ask(
+    const { kvs, more } = await members.callWithRetry(
       METHODS.range,
-      rangeOf(key, { rangeEnd, limit: PAGE_KEYS, revision, serializable: true }),
+      rangeRequest(key, { rangeEnd, limit: PAGE_KEYS, revision, serializable: true }),
       { timeoutMs: PAGE_MS.all, attemptMs: PAGE_MS.attempt },
     );
     yield kvs;

@@ -17,7 +17,7 @@ import { get, lastWrittenAt, missing, put, readBy, transaction } from "./transac
 import { METHODS } from "./wire.ts";
 
 /** One period of leadership of this process. */
-export interface Reign {
+export interface HeldLeadership {
   readonly epoch: Epoch;
   /** The revision at which the campaign wrote the fence. */
   readonly fence: bigint;
@@ -34,7 +34,7 @@ export interface ElectionOptions {
   readonly logger: Logger;
 }
 
-const ASK_MS = 5_000;
+const REQUEST_TIMEOUT_MS = 5_000;
 /** The delay after a failed request to etcd, in ms. */
 const PAUSE_MS = 200;
 
@@ -50,16 +50,16 @@ interface Found {
 
 export class Election {
   readonly #options: ElectionOptions;
-  #reign: Reign | undefined;
+  #leadership: HeldLeadership | undefined;
   /** The lease to which the leader key is attached, or will be after the next campaign. */
-  #lease: KeptLease | undefined;
+  #lease: LeaseRenewer | undefined;
   #takingLease: Promise<bigint> | undefined;
   #campaigning: Promise<unknown> | undefined;
   #isResigned = false;
   /** Whether a caller was told that this process no longer leads. */
   #isDoubted = false;
   /** Whether etcd is unreachable. Prevents repeated log messages. */
-  #isSilent = false;
+  #isUnreachable = false;
   /** Whether etcd rejected the last campaign. Prevents repeated log messages. */
   #isRefused = false;
   /** Interrupts the current wait, so that the election state is read again. */
@@ -70,8 +70,8 @@ export class Election {
   }
 
   /** The current leadership, or `undefined` if this process does not believe that it leads. */
-  get reign(): Reign | undefined {
-    return this.#reign;
+  get leadership(): HeldLeadership | undefined {
+    return this.#leadership;
   }
 
   /**
@@ -79,8 +79,8 @@ export class Election {
    * to be the leader after all, its leadership is announced again. This can happen because some
    * etcd releases serve stale reads.
    */
-  noteFenced(reign: Reign): void {
-    if (this.#reign?.fence !== reign.fence) return;
+  noteFenced(leadership: HeldLeadership): void {
+    if (this.#leadership?.fence !== leadership.fence) return;
     this.#isDoubted = true;
     this.#wake.abort();
   }
@@ -93,17 +93,17 @@ export class Election {
     this.#isResigned = true;
     this.#wake.abort();
     await this.#campaigning?.catch(() => undefined); // it may be about to win
-    await this.#giveBackLease();
+    await this.#revokeLease();
   }
 
   /** Yields the current leadership and then every change, until `signal` is aborted. */
   async *events(signal: AbortSignal): AsyncGenerator<ServedLeadership, void, void> {
-    let told: ServedLeadership | undefined;
+    let reported: ServedLeadership | undefined;
     try {
       while (!signal.aborted) {
-        const event = await this.#next(signal, told);
+        const event = await this.#next(signal, reported);
         if (event === undefined || signal.aborted) continue;
-        told = event;
+        reported = event;
         yield event;
       }
     } finally {
@@ -111,26 +111,27 @@ export class Election {
     }
   }
 
-  /** Runs one step: waits, campaigns, or returns the leadership if it differs from `told`. */
+  /** Runs one step: waits, campaigns, or returns the leadership if it differs from `reported`. */
   #next(
     signal: AbortSignal,
-    told: ServedLeadership | undefined,
+    reported: ServedLeadership | undefined,
   ): Promise<ServedLeadership | undefined> {
     this.#wake = new AbortController();
     return within([signal, this.#wake.signal], async (waking) => {
       try {
-        return await this.#step(waking, told);
+        return await this.#step(waking, reported);
       } catch (error) {
         if (!(error instanceof EtcdError)) throw error; // the data in etcd cannot be decoded
-        if (!this.#isSilent)
+        if (!this.#isUnreachable)
           this.#options.logger.warn(
             { event: "etcd-unreachable", reason: error.message },
             "cannot read the current leader from etcd; retrying",
           );
-        this.#isSilent = true;
+        this.#isUnreachable = true;
         // A leader keeps its role: it cannot confirm any request during the outage, and etcd may be
         // unreachable for the other servers too.
-        if (this.#reign === undefined && told?.role !== "unknown") return { role: "unknown" };
+        if (this.#leadership === undefined && reported?.role !== "unknown")
+          return { role: "unknown" };
         await pause(PAUSE_MS, waking);
         return undefined;
       }
@@ -139,14 +140,14 @@ export class Election {
 
   async #step(
     waking: AbortSignal,
-    told: ServedLeadership | undefined,
+    reported: ServedLeadership | undefined,
   ): Promise<ServedLeadership | undefined> {
     const found = await this.#read();
-    this.#isSilent = false;
-    const own = this.#reignIn(found);
-    this.#reign = own;
+    this.#isUnreachable = false;
+    const own = this.#findOwnLeadership(found);
+    this.#leadership = own;
     const event = this.#eventOf(found, own);
-    const isNews = !isSame(event, told) || this.#isDoubted;
+    const isNews = !isSame(event, reported) || this.#isDoubted;
     this.#isDoubted = false;
     if (own !== undefined) {
       this.#isRefused = false;
@@ -169,7 +170,7 @@ export class Election {
     return undefined;
   }
 
-  #eventOf({ leader }: Found, own: Reign | undefined): ServedLeadership {
+  #eventOf({ leader }: Found, own: HeldLeadership | undefined): ServedLeadership {
     if (own !== undefined) return { role: "leader", epoch: own.epoch };
     const isServer = leader !== undefined && leader.endpoint !== ""; // otherwise it is an import
     if (!isServer || leader.instance === this.#options.instance) return { role: "unknown" };
@@ -182,10 +183,10 @@ export class Election {
   async #read(): Promise<Found> {
     const { members, keys, history } = this.#options;
     const before = history.seen;
-    const answer = await members.ask(
+    const answer = await members.callWithRetry(
       METHODS.txn,
       transaction([], [get(keys.leader), get(keys.fence)], []),
-      { timeoutMs: ASK_MS },
+      { timeoutMs: REQUEST_TIMEOUT_MS },
     );
     await history.noteRead(answer, before);
     const [leader, fence] = [readBy(answer, 0), readBy(answer, 1)];
@@ -199,7 +200,7 @@ export class Election {
   }
 
   /** Returns the leadership that this process holds, even if its campaign's response was lost. */
-  #reignIn({ leader, fence, fenceAt }: Found): Reign | undefined {
+  #findOwnLeadership({ leader, fence, fenceAt }: Found): HeldLeadership | undefined {
     const { instance } = this.#options;
     const isOwn =
       leader?.instance === instance &&
@@ -227,11 +228,11 @@ export class Election {
       const answer = await members.call(METHODS.txn, request, { timeoutMs: 1_000, member });
       const revision = await history.noteWrite(answer, before);
       if (!answer.succeeded || this.#isResigned) return "lost";
-      this.#reign = { epoch: epoch(reign), fence: revision };
+      this.#leadership = { epoch: epoch(reign), fence: revision };
       return { role: "leader", epoch: epoch(reign) };
     } catch (error) {
       if (!(error instanceof EtcdError)) throw error;
-      members.leave(member);
+      members.failOver(member);
       if (error.fate === "lost") return "lost";
       await this.#noteRefused(error);
       return "refused";
@@ -245,7 +246,7 @@ export class Election {
         "etcd rejected the write that would make this server the leader; retrying",
       );
     this.#isRefused = true;
-    await this.#giveBackLease();
+    await this.#revokeLease();
   }
 
   #takeLease(): Promise<bigint> {
@@ -253,7 +254,11 @@ export class Election {
     this.#takingLease ??= (async () => {
       const { members, leaseSeconds } = this.#options;
       const ttl = BigInt(leaseSeconds);
-      const { id } = await members.ask(METHODS.leaseGrant, { ttl }, { timeoutMs: ASK_MS });
+      const { id } = await members.callWithRetry(
+        METHODS.leaseGrant,
+        { ttl },
+        { timeoutMs: REQUEST_TIMEOUT_MS },
+      );
       if (!this.#isResigned) this.#keep(id);
       return id;
     })().finally(() => {
@@ -266,7 +271,7 @@ export class Election {
     if (id === undefined || (this.#lease?.id === id && !this.#lease.isStopped)) return;
     this.#lease?.stop();
     const { members, leaseSeconds } = this.#options;
-    const lease = new KeptLease({
+    const lease = new LeaseRenewer({
       members,
       id,
       seconds: leaseSeconds,
@@ -286,12 +291,12 @@ export class Election {
     return lease?.id;
   }
 
-  async #giveBackLease(): Promise<void> {
+  async #revokeLease(): Promise<void> {
     const id = this.#dropLease();
     if (id === undefined) return;
     // If the revocation fails, the lease expires.
     await this.#options.members
-      .ask(METHODS.leaseRevoke, { id }, { timeoutMs: ASK_MS })
+      .callWithRetry(METHODS.leaseRevoke, { id }, { timeoutMs: REQUEST_TIMEOUT_MS })
       .catch(() => undefined);
   }
 
@@ -329,7 +334,7 @@ function isSame(a: ServedLeadership, b: ServedLeadership | undefined): boolean {
 /** The delay after a member fails to respond, in ms. */
 const RETRY_MS = 200;
 
-export interface KeptLeaseOptions {
+export interface LeaseRenewerOptions {
   readonly members: Members;
   readonly id: bigint;
   readonly seconds: number;
@@ -338,11 +343,11 @@ export interface KeptLeaseOptions {
 }
 
 /** Renews an etcd lease in the background until it is stopped. */
-export class KeptLease {
+export class LeaseRenewer {
   readonly id: bigint;
   readonly #stopping = new AbortController();
 
-  constructor(options: KeptLeaseOptions) {
+  constructor(options: LeaseRenewerOptions) {
     this.id = options.id;
     void this.#keep(options);
   }
@@ -355,7 +360,7 @@ export class KeptLease {
     this.#stopping.abort();
   }
 
-  async #keep({ members, id, seconds, onEnd }: KeptLeaseOptions): Promise<void> {
+  async #keep({ members, id, seconds, onEnd }: LeaseRenewerOptions): Promise<void> {
     const everyMs = (seconds * 1_000) / 3;
     const { signal } = this.#stopping;
     while (!signal.aborted) {
@@ -371,7 +376,7 @@ export class KeptLease {
         everyMs,
       );
       if (leftSeconds === 0n) return signal.aborted ? undefined : onEnd();
-      if (leftSeconds === undefined && !signal.aborted) members.leave(member);
+      if (leftSeconds === undefined && !signal.aborted) members.failOver(member);
       await pause(leftSeconds === undefined ? RETRY_MS : everyMs, signal);
     }
   }

@@ -18,14 +18,14 @@ export class EtcdError extends Error {
    */
   readonly needsToken: boolean;
   /** Whether the error is transient: another member or a later attempt may succeed. */
-  readonly isPassing: boolean;
+  readonly isTransient: boolean;
 
   constructor(member: string, { code, details }: Pick<ServiceError, "code" | "details">) {
     super(`etcd at ${member}: ${reasonIn(details)}`);
-    this.fate = fateOf(code, details);
+    this.fate = classifyFailure(code, details);
     // A lagging member has not reached the revision yet.
     const isBehind = code === status.OUT_OF_RANGE && details.includes("future revision");
-    this.isPassing = this.fate === "lost" || code === status.UNAVAILABLE || isBehind;
+    this.isTransient = this.fate === "lost" || code === status.UNAVAILABLE || isBehind;
     this.needsToken =
       code === status.UNAUTHENTICATED ||
       (code === status.INVALID_ARGUMENT &&
@@ -43,7 +43,7 @@ const REFUSALS: ReadonlySet<number> = new Set([
   status.UNIMPLEMENTED,
 ]);
 
-function fateOf(code: number, details: string): Fate {
+function classifyFailure(code: number, details: string): Fate {
   if (REFUSALS.has(code)) return "refused";
   if (code === status.RESOURCE_EXHAUSTED) {
     if (details.includes("database space exceeded")) return "full";

@@ -10,7 +10,7 @@ import type { Members } from "./members.ts";
 import { get, put, readBy, remove, transaction } from "./transactions.ts";
 import { METHODS } from "./wire.ts";
 
-const ASK_MS = 2_000;
+const REQUEST_TIMEOUT_MS = 2_000;
 
 interface Answer {
   readonly header?: ResponseHeader | undefined;
@@ -47,7 +47,7 @@ export class History {
     const { revision, cluster } = seenIn(answer);
     if (!this.#isOlder(answer, before)) return revision;
     // If this write fails, only this server stops.
-    await this.#keepServersFromLeading().catch(() => undefined);
+    await this.#blockServers().catch(() => undefined);
     throw new OracleError(
       "TSO_STORAGE",
       `etcd was set back: revision ${revision} of cluster ${cluster?.toString(16)} follows ${before.revision} of ${before.cluster?.toString(16)}. Numbers granted since would be granted again: docs/operations/etcd.md says how to go on`,
@@ -62,7 +62,7 @@ export class History {
     if (!this.#isOlder(answer, before)) return;
     const request = transaction([], [remove(this.#keys.nothing)], []);
     await this.noteWrite(
-      await this.#members.ask(METHODS.txn, request, { timeoutMs: ASK_MS }),
+      await this.#members.callWithRetry(METHODS.txn, request, { timeoutMs: REQUEST_TIMEOUT_MS }),
       before,
     );
   }
@@ -74,10 +74,13 @@ export class History {
     return found.revision < before.revision;
   }
 
-  async #keepServersFromLeading(): Promise<void> {
+  async #blockServers(): Promise<void> {
     const { fence, leader } = this.#keys;
     const read = transaction([], [get(fence)], []);
-    const found = readBy(await this.#members.ask(METHODS.txn, read, { timeoutMs: ASK_MS }), 0);
+    const found = readBy(
+      await this.#members.callWithRetry(METHODS.txn, read, { timeoutMs: REQUEST_TIMEOUT_MS }),
+      0,
+    );
     const reign = (found === undefined ? 0n : fenceCodec.decode(found.value).reign) + 1n;
     const instance = `${SET_BACK} ${randomUUID()}`;
     const request = transaction(
@@ -88,7 +91,7 @@ export class History {
       ],
       [],
     );
-    await this.#members.ask(METHODS.txn, request, { timeoutMs: ASK_MS });
+    await this.#members.callWithRetry(METHODS.txn, request, { timeoutMs: REQUEST_TIMEOUT_MS });
   }
 }
 

@@ -11,7 +11,7 @@ import { importChanges } from "../../oracle/rules/import.ts";
 import { type OracleChange, OracleTables } from "../../oracle/rules/state.ts";
 import { Chain } from "./chain.ts";
 import { readState } from "./contents.ts";
-import type { Reign } from "./election.ts";
+import type { HeldLeadership } from "./election.ts";
 import { EtcdError } from "./failures.ts";
 import { encodeItem, fenceCodec, type Keys, type Leader, leaderCodec, SET_BACK } from "./keys.ts";
 import type { Members } from "./members.ts";
@@ -30,14 +30,14 @@ const OVERHEAD_BYTES = 64;
 
 /** How long servers wait if an import is interrupted before its first commit, in seconds. */
 const LEASE_SECONDS = 60n;
-const ASK_MS = 10_000;
+const REQUEST_TIMEOUT_MS = 10_000;
 
 interface Place {
   readonly members: Members;
   readonly keys: Keys;
 }
 
-interface Held extends Reign {
+interface Held extends HeldLeadership {
   readonly leader: Leader;
   readonly lease: bigint;
 }
@@ -64,7 +64,7 @@ export async function importInto(
     const current = await openState(place, chain, held);
     // The imported fence is skipped, because on etcd epochs come from the election counter.
     const changes = importChanges(current, imported).filter(({ type }) => type !== "fence");
-    const commits = commitsOf(changes, current);
+    const commits = splitIntoCommits(changes, current);
     if (commits.length > 1 && !isPartial) {
       await keep(place, held);
       isPartial = true;
@@ -97,10 +97,10 @@ async function hold(
   file: string,
   restoredAtMs: number | undefined,
 ): Promise<Held> {
-  const read = await members.ask(
+  const read = await members.callWithRetry(
     METHODS.txn,
     transaction([], [get(keys.leader), get(keys.fence)], []),
-    { timeoutMs: ASK_MS },
+    { timeoutMs: REQUEST_TIMEOUT_MS },
   );
   const [leaderFound, fenceFound] = [readBy(read, 0), readBy(read, 1)];
   const before = leaderFound && leaderCodec.decode(leaderFound.value);
@@ -109,7 +109,13 @@ async function hold(
   const isRepeated = leaderFound?.lease === 0n;
   const lease = isRepeated
     ? 0n
-    : (await members.ask(METHODS.leaseGrant, { ttl: LEASE_SECONDS }, { timeoutMs: ASK_MS })).id;
+    : (
+        await members.callWithRetry(
+          METHODS.leaseGrant,
+          { ttl: LEASE_SECONDS },
+          { timeoutMs: REQUEST_TIMEOUT_MS },
+        )
+      ).id;
   const last = fenceFound === undefined ? 0n : fenceCodec.decode(fenceFound.value).reign;
   const reign =
     restoredAtMs === undefined
@@ -131,14 +137,14 @@ async function hold(
         ],
         [],
       ),
-      { timeoutMs: ASK_MS },
+      { timeoutMs: REQUEST_TIMEOUT_MS },
     )
     .catch((error: unknown) => {
       // After any other error the write may have been applied, so the fence is read below.
       if (!(error instanceof EtcdError) || error.fate === "refused") throw error;
     });
-  const after = await members.ask(METHODS.txn, transaction([], [get(keys.fence)], []), {
-    timeoutMs: ASK_MS,
+  const after = await members.callWithRetry(METHODS.txn, transaction([], [get(keys.fence)], []), {
+    timeoutMs: REQUEST_TIMEOUT_MS,
   });
   const fence = readBy(after, 0);
   if (fence === undefined || fenceCodec.decode(fence.value).instance !== instance)
@@ -163,9 +169,9 @@ function checkMayFollow({ endpoint, instance }: Leader, file: string, keys: Keys
 async function openState(
   { members, keys }: Place,
   chain: Chain,
-  reign: Reign,
+  leadership: HeldLeadership,
 ): Promise<OracleTables> {
-  const begun = await chain.begin(reign);
+  const begun = await chain.begin(leadership);
   const tables = new OracleTables();
   for (const change of await readState(members, keys, begun)) tables.change(change);
   return tables;
@@ -180,7 +186,7 @@ async function openState(
  * - Existing claims are shifted along with the clock, and come before that commit. An interrupted
  *   import may therefore retain them for longer, but never drops them early.
  */
-function commitsOf(
+function splitIntoCommits(
   changes: readonly OracleChange[],
   { claims }: OracleTables,
 ): readonly (readonly OracleChange[])[] {
@@ -243,14 +249,14 @@ function bytesOf(change: OracleChange): number {
 
 /** Detaches the leader key from its lease, so that it remains until the import is complete. */
 async function keep({ members, keys }: Place, { leader, fence }: Held): Promise<void> {
-  const answer = await members.ask(
+  const answer = await members.callWithRetry(
     METHODS.txn,
     transaction(
       [lastWrittenAt(keys.fence, fence)],
       [put(keys.leader, leaderCodec.encode(leader))],
       [],
     ),
-    { timeoutMs: ASK_MS },
+    { timeoutMs: REQUEST_TIMEOUT_MS },
   );
   if (!answer.succeeded)
     throw new OracleError("TSO_FENCED", "another import or a server started during this import");
@@ -259,9 +265,9 @@ async function keep({ members, keys }: Place, { leader, fence }: Held): Promise<
 /** Deletes the leader key, which allows servers to lead again. */
 async function release({ members, keys }: Place, { fence, lease }: Held): Promise<void> {
   const free = transaction([lastWrittenAt(keys.fence, fence)], [remove(keys.leader)], []);
-  await members.ask(METHODS.txn, free, { timeoutMs: ASK_MS });
+  await members.callWithRetry(METHODS.txn, free, { timeoutMs: REQUEST_TIMEOUT_MS });
   if (lease !== 0n)
     await members
-      .ask(METHODS.leaseRevoke, { id: lease }, { timeoutMs: ASK_MS })
+      .callWithRetry(METHODS.leaseRevoke, { id: lease }, { timeoutMs: REQUEST_TIMEOUT_MS })
       .catch(() => undefined);
 }

@@ -17,6 +17,7 @@ import type { OracleChange } from "../../oracle/rules/state.ts";
  * Identifies the leader. The key is attached to an etcd lease, so it expires if the leader dies.
  */
 export interface Leader {
+  /** The leader's epoch. `Fence` and `Head` use the same field name for their epochs. */
   readonly reign: bigint;
   /** A random ID that the process generates at startup. */
   readonly instance: string;

@@ -37,7 +37,7 @@ export class Members {
   }
 
   /** Switches to the next member, unless another call has already switched away from `member`. */
-  leave(member: number): void {
+  failOver(member: number): void {
     if (this.#preferred === member) this.#preferred = (member + 1) % this.#members.length;
   }
 
@@ -48,14 +48,14 @@ export class Members {
     options: { readonly timeoutMs: number; readonly member?: number },
   ): Promise<Answer> {
     const { timeoutMs, member = this.#preferred } = options;
-    const asked = this.#at(member);
+    const target = this.#at(member);
     try {
-      return await asked.call(method, request, { timeoutMs, token: this.#token });
+      return await target.call(method, request, { timeoutMs, token: this.#token });
     } catch (error) {
       if (!(error instanceof EtcdError && error.needsToken) || this.#login === undefined)
         throw error;
-      await this.#authenticate(asked, timeoutMs);
-      return asked.call(method, request, { timeoutMs, token: this.#token });
+      await this.#authenticate(target, timeoutMs);
+      return target.call(method, request, { timeoutMs, token: this.#token });
     }
   }
 
@@ -63,7 +63,7 @@ export class Members {
    * Sends a request that is safe to retry to each member in turn, until one responds.
    * @throws EtcdError from the last attempt, if the timeout expires or the request is rejected.
    */
-  async ask<Request, Answer>(
+  async callWithRetry<Request, Answer>(
     method: Method<Request, Answer>,
     request: Request,
     options: { readonly timeoutMs: number; readonly attemptMs?: number },
@@ -76,9 +76,9 @@ export class Members {
       try {
         return await this.call(method, request, { timeoutMs: Math.min(leftMs, attemptMs), member });
       } catch (error) {
-        this.leave(member);
-        const mayPass = error instanceof EtcdError && error.isPassing;
-        if (!mayPass || performance.now() + RETRY_MS >= endsAt) throw error;
+        this.failOver(member);
+        const mayRetry = error instanceof EtcdError && error.isTransient;
+        if (!mayRetry || performance.now() + RETRY_MS >= endsAt) throw error;
         await new Promise((resolve) => setTimeout(resolve, RETRY_MS));
       }
     }
@@ -91,16 +91,16 @@ export class Members {
     options: Omit<FollowOptions<Answer>, "token">,
   ): Promise<boolean> {
     const member = this.#preferred;
-    const asked = this.#at(member);
+    const target = this.#at(member);
     const follow = (): Promise<boolean> =>
-      asked.follow(method, request, { ...options, token: this.#token });
+      target.follow(method, request, { ...options, token: this.#token });
     const isDone = await follow().catch(async (error: unknown) => {
       if (!(error instanceof EtcdError)) throw error;
       if (this.#login === undefined) return false;
       // A token can also expire while a stream is open.
-      return this.#authenticate(asked, AUTHENTICATE_MS).then(follow).catch(ignoreEtcd);
+      return this.#authenticate(target, AUTHENTICATE_MS).then(follow).catch(ignoreEtcd);
     });
-    if (!isDone) this.leave(member);
+    if (!isDone) this.failOver(member);
     return isDone;
   }
 
@@ -109,7 +109,7 @@ export class Members {
    * to it save a round trip. An error does not imply that a member is down: it may report its
    * status only to more privileged users.
    */
-  async survey(timeoutMs: number): Promise<readonly (StatusResponse | EtcdError)[]> {
+  async fetchStatuses(timeoutMs: number): Promise<readonly (StatusResponse | EtcdError)[]> {
     const found = await Promise.all(
       this.#members.map((_, member) =>
         this.call(METHODS.status, {}, { timeoutMs, member }).catch((error: unknown) => {

@@ -17,10 +17,10 @@ import { Election } from "./election.ts";
 import { EtcdError } from "./failures.ts";
 import { History } from "./history.ts";
 import { Keys } from "./keys.ts";
+import { MemberMonitor } from "./member-monitor.ts";
 import { Members } from "./members.ts";
 import { type EtcdStoreOptions, type ResolvedOptions, resolveOptions } from "./options.ts";
-import { Survey } from "./survey.ts";
-import { rangeOf } from "./transactions.ts";
+import { rangeRequest } from "./transactions.ts";
 import { GrpcMember, METHODS } from "./wire.ts";
 
 /** The timeout for a read, in ms. */
@@ -80,7 +80,7 @@ export class StoreOnEtcd implements EtcdStore {
   readonly #keys: Keys;
   readonly #election: Election;
   readonly #chain: Chain;
-  readonly #survey: Survey;
+  readonly #monitor: MemberMonitor;
   readonly #closing = new AbortController();
   #committing: Promise<unknown> = Promise.resolve();
 
@@ -89,8 +89,8 @@ export class StoreOnEtcd implements EtcdStore {
     this.#keys = new Keys(prefix);
     const history = new History(members, this.#keys);
     this.#chain = new Chain(members, this.#keys, history);
-    this.#survey = new Survey({ members, keys: this.#keys, logger });
-    this.#survey.start();
+    this.#monitor = new MemberMonitor({ members, keys: this.#keys, logger });
+    this.#monitor.start();
     this.#election = new Election({
       members: this.#members,
       keys: this.#keys,
@@ -103,11 +103,11 @@ export class StoreOnEtcd implements EtcdStore {
   }
 
   async check(): Promise<void> {
-    const request = rangeOf(this.#keys.fence, { keysOnly: true });
+    const request = rangeRequest(this.#keys.fence, { keysOnly: true });
     try {
-      await this.#members.ask(METHODS.range, request, { timeoutMs: READ_MS });
+      await this.#members.callWithRetry(METHODS.range, request, { timeoutMs: READ_MS });
     } catch (error) {
-      if (error instanceof EtcdError && error.fate === "refused" && !error.isPassing)
+      if (error instanceof EtcdError && error.fate === "refused" && !error.isTransient)
         throw invalidOption(error.message, { cause: error });
     }
   }
@@ -132,44 +132,44 @@ export class StoreOnEtcd implements EtcdStore {
   }
 
   async open(epoch: Epoch): Promise<Iterable<OracleChange>> {
-    const { reign } = this.#election;
-    if (reign?.epoch !== epoch)
+    const { leadership } = this.#election;
+    if (leadership?.epoch !== epoch)
       throw new OracleError("TSO_FENCED", `this server is not the leader in epoch ${epoch}`);
-    await this.#survey.checkReleases();
-    const begun = await this.#chain.begin(reign).catch((error: unknown) => {
+    await this.#monitor.checkReleases();
+    const begun = await this.#chain.begin(leadership).catch((error: unknown) => {
       if (error instanceof OracleError && error.code === "TSO_FENCED")
-        this.#election.noteFenced(reign);
+        this.#election.noteFenced(leadership);
       throw error;
     });
     return readState(this.#members, this.#keys, begun);
   }
 
   async commit(changes: readonly OracleChange[], epoch: Epoch): Promise<Committed> {
-    const { reign } = this.#election;
-    if (reign?.epoch !== epoch) return "fenced";
-    const committing = this.#chain.commit(changes, reign);
+    const { leadership } = this.#election;
+    if (leadership?.epoch !== epoch) return "fenced";
+    const committing = this.#chain.commit(changes, leadership);
     this.#committing = committing.catch(() => undefined);
     const committed = await committing;
-    if (committed === "fenced") this.#election.noteFenced(reign);
+    if (committed === "fenced") this.#election.noteFenced(leadership);
     return committed;
   }
 
   /** Confirms leadership with one linearizable read of the fence, which needs an etcd quorum. */
   readonly confirm = async (epoch: Epoch): Promise<boolean | undefined> => {
-    const { reign } = this.#election;
-    if (reign?.epoch !== epoch) return false;
-    if (!this.#survey.hasTrueReads) return undefined;
-    const request = rangeOf(this.#keys.fence, { keysOnly: true });
+    const { leadership } = this.#election;
+    if (leadership?.epoch !== epoch) return false;
+    if (!this.#monitor.hasLinearizableReads) return undefined;
+    const request = rangeRequest(this.#keys.fence, { keysOnly: true });
     const answer = await this.#members
-      .ask(METHODS.range, request, { timeoutMs: READ_MS, attemptMs: READ_MS / 2 })
+      .callWithRetry(METHODS.range, request, { timeoutMs: READ_MS, attemptMs: READ_MS / 2 })
       .catch(() => undefined);
     if (answer === undefined) return false;
-    const leads = answer.kvs[0]?.modRevision === reign.fence;
-    if (!leads) this.#election.noteFenced(reign);
+    const leads = answer.kvs[0]?.modRevision === leadership.fence;
+    if (!leads) this.#election.noteFenced(leadership);
     return leads;
   };
 
-  readonly status = (): StoreStatus | undefined => this.#survey.status;
+  readonly status = (): StoreStatus | undefined => this.#monitor.status;
 
   async resign(): Promise<void> {
     // The next leader's fence rejects any later commits.
@@ -180,7 +180,7 @@ export class StoreOnEtcd implements EtcdStore {
   async close(): Promise<void> {
     await this.resign();
     this.#closing.abort();
-    this.#survey.close();
+    this.#monitor.close();
     this.#members.close();
   }
 }

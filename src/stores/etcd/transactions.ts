@@ -39,10 +39,10 @@ export function removeRange(key: Buffer, rangeEnd: Buffer): RequestOp {
 }
 
 export function get(key: Buffer): RequestOp {
-  return { requestRange: rangeOf(key) };
+  return { requestRange: rangeRequest(key) };
 }
 
-export function rangeOf(key: Buffer, more: Partial<RangeRequest> = {}): RangeRequest {
+export function rangeRequest(key: Buffer, more: Partial<RangeRequest> = {}): RangeRequest {
   return {
     key,
     rangeEnd: NONE,

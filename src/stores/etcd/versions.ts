@@ -8,8 +8,8 @@ import { serverNames } from "../../net/tls.ts";
 export type Version = readonly [major: number, minor: number, patch: number];
 
 /** For each minor release, the first patch release in which linearizable reads are never stale. */
-const TRUE_READS: Readonly<Record<string, number>> = { "3.4": 42, "3.5": 28, "3.6": 9 };
-const TRUE_READS_SINCE: Version = [3, 7, 0];
+const READS_FIXED_IN: Readonly<Record<string, number>> = { "3.4": 42, "3.5": 28, "3.6": 9 };
+const READS_FIXED_SINCE: Version = [3, 7, 0];
 
 export function parseVersion(text: string): Version | undefined {
   const [, major, minor, patch] = /^(\d+)\.(\d+)\.(\d+)/.exec(text) ?? [];
@@ -20,23 +20,23 @@ export function parseVersion(text: string): Version | undefined {
  * Whether a linearizable read sees every write that was acknowledged before it. Earlier releases
  * could miss writes after a member was paused or the leader changed.
  */
-export function hasTrueReads(version: Version): boolean {
+export function hasLinearizableReads(version: Version): boolean {
   const [major, minor, patch] = version;
-  const fixedIn = TRUE_READS[`${major}.${minor}`];
-  return fixedIn === undefined ? !isBefore(version, TRUE_READS_SINCE) : patch >= fixedIn;
+  const fixedIn = READS_FIXED_IN[`${major}.${minor}`];
+  return fixedIn === undefined ? !isBefore(version, READS_FIXED_SINCE) : patch >= fixedIn;
 }
 
 /** For each minor release, the first patch release that never revokes a lease prematurely. */
-const TRUE_LEASES: Readonly<Record<string, number>> = { "3.4": 31, "3.5": 13 };
+const LEASES_FIXED_IN: Readonly<Record<string, number>> = { "3.4": 31, "3.5": 13 };
 
 /** Whether a lease stays valid while it is renewed. Earlier releases could revoke it anyway. */
-export function hasTrueLeases([major, minor, patch]: Version): boolean {
-  const fixedIn = TRUE_LEASES[`${major}.${minor}`];
+export function hasReliableLeases([major, minor, patch]: Version): boolean {
+  const fixedIn = LEASES_FIXED_IN[`${major}.${minor}`];
   return fixedIn === undefined ? major > 3 || (major === 3 && minor > 5) : patch >= fixedIn;
 }
 
 /** The recommended upgrade targets, one for each maintained minor release. */
-export const SOUND_RELEASES: readonly string[] = Object.entries(TRUE_READS).map(
+export const RECOMMENDED_RELEASES: readonly string[] = Object.entries(READS_FIXED_IN).map(
   ([minor, patch]) => `${minor}.${patch}`,
 );
 
@@ -50,10 +50,10 @@ function isBefore(a: Version, b: Version): boolean {
   return at >= 0 && (a[at] ?? 0) < (b[at] ?? 0);
 }
 
-const ANSWER_MAX = 10_000;
+const RESPONSE_LENGTH_MAX = 10_000;
 
 /** Requests a member's version, which needs no authentication. Returns `undefined` on failure. */
-export function versionOf(
+export function fetchVersion(
   endpoint: string,
   { tls, timeoutMs }: { readonly tls: SecureContext | undefined; readonly timeoutMs: number },
 ): Promise<Version | undefined> {
@@ -85,7 +85,7 @@ export function versionOf(
       response.on("error", () => end());
       response.on("data", (part: string) => {
         text += part;
-        if (text.length > ANSWER_MAX) end();
+        if (text.length > RESPONSE_LENGTH_MAX) end();
       });
       response.on("end", () => end(parseVersion(versionIn(text))));
     });

@@ -5,11 +5,11 @@
 import { formatSize } from "../../format.ts";
 import type { StoreMember, StoreWarning } from "../../oracle/store-status.ts";
 import {
-  hasTrueLeases,
-  hasTrueReads,
+  hasLinearizableReads,
+  hasReliableLeases,
   losesWrites,
   parseVersion,
-  SOUND_RELEASES,
+  RECOMMENDED_RELEASES,
 } from "./versions.ts";
 
 /** The findings of one check of the etcd members. */
@@ -44,22 +44,22 @@ const SPARSE = 0.5;
 const COMPACTION_FLAGS = "--auto-compaction-mode periodic --auto-compaction-retention 5m";
 
 /** Returns the warnings, most urgent first. */
-export function warningsOf(found: Findings): readonly StoreWarning[] {
+export function collectWarnings(found: Findings): readonly StoreWarning[] {
   const all = [
-    ...aboutHeldKey(found),
-    ...aboutAlarms(found),
-    ...aboutAnswers(found),
-    ...aboutSize(found),
-    ...aboutHistory(found),
-    ...aboutReleases(found),
-    ...aboutRights(found),
+    ...checkHeldKey(found),
+    ...checkAlarms(found),
+    ...checkReachability(found),
+    ...checkSize(found),
+    ...checkCompaction(found),
+    ...checkVersions(found),
+    ...checkPermissions(found),
   ];
   return (["urgent", "warning", "note"] as const).flatMap((severity) =>
     all.filter((warning) => warning.severity === severity),
   );
 }
 
-function aboutHeldKey({ heldKey }: Findings): readonly StoreWarning[] {
+function checkHeldKey({ heldKey }: Findings): readonly StoreWarning[] {
   if (heldKey === undefined) return [];
   const { by, key } = heldKey;
   const what =
@@ -78,13 +78,13 @@ function aboutHeldKey({ heldKey }: Findings): readonly StoreWarning[] {
   return [{ severity: "urgent", members: [], ...what }];
 }
 
-function aboutAlarms({ members, revision }: Findings): readonly StoreWarning[] {
+function checkAlarms({ members, revision }: Findings): readonly StoreWarning[] {
   const full = members.filter(({ alarms }) => alarms.includes("NOSPACE"));
   const damaged = members.filter(({ alarms }) => alarms.includes("CORRUPT"));
   return [
     ...warn("urgent", "full", full, (names) => ({
       problem: `etcd is rejecting all writes: the database of ${names} has reached its quota`,
-      advice: `${makeRoom(members, revision)} Finally, clear the alarm: etcdctl alarm disarm`,
+      advice: `${adviseOnSpace(members, revision)} Finally, clear the alarm: etcdctl alarm disarm`,
     })),
     ...warn("urgent", "damage", damaged, (names) => ({
       problem: `etcd has detected corrupt data on ${names} (alarm CORRUPT)`,
@@ -94,7 +94,7 @@ function aboutAlarms({ members, revision }: Findings): readonly StoreWarning[] {
   ];
 }
 
-function aboutAnswers({ members }: Findings): readonly StoreWarning[] {
+function checkReachability({ members }: Findings): readonly StoreWarning[] {
   const silent = members.filter(({ problem }) => problem !== undefined);
   const answering = members.length - silent.length;
   const severity = answering > members.length / 2 ? "warning" : "urgent";
@@ -106,20 +106,20 @@ function aboutAnswers({ members }: Findings): readonly StoreWarning[] {
   }));
 }
 
-function aboutSize({ members, revision }: Findings): readonly StoreWarning[] {
-  const large = members.filter((member) => shareOf(member) >= NEARLY_FULL);
-  const isFull = large.some((member) => shareOf(member) >= FULL);
+function checkSize({ members, revision }: Findings): readonly StoreWarning[] {
+  const large = members.filter((member) => quotaUsage(member) >= NEARLY_FULL);
+  const isFull = large.some((member) => quotaUsage(member) >= FULL);
   const sizes = large.map(
     ({ endpoint, sizeBytes = 0, quotaBytes = 0, isQuotaAssumed }) =>
       `${formatSize(sizeBytes)} of ${formatSize(quotaBytes)}${isQuotaAssumed ? " (the default quota)" : ""} on ${endpoint}`,
   );
   return warn(isFull ? "urgent" : "warning", "quota", large, () => ({
     problem: `the etcd database is nearly full, and etcd will reject all writes when it is full: ${sizes.join(", ")}`,
-    advice: makeRoom(large, revision),
+    advice: adviseOnSpace(large, revision),
   }));
 }
 
-function aboutHistory({ history, members }: Findings): readonly StoreWarning[] {
+function checkCompaction({ history, members }: Findings): readonly StoreWarning[] {
   if (history === undefined) return [];
   const { revision, ageMs, followed } = history;
   const size = Math.max(...members.map(({ sizeBytes = 0 }) => sizeBytes));
@@ -136,18 +136,20 @@ function aboutHistory({ history, members }: Findings): readonly StoreWarning[] {
   ];
 }
 
-function aboutReleases({ members }: Findings): readonly StoreWarning[] {
+function checkVersions({ members }: Findings): readonly StoreWarning[] {
   const known = members.flatMap((member) => {
     const version = parseVersion(member.version ?? "");
     return version === undefined ? [] : [{ ...member, version }];
   });
   const losing = known.filter(({ version }) => losesWrites(version));
-  const stale = known.filter(({ version }) => !losesWrites(version) && !hasTrueReads(version));
+  const stale = known.filter(
+    ({ version }) => !losesWrites(version) && !hasLinearizableReads(version),
+  );
   const on = (found: readonly unknown[], names: string): string =>
     found.length === members.length ? "all members" : names;
-  const endsLeases = stale.some(({ version }) => !hasTrueLeases(version));
+  const endsLeases = stale.some(({ version }) => !hasReliableLeases(version));
   const releases = [...new Set(stale.map(({ version }) => version.join(".")))].join(" and ");
-  const update = `Upgrade etcd to ${SOUND_RELEASES.join(", ")} or a later release`;
+  const update = `Upgrade etcd to ${RECOMMENDED_RELEASES.join(", ")} or a later release`;
   return [
     ...warn("urgent", "lost-writes", losing, (names) => ({
       problem: `etcd 3.5.0 to 3.5.2 can lose committed writes, so servers refuse to use it: ${on(losing, names)}`,
@@ -162,7 +164,7 @@ function aboutReleases({ members }: Findings): readonly StoreWarning[] {
   ];
 }
 
-function aboutRights({ members }: Findings): readonly StoreWarning[] {
+function checkPermissions({ members }: Findings): readonly StoreWarning[] {
   const silent = members.filter(
     ({ problem, sizeBytes }) => problem === undefined && sizeBytes === undefined,
   );
@@ -183,7 +185,7 @@ function warn(
   return [{ severity, about, members: endpoints, ...texts(endpoints.join(", ")) }];
 }
 
-function makeRoom(members: readonly StoreMember[], revision: bigint): string {
+function adviseOnSpace(members: readonly StoreMember[], revision: bigint): string {
   const endpoints = members.map(({ endpoint }) => endpoint).join(",");
   const defrag = `etcdctl --endpoints ${endpoints} defrag`;
   const isSparse = members.every(
@@ -194,6 +196,6 @@ function makeRoom(members: readonly StoreMember[], revision: bigint): string {
     : `Compact the history and reclaim the space: etcdctl compact --physical ${revision}; ${defrag}. Then start each member with ${COMPACTION_FLAGS}, or with a higher --quota-backend-bytes.`;
 }
 
-function shareOf({ sizeBytes = 0, quotaBytes = 0 }: StoreMember): number {
+function quotaUsage({ sizeBytes = 0, quotaBytes = 0 }: StoreMember): number {
   return quotaBytes === 0 ? 0 : sizeBytes / quotaBytes;
 }

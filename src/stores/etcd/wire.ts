@@ -20,7 +20,7 @@ import {
 } from "../../gen/etcdserverpb/rpc.ts";
 import { forAddresses } from "../../grpc/connections.ts";
 import { EtcdError } from "./failures.ts";
-import { type Version, versionOf } from "./versions.ts";
+import { fetchVersion, type Version } from "./versions.ts";
 
 export type Method<Request, Answer> = MethodDefinition<Request, Answer>;
 
@@ -153,7 +153,7 @@ export class GrpcMember implements Member {
   }
 
   version(timeoutMs: number): Promise<Version | undefined> {
-    return versionOf(this.endpoint, { tls: this.#tls, timeoutMs });
+    return fetchVersion(this.endpoint, { tls: this.#tls, timeoutMs });
   }
 
   close(): void {

@@ -5,7 +5,7 @@ import { createServer as createTlsServer } from "node:https";
 import { type AddressInfo, createServer as createTcpServer, type Server } from "node:net";
 import { createSecureContext } from "node:tls";
 import { afterEach, expect, test } from "vitest";
-import { versionOf } from "../../../src/stores/etcd/versions.ts";
+import { fetchVersion } from "../../../src/stores/etcd/versions.ts";
 
 const pem = (name: string): Buffer =>
   readFileSync(new URL(`../../fixtures/tls/${name}`, import.meta.url));
@@ -24,19 +24,19 @@ async function listen(started: Server): Promise<string> {
 
 test("without TLS", async () => {
   const endpoint = await listen(createServer(answer));
-  expect(await versionOf(endpoint, { tls: undefined, timeoutMs: 5_000 })).toEqual([3, 6, 9]);
+  expect(await fetchVersion(endpoint, { tls: undefined, timeoutMs: 5_000 })).toEqual([3, 6, 9]);
 });
 
 test("with TLS, and not from a member that cannot be trusted", async () => {
   const key = { key: pem("server.key"), cert: pem("server.pem") };
   const endpoint = await listen(createTlsServer(key, answer));
-  expect(await versionOf(endpoint, { tls: trusting, timeoutMs: 5_000 })).toEqual([3, 6, 9]);
+  expect(await fetchVersion(endpoint, { tls: trusting, timeoutMs: 5_000 })).toEqual([3, 6, 9]);
   const stranger = createSecureContext({ ca: pem("stranger.pem") });
-  expect(await versionOf(endpoint, { tls: stranger, timeoutMs: 5_000 })).toBeUndefined();
+  expect(await fetchVersion(endpoint, { tls: stranger, timeoutMs: 5_000 })).toBeUndefined();
 });
 
 test("a member that is paused tells none, and holds nobody up", async () => {
   // it takes connections, and reads nothing
   const endpoint = await listen(createTcpServer({ pauseOnConnect: true }));
-  expect(await versionOf(endpoint, { tls: undefined, timeoutMs: 50 })).toBeUndefined();
+  expect(await fetchVersion(endpoint, { tls: undefined, timeoutMs: 50 })).toBeUndefined();
 });

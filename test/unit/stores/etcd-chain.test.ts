@@ -6,7 +6,7 @@ import { createPrng } from "../../../src/base/prng.ts";
 import type { Committed } from "../../../src/oracle/driver.ts";
 import type { OracleChange } from "../../../src/oracle/rules/state.ts";
 import { Chain } from "../../../src/stores/etcd/chain.ts";
-import type { Reign } from "../../../src/stores/etcd/election.ts";
+import type { HeldLeadership } from "../../../src/stores/etcd/election.ts";
 import { EtcdError } from "../../../src/stores/etcd/failures.ts";
 import { fenceCodec, Keys } from "../../../src/stores/etcd/keys.ts";
 import { Members } from "../../../src/stores/etcd/members.ts";
@@ -24,7 +24,7 @@ test("a commit that was stored before a take-over is told so, and the next one i
   const [member] = etcd.members(1) as [Member];
   const others = new Members([member], undefined);
   /** Raises the fence, as a campaign does. */
-  const campaign = async (reign: bigint): Promise<Reign> => {
+  const campaign = async (reign: bigint): Promise<HeldLeadership> => {
     const value = fenceCodec.encode({ reign, instance: `server ${reign}` });
     const request = transaction([], [put(keys.fence, value)], []);
     const { header } = await others.call(METHODS.txn, request, { timeoutMs: 1_000 });
@@ -74,7 +74,7 @@ async function chainWith(
   const { header } = await all.call(METHODS.txn, transaction([], [put(keys.fence, value)], []), {
     timeoutMs: 1_000,
   });
-  const reign: Reign = { epoch: 1n as Epoch, fence: header?.revision ?? 0n };
+  const reign: HeldLeadership = { epoch: 1n as Epoch, fence: header?.revision ?? 0n };
   const chain = new Chain(all, keys);
   await chain.begin(reign);
   isReady = true;

@@ -10,7 +10,7 @@ import { OracleMachine } from "../../../src/oracle/rules/machine.ts";
 import type { OracleTables } from "../../../src/oracle/rules/state.ts";
 import { OracleInEtcd } from "../../../src/stores/etcd/administration.ts";
 import { Chain } from "../../../src/stores/etcd/chain.ts";
-import type { Reign } from "../../../src/stores/etcd/election.ts";
+import type { HeldLeadership } from "../../../src/stores/etcd/election.ts";
 import { fenceCodec, Keys } from "../../../src/stores/etcd/keys.ts";
 import { Members } from "../../../src/stores/etcd/members.ts";
 import { put, transaction } from "../../../src/stores/etcd/transactions.ts";
@@ -37,7 +37,7 @@ class Oracle {
   readonly #keys = new Keys("/o/");
   readonly #members = new Members(this.etcd.members(1), undefined);
   readonly #chain = new Chain(this.#members, this.#keys);
-  #reign: Reign = { epoch: LEADER, fence: 0n };
+  #reign: HeldLeadership = { epoch: LEADER, fence: 0n };
 
   async start(): Promise<void> {
     const fence = put(this.#keys.fence, fenceCodec.encode({ reign: 1n, instance: "a" }));

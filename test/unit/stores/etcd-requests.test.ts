@@ -4,7 +4,11 @@ import type { RequestOp } from "../../../src/gen/etcdserverpb/rpc.ts";
 import { EtcdError } from "../../../src/stores/etcd/failures.ts";
 import { resolveOptions } from "../../../src/stores/etcd/options.ts";
 import { put, transaction } from "../../../src/stores/etcd/transactions.ts";
-import { hasTrueReads, losesWrites, parseVersion } from "../../../src/stores/etcd/versions.ts";
+import {
+  hasLinearizableReads,
+  losesWrites,
+  parseVersion,
+} from "../../../src/stores/etcd/versions.ts";
 
 const writes = (count: number): readonly RequestOp[] =>
   Array.from({ length: count }, (_, at) => put(Buffer.from(`${at}`), Buffer.alloc(0)));
@@ -50,8 +54,8 @@ test("releases whose reads can be stale, or that lose writes", () => {
   const version = (text: string) => parseVersion(text) ?? expect.fail(text);
   const stale = ["3.3.27", "3.4.23", "3.4.41", "3.5.27", "3.6.8"];
   const sound = ["3.4.42", "3.5.28", "3.6.9", "3.7.0", "3.8.0-alpha.0", "4.0.0"];
-  expect(stale.map((text) => hasTrueReads(version(text)))).toEqual(stale.map(() => false));
-  expect(sound.map((text) => hasTrueReads(version(text)))).toEqual(sound.map(() => true));
+  expect(stale.map((text) => hasLinearizableReads(version(text)))).toEqual(stale.map(() => false));
+  expect(sound.map((text) => hasLinearizableReads(version(text)))).toEqual(sound.map(() => true));
   expect(["3.5.0", "3.5.2", "3.5.3"].map((text) => losesWrites(version(text)))).toEqual([
     true,
     true,

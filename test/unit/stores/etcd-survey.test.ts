@@ -6,8 +6,8 @@ import type { RangeRequest, StatusResponse } from "../../../src/gen/etcdserverpb
 import type { StoreStatus } from "../../../src/oracle/store-status.ts";
 import { EtcdError } from "../../../src/stores/etcd/failures.ts";
 import { Keys, leaderCodec } from "../../../src/stores/etcd/keys.ts";
+import { MemberMonitor } from "../../../src/stores/etcd/member-monitor.ts";
 import { Members } from "../../../src/stores/etcd/members.ts";
-import { Survey } from "../../../src/stores/etcd/survey.ts";
 import { METHODS, type Member } from "../../../src/stores/etcd/wire.ts";
 
 const MIB = 2 ** 20;
@@ -74,7 +74,7 @@ function failure(code: number, details: string): EtcdError {
 }
 
 let etcd: ScriptedEtcd;
-let survey: Survey;
+let monitor: MemberMonitor;
 let lines: string[];
 
 beforeEach(() => {
@@ -92,18 +92,18 @@ beforeEach(() => {
     warn: write("warn"),
     error: write("error"),
   };
-  survey = new Survey({ members: etcd.members(), keys: new Keys("/o/"), logger });
-  survey.start();
+  monitor = new MemberMonitor({ members: etcd.members(), keys: new Keys("/o/"), logger });
+  monitor.start();
 });
 afterEach(() => {
-  survey.close();
+  monitor.close();
   vi.useRealTimers();
 });
 
 async function pass(ms: number): Promise<StoreStatus> {
   await vi.advanceTimersByTimeAsync(ms);
-  if (survey.status === undefined) throw new Error("no look was taken");
-  return survey.status;
+  if (monitor.status === undefined) throw new Error("the members have not been checked");
+  return monitor.status;
 }
 
 /** Kinds and problems. */
@@ -212,8 +212,8 @@ test.each([
 test("a server that ends has no warnings about the connections that it has closed", async () => {
   await pass(0);
   etcd.answers.fill(failure(status.CANCELLED, "Call cancelled"));
-  const look = survey.look();
-  survey.close();
+  const look = monitor.poll();
+  monitor.close();
   await look;
   expect(lines).toEqual([]);
 });

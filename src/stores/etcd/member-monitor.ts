@@ -11,14 +11,14 @@ import type { StoreMember, StoreStatus, StoreWarning } from "../../oracle/store-
 import { EtcdError } from "./failures.ts";
 import { type Keys, leaderCodec, SET_BACK } from "./keys.ts";
 import type { Members } from "./members.ts";
-import { rangeOf } from "./transactions.ts";
-import { hasTrueReads, losesWrites, type Version } from "./versions.ts";
-import { type HeldKey, type KeptHistory, warningsOf } from "./warnings.ts";
+import { rangeRequest } from "./transactions.ts";
+import { hasLinearizableReads, losesWrites, type Version } from "./versions.ts";
+import { collectWarnings, type HeldKey, type KeptHistory } from "./warnings.ts";
 import { METHODS } from "./wire.ts";
 
 const EVERY_MS = 60_000;
 /** A member that takes longer than this to respond is considered unreachable, in ms. */
-const ANSWER_MS = 2_000;
+const REQUEST_TIMEOUT_MS = 2_000;
 /** How long a newly started server waits for the members' versions before it serves, in ms. */
 const RELEASES_MS = 500;
 /** etcd's default quota. Releases before 3.6 do not report their quota. */
@@ -43,13 +43,13 @@ interface Note {
   readonly revision: bigint;
 }
 
-export interface SurveyOptions {
+export interface MemberMonitorOptions {
   readonly members: Members;
   readonly keys: Keys;
   readonly logger: Logger;
 }
 
-export class Survey {
+export class MemberMonitor {
   readonly #members: Members;
   readonly #keys: Keys;
   readonly #logger: Logger;
@@ -58,15 +58,15 @@ export class Survey {
   readonly #notes: Note[] = [];
   /** The last version that each member reported. An unreachable member cannot serve stale reads. */
   readonly #versions: (Version | undefined)[];
-  #hasTrueReads = false;
+  #hasLinearizableReads = false;
   /** Settles when the first request for the versions has finished. */
-  #releasesAsked: Promise<void> | undefined;
+  #versionsFetched: Promise<void> | undefined;
   #status: StoreStatus | undefined;
   #timer: NodeJS.Timeout | undefined;
-  #asking: Promise<void> | undefined;
+  #polling: Promise<void> | undefined;
   #isClosed = false;
 
-  constructor({ members, keys, logger }: SurveyOptions) {
+  constructor({ members, keys, logger }: MemberMonitorOptions) {
     this.#members = members;
     this.#keys = keys;
     this.#logger = logger;
@@ -75,13 +75,13 @@ export class Survey {
   }
 
   /** Whether every member runs a release whose reads are safe for confirming leadership. */
-  get hasTrueReads(): boolean {
-    return this.#hasTrueReads;
+  get hasLinearizableReads(): boolean {
+    return this.#hasLinearizableReads;
   }
 
   /** @throws OracleError TSO_STORAGE if a member runs a release that can lose committed writes. */
   async checkReleases(): Promise<void> {
-    await this.#releasesAsked;
+    await this.#versionsFetched;
     if (this.#versions.some((version) => version !== undefined && losesWrites(version)))
       throw new OracleError(
         "TSO_STORAGE",
@@ -97,8 +97,8 @@ export class Survey {
   /** Checks immediately and then every minute. The timer does not keep the process alive. */
   start(): void {
     if (this.#timer !== undefined) return;
-    this.#timer = setInterval(() => void this.look(), EVERY_MS).unref();
-    void this.look();
+    this.#timer = setInterval(() => void this.poll(), EVERY_MS).unref();
+    void this.poll();
   }
 
   /** Stops checking. The result of a check in progress is discarded. */
@@ -108,8 +108,8 @@ export class Survey {
   }
 
   /** Runs one check and never rejects. Concurrent calls share the same check. */
-  look(): Promise<void> {
-    this.#asking ??= this.#look()
+  poll(): Promise<void> {
+    this.#polling ??= this.#poll()
       .catch((error: unknown) => {
         if (this.#isClosed) return; // the connections are closed too
         this.#logger.error(
@@ -118,41 +118,43 @@ export class Survey {
         );
       })
       .finally(() => {
-        this.#asking = undefined;
+        this.#polling = undefined;
       });
-    return this.#asking;
+    return this.#polling;
   }
 
-  async #look(): Promise<void> {
+  async #poll(): Promise<void> {
     const nowMs = performance.now();
-    const members = await this.#askAll();
+    const members = await this.#fetchMembers();
     const answering = members.findIndex(({ problem }) => problem === undefined);
     const leader = await this.#read(answering);
     const revision = leader?.revision ?? 0n;
     const history = await this.#keptHistory(answering, { atMs: nowMs, revision });
     const heldKey = leader?.heldBy && { by: leader.heldBy, key: this.#keys.leader.toString() };
     if (this.#isClosed) return;
-    const warnings = warningsOf({ members, revision, history, heldKey });
+    const warnings = collectWarnings({ members, revision, history, heldKey });
     this.#status = { kind: "etcd", askedAtMs: Date.now(), members, warnings };
     this.#warningLog.report(warnings, nowMs);
   }
 
-  async #askAll(): Promise<readonly StoreMember[]> {
-    const releases = this.#askReleases();
-    this.#releasesAsked ??= releases;
-    const found = await this.#members.survey(ANSWER_MS);
+  async #fetchMembers(): Promise<readonly StoreMember[]> {
+    const releases = this.#fetchVersions();
+    this.#versionsFetched ??= releases;
+    const found = await this.#members.fetchStatuses(REQUEST_TIMEOUT_MS);
     await releases;
     return found.map((answer, at) =>
-      memberOf(this.#members.endpoints[at] ?? "", answer, this.#versions[at]),
+      describeMember(this.#members.endpoints[at] ?? "", answer, this.#versions[at]),
     );
   }
 
-  async #askReleases(): Promise<void> {
+  async #fetchVersions(): Promise<void> {
     for (const [at, version] of (await this.#members.versions(RELEASES_MS)).entries())
       if (version !== undefined) this.#versions[at] = version;
-    const trusted = this.#versions.every((each) => each !== undefined && hasTrueReads(each));
-    if (trusted === this.#hasTrueReads) return;
-    this.#hasTrueReads = trusted;
+    const trusted = this.#versions.every(
+      (each) => each !== undefined && hasLinearizableReads(each),
+    );
+    if (trusted === this.#hasLinearizableReads) return;
+    this.#hasLinearizableReads = trusted;
     this.#logger.info(
       { event: "etcd-confirmation", by: trusted ? "read" : "write" },
       trusted
@@ -168,8 +170,8 @@ export class Survey {
     { readonly revision: bigint; readonly heldBy: HeldKey["by"] | undefined } | undefined
   > {
     if (member < 0) return undefined;
-    const request = rangeOf(this.#keys.leader, { serializable: true });
-    const options = { timeoutMs: ANSWER_MS, member };
+    const request = rangeRequest(this.#keys.leader, { serializable: true });
+    const options = { timeoutMs: REQUEST_TIMEOUT_MS, member };
     try {
       const { header, kvs } = await this.#members.call(METHODS.range, request, options);
       const leader = kvs[0] && leaderCodec.decode(kvs[0].value);
@@ -200,15 +202,21 @@ export class Survey {
   }
 
   async #isReadable(member: number, revision: bigint): Promise<boolean> {
-    const request = rangeOf(this.#keys.fence, { revision, serializable: true, keysOnly: true });
-    return this.#members.call(METHODS.range, request, { timeoutMs: ANSWER_MS, member }).then(
-      () => true,
-      () => false,
-    );
+    const request = rangeRequest(this.#keys.fence, {
+      revision,
+      serializable: true,
+      keysOnly: true,
+    });
+    return this.#members
+      .call(METHODS.range, request, { timeoutMs: REQUEST_TIMEOUT_MS, member })
+      .then(
+        () => true,
+        () => false,
+      );
   }
 }
 
-function memberOf(
+function describeMember(
   endpoint: string,
   answer: StatusResponse | EtcdError,
   version: Version | undefined,
@@ -225,9 +233,9 @@ function memberOf(
     alarms: [],
   };
   if (answer instanceof EtcdError) {
-    const lacksRights = answer.fate === "refused" && !answer.isPassing;
+    const lacksPermission = answer.fate === "refused" && !answer.isTransient;
     const problem = answer.message.replace(`etcd at ${endpoint}: `, "");
-    return lacksRights ? nothing : { ...nothing, problem };
+    return lacksPermission ? nothing : { ...nothing, problem };
   }
   const { header, leader, dbSize, dbSizeInUse, dbSizeQuota, errors } = answer;
   return {

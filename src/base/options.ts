@@ -1,7 +1,7 @@
 import { kindOf } from "./encoding/bytes.ts";
 import { type ErrorCode, OracleError } from "./errors.ts";
 
-export interface WholeRange {
+export interface IntegerRange {
   readonly from: number;
   readonly through: number;
 }
@@ -10,7 +10,7 @@ export interface WholeRange {
  * Checks that `value` is an integer in `range`, and returns it.
  * @throws OracleError TSO_INVALID_OPTION, naming the option and its range
  */
-export function integerOption(name: string, value: number, range: WholeRange): number {
+export function integerOption(name: string, value: number, range: IntegerRange): number {
   return checkInteger("TSO_INVALID_OPTION", name, value, range);
 }
 
@@ -18,7 +18,7 @@ export function integerOption(name: string, value: number, range: WholeRange): n
  * Checks that `value` is an integer in `range`, and returns it.
  * @throws OracleError TSO_INVALID_ARGUMENT, naming the argument and its range
  */
-export function integerArgument(name: string, value: number, range: WholeRange): number {
+export function integerArgument(name: string, value: number, range: IntegerRange): number {
   return checkInteger("TSO_INVALID_ARGUMENT", name, value, range);
 }
 
@@ -47,7 +47,7 @@ function checkInteger(
   code: ErrorCode,
   name: string,
   value: number,
-  { from, through }: WholeRange,
+  { from, through }: IntegerRange,
 ): number {
   // also refuses NaN and values of other types
   const fits = Number.isSafeInteger(value) && value >= from && value <= through;

@@ -9,7 +9,7 @@ import { OracleError } from "../base/errors.ts";
 import { type DirectoryLock, isErrno } from "./disk.ts";
 
 /** The command responds immediately unless the file system hangs. */
-const ANSWER_MS = 10_000;
+const TIMEOUT_MS = 10_000;
 /** The exit code of `flock` if another process holds the lock. */
 const HELD = 1;
 
@@ -27,12 +27,12 @@ export function holdFlock(path: string): Promise<DirectoryLock> {
     const late = setTimeout(() => {
       child.kill("SIGKILL");
       child.stdin.destroy();
-      refuse("TSO_STORAGE", `cannot lock ${path}: timed out after ${ANSWER_MS / 1_000} s`);
-    }, ANSWER_MS);
+      refuse("TSO_STORAGE", `cannot lock ${path}: timed out after ${TIMEOUT_MS / 1_000} s`);
+    }, TIMEOUT_MS);
     const ended = new Promise<void>((resolveEnded) => child.once("close", () => resolveEnded()));
-    let complaint = "";
+    let stderr = "";
     child.stderr.setEncoding("utf8").on("data", (text: string) => {
-      complaint += text;
+      stderr += text;
     });
     child.once("error", (error) => {
       clearTimeout(late);
@@ -44,9 +44,9 @@ export function holdFlock(path: string): Promise<DirectoryLock> {
     });
     child.once("close", (code) => {
       clearTimeout(late);
-      if (code === HELD && complaint === "")
+      if (code === HELD && stderr === "")
         refuse("TSO_LOCKED", `${path} is locked by another process`);
-      else refuse("TSO_STORAGE", `cannot lock ${path}: ${complaint.trim() || `exit code ${code}`}`);
+      else refuse("TSO_STORAGE", `cannot lock ${path}: ${stderr.trim() || `exit code ${code}`}`);
     });
     child.stdin.on("error", () => undefined); // the child has exited; `close` reports why
     child.stdout.once("data", () => {

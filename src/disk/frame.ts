@@ -20,7 +20,7 @@
  * sectors that were never written.
  */
 import { crc32 } from "node:zlib";
-import { viewOf } from "../base/encoding/octets.ts";
+import { viewOf } from "../base/encoding/byte-arrays.ts";
 import { invariant } from "../base/invariant.ts";
 
 /** The unit that a disk is assumed to write atomically, in bytes. */

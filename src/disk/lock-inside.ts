@@ -13,11 +13,11 @@ import { setTimeout as wait } from "node:timers/promises";
 import { OracleError } from "../base/errors.ts";
 import type { DirectoryLock } from "./disk.ts";
 import {
-  ask,
-  bootOf,
-  bootOfMachine,
   CHECK_EVERY_MS,
   LockSocket,
+  parseBootId,
+  probe,
+  readBootId,
   removeSocket,
 } from "./lock-socket.ts";
 
@@ -35,7 +35,7 @@ const STOPPED_AFTER_MS = 3 * CHECK_EVERY_MS;
  */
 export async function lockInside(directory: string): Promise<DirectoryLock> {
   const path = await realpath(directory);
-  const boot = await bootOfMachine();
+  const boot = await readBootId();
   return withShortPath(path, async (place) => {
     const own = await LockSocket.publish({ path, place, boot });
     try {
@@ -62,11 +62,11 @@ export async function lockInside(directory: string): Promise<DirectoryLock> {
 
 /** Removes the sockets of exited processes, so that the directory can be deleted. */
 export async function removeDeadLocks(directory: string): Promise<void> {
-  const names = (await readdir(directory)).filter((name) => bootOf(name) !== undefined);
+  const names = (await readdir(directory)).filter((name) => parseBootId(name) !== undefined);
   if (names.length === 0) return;
   await withShortPath(directory, async (place) => {
     for (const name of names)
-      if ((await ask(join(place, name))) === "refuses") await removeSocket(join(place, name));
+      if ((await probe(join(place, name))) === "refuses") await removeSocket(join(place, name));
   });
 }
 
@@ -95,9 +95,9 @@ interface Search {
 async function findOthers({ path, place, boot, own }: Search): Promise<readonly string[]> {
   const elsewhere: string[] = [];
   for (const name of await readdir(place)) {
-    const itsBoot = bootOf(name);
+    const itsBoot = parseBootId(name);
     if (itsBoot === undefined || name === own) continue;
-    const answer = await ask(join(place, name));
+    const answer = await probe(join(place, name));
     // If this process could not create a socket either, an unclear result proves nothing.
     if (answer === "answers" || (answer === "unclear" && own !== undefined))
       throw new OracleError(

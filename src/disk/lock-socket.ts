@@ -22,12 +22,12 @@ const ATTEMPTS = 5;
 const held = new Set<string>();
 
 /** Returns the boot ID in a lock socket's name, or undefined for any other file name. */
-export function bootOf(name: string): string | undefined {
+export function parseBootId(name: string): string | undefined {
   return NAME.exec(name)?.[1];
 }
 
 /** Returns an ID that differs between machines and boots, but not between containers. */
-export async function bootOfMachine(): Promise<string> {
+export async function readBootId(): Promise<string> {
   const id = await readFile("/proc/sys/kernel/random/boot_id", "utf8").catch(() => "");
   return /^[0-9a-f]{6}/.exec(id)?.[0] ?? "000000";
 }
@@ -74,7 +74,7 @@ export class LockSocket {
         return LockSocket.#withoutSocket(path, reasonOf(error));
       }
       // Some network file systems create the socket file but do not support connecting to it.
-      if ((await ask(join(place, name))) !== "answers") {
+      if ((await probe(join(place, name))) !== "answers") {
         await removeSocket(join(place, name));
         await closeServer(server);
         return LockSocket.#withoutSocket(path, "it does not accept connections");
@@ -139,7 +139,7 @@ interface Found {
  */
 export type Answer = "answers" | "refuses" | "gone" | "unclear";
 
-export function ask(path: string): Promise<Answer> {
+export function probe(path: string): Promise<Answer> {
   return new Promise((resolve) => {
     const socket = connect({ path });
     socket.once("connect", () => {

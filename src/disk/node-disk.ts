@@ -14,7 +14,7 @@ import { dirname, resolve } from "node:path";
 import { type DiskFile, type DurableFile, isErrno, type ReplacingDisk } from "./disk.ts";
 import { lockDirectory } from "./lock.ts";
 import { removeDeadLocks } from "./lock-inside.ts";
-import { bootOf } from "./lock-socket.ts";
+import { parseBootId } from "./lock-socket.ts";
 
 /** Bytes that `removeGradually` frees at a time. */
 const FREED_PART = 8 * 1024 * 1024;
@@ -33,7 +33,7 @@ export const nodeDisk: ReplacingDisk = {
     }
   },
   async list(directory) {
-    return (await readdir(directory)).filter((name) => bootOf(name) === undefined).sort();
+    return (await readdir(directory)).filter((name) => parseBootId(name) === undefined).sort();
   },
   read: (path) => readFile(path),
   async readPart(path, position, length, into = new Uint8Array(length)) {

@@ -75,8 +75,8 @@ export class SnapshotReader {
    * chunk is a separate copy.
    * @throws OracleError TSO_WRONG_FORMAT
    */
-  *push(piece: Uint8Array): Generator<Uint8Array> {
-    this.#hold(piece);
+  *push(input: Uint8Array): Generator<Uint8Array> {
+    this.#hold(input);
     if (!this.#begun && !this.#takeHead()) return;
     for (let chunk = this.#take(); chunk !== undefined; chunk = this.#take()) yield chunk;
   }
@@ -89,11 +89,11 @@ export class SnapshotReader {
     if (!this.#ended) throw wrong(`it is truncated after ${this.#chunks} chunks`);
   }
 
-  #hold(piece: Uint8Array): void {
-    const length = this.#rest.length + piece.length;
+  #hold(input: Uint8Array): void {
+    const length = this.#rest.length + input.length;
     const held = length <= this.#held.length ? this.#held : new Uint8Array(2 * length);
     held.set(this.#rest); // the two may overlap
-    held.set(piece, this.#rest.length);
+    held.set(input, this.#rest.length);
     this.#held = held;
     this.#rest = held.subarray(0, length);
   }

@@ -17,7 +17,7 @@ import {
 import { OracleError } from "../base/errors.ts";
 import type { Prepared, RestoreSink, SnapshotView, StateMachine } from "../log.ts";
 
-type Piece =
+type Fragment =
   /** `unused` lists the channels to which no entry has been applied. */
   | {
       readonly type: "head";
@@ -26,7 +26,7 @@ type Piece =
     }
   /**
    * `channel` is the index of the section's channel in the head, and `index` numbers the fragments
-   * of a section. A chunk larger than `PIECE_BYTES` is split into fragments, and all but the last
+   * of a section. A chunk larger than `FRAGMENT_BYTES` is split into fragments, and all but the last
    * have `continues` set.
    */
   | {
@@ -38,10 +38,10 @@ type Piece =
     }
   | { readonly type: "end"; readonly channel: number; readonly index: number };
 
-const pieceCodec = createCodec(
+const fragmentCodec = createCodec(
   "a fragment of an envelope's snapshot",
   1,
-  union<Piece, "type">("type", {
+  union<Fragment, "type">("type", {
     head: [1, record({ channels: list(text), unused: list(text) })],
     chunk: [2, record({ channel: whole(), index: whole(), continues: boolean, bytes })],
     end: [3, record({ channel: whole(), index: whole() })],
@@ -52,7 +52,7 @@ const pieceCodec = createCodec(
  * The maximum size of a fragment. A log accepts chunks of up to 16 MiB. A machine's chunk may be
  * equally long, and encoding adds a few bytes, so long chunks are split.
  */
-const PIECE_BYTES = 8 * 1024 * 1024;
+const FRAGMENT_BYTES = 8 * 1024 * 1024;
 
 /** Captures all machines immediately. Their chunks are read later, one machine at a time. */
 export function captureSections(
@@ -61,7 +61,7 @@ export function captureSections(
 ): SnapshotView {
   const views = [...machines.values()].map((machine) => machine.capture());
   const channels = [...machines.keys()];
-  const head = pieceCodec.encode({
+  const head = fragmentCodec.encode({
     type: "head",
     channels,
     unused: channels.filter((channel) => !used.has(channel)),
@@ -69,7 +69,9 @@ export function captureSections(
   return {
     chunks: () => {
       const sections = views.map((view) => view.chunks());
-      return sections.every(isSynchronous) ? pieces(head, sections) : asyncPieces(head, sections);
+      return sections.every(isSynchronous)
+        ? fragments(head, sections)
+        : asyncFragments(head, sections);
     },
     release: () => {
       for (const view of views) view.release();
@@ -83,7 +85,7 @@ function isSynchronous(chunks: Chunks): chunks is Iterable<Uint8Array> {
   return Symbol.iterator in chunks;
 }
 
-function* pieces(
+function* fragments(
   head: Uint8Array,
   sections: readonly Iterable<Uint8Array>[],
 ): Generator<Uint8Array> {
@@ -92,12 +94,12 @@ function* pieces(
     let index = 0;
     for (const chunk of section)
       for (const part of splitChunk(chunk))
-        yield pieceCodec.encode({ type: "chunk", channel, index: index++, ...part });
-    yield pieceCodec.encode({ type: "end", channel, index });
+        yield fragmentCodec.encode({ type: "chunk", channel, index: index++, ...part });
+    yield fragmentCodec.encode({ type: "end", channel, index });
   }
 }
 
-async function* asyncPieces(
+async function* asyncFragments(
   head: Uint8Array,
   sections: readonly Chunks[],
 ): AsyncGenerator<Uint8Array> {
@@ -106,8 +108,8 @@ async function* asyncPieces(
     let index = 0;
     for await (const chunk of section)
       for (const part of splitChunk(chunk))
-        yield pieceCodec.encode({ type: "chunk", channel, index: index++, ...part });
-    yield pieceCodec.encode({ type: "end", channel, index });
+        yield fragmentCodec.encode({ type: "chunk", channel, index: index++, ...part });
+    yield fragmentCodec.encode({ type: "end", channel, index });
   }
 }
 
@@ -116,8 +118,8 @@ function* splitChunk(
   chunk: Uint8Array,
 ): Generator<{ readonly continues: boolean; readonly bytes: Uint8Array }> {
   let rest = chunk;
-  for (; rest.length > PIECE_BYTES; rest = rest.subarray(PIECE_BYTES))
-    yield { continues: true, bytes: rest.subarray(0, PIECE_BYTES) };
+  for (; rest.length > FRAGMENT_BYTES; rest = rest.subarray(FRAGMENT_BYTES))
+    yield { continues: true, bytes: rest.subarray(0, FRAGMENT_BYTES) };
   yield { continues: false, bytes: rest };
 }
 
@@ -170,26 +172,26 @@ class SectionReader implements RestoreSink {
 
   /** @throws OracleError TSO_WRONG_FORMAT */
   write(chunk: Uint8Array): void | Promise<void> {
-    const piece = pieceCodec.decode(chunk);
-    if (piece.type === "head") return this.#onHead(piece);
+    const fragment = fragmentCodec.decode(chunk);
+    if (fragment.type === "head") return this.#onHead(fragment);
     const section = this.#sections[this.#completed];
     const isNext =
-      piece.channel === this.#completed &&
-      piece.index === this.#index &&
-      (piece.type === "chunk" || this.#chunk.length === 0);
+      fragment.channel === this.#completed &&
+      fragment.index === this.#index &&
+      (fragment.type === "chunk" || this.#chunk.length === 0);
     if (section === undefined || !isNext) {
       throw notRestorable(
-        `${piece.type} ${piece.index} of section ${piece.channel} is out of order, ${this.#position(section)}`,
+        `${fragment.type} ${fragment.index} of section ${fragment.channel} is out of order, ${this.#position(section)}`,
       );
     }
-    if (piece.type === "end") {
+    if (fragment.type === "end") {
       this.#completed += 1;
       this.#index = 0;
       return;
     }
     this.#index += 1;
-    this.#chunk.push(piece.bytes);
-    if (piece.continues) return;
+    this.#chunk.push(fragment.bytes);
+    if (fragment.continues) return;
     const whole = concatenated(this.#chunk);
     this.#chunk = [];
     return section.sink.write(whole);
@@ -218,7 +220,7 @@ class SectionReader implements RestoreSink {
   }
 
   /** Stages machines only after all channels are checked. */
-  #onHead({ channels, unused }: Extract<Piece, { type: "head" }>): void {
+  #onHead({ channels, unused }: Extract<Fragment, { type: "head" }>): void {
     if (this.#sections.length > 0 || new Set(channels).size < channels.length)
       throw notRestorable("it lists its channels twice");
     const machines = channels.map((channel) => {

@@ -111,8 +111,8 @@ export class ExportReader {
   #head: ExportHead | undefined;
 
   /** @throws OracleError TSO_WRONG_FORMAT */
-  push(piece: Uint8Array): void {
-    for (const chunk of this.#chunks.push(piece)) {
+  push(input: Uint8Array): void {
+    for (const chunk of this.#chunks.push(input)) {
       if (this.#head === undefined) this.#head = headCodec.decode(chunk);
       else this.#state.write(chunk);
     }

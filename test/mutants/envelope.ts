@@ -120,7 +120,7 @@ export const ENVELOPE_MUTANTS: readonly Mutant[] = [
       {
         file: SNAPSHOT,
         find: ` &&
-      piece.index === this.#index`,
+      fragment.index === this.#index`,
         replace: "",
       },
     ],

@@ -4,7 +4,7 @@
  * small maps, called parts, and splits a part when it becomes too large.
  */
 
-import { hashOfNumber, hashOfText } from "./hash.ts";
+import { hashNumber, hashString } from "./hash.ts";
 
 /** The maximum number of entries per part. Splitting a part takes about a millisecond. */
 const PART_MAX = 8_192;
@@ -90,9 +90,5 @@ function isDivisible({ bits }: Part<unknown, unknown>, key: unknown): boolean {
 }
 
 function hashOf(key: unknown): number {
-  return typeof key === "string"
-    ? hashOfText(key)
-    : typeof key === "number"
-      ? hashOfNumber(key)
-      : 0;
+  return typeof key === "string" ? hashString(key) : typeof key === "number" ? hashNumber(key) : 0;
 }

@@ -8,7 +8,7 @@
  * line.
  */
 import { invariant } from "../invariant.ts";
-import { lastingMemory } from "./lasting-memory.ts";
+import { allocateLongLived } from "./long-lived-memory.ts";
 
 /** The high bits of a hash select its slot within a part, and the low bits select the part. */
 const SLOT_BITS = 9;
@@ -157,7 +157,7 @@ export class HashIndex<K> {
     this.#counts.push(0);
     if (part === 1 || part % CHUNK_PARTS === 0) {
       const parts = part === 0 ? 1 : CHUNK_PARTS; // most indexes need only one part
-      const words = new Int32Array(lastingMemory(4 * parts * PART_WORDS));
+      const words = new Int32Array(allocateLongLived(4 * parts * PART_WORDS));
       words.set(this.#chunks[part >>> CHUNK_BITS] ?? []);
       this.#chunks[part >>> CHUNK_BITS] = words;
     }

@@ -1,7 +1,7 @@
 /** Signed 32-bit hash functions for in-memory tables. */
 
 /** Hashes every character, because keys often differ in only a few. */
-export function hashOfText(text: string): number {
+export function hashString(text: string): number {
   const { length } = text;
   let hash = length;
   if (length < 4) for (let at = 0; at < length; at++) hash = withWord(hash, text.charCodeAt(at));
@@ -12,7 +12,7 @@ export function hashOfText(text: string): number {
   return mixed(hash);
 }
 
-export function hashOfNumber(number: number): number {
+export function hashNumber(number: number): number {
   return mixed(number ^ (number / 2 ** 32));
 }
 
@@ -20,8 +20,8 @@ export function hashOfNumber(number: number): number {
 function withFour(hash: number, text: string, at: number): number {
   const even = text.charCodeAt(at) | (text.charCodeAt(at + 2) << 16);
   const odd = text.charCodeAt(at + 1) | (text.charCodeAt(at + 3) << 16);
-  const fitsOctets = ((even | odd) & 0xff00_ff00) === 0;
-  return fitsOctets ? withWord(hash, even | (odd << 8)) : withWord(withWord(hash, even), odd);
+  const fitsBytes = ((even | odd) & 0xff00_ff00) === 0;
+  return fitsBytes ? withWord(hash, even | (odd << 8)) : withWord(withWord(hash, even), odd);
 }
 
 /**

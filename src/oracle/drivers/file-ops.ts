@@ -11,9 +11,9 @@ import {
 } from "../../base/encoding/shape.ts";
 import { OracleError } from "../../base/errors.ts";
 import type { FrameContent } from "../../disk/frame.ts";
-import { encodeBaseOp, encodeChangesOp } from "../rules/changes-by-hand.ts";
 import { BATCH_FORMATS, batchChangesShape } from "../rules/claims/batch-formats.ts";
 import { changeShape, changeShapeOfFormat3, formatOfChanges } from "../rules/codec.ts";
+import { encodeBaseOp, encodeChangesOp } from "../rules/fast-change-encoder.ts";
 import { type OracleChange, OracleTables } from "../rules/state.ts";
 
 /** Metadata that is repeated in every frame, because older segments are deleted. */

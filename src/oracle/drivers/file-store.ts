@@ -55,7 +55,7 @@ export class FileStore implements FencedStore {
   #bytesSinceBase = 0;
   readonly #meter = new DiskMeter(() => performance.now());
   /** When the free space was last requested. Infinite while a request is pending. */
-  #freeAskedAt = Number.NEGATIVE_INFINITY;
+  #freeRequestedAt = Number.NEGATIVE_INFINITY;
   /** Resolves when all running and queued journal operations have finished. */
   #journalIsFree: Promise<void> = Promise.resolve();
 
@@ -83,7 +83,7 @@ export class FileStore implements FencedStore {
       logger.warn({ event: "directory-lock-weak", directory }, warning);
     const segments = journal.segment - journal.firstSegment;
     if (segments < SEGMENTS_MAX) return store;
-    if (entriesOf(tables) > LARGE.entries && segments < LARGE.segmentsMax) {
+    if (countEntries(tables) > LARGE.entries && segments < LARGE.segmentsMax) {
       store.#isBaseDue = true;
       return store;
     }
@@ -156,16 +156,16 @@ export class FileStore implements FencedStore {
    */
   #measureFree(): void {
     const now = performance.now();
-    if (now - this.#freeAskedAt < FREE_EVERY_MS) return;
-    this.#freeAskedAt = Number.POSITIVE_INFINITY;
+    if (now - this.#freeRequestedAt < FREE_EVERY_MS) return;
+    this.#freeRequestedAt = Number.POSITIVE_INFINITY;
     const { disk, directory } = this.#parts;
     void disk.freeBytes(directory).then(
       (bytes) => {
         this.#meter.freeBytes = bytes;
-        this.#freeAskedAt = now;
+        this.#freeRequestedAt = now;
       },
       () => {
-        this.#freeAskedAt = now; // a failed disk stops the server at the next commit
+        this.#freeRequestedAt = now; // a failed disk stops the server at the next commit
       },
     );
   }
@@ -179,7 +179,7 @@ export class FileStore implements FencedStore {
     const { segment, firstSegment } = this.#journal;
     if (segment - firstSegment >= LARGE.segmentsMax / 2) return true;
     const { bytes, entries } = this.#last;
-    const stateBytes = (bytes * entriesOf(this.#tables)) / Math.max(1, entries);
+    const stateBytes = (bytes * countEntries(this.#tables)) / Math.max(1, entries);
     return bytes + this.#bytesSinceBase >= 3 * stateBytes;
   }
 
@@ -218,7 +218,7 @@ export class FileStore implements FencedStore {
         ),
     });
     if (bytes === 0) return;
-    this.#last = { bytes, entries: entriesOf(this.#tables) };
+    this.#last = { bytes, entries: countEntries(this.#tables) };
     this.#bytesSinceBase -= bytesBefore;
   }
 
@@ -232,7 +232,7 @@ export class FileStore implements FencedStore {
 }
 
 /** Returns the number of changes needed to write this state. */
-function entriesOf({ sequenceCount, leaseCount, claims }: OracleTables): number {
+function countEntries({ sequenceCount, leaseCount, claims }: OracleTables): number {
   return sequenceCount + leaseCount + claims.count + claims.sessionCount + claims.answerCount;
 }
 

@@ -195,7 +195,7 @@ class LogDriver implements ConsensusDriver {
         outcome: { type: "refused", refusal: { reason: "malformed", detail: messageOf(error) } },
       }; // the machine would refuse it in the same way
     }
-    const unread = this.#whyUnread(formatOf(command));
+    const unread = this.#checkFormatSupport(formatOf(command));
     if (unread !== undefined) return { type: "not-applied", reason: "unavailable", detail: unread };
     const proposed = await this.#log.propose(bytes, { epoch: command.epoch });
     if (
@@ -225,7 +225,7 @@ class LogDriver implements ConsensusDriver {
   }
 
   /** Returns why a format cannot be used yet. A member stops at an entry that it cannot decode. */
-  #whyUnread(format: number): string | undefined {
+  #checkFormatSupport(format: number): string | undefined {
     if (format === 1) return undefined;
     if (this.membersWithoutFormat === undefined)
       return `this log takes no entries of format ${format}`;

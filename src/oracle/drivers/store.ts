@@ -16,7 +16,7 @@ import type { OracleCommand } from "../rules/command.ts";
 import { OracleMachine, type Transaction } from "../rules/machine.ts";
 import { type OracleChange, OracleTables } from "../rules/state.ts";
 import type { StoreStatus } from "../store-status.ts";
-import { Proofs } from "./proofs.ts";
+import { LeaderChecks } from "./leader-checks.ts";
 
 /** The default maximum number of queued commands. */
 const QUEUE_MAX = 16_384;
@@ -93,7 +93,7 @@ class StoreDriver implements ConsensusDriver {
   /** The queued leadership check. Calls to `confirm` share it until a commit begins. */
   #proof: { readonly epoch: Epoch; readonly answer: Promise<boolean> } | undefined;
   /** Present if the store can confirm leadership concurrently with its commits. */
-  readonly #proofs: Proofs | undefined;
+  readonly #leaderChecks: LeaderChecks | undefined;
   #subscribed = false;
   #closing: Promise<void> | undefined;
   /** Set once the store has failed permanently. */
@@ -106,7 +106,7 @@ class StoreDriver implements ConsensusDriver {
     this.claims = store.claims === true;
     this.#queueMax = queueMax;
     if (store.confirm !== undefined)
-      this.#proofs = new Proofs(
+      this.#leaderChecks = new LeaderChecks(
         async (epoch) => store.confirm?.(epoch),
         (epoch) => this.#proveByCommit(epoch),
       );
@@ -187,7 +187,7 @@ class StoreDriver implements ConsensusDriver {
     // An exclusive store's lock proves leadership, but the state may not have been read yet.
     const isRead = this.#opened?.epoch === epoch;
     if (this.#store.exclusive === true && (!view || isRead)) return Promise.resolve(true);
-    if (this.#proofs !== undefined && isRead) return this.#proofs.ask(epoch);
+    if (this.#leaderChecks !== undefined && isRead) return this.#leaderChecks.check(epoch);
     return this.#proveByCommit(epoch);
   }
 
@@ -290,7 +290,7 @@ class StoreDriver implements ConsensusDriver {
     waiting.splice(0, batch.length);
     // A batch without changes may be answered from memory only if no other process can have changed
     // the store.
-    const isProven = this.#proofs?.beside(epoch);
+    const isProven = this.#leaderChecks?.beginCommit(epoch);
     const mustCommit = transaction.changes.length > 0 || this.#store.exclusive !== true;
     const committed = mustCommit ? await this.#commit(transaction.changes, epoch) : "committed";
     if (committed === "committed") {

@@ -1,4 +1,4 @@
-import { integerOption, type WholeRange } from "../../base/options.ts";
+import { type IntegerRange, integerOption } from "../../base/options.ts";
 
 /**
  * The limits of the oracle's state. They are stored in the state, because every replica must refuse
@@ -33,7 +33,7 @@ export const DEFAULT_LIMITS: OracleLimits = {
 };
 
 /** The upper bounds keep the state small, because it is held in memory and copied by snapshots. */
-export const LIMIT_RANGES: Readonly<Record<keyof OracleLimits, WholeRange>> = {
+export const LIMIT_RANGES: Readonly<Record<keyof OracleLimits, IntegerRange>> = {
   maxKeys: { from: 1, through: 1_000_000 },
   maxKeyBytes: { from: 1, through: 1_024 },
   maxCount: { from: 1, through: 0xffff_ffff },

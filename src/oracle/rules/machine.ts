@@ -120,7 +120,7 @@ export class OracleMachine implements StateMachine {
     return {
       apply: (bytes) => {
         const outcome = withCommand(bytes, (command) => {
-          const fault = faultOfPart(command, claims);
+          const fault = validatePart(command, claims);
           return fault === undefined
             ? transaction.apply(command)
             : refused({ reason: "malformed", detail: fault });
@@ -180,7 +180,7 @@ function withCommand(
  * Returns the reason why a command cannot be part of a compound entry, if there is one.
  * @param claims The claim IDs of the entry's earlier parts. This command's claims are added.
  */
-function faultOfPart(command: OracleCommand, claims: Set<string>): string | undefined {
+function validatePart(command: OracleCommand, claims: Set<string>): string | undefined {
   if (command.type === "sequence") return undefined;
   // A session must store its refusals, but a refused entry changes nothing.
   if (command.type !== "claim-blocks" || command.requests.some(({ type }) => type === "session"))

@@ -9,8 +9,8 @@ import {
   whole,
 } from "../../base/encoding/shape.ts";
 import { OracleError } from "../../base/errors.ts";
-import { encodeChunk } from "./changes-by-hand.ts";
 import { changeShape, changeShapeOfFormat3, formatOfChanges } from "./codec.ts";
+import { encodeChunk } from "./fast-change-encoder.ts";
 import type { OracleChange } from "./state.ts";
 
 /** The default number of changes per snapshot chunk. */

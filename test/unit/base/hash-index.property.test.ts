@@ -1,6 +1,6 @@
 import fc from "fast-check";
 import { expect, test } from "vitest";
-import { hashOfText } from "../../../src/base/collections/hash.ts";
+import { hashString } from "../../../src/base/collections/hash.ts";
 import { HashIndex } from "../../../src/base/collections/hash-index.ts";
 import { property } from "../../support/property.ts";
 
@@ -12,7 +12,7 @@ class Names {
     textOf: (name) => name,
   });
 
-  constructor(hash: (name: string) => number = hashOfText) {
+  constructor(hash: (name: string) => number = hashString) {
     this.#hash = hash;
   }
 
@@ -45,11 +45,11 @@ const steps = fc.array(
   { maxLength: 12 },
 );
 const hashes: readonly (readonly [string, (name: string) => number])[] = [
-  ["of any keys", hashOfText],
-  ["that differ in few bits", (name) => (hashOfText(name) % 5) << 20],
+  ["of any keys", hashString],
+  ["that differ in few bits", (name) => (hashString(name) % 5) << 20],
   ["that are all the same", () => -1],
   ["that are 0 or 1", (name) => Number(name) % 2],
-  ["that crowd at the end of a part", (name) => hashOfText(name) | (-1 << 26)],
+  ["that crowd at the end of a part", (name) => hashString(name) | (-1 << 26)],
   ["that differ in their highest bits only", (name) => Number(name) << 22],
 ];
 

@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { hashOfText } from "../../../src/base/collections/hash.ts";
+import { hashString } from "../../../src/base/collections/hash.ts";
 
 test.each<[string, (number: number) => string]>([
   ["a number at the end", (number) => `order-${number}`],
@@ -10,6 +10,6 @@ test.each<[string, (number: number) => string]>([
     (number) => `注文${String.fromCharCode(0x4e00 + (number % 900), number / 900)}`,
   ],
 ])("texts with %s share a hash about as seldom as random ones", (_, textOf) => {
-  const hashes = Array.from({ length: 200_000 }, (_, number) => hashOfText(textOf(number)));
+  const hashes = Array.from({ length: 200_000 }, (_, number) => hashString(textOf(number)));
   expect(hashes.length - new Set(hashes).size).toBeLessThan(25); // 5 are to be expected
 });

@@ -4,7 +4,7 @@
  */
 import fc from "fast-check";
 import { expect } from "vitest";
-import { hashOfText } from "../../../src/base/collections/hash.ts";
+import { hashString } from "../../../src/base/collections/hash.ts";
 import type { Epoch } from "../../../src/base/epoch.ts";
 import type { ConsensusDriver, OracleView } from "../../../src/oracle/driver.ts";
 import { fileDriver } from "../../../src/oracle/drivers/file.ts";
@@ -27,9 +27,9 @@ function namesWithEqualHashes(): string[] {
   const seen = new Map<number, string>();
   for (let number = 0; ; number++) {
     const name = `${number}-order`;
-    const other = seen.get(hashOfText(name));
+    const other = seen.get(hashString(name));
     if (other !== undefined) return [other, name];
-    seen.set(hashOfText(name), name);
+    seen.set(hashString(name), name);
   }
 }
 

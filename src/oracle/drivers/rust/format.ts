@@ -40,8 +40,9 @@ export function decodeDense(path: string, bytes: Uint8Array): OriginalSequences 
   for (let left = fields.u32(); left > 0; left--) {
     const { at } = fields;
     const key = decodeUtf8Strict(fields.name("key"));
-    if (key === undefined) throw fields.wrong(at, "a key is not valid UTF-8");
-    if (compareUtf8(key, last) <= 0) throw fields.wrong(at, "the keys are not in ascending order");
+    if (key === undefined) throw fields.damaged(at, "a key is not valid UTF-8");
+    if (compareUtf8(key, last) <= 0)
+      throw fields.damaged(at, "the keys are not in ascending order");
     next.set(key, fields.u64());
     last = key;
   }
@@ -64,9 +65,9 @@ export function decodeLeases(path: string, bytes: Uint8Array): readonly Original
       isSuperseded: fields.flag(),
     };
     if (lease.id <= (leases.at(-1)?.id ?? -1))
-      throw fields.wrong(at, "the lease IDs are not in ascending order");
+      throw fields.damaged(at, "the lease IDs are not in ascending order");
     if (lease.ttlMs === 0 || lease.id > lease.bound)
-      throw fields.wrong(at, `lease ${lease.id} has a TTL of 0 or a bound below its ID`);
+      throw fields.damaged(at, `lease ${lease.id} has a TTL of 0 or a bound below its ID`);
     leases.push(lease);
   }
   fields.end();
@@ -88,11 +89,11 @@ class Fields {
     this.#bytes = bytes;
     this.#view = new DataView(bytes.buffer, bytes.byteOffset, bytes.length);
     this.#end = bytes.length - CRC_BYTES;
-    if (this.#end < HEAD_BYTES) throw this.wrong(bytes.length, "the file is truncated");
+    if (this.#end < HEAD_BYTES) throw this.damaged(bytes.length, "the file is truncated");
     if (String.fromCharCode(...bytes.subarray(0, magic.length)) !== magic)
-      throw this.wrong(0, `the file does not start with ${magic}`);
+      throw this.damaged(0, `the file does not start with ${magic}`);
     if (this.#view.getUint32(this.#end, true) !== crc32c(bytes.subarray(0, this.#end)))
-      throw this.wrong(this.#end, "the checksum is wrong: the file is damaged or truncated");
+      throw this.damaged(this.#end, "the checksum is wrong: the file is damaged or truncated");
     const format = this.#view.getUint8(HEAD_BYTES - 1);
     if (format !== FORMAT)
       throw new OracleError(
@@ -101,7 +102,7 @@ class Fields {
       );
   }
 
-  wrong(at: number, what: string): OracleError {
+  damaged(at: number, what: string): OracleError {
     return damaged(this.#path, at, what);
   }
 
@@ -117,14 +118,14 @@ class Fields {
     const { at } = this;
     const value = this.u64();
     if (value > BigInt(PHYSICAL_MS_MAX))
-      throw this.wrong(at, `the ${name}, ${value} ms, is above 2^46-1`);
+      throw this.damaged(at, `the ${name}, ${value} ms, is above 2^46-1`);
     return Number(value);
   }
 
   flag(): boolean {
     const { at } = this;
     const value = this.#view.getUint8(this.#take(1));
-    if (value > 1) throw this.wrong(at, `a flag is ${value}, but must be 0 or 1`);
+    if (value > 1) throw this.damaged(at, `a flag is ${value}, but must be 0 or 1`);
     return value === 1;
   }
 
@@ -132,19 +133,19 @@ class Fields {
     const { at } = this;
     const length = this.#view.getUint16(this.#take(2), true);
     if (length < 1 || length > NAME_BYTES_MAX)
-      throw this.wrong(at, `a ${what} has ${length} bytes, but must have 1 to ${NAME_BYTES_MAX}`);
+      throw this.damaged(at, `a ${what} has ${length} bytes, but must have 1 to ${NAME_BYTES_MAX}`);
     const from = this.#take(length);
     return new Uint8Array(this.#bytes.subarray(from, from + length));
   }
 
   end(): void {
     if (this.at < this.#end)
-      throw this.wrong(this.at, `${this.#end - this.at} unexpected bytes follow the last field`);
+      throw this.damaged(this.at, `${this.#end - this.at} unexpected bytes follow the last field`);
   }
 
   #take(length: number): number {
     const { at } = this;
-    if (at + length > this.#end) throw this.wrong(at, "a field is truncated");
+    if (at + length > this.#end) throw this.damaged(at, "a field is truncated");
     this.at += length;
     return at;
   }

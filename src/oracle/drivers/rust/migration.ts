@@ -84,7 +84,7 @@ export async function takeOverOriginal({
       if (found.stage !== "written") await write(place, found, now());
       await renameRest(place, found.left);
       const tables = await readLockedFileDirectory(place);
-      logger.info({ event: "data-taken-over", directory }, textOf(directory, tables));
+      logger.info({ event: "data-taken-over", directory }, describeTakeover(directory, tables));
     });
   } finally {
     await lock.release();
@@ -149,7 +149,10 @@ async function renameRest({ disk, directory }: Place, names: readonly string[]):
   await disk.syncDirectory(directory);
 }
 
-function textOf(directory: string, { sequenceCount, leaseCount, highWater }: OracleTables): string {
+function describeTakeover(
+  directory: string,
+  { sequenceCount, leaseCount, highWater }: OracleTables,
+): string {
   return (
     `took over ${directory} from Rust tsoracle: ${sequenceCount} sequences, ${leaseCount} leases, high water ${highWater} ms. ` +
     `The old files are preserved as *${kept("")}; reverting to them is safe only until this server grants a value`

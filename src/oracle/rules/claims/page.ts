@@ -1,8 +1,8 @@
 /** The storage of a `ClaimStore`. A page holds the names and blocks of a few thousand claims. */
 
-import { lastingMemory } from "../../../base/collections/lasting-memory.ts";
+import { allocateLongLived } from "../../../base/collections/long-lived-memory.ts";
+import { putAscii } from "../../../base/encoding/byte-arrays.ts";
 import { decodeUtf8Strict, encodeUtf8 } from "../../../base/encoding/bytes.ts";
-import { putAscii } from "../../../base/encoding/octets.ts";
 import { CLAIM_BYTES_MAX } from "../limits.ts";
 import type { Claim, ClaimRecorded } from "./claim.ts";
 import { ClaimRuns } from "./runs.ts";
@@ -18,12 +18,12 @@ const UNDATED = -1;
 /** A flag that is added to the run number of a dropped claim. */
 const GONE = 0x8000;
 /** The initial capacity of the first page. */
-const FIRST = { octets: 131_072, runs: 16 };
+const FIRST = { bytes: 131_072, runs: 16 };
 
 /** Consecutive claims, in insertion order. */
 export class Page {
   /** The claim names, concatenated as UTF-8. */
-  #octets: Uint8Array;
+  #bytes: Uint8Array;
   #view: DataView;
   /** The end offset of each name. */
   readonly #ends: Uint32Array;
@@ -39,12 +39,12 @@ export class Page {
 
   /** Allocates slightly more capacity than the previous page, `before`, needed. */
   constructor(before: Page | undefined) {
-    const octets = before?.octets ?? FIRST.octets;
+    const bytes = before?.nameBytes ?? FIRST.bytes;
     const runs = before === undefined ? FIRST.runs : before.#runs.length;
-    this.#octets = new Uint8Array(lastingMemory(Math.ceil(1.0625 * octets) + CLAIM_BYTES_MAX));
-    this.#view = new DataView(this.#octets.buffer);
+    this.#bytes = new Uint8Array(allocateLongLived(Math.ceil(1.0625 * bytes) + CLAIM_BYTES_MAX));
+    this.#view = new DataView(this.#bytes.buffer);
     this.#runs = new ClaimRuns(Math.min(2 * runs, PAGE_CLAIMS));
-    const numbers = lastingMemory(PAGE_CLAIMS * (4 + 2)); // one buffer, as allocations are slow
+    const numbers = allocateLongLived(PAGE_CLAIMS * (4 + 2)); // one buffer, as allocations are slow
     this.#ends = new Uint32Array(numbers, 0, PAGE_CLAIMS);
     this.#runOf = new Uint16Array(numbers, 4 * PAGE_CLAIMS, PAGE_CLAIMS);
   }
@@ -54,12 +54,12 @@ export class Page {
   }
 
   /** The total length of the names, in bytes. */
-  get octets(): number {
+  get nameBytes(): number {
     return this.#startOf(this.#length);
   }
 
   /** Whether the page was filled and all of its claims have been dropped. */
-  get isOver(): boolean {
+  get isFullyDropped(): boolean {
     return this.#dropped === PAGE_CLAIMS;
   }
 
@@ -100,16 +100,16 @@ export class Page {
   }
 
   name(at: number): string {
-    return decodeUtf8Strict(this.#octets.subarray(this.#startOf(at), this.#ends[at])) ?? "";
+    return decodeUtf8Strict(this.#bytes.subarray(this.#startOf(at), this.#ends[at])) ?? "";
   }
 
-  copyName(at: number, octets: DataView, to: number): number {
+  copyName(at: number, bytes: DataView, to: number): number {
     const own = this.#view;
     const end = this.#ends[at] ?? 0;
     let from = this.#startOf(at);
     let next = to;
-    for (; from + 4 <= end; from += 4, next += 4) octets.setInt32(next, own.getInt32(from));
-    for (; from < end; from++, next++) octets.setUint8(next, own.getUint8(from));
+    for (; from + 4 <= end; from += 4, next += 4) bytes.setInt32(next, own.getInt32(from));
+    for (; from < end; from++, next++) bytes.setUint8(next, own.getUint8(from));
     return next;
   }
 
@@ -117,17 +117,17 @@ export class Page {
     const from = this.#startOf(at);
     const length = (this.#ends[at] ?? 0) - from;
     if (this.isGone(at) || this.keyNumber(at) !== key || length < name.length) return false;
-    if (length > name.length) return isEqual(this.#octets.subarray(from, from + length), name);
+    if (length > name.length) return isEqual(this.#bytes.subarray(from, from + length), name);
     for (let index = 0; index < length; index++) {
       const unit = name.charCodeAt(index);
       // The byte length equals the string length, so a matching name must be ASCII.
-      if (unit >= 0x80 || unit !== this.#octets[from + index]) return false;
+      if (unit >= 0x80 || unit !== this.#bytes[from + index]) return false;
     }
     return true;
   }
 
   #datesOfAll(): Float64Array {
-    this.#dates ??= new Float64Array(lastingMemory(8 * PAGE_CLAIMS)).fill(UNDATED);
+    this.#dates ??= new Float64Array(allocateLongLived(8 * PAGE_CLAIMS)).fill(UNDATED);
     return this.#dates;
   }
 
@@ -142,26 +142,26 @@ export class Page {
   /** Returns the end offset of the name. */
   #append(name: string, from: number): number {
     this.#makeRoom(from + name.length);
-    const end = putAscii(this.#octets, from, name);
+    const end = putAscii(this.#bytes, from, name);
     return end < 0 ? this.#appendEncoded(encodeUtf8(name), from) : end;
   }
 
-  #appendEncoded(octets: Uint8Array, from: number): number {
-    this.#makeRoom(from + octets.length);
-    this.#octets.set(octets, from);
-    return from + octets.length;
+  #appendEncoded(bytes: Uint8Array, from: number): number {
+    this.#makeRoom(from + bytes.length);
+    this.#bytes.set(bytes, from);
+    return from + bytes.length;
   }
 
   #makeRoom(end: number): void {
-    if (end <= this.#octets.length) return;
-    const larger = new Uint8Array(lastingMemory(2 * end));
-    larger.set(this.#octets);
-    this.#octets = larger;
+    if (end <= this.#bytes.length) return;
+    const larger = new Uint8Array(allocateLongLived(2 * end));
+    larger.set(this.#bytes);
+    this.#bytes = larger;
     this.#view = new DataView(larger.buffer);
   }
 }
 
-function isEqual(octets: Uint8Array, text: string): boolean {
+function isEqual(bytes: Uint8Array, text: string): boolean {
   const others = encodeUtf8(text);
-  return octets.length === others.length && octets.every((octet, at) => octet === others[at]);
+  return bytes.length === others.length && bytes.every((byte, at) => byte === others[at]);
 }

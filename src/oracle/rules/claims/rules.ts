@@ -76,8 +76,8 @@ function grantOnce(
   const refusal = validateGroup(limits, blocks);
   if (refusal !== undefined) return { type: "refused", refusal };
   const known = knownClaims(draft, blocks, name);
-  if (known !== undefined) return answerOfKnown(blocks, known);
-  const unusable = refusalOfNew(draft, settings, blocks.length, sinceMs);
+  if (known !== undefined) return answerRetry(blocks, known);
+  const unusable = checkNewClaim(draft, settings, blocks.length, sinceMs);
   if (unusable !== undefined) return refused(unusable);
 
   const outcome = grantValidGroup(draft, limits, blocks);
@@ -107,7 +107,7 @@ function knownClaims(
  * Returns the stored blocks if the request matches them. Otherwise returns a refusal that reports
  * the first stored block.
  */
-function answerOfKnown(blocks: SequenceGroup, known: readonly (Claim | undefined)[]): ClaimAnswer {
+function answerRetry(blocks: SequenceGroup, known: readonly (Claim | undefined)[]): ClaimAnswer {
   if (blocks.every(({ count }, index) => known[index]?.count === count))
     return { type: "granted", starts: known.map((claim) => claim?.first ?? 0n), isRepeated: true };
   const index = known.findIndex((claim) => claim !== undefined);
@@ -120,7 +120,7 @@ function answerOfKnown(blocks: SequenceGroup, known: readonly (Claim | undefined
  * have been used and then dropped. Its date reveals that case, because dropping a claim raises
  * `forgottenMs` to at least the claim's date.
  */
-export function refusalOfNew(
+export function checkNewClaim(
   draft: OracleDraft,
   { maxClaims, retentionMs }: ClaimSettings,
   count: number,
@@ -149,7 +149,7 @@ function grantInSession(
   if (session === undefined) return refused({ reason: "unknown-session", id });
   if (serial <= session.done) return refused({ reason: "serial-done", serial, done: session.done });
   const known = claims.answer(id, serial);
-  if (known !== undefined) return answerOf(known, true);
+  if (known !== undefined) return toAnswer(known, true);
   const doneNow = Math.max(session.done, Math.min(done, serial - 1));
   const kept = claims.answersOf(id) - claims.answersBetween(id, session.done, doneNow);
   if (kept >= SESSION_ANSWERS_MAX)
@@ -162,10 +162,10 @@ function grantInSession(
   // Refusals are stored too. Otherwise a delayed copy of the request could be granted after the
   // caller was told that nothing was allocated.
   draft.change({ type: "session-answer", id, serial, outcome });
-  return answerOf(outcome, false);
+  return toAnswer(outcome, false);
 }
 
-function answerOf(outcome: GroupOutcome, isRepeated: boolean): ClaimAnswer {
+function toAnswer(outcome: GroupOutcome, isRepeated: boolean): ClaimAnswer {
   if (outcome.type === "refused") return outcome;
   return { type: "granted", starts: outcome.starts, isRepeated };
 }

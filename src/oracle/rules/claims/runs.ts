@@ -2,8 +2,8 @@
  * The blocks of a page of claims, run-length encoded. Consecutive claims form a run if they have
  * the same sequence, count and clock, and their blocks are contiguous. Each run is stored once.
  */
-import { lastingMemory } from "../../../base/collections/lasting-memory.ts";
-import { viewOf } from "../../../base/encoding/octets.ts";
+import { allocateLongLived } from "../../../base/collections/long-lived-memory.ts";
+import { viewOf } from "../../../base/encoding/byte-arrays.ts";
 import type { Claim } from "./claim.ts";
 
 type Block = Omit<Claim, "sinceMs">;
@@ -13,7 +13,7 @@ type Block = Omit<Claim, "sinceMs">;
  * have, modulo 2^64.
  */
 const FIELD = { base: 0, atMs: 8, count: 16, key: 20 };
-const RUN_OCTETS = 24;
+const RUN_BYTES = 24;
 
 /** In all methods, `at` is a claim's position in its page and `key` is its sequence's number. */
 export class ClaimRuns {
@@ -22,7 +22,7 @@ export class ClaimRuns {
 
   /** @param expected The initial capacity in runs, at least 1. */
   constructor(expected: number) {
-    this.#view = new DataView(lastingMemory(expected * RUN_OCTETS));
+    this.#view = new DataView(allocateLongLived(expected * RUN_BYTES));
   }
 
   get length(): number {
@@ -35,7 +35,7 @@ export class ClaimRuns {
   add(at: number, key: number, claim: Block): number {
     const last = this.#length - 1;
     if (last >= 0 && this.keyOf(last) === key && this.has(last, at, claim)) return last;
-    const from = this.#length * RUN_OCTETS;
+    const from = this.#length * RUN_BYTES;
     if (from === this.#view.byteLength) this.#grow();
     const view = this.#view;
     view.setBigUint64(from + FIELD.base, baseOf(at, claim), true);
@@ -46,11 +46,11 @@ export class ClaimRuns {
   }
 
   keyOf(run: number): number {
-    return this.#view.getUint32(run * RUN_OCTETS + FIELD.key, true);
+    return this.#view.getUint32(run * RUN_BYTES + FIELD.key, true);
   }
 
   claim(run: number, at: number): Block {
-    const [view, from] = [this.#view, run * RUN_OCTETS];
+    const [view, from] = [this.#view, run * RUN_BYTES];
     const count = view.getUint32(from + FIELD.count, true);
     const base = view.getBigUint64(from + FIELD.base, true);
     const first = BigInt.asUintN(64, base + BigInt(at * count));
@@ -60,7 +60,7 @@ export class ClaimRuns {
 
   /** Whether the run yields `claim` at position `at`. */
   has(run: number, at: number, claim: Block): boolean {
-    const [view, from] = [this.#view, run * RUN_OCTETS];
+    const [view, from] = [this.#view, run * RUN_BYTES];
     return (
       view.getFloat64(from + FIELD.atMs, true) === claim.atMs &&
       view.getUint32(from + FIELD.count, true) === claim.count &&
@@ -69,7 +69,7 @@ export class ClaimRuns {
   }
 
   #grow(): void {
-    const larger = new Uint8Array(lastingMemory(2 * this.#view.byteLength));
+    const larger = new Uint8Array(allocateLongLived(2 * this.#view.byteLength));
     larger.set(new Uint8Array(this.#view.buffer));
     this.#view = viewOf(larger);
   }

@@ -5,7 +5,7 @@
 
 import { DividedMap } from "../../../base/collections/divided-map.ts";
 import { type Entry, type Frozen, FrozenViews } from "../../../base/collections/frozen-views.ts";
-import { hashOfText } from "../../../base/collections/hash.ts";
+import { hashString } from "../../../base/collections/hash.ts";
 import { HashIndex } from "../../../base/collections/hash-index.ts";
 import type { Claim, ClaimRecorded } from "./claim.ts";
 import { PAGE_CLAIMS, Page } from "./page.ts";
@@ -71,7 +71,7 @@ export class ClaimStore {
     this.#index.delete(id, hash, order);
     const page = this.#pageOf(order);
     page.drop(order % PAGE_CLAIMS);
-    if (page.isOver) this.#pages.delete(Math.floor(order / PAGE_CLAIMS));
+    if (page.isFullyDropped) this.#pages.delete(Math.floor(order / PAGE_CLAIMS));
   }
 
   /**
@@ -161,8 +161,8 @@ export class StoredClaim implements ClaimRecorded {
   }
 
   /** Writes the name as UTF-8 and returns the end offset. */
-  copyName(octets: DataView, to: number): number {
-    return this.#page.copyName(this.#at, octets, to);
+  copyName(bytes: DataView, to: number): number {
+    return this.#page.copyName(this.#at, bytes, to);
   }
 
   /** Returns a plain object that is safe to copy and retain. */
@@ -178,5 +178,5 @@ export function claimId(key: string, name: string): string {
 
 /** Mixes in the sequence, because claims of different sequences often have the same name. */
 function hashFor(keyNumber: number, name: string): number {
-  return hashOfText(name) ^ Math.imul(keyNumber, 0x9e3779b1);
+  return hashString(name) ^ Math.imul(keyNumber, 0x9e3779b1);
 }

@@ -4,6 +4,6 @@
  * count towards that threshold, so one is used although it is never shared. It is still freed when
  * it becomes unreachable.
  */
-export function lastingMemory(bytes: number): SharedArrayBuffer {
+export function allocateLongLived(bytes: number): SharedArrayBuffer {
   return new SharedArrayBuffer(bytes);
 }

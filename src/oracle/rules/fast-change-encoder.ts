@@ -3,7 +3,7 @@
  * bytes as the generic shapes, which take six times as long. That matters because a commit may
  * contain thousands of claims.
  */
-import { enlarged, putAscii } from "../../base/encoding/octets.ts";
+import { enlarged, putAscii } from "../../base/encoding/byte-arrays.ts";
 import { pack } from "../../base/encoding/pack.ts";
 import { joined } from "../../base/encoding/pieces.ts";
 import { U64_MAX } from "../../base/encoding/u64.ts";
@@ -16,15 +16,15 @@ import { PHYSICAL_MS_MAX } from "./timestamp.ts";
 
 const FORMAT = 3;
 /** The fast path encodes ASCII strings up to this length. */
-const TEXT_MAX = 0xff;
+const STRING_MAX = 0xff;
 /** An upper bound for one change: two strings such as a claim name, four numbers, and framing. */
-const CHANGE_OCTETS_MAX = 2 * (2 + CLAIM_BYTES_MAX) + 4 * 9 + 8;
+const CHANGE_BYTES_MAX = 2 * (2 + CLAIM_BYTES_MAX) + 4 * 9 + 8;
 const U32_MAX = 0xffff_ffff;
 const I64_MAX = 0x7fff_ffff_ffff_ffffn;
 
 /** The scratch buffer for all entries. It grows to the size of the largest one. */
-let octets = new Uint8Array(65_536);
-let view = new DataView(octets.buffer);
+let buffer = new Uint8Array(65_536);
+let view = new DataView(buffer.buffer);
 let at = 0;
 
 /** Encodes a journal entry that contains these changes. */
@@ -64,11 +64,11 @@ export function encodeChunk(index: number, changes: readonly OracleChange[]): Ui
 function withChanges(changes: readonly OracleChange[]): Uint8Array {
   beginList(changes.length);
   for (const change of changes) appendEach(change);
-  return octets.slice(0, at);
+  return buffer.slice(0, at);
 }
 
 function appendEach(change: OracleChange): void {
-  makeRoom(CHANGE_OCTETS_MAX);
+  makeRoom(CHANGE_BYTES_MAX);
   const from = at;
   if (appendChange(change)) return;
   at = from;
@@ -80,24 +80,24 @@ function appendChange(change: OracleChange): boolean {
   switch (change.type) {
     case "clock":
       beginCase(2, 1);
-      return appendWhole(change.clock, PHYSICAL_MS_MAX);
+      return appendInteger(change.clock, PHYSICAL_MS_MAX);
     case "sequence":
       beginCase(5, 3);
-      return appendText(change.key) && appendU64(change.first) && appendU64(change.next);
+      return appendString(change.key) && appendU64(change.first) && appendU64(change.next);
     case "claim":
       beginCase(9, 3);
-      return appendText(change.key) && appendNameOf(change) && appendClaim(change.claim);
+      return appendString(change.key) && appendClaimName(change) && appendClaim(change.claim);
     case "session": {
       const { done, usedAtMs } = change.session;
       beginCase(12, 2);
-      if (!appendWhole(change.id)) return false;
+      if (!appendInteger(change.id)) return false;
       beginList(2);
-      return appendWhole(done) && appendWhole(usedAtMs, PHYSICAL_MS_MAX);
+      return appendInteger(done) && appendInteger(usedAtMs, PHYSICAL_MS_MAX);
     }
     case "session-answer": {
       const { id, serial, outcome } = change;
       beginCase(13, 3);
-      if (!appendWhole(id) || !appendWhole(serial) || outcome.type !== "granted") return false;
+      if (!appendInteger(id) || !appendInteger(serial) || outcome.type !== "granted") return false;
       const [start] = outcome.starts;
       if (start === undefined || outcome.starts.length > 1) return false;
       beginCase(1, 1);
@@ -109,22 +109,22 @@ function appendChange(change: OracleChange): boolean {
   }
 }
 
-function appendNameOf(change: Extract<OracleChange, { readonly type: "claim" }>): boolean {
-  if (!(change instanceof StoredClaim)) return appendText(change.name);
+function appendClaimName(change: Extract<OracleChange, { readonly type: "claim" }>): boolean {
+  if (!(change instanceof StoredClaim)) return appendString(change.name);
   const end = change.copyName(view, at + 2);
   const length = end - at - 2;
-  octets[at] = 0xc4;
-  octets[at + 1] = length;
+  buffer[at] = 0xc4;
+  buffer[at + 1] = length;
   at = end;
-  return length <= TEXT_MAX;
+  return length <= STRING_MAX;
 }
 
 function appendClaim({ first, count, atMs, sinceMs }: Claim): boolean {
   beginList(4);
-  if (!appendU64(first) || !appendWhole(count, U32_MAX) || !appendWhole(atMs, PHYSICAL_MS_MAX))
+  if (!appendU64(first) || !appendInteger(count, U32_MAX) || !appendInteger(atMs, PHYSICAL_MS_MAX))
     return false;
-  if (sinceMs !== undefined) return appendWhole(sinceMs);
-  octets[at++] = 0xc0;
+  if (sinceMs !== undefined) return appendInteger(sinceMs);
+  buffer[at++] = 0xc0;
   return true;
 }
 
@@ -137,17 +137,17 @@ function beginCase(tag: number, fields: number): void {
 
 function beginList(length: number): void {
   if (length < 16) {
-    octets[at++] = 0x90 + length;
+    buffer[at++] = 0x90 + length;
     return;
   }
   const isShort = length <= 0xffff;
-  octets[at++] = isShort ? 0xdc : 0xdd;
+  buffer[at++] = isShort ? 0xdc : 0xdd;
   if (isShort) view.setUint16(at, length);
   else view.setUint32(at, length);
   at += isShort ? 2 : 4;
 }
 
-function appendWhole(value: number, max: number = Number.MAX_SAFE_INTEGER): boolean {
+function appendInteger(value: number, max: number = Number.MAX_SAFE_INTEGER): boolean {
   if (!(Number.isInteger(value) && value >= 0 && value <= max)) return false;
   appendNumber(value);
   return true;
@@ -155,20 +155,20 @@ function appendWhole(value: number, max: number = Number.MAX_SAFE_INTEGER): bool
 
 function appendNumber(value: number): void {
   if (value <= 0x7f) {
-    octets[at++] = value;
+    buffer[at++] = value;
   } else if (value <= 0xff) {
-    octets[at++] = 0xcc;
-    octets[at++] = value;
+    buffer[at++] = 0xcc;
+    buffer[at++] = value;
   } else if (value <= 0xffff) {
-    octets[at++] = 0xcd;
+    buffer[at++] = 0xcd;
     view.setUint16(at, value);
     at += 2;
   } else if (value <= U32_MAX) {
-    octets[at++] = 0xce;
+    buffer[at++] = 0xce;
     view.setUint32(at, value);
     at += 4;
   } else {
-    octets[at++] = 0xcb;
+    buffer[at++] = 0xcb;
     view.setFloat64(at, value);
     at += 8;
   }
@@ -176,29 +176,29 @@ function appendNumber(value: number): void {
 
 function appendU64(value: bigint): boolean {
   if (!(value >= 0n && value <= U64_MAX)) return false;
-  octets[at++] = value > I64_MAX ? 0xcf : 0xd3;
+  buffer[at++] = value > I64_MAX ? 0xcf : 0xd3;
   view.setBigUint64(at, value);
   at += 8;
   return true;
 }
 
-function appendText(text: string): boolean {
+function appendString(text: string): boolean {
   const { length } = text;
-  if (length > TEXT_MAX) return false;
-  octets[at] = 0xc4;
-  octets[at + 1] = length;
-  at = putAscii(octets, at + 2, text);
+  if (length > STRING_MAX) return false;
+  buffer[at] = 0xc4;
+  buffer[at + 1] = length;
+  at = putAscii(buffer, at + 2, text);
   return at >= 0;
 }
 
 function append(bytes: Uint8Array): void {
   makeRoom(bytes.length);
-  octets.set(bytes, at);
+  buffer.set(bytes, at);
   at += bytes.length;
 }
 
 function makeRoom(length: number): void {
-  if (at + length <= octets.length) return;
-  octets = enlarged(octets, at + length);
-  view = new DataView(octets.buffer);
+  if (at + length <= buffer.length) return;
+  buffer = enlarged(buffer, at + length);
+  view = new DataView(buffer.buffer);
 }

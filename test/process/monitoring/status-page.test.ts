@@ -267,7 +267,7 @@ async function open(url: string, width = 1_280, colorScheme: "light" | "dark" = 
       complaints.push(request.url());
   });
   await page.goto(url);
-  await expect.poll(() => textOf("summary")).not.toMatch(/^Asking/);
+  await expect.poll(() => textOf("summary")).not.toMatch(/^Loading status/);
 }
 
 function textOf(id: string): Promise<string> {

@@ -1,6 +1,6 @@
 /**
- * The acceptor, in every node: it promises (P1, P2) and takes over the leader's log (A2, A4).
- * `durable-replies.ts` sends its replies, once the disk holds what they claim.
+ * The acceptor, which runs in every node. It makes promises (P1, P2) and replicates the leader's
+ * log (A2, A4). `durable-replies.ts` sends its replies once the disk holds what they claim.
  */
 import { maxSlot, minSlot, type NodeId, type Slot, slot } from "../../base/ids.ts";
 import { mark } from "../../base/marks.ts";
@@ -34,8 +34,8 @@ export function onPrepare(replica: ReplicaState, from: NodeId, m: PrepareMessage
 }
 
 /**
- * P1. The same ballot again: the promise may have been lost and is repeated. A follower that
- * already has this leader's log need not repeat it.
+ * P1. Handles a repeated prepare by repeating the promise, which may have been lost. A follower
+ * that already has this leader's log need not repeat it.
  */
 function promiseAgain(replica: ReplicaState, from: NodeId, m: PrepareMessage): void {
   const { role } = replica;
@@ -48,10 +48,10 @@ function promiseAgain(replica: ReplicaState, from: NodeId, m: PrepareMessage): v
 }
 
 /**
- * Why this node refuses a higher ballot: it has a working leader (`happy`), or promised another
- * candidate a moment ago (`grace`). A candidate never refuses one (rule E5). Nor does a node whose
- * promise is to `transferFrom`, the leader that asked for this campaign (rule T2). A leader may
- * campaign again at its own followers (rule Q3).
+ * Returns the reason to refuse a higher ballot: this node has a working leader (`happy`), or has
+ * just promised another candidate (`grace`). A candidate never refuses (rule E5), and neither does
+ * a node that has promised `transferFrom`, the leader that requested this campaign (rule T2).
+ * Followers also allow their own leader to campaign again (rule Q3).
  */
 function reasonToRefuse(
   replica: ReplicaState,
@@ -79,7 +79,7 @@ function setPromised(replica: ReplicaState, from: NodeId, m: PrepareMessage): vo
   if (role.type === "leader")
     mark(role.transfer === undefined ? "deposed-by-prepare" : "transfer-ok");
   else if (role.type === "candidate") mark("candidate-yields");
-  // still true under the new ballot, but `becomeFollower` clears it
+  // The hint remains true under the new ballot, but `becomeFollower` clears it.
   const hintDecided = role.type === "follower" ? role.hintDecided : slot(0);
   const follower = becomeFollower(replica, "prepare");
   replica.promised = m.ballot;
@@ -88,19 +88,20 @@ function setPromised(replica: ReplicaState, from: NodeId, m: PrepareMessage): vo
   election.graceFor = from;
   election.graceSince = replica.now;
   election.graceUntil = replica.now + replica.options.graceTicks;
-  // E6: this node lets the candidate win, but a higher one that campaigns now may still do so.
+  // E6: this node defers to the candidate, but a concurrent candidate with a higher ballot may
+  // still win.
   if (election.leaderLoss !== undefined)
     election.leaderLoss = { ...election.leaderLoss, campaignFrom: election.leaderLoss.until };
   follower.hintDecided = hintDecided;
   follower.owed = { type: "promise", prepare: m };
-  // the leader sends a sync after a promise; this node requests one only if none comes
+  // The leader sends a sync after a promise, so this node requests one only if none arrives.
   follower.syncRequestAt = replica.now + replica.options.retransmitTicks;
 }
 
 /**
- * A2. Replaces this log's undecided part by the leader's. The entries and the new accepted ballot
- * are written in one batch: if only one of them were on disk, the next candidate would misjudge
- * this log.
+ * A2. Replaces the undecided part of this log with the leader's. The entries and the new accepted
+ * ballot are written in one batch, because if only one of them were on disk, the next candidate
+ * would rank this log incorrectly.
  */
 export function onSync(replica: ReplicaState, from: NodeId, m: SyncMessage): void {
   const follower = followLeader(replica, from, m);
@@ -115,23 +116,23 @@ export function onSync(replica: ReplicaState, from: NodeId, m: SyncMessage): voi
   }
   if (!hasValidOrigins(replica, m)) return replica.drop(from, "sync", "malformed");
   const end = slot(m.base + m.entries.length);
-  // The entries must reach `floor`, the end of the leader's log when it began to lead. Fewer of
-  // them under the new ballot would outrank an earlier leader's whole log (INV-6).
+  // The entries must reach `floor`, the end of the leader's log when it began to lead. A shorter
+  // log under the new ballot would outrank an earlier leader's complete log (INV-6).
   if (end < m.floor) return replica.drop(from, "sync", "stale");
   const differs = firstDifference(replica, m.entries);
   if (differs !== undefined && replica.room === "none") {
     mark("sync-without-room");
-    return replica.drop(from, "sync", "no-room"); // the leader sends it again
+    return replica.drop(from, "sync", "no-room"); // the leader will resend it
   }
   const conflict = differs !== undefined && differs.slot <= log.last;
   const isSameBallot = sameBallot(replica.accepted, m.ballot);
   if (isSameBallot) {
-    // Under the same ballot nothing is removed: a delayed sync would cut off entries that were
-    // acknowledged since.
+    // Nothing is removed under the same ballot, because a delayed sync would truncate entries that
+    // have been acknowledged since.
     if (conflict) return onConflictingEntry(replica, from, m.ballot, differs);
     if (end > log.last) mark("sync-same-ballot-extend");
   } else {
-    // if nothing differs, undecided entries after the sync's end are still removed
+    // Even if nothing differs, undecided entries after the end of the sync are removed.
     const cutFrom = differs?.slot ?? slot(maxSlot(end, replica.decidedThrough) + 1);
     if (cutFrom <= replica.decidedThrough) return rejectStaleSync(replica, from, m);
     if (cutFrom <= log.last) mark("sync-truncates");
@@ -188,9 +189,9 @@ export function onAccept(replica: ReplicaState, from: NodeId, m: AcceptMessage):
   const before = log.last;
   if (!appendMissing(replica, m.entries)) return;
   follower.match = maxSlot(follower.match, slot(m.base + m.entries.length));
-  // no write will follow, and the first acknowledgement may have been lost
+  // No write will trigger an acknowledgement, and the first one may have been lost.
   if (log.last === before) follower.ackDue = true;
-  // Never beyond `match`: after it, this log may still hold another leader's entries.
+  // Do not advance beyond `match`, after which this log may still hold another leader's entries.
   advanceDecided(replica, minSlot(m.decidedThrough, follower.match));
 }
 
@@ -206,7 +207,7 @@ export function onDecide(replica: ReplicaState, from: NodeId, m: DecideMessage):
  */
 export function learnDecided(replica: ReplicaState, follower: Follower, through: Slot): void {
   if (follower.synced) advanceDecided(replica, minSlot(through, follower.match));
-  // a leader with nothing to send would not notice that this node had restarted
+  // Otherwise an idle leader would not notice that this node has restarted.
   else requestSync(follower);
   follower.hintDecided = maxSlot(follower.hintDecided, through);
 }
@@ -239,14 +240,14 @@ function followLeader(
 }
 
 /**
- * INV-4. Whether the origins of a peer's entries never go down, beginning with that of the base,
- * and stay at or below the leader's ballot.
+ * INV-4. Whether the origins of a peer's entries never decrease, starting from the origin of the
+ * base, and never exceed the leader's ballot.
  */
 function hasValidOrigins(
   { log }: ReplicaState,
   { base, entries, ballot }: SyncMessage | AcceptMessage,
 ): boolean {
-  // the log no longer knows the origins of compacted entries
+  // The log no longer has the origins of compacted entries.
   let before = base < log.compactedThrough ? BALLOT_ZERO : log.originAt(base);
   for (const { origin } of entries) {
     if (compareBallots(origin, before) < 0 || compareBallots(origin, ballot) > 0) return false;
@@ -264,8 +265,8 @@ function firstDifference(replica: ReplicaState, entries: readonly Entry[]): Entr
 }
 
 /**
- * One ballot has one entry per slot. If this node's is decided, the leader was deposed; otherwise
- * one of the two disks is damaged.
+ * A ballot has only one entry per slot. If this node's entry is decided, the leader has been
+ * deposed. Otherwise one of the two disks is damaged.
  */
 function onConflictingEntry(
   replica: ReplicaState,
@@ -280,7 +281,7 @@ function onConflictingEntry(
 }
 
 /**
- * Appends those of `entries` that are after the end of this log.
+ * Appends the entries that come after the end of this log.
  *
  * @returns false if a record does not continue the log; this node is then halted.
  */

@@ -1,6 +1,6 @@
 /**
- * The candidate: makes its own promise durable (W2), collects the promises of the other voters (P4,
- * P5), adopts the best log among them (P6), and then leads.
+ * The candidate role. A candidate makes its own promise durable (W2), collects the promises of the
+ * other voters (P4, P5), adopts the best log among them (P6), and then leads.
  */
 import { minSlot, type NodeId, slot } from "../../base/ids.ts";
 import { mark } from "../../base/marks.ts";
@@ -39,7 +39,7 @@ export function startCampaign(
   reason: "campaign" | "rebid" | "transfer",
   transferFrom?: Ballot,
 ): void {
-  // ends this node's leadership, or its last campaign
+  // This ends the node's leadership or its previous campaign.
   if (replica.role.type !== "follower") becomeFollower(replica, reason);
   const { election, options } = replica;
   const prio = replica.configuration.members.find(({ id }) => id === replica.node)?.prio ?? 0;
@@ -48,7 +48,7 @@ export function startCampaign(
     Math.max(replica.promised.round, election.highestBallotRound, replica.log.lastOrigin.round) + 1;
   const ballot: Ballot = { round, prio, node: replica.node };
   replica.snapshots.offers.clear();
-  // P7: a candidate takes entries only from the node whose log it adopts
+  // P7: a candidate accepts entries only from the node whose log it adopts.
   replica.fetching = undefined;
   replica.promised = ballot;
   replica.dirty = true;
@@ -111,7 +111,7 @@ function prepareTargets(replica: ReplicaState, role: Candidate): readonly NodeId
     .sort((a, b) => a - b);
 }
 
-/** P4. A promise counts only for the very ballot that it names. */
+/** P4. A promise counts only for exactly the ballot that it specifies. */
 export function onPromise(
   replica: ReplicaState,
   role: Candidate,
@@ -196,8 +196,8 @@ function endToFetchSnapshot(replica: ReplicaState, source: NodeId): void {
 }
 
 /**
- * P6. Fetches the source's log from the end of this log on, if this log may be a prefix of it; the
- * source checks that. Otherwise fetches it from the last decided entry on.
+ * P6. Fetches the source's log. If this log may be a prefix of it, the fetch starts at the end of
+ * this log, and the source verifies the assumption. Otherwise it starts at the last decided entry.
  */
 function fetchTail(replica: ReplicaState, recovery: Recovery, from: "last" | "decided"): void {
   recovery.staged.length = 0;
@@ -213,8 +213,8 @@ function fetchMore(replica: ReplicaState, recovery: Recovery, kind: Fetch["kind"
     kind === "tail" && staged !== undefined ? staged.origin : replica.log.originAt(after);
   const id = replica.nextRequestId();
   recovery.fetching = { id, from: recovery.source, kind, after, sentAt: replica.now };
-  // Nothing more can be stored now, and the source's log may have any number of decided entries:
-  // send nothing. `superviseCampaign` asks again after `retransmitTicks`.
+  // Send no request while nothing more can be stored, because the source's log may have any number
+  // of decided entries. `superviseCampaign` retries after `retransmitTicks`.
   if (replica.hasFullQueue || (kind === "facts" && replica.overfull)) return;
   replica.send(recovery.source, {
     type: "fetch-request",
@@ -227,7 +227,7 @@ function fetchMore(replica: ReplicaState, recovery: Recovery, kind: Fetch["kind"
   });
 }
 
-/** P6. Takes the entries that `source` sends, and adopts them once they are complete. */
+/** P6. Receives the entries that `source` sends, and adopts them once they are complete. */
 export function onRecoveryFetched(
   replica: ReplicaState,
   role: Candidate,
@@ -246,7 +246,7 @@ export function onRecoveryFetched(
     return replica.drop(from, "fetch-reply", "unknown-request");
   }
   recovery.fetching = undefined;
-  // a campaign that makes progress may take longer
+  // A campaign that makes progress gets more time.
   if (m.entries.length > 0) role.deadline = replica.now + replica.options.campaignTicks;
   if (m.snapshot !== undefined) return endToFetchSnapshot(replica, from);
   if (m.problem === "facts-first") {
@@ -274,7 +274,7 @@ export function onRecoveryFetched(
     return endCampaign(replica, "deposed");
   }
   if (fetching.kind === "tail") return takeTail(replica, role, recovery, fetching.after, m.entries);
-  // decided by a later leader
+  // Such an entry was decided by a later leader.
   if (m.entries.some((entry) => compareBallots(entry.origin, role.ballot) >= 0))
     return endCampaign(replica, "deposed");
   if (!ingestFacts(replica, m.entries)) return;
@@ -296,10 +296,10 @@ function takeTail(
 ): void {
   if (recovery.staged.length === 0) recovery.agreedThrough = slot(after);
   for (const entry of entries) {
-    // decided by a later leader
+    // Such an entry was decided by a later leader.
     if (compareBallots(entry.origin, role.ballot) >= 0) return endCampaign(replica, "deposed");
     const next = (recovery.staged.at(-1)?.slot ?? recovery.agreedThrough) + 1;
-    // the source appended this after its promise, so it is not part of the log to adopt
+    // The source appended this entry after its promise, so it is not part of the log to adopt.
     if (entry.slot > recovery.sourceLog.last) break;
     if (entry.slot !== next) return replica.drop(recovery.source, "fetch-reply", "stale");
     if (entry.slot <= recovery.sourceLog.decidedThrough) {
@@ -317,19 +317,16 @@ function takeTail(
 }
 
 /**
- * INV-6. For a best log that lacks an entry which a promise reports as decided. The best log holds
- * every entry that was chosen below this ballot. So a later leader decided that entry, and a voter
- * learned of it between making its promise and sending it.
+ * INV-6. Ends a campaign whose best log lacks an entry that a promise reports as decided. The best
+ * log holds every entry that was chosen below this ballot. A later leader must therefore have
+ * decided that entry, and a voter learned of it between making its promise and sending it.
  */
 function endOutdatedCampaign(replica: ReplicaState): void {
   mark("adopt-facts-from-above");
   endCampaign(replica, "deposed");
 }
 
-/**
- * P6. Makes the source's log this node's own, under the new ballot and in one batch, and takes the
- * lead.
- */
+/** P6. Adopts the source's log under the new ballot, in one batch, and becomes the leader. */
 function adopt(
   replica: ReplicaState,
   role: Candidate,
@@ -358,7 +355,7 @@ function adopt(
   becomeLeader(replica, role, sourceLog.accepted);
 }
 
-/** E5. Ends the campaign once so many voters have refused that no quorum is left. */
+/** E5. Ends the campaign once too many voters have refused for a quorum to be possible. */
 export function onReject(
   replica: ReplicaState,
   role: Candidate,
@@ -374,8 +371,8 @@ export function onReject(
 }
 
 /**
- * Runs every round: repeats what may have been lost, and ends the campaign after `campaignTicks`
- * without progress.
+ * Runs every round. Resends messages that may have been lost, and ends the campaign after
+ * `campaignTicks` without progress.
  */
 export function superviseCampaign(replica: ReplicaState, role: Candidate): void {
   if (replica.now > role.deadline) return endCampaign(replica, "campaign-timeout");

@@ -1,8 +1,8 @@
 /**
- * Catching up (C1 to C4): a node that is behind fetches decided entries (`facts` in names) from its
- * peers. Unasked, a leader sends only entries that it has in memory. A node that needs older ones
- * asks the leader first, then other peers. So it also learns what is decided while the leader
- * cannot reach it.
+ * Catching up (C1 to C4). A node that is behind fetches decided entries (called facts) from its
+ * peers. A leader pushes only entries that it has in memory, so a node that needs older ones
+ * requests them, first from the leader and then from other peers. This also lets a node learn what
+ * is decided while the leader cannot reach it.
  */
 import { maxSlot, minSlot, type NodeId, slot } from "../../base/ids.ts";
 import { mark } from "../../base/marks.ts";
@@ -22,7 +22,7 @@ import { advanceDecided } from "./roles.ts";
 import { hasRefused, isRefused, isUseful } from "./snapshots.ts";
 import type { ReplicaState } from "./state.ts";
 
-/** Entries in one reply to a fetch. More small ones would occupy the sender for over 5 ms. */
+/** The maximum number of entries in a fetch reply. More would occupy the sender for over 5 ms. */
 export const FETCH_ENTRIES_MAX = 1_000;
 
 export function onCatchupHint(replica: ReplicaState, from: NodeId, m: CatchupHintMessage): void {
@@ -35,8 +35,8 @@ export function onCatchupHint(replica: ReplicaState, from: NodeId, m: CatchupHin
 }
 
 /**
- * C1. Runs every round. Fetches what is missing, unless a fetch still waits for its reply. One that
- * waited too long is given up, and another peer is asked if possible.
+ * C1. Runs every round. Fetches missing entries, unless a fetch is already pending. A fetch that
+ * has timed out is abandoned, and another peer is tried if possible.
  */
 export function superviseFetch(replica: ReplicaState, follower: Follower): void {
   const { fetching, options, snapshots } = replica;
@@ -44,7 +44,7 @@ export function superviseFetch(replica: ReplicaState, follower: Follower): void 
   if (fetching !== undefined) {
     if (replica.now - fetching.sentAt < options.retransmitTicks) return;
     replica.fetching = undefined;
-    // a search for a snapshot is in progress (S1)
+    // A search for a snapshot is in progress (S1).
     if (snapshots.offers.size > 0) return seekSnapshot(replica, fetching.from, undefined);
   }
   if (snapshots.missing) return requestOffer(replica);
@@ -53,11 +53,13 @@ export function superviseFetch(replica: ReplicaState, follower: Follower): void 
 }
 
 /**
- * The peer to fetch from. None while the leader is connected and has reported nothing decided
- * beyond the end of this log: it sends the rest unasked. Otherwise the leader, if it is connected;
- * else the connected peer with the highest `decidedThrough`, if that is ahead of this node.
- * `unresponsive` did not reply to the last fetch and is passed over. If no peer is left, a leader
- * that has reported more than this log holds is asked all the same.
+ * Chooses the peer to fetch from. A connected peer that knows a newer configuration is preferred.
+ * Otherwise, no fetch is needed while the leader is connected and has reported nothing decided
+ * beyond the end of this log, because the leader pushes the rest. If a fetch is needed, the source
+ * is the leader if it is connected, or else the connected peer with the highest `decidedThrough`,
+ * provided that it is ahead of this node. The `unresponsive` peer did not reply to the last fetch
+ * and is skipped. If no peer remains, a leader that has reported more than this log holds is used
+ * anyway.
  */
 function bestSource(
   replica: ReplicaState,
@@ -70,8 +72,8 @@ function bestSource(
   );
   if (informed !== undefined) return informed;
   const leader = follower.leader?.node;
-  // A leader that is no member here was added by a configuration that this node lacks. Every member
-  // that it knows may be gone by now.
+  // A leader that this node does not know as a member was added by a configuration that this node
+  // lacks. All the members that this node knows may have been removed since.
   const isUnknown = leader !== undefined && !replica.others.includes(leader);
   if (isUnknown && leader !== unresponsive && follower.hintDecided > replica.decidedThrough)
     return leader;
@@ -97,7 +99,7 @@ function bestSource(
   return best ?? (behindLeader ? leader : undefined);
 }
 
-/** Such a peer has more decided entries. The leader may have been removed by one of them (M4). */
+/** Such a peer has more decided entries, and one of them may have removed the leader (M4). */
 export function knowsNewerConfiguration(
   { election, configuration }: ReplicaState,
   peer: NodeId,
@@ -107,14 +109,14 @@ export function knowsNewerConfiguration(
 
 export function fetchFacts(replica: ReplicaState, from: NodeId): void {
   const { pulling, installing } = replica.snapshots;
-  // nothing can be stored now, or a snapshot is on its way; a later round tries again
+  // Nothing can be stored now, or a snapshot is in progress. A later round retries.
   if (replica.overfull || pulling !== undefined || installing !== undefined) return;
   sendFetch(replica, from, "facts");
 }
 
 /**
- * Asks for the decided entries after the last one known here, or for the offer of a snapshot that
- * ends where this log begins, or later.
+ * Requests either the decided entries after the last one known here, or the offer of a snapshot
+ * that ends at or after the beginning of this log.
  */
 function sendFetch(replica: ReplicaState, from: NodeId, kind: "facts" | "snapshot"): void {
   const id = replica.nextRequestId();
@@ -131,8 +133,8 @@ function sendFetch(replica: ReplicaState, from: NodeId, kind: "facts" | "snapsho
 }
 
 /**
- * S3. Asks the connected peers in turn for the offer of a snapshot: one that replies may have none
- * that helps, for example because it waits for one itself.
+ * S3. Requests a snapshot offer from each connected peer in turn, because a peer that replies may
+ * have no useful snapshot, for example if it is waiting for one itself.
  */
 function requestOffer(replica: ReplicaState): void {
   const { snapshots, overfull } = replica;
@@ -144,9 +146,9 @@ function requestOffer(replica: ReplicaState): void {
 }
 
 /**
- * S1. Notes that `from` offered a snapshot instead of entries, or did not reply. Before this node
- * pulls a snapshot, it tries every peer that is ahead of it: one may still have the entries, and a
- * follower has more time to send a snapshot than the leader.
+ * S1. Records that `from` offered a snapshot instead of entries, or did not reply. Before this node
+ * pulls a snapshot, it tries every peer that is ahead of it, because one may still have the
+ * entries, and because a follower has more capacity to send a snapshot than the leader.
  */
 function seekSnapshot(
   replica: ReplicaState,
@@ -155,7 +157,7 @@ function seekSnapshot(
 ): void {
   const { snapshots, election } = replica;
   const { offers } = snapshots;
-  // Nothing can be stored now. A later round begins again; a peer may have the entries then.
+  // Nothing can be stored now. A later round restarts the search, and may find the entries.
   if (replica.overfull) return offers.clear();
   offers.set(from, offered);
   const isAhead = (id: NodeId): boolean =>
@@ -173,8 +175,9 @@ function seekSnapshot(
 }
 
 /**
- * The newest snapshot offered; the leader's only if no other peer offered one, and that of a peer
- * whose last one was refused only if there is no other at all: its disk may damage each new one.
+ * Chooses the newest snapshot offered. The leader's offer is used only if no follower made one. A
+ * peer whose last snapshot was refused is the last resort, because its disk may damage every new
+ * snapshot.
  */
 function bestOffer(replica: ReplicaState): SnapshotToPull | undefined {
   const { role, snapshots } = replica;
@@ -234,10 +237,10 @@ export function onFetch(replica: ReplicaState, from: NodeId, m: FetchRequestMess
   sendReply(replica, from, m, log.slice(m.after, minSlot(through, log.last), maxBytes));
 }
 
-/** S1. Offers the newest snapshot: the entries are compacted, or the peer asked for a snapshot. */
+/** S1. Offers the newest snapshot, because the entries are compacted or the peer requested one. */
 function offerSnapshot(replica: ReplicaState, to: NodeId, m: FetchRequestMessage): void {
   const { newest } = replica.snapshots;
-  // too old for this peer: take a new one for its next request
+  // The snapshot is too old for this peer, so take a new one for its next request.
   if (newest === undefined || newest.slot < m.after) replica.snapshotWanted = true;
   sendReply(replica, to, m, [], undefined, newest);
 }
@@ -255,8 +258,8 @@ function sendReply(
 }
 
 /**
- * C3, C4. A follower takes decided entries, then requests more of them, or a sync from its leader.
- * A candidate's fetch ends in `candidate.ts`; a leader fetches nothing (P7).
+ * C3, C4. A follower stores the decided entries, and then requests more of them or a sync from its
+ * leader. `candidate.ts` handles a candidate's fetches, and a leader fetches nothing (P7).
  */
 export function onFactsFetched(
   replica: ReplicaState,
@@ -286,7 +289,7 @@ export function onFactsFetched(
     const offered = isRefused(replica, from, m.snapshot) ? undefined : m.snapshot;
     return seekSnapshot(replica, from, offered);
   }
-  // The peer may have compacted the entries and lost its snapshot: another one may have either.
+  // The peer may have compacted the entries and lost its snapshot. Another peer may have either.
   const hasNone = m.entries.length === 0 && replica.decidedThrough < m.decidedThrough;
   if (hasNone || (m.entries.length === 0 && replica.snapshots.offers.size > 0))
     return seekSnapshot(replica, from, undefined);
@@ -302,9 +305,9 @@ export function onFactsFetched(
 }
 
 /**
- * C3. Puts decided entries into this log, in place of undecided ones at the same slots. `accepted`
- * does not change, because decided entries may come from several leaders. So no new ballot explains
- * why entries were removed, and `cut` counts the removal (I3).
+ * C3. Stores decided entries in this log, replacing undecided ones at the same slots. `accepted`
+ * does not change, because decided entries may come from several leaders. Since no new ballot
+ * accounts for the removed entries, `cut` counts the removal (I3).
  *
  * @returns false if a record does not continue the log; this node is then halted.
  */
@@ -313,7 +316,7 @@ export function ingestFacts(replica: ReplicaState, entries: readonly Entry[]): b
   let end = replica.decidedThrough;
   for (const entry of entries) {
     if (entry.slot <= end) continue;
-    if (entry.slot !== end + 1) return true; // a gap: nothing after it can be used
+    if (entry.slot !== end + 1) return true; // nothing after a gap can be used
     if (entry.slot <= log.last && !log.agrees(entry.slot, entry.origin)) {
       mark("facts-truncate");
       replica.truncateFrom(entry.slot);

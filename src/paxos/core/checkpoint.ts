@@ -1,8 +1,8 @@
 /**
- * Checkpoints: the state of a replica between two steps, as plain data. A replica restored from one
- * continues exactly as the original would. So a run can be replayed from its last checkpoint,
- * without its inputs from before. A checkpoint shares immutable values with the replica: entries,
- * images, ballots.
+ * A checkpoint is the state of a replica between two steps, as plain data. A replica restored from
+ * one continues exactly as the original replica would, so a run can be replayed from its last
+ * checkpoint without the earlier inputs. A checkpoint shares immutable values with the replica,
+ * such as entries, images and ballots.
  */
 import { slot } from "../../base/ids.ts";
 import type { Prng } from "../../base/prng.ts";
@@ -63,8 +63,8 @@ export function takeCheckpoint({ state }: PaxosReplica): Checkpoint {
 }
 
 /**
- * @param random must continue where the original replica's generator stood; nothing is drawn from
- * it here.
+ * @param random must continue from the state of the original replica's generator. This function
+ * draws nothing from it.
  */
 export function restoreCheckpoint(
   { recovered, images, fields }: Checkpoint,
@@ -76,7 +76,7 @@ export function restoreCheckpoint(
   return replica;
 }
 
-/** For the constructor only: the checkpoint overwrites every value that it draws. */
+/** Used only by the constructor. The checkpoint overwrites every value drawn from it. */
 const UNUSED_PRNG: Prng = {
   next: () => 0,
   below: () => 0,
@@ -109,8 +109,8 @@ export function copyOf(value: unknown): unknown {
 }
 
 /**
- * Whether `value` is an entry, a ballot, a log state, a snapshot's description or bytes, none of
- * which change once made.
+ * Whether `value` is an entry, a ballot, a log state, snapshot metadata or a byte array, none of
+ * which change after they are created.
  */
 export function isImmutable(value: object): boolean {
   return (

@@ -1,8 +1,9 @@
 /**
- * Elections (E3 to E6) and the reasons for a leader to step down (Q1, Q3, Q4). All of this is about
- * timing; safety does not depend on it. As in OmniPaxos, a node is happy while it has a working
- * leader. A follower campaigns by itself only if it is not happy, reaches a quorum, and reaches no
- * happy voter. So a working leader is not disturbed, and no campaign begins that cannot win.
+ * Elections (E3 to E6) and the reasons for a leader to step down (Q1, Q3, Q4). These rules affect
+ * only timing; safety does not depend on them. As in OmniPaxos, a node is happy while it has a
+ * working leader. A follower starts a campaign unprompted only if it is not happy, reaches a
+ * quorum, and reaches no happy voter. A working leader is therefore not disturbed, and no campaign
+ * starts that cannot win.
  */
 import type { NodeId } from "../../base/ids.ts";
 import { mark } from "../../base/marks.ts";
@@ -19,14 +20,14 @@ import type { LeaderLoss, ReplicaState } from "./state.ts";
 import { superviseTransfer } from "./transfer.ts";
 
 /**
- * A follower stops protecting its leader after this many times `progressTicks` without progress. A
- * leader that notices the standstill itself steps down earlier, after one (rule Q4).
+ * A follower stops protecting its leader after this multiple of `progressTicks` without progress. A
+ * leader that detects the stall itself steps down earlier, after `progressTicks` (rule Q4).
  */
 const HELD_UP_FACTOR = 2;
 
 /**
- * Election timeouts that a node with little disk space waits longer, to let others campaign first
- * (rule F6).
+ * The number of additional election timeouts that a node with little disk space waits, so that
+ * other nodes campaign first (rule F6).
  */
 const LOW_DISK_WAITS = 4;
 
@@ -49,8 +50,8 @@ export function onCampaign(replica: ReplicaState): void {
 }
 
 /**
- * F6. A node without disk space cannot lead, because a leader writes. It still promises: promises
- * are small, and others need them.
+ * F6. A node without disk space cannot lead, because a leader must write entries. It still makes
+ * promises, which are small and which other nodes need.
  */
 export function onDiskRoom(replica: ReplicaState, room: DiskRoom): void {
   replica.room = room;
@@ -59,7 +60,7 @@ export function onDiskRoom(replica: ReplicaState, room: DiskRoom): void {
   else becomeFollower(replica, "full-disk");
 }
 
-/** E1. Evaluates the replies to the round that ends, then opens the next one. */
+/** E1. Evaluates the replies to the current round, and then opens the next one. */
 export function closeRound(replica: ReplicaState): void {
   const { election } = replica;
   if (election.leaderLoss !== undefined && replica.now >= election.leaderLoss.until)
@@ -88,8 +89,8 @@ function superviseFollower(replica: ReplicaState, follower: Follower): void {
   if (election.happy) election.leaderLoss = undefined;
   const leaderInReach =
     election.happy || connected.some((id) => election.replies.get(id)?.happy === true);
-  // The delay begins when the last voter in reach lost its leader. Otherwise a node that has had no
-  // leader for a long time would campaign as soon as one of its peers misses a heartbeat.
+  // The delay begins when the last reachable voter loses its leader. Otherwise a node that has had
+  // no leader for a long time would campaign as soon as one of its peers misses a heartbeat.
   if (leaderInReach !== election.leaderInReach) restartCampaignDelay(replica);
   election.leaderInReach = leaderInReach;
   if (!leaderInReach && mayCampaign(replica, connected)) startCampaign(replica, "campaign");
@@ -111,10 +112,10 @@ function isHappyFollower(replica: ReplicaState, { leader }: Follower): boolean {
 }
 
 /**
- * E3. Whether the leader has decided none of this node's undecided entries for long, although a
- * quorum is in reach without it. A quorum replies to the heartbeats of such a leader, so the leader
- * does not step down; but a node of that quorum is far behind, or its disk hangs. This follower
- * must then stop protecting it.
+ * E3. Whether the leader has decided none of this node's undecided entries for a long time,
+ * although a quorum is reachable without it. Such a leader does not step down, because a quorum
+ * replies to its heartbeats, but a node of that quorum is far behind or has a stalled disk. This
+ * follower must then stop protecting the leader.
  */
 function isHeldUp(
   replica: ReplicaState,
@@ -132,16 +133,16 @@ function isHeldUp(
 }
 
 /**
- * E4, or E6 after the connection to the leader was lost. The caller has checked that no voter in
- * reach is happy.
+ * E4, or E6 after the connection to the leader was lost. The caller has checked that no reachable
+ * voter is happy.
  */
 function mayCampaign(replica: ReplicaState, connected: readonly NodeId[]): boolean {
   const { election, images, options, now } = replica;
   if (!canCampaign(replica) || now < election.cooldownUntil) return false;
   if (connected.length + 1 < replica.quorum) return false;
-  // the disk could not even store the new ballot before the campaign ended
+  // The disk could not even store the new ballot before the campaign timed out.
   if (takesLonger(replica, images.oldestSinceTick, options.campaignTicks)) return false;
-  // a voter knows a newer configuration, which this node must learn first
+  // A voter knows a newer configuration, which this node must learn first.
   if (connected.some((id) => knowsNewerConfiguration(replica, id))) return false;
   if (election.leaderLoss !== undefined && replica.room === "enough")
     return mayCampaignAfterLoss(replica, connected, election.leaderLoss);
@@ -156,7 +157,7 @@ function mayCampaign(replica: ReplicaState, connected: readonly NodeId[]): boole
   );
 }
 
-/** F6. Whether a voter in reach has enough disk space to lead instead. */
+/** F6. Whether a reachable voter has enough disk space to lead instead. */
 function othersHaveRoom({ election }: ReplicaState, connected: readonly NodeId[]): boolean {
   return connected.some((id) => election.replies.get(id)?.hasRoom === true);
 }
@@ -171,7 +172,7 @@ function mayCampaignAfterLoss(
   { campaignFrom, fromRound }: LeaderLoss,
 ): boolean {
   const { election, options, now } = replica;
-  // enough for a candidate that was promised just now to win and show that it leads
+  // This is long enough for a candidate that was just promised to win and show that it leads.
   const shortGrace = Math.min(
     election.graceUntil,
     election.graceSince + Math.ceil(1.5 * options.heartbeatTicks),
@@ -184,17 +185,17 @@ function mayCampaignAfterLoss(
 }
 
 /**
- * E6. The transport lost a session with `peer` that was not closed on purpose. Earlier replies of
- * that peer prove nothing now.
+ * E6. Handles the unexpected loss of a session with `peer`, which invalidates that peer's earlier
+ * replies.
  */
 export function onConnectionLost(replica: ReplicaState, peer: NodeId, boot: number): void {
   const { election, role, options } = replica;
-  // about an earlier process of the peer: a later one has already sent a message
+  // Ignore a report about an earlier process if a later one has already sent a message.
   if (boot < (replica.boots.get(peer) ?? 0)) return;
   election.replies.delete(peer);
   election.repliesValidFrom.set(peer, election.heartbeatRound + 1);
   if (election.graceFor === peer) election.graceUntil = replica.now;
-  // A leader may die before its first heartbeat, when only this node's promise names it.
+  // A leader may die before its first heartbeat, when this node knows it only from its promise.
   const followed = role.type === "follower" ? (role.leader?.node ?? election.graceFor) : undefined;
   if (followed !== peer) return;
   election.happy = false;
@@ -211,9 +212,9 @@ export function onConnectionLost(replica: ReplicaState, peer: NodeId, boot: numb
 }
 
 /**
- * Q1, Q3, Q4. Steps down when this leader can no longer decide anything, or has less disk space
- * than a voter in reach (F6). Campaigns again when a connected member has promised a higher ballot,
- * because that member cannot follow the present one.
+ * Q1, Q3, Q4. Steps down when this leader can no longer decide anything, or is low on disk space
+ * while a reachable voter is not (F6). Campaigns again when a connected member has promised a
+ * higher ballot, because that member cannot follow the current ballot.
  */
 function superviseLeadership(replica: ReplicaState, role: Leader): void {
   const { options, now, election, images } = replica;
@@ -261,9 +262,7 @@ const STEP_DOWN_MARKS = {
   "no-progress": "no-progress-abdicate",
 } as const;
 
-/**
- * Steps down. Except after a lost quorum, this node then waits, so that other nodes campaign first.
- */
+/** Steps down. Unless it lost its quorum, this node then waits so that others campaign first. */
 function stepDown(replica: ReplicaState, reason: keyof typeof STEP_DOWN_MARKS): void {
   mark(STEP_DOWN_MARKS[reason]);
   becomeFollower(replica, reason);

@@ -1,5 +1,5 @@
 /**
- * The end of a step: turns what the rules changed into one write, messages, results and entries to
+ * Ends a step by converting the rules' changes into one write, messages, results and entries to
  * apply.
  */
 import { minSlot, slot } from "../../base/ids.ts";
@@ -36,8 +36,8 @@ export function flush(replica: ReplicaState): Effects {
 }
 
 /**
- * W1, W5, W6. Returns at most one write, with the whole image in it. So if the disk has entries
- * after a configuration, it also records that the configuration is decided. A change of
+ * W1, W5, W6. Returns at most one write, which includes the whole image. So if the disk has entries
+ * after a configuration, it also records that the configuration is decided. A change to
  * `decidedThrough` alone waits for the next write, or for `decidedFlushTicks`.
  */
 function handOutBatch(replica: ReplicaState): PersistBatch | undefined {
@@ -58,7 +58,7 @@ function handOutBatch(replica: ReplicaState): PersistBatch | undefined {
   return batch;
 }
 
-/** M3. Nothing follows an undecided configuration, in whatever batch it was written. */
+/** M3. No entry may follow an undecided configuration, even in a later batch. */
 function assertBarrier({ pendingConfig, log }: ReplicaState): void {
   if (pendingConfig !== undefined && log.last > pendingConfig)
     throw new InvariantViolation("nothing follows an undecided configuration (M3)", {
@@ -72,7 +72,7 @@ function assertBarrier({ pendingConfig, log }: ReplicaState): void {
  * the log.
  */
 function handOutDecided(replica: ReplicaState): Effects["apply"] {
-  // the state machine has no snapshot to start from (S3)
+  // The state machine has no snapshot to start from (S3).
   if (replica.snapshots.missing) return undefined;
   const through = minSlot(replica.decidedThrough, replica.storedThrough);
   if (through <= replica.handedOut) return undefined;
@@ -116,7 +116,7 @@ function takeEffects(
   };
 }
 
-/** I5. Everything but the events is withheld. */
+/** I5. Withholds all effects except the events. */
 export function haltedEffects(replica: ReplicaState, fence: string): Effects {
   return {
     sends: [],

@@ -44,7 +44,7 @@ export function sendHeartbeats(replica: ReplicaState, targets: readonly NodeId[]
   for (const to of targets) if (to !== replica.node) replica.send(to, message);
 }
 
-/** E2. Replies to a heartbeat. One from the leader also tells what is decided. */
+/** E2. Replies to a heartbeat. A heartbeat from the leader also reports what is decided. */
 export function onHeartbeat(replica: ReplicaState, from: NodeId, m: HeartbeatMessage): void {
   const { role, images, claims } = replica;
   const fromLeader =
@@ -54,13 +54,13 @@ export function onHeartbeat(replica: ReplicaState, from: NodeId, m: HeartbeatMes
     learnDecided(replica, role, m.decidedThrough);
   }
   const peer = role.type === "leader" ? role.peers.get(from) : undefined;
-  // D3: tell what is decided now, also if this node's clock stands still
+  // D3: send what is decided now, even if this node's clock has stopped.
   if (peer !== undefined) peer.decideFrom = replica.now;
   const { durable } = images;
   replica.send(from, {
     type: "heartbeat-reply",
     round: m.round,
-    // Perhaps not durable yet: it only shows that this node has promised no higher ballot.
+    // This may not be durable yet. It only shows that this node has promised no higher ballot.
     promised: replica.promised,
     leader:
       role.type === "leader" ? role.ballot : role.type === "follower" ? role.leader : undefined,

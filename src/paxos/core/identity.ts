@@ -12,9 +12,9 @@ import type { ReplicaState } from "./state.ts";
 export type MessageInput = Extract<Input, { readonly type: "message" }>;
 
 /**
- * Messages accepted from a node that is not a member here. The local configuration may be old, and
- * these messages lead to the current one. A reply counts only if this node has asked, and what is
- * decided is the same on every disk.
+ * The messages accepted from a node that is not a member of the local configuration. That
+ * configuration may be outdated, and these messages lead to the current one. They are safe because
+ * a reply counts only if this node requested it, and decided entries are the same on every disk.
  */
 const OPEN_TO_STRANGERS: ReadonlySet<ProtocolMessage["type"]> = new Set([
   "heartbeat",
@@ -24,8 +24,8 @@ const OPEN_TO_STRANGERS: ReadonlySet<ProtocolMessage["type"]> = new Set([
 ]);
 
 /**
- * I1. A member's message is accepted only if it comes from the disk that the configuration names
- * for that member, and from its newest process.
+ * I1. A member's message is accepted only if it comes from the disk that the configuration binds to
+ * that member, and from its newest process.
  *
  * @returns undefined if the message was dropped.
  */
@@ -84,8 +84,8 @@ export function wasRolledBack(replica: ReplicaState, seen: DiskClaims): boolean 
 }
 
 /**
- * I4. After a start a node votes again once a quorum, itself included, could have reported a
- * rolled-back disk (I3). `onTick` ends a probation that takes too long.
+ * I4. After a restart, a node resumes voting once a quorum, including itself, has had the chance to
+ * report a rolled-back disk (I3). `onTick` ends a probation that takes too long.
  */
 export function endProbation(replica: ReplicaState, from: NodeId): void {
   const { probation } = replica;

@@ -1,6 +1,7 @@
 /**
- * The leader: appends entries (A3), decides them (D1), and tracks how far each peer is.
- * `replication.ts` sends the entries to the peers; `election.ts` makes the leader step down.
+ * The leader role. A leader appends entries (A3), decides them (D1), and tracks each peer's
+ * progress. `replication.ts` sends the entries to the peers, and `election.ts` decides when the
+ * leader steps down.
  */
 import { type NodeId, type Slot, slot } from "../../base/ids.ts";
 import { InvariantViolation } from "../../base/invariant.ts";
@@ -24,8 +25,8 @@ import { advanceDecided, becomeFollower, knownLeader } from "./roles.ts";
 import type { ReplicaState } from "./state.ts";
 
 /**
- * P6, second half. Takes the lead with the log that was adopted in memory. The write of that log
- * and the first syncs leave in the same step (rule W3).
+ * P6, second half. Becomes the leader with the log that was adopted in memory. The write of that
+ * log and the first syncs are issued in the same step (rule W3).
  */
 export function becomeLeader(
   replica: ReplicaState,
@@ -52,7 +53,7 @@ export function becomeLeader(
     lastQuorumMs: replica.nowMs,
     lastDecidedTick: replica.now,
     stuckSince: undefined,
-    // voters with more room had their chance to campaign first, and did not win
+    // Voters with more free space had their chance to campaign first, and did not win.
     givesWayFrom: replica.room === "enough" ? 0 : replica.now + replica.options.progressTicks,
     reads: newReads(),
     transferFrom: campaign.transferFrom,
@@ -77,13 +78,13 @@ export function becomeLeader(
 }
 
 /**
- * D4, F1. Appends the proposal now, or refuses it for good. A proposal is never forwarded to
- * another leader (rule D5).
+ * D4, F1. Appends the proposal, or refuses it permanently. A proposal is never forwarded to another
+ * leader (rule D5).
  */
 export function onPropose(replica: ReplicaState, input: Extract<Input, { type: "propose" }>): void {
   const { id, payload, epoch } = input;
   const { role, options, log } = replica;
-  // without a Start entry, an undecided configuration still ends the log (M3)
+  // Without a `start` entry, the log still ends with an undecided configuration (M3).
   if (role.type !== "leader" || role.startSlot === undefined) {
     return refuse(replica, id, "not-leader", knownLeader(replica));
   }
@@ -96,7 +97,7 @@ export function onPropose(replica: ReplicaState, input: Extract<Input, { type: "
     role.undecidedBytes + role.heldBytes >= options.maxUncommittedBytes ||
     log.last - replica.decidedThrough + role.held.length >= options.maxUncommittedEntries ||
     replica.openProposals + role.held.length >= options.maxProposals ||
-    // the followers' disks decide entries without this one
+    // The followers' disks can decide entries without this disk, so its backlog needs a limit.
     replica.unpersistedBytes > options.maxUnpersistedBytes ||
     replica.decidedThrough - replica.appliedThrough >= options.maxUnappliedEntries;
   const refusal = full
@@ -153,8 +154,8 @@ export function tryDecide(replica: ReplicaState, role: Leader): void {
 }
 
 /**
- * M4. The configuration that was just decided takes effect at its leader: it begins to send to new
- * members, and what had to wait for the decision follows.
+ * M4. Activates the configuration that was just decided. The leader starts replicating to new
+ * members, and appends the entries that were waiting for the decision.
  */
 function activate(replica: ReplicaState, role: Leader): void {
   meetMembers(replica, role);
@@ -196,7 +197,7 @@ function ownMatch(replica: ReplicaState, role: Leader): Slot {
   return sameBallot(durable.accepted, role.ballot) ? durable.last : slot(0);
 }
 
-/** A5. An acknowledgement. Heartbeat replies repeat it, in case the message was lost. */
+/** A5. Handles an acknowledgement. Heartbeat replies repeat it, in case the message was lost. */
 export function onAccepted(
   replica: ReplicaState,
   role: Leader,
@@ -210,7 +211,7 @@ export function onAccepted(
   noteAcknowledged(replica, peer, m.through);
 }
 
-/** P4, A1. A promise that comes after the election, or from a follower that has restarted. */
+/** P4, A1. Handles a promise that arrives after the election, or from a restarted follower. */
 export function onLatePromise(
   replica: ReplicaState,
   role: Leader,
@@ -227,7 +228,7 @@ export function onLatePromise(
   syncPeer(replica, role, peer, m);
 }
 
-/** A1. A follower asks for a sync. */
+/** A1. Handles a follower's request for a sync. */
 export function onSyncRequest(
   replica: ReplicaState,
   role: Leader,
@@ -257,7 +258,7 @@ function noteRestart(
   peer.boot = boot;
 }
 
-/** A6. A follower asks for entries again. */
+/** A6. Handles a follower's request to resend entries. */
 export function onNack(replica: ReplicaState, role: Leader, from: NodeId, m: NackMessage): void {
   const peer = role.peers.get(from);
   if (peer === undefined || peer.state !== "streaming" || !sameBallot(m.ballot, role.ballot))
@@ -268,8 +269,8 @@ export function onNack(replica: ReplicaState, role: Leader, from: NodeId, m: Nac
 
 /**
  * Q1, A0. A leader whose log contradicts decided entries steps down. A follower that has not
- * promised yet is asked for its promise. Higher promises are counted in `election.ts`, from the
- * replies to heartbeats.
+ * promised yet is sent a prepare. Higher promises are counted in `election.ts`, from the heartbeat
+ * replies.
  */
 export function onLeaderRejected(
   replica: ReplicaState,

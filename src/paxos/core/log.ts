@@ -1,7 +1,7 @@
 /**
- * The log in memory: the origin of every slot, stored as runs, and the entries from `cachedFrom`
- * on. All undecided entries are in memory. Decided ones stay while `cacheBytes` allows it, for
- * peers that are a little behind.
+ * The in-memory log. It holds the origin of every slot, stored as runs, and the entries starting at
+ * `cachedFrom`. All undecided entries are in memory. Decided entries are kept up to `cacheBytes`,
+ * for peers that are slightly behind.
  */
 import { type Slot, slot } from "../../base/ids.ts";
 import { InvariantViolation } from "../../base/invariant.ts";
@@ -79,7 +79,7 @@ export class EntryLog {
     return this.#cache.length;
   }
 
-  /** Bytes of the cached records. */
+  /** The size of the cached records, in bytes. */
   get cachedBytes(): number {
     return this.#cachedBytes;
   }
@@ -203,7 +203,7 @@ export class EntryLog {
     return this.#cache.slice(first, end);
   }
 
-  /** Bytes of the cached records after slot `after`, up to and including slot `through`. */
+  /** The size of the cached records after slot `after`, up to and including slot `through`. */
   bytesBetween(after: Slot, through: Slot): number {
     let bytes = 0;
     for (let at = after + 1; at <= through; at++)
@@ -212,9 +212,9 @@ export class EntryLog {
   }
 
   /**
-   * Drops cached entries before `before` once the cache takes more than `maxBytes` of heap. An
-   * eviction copies the remaining entries. So that this is rare, it frees at least an eighth of the
-   * limit, and is put off while only few entries can be dropped.
+   * Drops cached entries before slot `before` once the cache uses more than `maxBytes` of heap. An
+   * eviction copies the remaining entries. To keep evictions rare, each frees at least an eighth of
+   * the limit, and is deferred while only a few entries can be dropped.
    */
   evict(before: Slot, maxBytes: number): void {
     const evictable = before - this.#cachedFrom;
@@ -234,10 +234,8 @@ export class EntryLog {
   }
 }
 
-/** Share of `maxBytes` that an eviction leaves. */
+/** The fraction of `maxBytes` that remains after an eviction. */
 const KEPT = 7 / 8;
 
-/**
- * Heap bytes per entry besides its record, measured: an object, two views, a buffer and a ballot.
- */
+/** The measured heap overhead per entry, in bytes: an object, two views, a buffer and a ballot. */
 const ENTRY_BYTES = 512;

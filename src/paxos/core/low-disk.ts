@@ -1,21 +1,22 @@
 /**
- * F6. What a node does while its disk is nearly full. If no voter in reach has more room, a leader
- * goes on with it: leases and the like need only a few bytes, and the log is kept short.
+ * F6. The behaviour of a node whose disk is nearly full. If no reachable voter has more free space,
+ * a leader keeps leading: small entries such as leases need only a few bytes, and the log is kept
+ * short.
  */
 import { isConnected } from "./heartbeat.ts";
 import { SNAPSHOT_BYTES_PER_LOG_BYTE } from "./snapshots.ts";
 import type { ReplicaState } from "./state.ts";
 
-/** How many of the largest entries are taken in one heartbeat interval. */
+/** The number of entries of `lowDiskEntryBytes` that are accepted per heartbeat interval. */
 const ENTRIES_PER_ROUND = 16;
 /** Snapshots are taken this many times as often, so that the log before them can be deleted. */
 const SNAPSHOTS_FACTOR = 16;
-/** Election timeouts without a leader before the disks count as the reason. */
+/** The number of election timeouts without a leader before full disks are reported as the cause. */
 const PATIENCE = 4;
 
 /**
- * Whether the disk has room for a proposal of `bytes`. Takes it from what small entries may use in
- * this heartbeat interval: many of them would fill the disk as well.
+ * Whether the disk has room for a proposal of `bytes`. The size is charged to a budget for each
+ * heartbeat interval, because many small entries would also fill the disk.
  */
 export function takeRoom(replica: ReplicaState, bytes: number): boolean {
   const { room, lowDisk, options, now } = replica;
@@ -30,7 +31,7 @@ export function takeRoom(replica: ReplicaState, bytes: number): boolean {
   return true;
 }
 
-/** S4. Asks for a snapshot, once after each that was taken, when the log has grown a little. */
+/** S4. Requests an early snapshot after modest log growth, at most once per snapshot taken. */
 export function keepLogShort(replica: ReplicaState): void {
   const { room, lowDisk, options, log, snapshots } = replica;
   if (room !== "low") return;
@@ -51,8 +52,9 @@ export function keepLogShort(replica: ReplicaState): void {
 }
 
 /**
- * Whether there is no leader because the disks are full: this node reaches a quorum, none of it has
- * room, and nobody has campaigned for a while. A node whose disk is only nearly full would have.
+ * Whether full disks are the reason that there is no leader. That is the case if this node reaches
+ * a quorum, no node in it has room, and none has campaigned for a while. A node whose disk is only
+ * nearly full would have campaigned by then.
  */
 export function preventsLeader(replica: ReplicaState): boolean {
   const { room, role, election, options, now } = replica;

@@ -1,7 +1,8 @@
 /**
- * Changes of the members (M1 to M7). A configuration is an entry: the old one's quorum decides it,
- * nothing follows it before that, and then it takes effect. At most one voter comes or goes at a
- * time, so any quorum of the old configuration and any of the new one share a voter.
+ * Membership changes (M1 to M7). A configuration is a log entry. A quorum of the old configuration
+ * decides it, no entry may follow it until then, and it takes effect once it is decided. At most
+ * one voter is added or removed at a time, so any quorum of the old configuration shares a voter
+ * with any quorum of the new one.
  */
 import { type NodeId, type Slot, slot } from "../../base/ids.ts";
 import { mark } from "../../base/marks.ts";
@@ -25,11 +26,12 @@ import { becomeFollower } from "./roles.ts";
 import type { ReplicaState } from "./state.ts";
 
 /**
- * A learner that lacks more entries is not promoted: until it has them it would only cost votes.
+ * A learner that lags by more than this many entries is not promoted, because it would count
+ * towards the quorum size without being able to acknowledge new entries.
  */
 const PROMOTE_LAG = 1_000;
 
-/** M1, M2. Proposes the next configuration, or refuses it for good. */
+/** M1, M2. Proposes the next configuration, or refuses the request. */
 export function onConfigure(
   replica: ReplicaState,
   { id, ...request }: Extract<Input, { readonly type: "configure" }>,
@@ -51,8 +53,8 @@ export function onConfigure(
 }
 
 /**
- * M2. A leader that has decided nothing yet may not know the newest configuration, and one that
- * hands over takes nothing new.
+ * M2. A leader that has decided nothing yet may not know the newest configuration, and a leader
+ * that is transferring leadership accepts nothing new.
  */
 function isReady(replica: ReplicaState, role: Leader): boolean {
   return (
@@ -65,8 +67,8 @@ function isReady(replica: ReplicaState, role: Leader): boolean {
 }
 
 /**
- * M6. Whether a quorum of the configuration has it on disk as decided. Before that, the loss of the
- * leader and the stop of a removed node could leave voters that still count that node.
+ * M6. Whether a quorum of the configuration has it on disk as decided. Until then, losing the
+ * leader and stopping a removed node could leave voters that still count that node.
  */
 function isComplete(replica: ReplicaState): boolean {
   const { configuration, images, election, voters, quorum } = replica;
@@ -77,7 +79,7 @@ function isComplete(replica: ReplicaState): boolean {
   return voters.filter((id) => decidedAt(id) >= configuration.slot).length >= quorum;
 }
 
-/** M6. Runs at the end of every step: reports the change once it is complete. */
+/** M6. Runs at the end of every step, and reports the change once it is complete. */
 export function reportChange(replica: ReplicaState, role: Leader): void {
   const { change } = role;
   if (change === undefined || replica.decidedThrough < change.slot || !isComplete(replica)) return;
@@ -148,7 +150,7 @@ function changedMembers(
   return changed === undefined ? others : [...others, changed].sort((a, b) => a.id - b.id);
 }
 
-/** M4. Begins to send to new members, and tells removed ones a last time what is decided. */
+/** M4. Starts replicating to new members, and sends removed members a final `decide`. */
 export function meetMembers(replica: ReplicaState, role: Leader): void {
   const { peers } = role;
   for (const id of peers.keys()) {
@@ -170,9 +172,9 @@ function sendDecided(replica: ReplicaState, { ballot }: Leader, to: NodeId): voi
 }
 
 /**
- * M4. This leader is no voter of the configuration that it has just decided: an earlier leader had
- * proposed it. It tells everybody, asks the voter with the most complete log to take over (T2), and
- * steps down.
+ * M4. Handles a leader that is not a voter in the configuration that it has just decided, which an
+ * earlier leader proposed. It announces the decision to all voters, asks the one with the most
+ * complete log to take over (T2), and steps down.
  */
 export function leaveOffice(replica: ReplicaState, role: Leader): void {
   mark("leader-removed");

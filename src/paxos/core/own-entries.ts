@@ -7,10 +7,7 @@ import type { ReplicaState } from "./state.ts";
 
 const NOTHING = new Uint8Array();
 
-/**
- * Appends the first entry of this leadership. It tells every state machine the new epoch, which is
- * the entry's origin.
- */
+/** Appends the first entry of this leadership. Its origin carries the new epoch to every node. */
 export function appendStart(replica: ReplicaState, role: Leader): void {
   role.startSlot = appendOwn(replica, role, "start", NOTHING).slot;
 }

@@ -16,7 +16,9 @@ import type {
 import type { Leader, LeaderReads, ReadTicket } from "./role-state.ts";
 import type { ReplicaState } from "./state.ts";
 
-/** Ticks after which a reply is late; between one and two ticks of time. */
+/**
+ * The number of ticks after which a reply is late, which is one to two tick lengths of real time.
+ */
 const LATE_TICKS = 2;
 
 type FailureReason = Extract<ReadResult, { type: "failed" }>["reason"];
@@ -71,7 +73,7 @@ function join(replica: ReplicaState, role: Leader, ticket: ReadTicket): void {
   role.reads.open.push(ticket);
 }
 
-/** Reads forwarded to a leader, and reads and confirmations that wait here for a quorum. */
+/** Counts the reads forwarded to a leader, and the local requests that wait for a quorum. */
 export function waitingReads({ role, forwarded }: ReplicaState): number {
   if (role.type !== "leader") return forwarded.size;
   let waiting = forwarded.size + role.reads.open.length;
@@ -80,8 +82,9 @@ export function waitingReads({ role, forwarded }: ReplicaState): number {
 }
 
 /**
- * R1, R2. Closes the open batch at the end of a step. Waits until this leader has decided an entry
- * of its own, because before that it may not know of everything decided earlier.
+ * R1, R2. Closes the open batch at the end of a step. It waits until this leader has decided an
+ * entry from its own leadership, because until then it may not know everything that was decided
+ * earlier.
  *
  * @returns whether a batch was closed. Its heartbeat must be sent after this call.
  */
@@ -104,7 +107,7 @@ export function closeReadBatch(replica: ReplicaState, role: Leader): boolean {
   return true;
 }
 
-/** R1. Whether this leader has decided an entry of its own. */
+/** R1. Whether this leader has decided an entry from its own leadership. */
 export function isEstablished(replica: ReplicaState, role: Leader): boolean {
   return role.startSlot !== undefined && replica.decidedThrough >= role.startSlot;
 }
@@ -124,10 +127,11 @@ export function onReadEcho(
 }
 
 /**
- * R2. The voters that get the heartbeat of a batch: only as many as a quorum needs. Each message
- * wakes a process, and a busy leader sends many of these. Those that were never late are preferred,
- * then those that were late longest ago: one may be busy, for example because it sends a snapshot.
- * After a late batch, all voters get it (`superviseReads`).
+ * R2. Chooses the voters that receive the heartbeat of a batch. It uses only as many as a quorum
+ * needs, because each message wakes a process and a busy leader sends many. Voters that were never
+ * late are preferred, followed by those that were late longest ago, because a late voter may be
+ * busy, for example sending a snapshot. After a late batch, all voters receive the heartbeat
+ * (`superviseReads`).
  */
 export function readHeartbeatTargets(replica: ReplicaState, role: Leader): readonly NodeId[] {
   const { reads, peers } = role;
@@ -140,8 +144,8 @@ export function readHeartbeatTargets(replica: ReplicaState, role: Leader): reado
 }
 
 /**
- * R2. Runs every tick. If a batch waits too long, all voters get a heartbeat, and also those of the
- * next batches for one heartbeat interval.
+ * R2. Runs every tick. If a batch has waited too long, its heartbeat goes to all voters, and so do
+ * the heartbeats of later batches for one heartbeat interval.
  * @returns whether to send heartbeats to all voters now.
  */
 export function superviseReads(replica: ReplicaState, role: Leader): boolean {
@@ -183,7 +187,7 @@ function succeed(replica: ReplicaState, role: Leader, ticket: ReadTicket, throug
   if (ticket.type === "remote") {
     replica.send(ticket.to, { type: "read-reply", id: ticket.id, through });
     const peer = role.peers.get(ticket.to);
-    if (peer !== undefined) peer.decideFrom = replica.now; // it waits until it has applied `through`
+    if (peer !== undefined) peer.decideFrom = replica.now; // the peer must apply `through` first
   } else if (ticket.type === "read")
     replica.readResults.push({ id: ticket.id, type: "ready", through });
   else replica.readResults.push({ id: ticket.id, type: "confirmed" });
@@ -198,7 +202,7 @@ function fail(replica: ReplicaState, id: RequestNumber, reason: FailureReason): 
   replica.readResults.push({ id, type: "failed", reason });
 }
 
-/** Q2. Fails all reads that wait here, when this node no longer leads. */
+/** Q2. Fails all pending reads when this node stops leading. */
 export function failReads(replica: ReplicaState, role: Leader, reason: FailureReason): void {
   for (const { tickets } of role.reads.batches.splice(0))
     for (const ticket of tickets) failTicket(replica, ticket, reason);

@@ -49,7 +49,7 @@ import { onSnapshotFailed, onSnapshotLost, onSnapshotMade, onSnapshotPulled } fr
 import { ReplicaState } from "./state.ts";
 import { onTimeoutNow, onTransfer, onTransferRefused } from "./transfer.ts";
 
-/** A replica as seen from outside, for tests and status. Read only. */
+/** A read-only view of a replica, for tests and status reports. */
 export interface ReplicaView {
   readonly node: NodeId;
   readonly storageId: string;
@@ -58,19 +58,19 @@ export interface ReplicaView {
   /** The ballot that this node leads or campaigns with, or that of the leader it follows. */
   readonly ballot: Ballot | undefined;
   /**
-   * At a leader: slot of its Start entry; undefined while a configuration from an earlier leader is
-   * undecided.
+   * On a leader, the slot of its `start` entry. Undefined while a configuration from an earlier
+   * leader is undecided.
    */
   readonly reignSlot: Slot | undefined;
-  /** At a leader: `Leader.floor`. */
+  /** On a leader, the value of `Leader.floor`. */
   readonly floor: Slot | undefined;
   readonly happy: boolean;
-  /** In memory, ahead of the disk. */
+  /** The image in memory, which may be ahead of the disk. */
   readonly image: Image;
-  /** As acknowledged by the disk. */
+  /** The image that the disk has acknowledged. */
   readonly durable: Image;
   readonly runs: readonly OriginRun[];
-  /** Everything that can grow; `CoreOptions` has a limit for each. */
+  /** The sizes of everything that can grow. `CoreOptions` has a limit for each. */
   readonly sizes: {
     readonly cachedEntries: number;
     readonly cachedBytes: number;
@@ -118,7 +118,7 @@ export class PaxosReplica {
     return replica.halted === undefined ? flush(replica) : haltedEffects(replica, replica.halted);
   }
 
-  /** An entry that is in memory: every one after `decidedThrough`, and recent ones before it. */
+  /** Returns an entry if it is in memory, as all undecided and recently decided entries are. */
   cachedEntry(at: Slot): Entry | undefined {
     return this.#replica.log.entryAt(at);
   }
@@ -129,7 +129,7 @@ export class PaxosReplica {
     return role.type === "leader" ? role : undefined;
   }
 
-  /** The ballot of the newest leader other than this node that this node knows of. */
+  /** The ballot of the newest known leader other than this node. */
   get knownLeaderBallot(): Ballot | undefined {
     return knownLeaderBallot(this.#replica);
   }
@@ -138,7 +138,7 @@ export class PaxosReplica {
     return this.#replica.decidedThrough;
   }
 
-  /** The whole state, for comparisons and checkpoints. Read only. */
+  /** The complete state, for comparisons and checkpoints. It must not be modified. */
   get state(): ReplicaState {
     return this.#replica;
   }
@@ -185,7 +185,7 @@ function onInput(replica: ReplicaState, input: Input): void {
     case "persisted":
       return replica.images.acknowledge(input.seq, replica.now);
     case "persist-failed":
-      // memory is ahead of the disk by an unknown amount
+      // Memory is ahead of the disk by an unknown amount.
       return replica.halt(`a write to the log failed: ${input.reason}`);
     case "propose":
       return onPropose(replica, input);
@@ -235,8 +235,8 @@ function onMessage(replica: ReplicaState, input: MessageInput): void {
 }
 
 /**
- * E4. Remembers the highest round in use, so that this node's next ballot is above it. This does
- * not raise the node's promise; otherwise nodes would push each other's ballots up without end.
+ * E4. Records the highest round in use, so that this node's next ballot exceeds it. This does not
+ * raise the node's promise, because nodes would then push each other's ballots up indefinitely.
  */
 function learnRound({ election }: ReplicaState, message: ProtocolMessage): void {
   const ballot =
@@ -307,7 +307,7 @@ function dispatch(replica: ReplicaState, { from, storageId, boot, message }: Mes
     case "fetch-reply":
       if (role.type === "candidate") return onRecoveryFetched(replica, role, from, message);
       if (role.type === "follower") return onFactsFetched(replica, role, from, message);
-      // P7: a leader takes no decided entries from other nodes
+      // P7: a leader accepts no decided entries from other nodes.
       return replica.drop(from, message.type, "wrong-role");
     default:
       return unreachable(message);
@@ -315,10 +315,9 @@ function dispatch(replica: ReplicaState, { from, storageId, boot, message }: Mes
 }
 
 /**
- * E1, E2, A5, R3, I3, I4. One reply shows that the link works, what the peer has stored, which
- * reads it confirms, and what this node has claimed to it about its own disk.
+ * I3. Records every acknowledgement that a leader counts, so that it can be reported back to a
+ * follower whose disk has lost the entries.
  */
-/** I3. What a leader counts, it must be able to repeat to a follower whose disk has lost it. */
 function noteAccepted(
   replica: ReplicaState,
   from: NodeId,
@@ -327,6 +326,10 @@ function noteAccepted(
   noteClaims(replica, from, { promised: ballot, accepted: ballot, cut, last: through });
 }
 
+/**
+ * E1, E2, A5, R3, I3, I4. One reply shows that the link works, what the peer has stored, which
+ * reads it confirms, and what this node has claimed to it about its own disk.
+ */
 function onHeartbeatReply(replica: ReplicaState, from: NodeId, m: HeartbeatReplyMessage): void {
   if (m.seen !== undefined && wasRolledBack(replica, m.seen)) {
     mark("reversion-fence");
@@ -336,7 +339,7 @@ function onHeartbeatReply(replica: ReplicaState, from: NodeId, m: HeartbeatReply
   }
   if (noteReply(replica, from, m)) endProbation(replica, from);
   else replica.drop(from, m.type, "old-round");
-  // the `accepted` message may have been lost
+  // The `accepted` message may have been lost.
   if (m.accepted !== undefined) noteAccepted(replica, from, m.accepted);
   const { role } = replica;
   if (role.type !== "leader") return;

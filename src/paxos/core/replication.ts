@@ -50,10 +50,10 @@ export function askForPromise(replica: ReplicaState, role: Candidate | Leader, t
 }
 
 /**
- * A1. Sends the peer this log, from the last entry that both logs are known to share, or tells it
- * to catch up first. The whole adopted tail goes in one message. With a part of it, the peer's log
- * would outrank a longer one of an earlier leader at the next election, and decided entries could
- * be lost (INV-6).
+ * A1. Sends this log to the peer, starting from the last entry that both logs are known to share,
+ * or tells the peer to catch up first. The whole adopted tail goes in one message. With only part
+ * of it, the peer's log would outrank a longer log of an earlier leader at the next election, and
+ * decided entries could be lost (INV-6).
  *
  * @returns false if the peer has decided entries that this log lacks. A later leader decided them,
  * and this node has stepped down.
@@ -72,7 +72,7 @@ export function syncPeer(replica: ReplicaState, role: Leader, peer: Peer, info: 
   const base = syncBase(replica, role, info);
   const needed = maxSlot(role.floor, base);
   // A peer can fetch only decided entries, so the undecided ones go in one sync of any length. The
-  // limit of undecided bytes bounds it, apart from Start entries of leaders that decided nothing.
+  // limit on undecided bytes bounds it, except for `start` entries of leaders that decided nothing.
   const tooLong =
     base < replica.decidedThrough && log.bytesBetween(base, needed) > options.maxSyncBytes;
   if (base + 1 < log.cachedFrom || tooLong) {
@@ -114,9 +114,9 @@ function syncBase({ log }: ReplicaState, role: Leader, info: LogState): Slot {
 }
 
 /**
- * A3, D3. Runs at the end of every step: sends each peer new entries, and with them what is
- * decided. Only if no entries follow within `decideTicks`, a `decide` tells it: under load that
- * would be one more message to each peer for each entry.
+ * A3, D3. Runs at the end of every step. Sends each peer the new entries, together with
+ * `decidedThrough`. A separate `decide` is sent only if no entries follow within `decideTicks`,
+ * because under load it would add one message per peer and entry.
  */
 export function replicate(replica: ReplicaState, role: Leader): void {
   for (const peer of role.peers.values()) {
@@ -177,7 +177,7 @@ function switchToCatchup(replica: ReplicaState, role: Leader, peer: Peer): void 
 }
 
 function noteSent(peer: Peer, entries: readonly Entry[], tick: number): void {
-  if (peer.inflight.length === 0) peer.progressAt = tick; // the time without progress begins now
+  if (peer.inflight.length === 0) peer.progressAt = tick; // start the retransmission timer
   let bytes = 0;
   for (const entry of entries) bytes += entry.record.length;
   const through = slot(peer.next + entries.length - 1);
@@ -189,7 +189,7 @@ function noteSent(peer: Peer, entries: readonly Entry[], tick: number): void {
 /** A5. The peer's disk has this leader's log up to and including `through`. */
 export function noteAcknowledged(replica: ReplicaState, peer: Peer, through: Slot): void {
   if (through < peer.match || peer.state === "unpromised") return;
-  // still too far behind for the entries in memory
+  // The peer is still too far behind to be served from memory.
   if (peer.state === "catchup" && through + 1 < replica.log.cachedFrom) return;
   if (through > peer.match || peer.state !== "streaming") {
     peer.progressAt = replica.now;
@@ -197,7 +197,7 @@ export function noteAcknowledged(replica: ReplicaState, peer: Peer, through: Slo
   }
   peer.match = through;
   if (peer.state === "catchup") peer.next = slot(through + 1);
-  // this may acknowledge the log before the sync, which is then still in flight
+  // This may acknowledge the log as it was before the sync, which is then still in flight.
   peer.state = "streaming";
   peer.next = maxSlot(peer.next, slot(through + 1));
   let done = 0;
@@ -220,7 +220,7 @@ export function resendAfter(replica: ReplicaState, peer: Peer, match: Slot): voi
 }
 
 /**
- * A0, A6. Runs every round. Requests missing promises, and repeats messages that were not
+ * A0, A6. Runs every round. Requests missing promises, and resends messages that were not
  * acknowledged in time.
  */
 export function retransmit(replica: ReplicaState, role: Leader): void {

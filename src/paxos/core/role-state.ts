@@ -1,4 +1,4 @@
-/** What a follower, a candidate and a leader remember for as long as they have that role. */
+/** The state that a follower, a candidate and a leader keep while they have that role. */
 import type { Epoch } from "../../base/epoch.ts";
 import { type NodeId, type Slot, slot } from "../../base/ids.ts";
 import type { Ballot } from "./model/ballot.ts";
@@ -19,9 +19,9 @@ export interface Follower {
   /** A leader has reported that the log is decided at least through this slot. */
   hintDecided: Slot;
   /**
-   * A message about this disk that waits until the disk holds everything in memory (rules W2 and
-   * I3). `fromDecided`: the sync must begin at the last decided entry, because the last one began
-   * at an entry that this log does not have.
+   * A message about this disk that is deferred until the disk holds everything in memory (rules W2
+   * and I3). `fromDecided` means that the sync must begin at the last decided entry, because the
+   * previous sync began at an entry that this log does not have.
    */
   owed:
     | { readonly type: "promise"; readonly prepare: PrepareMessage }
@@ -32,8 +32,8 @@ export interface Follower {
   /** The last slot that was acknowledged to this leader. */
   ackedThrough: Slot;
   /**
-   * Acknowledge even if that says nothing new: after a sync, and when the leader repeats entries,
-   * because the last acknowledgement may have been lost.
+   * Whether to acknowledge even without progress. It is set after a sync, and when the leader
+   * resends entries, because the last acknowledgement may have been lost.
    */
   ackDue: boolean;
 }
@@ -64,20 +64,20 @@ export interface Candidate {
   readonly type: "candidate";
   readonly ballot: Ballot;
   /**
-   * `self`: waits until its own promise is durable. `preparing`: has sent prepares, and collects
-   * promises. `recovering`: fetches the log that it will adopt.
+   * In `self`, the candidate waits until its own promise is durable. In `preparing`, it has sent
+   * prepares and collects promises. In `recovering`, it fetches the log that it will adopt.
    */
   phase: "self" | "preparing" | "recovering";
   readonly promises: Map<NodeId, PromiseInfo>;
   readonly refusals: Set<NodeId>;
-  /** Tick after which the campaign ends. It moves while the log to adopt arrives. */
+  /** The tick after which the campaign ends. It is extended while the log to adopt is arriving. */
   deadline: number;
   recovery: Recovery | undefined;
-  /** Set if the leader of this ballot asked for the campaign (rule T2). */
+  /** Set if the leader with this ballot requested the campaign (rule T2). */
   readonly transferFrom: Ballot | undefined;
 }
 
-/** Phase 1 is complete: this candidate adopts the log of `source`. */
+/** The state of a candidate that has completed phase 1 and is adopting the log of `source`. */
 export interface Recovery {
   readonly source: NodeId;
   readonly sourceLog: LogState;
@@ -91,12 +91,12 @@ export interface Recovery {
    * an assumption, which the source checks.
    */
   agreedThrough: Slot;
-  /** The source's entries after that, kept apart until the log is adopted. */
+  /** The source's later entries, which are held separately until the log is adopted. */
   readonly staged: Entry[];
   fetching: Fetch | undefined;
 }
 
-/** A fetch-request that waits for its reply. */
+/** A pending `fetch-request`. */
 export interface Fetch {
   readonly id: RequestId;
   readonly from: NodeId;
@@ -106,8 +106,11 @@ export interface Fetch {
 }
 
 /**
- * `unpromised`: must promise first. `catchup`: too far behind, pulls decided entries. `syncing`: a
- * sync is in flight. `streaming`: receives accepts.
+ * The replication state of a peer:
+ * - `unpromised`: it has not promised this ballot yet.
+ * - `catchup`: it is too far behind, and is pulling decided entries.
+ * - `syncing`: a sync is in flight.
+ * - `streaming`: it receives accepts.
  */
 export type PeerState = "unpromised" | "catchup" | "syncing" | "streaming";
 
@@ -118,11 +121,11 @@ export interface Peer {
   match: Slot;
   /** The next slot to send. */
   next: Slot;
-  /** The peer's last description of its log, from which a sync finds its base. */
+  /** The peer's latest description of its log, which determines the base of a sync. */
   info: LogState | undefined;
-  /** Boot number of the process that last promised, or asked for a sync. */
+  /** The boot number of the process that last promised or requested a sync. */
   boot: number;
-  /** Last slot and size of each unacknowledged message, in order. */
+  /** The last slot and the size of each unacknowledged message, in order. */
   inflight: { readonly through: Slot; readonly bytes: number }[];
   inflightBytes: number;
   /** After a resend, one message at a time is sent until one is acknowledged. */
@@ -132,21 +135,24 @@ export interface Peer {
   /** Nothing is sent before this tick, because the peer was busy. */
   pausedUntil: number;
   /**
-   * Tick from which `retransmitTicks` count: that of the last new acknowledgement or resend, or of
+   * The tick from which `retransmitTicks` is measured: the last new acknowledgement or resend, or
    * the first message sent while none was in flight.
    */
   progressAt: number;
   /** The highest `decidedThrough` that the peer was sent. */
   sentDecided: Slot;
-  /** From this tick on, a `decide` tells the peer what no accept has told it (rule D3). */
+  /**
+   * The tick at which a `decide` is due, if no accept has carried the decision by then (rule D3).
+   */
   decideFrom: number;
   /**
-   * The peer's disk has lost acknowledged entries: it is not counted under this ballot (rule I3).
+   * Whether the peer's disk has lost acknowledged entries. If so, it is not counted under this
+   * ballot (rule I3).
    */
   suspect: boolean;
   /** The newest batch of reads that the peer has confirmed. */
   readAck: number;
-  /** The tick at which a batch of reads had last waited too long for this peer; 0 if none has. */
+  /** The last tick at which a batch of reads had waited too long for this peer, or 0 if never. */
   readLateAt: number;
   /**
    * The first heartbeat round whose reply shows the peer's promise. The peer may have replied to
@@ -160,26 +166,26 @@ export interface Leader {
   readonly ballot: Ballot;
   readonly epoch: Epoch;
   /**
-   * Last slot of the log when this leadership began. Its Start entry is included, unless an
+   * The last slot of the log when this leadership began. It includes the `start` entry, unless an
    * undecided configuration delayed that entry.
    */
   readonly floor: Slot;
-  /** Last slot of the adopted log, before the Start entry. */
+  /** The last slot of the adopted log, before the `start` entry. */
   readonly adoptedLast: Slot;
   /** The accepted ballot of the log that was adopted. */
   readonly sourceAccepted: Ballot;
   /**
-   * Slot of this leader's Start entry; undefined while a configuration from an earlier leader is
-   * undecided.
+   * The slot of this leader's `start` entry. Undefined while a configuration from an earlier leader
+   * is undecided.
    */
   startSlot: Slot | undefined;
   /** Proposals that wait until a configuration is decided (rule M3), and their size. */
   readonly held: Extract<Input, { readonly type: "propose" }>[];
   heldBytes: number;
-  /** The change of members that this process has proposed, until it is complete (rule M6). */
+  /** The membership change that this process has proposed, until it is complete (rule M6). */
   change: { readonly id: RequestNumber; readonly slot: Slot } | undefined;
   readonly peers: Map<NodeId, Peer>;
-  /** Bytes of the undecided entries. */
+  /** The size of the undecided entries, in bytes. */
   undecidedBytes: number;
   /**
    * When this leader was last connected to a quorum that has promised no higher ballot, in ticks
@@ -187,9 +193,9 @@ export interface Leader {
    */
   lastQuorumTick: number;
   lastQuorumMs: number;
-  /** Tick at which an entry was last decided, or none was undecided (rule Q4). */
+  /** The last tick at which an entry was decided or no entry was undecided (rule Q4). */
   lastDecidedTick: number;
-  /** Tick since which a connected member has a promise above this ballot (rule Q3). */
+  /** The tick since which a connected member has had a promise above this ballot (rule Q3). */
   stuckSince: number | undefined;
   /**
    * The earliest tick at which this leader, if its disk is low, steps down for a voter with room
@@ -199,10 +205,10 @@ export interface Leader {
   readonly reads: LeaderReads;
   /**
    * The ballot of the previous leader, if it transferred leadership. Nodes that still follow it may
-   * promise at once (rule T2).
+   * promise immediately (rule T2).
    */
   readonly transferFrom: Ballot | undefined;
-  /** The leadership transfer in progress: proposals are refused meanwhile. */
+  /** The leadership transfer in progress, during which proposals are refused. */
   transfer: Transfer | undefined;
 }
 
@@ -212,7 +218,7 @@ export interface Transfer {
   readonly to: NodeId | undefined;
   /** Voters that refused, or did not take over in time. */
   readonly passedOver: Set<NodeId>;
-  /** Tick at which the current attempt ends. */
+  /** The tick at which the current attempt times out. */
   until: number;
   /** The follower asked to campaign; undefined until one has the whole log. */
   asked: { readonly node: NodeId; readonly request: RequestId } | undefined;
@@ -242,12 +248,12 @@ export interface LeaderReads {
     readonly seq: number;
     readonly through: Slot;
     readonly tickets: readonly ReadTicket[];
-    /** Tick at which its heartbeat was sent. */
+    /** The tick at which the batch's heartbeat was sent. */
     readonly sentAt: number;
   }[];
   /**
-   * The newest batch when a late one last made this leader ask all voters. Batches up to it do not
-   * cause that again.
+   * The batch that was newest when a late batch last caused heartbeats to all voters. Batches up to
+   * this one do not trigger that again.
    */
   askedAll: number;
   /** Until this tick, the heartbeats of new batches go to all voters. */

@@ -1,4 +1,6 @@
-/** Becoming a follower, and what every role does when entries are decided. */
+/**
+ * The transition to the follower role, and the handling of decided entries that all roles share.
+ */
 import { type NodeId, type Slot, slot } from "../../base/ids.ts";
 import { InvariantViolation } from "../../base/invariant.ts";
 import { mark } from "../../base/marks.ts";
@@ -10,9 +12,9 @@ import { type Follower, newFollower } from "./role-state.ts";
 import type { ReplicaState } from "./state.ts";
 
 /**
- * Q2. Begins anew as a follower out of step. Ends any other role for good: no node leads twice
- * under one ballot. Reads that wait at a leader fail. Entries that this node appended stay, and
- * their proposals stay open, because each may still be decided (rule D4).
+ * Q2. Resets the node to a follower that is out of step. Any other role ends permanently, because
+ * no node leads twice under one ballot. A leader's pending reads fail. Entries that this node
+ * appended are kept, and their proposals stay pending, because each may still be decided (rule D4).
  */
 export function becomeFollower(replica: ReplicaState, reason: RoleReason): Follower {
   const { role } = replica;
@@ -86,8 +88,8 @@ export function advanceDecided(replica: ReplicaState, through: Slot): void {
 }
 
 /**
- * D4. Fails open proposals that can no longer be decided. Origins never go down along the log
- * (INV-4), so after an entry of `origin` is decided, no later slot can hold one with a lower
+ * D4. Fails pending proposals that can no longer be decided. Origins never decrease along the log
+ * (INV-4), so once an entry with `origin` is decided, no later slot can hold one with a lower
  * origin.
  */
 export function dropOvertaken(replica: ReplicaState, origin: Ballot): void {
@@ -112,8 +114,8 @@ export function dropOvertaken(replica: ReplicaState, origin: Ballot): void {
 }
 
 /**
- * D4. A decided entry is this process's own proposal if slot and origin are the same; its content
- * proves nothing.
+ * D4. A decided entry is this process's own proposal if both slot and origin match. Equal content
+ * would prove nothing.
  */
 function resolveProposals(replica: ReplicaState, at: Slot): void {
   const waiting = replica.proposals.get(at);
@@ -132,8 +134,8 @@ function resolveProposals(replica: ReplicaState, at: Slot): void {
 }
 
 /**
- * Q0, E3. Whether this leader was connected to a quorum lately, in ticks and in real time. After a
- * long pause of the process, ticks alone would make it refuse its successor.
+ * Q0, E3. Whether this leader was recently connected to a quorum, measured both in ticks and in
+ * real time. After a long process pause, ticks alone would make it refuse its successor.
  */
 export function isHappyLeader(replica: ReplicaState): boolean {
   const { role, options } = replica;
@@ -152,9 +154,9 @@ export function knownLeader(replica: ReplicaState): NodeId | undefined {
 }
 
 /**
- * The highest ballot of another leader that this node or a peer knows of; undefined while this node
- * leads. What the peers know is used, because this node may be disconnected from the leader that it
- * should follow.
+ * Returns the highest ballot of another leader that this node or a peer knows of, or undefined
+ * while this node leads. The peers' replies are included because this node may be disconnected from
+ * the leader that it should follow.
  */
 export function knownLeaderBallot({ node, role, election }: ReplicaState): Ballot | undefined {
   if (role.type === "leader") return undefined;

@@ -1,7 +1,7 @@
 /**
- * Snapshots in the protocol (S2 to S5): when a pulled one replaces the beginning of the log, how
- * much of the log can be compacted, and what follows if one cannot be read. `catchup.ts` chooses
- * the peer to pull from (S1); the snapshot transfer moves the bytes.
+ * Snapshots in the protocol (S2 to S5): when a pulled snapshot replaces the beginning of the log,
+ * how much of the log can be compacted, and what happens if a snapshot cannot be read. `catchup.ts`
+ * chooses the peer to pull from (S1), and the snapshot transfer moves the bytes.
  */
 import { maxSlot, minSlot, type NodeId, type Slot, slot } from "../../base/ids.ts";
 import { InvariantViolation } from "../../base/invariant.ts";
@@ -48,7 +48,7 @@ export function onSnapshotPulled(replica: ReplicaState, meta: SnapshotMeta): voi
   if (role.type !== "follower" || snapshots.installing !== undefined || !isUseful(replica, meta))
     return discard(replica, meta);
   snapshots.installing = meta;
-  // the log has these entries; only the state machine needs the snapshot
+  // The log has these entries, so only the state machine needs the snapshot.
   if (meta.slot <= replica.decidedThrough) return;
   const keepTail = meta.slot <= log.last && sameBallot(log.originAt(meta.slot), meta.origin);
   mark(
@@ -58,7 +58,7 @@ export function onSnapshotPulled(replica: ReplicaState, meta: SnapshotMeta): voi
         ? "snapshot-drops-tail"
         : "snapshot-install",
   );
-  // this removes undecided entries without a new accepted ballot (I3)
+  // This removes undecided entries without a new accepted ballot (I3).
   if (!keepTail && log.last > replica.decidedThrough) replica.cut += 1;
   skipProposals(replica, meta.slot);
   log.install(meta, keepTail);
@@ -72,9 +72,9 @@ export function onSnapshotPulled(replica: ReplicaState, meta: SnapshotMeta): voi
 }
 
 /**
- * S1. The search for a snapshot begins again. An offer that failed because of its source is ignored
- * for a while: otherwise the same source would be chosen each time, although another one has a good
- * snapshot. Only for a while, because the fault may have been on this side.
+ * S1. Restarts the search for a snapshot. An offer that failed because of its source is ignored,
+ * because otherwise the same source would be chosen every time even if another has a good snapshot.
+ * It is ignored only temporarily, because the fault may have been local.
  */
 export function onSnapshotFailed(
   { snapshots, options, now }: ReplicaState,
@@ -88,19 +88,19 @@ export function onSnapshotFailed(
     snapshots.refused.set(pulling.from, { id, until: now + options.snapshotTicks });
 }
 
-/** Whether a pull from this peer failed lately because of its snapshot. */
+/** Whether a pull from this peer recently failed because of its snapshot. */
 export function hasRefused({ snapshots, now }: ReplicaState, from: NodeId): boolean {
   return now < (snapshots.refused.get(from)?.until ?? 0);
 }
 
-/** Whether it was this very snapshot. */
+/** Whether a pull of exactly this snapshot from this peer recently failed. */
 export function isRefused(replica: ReplicaState, from: NodeId, { id }: SnapshotMeta): boolean {
   return hasRefused(replica, from) && replica.snapshots.refused.get(from)?.id === id;
 }
 
 /**
- * S5. The state machine still has the state, so a new snapshot is taken from it, however little was
- * applied since the last one. The log is not compacted to a point that has no snapshot.
+ * S5. The state machine still has the state, so a new snapshot is taken from it, regardless of the
+ * thresholds. The log is not compacted to a point that has no snapshot.
  */
 export function onSnapshotLost(
   replica: ReplicaState,
@@ -114,8 +114,8 @@ export function onSnapshotLost(
 }
 
 /**
- * D4. The entries at these slots are not known here, so neither is the outcome of the proposals for
- * them.
+ * D4. The entries at these slots are unknown to this node, so the outcome of the proposals for them
+ * is unknown too.
  */
 function skipProposals(replica: ReplicaState, through: Slot): void {
   for (const [at, waiting] of replica.proposals) {

@@ -1,9 +1,8 @@
 /**
  * All state of one replica, and the few methods with which the rules change it. The rules
- * themselves are functions in the files beside this one, one part of the protocol per file. A rule
- * that changes durable state sets `dirty`, unless only `decidedThrough` changes (rule W5); all
- * changes of a step are written as one image (rule W1). The state that belongs to a role is in
- * `role-state.ts`.
+ * themselves are functions in the other files of this folder, one part of the protocol per file. A
+ * rule that changes durable state sets `dirty`, unless only `decidedThrough` changes (rule W5). All
+ * changes of a step are written as one image (rule W1). Role-specific state is in `role-state.ts`.
  */
 import { minSlot, type NodeId, type Slot, slot } from "../../base/ids.ts";
 import { InvariantViolation } from "../../base/invariant.ts";
@@ -52,16 +51,14 @@ export interface PeerReply {
 export interface Election {
   /** The newest heartbeat round of this process. */
   heartbeatRound: number;
-  /** Tick at which each round was opened, for the rounds whose replies are still valid. */
+  /** The tick at which each round was opened, for the rounds whose replies are still valid. */
   readonly openedAt: Map<number, number>;
   nextRoundAt: number;
   readonly replies: Map<NodeId, PeerReply>;
-  /**
-   * By peer, the longest time that it took to reply to a round, in ticks. Decays by 2 % per reply.
-   */
+  /** The longest reply time of each peer, in ticks. It decays by 2% per reply. */
   readonly replyTicks: Map<NodeId, number>;
   /**
-   * By peer, the first round whose reply is valid: after a lost connection, replies to earlier
+   * The first round whose reply is valid, by peer. After a lost connection, replies to earlier
    * rounds prove nothing.
    */
   readonly repliesValidFrom: Map<NodeId, number>;
@@ -72,35 +69,37 @@ export interface Election {
    */
   leaderInReach: boolean;
   /**
-   * Tick from which `campaignDelay` counts: the last change of `leaderInReach`, of role or of
-   * promise.
+   * The tick from which `campaignDelay` is measured: the last change of `leaderInReach`, of role or
+   * of promise.
    */
   campaignDelayFrom: number;
-  /** Ticks without a leader in reach before this node campaigns. */
+  /** The number of ticks without a reachable leader before this node campaigns. */
   campaignDelay: number;
-  /** The highest round of a ballot in any message of a member, or promised before (rule E4). */
+  /** The highest ballot round that this node has promised or seen from a member (rule E4). */
   highestBallotRound: number;
-  /** The earliest tick for the next campaign, after a failed one or a leadership (rule E5). */
+  /**
+   * The earliest tick for the next campaign, after a failed campaign or stepping down (rule E5).
+   */
   cooldownUntil: number;
-  /** Election timeouts that limit the next cool-down: 1, 2, 4, then 8. */
+  /** The upper bound of the next cool-down, in election timeouts: 1, 2, 4, then 8. */
   backoff: number;
   /**
-   * Between these ticks this node does not campaign, and promises no candidate but `graceFor` (rule
-   * P1). Both are allowed earlier after the connection to the leader was lost (rule E6).
+   * Between these ticks, this node does not campaign, and promises no candidate except `graceFor`
+   * (rule P1). Both are allowed earlier after the connection to the leader was lost (rule E6).
    */
   graceSince: number;
   graceUntil: number;
   graceFor: NodeId | undefined;
-  /** At a follower with undecided entries: the tick since which none of them was decided. */
+  /** On a follower with undecided entries, the tick since which none of them has been decided. */
   stalled: { readonly decidedThrough: Slot; readonly since: number } | undefined;
   /** Set after the connection to the leader was lost (rule E6). */
   leaderLoss: LeaderLoss | undefined;
 }
 
 export interface LeaderLoss {
-  /** The tick at which it is forgotten. */
+  /** The tick at which this state expires. */
   readonly until: number;
-  /** The first heartbeat round that was opened after it. */
+  /** The first heartbeat round that was opened after the connection was lost. */
   readonly fromRound: number;
   /** The earliest tick for a campaign. */
   readonly campaignFrom: number;
@@ -108,22 +107,23 @@ export interface LeaderLoss {
 
 /** The snapshots that this node has, serves and fetches (`snapshots.ts`). */
 export interface Snapshots {
-  /** The newest on this disk whose slot the durable image says is decided. */
+  /** The newest snapshot on this disk whose slot is decided according to the durable image. */
   newest: SnapshotMeta | undefined;
-  /** On this disk, but the durable image does not yet say that its slot is decided. */
+  /** A snapshot on this disk whose slot is not yet decided according to the durable image. */
   made: SnapshotMeta | undefined;
   /**
-   * Where this node's snapshots end, oldest first: the log can be compacted to these points.
-   * `appendedBytes` is the replica's count from when that snapshot became the newest.
+   * The end points of this node's snapshots, oldest first. The log can be compacted to these
+   * points. `appendedBytes` is the replica's counter at the time when that snapshot became the
+   * newest.
    */
   points: { readonly point: LogPoint; readonly appendedBytes: number }[];
   /** The lowest slot whose snapshot a peer is pulling from this node. */
   servedFrom: Slot | undefined;
-  /** By peer, the snapshot that it offered; undefined if it offered none or did not reply. */
+  /** The snapshot that each peer offered, or undefined if it offered none or did not reply. */
   readonly offers: Map<NodeId, SnapshotMeta | undefined>;
   /**
-   * By peer, the snapshot of which a pull ended because the peer's copy is gone or damaged. Its
-   * offer is ignored before the tick `until`.
+   * For each peer, the snapshot whose pull failed because the peer's copy is missing or damaged.
+   * Its offer is ignored before the tick `until`.
    */
   readonly refused: Map<NodeId, { readonly id: string; readonly until: number }>;
   /** The peer that was last asked for an offer because of `missing`. */
@@ -131,8 +131,8 @@ export interface Snapshots {
   /** The snapshot being pulled. */
   pulling: SnapshotToPull | undefined;
   /**
-   * Pulled, and installed once the disk has the log that continues it. Nothing is applied until
-   * then (rule S3).
+   * A pulled snapshot that is installed once the disk has the log that continues it. Nothing is
+   * applied until then (rule S3).
    */
   installing: SnapshotMeta | undefined;
   /**
@@ -182,18 +182,18 @@ export class ReplicaState {
 
   role: Follower | Candidate | Leader = newFollower();
   readonly election: Election;
-  /** At a follower; a candidate's is in `Recovery`. */
+  /** A follower's pending fetch. A candidate's is in `Recovery`. */
   fetching: Fetch | undefined;
-  /** By node, the highest claims that it has made about its disk (rule I3). */
+  /** The highest claims that each node has made about its disk (rule I3). */
   readonly claims = new Map<NodeId, DiskClaims>();
-  /** By member, the highest boot number that a message came from. */
+  /** The highest boot number seen in a message from each member. */
   readonly boots = new Map<NodeId, number>();
   /**
-   * Set after a start: until it ends, this node sends no votes and does not campaign (rule I4).
-   * `heard` has the voters that have replied since.
+   * Set after a restart. Until probation ends, this node sends no votes and does not campaign (rule
+   * I4). `heard` holds the voters that have replied since the restart.
    */
   probation: { readonly until: number; readonly heard: Set<NodeId> } | undefined;
-  /** By slot, the open proposals of this process. They outlast its leadership (rule D4). */
+  /** The pending proposals of this process, by slot. They outlive its leadership (rule D4). */
   readonly proposals = new Map<Slot, { readonly id: RequestNumber; readonly origin: Ballot }[]>();
   openProposals = 0;
   /** Reads forwarded to a leader, by `RequestId.count`. */
@@ -201,39 +201,37 @@ export class ReplicaState {
     number,
     { readonly id: RequestNumber; readonly to: NodeId; readonly askedAt: number }
   >();
-  /** Requests made so far; the next `RequestId.count` is one more. */
+  /** The number of requests made so far. The next `RequestId.count` is one higher. */
   requests = 0;
   appliedThrough: Slot;
   /** The last slot that a step has returned for applying, or that a snapshot covers. */
   handedOut: Slot;
 
   readonly snapshots: Snapshots;
-  /**
-   * The lowest undecided configuration in this log: nothing may follow it (M3).
-   */
+  /** The slot of the first undecided configuration in this log, which no entry may follow (M3). */
   pendingConfig: Slot | undefined;
   /**
-   * A newer configuration than this node's own, from the peer through which it joined. It tells who
-   * the members are and where; no vote is ever counted by it (M8).
+   * A configuration newer than this node's own, received from the peer through which it joined. It
+   * is used only to identify and reach the members, never to count votes (M8).
    */
   readonly introduction: Configuration | undefined;
   /**
-   * Bytes of all records appended by this process. Two values of it tell how much was appended
-   * between them.
+   * The total size of all records appended by this process. The difference between two readings is
+   * the number of bytes appended between them.
    */
   appendedBytes = 0;
 
-  /** Free space of the disk, as the runtime last reported it (rule F6). */
+  /** The free space level of the disk, as the runtime last reported it (rule F6). */
   room: DiskRoom = "enough";
   /**
-   * While that is `low`: bytes of entries that are still taken before the tick `until`, and the
-   * slot of the snapshot after which another one was asked for.
+   * Used while `room` is `low`. `bytes` is the remaining budget for entries before the tick
+   * `until`, and `askedAfter` is the slot of the snapshot after which another was last requested.
    */
   readonly lowDisk = { until: 0, bytes: 0, askedAfter: -1 };
   ops: PersistOp[] = [];
   opsBytes = 0;
   dirty = false;
-  /** Tick since which `decidedThrough` is ahead of every image handed to the disk. */
+  /** The tick since which `decidedThrough` has been ahead of every image handed to the disk. */
   decidedUnsavedSince: number | undefined;
 
   sends: Outgoing[] = [];
@@ -287,12 +285,12 @@ export class ReplicaState {
     return this.#electorate.configuration;
   }
 
-  /** Ids of the configuration's voters, ascending. */
+  /** The ids of the configuration's voters, in ascending order. */
   get voters(): readonly NodeId[] {
     return this.#electorate.voters;
   }
 
-  /** Ids of all members except this node, ascending. */
+  /** The ids of all members except this node, in ascending order. */
   get others(): readonly NodeId[] {
     const { others } = this.#electorate;
     return this.#isIntroduced
@@ -300,7 +298,7 @@ export class ReplicaState {
       : others;
   }
 
-  /** Those of the configuration, or of the introduction while that is newer. */
+  /** The members of the configuration, or of the introduction while that is newer. */
   get knownMembers(): Configuration["members"] {
     return (this.#isIntroduced ? this.introduction : this.configuration)?.members ?? [];
   }
@@ -313,7 +311,7 @@ export class ReplicaState {
     return this.#electorate.quorum;
   }
 
-  /** Whether the disk holds everything in memory, `decidedThrough` aside. */
+  /** Whether the disk holds everything that is in memory, except possibly `decidedThrough`. */
   get isAllDurable(): boolean {
     return !this.dirty && !this.images.inFlight;
   }
@@ -328,7 +326,7 @@ export class ReplicaState {
     return through;
   }
 
-  /** Bytes of the records that wait for this disk. */
+  /** The size of the records that are waiting to be written, in bytes. */
   get unpersistedBytes(): number {
     return this.images.bytesInFlight + this.opsBytes;
   }
@@ -353,7 +351,7 @@ export class ReplicaState {
       this.pendingConfig = this.#findPendingConfig();
   }
 
-  /** Undecided entries are in memory, and there are few of them. */
+  /** A linear scan suffices, because undecided entries are in memory and there are few of them. */
   #findPendingConfig(): Slot | undefined {
     for (let at = slot(this.#decidedThrough + 1); at <= this.log.last; at = slot(at + 1))
       if (this.log.entryAt(at)?.kind === "config") return at;
@@ -376,8 +374,8 @@ export class ReplicaState {
   }
 
   /**
-   * Removes `from` and everything after it; all of it is undecided. Proposals stay open, because
-   * another node may still decide them (rule D4).
+   * Removes slot `from` and all later slots, which must be undecided. Proposals stay pending,
+   * because another node may still decide them (rule D4).
    */
   truncateFrom(from: Slot): void {
     const { last } = this.log;
@@ -427,7 +425,7 @@ export class ReplicaState {
     this.events.push({ type: "dropped", from, message, reason });
   }
 
-  /** Stops this node: it sends and writes nothing more (rule I5). */
+  /** Stops this node, so that it sends and writes nothing more (rule I5). */
   halt(reason: string): void {
     this.halted ??= reason;
   }

@@ -1,7 +1,7 @@
 /**
  * Leadership transfer (T1 to T3). The leader asks a follower that has the whole log to campaign,
- * while all others still follow it. If the follower wins, its higher ballot ends this leadership
- * like any other. If not, the leader takes proposals again; it has given nothing up meanwhile.
+ * while all other nodes still follow the leader. If the follower wins, its higher ballot ends this
+ * leadership in the usual way. Otherwise the leader accepts proposals again, having lost nothing.
  */
 import type { NodeId } from "../../base/ids.ts";
 import { mark } from "../../base/marks.ts";
@@ -33,7 +33,7 @@ export function onTransfer(
   giveUpIfAlone(replica, role, role.transfer);
 }
 
-/** T1. The voters that could take over, those with room on their disks first. */
+/** T1. Returns the voters that could take over, starting with those that have free disk space. */
 function successorsOf(
   replica: ReplicaState,
   role: Leader,
@@ -82,8 +82,8 @@ function sendTimeoutNow(
 }
 
 /**
- * T3. Runs every round. Repeats the request, which may have been lost. A follower that does not
- * take over in time is passed over.
+ * T3. Runs every round. Resends the request, which may have been lost. A follower that does not
+ * take over in time is skipped.
  */
 export function superviseTransfer(replica: ReplicaState, role: Leader): void {
   const { transfer } = role;
@@ -110,7 +110,7 @@ function giveUpIfAlone(replica: ReplicaState, role: Leader, transfer: Transfer):
   if (successorsOf(replica, role, transfer).length === 0) giveUp(replica, role, transfer);
 }
 
-/** T3. Ends the transfer; this node goes on leading. */
+/** T3. Abandons the transfer. This node continues to lead. */
 function giveUp(replica: ReplicaState, role: Leader, { id }: Transfer): void {
   mark("transfer-given-up");
   role.transfer = undefined;
@@ -118,7 +118,8 @@ function giveUp(replica: ReplicaState, role: Leader, { id }: Transfer): void {
 }
 
 /**
- * T2. The follower campaigns, or refuses at once, because the leader takes no proposals until then.
+ * T2. The follower either campaigns or refuses immediately, because the leader accepts no proposals
+ * while it waits.
  */
 export function onTimeoutNow(replica: ReplicaState, from: NodeId, m: TimeoutNowMessage): void {
   const { role } = replica;

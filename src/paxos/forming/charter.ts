@@ -1,7 +1,7 @@
 /**
- * The charter of a cluster: its id, and the disks that it begins with (rule I7). The cluster is
- * formed once all of these disks have pledged themselves to the charter. A disk pledges only once,
- * so two formed clusters never share a disk.
+ * The charter of a cluster consists of its id and its founding disks (rule I7). The cluster is
+ * formed once all of these disks have pledged to the charter. A disk pledges only once, so two
+ * formed clusters never share a disk.
  */
 
 import {
@@ -24,16 +24,17 @@ import {
 /** A founding member and its disk. */
 export interface Founder {
   readonly id: NodeId;
-  /** 128 random bits in hex, drawn when the disk was formatted. */
+  /** The id of the disk: 128 random bits in hex, generated when its directory was created. */
   readonly storageId: string;
-  /** HOST:PORT of its peer listener. */
+  /** The HOST:PORT on which the member listens for its peers. */
   readonly address: string;
 }
 
+/** The id of a cluster and its founding members (rule I7). */
 export interface Charter {
-  /** 128 random bits in hex, drawn with the charter, so no two charters have the same. */
+  /** 128 random bits in hex, generated with the charter, so that every charter has a unique id. */
   readonly clusterId: string;
-  /** Ascending by id. All become voters. */
+  /** The founding members, sorted by id. All of them become voters. */
   readonly founders: readonly Founder[];
 }
 
@@ -78,9 +79,9 @@ export const charterShape: Shape<Charter> = refined(fields, ({ founders }) => {
     return "expected founders in the order of their ids, from 1";
   if (founders.some(({ id }) => id > FOUNDER_ID_MAX)) return `expected ids up to ${FOUNDER_ID_MAX}`;
   return new Set(founders.map(({ storageId }) => storageId)).size < founders.length
-    ? "expected a disk of its own for each founder"
+    ? "expected a different disk for each founder"
     : undefined;
 });
 
-/** Codec of a charter, with a format version. */
+/** The versioned codec of a charter. */
 export const charterCodec: Codec<Charter> = createCodec("a charter", 1, charterShape);

@@ -15,12 +15,12 @@ export interface FormingPeer {
 
 export type FormingInput =
   /**
-   * Send everything again. The interval must be about the same on all nodes, and much longer than a
-   * message takes.
+   * Resends all messages. The interval must be about the same on all nodes, and much longer than
+   * the message latency.
    */
   | { readonly type: "tick" }
   | { readonly type: "message"; readonly from: FormingPeer; readonly message: FormingMessage }
-  /** What `persist` asked for is durable. */
+  /** The state requested by the `persist` effect is durable. */
   | { readonly type: "written" };
 
 export interface FormingOutgoing {
@@ -29,28 +29,31 @@ export interface FormingOutgoing {
 }
 
 export interface FormingEffects {
-  /** May be sent at once. */
+  /** Messages that may be sent immediately. */
   readonly sends: readonly FormingOutgoing[];
-  /** To be made durable. The next `persist` comes only after the input `written`. */
+  /** State to make durable. The next `persist` occurs only after the `written` input. */
   readonly persist?: Exclude<Founding, { readonly type: "unformed" }> | undefined;
   /**
-   * The disk durably belongs to this cluster. There are no effects after this one; `answerForming`
-   * answers the peers from now on.
+   * Set once the disk durably belongs to this cluster. No effects follow, and `answerForming`
+   * replies to the peers from then on.
    */
   readonly formed?: Charter | undefined;
-  /** Problems that have appeared in this step. The node goes on waiting. */
+  /** Problems that first appeared in this step. The node keeps waiting. */
   readonly problems: readonly FormingProblem[];
-  /** Why the node must exit (rule I7.6). There are no effects after this one. */
+  /** The reason why the node must exit (rule I7.6). No effects follow. */
   readonly fatal?: FormingProblem | undefined;
   /** One reason for each message that was ignored. */
   readonly dropped: readonly FormingDrop[];
 }
 
 /**
- * `joining`: this node waits to be added to a cluster. `over`: this node has formed its cluster, or
- * must exit. `not-listed`: the sender is not in this node's list. `contradiction`: the message
- * cannot be true of its sender. `pointless`: the message is outdated. `busy`: a pledge is being
- * written.
+ * The reason why a message was ignored:
+ * - `joining`: this node is waiting to be added to a cluster.
+ * - `over`: this node has formed its cluster, or must exit.
+ * - `not-listed`: the sender is not in this node's list.
+ * - `contradiction`: the message is inconsistent with its sender's identity.
+ * - `pointless`: the message is outdated.
+ * - `busy`: a pledge is being written.
  */
 export type FormingDrop =
   | "joining"
@@ -62,25 +65,25 @@ export type FormingDrop =
 
 export interface FormingOptions {
   readonly node: NodeId;
-  /** Of this node's disk. */
+  /** The id of this node's disk. */
   readonly storageId: string;
   /** The result of `resolvePeerList`. A pledged disk uses the list of its charter instead. */
   readonly list: readonly ListedNode[];
-  /** What the disk holds; a formed disk has nothing left to form. */
+  /** The state of the disk, which must not be `formed` yet. */
   readonly founding: Exclude<Founding, { readonly type: "formed" }>;
   /**
-   * Allows a list of one node to form a cluster. This must be asked for, because otherwise a lost
-   * mount would become an empty cluster (rule I7.9).
+   * Allows a list of one node to form a cluster. This must be requested explicitly, because a lost
+   * mount would otherwise become an empty cluster (rule I7.9).
    * @defaultValue false
    */
   readonly init?: boolean | undefined;
   /**
-   * This node waits to be added to a cluster: it sends no forming messages and ignores all (rule
-   * I7.7).
+   * If true, this node waits to be added to a cluster, and neither sends nor handles forming
+   * messages (rule I7.7).
    * @defaultValue false
    */
   readonly join?: boolean | undefined;
-  /** Draws 128 random bits, in hex. Called once at most. */
+  /** Generates 128 random bits in hex. Called at most once. */
   readonly newClusterId: () => string;
 }
 
@@ -88,28 +91,28 @@ export interface FormingOptions {
 export interface HeardPeer {
   readonly storageId: string;
   /**
-   * Whether the peer has received this node's hellos. Then messages to its listed address reach the
-   * process that sent the hello.
+   * Whether the peer has received this node's hellos, which proves that messages to its listed
+   * address reach the process that sent the hello.
    */
   readonly hearsUs: boolean;
-  /** Ticks since its last hello. */
+  /** The number of ticks since its last hello. */
   readonly age: number;
   /**
-   * Ticks until its disk can be named in a charter; set when the same node was seen with another
-   * disk.
+   * The number of ticks until its disk can be included in a charter. It is set when the same node
+   * is seen with another disk.
    */
   readonly doubt: number;
 }
 
-/** For status pages and dumps. */
+/** The state of `Forming`, for status pages and dumps. */
 export interface FormingState {
   readonly disk: Founding;
-  /** On its way to the disk. */
+  /** The state that is being written to the disk. */
   readonly writing: Founding | undefined;
   readonly heard: ReadonlyMap<NodeId, HeardPeer>;
   /** Other founders that are known to have pledged. */
   readonly pledged: ReadonlySet<NodeId>;
-  /** By the node that each is about. */
+  /** The known problems, by the node that they concern. */
   readonly problems: ReadonlyMap<NodeId, FormingProblem>;
   readonly hasEnded: boolean;
 }

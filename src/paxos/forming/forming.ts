@@ -1,11 +1,11 @@
 /**
- * How empty disks become a cluster (rule I7). The node with the lowest id draws a charter, which
- * names the disk of every listed node. Each disk durably pledges itself to that charter. A node
- * that knows of all pledges forms the cluster on its own disk. A disk pledges only once, and a
- * formed cluster has the pledge of each of its disks, so two formed clusters never share a disk.
+ * Forms a cluster from empty disks (rule I7). The node with the lowest id creates a charter, which
+ * identifies the disk of every listed node. Each disk durably pledges to that charter. A node that
+ * knows of all pledges records the cluster as formed on its own disk. A disk pledges only once, and
+ * a formed cluster has the pledge of each of its disks, so two formed clusters never share a disk.
  *
- * `Forming` is the state of a node until its disk is formed; from then on `answerForming` answers
- * the peers. Nothing here reads a clock: at every tick all messages are sent again.
+ * `Forming` holds the state of a node until its disk is formed; after that, `answerForming` replies
+ * to the peers. This module reads no clock: it resends all messages at every tick.
  */
 import { invalidOption } from "../../base/errors.ts";
 import type { NodeId } from "../../base/ids.ts";
@@ -42,8 +42,8 @@ import {
 /** A node that belongs to no cluster yet. */
 export class Forming {
   /**
-   * The nodes that it forms a cluster with, itself included, ascending by id. A pledged disk uses
-   * the list of its charter.
+   * The nodes that form the cluster, including this one, sorted by id. A pledged disk uses the list
+   * from its charter.
    */
   readonly list: readonly ListedNode[];
   readonly #node: NodeId;
@@ -60,10 +60,7 @@ export class Forming {
   #hasEnded = false;
   #effects = noEffects();
 
-  /**
-   * @throws OracleError TSO_INVALID_OPTION if the options ask for something that the state of this
-   * disk forbids
-   */
+  /** @throws OracleError TSO_INVALID_OPTION if the options conflict with the state of this disk */
   constructor({
     node,
     storageId,
@@ -81,17 +78,17 @@ export class Forming {
     );
     if (join && charter !== undefined)
       throw invalidOption(
-        `the disk is pledged to cluster ${charter.clusterId}: it cannot join one`,
+        `the disk is pledged to cluster ${charter.clusterId} and cannot join another cluster`,
       );
     if (!join && !init && charter === undefined && list.length === 1) {
       throw invalidOption(
-        `the list of peers has node ${node} alone, and its disk belongs to no cluster: to create a new one, start it with --init (init: true)`,
+        `node ${node} is the only node in the peer list, and its disk belongs to no cluster: to create a new cluster, start it with --init (init: true)`,
       );
     }
     this.list = charter === undefined ? list : listOf(charter);
     invariant(
       join || this.list.some(({ id }) => id === node),
-      "a node that forms is in its own list",
+      "a forming node is in its own peer list",
       { node },
     );
     this.#node = node;
@@ -177,7 +174,7 @@ export class Forming {
 
   #onWritten(): void {
     const written = this.#writing;
-    invariant(written !== undefined, "only a write that was asked for can complete");
+    invariant(written !== undefined, "only a requested write can complete");
     this.#disk = written;
     this.#writing = undefined;
     if (written.type === "formed") {
@@ -215,8 +212,8 @@ export class Forming {
   }
 
   /**
-   * I7.2. Notes an unformed peer with the same list, or sends it the charter that this disk is
-   * pledged to.
+   * I7.2. Records an unformed peer that has the same list, or sends it the charter that this disk
+   * is pledged to.
    */
   #onHello(from: FormingPeer, { list, heard }: FormHelloMessage): void {
     if (!sameList(list, this.list)) return this.#reportOtherList(from, list);
@@ -236,9 +233,9 @@ export class Forming {
     this.#send(from.node, { type: "form-pledge", charter });
   }
 
-  /** I7.2. Notes the peer's disk, unless another node was seen with the same disk. */
+  /** I7.2. Records the peer's disk, unless another node was seen with the same disk. */
   #noteUnformed({ node, storageId }: FormingPeer, hearsUs: boolean): void {
-    // no charter could name one disk for two nodes
+    // A charter cannot assign one disk to two nodes.
     if (storageId === this.#storageId || this.#heard.isDiskOfOther(node, storageId))
       return this.#drop("contradiction");
     const before = this.#heard.note(node, storageId, hearsUs);
@@ -248,8 +245,7 @@ export class Forming {
   }
 
   /**
-   * I7.3. The node with the lowest id draws the charter, once it knows the disk of every other
-   * node.
+   * I7.3. The node with the lowest id creates the charter once it knows every other node's disk.
    */
   #drawCharterIfAllHeard(): void {
     if (this.#charter !== undefined || this.#node !== this.list[0]?.id) return;
@@ -261,7 +257,7 @@ export class Forming {
       this.#pledge({ clusterId: this.#newClusterId(), founders });
   }
 
-  /** I7.4. Pledges this disk to a charter that it may accept, whether drawn here or received. */
+  /** I7.4. Pledges this disk to a valid charter, which was either created here or received. */
   #pledge(charter: Charter): void {
     invariant(
       diskOf(charter, this.#node) === this.#storageId,
@@ -271,12 +267,12 @@ export class Forming {
       sameList(listOf(charter), this.list),
       "a disk pledges to the list that its node was started with",
     );
-    this.#heard.clear(); // they were needed only to draw a charter
+    this.#heard.clear(); // the hellos were needed only to create a charter
     this.#persist({ type: "pledged", charter });
   }
 
   #onFormPledge(from: FormingPeer, charter: Charter): void {
-    // the sender cannot have pledged itself to this charter
+    // The sender cannot have pledged to a charter that does not list its disk.
     if (diskOf(charter, from.node) !== from.storageId) return this.#drop("contradiction");
     const ours = this.#charter;
     if (ours === undefined) {
@@ -298,7 +294,7 @@ export class Forming {
         from.node,
         conflict(ours.clusterId, { node: from.node, clusterId: charter.clusterId }),
       );
-    // this node's pledge is not durable yet; the peer will ask again
+    // This node's pledge is not durable yet. The peer will retry.
     if (this.#disk.type !== "pledged") return this.#drop("busy");
     this.#send(from.node, { type: isOurs ? "pledged" : "conflict", clusterId: ours.clusterId });
   }
@@ -313,7 +309,7 @@ export class Forming {
   #onConflict(from: FormingPeer, clusterId: string): void {
     if (!this.#isPeer(from.node)) return this.#drop("not-listed");
     const charter = this.#charter;
-    // sent to an earlier process of this node
+    // The message was meant for an earlier process of this node.
     if (charter === undefined || charter.clusterId === clusterId) return this.#drop("pointless");
     this.#report(from.node, conflict(charter.clusterId, { node: from.node, clusterId }));
   }
@@ -347,8 +343,8 @@ export class Forming {
       return this.#stop(notMember(this.#node, charter.clusterId));
     if (memberDisk(configuration, this.#node) === undefined)
       return this.#stop(removed(this.#node, charter.clusterId));
-    // The cluster could not have been formed without a pledge of this disk, and a pledge is durable
-    // before it is sent. So this disk has lost it.
+    // The cluster could not have been formed without this disk's pledge, and a pledge is durable
+    // before it is sent. This disk must therefore have lost its pledge.
     if (this.#disk.type !== "pledged") return this.#stop(pledgeLost(this.#node, charter.clusterId));
     if (!sameCharter(charter, this.#disk.charter)) {
       return this.#stop(
@@ -363,8 +359,8 @@ export class Forming {
   }
 
   /**
-   * The charter that this disk is pledged to, even while the pledge is still being written: it can
-   * no longer change.
+   * The charter that this disk is pledged to. A pledge that is still being written counts, because
+   * it can no longer change.
    */
   get #charter(): Charter | undefined {
     if (this.#writing !== undefined) return this.#writing.charter;
@@ -372,7 +368,7 @@ export class Forming {
   }
 
   #persist(next: Exclude<Founding, { readonly type: "unformed" }>): void {
-    invariant(this.#writing === undefined, "one write at a time");
+    invariant(this.#writing === undefined, "at most one write is in flight");
     if (next.type === "pledged")
       invariant(this.#disk.type === "unformed", "a pledge never changes", {
         disk: this.#disk.type,
@@ -411,8 +407,8 @@ export class Forming {
   }
 
   /**
-   * Reports a problem unless it is known already. Problems of nodes that are not in the list are
-   * kept under this node's id, because the number of such nodes has no limit.
+   * Reports a problem unless it is already known. Problems of unlisted nodes are stored under this
+   * node's id, because the number of such nodes is unbounded.
    */
   #report(about: NodeId, problem: FormingProblem): void {
     const place = this.#isPeer(about) ? about : this.#node;
@@ -431,7 +427,10 @@ export class Forming {
   }
 }
 
-/** How a formed node answers an unformed one (rule I7.5). It never pledges again (rule I7.7). */
+/**
+ * Returns a formed node's reply to an unformed one (rule I7.5). A formed node never pledges again
+ * (rule I7.7).
+ */
 export function answerForming(
   formed: { readonly charter: Charter; readonly configuration: Configuration },
   from: FormingPeer,
@@ -440,8 +439,8 @@ export function answerForming(
   if (from.clusterId !== undefined) return undefined;
   switch (message.type) {
     case "form-hello":
-    // A pledged node sends this to collect pledges. One of the disks may be gone by now, and
-    // `formed` stands for the pledges of all.
+    // A pledged node sends this to collect pledges. One of the disks may be lost by now, so
+    // `formed` serves as proof of all pledges.
     case "form-pledge":
       return {
         to: from.node,
@@ -469,7 +468,7 @@ function noEffects(): Draft {
   return { sends: [], problems: [], dropped: [] };
 }
 
-/** The disk that the charter names for `node`. */
+/** Returns the disk that the charter lists for `node`. */
 function diskOf({ founders }: Charter, node: NodeId): string | undefined {
   return founders.find(({ id }) => id === node)?.storageId;
 }

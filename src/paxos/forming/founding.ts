@@ -1,10 +1,11 @@
 /**
- * How far a disk has come towards belonging to a cluster (rule I7). It only goes forward: a pledge
- * is never changed, and a formed disk stays formed.
+ * The progress of a disk towards cluster membership (rule I7). It only moves forward: a pledge
+ * never changes, and a formed disk stays formed.
  */
 import { record, type Shape, union } from "../../base/encoding/shape.ts";
 import { type Charter, charterShape } from "./charter.ts";
 
+/** Whether a disk belongs to no cluster, is pledged to one, or is part of a formed one. */
 export type Founding =
   | { readonly type: "unformed" }
   | { readonly type: "pledged"; readonly charter: Charter }

@@ -1,6 +1,6 @@
 /**
- * The first state of every disk of a new cluster (rule I7.5): slot 1 is the first configuration,
- * already decided.
+ * The initial state of every disk of a new cluster (rule I7.5). Slot 1 holds the first
+ * configuration, which is already decided.
  */
 import { slot } from "../../base/ids.ts";
 import { invariant } from "../../base/invariant.ts";
@@ -19,7 +19,7 @@ export interface Genesis {
   readonly entries: readonly Entry[];
 }
 
-/** The state for these members. Every disk gets the same bytes. */
+/** Builds the initial state for these members. Every disk gets the same bytes. */
 export function genesisOf(members: Configuration["members"]): Genesis {
   const ordered = members.toSorted((a, b) => a.id - b.id);
   const first = ordered[0];

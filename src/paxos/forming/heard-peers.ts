@@ -1,13 +1,13 @@
 /**
- * The unformed peers that have sent hellos to this node, and whether the disk of each can be named
- * in a charter (rule I7.3). Ages are counted in ticks.
+ * Tracks the unformed peers that have sent hellos to this node, and whether each peer's disk can be
+ * included in a charter (rule I7.3). Ages are counted in ticks.
  */
 import type { NodeId } from "../../base/ids.ts";
 import type { HeardPeer } from "./effects.ts";
 
 /**
- * Ticks without a hello after which a peer is forgotten: its process may have ended, and its disk
- * may be lost.
+ * A peer is forgotten after this many ticks without a hello, because its process may have exited
+ * and its disk may be lost.
  */
 export const HEARD_TICKS = 4;
 
@@ -27,11 +27,11 @@ export class HeardPeers {
   }
 
   /**
-   * Notes a hello of `node`. If the same node was seen with another disk before, either disk may be
-   * the wrong one: its process should not run, or the disk has been wiped since. Neither is used
-   * until only one of them has been seen for `HEARD_TICKS`.
+   * Records a hello from `node`. If the same node was previously seen with another disk, either
+   * disk may be the wrong one: a stray process is running, or the disk has been wiped. Neither is
+   * used until only one of them has been seen for `HEARD_TICKS`.
    *
-   * @returns what was known of the peer before.
+   * @returns the previous record of the peer.
    */
   note(node: NodeId, storageId: string, hearsUs: boolean): HeardPeer | undefined {
     const before = this.#peers.get(node);
@@ -41,7 +41,7 @@ export class HeardPeers {
     return before;
   }
 
-  /** Whether another node than `node` was seen with this disk. */
+  /** Whether a node other than `node` was seen with this disk. */
   isDiskOfOther(node: NodeId, storageId: string): boolean {
     for (const [id, peer] of this.#peers)
       if (id !== node && peer.storageId === storageId) return true;
@@ -49,9 +49,9 @@ export class HeardPeers {
   }
 
   /**
-   * The disk to name for `node` in a charter. Undefined while the node is seen with two disks, or
-   * while its process has not received this node's hellos: the address in the list may then lead to
-   * another process.
+   * Returns the disk to list for `node` in a charter. Returns undefined while the node is seen with
+   * two disks, or while its process has not received this node's hellos, because the listed address
+   * may then lead to another process.
    */
   diskOf(node: NodeId): string | undefined {
     const peer = this.#peers.get(node);

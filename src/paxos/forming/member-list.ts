@@ -1,7 +1,4 @@
-/**
- * The list of peers that a cluster is formed from. Every node is started with the same one (rule
- * I7).
- */
+/** The peer list from which a cluster is formed. Every node starts with the same list (rule I7). */
 
 import { kindOf } from "../../base/encoding/bytes.ts";
 import { invalidOption } from "../../base/errors.ts";
@@ -11,24 +8,24 @@ import { ADDRESS_LENGTH_MAX, VOTERS_MAX } from "../core/model/configuration.ts";
 import type { Charter } from "./charter.ts";
 import type { ListedNode } from "./messages.ts";
 
-/** `1=HOST:PORT,2=HOST:PORT`, as on a command line, or an array. */
+/** A list of nodes: either `1=HOST:PORT,2=HOST:PORT`, as on the command line, or an array. */
 export type PeerList = string | readonly { readonly id: number; readonly address: string }[];
 
 /**
- * Checks the list, and sorts it by id.
- * @param node must be in it
- * @throws OracleError TSO_INVALID_OPTION, naming the value and the limit, if `node` is not in the
- * list, the list is too long, or an id or an address is invalid or occurs twice
+ * Validates the list and sorts it by id.
+ * @param node the id that the list must contain, if any
+ * @throws OracleError TSO_INVALID_OPTION with the value and the limit, if `node` is not in the
+ * list, the list is too long, or an id or address is invalid or duplicated
  */
 export function resolvePeerList(peers: PeerList, node: NodeId | undefined): readonly ListedNode[] {
   const list = typeof peers === "string" ? parsePeers(peers) : peers;
   if (!Array.isArray(list))
     throw invalidOption(
-      `peers is ${kindOf(list)}, and must be a text, 1=HOST:PORT,2=HOST:PORT, or a list of { id, address }`,
+      `peers is ${kindOf(list)}, and must be a string (1=HOST:PORT,2=HOST:PORT) or an array of { id, address }`,
     );
   if (list.length > VOTERS_MAX)
     throw invalidOption(
-      `peers has ${list.length} nodes, and a cluster begins with at most ${VOTERS_MAX}`,
+      `peers has ${list.length} nodes, but a new cluster can have at most ${VOTERS_MAX}`,
     );
   const ordered = list
     .map(({ id, address }) => ({ id: id as NodeId, address }))
@@ -36,18 +33,18 @@ export function resolvePeerList(peers: PeerList, node: NodeId | undefined): read
   const addresses = new Map<string, NodeId>();
   for (const [index, { id, address }] of ordered.entries()) {
     integerOption("the id of a peer", id, { from: 1, through: FOUNDER_ID_MAX });
-    if (ordered[index - 1]?.id === id) throw invalidOption(`peers has node ${id} twice`);
+    if (ordered[index - 1]?.id === id) throw invalidOption(`peers lists node ${id} twice`);
     if (!isAddress(address))
       throw invalidOption(
         `the address "${address.slice(0, ADDRESS_LENGTH_MAX)}" of node ${id} is not HOST:PORT, with a port from 1 to 65535`,
       );
     const other = addresses.get(address);
     if (other !== undefined)
-      throw invalidOption(`nodes ${other} and ${id} have one address, ${address}`);
+      throw invalidOption(`nodes ${other} and ${id} have the same address, ${address}`);
     addresses.set(address, id);
   }
   if (node !== undefined && !ordered.some(({ id }) => id === node))
-    throw invalidOption(`peers does not have this node, ${node}: ${listText(ordered)}`);
+    throw invalidOption(`peers does not include this node (${node}): ${listText(ordered)}`);
   return ordered;
 }
 
@@ -57,7 +54,7 @@ function parsePeers(text: string): Exclude<PeerList, string> {
     const [, id, address] = /^\s*(\d{1,10})=(\S+)\s*$/.exec(part) ?? [];
     if (id === undefined || address === undefined)
       throw invalidOption(
-        `peers has "${part.slice(0, ADDRESS_LENGTH_MAX)}", which is not ID=HOST:PORT`,
+        `peers contains "${part.slice(0, ADDRESS_LENGTH_MAX)}", which is not ID=HOST:PORT`,
       );
     return { id: Number(id), address };
   });
@@ -71,17 +68,17 @@ export function sameList(a: readonly ListedNode[], b: readonly ListedNode[]): bo
   );
 }
 
-/** The list that a charter was drawn from. */
+/** Returns the peer list that a charter was created from. */
 export function listOf({ founders }: Charter): readonly ListedNode[] {
   return founders.map(({ id, address }) => ({ id, address }));
 }
 
-/** As written on a command line. */
+/** Formats a list as it is written on the command line. */
 export function listText(list: readonly ListedNode[]): string {
   return list.map(({ id, address }) => `${id}=${address}`).join(",");
 }
 
-/** Whether this is HOST:PORT. The host of an IPv6 address is in brackets. */
+/** Whether `address` has the form HOST:PORT. An IPv6 host must be in brackets. */
 export function isAddress(address: string): boolean {
   const port = /^(?:\[[^[\]\s]+\]|[^:[\]\s]+):(\d{1,5})$/.exec(address)?.[1];
   return (

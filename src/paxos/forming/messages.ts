@@ -1,6 +1,6 @@
 /**
- * The messages of nodes that belong to no cluster yet, and the answer of one that does (rule I7).
- * The session of a message identifies its sender.
+ * The messages of nodes that belong to no cluster yet, and the reply of a node that does (rule I7).
+ * The sender of a message is identified by its session.
  */
 
 import {
@@ -26,17 +26,17 @@ import { type Charter, charterShape } from "./charter.ts";
 /** A node in the static list of peers. */
 export interface ListedNode {
   readonly id: NodeId;
-  /** HOST:PORT of its peer listener. */
+  /** The HOST:PORT on which the node listens for its peers. */
   readonly address: string;
 }
 
 /** The sender belongs to no cluster, and was started with this list. */
 export interface FormHelloMessage {
   readonly type: "form-hello";
-  /** Ascending by id. */
+  /** The sender's peer list, sorted by id. */
   readonly list: readonly ListedNode[];
   /**
-   * The disk in the latest hello that the sender has received from the receiver's node. If it is
+   * The storage id in the latest hello that the sender received from the receiver's node. If it is
    * the receiver's own, the receiver knows that messages to the sender's listed address reach the
    * sender.
    */
@@ -44,8 +44,8 @@ export interface FormHelloMessage {
 }
 
 /**
- * The sender has pledged its disk to this charter, and asks the receiver to do the same. Sent only
- * once the sender's pledge is durable.
+ * The sender has pledged its disk to this charter, and requests that the receiver do the same. It
+ * is sent only once the sender's pledge is durable.
  */
 export interface FormPledgeMessage {
   readonly type: "form-pledge";
@@ -53,8 +53,8 @@ export interface FormPledgeMessage {
 }
 
 /**
- * Answers a form-pledge: the sender is pledged to the same charter. Sent only once its pledge is
- * durable.
+ * A reply to `form-pledge`: the sender is pledged to the same charter. It is sent only once that
+ * pledge is durable.
  */
 export interface PledgedMessage {
   readonly type: "pledged";
@@ -62,18 +62,18 @@ export interface PledgedMessage {
 }
 
 /**
- * Answers a form-pledge: the sender is pledged to another charter, which it cannot change. Sent
- * only once its pledge is durable.
+ * A reply to `form-pledge`: the sender is irrevocably pledged to another charter. It is sent only
+ * once that pledge is durable.
  */
 export interface ConflictMessage {
   readonly type: "conflict";
-  /** Of the charter that the sender is pledged to. */
+  /** The cluster id of the charter that the sender is pledged to. */
   readonly clusterId: string;
 }
 
 /**
- * The cluster is formed, and these are its members now. Sent only once the sender's formed state is
- * durable.
+ * Reports that the cluster is formed, with its current configuration. It is sent only once the
+ * sender's formed state is durable.
  */
 export interface FormedMessage {
   readonly type: "formed";
@@ -81,6 +81,7 @@ export interface FormedMessage {
   readonly configuration: Configuration;
 }
 
+/** A message exchanged while a cluster is being formed (rule I7). */
 export type FormingMessage =
   | FormHelloMessage
   | FormPledgeMessage
@@ -93,7 +94,7 @@ const listedNodes: Shape<readonly ListedNode[]> = list(
   VOTERS_MAX,
 );
 
-/** The number of a type never changes. */
+/** The type numbers are part of the wire format and must never change. */
 const message = union<FormingMessage, "type">("type", {
   "form-hello": [1, record({ list: listedNodes, heard: optional(randomId) })],
   "form-pledge": [2, record({ charter: charterShape })],
@@ -102,5 +103,5 @@ const message = union<FormingMessage, "type">("type", {
   formed: [5, record({ charter: charterShape, configuration: configurationShape })],
 });
 
-/** @throws OracleError TSO_WRONG_FORMAT, from `encode` too, and nothing else */
+/** @throws OracleError TSO_WRONG_FORMAT, from both `encode` and `decode`, and no other error */
 export const formingCodec: Codec<FormingMessage> = createCodec("a forming message", 1, message);

@@ -1,6 +1,6 @@
 /**
- * What keeps a cluster from forming, as texts for operators. Each names both sides and what to do
- * (rule I7.8).
+ * Operator messages that explain why a cluster cannot form. Each identifies both sides of the
+ * problem and the remedy (rule I7.8).
  */
 import type { NodeId } from "../../base/ids.ts";
 import type { Charter } from "./charter.ts";
@@ -8,25 +8,25 @@ import { listText } from "./member-list.ts";
 import type { ListedNode } from "./messages.ts";
 
 /**
- * The node goes on waiting with the first four, which an operator can resolve, and must exit with
- * the others.
+ * With the first four faults, the node keeps waiting, because an operator can resolve them. With
+ * the others, it must exit.
  */
 export type FormingFault =
-  /** A node was started with another list. */
+  /** A node was started with a different peer list. */
   | "other-list"
   /** One node was seen with two disks. */
   | "two-disks"
-  /** A pledge names a disk that is gone, so its cluster cannot be formed any more. */
+  /** A pledge refers to a disk that is lost, so its cluster can no longer be formed. */
   | "disk-gone"
   /** Two disks are pledged to different charters. */
   | "conflict"
-  /** The cluster is formed, and its member with this id has another disk. */
+  /** The cluster is formed, and the member with this node's id has a different disk. */
   | "bound-elsewhere"
   /** The cluster is formed without this node. */
   | "not-a-member"
   /** This disk is pledged to one cluster, and its peers have formed another. */
   | "other-cluster"
-  /** The cluster was formed, which takes a pledge from this disk, but the disk does not have it. */
+  /** The cluster was formed, which required this disk's pledge, but the disk has no pledge. */
   | "pledge-lost";
 
 export interface FormingProblem {
@@ -38,7 +38,7 @@ export function otherList(
   speaker: string,
   lists: { readonly ours: readonly ListedNode[]; readonly theirs: readonly ListedNode[] },
 ): FormingProblem {
-  const detail = `${speaker} has another list of peers, ${listText(lists.theirs)}; here it is ${listText(lists.ours)}: start every node with the same list`;
+  const detail = `${speaker} has a different peer list, ${listText(lists.theirs)}; this node has ${listText(lists.ours)}: start every node with the same list`;
   return { fault: "other-list", detail };
 }
 
@@ -54,11 +54,11 @@ export function pledgedList({
   const pledge = `the disk of node ${node} is pledged to cluster ${charter.clusterId} of ${listText(charter.founders)}`;
   return {
     fault: "other-list",
-    detail: `${pledge}: this list applies, and the given one, ${listText(given)}, is ignored`,
+    detail: `${pledge}: that list applies, and the configured list, ${listText(given)}, is ignored`,
   };
 }
 
-/** The disks are sorted, so the text does not depend on which one was heard last. */
+/** The disks are sorted, so that the message does not depend on which one was seen last. */
 export function twoDisks(node: NodeId, disks: readonly [string, string]): FormingProblem {
   const [one, other] = disks.toSorted();
   return {
@@ -67,7 +67,7 @@ export function twoDisks(node: NodeId, disks: readonly [string, string]): Formin
   };
 }
 
-/** `named` is the node's disk in the charter, `found` the one that it has now. */
+/** `named` is the node's disk in the charter, and `found` is its current disk. */
 export function diskGone({
   charter,
   node,
@@ -79,7 +79,7 @@ export function diskGone({
   named: string | undefined;
   found: string;
 }): FormingProblem {
-  const pledge = `a pledge to cluster ${charter.clusterId} names disk ${named} for node ${node}, which has disk ${found}`;
+  const pledge = `a pledge to cluster ${charter.clusterId} lists disk ${named} for node ${node}, which now has disk ${found}`;
   return {
     fault: "disk-gone",
     detail: `${pledge}: bring disk ${named} back. Otherwise, ${WIPE} (${listText(charter.founders)})`,
@@ -104,14 +104,14 @@ export function boundElsewhere(node: NodeId, clusterId: string): FormingProblem 
 export function notMember(node: NodeId, clusterId: string): FormingProblem {
   return {
     fault: "not-a-member",
-    detail: `the peers have formed cluster ${clusterId}, and node ${node} is not a founder of it: ${JOINS}`,
+    detail: `the peers have formed cluster ${clusterId}, and node ${node} is not one of its founders: ${JOINS}`,
   };
 }
 
 export function removed(node: NodeId, clusterId: string): FormingProblem {
   return {
     fault: "not-a-member",
-    detail: `node ${node} was removed from cluster ${clusterId}, and its id is not used again`,
+    detail: `node ${node} was removed from cluster ${clusterId}, and its id cannot be reused`,
   };
 }
 
@@ -124,12 +124,12 @@ export function otherCluster(
 }
 
 export function pledgeLost(node: NodeId, clusterId: string): FormingProblem {
-  const detail = `cluster ${clusterId} was formed with a pledge of node ${node}, which this disk does not have: it is an older copy; ${STAYS_OUT}`;
+  const detail = `cluster ${clusterId} was formed with a pledge from node ${node}, but this disk has no such pledge, so it is an older copy; ${STAYS_OUT}`;
   return { fault: "pledge-lost", detail };
 }
 
 const WIPE =
-  "if no node has formed its cluster yet, nothing was decided, so stop all nodes and wipe their directories";
+  "if no node has finished forming a cluster, nothing has been decided, so stop all nodes and wipe their directories";
 const JOINS =
-  "to let it join, start it on an empty directory with --join (docs/operations/membership.md)";
-const STAYS_OUT = `this disk cannot take part; ${JOINS}`;
+  "to add the node, start it on an empty directory with --join (docs/operations/membership.md)";
+const STAYS_OUT = `this disk cannot be used in that cluster; ${JOINS}`;

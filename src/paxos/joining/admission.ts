@@ -1,6 +1,6 @@
 /**
- * How a member answers processes that are no members: new machines that want to join, and the
- * commands of operators. A disk joins as a learner; only an operator makes it a voter.
+ * Handles requests from processes that are not members: new nodes that want to join, and operator
+ * commands. A disk joins as a learner, and only an operator can promote it to a voter.
  */
 import { unreachable } from "../../base/invariant.ts";
 import type { Configuration, Member, MemberChange } from "../core/model/configuration.ts";
@@ -11,48 +11,50 @@ import { type Answer, answerCodec, type JoinQuestion, questionCodec } from "./me
 
 /** The result of `PaxosNode.changeMembers`. */
 export type ChangeOutcome =
-  /** Decided, and safe against the loss of the leader (rule M6). */
+  /** The change is decided and would survive the loss of the leader (rule M6). */
   | { readonly type: "changed"; readonly configuration: Configuration }
   /** Nothing has changed. */
   | { readonly type: "not-changed"; readonly reason: ChangeRefusal | "closed" }
-  /** Nothing has changed: `detail` says why the member cannot have that address (rule M7). */
+  /** Nothing has changed. `detail` explains why the member cannot use that address (rule M7). */
   | { readonly type: "not-changed"; readonly reason: "wrong-address"; readonly detail: string }
-  /** This node stopped leading meanwhile: the members may have changed, or may still change. */
+  /**
+   * This node stopped leading during the change, which may have taken effect or may still do so.
+   */
   | { readonly type: "unknown" };
 
-/** The member that answers. */
+/** The member that handles a request. */
 export interface AnsweringMember {
   readonly charter: Charter;
   readonly configuration: Configuration;
-  /** Of its state machine. */
+  /** The channels of its state machine. */
   readonly channels: readonly string[];
-  /** Where the leader is reached; `here`: this node leads. */
+  /** The leader's peer address, or `here` if this node leads. */
   readonly leader: string | "here" | undefined;
-  /** Whether a process on this disk has ever spoken as a member to this node. */
+  /** Whether this node has received a message that a process on this disk sent as a member. */
   hasSpoken(storageId: string): boolean;
   change(change: MemberChange): Promise<ChangeOutcome>;
-  /** Hands leadership to another voter. @returns whether one has taken over */
+  /** Transfers leadership to another voter. @returns whether another voter has taken over */
   handOver(): Promise<boolean>;
 }
 
 type CertificateFault = (address: string) => string | undefined;
 
 /**
- * Learners at most: each one is sent everything, and a machine that loses its disk at every start
- * would add one each time.
+ * The maximum number of learners. Each receives the whole log, and a machine that loses its disk at
+ * every start would otherwise add learners without bound.
  */
 const LEARNERS_MAX = 16;
 
 export interface AnsweringNode {
   /** The cluster that its disk belongs to. */
   readonly clusterId: string | undefined;
-  /** Absent while it is in no cluster, or does not know its members yet. */
+  /** Undefined while the node is in no cluster, or does not know the members yet. */
   readonly member: AnsweringMember | undefined;
-  /** Tells a node that waits to join which members to ask. @returns whether it waits */
+  /** Gives a joining node the members to contact. @returns whether the node is waiting to join */
   invite(members: readonly string[]): boolean;
 }
 
-/** @throws OracleError TSO_WRONG_FORMAT for a question that this release does not know */
+/** @throws OracleError TSO_WRONG_FORMAT for a request that this release does not support */
 export async function answerQuestion(
   node: AnsweringNode,
   bytes: Uint8Array,
@@ -83,7 +85,10 @@ async function answerTo(
     : (elsewhere(member) ?? change(member, question.change));
 }
 
-/** Any member can answer a disk that is one already: it may have restarted before it caught up. */
+/**
+ * Any member can reply to a disk that is already a member, which may have restarted before it
+ * caught up. Only the leader can add a disk.
+ */
 async function answerJoin(
   member: AnsweringMember,
   question: JoinQuestion,
@@ -95,7 +100,7 @@ async function answerJoin(
   if (known !== undefined) {
     const joined = { type: "joined", node: known.id, charter, configuration } as const;
     if (known.id === node) return joined;
-    // It was added, and ended before its disk had the id.
+    // The disk was added, but its process exited before it stored the id.
     if (known.role === "learner" && !member.hasSpoken(storageId)) return joined;
     return final(
       `this directory is an older copy of the one of node ${known.id}: start with an empty one`,
@@ -111,7 +116,7 @@ async function answerJoin(
   return add(member, question);
 }
 
-/** A learner at the same address has lost its disk: the new one takes its place. */
+/** Adds a learner. An existing learner at the same address has lost its disk and is replaced. */
 async function add(member: AnsweringMember, question: JoinQuestion): Promise<Answer> {
   const { storageId, address } = question;
   const stale = member.configuration.members.find((each) => isLearnerAt(each, address));
@@ -133,7 +138,7 @@ function isLearnerAt({ role, address: own }: Member, address: string): boolean {
   return role === "learner" && own === address;
 }
 
-/** Why this disk can never join as it is. */
+/** Returns the reason why this disk can never join in its current state, if there is one. */
 function outsiderFault(
   { channels, charter }: AnsweringMember,
   { node, ...joiner }: JoinQuestion,
@@ -149,7 +154,7 @@ function outsiderFault(
     : `the state machine of the new node lacks the channels ${lacking.join(", ")}: start it with the release of the other nodes`;
 }
 
-/** A learner whose place the new one takes does not count. */
+/** Checks the learner limit. A learner that the new one replaces is not counted. */
 function fullFault(
   { configuration }: AnsweringMember,
   { address }: JoinQuestion,
@@ -162,7 +167,9 @@ function fullFault(
     : `the cluster has ${LEARNERS_MAX} learners already: remove those that are gone with \`tsoracle admin remove\``;
 }
 
-/** Only the leader changes anything. */
+/**
+ * Redirects or refuses the request unless this node leads, because only the leader makes changes.
+ */
 function elsewhere({ leader }: AnsweringMember): Answer | undefined {
   if (leader === "here") return undefined;
   return leader === undefined
@@ -170,7 +177,7 @@ function elsewhere({ leader }: AnsweringMember): Answer | undefined {
     : { type: "elsewhere", leader };
 }
 
-/** What was asked for and is so already counts as done: a command may be repeated. */
+/** A change that is already in effect counts as successful, so that commands can be retried. */
 async function change(member: AnsweringMember, wanted: MemberChange): Promise<Answer> {
   const outcome = await member.change(wanted);
   const { configuration } = member;
@@ -189,7 +196,7 @@ async function change(member: AnsweringMember, wanted: MemberChange): Promise<An
         return { type: "changed", configuration };
       if (outcome.reason === "wrong-address") return final(outcome.detail);
       if (outcome.reason !== "leader") return refusalOf(wanted, outcome.reason);
-      // Its successor makes the change.
+      // A leader cannot remove or demote itself, so its successor must make the change.
       return (await member.handOver())
         ? again("this node led, and has handed over")
         : later("this node leads, and no other voter has taken over");

@@ -1,6 +1,7 @@
 /**
- * What a process that is no member asks a node, and the answers. Whoever can ask can change the
- * members, so the port for peers must be protected as `docs/operations/cluster.md` says.
+ * The requests that a non-member process sends to a node, and their responses. Anyone who can send
+ * these requests can change the membership, so the peer port must be protected as described in
+ * `docs/operations/security.md`.
  */
 
 import {
@@ -26,35 +27,38 @@ import {
 import { type Charter, charterShape } from "../forming/charter.ts";
 import { CHANNELS_MAX, FORMATS_MAX } from "../transport/transport.ts";
 
-/** A disk that wants to be added, or that was added and does not have its first entries yet. */
+/** A request from a disk that wants to join, or that was added but lacks its first entries. */
 export interface JoinQuestion {
   readonly type: "join";
-  /** The id that the cluster has given to this disk; 0 if none. */
+  /** The id that the cluster has assigned to this disk, or 0 if it has none. */
   readonly node: NodeId;
   readonly storageId: string;
-  /** HOST:PORT where the members are to reach it. */
+  /** The HOST:PORT at which the members can reach the node. */
   readonly address: string;
-  /** As in the claim of a peer. */
+  /** `channels` and `formats` have the same meaning as in `PeerIdentity`. */
   readonly channels: readonly string[];
   readonly formats: readonly number[];
 }
 
 export type Question =
   | JoinQuestion
-  /** Whether this node belongs to a cluster. */
+  /** Queries whether the node belongs to a cluster. */
   | { readonly type: "member" }
   | { readonly type: "change"; readonly change: MemberChange }
-  /** To a node that waits to join: ask these members. */
+  /** Tells a node that is waiting to join which members to contact. */
   | { readonly type: "invite"; readonly members: readonly string[] };
 
 /**
- * `final`: the same question will never be granted. `later`: it may be, once something has changed.
- * `again`: it may be in a moment. `unknown`: the members may have changed, or may still change.
+ * Whether a refused request can be retried:
+ * - `final`: the request will never succeed.
+ * - `later`: it may succeed once the state of the cluster has changed.
+ * - `again`: it may succeed if it is retried shortly.
+ * - `unknown`: the membership may have changed, or may still change.
  */
 export type RefusalKind = "final" | "later" | "again" | "unknown";
 
 export type Answer =
-  /** The disk is a member. The configuration is the newest that the answering node knows. */
+  /** The disk is a member. The configuration is the newest that the responding node knows. */
   | {
       readonly type: "joined";
       readonly node: NodeId;
@@ -63,17 +67,17 @@ export type Answer =
     }
   | { readonly type: "member"; readonly clusterId: string }
   | { readonly type: "changed"; readonly configuration: Configuration }
-  /** To an invitation. */
+  /** The response to `invite`. */
   | { readonly type: "invited" }
-  /** Ask the leader, which is reached there. */
+  /** A redirect to the leader's address. */
   | { readonly type: "elsewhere"; readonly leader: string }
   | { readonly type: "refused"; readonly kind: RefusalKind; readonly detail: string };
 
-/** Addresses in an invitation: more than a cluster has voters. */
+/** The maximum number of addresses in an invitation, which exceeds the maximum number of voters. */
 const ADDRESSES_MAX = 64;
 
 const ofMember = record<{ readonly id: NodeId }>({ id: nodeIdShape });
-/** The number of a type never changes. */
+/** The type numbers are part of the wire format and must never change. */
 const change = union<MemberChange, "type">("type", {
   "add-learner": [1, record({ storageId: randomId, address: addressShape })],
   promote: [2, ofMember],
@@ -110,7 +114,7 @@ const answer = union<Answer, "type">("type", {
   refused: [6, record({ kind: oneOf(["final", "later", "again", "unknown"]), detail: text })],
 });
 
-/** @throws OracleError TSO_WRONG_FORMAT, from `encode` too, and nothing else */
+/** @throws OracleError TSO_WRONG_FORMAT, from both `encode` and `decode`, and no other error */
 export const questionCodec: Codec<Question> = createCodec("a question to a node", 1, question);
-/** As `questionCodec`. */
+/** Throws the same errors as `questionCodec`. */
 export const answerCodec: Codec<Answer> = createCodec("an answer of a node", 1, answer);

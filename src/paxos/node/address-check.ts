@@ -13,9 +13,9 @@ export type AddressCheck =
 
 export interface AddressContext {
   readonly transport: PeerTransport;
-  /** With the addresses in force. */
+  /** The members, with their effective addresses (see `member-addresses.ts`). */
   readonly members: readonly Member[];
-  /** The disk of the node that checks. */
+  /** The storage id of the node that runs the check. */
   readonly storageId: string;
 }
 
@@ -26,7 +26,7 @@ export async function checkAddress(
 ): Promise<AddressCheck> {
   if (!isAddress(address))
     return wrong(`"${address}" is not HOST:PORT, with a port from 1 to 65535`);
-  // The leader may reach the member at such an address, although no other machine does.
+  // The leader may be able to reach a loopback address even though no other machine can.
   const isLocal = isLoopback(address) && !members.some((each) => isLoopback(each.address));
   if (isUnspecified(address) || (isLocal && members.length > 1))
     return wrong(`other machines cannot reach node ${id} at ${address}: use its own host`);

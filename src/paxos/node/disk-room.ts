@@ -1,7 +1,8 @@
 /**
- * Watches the free space of the disk (rule F6). A write to a full disk stops the node, so the node
- * stops taking entries while there is still room for its votes. A limit counts as passed again only
- * with a quarter more free: otherwise a disk at the limit would move leadership back and forth.
+ * Monitors free disk space (rule F6). A write to a full disk stops the node, so the node stops
+ * accepting entries while there is still room for its votes. Once free space has fallen below a
+ * limit, it must rise 25% above the limit for the node to recover. Without this margin, a disk near
+ * the limit would move leadership back and forth.
  */
 
 import { messageOf } from "../../base/errors.ts";
@@ -11,18 +12,18 @@ import type { PeerTimers } from "../../timers.ts";
 import type { DiskRoom } from "../core/model/effects.ts";
 import type { LogStorage } from "../storage/log-storage.ts";
 
-/** How much free space a node needs. */
+/** Free disk space thresholds for a node. */
 export interface DiskRoomOptions {
   /**
-   * With less than this many bytes free, a leader hands leadership to a node that has more. It
-   * takes only small entries (`core.lowDiskEntryBytes`); other proposals are `not-applied`, with
+   * With fewer than this many bytes free, a leader transfers leadership to a node that has more. It
+   * accepts only small entries (`core.lowDiskEntryBytes`); other proposals are `not-applied` with
    * the reason `disk-low`.
-   * @defaultValue 256 MiB, or more for a storage with large segments: twice `noneBytes`
+   * @defaultValue 256 MiB, or twice the default of `noneBytes` if that is larger
    */
   readonly lowBytes?: number | undefined;
   /**
-   * With less than this many bytes free, the node takes no entries and does not lead; it still
-   * votes. At most `lowBytes`.
+   * With fewer than this many bytes free, the node accepts no entries and does not lead, but it
+   * still votes. Must not exceed `lowBytes`.
    * @defaultValue 96 MiB, or three segments if they are larger than 32 MiB
    */
   readonly noneBytes?: number | undefined;
@@ -40,7 +41,7 @@ const CHECK_MS = 1_000;
 const MARGIN = 1.25;
 
 /**
- * @param reserveBytes what the storage may take at once: `LogStorage.reserveBytes`.
+ * @param reserveBytes the space that a single write may allocate (`LogStorage.reserveBytes`).
  * @throws OracleError TSO_INVALID_OPTION with the option, its value and the limit.
  */
 export function resolveDiskRoom(options: DiskRoomOptions = {}, reserveBytes = 0): DiskRoomLimits {
@@ -52,7 +53,10 @@ export function resolveDiskRoom(options: DiskRoomOptions = {}, reserveBytes = 0)
   return { lowBytes, noneBytes };
 }
 
-/** @param before the previous result. */
+/**
+ * Classifies the free space.
+ * @param before the previous result, which determines whether `MARGIN` applies.
+ */
 export function roomOf(
   freeBytes: number,
   { lowBytes, noneBytes }: DiskRoomLimits,
@@ -68,21 +72,21 @@ export interface RoomWatchParts {
   readonly limits: DiskRoomLimits;
   readonly timers: PeerTimers;
   readonly logger: Logger;
-  /** Called only when it changes; it begins as `enough`. */
+  /** Called only when the value changes. The initial value is `enough`. */
   readonly onRoom: (room: DiskRoom) => void;
 }
 
 export class RoomWatch {
   readonly #parts: RoomWatchParts;
   #room: DiskRoom = "enough";
-  /** At the last check; `undefined` until one has succeeded. */
+  /** The free space at the last successful check, or `undefined` before the first one. */
   freeBytes: number | undefined;
   #cancel: () => void = () => undefined;
   #isStopped = false;
-  /** Whether the warning about unreadable free space was logged. It is logged once. */
+  /** Whether reading the free space has ever failed. The warning is logged only once. */
   #isUnreadable = false;
 
-  /** Checks at once, and then every second. */
+  /** Checks the free space immediately, and then every second. */
   constructor(parts: RoomWatchParts) {
     this.#parts = parts;
     void this.#check();
@@ -112,26 +116,26 @@ export class RoomWatch {
     if (room === this.#room) return;
     this.#room = room;
     if (room === "enough")
-      logger.info({ event: "disk-has-room", freeBytes }, "the disk has room again");
+      logger.info({ event: "disk-has-room", freeBytes }, "the disk has enough free space again");
     else if (room === "low")
       logger.warn(
         { event: "disk-low", freeBytes, limit: limits.lowBytes },
-        "the disk is nearly full: only small entries are taken",
+        "the disk is nearly full: only small entries are accepted",
       );
     else
       logger.error(
         { event: "disk-full", freeBytes, limit: limits.noneBytes },
-        "the disk is full but for votes: this node takes no entries and does not lead",
+        "the disk is full: this node still votes, but accepts no entries and does not lead until space is freed",
       );
     onRoom(room);
   }
 
-  /** The last known state stays: if the disk has failed, the next write stops the node. */
+  /** The last known state is kept. If the disk has failed, the next write stops the node. */
   #warn(error: unknown): undefined {
     if (!this.#isUnreadable)
       this.#parts.logger.warn(
         { event: "disk-space-unknown", error: messageOf(error) },
-        "the free space of the disk cannot be read",
+        "cannot determine the free disk space",
       );
     this.#isUnreadable = true;
   }

@@ -1,6 +1,6 @@
 /**
- * How a node comes into its cluster: its disk belongs to one already, it forms one with its peers
- * (rule I7), or it joins one that runs (rule M8).
+ * Makes a node a member of its cluster at startup. Either its disk already belongs to a cluster, or
+ * the node forms one with its peers (rule I7), or it joins a running one (rule M8).
  */
 import { invalidOption } from "../../base/errors.ts";
 import type { NodeId } from "../../base/ids.ts";
@@ -15,8 +15,8 @@ import type { ResolvedNodeOptions } from "./options.ts";
 
 export interface EntranceEvents {
   /**
-   * The disk belongs to this cluster now, durably.
-   * @param introduction the members as another node knows them, for a disk that has just joined
+   * Called once the disk durably belongs to this cluster.
+   * @param introduction for a disk that has just joined, the configuration received from a member
    */
   readonly onEntered: (charter: Charter, introduction: Configuration | undefined) => void;
   /** The node must stop: its disk failed, or it can never be part of the cluster. */
@@ -26,9 +26,9 @@ export interface EntranceEvents {
 export class Entrance {
   readonly #options: ResolvedNodeOptions;
   readonly #events: EntranceEvents;
-  /** Present while this node may still form a cluster. */
+  /** Set while this node may still form a cluster. */
   #forming: FormingRunner | undefined;
-  /** Present while it may still join one. */
+  /** Set while this node may still join a cluster. */
   #joining: JoinRunner | undefined;
   #writing: Promise<void> | undefined;
 
@@ -44,7 +44,7 @@ export class Entrance {
         events.onEntered(charter, undefined);
       },
       onOutsider: ({ detail }) => {
-        // The members add it, unless this disk is bound to a cluster of its own.
+        // The members will add this disk, unless it is already pledged to another cluster.
         if (this.#joining === undefined || !this.#leaveForming())
           events.onFault(invalidOption(detail));
       },
@@ -52,7 +52,7 @@ export class Entrance {
     });
   }
 
-  /** What keeps this node from a cluster, in sentences. */
+  /** Messages that explain why this node is not in a cluster yet. */
   get problems(): readonly string[] {
     const forming = [...(this.#forming?.problems.values() ?? [])].map(({ detail }) => detail);
     return [...forming, ...(this.#joining?.problems ?? [])];
@@ -61,7 +61,8 @@ export class Entrance {
   start(transport: PeerTransport): void {
     const { storage, join, logger } = this.#options;
     const { founding } = storage;
-    // A disk that joined, and does not have the entry that added it, needs its introduction again.
+    // A disk that has joined but does not yet have the entry that added it must request the
+    // configuration again.
     const isWaiting = join !== undefined && !knowsItself(storage);
     if (founding.type === "formed" && !isWaiting)
       return this.#events.onEntered(founding.charter, undefined);
@@ -97,7 +98,10 @@ export class Entrance {
     this.#forming?.onMessage(from, message);
   }
 
-  /** An operator has named members to join. @returns whether this node waits for that */
+  /**
+   * Adds member addresses that an operator has supplied.
+   * @returns whether this node is waiting to join a cluster
+   */
   invite(members: readonly string[]): boolean {
     this.#joining?.invite(members);
     return this.#joining !== undefined;
@@ -110,7 +114,7 @@ export class Entrance {
     await this.#writing;
   }
 
-  /** @returns false if this disk is pledged to a charter, or about to be */
+  /** @returns false if this disk is pledged to a charter, or is writing its pledge */
   #leaveForming(): boolean {
     if (this.#forming === undefined) return true;
     if (this.#forming.isPledged) return false;
@@ -127,14 +131,14 @@ export class Entrance {
     if (storage.founding.type !== "formed") await storage.found({ type: "formed", charter }, node);
     if (storage.node !== node)
       throw invalidOption(
-        `the storage cannot join a cluster: it belongs to node ${storage.node}, and not to ${node}`,
+        `the storage cannot join the cluster as node ${node}: it belongs to node ${storage.node}`,
       );
     transport.joinCluster(charter.clusterId, node);
     const lost = lostMember(configuration, node);
     if (lost !== undefined)
       logger.warn(
         { event: "disk-replaced", node, lost },
-        `this node joined as learner ${node}, and node ${lost} had its address. If the disk of node ${lost} is lost, run \`tsoracle admin replace ${lost} ${node}\``,
+        `this node joined as learner ${node} at the address of node ${lost}. If the disk of node ${lost} is lost, run \`tsoracle admin replace ${lost} ${node}\``,
       );
     this.#events.onEntered(charter, configuration);
   }
@@ -150,7 +154,7 @@ function knowsItself({
   );
 }
 
-/** Another member at the address of `node`. */
+/** Returns another member that has the same address as `node`, if there is one. */
 function lostMember({ members }: Configuration, node: NodeId): NodeId | undefined {
   const address = members.find(({ id }) => id === node)?.address;
   return members.find((each) => each.id !== node && each.address === address)?.id;

@@ -1,6 +1,6 @@
 /**
- * Forms a cluster with the nodes of this node's list (rule I7): gives `Forming` its messages and
- * ticks, makes its pledges durable, and warns about peers that do not answer.
+ * Forms a cluster with the nodes in this node's peer list (rule I7). Passes messages and ticks to
+ * `Forming`, makes its pledges durable, and warns about peers that do not respond.
  */
 import { randomBytes } from "node:crypto";
 import { failpoint, failpointsArmed } from "../../base/failpoints.ts";
@@ -17,15 +17,15 @@ import type { PeerIdentity, PeerTransport } from "../transport/transport.ts";
 import { membersOn } from "./member-addresses.ts";
 import type { ResolvedNodeOptions } from "./options.ts";
 
-/** Time between two rounds of repeated messages, ms. */
+/** The interval at which forming messages are resent, in milliseconds. */
 const TICK_MS = 100;
-/** Time between two warnings about silent peers, ms. */
+/** The interval between warnings about unresponsive peers, in milliseconds. */
 const WARN_EVERY_MS = 5_000;
 
 export interface FormingRunnerEvents {
-  /** The disk belongs to this cluster now, durably. */
+  /** Called once the disk durably belongs to this cluster. */
   readonly onFormed: (charter: Charter) => void;
-  /** The peers have a cluster that this disk is no part of. */
+  /** Called if the peers have formed a cluster that does not include this disk. */
   readonly onOutsider: (problem: FormingProblem) => void;
   /** The node must stop: its disk failed. */
   readonly onFault: (fault: unknown) => void;
@@ -35,7 +35,7 @@ export class FormingRunner {
   readonly #options: ResolvedNodeOptions;
   readonly #events: FormingRunnerEvents;
   readonly #forming: Forming;
-  /** Absent until `start`. */
+  /** Undefined until `start` is called. */
   #transport: PeerTransport | undefined;
   #stopTicking: () => void = () => undefined;
   #stopWarning: () => void = () => undefined;
@@ -59,12 +59,12 @@ export class FormingRunner {
     });
   }
 
-  /** What keeps the cluster from being formed, by peer. */
+  /** The problems that prevent the cluster from forming, by peer. */
   get problems(): ReadonlyMap<NodeId, FormingProblem> {
     return this.#forming.state.problems;
   }
 
-  /** Whether its disk is pledged to a charter, or about to be. */
+  /** Whether the disk is pledged to a charter, or is writing its pledge. */
   get isPledged(): boolean {
     const { disk, writing } = this.#forming.state;
     return disk.type !== "unformed" || writing !== undefined;
@@ -92,7 +92,7 @@ export class FormingRunner {
     if (!this.#isStopped) this.#warnOfSilence();
   }
 
-  /** Messages that come before `start` are dropped; peers repeat them. */
+  /** Messages that arrive before `start` are dropped, because peers resend them. */
   onMessage(from: PeerIdentity, message: FormingMessage): void {
     if (this.#transport !== undefined) this.#step({ type: "message", from, message });
   }
@@ -128,8 +128,8 @@ export class FormingRunner {
   }
 
   /**
-   * A silent peer may not be running yet, or may have formed a cluster without this node. Both look
-   * the same from here, so an operator has to find out.
+   * An unresponsive peer may not be running yet, or may have formed a cluster without this node.
+   * This node cannot distinguish the two cases, so an operator has to investigate.
    */
   #warnOfSilence(): void {
     const { logger, timers } = this.#options;
@@ -138,7 +138,7 @@ export class FormingRunner {
       if (silent !== "")
         logger.warn(
           { event: "peers-silent", silent },
-          "no cluster yet: these nodes do not answer. Check that they run, and have this node in their list",
+          "no cluster yet: these nodes do not respond. Check that they are running and that their peer lists include this node",
         );
       this.#warnOfSilence();
     });

@@ -1,6 +1,6 @@
 /**
- * Joins a running cluster (rule M8): asks its members, one after another, until one of them has
- * added this disk as a learner, or says why it never will be.
+ * Joins a running cluster (rule M8). Contacts the members in turn until one of them has added this
+ * disk as a learner or has refused it permanently.
  */
 import { invalidOption, messageOf } from "../../base/errors.ts";
 import type { NodeId } from "../../base/ids.ts";
@@ -10,7 +10,7 @@ import { type Answer, answerCodec, type Question, questionCodec } from "../joini
 import { FORMATS, type PeerTransport } from "../transport/transport.ts";
 import type { ResolvedJoin, ResolvedNodeOptions } from "./options.ts";
 
-/** What a disk learns from the member that introduces it. */
+/** The information that a joining disk receives from a member. */
 export interface Introduction {
   readonly node: NodeId;
   readonly charter: Charter;
@@ -19,22 +19,23 @@ export interface Introduction {
 
 export interface JoinRunnerEvents {
   /**
-   * There is a cluster. A node that also forms one with its peers must end that first.
-   * @returns false if its disk is pledged already: then it does not join
+   * Called when a running cluster is found. A node that is also forming a cluster with its peers
+   * must stop forming first.
+   * @returns false if the disk is already pledged, in which case it does not join
    */
   readonly onFound: () => boolean;
   readonly onJoined: (introduction: Introduction) => void;
-  /** The disk can never join as it is. */
+  /** Called if the disk can never join in its current state. */
   readonly onFault: (fault: unknown) => void;
 }
 
-/** Pause between two rounds of questions, ms. */
+/** The pause between two rounds of requests, in milliseconds. */
 const ROUND_MS = 500;
-/** Time for an answer: a change of the members takes some rounds of messages. */
+/** The timeout of a request, in milliseconds. A membership change takes several round trips. */
 const ANSWER_MS = 10_000;
-/** Time between two warnings about members that do not let this node join, ms. */
+/** The interval between warnings that this node has not been added, in milliseconds. */
 const WARN_EVERY_MS = 5_000;
-/** Members that are asked at most: invitations and references add to them. */
+/** The maximum number of addresses to contact. Invitations and redirects add to the list. */
 const ADDRESSES_MAX = 64;
 
 export class JoinRunner {
@@ -43,9 +44,9 @@ export class JoinRunner {
   readonly #events: JoinRunnerEvents;
   readonly #transport: PeerTransport;
   readonly #addresses: Set<string>;
-  /** By address, why it did not help. */
+  /** The latest failure at each address. */
   readonly #problems = new Map<string, string>();
-  /** Whether `onFound` has agreed. */
+  /** Whether `onFound` has returned true. */
   #isFree = false;
   #warnedAt: number;
   #endPause: () => void = () => undefined;
@@ -60,14 +61,15 @@ export class JoinRunner {
     this.#join = join;
     this.#events = events;
     this.#transport = transport;
-    // all nodes may have the same list
+    // All nodes may share one list, so it can contain this node's own address.
     this.#addresses = new Set(join.through.filter((address) => address !== join.address));
     this.#warnedAt = options.timers.now();
   }
 
-  /** What keeps this node from joining, in sentences. */
+  /** Messages that explain why this node has not joined yet. */
   get problems(): readonly string[] {
-    // Those that form a cluster belong to none yet: that keeps no founder from forming one.
+    // Nodes that are still forming a cluster refuse join requests. That is expected, and is not
+    // reported while this node may be one of the founders.
     const mayForm = !this.#isFree && this.#options.peers.length > 0;
     return mayForm ? [] : [...this.#problems.values()];
   }
@@ -78,7 +80,7 @@ export class JoinRunner {
     });
   }
 
-  /** An operator has named members to ask. */
+  /** Adds member addresses that an operator has supplied. */
   invite(members: readonly string[]): void {
     for (const address of members) this.#add(address);
     this.#endPause();
@@ -122,10 +124,10 @@ export class JoinRunner {
     const { storage, machine } = this.#options;
     const answer = await this.#ask(address, {
       type: "join",
-      // An unformed disk may have been opened with the id of a founder, which is not its own.
+      // An unformed disk may have been opened with a founder's id, which it must not join with.
       node: storage.founding.type === "formed" ? storage.node : NO_NODE,
       storageId: storage.storageId,
-      // none for a disk with an id: it is known, and not added again
+      // A disk that already has an id needs no address, because it is not added again.
       address: this.#join.address ?? "",
       channels: machine.channels ?? [],
       formats: FORMATS,
@@ -139,7 +141,7 @@ export class JoinRunner {
 
   async #ask(address: string, question: Question): Promise<Answer | undefined> {
     const { ask } = this.#transport;
-    if (ask === undefined) throw invalidOption("this transport cannot ask a cluster to join it");
+    if (ask === undefined) throw invalidOption("this transport does not support joining a cluster");
     try {
       const bytes = questionCodec.encode(question);
       const timeoutMs = ANSWER_MS;

@@ -11,18 +11,21 @@ export class LineageKeeper {
     this.#options = options;
   }
 
-  /** Resolves when the writes so far have ended. */
+  /** Resolves when all writes started so far have finished. */
   get written(): Promise<unknown> {
     return this.#written;
   }
 
-  /** If this fails, the node learns them from its peers again after its next start. */
+  /**
+   * Stores the predecessors. If the write fails, the node learns them from its peers again after a
+   * restart.
+   */
   store(clusterId: string, predecessors: readonly string[]): void {
     const { lineage } = this.#options.storage;
     void this.#write(() => lineage?.addPredecessors(clusterId, predecessors));
   }
 
-  /** Writes the marker. @returns the error with which the node stops */
+  /** Writes the `SUPERSEDED` marker. @returns the error with which the node stops */
   async mark(reason: string): Promise<OracleError> {
     const path = await this.#write(() => this.#options.storage.lineage?.markSuperseded(reason));
     return invalidOption(supersededText(reason, path));
@@ -32,7 +35,7 @@ export class LineageKeeper {
     const written = this.#written.then(write).catch((error: unknown) => {
       this.#options.logger.warn(
         { event: "lineage-not-stored", error: messageOf(error) },
-        "what this node has learned about a recovery cannot be stored",
+        "cannot store information about a cluster recovery",
       );
       return undefined;
     });

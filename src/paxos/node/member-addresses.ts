@@ -1,16 +1,16 @@
-/** Where the members of the cluster are reached, this node included. */
+/** Resolves the addresses of the cluster's members, including this node. */
 import type { Configuration } from "../core/model/configuration.ts";
 import { listOf, sameList } from "../forming/member-list.ts";
 import type { ListedNode } from "../forming/messages.ts";
 import type { LogStorage } from "../storage/log-storage.ts";
 import type { NewAddresses } from "../storage/new-addresses.ts";
 
-/** The version of a cluster's first configuration, which has the founders of its charter. */
+/** The version of a cluster's first configuration, whose members are the charter's founders. */
 export const FIRST_VERSION = 1;
 
 /**
- * Members with the addresses in force: those that `tsoracle set-addresses` has given them, until a
- * newer configuration is decided.
+ * Returns the members with their effective addresses. Addresses set by `tsoracle set-addresses`
+ * override those of the configuration until a newer configuration is decided.
  */
 export function membersOf<Member extends ListedNode>(
   { version, members }: { readonly version: number; readonly members: readonly Member[] },
@@ -25,8 +25,8 @@ export function membersOf<Member extends ListedNode>(
 }
 
 /**
- * The members that this disk knows of, with the addresses in force. Undefined if it belongs to no
- * cluster: then only the list of peers names any.
+ * Returns the members recorded on this disk, with their effective addresses. Returns undefined if
+ * the disk belongs to no cluster, in which case only the peer list is available.
  */
 export function membersOn({
   founding,
@@ -44,9 +44,9 @@ export function membersOn({
 }
 
 /**
- * Whether an operator must learn that the list of peers has no effect. Where a node can join, the
- * list is for the first start of the cluster: later members may have other ids, and there may be
- * more or fewer. An address that a member does not have is a mistake there, too.
+ * Whether to warn the operator that the peer list is ignored. If nodes can join, the list applies
+ * only to the first start of the cluster, so the ids and the number of members may legitimately
+ * differ. Even then, it is a mistake to list a member under an address that no member has.
  */
 export function isListMisleading(
   peers: readonly ListedNode[],

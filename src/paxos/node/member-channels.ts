@@ -1,8 +1,8 @@
 /**
- * Knows which channels each member's state machine has, and which formats each member reads: see
- * `ReplicatedLog.membersWithoutChannel` and `membersWithoutFormat`. Every message comes with its
- * sender's claim, which lists both. So a new leader knows them for at least the quorum that
- * promised to follow it.
+ * Tracks the channels of each member's state machine and the formats that each member can read (see
+ * `ReplicatedLog.membersWithoutChannel` and `membersWithoutFormat`). Every message arrives with its
+ * sender's identity, which lists both. A new leader therefore knows them for at least the quorum
+ * that promised to follow it.
  */
 import type { NodeId } from "../../base/ids.ts";
 import type { Logger } from "../../base/logger.ts";
@@ -14,14 +14,14 @@ type ChannelClaim = Pick<
   "node" | "storageId" | "boot" | "channels" | "formats" | "endpoint"
 >;
 
-/** What a process reads whose claim lists no formats. */
+/** The formats that a process can read if its identity lists none. */
 const FIRST_FORMATS: readonly number[] = [1];
 
 export class MemberChannels {
   readonly #own: readonly string[];
   readonly #logger: Logger;
   /**
-   * The claim of the newest process on each disk. It stays valid after that process has ended,
+   * The identity of the newest process on each disk. It remains valid after that process exits,
    * until a later process sends a message.
    */
   readonly #claims = new Map<string, ChannelClaim>();
@@ -32,7 +32,7 @@ export class MemberChannels {
     this.#claims.set(own.storageId, own);
   }
 
-  /** @param claim of a process that belongs to this cluster. */
+  /** @param claim the identity of a process that belongs to this cluster. */
   noteClaim({ node, storageId, boot, channels, formats, endpoint }: ChannelClaim): void {
     const known = this.#claims.get(storageId);
     if (known !== undefined && boot <= known.boot) return;
@@ -42,7 +42,7 @@ export class MemberChannels {
     if (missing === "" || missing === before) return;
     this.#logger.warn(
       { event: "channels-missing", peer: node, channels: missing },
-      "a member does not have these channels: nothing is proposed on them until it runs a release that has them",
+      "a member does not have these channels: proposals on them are refused until it runs a release that has them",
     );
   }
 
@@ -51,14 +51,14 @@ export class MemberChannels {
     return this.#claims.has(storageId);
   }
 
-  /** Where clients reach a member, as its newest process has said. */
+  /** The client endpoint that the member's newest process has advertised. */
   endpointOf(storageId: string): string | undefined {
     return this.#claims.get(storageId)?.endpoint;
   }
 
   /**
-   * The channels of this node that the state machine on that disk does not have. Empty if no
-   * message from that disk has arrived yet.
+   * Returns the channels of this node that the state machine of the given disk's node lacks. The
+   * result is empty if no message has arrived from that disk yet.
    */
   missing(storageId: string): readonly string[] {
     const claim = this.#claims.get(storageId);
@@ -77,7 +77,7 @@ export class MemberChannels {
       .map(({ id }) => id);
   }
 
-  /** The formats that the process on that disk reads, if it has said so. */
+  /** The formats that the process on the given disk can read, if it has reported them. */
   formatsOf(storageId: string): readonly number[] | undefined {
     const claim = this.#claims.get(storageId);
     return claim && (claim.formats ?? FIRST_FORMATS);

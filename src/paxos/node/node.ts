@@ -1,7 +1,7 @@
 /**
- * A node of the replicated log: it connects the pure replica to a disk, to its peers and to time.
- * A node first comes into a cluster (`entrance.ts`); then `runtime.ts` runs it as a member. A node
- * that can no longer trust its disk or its own state stops.
+ * A node of the replicated log, which connects the pure replica to a disk, to peers and to a clock.
+ * The node first becomes a member of a cluster (`bootstrap.ts`), and `runtime.ts` then runs it. A
+ * node that can no longer trust its disk or its own state stops.
  */
 
 import { randomInt } from "node:crypto";
@@ -44,20 +44,23 @@ import { Runtime } from "./runtime.ts";
 import { SnapshotStore } from "./snapshot-store.ts";
 import { type NodeStatus, snapshotWork, statusOf } from "./status.ts";
 
-/** Time between two log lines about snapshots in progress, ms. */
+/** The interval between log lines about snapshots in progress, in milliseconds. */
 const PROGRESS_EVERY_MS = 5_000;
 
 /** The result of `PaxosNode.transferLeadership`. */
 export type TransferOutcome =
   /**
-   * This node no longer leads. `leader` is the node that leads now; absent if this node has learned
-   * of no new leader in time.
+   * This node no longer leads. `leader` is the new leader, or undefined if this node did not learn
+   * of one in time.
    */
   | { readonly type: "transferred"; readonly leader: NodeId | undefined }
   /**
-   * Nothing has changed. `not-leader`: this node does not lead. `transferring`: another transfer is
-   * in progress. `no-successor`: no voter took over in time; this node still leads, and takes
-   * proposals again. `closed`: this node has stopped.
+   * Nothing has changed. The reason is one of:
+   * - `not-leader`: this node does not lead.
+   * - `transferring`: another transfer is in progress.
+   * - `no-successor`: no voter took over in time. This node still leads and accepts proposals
+   *   again.
+   * - `closed`: this node has stopped.
    */
   | { readonly type: "not-transferred"; readonly reason: TransferFailure | "closed" };
 
@@ -78,9 +81,10 @@ export type TransferOutcome =
  */
 export class PaxosNode implements ReplicatedLog {
   /**
-   * Settles when the node has stopped: resolves after `close()`, rejects with the reason if the
-   * node stopped by itself. After a rejection, end the process: a write may still be in flight, and
-   * memory may be ahead of the disk. The directory is free once `close()` has returned.
+   * Settles when the node has stopped. It resolves after `close()`, and rejects with the cause if
+   * the node stopped because of a fault. After a rejection, exit the process: a write may still be
+   * in flight, and the state in memory may be ahead of the disk. The directory is unlocked once
+   * `close()` has returned.
    */
   readonly done: Promise<void>;
   readonly #settleDone: {
@@ -94,13 +98,13 @@ export class PaxosNode implements ReplicatedLog {
   readonly #channels: MemberChannels;
   readonly #lineage: LineageKeeper;
   #transport: PeerTransport | undefined;
-  /** Present until the disk belongs to a cluster. */
+  /** Set until the disk belongs to a cluster. */
   #entrance: Entrance | undefined;
-  /** The members as another node knew them, for a disk that has just joined. */
+  /** For a disk that has just joined, the configuration received from a member. */
   #introduction: Configuration | undefined;
-  /** Whether it has said that this node was removed from its cluster. */
+  /** Whether this node's removal from the cluster has been logged. */
   #hasSaidRemoved = false;
-  /** Restoring the machine, then starting the runtime. */
+  /** Settles once the state machine is restored and the runtime has started. */
   #beginning: Promise<void> | undefined;
   #snapshots: SnapshotStore | undefined;
   #runtime: Runtime | undefined;
@@ -108,8 +112,8 @@ export class PaxosNode implements ReplicatedLog {
   #fault: unknown;
   #closing: Promise<void> | undefined;
   /**
-   * Keeps the process alive, as a server's socket does. Otherwise a program that awaits this node
-   * would end while the node has no connection to a peer.
+   * Keeps the process alive, as a server socket does. Otherwise a program that awaits this node
+   * would exit whenever the node has no connection to a peer.
    */
   #keepAlive: NodeJS.Timeout | undefined;
 
@@ -121,18 +125,17 @@ export class PaxosNode implements ReplicatedLog {
     const { promise, resolve, reject } = withResolvers<void>();
     this.#settleDone = { resolve, reject };
     this.done = promise;
-    // An application that ignores `done` must not end with an unhandled rejection.
+    // An application that ignores `done` must not crash with an unhandled rejection.
     this.done.catch(() => undefined);
   }
 
   /**
-   * Starts a node, and returns once it listens for its peers. The node then forms a cluster with
-   * them, or goes on as a member of the cluster that its disk belongs to; `leadership()` reports
-   * the first leader. A running node keeps the process alive.
+   * Starts a node, and returns once it is listening for its peers. The node then forms a cluster
+   * with them, or resumes as a member of the cluster that its disk belongs to. Use `leadership()`
+   * to wait for the first leader. A running node keeps the process alive.
    *
-   * @throws OracleError TSO_INVALID_OPTION if an option is out of its range, the list of peers
-   * cannot form a cluster, or the address to listen on is not available. The storage is closed
-   * then.
+   * @throws OracleError TSO_INVALID_OPTION if an option is out of range, the peer list cannot form
+   * a cluster, or the listen address is not available. The storage is closed if the start fails.
    */
   static async start(options: PaxosNodeOptions): Promise<PaxosNode> {
     let node: PaxosNode | undefined;
@@ -160,23 +163,23 @@ export class PaxosNode implements ReplicatedLog {
     this.#entrance.start(this.#transport);
   }
 
-  /** The id of this node, as its storage was opened with. */
+  /** The id of this node, as recorded in its storage. */
   get node(): NodeId {
     return this.#options.storage.node;
   }
 
   /**
-   * Proposes a command to the cluster. Only the leader takes proposals; a follower answers
-   * `not-applied` with the leader's id, and forwards nothing.
+   * Proposes a command to the cluster. Only the leader accepts proposals. A follower does not
+   * forward them: it returns `not-applied` with the leader's id.
    *
-   * @param command copied, so the caller may reuse the bytes at once.
-   * @param options `epoch`: append the command only if this node leads under exactly this epoch.
-   * `signal`: stop waiting. The outcome is then `not-applied` if the command was not appended yet,
-   * else `unknown`, because it may still be applied.
-   * @returns the outcome, also if the node stops in the meantime. There is no timeout: use
-   * `AbortSignal.timeout(ms)`.
-   * @throws OracleError TSO_INVALID_ARGUMENT if `command` is not a Uint8Array, or the state machine
-   * refuses it.
+   * @param command is copied, so the caller may reuse the buffer immediately.
+   * @param options With `epoch`, the command is appended only if this node leads under exactly that
+   * epoch. Aborting `signal` stops the wait. The outcome is then `not-applied` if the command has
+   * not been appended yet, and otherwise `unknown`, because it may still be applied.
+   * @returns the outcome, even if the node stops in the meantime. There is no default timeout; pass
+   * `AbortSignal.timeout(ms)` to set one.
+   * @throws OracleError TSO_INVALID_ARGUMENT if `command` is not a Uint8Array, or if the state
+   * machine refuses it.
    */
   async propose(
     command: Uint8Array,
@@ -186,7 +189,7 @@ export class PaxosNode implements ReplicatedLog {
     if (!isBytes(command))
       throw new OracleError(
         "TSO_INVALID_ARGUMENT",
-        `a command is a Uint8Array, and this is ${kindOf(command)}`,
+        `the command is ${kindOf(command)}, and must be a Uint8Array`,
       );
     const refusal = this.#options.machine.refuses?.(command);
     if (refusal !== undefined) throw new OracleError("TSO_INVALID_ARGUMENT", refusal);
@@ -195,12 +198,13 @@ export class PaxosNode implements ReplicatedLog {
   }
 
   /**
-   * Waits until this node's state machine has applied every command that was decided before the
-   * call, on any node. Takes one round of messages and no log write. Works on followers too.
+   * Waits until this node's state machine has applied every command that was decided on any node
+   * before the call. A barrier costs one round of messages and no log write, and also works on
+   * followers. It changes nothing, so it is always safe to retry.
    *
    * @throws OracleError TSO_NO_LEADER if no leader confirmed the read in time, TSO_OVERLOADED if
-   * too many reads are waiting, TSO_CLOSED if the node has stopped; or the signal's reason. A
-   * barrier changes nothing, so it can always be retried.
+   * too many reads are pending, or TSO_CLOSED if the node has stopped. If `signal` is aborted, the
+   * call rejects with its reason.
    */
   async barrier(options: { readonly signal?: AbortSignal | undefined } = {}): Promise<void> {
     warnOfUnknownOptions("barrier", options, { signal: true });
@@ -214,20 +218,20 @@ export class PaxosNode implements ReplicatedLog {
   }
 
   /**
-   * Asks a quorum whether this node still leads under `epoch`. Takes one round of messages, no disk
-   * and no log write.
+   * Confirms with a quorum that this node still leads under `epoch`. This costs one round of
+   * messages and no disk access.
    *
-   * @returns true if no later leadership had begun when this was called. False if this node does
-   * not lead under `epoch` any more, or could not confirm it in time.
+   * @returns true if no later leadership had begun at the time of the call; false if this node no
+   * longer leads under `epoch`, or could not confirm it in time.
    */
   async confirm(epoch: Epoch): Promise<boolean> {
     return (await this.#runtime?.confirm(epoch)) ?? false;
   }
 
   /**
-   * Yields the current leadership, then each change; a slow reader gets only the newest. This node
-   * is reported as leader once it has applied everything from earlier leaderships. Ends when the
-   * node has stopped, or `signal` is aborted.
+   * Yields the current leadership and then each change. A slow consumer receives only the newest
+   * value. This node is reported as leader once it has applied all entries from earlier leaders.
+   * The iteration ends when the node stops or `signal` is aborted.
    */
   leadership(
     options: { readonly signal?: AbortSignal | undefined } = {},
@@ -237,12 +241,13 @@ export class PaxosNode implements ReplicatedLog {
   }
 
   /**
-   * Hands leadership to another voter (rules T1 to T3), so that a leader can be stopped without an
-   * election timeout. Meanwhile new proposals are not applied, with the reason `transferring`;
-   * earlier ones are decided under the next leader, and settle here.
+   * Transfers leadership to another voter (rules T1 to T3), so that a leader can be stopped without
+   * waiting for an election timeout. During the transfer, new proposals are `not-applied` with the
+   * reason `transferring`. Earlier proposals are decided under the next leader, and their promises
+   * still settle on this node.
    *
-   * @param options `to`: the voter that should lead. By default the voters are asked in turn,
-   * beginning with the one whose log is the most complete.
+   * @param options `to` selects the voter that should lead. By default the voters are tried in
+   * turn, beginning with the one that has the most complete log.
    */
   async transferLeadership(
     options: { readonly to?: NodeId | undefined } = {},
@@ -257,8 +262,8 @@ export class PaxosNode implements ReplicatedLog {
   }
 
   /**
-   * The first leader after `epoch`; undefined if this node learns of none within the time of an
-   * election.
+   * Returns the first leader after `epoch`, or undefined if this node learns of none within the
+   * duration of an election.
    */
   async #leaderAfter(epoch: Epoch): Promise<NodeId | undefined> {
     const { core, timers } = this.#options;
@@ -283,10 +288,11 @@ export class PaxosNode implements ReplicatedLog {
   }
 
   /**
-   * Changes the members: one voter at a time, and one change after another (rules M1 to M7). Only
-   * the leader can, and it refuses what would stop the cluster. For `set-address` it first asks who
-   * listens at the new address, which takes up to 6 s. Settles once the change is safe against the
-   * loss of the leader.
+   * Changes the membership (rules M1 to M7). Changes run one at a time, and each adds or removes at
+   * most one voter. Only the leader accepts a change, and it refuses one that would make the
+   * cluster unavailable. For `set-address`, it first checks which node listens at the new address,
+   * which takes up to 6 s. The promise settles once the change would survive the loss of the
+   * leader.
    */
   async changeMembers(change: MemberChange): Promise<ChangeOutcome> {
     const [runtime, transport] = [this.#runtime, this.#transport];
@@ -306,7 +312,7 @@ export class PaxosNode implements ReplicatedLog {
     return runtime.changeMembers({ change, inForce, absent });
   }
 
-  /** The newest decided configuration, with the addresses at which its members are reached. */
+  /** The newest decided configuration, with the effective addresses of its members. */
   #configurationInForce(runtime: Runtime): Configuration {
     const { configuration } = runtime.turn.replica.state;
     return {
@@ -315,14 +321,14 @@ export class PaxosNode implements ReplicatedLog {
     };
   }
 
-  /** HOST:PORT where clients reach a member, if its process has said so (`endpoint`). */
+  /** Returns the HOST:PORT at which clients reach a member, if it has advertised an `endpoint`. */
   endpointOf(node: NodeId): string | undefined {
     const member = this.#members.find(({ id }) => id === node);
     return member && this.#channels.endpointOf(member.storageId);
   }
 
   /**
-   * Members whose state machine does not have `channel`, as far as this node knows; see
+   * Returns the members whose state machine is known to lack `channel`. See
    * `ReplicatedLog.membersWithoutChannel`.
    */
   membersWithoutChannel(channel: string): readonly NodeId[] {
@@ -330,7 +336,7 @@ export class PaxosNode implements ReplicatedLog {
   }
 
   /**
-   * Members that are not known to read entries of `format`; see
+   * Returns the members that are not known to support entries of `format`. See
    * `ReplicatedLog.membersWithoutFormat`.
    */
   membersWithoutFormat(format: number): readonly NodeId[] {
@@ -347,13 +353,13 @@ export class PaxosNode implements ReplicatedLog {
     return this.membersWithoutFormat(format);
   }
 
-  /** This node alone until it has a configuration. */
+  /** The members of the current configuration, or only this node if it has none yet. */
   get #members(): readonly Pick<Member, "id" | "storageId">[] {
     const { node: id, storageId } = this.#options.storage;
     return this.#runtime?.turn.replica.state.configuration.members ?? [{ id, storageId }];
   }
 
-  /** The node's current state, for people and monitoring. Cheap, and never throws. */
+  /** Returns the node's current status. The call is cheap and never throws. */
   status(): NodeStatus {
     return statusOf({
       storage: this.#options.storage,
@@ -369,9 +375,9 @@ export class PaxosNode implements ReplicatedLog {
   }
 
   /**
-   * Stops the node: tells its peers, waits for the write in flight, and closes the storage. Open
-   * proposals settle as `unknown`, or as `not-applied` if they were not appended yet; later ones
-   * are `not-applied`. Safe to call twice.
+   * Stops the node: notifies its peers, waits for the write in flight, and closes the storage.
+   * Pending proposals settle as `unknown`, or as `not-applied` if they have not been appended yet.
+   * Later proposals are `not-applied`. Safe to call twice.
    *
    * @throws OracleError TSO_STORAGE if the storage cannot be closed.
    */
@@ -398,7 +404,7 @@ export class PaxosNode implements ReplicatedLog {
   #receiver(): TransportReceiver {
     return {
       onMessage: (from, message) => {
-        // Before the vote is counted: a leader must know which channels its voters can apply.
+        // This precedes counting the vote: a leader must know which channels its voters can apply.
         this.#channels.noteClaim(from);
         const { node, storageId, boot } = from;
         this.#runtime?.put({ type: "message", from: node, storageId, boot, message });
@@ -425,7 +431,9 @@ export class PaxosNode implements ReplicatedLog {
     };
   }
 
-  /** Undefined while this node is no member, or does not have the entry that made it one. */
+  /**
+   * Returns undefined if this node is not a member, or does not yet have the entry that added it.
+   */
   #answeringMember(): AnsweringMember | undefined {
     const { storage, machine } = this.#options;
     const { founding, node } = storage;
@@ -453,7 +461,7 @@ export class PaxosNode implements ReplicatedLog {
     };
   }
 
-  /** A member answers nodes that are still forming a cluster, so that they join or stop. */
+  /** A member replies to nodes that are still forming a cluster, so that they join it or stop. */
   #onForming(from: PeerIdentity, message: FormingMessage): void {
     const { founding } = this.#options.storage;
     if (this.#runtime === undefined) return this.#entrance?.onForming(from, message);
@@ -463,7 +471,7 @@ export class PaxosNode implements ReplicatedLog {
     if (answer !== undefined) this.#transport?.sendForming(answer.to, answer.message);
   }
 
-  /** The disk belongs to that cluster. */
+  /** Starts the node as a member, once its disk belongs to the cluster of `charter`. */
   #begin(charter: Charter, introduction: Configuration | undefined): void {
     void this.#entrance?.stop();
     this.#entrance = undefined;
@@ -479,7 +487,7 @@ export class PaxosNode implements ReplicatedLog {
     this.#snapshots = snapshots;
     this.#reportProgress();
     const stored = storage.recovered();
-    // before the snapshot is read, which may take long: peers are known by their addresses
+    // Peers are identified by address, so set them before the potentially slow snapshot restore.
     this.#setPeers(stored.image.configuration);
     const snapshot = await snapshots.restoreNewest(stored.image);
     if (this.#isStopping) return;
@@ -495,12 +503,12 @@ export class PaxosNode implements ReplicatedLog {
         members: listText(members),
         boot: storage.boot,
       },
-      "member of a cluster",
+      "starting as a member of the cluster",
     );
     if (isListMisleading(peers, { members, canJoin: join !== undefined })) {
       logger.warn(
         { event: "peers-ignored", peers: listText(peers), members: listText(members) },
-        "the list of peers differs from the cluster's members, and is ignored: `tsoracle set-addresses` changes their addresses",
+        "the peer list differs from the cluster's members and is ignored: use `tsoracle set-addresses` to change their addresses",
       );
     }
     this.#transport?.joinCluster(charter.clusterId);
@@ -531,28 +539,29 @@ export class PaxosNode implements ReplicatedLog {
   }
 
   /**
-   * A removed node runs on: until every voter knows of the removal, the others may need its vote.
+   * A removed node keeps running, because the others may need its vote until every voter knows of
+   * the removal.
    */
   #noteRemoval({ version, members }: Configuration): void {
     if (this.#hasSaidRemoved || members.some(({ id }) => id === this.node)) return;
     this.#hasSaidRemoved = true;
     this.#options.logger.warn(
       { event: "removed", node: this.node, configuration: version },
-      "this node was removed from the cluster. Once `tsoracle admin remove` has ended, stop it and delete its directory",
+      "this node was removed from the cluster. Once `tsoracle admin remove` has finished, stop the node and delete its data directory",
     );
   }
 
-  /** Logs the progress of long work on snapshots. */
+  /** Periodically logs the progress of long-running snapshot operations. */
   #reportProgress(): void {
     const { logger, timers } = this.#options;
     this.#stopReporting = timers.after(PROGRESS_EVERY_MS, () => {
       for (const { type, ...rest } of snapshotWork(this.#snapshots, this.#runtime))
-        logger.info({ event: "snapshot-progress", ...rest }, `a snapshot: ${type}`);
+        logger.info({ event: "snapshot-progress", ...rest }, `snapshot in progress: ${type}`);
       this.#reportProgress();
     });
   }
 
-  /** M10. The node stops serving immediately, and reports that once the marker is durable. */
+  /** M10. The node stops serving immediately, and reports the fault once the marker is durable. */
   #onSuperseded(successor: PeerIdentity): void {
     if (this.#isStopping) return;
     const { storage, logger } = this.#options;
@@ -576,14 +585,14 @@ export class PaxosNode implements ReplicatedLog {
     this.#fault = fault;
     this.#options.logger.error(
       { event: "node-failed", node: this.node, error: messageOf(fault) },
-      "the node stops",
+      "the node is stopping because of an error",
     );
     this.#closing = this.#stopAfterFault(fault);
   }
 
   /**
-   * A write to a broken disk may never end. So `done` rejects without waiting for the write, and
-   * the peers can elect another leader; only `close()` waits.
+   * A write to a broken disk may never complete. `done` therefore rejects without waiting for the
+   * write, so that the peers can elect another leader. Only `close()` waits for it.
    */
   async #stopAfterFault(fault: unknown): Promise<void> {
     const dumped = this.#dumpRun(fault);
@@ -594,7 +603,7 @@ export class PaxosNode implements ReplicatedLog {
   }
 
   /**
-   * Writes the inputs that led to a broken invariant to a file, so that the run can be replayed.
+   * Saves the inputs that led to an invariant violation to a file, so that they can be replayed.
    */
   async #dumpRun(fault: unknown): Promise<void> {
     const { dumpDirectory, logger, storage } = this.#options;
@@ -605,12 +614,12 @@ export class PaxosNode implements ReplicatedLog {
       await writeFile(file, encodeRun(run));
       logger.error(
         { event: "run-saved", file },
-        "the inputs that led to the fault are saved: replay them with `npm run sim -- --replay FILE`",
+        "saved the inputs that led to the fault: replay them with `npm run sim -- --replay FILE`",
       );
     } catch (error) {
       logger.error(
         { event: "run-not-saved", file, error: messageOf(error) },
-        "the inputs that led to the fault cannot be saved",
+        "cannot save the inputs that led to the fault",
       );
     }
   }
@@ -618,7 +627,7 @@ export class PaxosNode implements ReplicatedLog {
   async #stop(leave: (transport: PeerTransport) => Promise<void>): Promise<void> {
     const entered = this.#entrance?.stop();
     this.#stopReporting();
-    // before the runtime runs, a snapshot may be read
+    // A snapshot may still be loading if the runtime has not started.
     const written = (this.#runtime ?? this.#snapshots)?.stop();
     this.#leadership.set({ role: "unknown" });
     this.#leadership.end();
@@ -634,7 +643,7 @@ export class PaxosNode implements ReplicatedLog {
   }
 }
 
-/** How this process identifies itself to its peers. */
+/** Builds the identity that this process presents to its peers. */
 function claimOf({ storage, machine, peers, join, endpoint }: ResolvedNodeOptions): PeerIdentity {
   const { node, storageId, boot } = storage;
   const address = (membersOn(storage) ?? peers).find(({ id }) => id === node)?.address;

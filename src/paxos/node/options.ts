@@ -1,4 +1,4 @@
-/** The options of a node, their defaults and their checks. */
+/** The options of a node, with their defaults and validation. */
 
 import { randomInt } from "node:crypto";
 import { kindOf } from "../../base/encoding/bytes.ts";
@@ -26,40 +26,42 @@ import { type DiskRoomLimits, type DiskRoomOptions, resolveDiskRoom } from "./di
 /** Options of `PaxosNode.start`. */
 export interface PaxosNodeOptions {
   /**
-   * The log on this node's disk: `await openWal({ directory, node })`. It was opened with the id of
-   * this node. The node closes it, also if the start fails.
+   * This node's storage, opened with its id: `await openWal({ directory, node })`. The node closes
+   * it, even if the start fails.
    */
   readonly storage: LogStorage;
   /**
-   * Opens the connections to the peers: `grpcTransport({ listen })`, or a `MemoryNetwork`'s
-   * `transport(address)` for nodes in one process. The node closes it.
+   * Opens the connections to the peers. Use `grpcTransport({ listen })`, or `transport(address)` of
+   * a `MemoryNetwork` for nodes in one process. The node closes the transport.
    */
   readonly transport: OpenTransport;
   /**
-   * Your state machine, empty. The node restores it from the newest snapshot on disk, if there is
-   * one, and then applies the log.
+   * Your state machine, in its initial state. The node restores it from the newest snapshot on
+   * disk, if there is one, and then applies the log.
    */
   readonly machine: StateMachine;
   /**
-   * The nodes that form the cluster, including this one: `"1=HOST:PORT,2=HOST:PORT"`, or a list of
-   * `{ id, address }`. At most 7, and the same list on each of them. A cluster that is formed
-   * already keeps its own members, and ignores this list. Only a node that joins a running cluster
-   * can go without.
+   * The nodes that form the cluster, including this one, as `"1=HOST:PORT,2=HOST:PORT"` or an array
+   * of `{ id, address }`. The list has at most 7 nodes and must be the same on each of them. Once
+   * the cluster is formed, it stores its own membership and ignores this list. Required unless
+   * `join` is set.
    */
   readonly peers?: PeerList | undefined;
   /**
-   * Lets this node join a running cluster if its disk belongs to none, or is new and empty. It
-   * comes as a learner: it is sent everything, and counts in no quorum until it is promoted.
-   * @defaultValue none: the node forms a cluster with its `peers`, or goes on in its own
+   * Allows this node to join a running cluster if its disk is new or belongs to no cluster. It
+   * joins as a learner, which receives the whole log but does not count towards a quorum until it
+   * is promoted.
+   * @defaultValue none: the node forms a cluster with its `peers`, or resumes in its existing one
    */
   readonly join?: JoinOptions | undefined;
   /**
-   * HOST:PORT where clients reach this node. The others learn it, and refer clients to it.
-   * @defaultValue unknown to the others
+   * The HOST:PORT at which clients reach this node. The other nodes learn it and use it to redirect
+   * clients.
+   * @defaultValue none: no endpoint is advertised
    */
   readonly endpoint?: string | undefined;
   /**
-   * Allows a list of this node alone to form a cluster.
+   * Allows this node to form a cluster when it is the only node in `peers`.
    * @defaultValue false, so that a node whose disk was lost does not start as an empty cluster
    */
   readonly init?: boolean | undefined;
@@ -69,43 +71,46 @@ export interface PaxosNodeOptions {
    * @defaultValue see the table in `docs/reference/replicated-log.md`
    */
   readonly core?: { readonly [Name in keyof CoreOptions]?: number | undefined } | undefined;
-  /** How much free space counts as a nearly full disk, and as a full one. */
+  /** The free space thresholds below which the disk counts as nearly full and as full. */
   readonly diskRoom?: DiskRoomOptions | undefined;
-  /** Receives what an operator should read. @defaultValue none: nothing is logged */
+  /** Receives log messages for operators. @defaultValue none: nothing is logged */
   readonly logger?: Logger | undefined;
   /**
-   * An existing directory. If an invariant breaks, the node saves the inputs that led to it there,
-   * for `npm run sim -- --replay FILE`. They include proposed commands.
+   * An existing directory in which the node saves the inputs that led to an invariant violation,
+   * for `npm run sim -- --replay FILE`. The saved inputs include proposed commands.
    * @defaultValue none: nothing is saved
    */
   readonly dumpDirectory?: string | undefined;
-  /** The clock and the timers, for simulations. @defaultValue those of the system */
+  /**
+   * The clock and timers, which simulations replace. @defaultValue the system's clock and timers
+   */
   readonly timers?: PeerTimers | undefined;
   /**
-   * Randomness for election timeouts, for simulations.
-   * @defaultValue seeded by the system
+   * The source of randomness for election timeouts, which simulations replace.
+   * @defaultValue a randomly seeded generator
    */
   readonly random?: Prng | undefined;
 }
 
-/** How a node joins a running cluster. */
+/** Options for joining a running cluster. */
 export interface JoinOptions {
   /**
-   * HOST:PORT of members, where they listen for their peers: a list, or a text with commas. One
-   * that answers is enough. Without any, the node waits until an operator adds it.
+   * The peer addresses (HOST:PORT) of existing members, as an array or a comma-separated string.
+   * One reachable member is enough. If there are no addresses, the node waits until an operator
+   * adds it.
    * @defaultValue the addresses in `peers`
    */
   readonly through?: string | readonly string[] | undefined;
   /**
-   * HOST:PORT where the others reach this node.
-   * @defaultValue its address in `peers`
+   * The HOST:PORT at which the other nodes reach this node.
+   * @defaultValue this node's address in `peers`
    */
   readonly address?: string | undefined;
 }
 
 export interface ResolvedJoin {
   readonly through: readonly string[];
-  /** Always there for a disk that belongs to no cluster. */
+  /** Always set if the disk belongs to no cluster. */
   readonly address: string | undefined;
 }
 
@@ -113,7 +118,7 @@ export interface ResolvedNodeOptions {
   readonly storage: LogStorage;
   readonly transport: OpenTransport;
   readonly machine: StateMachine;
-  /** In order of the ids. Empty for a node that can only join. */
+  /** Sorted by id. Empty for a node that can only join. */
   readonly peers: readonly ListedNode[];
   readonly join: ResolvedJoin | undefined;
   readonly endpoint: string | undefined;
@@ -143,8 +148,8 @@ const NAMES: Readonly<Record<keyof PaxosNodeOptions, true>> = {
 };
 
 /**
- * Fills in defaults and checks every option.
- * @throws OracleError TSO_INVALID_OPTION with the option, its value and what it must be.
+ * Fills in defaults and validates every option.
+ * @throws OracleError TSO_INVALID_OPTION with the option, its value and the requirement.
  */
 export function resolveNodeOptions(options: PaxosNodeOptions): ResolvedNodeOptions {
   const {
@@ -204,7 +209,7 @@ export function resolveNodeOptions(options: PaxosNodeOptions): ResolvedNodeOptio
   };
 }
 
-/** The node that must be in the list of peers. A node that has joined is in no list. */
+/** Returns the id that the peer list must contain. A node that has joined need not be listed. */
 function founderOf({ storage, join }: PaxosNodeOptions): NodeId | undefined {
   return join !== undefined && storage.founding.type === "formed" ? undefined : storage.node;
 }
@@ -214,10 +219,13 @@ function resolveJoin(
   peers: readonly ListedNode[],
   { node, founding }: Pick<LogStorage, "node" | "founding">,
 ): ResolvedJoin {
-  // The id of a disk that has joined may not be in the list, and its cluster knows it by that id.
+  // A disk that has joined may have an id that is not in the list. It needs no address, because its
+  // cluster already knows it by that id.
   const own = address ?? peers.find(({ id }) => id === node)?.address;
   if (own === undefined && (founding.type !== "formed" || peers.length === 0))
-    throw invalidOption("join.address is missing: HOST:PORT where the other nodes reach this one");
+    throw invalidOption(
+      "join.address is missing: set it to the HOST:PORT at which the other nodes reach this node",
+    );
   const given = typeof through === "string" ? through.split(",") : through;
   const members = given.map((each) => addressOption("join.through", each.trim()));
   return {
@@ -229,6 +237,6 @@ function resolveJoin(
 function addressOption(name: string, value: string): string {
   if (isAddress(value)) return value;
   throw invalidOption(
-    `${name} has "${value.slice(0, ADDRESS_LENGTH_MAX)}", which is not HOST:PORT`,
+    `${name} contains "${value.slice(0, ADDRESS_LENGTH_MAX)}", which is not HOST:PORT`,
   );
 }

@@ -1,6 +1,6 @@
 /**
  * Records the latest inputs of a replica: a checkpoint of its state, and every input and random
- * number since then. If an invariant breaks, the recording can be saved, and replayed elsewhere
+ * number since then. If an invariant is violated, the recording can be saved and replayed elsewhere
  * (`npm run sim -- --replay FILE`).
  */
 
@@ -16,9 +16,9 @@ import type { PaxosReplica } from "../core/replica.ts";
 import type { StepObserver } from "../turn/turn.ts";
 
 export interface RecorderLimits {
-  /** Inputs between two checkpoints. @defaultValue 10000 */
+  /** The number of inputs between two checkpoints. @defaultValue 10000 */
   readonly inputsMax: number;
-  /** Bytes of payloads and records in these inputs. @defaultValue 16 MiB */
+  /** The size of the payloads and records in those inputs, in bytes. @defaultValue 16 MiB */
   readonly bytesMax: number;
 }
 
@@ -48,10 +48,10 @@ export class InputRecorder {
   #current: Segment | undefined;
   /** Kept so that a fault right after a checkpoint still has a history. */
   #previous: Segment | undefined;
-  /** Inputs, and bytes of payloads and records, in `#current`. */
+  /** The number of inputs in `#current`; `#bytes` is the size of their payloads and records. */
   #inputs = 0;
   #bytes = 0;
-  /** For the replica: records every number that it draws. */
+  /** The generator to pass to the replica. It records every number that is drawn. */
   readonly random: Prng;
 
   constructor(options: CoreOptions, random: Prng, limits: RecorderLimits = LIMITS) {
@@ -82,7 +82,7 @@ export class InputRecorder {
     for (const input of inputs) this.#bytes += bytesOfInput(input);
   };
 
-  /** The recording so far; undefined before the first step. */
+  /** Returns the recording so far, or undefined before the first step. */
   run(): RecordedRun | undefined {
     const { checkpoint } = this.#previous ?? this.#current ?? {};
     if (checkpoint === undefined) return undefined;
@@ -98,18 +98,20 @@ export class InputRecorder {
 
 const MAGIC = "tsoracle paxos run 1\n";
 
-/** The bytes of a file that `decodeRun` reads. */
+/** Encodes a run as the contents of a file that `decodeRun` can read. */
 export function encodeRun(run: RecordedRun): Uint8Array {
   const content = serialize(run);
   return Buffer.concat([Buffer.from(`${MAGIC}${checksum(content)}\n`), content]);
 }
 
-/** Whether these are the bytes of a recorded run. */
+/** Whether `bytes` begins with the header of a recorded run. */
 export function isRecordedRun(bytes: Uint8Array): boolean {
   return Buffer.from(bytes.subarray(0, MAGIC.length)).equals(Buffer.from(MAGIC));
 }
 
-/** @throws OracleError TSO_WRONG_FORMAT, also if the file is truncated or damaged. */
+/**
+ * @throws OracleError TSO_WRONG_FORMAT if this is not a recorded run, or is truncated or damaged.
+ */
 export function decodeRun(bytes: Uint8Array): RecordedRun {
   if (!isRecordedRun(bytes)) throw new OracleError("TSO_WRONG_FORMAT", "not a recorded run");
   const content = bytes.subarray(MAGIC.length + CHECKSUM_LENGTH + 1);
@@ -141,9 +143,9 @@ function checksum(content: Uint8Array): string {
 
 export interface Replayed {
   readonly replica: PaxosReplica;
-  /** Number of steps that were replayed. */
+  /** The number of steps that were replayed. */
   readonly steps: number;
-  /** What the last step threw, or why the replica stopped itself. */
+  /** The error that the last step threw, or the reason why the replica stopped itself. */
   readonly fault: unknown;
 }
 

@@ -1,8 +1,8 @@
 /**
- * Runs the turns of a member. Inputs are collected, and once the event loop has read everything
- * that had arrived, one turn handles them all. The runtime sends the turn's messages, then begins
- * its write, which runs off the JavaScript thread. Any failure of a turn or a write stops the node,
- * because its memory is then ahead of its disk.
+ * Runs the turns of a member. Inputs are queued until the event loop has read all available data,
+ * and one turn then handles them all. The runtime sends the turn's messages and then starts its
+ * write, which runs off the JavaScript thread. Any failure of a turn or a write stops the node,
+ * because its state in memory is then ahead of its disk.
  */
 
 import { Aborts } from "../../base/aborts.ts";
@@ -47,40 +47,42 @@ export interface RuntimeParts {
   readonly random: Prng;
   readonly machine: StateMachine;
   readonly storage: LogStorage;
-  /** It has restored the state machine from `recovered.snapshot`. */
+  /** The store that has already restored the state machine from `recovered.snapshot`. */
   readonly snapshots: SnapshotStore;
   readonly diskRoom: DiskRoomLimits;
   readonly timers: PeerTimers;
   readonly logger: Logger;
   readonly send: (to: NodeId, message: PaxosMessage) => void;
-  /** Called only when it changes. */
+  /** Called only when the leadership changes. */
   readonly onLeadership: (leadership: Leadership) => void;
   /** Called at the start, and whenever a new configuration takes effect. */
   readonly onConfiguration: (configuration: Configuration) => void;
   /**
-   * The node must stop. `fault` is an `OracleError` from the disk, an `InvariantViolation`, or what
-   * the state machine threw. Called at most once; no other callback follows.
+   * Called when the node must stop. `fault` is an `OracleError` from the disk, an
+   * `InvariantViolation`, or an error thrown by the state machine. It is called at most once, and
+   * no other callback follows.
    */
   readonly onFault: (fault: unknown) => void;
 }
 
-/** Missed ticks that are made up for after the process was paused (rule F5). */
+/** The maximum number of missed ticks that are delivered after a process pause (rule F5). */
 const LATE_TICKS_MAX = 2;
 /**
- * In ticks. The sum of many times may be a hair below the time that was waited for: the rest would
- * be too short to move a clock, and so be waited for without an end.
+ * A rounding tolerance, in ticks. Accumulated floating-point error can leave the elapsed time just
+ * below a full tick. The remainder would be too small to advance the clock, so the runtime would
+ * wait for it forever.
  */
 const ROUNDING = 1e-6;
-/** After this time a turn applies no more entries; the next turn goes on. */
+/** A turn stops applying entries after this time, and the next turn continues. */
 const TURN_MS = 10;
-/** Entries that are read at once to be applied, in bytes. */
+/** The maximum size of the entries loaded from disk in one read for applying, in bytes. */
 const LOAD_BYTES = 4 * 1024 * 1024;
 
 export class Runtime {
   readonly turn: Turn;
   /** Keeps the inputs of the latest turns. */
   readonly recorder: InputRecorder;
-  /** Number of messages that were ignored, by reason. */
+  /** The number of ignored messages, by reason. */
   readonly dropped = new Map<string, number>();
   readonly #parts: RuntimeParts;
   readonly #aborts = new Aborts();
@@ -98,9 +100,9 @@ export class Runtime {
   #isScheduled = false;
   #tickedAt: number;
   #isStopped = false;
-  /** As the turns last reported it. */
+  /** The leadership that a turn last reported. */
   #leadership: Leadership = { role: "unknown" };
-  /** Whether there is no leader because the disks are full, as last reported. */
+  /** Whether the last report was that full disks prevent any node from leading. */
   #isDiskFull = false;
   /** The configuration that `onConfiguration` was last called with. */
   #configuration: Configuration | undefined;
@@ -139,12 +141,12 @@ export class Runtime {
     });
   }
 
-  /** The writes to this node's disk, and its free space when it was last checked. */
+  /** Write statistics of this node's disk, and its free space at the last check. */
   get disk(): DiskReadings {
     return { ...this.#disk.readings, freeBytes: this.#roomWatch.freeBytes };
   }
 
-  /** How much room the disk had when it was last checked. */
+  /** The free space level at the last check. */
   get room(): DiskRoom {
     return this.#roomWatch.room;
   }
@@ -159,7 +161,7 @@ export class Runtime {
     this.dropped.set(reason, (this.dropped.get(reason) ?? 0) + 1);
   }
 
-  /** @param payload must not be changed by the caller any more. */
+  /** @param payload the caller must not modify it after the call. */
   propose(
     payload: Uint8Array,
     {
@@ -185,20 +187,22 @@ export class Runtime {
   }
 
   /**
-   * Waits until everything that was decided before the call is applied here.
-   * @returns undefined, or why that could not be confirmed.
+   * Waits until everything that was decided before the call is applied on this node.
+   * @returns undefined on success, or the reason why the read could not be confirmed.
    */
   async barrier(): Promise<ReadFailure | undefined> {
     const { ok, reason } = await this.#ask((id) => ({ type: "read", id }));
     return ok ? undefined : reason;
   }
 
-  /** @returns whether a quorum confirmed that no later leadership had begun at the call. */
+  /** @returns whether a quorum confirmed that no later leadership had begun before the call. */
   async confirm(epoch: Epoch): Promise<boolean> {
     return (await this.#ask((id) => ({ type: "confirm", id, epoch }))).ok;
   }
 
-  /** @returns undefined once this node has stopped leading, or why it still leads. */
+  /**
+   * @returns undefined once this node has stopped leading, or the reason why the transfer failed.
+   */
   transfer(to: NodeId | undefined): Promise<TransferFailure | "closed" | undefined> {
     if (this.#isStopped) return Promise.resolve("closed");
     const id = this.#nextRequest();
@@ -208,7 +212,7 @@ export class Runtime {
     });
   }
 
-  /** Asks the leader, which must be this node, for a change of the members (rules M1 to M7). */
+  /** Requests a membership change (rules M1 to M7). This node must be the leader. */
   changeMembers(request: ChangeRequest): Promise<ChangeOutcome> {
     if (this.#isStopped) return Promise.resolve({ type: "not-changed", reason: "closed" });
     const id = this.#nextRequest();
@@ -219,8 +223,8 @@ export class Runtime {
   }
 
   /**
-   * Ends the turns, and resolves everything that callers wait for. Returns when the write in flight
-   * has ended. Safe to call twice.
+   * Stops running turns and resolves all pending requests. Returns when the write in flight has
+   * finished. Safe to call twice.
    */
   async stop(): Promise<void> {
     this.#end();
@@ -243,8 +247,8 @@ export class Runtime {
   }
 
   /**
-   * Ticks never come faster than time passes: after a pause, at most `LATE_TICKS_MAX` of the missed
-   * ticks are made up for (rule F5).
+   * Schedules the next tick. Ticks never run ahead of real time, and at most `LATE_TICKS_MAX`
+   * missed ticks are delivered after a pause (rule F5).
    */
   #awaitTick(): void {
     const { timers, options } = this.#parts;
@@ -272,7 +276,7 @@ export class Runtime {
       this.#begin(this.turn.begin(now));
       if (!this.#isStopped) this.#finish(this.#apply(() => timers.now() - now > TURN_MS));
     } catch (error) {
-      return this.#fail(error); // a broken invariant, or the state machine threw
+      return this.#fail(error); // an invariant was violated, or the state machine threw
     }
     if (this.turn.hasWork) this.#schedule();
   }
@@ -320,16 +324,16 @@ export class Runtime {
     for (const answer of answered) this.#answer(answer);
     for (const result of transfers)
       this.#endTransfer(result.id, result.type === "failed" ? result.reason : undefined);
-    // first: a caller that was told of a change sees it
+    // Report the configuration first, so that a caller sees its change once its promise resolves.
     this.#reportConfiguration();
     for (const result of changes) this.#endChange(result.id, outcomeOf(result));
     this.#reportLeadership(leadership);
   }
 
-  /** @param hasSent whether messages of the same turn are still to leave. */
+  /** @param hasSent whether this turn has queued messages that have not been sent yet. */
   async #write(batch: PersistBatch, hasSent: boolean): Promise<void> {
     try {
-      // They go first, so that the peers' disks work at the same time as this one.
+      // Send the messages first, so that the peers write to their disks in parallel with this node.
       if (hasSent) await new Promise<void>((resolve) => this.#parts.timers.soon(resolve));
       if (failpointsArmed()) await failpoint("log/before-write");
       this.#disk.begin();
@@ -367,7 +371,7 @@ export class Runtime {
     } catch (error) {
       this.#parts.logger.error(
         { event: "entry-unreadable", peer: request.to, after, error: messageOf(error) },
-        "an entry that a peer asked for cannot be read",
+        "cannot read an entry that a peer requested",
       );
     }
   }
@@ -402,7 +406,7 @@ export class Runtime {
     const { role, ballot, reason } = event;
     this.#parts.logger.info(
       { event: "role-changed", role, ballot: ballotText(ballot), reason },
-      "role",
+      "the role of this node changed",
     );
   }
 
@@ -424,7 +428,7 @@ export class Runtime {
     this.#isStopped = true;
   }
 
-  /** Full disks are reported instead of an earlier leader, who cannot lead either. */
+  /** If full disks prevent any leader, reports that instead of the former leader. */
   #reportLeadership(changed: Leadership | undefined): void {
     const isDiskFull = preventsLeader(this.turn.replica.state);
     const isNews = changed !== undefined || isDiskFull !== this.#isDiskFull;

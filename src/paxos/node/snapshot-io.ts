@@ -1,4 +1,4 @@
-/** What taking, receiving and loading snapshots have in common. */
+/** Helpers shared by the code that takes, receives and loads snapshots. */
 import { setImmediate as nextTurn, setTimeout as pause } from "node:timers/promises";
 import { messageOf } from "../../base/errors.ts";
 import type { Slot } from "../../base/ids.ts";
@@ -17,31 +17,32 @@ export interface SnapshotStoreParts {
   readonly troubles: SnapshotTroubles;
 }
 
-/** Work on a snapshot that is in progress, for `PaxosNode.status()`. */
+/** A snapshot operation in progress, as reported by `PaxosNode.status()`. */
 export interface SnapshotTask {
   readonly type: "taking" | "restoring";
   /** The snapshot holds the state after the entry at this slot. */
   readonly slot: Slot;
-  /** Bytes done so far. */
+  /** The number of bytes processed so far. */
   bytes: number;
-  /** Size of the snapshot; absent while it is being taken. */
+  /** The size of the snapshot in bytes, or undefined while it is being taken. */
   readonly of: number | undefined;
 }
 
-/** Snapshots are written and read in pieces of this size, in bytes. */
+/** The size of one read or write of a snapshot file, in bytes. */
 export const PIECE_BYTES = 1024 * 1024;
-/** Work that has run this long pauses, ms. */
+/** Snapshot work pauses after running for this many milliseconds. */
 const WORK_MS = 5;
 
 /**
- * The disk failed, or does not hold what was written to it. `cause` has the error. A snapshot that
- * fails with it is given up; any other error comes from the state machine, and stops the node.
+ * The disk failed, or did not return what was written to it. `cause` holds the original error. This
+ * error only abandons the snapshot; any other error comes from the state machine and stops the
+ * node.
  */
 export class DiskFailure extends Error {
   override readonly name = "DiskFailure";
 }
 
-/** @throws DiskFailure instead of what `use` throws. */
+/** @throws DiskFailure wrapping any error that `use` throws. */
 export async function onDisk<T>(use: () => Promise<T>): Promise<T> {
   try {
     return await use();
@@ -65,15 +66,15 @@ export async function hasRoom(
   }
   troubles.begin(
     "snapshot-no-room",
-    `the disk has no room for a snapshot of ${bytes} bytes: ${freeBytes} are free, and ${diskRoom.noneBytes} are kept for the log`,
+    `the disk has no room for a snapshot of ${bytes} bytes: ${freeBytes} are free, and ${diskRoom.noneBytes} are reserved for the log`,
     { freeBytes, bytes, limit: diskRoom.noneBytes },
   );
   return false;
 }
 
 /**
- * Whether the next snapshot, of this size too, would leave the disk nearly full. Then the older one
- * has to go before it is written.
+ * Whether another snapshot of this size would leave the disk nearly full. If so, the older snapshot
+ * must be deleted before the next one is written.
  */
 export async function isTight(
   { storage, diskRoom }: SnapshotStoreParts,
@@ -83,7 +84,7 @@ export async function isTight(
   return roomOf(freeBytes - bytes, diskRoom, "low") !== "enough";
 }
 
-/** Whether an operation failed because the disk, or the user's share of it, is full. */
+/** Whether an operation failed because the disk is full or the user's quota is exhausted. */
 export function isFull(error: unknown): boolean {
   return (
     error instanceof Error &&
@@ -91,26 +92,26 @@ export function isFull(error: unknown): boolean {
   );
 }
 
-/** A single piece is returned as it is, without a copy. */
+/** Concatenates buffers. A single buffer is returned without being copied. */
 export function concatenated(pieces: readonly Uint8Array[]): Uint8Array {
   const [first] = pieces;
   return pieces.length === 1 && first !== undefined ? first : new Uint8Array(Buffer.concat(pieces));
 }
 
-/** Interrupts long work, so that it does not delay the node's turns. */
+/** Interrupts long-running work, so that it does not delay the node's turns. */
 export class Pauses {
   readonly #isBackground: boolean;
   #workingSince = performance.now();
 
   /**
-   * @param isBackground pauses as long as it works, to leave the processor to other processes. For
-   * work that nothing waits for.
+   * @param isBackground if true, each pause lasts as long as the work before it, which leaves CPU
+   * time for other processes. Use it for work that nothing is waiting for.
    */
   constructor({ isBackground }: { readonly isBackground: boolean }) {
     this.#isBackground = isBackground;
   }
 
-  /** Returns at once unless the work has run for `WORK_MS`. */
+  /** Returns immediately unless the work has run for `WORK_MS`. */
   async pauseIfDue(): Promise<void> {
     const workedMs = performance.now() - this.#workingSince;
     if (workedMs < WORK_MS) return;

@@ -1,4 +1,4 @@
-/** Reads snapshots on this disk: restores the state machine from one, or only checks it. */
+/** Reads local snapshots, either to restore the state machine or to verify them. */
 import { createHash } from "node:crypto";
 import { messageOf, OracleError } from "../../base/errors.ts";
 import { SnapshotReader } from "../../disk/snapshot-format.ts";
@@ -14,7 +14,7 @@ import {
   type SnapshotTask,
 } from "./snapshot-io.ts";
 
-/** The node stops, so nobody needs the state that is being built. */
+/** The node is stopping, so the state that is being built is no longer needed. */
 export class LoaderStopped extends Error {
   override readonly name = "LoaderStopped";
 }
@@ -23,10 +23,10 @@ export class SnapshotLoader {
   readonly #parts: SnapshotStoreParts;
   readonly #tasks: Set<SnapshotTask>;
   #isStopped = false;
-  /** Ends the wait for the state machine. */
+  /** Cancels the wait for the state machine. */
   #stopWaiting: () => void = () => undefined;
 
-  /** @param tasks shows the snapshot that is being loaded. */
+  /** @param tasks the set in which the loader lists the snapshot that it is loading. */
   constructor(parts: SnapshotStoreParts, tasks: Set<SnapshotTask>) {
     this.#parts = parts;
     this.#tasks = tasks;
@@ -38,11 +38,11 @@ export class SnapshotLoader {
   }
 
   /**
-   * At the start of a node: restores the state machine from the newest readable snapshot. Keeps the
-   * one before it if the log goes on from there, and deletes the others.
-   * @returns undefined if the log is complete without a snapshot, none can be read, or the loader
-   * was stopped.
-   * @throws what the state machine throws; OracleError TSO_STORAGE if no snapshot can be read, and
+   * Restores the state machine from the newest readable snapshot when a node starts. Keeps the
+   * previous snapshot if the log reaches back to it, and deletes all others.
+   * @returns undefined if the log is complete without a snapshot, if no snapshot can be read, or if
+   * the loader was stopped.
+   * @throws any error of the state machine; OracleError TSO_STORAGE if no snapshot can be read and
    * there is no peer that could send one.
    */
   async restoreNewest({
@@ -65,7 +65,7 @@ export class SnapshotLoader {
       for (const { id } of storage.snapshots())
         if (id !== restored.id && id !== older?.id) await storage.dropSnapshot(id);
     } else if (compactedThrough > 0) {
-      const what = `the log begins after entry ${compactedThrough}, and no snapshot of the state before can be read`;
+      const what = `the log begins after entry ${compactedThrough}, and no snapshot of the earlier state can be read`;
       if (configuration.members.length === 1)
         throw new OracleError(
           "TSO_STORAGE",
@@ -102,8 +102,8 @@ export class SnapshotLoader {
   }
 
   /**
-   * Builds the snapshot's state beside the live one.
-   * @throws DiskFailure; LoaderStopped; what the state machine throws.
+   * Builds the snapshot's state alongside the live state.
+   * @throws DiskFailure, LoaderStopped, or any error of the state machine.
    */
   async prepare(meta: SnapshotMeta, pauses: Pauses): Promise<Prepared> {
     const task: SnapshotTask = { type: "restoring", slot: meta.slot, bytes: 0, of: meta.bytes };
@@ -157,8 +157,9 @@ export class SnapshotLoader {
   }
 
   /**
-   * A state machine may never answer: `stop` must not wait for it.
-   * @param discard called with an answer that comes too late.
+   * Waits for `answer` unless the loader stops first. A state machine may never respond, and `stop`
+   * must not wait for it.
+   * @param discard called with a result that arrives after the loader has stopped.
    */
   #unlessStopped<T>(answer: T | Promise<T>, discard?: (late: T) => void): Promise<T> {
     return new Promise((resolve, reject) => {
@@ -178,7 +179,10 @@ export class SnapshotLoader {
   ): Promise<Uint8Array> {
     const piece = await this.#parts.storage.readSnapshot(id, position, buffer.length, buffer);
     if (piece.length === 0)
-      throw new OracleError("TSO_WRONG_FORMAT", `it ends at byte ${position} of ${bytes}`);
+      throw new OracleError(
+        "TSO_WRONG_FORMAT",
+        `the snapshot file ends at byte ${position} of ${bytes}`,
+      );
     return piece;
   }
 }

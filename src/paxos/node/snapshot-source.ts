@@ -1,4 +1,4 @@
-/** Reads snapshots on this disk for peers, and checks those that cannot be used. */
+/** Serves local snapshots to peers, and verifies snapshots that could not be used. */
 
 import { ReusedBuffers } from "../../base/encoding/reused-buffers.ts";
 import { messageOf, OracleError } from "../../base/errors.ts";
@@ -13,10 +13,10 @@ export class SnapshotSource {
   readonly #parts: SnapshotStoreParts;
   readonly #loader: SnapshotLoader;
   readonly #report: (input: SnapshotInput) => void;
-  /** Reads for peers, in order. */
+  /** The queue of reads for peers, which run in order. */
   #serving: Promise<void> = Promise.resolve();
   #checking: Promise<void> = Promise.resolve();
-  /** The bytes that were last read for a peer, always in the same buffer. */
+  /** The bytes most recently read for a peer. They are always stored in `#buffer`. */
   #readAhead: { readonly id: string; readonly at: number; readonly bytes: Uint8Array } | undefined;
 
   #buffer: Uint8Array | undefined;
@@ -32,7 +32,7 @@ export class SnapshotSource {
     this.#report = report;
   }
 
-  /** Resolves when no file is read any more. */
+  /** Resolves when all reads in flight have finished. */
   get idle(): Promise<unknown> {
     return Promise.all([this.#serving, this.#checking]);
   }
@@ -41,7 +41,7 @@ export class SnapshotSource {
     this.#serving = this.#serving.then(() => this.#serve(piece));
   }
 
-  /** Called again only after `snapshot-checked`. */
+  /** Must not be called again before `snapshot-checked` has been reported. */
   check(meta: SnapshotMeta): void {
     this.#checking = this.#check(meta);
   }
@@ -51,17 +51,18 @@ export class SnapshotSource {
       if (failpointsArmed()) await failpoint("snapshot/serving");
       this.#report({ type: "snapshot-read", piece, bytes: await this.#read(piece) });
     } catch (error) {
-      // A snapshot that was deleted in the meantime is no fault. Any other is checked next.
+      // A snapshot that was deleted in the meantime is not an error. After any other failure, the
+      // snapshot is verified.
       if (!(error instanceof OracleError && error.code === "TSO_INVALID_ARGUMENT"))
         this.#parts.logger.debug(
           { event: "snapshot-not-served", peer: piece.to, error: messageOf(error) },
-          "a snapshot that a peer asked for cannot be read",
+          "cannot read a snapshot that a peer requested",
         );
       this.#report({ type: "snapshot-read", piece, bytes: undefined });
     }
   }
 
-  /** S5. Reads a whole snapshot: a peer found it damaged, or a piece of it was unreadable. */
+  /** S5. Verifies a snapshot because a peer found it damaged or part of it was unreadable. */
   async #check(meta: SnapshotMeta): Promise<void> {
     const { troubles, logger, storage } = this.#parts;
     const { id, slot, bytes } = meta;
@@ -70,19 +71,19 @@ export class SnapshotSource {
     if (isIntact)
       logger.info(
         { event: "snapshot-checked", slot, id, bytes },
-        "a snapshot that a peer could not use is in order here",
+        "a peer could not use a snapshot, but the local copy is intact",
       );
-    // It may have been deleted meanwhile, because newer ones replace it.
+    // The snapshot may have been deleted during the check, because newer ones replaced it.
     else if (storage.snapshots().some((each) => each.id === id))
       troubles.begin(
         "snapshot-damaged",
-        "a snapshot on this disk is damaged: a new one is taken from memory",
+        "a snapshot on this disk is damaged: taking a new one from memory",
         { slot, id, bytes },
       );
     this.#report({ type: "snapshot-checked", id, isIntact });
   }
 
-  /** Peers request small pieces, mostly in order, so several are read from the disk at once. */
+  /** Peers request small chunks, mostly in order, so one disk read covers several chunks. */
   async #read({ snapshot, position, length }: SnapshotPiece): Promise<Uint8Array> {
     const known = this.#readAhead;
     const isInside =

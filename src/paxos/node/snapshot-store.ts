@@ -1,6 +1,6 @@
 /**
- * Writes captured states to the disk, and stores snapshots that a peer sends. If the disk fails at
- * this, the node goes on, because its log is complete without the new snapshot.
+ * Writes captured states to the disk and stores snapshots received from peers. A disk failure here
+ * does not stop the node, because its log is complete without the new snapshot.
  */
 import { OracleError } from "../../base/errors.ts";
 import { failpoint, failpointsArmed } from "../../base/failpoints.ts";
@@ -25,14 +25,14 @@ import { SnapshotSource } from "./snapshot-source.ts";
 import { SnapshotTroubles } from "./snapshot-troubles.ts";
 import { SnapshotWriter } from "./snapshot-writer.ts";
 
-/** Pieces that are written together. */
+/** Received chunks that are combined into one write. */
 interface Write {
   readonly type: "write";
   readonly id: string;
   pieces: Uint8Array[];
 }
 
-/** Work on the snapshot that a peer sends. */
+/** An operation on the snapshot that is being received from a peer. */
 type Receiving = Exclude<SnapshotWork, { readonly type: "read" | "check" | "store" }> | Write;
 
 /** The bytes that a peer sent do not match the snapshot's checksum. */
@@ -47,16 +47,16 @@ export class SnapshotStore {
   #put: (input: TurnInput) => void = () => undefined;
   #fail: (fault: unknown) => void = () => undefined;
   #capturing: Promise<void> = Promise.resolve();
-  /** Work on the snapshot that a peer sends, in order. */
+  /** The queue of operations on the incoming snapshot, which run in order. */
   #receiving: Promise<void> = Promise.resolve();
   /**
-   * The last work in `#receiving`, if it is a write that has not begun. Further pieces are added to
-   * it.
+   * The last operation in `#receiving`, if it is a write that has not started. Further chunks are
+   * added to it.
    */
   #unwritten: Write | undefined;
-  /** All writes that have not begun. */
+  /** All writes that have not started. */
   readonly #waiting = new Set<Write>();
-  /** The snapshot that a peer sends. */
+  /** The snapshot that is being received from a peer. */
   #received:
     | {
         readonly meta: SnapshotMeta;
@@ -66,10 +66,10 @@ export class SnapshotStore {
       }
     | undefined;
   #isStopped = false;
-  /** Snapshots of the state machine since the start. */
+  /** How many snapshots of the state machine were taken or failed since the node started. */
   readonly #counts = { taken: 0, failed: 0 };
 
-  /** @param now milliseconds of a clock that never goes back */
+  /** @param now a monotonic clock, in milliseconds */
   constructor({
     now = () => performance.now(),
     ...parts
@@ -81,8 +81,8 @@ export class SnapshotStore {
   }
 
   /**
-   * @param put gives the next turn a result.
-   * @param fail stops the node, because the state machine threw.
+   * @param put passes a result to the next turn.
+   * @param fail stops the node after the state machine has thrown.
    */
   attach(put: (input: TurnInput) => void, fail: (fault: unknown) => void): void {
     this.#put = put;
@@ -97,14 +97,14 @@ export class SnapshotStore {
     return this.#counts;
   }
 
-  /** What keeps this node from taking, storing or serving snapshots, in sentences. */
+  /** Messages that explain why this node cannot take, store or serve snapshots. */
   get problems(): readonly string[] {
     return this.#parts.troubles.problems;
   }
 
   /**
-   * Returns when no file is read or written any more. A snapshot that was not received completely
-   * is closed with the storage, and deleted by the next start. Does not wait for the state machine.
+   * Returns when all file operations have finished, without waiting for the state machine. A
+   * partially received snapshot is closed with the storage and deleted at the next start.
    */
   async stop(): Promise<void> {
     this.#isStopped = true;
@@ -118,12 +118,12 @@ export class SnapshotStore {
     return this.#loader.restoreNewest(image);
   }
 
-  /** The snapshot before this one, if it is still on the disk. */
+  /** Returns the snapshot before the given one, if it is still on the disk. */
   olderThan({ slot }: SnapshotMeta): SnapshotMeta | undefined {
     return this.#parts.storage.snapshots().findLast((meta) => meta.slot < slot);
   }
 
-  /** Called again only after `snapshot-made` or `snapshot-skipped`. */
+  /** Must not be called again before `snapshot-made` or `snapshot-skipped` has been reported. */
   capture(capture: Capture): void {
     this.#capturing = this.#capture(capture).catch((error: unknown) => this.#fail(error));
   }
@@ -134,7 +134,7 @@ export class SnapshotStore {
     try {
       const meta = await this.#writer.write(capture);
       if (meta === undefined) {
-        if (!this.#isStopped) this.#counts.failed += 1; // for want of room
+        if (!this.#isStopped) this.#counts.failed += 1; // the disk has no room
         return this.#report({ type: "snapshot-skipped", isTight: true });
       }
       this.#counts.taken += 1;
@@ -154,7 +154,7 @@ export class SnapshotStore {
         this.#counts.failed += 1;
         troubles.begin(
           "snapshot-not-written",
-          "a snapshot cannot be written; the log goes on without it",
+          "cannot write a snapshot; the log continues without it",
           { slot: capture.slot, error: error.message },
         );
         return this.#report({ type: "snapshot-skipped", isTight: isFull(error) });
@@ -187,8 +187,8 @@ export class SnapshotStore {
   }
 
   /**
-   * Frees the pieces of a snapshot that is to be deleted. While the disk hangs, a node gives up one
-   * snapshot after the other, and their pieces would pile up.
+   * Frees the queued chunks of a snapshot that will be deleted. While the disk is stalled, a node
+   * abandons one snapshot after another, and their chunks would otherwise accumulate in memory.
    */
   #release(id: string): void {
     for (const write of this.#waiting) if (write.id === id) write.pieces = [];
@@ -199,7 +199,7 @@ export class SnapshotStore {
   }
 
   async #receive(work: Receiving): Promise<void> {
-    if (work === this.#unwritten) this.#unwritten = undefined; // later pieces start a new write
+    if (work === this.#unwritten) this.#unwritten = undefined; // later chunks start a new write
     if (work.type === "write") this.#waiting.delete(work);
     if (this.#isStopped) return;
     const id = "id" in work ? work.id : work.meta.id;
@@ -222,7 +222,7 @@ export class SnapshotStore {
       this.#parts.troubles.begin(
         "snapshot-not-stored",
         isDamaged
-          ? "a snapshot from a peer is damaged: another peer is asked"
+          ? "a snapshot from a peer is damaged: requesting it from another peer"
           : "a snapshot from a peer cannot be stored",
         { id, error: error.message },
       );
@@ -242,7 +242,7 @@ export class SnapshotStore {
       { event: "snapshot-receiving", slot: meta.slot, bytes: meta.bytes },
       "receiving a snapshot from a peer",
     );
-    await onDisk(() => storage.dropSnapshot(meta.id)); // there may be an unreadable one
+    await onDisk(() => storage.dropSnapshot(meta.id)); // an unreadable copy may exist
     this.#received = {
       meta,
       sink: await onDisk(() => storage.stageSnapshot(meta.id)),
@@ -274,7 +274,7 @@ export class SnapshotStore {
     const ms = Math.round(performance.now() - received.began);
     this.#parts.logger.info(
       { event: "snapshot-received", slot: meta.slot, bytes: meta.bytes, ms },
-      "a snapshot from a peer is on the disk",
+      "stored a snapshot from a peer",
     );
     try {
       const prepared = await this.#loader.prepare(meta, new Pauses({ isBackground: true }));
@@ -289,7 +289,7 @@ export class SnapshotStore {
     }
   }
 
-  /** Deletes what was received of this snapshot. */
+  /** Deletes the part of this snapshot that has been received. */
   async #discard(id: string): Promise<void> {
     if (this.#received?.meta.id !== id) return;
     const { sink } = this.#received;

@@ -1,7 +1,8 @@
 /**
- * What keeps a node from taking, storing or serving snapshots. The node tries again every few
- * seconds, so a trouble is logged when it begins, and then once a minute while it lasts. One that
- * has not come back for a minute is over: perhaps the snapshot is not needed any more.
+ * Tracks the failures that prevent a node from taking, storing or serving snapshots. The node
+ * retries every few seconds, so a failure is logged when it first occurs and then once per minute.
+ * A failure that has not recurred for a minute is cleared, because the snapshot may no longer be
+ * needed.
  */
 import type { LogFields, Logger } from "../../base/logger.ts";
 
@@ -21,17 +22,17 @@ const OVER_AFTER_MS = 60_000;
 export class SnapshotTroubles {
   readonly #logger: Logger;
   readonly #now: () => number;
-  /** When each trouble was last logged; kept when it ends, so that it does not flicker. */
+  /** When each failure was last logged. Kept after it clears, so that flapping is not logged. */
   readonly #loggedAt = new Map<SnapshotTrouble, number>();
   readonly #latest = new Map<SnapshotTrouble, { readonly problem: string; readonly at: number }>();
 
-  /** @param now milliseconds of a clock that never goes back */
+  /** @param now a monotonic clock, in milliseconds */
   constructor(logger: Logger, now: () => number) {
     this.#logger = logger;
     this.#now = now;
   }
 
-  /** The troubles that last, in sentences. */
+  /** The messages of the current failures. */
   get problems(): readonly string[] {
     const now = this.#now();
     return [...this.#latest.values()]

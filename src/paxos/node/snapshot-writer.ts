@@ -1,4 +1,4 @@
-/** Writes a captured state to the disk as a snapshot, while the state machine goes on. */
+/** Writes a captured state to the disk as a snapshot, while the state machine keeps running. */
 import { randomBytes } from "node:crypto";
 import { failpoint, failpointsArmed } from "../../base/failpoints.ts";
 import { chunkHead, snapshotEnd, snapshotHead } from "../../disk/snapshot-format.ts";
@@ -19,18 +19,18 @@ export class SnapshotWriter {
   readonly #parts: SnapshotStoreParts;
   readonly #tasks: Set<SnapshotTask>;
   #isStopped = false;
-  /** Ends the wait for the state machine's next chunk. */
+  /** Cancels the wait for the state machine's next chunk. */
   #stopWaiting: () => void = () => undefined;
 
-  /** @param tasks shows the snapshot that is being written. */
+  /** @param tasks the set in which the writer lists the snapshot that it is writing. */
   constructor(parts: SnapshotStoreParts, tasks: Set<SnapshotTask>) {
     this.#parts = parts;
     this.#tasks = tasks;
   }
 
   /**
-   * @returns undefined if the disk has no room, or the writer was stopped.
-   * @throws DiskFailure; what the state machine throws.
+   * @returns undefined if the disk has no room or the writer was stopped.
+   * @throws DiskFailure, or any error of the state machine.
    */
   async write({ view, ...point }: Capture): Promise<SnapshotMeta | undefined> {
     const { storage } = this.#parts;
@@ -75,7 +75,7 @@ export class SnapshotWriter {
     this.#stopWaiting();
   }
 
-  /** A state machine may never return its next chunk: `stop` must not wait for it. */
+  /** A state machine may never return its next chunk, and `stop` must not wait for it. */
   async *#chunksOf(view: SnapshotView): AsyncGenerator<Uint8Array> {
     const chunks = view.chunks();
     if (Symbol.iterator in chunks) return yield* chunks;
@@ -92,12 +92,12 @@ export class SnapshotWriter {
   }
 }
 
-/** Combines small pieces into writes of about `PIECE_BYTES`. */
+/** Combines small buffers into writes of about `IO_BYTES`. */
 class PieceBuffer {
   readonly #write: (piece: Uint8Array) => Promise<void>;
   #buffered: Uint8Array[] = [];
   #length = 0;
-  /** Bytes that were added. */
+  /** The total number of bytes added. */
   total = 0;
 
   constructor(write: (piece: Uint8Array) => Promise<void>) {

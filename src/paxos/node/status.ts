@@ -1,4 +1,4 @@
-/** What a node reports about itself, for people and monitoring. */
+/** The status that a node reports to operators and monitoring. */
 import type { Epoch } from "../../base/epoch.ts";
 import { messageOf } from "../../base/errors.ts";
 import type { NodeId, Slot } from "../../base/ids.ts";
@@ -19,21 +19,21 @@ export interface NodeStatus {
   readonly node: NodeId;
   /** The id of this node's disk: 128 random bits in hex. */
   readonly storageId: string;
-  /** How many processes have been started on this disk, this one included. */
+  /** The number of times a process has started on this disk, including the current one. */
   readonly boot: number;
   /** The storage engine: `wal`, `rocksdb` or `memory`. */
   readonly engine: string;
-  /** `unformed` and `pledged`: the cluster is still being formed. */
+  /** The value is `unformed` or `pledged` while the cluster is still being formed. */
   readonly founding: "unformed" | "pledged" | "formed";
-  /** 128 random bits in hex. Absent while `unformed`. */
+  /** The cluster id: 128 random bits in hex. Undefined while `founding` is `unformed`. */
   readonly clusterId: string | undefined;
-  /** `forming` also while the state machine is restored from a snapshot at the start. */
+  /** The role is also `forming` while the state machine is restored from a snapshot at startup. */
   readonly role: "forming" | "follower" | "candidate" | "leader" | "stopped";
   /** The ballot that this node leads, campaigns or follows under, as `round.prio.node`. */
   readonly ballot: string | undefined;
-  /** Present while `PaxosNode.leadership()` reports this node as leader. */
+  /** The epoch, which is set only while `PaxosNode.leadership()` reports this node as leader. */
   readonly epoch: Epoch | undefined;
-  /** The leader that this node knows of, which may be itself. */
+  /** The current leader as known to this node, which may be this node itself. */
   readonly leader: NodeId | undefined;
   /** The last slot of the log in memory. */
   readonly last: Slot | undefined;
@@ -43,51 +43,52 @@ export interface NodeStatus {
   readonly decidedThrough: Slot | undefined;
   /** The state machine has applied the log up to and including this slot. */
   readonly appliedThrough: Slot | undefined;
-  /** The log begins after this slot; a snapshot covers everything before that. */
+  /** The log begins after this slot. A snapshot covers all entries up to and including it. */
   readonly compactedThrough: Slot | undefined;
   /** The newest snapshot on this disk, and its size. */
   readonly snapshot: { readonly slot: Slot; readonly bytes: number } | undefined;
   /** Snapshots that are being taken, restored or transferred. */
   readonly work: readonly SnapshotWorkStatus[];
   /**
-   * `low`: a leader takes only small proposals. `none`: the node takes no entries and does not
-   * lead, but still votes (rule F6).
+   * The free space level (rule F6). With `low`, a leader accepts only small proposals. With `none`,
+   * the node accepts no entries and does not lead, but still votes.
    */
   readonly diskRoom: DiskRoom;
-  /** The members of the cluster; empty until it is formed. */
+  /** The members of the cluster. Empty until the cluster is formed. */
   readonly members: readonly MemberStatus[];
   /** The other nodes, as this node sees them. */
   readonly peers: readonly PeerStatus[];
   /**
-   * What keeps the cluster from being formed, or this node from taking, storing or serving
-   * snapshots, in sentences.
+   * Messages that explain why the cluster cannot be formed, or why this node cannot take, store or
+   * serve snapshots.
    */
   readonly problems: readonly string[];
-  /** Number of messages that this node ignored, by reason. */
+  /** The number of messages that this node has ignored, by reason. */
   readonly dropped: Readonly<Record<string, number>>;
-  /** Why the node stopped by itself. */
+  /** The error that stopped the node, if any. */
   readonly lastFault: string | undefined;
-  /** Formats of entries that this node reads. */
+  /** The entry formats that this node can read. */
   readonly formats?: readonly number[] | undefined;
-  /** For metrics: `tsoracle/monitoring` explains them. */
+  /** The raw values behind the metrics of `tsoracle/monitoring`. */
   readonly readings?: LogReadings | undefined;
 }
 
+/** A member of the cluster, as listed in `NodeStatus`. */
 export interface MemberStatus extends Member {
-  /** HOST:PORT where clients reach it. Absent until its process has said so (`endpoint`). */
+  /** The HOST:PORT at which clients reach the member, once it has advertised an `endpoint`. */
   readonly endpoint?: string | undefined;
 }
 
-/** Work on one snapshot. */
+/** The progress of one snapshot operation. */
 export interface SnapshotWorkStatus {
-  /** `receiving` and `sending`: a transfer from or to `peer`. */
+  /** `receiving` and `sending` are transfers from and to `peer`. */
   readonly type: "taking" | "restoring" | "receiving" | "sending";
   readonly peer: NodeId | undefined;
   /** The snapshot holds the state after the entry at this slot. */
   readonly slot: Slot;
-  /** Bytes done so far. */
+  /** The number of bytes processed so far. */
   readonly bytes: number;
-  /** Size of the snapshot in bytes; absent while it is being taken. */
+  /** The size of the snapshot in bytes, or undefined while it is being taken. */
   readonly of: number | undefined;
   readonly percent: number | undefined;
 }
@@ -96,24 +97,27 @@ export interface SnapshotWorkStatus {
 export interface PeerStatus {
   readonly node: NodeId;
   readonly address: string;
-  /** Whether this node can send to it. */
+  /** Whether this node can send messages to the peer. */
   readonly connected: boolean;
   /**
-   * How many entries the peer is behind: the difference between what this node knows to be decided
-   * and what the peer knew in its latest heartbeat reply. Absent until the first reply.
+   * The number of entries by which the peer is behind: the difference between this node's
+   * `decidedThrough` and the one in the peer's latest heartbeat reply. Undefined until the first
+   * reply.
    */
   readonly lag: number | undefined;
-  /** Bytes that wait to be sent to it. */
+  /** The number of bytes queued for the peer. */
   readonly queuedBytes: number;
-  /** Messages to it that were dropped, because a buffer was full or there was no connection. */
+  /**
+   * The number of messages to the peer dropped because of a full buffer or a missing connection.
+   */
   readonly dropped: number;
   /**
-   * Channels of this node that the peer's state machine does not have. Nothing is proposed on them.
+   * The channels of this node that the peer's state machine lacks. Proposals on them are refused.
    */
   readonly lacking: readonly string[];
-  /** Formats of entries that it reads. Absent until its process has said so. */
+  /** The entry formats that the peer can read. Undefined until it has reported them. */
   readonly formats?: readonly number[] | undefined;
-  /** Why it is not connected, in a sentence. */
+  /** A message that explains why the peer is not connected. */
   readonly problem: string | undefined;
 }
 
@@ -123,14 +127,14 @@ interface StatusParts {
   readonly runtime: Runtime | undefined;
   readonly snapshots: SnapshotStore | undefined;
   readonly channels: MemberChannels;
-  /** What keeps the node from a cluster. */
+  /** Messages that explain why the node is not in a cluster yet. */
   readonly problems: readonly string[];
   readonly leadership: Leadership;
   readonly isStopping: boolean;
   readonly fault: unknown;
 }
 
-/** All work on snapshots that is in progress. */
+/** Lists all snapshot operations in progress. */
 export function snapshotWork(
   snapshots: SnapshotStore | undefined,
   runtime: Runtime | undefined,

@@ -1,7 +1,7 @@
 /**
- * The data directory of a node: a file that names its storage engine, the log and the snapshots.
- * The engine's name is written first and never changes, so no other engine opens the directory, and
- * a directory in use is never taken for an empty one.
+ * The data directory of a node contains the log, the snapshots, and a file that identifies the
+ * storage engine. That file is written first and never changes, so no other engine opens the
+ * directory, and a directory in use is never mistaken for an empty one.
  */
 import { randomBytes } from "node:crypto";
 import { join } from "node:path";
@@ -11,26 +11,27 @@ import { type Disk, isErrno, LOCK_NAME, listIfExists } from "../../disk/disk.ts"
 import { adviseOnForeignFiles } from "../../disk/foreign-files.ts";
 import type { StorageEngine } from "./log-storage.ts";
 
-/** Version of the files in a data directory. */
+/** The format version of the files in a data directory. */
 export const STORAGE_FORMAT = 1;
 
 export const ENGINE = "ENGINE";
 /**
- * Names of that file while it is written. Each process uses one of its own, so that two that start
- * at once do not touch each other's file; older builds used `ENGINE.tmp`. A crash may leave one.
+ * Temporary names of the `ENGINE` file while it is written. Each process uses a unique name, so
+ * that two that start concurrently do not interfere; older builds used `ENGINE.tmp`. A crash may
+ * leave such a file behind.
  */
 const UNFINISHED = /^ENGINE\.([0-9a-f]{16}\.)?tmp$/;
 /**
- * In a directory that another command makes, from its beginning until it has an engine: see
+ * Marks a directory that an offline command is creating, until it has an `ENGINE` file. See
  * `new-directory.ts`.
  */
 export const INCOMPLETE = "INCOMPLETE";
-/** The engine's file while what the directory holds is replaced: see `replaced-directory.ts`. */
+/** Names of the `ENGINE` file while the contents are replaced. See `replaced-directory.ts`. */
 export const SEALED = "ENGINE.sealed";
 export const MOVED = "ENGINE.moved";
 const LINE = /^tsoracle log, engine ([a-z0-9-]{1,40}), format (\d{1,9})\n$/;
 
-/** The database of RocksDB, in `LogDirectory.log`. */
+/** The name of the RocksDB database inside `LogDirectory.log`. */
 export const DATABASE = "db";
 
 export interface LogDirectory {
@@ -60,7 +61,7 @@ export async function prepareDirectory(
   return partsOf(directory);
 }
 
-/** Names the engine, durably: a node can be started on the directory from then on. */
+/** Durably writes the `ENGINE` file, after which a node can be started on the directory. */
 export async function writeEngine(
   disk: Disk,
   directory: string,
@@ -76,11 +77,11 @@ export async function writeEngine(
       await file.close();
     }
     await disk.link(unfinished, join(directory, ENGINE)).catch((error: unknown) => {
-      // Another process has created it just now: the lock that is taken next decides between them.
+      // Another process has just created the file. The lock taken next admits only one of them.
       if (!isErrno(error, "EEXIST")) throw error;
     });
   } finally {
-    await disk.remove(unfinished).catch(() => undefined); // it does no harm
+    await disk.remove(unfinished).catch(() => undefined); // a leftover file is harmless
   }
   await disk.syncDirectory(directory);
 }
@@ -106,20 +107,24 @@ export async function findDirectory(
     const [other] = foreign;
     if (other === undefined) return undefined;
     throw wrong(
-      `${join(directory, other)} is not a file of a node: ${adviseOnForeignFiles(foreign, false)}`,
+      `${join(directory, other)} does not belong in a node's data directory: ${adviseOnForeignFiles(foreign, false)}`,
     );
   }
   const { keptBy, format } = await readEngine(disk, directory);
   if (keptBy !== engine)
-    throw wrong(`${directory} is kept by the engine ${keptBy}, and this node is to use ${engine}`);
+    throw wrong(
+      `${directory} was created by the ${keptBy} engine, but this node is configured to use ${engine}`,
+    );
   if (format !== STORAGE_FORMAT)
-    throw wrong(`${directory} has format ${format}, and this release reads ${STORAGE_FORMAT}`);
+    throw wrong(
+      `${directory} has format ${format}, but this release reads format ${STORAGE_FORMAT}`,
+    );
   return partsOf(directory);
 }
 
 /**
- * A command that was cut off may have left a directory on which no node can be started yet.
- * @throws OracleError TSO_WRONG_FORMAT that says how to go on
+ * Checks that an interrupted command has not left the directory in an unusable state.
+ * @throws OracleError TSO_WRONG_FORMAT with instructions on how to continue
  */
 export async function checkFinished(disk: Disk, directory: string): Promise<void> {
   const names = await listIfExists(disk, directory);
@@ -133,13 +138,13 @@ function refuseUnfinished(directory: string, names: readonly string[]): void {
     );
   if (names.includes(INCOMPLETE))
     throw wrong(
-      `${directory} is not complete: run the command again that was to make it (${join(directory, INCOMPLETE)} names it)`,
+      `${directory} is not complete: rerun the command that was creating it (see ${join(directory, INCOMPLETE)})`,
     );
 }
 
 /**
- * The engine that keeps the directory of a node, as the file names it.
- * @throws OracleError TSO_WRONG_FORMAT if it names none.
+ * Reads the engine name and the format version from the `ENGINE` file.
+ * @throws OracleError TSO_WRONG_FORMAT if the file does not identify an engine.
  */
 export async function readEngine(
   disk: Disk,
@@ -149,7 +154,7 @@ export async function readEngine(
   const [, keptBy, format] = LINE.exec(line) ?? [];
   if (keptBy === undefined)
     throw wrong(
-      `${join(directory, ENGINE)} does not name an engine: it reads ${JSON.stringify(line.slice(0, 80))}`,
+      `${join(directory, ENGINE)} does not identify a storage engine: it contains ${JSON.stringify(line.slice(0, 80))}`,
     );
   return { keptBy, format: Number(format) };
 }

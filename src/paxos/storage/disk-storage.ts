@@ -1,4 +1,4 @@
-/** What the engines that write to disk have in common. */
+/** Code shared by the storage engines that write to disk. */
 import { kindOf } from "../../base/encoding/bytes.ts";
 import { invalidOption } from "../../base/errors.ts";
 import type { NodeId } from "../../base/ids.ts";
@@ -15,7 +15,7 @@ import type { NewAddresses } from "./new-addresses.ts";
 import { assertCanFollow, type NodeState } from "./node-state.ts";
 import type { SnapshotFiles } from "./snapshot-files.ts";
 
-/** What an engine has found in a directory that it has opened. */
+/** The contents that an engine found when it opened a directory. */
 export interface OpenedDirectory {
   readonly state: NodeState;
   readonly newAddresses: NewAddresses | undefined;
@@ -31,13 +31,13 @@ export abstract class DiskStorage {
   readonly newAddresses: NewAddresses | undefined;
   readonly lineage: Lineage;
   readonly repairs: readonly string[];
-  /** As it was last written. The engine replaces it after each write. */
+  /** The most recently written state. The engine replaces it after each write. */
   protected state: NodeState;
   protected readonly snapshotFiles: SnapshotFiles;
-  /** Until the replica takes it. */
+  /** Held until `recovered()` passes it to the replica. */
   #recovered: Recovered | undefined;
 
-  /** @param log what opening the storage found; absent if the disk belongs to no cluster. */
+  /** @param log the log found when the storage was opened; undefined if the disk has no cluster. */
   constructor(
     storageId: string,
     opened: OpenedDirectory,

@@ -1,6 +1,6 @@
 /**
- * An index in memory of where entries are on disk. It has one item for each run of adjacent
- * records, so it stays small for a long log.
+ * An in-memory index of the positions of entries on disk. It has one item for each run of adjacent
+ * records, so it stays small even for a long log.
  */
 import { type Slot, slot } from "../../base/ids.ts";
 import { invariant } from "../../base/invariant.ts";
@@ -13,15 +13,15 @@ export interface Extent {
   readonly first: Slot;
   readonly last: Slot;
   readonly segment: number;
-  /** Position of the first record in the segment's file. */
+  /** The offset of the first record in the segment file. */
   readonly at: number;
-  /** Total length of the records. */
+  /** The total length of the records. */
   readonly bytes: number;
 }
 
 /**
- * A longer run becomes several extents, so that reading one entry does not read megabytes of other
- * entries.
+ * Longer runs are split into several extents, so that reading one entry does not read megabytes of
+ * other entries.
  */
 const EXTENT_BYTES = 64 * 1024;
 
@@ -36,8 +36,8 @@ export class Extents {
   }
 
   /**
-   * Records where the operations of a frame were written. An append of slots that are in the index
-   * already replaces them: the frame was written again, to another segment.
+   * Records where the operations of a frame were written. An append of slots that are already in
+   * the index replaces them, because the frame has been rewritten to another segment.
    */
   add(ops: readonly PersistOp[], addresses: readonly OpAddress[]): void {
     for (const [index, op] of ops.entries()) {
@@ -86,7 +86,7 @@ export class Extents {
       newest = this.#newest
     ) {
       this.#list.pop();
-      // Its bytes still include the truncated records; readers stop at `last`.
+      // `bytes` still includes the truncated records, but readers stop at `last`.
       if (newest.first < from) this.#list.push({ ...newest, last: slot(from - 1) });
     }
   }

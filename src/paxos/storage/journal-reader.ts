@@ -1,4 +1,4 @@
-/** Reads a node's log from its journal: all frames at the start, and single entries later. */
+/** Reads a node's log from its journal: all frames at startup, and individual entries later. */
 
 import { join } from "node:path";
 import { type Codec, createCodec } from "../../base/encoding/shape.ts";
@@ -14,9 +14,9 @@ import { LogReplay } from "./log-replay.ts";
 import type { EntryRange } from "./log-storage.ts";
 import { type NodeState, nodeStateShape } from "./node-state.ts";
 
-/** Advice for the operator, at the end of every error about a damaged directory. */
+/** Advice for the operator, appended to every error about a damaged directory. */
 export const WAY_OUT =
-  "Keep this node stopped: what is left, and every older copy of the directory, may lack votes that its peers have counted (docs/internals/storage.md)";
+  "Keep this node stopped: the remaining data, and any older copy of the directory, may lack votes that its peers have counted (docs/operations/recovery.md)";
 
 export const stateCodec: Codec<NodeState> = createCodec(
   "the state of a node of the log",
@@ -24,7 +24,7 @@ export const stateCodec: Codec<NodeState> = createCodec(
   nodeStateShape,
 );
 
-/** Checks the frames of a journal while they are read, and collects what they hold. */
+/** Validates the frames of a journal as they are read, and collects their contents. */
 export class JournalReader {
   readonly replay = new LogReplay();
   #state: NodeState | undefined;
@@ -50,15 +50,18 @@ export class JournalReader {
   }
 }
 
-/** Where the entries of a log are. */
+/** The location of a log's entries on disk. */
 export interface EntryFiles {
   readonly disk: Disk;
-  /** Of the journal. */
+  /** The journal's directory. */
   readonly directory: string;
   readonly extents: Extents;
 }
 
-/** As `LogStorage.read`. `last`: the last entry of the log; undefined if there is none. */
+/**
+ * Implements `LogStorage.read`.
+ * @param last the last slot of the log, or undefined if there is no log.
+ */
 export async function readEntries(
   { disk, directory, extents }: EntryFiles,
   { after, through, maxBytes }: EntryRange,
@@ -79,7 +82,7 @@ export async function readEntries(
       if (entry.slot !== next || (previous !== undefined && !continues(previous.chain, entry)))
         throw new OracleError(
           "TSO_STORAGE",
-          `${directory}: entry ${entry.slot} stands where entry ${next} belongs`,
+          `${directory}: found entry ${entry.slot} where entry ${next} was expected`,
         );
       bytes += entry.record.length;
       if (bytes > maxBytes && entries.length > 0) return entries;
@@ -90,14 +93,12 @@ export async function readEntries(
   return entries;
 }
 
-// Reads entries from the journal's segment files.
-
-/** Bytes that are read at once, if the extent is smaller. */
+/** The minimum size of one read, in bytes. */
 const READ_AHEAD_BYTES = 256 * 1024;
 
 /**
- * Keeps the last bytes that it read, because callers mostly read consecutive entries, which are
- * next to each other on disk.
+ * Reads entries from the journal's segment files. It caches the most recent read, because callers
+ * mostly read consecutive entries, which are adjacent on disk.
  */
 export class ReadWindow {
   readonly #disk: Disk;
@@ -107,7 +108,7 @@ export class ReadWindow {
   #at = 0;
   #bytes: Uint8Array = new Uint8Array(0);
 
-  /** @param directory of the journal. */
+  /** @param directory the journal's directory. */
   constructor(disk: Disk, directory: string) {
     this.#disk = disk;
     this.#directory = directory;

@@ -1,7 +1,7 @@
 /**
- * What a data directory knows about recoveries (rule M10), in two text files that earlier releases
- * ignore. `PREDECESSORS` names the clusters that this node's cluster was recovered from.
- * `SUPERSEDED` marks a node whose cluster was replaced by a recovered one, and keeps it from
+ * The recovery history of a data directory (rule M10), stored in two text files that earlier
+ * releases ignore. `PREDECESSORS` lists the clusters that this node's cluster was recovered from.
+ * `SUPERSEDED` marks a node whose cluster was replaced by a recovered one, and prevents it from
  * starting.
  */
 
@@ -13,18 +13,21 @@ import { type Disk, isErrno, listIfExists } from "../../disk/disk.ts";
 const PREDECESSORS = "PREDECESSORS";
 const SUPERSEDED = "SUPERSEDED";
 /**
- * Lines are only appended, and each names both clusters. So a torn line, or one that an interrupted
- * recovery has left, has no effect.
+ * Lines are only appended, and each contains both cluster ids. A torn line, or a line left by an
+ * interrupted recovery, therefore has no effect.
  */
 const LINE = /cluster ([0-9a-f]{32}) succeeds cluster ([0-9a-f]{32})\n/g;
 
-/** The caller holds the lock of the directory, and calls one writing method at a time. */
+/**
+ * The recovery history of a data directory. The caller must hold the directory lock and must not
+ * run two writes concurrently.
+ */
 export interface Lineage {
-  /** The clusters that this one was recovered from when the files were read, the latest first. */
+  /** Returns the clusters that `clusterId` was recovered from, latest first, as of opening. */
   predecessorsOf(clusterId: string): readonly string[];
-  /** Durable when it returns. */
+  /** Records predecessors of `clusterId`. They are durable when the promise resolves. */
   addPredecessors(clusterId: string, predecessors: readonly string[]): Promise<void>;
-  /** Keeps the directory from being opened again. @returns the path of the marker */
+  /** Prevents the directory from being opened again. @returns the path of the marker file */
   markSuperseded(reason: string): Promise<string>;
 }
 
@@ -46,7 +49,7 @@ export async function readLineage(disk: Disk, directory: string): Promise<Lineag
   };
 }
 
-/** The marker of a directory, with what it means for an operator; undefined if it has none. */
+/** Returns the path of the `SUPERSEDED` marker and a message for the operator, if it exists. */
 export async function findSuperseded(
   disk: Disk,
   directory: string,
@@ -54,7 +57,7 @@ export async function findSuperseded(
   if (!(await listIfExists(disk, directory)).includes(SUPERSEDED)) return undefined;
   const path = join(directory, SUPERSEDED);
   const text = new TextDecoder().decode(await disk.read(path));
-  // A crash may have left the file without its text.
+  // A crash may have left the file empty or incomplete.
   const reason =
     /^([ -~]{1,1000})\n/.exec(text)?.[1] ?? "a recovered cluster has replaced this one";
   return { path, detail: supersededText(reason, path) };
@@ -66,13 +69,13 @@ export async function refuseSuperseded(disk: Disk, directory: string): Promise<v
   if (marker !== undefined) throw invalidOption(marker.detail);
 }
 
-/** @param path of the marker; undefined if none could be written */
+/** @param path the path of the marker, or undefined if it could not be written */
 export function supersededText(reason: string, path: string | undefined): string {
   const guard =
     path === undefined
-      ? "No marker could be stored, so make sure that it is not started again"
-      : `The file ${path} keeps the node from starting`;
-  return `${reason}. This node must never serve again: it would repeat numbers of the new cluster. ${guard}. Stop the other old nodes too. Keep the data until you have compared it with the new cluster (\`tsoracle export\`): it may hold numbers that the recovery did not know. To reuse this machine, move the directory aside and join the new cluster (docs/operations/membership.md)`;
+      ? "No marker file could be written, so make sure that the node is not started again"
+      : `The file ${path} prevents the node from starting`;
+  return `${reason}. This node must never serve again: it would repeat numbers that the new cluster issues. ${guard}. Stop the other old nodes too. Keep the data until you have compared it with the new cluster (\`tsoracle export\`): it may contain numbers that the recovery missed. To reuse this machine, move the directory aside and join the new cluster (docs/operations/recovery.md)`;
 }
 
 async function append(disk: Disk, directory: string, name: string, text: string): Promise<void> {

@@ -1,13 +1,13 @@
 /**
- * The bytes of a batch's operations in a frame of the journal, little-endian:
+ * The encoding of a batch's operations in a journal frame, little-endian:
  *
  * - truncate: `1 u8 | 0 x 7 | from u64 | last u64`
  * - append: `2 u8 | 0 x 3 | count u32 | records`
  * - install, which begins the log after a snapshot: `3 u8 | keepTail u8 | prio u16 | node u32 |
  *   slot u64 | round u64 | chain u32`
  *
- * Compaction is no operation: the image in each frame says after which slot the log begins. Records
- * have the same bytes as on the wire, and each can be read from the disk separately.
+ * Compaction needs no operation, because the image in each frame records where the log begins.
+ * Records are encoded as on the wire, and each can be read from the disk separately.
  */
 import { OracleError } from "../../base/errors.ts";
 import { type NodeId, slot } from "../../base/ids.ts";
@@ -22,7 +22,7 @@ const INSTALL = 3;
 const TRUNCATE_BYTES = 24;
 const INSTALL_BYTES = 28;
 
-/** Offset of the first record in an append. */
+/** The offset of the first record in an append. */
 const RECORDS_AT = 8;
 
 export function encodeOp(op: PersistOp): Uint8Array {
@@ -96,18 +96,18 @@ export function decodeOp(bytes: Uint8Array): PersistOp {
     };
   }
   if (bytes[0] !== APPEND || bytes.length < RECORDS_AT)
-    throw new OracleError("TSO_WRONG_FORMAT", "not an operation of the log");
+    throw new OracleError("TSO_WRONG_FORMAT", "unknown or malformed log operation");
   const count = view.getUint32(4, true);
   const entries = decodeRecords(bytes, RECORDS_AT);
   if (entries.length !== count)
     throw new OracleError(
       "TSO_WRONG_FORMAT",
-      `an append has ${entries.length} records, and should have ${count}`,
+      `an append operation has ${entries.length} records, but its header specifies ${count}`,
     );
   return { type: "append", entries };
 }
 
-/** Where an operation's first record is on disk; meaningful only for an append. */
+/** The position of an operation's first record on disk. It is meaningful only for an append. */
 export interface OpAddress {
   readonly segment: number;
   readonly recordsAt: number;
@@ -145,6 +145,6 @@ function wholeAt(view: DataView, at: number): number {
   if (Number.isSafeInteger(value)) return value;
   throw new OracleError(
     "TSO_WRONG_FORMAT",
-    `an operation of the log has ${value} at byte ${at}, above 2^53-1`,
+    `a log operation has the value ${value} at byte ${at}, above the limit of 2^53-1`,
   );
 }

@@ -1,7 +1,7 @@
 /**
- * Rebuilds a log from the frames of its journal: finds where every entry is, and checks that
- * entries and images are consistent. An inconsistency is damage, or a bug of the process that wrote
- * it; either way this node must not vote with the log.
+ * Rebuilds a log from the frames of its journal: locates every entry, and checks that entries and
+ * images are consistent. An inconsistency means damage or a bug in the process that wrote the log.
+ * In either case, this node must not vote with it.
  */
 import { OracleError } from "../../base/errors.ts";
 import { type Slot, slot } from "../../base/ids.ts";
@@ -31,20 +31,20 @@ export class LogReplay {
   #runs: OriginRun[] = [];
   /** The entries from `decidedThrough` on. */
   #tail: Entry[] = [];
-  /** Absent until the first frame is read, or the log begins. */
+  /** Undefined until `begin` is called or the first frame is read. */
   #end: End | undefined;
   /** The last two configuration entries. */
   #configurations: Entry[] = [];
 
-  /** To be called before the first frame that the journal ever had. */
+  /** Call this before `frame` if the journal still has its very first frame. */
   begin(): void {
     this.#isComplete = true;
     this.#end = { slot: slot(0), origin: BALLOT_ZERO, chain: 0 };
   }
 
   /**
-   * @throws OracleError TSO_STORAGE, naming the inconsistent entries; TSO_WRONG_FORMAT for an
-   * operation that cannot be decoded.
+   * @throws OracleError TSO_STORAGE if entries are inconsistent; TSO_WRONG_FORMAT if an operation
+   * cannot be decoded.
    */
   frame(image: Image, ops: readonly Uint8Array[], address: FrameAddress): void {
     const decoded = ops.map(decodeOp);
@@ -63,7 +63,7 @@ export class LogReplay {
     this.#tail.splice(0, firstKept < 0 ? this.#tail.length : firstKept);
   }
 
-  /** To be called when the newest frame was written again, at this address. */
+  /** Updates the index after the newest frame has been rewritten at `address`. */
   move(ops: readonly Uint8Array[], address: FrameAddress): void {
     this.extents.add(ops.map(decodeOp), addressesOf(ops, address));
     if (this.image !== undefined) this.extents.compactThrough(this.image.compactedThrough);
@@ -76,10 +76,12 @@ export class LogReplay {
   finish(image: Image): { readonly runs: readonly OriginRun[]; readonly tail: readonly Entry[] } {
     const first = slot(image.compactedThrough + 1);
     if (image.last >= first && this.extents.find(first) === undefined)
-      throw inconsistent(`entry ${first}, the first after the compacted ones, is missing`);
+      throw inconsistent(
+        `entry ${first}, the first entry after the compacted part of the log, is missing`,
+      );
     const begins = this.#tail[0]?.slot ?? image.last + 1;
     if (begins > Math.max(image.decidedThrough, first))
-      throw inconsistent(`entry ${image.decidedThrough}, which is decided, is missing`);
+      throw inconsistent(`decided entry ${image.decidedThrough} is missing`);
     const run = this.#runs.findLastIndex(({ from }) => from <= first);
     return { runs: this.#runs.slice(Math.max(0, run)), tail: this.#tail.map(ownedEntry) };
   }
@@ -91,10 +93,10 @@ export class LogReplay {
         throw inconsistent(`entry ${entry.slot} follows entry ${end.slot}`);
       if (!continues(end.chain, entry))
         throw inconsistent(
-          `entry ${entry.slot} does not continue the chain of the entry before it`,
+          `entry ${entry.slot} does not continue the checksum chain of the previous entry`,
         );
       if (compareBallots(entry.origin, end.origin) < 0)
-        throw inconsistent(`entry ${entry.slot} has an older origin than the entry before it`);
+        throw inconsistent(`entry ${entry.slot} has an older origin than the previous entry`);
     }
     if (!sameBallot(this.#runs.at(-1)?.origin, entry.origin))
       this.#runs.push({ from: entry.slot, origin: entry.origin });
@@ -107,10 +109,10 @@ export class LogReplay {
   #truncate(from: Slot, last: Slot): void {
     if (this.#end !== undefined && this.#end.slot !== last)
       throw inconsistent(
-        `entry ${last} is truncated as the last one, but the log ends at entry ${this.#end.slot}`,
+        `a truncation expects the log to end at entry ${last}, but it ends at entry ${this.#end.slot}`,
       );
     if (this.image !== undefined && from <= this.image.decidedThrough)
-      throw inconsistent(`entry ${from} is decided, but is truncated`);
+      throw inconsistent(`a truncation removes decided entry ${from}`);
     while ((this.#tail.at(-1)?.slot ?? 0) >= from) this.#tail.pop();
     while ((this.#runs.at(-1)?.from ?? 0) >= from) this.#runs.pop();
     this.#configurations = this.#configurations.filter((entry) => entry.slot < from);
@@ -119,15 +121,15 @@ export class LogReplay {
   }
 
   /**
-   * S2. The log begins after a snapshot. Later entries stay only if they follow the very entry that
-   * the snapshot ends with.
+   * S2. Restarts the log after a snapshot. Later entries are kept only if the log contains exactly
+   * the entry that the snapshot ends with.
    */
   #install(point: LogPoint, keepTail: boolean): void {
     if (this.image !== undefined && point.slot <= this.image.decidedThrough)
       throw inconsistent(`a snapshot that ends at entry ${point.slot} replaces decided entries`);
     if (keepTail) {
       const kept = this.#tail.find((entry) => entry.slot === point.slot);
-      // Its segment may be deleted by now.
+      // The segment that held the entry may have been deleted since.
       const wasDeleted =
         !this.#isComplete && (this.#tail[0]?.slot ?? Number.POSITIVE_INFINITY) > point.slot;
       if (
@@ -136,7 +138,7 @@ export class LogReplay {
           : kept.chain !== point.chain || !sameBallot(kept.origin, point.origin)
       )
         throw inconsistent(
-          `a snapshot keeps the entries after ${point.slot}, but ends with another entry ${point.slot} than the log`,
+          `a snapshot keeps the entries after ${point.slot}, but its entry ${point.slot} differs from the log's`,
         );
       this.#configurations = this.#configurations.filter((entry) => entry.slot > point.slot);
       return;
@@ -150,14 +152,14 @@ export class LogReplay {
   /** Checks that an image describes the entries that were read. */
   #check(image: Image, end: End): void {
     if (end.slot !== image.last)
-      throw inconsistent(`the log ends at entry ${end.slot}, and the image says ${image.last}`);
+      throw inconsistent(`the log ends at entry ${end.slot}, but the image records ${image.last}`);
     if (!sameBallot(end.origin, image.lastOrigin))
-      throw inconsistent(`entry ${end.slot} has another origin than the image says`);
+      throw inconsistent(`the origin of entry ${end.slot} does not match the image`);
     if (end.chain !== image.lastChain)
-      throw inconsistent(`entry ${end.slot} has another chain than the image says`);
+      throw inconsistent(`the checksum chain of entry ${end.slot} does not match the image`);
     if (image.decidedThrough > image.last)
       throw inconsistent(
-        `entry ${image.decidedThrough} is decided, and the log ends at ${image.last}`,
+        `entry ${image.decidedThrough} is decided, but the log ends at ${image.last}`,
       );
     const undecided = this.#configurations.find((entry) => entry.slot > image.decidedThrough);
     if (undecided !== undefined && undecided.slot < image.last)
@@ -169,12 +171,12 @@ export class LogReplay {
     const { version } = configurationCodec.decode(decided.payload);
     if (version !== image.configuration.version)
       throw inconsistent(
-        `the image has configuration ${image.configuration.version}, and entry ${decided.slot} is configuration ${version}`,
+        `the image has configuration ${image.configuration.version}, but entry ${decided.slot} is configuration ${version}`,
       );
   }
 }
 
-/** A copy, so that the entry does not keep the whole segment in memory. */
+/** Copies an entry, so that it does not keep the whole segment in memory. */
 function ownedEntry(entry: Entry): Entry {
   return decodeEntry(new Uint8Array(entry.record));
 }

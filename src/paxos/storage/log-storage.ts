@@ -1,7 +1,7 @@
 /**
- * What a node needs from a storage engine. The node calls one writing method at a time; reads may
- * run at the same time as any other call. If a write fails, the node stops, because it cannot know
- * what is on disk any more.
+ * The interface between a node and its storage engine. The node runs at most one write at a time,
+ * but reads may run concurrently with any other call. If a write fails, the node stops, because the
+ * state of the disk is then unknown.
  */
 import type { NodeId, Slot } from "../../base/ids.ts";
 import type { Configuration } from "../core/model/configuration.ts";
@@ -18,74 +18,85 @@ export type { SnapshotMeta } from "../core/model/snapshot.ts";
 /** The durable state of one node: its identity, its log and its snapshots. */
 export interface LogStorage {
   readonly engine: StorageEngine;
-  /** The node that this disk belongs to. 0 until the cluster that it joins has given it an id. */
+  /**
+   * The id of the node that owns this disk. For a joining node, it is 0 until the cluster assigns
+   * one.
+   */
   readonly node: NodeId;
   /**
-   * Identifies this disk: 128 random bits in hex, drawn when the directory was created. So a node
-   * whose directory was lost comes back with another id (rule I1).
+   * Identifies this disk: 128 random bits in hex, generated when the directory was created. A node
+   * whose directory was lost therefore returns with a different storage id (rule I1).
    */
   readonly storageId: string;
   /**
-   * How many processes have opened this disk, this one included; durable once the storage is open.
+   * The number of times this disk has been opened, including this time. The value is durable once
+   * the storage is open.
    */
   readonly boot: number;
   /** The cluster that this disk belongs to, or is pledged to (rule I7). */
   readonly founding: Founding;
-  /** The newest decided configuration on this disk. Absent while it belongs to no cluster. */
+  /**
+   * The newest decided configuration on this disk. Undefined until the disk belongs to a cluster.
+   */
   readonly configuration?: Configuration | undefined;
-  /** Addresses that replace those of `configuration`: see `new-addresses.ts`. */
+  /** Addresses from `tsoracle set-addresses`, which override those in `configuration`. */
   readonly newAddresses?: NewAddresses | undefined;
-  /** Without it, a node that a recovered cluster has stopped can be started again (rule M10). */
+  /**
+   * The recovery history (rule M10). If an engine omits it, nothing prevents restarting a node that
+   * stopped because a recovered cluster replaced its own.
+   */
   readonly lineage?: Lineage | undefined;
   /**
-   * What was repaired when the storage was opened, and which other processes its lock may not keep
-   * out, in sentences. No acknowledged write was lost.
+   * Messages that describe the repairs made when the storage was opened, and any other processes
+   * that its lock may fail to exclude. Repairs never lose an acknowledged write.
    */
   readonly repairs: readonly string[];
 
   /**
-   * What a replica starts from, on a disk that belongs to a cluster. Call it only once: it releases
-   * the entries that were read when the storage was opened.
+   * Returns the state that a replica starts from. The disk must belong to a cluster. Call this only
+   * once, because it releases the entries that were read when the storage was opened.
    */
   recovered(): Recovered;
   /**
-   * Records a pledge, or the cluster that this disk belongs to. Durable when it returns. A pledge
-   * is never exchanged for another, and a disk never leaves its cluster.
-   * @param node the id that a running cluster has given to this disk, which joins it (rule M8)
-   * @throws OracleError TSO_STORAGE. The write may be durable or not.
+   * Durably records a pledge, or the cluster that this disk belongs to. A pledge is never replaced
+   * by another, and a disk never leaves its cluster.
+   * @param node for a joining disk, the id that the running cluster has assigned to it (rule M8)
+   * @throws OracleError TSO_STORAGE. The write may or may not be durable.
    */
   found(founding: Founding, node?: NodeId): Promise<void>;
   /**
-   * Writes the batch's operations and its image: all of it or nothing, and durable when it returns.
-   * Entries up to and including `image.compactedThrough` may be deleted, now or later.
-   * @throws OracleError TSO_STORAGE. The batch may be durable or not.
+   * Writes the batch's operations and image atomically. The batch is durable when the promise
+   * resolves. Entries up to and including `image.compactedThrough` may be deleted, immediately or
+   * later.
+   * @throws OracleError TSO_STORAGE. The batch may or may not be durable.
    */
   write(batch: PersistBatch): Promise<void>;
   /**
    * Reads consecutive entries.
-   * @returns as many entries as fit into `maxBytes`, but at least one if there is one. Empty if the
-   * first one was compacted.
+   * @returns as many entries as fit into `maxBytes`, but at least one unless the range is empty.
+   * The result is empty if the first entry has been compacted.
    * @throws OracleError TSO_STORAGE if an entry is unreadable. The disk is not changed.
    */
   read(range: EntryRange): Promise<readonly Entry[]>;
 
-  /** Free space for the log in bytes, roughly; `Infinity` if nothing limits it. */
+  /** Returns the approximate free space for the log in bytes, or `Infinity` if it is unlimited. */
   freeBytes(): Promise<number>;
-  /** Space that a single write may take at once, however small it is, in bytes. */
+  /** The disk space that a single write may allocate, however small the write is, in bytes. */
   readonly reserveBytes: number;
 
-  /** The usable snapshots, oldest first. */
+  /** Returns the usable snapshots, oldest first. */
   snapshots(): readonly SnapshotMeta[];
   /**
-   * Begins a new snapshot. It exists once `finish` has returned. An unfinished one with the same id
-   * is deleted first.
+   * Starts writing a new snapshot, which exists once `finish` has returned. An unfinished snapshot
+   * with the same id is deleted first.
    * @param id 32 hex digits.
-   * @throws OracleError TSO_STORAGE, or TSO_INVALID_ARGUMENT if there is a snapshot with this id.
+   * @throws OracleError TSO_STORAGE, or TSO_INVALID_ARGUMENT if a snapshot with this id exists.
    */
   stageSnapshot(id: string): Promise<SnapshotSink>;
   /**
-   * Reads at most `length` bytes from `position` on; none at the end.
-   * @param into a buffer of at least this length, which may be used for the result.
+   * Reads at most `length` bytes, starting at `position`. The result is empty at the end of the
+   * snapshot.
+   * @param into a buffer of at least `length` bytes, which the engine may use for the result.
    * @throws OracleError TSO_STORAGE, or TSO_INVALID_ARGUMENT if there is no such snapshot.
    */
   readSnapshot(
@@ -97,17 +108,17 @@ export interface LogStorage {
   /** Deletes a snapshot, if it exists. */
   dropSnapshot(id: string): Promise<void>;
 
-  /** Releases the directory. Safe to call twice. The caller waits for its last write first. */
+  /** Releases the directory. Wait for the last write before calling it. Safe to call twice. */
   close(): Promise<void>;
 }
 
-/** The log of a stopped node, which cannot be started while this is used. */
+/** The log of a stopped node. The node cannot be started while this object is in use. */
 export interface StoppedLog
   extends Pick<LogStorage, "engine" | "node" | "storageId" | "boot" | "founding"> {
   readonly image: Image | undefined;
-  /** Those whose bytes are all right, oldest first. */
+  /** The intact snapshots, oldest first. */
   readonly snapshots: readonly SnapshotMeta[];
-  /** Why the other snapshots cannot be used, in sentences. */
+  /** Messages that explain why the other snapshots cannot be used. */
   readonly unusable: readonly string[];
   readonly read: LogStorage["read"];
   readonly readSnapshot: LogStorage["readSnapshot"];
@@ -120,22 +131,23 @@ export type StorageEngine = "wal" | "rocksdb" | "memory";
 export interface EntryRange {
   readonly after: Slot;
   readonly through: Slot;
-  /** A limit for the size of their records; the first entry may exceed it. */
+  /** The maximum total size of the records, in bytes. The first entry may exceed it. */
   readonly maxBytes: number;
 }
 
 /** Describes a snapshot that this node takes. The storage adds its id, size and checksum. */
 export type NewSnapshot = Omit<SnapshotMeta, "id" | "bytes" | "sha256">;
 
-/** Takes the bytes of one new snapshot. */
+/** Receives the bytes of one new snapshot. */
 export interface SnapshotSink {
-  /** Appends bytes. One call at a time. */
+  /** Appends bytes. Calls must not overlap. */
   write(chunk: Uint8Array): Promise<void>;
   /**
    * Makes the snapshot durable, and adds it to `LogStorage.snapshots()`.
-   * @param about for a snapshot from a peer, with the size and checksum that it must have.
-   * @throws OracleError TSO_WRONG_FORMAT if size or checksum do not match, and the bytes are
-   * deleted; TSO_STORAGE if the disk fails.
+   * @param about describes the snapshot. For a snapshot from a peer, it includes the expected size
+   * and checksum.
+   * @throws OracleError TSO_WRONG_FORMAT if the size or checksum does not match, in which case the
+   * bytes are deleted; TSO_STORAGE if the disk fails.
    */
   finish(about: SnapshotMeta | NewSnapshot): Promise<SnapshotMeta>;
   /** Deletes what was written. Safe to call twice; does nothing after `finish`. */

@@ -1,6 +1,6 @@
 /**
- * A storage engine in memory, for tests and experiments. Its data is in a `MemoryVolume`, which
- * stays after the storage is closed, so that a restart can be tested.
+ * An in-memory storage engine for tests and experiments. Its data lives in a `MemoryVolume`, which
+ * outlives the storage, so that restarts can be tested.
  */
 
 import { createHash, randomBytes } from "node:crypto";
@@ -21,7 +21,7 @@ import type { EntryRange, LogStorage, SnapshotMeta, SnapshotSink } from "./log-s
 import { type NodeIdOptions, nodeIdOn, resolveNodeId } from "./node-id.ts";
 import { assertCanFollow } from "./node-state.ts";
 
-/** Takes the place of a data directory: pass the same volume again to restart a node. */
+/** The in-memory equivalent of a data directory. Open the same volume again to restart a node. */
 export class MemoryVolume {
   /** @internal */
   readonly held: {
@@ -47,9 +47,9 @@ export class MemoryVolume {
 }
 
 /**
- * Opens a storage that keeps nothing after the process has ended.
- * @throws OracleError TSO_LOCKED if the volume is open already; TSO_WRONG_FORMAT if it belongs to
- * another node; TSO_INVALID_OPTION.
+ * Opens an in-memory storage. Its data is lost when the process exits.
+ * @throws OracleError TSO_LOCKED if the volume is already open; TSO_WRONG_FORMAT if it belongs to
+ * another node; TSO_INVALID_OPTION if an option is invalid.
  */
 export async function openMemory(
   options: NodeIdOptions & { readonly volume: MemoryVolume },
@@ -59,7 +59,7 @@ export async function openMemory(
   if (!(options.volume instanceof MemoryVolume))
     throw invalidOption(`volume is ${kindOf(options.volume)}, and must be a MemoryVolume`);
   const { held } = options.volume;
-  if (held.open) throw new OracleError("TSO_LOCKED", "the volume is open already");
+  if (held.open) throw new OracleError("TSO_LOCKED", "the volume is already open");
   held.node = nodeIdOn(held, wanted, "the volume");
   held.boot += 1;
   held.open = true;

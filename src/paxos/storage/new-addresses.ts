@@ -1,7 +1,8 @@
 /**
- * New addresses of a cluster's members, in a file beside `ENGINE`. The addresses of the members
- * stand in the log, in entries that all nodes compare, and cannot be changed there while no node
- * reaches another. The file is put over them until a newer configuration is decided.
+ * Stores new addresses for a cluster's members in a file next to `ENGINE`. Member addresses are
+ * normally stored in log entries, which must be identical on all nodes and cannot be changed while
+ * the nodes cannot reach each other. This file overrides them until a newer configuration is
+ * decided.
  */
 import { join } from "node:path";
 import { crc32 } from "node:zlib";
@@ -12,11 +13,12 @@ import { type Disk, isErrno, type ReplacingDisk } from "../../disk/disk.ts";
 import { listText } from "../forming/member-list.ts";
 import type { ListedNode } from "../forming/messages.ts";
 
+/** Member addresses set by `tsoracle set-addresses`, which override those in the log. */
 export interface NewAddresses {
   readonly clusterId: string;
-  /** The newest configuration whose members have these addresses. */
+  /** The version of the newest configuration to which these addresses apply. */
   readonly version: number;
-  /** All members of that configuration, ascending by id. */
+  /** All members of that configuration, sorted by id. */
   readonly list: readonly ListedNode[];
 }
 
@@ -29,8 +31,8 @@ const FIELDS = new RegExp(
 );
 
 /**
- * Reads the file; undefined if there is none.
- * @throws OracleError TSO_STORAGE if it is damaged, TSO_WRONG_FORMAT if it has another format.
+ * Reads the file, or returns undefined if it does not exist.
+ * @throws OracleError TSO_STORAGE if it is damaged; TSO_WRONG_FORMAT if it has another format.
  */
 export async function readNewAddresses(
   disk: Disk,
@@ -46,7 +48,7 @@ export async function readNewAddresses(
   if (sum === checksumOf(body) && Number(format) !== FORMAT)
     throw new OracleError(
       "TSO_WRONG_FORMAT",
-      `${path} has format ${format}, and this release reads ${FORMAT}: ${REMEDY}`,
+      `${path} has format ${format}, but this release reads format ${FORMAT}: ${REMEDY}`,
     );
   const [, clusterId, version, members] = FIELDS.exec(fields) ?? [];
   if (sum !== checksumOf(body) || clusterId === undefined || members === undefined)
@@ -55,8 +57,9 @@ export async function readNewAddresses(
 }
 
 /**
- * As `readNewAddresses`, for a disk of this cluster; `undefined`: of none.
- * @throws OracleError TSO_WRONG_FORMAT if the file is of another cluster.
+ * Like `readNewAddresses`, but also checks that the file belongs to the disk's cluster.
+ * @param clusterId undefined if the disk belongs to no cluster.
+ * @throws OracleError TSO_WRONG_FORMAT if the file belongs to another cluster.
  */
 export async function newAddressesIn(
   clusterId: string | undefined,
@@ -67,21 +70,18 @@ export async function newAddressesIn(
   if (found === undefined || found.clusterId === clusterId) return found;
   throw new OracleError(
     "TSO_WRONG_FORMAT",
-    `${join(directory, NAME)} is of cluster ${found.clusterId}, and this disk belongs to ${clusterId ?? "none"}: remove the file`,
+    `${join(directory, NAME)} belongs to cluster ${found.clusterId}, but this disk's cluster is ${clusterId ?? "none"}: remove the file`,
   );
 }
 
-/**
- * Replaces the file in one step: a crash leaves the old one or the new one. The caller holds the
- * lock of the directory.
- */
+/** Replaces the file atomically. The caller must hold the directory lock. */
 export async function writeNewAddresses(
   disk: ReplacingDisk,
   directory: string,
   { clusterId, version, list }: NewAddresses,
 ): Promise<void> {
   const path = join(directory, NAME);
-  const unfinished = `${path}.tmp`; // a crash may have left one
+  const unfinished = `${path}.tmp`; // a crash may have left this file behind
   await disk.remove(unfinished).catch((error: unknown) => {
     if (!isErrno(error, "ENOENT")) throw error;
   });
@@ -103,7 +103,7 @@ function checksumOf(body: string): string {
   return crc32(body).toString(16).padStart(8, "0");
 }
 
-/** Reads `ID=HOST:PORT`, as `listText` writes it. */
+/** Parses `ID=HOST:PORT`, as written by `listText`. */
 function memberOf(text: string): ListedNode {
   const at = text.indexOf("=");
   return { id: Number(text.slice(0, at)) as NodeId, address: text.slice(at + 1) };

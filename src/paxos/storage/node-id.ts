@@ -5,22 +5,22 @@ import { integerOption } from "../../base/options.ts";
 import { NO_NODE } from "../core/model/configuration.ts";
 import type { NodeState } from "./node-state.ts";
 
-/** The options of every storage engine that say whose directory it opens. */
+/** Options, common to all storage engines, that identify the node that owns the directory. */
 export interface NodeIdOptions {
   /**
    * The id of this node, from 1 to 4,294,967,294. A directory that belongs to another node is
-   * refused. Only a node that joins can go without: the cluster gives it an id.
+   * refused. Required unless `join` is true, in which case the cluster assigns an id.
    */
   readonly node?: number | undefined;
   /**
-   * This node may join a running cluster. Its directory then has the id that the cluster gave it,
-   * and `node` counts only if it founds one instead.
+   * Allows this node to join a running cluster. The directory then keeps the id that the cluster
+   * assigned, and `node` is used only if the node founds a cluster instead.
    * @defaultValue false
    */
   readonly join?: boolean | undefined;
 }
 
-/** What was asked for, checked. */
+/** The validated `NodeIdOptions`. */
 export interface WantedNode {
   readonly node: NodeId | undefined;
   readonly join: boolean;
@@ -34,9 +34,9 @@ export function resolveNodeId({ node, join = false }: NodeIdOptions): WantedNode
 }
 
 /**
- * The id under which a disk is opened.
- * @param found what is on the disk; absent for a new one
- * @param place for the error: what belongs to the other node
+ * Returns the node id under which a disk is opened.
+ * @param found the state on the disk, or undefined for a new disk
+ * @param place the name of the directory or volume, for the error message
  * @throws OracleError TSO_WRONG_FORMAT if the disk belongs to another node.
  */
 export function nodeIdOn(
@@ -50,6 +50,6 @@ export function nodeIdOn(
   if (join || found.node === wanted) return found.node;
   throw new OracleError(
     "TSO_WRONG_FORMAT",
-    `${place} belongs to node ${found.node}, and this is node ${wanted}: use the directory of this node`,
+    `${place} belongs to node ${found.node}, but this is node ${wanted}: use this node's own directory`,
   );
 }

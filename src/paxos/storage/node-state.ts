@@ -8,7 +8,8 @@ import { sameCharter } from "../forming/charter.ts";
 import { type Founding, foundingShape } from "../forming/founding.ts";
 
 /**
- * All durable state of a node except its entries: small, and written as a whole with every batch.
+ * All durable state of a node except its entries. It is small, and is written in full with every
+ * batch.
  */
 export interface NodeState {
   readonly node: NodeId;
@@ -30,7 +31,7 @@ export function clusterOf({ founding }: NodeState): string | undefined {
   return founding.type === "unformed" ? undefined : founding.charter.clusterId;
 }
 
-/** Checks that a disk may go on to `founding` (rule I7), and to the id `node` (rule M8). */
+/** Asserts that a disk may advance to `founding` (rule I7) and adopt the id `node` (rule M8). */
 export function assertCanFollow(
   { founding: before, node: known }: Pick<NodeState, "founding" | "node">,
   founding: Founding,

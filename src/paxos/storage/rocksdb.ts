@@ -1,9 +1,34 @@
 /**
- * A storage engine on RocksDB, for operators who know its tools. Each entry has a key of its own,
- * and so has the rest of the node's state; every write is one atomic, flushed batch. It passes the
- * same conformance suite as the journal, but detects less damage: if a record of RocksDB's own log
- * is unreadable, RocksDB silently drops it and everything after it, and this engine cannot tell
- * that those writes had been flushed (`docs/internals/storage.md`).
+ * An optional storage engine that keeps the log of a `PaxosNode` in RocksDB. It is intended for
+ * teams that already operate RocksDB and know its tools. Use `openRocksdb` in place of `openWal`,
+ * after installing the package `@nxtedition/rocksdb`.
+ *
+ * Each entry is stored under a separate key, and one more key holds the rest of the node's state.
+ * Every write is one atomic, flushed batch. The engine passes the same conformance suite as the
+ * default engine, but detects less damage: if a record in RocksDB's write-ahead log is unreadable,
+ * RocksDB silently drops it and everything after it, and this engine cannot detect that those
+ * writes had been flushed (`docs/internals/storage.md`).
+ *
+ * @example
+ * ```ts
+ * import { grpcTransport, OracleMachine, PaxosNode } from "tsoracle";
+ * import { openRocksdb } from "tsoracle/storage/rocksdb";
+ *
+ * const node = await PaxosNode.start({
+ *   storage: await openRocksdb({ directory: "./node-1", node: 1 }),
+ *   transport: grpcTransport({ listen: "127.0.0.1:7001" }),
+ *   machine: new OracleMachine(), // or your own StateMachine
+ *   peers: "1=127.0.0.1:7001",
+ *   init: true, // allow a new cluster of one node
+ * });
+ * for await (const { role } of node.leadership()) {
+ *   if (role === "leader") break;
+ * }
+ * console.log(`node ${node.node} leads, using ${node.status().engine}`);
+ * await node.close();
+ * ```
+ *
+ * @module tsoracle/storage/rocksdb
  */
 
 import { randomBytes } from "node:crypto";
@@ -43,19 +68,23 @@ export type { NodeIdOptions } from "./node-id.ts";
 
 /** Options of `openRocksdb`. */
 export interface RocksdbOptions extends NodeIdOptions {
-  /** A directory for this node's files alone. Created if it is missing. */
+  /** A dedicated directory for this node's files. It is created if it does not exist. */
   readonly directory: string;
 }
 
-/** Space that RocksDB may take at once: roughly its own log and the tables written from it. */
+/** The space that one write may allocate: roughly RocksDB's write-ahead log and its table files. */
 const RESERVE_BYTES = 64 * 1024 * 1024;
 /**
- * Opens a node's directory, or creates it. The start of this process is counted durably before this
- * returns. Needs the package `@nxtedition/rocksdb`.
- * @throws OracleError TSO_LOCKED if another process has the directory open; TSO_STORAGE if it is
- * damaged, or the disk fails; TSO_WRONG_FORMAT if it belongs to another node, engine or format, or
- * holds other files; TSO_INVALID_OPTION, also if the package is not installed or does not work on
- * this machine, or a recovered cluster has replaced the one of this directory.
+ * Opens or creates a node's data directory with the RocksDB engine. The boot counter is incremented
+ * durably before the promise resolves. Requires the package `@nxtedition/rocksdb`.
+ *
+ * @throws OracleError with one of these codes:
+ * - TSO_LOCKED if another process has the directory open.
+ * - TSO_STORAGE if the directory is damaged or the disk fails.
+ * - TSO_WRONG_FORMAT if the directory belongs to another node or engine, has another format, or
+ *   contains other files.
+ * - TSO_INVALID_OPTION if an option is invalid, the package is not installed or does not work on
+ *   this machine, or a recovered cluster has replaced the directory's cluster.
  */
 export async function openRocksdb(options: RocksdbOptions): Promise<LogStorage> {
   warnOfUnknownOptions("openRocksdb", options, { directory: true, node: true, join: true });
@@ -97,7 +126,7 @@ interface RecoveredState {
   readonly log: Pick<Recovered, "runs" | "tail"> | undefined;
 }
 
-/** Reads and checks everything on disk, and counts this start. */
+/** Reads and verifies everything on disk, and increments the boot counter. */
 async function recover(
   rocks: Rocks,
   wanted: WantedNode,
@@ -126,7 +155,7 @@ async function recover(
   return { storageId, state, log };
 }
 
-/** Deletes compacted and truncated entries that a crash has left: see `RocksStorage.write`. */
+/** Deletes compacted and truncated entries left behind by a crash. See `RocksStorage.write`. */
 async function deleteOutside(rocks: Rocks, { compactedThrough, last }: Image): Promise<void> {
   await rocks.call(deletionThrough(compactedThrough));
   await rocks.call(deletionAfter(last));
@@ -144,7 +173,7 @@ function deletionAfter(last: Slot): RocksRequest {
 interface RocksParts extends RecoveredState, OpenedDirectory {
   readonly rocks: Rocks;
   readonly lock: DirectoryLock;
-  /** Of the database. */
+  /** The directory that contains the database. */
   readonly directory: string;
 }
 
@@ -162,9 +191,9 @@ class RocksStorage extends DiskStorage implements LogStorage {
   }
 
   /**
-   * The node's state says where the log begins and ends, so writing it removes truncated and
-   * compacted entries from the log. They are deleted from the database after that, or at the next
-   * start if a crash comes first.
+   * The node's state records where the log begins and ends, so writing it logically removes
+   * truncated and compacted entries. They are deleted from the database afterwards, or at the next
+   * start if the process crashes first.
    */
   async write({ image, ops }: PersistBatch): Promise<void> {
     invariant(this.founding.type === "formed", "only a member's disk has a log");

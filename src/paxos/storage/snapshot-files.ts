@@ -1,7 +1,7 @@
 /**
- * Snapshots in a directory. Each has a `.data` file with its bytes and a `.meta` file that
- * describes them. The `.meta` file is created after the bytes are flushed, by a link, so a snapshot
- * exists either completely or not at all.
+ * Stores snapshots in a directory. Each has a `.data` file with its bytes and a `.meta` file that
+ * describes them. The `.meta` file is linked into place after the bytes are flushed, so a snapshot
+ * is created atomically.
  */
 import { createHash, type Hash } from "node:crypto";
 import { join } from "node:path";
@@ -23,8 +23,8 @@ import {
 } from "./snapshot-metas.ts";
 
 /**
- * A snapshot is flushed each time this many more bytes were written: a flush of the log may have to
- * wait for them.
+ * A snapshot is flushed after every this many bytes, because a flush of the log may have to wait
+ * for all unflushed snapshot data.
  */
 const FLUSH_BYTES = 4 * 1024 * 1024;
 
@@ -32,11 +32,13 @@ export class SnapshotFiles {
   readonly #disk: Disk;
   readonly #directory: string;
   #usable: SnapshotMeta[] = [];
-  /** Ids of those whose `.meta` file the disk could not read. They stay until there is another. */
+  /**
+   * The ids of snapshots with an unreadable `.meta` file. They are kept until a new one is written.
+   */
   #unreadable: readonly string[] = [];
   /** Snapshots that are neither finished nor discarded, by id. */
   readonly #staged = new Map<string, StagedSnapshot>();
-  /** Reads under way, which must not find their file shortened. */
+  /** The number of reads in flight. A file must not be truncated while it is being read. */
   #reads = 0;
 
   private constructor(disk: Disk, directory: string) {
@@ -45,11 +47,11 @@ export class SnapshotFiles {
   }
 
   /**
-   * Finds the snapshots with a valid `.meta` file and a `.data` file, without reading their bytes;
-   * deletes the files of all others. A damaged snapshot is no reason to refuse the directory: votes
-   * do not depend on it, and a peer can send another. One that the disk cannot read is kept for
-   * now: the next start may be able to read it.
-   * @returns `unusable`: why snapshots are not used, in sentences.
+   * Finds the snapshots that have a valid `.meta` file and a `.data` file, without reading their
+   * data, and deletes the files of all others. A damaged snapshot does not make the directory
+   * unusable, because votes do not depend on it and a peer can send another. A snapshot that the
+   * disk cannot read is kept for now, because the next start may be able to read it.
+   * @returns the files, and in `unusable` a message for each snapshot that cannot be used.
    */
   static async open(
     disk: Disk,
@@ -64,7 +66,7 @@ export class SnapshotFiles {
     return { files, unusable };
   }
 
-  /** Finds what `open` would, and checks every byte of it. Changes nothing. */
+  /** Finds the same snapshots as `open` and verifies every byte, without modifying anything. */
   static async inspect(
     disk: Disk,
     directory: string,
@@ -91,7 +93,7 @@ export class SnapshotFiles {
     if (!/^[0-9a-f]{32}$/.test(id))
       throw new OracleError(
         "TSO_INVALID_ARGUMENT",
-        `the id of a snapshot is 32 hex digits, and not "${id}"`,
+        `the snapshot id is "${id}", and must be 32 hex digits`,
       );
     if (this.#usable.some((meta) => meta.id === id))
       throw new OracleError("TSO_INVALID_ARGUMENT", `snapshot ${id} is there already`);
@@ -157,7 +159,7 @@ export class SnapshotFiles {
     await this.#disk.remove(unfinished);
     await this.#disk.syncDirectory(this.#directory);
     this.#usable = [...this.#usable, meta].sort((a, b) => a.slot - b.slot);
-    // a disk that cannot do that has the new one all the same
+    // The new snapshot is usable even if the unreadable ones cannot be deleted.
     for (const id of this.#unreadable) await this.drop(id).catch(() => undefined);
     this.#unreadable = [];
   }
@@ -182,9 +184,9 @@ class StagedSnapshot implements SnapshotSink {
   readonly #directory: StagingDirectory;
   readonly #hash: Hash = createHash("sha256");
   #bytes = 0;
-  /** How many of the bytes are flushed. */
+  /** The number of bytes that have been flushed. */
   #flushed = 0;
-  /** Finished or discarded. */
+  /** Whether the snapshot was finished, discarded or closed. */
   #hasEnded = false;
 
   constructor(id: string, file: DiskFile, directory: StagingDirectory) {
@@ -211,7 +213,7 @@ class StagedSnapshot implements SnapshotSink {
   async finish(about: SnapshotMeta | NewSnapshot): Promise<SnapshotMeta> {
     invariant(!this.#hasEnded, "a snapshot is finished or discarded once", { id: this.#id });
     const sha256 = this.#hash.digest("hex");
-    // a peer's description states the size and checksum that the bytes must have
+    // For a snapshot from a peer, `about` supplies the expected size and checksum.
     const meta = { id: this.#id, bytes: this.#bytes, sha256, ...about };
     invariant(meta.id === this.#id, "a snapshot is finished under its own id", {
       id: this.#id,
@@ -237,7 +239,9 @@ class StagedSnapshot implements SnapshotSink {
     if (!this.#hasEnded) await this.#drop();
   }
 
-  /** Keeps the bytes. An error does not matter, because they are not used any more. */
+  /**
+   * Closes the file without deleting it. Errors are ignored, because its data is no longer used.
+   */
   async close(): Promise<void> {
     if (this.#hasEnded) return;
     this.#hasEnded = true;

@@ -1,4 +1,4 @@
-/** Finds the snapshots in a directory, and reads them to check them. See `snapshot-files.ts`. */
+/** Finds the snapshots in a directory and verifies them. See `snapshot-files.ts`. */
 import { createHash } from "node:crypto";
 import { join } from "node:path";
 import { crc32 } from "node:zlib";
@@ -16,13 +16,13 @@ const META_NAME = /^([0-9a-f]{32})\.meta$/;
 const OUR_NAME = /^[0-9a-f]{32}\.(data|meta|meta\.tmp)$/;
 const READ_BYTES = 1024 * 1024;
 
-/** Called while a snapshot is checked: `bytes` of its `total` bytes are. */
+/** Called while a snapshot is verified, with the number of bytes read so far and its total size. */
 export type Progress = (bytes: number, total: number) => void;
 
 interface FoundMetas {
   readonly usable: readonly SnapshotMeta[];
   readonly unusable: readonly string[];
-  /** Ids of those of them whose `.meta` file the disk cannot read. */
+  /** The ids of the unusable snapshots whose `.meta` file the disk cannot read. */
   readonly unreadable: readonly string[];
   /** Files of snapshots that are damaged, or were not finished. */
   readonly leftovers: readonly string[];
@@ -63,7 +63,7 @@ export async function readMetas(disk: Disk, directory: string): Promise<FoundMet
 
 export const UNREADABLE = "the disk cannot read it (EIO)";
 
-/** @returns undefined if the disk cannot read a sector. Any other error says nothing about it. */
+/** @returns undefined if the disk cannot read a sector (EIO). Other errors are rethrown. */
 export async function unlessUnreadable<T>(read: Promise<T>): Promise<T | undefined> {
   try {
     return await read;

@@ -1,8 +1,9 @@
 /**
- * The default storage engine: a journal of segment files (`docs/internals/storage.md`). Each batch is one
- * frame of the journal: one write and one flush, off the JavaScript thread. Every frame repeats the
- * node's whole state except its entries, so the newest valid frame is enough to recover that state.
- * Entries stay where they were written, and an index in memory (`extents.ts`) finds them.
+ * The default storage engine: a journal of segment files (`docs/internals/storage.md`). Each batch
+ * is one frame of the journal, which costs one write and one flush, off the JavaScript thread.
+ * Every frame repeats all of the node's state except its entries, so the newest valid frame is
+ * enough to recover that state. Entries stay where they were written, and an in-memory index
+ * (`extents.ts`) locates them.
  */
 
 import { slot } from "../../base/ids.ts";
@@ -32,23 +33,31 @@ import { SnapshotFiles } from "./snapshot-files.ts";
 
 /** Options of `openWal`. */
 export interface WalOptions extends NodeIdOptions {
-  /** A directory for this node's files alone. Created if it is missing. */
+  /** A dedicated directory for this node's files. It is created if it does not exist. */
   readonly directory: string;
-  /** Size of a segment file in bytes, from 4096 to 1 GiB. @defaultValue 32 MiB */
+  /** The size of a segment file in bytes, from 4096 to 1 GiB. @defaultValue 32 MiB */
   readonly segmentBytes?: number | undefined;
-  /** Where the files are, for tests with a faulty disk. @defaultValue this machine's file system */
+  /**
+   * The file system to use. Tests can pass a faulty disk.
+   * @defaultValue this machine's file system
+   */
   readonly disk?: Disk | undefined;
 }
 
 const SEGMENT_BYTES = 32 * 1024 * 1024;
 
 /**
- * Opens a node's directory, or creates it. The start of this process is counted durably before this
- * returns.
- * @throws OracleError TSO_LOCKED if another process has the directory open; TSO_STORAGE if it is
- * damaged, with file and offset, or the disk fails; TSO_WRONG_FORMAT if it belongs to another node,
- * engine or format, or holds other files; TSO_INVALID_OPTION, also if a recovered cluster has
- * replaced the one of this directory.
+ * Opens or creates a node's data directory with the default engine, a write-ahead log. The boot
+ * counter is incremented durably before the promise resolves.
+ *
+ * @throws OracleError with one of these codes:
+ * - TSO_LOCKED if another process has the directory open.
+ * - TSO_STORAGE if the disk fails or the directory is damaged. For damage, the message gives the
+ *   file and offset.
+ * - TSO_WRONG_FORMAT if the directory belongs to another node or engine, has another format, or
+ *   contains other files.
+ * - TSO_INVALID_OPTION if an option is invalid, or a recovered cluster has replaced the directory's
+ *   cluster.
  */
 export async function openWal(options: WalOptions): Promise<LogStorage> {
   warnOfUnknownOptions("openWal", options, {
@@ -131,8 +140,8 @@ async function reopen(place: JournalOptions, wanted: WantedNode): Promise<Opened
     },
   });
   invariant(state !== undefined && newest !== undefined, "a journal that was opened has a frame");
-  // The journal wrote the newest frame again, into a segment of this process: its entries are read
-  // from there.
+  // The journal has rewritten the newest frame into a new segment, so its entries must be read from
+  // there.
   reading.replay.move(newest.ops, journal.newest);
   return { journal, state, replay: reading.replay };
 }
@@ -178,7 +187,7 @@ class Wal extends DiskStorage implements LogStorage {
   async #append(state: NodeState, ops: PersistBatch["ops"]): Promise<void> {
     const content: FrameContent = { meta: stateCodec.encode(state), ops: ops.map(encodeOp) };
     const { compactedThrough = slot(0) } = state.image ?? {};
-    // Before the write, so that the journal can delete segments without live entries.
+    // Compact before the write, so that the journal can delete segments without live entries.
     this.#extents.compactThrough(compactedThrough);
     const firstSegment = this.#extents.oldestSegment ?? this.#journal.segment;
     await this.#journal.append(content, { firstSegment });

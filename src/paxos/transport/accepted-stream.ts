@@ -1,6 +1,6 @@
 /**
- * One stream that a peer opened to this node: checks the peer's frames, and assembles and delivers
- * the messages in them.
+ * One stream that a peer opened to this node. It validates the peer's frames, and reassembles and
+ * delivers the messages in them.
  */
 import type { PeerTimers } from "../../timers.ts";
 import { MESSAGE_BYTES_MAX } from "../core/model/options.ts";
@@ -28,29 +28,29 @@ export interface AcceptContext {
 
 export interface AcceptOwner {
   /**
-   * Why the other end of `stream` is not the node that it claims to be, according to its
-   * certificate.
+   * Returns the reason why the certificate on `stream` does not match the claimed node, if it does
+   * not.
    */
   impostorFault(claim: PeerIdentity, stream: PeerStream): string | undefined;
   /** Called before the welcome is sent. */
   onAccepted(stream: AcceptedStream, hello: HelloFrame): void;
-  /** @param bytes of one complete message. */
+  /** @param bytes one complete message. */
   deliver(hello: HelloFrame, type: "message" | "forming", bytes: Uint8Array): void;
-  /** @returns the answer, or why there is none */
+  /** @returns the response, or the reason for refusing the request */
   onQuestion(question: Uint8Array, stream: PeerStream): Promise<Uint8Array | Refusal>;
-  /** A message was dropped, because its checksum does not match. */
+  /** Called when a message is dropped because its checksum does not match. */
   onDamaged(hello: HelloFrame): void;
-  /** @param hello absent if the peer was refused before it identified itself. */
+  /** @param hello undefined if the peer was refused before it identified itself. */
   onRefused(hello: HelloFrame | undefined, refusal: Refusal): void;
-  /** Called once for a stream whose hello was accepted, as soon as it is known how it ends. */
+  /** Called once for a stream whose hello was accepted, as soon as its `Ending` is known. */
   onClosing(stream: AcceptedStream, hello: HelloFrame, ending: Ending): void;
-  /** The last call, made exactly once. */
+  /** The last callback, called exactly once. */
   onEnded(stream: AcceptedStream): void;
 }
 
-/** Time between two acknowledgements (`heard` frames), ms. */
+/** The minimum interval between acknowledgements (`heard` frames), in milliseconds. */
 const HEARD_EVERY_MS = 100;
-/** Pieces of one message at most: about four times as many as the largest message needs. */
+/** The maximum number of parts per message: about four times what the largest message needs. */
 const PIECES_MAX = 4_096;
 
 const ignore = (): void => undefined;
@@ -60,16 +60,16 @@ export class AcceptedStream implements StreamHandler {
   readonly #owner: AcceptOwner;
   readonly #stream: PeerStream;
   #hello: HelloFrame | undefined;
-  /** Whether it has asked a question, instead of a hello. */
+  /** Whether the peer has sent a `question` frame instead of a hello. */
   #isAsked = false;
-  /** `Reception.changes` when the peer was last checked. */
+  /** The value of `PeerAdmission.changes` when the peer was last checked. */
   #admittedAt = -1;
-  /** The pieces so far of a message that is not complete. */
+  /** The parts received so far of an incomplete message. */
   #pieces: Uint8Array[] = [];
   #pieceBytes = 0;
-  /** Number of frames that were received. */
+  /** The number of frames received. */
   #frames = 0;
-  /** How many of them were acknowledged. */
+  /** The number of frames acknowledged. */
   #acknowledged = 0;
   /** An acknowledgement is being written, or was written less than `HEARD_EVERY_MS` ago. */
   #isAcknowledgementPaused = false;
@@ -92,15 +92,15 @@ export class AcceptedStream implements StreamHandler {
     return this.#hello;
   }
 
-  /** Whether its hello was accepted, and neither end has ended it as far as this node knows. */
+  /** Whether the hello was accepted and, as far as this node knows, neither end has closed. */
   get isOpen(): boolean {
     return this.#hello !== undefined && this.#ending === undefined;
   }
 
   /**
-   * Refuses a peer whose certificate is not that of the node which it claims to be. Also called
-   * when the list of peers has changed.
-   * @returns whether it was refused
+   * Refuses a peer whose certificate does not match the node that it claims to be. It is also
+   * called when the peer list changes.
+   * @returns whether the peer was refused
    */
   refuseImpostor(hello = this.#hello): boolean {
     if (hello === undefined) return false;
@@ -126,7 +126,7 @@ export class AcceptedStream implements StreamHandler {
     if (frame.type === "bye") return this.#finish("bye");
     const { reception } = this.#context;
     if (reception.changes !== this.#admittedAt) {
-      // perhaps another process was seen on that disk (I2)
+      // Another process may have been seen on that disk since the last check (I2).
       const refusal = reception.refusalOf(hello.claim);
       if (refusal !== undefined) return this.refuse(refusal);
       this.#admittedAt = reception.changes;
@@ -145,21 +145,21 @@ export class AcceptedStream implements StreamHandler {
     this.#owner.onEnded(this);
   }
 
-  /** Tells the peer the reason, and ends the stream. */
+  /** Sends the reason to the peer, and ends the stream. */
   refuse(refusal: Refusal, hello = this.#hello): void {
     if (this.#ending !== undefined) return;
     this.#finish("given-up", { type: "refusal", ...refusal });
     this.#owner.onRefused(hello, refusal);
   }
 
-  /** Ends the stream, and tells the peer that it was on purpose. */
+  /** Ends the stream with a `bye`, so that the peer knows that the close was intentional. */
   sayBye(): void {
     this.#finish("bye", { type: "bye" });
   }
 
   /**
-   * Ends the stream because the peer has opened another one, or a later process has taken its
-   * place. The `bye` tells the peer that this process has not died.
+   * Ends the stream because the peer has opened another one, or a later process has replaced the
+   * peer. The `bye` shows the peer that this process has not died.
    */
   replace(): void {
     this.#finish("given-up", { type: "bye" });
@@ -168,10 +168,10 @@ export class AcceptedStream implements StreamHandler {
   #onHello(hello: HelloFrame): void {
     const { reception } = this.#context;
     if (this.#isVerified(hello.claim)) reception.noteLineage(hello.claim);
-    // before the other checks: ids and addresses of two clusters need not match
+    // Check this first, because the ids and addresses of two clusters need not match.
     const relative = reception.refusalOfRelative(hello.claim);
     if (relative !== undefined) return this.refuse(relative, hello);
-    // before `refusalOfHello`, which remembers the process as the newest on its disk
+    // This must precede `refusalOfHello`, which records the process as the newest on its disk.
     if (this.refuseImpostor(hello)) return;
     const refusal = reception.refusalOfHello(hello);
     if (refusal !== undefined) return this.refuse(refusal, hello);
@@ -182,7 +182,7 @@ export class AcceptedStream implements StreamHandler {
     this.#send({ type: "welcome", version: PEER_PROTOCOL_VERSION, claim: reception.self });
   }
 
-  /** Whether the other end has the certificate of a node at its address, or needs none. */
+  /** Whether the other end has a valid certificate for its address, or does not need one. */
   #isVerified({ address }: PeerIdentity): boolean {
     const { certificateFault, isUnverified } = this.#stream;
     if (certificateFault === undefined) return isUnverified !== true;
@@ -215,22 +215,22 @@ export class AcceptedStream implements StreamHandler {
       this.#pieceBytes = 0;
       if (isDamaged) this.#owner.onDamaged(hello);
       else this.#owner.deliver(hello, "message", message);
-      // The receiver of the message may have closed the transport, and so this stream.
+      // The handler of the message may have closed the transport, and with it this stream.
       if (this.#ending !== undefined) return;
     }
   }
 
   /**
-   * Acknowledges frames at once, and then at most every `HEARD_EVERY_MS`: an answer to every frame
-   * would cost as much as the frames.
+   * Acknowledges the first frame immediately, and later ones at most every `HEARD_EVERY_MS`.
+   * Acknowledging every frame would cost as much as the frames themselves.
    */
   #acknowledge(): void {
     if (this.#ending !== undefined || this.#acknowledged === this.#frames) return;
     this.#isAcknowledgementPaused = true;
     this.#acknowledged = this.#frames;
     this.#stream.write([encodeResponse({ type: "heard", frames: this.#frames })], () => {
-      // The time begins once the frame is sent: for a peer that does not read, only one is
-      // buffered.
+      // Start the timer only once the frame is sent, so that at most one acknowledgement is
+      // buffered for a peer that does not read.
       if (this.#ending !== undefined) return;
       this.#cancelTimer = this.#context.timers.after(HEARD_EVERY_MS, () => {
         this.#isAcknowledgementPaused = false;
@@ -239,7 +239,7 @@ export class AcceptedStream implements StreamHandler {
     });
   }
 
-  /** Only the first call counts. @returns whether this was the first. */
+  /** Only the first call has an effect. @returns whether this was the first call. */
   #close(ending: Ending): boolean {
     if (this.#ending !== undefined) return false;
     this.#ending = ending;

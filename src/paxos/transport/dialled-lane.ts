@@ -1,6 +1,6 @@
 /**
- * Sends this node's messages to one peer on one lane: a bounded buffer, and a stream that is opened
- * again whenever it ends.
+ * Sends this node's messages to one peer on one lane, through a bounded buffer and a stream that is
+ * reopened whenever it ends.
  */
 import type { Pieces } from "../../base/encoding/pieces.ts";
 import {
@@ -14,14 +14,15 @@ import { LaneBuffer } from "./lane-buffer.ts";
 import type { Lane, PeerIdentity } from "./transport.ts";
 
 export interface LaneContext extends DialContext {
-  /** A number in [0, 1), for the pauses between connection attempts. */
+  /** Returns a number in [0, 1), which adds jitter to the pauses between connection attempts. */
   readonly random: () => number;
 }
 
 export interface LaneOwner {
   onLaneOpen(lane: DialledLane, stream: DialledStream, claim: PeerIdentity): void;
   /**
-   * Called once for each stream, also for a replaced one, as soon as it is known why it ends.
+   * Called once for each stream, including a replaced one, as soon as the reason for its end is
+   * known.
    * @param current whether this was the lane's current stream. If so, the lane is no longer open.
    */
   onStreamClosing(
@@ -31,7 +32,7 @@ export interface LaneOwner {
     current: boolean,
   ): void;
   onStreamEnded(lane: DialledLane): void;
-  /** Not called from within `send`, but in a later turn of the event loop. */
+  /** Called in a later turn of the event loop, never from within `send`. */
   onBlocked(lane: DialledLane, blocked: boolean): void;
 }
 
@@ -45,16 +46,16 @@ export class DialledLane implements DialOwner {
   /** All streams that have not ended, including replaced ones. */
   readonly #streams = new Set<DialledStream>();
   #isOpen = false;
-  /** Bytes of the frame that is being sent. */
+  /** The size of the frame that is being sent, in bytes. */
   #sending = 0;
   #isFlushScheduled = false;
   #dropped = 0;
   #isBlocked = false;
-  /** As `onBlocked` last reported it. */
+  /** The value last passed to `onBlocked`. */
   #reportedBlocked = false;
   #dialledAt = Number.NEGATIVE_INFINITY;
   #attempts = 0;
-  /** Failed attempts since the lane was last open. */
+  /** The number of failed attempts since the lane was last open. */
   #failures = 0;
   #cancelDial: (() => void) | undefined;
   #closed = false;
@@ -89,12 +90,12 @@ export class DialledLane implements DialOwner {
     return this.#isOpen;
   }
 
-  /** Time at which the latest attempt began. */
+  /** The time at which the latest connection attempt began. */
   get dialledAt(): number {
     return this.#dialledAt;
   }
 
-  /** Whether so much waits that no more entries should be sent (rule F2). */
+  /** Whether the queue is so full that no more entries should be sent (rule F2). */
   get isBlocked(): boolean {
     return this.#isBlocked;
   }
@@ -117,8 +118,9 @@ export class DialledLane implements DialOwner {
   }
 
   /**
-   * Messages of one turn of the event loop, or that come while a frame is sent, share a frame.
-   * @param checksum of a `message`
+   * Queues a message. Messages queued in the same turn of the event loop, or while a frame is being
+   * sent, share a frame.
+   * @param checksum used only for the type `message`
    */
   send(type: "message" | "forming", pieces: Pieces, checksum = 0): void {
     if (!this.#isOpen) return this.drop();
@@ -144,8 +146,8 @@ export class DialledLane implements DialOwner {
   }
 
   /**
-   * The path to the peer was interrupted. A connection from before may stay silent for many seconds
-   * after the path works again, until TCP sends again, so the lane gets another one.
+   * Reconnects after the network path to the peer was interrupted. An older connection may stay
+   * silent for many seconds after the path recovers, until TCP retransmits.
    */
   renew(): void {
     if (this.#closed) return;
@@ -153,19 +155,22 @@ export class DialledLane implements DialOwner {
     this.#dialAfter(0);
   }
 
-  /** As `renew`, for an attempt that began before `time`. Cuts the pause before the next one. */
+  /**
+   * Restarts a connection attempt that began before `time`, or else shortens the pause before the
+   * next attempt.
+   */
   renewAttempt(time: number): void {
     if (this.#isOpen) return;
     if (this.#stream !== undefined && this.#dialledAt < time) this.renew();
     else this.dialSoon();
   }
 
-  /** Cuts the pause before the next attempt to the shortest one. */
+  /** Reduces the pause before the next attempt to the minimum. */
   dialSoon(): void {
     if (this.#cancelDial !== undefined) this.#dialAfter(0);
   }
 
-  /** Ends the stream because of a fault of the peer; another attempt follows. */
+  /** Ends the stream because of a fault of the peer. Another connection attempt follows. */
   giveUp(end: Pick<DialledEnd, "fault" | "detail">): void {
     this.#stream?.giveUp(end.fault, end.detail);
   }
@@ -175,7 +180,7 @@ export class DialledLane implements DialOwner {
     this.#leave();
   }
 
-  /** Closes without a `bye`, so that the peer takes it for the death of this process. */
+  /** Closes without a `bye`, so that the peer treats this process as dead. */
   abandon(): void {
     this.#stopDialling();
     const stream = this.#stream;
@@ -217,7 +222,9 @@ export class DialledLane implements DialOwner {
     stream?.sayBye();
   }
 
-  /** Also drops the buffered messages: they may be outdated, and the protocol repeats them. */
+  /**
+   * Also drops the buffered messages, because they may be outdated and the protocol resends them.
+   */
   #forgetStream(): void {
     this.#stream = undefined;
     this.#isOpen = false;
@@ -227,7 +234,8 @@ export class DialledLane implements DialOwner {
   }
 
   /**
-   * Dials at once after the loss of an open stream, and with growing pauses after failed attempts.
+   * Redials immediately after losing an open stream, and with exponential backoff after failed
+   * attempts.
    */
   #dialAgain(): void {
     if (this.#closed) return;
@@ -260,8 +268,8 @@ export class DialledLane implements DialOwner {
   }
 
   /**
-   * Sends one frame at a time. Messages that come in the meantime wait in the buffer, which is
-   * bounded, and go into the next frame.
+   * Sends one frame at a time. Messages that arrive in the meantime wait in the bounded buffer and
+   * go into the next frame.
    */
   #flush(): void {
     const stream = this.#stream;
@@ -278,7 +286,7 @@ export class DialledLane implements DialOwner {
     });
   }
 
-  /** F2. The two limits are apart, so that the lane does not switch back and forth. */
+  /** F2. Blocking and unblocking use different thresholds, so that the lane does not flap. */
   #updateBlocked(): void {
     const { bulkBlockedBytes, bulkFreeBytes, laneMessagesMax } = this.#context.settings;
     const { messages } = this.#buffer;

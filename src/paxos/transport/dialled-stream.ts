@@ -30,15 +30,15 @@ export interface DialTarget {
 }
 
 export interface DialledEnd {
-  /** The process that the stream was open to; absent if it was never open. */
+  /** The process that the stream was connected to, or undefined if it never opened. */
   readonly claim: PeerIdentity | undefined;
   readonly ending: Ending;
   readonly fault: PeerFault;
-  /** A sentence that names both sides. */
+  /** A message that identifies both nodes. */
   readonly detail: string;
-  /** No process listens at the address. */
+  /** Whether the connection was refused, which means that no process listens at the address. */
   readonly refused: boolean;
-  /** It was open, and the peer did not acknowledge what this node sent. */
+  /** Whether the stream was open but the peer did not acknowledge this node's frames. */
   readonly isSilent: boolean;
 }
 
@@ -46,11 +46,11 @@ export interface DialOwner {
   onOpen(stream: DialledStream, claim: PeerIdentity): void;
   /** Called once, as soon as it is known why the stream ends. */
   onClosing(stream: DialledStream, end: DialledEnd): void;
-  /** The last call, made exactly once. */
+  /** The last callback, called exactly once. */
   onEnded(stream: DialledStream): void;
 }
 
-/** Time for a stream to send its last frames before it is destroyed, ms. */
+/** The time that a stream has to send its last frames before it is destroyed, in milliseconds. */
 export const LINGER_MS = 500;
 
 const ignore = (): void => undefined;
@@ -64,9 +64,9 @@ export class DialledStream implements StreamHandler {
   #isClosing = false;
   #isSilent = false;
   #cancelTimer: () => void;
-  /** Number of frames that were written. */
+  /** The number of frames written. */
   #written = 0;
-  /** How many of them the peer has acknowledged. */
+  /** The number of frames that the peer has acknowledged. */
   #acknowledged = 0;
 
   constructor(context: DialContext, target: DialTarget, owner: DialOwner) {
@@ -93,7 +93,7 @@ export class DialledStream implements StreamHandler {
     return this.#claim;
   }
 
-  /** For an open stream. `done` is called when the next frame may be written. */
+  /** Writes to an open stream. `done` is called when the next frame may be written. */
   write(frame: Pieces, done: () => void): void {
     this.#written += 1;
     if (this.#target.lane === "control" && this.#written === this.#acknowledged + 1)
@@ -101,7 +101,7 @@ export class DialledStream implements StreamHandler {
     this.#stream.write(frame, done);
   }
 
-  /** Ends the stream, and tells the peer that it was on purpose. */
+  /** Ends the stream with a `bye`, so that the peer knows that the close was intentional. */
   sayBye(): void {
     this.#leave({
       ending: "bye",
@@ -110,7 +110,7 @@ export class DialledStream implements StreamHandler {
     });
   }
 
-  /** Ends the stream without a `bye`, as the death of this process would. */
+  /** Ends the stream without a `bye`, as if this process had died. */
   abandon(): void {
     if (
       this.#close({
@@ -123,7 +123,7 @@ export class DialledStream implements StreamHandler {
   }
 
   /**
-   * Ends the stream because of a fault of the peer. The `bye` tells the peer that this process has
+   * Ends the stream because of a fault of the peer. The `bye` shows the peer that this process has
    * not died.
    */
   giveUp(fault: PeerFault, detail: string): void {
@@ -223,7 +223,7 @@ export class DialledStream implements StreamHandler {
     this.#cancelTimer = this.#context.timers.after(LINGER_MS, () => this.#stream.destroy());
   }
 
-  /** Only the first call counts. @returns whether this was the first. */
+  /** Only the first call has an effect. @returns whether this was the first call. */
   #close(why: Pick<DialledEnd, "ending" | "fault" | "detail">, refused = false): boolean {
     if (this.#isClosing) return false;
     this.#isClosing = true;

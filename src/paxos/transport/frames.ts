@@ -24,21 +24,22 @@ import {
   PREDECESSORS_MAX,
 } from "./transport.ts";
 
-/** Version of the peer protocol. Nodes with different versions refuse each other. */
+/** The version of the peer protocol. Nodes with different versions refuse each other. */
 export const PEER_PROTOCOL_VERSION = 1;
 
 /**
- * Bytes of messages in one frame at most: a piece of a snapshot fits, with its fields. A longer
- * message is split over several frames, so that a `bye` or `refusal` never waits for more than one
- * of them, and a peer that was not admitted yet cannot make this node hold more than one.
+ * The maximum number of message bytes in one frame, which is enough for a snapshot chunk and its
+ * fields. A longer message is split across frames, so that a `bye` or `refusal` never waits behind
+ * more than one frame, and a peer that has not been admitted cannot make this node buffer more than
+ * one.
  */
 export const FRAME_BYTES = 260 * 1024;
 /**
- * Largest frame that a node accepts, in bytes. It leaves room for the lengths of the messages, or
- * for the channel names in a hello.
+ * The largest frame that a node accepts, in bytes. It leaves room for the message lengths, or for
+ * the channel names in a hello.
  */
 export const FRAME_BYTES_MAX = 320 * 1024;
-/** Bytes that a frame needs for each part besides the part itself, at most. */
+/** The maximum encoding overhead of each part in a frame, in bytes. */
 export const PART_OVERHEAD = 10;
 
 export interface HelloFrame {
@@ -54,7 +55,7 @@ export interface MessagesFrame {
   readonly parts: readonly Uint8Array[];
   /** Whether the last part continues in the next frame. */
   readonly unfinished: boolean;
-  /** Of each message that ends in this frame, in order. Absent from older releases. */
+  /** The checksum of each message that ends in this frame, in order. Older releases omit them. */
   readonly checksums?: readonly number[] | undefined;
 }
 
@@ -62,7 +63,7 @@ export type RequestFrame =
   | HelloFrame
   | MessagesFrame
   | { readonly type: "forming"; readonly bytes: Uint8Array }
-  /** The first and only frame of a process that is no member. */
+  /** The first and only frame from a process that is not a member. */
   | { readonly type: "question"; readonly bytes: Uint8Array }
   | { readonly type: "bye" };
 
@@ -78,7 +79,7 @@ export interface RefusalFrame {
   readonly type: "refusal";
   readonly fault: RefusalFault;
   readonly detail: string;
-  /** The process that refuses, if its cluster was recovered from that of the refused one. */
+  /** The refusing process, if its cluster was recovered from the cluster of the refused process. */
   readonly successor?: PeerIdentity | undefined;
 }
 
@@ -107,14 +108,14 @@ const FAULTS: { readonly [F in RefusalFault]: Fault } = {
   "too-many-disks": Fault.FAULT_TOO_MANY_DISKS,
   malformed: Fault.FAULT_MALFORMED,
 };
-/** Characters of a received refusal's text that are kept. */
+/** A received refusal message is truncated to this many characters. */
 const DETAIL_MAX = 1_000;
 
 export function encodeRequest(frame: RequestFrame): Buffer {
   return bufferOf(ConnectRequest.encode(requestOf(frame)).finish());
 }
 
-/** As `encodeRequest` for a `MessagesFrame`, without copying long parts. */
+/** Like `encodeRequest` for a `MessagesFrame`, but does not copy long parts. */
 export function encodeMessages(
   parts: readonly Pieces[],
   unfinished: boolean,
@@ -188,8 +189,9 @@ export function decodeResponse(bytes: Uint8Array): ResponseFrame | undefined {
 }
 
 /**
- * The parts are views into `bytes`. @returns undefined for a frame that `encodeMessages` would not
- * write: the generated code reads it, or refuses it.
+ * Decodes a `MessagesFrame` without copying: the parts are views into `bytes`.
+ * @returns undefined for a frame that `encodeMessages` would not write. The generated code then
+ * decodes or rejects it.
  */
 function readMessages(bytes: Uint8Array): MessagesFrame | undefined {
   const parts: Uint8Array[] = [];
@@ -217,7 +219,7 @@ function readMessages(bytes: Uint8Array): MessagesFrame | undefined {
   return { type: "messages", parts, unfinished };
 }
 
-/** All checksums from `from` to the end. */
+/** Reads all checksums from offset `from` to the end. */
 function readChecksums(bytes: Uint8Array, from: number): readonly number[] | undefined {
   const length = bytes.length - from;
   if (length === 0 || length % CHECKSUM_BYTES !== 0) return undefined;
@@ -227,7 +229,7 @@ function readChecksums(bytes: Uint8Array, from: number): readonly number[] | und
   );
 }
 
-/** @returns undefined if there are checksums, but not one for each message that ends here. */
+/** @returns undefined if checksums are present but their number does not match the messages. */
 function messagesFrom({
   parts,
   unfinished,
@@ -242,7 +244,7 @@ function messagesFrom({
   return { type: "messages", parts, unfinished, checksums };
 }
 
-/** A number below 2^28 at `from`, and the position after it. */
+/** Reads a varint below 2^28 at offset `from`, and returns it with the offset that follows it. */
 function readVarint(
   bytes: Uint8Array,
   from: number,
@@ -323,7 +325,7 @@ function claimTo({
     "ids of disks and clusters are 32 hex digits",
     { storageId, clusterId },
   );
-  invariant(areChannelNames(channels), "the channels of a claim are within their limits", {
+  invariant(areChannelNames(channels), "the channels of a peer identity are within their limits", {
     channels: channels.length,
   });
   return {
@@ -385,7 +387,7 @@ function nameOf<Name extends string>(
   return (Object.keys(numbers) as Name[]).find((name) => numbers[name] === number);
 }
 
-/** The same bytes as a Buffer, which the generated code and grpc-js need. */
+/** Returns a Buffer view of the same bytes, as the generated code and grpc-js require. */
 export function bufferOf(bytes: Uint8Array): Buffer {
   return Buffer.isBuffer(bytes)
     ? bytes

@@ -14,42 +14,45 @@ import type { OpenTransport } from "./transport.ts";
 
 /** Options of `grpcTransport`. */
 export interface GrpcPeerOptions extends PeerTransportOptions {
-  /** HOST:PORT to listen on. Peers must reach it at this node's address in the list of peers. */
+  /**
+   * The HOST:PORT to listen on. Peers must be able to reach it at this node's address in `peers`.
+   */
   readonly listen: string;
   /**
-   * Encrypts the connections, and admits only nodes whose certificate names the host of their
-   * address in the list of peers. Without it, anyone who can reach the port can impersonate a node.
+   * Encrypts the connections, and admits only nodes whose certificate is valid for the host of
+   * their address in the peer list. Without TLS, anyone who can reach the port can impersonate a
+   * node.
    */
   readonly tls?: PeerTls | undefined;
   /**
-   * With `tls`: also accept peers without TLS, and connect without it to those that cannot be
-   * reached with it. For the time in which a running cluster moves to TLS, or back.
+   * Together with `tls`, also accepts peers without TLS, and falls back to plaintext for peers that
+   * cannot be reached with TLS. Use it only while a running cluster migrates to or from TLS.
    * @defaultValue false
    */
   readonly tlsOptional?: boolean | undefined;
   /**
-   * Credentials of grpc-js for the connections to peers (`dial`) and from them (`accept`), instead
-   * of `tls`. Such a transport is slower.
+   * grpc-js credentials for outgoing (`dial`) and incoming (`accept`) peer connections, as an
+   * alternative to `tls`. This transport is slower.
    */
   readonly credentials?:
     | { readonly dial: ChannelCredentials; readonly accept: ServerCredentials }
     | undefined;
 }
 
-/** What `grpcTransport` returns: the `transport` of one `PaxosNode`. */
+/** The result of `grpcTransport`, to be passed as the `transport` option of one `PaxosNode`. */
 export interface GrpcTransport extends OpenTransport {
   /**
-   * Uses another certificate for new connections. Open ones stay as they are.
-   * @throws OracleError TSO_INVALID_OPTION if it cannot be used, or the transport has no `tls`; the
-   * earlier one stays in use.
+   * Replaces the certificate for new connections. Open connections are not affected.
+   * @throws OracleError TSO_INVALID_OPTION if the certificate cannot be used, or the transport has
+   * no `tls`. The previous certificate then stays in use.
    */
   renewTls(tls: PeerTls): void;
 }
 
 /**
- * The `transport` of a `PaxosNode` whose peers are in other processes. Uses three connections to
- * each peer, so that large messages do not delay heartbeats.
- * @throws OracleError TSO_INVALID_OPTION if an option is out of its range.
+ * Creates the `transport` for a `PaxosNode` whose peers run in other processes. It opens three
+ * connections to each peer, so that large messages do not delay heartbeats.
+ * @throws OracleError TSO_INVALID_OPTION if an option is out of range.
  */
 export function grpcTransport({
   listen,
@@ -62,7 +65,7 @@ export function grpcTransport({
   warnOfUnknownOptions("tls", tls, { cert: true, key: true, ca: true });
   warnOfUnknownOptions("credentials", credentials, { dial: true, accept: true });
   if (credentials !== undefined && tls !== undefined)
-    throw invalidOption("tls and credentials exclude each other");
+    throw invalidOption("tls and credentials are mutually exclusive: set only one of them");
   if (isOptional && tls === undefined) throw invalidOption("tlsOptional needs tls");
   let security = tls && { context: peerContext(tls), options: peerContextOptions(tls), isOptional };
   const listeners = new Set<Http2Listener>();
@@ -102,7 +105,8 @@ export function grpcTransport({
     return transport;
   };
   const renewTls = (renewed: PeerTls): void => {
-    if (security === undefined) throw invalidOption("a transport without tls cannot renew it");
+    if (security === undefined)
+      throw invalidOption("renewTls requires a transport that was created with tls");
     const options = peerContextOptions(renewed);
     security = { context: peerContext(renewed), options, isOptional };
     for (const listener of listeners) listener.renew(options);

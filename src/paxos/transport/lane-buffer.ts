@@ -1,4 +1,4 @@
-/** Messages that wait to be sent to one peer on one lane. */
+/** The queue of messages to one peer on one lane. */
 import { joined, lengthOf, type Pieces, sliceOf } from "../../base/encoding/pieces.ts";
 import { encodeMessages, encodeRequest, FRAME_BYTES, PART_OVERHEAD } from "./frames.ts";
 
@@ -6,9 +6,9 @@ export interface LaneLimits {
   readonly bytesMax: number;
   readonly messagesMax: number;
   /**
-   * Which message is dropped when there is no room. `drop-oldest` is for the control lane: later
-   * votes and acknowledgements include earlier ones, and old heartbeats are useless. `drop-newest`
-   * is for entries and snapshots: the receiver cannot use what follows a gap.
+   * Which message to drop when the buffer is full. The control lane uses `drop-oldest`, because
+   * later votes and acknowledgements subsume earlier ones and old heartbeats are useless. Entries
+   * and snapshots use `drop-newest`, because the receiver cannot use anything after a gap.
    */
   readonly whenFull: "drop-oldest" | "drop-newest";
 }
@@ -17,13 +17,13 @@ interface Waiting {
   readonly type: "message" | "forming";
   readonly pieces: Pieces;
   readonly length: number;
-  /** Of a `message`. */
+  /** Used only for the type `message`. */
   readonly checksum: number;
-  /** Number of bytes that earlier frames took. */
+  /** The number of bytes already sent in earlier frames. */
   sent: number;
 }
 
-/** Bounded in bytes and in messages; a single message always fits. */
+/** A queue bounded in both bytes and messages. A single message always fits. */
 export class LaneBuffer {
   readonly #limits: LaneLimits;
   #waiting: Waiting[] = [];
@@ -41,7 +41,7 @@ export class LaneBuffer {
     return this.#waiting.length;
   }
 
-  /** @returns the number of dropped messages; the new one may be among them. */
+  /** @returns the number of dropped messages, which may include the new one. */
   push(type: Waiting["type"], pieces: Pieces, checksum: number): number {
     const length = lengthOf(pieces);
     let dropped = 0;
@@ -54,7 +54,9 @@ export class LaneBuffer {
     return dropped;
   }
 
-  /** Removes as much as fits into one frame, and encodes that; undefined if the buffer is empty. */
+  /**
+   * Dequeues and encodes as much as fits into one frame. Returns undefined if the queue is empty.
+   */
   take(): Pieces | undefined {
     const [first] = this.#waiting;
     if (first?.type === "forming") {
@@ -99,7 +101,7 @@ export class LaneBuffer {
     );
   }
 
-  /** Spares a message that is partly sent. @returns false if there is no other one. */
+  /** Never drops a partially sent message. @returns false if there is no other message. */
   #dropOldest(): boolean {
     const at = this.#waiting[0]?.sent === 0 ? 0 : 1;
     const [oldest] = this.#waiting.splice(at, 1);

@@ -1,6 +1,6 @@
 /**
  * Decides when the end of a connection means that a peer's process has died (rule E6), so that its
- * followers can elect another leader without an election timeout.
+ * followers can elect another leader without waiting for an election timeout.
  */
 
 import type { NodeId } from "../../base/ids.ts";
@@ -8,20 +8,23 @@ import type { PeerTimers } from "../../timers.ts";
 import type { ProcessIdentity } from "./sessions.ts";
 
 /**
- * How a control stream ended. `bye`: one end closed it on purpose. `given-up`: this node closed it,
- * because the peer was silent or broke the protocol; the process may still run. `broken`: the other
- * end disappeared without a `bye`. `unused`: so did a peer that had sent nothing but its hello; it
- * may have given up the attempt because the answer was late.
+ * How a control stream ended:
+ * - `bye`: one end closed it intentionally.
+ * - `given-up`: this node closed it, because the peer was silent or violated the protocol. The
+ *   process may still be running.
+ * - `broken`: the other end disappeared without a `bye`.
+ * - `unused`: like `broken`, but the peer had sent only its hello. It may have abandoned the
+ *   attempt because the reply was late.
  */
 export type Ending = "bye" | "given-up" | "broken" | "unused";
 
 export interface LostConnectionsContext {
   readonly timers: PeerTimers;
-  /** Time for a process to connect again before it counts as dead, ms. */
+  /** The time that a process has to reconnect before it is considered dead, in milliseconds. */
   readonly probeMs: number;
-  /** Connects to that node now, instead of after the usual pause. */
+  /** Reconnects to the node immediately, instead of after the usual pause. */
   readonly reconnect: (node: NodeId) => void;
-  /** The process with this boot count is dead. */
+  /** Reports that the process with this boot count is dead. */
   readonly lost: (node: NodeId, boot: number) => void;
 }
 
@@ -34,28 +37,28 @@ interface ControlSession {
   readonly streams: Set<object>;
   /** Whether a stream has ended as `broken` since the last one was opened. */
   hasBroken: boolean;
-  /** Present while the process is suspected to be dead. */
+  /** Set while the process is suspected to be dead. */
   cancelProbe: (() => void) | undefined;
 }
 
 export class LostConnections {
   readonly #context: LostConnectionsContext;
-  /** By disk, as in `Sessions`: a later process replaces an earlier one only on the same disk. */
+  /** Keyed by disk, as in `Sessions`, because a process replaces another only on the same disk. */
   readonly #byDisk = new Map<string, ControlSession>();
 
   constructor(context: LostConnectionsContext) {
     this.#context = context;
   }
 
-  /** This process was admitted, on any lane. */
+  /** Records that this process was admitted on any lane. */
   seen(claim: ProcessIdentity): void {
     const known = this.#byDisk.get(diskOf(claim));
     if (known === undefined) return;
     if (known.boot === claim.boot) this.#stopProbe(known);
-    else this.#reportLost(known); // a later process runs on its disk, so it has ended
+    else this.#reportLost(known); // a later process uses its disk, so it has exited
   }
 
-  /** A control stream was opened, in either direction, after `seen`. */
+  /** Records that a control stream was opened in either direction. Call it after `seen`. */
   opened(stream: object, claim: ProcessIdentity): void {
     const session = this.#byDisk.get(diskOf(claim)) ?? {
       node: claim.node,
@@ -69,7 +72,7 @@ export class LostConnections {
     session.hasBroken = false;
   }
 
-  /** To be called as soon as it is known how a control stream ends. */
+  /** Call this as soon as it is known how a control stream ends. */
   closed(stream: object, claim: ProcessIdentity, ending: Ending): void {
     const session = this.#byDisk.get(diskOf(claim));
     if (session === undefined || !session.streams.delete(stream)) return;
@@ -85,13 +88,13 @@ export class LostConnections {
     this.#context.reconnect(claim.node);
   }
 
-  /** No process listens at this node's address, so a suspected one is dead. */
+  /** Records that no process listens at the node's address, which confirms a suspected death. */
   refused(node: NodeId): void {
     for (const session of [...this.#byDisk.values()])
       if (session.node === node && session.cancelProbe !== undefined) this.#reportLost(session);
   }
 
-  /** Reports none of this node's known processes as lost. */
+  /** Forgets the node's known processes, so that none of them is reported as lost. */
   forget(node: NodeId): void {
     for (const session of [...this.#byDisk.values()])
       if (session.node === node) this.#drop(session);

@@ -1,4 +1,4 @@
-/** Connects nodes in one process, with delays and faults drawn from a seed. */
+/** Connects nodes within one process, with delays and faults generated from a seed. */
 
 import { AsyncResource } from "node:async_hooks";
 import { joined } from "../../base/encoding/pieces.ts";
@@ -13,29 +13,32 @@ import type { Accept, PeerStream, StreamEnd, StreamHandler, Wire } from "./wire.
 
 /** Options of a `MemoryNetwork`. */
 export interface MemoryNetworkOptions {
-  /** Determines all delays and faults. @defaultValue 0 */
+  /** The seed that determines all delays and faults. @defaultValue 0 */
   readonly seed?: number | undefined;
   /**
-   * Longest delay of a frame, ms. Each frame's delay is random, but frames of one connection stay
-   * in order.
+   * The maximum delay of a frame, in milliseconds. Each frame's delay is random, but the frames of
+   * one connection stay in order.
    * @defaultValue 0: frames arrive in the next turn of the event loop
    */
   readonly delayMaxMs?: number | undefined;
   /**
-   * Probability that the connection breaks while a frame is sent, 0 to 1. Messages are lost only in
-   * this way, as on a real connection.
+   * The probability, from 0 to 1, that sending a frame breaks the connection. As on a real
+   * connection, this is the only way in which messages are lost.
    * @defaultValue 0
    */
   readonly breakChance?: number | undefined;
-  /** The clock and the timers, for simulations. @defaultValue those of the system */
+  /**
+   * The clock and timers, which simulations replace. @defaultValue the system's clock and timers
+   */
   readonly timers?: PeerTimers | undefined;
 }
 
+/** Options of `MemoryNetwork.open`. */
 export interface MemoryTransportOptions extends PeerTransportOptions {
-  /** Of this process; its boot count is durable already. */
+  /** The identity of this process. Its boot count must already be durable. */
   readonly claim: PeerIdentity;
   readonly receiver: TransportReceiver;
-  /** Any text that no other transport of the network uses. */
+  /** Any string that no other transport of the network uses. */
   readonly address: string;
 }
 
@@ -66,7 +69,7 @@ export class MemoryNetwork {
   /** Pairs of addresses whose connections are held: see `hold`. */
   readonly #held = new Set<string>();
 
-  /** @throws OracleError TSO_INVALID_OPTION if an option is out of its range. */
+  /** @throws OracleError TSO_INVALID_OPTION if an option is out of range. */
   constructor(options: MemoryNetworkOptions = {}) {
     warnOfUnknownOptions("MemoryNetwork", options, {
       seed: true,
@@ -82,7 +85,7 @@ export class MemoryNetwork {
       breakChance <= 1;
     if (!isValid)
       throw invalidOption(
-        `delayMaxMs ${delayMaxMs} must be from 0, and breakChance ${breakChance} from 0 to 1`,
+        `delayMaxMs ${delayMaxMs} must be finite and at least 0, and breakChance ${breakChance} must be from 0 to 1`,
       );
     this.#timers = timers;
     this.#prng = createPrng(seed);
@@ -91,8 +94,8 @@ export class MemoryNetwork {
   }
 
   /**
-   * The `transport` option of a `PaxosNode`.
-   * @param address the node's address in the list of peers; any text.
+   * Creates the `transport` option for a `PaxosNode`.
+   * @param address the node's address in the peer list. It can be any string.
    */
   transport(address: string): OpenTransport {
     return async (claim, receiver) => this.open({ claim, receiver, address });
@@ -100,11 +103,11 @@ export class MemoryNetwork {
 
   /**
    * Opens a transport that listens at `address`.
-   * @throws OracleError TSO_INVALID_OPTION if another one does, or an option is out of its range.
+   * @throws OracleError TSO_INVALID_OPTION if the address is in use or an option is out of range.
    */
   open({ claim, receiver, address, ...options }: MemoryTransportOptions): PeerTransport {
     if (this.#places.has(address))
-      throw invalidOption(`cannot listen on ${address}: another transport does`);
+      throw invalidOption(`cannot listen on ${address}: another transport is using it`);
     const settings = resolvePeerTransportOptions(options);
     // Callbacks run in the async context of the listening node, as they do for sockets.
     const context = new AsyncResource("tsoracle-peer");
@@ -137,23 +140,23 @@ export class MemoryNetwork {
   }
 
   /**
-   * Simulates the death of the process at `address`: it no longer listens, and its connections
-   * break. Its transport cannot connect again, but must still be closed.
+   * Simulates the death of the process at `address`: it stops listening, and its connections break.
+   * Its transport cannot reconnect, but must still be closed.
    */
   kill(address: string): void {
     const place = this.#places.get(address);
     if (place !== undefined) this.#leave(place);
   }
 
-  /** Breaks all connections between two addresses. The nodes may connect again. */
+  /** Breaks all connections between two addresses. The nodes may reconnect. */
   cut(address: string, other: string): void {
     for (const connection of this.#connections)
       if (connection.pair === pairOf(address, other)) connection.break();
   }
 
   /**
-   * Holds back everything between two addresses, without breaking connections. With `held` false it
-   * is delivered, in order.
+   * Suspends all traffic between two addresses without breaking their connections. Call it with
+   * `held` set to false to deliver the suspended traffic in order.
    */
   hold(address: string, other: string, held: boolean): void {
     const pair = pairOf(address, other);
@@ -163,8 +166,9 @@ export class MemoryNetwork {
   }
 
   /**
-   * Ends a hold as a real network does: new connections work at once, but those from before, and
-   * attempts to connect, stay silent for `silentMs`, until TCP sends again.
+   * Ends a hold in the way that a real network recovers. New connections work immediately, but
+   * existing connections and connection attempts stay silent for `silentMs`, as they would until
+   * TCP retransmits.
    */
   restore(address: string, other: string, silentMs: number): void {
     const pair = pairOf(address, other);
@@ -196,7 +200,7 @@ export class MemoryNetwork {
 
 interface ConnectionContext {
   readonly timers: PeerTimers;
-  /** The process that listens at the dialled address, when the first frame arrives there. */
+  /** Returns the process at the dialled address. It is called when the first frame arrives. */
   readonly listener: () => Place | undefined;
   readonly isHeld: () => boolean;
   readonly delayMs: () => number;
@@ -206,20 +210,20 @@ interface ConnectionContext {
 
 const BROKEN: StreamEnd = { detail: "the connection broke", refused: false, malformed: false };
 
-/** `up`: from the dialling end to the listening one. */
+/** `up` is the direction from the dialling end to the listening end. */
 type Direction = "up" | "down";
 
 /** One direction of a connection. */
 interface Pipe {
   /** The receiving end. */
   handler: StreamHandler | undefined;
-  /** Deliveries, in order. */
+  /** The pending deliveries, in order. */
   waiting: (() => void)[];
   /** Whether the next delivery is scheduled. */
   isMoving: boolean;
 }
 
-/** One stream. If it ends for one end, it ends for the other. */
+/** One stream. When it ends at one end, it also ends at the other. */
 class Connection {
   readonly pair: string;
   readonly #context: ConnectionContext;
@@ -273,7 +277,7 @@ class Connection {
     this.#end(BROKEN);
   }
 
-  /** Delivers what was held back. */
+  /** Delivers the frames that were held. */
   resume(): void {
     this.#move("up");
     this.#move("down");

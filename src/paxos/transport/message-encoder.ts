@@ -10,8 +10,8 @@ export interface EncodedMessage {
 }
 
 /**
- * Encodes a message once if several peers get the same one in a turn. For a leader with 1,000
- * entries in a turn, each further encoding would take as long as half of the rest of the turn.
+ * Encodes a message only once if several peers receive it in the same turn. For a leader with 1,000
+ * entries in a turn, each additional encoding would take half as long as the rest of the turn.
  */
 export class MessageEncoder {
   #last: { readonly message: PaxosMessage; readonly encoded: EncodedMessage } | undefined;
@@ -32,7 +32,7 @@ export class MessageEncoder {
   }
 }
 
-/** Followers that need the same entries get separate messages with them. */
+/** Compares accepts by content, because each follower gets a separate message object. */
 function sameMessage(a: PaxosMessage, b: PaxosMessage): boolean {
   if (a === b) return true;
   return (
@@ -47,15 +47,17 @@ function sameMessage(a: PaxosMessage, b: PaxosMessage): boolean {
   );
 }
 
-// The checksum of a message. Votes and acknowledgements have no other one, and a flipped bit could
-// make one vouch for entries that the sender's disk lacks.
-
 /**
- * Bytes at either end of a message that are covered. What is between them in a longer one, records
- * and pieces of snapshots, has checksums of its own, and the CRC of 1 MiB takes 0.6 ms.
+ * The number of bytes at each end of a message that the checksum covers. The middle of a longer
+ * message consists of records or snapshot chunks, which have their own checksums, and the CRC of 1
+ * MiB takes 0.6 ms.
  */
 const EDGE = 16_384;
 
+/**
+ * Computes the checksum of a message. Votes and acknowledgements have no other checksum, and a
+ * flipped bit could make one acknowledge entries that the sender's disk does not have.
+ */
 export function checksumOf(message: Pieces): number {
   const length = lengthOf(message);
   if (length <= 2 * EDGE) return crcOf(message, 0);

@@ -7,44 +7,55 @@ const MIB = 1024 * KIB;
 
 const DEFAULTS = {
   /**
-   * Time for a connection attempt, from its start to the peer's welcome, ms. A listener waits as
-   * long for the peer's hello.
+   * The timeout of a connection attempt, from its start to the peer's welcome, in milliseconds. A
+   * listener waits equally long for the peer's hello.
    */
   connectTimeoutMs: 2_000,
   /**
-   * Pause after the first failed attempt, ms. It doubles with each further one, and varies at
-   * random by half. Also the shortest time between two attempts.
+   * The pause after the first failed connection attempt, in milliseconds. It doubles with each
+   * further failure, with a jitter of 50%. It is also the minimum time between two attempts.
    */
   reconnectMinMs: 20,
-  /** Longest pause between attempts, ms: a peer that comes back is found after about that time. */
+  /**
+   * The maximum pause between connection attempts, in milliseconds. A peer that restarts is
+   * reconnected within about this time.
+   */
   reconnectMaxMs: 1_000,
   /**
-   * After a connection broke without a `bye`: time for the process to come back before it counts as
-   * dead, ms (rule E6).
+   * The time that a process has to reconnect after its connection broke without a `bye`, in
+   * milliseconds. After that, it is considered dead (rule E6).
    */
   probeMs: 50,
   /**
-   * A connection is closed if the peer does not acknowledge a message on the control lane for this
-   * long, ms. The peer does not count as dead then.
+   * A connection is closed if the peer does not acknowledge a message on the control lane within
+   * this many milliseconds. The peer is not considered dead in this case.
    */
   silenceMs: 3_000,
-  /** Time between two HTTP/2 pings of an idle connection, ms. */
+  /** The interval between HTTP/2 pings on an idle connection, in milliseconds. */
   keepaliveMs: 10_000,
-  /** Time for the answer to a ping, ms. Longer than a process is usually paused. */
+  /** The timeout of a ping, in milliseconds. It is longer than a typical process pause. */
   keepaliveTimeoutMs: 10_000,
-  /** Bytes that may wait to be sent, on one lane to one peer. A single message always fits. */
+  /**
+   * The maximum number of bytes queued for one peer on the control lane. The next two options do
+   * the same for the other lanes. A single message always fits.
+   */
   controlBytesMax: 4 * MIB,
   bulkBytesMax: 64 * MIB,
   transferBytesMax: 64 * MIB,
-  /** With this many bytes waiting on the bulk lane, the leader stops sending entries (rule F2). */
+  /**
+   * The leader stops sending entries when this many bytes are queued on the bulk lane (rule F2).
+   */
   bulkBlockedBytes: 8 * MIB,
-  /** With no more than this many bytes waiting, it goes on. */
+  /** The leader resumes sending entries when at most this many bytes are queued. */
   bulkFreeBytes: 2 * MIB,
-  /** Messages that may wait on one lane to one peer. At half of it, the bulk lane is blocked. */
+  /**
+   * The maximum number of messages queued for one peer on one lane. The bulk lane is blocked at
+   * half this number.
+   */
   laneMessagesMax: 8_192,
 } as const;
 
-/** Every option, with its value. */
+/** The transport options with all defaults filled in. */
 export type PeerTransportSettings = { readonly [Name in keyof typeof DEFAULTS]: number };
 /** Timeouts and limits of the connections to peers. */
 export type PeerTransportOptions = {
@@ -54,7 +65,7 @@ export type PeerTransportOptions = {
 const GIB = 1024 * MIB;
 
 /**
- * Fills in defaults, and checks each value and those that depend on each other.
+ * Fills in defaults, and validates each value and the constraints between values.
  * @throws OracleError TSO_INVALID_OPTION with the option, its value and the limit.
  */
 export function resolvePeerTransportOptions(

@@ -1,6 +1,6 @@
 /**
- * Questions to a node from a process that is not a member, such as a machine that wants to join or
- * an operator's command. Each question uses a separate stream.
+ * Requests to a node from a process that is not a member, such as a node that wants to join or an
+ * operator's command. Each request uses a separate stream.
  */
 
 import { OracleError } from "../../base/errors.ts";
@@ -22,7 +22,7 @@ import type { PeerStream, StreamHandler, Wire } from "./wire.ts";
 
 /** @param tls needed to reach a node that accepts only TLS. */
 function outsideDial(tls: PeerTls | undefined): Wire["dial"] {
-  // as a node in a cluster that moves to TLS, or back
+  // Fall back to plaintext, as a node does while its cluster migrates to or from TLS.
   const security = tls && { context: peerContext(tls), isOptional: true };
   const settings = resolvePeerTransportOptions();
   return (address, _, handler) =>
@@ -30,8 +30,8 @@ function outsideDial(tls: PeerTls | undefined): Wire["dial"] {
 }
 
 /**
- * Asks a node something, as `PeerTransport.ask` does.
- * @throws OracleError TSO_NO_LEADER with the reason if there is no answer.
+ * Sends a request to a node, like `PeerTransport.ask`.
+ * @throws OracleError TSO_NO_LEADER with the reason if there is no response.
  */
 export function askNode(question: PeerQuestion, tls: PeerTls | undefined): Promise<Uint8Array> {
   return askPeer({ dial: outsideDial(tls), timers: realTimers }, question);
@@ -43,9 +43,9 @@ export interface QuestionContext {
 }
 
 /**
- * @returns the answer
- * @throws OracleError TSO_NO_LEADER with the reason if there is none. A change that was asked for
- * may have been made nevertheless.
+ * @returns the response
+ * @throws OracleError TSO_NO_LEADER with the reason if there is no response. A requested change may
+ * still have been made.
  */
 export function askPeer(
   { dial, timers }: QuestionContext,
@@ -65,7 +65,7 @@ export function askPeer(
       settle(() =>
         reject(new OracleError("TSO_NO_LEADER", `no answer from ${address}: ${reason}`)),
       );
-    const cancel = timers.after(timeoutMs, () => fail(`it took more than ${timeoutMs} ms`));
+    const cancel = timers.after(timeoutMs, () => fail(`timed out after ${timeoutMs} ms`));
     const handler: StreamHandler = {
       onFrame: (frame) => {
         const response = decodeResponse(frame);
@@ -81,11 +81,11 @@ export function askPeer(
   });
 }
 
-const OLD_RELEASE = "A node of an earlier release cannot be asked: update it first";
+const OLD_RELEASE = "Nodes of earlier releases do not support this request: upgrade the node first";
 
 /**
- * The same at every call, so that the other end remembers one stranger at most. No member has this
- * id: founders have lower ones.
+ * The anonymous identity used to probe an address. It is constant, so that the other end records at
+ * most one unknown disk. No member has this node id, because founders have lower ones.
  */
 const STRANGER: PeerIdentity = {
   node: 0xffff_ffff as NodeId,
@@ -97,14 +97,14 @@ const STRANGER: PeerIdentity = {
   formats: FORMATS,
 };
 
-/** Time for a connection, and for the answer, ms. */
+/** The timeout for connecting, and separately for the response, in milliseconds. */
 const PATIENCE_MS = 3_000;
 
 /**
- * Asks which node listens at an address. A second process in a node's own name would be taken for a
- * copy of its disk, and both would be refused: so this asks in the name of no node, as one that
- * belongs to no cluster yet.
- * @param tls needed to ask a node that accepts only TLS.
+ * Determines which node listens at an address. The probe uses an anonymous identity that belongs to
+ * no cluster. If it used a node's real identity, it would be mistaken for a second process on a
+ * copy of that node's disk, and both would be refused.
+ * @param tls needed to reach a node that accepts only TLS.
  */
 export function whoListens(
   address: string,
@@ -120,7 +120,7 @@ interface IdentifyContext {
   readonly timers: PeerTimers;
 }
 
-/** As `whoListens`, over any wire. */
+/** Like `whoListens`, but over any wire. */
 export async function identify(
   context: IdentifyContext,
   address: string,
@@ -129,7 +129,7 @@ export async function identify(
   return (await context.wire.isOpen(address)) ? ask(context, address, asked) : { type: "nobody" };
 }
 
-/** `Wire.isOpen` for TCP. */
+/** Implements `Wire.isOpen` for TCP. */
 export function isPortOpen(address: string): Promise<boolean> {
   const at = address.lastIndexOf(":");
   const [host, port] = [address.slice(0, at), Number(address.slice(at + 1))];
@@ -169,7 +169,7 @@ function ask(
       version: PEER_PROTOCOL_VERSION,
       claim: STRANGER,
       toNode: asked.node,
-      lane: "transfer", // the end of a control stream could count as the death of a process
+      lane: "transfer", // the end of a control stream could be mistaken for the death of a process
     } as const;
     stream.write([encodeRequest(hello)], () => undefined);
   });
@@ -182,7 +182,8 @@ function listenerFrom(bytes: Uint8Array, { node, storageId }: DiskIdentity): Lis
     return claim.storageId === storageId ? { type: "same" } : another(claim.node, claim.storageId);
   }
   if (frame?.type !== "refusal") return { type: "unknown", reason: "it is stopping" };
-  // With TLS, strangers are refused. Every refusal names the disk that refuses (`reception.ts`).
+  // With TLS, unknown nodes are refused, but every refusal message identifies the refusing disk
+  // (`peer-admission.ts`).
   const names = [...frame.detail.matchAll(/node (\d+) \(disk ([0-9a-f]{8}),/g)];
   const [, id, disk] = names.find((name) => Number(name[1]) !== STRANGER.node) ?? [];
   if (disk === undefined) return { type: "another", who: "a node that has not joined a cluster" };

@@ -1,6 +1,6 @@
 /**
- * The certificate of a node. One certificate serves both directions: it is shown to the peers that
- * this node dials, and to those that dial it.
+ * The certificate of a node. One certificate serves both directions: it is presented to the peers
+ * that this node dials, and to the peers that dial this node.
  */
 
 import { X509Certificate } from "node:crypto";
@@ -14,13 +14,13 @@ import {
 import { invalidOption, messageOf } from "../../base/errors.ts";
 import { reasonOf } from "../../net/reasons.ts";
 
-/** PEM texts. */
+/** The TLS certificate, key and CAs for peer connections, in PEM format. */
 export interface PeerTls {
-  /** This node's certificate. It must name the host of its address in the list of peers. */
+  /** This node's certificate. It must be valid for the host of the node's address in `peers`. */
   readonly cert: Uint8Array | string;
   /** The private key of `cert`. */
   readonly key: Uint8Array | string;
-  /** The authorities whose certificates are accepted from peers. */
+  /** The certificates of the CAs that are trusted to sign peer certificates. */
   readonly ca: Uint8Array | string;
 }
 
@@ -33,10 +33,10 @@ export function peerContextOptions({ cert, key, ca }: PeerTls): SecureContextOpt
   };
 }
 
-/** @throws OracleError TSO_INVALID_OPTION if the texts cannot be used. */
+/** @throws OracleError TSO_INVALID_OPTION if the PEM data cannot be used. */
 export function peerContext(tls: PeerTls): SecureContext {
   try {
-    // createSecureContext accepts a text without a certificate, and then trusts nobody
+    // `createSecureContext` accepts a `ca` that contains no certificate, and then trusts no peer.
     new X509Certificate(tls.ca);
     return createSecureContext(peerContextOptions(tls));
   } catch (error) {
@@ -44,18 +44,22 @@ export function peerContext(tls: PeerTls): SecureContext {
   }
 }
 
-/** Why the other end's certificate is not accepted. `undefined` if an authority vouches for it. */
+/**
+ * Returns why the other end's certificate is rejected, or `undefined` if a trusted CA signed it.
+ */
 export function authorityFault(socket: TLSSocket): string | undefined {
-  // first: Node takes a resumed session without a certificate for authorized
+  // Check this first, because Node treats a resumed session without a certificate as authorized.
   if (socket.getPeerCertificate()?.raw === undefined) return "it showed no certificate";
-  // A resumed session repeats what an earlier handshake found. Nodes do not resume sessions.
+  // A resumed session reuses the result of an earlier handshake. Nodes never resume sessions.
   if (socket.isSessionReused()) return "it has resumed an earlier session";
   if (socket.authorized) return undefined;
   const code = String(socket.authorizationError);
   return reasonOf(Object.assign(new Error(code), { code }));
 }
 
-/** Why the other end's certificate is not that of the node at `host`. `undefined` if it is. */
+/**
+ * Returns why the other end's certificate is not valid for `host`, or `undefined` if it is valid.
+ */
 export function nameFault(socket: TLSSocket, host: string): string | undefined {
   const fault = checkServerIdentity(host, socket.getPeerCertificate());
   return fault === undefined ? undefined : reasonOf(fault);

@@ -4,12 +4,12 @@ import { createServer, type Server } from "node:net";
 import { invalidOption, messageOf } from "../../base/errors.ts";
 
 export interface Port {
-  /** HOST:PORT, with the actual port if 0 was asked for. */
+  /** HOST:PORT, with the actual port if port 0 was requested. */
   readonly address: string;
   readonly server: Server;
 }
 
-/** Connections at one time: many more than a cluster has. */
+/** The maximum number of concurrent connections, which is far more than a cluster needs. */
 const CONNECTIONS_MAX = 1_024;
 
 /** @throws OracleError TSO_INVALID_OPTION if the address is not valid, or not available. */
@@ -29,7 +29,8 @@ export async function openPort(listen: string): Promise<Port> {
   } catch (error) {
     throw invalidOption(`cannot listen on ${listen}: ${messageOf(error)}`, { cause: error });
   }
-  server.on("error", () => undefined); // one connection could not be accepted; later ones can
+  // failing to accept one connection does not affect later ones
+  server.on("error", () => undefined);
   const bound = server.address();
   return {
     address: `${host}:${bound !== null && typeof bound === "object" ? bound.port : ""}`,

@@ -1,6 +1,6 @@
 /**
- * Decides which processes a node accepts as peers (rules I1, I2 and M10). Both ends of a stream
- * check the other one when the stream opens, and again when another process is seen on its disk.
+ * Decides which processes a node accepts as peers (rules I1, I2 and M10). Each end of a stream
+ * checks the other when the stream opens, and again when another process is seen on its disk.
  */
 import type { NodeId } from "../../base/ids.ts";
 import { unreachable } from "../../base/invariant.ts";
@@ -16,9 +16,9 @@ import type { PeerIdentity, TransportReceiver } from "./transport.ts";
 
 export interface Refusal {
   readonly fault: RefusalFault;
-  /** A sentence that names both sides. */
+  /** A message that identifies both nodes. */
   readonly detail: string;
-  /** This process, if its cluster was recovered from that of the refused one. */
+  /** This process, if its cluster was recovered from the cluster of the refused process. */
   readonly successor?: PeerIdentity | undefined;
 }
 
@@ -34,12 +34,12 @@ export class Reception {
     this.#events = events;
   }
 
-  /** While this stays the same, `refusalOf` has the same result for the same process. */
+  /** A counter. While it is unchanged, `refusalOf` returns the same result for the same process. */
   get changes(): number {
     return this.#sessions.changes;
   }
 
-  /** How this node identifies itself. */
+  /** The identity of this node. */
   get self(): PeerIdentity {
     return this.#self;
   }
@@ -49,8 +49,9 @@ export class Reception {
   }
 
   /**
-   * M10. Takes note of the clusters that another process says its own was recovered from.
-   * @param claim of a process that has proved to be a node, as far as this node requires that
+   * M10. Records the predecessors that another process reports for its cluster.
+   * @param claim the identity of a process that has passed any authentication that this node
+   * requires
    */
   noteLineage(claim: PeerIdentity): void {
     const { clusterId, predecessors: known = [] } = this.#self;
@@ -121,7 +122,7 @@ export class Reception {
     return this.#refusal(claim);
   }
 
-  /** Checks a process again after it was accepted. @returns undefined if it still is. */
+  /** Rechecks a process that was accepted earlier. @returns undefined if it is still accepted. */
   refusalOf(claim: ProcessIdentity): Refusal | undefined {
     const admission = this.#sessions.admit(claim);
     switch (admission) {
@@ -155,7 +156,7 @@ export class Reception {
     return clusterId !== undefined && clusterId === this.#self.clusterId;
   }
 
-  /** `refusalOf` comes last, because it records the process as the newest on its disk. */
+  /** Calls `refusalOf` last, because that records the process as the newest on its disk. */
   #refusal(claim: PeerIdentity): Refusal | undefined {
     const self = this.#self;
     if (claim.node === self.node)
@@ -172,7 +173,7 @@ export class Reception {
   }
 }
 
-/** Whether the cluster of `later` was recovered from that of `earlier`, directly or not. */
+/** Whether the cluster of `later` was recovered from that of `earlier`, directly or indirectly. */
 function succeeds(later: PeerIdentity, { clusterId }: PeerIdentity): boolean {
   return (
     clusterId !== undefined &&

@@ -1,53 +1,56 @@
 /**
- * Decides which process may act as a node: only one per disk at a time, the one that started last
- * (rule I2).
+ * Decides which process may act as a node. Only one process per disk is accepted: the one that
+ * started last (rule I2).
  */
 import type { NodeId } from "../../base/ids.ts";
 import { mark } from "../../base/marks.ts";
 
-/** How a process identifies itself. */
+/** The identity of a process. */
 export interface ProcessIdentity {
   readonly node: NodeId;
   /** The id of its disk. */
   readonly storageId: string;
-  /** Number of processes so far on its disk; durable before the process connects to a peer. */
+  /**
+   * The number of times a process has started on this disk. It is durable before the process
+   * connects to a peer.
+   */
   readonly boot: number;
-  /** Drawn at random by each process. */
+  /** A random number that each process generates at startup. */
   readonly nonce: number;
 }
 
 /**
- * `older-boot`: a later process was seen on that disk, so this one has ended, or its disk was
- * rolled back. `duplicate-process`: two processes run on copies of one disk. Each may have votes
- * that the other lacks, so both are refused until one of them is restarted. `too-many-disks`: more
- * than `SESSIONS_MAX` disks were seen.
+ * The result of checking a process:
+ * - `older-boot`: a later process was seen on that disk, so this one has exited, or its disk was
+ *   rolled back.
+ * - `duplicate-process`: two processes run on copies of one disk. Each may have votes that the
+ *   other lacks, so both are refused until one of them is restarted.
+ * - `too-many-disks`: more than `SESSIONS_MAX` disks have been seen.
  */
 export type Admission = "accepted" | "older-boot" | "duplicate-process" | "too-many-disks";
 
-/**
- * Disks that one process remembers at most: many more than a cluster has.
- */
+/** The maximum number of disks that a process tracks, which is far more than a cluster has. */
 export const SESSIONS_MAX = 1_024;
 
 interface Session {
   readonly boot: number;
   readonly nonce: number;
-  /** Two processes claim this boot. */
+  /** Whether two processes claim this boot count. */
   disputed: boolean;
 }
 
 /**
- * The newest process on each disk, as far as this process has seen them. Kept by disk and not by
- * node, because boot counts of different disks cannot be compared: a member that was started once
- * on a wrong directory could otherwise be refused for ever on its own directory. Nothing is saved:
- * after a restart, peers present their boot counts again.
+ * Tracks the newest known process on each disk. Sessions are keyed by disk rather than by node,
+ * because the boot counts of different disks cannot be compared. Otherwise, a member that was once
+ * started on the wrong directory could be refused permanently on its own directory. Nothing is
+ * stored, because peers present their boot counts again after a restart.
  */
 export class Sessions {
   readonly #byDisk = new Map<string, Session>();
-  /** Grows whenever a process that was accepted may be refused now. */
+  /** Incremented whenever a previously accepted process may have to be refused. */
   changes = 0;
 
-  /** An accepted process may be refused later, once another one was seen on its disk. */
+  /** An accepted process may be refused later, once another process is seen on its disk. */
   admit({ node, storageId, boot, nonce }: ProcessIdentity): Admission {
     const disk = diskOf(node, storageId);
     const known = this.#byDisk.get(disk);

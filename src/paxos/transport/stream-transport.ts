@@ -52,24 +52,24 @@ interface Peer {
   readonly node: NodeId;
   readonly address: string;
   /**
-   * Not in the list: it has dialled this node, and is answered while it is connected. One of the
-   * two does not know the newest members.
+   * Whether the peer is missing from the peer list. Such a peer has dialled this node, and receives
+   * replies while it is connected. One of the two nodes has an outdated configuration.
    */
   isStranger: boolean;
   readonly lanes: ReadonlyMap<Lane, DialledLane>;
   problem: PeerProblem | undefined;
 }
 
-/** Accepted streams at one time: many more than a cluster has. */
+/** The maximum number of concurrent incoming streams, which is far more than a cluster needs. */
 const ACCEPTED_MAX = 1_024;
 /** How many notices are remembered, and for how long. */
 const NOTICES_MAX = 256;
 const NOTICE_MS = 3_600_000;
-/** Strangers that are answered at one time: more than a cluster changes at once. */
+/** The maximum number of unlisted peers. Fewer members than this change at any one time. */
 const STRANGERS_MAX = 16;
-/** Questions that are answered at one time. */
+/** The maximum number of concurrent requests from non-members. */
 const QUESTIONS_MAX = 64;
-/** Nodes whose last fault is remembered, so that it is reported once. */
+/** The maximum number of nodes whose last fault is tracked, so that it is reported only once. */
 const REFUSED_MAX = 256;
 
 export class StreamTransport implements PeerTransport, LaneOwner, AcceptOwner {
@@ -80,13 +80,13 @@ export class StreamTransport implements PeerTransport, LaneOwner, AcceptOwner {
   readonly #reception: Reception;
   readonly #lost: LostConnections;
   readonly #peers = new Map<NodeId, Peer>();
-  /** Whether the nodes of the cluster are known: the list of a member has at least itself. */
+  /** Whether the cluster's nodes are known. A member's peer list contains at least itself. */
   #hasList = false;
-  /** One stream for each process and lane: see `nameOf`. */
+  /** One stream for each process and lane, keyed by `streamKey`. */
   readonly #accepted = new Map<string, AcceptedStream>();
   /** All streams from peers that have not ended, including refused and replaced ones. */
   readonly #streams = new Set<AcceptedStream>();
-  /** By node, the fault that `#onRefusal` reported last. */
+  /** The fault that `#onRefusal` last reported for each node. */
   readonly #refused = new Map<NodeId, Refusal["fault"]>();
   /** When each notice was reported. */
   readonly #notices = new Map<string, number>();
@@ -97,7 +97,7 @@ export class StreamTransport implements PeerTransport, LaneOwner, AcceptOwner {
   #closing: Promise<void> | undefined;
   #whenEnded: (() => void) | undefined;
   readonly #encoder = new MessageEncoder();
-  /** Questions that wait for their answer. */
+  /** The number of pending requests from non-members. */
   #questions = 0;
 
   constructor({
@@ -128,7 +128,7 @@ export class StreamTransport implements PeerTransport, LaneOwner, AcceptOwner {
     });
   }
 
-  /** To be called for every stream that a peer opens to this node. */
+  /** Call this for every stream that a peer opens to this node. */
   readonly accept = (stream: PeerStream): StreamHandler => {
     const accepted = new AcceptedStream(
       { timers: this.#timers, settings: this.#settings, reception: this.#reception },
@@ -144,7 +144,7 @@ export class StreamTransport implements PeerTransport, LaneOwner, AcceptOwner {
     return this.#wire.address;
   }
 
-  /** Reports `detail`, but not twice within an hour. */
+  /** Reports `detail` at most once per hour. */
   notice(detail: string): void {
     const now = this.#timers.now();
     for (const [known, at] of this.#notices) if (now - at >= NOTICE_MS) this.#notices.delete(known);
@@ -319,7 +319,7 @@ export class StreamTransport implements PeerTransport, LaneOwner, AcceptOwner {
       for (const each of this.#peers.get(claim.node)?.lanes.values() ?? []) each.dialSoon();
     }
     if (replaced === undefined) return;
-    // The peer has given up its stream, and this end has not seen the end of it.
+    // The peer has abandoned its old stream, although this end has not seen it close.
     if (lane === "control" && replaced.isOpen) this.#renewOtherLanes(claim.node);
     void failpoint("peers/replaced");
     replaced.replace();
@@ -344,8 +344,9 @@ export class StreamTransport implements PeerTransport, LaneOwner, AcceptOwner {
   }
 
   onRefused(hello: HelloFrame | undefined, refusal: Refusal): void {
-    if (hello === undefined) return; // it has not identified itself
-    if (this.#reception.self.node === NO_NODE) return; // members dial a node that they have added
+    if (hello === undefined) return; // the peer has not identified itself
+    // members may dial a joining node before it has stored its id
+    if (this.#reception.self.node === NO_NODE) return;
     if (refusal.fault === "duplicate-process") this.#endSuperseded(hello.claim);
     this.#onRefusal(hello.claim.node, refusal);
   }
@@ -366,8 +367,9 @@ export class StreamTransport implements PeerTransport, LaneOwner, AcceptOwner {
   }
 
   /**
-   * Connects to a process that this node does not know as a member, where it says that it listens:
-   * to one of its own cluster, or to one that forms a cluster and must hear that there is one.
+   * Connects to an unlisted process at the address that it advertises. The process must either
+   * belong to this cluster, or be forming a cluster, in which case it needs to learn that one
+   * exists.
    */
   #meetStranger({ node, address, clusterId }: PeerIdentity): void {
     const own = this.#reception.self.clusterId;
@@ -377,7 +379,7 @@ export class StreamTransport implements PeerTransport, LaneOwner, AcceptOwner {
     if (strangers.length < STRANGERS_MAX) this.#addPeer(node, address, true);
   }
 
-  /** Whether a process that said where it listens is connected as that node. */
+  /** Whether a process that advertised an address is connected as this node. */
   #isDialledBy(node: NodeId): boolean {
     for (const { hello, isOpen } of this.#accepted.values()) {
       if (!isOpen || hello?.lane !== "control") continue;
@@ -400,13 +402,13 @@ export class StreamTransport implements PeerTransport, LaneOwner, AcceptOwner {
   }
 
   #admitted(claim: PeerIdentity): void {
-    this.#lost.seen(claim); // before the streams of an earlier process are ended here
+    this.#lost.seen(claim); // must precede ending the streams of an earlier process
     this.#endSuperseded(claim);
   }
 
   /**
-   * Ends the streams of processes that `claim` shows to be invalid: an earlier process on its disk,
-   * or two processes on copies of it.
+   * Ends the streams of processes that `claim` invalidates: an earlier process on the same disk, or
+   * two processes on copies of it.
    */
   #endSuperseded(claim: PeerIdentity): void {
     for (const stream of this.#accepted.values()) {
@@ -422,7 +424,7 @@ export class StreamTransport implements PeerTransport, LaneOwner, AcceptOwner {
     }
   }
 
-  /** The control lane has shown that the path to the peer was interrupted. */
+  /** Reconnects the other lanes after the control lane has detected a network interruption. */
   #renewOtherLanes(node: NodeId): void {
     const peer = this.#peers.get(node);
     if (peer !== undefined) for (const lane of otherLanes(peer)) lane.renew();
@@ -430,7 +432,7 @@ export class StreamTransport implements PeerTransport, LaneOwner, AcceptOwner {
 
   /**
    * Reports why a lane to a peer is not open. While the control lane is open, the peer counts as
-   * connected: the other lanes are dialled again, and nothing is reported.
+   * connected, so the other lanes are redialled without a report.
    */
   #onProblem(problem: PeerProblem): void {
     const peer = this.#peers.get(problem.node);
@@ -508,12 +510,12 @@ export class StreamTransport implements PeerTransport, LaneOwner, AcceptOwner {
   }
 }
 
-/** Identifies the streams that replace each other. */
+/** Returns a key that is equal for streams that replace each other. */
 function nameOf({ claim, lane }: HelloFrame): string {
   return `${claim.node} ${claim.storageId} ${lane}`;
 }
 
-/** All but the control lane. */
+/** Returns all lanes except the control lane. */
 function otherLanes({ lanes }: Peer): readonly DialledLane[] {
   return [...lanes.values()].filter(({ lane }) => lane !== "control");
 }

@@ -5,48 +5,45 @@ import type { PaxosMessage } from "../core/model/messages.ts";
 import type { FormingMessage } from "../forming/messages.ts";
 import type { ProcessIdentity } from "./sessions.ts";
 
-/** How a process identifies itself to its peers, on every stream. */
+/** The identity that a process presents to its peers on every stream. */
 export interface PeerIdentity extends ProcessIdentity {
-  /** Absent while it belongs to no cluster (rule I7). */
+  /** Undefined while the process belongs to no cluster (rule I7). */
   readonly clusterId: string | undefined;
   /**
-   * Channels of its state machine: see `ReplicatedLog.membersWithoutChannel`. They satisfy
-   * `areChannelNames`.
+   * The channels of its state machine: at most 256 names of 1 to 64 characters. See
+   * `ReplicatedLog.membersWithoutChannel`.
    */
   readonly channels: readonly string[];
   /**
-   * Formats of the log and of snapshots that it reads, at most `FORMATS_MAX`. Absent: only format
-   * 1. A leader may write a format only once every member reads it.
+   * The log and snapshot formats that the process can read, at most 64. If absent, it reads only
+   * format 1. A leader may write a format only once every member can read it.
    */
   readonly formats?: readonly number[] | undefined;
   /**
-   * HOST:PORT where the other nodes reach it. A node that does not know this one as a member, or
-   * not yet, answers it there.
+   * The HOST:PORT at which other nodes reach the process. A node that does not know it as a member
+   * sends its replies there.
    */
   readonly address?: string | undefined;
-  /** HOST:PORT where clients reach it. */
+  /** The HOST:PORT at which clients reach the process. */
   readonly endpoint?: string | undefined;
-  /**
-   * The clusters that its cluster was recovered from, the latest first; at most `PREDECESSORS_MAX`
-   * (rule M10).
-   */
+  /** The clusters that its cluster was recovered from, latest first, at most 64 (rule M10). */
   readonly predecessors?: readonly string[] | undefined;
 }
 
-/** Largest number of predecessors in a claim. */
+/** The maximum number of predecessors in a `PeerIdentity`. */
 export const PREDECESSORS_MAX = 64;
 
-/** The formats that this build reads: see `ReplicatedLog.membersWithoutFormat`. */
+/** The formats that this build can read. See `ReplicatedLog.membersWithoutFormat`. */
 export const FORMATS: readonly number[] = [1, 2, 3, 4, 5, 6];
-/** Largest number of formats in a claim. */
+/** The maximum number of formats in a `PeerIdentity`. */
 export const FORMATS_MAX = 64;
 
-/** Largest number of channels in a claim. */
+/** The maximum number of channels in a `PeerIdentity`. */
 export const CHANNELS_MAX = 256;
-/** Length of a channel's name at most, in characters. */
+/** The maximum length of a channel name, in characters. */
 export const CHANNEL_NAME_MAX = 64;
 
-/** Whether a claim can carry these channels. */
+/** Whether these channel names are within the limits of a `PeerIdentity`. */
 export function areChannelNames(names: readonly string[]): boolean {
   return (
     names.length <= CHANNELS_MAX &&
@@ -55,68 +52,76 @@ export function areChannelNames(names: readonly string[]): boolean {
 }
 
 /**
- * Each lane is a connection of its own, so that large messages do not delay small ones. `control`:
- * heartbeats, votes and acknowledgements. `bulk`: entries that a leader sends to its followers.
- * `transfer`: entries and snapshots that a node asked for.
+ * Each lane is a separate connection, so that large messages do not delay small ones:
+ * - `control` carries heartbeats, votes and acknowledgements.
+ * - `bulk` carries the entries that a leader sends to its followers.
+ * - `transfer` carries the entries and snapshots that a node has requested.
  */
 export type Lane = "control" | "bulk" | "transfer";
 
 export const LANES: readonly Lane[] = ["control", "bulk", "transfer"];
 
-/** Why there is no connection to or from a peer. */
+/** The reason why there is no connection to or from a peer. */
 export type PeerFault =
-  /** No process listens at its address, or the process does not answer. */
+  /** No process listens at the peer's address, or the process does not respond. */
   | "unreachable"
-  /** Both nodes belong to clusters, but not to the same one. */
+  /** The two nodes belong to different clusters. */
   | "wrong-cluster"
-  /** The process at that address is another node. */
+  /** The process at that address is a different node. */
   | "wrong-node"
-  /** It uses another version of the peer protocol. */
+  /** The peer uses a different version of the peer protocol. */
   | "wrong-version"
-  /** See `Admission` for these three. */
+  /** See `Admission` for this fault and the next two. */
   | "older-boot"
   | "duplicate-process"
   | "too-many-disks"
-  /** It sent bytes that are not valid. */
+  /** The peer sent invalid bytes. */
   | "malformed";
 
+/** A problem with the connection to or from a peer. */
 export interface PeerProblem {
   readonly node: NodeId;
   readonly fault: PeerFault;
-  /** A sentence that names both sides. */
+  /** A message that identifies both nodes. */
   readonly detail: string;
 }
 
-/** Called from the event loop, never from within a call of the transport's own methods. */
+/**
+ * The callbacks through which a transport reports to its node. They are called from the event loop,
+ * never from within one of the transport's own methods.
+ */
 export interface TransportReceiver {
   /** @param from a process that was admitted (rule I2) and belongs to this node's cluster. */
   onMessage(from: PeerIdentity, message: PaxosMessage): void;
   onForming(from: PeerIdentity, message: FormingMessage): void;
   /**
-   * The connection to this process of a peer broke without a `bye`, and the process has not come
-   * back (rule E6): it is probably dead.
+   * Called when the connection to this process of a peer broke without a `bye` and the process has
+   * not reconnected, which means that it is probably dead (rule E6).
    */
   onConnectionLost(node: NodeId, boot: number): void;
-  /** The buffer of the bulk lane is nearly full, or has room again (rule F2). */
+  /** Called when the bulk lane's buffer is nearly full, and when it has room again (rule F2). */
   onSendBlocked(node: NodeId, blocked: boolean): void;
-  /** Called when a problem begins, not at every attempt. */
+  /** Called when a problem first occurs, not for every connection attempt. */
   onProblem(problem: PeerProblem): void;
-  /** A message of this process was dropped, because its checksum did not match. */
+  /** Called when a message from this process is dropped because its checksum does not match. */
   onDamaged?(from: PeerIdentity): void;
   /**
-   * Something about the connections that people should know, and that concerns no known peer: a
-   * connection was refused before its other end said which node it is, or was made without TLS.
+   * Called with a warning for operators that concerns no known peer: a connection was refused
+   * before the other end identified itself, or was made without TLS.
    */
   onNotice?(detail: string): void;
-  /** The cluster of this process was recovered from this node's, which must stop (rule M10). */
+  /**
+   * Called if the cluster of `successor` was recovered from this node's cluster. This node must
+   * stop (rule M10).
+   */
   onSuperseded?(successor: PeerIdentity): void;
-  /** A member has told this node which clusters theirs was recovered from (rule M10). */
+  /** Called when a member reports the clusters that this cluster was recovered from (rule M10). */
   onPredecessors?(clusterId: string, predecessors: readonly string[]): void;
   /**
-   * A process that is no member asks something, as `PeerTransport.ask` does. Without this, it is
-   * refused.
-   * @param certificateFault why the certificate of the process is not that of a node at this
-   * address; `undefined` if it is, or without TLS
+   * Handles a request that a non-member sent with `PeerTransport.ask`. If this method is absent,
+   * such requests are refused.
+   * @param certificateFault returns the reason why the sender's certificate is not valid for an
+   * address, or `undefined` if it is valid or the connection has no TLS
    */
   onQuestion?(
     question: Uint8Array,
@@ -128,29 +133,26 @@ export interface TransportReceiver {
 export interface PeerLink {
   readonly node: NodeId;
   readonly address: string;
-  /** The connected process; absent while the control lane is not open. */
+  /** The connected process, or undefined while the control lane is not open. */
   readonly claim: PeerIdentity | undefined;
-  /** Lanes that can send now. */
+  /** The lanes that are ready to send. */
   readonly open: readonly Lane[];
-  /** Bytes that wait to be sent, on all lanes. */
+  /** The number of bytes queued on all lanes. */
   readonly queuedBytes: number;
-  /** Connection attempts, on all lanes. */
+  /** The number of connection attempts on all lanes. */
   readonly attempts: number;
-  /** Messages that were dropped because a buffer was full or no stream was open. */
+  /** The number of messages dropped because a buffer was full or no stream was open. */
   readonly dropped: number;
-  /** The newest problem, until the control lane is open. */
+  /** The latest problem. It is cleared when the control lane opens. */
   readonly problem: PeerProblem | undefined;
 }
 
 /**
  * Sends messages to peers. Messages may be lost, duplicated after a reconnect, and reordered
- * between lanes. They are never changed, and never delivered to another node than the one
- * addressed.
+ * between lanes. They are never modified, and never delivered to the wrong node.
  */
 export interface PeerTransport {
-  /**
-   * Where it listens: HOST:PORT with the actual port, or the address in a `MemoryNetwork`.
-   */
+  /** The listen address: HOST:PORT with the actual port, or the address in a `MemoryNetwork`. */
   readonly address: string;
   /**
    * Connects to these peers, and closes the connections to all others. An address for this node
@@ -158,37 +160,37 @@ export interface PeerTransport {
    */
   setPeers(peers: ReadonlyMap<NodeId, string>): void;
   /**
-   * This node belongs to that cluster now. Connections are closed with a `bye` and opened again, so
-   * that peers learn of it.
-   * @param node the id that the cluster has given to a node that had none, or another
+   * Records that this node now belongs to the cluster. Connections are closed with a `bye` and
+   * reopened, so that peers learn of the change.
+   * @param node the id that the cluster has assigned, if the node had no id or a different one
    */
   joinCluster(clusterId: string, node?: NodeId): void;
   /**
-   * Never waits. The message is dropped, and counted in `PeerLink.dropped`, if the lane is not open
-   * or its buffer is full. A message to a node that is not a peer is ignored.
+   * Sends a message without blocking. The message is dropped, and counted in `PeerLink.dropped`, if
+   * the lane is not open or its buffer is full. A message to a node that is not a peer is ignored.
    */
   send(to: NodeId, message: PaxosMessage): void;
   sendForming(to: NodeId, message: FormingMessage): void;
   links(): readonly PeerLink[];
   /**
-   * Asks the process at an address something, whether it is a peer or not. Without this method, a
+   * Sends a request to the process at an address, which need not be a peer. Without this method, a
    * node cannot join a running cluster.
-   * @throws OracleError TSO_NO_LEADER with the reason if there is no answer.
+   * @throws OracleError TSO_NO_LEADER with the reason if there is no response.
    */
   ask?(question: PeerQuestion): Promise<Uint8Array>;
   /**
-   * Finds out within seconds whether this disk listens at an address. Without this method, a member
-   * can get a new address only while it is down (rule M7).
+   * Determines within seconds whether the given disk's node listens at an address. Without this
+   * method, a member's address can be changed only while the member is down (rule M7).
    */
   whoListens?(address: string, asked: DiskIdentity): Promise<Listener>;
   /**
-   * Ends every connection with a `bye`: peers know that the process stopped on purpose. No callback
-   * follows the call. Safe to call twice.
+   * Ends every connection with a `bye`, so that peers know that the process stopped intentionally.
+   * No callback follows this call. Safe to call twice.
    */
   close(): Promise<void>;
   /**
-   * Closes without a `bye`, as the death of the process would: if this node led, its peers elect
-   * another leader without waiting for an election timeout (rule E6).
+   * Closes without a `bye`, as if the process had died. If this node was the leader, its peers
+   * elect another without waiting for an election timeout (rule E6).
    */
   abandon(): Promise<void>;
   [Symbol.asyncDispose](): Promise<void>;
@@ -227,9 +229,9 @@ export function laneOf(message: PaxosMessage): Lane {
 }
 
 /**
- * Opens the transport of a node, which listens once this returns.
+ * Opens the transport of a node. The transport is listening when the promise resolves.
  *
- * @param claim of this process; its boot count is durable already.
+ * @param claim the identity of this process. Its boot count is already durable.
  * @throws OracleError TSO_INVALID_OPTION if the address is not available.
  */
 export type OpenTransport = (
@@ -243,20 +245,22 @@ export interface DiskIdentity {
   readonly storageId: string;
 }
 
+/** The result of `PeerTransport.whoListens`. */
 export type Listener =
-  /** Nothing takes connections there, or the address cannot be reached. */
+  /** Nothing accepts connections at the address, or the address is unreachable. */
   | { readonly type: "nobody" }
-  /** A node on the disk that was asked for. */
+  /** The node with the expected disk listens at the address. */
   | { readonly type: "same" }
-  /** `who` describes it for a message, as in "node 3 (disk 1a2b3c4d)". */
+  /** A different node listens. `who` describes it, for example "node 3 (disk 1a2b3c4d)". */
   | { readonly type: "another"; readonly who: string }
-  /** It takes connections, and does not say who it is. */
+  /** A process accepts connections, but does not identify itself. */
   | { readonly type: "unknown"; readonly reason: string };
 
+/** A request for `PeerTransport.ask`. */
 export interface PeerQuestion {
-  /** HOST:PORT where a node listens for its peers. */
+  /** The HOST:PORT on which the node listens for its peers. */
   readonly address: string;
   readonly bytes: Uint8Array;
-  /** Time for a connection and the answer. */
+  /** The timeout for connecting and receiving the response, in milliseconds. */
   readonly timeoutMs: number;
 }

@@ -1,7 +1,7 @@
 /**
- * What carries the transport's streams: frames of bytes, in order, until the stream ends.
- * `http2/` does it over the network, `grpc-js/` with the credentials of grpc-js, and `memory.ts`
- * within one process.
+ * The layer below the transport, which provides ordered streams of byte frames. It is implemented
+ * by `http2/` over the network, by `grpc-js/` with grpc-js credentials, and by `memory.ts` within
+ * one process.
  */
 import type { Pieces } from "../../base/encoding/pieces.ts";
 import type { Lane } from "./transport.ts";
@@ -10,11 +10,10 @@ import type { Lane } from "./transport.ts";
 export interface StreamEnd {
   /** The reason, for a log line. */
   readonly detail: string;
-  /** No process listens at that address: a peer that was there is dead. */
+  /** Whether the connection was refused. A peer that used to listen there is then dead. */
   readonly refused: boolean;
   /**
-   * The wire itself ended the stream, because it received bytes that a peer of this protocol never
-   * sends.
+   * Whether the wire itself ended the stream because it received bytes that violate the protocol.
    */
   readonly malformed: boolean;
 }
@@ -22,35 +21,35 @@ export interface StreamEnd {
 export interface StreamHandler {
   onFrame(bytes: Uint8Array): void;
   /**
-   * The last call, made exactly once, also after `end` and `destroy`. Never made from within one of
-   * the stream's own methods.
+   * The last callback, called exactly once, even after `end` or `destroy`. It is never called from
+   * within one of the stream's own methods.
    */
   onEnd(end: StreamEnd): void;
 }
 
 export interface PeerStream {
   /**
-   * @param done called when the stream can take more. It buffers without bound, so the caller must
-   * wait for this.
+   * @param done called when the stream can accept more data. The stream's buffer is unbounded, so
+   * the caller must wait for this callback.
    */
   write(frame: Pieces, done: () => void): void;
   /** Ends the stream after everything that was written has been sent. */
   end(): void;
-  /** Ends the stream and its connection at once. */
+  /** Ends the stream and its connection immediately. */
   destroy(): void;
   /**
-   * Why the other end's certificate is not that of the node at this address; `undefined` if it is.
-   * Absent without TLS.
+   * Returns the reason why the other end's certificate is not valid for this address, or
+   * `undefined` if it is valid. Absent without TLS.
    */
   readonly certificateFault?: ((address: string) => string | undefined) | undefined;
-  /** This node has TLS, and the other end of this stream has not proved its identity with it. */
+  /** Whether this node has TLS but the other end of this stream has not authenticated with it. */
   readonly isUnverified?: boolean | undefined;
 }
 
 export interface Wire {
-  /** Where this node listens. */
+  /** The address on which this node listens. */
   readonly address: string;
-  /** Opens a stream on a connection of its own. */
+  /** Opens a stream on a dedicated connection. */
   dial(address: string, lane: Lane, handler: StreamHandler): PeerStream;
   /** Whether anything accepts connections at the address, whatever protocol it speaks. */
   isOpen(address: string): Promise<boolean>;

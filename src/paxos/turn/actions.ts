@@ -1,4 +1,4 @@
-/** What goes into a turn, and what comes out of it. */
+/** The inputs and outputs of a turn. */
 import type { Slot } from "../../base/ids.ts";
 import type { Leadership, Prepared, ProposalOutcome, SnapshotView } from "../../log.ts";
 import type { Configuration } from "../core/model/configuration.ts";
@@ -37,40 +37,40 @@ export type TurnInput =
     })
   /** The write in flight is durable. */
   | { readonly type: "written" }
-  /** The write in flight failed, or may have failed: the node stops. */
+  /** The write in flight failed or may have failed, which stops the node. */
   | { readonly type: "write-failed"; readonly reason: string }
   /**
-   * The caller no longer waits for this proposal. It settles as not applied if no step has seen it
-   * yet, else as unknown, because it may still be decided.
+   * The caller no longer waits for this proposal. It settles as `not-applied` if no step has seen
+   * it yet, and otherwise as `unknown`, because it may still be decided.
    */
   | { readonly type: "abandon"; readonly id: RequestNumber }
-  /** Answers one request of `Actions.serve` with entries from its range. */
+  /** The result of one request in `Actions.serve`: entries from the requested range. */
   | { readonly type: "served"; readonly request: FactsToServe; readonly entries: readonly Entry[] }
   /**
-   * Answers `Actions.load`: consecutive entries from `load.from` on, as many as one read returned.
-   * Empty if the log was compacted in the meantime.
+   * The result of `Actions.load`: consecutive entries starting at `load.from`, as many as one read
+   * returned. Empty if the log was compacted in the meantime.
    */
   | { readonly type: "loaded"; readonly entries: readonly Entry[] }
   | SnapshotInput;
 
-/** Results of the runtime's work on snapshots. */
+/** The results of the runtime's snapshot operations. */
 export type SnapshotInput =
-  /** `isTight`: the disk has no room to keep an older one beside it. */
+  /** `isTight` means that the disk has no room to also keep an older snapshot. */
   | (Extract<Input, { readonly type: "snapshot-made" }> & { readonly isTight?: boolean })
-  /** The snapshot that `Actions.capture` asked for was not written; another is taken later. */
+  /** The snapshot requested by `Actions.capture` was not written. Another is taken later. */
   | { readonly type: "snapshot-skipped"; readonly isTight?: boolean }
   /** The first `bytes` bytes of the snapshot that is being received are on this disk. */
   | { readonly type: "snapshot-stored"; readonly id: string; readonly bytes: number }
   /**
    * The received snapshot is complete and durable, its checksum matches, and the state machine has
-   * built its state beside the live one.
+   * built its state alongside the live state.
    */
   | { readonly type: "snapshot-staged"; readonly meta: SnapshotMeta; readonly prepared: Prepared }
   /** The received snapshot was not stored, and its files are deleted. */
   | { readonly type: "snapshot-refused"; readonly id: string; readonly reason: SnapshotRefusal }
-  /** Answers a `check`. `isIntact`: the snapshot can be read, and its checksum matches. */
+  /** The result of a `check`. `isIntact` means that it is readable and its checksum matches. */
   | { readonly type: "snapshot-checked"; readonly id: string; readonly isIntact: boolean }
-  /** Answers a `read`. `bytes` is absent if this disk no longer has that snapshot. */
+  /** The result of a `read`. `bytes` is undefined if this disk no longer has the snapshot. */
   | {
       readonly type: "snapshot-read";
       readonly piece: SnapshotPiece;
@@ -78,8 +78,10 @@ export type SnapshotInput =
     };
 
 /**
- * `damaged`: its bytes do not match the checksum, so the peer's copy is damaged. `no-room`: it did
- * not fit. `disk`: this disk failed.
+ * The reason why a received snapshot was not stored:
+ * - `damaged`: its bytes do not match the checksum, so the peer's copy is damaged.
+ * - `no-room`: it did not fit on this disk.
+ * - `disk`: this disk failed.
  */
 export type SnapshotRefusal = "damaged" | "no-room" | "disk";
 
@@ -110,37 +112,37 @@ export interface Answered {
   readonly through?: Slot | undefined;
 }
 
-/** The first half of a turn: what must not wait for the state machine. */
+/** The output of the first half of a turn: actions that must not wait for the state machine. */
 export interface Begun extends Pick<Effects, "serve" | "events" | "fence"> {
-  /** To be sent now, in this order. */
+  /** Messages to send now, in this order. */
   readonly sends: readonly Outgoing<PaxosMessage>[];
   /**
-   * To be written now; no other write is in flight. The runtime then puts in `written` or
-   * `write-failed`.
+   * The batch to write now; no other write is in flight. The runtime reports the result with
+   * `written` or `write-failed`.
    */
   readonly write?: PersistBatch | undefined;
 }
 
-/** The second half of a turn: what follows from applying entries. */
+/** The output of the second half of a turn: actions that result from applying entries. */
 export interface Finished {
-  /** To be read from the log on disk, and put in as `loaded`. Not repeated until then. */
+  /** Entries to read from disk and report with `loaded`. No other load is requested until then. */
   readonly load?: { readonly from: Slot; readonly through: Slot } | undefined;
   readonly settled: readonly Settled[];
   readonly answered: readonly Answered[];
-  /** To be carried out in this order. */
+  /** Snapshot operations to execute in this order. */
   readonly snapshots: readonly SnapshotWork[];
   /**
-   * To be written as a snapshot. The runtime then puts in `snapshot-made` or `snapshot-skipped`; no
-   * other capture follows before that.
+   * The state to write as a snapshot. The runtime reports the result with `snapshot-made` or
+   * `snapshot-skipped`, and no other capture is requested until then.
    */
   readonly capture?: Capture | undefined;
   /** The snapshot that has just replaced the state machine's state. */
   readonly installed?: SnapshotMeta | undefined;
-  /** Answers to `transfer`; absent if there are none. */
+  /** The results of `transfer` inputs, if any. */
   readonly transfers?: readonly TransferResult[] | undefined;
-  /** Answers to `configure`; absent if there are none. */
+  /** The results of `configure` inputs, if any. */
   readonly changes?: readonly ChangeResult[] | undefined;
-  /** Present only if it changed. */
+  /** The new leadership, if it has changed. */
   readonly leadership?: Leadership | undefined;
 }
 

@@ -1,6 +1,6 @@
 /**
- * Applies decided entries to the state machine, in slot order. Entries come from the replica's
- * cache, or from the log on disk where the cache no longer holds them.
+ * Applies decided entries to the state machine in slot order. Entries come from the replica's
+ * cache, or from the log on disk if the cache no longer holds them.
  */
 import { isBytes, kindOf } from "../../base/encoding/bytes.ts";
 import type { Epoch } from "../../base/epoch.ts";
@@ -18,11 +18,11 @@ import type { Finished } from "./actions.ts";
 
 /** The log position of the state machine's state, and the configuration as of that position. */
 export interface AppliedPoint extends LogPoint {
-  /** Absent until the first configuration entry is applied. */
+  /** Undefined until the first configuration entry is applied. */
   readonly configuration: Configuration | undefined;
 }
 
-/** Entries that one turn applies at most; the next turn goes on with the rest. */
+/** The maximum number of entries applied in one turn. The next turn continues with the rest. */
 const APPLIES_PER_TURN = 4_096;
 /** The time is checked once per this many entries. */
 const APPLIES_PER_TIME_CHECK = 16;
@@ -44,7 +44,9 @@ export class Applier {
   #origin = BALLOT_ZERO;
   #epoch = epochOf(BALLOT_ZERO);
 
-  /** @param snapshot what `machine` was restored from; `machine` is empty without one. */
+  /**
+   * @param snapshot the snapshot that `machine` was restored from; undefined if `machine` is empty.
+   */
   constructor(replica: PaxosReplica, machine: StateMachine, snapshot: SnapshotMeta | undefined) {
     this.#replica = replica;
     this.#machine = machine;
@@ -72,10 +74,10 @@ export class Applier {
   }
 
   /**
-   * @param isLate called from time to time. True if other work should run first; the next turn then
-   * applies the rest.
+   * @param isLate called periodically. If it returns true, other work should run first, and the
+   * next turn applies the remaining entries.
    * @param onApplied called after each entry, with the state machine's result.
-   * @throws what the state machine throws; TypeError if it returns something other than bytes.
+   * @throws any error of the state machine; TypeError if it returns something other than bytes.
    */
   apply(
     isLate: () => boolean,
@@ -97,7 +99,7 @@ export class Applier {
           : EMPTY;
       if (!isBytes(result))
         throw new TypeError(
-          `the state machine returned ${kindOf(result)} for entry ${entry.slot}, and not a Uint8Array`,
+          `the state machine returned ${kindOf(result)} for entry ${entry.slot} instead of a Uint8Array`,
         );
       const configuration =
         entry.kind === "config"
@@ -109,7 +111,7 @@ export class Applier {
   }
 
   /**
-   * What has to be read from disk before anything more can be applied.
+   * Returns the range that must be read from disk before more entries can be applied.
    * @throws OracleError TSO_STORAGE if the last read did not find the next entry.
    */
   nextLoad(): Finished["load"] {
@@ -132,7 +134,7 @@ export class Applier {
     if (entries.length === 0) this.#missing = slot(this.#applied.slot + 1);
   }
 
-  /** The state machine's state is that of a snapshot now: go on with the entry after it. */
+  /** Continues with the entry after a snapshot that has replaced the state machine's state. */
   continueAfter(snapshot: SnapshotMeta): void {
     this.#applied = snapshot;
     if (this.#applyThrough < snapshot.slot) this.#applyThrough = snapshot.slot;
@@ -140,8 +142,8 @@ export class Applier {
   }
 
   /**
-   * While a snapshot is about to replace the state machine's state, nothing is applied: the next
-   * entry is the one after the snapshot (rule S3).
+   * Nothing is applied while a snapshot is about to replace the state machine's state, because the
+   * next entry to apply is the one after the snapshot (rule S3).
    */
   get #mayApply(): boolean {
     return (
@@ -158,7 +160,9 @@ export class Applier {
     return first === undefined ? undefined : this.#loaded[next - first.slot];
   }
 
-  /** Computing an epoch takes several bigints, and neighbouring entries mostly share an origin. */
+  /**
+   * Caches the epoch, which needs several bigints, because adjacent entries mostly share an origin.
+   */
   #epochOf(origin: Ballot): Epoch {
     if (!sameBallot(origin, this.#origin)) {
       this.#origin = origin;

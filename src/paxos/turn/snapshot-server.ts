@@ -1,5 +1,5 @@
 /**
- * The sending half of a snapshot transfer (S1). It knows the snapshots on this disk, and decides
+ * The sending half of a snapshot transfer (S1). It tracks the snapshots on this disk, and decides
  * how long each is kept.
  */
 import { crc32 } from "node:zlib";
@@ -13,38 +13,41 @@ import type { CoreOptions } from "../core/model/options.ts";
 import type { SnapshotMeta } from "../core/model/snapshot.ts";
 import type { SnapshotPiece, SnapshotProgress, SnapshotWork } from "./snapshot-transfer.ts";
 
-/** Pieces that one peer may wait for while the disk reads them; further requests are ignored. */
+/** The maximum number of pending chunk reads per peer. Further requests are ignored. */
 const READS_MAX = 256;
-/** To delete a smaller snapshot would not help a full disk. */
+/** Deleting a snapshot smaller than this would not help a full disk. */
 const LARGE_BYTES = 1024 * 1024;
-/** A snapshot whose bytes are in order is checked again after so many times `snapshotTicks`. */
+/** An intact snapshot is not verified again for this multiple of `snapshotTicks`. */
 const CHECKED_FOR = 10;
 
 /** A transfer from this node to a peer. */
 interface Serving {
   snapshot: string;
-  /** Bytes from the start that the peer was sent. */
+  /** The end position of the furthest chunk sent to the peer. */
   bytes: number;
   /** The tick of the latest request. */
   at: number;
-  /** The positions of the pieces that the disk is reading for it. */
+  /** The positions of the chunks that are being read for the peer. */
   readonly reads: Set<number>;
 }
 
-/** What decides how long a snapshot is kept. */
+/** The state that determines how long a snapshot is kept. */
 interface Retention {
   readonly newest: Slot;
   readonly compactedThrough: Slot;
-  /** The disk has no room for a second snapshot, unless it is a small one. */
+  /** Whether the disk has no room for a second snapshot, unless it is small. */
   readonly isTight: boolean;
 }
 
-/** It remembers which peers sent requests lately: what they receive, and the log after it, stay. */
+/**
+ * Tracks which peers have recently sent requests, so that the snapshots they are receiving and the
+ * log after those snapshots are retained.
+ */
 export class SnapshotServer {
   readonly #options: CoreOptions;
   readonly #own = new Map<string, SnapshotMeta>();
   readonly #serving = new Map<NodeId, Serving>();
-  /** By id, the tick from which a snapshot that is in order may be checked again. */
+  /** For each snapshot found intact, the tick from which it may be verified again. */
   readonly #checked = new Map<string, number>();
   #isChecking = false;
 
@@ -65,7 +68,7 @@ export class SnapshotServer {
     });
   }
 
-  /** The slot of the oldest snapshot that a peer receives. */
+  /** The slot of the oldest snapshot that a peer is receiving. */
   get servedFrom(): Slot | undefined {
     let lowest: Slot | undefined;
     for (const { snapshot } of this.#serving.values()) {
@@ -88,11 +91,11 @@ export class SnapshotServer {
         : { snapshot, bytes: 0, at: tick, reads: new Set<number>() };
     serving.at = tick;
     this.#serving.set(to, serving);
-    if (length === 0) return undefined; // a sign of life, while the peer builds the state
-    // A peer repeats a request that a slow disk has not answered yet. To read the piece once more
-    // would make the disk slower still, until it reads nothing but what nobody waits for any more.
+    if (length === 0) return undefined; // a keepalive, sent while the peer builds the state
+    // A peer retries a request that a slow disk has not completed yet. Reading the chunk again
+    // would slow the disk further, until it served only requests that had already timed out.
     if (serving.reads.has(position)) return undefined;
-    if (serving.reads.size >= READS_MAX) return undefined; // the peer will repeat the request
+    if (serving.reads.size >= READS_MAX) return undefined; // the peer will retry
     serving.reads.add(position);
     return {
       type: "read",
@@ -106,8 +109,8 @@ export class SnapshotServer {
   }
 
   /**
-   * Whether a peer that was sent the whole snapshot begins again: it may be damaged, and the peer's
-   * message about that is lost, or the peer runs a release that sends none.
+   * Whether a peer that was sent the whole snapshot is starting over. The snapshot may then be
+   * damaged: the peer's report may have been lost, or its release may not send one.
    */
   beginsAgain(from: NodeId, { snapshot, position }: SnapshotRequestMessage): boolean {
     const serving = this.#serving.get(from);
@@ -133,9 +136,9 @@ export class SnapshotServer {
   }
 
   /**
-   * S5. A peer could not read this snapshot, or this node itself could not. Only its checksum tells
-   * where the fault is.
-   * @returns the check, unless one is running, or has found the snapshot in order lately.
+   * S5. Called when a peer or this node could not read the snapshot. Only verifying its checksum
+   * shows whether the local copy is at fault.
+   * @returns the check to run, unless one is running or has recently found the snapshot intact.
    */
   doubt(id: string, tick: number): SnapshotWork | undefined {
     const meta = this.#own.get(id);
@@ -145,7 +148,7 @@ export class SnapshotServer {
     return { type: "check", meta };
   }
 
-  /** @returns the snapshot if it was damaged: it is not served any more. */
+  /** @returns the snapshot if it is damaged, in which case it is no longer served. */
   onChecked(id: string, isIntact: boolean, tick: number): SnapshotMeta | undefined {
     this.#isChecking = false;
     if (isIntact) {
@@ -168,9 +171,9 @@ export class SnapshotServer {
   }
 
   /**
-   * Removes the snapshots that are not needed any more. One that is older than the newest is kept
-   * while the log has the entries after it, and it is the second newest or a peer receives it (S4).
-   * @returns the removed snapshots, whose files are to be deleted.
+   * Removes the snapshots that are no longer needed. An older snapshot is kept while the log has
+   * the entries after it, provided that it is the second newest or a peer is receiving it (S4).
+   * @returns the removed snapshots, whose files must be deleted.
    */
   expire(tick: number, { newest, compactedThrough, isTight }: Retention): readonly SnapshotMeta[] {
     for (const [peer, { at }] of this.#serving)

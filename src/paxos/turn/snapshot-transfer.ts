@@ -1,8 +1,8 @@
 /**
- * The receiving half of a snapshot transfer (S1); `snapshot-server.ts` has the sending one. The
- * receiver requests pieces, a window of them at a time, and requests more only as its disk stores
- * them. So neither node holds much in memory, and the sender does not have to track the transfer.
- * Requests name the snapshot's id, so pieces of two snapshots are never mixed.
+ * The receiving half of a snapshot transfer (S1); `snapshot-server.ts` has the sending half. The
+ * receiver requests one window of chunks at a time, and requests more only as its disk stores them.
+ * Neither node therefore holds much in memory, and the sender does not have to track the transfer.
+ * Requests include the snapshot's id, so chunks of two snapshots are never mixed.
  */
 import { crc32 } from "node:zlib";
 import type { NodeId, Slot } from "../../base/ids.ts";
@@ -19,25 +19,25 @@ import type { SnapshotMeta } from "../core/model/snapshot.ts";
 /** Work that a turn passes to the runtime, which executes it in order. */
 export type SnapshotWork =
   /**
-   * Begin to receive `meta`. What was received of another snapshot is deleted; what was received of
-   * this one is kept.
+   * Start receiving `meta`. Data already received is kept if it belongs to this snapshot, and
+   * deleted otherwise.
    */
   | { readonly type: "stage"; readonly meta: SnapshotMeta }
-  /** Append bytes to the snapshot that is being received. Answered with `snapshot-stored`. */
+  /** Append bytes to the snapshot that is being received. The result is `snapshot-stored`. */
   | { readonly type: "store"; readonly id: string; readonly bytes: Uint8Array }
   /**
-   * All bytes are stored: check them, and let the state machine build its state. Answered with
+   * Verify the fully stored snapshot, and have the state machine build its state. The result is
    * `snapshot-staged` or `snapshot-refused`.
    */
   | { readonly type: "finish"; readonly meta: SnapshotMeta }
   /** Delete the snapshot, finished or not, if it exists. */
   | { readonly type: "drop"; readonly id: string }
-  /** Read a piece for a peer. Answered with `snapshot-read`. */
+  /** Read a chunk for a peer. The result is `snapshot-read`. */
   | { readonly type: "read"; readonly request: SnapshotPiece }
-  /** Compare the snapshot's bytes with its checksum. Answered with `snapshot-checked`. */
+  /** Verify the snapshot's checksum. The result is `snapshot-checked`. */
   | { readonly type: "check"; readonly meta: SnapshotMeta };
 
-/** A piece of one of this node's snapshots that a peer asked for. */
+/** A chunk of a local snapshot that a peer has requested. */
 export interface SnapshotPiece {
   readonly to: NodeId;
   readonly snapshot: string;
@@ -50,14 +50,14 @@ export interface SnapshotProgress {
   readonly peer: NodeId;
   /** The snapshot holds the state after the entry at this slot. */
   readonly slot: Slot;
-  /** Bytes that were transferred, `of` the snapshot's size. */
+  /** The number of bytes transferred. `of` is the size of the snapshot. */
   readonly bytes: number;
   readonly of: number;
 }
 
 /**
- * While a node builds the state of a snapshot, it sends its source so many requests for no bytes in
- * `snapshotTicks`. They keep the snapshot there, and the log after it.
+ * The number of keepalives (zero-length requests) that a node sends per `snapshotTicks` while it
+ * builds the state of a snapshot. They make the source retain the snapshot and the log after it.
  */
 const SIGNS_OF_LIFE = 5;
 
@@ -65,32 +65,32 @@ const NOTHING_YET = { stored: 0, received: 0 };
 
 /** A transfer to this node. Positions are in bytes, times in ticks. */
 interface Pull extends SnapshotToPull {
-  /** Bytes from the start that are stored on this disk. */
+  /** The length of the prefix that is stored on this disk. */
   stored: number;
-  /** Bytes from the start that were received without a gap. */
+  /** The length of the prefix that was received without a gap. */
   received: number;
-  /** Bytes from the start that were requested. */
+  /** The length of the prefix that was requested. */
   requested: number;
   beganAt: number;
   /** When `received` or `stored` last grew. */
   movedAt: number;
   /** When the last request was sent. */
   askedAt: number;
-  /** Bytes that may be requested as of `allowedAt`. They grow with time, up to one window. */
+  /** The rate limit's byte budget as of `allowedAt`. It grows with time, up to one window. */
   allowed: number;
   allowedAt: number;
-  /** Pieces that arrived before an earlier one, by position. The window limits them. */
+  /** Chunks that arrived out of order, by position. The window bounds their number. */
   readonly early: Map<number, Uint8Array>;
   isFinishing: boolean;
 }
 
-/** The receiving node's half: one snapshot at a time. */
+/** Receives one snapshot at a time. */
 export class SnapshotReceiver {
   readonly #options: CoreOptions;
   #pull: Pull | undefined;
   /**
-   * Whether no transfer is in progress. A `#pull` that was given up is kept, so that another
-   * transfer of the same snapshot resumes with the bytes on disk.
+   * Whether no transfer is in progress. An abandoned `#pull` is kept, so that a later transfer of
+   * the same snapshot resumes from the bytes on disk.
    */
   #isIdle = true;
 
@@ -104,7 +104,7 @@ export class SnapshotReceiver {
     return { peer, slot: meta.slot, bytes: stored, of: meta.bytes };
   }
 
-  /** A snapshot of which bytes are on this disk, but whose transfer was given up. */
+  /** A partially stored snapshot whose transfer was abandoned. */
   get leftover(): SnapshotMeta | undefined {
     return this.#isIdle ? this.#pull?.meta : undefined;
   }
@@ -113,14 +113,15 @@ export class SnapshotReceiver {
     return this.#pull?.meta.id === id;
   }
 
-  /** The peer that sends this snapshot. */
+  /** Returns the peer that is sending this snapshot. */
   sourceOf(id: string): NodeId | undefined {
     return this.holds(id) && !this.#isIdle ? this.#pull?.from : undefined;
   }
 
   begin({ from, meta }: SnapshotToPull, tick: number, work: SnapshotWork[]): void {
     const before = this.#pull;
-    // Pieces that were received but are not stored yet will be stored: the runtime works in order.
+    // Chunks that were received but not stored yet will still be stored, because the runtime
+    // executes operations in order.
     const { stored, received } =
       before?.meta.id === meta.id && !before.isFinishing ? before : NOTHING_YET;
     if (received > 0) mark("snapshot-resume");
@@ -180,7 +181,7 @@ export class SnapshotReceiver {
     return undefined;
   }
 
-  /** The first `bytes` bytes are on this disk. */
+  /** Records that the first `bytes` bytes are on this disk. */
   onStored(id: string, bytes: number, tick: number, work: SnapshotWork[]): void {
     const pull = this.#pull;
     if (pull === undefined || pull.meta.id !== id) return;
@@ -189,13 +190,13 @@ export class SnapshotReceiver {
     if (!this.#isIdle) this.#finishIfWhole(pull, work);
   }
 
-  /** The requests that the window and the transfer rate allow now. */
+  /** Returns the requests that the window and the rate limit currently allow. */
   ask(tick: number): readonly Outgoing<SnapshotRequestMessage>[] {
     const pull = this.#pull;
     if (pull === undefined || this.#isIdle) return [];
     if (pull.isFinishing) return this.#signOfLife(pull, tick);
     if (tick - Math.max(pull.movedAt, pull.askedAt) >= this.#options.retransmitTicks)
-      pull.requested = pull.received; // a request or a piece was lost: repeat the requests
+      pull.requested = pull.received; // a request or a chunk was lost, so request it again
     const { snapshotChunkBytes, snapshotWindowBytes, snapshotBytesPerSecond, tickMs } =
       this.#options;
     const grown = (tick - pull.allowedAt) * snapshotBytesPerSecond * (tickMs / 1000);
@@ -225,8 +226,8 @@ export class SnapshotReceiver {
   }
 
   /**
-   * Whether the transfer has made no progress for too long. Does not count the time in which this
-   * node finishes the snapshot: another sender would not be faster.
+   * Whether the transfer has made no progress for too long. The time that this node spends
+   * finishing the snapshot does not count, because another sender would not shorten it.
    */
   isStuck(tick: number): boolean {
     return (
@@ -237,19 +238,19 @@ export class SnapshotReceiver {
     );
   }
 
-  /** Whether the source has sent anything since `begin`. If so, it may be only slow. */
+  /** Whether the source has sent anything since `begin`. If so, it may just be slow. */
   get hasBegun(): boolean {
     return this.#pull !== undefined && this.#pull.movedAt > this.#pull.beganAt;
   }
 
-  /** Keeps what is stored, for another transfer of the same snapshot. @returns that snapshot. */
+  /** Abandons the transfer, but keeps the stored data for a retry. @returns the snapshot. */
   giveUp(): SnapshotMeta | undefined {
     const meta = this.#isIdle ? undefined : this.#pull?.meta;
     this.#isIdle = true;
     return meta;
   }
 
-  /** The snapshot is complete, or its bytes were deleted. */
+  /** Called when the snapshot is complete or its data has been deleted. */
   forget(): void {
     this.#pull = undefined;
     this.#isIdle = true;

@@ -1,7 +1,7 @@
 /**
- * Snapshots in a turn (rules S1 to S5): when the state machine's state is captured, what is
- * transferred from and to peers, and when a received snapshot replaces the state machine's state.
- * The runtime owns the files: it executes the work that `takeWork` returns, and reports the results
+ * Handles snapshots in a turn (rules S1 to S5). It decides when to capture the state machine's
+ * state, what to transfer to and from peers, and when a received snapshot replaces the state. The
+ * runtime owns the files: it executes the work that `takeWork` returns, and reports the results
  * with `put`.
  */
 import type { NodeId } from "../../base/ids.ts";
@@ -30,11 +30,11 @@ export interface TurnSnapshotsContext {
   readonly options: CoreOptions;
   readonly replica: PaxosReplica;
   readonly machine: StateMachine;
-  /** What the state machine was restored from. */
+  /** The snapshot that the state machine was restored from. */
   readonly newest: SnapshotMeta | undefined;
-  /** The snapshot before that one, if it is on the disk. */
+  /** The snapshot before `newest`, if it is on the disk. */
   readonly older: SnapshotMeta | undefined;
-  /** Gives the next step an input. */
+  /** Queues an input for the next step. */
   readonly put: (input: Input) => void;
   readonly send: (message: Outgoing<PaxosMessage>) => void;
 }
@@ -48,24 +48,29 @@ export class TurnSnapshots {
   /** The newest snapshot, and the tick, as of the last `#expire`. */
   #newest: SnapshotMeta | undefined;
   #expiredAt = 0;
-  /** Received and built by the state machine; installed once the log begins after it. */
+  /** A received snapshot whose state is built. It is installed once the log begins after it. */
   #staged: { readonly meta: SnapshotMeta; readonly prepared: Prepared } | undefined;
-  /** Entries applied since the last capture, and bytes of their records. */
+  /**
+   * The number of entries applied since the last capture; `#bytes` is the size of their records.
+   */
   #entries = 0;
   #bytes = 0;
   #isCapturing = false;
-  /** Capture as soon as possible, however little was applied: a peer needs a snapshot. */
+  /**
+   * Whether to capture as soon as possible, regardless of the thresholds, as when a peer needs one.
+   */
   #isCaptureWanted = false;
-  /** No capture before this tick. */
+  /** The earliest tick for the next capture. */
   #captureFrom = 0;
   /**
-   * The snapshot that this disk refused, until the replica learns of it at that tick. The replica
-   * then pulls one again, and the disk may refuse that too: it would be sent in vain all the time.
+   * A snapshot that this disk failed to store, and the tick at which the replica is notified. The
+   * replica then pulls a snapshot again, which may fail too, so without this delay peers would
+   * resend snapshots continuously.
    */
   #refused: { readonly id: string; readonly until: number } | undefined;
-  /** The disk has no room for two snapshots and the next one. */
+  /** Whether the disk lacks room for two snapshots plus the next one. */
   #isTight = false;
-  /** A damaged snapshot that stays until there is another: a start may be able to read it. */
+  /** A damaged snapshot that is kept until another exists, in case a restart can read it. */
   #lastResort: string | undefined;
 
   constructor(context: TurnSnapshotsContext) {
@@ -105,7 +110,7 @@ export class TurnSnapshots {
     if (message.type === "snapshot-chunk") {
       if (this.#receiver.onChunk(from, message, this.#tick, this.#work) === "gone")
         this.#giveUpPull({ isRefused: true });
-      // From a receiver it means that what it was sent is damaged.
+      // From a receiver, a chunk without bytes means that the snapshot sent to it is damaged.
       else if (message.bytes === undefined) this.#doubt(message.snapshot);
       return;
     }
@@ -154,7 +159,7 @@ export class TurnSnapshots {
       this.#context.put({ type: "snapshot-served", from: servedFrom });
   }
 
-  /** Carries out what a step decided about snapshots. */
+  /** Executes a step's snapshot effects. */
   onStep({ pull, discard, snapshotWanted }: Effects): void {
     if (pull !== undefined) this.#receiver.begin(pull, this.#tick, this.#work);
     if (discard !== undefined) this.#discard(discard);
@@ -168,7 +173,7 @@ export class TurnSnapshots {
     this.#bytes += bytes;
   }
 
-  /** S3. The log durably begins after this snapshot, so the state machine takes its state. */
+  /** S3. Switches the state machine to this snapshot, once the log durably begins after it. */
   install({ id }: SnapshotMeta): void {
     const staged = this.#staged;
     if (staged?.meta.id !== id)
@@ -208,12 +213,12 @@ export class TurnSnapshots {
   }
 
   /**
-   * S1. If the source's copy is damaged, another source is asked at once, and this one is told. If
-   * the fault is on this disk, every source would send in vain.
+   * S1. If the source's copy is damaged, notifies the source and tries another one immediately. If
+   * this disk is at fault, waits first, because a transfer from any source would fail.
    */
   #onRefused({ id, reason }: Extract<SnapshotInput, { readonly type: "snapshot-refused" }>): void {
     if (reason === "no-room") this.#isTight = true;
-    // A write may fail long after its pull was given up: that says nothing about the present one.
+    // A write may fail long after its pull was abandoned. That does not affect the current pull.
     if (!this.#receiver.holds(id)) return;
     const { options, put, send } = this.#context;
     const source = this.#receiver.sourceOf(id);
@@ -231,7 +236,7 @@ export class TurnSnapshots {
     if (check !== undefined) this.#work.push(check);
   }
 
-  /** S5. A damaged snapshot is deleted, if the log and an older one can take its place. */
+  /** S5. Deletes a damaged snapshot if the log and an older snapshot can replace it. */
   #onChecked({
     id,
     isIntact,

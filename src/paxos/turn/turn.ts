@@ -1,11 +1,11 @@
 /**
- * One turn of a node: all inputs since the last turn go through one step of the replica, and its
- * effects are put into order. Messages are sent first, then at most one write begins, then entries
- * are applied, then callers get their answers. Pure and synchronous: the runtime and the simulator
- * drive the same code.
+ * One turn of a node. All inputs since the last turn go through one step of the replica, and the
+ * step's effects are ordered: messages are sent first, then at most one write starts, then entries
+ * are applied, and finally callers receive their results. The code is pure and synchronous, so the
+ * runtime and the simulator can share it.
  *
- * One write is in flight at a time. What the replica wants to write in the meantime is merged into
- * the next ones, so batches form without a timer.
+ * Only one write is in flight at a time. Batches that the replica produces in the meantime are
+ * merged into the following writes, which provides batching without a timer.
  */
 import type { Epoch } from "../../base/epoch.ts";
 import type { Slot } from "../../base/ids.ts";
@@ -39,7 +39,7 @@ export interface TurnOptions {
   readonly random: Prng;
   /** Restored from `recovered.snapshot`; empty if there is none. */
   readonly machine: StateMachine;
-  /** Called before every step. A checkpoint and the inputs since then replay a run. */
+  /** Called before every step, so that a run can be recorded and replayed from a checkpoint. */
   readonly beforeStep?: StepObserver | undefined;
 }
 
@@ -53,7 +53,7 @@ export class Turn {
   readonly #snapshots: TurnSnapshots;
   readonly #reads: WaitingReads;
   #inbox: Input[] = [];
-  /** Messages that do not come from a step; they follow those of the next one. */
+  /** Messages that do not come from a step. They are sent after the messages of the next step. */
   #sends: Outgoing<PaxosMessage>[] = [];
   readonly #writes: WriteQueue;
   /** Proposals without an outcome. */
@@ -63,16 +63,16 @@ export class Turn {
   #settled: Settled[] = [];
   /** Ticks since the start. */
   #ticks = 0;
-  /** Role and ballot of the last `Finished.leadership`. */
+  /** The role and ballot of the last `Finished.leadership`. */
   #reported: { readonly role: Leadership["role"]; readonly ballot: Ballot | undefined } = {
     role: "unknown",
     ballot: undefined,
   };
-  /** The newest ballot that any `Finished.leadership` has named. */
+  /** The newest ballot that any `Finished.leadership` has reported. */
   #newestReported = BALLOT_ZERO;
-  /** No step follows: the replica has stopped itself, or the node has stopped. */
+  /** Whether the replica has stopped itself or the node has stopped. No further step runs. */
   #isStopped = false;
-  /** Effects of the step that `begin` made. `finish` takes them. */
+  /** The effects of the step that `begin` ran, which `finish` consumes. */
   #effects: Effects | undefined;
 
   constructor({ recovered, options, random, machine, beforeStep }: TurnOptions) {
@@ -99,7 +99,7 @@ export class Turn {
     return this.#applier.applied.slot;
   }
 
-  /** Snapshots that are being transferred, to this node and from it. */
+  /** The snapshot transfers in progress, to and from this node. */
   get snapshotProgress(): {
     readonly receiving: SnapshotProgress | undefined;
     readonly sending: readonly SnapshotProgress[];
@@ -186,9 +186,9 @@ export class Turn {
   }
 
   /**
-   * Makes the step.
-   * @param nowMs monotonic, read after the inbox was filled (rule F5).
-   * @throws InvariantViolation for a bug: the node must stop.
+   * Runs the step.
+   * @param nowMs monotonic time, read after the inbox was filled (rule F5).
+   * @throws InvariantViolation on a bug. The node must then stop.
    */
   begin(nowMs: number): Begun {
     if (this.#isStopped) return NOTHING;
@@ -213,12 +213,12 @@ export class Turn {
   }
 
   /**
-   * Applies entries, and answers the callers that wait for them. Follows `begin`, with no `put` in
-   * between.
-   * @param isLate called from time to time. True if other work should run first; the next turn then
-   * applies the rest.
-   * @throws what the state machine throws, and TypeError if it returns no bytes: the node must
-   * stop.
+   * Applies entries, and resolves the requests that wait for them. It must follow `begin`, with no
+   * `put` in between.
+   * @param isLate called periodically. If it returns true, other work should run first, and the
+   * next turn applies the remaining entries.
+   * @throws any error of the state machine, or TypeError if it does not return bytes. The node must
+   * then stop.
    */
   finish(isLate: () => boolean = never): Finished {
     const effects = this.#effects;
@@ -252,8 +252,8 @@ export class Turn {
   }
 
   /**
-   * Ends the node's turns. Proposals that no step has seen are not applied and never will be; the
-   * outcome of the other open ones is unknown.
+   * Stops running turns. Proposals that no step has seen settle as `not-applied`, and all other
+   * pending proposals as `unknown`.
    */
   end(): readonly Settled[] {
     this.#isStopped = true;
@@ -271,8 +271,8 @@ export class Turn {
   }
 
   /**
-   * Takes inputs in order, until they bring as many bytes of entries as one write should have: what
-   * a step appends is one batch, which cannot be split. The next turn takes the rest.
+   * Dequeues inputs in order until their entries reach `maxWriteBytes`, because the entries that a
+   * step appends form one batch, which cannot be split. The next turn handles the rest.
    */
   #takeInputs(): Input[] {
     const inputs = this.#inbox;
@@ -332,7 +332,7 @@ export class Turn {
 
   /**
    * S3. Proposals in slots that the snapshot covers are decided, but the state machine's results
-   * for them are lost: their outcome is unknown.
+   * for them are lost, so their outcome is `unknown`.
    */
   #install(snapshot: SnapshotMeta): void {
     this.#snapshots.install(snapshot);
@@ -353,8 +353,9 @@ export class Turn {
   }
 
   /**
-   * Reports this node as leader only once its Start entry is applied here. Never reports an older
-   * leader after a newer one: a peer may still believe in it, but it can decide nothing any more.
+   * Reports this node as leader only once its `start` entry is applied locally. Never reports an
+   * older leader after a newer one: a peer may still follow the older one, but it can no longer
+   * decide anything.
    */
   #changedLeadership(): Leadership | undefined {
     const { leading, knownLeaderBallot } = this.replica;

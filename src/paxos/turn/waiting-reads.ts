@@ -7,7 +7,7 @@ import type { Answered } from "./actions.ts";
 interface WaitingRead {
   readonly id: RequestNumber;
   readonly through: Slot;
-  /** The tick at which it began to wait. */
+  /** The tick at which the read began to wait. */
   readonly sinceTick: number;
 }
 
@@ -25,13 +25,13 @@ export class WaitingReads {
     this.#appliedThrough = appliedThrough;
   }
 
-  /** @param results of the step that this turn began with. */
+  /** @param results the read results of this turn's step. */
   answer(results: readonly ReadResult[], appliedThrough: Slot, tick: number): readonly Answered[] {
     const answered: Answered[] = [];
     const hasProgress = appliedThrough > this.#appliedThrough;
     this.#appliedThrough = appliedThrough;
     if (hasProgress) this.#progressTick = tick;
-    // The first read has waited longest: if it is not late, no other one is.
+    // The first read has waited longest, so if it has not timed out, no other read has.
     if (this.#waiting.length > 0 && (hasProgress || this.#isLate(this.#waiting[0], tick))) {
       const waiting = this.#waiting;
       this.#waiting = [];
@@ -59,8 +59,8 @@ export class WaitingReads {
   }
 
   /**
-   * The slot is decided, but this node may never receive it: a full disk takes no entries. A read
-   * does not time out while the state machine makes progress.
+   * A timeout is needed because this node may never receive the decided slot, for example if its
+   * disk is full. A read does not time out while the state machine makes progress.
    */
   #isLate(read: WaitingRead | undefined, tick: number): boolean {
     return (

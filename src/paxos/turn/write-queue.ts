@@ -1,14 +1,15 @@
 /**
- * What a node has to write, in order. One write is in flight at a time; what comes in the meantime
- * is merged into the next ones. A write that has everything would be encoded in one go, and after a
- * stall of the disk that would hold up the event loop, and with it the heartbeats.
+ * The ordered queue of a node's writes. Only one write is in flight at a time, and batches that
+ * arrive in the meantime are merged into the following writes. The size of a write is limited
+ * because it is encoded synchronously: after a disk stall, encoding the whole backlog would block
+ * the event loop and delay heartbeats.
  */
 import { InvariantViolation } from "../../base/invariant.ts";
 import { mark } from "../../base/marks.ts";
 import { mergeBatches, type PersistBatch } from "../core/model/image.ts";
 
 export class WriteQueue {
-  /** Bytes of the records in one write; a single batch may have more. */
+  /** The maximum size of the records in one write, in bytes. A single batch may exceed it. */
   readonly #maxBytes: number;
   #inFlight: PersistBatch | undefined;
   #waiting: { readonly batch: PersistBatch; readonly bytes: number }[] = [];
@@ -37,7 +38,7 @@ export class WriteQueue {
     return this.#inFlight;
   }
 
-  /** The write in flight has ended. @returns it */
+  /** Completes the write in flight. @returns its batch */
   end(): PersistBatch {
     const batch = this.#inFlight;
     if (batch === undefined) throw new InvariantViolation("a finished write was in flight");

@@ -89,7 +89,7 @@ describe("a node of a cluster that is formed", () => {
     await other.kill();
     const stranger = start(3, { directory: processes.directory("other") });
     await processes.until("it says so", () =>
-      stranger.said(/differs from the cluster's members, and is ignored/),
+      stranger.said(/differs from the cluster's members and is ignored/),
     );
     await processes.until("a member says so", () =>
       one.said(/belongs to cluster [0-9a-f]{32}, but node 3 .* to cluster [0-9a-f]{32}/),
@@ -135,7 +135,7 @@ describe("a node of a cluster that is formed", () => {
     await three.kill();
     const again = start(3, { peers: listOf([1, 3, 4]) });
     await processes.until("it says so", () =>
-      again.said(/the list of peers differs from the cluster's members, and is ignored/),
+      again.said(/the peer list differs from the cluster's members and is ignored/),
     );
     await goesOn([one, two, again]);
   });
@@ -147,7 +147,7 @@ describe("a node of a cluster that is formed", () => {
     const wrong = start(4, { peers: listOf([1, 2, 4]), directory: processes.directory(3) });
     expect(await wrong.ended).toBe(1);
     expect(wrong.stderr).toMatch(
-      /^TSO_WRONG_FORMAT: .* belongs to node 3, and this is node 4: use the directory of this node\n$/,
+      /^TSO_WRONG_FORMAT: .* belongs to node 3, but this is node 4: use this node's own directory\n$/,
     );
     expect(contentsOf(processes.directory(3))).toEqual(before);
     await goesOnWith([one, two, start(3)]);
@@ -162,11 +162,11 @@ async function goesOnWith(nodes: readonly LogProcess[]): Promise<void> {
 test("lists that differ form no cluster, both sides say both lists, and the right list forms it later", async () => {
   const [one, two] = [start(1), start(2)];
   const wrong = start(3, { peers: listOf([1, 3, 4]) });
-  await processes.until("node 1 says so", () => one.said(/has another list of peers/));
-  await processes.until("node 3 says so", () => wrong.said(/has another list of peers/));
-  expect(one.said(/has another list/)?.detail ?? one.said(/has another list/)?.text).toContain(
-    listOf([1, 3, 4]),
-  );
+  await processes.until("node 1 says so", () => one.said(/has a different peer list/));
+  await processes.until("node 3 says so", () => wrong.said(/has a different peer list/));
+  expect(
+    one.said(/has a different peer list/)?.detail ?? one.said(/has a different peer list/)?.text,
+  ).toContain(listOf([1, 3, 4]));
   await wrong.kill();
   await processes.apply([one, two, start(3)], "formed");
 });
@@ -240,14 +240,16 @@ describe("a disk that does not take what is written", () => {
         for (const node of nodes) expect(await node.commands()).toEqual(["before"]);
         writeFileSync(join(disk, "somebody-elses"), Buffer.alloc(2_000_000));
         await processes.until("it is seen", () =>
-          one.said(/the disk is nearly full: only small entries are taken/),
+          one.said(/the disk is nearly full: only small entries are accepted/),
         );
         await processes.until("another leads", () => two.leads || three.leads);
         await processes.apply([two, three], "after");
         // Everything is taken, by somebody else; the node goes on until it must write where there
         // is nothing left.
         spawnSync("sh", ["-c", `cat /dev/zero > ${join(disk, "somebody-elses")}`]);
-        await processes.until("that is seen", () => one.said(/the disk is full but for votes/));
+        await processes.until("that is seen", () =>
+          one.said(/the disk is full: this node still votes/),
+        );
         for (let count = 0; count < 5; count++) await processes.apply([two, three], "more");
         expect(one.stderr).toBe("");
         await one.kill();

@@ -35,7 +35,7 @@ beforeAll(async () => {
     level: "error",
     event: "run-saved",
     file: dump,
-    text: "the inputs that led to the fault are saved: replay them with `npm run sim -- --replay FILE`",
+    text: "saved the inputs that led to the fault: replay them with `npm run sim -- --replay FILE`",
   });
 });
 afterAll(() => processes.end());

@@ -115,6 +115,6 @@ test("where the package is missing, that is said, and what to do", async () => {
     await openRocksdb({ directory: "/nowhere", node: 1 }).catch((error) => console.log(error.message));`;
   const { stdout } = await run(process.execPath, ["--input-type=module", "-e", program]);
   expect(stdout).toBe(
-    "TSO_INVALID_OPTION: the engine rocksdb needs the package @nxtedition/rocksdb, which is not installed: npm install @nxtedition/rocksdb, or use the wal\n",
+    "TSO_INVALID_OPTION: the rocksdb engine needs the package @nxtedition/rocksdb, which is not installed: run `npm install @nxtedition/rocksdb`, or use the wal engine\n",
   );
 });

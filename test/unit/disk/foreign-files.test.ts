@@ -64,7 +64,7 @@ describe("the advice about another file keeps the data:", () => {
     [["notes.txt"], "check the path."],
   ])("a node finds %j", async (names, advice) => {
     await expect(findDirectory(await diskWith(...names), "/data", "wal")).rejects.toThrow(
-      `/data/${names[0]} is not a file of a node: ${advice}`,
+      `/data/${names[0]} does not belong in a node's data directory: ${advice}`,
     );
   });
 });

@@ -79,8 +79,8 @@ describe("in a cluster", () => {
     );
     const logged = world.lines.filter((line) => line.node === node.node && "freeBytes" in line);
     expect(logged.map(({ level, text }) => `${level}: ${text}`)).toEqual([
-      "warn: the disk is nearly full: only small entries are taken",
-      "info: the disk has room again",
+      "warn: the disk is nearly full: only small entries are accepted",
+      "info: the disk has enough free space again",
     ]);
     expect(logged[0]).toMatchObject({ limit: DISK_ROOM.lowBytes });
   });
@@ -122,7 +122,7 @@ describe("in a cluster", () => {
     await world.apply("before");
     await world.pass(5_000);
     expect(
-      world.lines.filter(({ text }) => text === "the free space of the disk cannot be read"),
+      world.lines.filter(({ text }) => text === "cannot determine the free disk space"),
     ).toHaveLength(1);
     expect(node.status()).toMatchObject({ role: "leader", diskRoom: "enough" });
   });

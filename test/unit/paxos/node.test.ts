@@ -74,7 +74,7 @@ describe("a cluster", () => {
   test("of one node is formed only with `init`", async () => {
     world = new NodeWorld(1);
     await expect(world.start(1)).rejects.toThrow(
-      /TSO_INVALID_OPTION: the list of peers has node 1 alone.*--init/,
+      /TSO_INVALID_OPTION: node 1 is the only node in the peer list.*--init/,
     );
     await world.start(1, { init: true });
     await world.apply("alone");
@@ -186,7 +186,7 @@ describe("proposals", () => {
     ] as const) {
       const proposed = Reflect.apply(node.propose, node, [command]);
       await expect(proposed).rejects.toThrow(
-        `TSO_INVALID_ARGUMENT: a command is a Uint8Array, and this is ${kind}`,
+        `TSO_INVALID_ARGUMENT: the command is ${kind}, and must be a Uint8Array`,
       );
     }
     await world.apply("after");
@@ -279,7 +279,11 @@ describe("a node whose disk fails", () => {
       await expect(node.barrier()).rejects.toThrow("TSO_CLOSED");
       expect(await node.confirm(epoch(1n))).toBe(false);
       expect(world.lines).toContainEqual(
-        expect.objectContaining({ node: node.node, level: "error", text: "the node stops" }),
+        expect.objectContaining({
+          node: node.node,
+          level: "error",
+          text: "the node is stopping because of an error",
+        }),
       );
       world.forget(node.node);
       const stoppedAt = world.timers.now();
@@ -353,7 +357,7 @@ describe("a bug", () => {
       Object.assign(machine, { apply: () => returned });
       void node.propose(encodeUtf8("next"));
       await expect(node.done).rejects.toThrow(
-        `the state machine returned ${kind} for entry 4, and not a Uint8Array`,
+        `the state machine returned ${kind} for entry 4 instead of a Uint8Array`,
       );
     },
   );
@@ -411,11 +415,11 @@ describe("a wrong option is refused with its name and what it must be, and the s
     [{ transport: undefined }, noTransport],
     [
       { peers: undefined },
-      "peers is undefined, and must be a text, 1=HOST:PORT,2=HOST:PORT, or a list of { id, address }",
+      "peers is undefined, and must be a string (1=HOST:PORT,2=HOST:PORT) or an array of { id, address }",
     ],
-    [{ peers: 1 }, "peers is a Number, and must be a text"],
+    [{ peers: 1 }, "peers is a Number, and must be a string"],
     [{ core: { tickMs: "10" } }, 'tickMs "10" must be a whole number from 1 to'],
-    [{ core: { ticksMs: 10 } }, "ticksMs is no option of the log: there are tickMs,"],
+    [{ core: { ticksMs: 10 } }, "ticksMs is not an option of the log; the options are tickMs,"],
     [{ diskRoom: { lowBytes: -1 } }, "diskRoom.lowBytes -1 must be a whole number from 0 to"],
     [
       { dumpdirectory: "/tmp" },
@@ -496,7 +500,7 @@ describe("a node that cannot take part reports why, and does no harm:", () => {
       world
         .running(1)
         .node.status()
-        .problems.some((problem) => /another list of peers/.test(problem)),
+        .problems.some((problem) => /a different peer list/.test(problem)),
     );
     expect(world.running(1).node.status()).toMatchObject({ founding: "unformed", role: "forming" });
     expect(await world.running(1).node.propose(encodeUtf8("early"))).toEqual({
@@ -522,7 +526,7 @@ describe("a node that cannot take part reports why, and does no harm:", () => {
     const peers = [...world.peers, { id: 4, address: "node-4:7000" }];
     const { node } = await world.start(4, { peers });
     await expect(node.done).rejects.toThrow(
-      /the peers have formed cluster [0-9a-f]{32}, and node 4 is not a founder of it: to let it join, start it on an empty directory with --join/,
+      /the peers have formed cluster [0-9a-f]{32}, and node 4 is not one of its founders: to add the node, start it on an empty directory with --join/,
     );
     world.forget(4);
   });
@@ -547,7 +551,7 @@ describe("a node that cannot take part reports why, and does no harm:", () => {
 
   test("it is not in its own list", async () => {
     await expect(world.start(3, { peers: world.peers.slice(0, 2) })).rejects.toThrow(
-      /TSO_INVALID_OPTION: peers does not have this node, 3/,
+      /TSO_INVALID_OPTION: peers does not include this node \(3\)/,
     );
     await world.start(3); // the storage was closed
   });

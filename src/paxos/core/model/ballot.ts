@@ -9,15 +9,16 @@ import { type Epoch, epochFromParts } from "../../../base/epoch.ts";
 import type { NodeId } from "../../../base/ids.ts";
 import { nodeIdShape } from "./configuration.ts";
 
+/** The number under which a node leads. Ballots are ordered by `round`, `prio`, then `node`. */
 export interface Ballot {
-  /** A safe integer, from 0. */
+  /** A non-negative safe integer. */
   readonly round: number;
-  /** Decides between nodes that campaign in the same round: 0 to 65535, the larger wins. */
+  /** Breaks ties between nodes that campaign in the same round: 0 to 65535, and higher wins. */
   readonly prio: number;
   readonly node: NodeId;
 }
 
-/** Below every ballot that a node can campaign with. */
+/** Lower than every ballot that a node can campaign with. */
 export const BALLOT_ZERO: Ballot = { round: 0, prio: 0, node: 0 as NodeId };
 
 /** Negative if `a` is lower than `b`. Epochs have the same order. */
@@ -56,7 +57,7 @@ export function ballotText(ballot: Ballot): string {
   return `${ballot.round}.${ballot.prio}.${ballot.node}`;
 }
 
-/** Accepts node 0, which `BALLOT_ZERO` has. */
+/** Accepts node 0, which `BALLOT_ZERO` uses. */
 export const ballotShape: Shape<Ballot> = record<Ballot>({
   round: whole(),
   prio: whole(0xffff),

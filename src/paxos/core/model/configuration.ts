@@ -1,6 +1,6 @@
 /**
- * The members of a cluster. A new configuration is decided like any other entry, by a quorum of the
- * one before it. The first one comes from forming the cluster (rule I7).
+ * The membership of a cluster. A new configuration is decided like any other entry, by a quorum of
+ * the previous configuration. The first one is created when the cluster is formed (rule I7).
  */
 
 import {
@@ -16,21 +16,21 @@ import {
 } from "../../../base/encoding/shape.ts";
 import type { NodeId, Slot } from "../../../base/ids.ts";
 
-/** Voters at most. More of them make each write slower and gain little. */
+/** The maximum number of voters. More would slow down every write for little benefit. */
 export const VOTERS_MAX = 7;
 
-/** The id of a disk that waits for one, from the cluster that it joins. */
+/** The node id of a joining disk until the cluster assigns one. */
 export const NO_NODE = 0 as NodeId;
 
 /** A member of the cluster, bound to one disk. */
 export interface Member {
   readonly id: NodeId;
   /**
-   * 128 random bits in hex, drawn when the disk was formatted. A wiped disk gets another id, so it
-   * no longer belongs to this member.
+   * The id of the member's disk: 128 random bits in hex, generated when its directory was created.
+   * A wiped disk gets a new id, so it no longer belongs to this member.
    */
   readonly storageId: string;
-  /** A learner receives the log like a voter, but counts in no quorum. */
+  /** A learner receives the log like a voter, but does not count towards a quorum. */
   readonly role: "voter" | "learner";
   readonly address: string;
   /** The `prio` of this member's ballots. */
@@ -39,31 +39,31 @@ export interface Member {
 
 /** The members as of one slot of the log. */
 export interface Configuration {
-  /** Goes up by one with every change. 0: this node has no configuration yet. */
+  /** Increases by one with every change. It is 0 if this node has no configuration yet. */
   readonly version: number;
   /** The slot of the entry that decided it. */
   readonly slot: Slot;
-  /** Ascending by id. */
+  /** The members, sorted by id. */
   readonly members: readonly Member[];
   /** The id of the next member to be added. Ids are never reused. */
   readonly nextNodeId: NodeId;
 }
 
-/** M1. One step from a configuration to the next: at most one voter comes or goes. */
+/** A change from one configuration to the next. It adds or removes at most one voter (rule M1). */
 export type MemberChange =
-  /** A new disk gets the next id. */
+  /** Adds a new disk, which is assigned the next id. */
   | { readonly type: "add-learner"; readonly storageId: string; readonly address: string }
   | { readonly type: "promote"; readonly id: NodeId }
   | { readonly type: "demote"; readonly id: NodeId }
   | { readonly type: "remove"; readonly id: NodeId }
   | { readonly type: "set-address"; readonly id: NodeId; readonly address: string };
 
-/** Ids of the voters, ascending. */
+/** Returns the ids of the voters in ascending order. */
 export function votersOf(configuration: Configuration): readonly NodeId[] {
   return configuration.members.filter(({ role }) => role === "voter").map(({ id }) => id);
 }
 
-/** A majority of the voters. */
+/** Returns the size of a majority of the voters. */
 export function quorumOf(configuration: Configuration): number {
   return Math.floor(votersOf(configuration).length / 2) + 1;
 }
@@ -75,7 +75,7 @@ export function isVoter(configuration: Configuration, id: NodeId, storageId: str
   );
 }
 
-/** Voters and learners. */
+/** The maximum number of members, counting both voters and learners. */
 export const MEMBERS_MAX = 1_024;
 
 export const nodeIdShape = whole(0xffff_ffff) as Shape<NodeId>;
@@ -86,7 +86,7 @@ export const randomId: Shape<string> = refined(text, (value) =>
   /^[0-9a-f]{32}$/.test(value) ? undefined : "expected 32 hex digits",
 );
 
-/** Longest HOST:PORT, in characters: 253 for the name, one for the colon, five for the port. */
+/** The maximum length of HOST:PORT: 253 characters for the host, a colon, and 5 for the port. */
 export const ADDRESS_LENGTH_MAX = 259;
 
 export const addressShape: Shape<string> = refined(text, ({ length }) =>
@@ -111,8 +111,8 @@ const fields = record<Configuration>({
 });
 
 /**
- * What is wrong with a decoded configuration. Other code relies on these rules without checking
- * them.
+ * Returns the validation error of a decoded configuration, if any. Other code relies on these rules
+ * without checking them.
  */
 function faultOf({ members, nextNodeId }: Configuration): string | undefined {
   if (members.some(({ id }, index) => id <= (members[index - 1]?.id ?? 0)))
@@ -126,7 +126,7 @@ function faultOf({ members, nextNodeId }: Configuration): string | undefined {
 
 export const configurationShape: Shape<Configuration> = refined(fields, faultOf);
 
-/** Codec of the payload of a `config` entry. */
+/** The codec for the payload of a `config` entry. */
 export const configurationCodec: Codec<Configuration> = createCodec(
   "a configuration",
   1,

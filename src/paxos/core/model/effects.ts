@@ -9,14 +9,14 @@ import type { Outgoing, ProtocolMessage, RequestId } from "./messages.ts";
 import type { SnapshotMeta } from "./snapshot.ts";
 
 /**
- * Identifies a proposal, read, confirmation or transfer of this process. The caller draws it, and
- * never uses one twice.
+ * Identifies a proposal, read, confirmation or transfer of this process. The caller assigns the
+ * numbers, and never reuses one.
  */
 export type RequestNumber = Brand<number, "RequestNumber">;
 
 export type Input =
   | { readonly type: "tick" }
-  /** The transport has verified node, disk and process of the sender (rules I1 and I2). */
+  /** The transport has verified the sender's node, disk and process (rules I1 and I2). */
   | {
       readonly type: "message";
       readonly from: NodeId;
@@ -28,7 +28,7 @@ export type Input =
   | { readonly type: "persist-failed"; readonly reason: string }
   /**
    * With `epoch`, the entry is appended only if this node leads under that epoch. The caller must
-   * not change `payload` any more.
+   * not modify `payload` afterwards.
    */
   | {
       readonly type: "propose";
@@ -46,15 +46,15 @@ export type Input =
    */
   | { readonly type: "connection-lost"; readonly peer: NodeId; readonly boot: number }
   /**
-   * Hand leadership to `to`, or to any voter that has the whole log (rule T1). The outcome is in
-   * `Effects.transfers`.
+   * Transfer leadership to `to`, or to any voter that has the whole log (rule T1). The outcome is
+   * in `Effects.transfers`.
    */
   | { readonly type: "transfer"; readonly id: RequestNumber; readonly to?: NodeId | undefined }
-  /** Change the members (rule M1). The outcome is in `Effects.changes`. */
+  /** Change the membership (rule M1). The outcome is in `Effects.changes`. */
   | ({ readonly type: "configure"; readonly id: RequestNumber } & ChangeRequest)
   /**
-   * Campaign now, without waiting for the election timeout; for operators and tests. Ignored at a
-   * node that may not campaign (`canCampaign`). Safe at any time.
+   * Campaign now, without waiting for the election timeout. This input is for operators and tests,
+   * and is safe at any time. A node that may not campaign (`canCampaign`) ignores it.
    */
   | { readonly type: "campaign" }
   /** The transport's buffer towards a peer has become full, or has room again. */
@@ -62,17 +62,17 @@ export type Input =
   /** A snapshot that this node took of its own state machine is durable. */
   | { readonly type: "snapshot-made"; readonly meta: SnapshotMeta }
   /**
-   * A snapshot pulled from a peer is durable, and the state machine has built its state beside the
-   * live one.
+   * A snapshot pulled from a peer is durable, and the state machine has built its state alongside
+   * the live state.
    */
   | { readonly type: "snapshot-pulled"; readonly meta: SnapshotMeta }
   /**
-   * A pull was given up. `isRefused`: its source does not have this snapshot, sends nothing of it,
-   * or has a damaged one, so another offer is taken (rule S1).
+   * A pull was abandoned. `isRefused` means that the source does not have this snapshot, sends none
+   * of it, or has a damaged copy, so another offer is used (rule S1).
    */
   | { readonly type: "snapshot-failed"; readonly id: string; readonly isRefused?: boolean }
   /**
-   * A snapshot on this disk cannot be read any more. `newest` is the newest of the others (rule
+   * A snapshot on this disk is no longer readable. `newest` is the newest remaining snapshot (rule
    * S5).
    */
   | {
@@ -89,39 +89,40 @@ export type Input =
   | { readonly type: "disk-room"; readonly room: DiskRoom };
 
 /**
- * `low`: a leader takes only small proposals. `none`: only promises and other small writes fit.
+ * The free space level of a node's disk. With `low`, a leader accepts only small proposals. With
+ * `none`, only promises and other small writes fit.
  */
 export type DiskRoom = "enough" | "low" | "none";
 
 /**
- * What a node starts from. The storage has verified that the log has no gap, and its checksums and
- * chain.
+ * The state that a node starts from. The storage has verified that the log has no gap, and that its
+ * checksums and checksum chain are valid.
  */
 export interface Recovered {
   readonly node: NodeId;
   readonly storageId: string;
   /**
-   * Number of processes started on this disk, this one included; durable before this process sends
-   * anything.
+   * The number of times a process has started on this disk, including this one. It is durable
+   * before this process sends anything.
    */
   readonly boot: number;
   readonly image: Image;
-  /** Origins of the whole log, compacted entries aside, in order. */
+  /** The origins of all entries that have not been compacted, in order. */
   readonly runs: readonly OriginRun[];
-  /** At least every entry from `image.decidedThrough` on, or the whole log if it is shorter. */
+  /** At least all entries starting at `image.decidedThrough`, or the whole log if it is shorter. */
   readonly tail: readonly Entry[];
   /**
-   * The snapshot that the state machine was restored from; its slot is between
-   * `image.compactedThrough` and `image.decidedThrough`. Undefined if the log begins at slot 1, or
-   * if no snapshot could be read: then nothing can be applied (rule S3).
+   * The snapshot that the state machine was restored from. Its slot is between
+   * `image.compactedThrough` and `image.decidedThrough`. It is undefined if the log begins at slot
+   * 1, or if no snapshot could be read, in which case nothing can be applied (rule S3).
    */
   readonly snapshot?: SnapshotMeta | undefined;
   /**
-   * The snapshot before that one, if it is still on this disk: a start takes it if the newer one
-   * cannot be read (rule S4).
+   * The previous snapshot, if it is still on this disk. A starting node falls back to it if the
+   * newer one cannot be read (rule S4).
    */
   readonly olderSnapshot?: SnapshotMeta | undefined;
-  /** For a node that has joined: the members as its peers knew them then (rule M8). */
+  /** For a node that has joined, the configuration received from its peers (rule M8). */
   readonly introduction?: Configuration | undefined;
 }
 
@@ -144,8 +145,9 @@ export type RefusalReason =
   | "superseded"
   | "transferring";
 
+/** The outcome of a proposal, as far as the replica knows it. */
 export type ProposalResult =
-  /** Decided; its result follows once it is applied here. */
+  /** The proposal is decided. Its result follows once it is applied on this node. */
   | {
       readonly id: RequestNumber;
       readonly type: "decided";
@@ -172,8 +174,10 @@ export type ReadResult =
     };
 
 /**
- * `transferring`: another transfer is in progress. `no-successor`: no voter could take over, or
- * none did; this node goes on leading.
+ * The reason why a leadership transfer failed:
+ * - `not-leader`: this node does not lead.
+ * - `transferring`: another transfer is in progress.
+ * - `no-successor`: no voter was able to take over, or none did. This node continues to lead.
  */
 export type TransferFailure = "not-leader" | "transferring" | "no-successor";
 
@@ -182,20 +186,22 @@ export type TransferResult =
   | { readonly id: RequestNumber; readonly type: "stepped-down" }
   | { readonly id: RequestNumber; readonly type: "failed"; readonly reason: TransferFailure };
 
-/** A change of the members, with what only the node around the replica can know. */
+/** A membership change, with context that the node has but the pure replica does not. */
 export interface ChangeRequest {
   readonly change: MemberChange;
-  /** The configuration with the addresses that `tsoracle set-addresses` has put over it (M7). */
+  /** The configuration with the address overrides of `tsoracle set-addresses` applied (M7). */
   readonly inForce?: Configuration | undefined;
-  /** A member that does not answer at its new address, and so counts for no quorum (M7). */
+  /** A member that does not respond at its new address, and so counts towards no quorum (M7). */
   readonly absent?: NodeId | undefined;
 }
 
 /**
- * Why the members were not changed. `busy`: this leader has decided nothing yet, an earlier change
- * is not complete, or leadership is being transferred; ask again. `leader`: hand leadership over
- * first. `not-in-step`: the learner must have nearly the whole log. `would-stop`: the voters that
- * are connected and in step would be no quorum.
+ * The reason why a membership change was refused. The less obvious values are:
+ * - `busy`: this leader has not decided anything yet, an earlier change is not complete, or
+ *   leadership is being transferred. Retry the change.
+ * - `leader`: the change would remove or demote the leader. Transfer leadership first.
+ * - `not-in-step`: the learner must have nearly the whole log before it can be promoted.
+ * - `would-stop`: the voters that are connected and in step would not form a quorum.
  */
 export type ChangeRefusal =
   | "not-leader"
@@ -211,14 +217,16 @@ export type ChangeRefusal =
   | "would-stop";
 
 export type ChangeResult =
-  /** Decided, and a quorum of the new configuration knows it (rule M6). */
+  /** The change is decided, and a quorum of the new configuration knows it (rule M6). */
   | {
       readonly id: RequestNumber;
       readonly type: "complete";
       readonly configuration: Configuration;
     }
   | { readonly id: RequestNumber; readonly type: "refused"; readonly reason: ChangeRefusal }
-  /** This node stopped leading meanwhile: the members may have changed, or may still change. */
+  /**
+   * This node stopped leading during the change, which may have taken effect or may still do so.
+   */
   | { readonly id: RequestNumber; readonly type: "unknown" };
 
 /**
@@ -241,7 +249,7 @@ export interface SnapshotToPull {
 
 /** Why a node changed its role. */
 export type RoleReason =
-  | "prepare" // it promised another
+  | "prepare" // it promised another node
   | "campaign"
   | "elected"
   | "check-quorum"
@@ -289,16 +297,19 @@ export type DropReason =
 
 export interface Effects {
   /**
-   * May be sent at once, in this order: the core has withheld everything that must wait for the
-   * disk.
+   * Messages that may be sent immediately, in this order. The core has already withheld everything
+   * that must wait for the disk.
    */
   readonly sends: readonly Outgoing[];
   /**
-   * To be written and flushed in order of `seq`. Each completion comes back as the input
-   * `persisted`.
+   * A batch to write and flush, in order of `seq`. Each completion is reported with the `persisted`
+   * input.
    */
   readonly persist?: PersistBatch | undefined;
-  /** Decided, and durable here. In slot order, each slot once per process (rule W7). */
+  /**
+   * Slots that are decided and durable on this node. They are returned in order, once per process
+   * (rule W7).
+   */
   readonly apply?: { readonly from: Slot; readonly through: Slot } | undefined;
   readonly proposals: readonly ProposalResult[];
   readonly reads: readonly ReadResult[];
@@ -307,7 +318,7 @@ export interface Effects {
   /** Undefined if there are none. */
   readonly changes?: readonly ChangeResult[] | undefined;
   readonly serve: readonly FactsToServe[];
-  /** A snapshot to pull from a peer. Ends in `snapshot-pulled` or `snapshot-failed`. */
+  /** A snapshot to pull from a peer. The result is `snapshot-pulled` or `snapshot-failed`. */
   readonly pull?: SnapshotToPull | undefined;
   /**
    * The disk has the log that continues this snapshot. The staged state must be installed before
@@ -317,11 +328,11 @@ export interface Effects {
   /** A snapshot that is no longer useful and can be deleted (rule S2). */
   readonly discard?: SnapshotMeta | undefined;
   /**
-   * A peer needs a newer snapshot than there is: take one now, however few entries were applied
-   * since the last.
+   * Set if a snapshot should be taken now, regardless of the thresholds, for example because a peer
+   * needs a newer one.
    */
   readonly snapshotWanted?: boolean | undefined;
   readonly events: readonly CoreEvent[];
-  /** Why this node must stop. There are no effects after this one (rule I5). */
+  /** The reason why this node must stop. No effects follow (rule I5). */
   readonly fence?: string | undefined;
 }

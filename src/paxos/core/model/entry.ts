@@ -11,24 +11,27 @@ import { invariant } from "../../../base/invariant.ts";
 import type { Ballot } from "./ballot.ts";
 
 /**
- * `start`: first entry of a leadership, without a payload. `app`: a command of the application.
- * `config`: the members from the next slot on.
+ * The kind of a log entry:
+ * - `start`: the first entry of a leadership. It has no payload.
+ * - `app`: an application command.
+ * - `config`: the membership, effective from the next slot.
  */
 export type EntryKind = "start" | "app" | "config";
 
+/** An entry of the replicated log. */
 export interface Entry {
   readonly slot: Slot;
   /**
-   * Ballot of the leader that first appended the entry. Later leaders keep it. It is never compared
-   * with a promise.
+   * The ballot of the leader that first appended the entry. Later leaders preserve it. It is never
+   * compared with a promise.
    */
   readonly origin: Ballot;
   readonly kind: EntryKind;
   /** The application's bytes, as a view into `record`. */
   readonly payload: Uint8Array;
-  /** Checksum over this entry and all entries before it. */
+  /** A checksum over this entry and all entries before it. */
   readonly chain: number;
-  /** Checksum over this entry's record up to its chain. */
+  /** A checksum over this entry's record, up to the `chain` field. */
   readonly bodyCrc: number;
   /** The whole record, as stored and sent. */
   readonly record: Uint8Array;
@@ -46,18 +49,18 @@ const CRC_OF_BYTE = Int32Array.from({ length: 256 }, (_, byte) => {
   return rest;
 });
 
-/** Bytes of a record besides its payload. */
+/** The size of a record without its payload, in bytes. */
 export const RECORD_OVERHEAD = HEAD + TAIL;
-/** Largest payload, in bytes. A length field above it is damaged. */
+/** The maximum payload size, in bytes. A larger length field indicates damage. */
 export const PAYLOAD_BYTES_MAX = 64 * 1024 * 1024;
 
 export interface NewEntry {
   readonly slot: Slot;
   readonly origin: Ballot;
   readonly kind: EntryKind;
-  /** Copied into the record. */
+  /** The payload, which is copied into the record. */
   readonly payload: Uint8Array;
-  /** `chain` of the entry before this one; 0 at slot 1. */
+  /** The `chain` of the previous entry, or 0 at slot 1. */
   readonly previousChain: number;
 }
 
@@ -97,15 +100,13 @@ export const chainShape: Shape<number> = whole(0xffff_ffff);
  */
 export function decodeEntry(record: Uint8Array): Entry {
   if (record.length < RECORD_OVERHEAD)
-    throw malformed(
-      `${record.length} bytes are fewer than the ${RECORD_OVERHEAD} of the smallest record`,
-    );
+    throw malformed(`it has ${record.length} bytes, and a record has at least ${RECORD_OVERHEAD}`);
   const view = new DataView(record.buffer, record.byteOffset, record.byteLength);
   if (record[0] !== MAGIC) throw malformed(`it begins with ${record[0]}, not with ${MAGIC}`);
   const length = view.getUint32(26, true);
   if (length !== record.length - RECORD_OVERHEAD)
     throw malformed(
-      `its header says ${length} bytes of payload, but it has ${record.length - RECORD_OVERHEAD}`,
+      `its header specifies ${length} bytes of payload, but it has ${record.length - RECORD_OVERHEAD}`,
     );
   const end = HEAD + length;
   const bodyCrc = crc32(record.subarray(0, end));
@@ -114,7 +115,7 @@ export function decodeEntry(record: Uint8Array): Entry {
     throw malformed("its checksum does not match");
   const kind = KINDS[view.getUint8(1)];
   if (kind === undefined)
-    throw malformed(`kind ${view.getUint8(1)} is none of ${KINDS.join(", ")}`);
+    throw malformed(`kind ${view.getUint8(1)} is not one of ${KINDS.join(", ")}`);
   if (view.getUint16(2, true) !== 0) throw malformed("its flags are not 0");
   const slot = getU64(view, 4);
   if (slot < 1) throw malformed("its slot is 0");
@@ -135,13 +136,14 @@ export function decodeEntry(record: Uint8Array): Entry {
 }
 
 /**
- * Length in bytes of the record at `at`, from its header. The record may extend beyond `bytes`.
- * @throws OracleError TSO_WRONG_FORMAT if no record can begin there
+ * Reads the length in bytes of the record at offset `at` from its header. The record may extend
+ * beyond `bytes`.
+ * @throws OracleError TSO_WRONG_FORMAT if too few bytes remain for a record
  */
 export function recordLength(bytes: Uint8Array, at: number): number {
   if (at + RECORD_OVERHEAD > bytes.length)
     throw malformed(
-      `${bytes.length - at} bytes are fewer than the ${RECORD_OVERHEAD} of the smallest record`,
+      `it has ${bytes.length - at} bytes, and a record has at least ${RECORD_OVERHEAD}`,
     );
   return (
     RECORD_OVERHEAD + new DataView(bytes.buffer, bytes.byteOffset + at + 26, 4).getUint32(0, true)

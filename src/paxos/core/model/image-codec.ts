@@ -1,6 +1,6 @@
 /**
- * Encoding of the image. Every frame of the log on disk contains a whole image, so the newest good
- * frame is enough to recover everything but the entries.
+ * The encoding of the image. Every frame of the log on disk contains a complete image, so the
+ * newest valid frame is enough to recover everything except the entries.
  */
 import {
   type Codec,
@@ -19,8 +19,8 @@ import type { Image } from "./image.ts";
 export const cutShape: Shape<number> = whole(0xffff_ffff);
 
 /**
- * Checks each field by itself. The storage verifies, when it is opened, that the fields match each
- * other and the entries.
+ * Validates each field in isolation. When the storage is opened, it verifies that the fields are
+ * consistent with each other and with the entries.
  */
 export const imageShape: Shape<Image> = record<Image>({
   promised: ballotShape,
@@ -36,5 +36,5 @@ export const imageShape: Shape<Image> = record<Image>({
   compactedChain: chainShape,
 });
 
-/** An image with its format version. A decoded image shares no memory with its bytes. */
+/** The versioned codec of an image. A decoded image shares no memory with its bytes. */
 export const imageCodec: Codec<Image> = createCodec("an image", 1, imageShape);

@@ -1,6 +1,6 @@
 /**
- * The image: all durable state of a node except the entries. There is one in memory, which the
- * rules change; there may be some in flight to the disk; and there is the durable one, which the
+ * The image is all durable state of a node except the entries. A node has one image in memory,
+ * which the rules change, possibly several in flight to the disk, and the durable one, which the
  * disk has acknowledged. Votes are computed only from the durable image (rules W1 and W2).
  */
 import { minSlot, type Slot, slot } from "../../../base/ids.ts";
@@ -10,6 +10,7 @@ import type { Configuration } from "./configuration.ts";
 import type { Entry } from "./entry.ts";
 import type { LogPoint } from "./snapshot.ts";
 
+/** The protocol state that a node stores with every write: everything except the entries. */
 export interface Image {
   /** The highest ballot that this node has promised. */
   readonly promised: Ballot;
@@ -18,7 +19,9 @@ export interface Image {
   readonly last: Slot;
   readonly lastOrigin: Ballot;
   readonly lastChain: number;
-  /** Known to be decided; more may be. */
+  /**
+   * The log is known to be decided up to and including this slot. Later slots may be decided too.
+   */
   readonly decidedThrough: Slot;
   /** The configuration as of `decidedThrough`. */
   readonly configuration: Configuration;
@@ -30,25 +33,26 @@ export interface Image {
   readonly compactedChain: number;
 }
 
+/** One operation on the log, as part of a `PersistBatch`. */
 export type PersistOp =
   | { readonly type: "truncate"; readonly from: Slot; readonly last: Slot }
   | { readonly type: "append"; readonly entries: readonly Entry[] }
   /**
-   * The log now begins after `point`, which a snapshot covers. Later entries stay only with
-   * `keepTail`: they continue the entry that `point` describes (rule S2).
+   * The log now begins after `point`, which a snapshot covers. Later entries are kept only with
+   * `keepTail`, which means that they continue the entry that `point` describes (rule S2).
    */
   | { readonly type: "install"; readonly point: LogPoint; readonly keepTail: boolean };
 
-/** One atomic write: after a crash all of it is on disk, or none. */
+/** One atomic write. After a crash, either all of it is on disk or none of it is. */
 export interface PersistBatch {
-  /** 1, 2, 3, ... in each process. */
+  /** The sequence number of the batch, starting at 1 in each process. */
   readonly seq: number;
   /** The image after `ops`. */
   readonly image: Image;
   readonly ops: readonly PersistOp[];
 }
 
-/** Consecutive batches as one. */
+/** Merges consecutive batches into one. */
 export function mergeBatches(batches: readonly PersistBatch[]): PersistBatch | undefined {
   const newest = batches.at(-1);
   if (newest === undefined || batches.length === 1) return newest;
@@ -59,7 +63,7 @@ interface InFlight {
   readonly seq: number;
   readonly image: Image;
   readonly sinceTick: number;
-  /** Bytes of the records. */
+  /** The size of the records, in bytes. */
   readonly bytes: number;
   /** The last slot that none of the batch's operations removes. */
   readonly keeps: Slot;
@@ -82,7 +86,7 @@ export class ImageQueue {
   #inFlight: InFlight[] = [];
   #bytes = 0;
   #seq = 0;
-  /** Tick of the disk's last acknowledgement. */
+  /** The tick of the disk's last acknowledgement. */
   #answeredAt = 0;
 
   constructor(durable: Image) {
@@ -116,19 +120,20 @@ export class ImageQueue {
     return this.#inFlight.length > 0;
   }
 
-  /** Bytes of the records in flight to the disk. */
+  /** The size of the records in flight to the disk, in bytes. */
   get bytesInFlight(): number {
     return this.#bytes;
   }
 
-  /** Tick at which the oldest unacknowledged image was handed to the disk. */
+  /** The tick at which the oldest unacknowledged image was handed to the disk. */
   get oldestSinceTick(): number | undefined {
     return this.#inFlight[0]?.sinceTick;
   }
 
   /**
-   * Tick since which the disk has not answered, although it has something to write. Batches wait
-   * for those before them: under load each of them is old, on a disk that answers all the time.
+   * The tick since which the disk has acknowledged nothing despite pending writes. The age of the
+   * oldest batch would be misleading: batches queue behind each other, so under load every batch is
+   * old even though the disk is making progress.
    */
   get silentSinceTick(): number | undefined {
     const oldest = this.oldestSinceTick;
@@ -164,7 +169,7 @@ export class ImageQueue {
     return this.#seq;
   }
 
-  /** The disk has all batches up to and including `seq`. */
+  /** Records that the disk has all batches up to and including `seq`. */
   acknowledge(seq: number, tick: number): void {
     const index = this.#inFlight.findIndex((entry) => entry.seq === seq);
     const entry = this.#inFlight[index];

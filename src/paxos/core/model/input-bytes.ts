@@ -1,7 +1,7 @@
 import type { Input } from "./effects.ts";
 import type { Entry } from "./entry.ts";
 
-/** Bytes of the payloads and records in an input. */
+/** Returns the size of the payloads and records in an input, in bytes. */
 export function bytesOfInput(input: Input): number {
   if (input.type === "propose") return input.payload.length;
   if (input.type !== "message") return 0;

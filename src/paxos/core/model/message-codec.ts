@@ -1,7 +1,7 @@
 /**
- * Encoding of messages. Entries are sent as the records that are stored. The decoder refuses
- * invalid fields, and entries that do not continue each other. The rules check whether a message
- * fits the receiver's state.
+ * The encoding of messages. Entries are sent as the same records that are stored. The decoder
+ * rejects invalid fields, and entries that do not continue each other. The rules check whether a
+ * message is consistent with the receiver's state.
  */
 
 import { lengthOf } from "../../../base/encoding/pieces.ts";
@@ -39,7 +39,7 @@ import { MESSAGE_BYTES_MAX, MESSAGE_ENTRIES_MAX } from "./options.ts";
 import { snapshotMetaShape } from "./snapshot.ts";
 
 /**
- * One version for all messages. A node that does not know a field must refuse the whole message.
+ * All messages share one format version. A node must reject a message that has an unknown field.
  */
 const FORMAT = 1;
 
@@ -148,7 +148,7 @@ const heartbeatReply = record<Fields<HeartbeatReplyMessage>>({
   ),
 });
 
-/** The number of a type never changes, nor does the position of a reason in its list. */
+/** The type numbers, and the position of each reason in its list, must never change. */
 const message = union<PaxosMessage, "type">("type", {
   heartbeat: [
     1,
@@ -224,11 +224,11 @@ const message = union<PaxosMessage, "type">("type", {
 const unbounded = createCodec("a paxos message", FORMAT, message);
 
 /**
- * Codec of all messages. What a decoded message keeps of its bytes in memory is at least half used:
- * shorter values are copied. The `payload` of an entry is a view into its `record`.
+ * The codec of all messages. A decoded message retains its input buffer only if it uses at least
+ * half of it; shorter values are copied. The `payload` of an entry is a view into its `record`.
  *
- * @throws OracleError TSO_WRONG_FORMAT, from `encode` too: a message that no peer could decode is
- * not sent.
+ * @throws OracleError TSO_WRONG_FORMAT, also from `encode`, so that a message that no peer could
+ * decode is never sent.
  */
 export const messageCodec: Codec<PaxosMessage> = {
   encode: (value) => {
@@ -255,7 +255,7 @@ function checkLength(bytes: number): void {
     );
 }
 
-/** What is wrong if the first entry does not follow `after`. */
+/** Returns an error message if the first entry does not follow `after`. */
 function firstSlotFault(after: Slot, [first]: readonly Entry[]): string | undefined {
   return first && slotFault(after, first);
 }

@@ -1,10 +1,10 @@
 /**
  * The messages between nodes. The network may lose, duplicate, reorder or delay any of them, even
- * for hours. `ballot` is the ballot of the leader or candidate that sends a message; in a reply it
- * is the ballot that the reply answers. A receiver compares it with its own promise only.
+ * for hours. `ballot` is the ballot of the leader or candidate that sends a message; in a reply, it
+ * is the ballot being replied to. A receiver compares it only with its own promise.
  *
- * Some messages must not leave before a write is durable; their descriptions say so. The core waits
- * for that, so the runtime can send every message as soon as a step returns it.
+ * Some messages must not be sent before a write is durable, as noted in their descriptions. The
+ * core enforces this, so the runtime can send every message as soon as a step returns it.
  */
 import type { NodeId, Slot } from "../../../base/ids.ts";
 import type { Ballot } from "./ballot.ts";
@@ -19,8 +19,8 @@ import type { SnapshotMeta } from "./snapshot.ts";
 export interface HeartbeatMessage {
   readonly type: "heartbeat";
   /**
-   * Rises with every round of this process. A reply to it proves that the link works in both
-   * directions.
+   * Increases with every round of this process. A reply that echoes it proves that the link works
+   * in both directions.
    */
   readonly round: number;
   /** Set by a leader only. */
@@ -65,7 +65,7 @@ export interface HeartbeatReplyMessage {
     | { readonly ballot: Ballot; readonly through: Slot; readonly cut: number }
     | undefined;
   /**
-   * The heartbeat's `readSeq`, if the sender's promise is the heartbeat's ballot; otherwise 0 (rule
+   * The heartbeat's `readSeq` if the sender has promised the heartbeat's ballot, otherwise 0 (rule
    * R3).
    */
   readonly readSeq: number;
@@ -77,8 +77,8 @@ export interface HeartbeatReplyMessage {
 }
 
 /**
- * Phase 1a: asks for a promise of this ballot. Sent by a candidate, and by a leader to members that
- * have not promised. Leaves only once the sender's own promise is durable.
+ * Phase 1a: requests a promise for this ballot. It is sent by a candidate, and by a leader to
+ * members that have not promised, only once the sender's own promise is durable.
  */
 export interface PrepareMessage {
   readonly type: "prepare";
@@ -88,7 +88,8 @@ export interface PrepareMessage {
   readonly last: Slot;
   readonly lastOrigin: Ballot;
   /**
-   * Ballot of the leader that asked for this campaign (rule T2). Its followers may promise at once.
+   * The ballot of the leader that requested this campaign (rule T2). Its followers may promise
+   * immediately.
    */
   readonly transferFrom?: Ballot | undefined;
 }
@@ -118,13 +119,16 @@ export interface PromiseMessage extends LogState {
 }
 
 /**
- * `ballot`: has promised a higher ballot. `unpromised`: has not promised this ballot yet. `happy`:
- * has a working leader. `grace`: has just promised another candidate. `stale`: the leader's log
- * contradicts decided entries.
+ * The reason why a node rejects a ballot:
+ * - `ballot`: it has promised a higher ballot.
+ * - `unpromised`: it has not promised this ballot yet.
+ * - `happy`: it has a working leader.
+ * - `grace`: it has just promised another candidate.
+ * - `stale`: the leader's log contradicts decided entries.
  */
 export type RejectReason = "ballot" | "unpromised" | "happy" | "grace" | "stale";
 
-/** Refuses a ballot. If this message is lost, that costs time but not safety. */
+/** Rejects a ballot. Losing this message costs time, but does not affect safety. */
 export interface RejectMessage {
   readonly type: "reject";
   /** The refused ballot. */
@@ -135,8 +139,9 @@ export interface RejectMessage {
 }
 
 /**
- * Makes the receiver's log equal to the leader's from `base` on. It carries the whole adopted tail;
- * a part of it would be unsafe (INV-6). Sent only once the ballot is durable at the leader.
+ * Makes the receiver's log equal to the leader's after `base`. It carries the whole adopted tail,
+ * because a partial tail would be unsafe (INV-6). Sent only once the ballot is durable at the
+ * leader.
  */
 export interface SyncMessage {
   readonly type: "sync";
@@ -144,14 +149,14 @@ export interface SyncMessage {
   readonly base: Slot;
   readonly baseOrigin: Ballot;
   readonly entries: readonly Entry[];
-  /** End of the leader's log when it began to lead. The entries must reach at least this slot. */
+  /** The end of the leader's log when it began to lead. The entries must reach this slot. */
   readonly floor: Slot;
   readonly decidedThrough: Slot;
 }
 
 /**
- * From a follower that has promised but whose log may differ from the leader's: asks for a sync.
- * Sent under the same conditions as a promise.
+ * Requests a sync. It is sent by a follower that has promised but whose log may differ from the
+ * leader's, under the same conditions as a promise.
  */
 export interface SyncRequestMessage extends LogState {
   readonly type: "sync-request";
@@ -159,8 +164,8 @@ export interface SyncRequestMessage extends LogState {
 }
 
 /**
- * Phase 2a: new entries, and what is decided. Sent only once the ballot is durable at the leader;
- * the entries need not be (rule W3).
+ * Phase 2a: carries new entries and the leader's `decidedThrough`. Sent only once the ballot is
+ * durable at the leader, although the entries need not be (rule W3).
  */
 export interface AcceptMessage {
   readonly type: "accept";
@@ -182,7 +187,7 @@ export interface AcceptedMessage {
   readonly cut: number;
 }
 
-/** Asks for all entries after `match` again. */
+/** Requests that the leader resend all entries after `match`. */
 export interface NackMessage {
   readonly type: "nack";
   readonly ballot: Ballot;
@@ -190,7 +195,7 @@ export interface NackMessage {
   readonly reason: "gap" | "busy";
 }
 
-/** Tells what is decided, if there is no accept message to carry that. */
+/** Reports the leader's `decidedThrough` when there is no accept message to carry it. */
 export interface DecideMessage {
   readonly type: "decide";
   readonly ballot: Ballot;
@@ -207,21 +212,23 @@ export interface CatchupHintMessage {
   readonly decidedThrough: Slot;
 }
 
-/** Unique for ever, together with the id of the node that sends the request. */
+/** Identifies a request. Combined with the id of the requesting node, it is never reused. */
 export interface RequestId {
   readonly boot: number;
   readonly count: number;
 }
 
 /**
- * `facts`: decided entries, from any node. `tail`: undecided ones, for a candidate, from a node
- * that promised it. `snapshot`: the offer of one, for a node that cannot read its own.
+ * Requests one of the following, depending on `kind`:
+ * - `facts`: decided entries, from any node.
+ * - `tail`: undecided entries, for a candidate, from a node that has promised it.
+ * - `snapshot`: the offer of a snapshot, for a node that cannot read its own.
  */
 export interface FetchRequestMessage {
   readonly type: "fetch-request";
   readonly id: RequestId;
   readonly kind: "facts" | "tail" | "snapshot";
-  /** The ballot of the candidate that asks for a tail. */
+  /** The ballot of the candidate that requests a tail. */
   readonly ballot?: Ballot | undefined;
   /**
    * Requests the entries after this slot. The node that replies must have an entry of the same
@@ -233,11 +240,14 @@ export interface FetchRequestMessage {
 }
 
 /**
- * `mismatch`: the sender has another entry at `after`. `facts-first`: the tail begins with decided
- * entries that are no longer in the sender's memory; fetch them with the kind `facts` first.
+ * The reason why a fetch returned no entries:
+ * - `mismatch`: the sender has a different entry at `after`.
+ * - `facts-first`: the tail begins with decided entries that are no longer in the sender's memory.
+ *   Fetch them with the kind `facts` first.
  */
 export type FetchProblem = "mismatch" | "facts-first";
 
+/** The reply to a `fetch-request`. */
 export interface FetchReplyMessage {
   readonly type: "fetch-reply";
   readonly id: RequestId;
@@ -245,7 +255,7 @@ export interface FetchReplyMessage {
   readonly entries: readonly Entry[];
   readonly decidedThrough: Slot;
   readonly problem?: FetchProblem | undefined;
-  /** Offered because the sender's log begins later, or because it was asked for (rule S1). */
+  /** A snapshot, offered if the sender's log begins later or an offer was requested (rule S1). */
   readonly snapshot?: SnapshotMeta | undefined;
 }
 
@@ -256,8 +266,8 @@ export interface ReadRequestMessage {
 }
 
 /**
- * `through`: the slot to apply before the read is answered; undefined if the read could not be
- * confirmed.
+ * The reply to a `read-request`. `through` is the slot that must be applied before the read is
+ * served, or undefined if the read could not be confirmed.
  */
 export interface ReadReplyMessage {
   readonly type: "read-reply";
@@ -272,33 +282,34 @@ export interface TimeoutNowMessage {
   readonly id: RequestId;
 }
 
-/** The follower cannot take over; the leader asks another, or goes on leading. */
+/** Reports that the follower cannot take over. The leader tries another, or continues to lead. */
 export interface TransferRefusedMessage {
   readonly type: "transfer-refused";
   readonly ballot: Ballot;
   readonly id: RequestId;
 }
 
-/** Asks for bytes of one snapshot, named by its id, so bytes of different snapshots never mix. */
+/** Requests a chunk of the snapshot with this id, so that different snapshots are never mixed. */
 export interface SnapshotRequestMessage {
   readonly type: "snapshot-request";
   readonly snapshot: string;
   readonly position: number;
-  /** Bytes, at most. */
+  /** The maximum number of bytes to return. */
   readonly length: number;
 }
 
+/** The reply to a `snapshot-request`. */
 export interface SnapshotChunkMessage {
   readonly type: "snapshot-chunk";
   readonly snapshot: string;
   readonly position: number;
   /** Undefined if the sender no longer has this snapshot. */
   readonly bytes?: Uint8Array | undefined;
-  /** CRC-32 of `bytes`. */
+  /** The CRC-32 of `bytes`. */
   readonly crc: number;
 }
 
-/** Handled by the snapshot transfer, not by the core. */
+/** The messages that the snapshot transfer handles instead of the core. */
 export type SnapshotMessage = SnapshotRequestMessage | SnapshotChunkMessage;
 
 /** The messages that the core handles. */
@@ -322,6 +333,7 @@ export type ProtocolMessage =
   | TimeoutNowMessage
   | TransferRefusedMessage;
 
+/** Any message between the members of a formed cluster. */
 export type PaxosMessage = ProtocolMessage | SnapshotMessage;
 
 export interface Outgoing<M extends PaxosMessage = ProtocolMessage> {

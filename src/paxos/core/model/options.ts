@@ -5,38 +5,44 @@ import { PAYLOAD_BYTES_MAX, RECORD_OVERHEAD } from "./entry.ts";
 const KIB = 1024;
 const MIB = 1024 * KIB;
 
-/** Names in `...Ticks` are times in ticks, names in `...Bytes` are sizes in bytes. */
+/** Options ending in `Ticks` are durations in ticks, and those ending in `Bytes` are in bytes. */
 const DEFAULTS = {
   /**
-   * Length of a tick in ms. Converts ticks to time where a pause of the process must count (rule
-   * Q0).
+   * The length of a tick in milliseconds. It also converts ticks to real time for checks in which a
+   * process pause must count (rule Q0).
    */
   tickMs: 10,
-  /** Time between heartbeats. */
+  /** The interval between heartbeats. */
   heartbeatTicks: 10,
-  /** Heartbeats that a peer may miss before it counts as disconnected. */
+  /** The number of heartbeats that a peer may miss before it is considered disconnected. */
   heartbeatSlack: 3,
-  /** Time without a leader before a node campaigns: between this and twice as long, at random. */
+  /**
+   * The election timeout. A node without a leader campaigns after a random time between this value
+   * and twice this value.
+   */
   electionTicks: 100,
   /** A leader that is not connected to a quorum for this long steps down. */
   checkQuorumTicks: 100,
   /** A campaign without progress ends after this long. */
   campaignTicks: 100,
-  /** After a promise, a node promises no other candidate for this long, nor campaigns (rule P1). */
+  /**
+   * After making a promise, a node neither campaigns nor promises another candidate for this long
+   * (rule P1).
+   */
   graceTicks: 100,
   /**
-   * A leader campaigns again if a member has been held back by a higher promise for this long (rule
-   * Q3).
+   * A leader campaigns again if a higher promise has kept a member from following it for this long
+   * (rule Q3).
    */
   rebidTicks: 20,
   /**
-   * Time that a follower has to take over in a leadership transfer; proposals are refused meanwhile
-   * (rule T3).
+   * The time that a follower has to take over in a leadership transfer. Proposals are refused
+   * during the transfer (rule T3).
    */
   transferTicks: 50,
   /**
-   * Messages without an acknowledgement are sent again after this long. A fetch without a reply is
-   * repeated, if possible from another peer.
+   * Unacknowledged messages are resent after this long. A fetch without a reply is retried, if
+   * possible from another peer.
    */
   retransmitTicks: 30,
   /** A leader steps down if a write takes longer than this. */
@@ -44,13 +50,13 @@ const DEFAULTS = {
   /** A leader that has a quorum but decides nothing for this long steps down. */
   progressTicks: 500,
   /**
-   * After a start, the longest time that a node waits for its peers to report a rolled-back disk
+   * The maximum time that a node waits after a restart for its peers to report a rolled-back disk
    * (rule I4).
    */
   probationTicks: 50,
   /**
-   * After this long without new entries, a leader sends a message of its own to tell what is
-   * decided (rule D3).
+   * After this long without new entries, a leader sends a separate `decide` message to report what
+   * is decided (rule D3).
    */
   decideTicks: 1,
   /** If only `decidedThrough` has changed, it is written after this long. */
@@ -58,85 +64,95 @@ const DEFAULTS = {
   /** A read or confirmation fails after this long. */
   readTicks: 100,
   /**
-   * After a lost connection to the leader, the time for which a node may campaign early (rule E6).
+   * The period during which a node may campaign early after losing its leader's connection (rule
+   * E6).
    */
   hintTicks: 50,
-  /** Largest payload of a proposal. */
+  /** The maximum payload size of a proposal. */
   maxEntryBytes: 4 * MIB,
   /**
-   * Largest payload that a leader takes while its disk is nearly full. Sixteen of that size are
-   * taken in each heartbeat interval.
+   * The maximum payload size that a leader accepts while its disk is nearly full. The budget per
+   * heartbeat interval is 16 times this size.
    */
   lowDiskEntryBytes: 8 * KIB,
-  /** Undecided records at a leader; above it, proposals are refused. */
+  /** The maximum size of a leader's undecided records. Further proposals are refused. */
   maxUncommittedBytes: 32 * MIB,
+  /** The maximum number of a leader's undecided entries. Further proposals are refused. */
   maxUncommittedEntries: 16_384,
-  /** Proposals without an outcome, at any node. */
+  /** The maximum number of pending proposals on a node. */
   maxProposals: 65_536,
   /**
-   * Records of one sync. It must hold every undecided entry and one more, because a sync cannot be
-   * split.
+   * The maximum size of the records in one sync. It must hold all undecided entries plus one more,
+   * because a sync cannot be split.
    */
   maxSyncBytes: 48 * MIB,
+  /** The maximum size of the records in one accept message. A single entry may exceed it. */
   maxAcceptBytes: MIB,
+  /** The maximum number of unacknowledged messages to one follower (rule F2). */
   maxInflightMessages: 64,
+  /** The maximum size of the unacknowledged records sent to one follower (rule F2). */
   maxInflightBytes: 16 * MIB,
-  /** Records that a promise may include. */
+  /** The maximum size of the records that a promise includes. */
   promiseInlineBytes: 256 * KIB,
-  /** Records in one answer to a fetch. */
+  /** The maximum size of the records in one fetch reply. */
   maxFetchBytes: MIB,
-  /** Heap for decided entries that are kept for peers a little behind. */
+  /** The heap size of the cache of decided entries, which serves peers that are slightly behind. */
   cacheBytes: 64 * MIB,
-  /** Records that a node appends before its disk has them. */
+  /** The maximum size of the records that a node has appended but not yet written to disk. */
   maxUnpersistedBytes: 64 * MIB,
   /**
-   * Records in one write to the disk. A single message or proposal may bring more. A write is
-   * encoded in one go, and nothing else runs meanwhile: 2 MiB take 2 to 10 ms. With more in each, a
-   * disk whose flushes take 100 ms and longer stores more.
+   * The maximum size of the records in one disk write. A single message or proposal may exceed it.
+   * Encoding a write blocks the event loop, for 2 to 10 ms per 2 MiB. A larger value increases
+   * throughput on disks whose flushes take 100 ms or more.
    */
   maxWriteBytes: 2 * MIB,
-  /** Decided entries that the leader's state machine has not applied. */
+  /** The maximum number of decided entries that the leader's state machine has not applied yet. */
   maxUnappliedEntries: 65_536,
-  /** Reads and confirmations that wait, at any node. */
+  /** The maximum number of pending reads and confirmations on a node. */
   maxWaitingReads: 65_536,
   /**
-   * A snapshot is taken once this many entries, or `snapshotBytes`, were applied since the last
-   * one.
+   * A snapshot is taken once this many entries, or `snapshotBytes`, have been applied since the
+   * last one.
    */
   snapshotEntries: 100_000,
   /**
-   * Bytes of applied records after which a snapshot is taken. With either limit, the records must
-   * have at least a quarter of the last snapshot's size, so that a large state is not written again
-   * for few changes.
+   * A snapshot is taken once records of this size have been applied since the last one. With either
+   * threshold, the records must also amount to a quarter of the last snapshot's size, so that a
+   * large state is not rewritten for a few changes.
    */
   snapshotBytes: 64 * MIB,
   /**
-   * Log that is kept for a peer that is pulling a snapshot, although newer snapshots cover it (rule
-   * S4).
+   * The maximum size of the log that is retained for a peer that is pulling a snapshot, even though
+   * newer snapshots cover it (rule S4).
    */
   maxRetainedBytes: 256 * MIB,
-  /** Bytes of a snapshot in one message. */
+  /** The size of the snapshot chunk in one message. */
   snapshotChunkBytes: 256 * KIB,
-  /** Bytes of a snapshot that were requested and are not on disk yet. */
+  /** The maximum amount of snapshot data that has been requested but not yet written to disk. */
   snapshotWindowBytes: 4 * MIB,
-  /** Average rate of a pull. It leaves room for the other work of both nodes. */
+  /**
+   * The average rate limit of a snapshot transfer, which leaves both nodes capacity for other work.
+   */
   snapshotBytesPerSecond: 32 * MIB,
-  /** A pull without progress is given up after this long, and another source is tried. */
+  /**
+   * A snapshot transfer without progress is abandoned after this long, and another source is tried.
+   */
   snapshotTicks: 500,
 } as const;
 
+/** The timeouts and limits of the protocol. See `docs/reference/replicated-log.md`. */
 export type CoreOptions = { readonly [Name in keyof typeof DEFAULTS]: number };
 
-/** The longest message that a transport must carry. No option can ask for a longer one. */
+/** The largest message that a transport must carry. No option can produce a larger one. */
 export const MESSAGE_BYTES_MAX = 256 * MIB;
-/** Largest number of entries in one message: it bounds the objects that a message decodes to. */
+/** The maximum number of entries in one message, which bounds the objects created by decoding. */
 export const MESSAGE_ENTRIES_MAX = 1_048_576;
 
 const MAX = 2 ** 40;
-/** Bytes of records in one message. Leaves room for the message's other fields. */
+/** The maximum size of the records in one message, leaving room for its other fields. */
 const RECORDS_BYTES_MAX = 192 * MIB;
 
-/** Options whose least value is not 1, or whose greatest is not `MAX`. */
+/** The options whose minimum is not 1, or whose maximum is not `MAX`. */
 const RANGES: {
   readonly [Name in keyof CoreOptions]?: { readonly from?: number; readonly through?: number };
 } = {
@@ -155,8 +171,8 @@ const RANGES: {
 };
 
 /**
- * Fills in defaults, and checks each value and how they fit together.
- * @throws OracleError TSO_INVALID_OPTION, naming the option, its value and the limit
+ * Fills in defaults, and validates each value and the constraints between values.
+ * @throws OracleError TSO_INVALID_OPTION with the option, its value and the limit
  */
 export function resolveCoreOptions(
   options: { readonly [Name in keyof CoreOptions]?: number | undefined } = {},
@@ -166,7 +182,7 @@ export function resolveCoreOptions(
     if (!isName(name))
       throw new OracleError(
         "TSO_INVALID_OPTION",
-        `${name} is no option of the log: there are ${Object.keys(DEFAULTS).join(", ")}`,
+        `${name} is not an option of the log; the options are ${Object.keys(DEFAULTS).join(", ")}`,
       );
     if (value !== undefined) resolved[name] = value;
   }
@@ -175,8 +191,8 @@ export function resolveCoreOptions(
   // A follower must not campaign before it can notice that its leader is gone.
   atLeast(resolved, "electionTicks", resolved.heartbeatTicks * (resolved.heartbeatSlack + 1) + 1);
   atLeast(resolved, "checkQuorumTicks", resolved.heartbeatTicks * resolved.heartbeatSlack);
-  // A sync cannot be split (A2), so it must hold the longest undecided tail: the limit of undecided
-  // bytes, the entry that exceeded it, and the entries that no limit applies to.
+  // A sync cannot be split (A2), so it must hold the longest undecided tail: the limit on undecided
+  // bytes, the entry that exceeded it, and the entries that are exempt from the limit.
   atLeast(
     resolved,
     "maxSyncBytes",
@@ -195,5 +211,5 @@ function atLeast(resolved: CoreOptions, name: keyof CoreOptions, from: number): 
   integerOption(name, resolved[name], { from, through: RANGES[name]?.through ?? MAX });
 }
 
-/** Room for Start and configuration entries, which no limit applies to. */
+/** Room for `start` and `config` entries, which are exempt from the limits. */
 const SYNC_MARGIN = 64 * RECORD_OVERHEAD;

@@ -1,4 +1,4 @@
-/** What the protocol knows of a snapshot. Its bytes belong to the application's state machine. */
+/** The protocol's view of a snapshot. Its contents belong to the application's state machine. */
 
 import { record, refined, type Shape, text, whole } from "../../../base/encoding/shape.ts";
 import type { Slot } from "../../../base/ids.ts";
@@ -9,7 +9,7 @@ import { chainShape } from "./entry.ts";
 /** A point at which a log can begin: after the entry at `slot`. */
 export interface LogPoint {
   readonly slot: Slot;
-  /** Origin and chain of the entry at `slot`. */
+  /** The origin of the entry at `slot`. `chain` is that entry's checksum chain. */
   readonly origin: Ballot;
   readonly chain: number;
 }
@@ -26,7 +26,7 @@ export interface SnapshotMeta extends LogPoint {
   /** The configuration as of `slot`. */
   readonly configuration: Configuration;
   readonly bytes: number;
-  /** SHA-256 of all bytes, in hex. */
+  /** The SHA-256 of the snapshot's bytes, in hex. */
   readonly sha256: string;
 }
 

@@ -1,6 +1,7 @@
 /**
- * Appends commands to the log of a stopped node that is the only voter of its cluster. Its disk is
- * a quorum, so it decides them as it would as leader. The cluster keeps its identity and learners.
+ * Appends commands to the log of a stopped node that is the only voter of its cluster. Its disk
+ * alone is a quorum, so the commands are decided just as if the node were leading. The cluster
+ * keeps its identity and its learners.
  */
 import { type Epoch, leadershipAfterLoss } from "../../../base/epoch.ts";
 import { OracleError } from "../../../base/errors.ts";
@@ -10,14 +11,14 @@ import { isVoter, votersOf } from "../../core/model/configuration.ts";
 import { createEntry, type Entry } from "../../core/model/entry.ts";
 import type { LogStorage } from "../log-storage.ts";
 
-/** Entries in one write. */
+/** The number of entries per write. */
 const BATCH = 64;
 
 /**
- * A crash may leave only the first of the commands.
- * @param storage just opened
- * @param nowMs the wall clock, from which the new ballot derives
- * @param commandsOf gets the epoch of the entries. Nothing is written if it throws.
+ * The append is not atomic: a crash may leave only a prefix of the commands.
+ * @param storage a storage that has just been opened
+ * @param nowMs the wall clock time, from which the new ballot is derived
+ * @param commandsOf called with the epoch of the new entries. Nothing is written if it throws.
  * @throws OracleError TSO_WRONG_FORMAT if the cluster has, or may be about to have, other voters;
  * TSO_STORAGE
  */
@@ -37,7 +38,7 @@ export async function appendAsLoneVoter(
   if (!isAlone || undecided?.kind === "config")
     throw new OracleError(
       "TSO_WRONG_FORMAT",
-      `node ${node} was stopped during a change of members, or is not the only voter: start it, and check \`tsoracle admin members\``,
+      `node ${node} was stopped during a membership change, or is not the only voter: start it and check \`tsoracle admin members\``,
     );
   const origin: Ballot = { round: leadershipAfterLoss(image.promised.round, nowMs), prio: 0, node };
   const entries: Entry[] = [];

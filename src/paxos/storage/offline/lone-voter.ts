@@ -1,7 +1,7 @@
 /**
- * The log of a cluster that has lost a majority of its disks, as the log of a new cluster of one
- * (M9): every entry of the disk that is left, then a configuration in which this node is the only
- * voter.
+ * Recovers from quorum loss by turning one surviving log into the log of a new single-node cluster
+ * (M9). The new log has every entry of the surviving disk, followed by a configuration in which
+ * this node is the only voter.
  */
 import { randomBytes } from "node:crypto";
 import { type Epoch, leadershipAfterLoss } from "../../../base/epoch.ts";
@@ -16,21 +16,22 @@ import type { StoppedLog } from "../log-storage.ts";
 import type { GivenSnapshot, NewDirectory } from "./new-directory.ts";
 
 const READ_BYTES = 4 * 1024 * 1024;
-/** Appended entries that are written at once. */
+/** The number of appended entries per write. */
 const BATCH = 64;
 
 export interface LoneVoterOptions {
-  /** HOST:PORT at which machines that join will reach this node. */
+  /** The HOST:PORT at which joining nodes will reach this node. */
   readonly address: string;
-  /** The wall clock, ms since 1970, from which the new ballot derives. */
+  /** The wall clock time in milliseconds since 1970, from which the new ballot is derived. */
   readonly nowMs: number;
-  /** Commands that follow the log, under the epoch of their entries. */
+  /** Returns the commands to append to the log, given the epoch of their entries. */
   readonly commandsOf: (epoch: Epoch) => Iterable<Uint8Array>;
 }
 
 /**
- * Entries that this disk does not know to be decided are kept, because callers may have been
- * answered from them. An undecided configuration is not: it can only be the last entry.
+ * Entries that this disk does not know to be decided are kept, because clients may already have
+ * received their results. The exception is an undecided configuration, which can only be the last
+ * entry and is dropped.
  * @throws OracleError TSO_WRONG_FORMAT if the disk belongs to no cluster; TSO_STORAGE
  */
 export async function loneVoter(
@@ -49,7 +50,8 @@ export async function loneVoter(
     version: version + 1,
     slot: slot(end.slot + 1),
     members: [{ id: node, storageId, role: "voter", address, prio: 0 }],
-    // the dropped one may have been decided elsewhere, and its new member have begun
+    // The dropped configuration may have been decided elsewhere, and its new member may be running,
+    // so that member's id must not be reused.
     nextNodeId:
       dropped !== undefined && dropped.nextNodeId > nextNodeId ? dropped.nextNodeId : nextNodeId,
   };
@@ -65,7 +67,7 @@ export async function loneVoter(
     node,
     storageId,
     predecessor: founding.charter.clusterId,
-    // Slot 1 stays as it is, and so do the founders that it names.
+    // Slot 1 is unchanged, so the charter keeps the founders listed there.
     charter: { ...founding.charter, clusterId: randomBytes(16).toString("hex") },
     image: {
       ...image,
@@ -85,7 +87,7 @@ export async function loneVoter(
   };
 }
 
-/** The last entry that is kept, and the undecided configuration after it. */
+/** Returns the last entry to keep, and the undecided configuration after it, if any. */
 async function endOf(
   log: StoppedLog,
   image: Image,

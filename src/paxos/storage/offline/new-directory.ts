@@ -1,7 +1,7 @@
 /**
- * Makes the data directory of a node whose log begins with what another place held. Until its last
- * step it has no `ENGINE`, so no release starts a node on it. A file `INCOMPLETE` tells the next
- * run that what a killed one has left may be deleted.
+ * Creates a node's data directory from existing data. The directory has no `ENGINE` file until the
+ * last step, so no release starts a node on it before then. An `INCOMPLETE` file shows the next run
+ * that it may delete the files of an interrupted run.
  */
 import { join } from "node:path";
 import { encodeUtf8 } from "../../../base/encoding/bytes.ts";
@@ -37,43 +37,45 @@ import type { NodeState } from "../node-state.ts";
 import { SnapshotFiles } from "../snapshot-files.ts";
 import { readWal } from "./stopped-wal.ts";
 
-/** The bytes of a snapshot in the format of `snapshot-format.ts`, and what they are. */
+/** A snapshot's metadata and its bytes, in the format of `snapshot-format.ts`. */
 export interface GivenSnapshot {
   /** 32 hex digits. */
   readonly id: string;
-  /** With size and checksum, the bytes must match them. */
+  /** If this includes a size and a checksum, the bytes must match them. */
   readonly about: SnapshotMeta | NewSnapshot;
   readonly pieces: AsyncIterable<Uint8Array> | Iterable<Uint8Array>;
 }
 
 export interface NewDirectory {
   readonly node: NodeId;
-  /** Of the new disk: 32 random hex digits, as the configuration names them for this node. */
+  /**
+   * The id of the new disk: 32 random hex digits, matching this node's entry in the configuration.
+   */
   readonly storageId: string;
   /**
-   * Names the cluster. Its founders are the members in slot 1 of the log: a machine that joins
-   * begins with the entry that follows from them.
+   * Identifies the cluster. The founders must be the members in slot 1 of the log, because a
+   * joining node derives its first entry from them.
    */
   readonly charter: Charter;
   /** The cluster that this one is recovered from, which `prepareReplacement` stores (rule M10). */
   readonly predecessor?: string | undefined;
-  /** The state after all entries, all of them decided. */
+  /** The image after all entries, which are all decided. */
   readonly image: Image;
   /**
-   * Those after `image.compactedThrough`, in order. Each list is one write, so it should have a few
-   * MiB at most.
+   * The entries after `image.compactedThrough`, in order. Each array becomes one write, so it
+   * should hold at most a few MiB.
    */
   readonly entries: AsyncIterable<readonly Entry[]> | Iterable<readonly Entry[]>;
-  /** At least one if the log does not begin with entry 1. */
+  /** At least one snapshot is required if the log does not begin with entry 1. */
   readonly snapshots: AsyncIterable<GivenSnapshot> | Iterable<GivenSnapshot>;
 }
 
 /**
- * Makes everything but `ENGINE`, durably, and reads it again as a start would. What an earlier run
- * has left there is deleted first. The caller sees to it that there is one such run at a time.
- * @param command what the operator repeats if this is cut off, for the file `INCOMPLETE`.
- * @throws OracleError TSO_WRONG_FORMAT if the directory is in use, has other files, or is left from
- * another command; TSO_STORAGE.
+ * Durably creates everything except `ENGINE`, and then verifies it as a starting node would. Files
+ * left by an earlier run are deleted first. The caller must ensure that runs do not overlap.
+ * @param command the command to rerun after an interruption, which is recorded in `INCOMPLETE`.
+ * @throws OracleError TSO_WRONG_FORMAT if the directory is in use, contains other files, or was
+ * left by another command; TSO_STORAGE.
  */
 export async function buildDirectory(
   disk: Disk,
@@ -83,7 +85,7 @@ export async function buildDirectory(
   await guardStorage(directory, async () => {
     await disk.makeDirectory(directory);
     if (await isLogDirectory(disk, directory))
-      throw new OracleError("TSO_WRONG_FORMAT", `${directory} holds the data of a node already`);
+      throw new OracleError("TSO_WRONG_FORMAT", `${directory} already holds the data of a node`);
     const parts = partsOf(directory);
     const mark = `This directory is not complete. Run again: ${command}\n`;
     if (await isMarked(disk, directory, mark)) await deleteFiles(disk, parts);
@@ -92,7 +94,10 @@ export async function buildDirectory(
     const journal = await writeLog(disk, parts, content);
     try {
       const { image } = await readWal({ disk, parts });
-      invariant(image?.last === content.image.last, "the new log ends where it should");
+      invariant(
+        image?.last === content.image.last,
+        "the new log ends at the last slot of its image",
+      );
     } finally {
       await journal.close();
     }
@@ -100,34 +105,36 @@ export async function buildDirectory(
 }
 
 /**
- * The last step: a node can be started on the directory from here on. May be repeated.
+ * Performs the last step, after which a node can be started on the directory. It is idempotent.
  * @throws OracleError TSO_STORAGE
  */
 export async function completeDirectory(disk: Disk, directory: string): Promise<void> {
   await guardStorage(directory, async () => {
     if (await isLogDirectory(disk, directory))
-      await disk.syncDirectory(directory); // a killed run may not have come to that
+      await disk.syncDirectory(directory); // an interrupted run may not have synced it
     else await writeEngine(disk, directory, "wal");
     await removeIfExists(disk, join(directory, INCOMPLETE));
   });
 }
 
-/** Whether `buildDirectory` has begun there, and `completeDirectory` has not ended. */
+/**
+ * Whether `buildDirectory` has started on the directory and `completeDirectory` has not finished.
+ */
 export async function isIncomplete(disk: Disk, directory: string): Promise<boolean> {
   return (await listIfExists(disk, directory)).includes(INCOMPLETE);
 }
 
-/** Deletes what `buildDirectory` has made, and nothing else. */
+/** Deletes only the files that `buildDirectory` has created. */
 export async function discardDirectory(disk: ReplacingDisk, directory: string): Promise<void> {
   if (!(await isIncomplete(disk, directory)) || (await isLogDirectory(disk, directory))) return;
   const parts = partsOf(directory);
   await deleteFiles(disk, parts);
   for (const path of [parts.log, parts.snapshots]) await removeEmpty(disk, path);
-  await disk.remove(join(directory, INCOMPLETE)); // last, for a run that is cut off
+  await disk.remove(join(directory, INCOMPLETE)); // last, in case this run is interrupted
   await removeEmpty(disk, directory);
 }
 
-/** Leaves a directory to which somebody has added files. */
+/** Removes a directory unless it contains other files. */
 async function removeEmpty(disk: ReplacingDisk, path: string): Promise<void> {
   await disk.removeDirectory(path).catch((error: unknown) => {
     if (!isErrno(error, "ENOENT") && !isErrno(error, "ENOTEMPTY")) throw error;
@@ -140,19 +147,19 @@ async function deleteFiles(disk: Disk, { log, snapshots }: LogDirectory): Promis
 }
 
 /**
- * Whether the same command began here.
- * @throws OracleError TSO_WRONG_FORMAT for another one: what that has made may be all that is left
- * of a place that it has sealed since.
+ * Whether the same command was already started on this directory.
+ * @throws OracleError TSO_WRONG_FORMAT if another command was. That command may have sealed its
+ * source since, in which case its files here are the only usable copy.
  */
 async function isMarked(disk: Disk, directory: string, mark: string): Promise<boolean> {
   if (!(await isIncomplete(disk, directory))) {
     await findDirectory(disk, directory, "wal"); // refuses other files
     return false;
   }
-  await disk.syncDirectory(directory); // a killed run may not have come to that
+  await disk.syncDirectory(directory); // an interrupted run may not have synced it
   const found = new TextDecoder().decode(await disk.read(join(directory, INCOMPLETE)));
   if (found === mark) return true;
-  if (!found.endsWith("\n")) return false; // cut off, so it is the only file
+  if (!found.endsWith("\n")) return false; // a torn marker means that nothing else was written
   throw new OracleError("TSO_WRONG_FORMAT", `${join(directory, INCOMPLETE)}: ${found.trim()}`);
 }
 
@@ -185,7 +192,7 @@ async function writeSnapshots(
   }
 }
 
-/** Returns the journal open, so that its directory stays locked. */
+/** Returns the journal while it is still open, so that its directory stays locked. */
 async function writeLog(
   disk: Disk,
   { log: directory }: LogDirectory,
@@ -196,7 +203,7 @@ async function writeLog(
     const state: NodeState = { node, boot: 0, founding: { type: "formed", charter }, image: after };
     return { meta: stateCodec.encode(state), ops: ops.map(encodeOp) };
   };
-  // Each frame describes a log that ends with it, as those of a running node do.
+  // As in a running node, the image in each frame describes the log up to that frame.
   let written: Image = {
     ...image,
     last: compactedThrough,

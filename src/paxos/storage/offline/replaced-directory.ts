@@ -1,15 +1,15 @@
 /**
- * Replaces what a node's data directory holds, in place: a mount point or a service's directory
- * cannot be renamed. The new files are made in `recovered/`. Then the old `ENGINE` goes, and from
- * there on no release starts a node on the old files. The new `ENGINE` comes last. What is there
- * tells how far a killed run came:
+ * Replaces the contents of a node's data directory in place, because a mount point or a service's
+ * directory cannot be renamed. The new files are created in `recovered/`. The old `ENGINE` is then
+ * renamed, after which no release starts a node on the old files. The new `ENGINE` is written last.
+ * The files that are present show how far an interrupted run got:
  *
- *     ENGINE                  a node can be started on the old files, whatever is in `recovered/`
- *     ENGINE.sealed           none can; the old files move to `before-recovery/`
- *     ENGINE.moved            none can; the new files move to their places
- *     ENGINE.moved, ENGINE    a node can be started on the new files
+ *     ENGINE                  a node can start on the old files; `recovered/` is ignored
+ *     ENGINE.sealed           no node can start; the old files are moving to `before-recovery/`
+ *     ENGINE.moved            no node can start; the new files are moving into place
+ *     ENGINE.moved, ENGINE    a node can start on the new files
  *
- * Files move by a second name, which is flushed before the first one goes.
+ * A file is moved by creating and flushing a hard link before the old name is removed.
  */
 import { dirname, join } from "node:path";
 import { OracleError } from "../../../base/errors.ts";
@@ -33,24 +33,24 @@ import {
 import { readLineage, refuseSuperseded } from "../lineage.ts";
 import { buildDirectory, discardDirectory, type NewDirectory } from "./new-directory.ts";
 
-/** The addresses of the old cluster's members, if they were given new ones. */
+/** The file that overrides the addresses of the old cluster's members, if it exists. */
 const ADDRESSES = "ADDRESSES";
 
-/** Where the new files are made. */
+/** The directory in which the new files are created. */
 function workPlace(directory: string): string {
   return join(directory, "recovered");
 }
 
-/** Where the old files stay. */
+/** The directory in which the old files are kept. */
 export function oldPlace(directory: string): string {
   return join(directory, "before-recovery");
 }
 
 /**
- * Makes the new files. The caller has locked the directory, and the old log in it.
- * @param content with what the operator repeats if this is cut off.
- * @throws OracleError TSO_WRONG_FORMAT if there are old files of an earlier replacement;
- * TSO_INVALID_OPTION if the cluster was recovered on another node already; TSO_STORAGE.
+ * Creates the new files. The caller must have locked the directory and the old log in it.
+ * @param content includes the command to rerun after an interruption.
+ * @throws OracleError TSO_WRONG_FORMAT if old files from an earlier replacement exist;
+ * TSO_INVALID_OPTION if the cluster has already been recovered on another node; TSO_STORAGE.
  */
 export async function prepareReplacement(
   disk: Disk,
@@ -62,7 +62,7 @@ export async function prepareReplacement(
   if ((await listIfExists(disk, old)).length > 0)
     throw new OracleError(
       "TSO_WRONG_FORMAT",
-      `${old} holds what an earlier recovery has replaced: move it elsewhere, or delete it`,
+      `${old} contains the data that an earlier recovery replaced: move it elsewhere or delete it`,
     );
   await buildDirectory(disk, workPlace(directory), content);
   const { charter, predecessor } = content;
@@ -75,13 +75,13 @@ export async function prepareReplacement(
 }
 
 /**
- * Seals the old files and puts the new ones in their place. No file of the old log is open.
- * @throws OracleError TSO_STORAGE: if the old files were sealed before, `finishReplacement` can be
- * tried again.
+ * Seals the old files and moves the new ones into place. All files of the old log must be closed.
+ * @throws OracleError TSO_STORAGE. If the old files were already sealed, `finishReplacement` can be
+ * retried.
  */
 export async function replaceDirectory(disk: ReplacingDisk, directory: string): Promise<void> {
   await guardStorage(directory, async () => {
-    await removeIfExists(disk, join(directory, SEALED)); // of a run that was killed here
+    await removeIfExists(disk, join(directory, SEALED)); // left by an interrupted run
     await moveFile(disk, join(directory, ENGINE), join(directory, SEALED));
   });
   await finishReplacement(disk, directory);
@@ -92,15 +92,15 @@ export async function cancelReplacement(disk: ReplacingDisk, directory: string):
   if (await isLogDirectory(disk, directory)) await discardDirectory(disk, workPlace(directory));
 }
 
-/** Whether the old files are sealed, and the replacement has not ended. */
+/** Whether the old files are sealed and the replacement has not finished. */
 export async function isBeingReplaced(disk: Disk, directory: string): Promise<boolean> {
   const names = await listIfExists(disk, directory);
   return names.includes(MOVED) || (names.includes(SEALED) && !names.includes(ENGINE));
 }
 
 /**
- * Ends a replacement that had sealed the old files.
- * @returns false if there is none.
+ * Completes a replacement that has already sealed the old files.
+ * @returns false if no replacement is in progress.
  * @throws OracleError TSO_STORAGE
  */
 export async function finishReplacement(disk: ReplacingDisk, directory: string): Promise<boolean> {
@@ -109,7 +109,7 @@ export async function finishReplacement(disk: ReplacingDisk, directory: string):
   await guardStorage(directory, async () => {
     const [now, next, old] = [directory, workPlace(directory), oldPlace(directory)].map(partsOf);
     if (now === undefined || next === undefined || old === undefined) return;
-    // What a killed run did last may be in the page cache alone.
+    // The last changes of an interrupted run may exist only in the page cache.
     await disk.syncDirectory(directory);
     await disk.makeDirectory(oldPlace(directory));
     if (!names.includes(MOVED)) {
@@ -132,7 +132,7 @@ export async function finishReplacement(disk: ReplacingDisk, directory: string):
   return true;
 }
 
-/** The new log refuses files of another engine beside it. */
+/** Moves the RocksDB database, because the new log refuses files of another engine. */
 async function moveDatabase(disk: ReplacingDisk, from: string, to: string): Promise<void> {
   if (!(await listIfExists(disk, from)).includes(DATABASE)) return;
   await moveFiles(disk, join(from, DATABASE), join(to, DATABASE));
@@ -144,12 +144,13 @@ async function moveDatabase(disk: ReplacingDisk, from: string, to: string): Prom
 
 async function moveFiles(disk: Disk, from: string, to: string): Promise<void> {
   await disk.makeDirectory(to);
-  await disk.makeDirectory(from); // a directory may be missing, and then has no files
+  await disk.makeDirectory(from); // a missing directory is treated as empty
   const names = await listIfExists(disk, from);
   for (const name of names) await linkOnce(disk, join(from, name), join(to, name));
   await disk.syncDirectory(to);
   for (const name of names) await disk.remove(join(from, name));
-  // Also without a name: what a killed run has removed must not come back beside the new files.
+  // Sync even if nothing was moved: files removed by an interrupted run must not reappear among the
+  // new files after a crash.
   await disk.syncDirectory(from);
 }
 
@@ -160,7 +161,7 @@ async function moveFile(disk: Disk, from: string, to: string): Promise<void> {
   await disk.syncDirectory(dirname(from));
 }
 
-/** A run that was killed may have done it. */
+/** Creates a hard link, unless an interrupted run has already created it. */
 async function linkOnce(disk: Disk, from: string, to: string): Promise<void> {
   await disk.link(from, to).catch((error: unknown) => {
     if (!isErrno(error, "EEXIST")) throw error;

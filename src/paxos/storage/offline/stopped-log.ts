@@ -1,4 +1,4 @@
-/** Reads the directory of a stopped node, whichever engine keeps it. */
+/** Reads the directory of a stopped node, for either disk engine. */
 
 import { join } from "node:path";
 import { OracleError } from "../../../base/errors.ts";
@@ -13,10 +13,10 @@ import type { Progress } from "../snapshot-metas.ts";
 import { type StoppedWal, withStoppedWal } from "./stopped-wal.ts";
 
 /**
- * Checks everything that a start would, and every byte of the snapshots. The directory stays locked
- * until `use` has ended, and then `last`.
- * @param last called once no file of the log is open any more: it may move them.
- * @throws OracleError as the engine does when it opens the directory.
+ * Runs all startup checks and verifies every byte of the snapshots. The directory stays locked
+ * until both `use` and `last` have finished.
+ * @param last called after all files of the log are closed, so it may move them.
+ * @throws OracleError the same errors as the engine throws when it opens the directory.
  */
 export async function withStoppedLog<T>(
   directory: string,
@@ -25,18 +25,20 @@ export async function withStoppedLog<T>(
   last?: (result: T) => Promise<void>,
 ): Promise<T> {
   if (!(await isLogDirectory(nodeDisk, directory)))
-    throw new OracleError("TSO_WRONG_FORMAT", `${directory} is not that of a node of a cluster`);
+    throw new OracleError(
+      "TSO_WRONG_FORMAT",
+      `${directory} is not the data directory of a cluster node`,
+    );
   return (await readEngine(nodeDisk, directory)).keptBy === "rocksdb"
     ? withStoppedRocksdb(directory, onProgress, use, last)
     : withStoppedWal({ directory, onProgress }, use, last);
 }
 
-// Reads the directory of a stopped node that RocksDB keeps.
-
 /**
- * Checks every entry and every byte of the snapshots. The directory stays locked until `use` has
- * ended, and then `last`. RocksDB may rewrite files of its own, but the node's data stays as it is.
- * @throws OracleError as `openRocksdb` does.
+ * Reads a stopped node's RocksDB directory, and verifies every entry and every byte of the
+ * snapshots. The directory stays locked until both `use` and `last` have finished. RocksDB may
+ * rewrite its internal files, but the node's data is unchanged.
+ * @throws OracleError the same errors as `openRocksdb`.
  */
 export async function withStoppedRocksdb<T>(
   directory: string,

@@ -1,4 +1,4 @@
-/** Reads the directory of a stopped node, and changes nothing. */
+/** Reads the directory of a stopped node without modifying it. */
 import { join } from "node:path";
 import { OracleError } from "../../../base/errors.ts";
 import type { Disk } from "../../../disk/disk.ts";
@@ -28,8 +28,9 @@ export interface StoppedWalOptions {
 }
 
 /**
- * Checks everything that a start would, and every byte of the snapshots. Changes nothing.
- * @throws OracleError as `openWal` does, and TSO_WRONG_FORMAT if the directory is missing or empty.
+ * Runs all startup checks and verifies every byte of the snapshots, without modifying anything.
+ * @throws OracleError the same errors as `openWal`, and TSO_WRONG_FORMAT if the directory is
+ * missing or empty.
  */
 export function inspectWal(
   options: StoppedWalOptions,
@@ -37,7 +38,7 @@ export function inspectWal(
   return withStoppedWal(options, async (wal) => wal);
 }
 
-/** As `inspectWal`. The directory stays locked until `use` has ended, and then `last`. */
+/** Like `inspectWal`. The directory stays locked until both `use` and `last` have finished. */
 export async function withStoppedWal<T>(
   { directory, disk = nodeDisk, onProgress }: StoppedWalOptions,
   use: (wal: StoppedWal) => Promise<T>,
@@ -58,8 +59,8 @@ export async function withStoppedWal<T>(
 }
 
 /**
- * Reads and checks the parts of a directory, whose log the caller has locked.
- * @throws OracleError as `openWal` does.
+ * Reads and verifies the log and the snapshots. The caller must have locked the log.
+ * @throws OracleError the same errors as `openWal`.
  */
 export async function readWal({
   disk,

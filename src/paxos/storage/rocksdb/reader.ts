@@ -26,11 +26,11 @@ export const diskStateCodec: Codec<DiskState> = createCodec(
 );
 
 export const STATE_KEY = Uint8Array.of(0x4d);
-/** First byte of an entry's key. */
+/** The first byte of an entry's key. */
 const ENTRY = 0x45;
-/** After the last key of an entry. */
+/** The exclusive upper bound of all entry keys. */
 export const ENTRIES_END = Uint8Array.of(ENTRY + 1);
-/** Entries that are read at once when the storage is opened, in bytes. */
+/** The maximum size of one read when the storage is opened, in bytes. */
 const READ_BYTES = 4 * 1024 * 1024;
 
 export async function openThread(directory: string, binding: string): Promise<RocksThread> {
@@ -41,7 +41,7 @@ export async function openThread(directory: string, binding: string): Promise<Ro
   });
 }
 
-/** Requests to RocksDB. Failures become `OracleError`s with the code TSO_STORAGE. */
+/** Sends requests to RocksDB, and converts failures to `OracleError`s with the code TSO_STORAGE. */
 export class Rocks {
   readonly #thread: RocksThread;
   readonly #directory: string;
@@ -64,8 +64,8 @@ export class Rocks {
   }
 
   /**
-   * The entries after slot `after`, up to and including slot `through`, as many as fit into
-   * `maxBytes`. The caller checks that none is missing.
+   * Returns the entries after slot `after`, up to and including slot `through`, limited to
+   * `maxBytes`. The caller must check that none is missing.
    */
   async entries(after: number, through: number, maxBytes: number): Promise<Entry[]> {
     const found = await this.call({
@@ -128,10 +128,10 @@ export async function readLog(
         throw inconsistent(`entry ${end.slot + 1} of ${image.last} is missing`);
       if (!continues(end.chain, entry))
         throw inconsistent(
-          `entry ${entry.slot} does not continue the chain of the entry before it`,
+          `entry ${entry.slot} does not continue the checksum chain of the previous entry`,
         );
       if (compareBallots(entry.origin, end.slot === 0 ? BALLOT_ZERO : end.origin) < 0)
-        throw inconsistent(`entry ${entry.slot} has an older origin than the entry before it`);
+        throw inconsistent(`entry ${entry.slot} has an older origin than the previous entry`);
       if (!sameBallot(runs.at(-1)?.origin, entry.origin))
         runs.push({ from: entry.slot, origin: entry.origin });
       end = entry;
@@ -139,13 +139,11 @@ export async function readLog(
     tail = [...tail, ...entries].filter((entry) => entry.slot >= image.decidedThrough);
   }
   if (!sameBallot(end.origin, image.lastOrigin) || end.chain !== image.lastChain)
-    throw inconsistent(
-      `entry ${end.slot}, the last one, is not the entry that the node's state names`,
-    );
+    throw inconsistent(`the last entry, ${end.slot}, does not match the node's stored state`);
   return { runs, tail };
 }
 
-/** The entries after slot `after`, until one is missing. @throws OracleError TSO_STORAGE */
+/** Returns the entries after slot `after`, up to the first gap. @throws OracleError TSO_STORAGE */
 export function contiguous(
   entries: readonly Entry[],
   after: Slot,
@@ -158,14 +156,14 @@ export function contiguous(
     if (previous !== undefined && !continues(previous.chain, entry))
       throw new OracleError(
         "TSO_STORAGE",
-        `${directory}: entry ${entry.slot} does not continue the chain of the entry before it`,
+        `${directory}: entry ${entry.slot} does not continue the checksum chain of the previous entry`,
       );
     found.push(entry);
   }
   return found;
 }
 
-/** Keys sort in the order of the slots: big-endian. */
+/** The slot is encoded big-endian, so that keys sort in slot order. */
 export function keyOf(at: number): Uint8Array {
   const key = new Uint8Array(9);
   key[0] = ENTRY;
@@ -176,6 +174,6 @@ export function keyOf(at: number): Uint8Array {
 function inconsistent(what: string): OracleError {
   return new OracleError(
     "TSO_STORAGE",
-    `${what}. Keep this node stopped: what is left may lack votes that its peers have counted (docs/internals/storage.md)`,
+    `${what}. Keep this node stopped: the remaining data may lack votes that its peers have counted (docs/operations/recovery.md)`,
   );
 }

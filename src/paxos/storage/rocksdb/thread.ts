@@ -12,14 +12,14 @@ import { invalidOption, messageOf } from "../../../base/errors.ts";
 
 export type RocksRequest =
   | { readonly type: "open" | "close" }
-  /** Atomic, and durable before the response. */
+  /** The write is atomic, and is durable before the response is sent. */
   | {
       readonly type: "write";
       readonly puts: readonly (readonly [key: Uint8Array, value: Uint8Array])[];
     }
   /**
-   * The response alternates keys and values, in the order of the keys: as many pairs as have
-   * `maxBytes` of values, but at least one if there is one.
+   * The response alternates keys and values, in key order. It has as many pairs as fit into
+   * `maxBytes` of values, but at least one unless the range is empty.
    */
   | {
       readonly type: "read";
@@ -39,8 +39,8 @@ const PACKAGE = "@nxtedition/rocksdb";
 const PROBE_MS = 60_000;
 
 /**
- * Opens a database in a temporary directory. It runs in a child process, because a binding that was
- * built for another processor can crash its process.
+ * A script that opens a database in a temporary directory. It runs in a child process, because a
+ * binding that was built for another processor can crash its process.
  */
 const PROBE = `
 const { mkdtempSync, rmSync } = require("node:fs");
@@ -59,12 +59,12 @@ const directory = mkdtempSync(require("node:path").join(require("node:os").tmpdi
 let probed: Promise<string> | undefined;
 
 /**
- * The path of the RocksDB binding, which is tried out in a child process at the first call.
- * @throws OracleError TSO_INVALID_OPTION if it is not installed, or does not work on this machine.
+ * Returns the path of the RocksDB binding. The first call tests the binding in a child process.
+ * @throws OracleError TSO_INVALID_OPTION if it is not installed or does not work on this machine.
  */
 export function findRocksBinding(): Promise<string> {
   probed ??= probe().catch((error: unknown) => {
-    probed = undefined; // the next call tries again: it may have been installed
+    probed = undefined; // retry on the next call, in case the package is installed by then
     throw error;
   });
   return probed;
@@ -76,7 +76,7 @@ async function probe(): Promise<string> {
     binding = createRequire(import.meta.url).resolve(PACKAGE);
   } catch (error) {
     throw invalidOption(
-      `the engine rocksdb needs the package ${PACKAGE}, which is not installed: npm install ${PACKAGE}, or use the wal`,
+      `the rocksdb engine needs the package ${PACKAGE}, which is not installed: run \`npm install ${PACKAGE}\`, or use the wal engine`,
       {
         cause: error,
       },
@@ -89,7 +89,7 @@ async function probe(): Promise<string> {
     if (stdout !== "b") throw new Error(`it printed ${JSON.stringify(stdout)}`);
   } catch (error) {
     throw invalidOption(
-      `the engine rocksdb does not work on this machine: ${firstLine(error)}; use the wal`,
+      `the rocksdb engine does not work on this machine: ${firstLine(error)}; use the wal engine`,
       {
         cause: error,
       },
@@ -100,7 +100,7 @@ async function probe(): Promise<string> {
 
 function firstLine(error: unknown): string {
   const { signal, code } = error as { readonly signal?: string | null; readonly code?: unknown };
-  if (signal !== null && signal !== undefined) return `${PACKAGE} ended its process with ${signal}`;
+  if (signal !== null && signal !== undefined) return `${PACKAGE} crashed with ${signal}`;
   return `${PACKAGE} failed (${String(code)}): ${
     messageOf(error)
       .split("\n")
@@ -118,7 +118,7 @@ export class RocksThread {
   readonly #open = new Map<number, OpenRequest>();
   /** The number of the latest request. */
   #requests = 0;
-  /** Why the thread has ended. */
+  /** The reason why the thread exited. */
   #exitReason: Error | undefined;
 
   private constructor(worker: Worker) {
@@ -131,9 +131,9 @@ export class RocksThread {
     });
     worker.on("error", (error) => this.#onExit(error));
     worker.on("exit", (code) =>
-      this.#onExit(new Error(`the thread of RocksDB has ended with code ${code}`)),
+      this.#onExit(new Error(`the RocksDB thread exited with code ${code}`)),
     );
-    worker.unref(); // only an open request keeps the process alive: see `call`
+    worker.unref(); // only a pending request keeps the process alive: see `call`
   }
 
   /** @throws Error if the database cannot be opened. */

@@ -1,6 +1,6 @@
 /**
- * The worker thread that runs RocksDB, because its binding writes and flushes on the calling
- * thread. Handles one request after the other.
+ * The worker thread that runs RocksDB. A separate thread is needed because the binding writes and
+ * flushes on the calling thread. Requests are handled one at a time.
  */
 import { createRequire } from "node:module";
 import { parentPort, workerData } from "node:worker_threads";

@@ -1,4 +1,4 @@
-/** A transport whose connections are those of grpc-js, with its credentials. */
+/** A transport that uses grpc-js connections and credentials. */
 
 import type { Server as NetServer, Socket } from "node:net";
 import {
@@ -48,9 +48,10 @@ export async function openGrpcJsTransport({
   return transport;
 }
 
-// The port on which a node accepts its peers with grpc-js. It keeps track of the sockets itself,
-// because grpc-js can close only those whose other end answers.
-
+/**
+ * The port on which a node accepts its peers with grpc-js. It tracks the sockets itself, because
+ * grpc-js can close only connections whose other end responds.
+ */
 export class Listener {
   readonly address: string;
   readonly #server: Server;
@@ -86,7 +87,7 @@ export class Listener {
     for (const socket of this.#sockets) socket.destroy();
   }
 
-  /** Destroys the connection from this address, ADDRESS:PORT, if it is still open. */
+  /** Destroys the connection from `peer` (ADDRESS:PORT), if it is still open. */
   disconnect(peer: string): void {
     for (const socket of this.#sockets)
       if (`${socket.remoteAddress}:${socket.remotePort}` === peer) socket.destroy();

@@ -1,6 +1,6 @@
 /**
- * Peer streams over grpc-js, for transports that were given credentials of grpc-js. Every dialled
- * stream has a channel, and so a connection, of its own.
+ * Peer streams over grpc-js, for transports configured with grpc-js credentials. Every dialled
+ * stream has a dedicated channel, and therefore a dedicated connection.
  */
 import type { Socket } from "node:net";
 import {
@@ -23,14 +23,14 @@ import type { PeerTransportSettings } from "../options.ts";
 import type { Accept, PeerStream, StreamEnd, StreamHandler } from "../wire.ts";
 
 /**
- * Streams that a peer may open on one connection. Nodes open one stream per connection. The others
- * leave room for a client that opens a new stream before the last one has ended.
+ * The number of streams that a peer may open on one connection. Nodes open only one; the rest is
+ * headroom for a client that opens a new stream before the previous one has ended.
  */
 const STREAMS_PER_CONNECTION = 4;
-/** A connection without a stream is closed after this time, ms. */
+/** A connection without a stream is closed after this many milliseconds. */
 const IDLE_CONNECTION_MS = 30_000;
 
-/** grpc-js passes the bytes on as they are: `frames.ts` encodes and decodes them. */
+/** grpc-js passes the bytes through unchanged, because `frames.ts` encodes and decodes them. */
 const asIs = (bytes: Buffer): Buffer => bytes;
 export const connectMethod = {
   path: `/${PeerServiceDefinition.fullName}/${PeerServiceDefinition.methods.connect.name}`,
@@ -42,7 +42,7 @@ export const connectMethod = {
   responseDeserialize: asIs,
 } satisfies MethodDefinition<Buffer, Buffer>;
 
-/** Options of both ends. */
+/** The options shared by both ends. */
 function commonOptions({ keepaliveMs, keepaliveTimeoutMs }: PeerTransportSettings): ChannelOptions {
   return {
     "grpc.max_receive_message_length": FRAME_BYTES_MAX,
@@ -53,18 +53,18 @@ function commonOptions({ keepaliveMs, keepaliveTimeoutMs }: PeerTransportSetting
   };
 }
 
-/** Options of the channel of a dialled stream. */
+/** The channel options for a dialled stream. */
 export function channelOptions(settings: PeerTransportSettings): ChannelOptions {
   return {
     ...commonOptions(settings),
     "grpc.primary_user_agent": `tsoracle-node/${VERSION}`,
-    "grpc.use_local_subchannel_pool": 1, // a connection of its own
+    "grpc.use_local_subchannel_pool": 1, // use a dedicated connection
     "grpc.keepalive_permit_without_calls": 1,
     "grpc.service_config_disable_resolution": 1, // ignore service configuration in the DNS
     "grpc.enable_http_proxy": 0, // ignore proxies in the environment
     "grpc.enable_retries": 0,
-    // grpc-js buffers up to 1 MB for retries even if they are disabled, and reports room for more
-    // meanwhile
+    // Even with retries disabled, grpc-js buffers up to 1 MB for them, and applies no backpressure
+    // until that buffer is full.
     "grpc.per_rpc_retry_buffer_size": 0,
   };
 }
@@ -78,7 +78,7 @@ export function serverOptions(settings: PeerTransportSettings): ChannelOptions {
   };
 }
 
-/** Connects to `address`, with a channel of its own. */
+/** Connects to `address` on a dedicated channel. */
 export function dialCall(
   address: string,
   credentials: ChannelCredentials,
@@ -90,7 +90,7 @@ export function dialCall(
 
 /**
  * Passes the streams that peers open on `server` to `accept`.
- * @param disconnect destroys the connection from an address, as grpc-js names it: ADDRESS:PORT.
+ * @param disconnect destroys the connection from an address in the grpc-js format, ADDRESS:PORT.
  */
 export function acceptCalls(
   server: Server,
@@ -104,8 +104,8 @@ export function acceptCalls(
 }
 
 /**
- * A stream that this node opened. Creates the call on the client's channel, because the client's
- * own methods add an emitter and interceptors.
+ * A stream that this node opened. The call is created directly on the client's channel, because the
+ * client's own methods add an event emitter and interceptors.
  */
 class DialledCall implements PeerStream {
   readonly #client: Client;
@@ -159,7 +159,7 @@ class DialledCall implements PeerStream {
 
   /**
    * Destroys the sockets, because closing a channel ends neither an unfinished handshake nor a
-   * connection whose other end does not answer.
+   * connection whose other end does not respond.
    */
   #onStatus({ code, details }: StatusObject): void {
     this.#hasEnded = true;
@@ -172,7 +172,7 @@ class DialledCall implements PeerStream {
   }
 }
 
-/** In the details of a status that grpc-js makes of a system error. */
+/** Matches the details of a status that grpc-js derives from a system error. */
 const REFUSED = /\bECONNREFUSED\b/;
 
 function endOf(code: status, raw: string): StreamEnd {
@@ -185,8 +185,8 @@ function endOf(code: status, raw: string): StreamEnd {
   return {
     detail: details === "" ? (status[code] ?? `status ${code}`) : details,
     refused: code === status.UNAVAILABLE && REFUSED.test(details),
-    // RESOURCE_EXHAUSTED: a frame above the limit. UNIMPLEMENTED: a server without this method.
-    // INTERNAL, UNKNOWN: mostly answers that are not gRPC.
+    // RESOURCE_EXHAUSTED means a frame above the size limit, and UNIMPLEMENTED a server without
+    // this method. INTERNAL and UNKNOWN usually mean a response that is not gRPC.
     malformed: [
       status.RESOURCE_EXHAUSTED,
       status.UNIMPLEMENTED,

@@ -1,4 +1,4 @@
-/** What both ends of a stream over HTTP/2 agree on. */
+/** Constants and helpers shared by both ends of an HTTP/2 peer stream. */
 import type { Socket } from "node:net";
 import { PeerServiceDefinition } from "../../../gen/tsoracle/paxos/v1/peer.ts";
 import type { Allowance } from "../../../http2/events.ts";
@@ -6,14 +6,14 @@ import { FRAME_BYTES_MAX } from "../frames.ts";
 
 export const CONNECT_PATH = `/${PeerServiceDefinition.fullName}/${PeerServiceDefinition.methods.connect.name}`;
 
-/** A peer frame with the prefix that gRPC adds fits into one frame of HTTP/2, and is not copied. */
+/** A peer frame and its gRPC prefix fit into one HTTP/2 frame, which avoids a copy. */
 export const ALLOWANCE: Allowance = {
   streamWindow: 1024 * 1024,
   frameMax: FRAME_BYTES_MAX + 5,
   unreadMax: Number.POSITIVE_INFINITY,
 };
 
-/** Time for the other end to read the last bytes, ms. */
+/** The time that the other end has to read the last bytes, in milliseconds. */
 const FAREWELL_MS = 500;
 
 /** Sends the last bytes of a connection, and closes it. */
@@ -21,17 +21,17 @@ export function sayFarewell(socket: Socket, parts: readonly Uint8Array[]): void 
   socket.on("error", () => undefined);
   for (const part of parts) socket.write(part);
   socket.end();
-  socket.resume(); // closing a socket with unread input would reset it, and lose these bytes
+  socket.resume(); // closing a socket with unread input would reset it and lose these bytes
   setTimeout(() => socket.destroy(), FAREWELL_MS).unref();
 }
 
-/** Tells the writer of a stream when it can take more frames. */
+/** Notifies the writer of a stream when the stream can accept more frames. */
 export class FrameRoom {
-  /** Whether flow control has let everything pass that was written. */
+  /** Whether flow control has released everything that was written. */
   #hasPassed = true;
   #waiting: (() => void)[] = [];
 
-  /** A frame was written. `done` is called once there is room for the next one. */
+  /** Records a written frame. `done` is called once there is room for the next one. */
   wrote(hasPassed: boolean, done: () => void): void {
     this.#hasPassed = hasPassed;
     this.#waiting.push(done);
@@ -41,7 +41,7 @@ export class FrameRoom {
     this.#hasPassed = true;
   }
 
-  /** The socket takes more. */
+  /** Called when the socket can accept more data. */
   onRoom(): void {
     if (!this.#hasPassed || this.#waiting.length === 0) return;
     const waiting = this.#waiting;

@@ -1,4 +1,4 @@
-/** A stream that this node opens to a peer, over HTTP/2 on a connection of its own. */
+/** A stream that this node opens to a peer, on a dedicated HTTP/2 connection. */
 import type { Socket } from "node:net";
 import { connect as connectTls, type SecureContext } from "node:tls";
 import { domainToASCII } from "node:url";
@@ -22,7 +22,7 @@ import { PeerSocket } from "./peer-socket.ts";
 
 export interface DialSecurity {
   readonly context: SecureContext;
-  /** Connect without TLS to a peer that cannot be reached with it. */
+  /** Whether to fall back to plaintext for a peer that cannot be reached with TLS. */
   readonly isOptional: boolean;
 }
 
@@ -33,15 +33,15 @@ export interface Http2DialOptions {
   readonly security: DialSecurity | undefined;
   readonly settings: PeerTransportSettings;
   readonly handler: StreamHandler;
-  /** Receives the reason if the connection is made without TLS although there is a certificate. */
+  /** Called with the reason if the connection falls back to plaintext despite a certificate. */
   readonly onPlain: (reason: string) => void;
 }
 
-/** In the text of a system error, which has a part for each address of a name. */
+/** Matches a system error message, which has one part for each address of the host name. */
 const REFUSED = /\bECONNREFUSED\b/;
-/** The connection broke: that says nothing about TLS. */
+/** Matches a broken connection, which does not indicate whether the peer supports TLS. */
 const LOST = /\bECONNRESET\b|\bEPIPE\b|closed the connection$/;
-/** gRPC codes with which a server answers bytes that a peer never sends, or answers no peer. */
+/** gRPC codes that indicate invalid bytes, or a server that does not speak the peer protocol. */
 const MALFORMED: readonly number[] = [
   Status.RESOURCE_EXHAUSTED,
   Status.UNIMPLEMENTED,
@@ -54,13 +54,13 @@ export class Http2Dial implements PeerStream {
   readonly #host: string;
   readonly #port: number;
   readonly #room = new FrameRoom();
-  /** Frames that a second attempt would have to repeat; `undefined` once the peer has answered. */
+  /** The frames to resend on a second attempt, or `undefined` once the peer has responded. */
   #early: (readonly Uint8Array[])[] | undefined = [];
   #stream: ClientStream | undefined;
   #socket: PeerSocket | undefined;
-  /** Why this attempt does not use TLS although there is a certificate. */
+  /** The reason why this attempt does not use TLS despite a certificate. */
   #tlsFault: string | undefined;
-  /** Gives up the connection attempt. */
+  /** Cancels the connection attempt. */
   #cancel: () => void = () => undefined;
   #isHalfClosed = false;
   #hasEnded = false;
@@ -89,7 +89,7 @@ export class Http2Dial implements PeerStream {
   }
 
   destroy(): void {
-    // never within this call
+    // `onEnd` must not be called from within this call.
     process.nextTick(() => this.#end({ detail: "given up", refused: false, malformed: false }));
     this.#release("given up");
   }
@@ -111,12 +111,12 @@ export class Http2Dial implements PeerStream {
       socket,
       secureContext: security.context,
       ALPNProtocols: ["h2"],
-      // both checks are made below, so that the other end is told the reason
+      // Both checks are done below instead, so that the reason can be sent to the other end.
       rejectUnauthorized: false,
       checkServerIdentity: () => undefined,
       ...(sent === undefined ? {} : { servername: sent }),
     });
-    /** Whether the handshake has ended: "error" and "close" can both follow. */
+    /** Whether the handshake has finished. It guards against both "error" and "close" firing. */
     let isOver = false;
     const fail = (reason: string): void => {
       if (isOver) return;
@@ -181,7 +181,7 @@ export class Http2Dial implements PeerStream {
     if (this.#isHalfClosed) stream.halfClose();
   }
 
-  /** `security`: that of the failed connection. */
+  /** @param security the settings of the failed connection. */
   #fail(reason: string, security: DialSecurity | undefined, malformed = false): void {
     if (this.#hasEnded) return;
     const refused = reason.split("; ").every((each) => REFUSED.test(each));
@@ -192,7 +192,7 @@ export class Http2Dial implements PeerStream {
     this.#connect(undefined);
   }
 
-  /** The first attempt says more than one without TLS, which most nodes refuse. */
+  /** Includes the TLS error, which is more informative, because most nodes refuse plaintext. */
   #withTlsFault(reason: string): string {
     return this.#tlsFault === undefined ? reason : `${this.#tlsFault}; without TLS: ${reason}`;
   }
@@ -223,7 +223,7 @@ function endOf({ code, details }: Extract<CallEnd, { type: "status" }>): StreamE
   };
 }
 
-/** Closes the connection, and tells the server the reason. */
+/** Sends the reason to the server, and closes the connection. */
 function refuseServer(socket: Socket, reason: string): void {
   const { http } = new ClientConnection({
     messageMax: 0,

@@ -1,6 +1,6 @@
 /**
- * The port on which a node accepts its peers over HTTP/2, with TLS, without it, or both: a TLS
- * connection begins with another octet than one of HTTP/2.
+ * The port on which a node accepts its peers over HTTP/2, with TLS, without it, or both. The first
+ * byte of a connection distinguishes TLS from plaintext HTTP/2.
  */
 import type { Server, Socket } from "node:net";
 import {
@@ -24,7 +24,7 @@ import { ALLOWANCE, CONNECT_PATH, FrameRoom, sayFarewell } from "./common.ts";
 import { PeerSocket } from "./peer-socket.ts";
 
 export interface ListenSecurity extends SecureContextOptions {
-  /** Also accept connections without TLS. */
+  /** Whether to also accept connections without TLS. */
   readonly isOptional: boolean;
 }
 
@@ -32,20 +32,20 @@ export interface Http2ListenerOptions {
   readonly settings: PeerTransportSettings;
   readonly security: ListenSecurity | undefined;
   readonly accept: Accept;
-  /** A connection from `host` was refused before its other end said which node it is. */
+  /** Called when a connection from `host` is refused before it has identified itself as a node. */
   readonly onStranger: (host: string, reason: string) => void;
-  /** The process at `host` has refused this node. */
+  /** Called when the process at `host` refuses this node. */
   readonly onRefused: (host: string, reason: string) => void;
 }
 
-/** The first octet of a TLS connection. */
+/** The first byte of a TLS connection. */
 const TLS_HANDSHAKE = 0x16;
 /**
- * Streams that a peer may open on one connection. Nodes open one. The others leave room for a
- * client that opens a new stream before the last one has ended.
+ * The number of streams that a peer may open on one connection. Nodes open only one; the rest is
+ * headroom for a client that opens a new stream before the previous one has ended.
  */
 const STREAMS_PER_CONNECTION = 4;
-/** Bytes of frames that have arrived in part, on all connections together. */
+/** The maximum total size of partially received frames across all connections, in bytes. */
 const INCOMPLETE_FRAMES_MAX = 256 * 1024 * 1024;
 
 export class Http2Listener {
@@ -62,7 +62,7 @@ export class Http2Listener {
     server.on("connection", (socket) => this.#onSocket(socket));
   }
 
-  /** Uses another certificate for new connections. */
+  /** Replaces the certificate for new connections. */
   renew(context: SecureContextOptions): void {
     this.#tls?.setSecureContext(context);
   }
@@ -72,18 +72,18 @@ export class Http2Listener {
     for (const socket of this.#sockets) socket.destroy();
   }
 
-  /** It never listens: `#onSocket` passes it the connections that begin with a TLS handshake. */
+  /** This server never listens. `#onSocket` passes it the connections that begin with TLS. */
   #tlsServer({ isOptional: _, ...context }: ListenSecurity): TlsServer {
     return createTlsServer({
       ...context,
       ALPNProtocols: ["h2"],
       requestCert: true,
-      rejectUnauthorized: false, // `#onSecure` checks it, and tells the other end the reason
+      rejectUnauthorized: false, // `#onSecure` checks it, and sends the reason to the other end
       handshakeTimeout: this.#options.settings.connectTimeoutMs,
     })
       .on("secureConnection", (socket) => this.#onSecure(socket))
       .on("tlsClientError", (error: Error & { readonly code?: string }, socket) => {
-        // a process that ends in the middle of a handshake is no reason to warn
+        // A process that exits during a handshake does not warrant a warning.
         if (error.code !== "ECONNRESET") this.#options.onStranger(hostOf(socket), reasonOf(error));
         socket.destroy();
       });
@@ -102,7 +102,7 @@ export class Http2Listener {
       if (first === null) return;
       clearTimeout(timer);
       socket.off("readable", onReadable);
-      socket.unshift(first); // for its next reader
+      socket.unshift(first); // put it back for the next reader
       this.#onFirst(socket, first[0] === TLS_HANDSHAKE);
     };
     socket.on("readable", onReadable);
@@ -124,7 +124,7 @@ export class Http2Listener {
     this.#refuse(socket, reason);
   }
 
-  /** The certificate is checked against the node that it claims to be once that is known. */
+  /** Checks only the CA. The host name is checked once the peer has identified itself. */
   #onSecure(socket: TLSSocket): void {
     const fault = authorityFault(socket);
     if (fault === undefined) return this.#serve(socket, socket);
@@ -132,7 +132,7 @@ export class Http2Listener {
     this.#refuse(socket, fault);
   }
 
-  /** Closes the connection, and tells the client the reason. */
+  /** Sends the reason to the client, and closes the connection. */
   #refuse(socket: Socket, reason: string): void {
     const { http } = this.#connection({ open: ignoreStream, onOutput: ignore, onGoaway: ignore });
     http.fail(ErrorCode.INADEQUATE_SECURITY, `${hostOf(socket)} is refused: ${reason}`);
@@ -154,7 +154,7 @@ export class Http2Listener {
       },
       onOutput: () => driver.schedule(),
       onGoaway: (reason, code) => {
-        // it does not accept this node's certificate
+        // The peer does not accept this node's certificate.
         if (code === ErrorCode.INADEQUATE_SECURITY) onRefused(host, reason);
       },
     });
@@ -202,7 +202,7 @@ export class Http2Listener {
 
 const ignore = (): void => undefined;
 
-/** For a connection that is refused before it can open a stream. */
+/** Event handlers for a connection that is refused before it can open a stream. */
 const ignoreStream = (): ServerStreamEvents => ({
   onMessage: ignore,
   onSent: ignore,
@@ -235,7 +235,7 @@ export class AcceptedCall implements PeerStream, ServerStreamEvents {
     this.isUnverified = hasTls && secured === undefined;
     if (secured !== undefined)
       this.certificateFault = (address) => {
-        if (secured.destroyed) return undefined; // it is ending
+        if (secured.destroyed) return undefined; // the connection is already closing
         return nameFault(secured, bareHost(address.slice(0, address.lastIndexOf(":"))));
       };
     this.#handler = accept(this);

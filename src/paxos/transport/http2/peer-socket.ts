@@ -1,40 +1,41 @@
 /**
- * Drives an HTTP/2 connection between two nodes on its socket: everything that is sent in one turn
- * of the event loop leaves in one write, and a connection whose other end is silent is closed.
+ * Drives an HTTP/2 connection between two nodes on its socket. Everything sent in one turn of the
+ * event loop is combined into one write, and the connection is closed if the other end stops
+ * responding.
  */
 import type { Socket } from "node:net";
 import { ReusedBuffers } from "../../../base/encoding/reused-buffers.ts";
 import { reasonOf } from "../../../net/reasons.ts";
 import type { PeerTransportSettings } from "../options.ts";
 
-/** The connection without its socket: the client's or the server's end of src/grpc/core. */
+/** The protocol state of a connection, without I/O: a client or server from `src/grpc/core`. */
 export interface PeerConnection {
   readonly http: {
     readonly fault: { readonly reason: string } | undefined;
     readonly streams: { readonly size: number };
-    /** Whether `take` would return something. */
+    /** Whether `take` would return any data. */
     readonly hasOutput: boolean;
     take(): readonly Uint8Array[];
     tick(): void;
     probe(): void;
   };
   receive(bytes: Uint8Array): void;
-  /** The socket is closed: ends the streams that are still open. */
+  /** Ends the streams that are still open after the socket has closed. */
   lose(reason: string): void;
 }
 
 export interface PeerSocketOptions
   extends Pick<PeerTransportSettings, "keepaliveMs" | "keepaliveTimeoutMs"> {
-  /** The socket takes more: what was written before has left, or will soon. */
+  /** Called when the socket can accept more data, because earlier writes have (almost) drained. */
   readonly onRoom: () => void;
-  /** The last call: the socket is closed. */
+  /** The last callback, called when the socket has closed. */
   readonly onClosed: (reason: string) => void;
 }
 
-/** Bytes that may wait in the socket's buffer before `onRoom` is held back. */
+/** `onRoom` is not called while the socket buffers more than this many bytes. */
 const WAITING_MAX = 256 * 1024;
 const TICK_MS = 1_000;
-/** Time for the other end to close its side after this one has closed, ms. */
+/** The time that the other end has to close after this end has closed, in milliseconds. */
 const CLOSE_MS = 500;
 
 export class PeerSocket {
@@ -44,12 +45,12 @@ export class PeerSocket {
   readonly #ticks: NodeJS.Timeout;
   #watch: NodeJS.Timeout;
   #isFlushDue = false;
-  /** Close once no stream is open. */
+  /** Whether to close the connection once no stream is open. */
   #isRetired = false;
   #readAt = performance.now();
   #reason = "the other end closed the connection";
 
-  /** `socket` is connected, and nothing else uses it from now on. */
+  /** `socket` must be connected, and must not be used by anything else afterwards. */
   constructor(socket: Socket, connection: PeerConnection, options: PeerSocketOptions) {
     this.#socket = socket;
     this.#connection = connection;
@@ -60,7 +61,7 @@ export class PeerSocket {
     socket.on("error", (error) => {
       this.#reason = reasonOf(error);
     });
-    // the rest of what waits for a peer that is gone would hold back "close"
+    // Data still buffered for a peer that has disconnected would delay "close".
     socket.on("end", () => socket.destroy());
     socket.on("close", () => this.#onClose());
     this.#ticks = setInterval(() => this.#tick(), TICK_MS).unref();
@@ -68,14 +69,14 @@ export class PeerSocket {
     this.schedule();
   }
 
-  /** To be called when the connection has something to send. */
+  /** Schedules a write. Call it when the connection has data to send. */
   schedule(): void {
     if (this.#isFlushDue) return;
     this.#isFlushDue = true;
     process.nextTick(this.#flush);
   }
 
-  /** Closes the connection once its streams have ended, and what they sent has left. */
+  /** Closes the connection once its streams have ended and their data has been sent. */
   retire(): void {
     this.#isRetired = true;
     this.schedule();

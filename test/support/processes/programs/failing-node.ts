@@ -90,7 +90,8 @@ export class ArmedNode {
     return (
       this.running.isOver ||
       this.#lines().some(
-        ({ msg }) => msg === "the node stops" || msg === "this server cannot serve",
+        ({ msg }) =>
+          msg === "the node is stopping because of an error" || msg === "this server cannot serve",
       )
     );
   }

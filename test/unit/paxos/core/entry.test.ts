@@ -123,7 +123,7 @@ test("a chain covers everything before it: if one byte differs, no later entry c
 
 describe("a record with a correct checksum but invalid fields is refused", () => {
   test.each([
-    ["an unknown kind", 1, "03", "kind 3 is none of start, app, config"],
+    ["an unknown kind", 1, "03", "kind 3 is not one of start, app, config"],
     ["flags", 2, "0001", "its flags are not 0"],
     ["the slot before the log", 4, "0000000000000000", "its slot is 0"],
     ["a slot of 54 bits", 4, "0000000000002000", "a number at byte 4 is above 2^53-1"],

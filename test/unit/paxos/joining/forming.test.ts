@@ -150,7 +150,7 @@ describe("a list of one", () => {
 
   test("does not form without init, because a lost mount must not become an empty cluster", () => {
     expect(() => new Forming(alone)).toThrow(
-      /^TSO_INVALID_OPTION: the list of peers has node 1 alone.*--init/,
+      /^TSO_INVALID_OPTION: node 1 is the only node in the peer list.*--init/,
     );
   });
 
@@ -184,14 +184,14 @@ describe("lists that differ", () => {
         name: "2",
         problem: {
           fault: "other-list",
-          detail: `node 1 has another list of peers, ${short}; here it is ${long}: ${SAME}`,
+          detail: `node 1 has a different peer list, ${short}; this node has ${long}: ${SAME}`,
         },
       },
       {
         name: "1",
         problem: {
           fault: "other-list",
-          detail: `node 2 has another list of peers, ${long}; here it is ${short}: ${SAME}`,
+          detail: `node 2 has a different peer list, ${long}; this node has ${short}: ${SAME}`,
         },
       },
     ]);
@@ -233,7 +233,7 @@ describe("lists that differ", () => {
       "1=node-1:4000,2=node-2:4000,3=node-3:4000",
       "1=node-1:4000,2=node-2:4000",
     ];
-    const detail = `the disk of node 2 is pledged to cluster ${world.formed("2")?.clusterId} of ${long}: this list applies, and the given one, ${short}, is ignored`;
+    const detail = `the disk of node 2 is pledged to cluster ${world.formed("2")?.clusterId} of ${long}: that list applies, and the configured list, ${short}, is ignored`;
     expect(world.reported[0]?.problem.detail).toBe(detail);
   });
 
@@ -347,10 +347,10 @@ describe("a disk is wiped", () => {
       .map(({ message }) => message)
       .find((message) => message.type === "form-pledge")?.charter.founders[1]?.storageId;
     expect(world.reported[0]?.problem.detail).toContain(
-      `names disk ${named} for node 2, which has disk ${world.disk("2").storageId}: `,
+      `lists disk ${named} for node 2, which now has disk ${world.disk("2").storageId}: `,
     );
     expect(world.reported[0]?.problem.detail).toContain(
-      "nothing was decided, so stop all nodes and wipe their directories",
+      "nothing has been decided, so stop all nodes and wipe their directories",
     );
     for (const name of world.names) world.wipe(name);
     for (const name of world.names) world.restart(name);
@@ -369,7 +369,7 @@ describe("a disk is wiped", () => {
     const cluster = world.formed("1")?.clusterId;
     expect(world.exits.get("2")).toEqual({
       fault: "bound-elsewhere",
-      detail: `node 2 is bound to another disk in cluster ${cluster}: this disk cannot take part; to let it join, start it on an empty directory with --join (docs/operations/membership.md)`,
+      detail: `node 2 is bound to another disk in cluster ${cluster}: this disk cannot be used in that cluster; to add the node, start it on an empty directory with --join (docs/operations/membership.md)`,
     });
   });
 
@@ -582,7 +582,7 @@ describe("the answer of a formed peer", () => {
 
   test("stops a node whose id belongs to another disk in that cluster", () => {
     expect(receivesFormed(newForming({ storageId: idOf("9") })).fatal?.detail).toBe(
-      `node 1 is bound to another disk in cluster ${charter.clusterId}: this disk cannot take part; to let it join, start it on an empty directory with --join (docs/operations/membership.md)`,
+      `node 1 is bound to another disk in cluster ${charter.clusterId}: this disk cannot be used in that cluster; to add the node, start it on an empty directory with --join (docs/operations/membership.md)`,
     );
   });
 
@@ -591,7 +591,7 @@ describe("the answer of a formed peer", () => {
     const forming = newForming({ node: four, list: listed(1, 2, 3, 4) });
     expect(receivesFormed(forming).fatal).toEqual({
       fault: "not-a-member",
-      detail: `the peers have formed cluster ${charter.clusterId}, and node 4 is not a founder of it: to let it join, start it on an empty directory with --join (docs/operations/membership.md)`,
+      detail: `the peers have formed cluster ${charter.clusterId}, and node 4 is not one of its founders: to add the node, start it on an empty directory with --join (docs/operations/membership.md)`,
     });
     const added = {
       ...configuration,
@@ -612,7 +612,7 @@ describe("the answer of a formed peer", () => {
       receivesFormed(newForming({ founding: pledged }), {
         configuration: { ...configuration, members },
       }).fatal?.detail,
-    ).toBe(`node 1 was removed from cluster ${charter.clusterId}, and its id is not used again`);
+    ).toBe(`node 1 was removed from cluster ${charter.clusterId}, and its id cannot be reused`);
   });
 
   test("stops a node that is pledged to another cluster", () => {
@@ -634,7 +634,7 @@ describe("the answer of a formed peer", () => {
     expect(formedNames(world)).toEqual(["1", "3"]);
     expect(world.exits.get("2")?.fault).toBe("pledge-lost");
     expect(world.exits.get("2")?.detail).toContain(
-      "an older copy; this disk cannot take part; to let it join, start it on an empty directory with --join (docs/operations/membership.md)",
+      "an older copy; this disk cannot be used in that cluster; to add the node, start it on an empty directory with --join (docs/operations/membership.md)",
     );
   });
 
@@ -842,8 +842,8 @@ describe("a list of peers", () => {
   });
 
   test.each<readonly [ReturnType<typeof list>, RegExp]>([
-    [list(), /peers does not have this node, 1/],
-    [list([2, "a:1"]), /peers does not have this node, 1: 2=a:1/],
+    [list(), /peers does not include this node \(1\)/],
+    [list([2, "a:1"]), /peers does not include this node \(1\): 2=a:1/],
     [
       list([0, "a:1"], [1, "b:1"]),
       /the id of a peer 0 must be a whole number from 1 to 4294967294/,
@@ -851,8 +851,8 @@ describe("a list of peers", () => {
     [list([1.5, "a:1"]), /the id of a peer 1.5 must be/],
     [list([Number.NaN, "a:1"]), /the id of a peer NaN must be/],
     [list([1, "a:1"], [4_294_967_295, "b:1"]), /the id of a peer 4294967295 must be/],
-    [list([1, "a:1"], [2, "b:1"], [1, "c:1"]), /peers has node 1 twice/],
-    [list([1, "a:1"], [2, "a:1"]), /nodes 1 and 2 have one address, a:1/],
+    [list([1, "a:1"], [2, "b:1"], [1, "c:1"]), /peers lists node 1 twice/],
+    [list([1, "a:1"], [2, "a:1"]), /nodes 1 and 2 have the same address, a:1/],
     ...[
       "a",
       "a:",
@@ -873,7 +873,7 @@ describe("a list of peers", () => {
     ),
     [
       list(...Array.from({ length: 8 }, (_, index) => [index + 1, `a:${index + 1}`] as const)),
-      /peers has 8 nodes, and a cluster begins with at most 7/,
+      /peers has 8 nodes, but a new cluster can have at most 7/,
     ],
   ])("%o is refused", (peers, why) => {
     expect(() => resolvePeerList(peers, one)).toThrow(OracleError);

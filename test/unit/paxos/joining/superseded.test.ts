@@ -59,7 +59,7 @@ async function expectToStop(place: number): Promise<void> {
   const error = {
     code: "TSO_INVALID_OPTION",
     message: expect.stringMatching(
-      /was replaced by cluster .*SUPERSEDED keeps the node from starting/,
+      /was replaced by cluster .*SUPERSEDED prevents the node from starting/,
     ),
   };
   await expect(node.done).rejects.toMatchObject(error);
@@ -174,7 +174,7 @@ test("M10: a node stops even if its marker cannot be written, and says that", as
   world.disk(2).powerCut("drops");
   await world.start(1);
   await world.until("it stops", () => node.status().role === "stopped");
-  await expect(node.done).rejects.toThrow("No marker could be stored");
+  await expect(node.done).rejects.toThrow("No marker file could be written");
 });
 
 test("M10: a torn line of predecessors spoils no later one", async () => {

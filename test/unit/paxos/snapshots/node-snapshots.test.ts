@@ -238,7 +238,7 @@ describe("a snapshot that cannot be read", () => {
       .map(({ text }) => text);
     expect(lines.slice(0, 2)).toEqual(Array(2).fill("a snapshot cannot be read"));
     expect(lines[2]).toMatch(
-      /no snapshot of the state before can be read: this node votes, but applies nothing until a peer has sent it a snapshot$/,
+      /no snapshot of the earlier state can be read: this node votes, but applies nothing until a peer has sent it a snapshot$/,
     );
     await world.apply("and on");
   });
@@ -298,7 +298,7 @@ describe("a snapshot that the disk cannot store", () => {
     expect(world.running(1).node.status()).toMatchObject({ snapshot, lastFault: undefined });
     expect(
       world.lines.some(
-        ({ text }) => text === "a snapshot cannot be written; the log goes on without it",
+        ({ text }) => text === "cannot write a snapshot; the log continues without it",
       ),
     ).toBe(true);
     disk.before = undefined;

@@ -210,7 +210,7 @@ describe("a disk without room for a snapshot", () => {
     expect(node.status().diskRoom).toBe("enough");
     expect(node.status().problems).toEqual([
       expect.stringMatching(
-        /^the disk has no room for a snapshot of \d+ bytes: \d+ are free, and 500000 are kept for the log$/,
+        /^the disk has no room for a snapshot of \d+ bytes: \d+ are free, and 500000 are reserved for the log$/,
       ),
     ]);
     disk.capacityBytes = Number.POSITIVE_INFINITY;

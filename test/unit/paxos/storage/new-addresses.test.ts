@@ -81,7 +81,7 @@ describe("refused, with what to do", () => {
     expect(await newAddressesIn(CLUSTER, disk, DIRECTORY)).toEqual(FIRST);
     for (const other of ["d".repeat(32), undefined])
       await expect(newAddressesIn(other, disk, DIRECTORY)).rejects.toThrow(
-        `${PATH} is of cluster ${CLUSTER}, and this disk belongs to ${other ?? "none"}: remove the file`,
+        `${PATH} belongs to cluster ${CLUSTER}, but this disk's cluster is ${other ?? "none"}: remove the file`,
       );
   });
 

@@ -86,7 +86,7 @@ test("no node starts on it before the last step, and one does after", async () =
   const disk = new FaultyDisk();
   await buildDirectory(disk, "/data", content());
   const refused = await openWal({ directory: "/data", node: NODE, disk }).catch(String);
-  expect(refused).toMatch(/\/data is not complete: run the command again/);
+  expect(refused).toMatch(/\/data is not complete: rerun the command/);
   await completeDirectory(disk, "/data");
   await completeDirectory(disk, "/data");
   expect(await isIncomplete(disk, "/data")).toBe(false);
@@ -140,7 +140,7 @@ describe("on this machine's file system", () => {
     await completeDirectory(nodeDisk, directory);
     await expectWhole(nodeDisk, directory);
     await expect(buildDirectory(nodeDisk, directory, content())).rejects.toThrow(
-      `${directory} holds the data of a node already`,
+      `${directory} already holds the data of a node`,
     );
   });
 

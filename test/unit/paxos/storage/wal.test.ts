@@ -107,32 +107,32 @@ describe("is refused, with the file, the offset and what to do:", () => {
     [
       "an entry that continues another log",
       () => write([entry({ chain: 7 })], {}),
-      /entry 3 does not continue the chain of the entry before it/,
+      /entry 3 does not continue the checksum chain of the previous entry/,
     ],
     [
       "an origin that goes back",
       () => write([entry({ origin: EARLIER })], {}),
-      /entry 3 has an older origin than the entry before it/,
+      /entry 3 has an older origin than the previous entry/,
     ],
     [
       "an image of a longer log",
       () => write([], { last: slot(9) }),
-      /the log ends at entry 2, and the image says 9/,
+      /the log ends at entry 2, but the image records 9/,
     ],
     [
       "an image of another log",
       () => write([], { lastChain: 7 }),
-      /entry 2 has another chain than the image says/,
+      /the checksum chain of entry 2 does not match the image/,
     ],
     [
       "an image of another reign",
       () => write([], { lastOrigin: EARLIER }),
-      /entry 2 has another origin than the image says/,
+      /the origin of entry 2 does not match the image/,
     ],
     [
       "more that is decided than there is",
       () => write([], { decidedThrough: slot(9) }),
-      /entry 9 is decided, and the log ends at 2/,
+      /entry 9 is decided, but the log ends at 2/,
     ],
     [
       "a decided entry that is cut off",
@@ -144,7 +144,7 @@ describe("is refused, with the file, the offset and what to do:", () => {
           ops: [{ type: "truncate", from: slot(2), last: slot(2) }],
         });
       },
-      /entry 2 is decided, but is truncated/,
+      /a truncation removes decided entry 2/,
     ],
   ])("%s", async (_, damage, says) => {
     await damage();
@@ -213,15 +213,19 @@ describe("a directory whose ENGINE file", () => {
     [
       "names another engine",
       "tsoracle log, engine rocksdb, format 1\n",
-      "/data is kept by the engine rocksdb, and this node is to use wal",
+      "/data was created by the rocksdb engine, but this node is configured to use wal",
     ],
     [
       "names a later format",
       "tsoracle log, engine wal, format 2\n",
-      "/data has format 2, and this release reads 1",
+      "/data has format 2, but this release reads format 1",
     ],
-    ["names nothing", "hello\n", '/data/ENGINE does not name an engine: it reads "hello'],
-    ["is empty", "", '/data/ENGINE does not name an engine: it reads ""'],
+    [
+      "names nothing",
+      "hello\n",
+      '/data/ENGINE does not identify a storage engine: it contains "hello',
+    ],
+    ["is empty", "", '/data/ENGINE does not identify a storage engine: it contains ""'],
   ])("%s is refused, and not changed", async (_, text, says) => {
     await storage.close();
     const after = disk.kill();

@@ -270,7 +270,7 @@ export const NODE_MUTANTS: readonly Mutant[] = [
     edits: [
       {
         file: `${PAXOS}turn/snapshot-transfer.ts`,
-        find: "if (pull.isFinishing) return this.#signOfLife(pull, tick);",
+        find: "if (pull.isFinishing) return this.#keepAlive(pull, tick);",
         replace: "if (pull.isFinishing) return [];",
       },
     ],
@@ -419,12 +419,12 @@ export const NODE_MUTANTS: readonly Mutant[] = [
     name: "transport: messages of another cluster are delivered",
     edits: [
       {
-        file: `${PAXOS}transport/reception.ts`,
+        file: `${PAXOS}transport/peer-admission.ts`,
         find: "return clusterId !== undefined && clusterId === this.#self.clusterId;",
         replace: "return clusterId !== undefined;",
       },
       {
-        file: `${PAXOS}transport/reception.ts`,
+        file: `${PAXOS}transport/peer-admission.ts`,
         find: `claim.clusterId !== undefined &&
       self.clusterId !== undefined &&
       claim.clusterId !== self.clusterId`,

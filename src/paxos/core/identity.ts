@@ -16,7 +16,7 @@ export type MessageInput = Extract<Input, { readonly type: "message" }>;
  * configuration may be outdated, and these messages lead to the current one. They are safe because
  * a reply counts only if this node requested it, and decided entries are the same on every disk.
  */
-const OPEN_TO_STRANGERS: ReadonlySet<ProtocolMessage["type"]> = new Set([
+const OPEN_TO_NON_MEMBERS: ReadonlySet<ProtocolMessage["type"]> = new Set([
   "heartbeat",
   "prepare",
   "fetch-request",
@@ -35,7 +35,7 @@ export function identifySender(
 ): "member" | "stranger" | undefined {
   const member = replica.knownMembers.find(({ id }) => id === from);
   const isAccepted =
-    member === undefined ? OPEN_TO_STRANGERS.has(message.type) : member.storageId === storageId;
+    member === undefined ? OPEN_TO_NON_MEMBERS.has(message.type) : member.storageId === storageId;
   if (!isAccepted || from === replica.node) {
     mark("identity-drop");
     replica.drop(from, message.type, "identity");

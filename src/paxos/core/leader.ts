@@ -6,8 +6,8 @@
 import { type NodeId, type Slot, slot } from "../../base/ids.ts";
 import { InvariantViolation } from "../../base/invariant.ts";
 import { mark, marksCounted } from "../../base/marks.ts";
-import { takeRoom } from "./low-disk.ts";
-import { leaveOffice, meetMembers } from "./membership.ts";
+import { reserveDiskSpace } from "./low-disk.ts";
+import { stepDownAfterRemoval, updatePeers } from "./membership.ts";
 import { type Ballot, epochOf, sameBallot } from "./model/ballot.ts";
 import type { Input, RefusalReason, RequestNumber } from "./model/effects.ts";
 import type {
@@ -104,7 +104,7 @@ export function onPropose(replica: ReplicaState, input: Extract<Input, { type: "
     ? "overloaded"
     : payload.length > options.maxEntryBytes
       ? "too-large"
-      : takeRoom(replica, payload.length)
+      : reserveDiskSpace(replica, payload.length)
         ? undefined
         : "disk-low";
   if (refusal !== undefined) {
@@ -158,8 +158,8 @@ export function tryDecide(replica: ReplicaState, role: Leader): void {
  * members, and appends the entries that were waiting for the decision.
  */
 function activate(replica: ReplicaState, role: Leader): void {
-  meetMembers(replica, role);
-  if (!replica.voters.includes(replica.node)) return leaveOffice(replica, role);
+  updatePeers(replica, role);
+  if (!replica.voters.includes(replica.node)) return stepDownAfterRemoval(replica, role);
   if (role.startSlot === undefined) appendStart(replica, role);
   const held = role.held.splice(0);
   role.heldBytes = 0;

@@ -12,13 +12,13 @@ const ENTRIES_PER_ROUND = 16;
 /** Snapshots are taken this many times as often, so that the log before them can be deleted. */
 const SNAPSHOTS_FACTOR = 16;
 /** The number of election timeouts without a leader before full disks are reported as the cause. */
-const PATIENCE = 4;
+const LEADERLESS_TIMEOUTS = 4;
 
 /**
  * Whether the disk has room for a proposal of `bytes`. The size is charged to a budget for each
  * heartbeat interval, because many small entries would also fill the disk.
  */
-export function takeRoom(replica: ReplicaState, bytes: number): boolean {
+export function reserveDiskSpace(replica: ReplicaState, bytes: number): boolean {
   const { room, lowDisk, options, now } = replica;
   if (room === "enough") return true;
   if (room === "none" || bytes > options.lowDiskEntryBytes) return false;
@@ -38,11 +38,11 @@ export function keepLogShort(replica: ReplicaState): void {
   const newest = snapshots.points.at(-1);
   const from = newest?.point.slot ?? 0;
   const bytes = replica.appendedBytes - (newest?.appendedBytes ?? 0);
-  const isMuch =
+  const isOverThreshold =
     log.last - from >= options.snapshotEntries / SNAPSHOTS_FACTOR ||
     bytes >= options.snapshotBytes / SNAPSHOTS_FACTOR;
   if (
-    !isMuch ||
+    !isOverThreshold ||
     lowDisk.askedAfter === from ||
     bytes * SNAPSHOT_BYTES_PER_LOG_BYTE < (snapshots.newest?.bytes ?? 0)
   )
@@ -59,7 +59,7 @@ export function keepLogShort(replica: ReplicaState): void {
 export function preventsLeader(replica: ReplicaState): boolean {
   const { room, role, election, options, now } = replica;
   if (room !== "none" || role.type !== "follower" || election.leaderInReach) return false;
-  if (now - election.campaignDelayFrom < PATIENCE * options.electionTicks) return false;
+  if (now - election.campaignDelayFrom < LEADERLESS_TIMEOUTS * options.electionTicks) return false;
   const connected = replica.voters.filter((id) => isConnected(replica, id));
   return (
     connected.length + 1 >= replica.quorum &&

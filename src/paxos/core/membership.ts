@@ -151,7 +151,7 @@ function changedMembers(
 }
 
 /** M4. Starts replicating to new members, and sends removed members a final `decide`. */
-export function meetMembers(replica: ReplicaState, role: Leader): void {
+export function updatePeers(replica: ReplicaState, role: Leader): void {
   const { peers } = role;
   for (const id of peers.keys()) {
     if (replica.others.includes(id)) continue;
@@ -176,7 +176,7 @@ function sendDecided(replica: ReplicaState, { ballot }: Leader, to: NodeId): voi
  * earlier leader proposed. It announces the decision to all voters, asks the one with the most
  * complete log to take over (T2), and steps down.
  */
-export function leaveOffice(replica: ReplicaState, role: Leader): void {
+export function stepDownAfterRemoval(replica: ReplicaState, role: Leader): void {
   mark("leader-removed");
   const voters = [...role.peers.values()].filter(({ id }) => replica.voters.includes(id));
   for (const { id } of voters) sendDecided(replica, role, id);

@@ -140,11 +140,10 @@ function resolveProposals(replica: ReplicaState, at: Slot): void {
 export function isHappyLeader(replica: ReplicaState): boolean {
   const { role, options } = replica;
   if (role.type !== "leader") return false;
-  const patienceTicks = options.heartbeatSlack * options.heartbeatTicks;
+  const slackTicks = options.heartbeatSlack * options.heartbeatTicks;
   const ticks = replica.now - role.lastQuorumTick;
   return (
-    ticks <= patienceTicks &&
-    replica.nowMs - role.lastQuorumMs <= 2 * patienceTicks * options.tickMs
+    ticks <= slackTicks && replica.nowMs - role.lastQuorumMs <= 2 * slackTicks * options.tickMs
   );
 }
 

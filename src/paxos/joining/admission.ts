@@ -109,9 +109,9 @@ async function answerJoin(
   const other = elsewhere(member);
   if (other !== undefined) return other;
   const fault =
-    outsiderFault(member, question) ??
+    checkCompatibility(member, question) ??
     certificateFault(question.address) ??
-    fullFault(member, question);
+    checkLearnerLimit(member, question);
   if (fault !== undefined) return final(fault);
   return add(member, question);
 }
@@ -139,7 +139,7 @@ function isLearnerAt({ role, address: own }: Member, address: string): boolean {
 }
 
 /** Returns the reason why this disk can never join in its current state, if there is one. */
-function outsiderFault(
+function checkCompatibility(
   { channels, charter }: AnsweringMember,
   { node, ...joiner }: JoinQuestion,
 ): string | undefined {
@@ -155,7 +155,7 @@ function outsiderFault(
 }
 
 /** Checks the learner limit. A learner that the new one replaces is not counted. */
-function fullFault(
+function checkLearnerLimit(
   { configuration }: AnsweringMember,
   { address }: JoinQuestion,
 ): string | undefined {

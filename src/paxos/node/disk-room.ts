@@ -35,7 +35,7 @@ export interface DiskRoomLimits {
 }
 
 const MIB = 1024 * 1024;
-const LARGEST = 2 ** 50;
+const BYTES_MAX = 2 ** 50;
 const CHECK_MS = 1_000;
 /** Free space must reach this multiple of a limit before it counts as above the limit again. */
 const MARGIN = 1.25;
@@ -48,7 +48,7 @@ export function resolveDiskRoom(options: DiskRoomOptions = {}, reserveBytes = 0)
   const none = Math.max(96 * MIB, 1.5 * reserveBytes);
   const { lowBytes = Math.max(256 * MIB, 2 * none), noneBytes = Math.min(none, lowBytes) } =
     options;
-  integerOption("diskRoom.lowBytes", lowBytes, { from: 0, through: LARGEST });
+  integerOption("diskRoom.lowBytes", lowBytes, { from: 0, through: BYTES_MAX });
   integerOption("diskRoom.noneBytes", noneBytes, { from: 0, through: lowBytes });
   return { lowBytes, noneBytes };
 }
@@ -67,7 +67,7 @@ export function roomOf(
   return freeBytes < none ? "none" : freeBytes < low ? "low" : "enough";
 }
 
-export interface RoomWatchParts {
+export interface DiskSpaceMonitorParts {
   readonly storage: LogStorage;
   readonly limits: DiskRoomLimits;
   readonly timers: PeerTimers;
@@ -76,8 +76,8 @@ export interface RoomWatchParts {
   readonly onRoom: (room: DiskRoom) => void;
 }
 
-export class RoomWatch {
-  readonly #parts: RoomWatchParts;
+export class DiskSpaceMonitor {
+  readonly #parts: DiskSpaceMonitorParts;
   #room: DiskRoom = "enough";
   /** The free space at the last successful check, or `undefined` before the first one. */
   freeBytes: number | undefined;
@@ -87,7 +87,7 @@ export class RoomWatch {
   #isUnreadable = false;
 
   /** Checks the free space immediately, and then every second. */
-  constructor(parts: RoomWatchParts) {
+  constructor(parts: DiskSpaceMonitorParts) {
     this.#parts = parts;
     void this.#check();
   }

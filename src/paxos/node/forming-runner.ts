@@ -89,7 +89,7 @@ export class FormingRunner {
       this.#step({ type: "tick" });
     };
     tick();
-    if (!this.#isStopped) this.#warnOfSilence();
+    if (!this.#isStopped) this.#warnAboutSilentPeers();
   }
 
   /** Messages that arrive before `start` are dropped, because peers resend them. */
@@ -131,7 +131,7 @@ export class FormingRunner {
    * An unresponsive peer may not be running yet, or may have formed a cluster without this node.
    * This node cannot distinguish the two cases, so an operator has to investigate.
    */
-  #warnOfSilence(): void {
+  #warnAboutSilentPeers(): void {
     const { logger, timers } = this.#options;
     this.#stopWarning = timers.after(WARN_EVERY_MS, () => {
       const silent = listText(this.#forming.unresponsive);
@@ -140,7 +140,7 @@ export class FormingRunner {
           { event: "peers-silent", silent },
           "no cluster yet: these nodes do not respond. Check that they are running and that their peer lists include this node",
         );
-      this.#warnOfSilence();
+      this.#warnAboutSilentPeers();
     });
   }
 }

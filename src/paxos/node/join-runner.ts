@@ -32,7 +32,7 @@ export interface JoinRunnerEvents {
 /** The pause between two rounds of requests, in milliseconds. */
 const ROUND_MS = 500;
 /** The timeout of a request, in milliseconds. A membership change takes several round trips. */
-const ANSWER_MS = 10_000;
+const REQUEST_TIMEOUT_MS = 10_000;
 /** The interval between warnings that this node has not been added, in milliseconds. */
 const WARN_EVERY_MS = 5_000;
 /** The maximum number of addresses to contact. Invitations and redirects add to the list. */
@@ -47,7 +47,7 @@ export class JoinRunner {
   /** The latest failure at each address. */
   readonly #problems = new Map<string, string>();
   /** Whether `onFound` has returned true. */
-  #isFree = false;
+  #hasFoundCluster = false;
   #warnedAt: number;
   #endPause: () => void = () => undefined;
   #isStopped = false;
@@ -70,7 +70,7 @@ export class JoinRunner {
   get problems(): readonly string[] {
     // Nodes that are still forming a cluster refuse join requests. That is expected, and is not
     // reported while this node may be one of the founders.
-    const mayForm = !this.#isFree && this.#options.peers.length > 0;
+    const mayForm = !this.#hasFoundCluster && this.#options.peers.length > 0;
     return mayForm ? [] : [...this.#problems.values()];
   }
 
@@ -114,11 +114,11 @@ export class JoinRunner {
 
   /** @throws OracleError TSO_INVALID_OPTION if this disk can never join */
   async #askAt(address: string): Promise<Introduction | undefined> {
-    if (!this.#isFree) {
+    if (!this.#hasFoundCluster) {
       const answer = await this.#ask(address, { type: "member" });
       if (answer?.type !== "member" || this.#isStopped) return undefined;
       if (!this.#events.onFound()) return void this.stop();
-      this.#isFree = true;
+      this.#hasFoundCluster = true;
       this.#problems.clear();
     }
     const { storage, machine } = this.#options;
@@ -144,7 +144,7 @@ export class JoinRunner {
     if (ask === undefined) throw invalidOption("this transport does not support joining a cluster");
     try {
       const bytes = questionCodec.encode(question);
-      const timeoutMs = ANSWER_MS;
+      const timeoutMs = REQUEST_TIMEOUT_MS;
       const answer = answerCodec.decode(
         await ask.call(this.#transport, { address, bytes, timeoutMs }),
       );

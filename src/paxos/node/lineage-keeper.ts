@@ -1,6 +1,6 @@
 /** Stores what a running node learns about recoveries (rule M10), one write at a time. */
 import { invalidOption, messageOf, type OracleError } from "../../base/errors.ts";
-import { supersededText } from "../storage/lineage.ts";
+import { describeSuperseded } from "../storage/lineage.ts";
 import type { ResolvedNodeOptions } from "./options.ts";
 
 export class LineageKeeper {
@@ -28,7 +28,7 @@ export class LineageKeeper {
   /** Writes the `SUPERSEDED` marker. @returns the error with which the node stops */
   async mark(reason: string): Promise<OracleError> {
     const path = await this.#write(() => this.#options.storage.lineage?.markSuperseded(reason));
-    return invalidOption(supersededText(reason, path));
+    return invalidOption(describeSuperseded(reason, path));
   }
 
   #write<T>(write: () => Promise<T> | undefined): Promise<T | undefined> {

@@ -9,7 +9,7 @@ import type { Logger } from "../../base/logger.ts";
 import type { Member } from "../core/model/configuration.ts";
 import { FORMATS, type PeerIdentity } from "../transport/transport.ts";
 
-type ChannelClaim = Pick<
+type ChannelIdentity = Pick<
   PeerIdentity,
   "node" | "storageId" | "boot" | "channels" | "formats" | "endpoint"
 >;
@@ -24,16 +24,16 @@ export class MemberChannels {
    * The identity of the newest process on each disk. It remains valid after that process exits,
    * until a later process sends a message.
    */
-  readonly #claims = new Map<string, ChannelClaim>();
+  readonly #claims = new Map<string, ChannelIdentity>();
 
-  constructor(own: ChannelClaim, logger: Logger) {
+  constructor(own: ChannelIdentity, logger: Logger) {
     this.#own = own.channels;
     this.#logger = logger;
     this.#claims.set(own.storageId, own);
   }
 
   /** @param claim the identity of a process that belongs to this cluster. */
-  noteClaim({ node, storageId, boot, channels, formats, endpoint }: ChannelClaim): void {
+  noteClaim({ node, storageId, boot, channels, formats, endpoint }: ChannelIdentity): void {
     const known = this.#claims.get(storageId);
     if (known !== undefined && boot <= known.boot) return;
     const before = this.missing(storageId).join(", ");

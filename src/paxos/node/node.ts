@@ -34,7 +34,7 @@ import {
 } from "../transport/transport.ts";
 import type { ReadFailure } from "../turn/actions.ts";
 import { checkAddress } from "./address-check.ts";
-import { Entrance } from "./entrance.ts";
+import { Bootstrap } from "./bootstrap.ts";
 import { LineageKeeper } from "./lineage-keeper.ts";
 import { isListMisleading, membersOf, membersOn } from "./member-addresses.ts";
 import { MemberChannels } from "./member-channels.ts";
@@ -42,7 +42,7 @@ import { type PaxosNodeOptions, type ResolvedNodeOptions, resolveNodeOptions } f
 import { encodeRun } from "./recorder.ts";
 import { Runtime } from "./runtime.ts";
 import { SnapshotStore } from "./snapshot-store.ts";
-import { type NodeStatus, snapshotWork, statusOf } from "./status.ts";
+import { buildStatus, type NodeStatus, snapshotWork } from "./status.ts";
 
 /** The interval between log lines about snapshots in progress, in milliseconds. */
 const PROGRESS_EVERY_MS = 5_000;
@@ -99,11 +99,11 @@ export class PaxosNode implements ReplicatedLog {
   readonly #lineage: LineageKeeper;
   #transport: PeerTransport | undefined;
   /** Set until the disk belongs to a cluster. */
-  #entrance: Entrance | undefined;
+  #bootstrap: Bootstrap | undefined;
   /** For a disk that has just joined, the configuration received from a member. */
   #introduction: Configuration | undefined;
   /** Whether this node's removal from the cluster has been logged. */
-  #hasSaidRemoved = false;
+  #hasLoggedRemoval = false;
   /** Settles once the state machine is restored and the runtime has started. */
   #beginning: Promise<void> | undefined;
   #snapshots: SnapshotStore | undefined;
@@ -119,7 +119,7 @@ export class PaxosNode implements ReplicatedLog {
 
   private constructor(options: ResolvedNodeOptions) {
     this.#options = options;
-    this.#claim = claimOf(options);
+    this.#claim = createIdentity(options);
     this.#channels = new MemberChannels(this.#claim, options.logger);
     this.#lineage = new LineageKeeper(options);
     const { promise, resolve, reject } = withResolvers<void>();
@@ -154,13 +154,13 @@ export class PaxosNode implements ReplicatedLog {
   }
 
   async #start(): Promise<void> {
-    this.#entrance = new Entrance(this.#options, {
+    this.#bootstrap = new Bootstrap(this.#options, {
       onEntered: (charter, introduction) => this.#begin(charter, introduction),
       onFault: (fault) => this.#onFault(fault),
     });
     this.#transport = await this.#options.transport(this.#claim, this.#receiver());
     this.#keepAlive = setInterval(() => undefined, 2 ** 30);
-    this.#entrance.start(this.#transport);
+    this.#bootstrap.start(this.#transport);
   }
 
   /** The id of this node, as recorded in its storage. */
@@ -210,11 +210,12 @@ export class PaxosNode implements ReplicatedLog {
     warnOfUnknownOptions("barrier", options, { signal: true });
     const { signal } = options;
     signal?.throwIfAborted();
-    if (this.#runtime === undefined) throw failedRead(this.#isStopping ? "closed" : "not-leader");
+    if (this.#runtime === undefined)
+      throw createReadError(this.#isStopping ? "closed" : "not-leader");
     const failure = await this.#aborts.until(signal, this.#runtime.barrier(), () =>
       Promise.reject(signal?.reason),
     );
-    if (failure !== undefined) throw failedRead(failure);
+    if (failure !== undefined) throw createReadError(failure);
   }
 
   /**
@@ -361,13 +362,13 @@ export class PaxosNode implements ReplicatedLog {
 
   /** Returns the node's current status. The call is cheap and never throws. */
   status(): NodeStatus {
-    return statusOf({
+    return buildStatus({
       storage: this.#options.storage,
       links: this.#transport?.links() ?? [],
       runtime: this.#runtime,
       snapshots: this.#snapshots,
       channels: this.#channels,
-      problems: this.#entrance?.problems ?? [],
+      problems: this.#bootstrap?.problems ?? [],
       leadership: this.#leadership.value,
       isStopping: this.#isStopping,
       fault: this.#fault,
@@ -423,7 +424,7 @@ export class PaxosNode implements ReplicatedLog {
           {
             clusterId: clusterIdOf(this.#options.storage),
             member: this.#answeringMember(),
-            invite: (members) => this.#entrance?.invite(members) ?? false,
+            invite: (members) => this.#bootstrap?.invite(members) ?? false,
           },
           question,
           certificateFault,
@@ -464,7 +465,7 @@ export class PaxosNode implements ReplicatedLog {
   /** A member replies to nodes that are still forming a cluster, so that they join it or stop. */
   #onForming(from: PeerIdentity, message: FormingMessage): void {
     const { founding } = this.#options.storage;
-    if (this.#runtime === undefined) return this.#entrance?.onForming(from, message);
+    if (this.#runtime === undefined) return this.#bootstrap?.onForming(from, message);
     if (founding.type !== "formed") return;
     const { configuration } = this.#runtime.turn.replica.state;
     const answer = answerForming({ charter: founding.charter, configuration }, from, message);
@@ -473,8 +474,8 @@ export class PaxosNode implements ReplicatedLog {
 
   /** Starts the node as a member, once its disk belongs to the cluster of `charter`. */
   #begin(charter: Charter, introduction: Configuration | undefined): void {
-    void this.#entrance?.stop();
-    this.#entrance = undefined;
+    void this.#bootstrap?.stop();
+    this.#bootstrap = undefined;
     this.#introduction = introduction;
     // This fails if the disk fails, or the state machine throws.
     this.#beginning = this.#run(charter).catch((error: unknown) => this.#onFault(error));
@@ -543,8 +544,8 @@ export class PaxosNode implements ReplicatedLog {
    * the removal.
    */
   #noteRemoval({ version, members }: Configuration): void {
-    if (this.#hasSaidRemoved || members.some(({ id }) => id === this.node)) return;
-    this.#hasSaidRemoved = true;
+    if (this.#hasLoggedRemoval || members.some(({ id }) => id === this.node)) return;
+    this.#hasLoggedRemoval = true;
     this.#options.logger.warn(
       { event: "removed", node: this.node, configuration: version },
       "this node was removed from the cluster. Once `tsoracle admin remove` has finished, stop the node and delete its data directory",
@@ -625,7 +626,7 @@ export class PaxosNode implements ReplicatedLog {
   }
 
   async #stop(leave: (transport: PeerTransport) => Promise<void>): Promise<void> {
-    const entered = this.#entrance?.stop();
+    const entered = this.#bootstrap?.stop();
     this.#stopReporting();
     // A snapshot may still be loading if the runtime has not started.
     const written = (this.#runtime ?? this.#snapshots)?.stop();
@@ -644,7 +645,13 @@ export class PaxosNode implements ReplicatedLog {
 }
 
 /** Builds the identity that this process presents to its peers. */
-function claimOf({ storage, machine, peers, join, endpoint }: ResolvedNodeOptions): PeerIdentity {
+function createIdentity({
+  storage,
+  machine,
+  peers,
+  join,
+  endpoint,
+}: ResolvedNodeOptions): PeerIdentity {
   const { node, storageId, boot } = storage;
   const address = (membersOn(storage) ?? peers).find(({ id }) => id === node)?.address;
   const clusterId = clusterIdOf(storage);
@@ -666,7 +673,7 @@ function clusterIdOf({ founding }: LogStorage): string | undefined {
   return founding.type === "formed" ? founding.charter.clusterId : undefined;
 }
 
-function failedRead(reason: ReadFailure): OracleError {
+function createReadError(reason: ReadFailure): OracleError {
   switch (reason) {
     case "closed":
       return new OracleError("TSO_CLOSED", "the node has stopped");

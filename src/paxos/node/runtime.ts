@@ -37,7 +37,7 @@ import type { ChangeOutcome } from "../joining/admission.ts";
 import type { LogStorage } from "../storage/log-storage.ts";
 import type { Answered, Begun, Finished, ReadFailure, TurnInput } from "../turn/actions.ts";
 import { Turn } from "../turn/turn.ts";
-import { type DiskRoomLimits, RoomWatch } from "./disk-room.ts";
+import { type DiskRoomLimits, DiskSpaceMonitor } from "./disk-room.ts";
 import { InputRecorder } from "./recorder.ts";
 import type { SnapshotStore } from "./snapshot-store.ts";
 
@@ -72,7 +72,7 @@ const LATE_TICKS_MAX = 2;
  * below a full tick. The remainder would be too small to advance the clock, so the runtime would
  * wait for it forever.
  */
-const ROUNDING = 1e-6;
+const TICK_TOLERANCE = 1e-6;
 /** A turn stops applying entries after this time, and the next turn continues. */
 const TURN_MS = 10;
 /** The maximum size of the entries loaded from disk in one read for applying, in bytes. */
@@ -106,7 +106,7 @@ export class Runtime {
   #isDiskFull = false;
   /** The configuration that `onConfiguration` was last called with. */
   #configuration: Configuration | undefined;
-  readonly #roomWatch: RoomWatch;
+  readonly #diskSpaceMonitor: DiskSpaceMonitor;
   /** The write in flight. */
   #writing: Promise<void> | undefined;
   readonly #disk: DiskMeter;
@@ -132,7 +132,7 @@ export class Runtime {
     this.#awaitTick();
     this.#schedule();
     const { storage, diskRoom: limits, logger } = parts;
-    this.#roomWatch = new RoomWatch({
+    this.#diskSpaceMonitor = new DiskSpaceMonitor({
       storage,
       limits,
       timers,
@@ -143,12 +143,12 @@ export class Runtime {
 
   /** Write statistics of this node's disk, and its free space at the last check. */
   get disk(): DiskReadings {
-    return { ...this.#disk.readings, freeBytes: this.#roomWatch.freeBytes };
+    return { ...this.#disk.readings, freeBytes: this.#diskSpaceMonitor.freeBytes };
   }
 
   /** The free space level at the last check. */
   get room(): DiskRoom {
-    return this.#roomWatch.room;
+    return this.#diskSpaceMonitor.room;
   }
 
   put(input: TurnInput): void {
@@ -253,7 +253,7 @@ export class Runtime {
   #awaitTick(): void {
     const { timers, options } = this.#parts;
     this.#stopTicking = timers.after(this.#tickedAt + options.tickMs - timers.now(), () => {
-      const passed = Math.floor((timers.now() - this.#tickedAt) / options.tickMs + ROUNDING);
+      const passed = Math.floor((timers.now() - this.#tickedAt) / options.tickMs + TICK_TOLERANCE);
       this.#tickedAt += passed * options.tickMs;
       for (let tick = 0; tick < Math.min(passed, LATE_TICKS_MAX); tick++)
         this.put({ type: "tick" });
@@ -326,7 +326,7 @@ export class Runtime {
       this.#endTransfer(result.id, result.type === "failed" ? result.reason : undefined);
     // Report the configuration first, so that a caller sees its change once its promise resolves.
     this.#reportConfiguration();
-    for (const result of changes) this.#endChange(result.id, outcomeOf(result));
+    for (const result of changes) this.#endChange(result.id, toChangeOutcome(result));
     this.#reportLeadership(leadership);
   }
 
@@ -419,7 +419,7 @@ export class Runtime {
   #end(): void {
     if (this.#isStopped) return;
     this.#stopTicking();
-    this.#roomWatch.stop();
+    this.#diskSpaceMonitor.stop();
     this.#disk.end();
     for (const { id, outcome } of this.turn.end()) this.#settle(id, outcome);
     for (const id of [...this.#reads.keys()]) this.#answer({ id, ok: false, reason: "closed" });
@@ -431,10 +431,10 @@ export class Runtime {
   /** If full disks prevent any leader, reports that instead of the former leader. */
   #reportLeadership(changed: Leadership | undefined): void {
     const isDiskFull = preventsLeader(this.turn.replica.state);
-    const isNews = changed !== undefined || isDiskFull !== this.#isDiskFull;
+    const hasChanged = changed !== undefined || isDiskFull !== this.#isDiskFull;
     this.#isDiskFull = isDiskFull;
     this.#leadership = changed ?? this.#leadership;
-    if (isNews)
+    if (hasChanged)
       this.#parts.onLeadership(
         isDiskFull ? { role: "unknown", reason: "disk-low" } : this.#leadership,
       );
@@ -448,7 +448,7 @@ export class Runtime {
   }
 }
 
-function outcomeOf(result: ChangeResult): ChangeOutcome {
+function toChangeOutcome(result: ChangeResult): ChangeOutcome {
   switch (result.type) {
     case "complete":
       return { type: "changed", configuration: result.configuration };

@@ -7,14 +7,14 @@ import { isErrno } from "../../disk/disk.ts";
 import type { StateMachine } from "../../log.ts";
 import type { LogStorage } from "../storage/log-storage.ts";
 import { type DiskRoomLimits, roomOf } from "./disk-room.ts";
-import type { SnapshotTroubles } from "./snapshot-troubles.ts";
+import type { SnapshotFailures } from "./snapshot-failures.ts";
 
 export interface SnapshotStoreParts {
   readonly storage: LogStorage;
   readonly machine: StateMachine;
   readonly diskRoom: DiskRoomLimits;
   readonly logger: Logger;
-  readonly troubles: SnapshotTroubles;
+  readonly failures: SnapshotFailures;
 }
 
 /** A snapshot operation in progress, as reported by `PaxosNode.status()`. */
@@ -29,7 +29,7 @@ export interface SnapshotTask {
 }
 
 /** The size of one read or write of a snapshot file, in bytes. */
-export const PIECE_BYTES = 1024 * 1024;
+export const IO_BYTES = 1024 * 1024;
 /** Snapshot work pauses after running for this many milliseconds. */
 const WORK_MS = 5;
 
@@ -56,15 +56,15 @@ export async function onDisk<T>(use: () => Promise<T>): Promise<T> {
  * @throws DiskFailure
  */
 export async function hasRoom(
-  { storage, diskRoom, troubles }: SnapshotStoreParts,
+  { storage, diskRoom, failures }: SnapshotStoreParts,
   bytes: number,
 ): Promise<boolean> {
   const freeBytes = await onDisk(() => storage.freeBytes());
   if (freeBytes - bytes > diskRoom.noneBytes) {
-    troubles.end("snapshot-no-room");
+    failures.end("snapshot-no-room");
     return true;
   }
-  troubles.begin(
+  failures.begin(
     "snapshot-no-room",
     `the disk has no room for a snapshot of ${bytes} bytes: ${freeBytes} are free, and ${diskRoom.noneBytes} are reserved for the log`,
     { freeBytes, bytes, limit: diskRoom.noneBytes },
@@ -93,9 +93,11 @@ export function isFull(error: unknown): boolean {
 }
 
 /** Concatenates buffers. A single buffer is returned without being copied. */
-export function concatenated(pieces: readonly Uint8Array[]): Uint8Array {
-  const [first] = pieces;
-  return pieces.length === 1 && first !== undefined ? first : new Uint8Array(Buffer.concat(pieces));
+export function concatenate(buffers: readonly Uint8Array[]): Uint8Array {
+  const [first] = buffers;
+  return buffers.length === 1 && first !== undefined
+    ? first
+    : new Uint8Array(Buffer.concat(buffers));
 }
 
 /** Interrupts long-running work, so that it does not delay the node's turns. */

@@ -7,9 +7,9 @@ import type { Image } from "../core/model/image.ts";
 import type { SnapshotMeta } from "../core/model/snapshot.ts";
 import {
   DiskFailure,
+  IO_BYTES,
   onDisk,
   Pauses,
-  PIECE_BYTES,
   type SnapshotStoreParts,
   type SnapshotTask,
 } from "./snapshot-io.ts";
@@ -112,17 +112,17 @@ export class SnapshotLoader {
     let isComplete = false;
     try {
       const reader = new SnapshotReader();
-      const buffer = new Uint8Array(Math.min(PIECE_BYTES, meta.bytes));
+      const buffer = new Uint8Array(Math.min(IO_BYTES, meta.bytes));
       while (task.bytes < meta.bytes) {
-        const piece = await onDisk(() => this.#readPiece(meta, task.bytes, buffer));
-        const chunks = reader.push(piece);
+        const data = await onDisk(() => this.#readData(meta, task.bytes, buffer));
+        const chunks = reader.push(data);
         // `next` decodes, so it throws for damaged bytes.
         const next = () => onDisk(async () => chunks.next());
         for (let chunk = await next(); chunk.done !== true; chunk = await next()) {
           await this.#unlessStopped(sink.write(chunk.value));
           await pauses.pauseIfDue();
         }
-        task.bytes += piece.length;
+        task.bytes += data.length;
       }
       await onDisk(async () => reader.end());
       isComplete = true;
@@ -142,15 +142,15 @@ export class SnapshotLoader {
     pauses: Pauses,
   ): Promise<boolean | undefined> {
     const hash = createHash("sha256");
-    const buffer = new Uint8Array(PIECE_BYTES);
+    const buffer = new Uint8Array(IO_BYTES);
     for (let at = 0; at < bytes; ) {
       if (this.#isStopped) return undefined;
-      const piece = await this.#parts.storage
-        .readSnapshot(id, at, PIECE_BYTES, buffer)
+      const data = await this.#parts.storage
+        .readSnapshot(id, at, IO_BYTES, buffer)
         .catch(() => undefined);
-      if (piece === undefined || piece.length === 0) return false;
-      hash.update(piece);
-      at += piece.length;
+      if (data === undefined || data.length === 0) return false;
+      hash.update(data);
+      at += data.length;
       await pauses.pauseIfDue();
     }
     return hash.digest("hex") === sha256;
@@ -172,17 +172,17 @@ export class SnapshotLoader {
     });
   }
 
-  async #readPiece(
+  async #readData(
     { id, bytes }: SnapshotMeta,
     position: number,
     buffer: Uint8Array,
   ): Promise<Uint8Array> {
-    const piece = await this.#parts.storage.readSnapshot(id, position, buffer.length, buffer);
-    if (piece.length === 0)
+    const data = await this.#parts.storage.readSnapshot(id, position, buffer.length, buffer);
+    if (data.length === 0)
       throw new OracleError(
         "TSO_WRONG_FORMAT",
         `the snapshot file ends at byte ${position} of ${bytes}`,
       );
-    return piece;
+    return data;
   }
 }

@@ -6,7 +6,7 @@ import { failpoint, failpointsArmed } from "../../base/failpoints.ts";
 import type { SnapshotMeta } from "../core/model/snapshot.ts";
 import type { SnapshotInput } from "../turn/actions.ts";
 import type { SnapshotPiece } from "../turn/snapshot-transfer.ts";
-import { Pauses, PIECE_BYTES, type SnapshotStoreParts } from "./snapshot-io.ts";
+import { IO_BYTES, Pauses, type SnapshotStoreParts } from "./snapshot-io.ts";
 import type { SnapshotLoader } from "./snapshot-loader.ts";
 
 export class SnapshotSource {
@@ -20,7 +20,7 @@ export class SnapshotSource {
   #readAhead: { readonly id: string; readonly at: number; readonly bytes: Uint8Array } | undefined;
 
   #buffer: Uint8Array | undefined;
-  readonly #pieces = new ReusedBuffers();
+  readonly #chunkBuffers = new ReusedBuffers();
 
   constructor(
     parts: SnapshotStoreParts,
@@ -64,7 +64,7 @@ export class SnapshotSource {
 
   /** S5. Verifies a snapshot because a peer found it damaged or part of it was unreadable. */
   async #check(meta: SnapshotMeta): Promise<void> {
-    const { troubles, logger, storage } = this.#parts;
+    const { failures, logger, storage } = this.#parts;
     const { id, slot, bytes } = meta;
     const isIntact = await this.#loader.isIntact(meta, new Pauses({ isBackground: true }));
     if (isIntact === undefined) return;
@@ -75,7 +75,7 @@ export class SnapshotSource {
       );
     // The snapshot may have been deleted during the check, because newer ones replaced it.
     else if (storage.snapshots().some((each) => each.id === id))
-      troubles.begin(
+      failures.begin(
         "snapshot-damaged",
         "a snapshot on this disk is damaged: taking a new one from memory",
         { slot, id, bytes },
@@ -91,14 +91,14 @@ export class SnapshotSource {
       position >= known.at &&
       position + length <= known.at + known.bytes.length;
     if (known !== undefined && isInside)
-      return this.#pieces.copy(
+      return this.#chunkBuffers.copy(
         known.bytes.subarray(position - known.at, position - known.at + length),
       );
     this.#readAhead = undefined;
-    const wanted = Math.max(length, PIECE_BYTES);
+    const wanted = Math.max(length, IO_BYTES);
     if ((this.#buffer?.length ?? 0) < wanted) this.#buffer = new Uint8Array(wanted);
     const bytes = await this.#parts.storage.readSnapshot(snapshot, position, wanted, this.#buffer);
     this.#readAhead = { id: snapshot, at: position, bytes };
-    return this.#pieces.copy(bytes.subarray(0, length));
+    return this.#chunkBuffers.copy(bytes.subarray(0, length));
   }
 }

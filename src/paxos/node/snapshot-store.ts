@@ -9,8 +9,9 @@ import type { SnapshotMeta } from "../core/model/snapshot.ts";
 import type { SnapshotSink } from "../storage/log-storage.ts";
 import type { Capture, TurnInput } from "../turn/actions.ts";
 import type { SnapshotWork } from "../turn/snapshot-transfer.ts";
+import { SnapshotFailures } from "./snapshot-failures.ts";
 import {
-  concatenated,
+  concatenate,
   DiskFailure,
   hasRoom,
   isFull,
@@ -22,14 +23,13 @@ import {
 } from "./snapshot-io.ts";
 import { LoaderStopped, SnapshotLoader } from "./snapshot-loader.ts";
 import { SnapshotSource } from "./snapshot-source.ts";
-import { SnapshotTroubles } from "./snapshot-troubles.ts";
 import { SnapshotWriter } from "./snapshot-writer.ts";
 
 /** Received chunks that are combined into one write. */
 interface Write {
   readonly type: "write";
   readonly id: string;
-  pieces: Uint8Array[];
+  chunks: Uint8Array[];
 }
 
 /** An operation on the snapshot that is being received from a peer. */
@@ -73,8 +73,8 @@ export class SnapshotStore {
   constructor({
     now = () => performance.now(),
     ...parts
-  }: Omit<SnapshotStoreParts, "troubles"> & { readonly now?: (() => number) | undefined }) {
-    this.#parts = { ...parts, troubles: new SnapshotTroubles(parts.logger, now) };
+  }: Omit<SnapshotStoreParts, "failures"> & { readonly now?: (() => number) | undefined }) {
+    this.#parts = { ...parts, failures: new SnapshotFailures(parts.logger, now) };
     this.#writer = new SnapshotWriter(this.#parts, this.#tasks);
     this.#loader = new SnapshotLoader(this.#parts, this.#tasks);
     this.#source = new SnapshotSource(this.#parts, this.#loader, (input) => this.#report(input));
@@ -99,7 +99,7 @@ export class SnapshotStore {
 
   /** Messages that explain why this node cannot take, store or serve snapshots. */
   get problems(): readonly string[] {
-    return this.#parts.troubles.problems;
+    return this.#parts.failures.problems;
   }
 
   /**
@@ -129,7 +129,7 @@ export class SnapshotStore {
   }
 
   async #capture(capture: Capture): Promise<void> {
-    const { logger, troubles } = this.#parts;
+    const { logger, failures } = this.#parts;
     const began = performance.now();
     try {
       const meta = await this.#writer.write(capture);
@@ -138,7 +138,7 @@ export class SnapshotStore {
         return this.#report({ type: "snapshot-skipped", isTight: true });
       }
       this.#counts.taken += 1;
-      troubles.end("snapshot-not-written", "snapshot-damaged");
+      failures.end("snapshot-not-written", "snapshot-damaged");
       const ms = Math.round(performance.now() - began);
       logger.info(
         { event: "snapshot-taken", slot: meta.slot, bytes: meta.bytes, ms },
@@ -152,7 +152,7 @@ export class SnapshotStore {
     } catch (error) {
       if (error instanceof DiskFailure) {
         this.#counts.failed += 1;
-        troubles.begin(
+        failures.begin(
           "snapshot-not-written",
           "cannot write a snapshot; the log continues without it",
           { slot: capture.slot, error: error.message },
@@ -169,8 +169,8 @@ export class SnapshotStore {
     if (work.type === "read") this.#source.serve(work.request);
     else if (work.type === "check") this.#source.check(work.meta);
     else if (work.type === "store") {
-      if (this.#unwritten !== undefined) return void this.#unwritten.pieces.push(work.bytes);
-      this.#unwritten = { type: "write", id: work.id, pieces: [work.bytes] };
+      if (this.#unwritten !== undefined) return void this.#unwritten.chunks.push(work.bytes);
+      this.#unwritten = { type: "write", id: work.id, chunks: [work.bytes] };
       this.#waiting.add(this.#unwritten);
       this.#enqueue(this.#unwritten);
     } else {
@@ -191,7 +191,7 @@ export class SnapshotStore {
    * abandons one snapshot after another, and their chunks would otherwise accumulate in memory.
    */
   #release(id: string): void {
-    for (const write of this.#waiting) if (write.id === id) write.pieces = [];
+    for (const write of this.#waiting) if (write.id === id) write.chunks = [];
   }
 
   #report(input: TurnInput): void {
@@ -219,7 +219,7 @@ export class SnapshotStore {
       if (error instanceof LoaderStopped) return;
       if (!(error instanceof DiskFailure)) throw error; // the state machine threw
       const isDamaged = error instanceof DamagedSnapshot;
-      this.#parts.troubles.begin(
+      this.#parts.failures.begin(
         "snapshot-not-stored",
         isDamaged
           ? "a snapshot from a peer is damaged: requesting it from another peer"
@@ -251,11 +251,11 @@ export class SnapshotStore {
     };
   }
 
-  async #write({ id, pieces }: Write): Promise<void> {
+  async #write({ id, chunks }: Write): Promise<void> {
     const received = this.#received;
-    if (received?.meta.id !== id || pieces.length === 0) return;
+    if (received?.meta.id !== id || chunks.length === 0) return;
     if (failpointsArmed()) await failpoint("snapshot/storing");
-    const bytes = concatenated(pieces);
+    const bytes = concatenate(chunks);
     await onDisk(() => received.sink.write(bytes));
     received.bytes += bytes.length;
     this.#report({ type: "snapshot-stored", id, bytes: received.bytes });
@@ -280,7 +280,7 @@ export class SnapshotStore {
       const prepared = await this.#loader.prepare(meta, new Pauses({ isBackground: true }));
       if (failpointsArmed()) await failpoint("snapshot/staged");
       if (this.#isStopped) return prepared.discard();
-      this.#parts.troubles.end("snapshot-not-stored");
+      this.#parts.failures.end("snapshot-not-stored");
       this.#report({ type: "snapshot-staged", meta, prepared });
     } catch (error) {
       if (error instanceof DiskFailure)

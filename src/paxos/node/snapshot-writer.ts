@@ -6,11 +6,11 @@ import type { SnapshotView } from "../../log.ts";
 import type { SnapshotMeta } from "../core/model/snapshot.ts";
 import type { Capture } from "../turn/actions.ts";
 import {
-  concatenated,
+  concatenate,
   hasRoom,
+  IO_BYTES,
   onDisk,
   Pauses,
-  PIECE_BYTES,
   type SnapshotStoreParts,
   type SnapshotTask,
 } from "./snapshot-io.ts";
@@ -45,7 +45,7 @@ export class SnapshotWriter {
       },
     );
     try {
-      const buffer = new PieceBuffer((piece) => onDisk(() => sink.write(piece)));
+      const buffer = new WriteBuffer((data) => onDisk(() => sink.write(data)));
       const pauses = new Pauses({ isBackground: true });
       await buffer.add(snapshotHead());
       let chunks = 0;
@@ -93,14 +93,14 @@ export class SnapshotWriter {
 }
 
 /** Combines small buffers into writes of about `IO_BYTES`. */
-class PieceBuffer {
-  readonly #write: (piece: Uint8Array) => Promise<void>;
+class WriteBuffer {
+  readonly #write: (data: Uint8Array) => Promise<void>;
   #buffered: Uint8Array[] = [];
   #length = 0;
   /** The total number of bytes added. */
   total = 0;
 
-  constructor(write: (piece: Uint8Array) => Promise<void>) {
+  constructor(write: (data: Uint8Array) => Promise<void>) {
     this.#write = write;
   }
 
@@ -108,14 +108,14 @@ class PieceBuffer {
     this.#buffered.push(bytes);
     this.#length += bytes.length;
     this.total += bytes.length;
-    if (this.#length >= PIECE_BYTES) await this.flush();
+    if (this.#length >= IO_BYTES) await this.flush();
   }
 
   async flush(): Promise<void> {
     if (this.#length === 0) return;
-    const piece = concatenated(this.#buffered);
+    const data = concatenate(this.#buffered);
     this.#buffered = [];
     this.#length = 0;
-    await this.#write(piece);
+    await this.#write(data);
   }
 }

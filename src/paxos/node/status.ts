@@ -165,7 +165,7 @@ export function snapshotWork(
   ];
 }
 
-export function statusOf({
+export function buildStatus({
   storage,
   links,
   runtime,

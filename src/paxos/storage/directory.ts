@@ -40,7 +40,7 @@ export interface LogDirectory {
   readonly snapshots: string;
 }
 
-export function partsOf(directory: string): LogDirectory {
+export function resolveLayout(directory: string): LogDirectory {
   return { log: join(directory, "log"), snapshots: join(directory, "snapshots") };
 }
 
@@ -58,7 +58,7 @@ export async function prepareDirectory(
   const found = await findDirectory(disk, directory, engine);
   if (found !== undefined) return found;
   await writeEngine(disk, directory, engine);
-  return partsOf(directory);
+  return resolveLayout(directory);
 }
 
 /** Durably writes the `ENGINE` file, after which a node can be started on the directory. */
@@ -106,20 +106,20 @@ export async function findDirectory(
     const foreign = names.filter((name) => !UNFINISHED.test(name) && name !== LOCK_NAME);
     const [other] = foreign;
     if (other === undefined) return undefined;
-    throw wrong(
+    throw wrongFormat(
       `${join(directory, other)} does not belong in a node's data directory: ${adviseOnForeignFiles(foreign, false)}`,
     );
   }
   const { keptBy, format } = await readEngine(disk, directory);
   if (keptBy !== engine)
-    throw wrong(
+    throw wrongFormat(
       `${directory} was created by the ${keptBy} engine, but this node is configured to use ${engine}`,
     );
   if (format !== STORAGE_FORMAT)
-    throw wrong(
+    throw wrongFormat(
       `${directory} has format ${format}, but this release reads format ${STORAGE_FORMAT}`,
     );
-  return partsOf(directory);
+  return resolveLayout(directory);
 }
 
 /**
@@ -133,11 +133,11 @@ export async function checkFinished(disk: Disk, directory: string): Promise<void
 
 function refuseUnfinished(directory: string, names: readonly string[]): void {
   if (names.includes(SEALED) || names.includes(MOVED))
-    throw wrong(
+    throw wrongFormat(
       `${directory} is being recovered: run \`tsoracle recover --data-dir ${directory}\` again`,
     );
   if (names.includes(INCOMPLETE))
-    throw wrong(
+    throw wrongFormat(
       `${directory} is not complete: rerun the command that was creating it (see ${join(directory, INCOMPLETE)})`,
     );
 }
@@ -153,12 +153,12 @@ export async function readEngine(
   const line = new TextDecoder().decode(await disk.read(join(directory, ENGINE)));
   const [, keptBy, format] = LINE.exec(line) ?? [];
   if (keptBy === undefined)
-    throw wrong(
+    throw wrongFormat(
       `${join(directory, ENGINE)} does not identify a storage engine: it contains ${JSON.stringify(line.slice(0, 80))}`,
     );
   return { keptBy, format: Number(format) };
 }
 
-function wrong(what: string): OracleError {
+function wrongFormat(what: string): OracleError {
   return new OracleError("TSO_WRONG_FORMAT", what);
 }

@@ -60,7 +60,7 @@ export async function findSuperseded(
   // A crash may have left the file empty or incomplete.
   const reason =
     /^([ -~]{1,1000})\n/.exec(text)?.[1] ?? "a recovered cluster has replaced this one";
-  return { path, detail: supersededText(reason, path) };
+  return { path, detail: describeSuperseded(reason, path) };
 }
 
 /** @throws OracleError TSO_INVALID_OPTION if the directory has the marker */
@@ -70,7 +70,7 @@ export async function refuseSuperseded(disk: Disk, directory: string): Promise<v
 }
 
 /** @param path the path of the marker, or undefined if it could not be written */
-export function supersededText(reason: string, path: string | undefined): string {
+export function describeSuperseded(reason: string, path: string | undefined): string {
   const guard =
     path === undefined
       ? "No marker file could be written, so make sure that the node is not started again"

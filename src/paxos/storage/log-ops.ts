@@ -75,20 +75,20 @@ export function decodeOp(bytes: Uint8Array): PersistOp {
   if (bytes[0] === TRUNCATE && bytes.length === TRUNCATE_BYTES) {
     return {
       type: "truncate",
-      from: slot(wholeAt(view, 8)),
-      last: slot(wholeAt(view, 16)),
+      from: slot(readSafeInteger(view, 8)),
+      last: slot(readSafeInteger(view, 16)),
     };
   }
   if (bytes[0] === INSTALL && bytes.length === INSTALL_BYTES && (bytes[1] ?? 2) <= 1) {
     const origin = {
-      round: wholeAt(view, 16),
+      round: readSafeInteger(view, 16),
       prio: view.getUint16(2, true),
       node: view.getUint32(4, true) as NodeId,
     };
     return {
       type: "install",
       point: {
-        slot: slot(wholeAt(view, 8)),
+        slot: slot(readSafeInteger(view, 8)),
         origin,
         chain: view.getUint32(24, true),
       },
@@ -114,7 +114,7 @@ export interface OpAddress {
 }
 
 /** The addresses of a frame's operations. */
-export function addressesOf(
+export function locateOps(
   ops: readonly Uint8Array[],
   { segment, opsAt }: FrameAddress,
 ): readonly OpAddress[] {
@@ -140,7 +140,7 @@ function decodeRecords(bytes: Uint8Array, at: number): readonly Entry[] {
   return entries;
 }
 
-function wholeAt(view: DataView, at: number): number {
+function readSafeInteger(view: DataView, at: number): number {
   const value = Number(view.getBigUint64(at, true));
   if (Number.isSafeInteger(value)) return value;
   throw new OracleError(

@@ -13,7 +13,7 @@ import { continues, decodeEntry, type Entry } from "../core/model/entry.ts";
 import type { Image } from "../core/model/image.ts";
 import type { LogPoint } from "../core/model/snapshot.ts";
 import { Extents } from "./extents.ts";
-import { addressesOf, decodeOp } from "./log-ops.ts";
+import { decodeOp, locateOps } from "./log-ops.ts";
 
 /** The last entry of the log. */
 interface End {
@@ -53,7 +53,7 @@ export class LogReplay {
       else if (op.type === "install") this.#install(op.point, op.keepTail);
       else for (const entry of op.entries) this.#append(entry);
     }
-    this.extents.add(decoded, addressesOf(ops, address));
+    this.extents.add(decoded, locateOps(ops, address));
     if (this.#end === undefined)
       this.#end = { slot: image.last, origin: image.lastOrigin, chain: image.lastChain };
     this.#check(image, this.#end);
@@ -65,7 +65,7 @@ export class LogReplay {
 
   /** Updates the index after the newest frame has been rewritten at `address`. */
   move(ops: readonly Uint8Array[], address: FrameAddress): void {
-    this.extents.add(ops.map(decodeOp), addressesOf(ops, address));
+    this.extents.add(ops.map(decodeOp), locateOps(ops, address));
     if (this.image !== undefined) this.extents.compactThrough(this.image.compactedThrough);
   }
 

@@ -18,7 +18,7 @@ import { membersOf } from "../forming/charter.ts";
 import type { Founding } from "../forming/founding.ts";
 import { genesisOf } from "../forming/genesis.ts";
 import type { EntryRange, LogStorage, SnapshotMeta, SnapshotSink } from "./log-storage.ts";
-import { type NodeIdOptions, nodeIdOn, resolveNodeId } from "./node-id.ts";
+import { chooseNodeId, type NodeIdOptions, resolveNodeId } from "./node-id.ts";
 import { assertCanFollow } from "./node-state.ts";
 
 /** The in-memory equivalent of a data directory. Open the same volume again to restart a node. */
@@ -60,7 +60,7 @@ export async function openMemory(
     throw invalidOption(`volume is ${kindOf(options.volume)}, and must be a MemoryVolume`);
   const { held } = options.volume;
   if (held.open) throw new OracleError("TSO_LOCKED", "the volume is already open");
-  held.node = nodeIdOn(held, wanted, "the volume");
+  held.node = chooseNodeId(held, wanted, "the volume");
   held.boot += 1;
   held.open = true;
   return new MemoryStorage(held);

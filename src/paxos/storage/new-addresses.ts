@@ -53,7 +53,7 @@ export async function readNewAddresses(
   const [, clusterId, version, members] = FIELDS.exec(fields) ?? [];
   if (sum !== checksumOf(body) || clusterId === undefined || members === undefined)
     throw new OracleError("TSO_STORAGE", `${path} is damaged: ${REMEDY}`);
-  return { clusterId, version: Number(version), list: members.split(",").map(memberOf) };
+  return { clusterId, version: Number(version), list: members.split(",").map(parseMember) };
 }
 
 /**
@@ -104,7 +104,7 @@ function checksumOf(body: string): string {
 }
 
 /** Parses `ID=HOST:PORT`, as written by `listText`. */
-function memberOf(text: string): ListedNode {
+function parseMember(text: string): ListedNode {
   const at = text.indexOf("=");
   return { id: Number(text.slice(0, at)) as NodeId, address: text.slice(at + 1) };
 }

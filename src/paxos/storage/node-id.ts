@@ -39,7 +39,7 @@ export function resolveNodeId({ node, join = false }: NodeIdOptions): WantedNode
  * @param place the name of the directory or volume, for the error message
  * @throws OracleError TSO_WRONG_FORMAT if the disk belongs to another node.
  */
-export function nodeIdOn(
+export function chooseNodeId(
   found: Pick<NodeState, "node" | "founding"> | undefined,
   { node: wanted, join }: WantedNode,
   place: string,

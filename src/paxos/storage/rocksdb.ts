@@ -47,10 +47,9 @@ import { checkDirectoryOption, DiskStorage, type OpenedDirectory } from "./disk-
 import { readLineage, refuseSuperseded } from "./lineage.ts";
 import type { EntryRange, LogStorage } from "./log-storage.ts";
 import { newAddressesIn } from "./new-addresses.ts";
-import { type NodeIdOptions, nodeIdOn, resolveNodeId, type WantedNode } from "./node-id.ts";
+import { chooseNodeId, type NodeIdOptions, resolveNodeId, type WantedNode } from "./node-id.ts";
 import { clusterOf, type NodeState } from "./node-state.ts";
 import {
-  contiguous,
   diskStateCodec,
   ENTRIES_END,
   keyOf,
@@ -59,6 +58,7 @@ import {
   readLog,
   readState,
   STATE_KEY,
+  takeContiguous,
 } from "./rocksdb/reader.ts";
 import { findRocksBinding, type RocksRequest, type RocksThread } from "./rocksdb/thread.ts";
 import { SnapshotFiles } from "./snapshot-files.ts";
@@ -138,7 +138,7 @@ async function recover(
       "TSO_STORAGE",
       `${directory} has entries, but lacks the state of the node that wrote them`,
     );
-  const node = nodeIdOn(found?.state, wanted, directory);
+  const node = chooseNodeId(found?.state, wanted, directory);
   const { image } = found?.state ?? {};
   const log = image && (await readLog(rocks, image));
   const state: NodeState = {
@@ -215,7 +215,7 @@ class RocksStorage extends DiskStorage implements LogStorage {
     const { image } = this.state;
     if (image === undefined || after < image.compactedThrough) return [];
     const entries = await this.#parts.rocks.entries(after, minSlot(through, image.last), maxBytes);
-    return contiguous(entries, after, this.#parts.directory);
+    return takeContiguous(entries, after, this.#parts.directory);
   }
 
   freeBytes(): Promise<number> {

@@ -14,7 +14,7 @@ import type { NewSnapshot, SnapshotSink } from "./log-storage.ts";
 import {
   dataPath,
   encodeMeta,
-  hashOf,
+  hashFile,
   metaPath,
   type Progress,
   readMetas,
@@ -77,7 +77,7 @@ export class SnapshotFiles {
     const good: SnapshotMeta[] = [];
     for (const meta of usable) {
       const path = dataPath(directory, meta.id);
-      const sha256 = await unlessUnreadable(hashOf(disk, path, meta.bytes, onProgress));
+      const sha256 = await unlessUnreadable(hashFile(disk, path, meta.bytes, onProgress));
       if (sha256 === meta.sha256) good.push(meta);
       else
         bad.push(`${path}: ${sha256 === undefined ? UNREADABLE : "its checksum does not match"}`);

@@ -90,7 +90,7 @@ export function readMeta(bytes: Uint8Array): SnapshotMeta | undefined {
   return metaCodec.decode(encoded);
 }
 
-export async function hashOf(
+export async function hashFile(
   disk: Disk,
   path: string,
   bytes: number,

@@ -23,11 +23,11 @@ import { checkDirectoryOption, DiskStorage, type OpenedDirectory } from "./disk-
 import type { Extents } from "./extents.ts";
 import { JournalReader, readEntries, stateCodec, WAY_OUT } from "./journal-reader.ts";
 import { readLineage, refuseSuperseded } from "./lineage.ts";
-import { addressesOf, encodeOp } from "./log-ops.ts";
+import { encodeOp, locateOps } from "./log-ops.ts";
 import { LogReplay } from "./log-replay.ts";
 import type { EntryRange, LogStorage } from "./log-storage.ts";
 import { newAddressesIn } from "./new-addresses.ts";
-import { type NodeIdOptions, nodeIdOn, resolveNodeId, type WantedNode } from "./node-id.ts";
+import { chooseNodeId, type NodeIdOptions, resolveNodeId, type WantedNode } from "./node-id.ts";
 import { clusterOf, type NodeState } from "./node-state.ts";
 import { SnapshotFiles } from "./snapshot-files.ts";
 
@@ -112,7 +112,7 @@ interface Opened {
 }
 
 async function create(place: JournalOptions, wanted: WantedNode): Promise<Opened> {
-  const node = nodeIdOn(undefined, wanted, place.directory);
+  const node = chooseNodeId(undefined, wanted, place.directory);
   const state: NodeState = { node, boot: 1, founding: { type: "unformed" } };
   return {
     journal: await createJournal(place, { meta: stateCodec.encode(state), ops: [] }),
@@ -134,7 +134,7 @@ async function reopen(place: JournalOptions, wanted: WantedNode): Promise<Opened
     verify: () => reading.verify(),
     revive: () => {
       const found = reading.state;
-      const node = nodeIdOn(found, wanted, place.directory);
+      const node = chooseNodeId(found, wanted, place.directory);
       state = { ...found, node, boot: found.boot + 1 };
       return stateCodec.encode(state);
     },
@@ -191,7 +191,7 @@ class Wal extends DiskStorage implements LogStorage {
     this.#extents.compactThrough(compactedThrough);
     const firstSegment = this.#extents.oldestSegment ?? this.#journal.segment;
     await this.#journal.append(content, { firstSegment });
-    this.#extents.add(ops, addressesOf(content.ops, this.#journal.newest));
+    this.#extents.add(ops, locateOps(content.ops, this.#journal.newest));
     this.#extents.compactThrough(compactedThrough);
     this.state = state;
   }

@@ -16,14 +16,14 @@ import {
 import type { Ending } from "./lost-connections.ts";
 import { checksumOf } from "./message-encoder.ts";
 import type { PeerTransportSettings } from "./options.ts";
-import type { Reception, Refusal } from "./reception.ts";
+import type { PeerAdmission, Refusal } from "./peer-admission.ts";
 import type { PeerIdentity } from "./transport.ts";
 import type { PeerStream, StreamEnd, StreamHandler } from "./wire.ts";
 
 export interface AcceptContext {
   readonly timers: PeerTimers;
   readonly settings: PeerTransportSettings;
-  readonly reception: Reception;
+  readonly admission: PeerAdmission;
 }
 
 export interface AcceptOwner {
@@ -51,7 +51,7 @@ export interface AcceptOwner {
 /** The minimum interval between acknowledgements (`heard` frames), in milliseconds. */
 const HEARD_EVERY_MS = 100;
 /** The maximum number of parts per message: about four times what the largest message needs. */
-const PIECES_MAX = 4_096;
+const PARTS_MAX = 4_096;
 
 const ignore = (): void => undefined;
 
@@ -65,8 +65,8 @@ export class AcceptedStream implements StreamHandler {
   /** The value of `PeerAdmission.changes` when the peer was last checked. */
   #admittedAt = -1;
   /** The parts received so far of an incomplete message. */
-  #pieces: Uint8Array[] = [];
-  #pieceBytes = 0;
+  #pendingParts: Uint8Array[] = [];
+  #pendingBytes = 0;
   /** The number of frames received. */
   #frames = 0;
   /** The number of frames acknowledged. */
@@ -106,7 +106,7 @@ export class AcceptedStream implements StreamHandler {
     if (hello === undefined) return false;
     const fault = this.#owner.impostorFault(hello.claim, this.#stream);
     if (fault === undefined) return false;
-    this.refuse(this.#context.reception.refusalOfImpostor(hello.claim, fault), hello);
+    this.refuse(this.#context.admission.refusalOfImpostor(hello.claim, fault), hello);
     return true;
   }
 
@@ -124,12 +124,12 @@ export class AcceptedStream implements StreamHandler {
     if (frame.type === "hello") return this.refuse(malformed("it sent hello twice"));
     if (frame.type === "question") return this.refuse(malformed("it sent a question after hello"));
     if (frame.type === "bye") return this.#finish("bye");
-    const { reception } = this.#context;
-    if (reception.changes !== this.#admittedAt) {
+    const { admission } = this.#context;
+    if (admission.changes !== this.#admittedAt) {
       // Another process may have been seen on that disk since the last check (I2).
-      const refusal = reception.refusalOf(hello.claim);
+      const refusal = admission.refusalOf(hello.claim);
       if (refusal !== undefined) return this.refuse(refusal);
-      this.#admittedAt = reception.changes;
+      this.#admittedAt = admission.changes;
     }
     this.#frames += 1;
     if (frame.type === "forming") this.#owner.deliver(hello, "forming", frame.bytes);
@@ -140,7 +140,7 @@ export class AcceptedStream implements StreamHandler {
   onEnd(_: StreamEnd): void {
     this.#cancelTimer();
     this.#cancelTimer = ignore;
-    this.#pieces = [];
+    this.#pendingParts = [];
     this.#close(this.#frames === 0 ? "unused" : "broken");
     this.#owner.onEnded(this);
   }
@@ -166,20 +166,20 @@ export class AcceptedStream implements StreamHandler {
   }
 
   #onHello(hello: HelloFrame): void {
-    const { reception } = this.#context;
-    if (this.#isVerified(hello.claim)) reception.noteLineage(hello.claim);
+    const { admission } = this.#context;
+    if (this.#isVerified(hello.claim)) admission.noteLineage(hello.claim);
     // Check this first, because the ids and addresses of two clusters need not match.
-    const relative = reception.refusalOfRelative(hello.claim);
+    const relative = admission.refusalOfRelative(hello.claim);
     if (relative !== undefined) return this.refuse(relative, hello);
     // This must precede `refusalOfHello`, which records the process as the newest on its disk.
     if (this.refuseImpostor(hello)) return;
-    const refusal = reception.refusalOfHello(hello);
+    const refusal = admission.refusalOfHello(hello);
     if (refusal !== undefined) return this.refuse(refusal, hello);
     this.#cancelTimer();
     this.#cancelTimer = ignore;
     this.#hello = hello;
     this.#owner.onAccepted(this, hello);
-    this.#send({ type: "welcome", version: PEER_PROTOCOL_VERSION, claim: reception.self });
+    this.#send({ type: "welcome", version: PEER_PROTOCOL_VERSION, claim: admission.self });
   }
 
   /** Whether the other end has a valid certificate for its address, or does not need one. */
@@ -201,18 +201,20 @@ export class AcceptedStream implements StreamHandler {
 
   #onMessages(hello: HelloFrame, { parts, unfinished, checksums }: MessagesFrame): void {
     for (const [index, part] of parts.entries()) {
-      this.#pieces.push(part);
-      this.#pieceBytes += part.length;
-      if (this.#pieces.length > PIECES_MAX)
-        return this.refuse(malformed(`a message in more than ${PIECES_MAX} pieces`));
-      if (this.#pieceBytes > MESSAGE_BYTES_MAX)
+      this.#pendingParts.push(part);
+      this.#pendingBytes += part.length;
+      if (this.#pendingParts.length > PARTS_MAX)
+        return this.refuse(malformed(`a message in more than ${PARTS_MAX} pieces`));
+      if (this.#pendingBytes > MESSAGE_BYTES_MAX)
         return this.refuse(malformed(`a message of more than ${MESSAGE_BYTES_MAX} bytes`));
       if (unfinished && index === parts.length - 1) return;
       const message =
-        this.#pieces.length === 1 ? part : Buffer.concat(this.#pieces, this.#pieceBytes);
+        this.#pendingParts.length === 1
+          ? part
+          : Buffer.concat(this.#pendingParts, this.#pendingBytes);
       const isDamaged = checksums !== undefined && checksumOf([message]) !== checksums[index];
-      this.#pieces = [];
-      this.#pieceBytes = 0;
+      this.#pendingParts = [];
+      this.#pendingBytes = 0;
       if (isDamaged) this.#owner.onDamaged(hello);
       else this.#owner.deliver(hello, "message", message);
       // The handler of the message may have closed the transport, and with it this stream.

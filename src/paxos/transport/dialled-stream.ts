@@ -12,7 +12,7 @@ import {
 } from "./frames.ts";
 import type { Ending } from "./lost-connections.ts";
 import type { PeerTransportSettings } from "./options.ts";
-import type { Reception } from "./reception.ts";
+import type { PeerAdmission } from "./peer-admission.ts";
 import type { Lane, PeerFault, PeerIdentity } from "./transport.ts";
 import type { PeerStream, StreamEnd, StreamHandler, Wire } from "./wire.ts";
 
@@ -20,7 +20,7 @@ export interface DialContext {
   readonly wire: Wire;
   readonly timers: PeerTimers;
   readonly settings: PeerTransportSettings;
-  readonly reception: Reception;
+  readonly admission: PeerAdmission;
 }
 
 export interface DialTarget {
@@ -81,7 +81,7 @@ export class DialledStream implements StreamHandler {
     const hello: RequestFrame = {
       type: "hello",
       version: PEER_PROTOCOL_VERSION,
-      claim: context.reception.self,
+      claim: context.admission.self,
       toNode: target.node,
       lane: target.lane,
     };
@@ -106,7 +106,7 @@ export class DialledStream implements StreamHandler {
     this.#leave({
       ending: "bye",
       fault: "unreachable",
-      detail: this.#sentence("the connection was closed"),
+      detail: this.#describe("the connection was closed"),
     });
   }
 
@@ -116,7 +116,7 @@ export class DialledStream implements StreamHandler {
       this.#close({
         ending: "bye",
         fault: "unreachable",
-        detail: this.#sentence("the connection was abandoned"),
+        detail: this.#describe("the connection was abandoned"),
       })
     )
       this.#stream.destroy();
@@ -148,7 +148,7 @@ export class DialledStream implements StreamHandler {
       {
         ending: "broken",
         fault: malformed ? "malformed" : "unreachable",
-        detail: this.#sentence(detail),
+        detail: this.#describe(detail),
       },
       refused,
     );
@@ -163,12 +163,12 @@ export class DialledStream implements StreamHandler {
           ? frame.successor
           : undefined;
     if (other !== undefined && this.#stream.isUnverified !== true)
-      this.#context.reception.noteLineage(other);
+      this.#context.admission.noteLineage(other);
     if (frame.type === "refusal") return this.giveUp(frame.fault, frame.detail);
     if (frame.type === "bye") return this.#fail("unreachable", "it is stopping");
     if (frame.type !== "welcome")
       return this.#fail("malformed", `its first frame was ${frame.type}, not welcome`);
-    const refusal = this.#context.reception.refusalOfWelcome(frame, this.#target.node);
+    const refusal = this.#context.admission.refusalOfWelcome(frame, this.#target.node);
     if (refusal !== undefined) return this.giveUp(refusal.fault, refusal.detail);
     this.#cancelTimer();
     this.#cancelTimer = ignore;
@@ -188,7 +188,7 @@ export class DialledStream implements StreamHandler {
         this.#close({
           ending: "bye",
           fault: "unreachable",
-          detail: this.#sentence("it closed the connection"),
+          detail: this.#describe("it closed the connection"),
         });
         return this.#stream.destroy();
       case "refusal":
@@ -207,12 +207,12 @@ export class DialledStream implements StreamHandler {
   }
 
   #fail(fault: PeerFault, what: string): void {
-    this.giveUp(fault, this.#sentence(what));
+    this.giveUp(fault, this.#describe(what));
   }
 
-  #sentence(what: string): string {
+  #describe(what: string): string {
     const { node, address, lane } = this.#target;
-    return `node ${this.#context.reception.self.node} dialled node ${node} at ${address} (${lane}): ${what}`;
+    return `node ${this.#context.admission.self.node} dialled node ${node} at ${address} (${lane}): ${what}`;
   }
 
   #leave(why: Pick<DialledEnd, "ending" | "fault" | "detail">): void {

@@ -112,7 +112,7 @@ const FAULTS: { readonly [F in RefusalFault]: Fault } = {
 const DETAIL_MAX = 1_000;
 
 export function encodeRequest(frame: RequestFrame): Buffer {
-  return bufferOf(ConnectRequest.encode(requestOf(frame)).finish());
+  return bufferOf(ConnectRequest.encode(toWireRequest(frame)).finish());
 }
 
 /** Like `encodeRequest` for a `MessagesFrame`, but does not copy long parts. */
@@ -149,16 +149,16 @@ export function encodeMessages(
 }
 
 export function encodeResponse(frame: ResponseFrame): Buffer {
-  return bufferOf(ConnectResponse.encode(responseOf(frame)).finish());
+  return bufferOf(ConnectResponse.encode(toWireResponse(frame)).finish());
 }
 
 /** @returns undefined if the bytes are not a valid frame. */
 export function decodeRequest(bytes: Uint8Array): RequestFrame | undefined {
   const messages = bytes[0] === Tag.MESSAGES ? readMessages(bytes) : undefined;
   if (messages !== undefined) return messages;
-  const raw = decoded(ConnectRequest, bytes);
-  if (raw === undefined || countOf(raw) !== 1) return undefined;
-  if (raw.hello !== undefined) return helloFrom(raw.hello);
+  const raw = tryDecode(ConnectRequest, bytes);
+  if (raw === undefined || countFields(raw) !== 1) return undefined;
+  if (raw.hello !== undefined) return decodeHello(raw.hello);
   if (raw.messages !== undefined) return messagesFrom(raw.messages);
   if (raw.forming !== undefined) return { type: "forming", bytes: raw.forming };
   if (raw.question !== undefined) return { type: "question", bytes: raw.question };
@@ -167,16 +167,16 @@ export function decodeRequest(bytes: Uint8Array): RequestFrame | undefined {
 
 /** @returns undefined if the bytes are not a valid frame. */
 export function decodeResponse(bytes: Uint8Array): ResponseFrame | undefined {
-  const raw = decoded(ConnectResponse, bytes);
-  if (raw === undefined || countOf(raw) !== 1) return undefined;
+  const raw = tryDecode(ConnectResponse, bytes);
+  if (raw === undefined || countFields(raw) !== 1) return undefined;
   if (raw.welcome !== undefined) {
-    const claim = claimFrom(raw.welcome.claim);
+    const claim = decodeIdentity(raw.welcome.claim);
     return claim && { type: "welcome", version: raw.welcome.version, claim };
   }
   if (raw.refusal !== undefined) {
     const { fault, detail } = raw.refusal;
-    const name = nameOf(FAULTS, fault);
-    const successor = claimFrom(raw.refusal.successor);
+    const name = lookUpName(FAULTS, fault);
+    const successor = decodeIdentity(raw.refusal.successor);
     const refusal = { detail: detail.slice(0, DETAIL_MAX), ...(successor && { successor }) };
     return name && { type: "refusal", fault: name, ...refusal };
   }
@@ -262,11 +262,11 @@ function varintLength(value: number): number {
   return value < 128 ? 1 : 1 + varintLength(Math.floor(value / 128));
 }
 
-function requestOf(frame: RequestFrame): ConnectRequest {
+function toWireRequest(frame: RequestFrame): ConnectRequest {
   switch (frame.type) {
     case "hello": {
       const { version, claim, toNode, lane } = frame;
-      return { hello: { version, claim: claimTo(claim), toNode, lane: LANES[lane] } };
+      return { hello: { version, claim: encodeIdentity(claim), toNode, lane: LANES[lane] } };
     }
     case "messages": {
       const { parts, unfinished, checksums = [] } = frame;
@@ -281,14 +281,18 @@ function requestOf(frame: RequestFrame): ConnectRequest {
   }
 }
 
-function responseOf(frame: ResponseFrame): ConnectResponse {
+function toWireResponse(frame: ResponseFrame): ConnectResponse {
   switch (frame.type) {
     case "welcome":
-      return { welcome: { version: frame.version, claim: claimTo(frame.claim) } };
+      return { welcome: { version: frame.version, claim: encodeIdentity(frame.claim) } };
     case "refusal": {
       const { fault, detail, successor } = frame;
       return {
-        refusal: { fault: FAULTS[fault], detail, successor: successor && claimTo(successor) },
+        refusal: {
+          fault: FAULTS[fault],
+          detail,
+          successor: successor && encodeIdentity(successor),
+        },
       };
     }
     case "heard":
@@ -300,15 +304,20 @@ function responseOf(frame: ResponseFrame): ConnectResponse {
   }
 }
 
-function helloFrom({ version, claim: raw, toNode, lane: rawLane }: Hello): HelloFrame | undefined {
-  const claim = claimFrom(raw);
-  const lane = nameOf(LANES, rawLane);
+function decodeHello({
+  version,
+  claim: raw,
+  toNode,
+  lane: rawLane,
+}: Hello): HelloFrame | undefined {
+  const claim = decodeIdentity(raw);
+  const lane = lookUpName(LANES, rawLane);
   return claim && lane && { type: "hello", version, claim, toNode, lane };
 }
 
 const ID = /^[0-9a-f]{32}$/;
 
-function claimTo({
+function encodeIdentity({
   node,
   storageId,
   boot,
@@ -342,7 +351,7 @@ function claimTo({
   };
 }
 
-function claimFrom(raw: Claim | undefined): PeerIdentity | undefined {
+function decodeIdentity(raw: Claim | undefined): PeerIdentity | undefined {
   if (raw === undefined) return undefined;
   const { node, storageId, clusterId, channels, formats, address, endpoint, predecessors } = raw;
   const [boot, nonce] = [Number(raw.boot), Number(raw.nonce)];
@@ -368,7 +377,7 @@ function claimFrom(raw: Claim | undefined): PeerIdentity | undefined {
   };
 }
 
-function decoded<T>(reader: { decode(bytes: Uint8Array): T }, bytes: Uint8Array): T | undefined {
+function tryDecode<T>(reader: { decode(bytes: Uint8Array): T }, bytes: Uint8Array): T | undefined {
   try {
     return reader.decode(bytes);
   } catch {
@@ -376,11 +385,11 @@ function decoded<T>(reader: { decode(bytes: Uint8Array): T }, bytes: Uint8Array)
   }
 }
 
-function countOf(frame: object): number {
+function countFields(frame: object): number {
   return Object.values(frame).filter((value) => value !== undefined).length;
 }
 
-function nameOf<Name extends string>(
+function lookUpName<Name extends string>(
   numbers: { readonly [N in Name]: number },
   number: number,
 ): Name | undefined {

@@ -97,7 +97,7 @@ export function grpcTransport({
       settings,
       security: security && { ...security.options, isOptional },
       accept: transport.accept,
-      onStranger: (host, reason) =>
+      onUnidentified: (host, reason) =>
         transport.notice(`refused a connection from ${host}: ${reason}`),
       onRefused: (host, reason) => transport.notice(`${host} refused this node: ${reason}`),
     });

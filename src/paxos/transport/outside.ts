@@ -87,7 +87,7 @@ const OLD_RELEASE = "Nodes of earlier releases do not support this request: upgr
  * The anonymous identity used to probe an address. It is constant, so that the other end records at
  * most one unknown disk. No member has this node id, because founders have lower ones.
  */
-const STRANGER: PeerIdentity = {
+const ANONYMOUS: PeerIdentity = {
   node: 0xffff_ffff as NodeId,
   storageId: "0".repeat(32),
   boot: 1,
@@ -98,7 +98,7 @@ const STRANGER: PeerIdentity = {
 };
 
 /** The timeout for connecting, and separately for the response, in milliseconds. */
-const PATIENCE_MS = 3_000;
+const PROBE_TIMEOUT_MS = 3_000;
 
 /**
  * Determines which node listens at an address. The probe uses an anonymous identity that belongs to
@@ -142,7 +142,7 @@ export function isPortOpen(address: string): Promise<boolean> {
     const timer = setTimeout(() => {
       cancel();
       resolve(false);
-    }, PATIENCE_MS);
+    }, PROBE_TIMEOUT_MS);
   });
 }
 
@@ -161,13 +161,13 @@ function ask(
       onFrame: (bytes) => finish(listenerFrom(bytes, asked)),
       onEnd: ({ detail }) => finish({ type: "unknown", reason: detail }),
     });
-    const cancel = timers.after(PATIENCE_MS, () =>
-      finish({ type: "unknown", reason: `no answer within ${PATIENCE_MS} ms` }),
+    const cancel = timers.after(PROBE_TIMEOUT_MS, () =>
+      finish({ type: "unknown", reason: `no answer within ${PROBE_TIMEOUT_MS} ms` }),
     );
     const hello = {
       type: "hello",
       version: PEER_PROTOCOL_VERSION,
-      claim: STRANGER,
+      claim: ANONYMOUS,
       toNode: asked.node,
       lane: "transfer", // the end of a control stream could be mistaken for the death of a process
     } as const;
@@ -185,7 +185,7 @@ function listenerFrom(bytes: Uint8Array, { node, storageId }: DiskIdentity): Lis
   // With TLS, unknown nodes are refused, but every refusal message identifies the refusing disk
   // (`peer-admission.ts`).
   const names = [...frame.detail.matchAll(/node (\d+) \(disk ([0-9a-f]{8}),/g)];
-  const [, id, disk] = names.find((name) => Number(name[1]) !== STRANGER.node) ?? [];
+  const [, id, disk] = names.find((name) => Number(name[1]) !== ANONYMOUS.node) ?? [];
   if (disk === undefined) return { type: "another", who: "a node that has not joined a cluster" };
   return Number(id) === node && storageId.startsWith(disk)
     ? { type: "same" }

@@ -47,7 +47,7 @@ export function peerContext(tls: PeerTls): SecureContext {
 /**
  * Returns why the other end's certificate is rejected, or `undefined` if a trusted CA signed it.
  */
-export function authorityFault(socket: TLSSocket): string | undefined {
+export function checkIssuer(socket: TLSSocket): string | undefined {
   // Check this first, because Node treats a resumed session without a certificate as authorized.
   if (socket.getPeerCertificate()?.raw === undefined) return "it showed no certificate";
   // A resumed session reuses the result of an earlier handshake. Nodes never resume sessions.
@@ -60,7 +60,7 @@ export function authorityFault(socket: TLSSocket): string | undefined {
 /**
  * Returns why the other end's certificate is not valid for `host`, or `undefined` if it is valid.
  */
-export function nameFault(socket: TLSSocket, host: string): string | undefined {
+export function checkHostName(socket: TLSSocket, host: string): string | undefined {
   const fault = checkServerIdentity(host, socket.getPeerCertificate());
   return fault === undefined ? undefined : reasonOf(fault);
 }

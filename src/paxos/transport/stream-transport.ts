@@ -20,7 +20,7 @@ import { type Ending, LostConnections } from "./lost-connections.ts";
 import { MessageEncoder } from "./message-encoder.ts";
 import type { PeerTransportSettings } from "./options.ts";
 import { askPeer, identify } from "./outside.ts";
-import { Reception, type Refusal } from "./reception.ts";
+import { PeerAdmission, type Refusal } from "./peer-admission.ts";
 import {
   type DiskIdentity,
   LANES,
@@ -55,7 +55,7 @@ interface Peer {
    * Whether the peer is missing from the peer list. Such a peer has dialled this node, and receives
    * replies while it is connected. One of the two nodes has an outdated configuration.
    */
-  isStranger: boolean;
+  isUnlisted: boolean;
   readonly lanes: ReadonlyMap<Lane, DialledLane>;
   problem: PeerProblem | undefined;
 }
@@ -66,7 +66,7 @@ const ACCEPTED_MAX = 1_024;
 const NOTICES_MAX = 256;
 const NOTICE_MS = 3_600_000;
 /** The maximum number of unlisted peers. Fewer members than this change at any one time. */
-const STRANGERS_MAX = 16;
+const UNLISTED_MAX = 16;
 /** The maximum number of concurrent requests from non-members. */
 const QUESTIONS_MAX = 64;
 /** The maximum number of nodes whose last fault is tracked, so that it is reported only once. */
@@ -77,7 +77,7 @@ export class StreamTransport implements PeerTransport, LaneOwner, AcceptOwner {
   readonly #settings: PeerTransportSettings;
   readonly #timers: PeerTimers;
   readonly #random: () => number;
-  readonly #reception: Reception;
+  readonly #admission: PeerAdmission;
   readonly #lost: LostConnections;
   readonly #peers = new Map<NodeId, Peer>();
   /** Whether the cluster's nodes are known. A member's peer list contains at least itself. */
@@ -113,7 +113,7 @@ export class StreamTransport implements PeerTransport, LaneOwner, AcceptOwner {
     this.#timers = timers;
     this.#random = random;
     this.#wire = wire;
-    this.#reception = new Reception(claim, {
+    this.#admission = new PeerAdmission(claim, {
       onSuperseded: (successor) => this.#report((to) => to.onSuperseded?.(successor)),
       onPredecessors: (id, earlier) => this.#report((to) => to.onPredecessors?.(id, earlier)),
     });
@@ -131,7 +131,7 @@ export class StreamTransport implements PeerTransport, LaneOwner, AcceptOwner {
   /** Call this for every stream that a peer opens to this node. */
   readonly accept = (stream: PeerStream): StreamHandler => {
     const accepted = new AcceptedStream(
-      { timers: this.#timers, settings: this.#settings, reception: this.#reception },
+      { timers: this.#timers, settings: this.#settings, admission: this.#admission },
       stream,
       this,
     );
@@ -156,11 +156,11 @@ export class StreamTransport implements PeerTransport, LaneOwner, AcceptOwner {
   setPeers(peers: ReadonlyMap<NodeId, string>): void {
     if (this.#closed) return;
     this.#hasList = peers.size > 0;
-    const { node: self } = this.#reception.self;
+    const { node: self } = this.#admission.self;
     for (const peer of this.#peers.values()) {
       const address = peers.get(peer.node);
-      peer.isStranger = address === undefined;
-      if (address === peer.address || (peer.isStranger && this.#isDialledBy(peer.node))) continue;
+      peer.isUnlisted = address === undefined;
+      if (address === peer.address || (peer.isUnlisted && this.#isDialledBy(peer.node))) continue;
       if (address === undefined) this.#lost.forget(peer.node);
       this.#dropPeer(peer);
     }
@@ -170,14 +170,14 @@ export class StreamTransport implements PeerTransport, LaneOwner, AcceptOwner {
   }
 
   joinCluster(clusterId: string, node?: NodeId): void {
-    const { self } = this.#reception;
+    const { self } = this.#admission;
     invariant(
       self.clusterId === undefined || self.clusterId === clusterId,
       "a node joins one cluster",
       { is: self.clusterId, joins: clusterId },
     );
     if (self.clusterId === clusterId || this.#closed) return;
-    this.#reception.joinCluster(clusterId, node);
+    this.#admission.joinCluster(clusterId, node);
     for (const stream of [...this.#accepted.values()]) stream.sayBye();
     for (const { lanes } of this.#peers.values()) for (const lane of lanes.values()) lane.reopen();
   }
@@ -206,7 +206,7 @@ export class StreamTransport implements PeerTransport, LaneOwner, AcceptOwner {
   }
 
   links(): readonly PeerLink[] {
-    const listed = [...this.#peers.values()].filter(({ isStranger }) => !isStranger);
+    const listed = [...this.#peers.values()].filter(({ isUnlisted }) => !isUnlisted);
     return listed.map(({ node, address, lanes, problem }) => {
       const all = [...lanes.values()];
       return {
@@ -308,13 +308,13 @@ export class StreamTransport implements PeerTransport, LaneOwner, AcceptOwner {
   onAccepted(stream: AcceptedStream, hello: HelloFrame): void {
     const { claim, lane } = hello;
     this.#admitted(claim);
-    const name = nameOf(hello);
+    const name = streamKey(hello);
     const replaced = this.#accepted.get(name);
     this.#accepted.set(name, stream);
     if (lane === "control") {
       this.#refused.delete(claim.node);
       this.#lost.opened(stream, claim);
-      this.#meetStranger(claim);
+      this.#addUnlistedPeer(claim);
       // A peer that dials this node is running, so dial it now.
       for (const each of this.#peers.get(claim.node)?.lanes.values() ?? []) each.dialSoon();
     }
@@ -326,7 +326,7 @@ export class StreamTransport implements PeerTransport, LaneOwner, AcceptOwner {
   }
 
   deliver({ claim }: HelloFrame, type: "message" | "forming", bytes: Uint8Array): void {
-    if (type === "message" && !this.#reception.sharesCluster(claim)) return;
+    if (type === "message" && !this.#admission.sharesCluster(claim)) return;
     const read = this.#read(claim, () => {
       if (type === "message") return { type, message: messageCodec.decode(bytes) } as const;
       return { type, message: formingCodec.decode(bytes) } as const;
@@ -338,7 +338,7 @@ export class StreamTransport implements PeerTransport, LaneOwner, AcceptOwner {
   onDamaged({ claim }: HelloFrame): void {
     this.#onRefusal(claim.node, {
       fault: "malformed",
-      detail: `node ${this.#reception.self.node} dropped a message from node ${claim.node} that was damaged on its way: its checksum does not match`,
+      detail: `node ${this.#admission.self.node} dropped a message from node ${claim.node} that was damaged on its way: its checksum does not match`,
     });
     this.#report((to) => to.onDamaged?.(claim));
   }
@@ -346,7 +346,7 @@ export class StreamTransport implements PeerTransport, LaneOwner, AcceptOwner {
   onRefused(hello: HelloFrame | undefined, refusal: Refusal): void {
     if (hello === undefined) return; // the peer has not identified itself
     // members may dial a joining node before it has stored its id
-    if (this.#reception.self.node === NO_NODE) return;
+    if (this.#admission.self.node === NO_NODE) return;
     if (refusal.fault === "duplicate-process") this.#endSuperseded(hello.claim);
     this.#onRefusal(hello.claim.node, refusal);
   }
@@ -355,14 +355,14 @@ export class StreamTransport implements PeerTransport, LaneOwner, AcceptOwner {
     if (lane !== "control") return;
     this.#lost.closed(stream, claim, ending);
     const peer = this.#peers.get(claim.node);
-    if (peer?.isStranger && !this.#isDialledBy(claim.node)) this.#dropPeer(peer);
+    if (peer?.isUnlisted && !this.#isDialledBy(claim.node)) this.#dropPeer(peer);
   }
 
   onEnded(stream: AcceptedStream): void {
     this.#streams.delete(stream);
     const { hello } = stream;
-    if (hello !== undefined && this.#accepted.get(nameOf(hello)) === stream)
-      this.#accepted.delete(nameOf(hello));
+    if (hello !== undefined && this.#accepted.get(streamKey(hello)) === stream)
+      this.#accepted.delete(streamKey(hello));
     this.#resolveIfAllEnded();
   }
 
@@ -371,12 +371,12 @@ export class StreamTransport implements PeerTransport, LaneOwner, AcceptOwner {
    * belong to this cluster, or be forming a cluster, in which case it needs to learn that one
    * exists.
    */
-  #meetStranger({ node, address, clusterId }: PeerIdentity): void {
-    const own = this.#reception.self.clusterId;
+  #addUnlistedPeer({ node, address, clusterId }: PeerIdentity): void {
+    const own = this.#admission.self.clusterId;
     const isOfCluster = own !== undefined && (clusterId ?? own) === own;
     if (!isOfCluster || !this.#hasList || address === undefined || this.#peers.has(node)) return;
-    const strangers = [...this.#peers.values()].filter(({ isStranger }) => isStranger);
-    if (strangers.length < STRANGERS_MAX) this.#addPeer(node, address, true);
+    const unlisted = [...this.#peers.values()].filter(({ isUnlisted }) => isUnlisted);
+    if (unlisted.length < UNLISTED_MAX) this.#addPeer(node, address, true);
   }
 
   /** Whether a process that advertised an address is connected as this node. */
@@ -388,12 +388,12 @@ export class StreamTransport implements PeerTransport, LaneOwner, AcceptOwner {
     return false;
   }
 
-  #addPeer(node: NodeId, address: string, isStranger: boolean): void {
+  #addPeer(node: NodeId, address: string, isUnlisted: boolean): void {
     const context = this.#laneContext();
     const lanes = new Map(
       LANES.map((lane) => [lane, this.#openLane(context, node, address, lane)]),
     );
-    this.#peers.set(node, { node, address, isStranger, lanes, problem: undefined });
+    this.#peers.set(node, { node, address, isUnlisted, lanes, problem: undefined });
   }
 
   #dropPeer({ node, lanes }: Peer): void {
@@ -413,13 +413,13 @@ export class StreamTransport implements PeerTransport, LaneOwner, AcceptOwner {
   #endSuperseded(claim: PeerIdentity): void {
     for (const stream of this.#accepted.values()) {
       if (stream.hello?.claim.storageId !== claim.storageId) continue;
-      const refusal = this.#reception.refusalOf(stream.hello.claim);
+      const refusal = this.#admission.refusalOf(stream.hello.claim);
       if (refusal?.fault === "duplicate-process") stream.refuse(refusal);
       else if (refusal !== undefined) stream.replace();
     }
     for (const lane of this.#peers.get(claim.node)?.lanes.values() ?? []) {
       if (lane.claim?.storageId !== claim.storageId) continue;
-      const refusal = this.#reception.refusalOf(lane.claim);
+      const refusal = this.#admission.refusalOf(lane.claim);
       if (refusal !== undefined) lane.giveUp(refusal);
     }
   }
@@ -462,7 +462,7 @@ export class StreamTransport implements PeerTransport, LaneOwner, AcceptOwner {
       wire: this.#wire,
       timers: this.#timers,
       settings: this.#settings,
-      reception: this.#reception,
+      admission: this.#admission,
       random: this.#random,
     };
   }
@@ -485,7 +485,7 @@ export class StreamTransport implements PeerTransport, LaneOwner, AcceptOwner {
       return decode();
     } catch (error) {
       if (!(error instanceof OracleError && error.code === "TSO_WRONG_FORMAT")) throw error;
-      const detail = `node ${this.#reception.self.node} cannot read a message from node ${claim.node}: ${error.detail}`;
+      const detail = `node ${this.#admission.self.node} cannot read a message from node ${claim.node}: ${error.detail}`;
       this.#onRefusal(claim.node, { fault: "malformed", detail });
       return undefined;
     }
@@ -511,7 +511,7 @@ export class StreamTransport implements PeerTransport, LaneOwner, AcceptOwner {
 }
 
 /** Returns a key that is equal for streams that replace each other. */
-function nameOf({ claim, lane }: HelloFrame): string {
+function streamKey({ claim, lane }: HelloFrame): string {
   return `${claim.node} ${claim.storageId} ${lane}`;
 }
 

@@ -59,7 +59,7 @@ export interface SnapshotProgress {
  * The number of keepalives (zero-length requests) that a node sends per `snapshotTicks` while it
  * builds the state of a snapshot. They make the source retain the snapshot and the log after it.
  */
-const SIGNS_OF_LIFE = 5;
+const KEEPALIVES = 5;
 
 const NOTHING_YET = { stored: 0, received: 0 };
 
@@ -143,7 +143,7 @@ export class SnapshotReceiver {
     };
     this.#isIdle = false;
     work.push({ type: "stage", meta });
-    this.#finishIfWhole(this.#pull, work);
+    this.#finishIfComplete(this.#pull, work);
   }
 
   /** @returns "gone" if the sender no longer has the snapshot. */
@@ -187,14 +187,14 @@ export class SnapshotReceiver {
     if (pull === undefined || pull.meta.id !== id) return;
     pull.stored = bytes;
     pull.movedAt = tick;
-    if (!this.#isIdle) this.#finishIfWhole(pull, work);
+    if (!this.#isIdle) this.#finishIfComplete(pull, work);
   }
 
   /** Returns the requests that the window and the rate limit currently allow. */
   ask(tick: number): readonly Outgoing<SnapshotRequestMessage>[] {
     const pull = this.#pull;
     if (pull === undefined || this.#isIdle) return [];
-    if (pull.isFinishing) return this.#signOfLife(pull, tick);
+    if (pull.isFinishing) return this.#keepAlive(pull, tick);
     if (tick - Math.max(pull.movedAt, pull.askedAt) >= this.#options.retransmitTicks)
       pull.requested = pull.received; // a request or a chunk was lost, so request it again
     const { snapshotChunkBytes, snapshotWindowBytes, snapshotBytesPerSecond, tickMs } =
@@ -256,8 +256,8 @@ export class SnapshotReceiver {
     this.#isIdle = true;
   }
 
-  #signOfLife(pull: Pull, tick: number): readonly Outgoing<SnapshotRequestMessage>[] {
-    if ((tick - pull.askedAt) * SIGNS_OF_LIFE < this.#options.snapshotTicks) return [];
+  #keepAlive(pull: Pull, tick: number): readonly Outgoing<SnapshotRequestMessage>[] {
+    if ((tick - pull.askedAt) * KEEPALIVES < this.#options.snapshotTicks) return [];
     pull.askedAt = tick;
     const { id: snapshot, bytes: position } = pull.meta;
     return [
@@ -265,7 +265,7 @@ export class SnapshotReceiver {
     ];
   }
 
-  #finishIfWhole(pull: Pull, work: SnapshotWork[]): void {
+  #finishIfComplete(pull: Pull, work: SnapshotWork[]): void {
     if (pull.isFinishing || pull.stored < pull.meta.bytes) return;
     pull.isFinishing = true;
     work.push({ type: "finish", meta: pull.meta });

@@ -71,7 +71,7 @@ export class TurnSnapshots {
   /** Whether the disk lacks room for two snapshots plus the next one. */
   #isTight = false;
   /** A damaged snapshot that is kept until another exists, in case a restart can read it. */
-  #lastResort: string | undefined;
+  #damagedFallback: string | undefined;
 
   constructor(context: TurnSnapshotsContext) {
     this.#context = context;
@@ -194,10 +194,11 @@ export class TurnSnapshots {
     if (this.#isCapturing || this.#tick < this.#captureFrom) return undefined;
     if (configuration === undefined || slot <= (newest?.slot ?? 0)) return undefined;
     if (installing !== undefined || missing) return undefined;
-    const isMuch = this.#entries >= options.snapshotEntries || this.#bytes >= options.snapshotBytes;
+    const isOverThreshold =
+      this.#entries >= options.snapshotEntries || this.#bytes >= options.snapshotBytes;
     if (
       !this.#isCaptureWanted &&
-      !(isMuch && this.#bytes * SNAPSHOT_BYTES_PER_LOG_BYTE >= (newest?.bytes ?? 0))
+      !(isOverThreshold && this.#bytes * SNAPSHOT_BYTES_PER_LOG_BYTE >= (newest?.bytes ?? 0))
     )
       return undefined;
     this.#isCaptureWanted = false;
@@ -244,7 +245,7 @@ export class TurnSnapshots {
     const meta = this.#server.onChecked(id, isIntact, this.#tick);
     if (meta === undefined) return;
     const newest = this.#server.newestBefore(Number.POSITIVE_INFINITY);
-    if (newest === undefined) this.#lastResort = id;
+    if (newest === undefined) this.#damagedFallback = id;
     else this.#work.push({ type: "drop", id });
     this.#context.put({ type: "snapshot-lost", meta, newest });
   }
@@ -257,9 +258,9 @@ export class TurnSnapshots {
     if (newest === this.#newest && this.#expiredAt === this.#tick) return;
     if (newest !== this.#newest) {
       this.#server.add(newest);
-      if (this.#lastResort !== undefined && this.#lastResort !== newest.id)
-        this.#work.push({ type: "drop", id: this.#lastResort });
-      this.#lastResort = undefined;
+      if (this.#damagedFallback !== undefined && this.#damagedFallback !== newest.id)
+        this.#work.push({ type: "drop", id: this.#damagedFallback });
+      this.#damagedFallback = undefined;
     }
     this.#newest = newest;
     this.#expiredAt = this.#tick;

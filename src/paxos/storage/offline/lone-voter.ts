@@ -42,7 +42,7 @@ export async function loneVoter(
   if (founding.type !== "formed" || image === undefined)
     throw new OracleError("TSO_WRONG_FORMAT", "the disk belongs to no cluster");
   const storageId = randomBytes(16).toString("hex");
-  const { end, dropped } = await endOf(log, image);
+  const { end, dropped } = await findEnd(log, image);
   const highest = Math.max(image.promised.round, image.accepted.round, end.origin.round);
   const origin: Ballot = { round: leadershipAfterLoss(highest, nowMs), prio: 0, node };
   const { version, nextNodeId } = image.configuration;
@@ -80,26 +80,26 @@ export async function loneVoter(
       configuration,
       cut: 0,
     },
-    entries: entriesOf(log, { after: image.compactedThrough, through: end.slot, added }),
+    entries: copyEntries(log, { after: image.compactedThrough, through: end.slot, added }),
     snapshots: log.snapshots
       .filter(({ slot: at }) => at >= image.compactedThrough && at <= end.slot)
-      .map((meta) => copyOf(log, meta)),
+      .map((meta) => copySnapshot(log, meta)),
   };
 }
 
 /** Returns the last entry to keep, and the undecided configuration after it, if any. */
-async function endOf(
+async function findEnd(
   log: StoppedLog,
   image: Image,
 ): Promise<{ readonly end: LogPoint; readonly dropped?: Configuration }> {
   const { last, decidedThrough, compactedThrough } = image;
-  const whole = { slot: last, origin: image.lastOrigin, chain: image.lastChain };
-  if (last === decidedThrough) return { end: whole };
+  const logEnd = { slot: last, origin: image.lastOrigin, chain: image.lastChain };
+  if (last === decidedThrough) return { end: logEnd };
   const after = slot(Math.max(compactedThrough, last - 2));
   const entries = await log.read({ after, through: last, maxBytes: Number.MAX_SAFE_INTEGER });
   const newest = entries.at(-1);
   if (newest?.slot !== last) throw missing(last);
-  if (newest.kind !== "config") return { end: whole };
+  if (newest.kind !== "config") return { end: logEnd };
   const dropped = configurationCodec.decode(newest.payload);
   const before = entries.at(-2);
   if (before !== undefined) return { end: before, dropped };
@@ -107,7 +107,7 @@ async function endOf(
   return { end: { slot: compactedThrough, origin, chain }, dropped };
 }
 
-async function* entriesOf(
+async function* copyEntries(
   log: StoppedLog,
   {
     after,
@@ -125,7 +125,7 @@ async function* entriesOf(
   for (let at = 0; at < added.length; at += BATCH) yield added.slice(at, at + BATCH);
 }
 
-function copyOf(log: StoppedLog, meta: SnapshotMeta): GivenSnapshot {
+function copySnapshot(log: StoppedLog, meta: SnapshotMeta): GivenSnapshot {
   async function* pieces(): AsyncIterable<Uint8Array> {
     for (let at = 0; at < meta.bytes; at += READ_BYTES)
       yield log.readSnapshot(meta.id, at, Math.min(READ_BYTES, meta.bytes - at));

@@ -27,7 +27,7 @@ import {
   INCOMPLETE,
   isLogDirectory,
   type LogDirectory,
-  partsOf,
+  resolveLayout,
   writeEngine,
 } from "../directory.ts";
 import { stateCodec, WAY_OUT } from "../journal-reader.ts";
@@ -86,7 +86,7 @@ export async function buildDirectory(
     await disk.makeDirectory(directory);
     if (await isLogDirectory(disk, directory))
       throw new OracleError("TSO_WRONG_FORMAT", `${directory} already holds the data of a node`);
-    const parts = partsOf(directory);
+    const parts = resolveLayout(directory);
     const mark = `This directory is not complete. Run again: ${command}\n`;
     if (await isMarked(disk, directory, mark)) await deleteFiles(disk, parts);
     else await markIncomplete(disk, directory, mark);
@@ -127,7 +127,7 @@ export async function isIncomplete(disk: Disk, directory: string): Promise<boole
 /** Deletes only the files that `buildDirectory` has created. */
 export async function discardDirectory(disk: ReplacingDisk, directory: string): Promise<void> {
   if (!(await isIncomplete(disk, directory)) || (await isLogDirectory(disk, directory))) return;
-  const parts = partsOf(directory);
+  const parts = resolveLayout(directory);
   await deleteFiles(disk, parts);
   for (const path of [parts.log, parts.snapshots]) await removeEmpty(disk, path);
   await disk.remove(join(directory, INCOMPLETE)); // last, in case this run is interrupted

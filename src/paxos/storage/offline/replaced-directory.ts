@@ -26,7 +26,7 @@ import {
   ENGINE,
   isLogDirectory,
   MOVED,
-  partsOf,
+  resolveLayout,
   SEALED,
   writeEngine,
 } from "../directory.ts";
@@ -37,7 +37,7 @@ import { buildDirectory, discardDirectory, type NewDirectory } from "./new-direc
 const ADDRESSES = "ADDRESSES";
 
 /** The directory in which the new files are created. */
-function workPlace(directory: string): string {
+function stagingDirectory(directory: string): string {
   return join(directory, "recovered");
 }
 
@@ -64,7 +64,7 @@ export async function prepareReplacement(
       "TSO_WRONG_FORMAT",
       `${old} contains the data that an earlier recovery replaced: move it elsewhere or delete it`,
     );
-  await buildDirectory(disk, workPlace(directory), content);
+  await buildDirectory(disk, stagingDirectory(directory), content);
   const { charter, predecessor } = content;
   if (predecessor === undefined) return;
   await guardStorage(directory, async () => {
@@ -89,7 +89,8 @@ export async function replaceDirectory(disk: ReplacingDisk, directory: string): 
 
 /** Deletes the new files, if the old ones are not sealed. */
 export async function cancelReplacement(disk: ReplacingDisk, directory: string): Promise<void> {
-  if (await isLogDirectory(disk, directory)) await discardDirectory(disk, workPlace(directory));
+  if (await isLogDirectory(disk, directory))
+    await discardDirectory(disk, stagingDirectory(directory));
 }
 
 /** Whether the old files are sealed and the replacement has not finished. */
@@ -107,7 +108,9 @@ export async function finishReplacement(disk: ReplacingDisk, directory: string):
   if (!(await isBeingReplaced(disk, directory))) return false;
   const names = await listIfExists(disk, directory);
   await guardStorage(directory, async () => {
-    const [now, next, old] = [directory, workPlace(directory), oldPlace(directory)].map(partsOf);
+    const [now, next, old] = [directory, stagingDirectory(directory), oldPlace(directory)].map(
+      resolveLayout,
+    );
     if (now === undefined || next === undefined || old === undefined) return;
     // The last changes of an interrupted run may exist only in the page cache.
     await disk.syncDirectory(directory);
@@ -126,7 +129,7 @@ export async function finishReplacement(disk: ReplacingDisk, directory: string):
       await moveFiles(disk, next.snapshots, now.snapshots);
       await writeEngine(disk, directory, "wal");
     }
-    await discardDirectory(disk, workPlace(directory));
+    await discardDirectory(disk, stagingDirectory(directory));
     await moveFile(disk, join(directory, MOVED), join(oldPlace(directory), SEALED));
   });
   return true;

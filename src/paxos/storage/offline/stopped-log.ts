@@ -6,7 +6,7 @@ import { minSlot } from "../../../base/ids.ts";
 import { nodeDisk } from "../../../disk/node-disk.ts";
 import { findDirectory, isLogDirectory, type LogDirectory, readEngine } from "../directory.ts";
 import type { StoppedLog } from "../log-storage.ts";
-import { contiguous, openThread, Rocks, readLog, readState } from "../rocksdb/reader.ts";
+import { openThread, Rocks, readLog, readState, takeContiguous } from "../rocksdb/reader.ts";
 import { findRocksBinding } from "../rocksdb/thread.ts";
 import { SnapshotFiles } from "../snapshot-files.ts";
 import type { Progress } from "../snapshot-metas.ts";
@@ -87,7 +87,7 @@ async function readRocksdb<T>(
       snapshots: usable,
       read: async ({ after, through, maxBytes }) => {
         const end = minSlot(through, image?.last ?? after);
-        return contiguous(await rocks.entries(after, end, maxBytes), after, parts.log);
+        return takeContiguous(await rocks.entries(after, end, maxBytes), after, parts.log);
       },
       readSnapshot: (id, position, length) =>
         nodeDisk.readPart(join(parts.snapshots, `${id}.data`), position, length),

@@ -144,7 +144,7 @@ export async function readLog(
 }
 
 /** Returns the entries after slot `after`, up to the first gap. @throws OracleError TSO_STORAGE */
-export function contiguous(
+export function takeContiguous(
   entries: readonly Entry[],
   after: Slot,
   directory: string,

@@ -168,14 +168,14 @@ class DialledCall implements PeerStream {
       // by now grpc-js has written the end of the stream
       for (const socket of this.#sockets) socket.destroy();
     });
-    this.#handler.onEnd(endOf(code, details));
+    this.#handler.onEnd(toStreamEnd(code, details));
   }
 }
 
 /** Matches the details of a status that grpc-js derives from a system error. */
 const REFUSED = /\bECONNREFUSED\b/;
 
-function endOf(code: status, raw: string): StreamEnd {
+function toStreamEnd(code: status, raw: string): StreamEnd {
   const details = raw
     .replaceAll(/\s+/g, " ")
     .replace(/\. Resolution note:\s*$/, "")

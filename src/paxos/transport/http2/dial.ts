@@ -15,9 +15,9 @@ import { NO_PROTOCOL, reasonOf } from "../../../net/reasons.ts";
 import { serverNames } from "../../../net/tls.ts";
 import { FRAME_BYTES_MAX } from "../frames.ts";
 import type { PeerTransportSettings } from "../options.ts";
-import { authorityFault, nameFault } from "../peer-certificate.ts";
+import { checkHostName, checkIssuer } from "../peer-certificate.ts";
 import type { PeerStream, StreamEnd, StreamHandler } from "../wire.ts";
-import { ALLOWANCE, CONNECT_PATH, FrameRoom, sayFarewell } from "./common.ts";
+import { ALLOWANCE, CONNECT_PATH, FrameRoom, sendAndClose } from "./common.ts";
 import { PeerSocket } from "./peer-socket.ts";
 
 export interface DialSecurity {
@@ -129,8 +129,8 @@ export class Http2Dial implements PeerStream {
     secured.once("secureConnect", () => {
       isOver = true;
       const fault =
-        authorityFault(secured) ??
-        nameFault(secured, bareHost(this.#host)) ??
+        checkIssuer(secured) ??
+        checkHostName(secured, bareHost(this.#host)) ??
         (secured.alpnProtocol === "h2" ? undefined : NO_PROTOCOL);
       if (fault === undefined) return this.#open(secured, security);
       refuseServer(secured, fault);
@@ -167,7 +167,7 @@ export class Http2Dial implements PeerStream {
       },
       onEnd: (end) => {
         if (end.type === "lost") this.#fail(end.reason, security, end.isUnreadable);
-        else this.#end(endOf(end));
+        else this.#end(toStreamEnd(end));
       },
     });
     this.#stream = stream;
@@ -213,7 +213,7 @@ export class Http2Dial implements PeerStream {
   }
 }
 
-function endOf({ code, details }: Extract<CallEnd, { type: "status" }>): StreamEnd {
+function toStreamEnd({ code, details }: Extract<CallEnd, { type: "status" }>): StreamEnd {
   if (code === Status.OK)
     return { detail: "the other end closed the stream", refused: false, malformed: false };
   return {
@@ -233,5 +233,5 @@ function refuseServer(socket: Socket, reason: string): void {
     onProof: () => undefined,
   });
   http.fail(ErrorCode.INADEQUATE_SECURITY, reason);
-  sayFarewell(socket, http.take());
+  sendAndClose(socket, http.take());
 }

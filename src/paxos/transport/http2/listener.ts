@@ -18,9 +18,9 @@ import { bareHost } from "../../../net/host.ts";
 import { reasonOf } from "../../../net/reasons.ts";
 import { FRAME_BYTES_MAX } from "../frames.ts";
 import type { PeerTransportSettings } from "../options.ts";
-import { authorityFault, nameFault } from "../peer-certificate.ts";
+import { checkHostName, checkIssuer } from "../peer-certificate.ts";
 import type { Accept, PeerStream, StreamHandler } from "../wire.ts";
-import { ALLOWANCE, CONNECT_PATH, FrameRoom, sayFarewell } from "./common.ts";
+import { ALLOWANCE, CONNECT_PATH, FrameRoom, sendAndClose } from "./common.ts";
 import { PeerSocket } from "./peer-socket.ts";
 
 export interface ListenSecurity extends SecureContextOptions {
@@ -33,7 +33,7 @@ export interface Http2ListenerOptions {
   readonly security: ListenSecurity | undefined;
   readonly accept: Accept;
   /** Called when a connection from `host` is refused before it has identified itself as a node. */
-  readonly onStranger: (host: string, reason: string) => void;
+  readonly onUnidentified: (host: string, reason: string) => void;
   /** Called when the process at `host` refuses this node. */
   readonly onRefused: (host: string, reason: string) => void;
 }
@@ -84,7 +84,8 @@ export class Http2Listener {
       .on("secureConnection", (socket) => this.#onSecure(socket))
       .on("tlsClientError", (error: Error & { readonly code?: string }, socket) => {
         // A process that exits during a handshake does not warrant a warning.
-        if (error.code !== "ECONNRESET") this.#options.onStranger(hostOf(socket), reasonOf(error));
+        if (error.code !== "ECONNRESET")
+          this.#options.onUnidentified(hostOf(socket), reasonOf(error));
         socket.destroy();
       });
   }
@@ -109,7 +110,7 @@ export class Http2Listener {
   }
 
   #onFirst(socket: Socket, isTls: boolean): void {
-    const { security, onStranger } = this.#options;
+    const { security, onUnidentified } = this.#options;
     if (isTls && this.#tls !== undefined) {
       this.#tls.emit("connection", socket);
       return;
@@ -120,15 +121,15 @@ export class Http2Listener {
         ? "it does not speak TLS"
         : undefined;
     if (reason === undefined) return this.#serve(socket, undefined);
-    onStranger(hostOf(socket), reason);
+    onUnidentified(hostOf(socket), reason);
     this.#refuse(socket, reason);
   }
 
   /** Checks only the CA. The host name is checked once the peer has identified itself. */
   #onSecure(socket: TLSSocket): void {
-    const fault = authorityFault(socket);
+    const fault = checkIssuer(socket);
     if (fault === undefined) return this.#serve(socket, socket);
-    this.#options.onStranger(hostOf(socket), fault);
+    this.#options.onUnidentified(hostOf(socket), fault);
     this.#refuse(socket, fault);
   }
 
@@ -136,7 +137,7 @@ export class Http2Listener {
   #refuse(socket: Socket, reason: string): void {
     const { http } = this.#connection({ open: ignoreStream, onOutput: ignore, onGoaway: ignore });
     http.fail(ErrorCode.INADEQUATE_SECURITY, `${hostOf(socket)} is refused: ${reason}`);
-    sayFarewell(socket, http.take());
+    sendAndClose(socket, http.take());
   }
 
   #serve(socket: Socket, secured: TLSSocket | undefined): void {
@@ -236,7 +237,7 @@ export class AcceptedCall implements PeerStream, ServerStreamEvents {
     if (secured !== undefined)
       this.certificateFault = (address) => {
         if (secured.destroyed) return undefined; // the connection is already closing
-        return nameFault(secured, bareHost(address.slice(0, address.lastIndexOf(":"))));
+        return checkHostName(secured, bareHost(address.slice(0, address.lastIndexOf(":"))));
       };
     this.#handler = accept(this);
   }

@@ -6,7 +6,7 @@
  */
 import type { LogFields, Logger } from "../../base/logger.ts";
 
-export type SnapshotTrouble =
+export type SnapshotFailure =
   /** The disk has no room for a snapshot. */
   | "snapshot-no-room"
   /** A snapshot of the state machine cannot be written. */
@@ -19,12 +19,12 @@ export type SnapshotTrouble =
 const LOG_EVERY_MS = 60_000;
 const OVER_AFTER_MS = 60_000;
 
-export class SnapshotTroubles {
+export class SnapshotFailures {
   readonly #logger: Logger;
   readonly #now: () => number;
   /** When each failure was last logged. Kept after it clears, so that flapping is not logged. */
-  readonly #loggedAt = new Map<SnapshotTrouble, number>();
-  readonly #latest = new Map<SnapshotTrouble, { readonly problem: string; readonly at: number }>();
+  readonly #loggedAt = new Map<SnapshotFailure, number>();
+  readonly #latest = new Map<SnapshotFailure, { readonly problem: string; readonly at: number }>();
 
   /** @param now a monotonic clock, in milliseconds */
   constructor(logger: Logger, now: () => number) {
@@ -40,7 +40,7 @@ export class SnapshotTroubles {
       .map(({ problem }) => problem);
   }
 
-  begin(event: SnapshotTrouble, problem: string, fields: LogFields): void {
+  begin(event: SnapshotFailure, problem: string, fields: LogFields): void {
     const now = this.#now();
     this.#latest.set(event, { problem, at: now });
     if (now - (this.#loggedAt.get(event) ?? Number.NEGATIVE_INFINITY) < LOG_EVERY_MS) return;
@@ -48,7 +48,7 @@ export class SnapshotTroubles {
     this.#logger.error({ event, ...fields }, problem);
   }
 
-  end(...events: readonly SnapshotTrouble[]): void {
+  end(...events: readonly SnapshotFailure[]): void {
     for (const event of events) this.#latest.delete(event);
   }
 }

@@ -13,7 +13,7 @@ import { FormingRunner } from "./forming-runner.ts";
 import { type Introduction, JoinRunner } from "./join-runner.ts";
 import type { ResolvedNodeOptions } from "./options.ts";
 
-export interface EntranceEvents {
+export interface BootstrapEvents {
   /**
    * Called once the disk durably belongs to this cluster.
    * @param introduction for a disk that has just joined, the configuration received from a member
@@ -23,9 +23,9 @@ export interface EntranceEvents {
   readonly onFault: (fault: unknown) => void;
 }
 
-export class Entrance {
+export class Bootstrap {
   readonly #options: ResolvedNodeOptions;
-  readonly #events: EntranceEvents;
+  readonly #events: BootstrapEvents;
   /** Set while this node may still form a cluster. */
   #forming: FormingRunner | undefined;
   /** Set while this node may still join a cluster. */
@@ -33,7 +33,7 @@ export class Entrance {
   #writing: Promise<void> | undefined;
 
   /** @throws OracleError TSO_INVALID_OPTION if the list of peers cannot form a cluster. */
-  constructor(options: ResolvedNodeOptions, events: EntranceEvents) {
+  constructor(options: ResolvedNodeOptions, events: BootstrapEvents) {
     const { storage, peers } = options;
     this.#options = options;
     this.#events = events;
@@ -63,7 +63,7 @@ export class Entrance {
     const { founding } = storage;
     // A disk that has joined but does not yet have the entry that added it must request the
     // configuration again.
-    const isWaiting = join !== undefined && !knowsItself(storage);
+    const isWaiting = join !== undefined && !isInOwnConfiguration(storage);
     if (founding.type === "formed" && !isWaiting)
       return this.#events.onEntered(founding.charter, undefined);
     if (join !== undefined && founding.type !== "pledged") {
@@ -134,7 +134,7 @@ export class Entrance {
         `the storage cannot join the cluster as node ${node}: it belongs to node ${storage.node}`,
       );
     transport.joinCluster(charter.clusterId, node);
-    const lost = lostMember(configuration, node);
+    const lost = findReplacedMember(configuration, node);
     if (lost !== undefined)
       logger.warn(
         { event: "disk-replaced", node, lost },
@@ -144,7 +144,7 @@ export class Entrance {
   }
 }
 
-function knowsItself({
+function isInOwnConfiguration({
   node,
   storageId,
   configuration,
@@ -155,7 +155,7 @@ function knowsItself({
 }
 
 /** Returns another member that has the same address as `node`, if there is one. */
-function lostMember({ members }: Configuration, node: NodeId): NodeId | undefined {
+function findReplacedMember({ members }: Configuration, node: NodeId): NodeId | undefined {
   const address = members.find(({ id }) => id === node)?.address;
   return members.find((each) => each.id !== node && each.address === address)?.id;
 }

@@ -24,7 +24,7 @@ export interface Refusal {
 
 type LineageEvents = Pick<TransportReceiver, "onSuperseded" | "onPredecessors">;
 
-export class Reception {
+export class PeerAdmission {
   readonly #sessions = new Sessions();
   readonly #events: LineageEvents;
   #self: PeerIdentity;
@@ -69,7 +69,7 @@ export class Reception {
     if (succeeds(self, claim))
       return {
         fault: "wrong-cluster",
-        detail: `${nameOf(claim)} belongs to cluster ${claim.clusterId}, which was recovered as cluster ${self.clusterId} of ${nameOf(self)}: all nodes of the old cluster must stop permanently`,
+        detail: `${describeProcess(claim)} belongs to cluster ${claim.clusterId}, which was recovered as cluster ${self.clusterId} of ${describeProcess(self)}: all nodes of the old cluster must stop permanently`,
         successor: self,
       };
     const common = claim.predecessors?.find((id) => self.predecessors?.includes(id));
@@ -77,7 +77,7 @@ export class Reception {
       return undefined;
     return {
       fault: "wrong-cluster",
-      detail: `${nameOf(claim)} belongs to cluster ${claim.clusterId}, but ${nameOf(self)} to cluster ${self.clusterId}. Both were recovered from cluster ${common}, and can grant the same numbers: stop one of the two permanently`,
+      detail: `${describeProcess(claim)} belongs to cluster ${claim.clusterId}, but ${describeProcess(self)} to cluster ${self.clusterId}. Both were recovered from cluster ${common}, and can grant the same numbers: stop one of the two permanently`,
     };
   }
 
@@ -89,12 +89,12 @@ export class Reception {
     if (self.node === NO_NODE)
       return {
         fault: "wrong-node",
-        detail: `${nameOf(claim)} dialled node ${toNode}, and the process there is still joining a cluster`,
+        detail: `${describeProcess(claim)} dialled node ${toNode}, and the process there is still joining a cluster`,
       };
     if (toNode !== self.node) {
       return {
         fault: "wrong-node",
-        detail: `${nameOf(claim)} dialled node ${toNode}, but this is ${nameOf(self)}: check the addresses in the list of peers`,
+        detail: `${describeProcess(claim)} dialled node ${toNode}, but this is ${describeProcess(self)}: check the addresses in the list of peers`,
       };
     }
     return this.#refusal(claim);
@@ -104,7 +104,7 @@ export class Reception {
   refusalOfImpostor(claim: PeerIdentity, fault: string): Refusal {
     return {
       fault: "wrong-node",
-      detail: `${nameOf(this.#self)} refuses ${nameOf(claim)}: ${fault}`,
+      detail: `${describeProcess(this.#self)} refuses ${describeProcess(claim)}: ${fault}`,
     };
   }
 
@@ -116,7 +116,7 @@ export class Reception {
     if (claim.node !== wanted) {
       return {
         fault: "wrong-node",
-        detail: `${nameOf(self)} dialled node ${wanted}, but reached ${nameOf(claim)}: check the addresses in the list of peers`,
+        detail: `${describeProcess(self)} dialled node ${wanted}, but reached ${describeProcess(claim)}: check the addresses in the list of peers`,
       };
     }
     return this.#refusal(claim);
@@ -133,18 +133,18 @@ export class Reception {
         const later = known === undefined ? "a later process" : `process ${known}`;
         return {
           fault: admission,
-          detail: `${nameOf(this.#self)} refuses ${nameOf(claim)}, because ${later} has run on that disk`,
+          detail: `${describeProcess(this.#self)} refuses ${describeProcess(claim)}, because ${later} has run on that disk`,
         };
       }
       case "duplicate-process":
         return {
           fault: admission,
-          detail: `two processes run as ${nameOf(claim)}: ${nameOf(this.#self)} refuses both until one of them is stopped and the other restarted`,
+          detail: `two processes run as ${describeProcess(claim)}: ${describeProcess(this.#self)} refuses both until one of them is stopped and the other restarted`,
         };
       case "too-many-disks":
         return {
           fault: admission,
-          detail: `${nameOf(this.#self)} refuses ${nameOf(claim)}, because it has seen ${SESSIONS_MAX} other disks: restart it if they are not in use`,
+          detail: `${describeProcess(this.#self)} refuses ${describeProcess(claim)}, because it has seen ${SESSIONS_MAX} other disks: restart it if they are not in use`,
         };
       default:
         return unreachable(admission);
@@ -160,13 +160,16 @@ export class Reception {
   #refusal(claim: PeerIdentity): Refusal | undefined {
     const self = this.#self;
     if (claim.node === self.node)
-      return { fault: "wrong-node", detail: `${nameOf(claim)} has the same id as ${nameOf(self)}` };
+      return {
+        fault: "wrong-node",
+        detail: `${describeProcess(claim)} has the same id as ${describeProcess(self)}`,
+      };
     if (
       claim.clusterId !== undefined &&
       self.clusterId !== undefined &&
       claim.clusterId !== self.clusterId
     ) {
-      const detail = `${nameOf(claim)} belongs to cluster ${claim.clusterId}, but ${nameOf(self)} to cluster ${self.clusterId}`;
+      const detail = `${describeProcess(claim)} belongs to cluster ${claim.clusterId}, but ${describeProcess(self)} to cluster ${self.clusterId}`;
       return { fault: "wrong-cluster", detail };
     }
     return this.refusalOf(claim);
@@ -182,7 +185,7 @@ function succeeds(later: PeerIdentity, { clusterId }: PeerIdentity): boolean {
   );
 }
 
-function nameOf({ node, storageId, boot }: ProcessIdentity): string {
+function describeProcess({ node, storageId, boot }: ProcessIdentity): string {
   return `node ${node} (disk ${storageId.slice(0, 8)}, process ${boot})`;
 }
 
@@ -192,6 +195,6 @@ function wrongVersion(
   self: PeerIdentity,
   ours: number,
 ): Refusal {
-  const detail = `${nameOf(claim)} uses version ${theirs} of the peer protocol, but ${nameOf(self)} version ${ours}`;
+  const detail = `${describeProcess(claim)} uses version ${theirs} of the peer protocol, but ${describeProcess(self)} version ${ours}`;
   return { fault: "wrong-version", detail };
 }

@@ -45,7 +45,7 @@ const DEFAULTS = {
    * possible from another peer.
    */
   retransmitTicks: 30,
-  /** A leader steps down if a write takes longer than this. */
+  /** A leader steps down if its disk has a write pending but completes none for this long. */
   diskStallTicks: 300,
   /** A leader that has a quorum but decides nothing for this long steps down. */
   progressTicks: 500,

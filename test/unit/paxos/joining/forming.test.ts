@@ -512,7 +512,7 @@ describe("a node that joins", () => {
 
   test("has a disk that is not pledged", () => {
     expect(() => newForming({ join: true, founding: { type: "pledged", charter } })).toThrow(
-      /^TSO_INVALID_OPTION: the disk is pledged to cluster c+: it cannot/,
+      /^TSO_INVALID_OPTION: the disk is pledged to cluster c+ and cannot join/,
     );
   });
 });

@@ -21,6 +21,11 @@ import { checkListedKeys, checkNames } from "../remote/garbled-names.ts";
 import { withLeader } from "../remote/leader-calls.ts";
 import { initSequences, listClaims, listSequences } from "../remote/sequences.ts";
 
+const NEXT_HELP = `
+After exit code 4 (unknown outcome), the values may have been allocated. Read
+the error message before you retry: without --claim, a retry allocates new
+values, which can leave a gap.`;
+
 const INIT_HELP = `
 The --from file has one row per sequence: the key and the next value, which is
 one more than the highest value in use. The three-column output of \`seq list\` is
@@ -42,9 +47,8 @@ export function addSequences(program: Command): void {
   const seq = program.command("seq").description("use and manage gapless sequences, one per key");
   const key = ["<key>", "name of the sequence, 1 to 128 bytes of UTF-8"] as const;
   addConnectionOptions(seq.command("next"))
-    .description(
-      "allocate the next values; exit code 4 means that they may have been consumed, and the error message has the details",
-    )
+    .description("allocate the next values of a sequence")
+    .addHelpText("after", NEXT_HELP)
     .argument(...key)
     .addOption(
       new Option("-n, --count <n>", "number of values")
@@ -58,7 +62,7 @@ export function addSequences(program: Command): void {
     .addOption(
       new Option(
         "--since <time>",
-        "a time before the claim was first used, such as 2026-12-24T12:00Z; needed if the server expires claims (--claim-retention)",
+        "a time before the claim was first used, such as when the order was created (2026-12-24T12:00Z); needed if the server expires claims (--claim-retention)",
       ).argParser(parseTime),
     )
     .action(async (name: string, flags: NextFlags) => {

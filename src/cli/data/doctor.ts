@@ -17,7 +17,9 @@ interface DoctorFlags extends LocationFlags {
 export function addDoctor(program: Command): void {
   const command = program
     .command("doctor")
-    .description("verify and summarise the data of a stopped node or in etcd (read-only)");
+    .description(
+      "verify and summarise the data of a stopped node, or the state in etcd (read-only)",
+    );
   addLocationOptions(command, "data directory of a stopped single server or cluster node")
     .option("--json", "print JSON")
     .action(async (flags: DoctorFlags) => {

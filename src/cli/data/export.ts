@@ -49,7 +49,8 @@ A file from \`tsoracle backup\` does not include the values issued after the
 backup, so it requires one or both of these options:
   --sequences FILE  keys and next values from your own records; the next value
                     is one more than the highest value in use
-  --skip N          advance each sequence at least N values past the backup
+  --skip N          advance each sequence at least N values past the backup;
+                    N must exceed what any sequence can have issued since
 
 A sequence created after the backup starts at 0 unless it is listed in FILE, and
 claims made after the backup are lost. An import only raises values, so you can
@@ -188,8 +189,8 @@ function describeLocation(location: StateLocation): string {
 const BACKUP_HELP = `
 A backup is a consistent snapshot of one point in time. It does not include
 values issued afterwards, so \`tsoracle import\` also requires the next value of
-each sequence, or a number of values to skip (see \`tsoracle import --help\`).
-Keep that information with your backups.
+each sequence at the time of the loss, or a number of values to skip (see
+\`tsoracle import --help\`). Record with your backups how to obtain both.
 
 If the file is -, the report goes to standard error. Check the exit code: after
 a failure the output is incomplete, and \`tsoracle import\` rejects it.

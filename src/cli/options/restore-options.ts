@@ -22,9 +22,10 @@ export function addRestoreOptions(command: Command): Command {
       "accept new keys in the list that differ from stored keys only by case, padding, quotes, Unicode form or leading zeros",
     )
     .addOption(
-      new Option("--skip <n>", "number of values to skip in each sequence").argParser(
-        parseWhole(1, Number.MAX_SAFE_INTEGER),
-      ),
+      new Option(
+        "--skip <n>",
+        "number of values to skip in each sequence; this can leave a gap",
+      ).argParser(parseWhole(1, Number.MAX_SAFE_INTEGER)),
     )
     .addOption(
       new Option(
@@ -35,7 +36,7 @@ export function addRestoreOptions(command: Command): Command {
     .addOption(
       option(
         "--lease-ttl-ceiling <time>",
-        "--lease-ttl-ceiling of the lost servers, if it was above the default",
+        "value that the lost servers used, if it was above the default",
       )
         .argParser(parseDurationBetween("1ms", "365d"))
         .default(300_000, "300s"),
@@ -43,7 +44,7 @@ export function addRestoreOptions(command: Command): Command {
     .addOption(
       option(
         "--window-ahead <time>",
-        "--window-ahead of the lost servers, if it was above the default",
+        "value that the lost servers used, if it was above the default",
       )
         .argParser(parseDurationBetween("1ms", "1h"))
         .default(3_000, "3s"),

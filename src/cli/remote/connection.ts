@@ -23,6 +23,7 @@ export interface ConnectionFlags {
 
 const DEFAULT_ENDPOINTS: readonly string[] = ["127.0.0.1:50551"];
 const ENDPOINTS = "HOST:PORT of one or more nodes; separate them with commas or repeat the option";
+const FROM = "HOST:PORT of one or more nodes of the old cluster, separated by commas";
 
 function endpointsOption(): Option {
   return option("--endpoint, --endpoints <list>", ENDPOINTS).default(
@@ -39,7 +40,7 @@ export function addConnectionOptions(
   command: Command,
   { from = false }: { readonly from?: boolean } = {},
 ): Command {
-  const endpoints = (from ? new Option("--from <list>", ENDPOINTS) : endpointsOption()).argParser(
+  const endpoints = (from ? new Option("--from <list>", FROM) : endpointsOption()).argParser(
     parseEndpoints,
   );
   endpoints.attributeName = () => "endpoints";

@@ -77,7 +77,7 @@ export function addServePaxos(serveCommand: Command): void {
     .addOption(
       option(
         "--move-from <dir>",
-        "create a cluster from the --state-dir of a stopped `serve file`, which can then never serve from that directory again; ignored once the move is complete",
+        "create a cluster from the --state-dir of a stopped `serve file`; no server can use that directory afterwards. Ignored once the move is complete",
       ),
     )
     .addOption(

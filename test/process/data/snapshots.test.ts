@@ -167,7 +167,7 @@ describe.concurrent("an oracle that is carried to another place", () => {
     refusedWith(
       await processes.run(["import", "--data-dir", join(root, "x"), join(root, "nowhere")]),
       2,
-      /there is no .*nowhere/,
+      /nowhere does not exist/,
     );
     refusedWith(
       await processes.run(["export", "--data-dir", join(root, "nowhere"), join(root, "y")]),

@@ -32,7 +32,7 @@ function withWord(hash: number, word: number): number {
   return Math.imul(product ^ (product >>> 15), 0x85ebca6b);
 }
 
-/** Mixes the bits, so that every input bit affects the low bits of the result. */
+/** Spreads the influence of each input bit across the result. */
 function mixed(bits: number): number {
   const hash = Math.imul(bits ^ (bits >>> 16), 0x85ebca6b);
   return hash ^ (hash >>> 13);

@@ -73,7 +73,7 @@ function checkHeldKey({ heldKey }: Findings): readonly StoreWarning[] {
           about: "set-back",
           problem:
             "no server can lead: etcd was rolled back and has lost numbers that were already granted",
-          advice: `Follow "Recover from an etcd rollback" in docs/operations/etcd.md. As part of that procedure, remove the blocking key with: etcdctl del ${key}`,
+          advice: `Follow "Recover from an etcd rollback" in docs/operations/etcd.md. That procedure removes the blocking key. Only if you are certain that nothing was granted after the restored snapshot, remove the key directly: etcdctl del ${key}`,
         };
   return [{ severity: "urgent", members: [], ...what }];
 }

@@ -178,10 +178,7 @@ export class LogNode implements ReplicatedLog {
     }
   }
 
-  /**
-   * Applies the next line. Leadership changes only here, so a new leader has applied all earlier
-   * lines.
-   */
+  /** Applies the next line. Terms begin here, so a new leader has applied all earlier lines. */
   #apply({ term, node, id, command }: Line): void {
     const at = { slot: (this.#applied + 1) as Slot, epoch: epoch(term) };
     if (command === undefined) {

@@ -33,7 +33,7 @@ export interface SequenceQueueParts {
 
 export class SequenceQueue {
   readonly #parts: SequenceQueueParts;
-  readonly #sharing = new Map<string, SharingCaller[]>();
+  #sharing = new Map<string, SharingCaller[]>();
   #waiting: Waiting[] = [];
   #isScheduled = false;
 
@@ -70,7 +70,9 @@ export class SequenceQueue {
 
   #flush(): void {
     for (const [key, callers] of this.#sharing) this.#parts.takeShared(key, callers);
-    this.#sharing.clear();
+    // Not `clear()`: V8 leaves the entries in a discarded old-generation table, which keeps every
+    // caller alive until a full collection and doubles the time spent on garbage.
+    this.#sharing = new Map();
     const waiting = this.#waiting.filter(isAwaited);
     this.#waiting = [];
     this.#isScheduled = false;

@@ -45,7 +45,6 @@ const COPIED = [
   "src",
   "scripts",
   "test",
-  "docs",
   "examples",
   "proto",
   "bin",

@@ -46,6 +46,7 @@ const steps: readonly Step[] = [
   step("unused code", "knip"),
   step("package", "npm", "run", "check:package", BUILT),
   tests("layers and docs", vitest("lint")),
+  step("site", "npm", "run", "docs", "--", "build"),
   simulation("simulation", "scripts/sim.ts", 40),
   simulation("whole stack", "scripts/stack.ts", 20),
   tests("all seeds", [...vitest("unit", "sim", "smoke"), "--tagsFilter=seeded"], isSeeded),

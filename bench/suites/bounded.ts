@@ -3,7 +3,7 @@
  * and one flapping follower, sampled every few seconds. Prints JSON lines, and draws a plot;
  * `bench/README.md` explains them.
  *
- *     npm run bench -- bounded --seconds 600 --per-second 400 --plot docs/images/bounded.svg
+ *     npm run bench -- bounded --seconds 600 --per-second 400 --plot bounded.svg
  */
 import { readdirSync, statSync, writeFileSync } from "node:fs";
 import { join } from "node:path";

@@ -1,6 +1,7 @@
 /** What the README tells a newcomer to run, taken from the README. */
 import { readFileSync } from "node:fs";
 import { afterAll, expect, test } from "vitest";
+import { findSamples } from "../support/manual.ts";
 import { nodeOutput } from "../support/processes/examples.ts";
 import { Processes } from "../support/processes/server-process.ts";
 
@@ -25,16 +26,17 @@ test("the README's commands do what it says", async () => {
   }
   expect(Object.fromEntries(outputs)).toMatchObject({
     "ts -n 3": expect.stringMatching(/^(\d{18}\n){3}$/),
-    "seq next invoices -n 2": "0\n1\n",
+    "seq next tickets -n 2": "0\n1\n",
     status: expect.stringMatching(/^ok/),
   });
 });
 
 test("the README's client does what it says", async () => {
-  const [, sample = ""] = /```ts\n(import \{ OracleClient[\s\S]*?)```/.exec(readme) ?? [];
-  const program = sample.replace("127.0.0.1:50551", await start());
-  expect(program).not.toBe(sample);
+  const [{ source = "" } = {}] = findSamples(readme);
+  const address = await start();
+  const program = source.replace(/127\.0\.0\.1:5055\d/g, address);
+  expect(program).not.toBe(source);
   expect(await nodeOutput("--input-type=module", "--eval", program)).toMatch(
-    /^\d{4}-\d\d-\d\dT[\d:.]+Z: invoices 0 to 2 are mine\nmay stamp records up to \d+ ms\n$/,
+    /^timestamp \d{18}\norder-1 has number 0\norder-2 has number 1\norder-1 has number 0\n$/,
   );
 });

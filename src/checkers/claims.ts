@@ -1,50 +1,54 @@
 /**
- * Checks that numbers which were taken with claims were taken once: whatever is answered, and
- * however often, a claim has one block of a sequence, and no other claim or request has any of it.
+ * Checks that claims allocate exactly once: however often it is answered, a claim has one block of
+ * a sequence, and that block overlaps no other claim or request.
  */
 import type { Answered } from "./oracle.ts";
 import { overlaps } from "./real-time.ts";
 
-/** A block in an answer: granted, granted before, or named by the refusal of another count. */
+/**
+ * A block in a response: newly granted, repeated, or reported by a rejection of a different count.
+ */
 export interface ClaimedBlock extends Answered {
   readonly key: string;
-  /** Absent: the block was taken without a claim. */
+  /** Absent if the block was allocated without a claim. */
   readonly claim?: string | undefined;
   readonly first: bigint;
   readonly count: number;
 }
 
-/** An answer that the claim has no block of this sequence, and gets none. */
+/** A response stating that the claim has no block of this sequence and will not get one. */
 export interface RefusedClaim extends Answered {
   readonly key: string;
   readonly claim: string;
-  /** The time from the first request with this claim until this answer, ms. */
+  /** The time from the first request with this claim until this response, in milliseconds. */
   readonly ageMs: number;
 }
 
 export interface ClaimHistory<B extends ClaimedBlock> {
   readonly blocks: readonly B[];
   readonly refusals?: readonly RefusedClaim[] | undefined;
-  /** For how long claims must be kept, ms. @defaultValue for ever */
+  /** How long claims must be retained, in milliseconds. @defaultValue forever */
   readonly keptMs?: number | undefined;
 }
 
 export type ClaimViolation<B> =
-  /** Two answers name different blocks of one sequence for the same claim. */
+  /** Two responses contain different blocks of one sequence for the same claim. */
   | { readonly type: "two-blocks"; readonly earlier: B; readonly later: B }
   /** Two claims, or a claim and a request without one, have the same number. */
   | { readonly type: "shared"; readonly earlier: B; readonly later: B }
-  /** A claim was refused as unknown, although it had a block and its time was not over. */
+  /**
+   * A claim was rejected as unknown, although it had a block and was within its retention period.
+   */
   | { readonly type: "forgotten"; readonly block: B; readonly refusal: RefusedClaim };
 
-/** O(n log n) */
+/** Finds violations of the exactly-once guarantee of claims. O(n log n). */
 export function checkClaims<B extends ClaimedBlock>({
   blocks,
   refusals = [],
   keptMs = Number.POSITIVE_INFINITY,
 }: ClaimHistory<B>): readonly ClaimViolation<B>[] {
   const found: ClaimViolation<B>[] = [];
-  /** For each claim the block that was answered first. */
+  /** For each claim, the block in its earliest response. */
   const known = new Map<string, B>();
   const taken = new Map<string, B[]>();
   for (const block of blocks.toSorted((a, b) => (a.respondedAt < b.respondedAt ? -1 : 1))) {

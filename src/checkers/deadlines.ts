@@ -1,15 +1,15 @@
-/** Checks in a history that every call ended in time, without asking the client that made it. */
+/** Checks from a history that every call met its deadline, without relying on the client. */
 import type { Answered } from "./oracle.ts";
 
 /** A call with a deadline. `respondedAt` is when it returned, with a result or with an error. */
 export interface TimedCall extends Answered {
-  /** The time that the call was allowed to take, ms. */
+  /** The time that the call was allowed to take, in milliseconds. */
   readonly deadlineMs: number;
 }
 
 /**
- * A period in which the caller's process could not run: it was stopped, or got no processor on a
- * busy machine. No call can end then, so this time does not count against its deadline.
+ * A period in which the caller's process could not run, because it was stopped or got no CPU time
+ * on a busy machine. No call can finish during it, so it does not count against deadlines.
  */
 export interface Standstill {
   readonly from: bigint;
@@ -17,7 +17,7 @@ export interface Standstill {
 }
 
 export interface DeadlineRules {
-  /** How long after its deadline a call may end, ms. @defaultValue 250 */
+  /** How long after its deadline a call may finish, in milliseconds. @defaultValue 250 */
   readonly slackMs?: number | undefined;
   /** Standstills of the process that made the calls. They must not overlap. @defaultValue none */
   readonly standstills?: readonly Standstill[] | undefined;
@@ -26,13 +26,13 @@ export interface DeadlineRules {
 export interface DeadlineViolation<C> {
   readonly type: "late";
   readonly call: C;
-  /** How long after its deadline the call ended, without the standstills in between, ms. */
+  /** How many milliseconds after its deadline the call finished, excluding standstills. */
   readonly lateMs: number;
 }
 
 /**
- * Finds the calls that ended later than `slackMs` after their deadline. All times are nanoseconds
- * of one clock. O(calls + late calls * standstills).
+ * Finds the calls that finished more than `slackMs` after their deadline. All times are in
+ * nanoseconds on one clock. O(calls + late calls * standstills).
  */
 export function checkDeadlines<C extends TimedCall>(
   calls: readonly C[],

@@ -1,11 +1,11 @@
 /**
- * Assigns the gaps of a sequence to the requests without an answer that may have filled them. This
- * is an exact cover problem, so the search has a limit. It is fast for the requests that a crash
- * leaves: many small counts, and few of them that fit into any one gap.
+ * Assigns the gaps of a sequence to the unanswered requests that may have filled them. This is an
+ * exact cover problem, so the search has a limit. It is fast for the requests that a crash leaves
+ * behind: many small counts, few of which fit into any one gap.
  */
 import { compare } from "./real-time.ts";
 
-/** Values `[start, end)` of a key that no answer contains. */
+/** The values `[start, end)` of a key that no response contains. */
 export interface Gap {
   readonly key: string;
   readonly start: bigint;
@@ -13,14 +13,14 @@ export interface Gap {
 }
 
 /**
- * A request without an answer. It took all of its blocks at one instant between `invokedAt` and
- * `endedAt`, or none of them.
+ * An unanswered request. It either allocated all of its blocks atomically between `invokedAt` and
+ * `endedAt`, or allocated none.
  */
 export interface Claim<R> {
   readonly request: R;
   readonly blocks: readonly ClaimedBlock[];
   readonly invokedAt: bigint;
-  /** Undefined: the request may take effect at any later time. */
+  /** Undefined if the request may take effect at any later time. */
   readonly endedAt: bigint | undefined;
 }
 
@@ -29,9 +29,7 @@ export interface ClaimedBlock {
   readonly count: bigint;
   /** The lowest value at which the block can begin. */
   readonly from: bigint;
-  /**
-   * The highest end of the block. Undefined: it may also lie above every known value of the key.
-   */
+  /** The highest possible end of the block. Undefined if it may lie above every known value. */
   readonly to: bigint | undefined;
 }
 
@@ -42,8 +40,8 @@ export interface Placed<R> extends Gap {
 export interface Assignment<R> {
   readonly assigned: readonly Placed<R>[];
   /**
-   * Groups of gaps for which no assignment was found. `exhausted`: every possibility was tried, so
-   * there is none.
+   * Groups of gaps for which no assignment was found. `exhausted` means that every possibility was
+   * tried, so none exists.
    */
   readonly unexplained: readonly {
     readonly gaps: readonly Gap[];
@@ -54,7 +52,7 @@ export interface Assignment<R> {
 
 /**
  * Fills every gap exactly, without overlaps, or reports which gaps cannot be filled.
- * @param max placements that are tried for each group of gaps that depend on one another
+ * @param max the maximum number of placements to try for each group of interdependent gaps
  */
 export function assignGaps<R>(
   gaps: readonly Gap[],
@@ -119,7 +117,7 @@ function independentParts<R>(
   return [...parts.values()];
 }
 
-/** A gap contains no known value, so a block's limits admit a gap as a whole or not at all. */
+/** A gap contains no known value, so it lies entirely inside or outside a block's limits. */
 function fits({ count, from, to }: ClaimedBlock, gap: Gap | undefined): boolean {
   return (
     gap !== undefined &&
@@ -131,7 +129,7 @@ function fits({ count, from, to }: ClaimedBlock, gap: Gap | undefined): boolean 
 
 /** A gap while the search fills it. */
 interface OpenGap extends Gap {
-  /** How many of its values are not assigned yet. */
+  /** The number of values that are still unassigned. */
   left: bigint;
   /**
    * For each item, the sums that the fitting blocks of this item and all later ones can make. Bit i
@@ -147,7 +145,7 @@ interface Item<R> {
   /** Equal for requests that are interchangeable: an earlier one fits wherever a later one does. */
   readonly kind: string;
   /**
-   * The gap of each block. Undefined: the block lies above every known value. Empty: the request
+   * The gap of each block, or undefined for a block above every known value. Empty if the request
    * had no effect.
    */
   readonly chosen: (number | undefined)[];
@@ -163,7 +161,7 @@ interface KindState {
   isLeftOut: boolean;
 }
 
-/** No sums are computed for gaps with more values. The result is the same, but may take longer. */
+/** The largest gap for which sums are computed. Larger gaps give the same result more slowly. */
 const SUMS_MAX = 100_000n;
 
 /**
@@ -180,7 +178,7 @@ class Search<R> {
   readonly #kinds = new Map<string, KindState>();
   /** States from which the remaining items cannot fill the gaps. */
   readonly #deadEnds = new Set<string>();
-  /** How often all gaps were filled, and the order of the blocks was then checked. */
+  /** The number of times that all gaps were filled and the order of the blocks was checked. */
   #arrangements = 0;
 
   constructor(gaps: readonly Gap[], claims: readonly Claim<R>[], max: number) {
@@ -219,7 +217,7 @@ class Search<R> {
     return reachable.reverse();
   }
 
-  /** Decides on the items from `index` on. */
+  /** Decides the items starting at `index`. */
   #decide(index: number): boolean {
     const canAddUp = this.#gaps.every(
       ({ left, reachable }) =>
@@ -236,7 +234,7 @@ class Search<R> {
     return false;
   }
 
-  /** Chooses a gap for block `number` of the item and for its later blocks, then goes on. */
+  /** Chooses a gap for block `number` of the item and for its later blocks, then continues. */
   #choose(index: number, item: Item<R>, number: number): boolean {
     const kind = this.#kinds.get(item.kind);
     if (kind === undefined || kind.isLeftOut) return false;

@@ -1,26 +1,26 @@
 /**
- * Checks how long leases last, from the clock that a log's leaders put on record. A lease that was
- * granted when this clock read C ends when it reads C + ttl. So this finds every lease, whatever
- * its ttl, that ends early, or that lasts longer than its ttl and the time without a leader.
+ * Checks how long leases last, based on the clock that a log's leaders store. A lease granted when
+ * this clock read C expires when it reads C + TTL. The check therefore finds every lease, whatever
+ * its TTL, that expires early or outlives its TTL plus the time without a leader.
  */
 
-/** The clock on record after a command, in the order of the log. */
+/** The stored clock after a command. Readings are in log order. */
 export interface LeaseClockReading {
   /** The leadership that issued the command. */
   readonly epoch: bigint;
-  /** When it was issued, ms of one clock that runs evenly and never jumps. */
+  /** When the command was issued, in milliseconds on one steady clock that never jumps. */
   readonly issuedAtMs: number;
   readonly clockMs: number;
-  /** What the command carries. A take-over carries a clock, and begins a leadership. */
+  /** What the command carries. A takeover carries a clock and starts a leadership. */
   readonly carries: "take-over" | "clock" | "no clock";
-  /** Whether leases were on record before the command. */
+  /** Whether any leases were stored before the command. */
   readonly hadLeases: boolean;
 }
 
 export interface LeaseClockRules {
   /**
-   * How far the clock on record may fall behind while a leader works, ms: a lease may last this
-   * much longer for each change of leader.
+   * How far the stored clock may fall behind under a working leader, in milliseconds. A lease may
+   * last this much longer for each change of leader.
    * @defaultValue 5000
    */
   readonly slackMs?: number | undefined;
@@ -28,8 +28,9 @@ export interface LeaseClockRules {
 
 export type LeaseClockViolation<R> = {
   /**
-   * "early": a lease that was granted by `earlier` has ended by `later`, `byMs` before its ttl had
-   * passed. "late": the clock has fallen behind since `earlier`, although a leader was at work.
+   * "early" means that a lease granted by `earlier` would have expired by `later`, `byMs` before
+   * its TTL had passed. "late" means that the clock has fallen behind since `earlier` despite a
+   * working leader.
    */
   readonly type: "early" | "late";
   readonly earlier: R;
@@ -37,7 +38,7 @@ export type LeaseClockViolation<R> = {
   readonly byMs: number;
 };
 
-/** Readings are whole ms. */
+/** Readings are rounded to milliseconds. */
 const ROUNDING_MS = 1;
 
 export function checkLeaseClock<R extends LeaseClockReading>(
@@ -45,13 +46,13 @@ export function checkLeaseClock<R extends LeaseClockReading>(
   { slackMs = 5_000 }: LeaseClockRules = {},
 ): readonly LeaseClockViolation<R>[] {
   const found: LeaseClockViolation<R>[] = [];
-  /** The reading with the highest lag since leases have been on record without a break. */
+  /** The reading with the highest lag in the current uninterrupted period with stored leases. */
   let slowest: R | undefined;
-  /** The first reading of this leadership after its take-over. */
+  /** The first reading of this leadership after its takeover. */
   let first: R | undefined;
   for (const reading of readings) {
     const lag = lagOf(reading);
-    if (!reading.hadLeases) slowest = undefined; // nothing can end early
+    if (!reading.hadLeases) slowest = undefined; // nothing can expire early
     if (reading.carries !== "no clock") {
       const byMs = slowest === undefined ? 0 : lagOf(slowest) - lag;
       if (slowest !== undefined && byMs > ROUNDING_MS)
@@ -60,7 +61,7 @@ export function checkLeaseClock<R extends LeaseClockReading>(
     }
     if (first?.epoch !== reading.epoch) first = undefined;
     if (reading.carries === "clock") first ??= reading;
-    // without leases the clock need not be recorded
+    // Without leases, the clock does not need to be stored.
     if (first === undefined || (reading.carries === "no clock" && !reading.hadLeases)) continue;
     const byMs = lag - lagOf(first);
     if (byMs > (reading.carries === "clock" ? ROUNDING_MS : slackMs))
@@ -69,7 +70,7 @@ export function checkLeaseClock<R extends LeaseClockReading>(
   return found;
 }
 
-/** How far the clock on record is behind real time, up to a constant. */
+/** How far the stored clock is behind real time, up to a constant. */
 function lagOf({ issuedAtMs, clockMs }: LeaseClockReading): number {
   return issuedAtMs - clockMs;
 }

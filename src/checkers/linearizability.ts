@@ -1,13 +1,13 @@
 /**
- * Checks whether the history of a key-value store is linearizable: whether a single copy that
- * executes one operation at a time could have given the same answers. Each key holds a list:
- * `write` replaces it by one value, `append` adds one value, `read` returns it. The search is
- * exact. It is that of Wing and Gong, with Lowe's cache of visited states.
+ * Checks whether the history of a key-value store is linearizable, that is, whether a single copy
+ * executing one operation at a time could have produced the same responses. Each key holds a list:
+ * `write` replaces it with one value, `append` adds one value, and `read` returns it. The search is
+ * exact, and uses the algorithm of Wing and Gong with Lowe's cache of visited states.
  *
- * It is fast because lists that no remaining read returns, not even as a prefix, need not be told
- * apart. The search walks the tree of prefixes that reads have returned, and treats every other
- * list as one state, "unseen". It tries an update without an answer only where a remaining read
- * needs the resulting list.
+ * It is fast because it does not distinguish between lists that no remaining read returns, even as
+ * a prefix. The search walks the tree of prefixes that reads have returned, and treats every other
+ * list as a single state, "unseen". It tries an unanswered update only if a remaining read needs
+ * the resulting list.
  */
 import { invariant } from "../base/invariant.ts";
 
@@ -16,12 +16,12 @@ export interface KeyOperation {
   readonly type: "write" | "append" | "read";
   /** The value of a write or an append. */
   readonly value?: string | undefined;
-  /** The whole list that a read returned. */
+  /** The complete list that a read returned. */
   readonly result?: readonly string[] | undefined;
   readonly invokedAt: number;
   /**
-   * Absent if no answer arrived: the update may take effect at any time after `invokedAt`, or
-   * never.
+   * Absent if no response arrived. The update may then take effect at any time after `invokedAt`,
+   * or never.
    */
   readonly returnedAt?: number | undefined;
 }
@@ -29,19 +29,19 @@ export interface KeyOperation {
 export type LinearizabilityVerdict =
   | { readonly type: "linearizable" }
   /**
-   * `excerpt`: a small part of this key's history that is not linearizable either. If any one of
-   * its operations is left out, it is linearizable, or the search reached its limit.
+   * `excerpt` is a small part of this key's history that is also not linearizable. Removing any one
+   * of its operations makes it linearizable, unless the search reached its limit.
    */
   | { readonly type: "violation"; readonly key: string; readonly excerpt: readonly KeyOperation[] }
   /** The search reached its limit for these keys. */
   | { readonly type: "undecided"; readonly keys: readonly string[] };
 
 export interface LinearizabilityOptions {
-  /** How many updates the search places for one key before it gives up. @defaultValue 200000 */
+  /** The maximum number of updates that the search places for one key. @defaultValue 200000 */
   readonly stepsMax?: number | undefined;
 }
 
-/** Checks every key by itself. Leave out operations that certainly had no effect. */
+/** Checks each key independently. Omit operations that are known to have had no effect. */
 export function checkLinearizability(
   history: readonly KeyOperation[],
   { stepsMax = 200_000 }: LinearizabilityOptions = {},
@@ -80,13 +80,13 @@ export function formatHistory(operations: readonly KeyOperation[]): string {
     .join("\n");
 }
 
-/** Limit of each search that only makes an excerpt shorter. */
+/** The step limit for each search that only shortens an excerpt. */
 const EXCERPT_STEPS_MAX = 500;
 
 /**
- * Makes a violation short enough to read: finds the shortest beginning of the history that is not
- * linearizable, then leaves out operations for as long as the rest is still not linearizable. Both
- * steps only remove constraints, so a violation of the excerpt proves one of the whole history.
+ * Makes a violation short enough to read. It finds the shortest prefix of the history that is not
+ * linearizable, and then removes operations as long as the rest is still not linearizable. Both
+ * steps only remove constraints, so a violation in the excerpt proves one in the full history.
  */
 function excerptOf(operations: readonly KeyOperation[], stepsMax: number): readonly KeyOperation[] {
   const violates = (some: readonly KeyOperation[]): boolean => search(some, stepsMax) === "no";
@@ -114,7 +114,7 @@ function excerptOf(operations: readonly KeyOperation[], stepsMax: number): reado
   return rest.toSorted((a, b) => a.invokedAt - b.invokedAt);
 }
 
-/** The history as it was at `time`: later operations are missing, and open ones have no answer. */
+/** Returns the history as of `time`, without later operations and with pending ones unanswered. */
 function asOf(operations: readonly KeyOperation[], time: number): KeyOperation[] {
   return operations
     .filter(({ invokedAt }) => invokedAt <= time)
@@ -129,7 +129,7 @@ interface Prefix {
   readonly parent: Prefix | undefined;
   readonly value: string;
   readonly children: Map<string, Prefix>;
-  /** How many reads that are not placed yet return this list or a longer one with this prefix. */
+  /** The number of unplaced reads that return this list or an extension of it. */
   needed: number;
 }
 
@@ -137,7 +137,7 @@ interface Operation {
   readonly type: KeyOperation["type"];
   readonly value: string;
   readonly invokedAt: number;
-  /** Infinite without an answer. */
+  /** Infinite if there was no response. */
   readonly returnedAt: number;
   /** The list that a read returned. */
   readonly shows: Prefix | undefined;
@@ -151,9 +151,9 @@ function search(history: readonly KeyOperation[], stepsMax: number): Found {
 }
 
 class Search {
-  /** Operations with an answer, in the order of their `invokedAt`. */
+  /** Answered operations, ordered by `invokedAt`. */
   readonly #answered: Operation[] = [];
-  /** Updates without an answer, in the order of their `invokedAt`. */
+  /** Unanswered updates, ordered by `invokedAt`. */
   readonly #open: Operation[] = [];
   readonly #empty: Prefix = { id: 0, parent: undefined, value: "", children: new Map(), needed: 0 };
   /** For each value, how many needed prefixes end with it. */
@@ -176,7 +176,7 @@ class Search {
       returnedAt = Number.POSITIVE_INFINITY,
     } of history.toSorted((a, b) => a.invokedAt - b.invokedAt)) {
       const answered = returnedAt < Number.POSITIVE_INFINITY;
-      // A read without an answer tells nothing and changes nothing.
+      // An unanswered read neither reveals nor changes anything.
       if (type === "read" && (!answered || result === undefined)) continue;
       const shows = type === "read" ? this.#prefixOf(result ?? []) : undefined;
       (answered ? this.#answered : this.#open).push({
@@ -206,7 +206,7 @@ class Search {
     const trail: Operation[] = [];
     const firstBefore = this.#first;
     const at = this.#settle(from, trail);
-    // Only unseen updates are left, and any order that agrees with real time will do for them.
+    // Only unseen updates are left, and any order that agrees with real time is valid for them.
     if (this.#readsLeft === 0) return true;
     if (this.#canSucceed(at) && this.#isNew(at)) {
       const deadline = this.#deadline();

@@ -1,17 +1,17 @@
 /**
  * Checks the history of timestamps, epochs, safe points and leases that callers received. Each
- * checker is a pure function that needs no test runner. It returns the violations that it found: an
- * empty list means that a correct oracle could have given these answers.
+ * checker is a pure function that needs no test runner. It returns the violations that it found,
+ * and an empty list means that a correct oracle could have produced these responses.
  *
- * All times of a history come from one clock, such as `process.hrtime.bigint()`. Read `invokedAt`
- * just before a request is sent and `respondedAt` just after its answer arrived. "A is before B"
+ * All times in a history come from one clock, such as `process.hrtime.bigint()`. Read `invokedAt`
+ * just before sending a request and `respondedAt` just after its response arrives. "A is before B"
  * means `A.respondedAt < B.invokedAt`. Other requests are concurrent and may have taken effect in
- * any order. A request without an answer (a broken connection, a deadline) may or may not have
+ * any order. An unanswered request (after a broken connection or a timeout) may or may not have
  * taken effect. `sequences.ts` checks sequences.
  */
 import { overlaps, type Pair, type Span, stepsBack } from "./real-time.ts";
 
-/** When a request was sent and when its answer arrived. */
+/** When a request was sent and when its response arrived. */
 export interface Answered {
   readonly invokedAt: bigint;
   readonly respondedAt: bigint;
@@ -33,7 +33,7 @@ export type TimestampViolation<G> =
 
 /**
  * Finds timestamps that were granted twice, or that do not increase in real time across all
- * callers. Leave out requests without an answer. O(n log n).
+ * callers. Omit unanswered requests. O(n log n).
  */
 export function checkTimestampOrder<G extends TimestampGrant>(
   grants: readonly G[],
@@ -50,7 +50,7 @@ export function checkTimestampOrder<G extends TimestampGrant>(
   ];
 }
 
-/** An answer that names the epoch of the leader that gave it. A "reign" is one leadership. */
+/** A response that carries the epoch of the leader that sent it. */
 export interface EpochAnswer extends Answered {
   readonly epoch: bigint;
 }
@@ -66,8 +66,8 @@ export interface EpochViolation<A> {
 }
 
 /**
- * Finds answers of a leader that had already been replaced: epochs must not go down in real time,
- * across all callers. O(n log n).
+ * Finds responses from a leader that had already been replaced. Epochs must not decrease in real
+ * time, across all callers. O(n log n).
  */
 export function checkEpochOrder<A extends EpochAnswer>(
   answers: readonly A[],
@@ -82,7 +82,7 @@ export function checkEpochOrder<A extends EpochAnswer>(
   ).map(violation("older-reign"));
 }
 
-/** An answer of GetCurrentMaxSafe: every timestamp granted later is above this millisecond. */
+/** A GetCurrentMaxSafe response. Every timestamp granted later is above this millisecond. */
 export interface SafePointRead extends Answered {
   readonly safePhysicalMs: bigint;
 }
@@ -96,7 +96,7 @@ export interface SafePointViolation<R, G> {
 
 /**
  * Finds timestamps that are not above a safe point that was read before they were requested. A node
- * that does not serve answers 0, which no timestamp can violate.
+ * that is not serving returns 0, which no timestamp can violate.
  */
 export function checkSafePoint<R extends SafePointRead, G extends TimestampGrant>(
   reads: readonly R[],
@@ -122,8 +122,8 @@ export function checkSafePoint<R extends SafePointRead, G extends TimestampGrant
 }
 
 /**
- * An answered AcquireLease or RenewLease. If the holder acquires a lease that it already has, the
- * answer repeats that lease.
+ * An answered AcquireLease or RenewLease call. If the holder acquires a lease that it already has,
+ * the response repeats that lease.
  */
 export interface RecordedLeaseGrant extends Answered {
   readonly type: "acquire" | "renew";
@@ -137,7 +137,7 @@ export interface RecordedLeaseGrant extends Answered {
 export interface LeaseHistory {
   readonly grants: readonly RecordedLeaseGrant[];
   /**
-   * Every renewal without an answer, or that a client repeated until the lease had ended. It may
+   * Every renewal that was unanswered, or that a client retried until the lease had expired. It may
    * have taken effect up to `endedAt`, or at any later time if `endedAt` is absent.
    */
   readonly uncertainRenewals: readonly {
@@ -145,13 +145,13 @@ export interface LeaseHistory {
     readonly invokedAt: bigint;
     readonly endedAt?: bigint | undefined;
   }[];
-  /** Every release that was requested, also without success. `respondedAt` only if answered. */
+  /** Every requested release, including failed ones. Only answered ones have `respondedAt`. */
   readonly releases: readonly Release[];
   /** Renewals that were refused because the lease is unknown or has expired. */
   readonly unknown: readonly UnknownLease[];
-  /** Answers of GetSafeFrontier from a node that serves. */
+  /** GetSafeFrontier responses from a serving node. */
   readonly frontiers: readonly FrontierRead[];
-  /** The durable high water in a node's status. */
+  /** Readings of the durable high water from a node's status. */
   readonly highWaters: readonly HighWaterRead[];
 }
 
@@ -163,13 +163,13 @@ export interface Release {
 
 export interface UnknownLease extends Answered {
   readonly id: bigint;
-  /** An upper bound of every server's clock when the answer arrived, ms since 1970. */
+  /** An upper bound on every server's clock at the response, in milliseconds since 1970. */
   readonly atMs: bigint;
 }
 
 export interface FrontierRead extends Answered {
   readonly frontierMs: bigint;
-  /** An upper bound of every server's clock when the answer arrived, ms since 1970. */
+  /** An upper bound on every server's clock at the response, in milliseconds since 1970. */
   readonly atMs: bigint;
 }
 
@@ -186,13 +186,13 @@ export type LeaseViolation =
     }
   /** A lease was acquired or renewed after its release had been answered. */
   | { readonly type: "came-back"; readonly release: Release; readonly grant: RecordedLeaseGrant }
-  /** A renewal was refused, as of an unknown or expired lease, although the lease still held. */
+  /** A renewal was rejected as unknown or expired, although the lease was still valid. */
   | {
       readonly type: "forgotten";
       readonly grant: RecordedLeaseGrant;
       readonly answer: UnknownLease;
     }
-  /** A later answer for the same lease has a lower bound. */
+  /** A later response for the same lease has a lower bound. */
   | {
       readonly type: "bound-fell";
       readonly earlier: RecordedLeaseGrant;
@@ -218,8 +218,8 @@ export type LeaseViolation =
     };
 
 /**
- * Finds leases, frontiers and high waters that break the promises of leases, also across restarts
- * and changes of leader. O(leases * frontier reads).
+ * Finds leases, frontiers and high waters that violate the lease guarantees, including across
+ * restarts and changes of leader. O(leases * frontier reads).
  */
 export function checkLeases(history: LeaseHistory): readonly LeaseViolation[] {
   const frontiers = history.frontiers.map((read) => ({
@@ -242,7 +242,7 @@ export function checkLeases(history: LeaseHistory): readonly LeaseViolation[] {
   ];
 }
 
-/** @param grants all answers with this id */
+/** @param grants all grants with this ID */
 function checkOneLease(
   id: bigint,
   grants: readonly RecordedLeaseGrant[],

@@ -1,7 +1,7 @@
 /** Compares the order of values with the order of events in real time, for all history checkers. */
 
 /**
- * An operation that took, or read, the values `[start, end)` of something that only grows. It took
+ * An operation that allocated or read the values `[start, end)` of an increasing counter. It took
  * effect at one instant between `invokedAt` and `respondedAt`.
  */
 export interface Span {
@@ -17,9 +17,9 @@ export interface Pair<S> {
 }
 
 /**
- * Finds the spans that begin below the end of a span that had been answered before they were asked
- * for. Returns one pair for each, with the highest such earlier span. Operations that overlap in
- * time may have any order. O(n log n).
+ * Finds the spans that start below the end of a span that was answered before they were requested.
+ * Returns one pair for each, with the highest such earlier span. Concurrent operations may have any
+ * order. O(n log n).
  */
 export function stepsBack<S extends Span>(spans: readonly S[]): readonly Pair<S>[] {
   const asked = [...spans].sort((a, b) => compare(a.invokedAt, b.invokedAt));

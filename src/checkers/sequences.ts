@@ -1,28 +1,29 @@
 /**
- * Checks in the history of all callers that sequences are gapless. The blocks in answers must not
- * overlap, and every value that is missing below the highest known one must have been taken by a
- * request without an answer. So there must be an exact assignment of the missing values to such
- * requests, in which each request took all of its blocks or none, and which agrees with real time.
+ * Checks from the history of all callers that sequences are gapless. The returned blocks must not
+ * overlap, and every missing value below the highest known one must have been allocated by an
+ * unanswered request. There must therefore be an exact assignment of the missing values to such
+ * requests that agrees with real time, and in which each request allocated all of its blocks or
+ * none.
  */
 import { invariant } from "../base/invariant.ts";
 import { assignGaps, type Claim, type Gap } from "./gap-assignment.ts";
 import { compare, overlaps, type Span, stepsBack } from "./real-time.ts";
 
 /**
- * One GetSeq or GetSeqBatch, which takes all of its blocks or none. Leave out requests that were
- * certainly refused.
+ * One GetSeq or GetSeqBatch call, which allocates all of its blocks or none. Omit requests that are
+ * known to have been rejected.
  */
 export interface SequenceRequest {
   /** At most one block for each key. */
   readonly blocks: readonly { readonly key: string; readonly count: number }[];
   readonly invokedAt: bigint;
-  /** The first value of each block, in their order. Absent: the request may have taken effect. */
+  /** The response, with the first value of each block. Absent if the outcome is unknown. */
   readonly answer?:
     | { readonly starts: readonly bigint[]; readonly respondedAt: bigint }
     | undefined;
   /**
-   * For a request without an answer: the time after which it can no longer take effect. Absent: it
-   * may take effect at any later time.
+   * For an unanswered request, the time after which it can no longer take effect. If absent, the
+   * request may take effect at any later time.
    */
   readonly endedAt?: bigint | undefined;
 }
@@ -41,7 +42,7 @@ export interface SequenceHistory<R extends SequenceRequest = SequenceRequest> {
   /** The first value of each key that does not begin at 0. */
   readonly first?: ReadonlyMap<string, bigint> | undefined;
   /**
-   * How many placements the search tries for each group of gaps that depend on one another.
+   * The maximum number of placements that the search tries for each group of interdependent gaps.
    * @defaultValue 200000
    */
   readonly searchMax?: number | undefined;
@@ -61,7 +62,7 @@ export type SequenceViolation<R> =
       readonly earlier: R | SequenceRead;
       readonly later: R | SequenceRead;
     }
-  /** A read returned a value inside a block. A block is taken at once, so no read can see that. */
+  /** A read returned a value inside a block, although blocks are allocated atomically. */
   | {
       readonly type: "inside-block";
       readonly key: string;
@@ -69,33 +70,35 @@ export type SequenceViolation<R> =
       readonly read: SequenceRead;
     }
   /**
-   * The answered requests cannot be put into one order that fits the blocks of every key: some
-   * batch did not take all of its blocks at once.
+   * No single order of the answered requests fits the blocks of every key, so some batch was not
+   * applied atomically.
    */
   | { readonly type: "no-one-order"; readonly requests: readonly R[] }
-  /** Values are missing that the requests without an answer cannot have taken. */
+  /** Values are missing that the unanswered requests cannot have allocated. */
   | { readonly type: "unexplained"; readonly gaps: readonly Gap[] }
   /** The search reached its limit. This proves nothing, so it does not count as a pass. */
   | { readonly type: "undecided"; readonly gaps: readonly Gap[]; readonly tried: number };
 
-/** The values `[start, end)`, assigned to a request without an answer. */
+/** The values `[start, end)`, assigned to an unanswered request. */
 export interface Assigned<R> extends Gap {
   readonly request: R;
 }
 
 export interface SequenceSummary<R> {
   readonly first: bigint;
-  /** One above the highest value that is known to have been taken. */
+  /** One above the highest value that is known to have been allocated. */
   readonly next: bigint;
-  /** The number of blocks in answers. */
+  /** The number of blocks in responses. */
   readonly blocks: number;
   /** The number of values in these blocks. */
   readonly values: bigint;
-  /** Values below `next` that no answer contains, in order. */
+  /** The values below `next` that no response contains, in order. */
   readonly missing: readonly Gap[];
-  /** The requests that may have taken them: together they fill `missing` exactly, in order. */
+  /**
+   * The requests that may have allocated the missing values, in order. They fill `missing` exactly.
+   */
   readonly assigned: readonly Assigned<R>[];
-  /** The number of requests for this key without an answer. */
+  /** The number of unanswered requests for this key. */
   readonly uncertain: number;
 }
 
@@ -104,15 +107,16 @@ export interface SequenceReport<R> {
   readonly keys: ReadonlyMap<string, SequenceSummary<R>>;
 }
 
-/** A certain fact about a key: the block of an answer, or an empty span at the value of a read. */
+/** A known fact about a key: a returned block, or an empty span at the value of a read. */
 interface Known<R> extends Span {
   readonly request?: R;
   readonly read?: SequenceRead;
 }
 
 /**
- * Accounts for every value below the highest one in any answer or read. Nothing is known above
- * that, so read each key once more after the last request has ended.
+ * Checks that sequences have no gaps or duplicates, accounting for every value below the highest
+ * one in any response or read. Nothing is known above that value, so read each key once more after
+ * the last request has finished.
  */
 export function checkSequence<R extends SequenceRequest>(
   history: SequenceHistory<R>,
@@ -155,7 +159,7 @@ export function checkSequence<R extends SequenceRequest>(
   return { violations, keys: summaries };
 }
 
-/** Includes keys that occur only in requests without an answer, with no known spans. */
+/** Groups the known spans by key. A key that occurs only in unanswered requests has no spans. */
 function knownByKey<R extends SequenceRequest>({
   requests,
   reads = [],
@@ -235,8 +239,8 @@ function summarize<R>(key: string, first: bigint, spans: readonly Known<R>[]): S
 }
 
 /**
- * What a request without an answer may have taken: above everything that was answered before it was
- * sent, and below everything that was requested after it had ended.
+ * Determines which values an unanswered request may have allocated: those above everything that was
+ * answered before it was sent, and below everything that was requested after it had ended.
  */
 function claimOf<R extends SequenceRequest>(
   request: R,
@@ -327,10 +331,10 @@ function checkOneOrder<R extends SequenceRequest>(
 }
 
 /**
- * The edges of that order. From each answered request they lead to the request with the next block
- * of each of its keys, and to the requests that were sent after its answer. To avoid an edge for
- * every pair of requests, each answer is also a node of its own (numbered after the requests),
- * which leads to the next answer and to the requests sent between the two.
+ * Builds the edges of that order. From each answered request, they lead to the request with the
+ * next block of each of its keys, and to the requests that were sent after its response. To avoid
+ * an edge for every pair of requests, each response is also a separate node (numbered after the
+ * requests), which leads to the next response and to the requests sent between the two.
  */
 function orderOf(
   answered: readonly {

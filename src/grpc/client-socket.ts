@@ -1,6 +1,6 @@
 /**
- * A client's socket with a gRPC connection on it. It does not keep the process alive: the timers of
- * callers that wait for a response do that.
+ * A client's socket with a gRPC connection on it. The socket does not keep the process alive, but
+ * the timers of callers that are waiting for a response do.
  */
 import type { Socket } from "node:net";
 import { reasonOf } from "../net/reasons.ts";
@@ -17,13 +17,14 @@ export interface ClientSocketOptions {
   readonly keepaliveTimeoutMs: number;
   /** The connection is closed after this time without a call, ms. */
   readonly idleMs: number;
-  /** Calls can be made from now on. */
+  /** Called when the connection is ready for calls. */
   readonly onReady: () => void;
   /**
-   * No more calls can be made: the server is shutting down, or the connection is lost. Called once.
+   * Called once when no more calls can be made, because the server is shutting down or the
+   * connection is lost.
    */
   readonly onGone: (reason: string) => void;
-  /** The socket is closed. */
+  /** Called when the socket has closed. */
   readonly onClosed: () => void;
 }
 
@@ -32,7 +33,7 @@ const TICK_MS = 1_000;
 const CLOSE_MS = 1_000;
 
 export class ClientSocket {
-  /** Number of calls that were begun. */
+  /** The number of calls that were started. */
   callsBegun = 0;
   readonly #socket: Socket;
   readonly #options: ClientSocketOptions;
@@ -93,8 +94,8 @@ export class ClientSocket {
   }
 
   /**
-   * The share of the connection's stream ids that is used up. Each call takes one; above 1 there
-   * are none left.
+   * The fraction of the connection's stream IDs that has been used. Each call uses one, and above 1
+   * there are none left.
    */
   get wear(): number {
     return this.#connection.http.wear;
@@ -130,7 +131,7 @@ export class ClientSocket {
     return () => this.#proofs.delete(once);
   }
 
-  /** Closes the connection after the calls in progress. No more can be made. */
+  /** Rejects new calls, and closes the connection once the calls in progress have finished. */
   retire(): void {
     this.#isGone = true;
     this.#closeIfDone();
@@ -153,7 +154,7 @@ export class ClientSocket {
     if (this.#connection.http.hasOutput || this.#isGone) this.#schedule();
   }
 
-  /** All calls of one turn of the event loop are sent in one write. */
+  /** Schedules a flush, so that all calls of one event loop iteration are sent in one write. */
   #schedule(): void {
     if (this.#isFlushDue) return;
     this.#isFlushDue = true;

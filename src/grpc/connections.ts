@@ -1,13 +1,15 @@
-/** Credentials of grpc-js for connections that it would not make, or not end. */
+/**
+ * Wrappers for grpc-js credentials that work around its limits in opening and closing connections.
+ */
 import { isIP, type Socket } from "node:net";
 import type { ChannelCredentials } from "@grpc/grpc-js";
 
 type Connector = ReturnType<ChannelCredentials["_createSecureConnector"]>;
 
 /**
- * Credentials like `base` for servers that are reached by an address. grpc-js gives that to TLS as
- * the server's name, which RFC 6066 forbids and Node refuses from release 26 on. The certificate is
- * checked for the address all the same.
+ * Adapts `base` for servers that are reached by IP address. grpc-js passes the address to TLS as
+ * the server name, which RFC 6066 forbids and Node rejects as of release 26. The certificate is
+ * still verified against the address.
  */
 export function forAddresses(base: ChannelCredentials): ChannelCredentials {
   return withConnector(base, (connector) => {
@@ -19,9 +21,9 @@ export function forAddresses(base: ChannelCredentials): ChannelCredentials {
 }
 
 /**
- * Credentials like `base` that also report every socket of a channel, so that the caller can
- * destroy it. Closing a channel of grpc-js is not enough: it waits for a handshake without a time
- * limit, and leaves a connection open whose other side does not answer.
+ * Adapts `base` to report every socket of a channel, so that the caller can destroy it. Closing a
+ * grpc-js channel is not enough, because it waits for a handshake without a timeout and leaves a
+ * connection open if the other side does not respond.
  */
 export function withKnownSockets(
   base: ChannelCredentials,

@@ -15,7 +15,7 @@ import { ServerSocket } from "./server-socket.ts";
 export interface ListenerTls {
   readonly cert: Buffer;
   readonly key: Buffer;
-  /** If given, only clients with a certificate from this authority are accepted. */
+  /** If set, only clients with a certificate from this CA are accepted. */
   readonly clientCa?: Buffer | undefined;
 }
 
@@ -27,11 +27,11 @@ export interface ListenerOptions {
   readonly methods: readonly Method[];
   /** Maximum size of a request message, in bytes. */
   readonly messageMax: number;
-  /** Maximum number of open connections. Further ones are closed at once. */
+  /** Maximum number of open connections. Further ones are closed immediately. */
   readonly connectionsMax: number;
   /**
-   * A connection was refused because `connectionsMax` were open. `count` is the number of refused
-   * connections since at least 10 % of `connectionsMax` were last free.
+   * Called when a connection is refused because `connectionsMax` are open. `count` is the number of
+   * connections refused since at least 10% of `connectionsMax` were last free.
    */
   readonly onRefused: (count: number) => void;
   /** See `ServerContext.onCallRefused`. */
@@ -43,23 +43,23 @@ export interface ListenerOptions {
   readonly tickMs?: number | undefined;
 }
 
-/** Concurrent calls on one connection. */
+/** Maximum number of concurrent calls on one connection. */
 const CALLS_MAX = 16_384;
 /** How many of them may be streaming calls. Behind a proxy, a connection may carry many clients. */
 const STREAMING_MAX = 1_000;
-/** Bytes of all requests that have arrived in part, on all connections together. */
+/** Maximum total size of the partially received requests on all connections, in bytes. */
 const INCOMPLETE_REQUESTS_MAX = 64 * 1024 * 1024;
 const HANDSHAKE_TICKS = 10;
 const TICK_MS = 1_000;
 const BACKLOG = 1_024;
-/** The part of `connectionsMax` that must be free before refused connections are counted anew. */
+/** The fraction of `connectionsMax` that must be free before the count of refusals is reset. */
 const FREE_PART = 0.1;
 
 export class Listener {
   readonly port: number;
   readonly #server: Server | TlsServer;
   readonly #options: ListenerOptions;
-  /** All sockets, also those in a TLS handshake. */
+  /** All sockets, including those in a TLS handshake. */
   readonly #sockets = new Set<Socket>();
   readonly #connections = new Set<ServerSocket>();
   readonly #ticks: NodeJS.Timeout;
@@ -111,7 +111,7 @@ export class Listener {
     return new Listener(server, options);
   }
 
-  /** How many are open. */
+  /** The number of open connections. */
   get connections(): number {
     return this.#sockets.size;
   }
@@ -120,7 +120,7 @@ export class Listener {
     return this.#options.tls !== undefined;
   }
 
-  /** Whether clients need a certificate. This cannot change while it listens. */
+  /** Whether clients need a certificate. This cannot change while the listener is open. */
   get needsClientCert(): boolean {
     return this.#options.tls?.clientCa !== undefined;
   }
@@ -134,7 +134,7 @@ export class Listener {
   }
 
   /**
-   * Accepts no more connections and calls. Calls in progress have `graceMs` to finish. All sockets
+   * Stops accepting connections and calls. Calls in progress have `graceMs` to finish. All sockets
    * are closed when this resolves.
    */
   async close(graceMs: number): Promise<void> {

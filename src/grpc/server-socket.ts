@@ -17,8 +17,9 @@ const PART_BYTES = { min: 512, max: 4_096 };
 const CONTROLS_MAX = 100;
 const CONTROLS_PAUSE_MS = 50;
 /**
- * Calls that the client cancels in one turn. If there are more, reading pauses. Ordinary clients
- * cancel hundreds at a time and hardly notice; hostile ones cancel millions.
+ * The maximum number of calls that the client may cancel in one turn before reading pauses.
+ * Ordinary clients cancel hundreds at a time and barely notice, whereas hostile ones cancel
+ * millions.
  */
 const RESETS = { max: 10, pauseMs: 4 };
 /**
@@ -28,7 +29,7 @@ const RESETS = { max: 10, pauseMs: 4 };
  */
 const FRAGMENT_BYTES = 9;
 const FRAGMENTS = { max: 10, perTick: 10, pauseMs: 250 };
-/** Delay before a flooding client is disconnected, so that it cannot start again at once, ms. */
+/** Delay before a flooding client is disconnected, so that it cannot reconnect immediately, ms. */
 const FLOOD_CLOSE_MS = 100;
 /** Pause after each long read from a connection that is being closed, ms. */
 const DISCARD_PAUSE_MS = 50;
@@ -77,7 +78,7 @@ export class ServerSocket {
     this.#flush();
   }
 
-  /** Called once a second. */
+  /** Called once per second. */
   tick(): void {
     const { http } = this.#connection;
     this.#connection.tick();
@@ -153,7 +154,7 @@ export class ServerSocket {
 
   /**
    * Processes one part of `bytes` in this turn of the event loop, and the rest in later turns. The
-   * end of a frame belongs to its part: it is payload, which costs next to nothing.
+   * remainder of the current frame is included in the part, because payload is cheap to process.
    */
   #readPart(bytes: Uint8Array, from: number): void {
     const { http } = this.#connection;
@@ -263,7 +264,7 @@ export class ServerSocket {
   #close(): void {
     this.#isClosing = true;
     this.#socket.end();
-    // read the rest of the input, and let no pause prevent it: see `#discard`
+    // Read the rest of the input regardless of any pause. See `#discard`.
     this.#pauses = Number.POSITIVE_INFINITY;
     this.#socket.resume();
     setTimeout(() => this.#socket.destroy(), CLOSE_MS);

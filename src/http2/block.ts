@@ -8,13 +8,13 @@ export type Role = "server" | "client";
 /** A decoded header block: of a request, a response, or trailers. */
 export interface Block<Meaning> {
   readonly fields: readonly Field[];
-  /** Whether the block was larger than allowed; then `fields` lacks the rest. */
+  /** Whether the block exceeded the size limit, in which case `fields` is truncated. */
   readonly isTooLarge: boolean;
   /** Whether it begins a request or a response. If not, it holds trailers. */
   readonly isHead: boolean;
   /** Whether it is an interim response (1xx), which another response follows. */
   readonly isInterim: boolean;
-  /** Why it is malformed, if it is. */
+  /** The reason why the block is malformed, if it is. */
   readonly fault: string | undefined;
   readonly contentLength: number | undefined;
   /** What `ConnectionOptions.interpret` returned for the fields. */

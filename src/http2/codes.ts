@@ -75,7 +75,7 @@ export const WINDOW_MAX = 2 ** 31 - 1;
 
 export const STREAM_ID_MAX = 2 ** 31 - 1;
 
-/** The big-endian number in the four bytes from `at` on. */
+/** Reads the big-endian 32-bit number at `at`. */
 export function uint32(bytes: Uint8Array, at: number): number {
   return (
     (((bytes[at] ?? 0) << 24) |

@@ -1,10 +1,11 @@
 /**
- * One end of an HTTP/2 connection (RFC 9113), client or server. Bytes go in, events and bytes come
- * out. It has no socket and no clock: the owner calls `tick` once a second.
+ * One end of an HTTP/2 connection (RFC 9113), either client or server. It consumes bytes and
+ * produces events and bytes. It has no socket and no clock, so the owner calls `tick` once per
+ * second.
  *
- * Violations that no correct peer commits are connection errors here, even where RFC 9113 would be
- * content with a stream error (5.4.1 permits this). Otherwise a peer could make us reset streams
- * again and again while we still work on their requests.
+ * Violations that no correct peer commits are connection errors here, even if RFC 9113 requires
+ * only a stream error (5.4.1 permits this). Otherwise a peer could make us reset streams repeatedly
+ * while we are still working on their requests.
  */
 import { invariant } from "../base/invariant.ts";
 import { faultInStream } from "./block.ts";
@@ -49,7 +50,7 @@ const GLITCH_CONTROLS = 10;
 const LARGE_BLOCK_CONTROLS = 50;
 /** Correct peers widen a window by at least this many bytes while data waits for it. */
 const SMALL_INCREMENT = 256;
-/** Streams that a client opens at a time before it knows the server's limit. */
+/** The maximum number of concurrent streams before the client knows the server's limit. */
 const STREAMS_ASSUMED = 100;
 
 /**
@@ -68,9 +69,9 @@ export class Connection<Meaning, Call> {
   /** Why the connection has ended; `undefined` before that. */
   fault: { readonly code: number; readonly reason: string } | undefined;
   /**
-   * What the peer has sent that costs work and serves no call: 1 for a PING or a refused request,
-   * more for a glitch. Correct peers send little of it at a time. The layer above sets this number
-   * back to 0; a server's socket pauses reading when it is high.
+   * A score for input that costs work but serves no call: 1 for a PING or a refused request, and
+   * more for a glitch. Correct peers send little of it at a time. The layer above resets the score,
+   * and a server's socket pauses reading when it is high.
    */
   controls = 0;
   /** Number of streams that the peer has reset. The layer above sets this number back to 0. */
@@ -86,7 +87,7 @@ export class Connection<Meaning, Call> {
   readonly #streams: Streams<Call>;
   readonly #pings: Pings;
   readonly #glitches = new Glitches();
-  /** In ticks. */
+  /** The current time in ticks. */
   #now = 0;
   /** Number of bytes of the client's preface that have arrived. */
   #prefaceRead: number;
@@ -151,7 +152,7 @@ export class Connection<Meaning, Call> {
     );
   }
 
-  /** Client: the share of all stream ids that is used up. Above 1 there are none left. */
+  /** Client: the fraction of all stream IDs that has been used. Above 1 there are none left. */
   get wear(): number {
     return this.#streams.wear;
   }
@@ -186,7 +187,7 @@ export class Connection<Meaning, Call> {
     return this.#out.take();
   }
 
-  /** Called once a second. */
+  /** Called once per second. */
   tick(): void {
     if (this.fault !== undefined) return;
     this.#now += 1;
@@ -206,8 +207,8 @@ export class Connection<Meaning, Call> {
   }
 
   /**
-   * Client: opens a stream. Only if `canOpen`. The request must be sent on it at once: using a
-   * higher id closes unused lower ones (RFC 9113, 5.1.1).
+   * Client: opens a stream. Requires `canOpen`. The request must be sent immediately, because using
+   * a higher ID closes unused lower ones (RFC 9113, 5.1.1).
    */
   open(): Stream<Call> {
     invariant(this.canOpen, "a stream is opened only if the peer accepts one");
@@ -242,14 +243,16 @@ export class Connection<Meaning, Call> {
   }
 
   /**
-   * Sends `parts`, one after the other, as soon as flow control allows. They must not change any
-   * more.
+   * Sends `parts` in order as soon as flow control allows. They must not be modified afterwards.
    */
   sendData(stream: Stream<Call>, parts: readonly Uint8Array[], isEnd: boolean): void {
     this.#sender.send(stream, parts, isEnd);
   }
 
-  /** `length` received bytes of `stream` have been used: the peer may send as many more. */
+  /**
+   * Marks `length` received bytes of `stream` as consumed, so that the peer may send that many
+   * more.
+   */
   use(stream: Stream<Call>, length: number): void {
     this.#receiver.use(stream, length);
   }
@@ -269,9 +272,9 @@ export class Connection<Meaning, Call> {
   }
 
   /**
-   * Begins a graceful shutdown (RFC 9113, 6.8): a GOAWAY with the highest id asks the peer to open
-   * no more streams. Streams that it had opened before it read this are still accepted. When the
-   * peer has acknowledged a PING, `refuseStreams` sends the second GOAWAY.
+   * Begins a graceful shutdown (RFC 9113, 6.8). A GOAWAY with the highest ID signals the peer to
+   * stop opening streams. Streams that it opened before reading the GOAWAY are still accepted. When
+   * the peer has acknowledged a PING, `refuseStreams` sends the second GOAWAY.
    */
   drain(): void {
     if (this.fault !== undefined || this.#goawayPing !== undefined) return;
@@ -305,7 +308,7 @@ export class Connection<Meaning, Call> {
     this.lose(code, reason);
   }
 
-  /** Call it when the socket is closed. All open streams are lost. */
+  /** Call this when the socket has closed. All open streams are lost. */
   lose(code: number, reason: string): void {
     if (this.fault !== undefined) return;
     this.fault = { code, reason };
@@ -419,7 +422,7 @@ export class Connection<Meaning, Call> {
 
   /**
    * Accepts a stream that the client has opened. If there are too many, it is refused with
-   * REFUSED_STREAM: the client may repeat the request, which the layer above has not seen (RFC
+   * REFUSED_STREAM. The client may then retry the request, which the layer above has not seen (RFC
    * 9113, 8.7).
    */
   #accept(id: number, isEnd: boolean): Stream<Call> | undefined {
@@ -441,7 +444,7 @@ export class Connection<Meaning, Call> {
     const stream = this.streams.get(id);
     if (stream === undefined || !this.#close(stream)) return;
     this.resets += 1;
-    // after a response the request has been processed, whatever the code says
+    // Once a response has begun, the request has been processed regardless of the code.
     const isUnprocessed = code === ErrorCode.REFUSED_STREAM && !stream.hasHead;
     this.#events.onLoss(stream, {
       code,
@@ -521,7 +524,7 @@ export class Connection<Meaning, Call> {
     this.#lose(stream, ErrorCode.PROTOCOL_ERROR, reason);
   }
 
-  /** Resets `stream`, and tells the layer above if it knows the stream. */
+  /** Resets `stream`, and notifies the layer above if it knows the stream. */
   #lose(stream: Stream<Call>, code: number, reason: string): void {
     const isKnown = stream.hasHead || !this.#isServer;
     this.reset(stream, code);
@@ -529,8 +532,9 @@ export class Connection<Meaning, Call> {
   }
 
   /**
-   * We have sent the end of `stream`. A server that has sent its whole response does not need the
-   * rest of the request: NO_ERROR asks the client to stop sending it (RFC 9113, 8.1).
+   * Handles the end of our side of `stream`. A server that has sent its complete response does not
+   * need the rest of the request, so NO_ERROR signals the client to stop sending it (RFC 9113,
+   * 8.1).
    */
   #onSendEnd(stream: Stream<Call>): void {
     stream.isSendEnded = true;
@@ -539,8 +543,8 @@ export class Connection<Meaning, Call> {
   }
 
   /**
-   * The peer has ended `stream`. A client that has the whole response does not send the rest of its
-   * request.
+   * Handles the end of the peer's side of `stream`. A client that has the complete response does
+   * not send the rest of its request.
    */
   #onReceiveEnd(stream: Stream<Call>): void {
     if (stream.isSendEnded) this.#close(stream);
@@ -554,7 +558,7 @@ export class Connection<Meaning, Call> {
     return this.#streams.open.delete(stream.id);
   }
 
-  /** The client may go on sending on the stream `id` until it has read our RST_STREAM. */
+  /** Tolerates frames on stream `id`, which the client may send until it reads our RST_STREAM. */
   #expectLate(id: number): void {
     this.#streams.late.add(id);
     if (this.#streams.late.isFull)

@@ -3,7 +3,7 @@ import type { Block, Role } from "./block.ts";
 import type { HeaderList } from "./hpack/decoder.ts";
 import type { Stream } from "./stream.ts";
 
-/** What the two ends allow each other. The defaults suit every peer. */
+/** The limits that the two ends allow each other. The defaults suit every peer. */
 export interface Allowance {
   /** Bytes that the peer may send on a stream before the layer above has used them. */
   readonly streamWindow: number;
@@ -35,7 +35,7 @@ export interface ConnectionOptions<Meaning> extends Allowance {
 export interface Loss {
   /** An `ErrorCode`. */
   readonly code: number;
-  /** The peer says that it has not processed the request: it is safe to repeat (RFC 9113, 8.7). */
+  /** Whether the peer reports the request as unprocessed, and so safe to retry (RFC 9113, 8.7). */
   readonly isUnprocessed: boolean;
   readonly reason: string;
 }

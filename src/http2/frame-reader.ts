@@ -1,8 +1,6 @@
 import { ConnectionFault, ErrorCode, FRAME_HEAD_BYTES, FRAME_MAX } from "./codes.ts";
 
-/**
- * Receives a complete frame. Its payload is `bytes[from, to)`, which is never written again.
- */
+/** Receives a complete frame. Its payload is `bytes[from, to)`, which is never overwritten. */
 export type OnFrame = (
   type: number,
   flags: number,
@@ -16,7 +14,7 @@ export type OnFrame = (
 export class FrameReader {
   readonly #onFrame: OnFrame;
   readonly #frameMax: number;
-  /** A frame that has not arrived completely: 9 bytes for its header, or all of the frame. */
+  /** The buffer for an incomplete frame, sized for either its 9-byte header or the entire frame. */
   #held: Uint8Array | undefined;
   #heldLength = 0;
   #stopped = false;
@@ -44,7 +42,7 @@ export class FrameReader {
   }
 
   /**
-   * Reads `bytes` from `from` on.
+   * Reads `bytes`, starting at `from`.
    * @throws ConnectionFault for a frame that is too long, and anything that `onFrame` throws
    */
   read(bytes: Uint8Array, from: number): void {
@@ -105,7 +103,9 @@ export class FrameReader {
     );
   }
 
-  /** The length of the frame at `at`, header included. All 9 bytes of the header must be there. */
+  /**
+   * The length of the frame at `at`, including its header, all 9 bytes of which must be present.
+   */
   #frameBytes(bytes: Uint8Array, at: number): number {
     const length = ((bytes[at] ?? 0) << 16) | ((bytes[at + 1] ?? 0) << 8) | (bytes[at + 2] ?? 0);
     if (length > this.#frameMax)

@@ -1,8 +1,8 @@
 import { ConnectionFault, ErrorCode } from "./codes.ts";
 
-/** Glitches that are allowed at once. */
+/** The maximum burst of glitches. */
 const MAX = 1_000;
-/** Glitches that are forgiven each second. */
+/** The number of glitches that are forgiven per second. */
 const PER_TICK = 33;
 
 /**
@@ -19,7 +19,7 @@ export class Glitches {
       throw new ConnectionFault(ErrorCode.ENHANCE_YOUR_CALM, `too many times: ${reason}`);
   }
 
-  /** Called once a second. */
+  /** Called once per second. */
   tick(): void {
     this.#left = Math.min(MAX, this.#left + PER_TICK);
   }

@@ -8,7 +8,7 @@ import {
 } from "./codes.ts";
 import type { Output } from "./output.ts";
 
-/** Characters of the debug data that are sent, and read. */
+/** The maximum number of characters of debug data that are sent or read. */
 const REASON_MAX = 200;
 
 /** RFC 9113, 6.8. */

@@ -6,7 +6,7 @@ import { type HeaderList, HpackDecoder } from "./hpack/decoder.ts";
 const BLOCK_MAX = 65_536;
 /** Maximum number of frames of a header block. */
 const FRAMES_MAX = 9;
-/** Seconds between the first and the last frame of a header block. */
+/** Maximum time between the first and the last frame of a header block, in seconds. */
 const BLOCK_TICKS = 10;
 
 /** A header block whose last frame has not arrived. */

@@ -2,9 +2,9 @@ import { LONG_BYTES } from "../base/encoding/pieces.ts";
 import { FRAME_HEAD_BYTES, FrameType } from "./codes.ts";
 
 const CHUNK_BYTES = 65_536;
-/** Minimum size of a rest that is kept for reuse, in bytes. */
+/** Minimum size of a chunk's remainder that is kept for reuse, in bytes. */
 const REST_MIN = 4_096;
-/** Maximum number of rests that are kept for reuse. */
+/** Maximum number of remainders that are kept for reuse. */
 const RESTS_MAX = 64;
 
 const EMPTY = new Uint8Array(0);
@@ -17,7 +17,7 @@ interface Rest {
   readonly from: number;
 }
 
-/** Shared by all connections, so that an idle one holds no memory. */
+/** The pool of remainders. All connections share it, so that an idle one holds no memory. */
 const rests: Rest[] = [];
 
 /**
@@ -34,7 +34,7 @@ export class Output {
     return this.#at === this.#from && this.#full.length === 0;
   }
 
-  /** Returns the bytes written since the last call, in order, usually in one piece. */
+  /** Returns the bytes written since the last call, in order, usually as one chunk. */
   take(): readonly Uint8Array[] {
     const taken = this.#full;
     if (this.#at > this.#from) taken.push(this.#bytes.subarray(this.#from, this.#at));
@@ -104,7 +104,7 @@ export class Output {
     this.#frameHead(length, FrameType.DATA, flags, stream);
   }
 
-  /** Writes `bytes[from, to)`, which must not change any more. */
+  /** Writes `bytes[from, to)`, which must not be modified afterwards. */
   add(bytes: Uint8Array, from: number, to: number): void {
     if (to - from < LONG_BYTES) {
       this.#makeRoom(to - from);

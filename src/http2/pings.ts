@@ -9,7 +9,7 @@ const PAYLOAD_BYTES = 8;
 
 /** A part of the connection that needs to know which of its frames the peer has read. */
 export interface PingUser {
-  /** Whether so many of its frames may be unread that a PING should be sent. */
+  /** Whether enough of its frames may be unread to warrant a PING. */
   readonly wantsPing: boolean;
   /** A PING is being sent, after all frames so far. */
   onPing(): void;

@@ -4,8 +4,8 @@ import type { Output } from "./output.ts";
 import type { Stream } from "./stream.ts";
 
 /**
- * Bytes that the peer may send on the whole connection. This window is widened as data arrives,
- * even if the data has not been used yet: the windows of the streams limit how much is buffered.
+ * The receive window of the entire connection, in bytes. It is widened as data arrives, even before
+ * the data is consumed, because the streams' windows limit how much is buffered.
  */
 const CONNECTION_WINDOW = 4 * 1024 * 1024;
 
@@ -36,7 +36,7 @@ export class Receiver {
       );
   }
 
-  /** `length` bytes of `stream` are used: the peer may send as many more. */
+  /** Marks `length` bytes of `stream` as consumed, so that the peer may send that many more. */
   use(stream: Stream<unknown>, length: number): void {
     stream.owed += length;
     if (stream.isReceiveEnded || stream.owed < this.#streamWindow / 2) return;

@@ -45,7 +45,7 @@ export class Sender<Call> implements PingUser {
   readonly #streams: ReadonlyMap<number, Stream<Call>>;
   readonly #events: SenderEvents<Call>;
   readonly #unreadMax: number;
-  /** Bytes that the peer accepts on the whole connection. */
+  /** The connection's send window, in bytes. */
   #window = WINDOW_INITIAL;
   /** The initial window of each stream: `Stream.sendCredit` is the difference from it. */
   #initialWindow = WINDOW_INITIAL;
@@ -63,7 +63,7 @@ export class Sender<Call> implements PingUser {
   readonly #unsent = new Set<Stream<Call>>();
   #now = 0;
 
-  /** `streams` are those that are open. `unreadMax`: see `ConnectionOptions`. */
+  /** `streams` are the open streams. See `ConnectionOptions` for `unreadMax`. */
   constructor(
     out: Output,
     streams: ReadonlyMap<number, Stream<Call>>,
@@ -139,8 +139,7 @@ export class Sender<Call> implements PingUser {
   }
 
   /**
-   * The peer accepts `increment` more bytes on the whole connection. Nothing is written before
-   * `flush`.
+   * Widens the connection's send window by `increment` bytes. Nothing is written before `flush`.
    */
   widen(increment: number): void {
     this.#window += increment;
@@ -182,7 +181,7 @@ export class Sender<Call> implements PingUser {
     this.#hasNewInitialWindow = true;
   }
 
-  /** Sends queued data as flow control allows. The streams take turns, one frame each. */
+  /** Sends queued data as flow control allows, one frame per stream in round-robin order. */
   flush(): void {
     if (this.#hasNewInitialWindow) for (const stream of this.#unsent) this.#ready.add(stream);
     this.#hasNewInitialWindow = false;
@@ -241,10 +240,10 @@ export class Sender<Call> implements PingUser {
   /** Moves the first `length` bytes of `unsent` to the output. */
   #write(unsent: Unsent, length: number): void {
     let left = length;
-    let done = 0; // parts that are written whole
+    let done = 0; // parts that are completely written
     while (left > 0) {
       const part = unsent.parts[done];
-      invariant(part !== undefined, "the parts have as many bytes as `length` says");
+      invariant(part !== undefined, "the parts have exactly `length` bytes");
       const to = Math.min(part.length, unsent.offset + left);
       this.#out.add(part, unsent.offset, to);
       left -= to - unsent.offset;

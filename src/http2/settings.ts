@@ -46,7 +46,7 @@ export function writeSettings(
   }
 }
 
-/** Applies the settings in `bytes[from, to)` in order (RFC 9113, 6.5.3). `role`: of this end. */
+/** Applies the settings in `bytes[from, to)` in order (RFC 9113, 6.5.3). `role` is our role. */
 export function applySettings(
   bytes: Uint8Array,
   from: number,

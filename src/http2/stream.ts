@@ -38,7 +38,7 @@ export class Stream<Call> {
   /** Bytes of DATA that must still come according to `content-length`. */
   contentLeft: number | undefined;
   unsent: Unsent | undefined;
-  /** In ticks. */
+  /** The tick at which the stream was opened. */
   readonly openedAt: number;
 
   constructor(id: number, receiveWindow: number, openedAt: number) {

@@ -23,7 +23,7 @@ export class Streams<Call> {
   }
 
   /**
-   * Client: the part of all stream ids that has been used. Above 1 there are none left, and ids
+   * Client: the fraction of all stream IDs that has been used. Above 1 there are none left, and IDs
    * cannot be reused (RFC 9113, 5.1.1).
    */
   get wear(): number {

@@ -1,8 +1,8 @@
 /**
- * A file system in memory that fails as real ones do. A power cut drops or tears bytes that were
- * not flushed, and may undo a creation or a removal whose directory was not synced. Operations can
- * fail or stall, and the device can be full. Operations are numbered, so that a test can crash at
- * each one.
+ * An in-memory file system that fails the way real ones do. A power cut drops or tears unflushed
+ * bytes, and may undo the creation or removal of a file whose directory was not synced. Operations
+ * can fail or stall, and the device can fill up. Operations are numbered so that a test can crash
+ * at each one.
  */
 
 import { OracleError } from "../base/errors.ts";
@@ -14,8 +14,8 @@ import { warnOfUnknownOptions } from "../unknown-options.ts";
 const SECTOR = 512;
 
 /**
- * What a power cut does to bytes and names that were not flushed: it drops all of them, keeps all
- * of them, or decides at random for each sector and each name.
+ * What a power cut does to unflushed bytes and directory entries: it drops all of them, keeps all
+ * of them, or decides at random for each sector and each directory entry.
  */
 export type PowerCut = "drops" | "keeps" | Prng;
 
@@ -33,7 +33,7 @@ export interface FaultyDiskOptions {
 }
 
 export interface Operation {
-  /** Counted from 1. */
+  /** The sequence number of the operation, starting at 1. */
   readonly number: number;
   readonly name:
     | "makeDirectory"
@@ -53,12 +53,12 @@ export interface Operation {
   readonly path: string;
 }
 
-/** Thrown by every operation after a crash, in which the process that used this disk died. */
+/** Thrown by every operation after a simulated crash of the process that used this disk. */
 export class DiskCrashed extends Error {
   override readonly name = "DiskCrashed";
 }
 
-/** An error of the operating system, as Node throws it. */
+/** Creates an operating system error in the form that Node throws. */
 export function systemError(code: string, path: string): Error {
   return Object.assign(new Error(`${code}: ${path}`), { code });
 }
@@ -92,14 +92,14 @@ export class FaultyDisk implements ReplacingDisk {
     this.#directories = directories;
   }
 
-  /** Operations so far, including failed ones. */
+  /** The number of operations so far, including failed ones. */
   get operations(): number {
     return this.#operations;
   }
 
   /**
-   * Cuts the machine's power. This disk fails from now on; the returned one has what the next start
-   * finds.
+   * Simulates a power cut. This disk fails from now on, and the returned disk contains what the
+   * process would find after a restart.
    */
   powerCut(cut: PowerCut = "drops"): FaultyDisk {
     this.#crashed = true;
@@ -125,17 +125,15 @@ export class FaultyDisk implements ReplacingDisk {
   }
 
   /**
-   * Kills the process. This disk fails from now on; the returned one has all that was written,
-   * flushed or not.
+   * Simulates killing the process. This disk fails from now on, and the returned disk contains
+   * everything that was written, whether or not it was flushed.
    */
   kill(): FaultyDisk {
     this.#crashed = true;
     return new FaultyDisk({}, this.#directories);
   }
 
-  /**
-   * The current bytes of a file, not copied: a test changes them to damage the file.
-   */
+  /** Returns a file's current bytes without copying them, so that a test can corrupt the file. */
   bytesOf(path: string): Uint8Array {
     const inode = this.#find(path);
     inode.durable = inode.current;
@@ -170,7 +168,10 @@ export class FaultyDisk implements ReplacingDisk {
     return this.#find(path).current.slice(position, position + length);
   }
 
-  /** Is not counted: a node that watches its disk must not change where a test crashes it. */
+  /**
+   * Does not count as an operation, so that monitoring free space does not move a test's crash
+   * point.
+   */
   async freeBytes(directory: string): Promise<number> {
     if (this.#crashed) throw new DiskCrashed(`freeBytes ${directory}`);
     return Math.max(0, this.capacityBytes - this.#bytesUsed());
@@ -224,7 +225,7 @@ export class FaultyDisk implements ReplacingDisk {
     if (!names.delete(name)) throw systemError("ENOENT", path);
   }
 
-  /** Is durable at once, as `makeDirectory` is. */
+  /** Like `makeDirectory`, this is durable immediately. */
   async removeDirectory(path: string): Promise<void> {
     await this.#operation("remove", path);
     if (this.#directory(path).current.size > 0) throw systemError("ENOTEMPTY", path);
@@ -314,8 +315,8 @@ function writtenInto(file: Uint8Array, bytes: Uint8Array, position: number): Uin
 }
 
 /**
- * A sector survives whole or not at all. Unflushed bytes that extended the file do so only if a
- * sector with them survives.
+ * A sector survives completely or not at all. The file keeps an unflushed extension only up to the
+ * last sector that survives.
  */
 function survivingBytes({ current, durable }: Inode, cut: PowerCut): Uint8Array {
   if (cut === "drops") return durable.slice();

@@ -1,6 +1,33 @@
 /**
- * The entry point `tsoracle/testing`: conformance suites and checkers, simulated clusters and
- * disks, and failures at chosen moments.
+ * The test kit. Use it to test your application, state machine or custom component against the
+ * failures that tsoracle is designed to survive. It provides:
+ *
+ * - deterministic cluster simulators, such as {@link simulateMachine} and {@link FailoverCluster};
+ * - fault injection, with {@link armFailures} and {@link FaultyDisk};
+ * - conformance suites, such as {@link logConformance} and {@link driverConformance};
+ * - history checkers, such as {@link checkSequence} and {@link checkTimestampOrder}.
+ *
+ * The kit works with any test runner.
+ *
+ * @example
+ * Kill the leader of a simulated cluster, and check that a sequence continues without a gap.
+ * ```ts
+ * import assert from "node:assert/strict";
+ * import { FailoverCluster } from "tsoracle/testing";
+ *
+ * const cluster = await FailoverCluster.start({ seed: 1 });
+ * try {
+ *   const client = cluster.client();
+ *   const before = await client.getSeq("invoices", 1);
+ *   cluster.kill(await cluster.serves());
+ *   const after = await client.getSeq("invoices", 1);
+ *   assert.equal(after.start, before.start + 1n);
+ * } finally {
+ *   await cluster.end();
+ * }
+ * ```
+ *
+ * @module tsoracle/testing
  */
 
 export type { Epoch } from "../base/epoch.ts";

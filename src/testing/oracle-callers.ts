@@ -1,7 +1,7 @@
 /**
- * Clients of a simulated server. They make random calls of every kind that it offers, and record
- * the answers for the checkers. This file must not know any rule of the oracle, or it could repeat
- * the oracle's mistakes.
+ * Clients of a simulated server. They make random calls of every kind and record the responses for
+ * the checkers. This file must not depend on the oracle's rules, or it could repeat the oracle's
+ * mistakes.
  */
 import type { Prng } from "../base/prng.ts";
 import type { Answered, RecordedLeaseGrant } from "../checkers/oracle.ts";
@@ -10,12 +10,12 @@ import type { GrantedLease, GrantedTimestamps, Serving } from "../server/request
 import type { Answer } from "../server/shared/answer.ts";
 import { OracleHistory } from "./oracle-history.ts";
 
-/** What a client knows about one of its calls. All times of a history come from one clock. */
+/** What a client knows about one of its calls. All times in a history come from one clock. */
 export interface CallResult<T> extends Answered {
-  /** Undefined where no answer arrived. */
+  /** Undefined if no response arrived. */
   readonly answer: T | undefined;
   /**
-   * What is known of a request whose answer is missing or leaves open what happened.
+   * What is known about a request whose response is missing or inconclusive:
    * - "not-received": no server received it, so it has no effect
    * - "ended": it took effect by `respondedAt`, or never will
    * - "open": it may still take effect
@@ -28,9 +28,9 @@ export type Call = <T>(request: (serving: Serving) => Promise<T>) => Promise<Cal
 
 export interface OracleCallersOptions {
   readonly prng: Prng;
-  /** The highest reading of any server's clock so far, ms since 1970. */
+  /** The highest reading of any server's clock so far, in milliseconds since 1970. */
   readonly clockMs: () => number;
-  /** Adds to the trace of the run. */
+  /** Appends an event to the trace of the run. */
   readonly note: (...what: readonly unknown[]) => void;
 }
 
@@ -111,8 +111,8 @@ export class OracleCallers {
   }
 
   /**
-   * A new leader begins above the recorded high water and knows nothing else of earlier grants. So
-   * no grant may exceed the high water at the moment of its answer.
+   * A new leader starts above the stored high water and knows nothing else about earlier grants, so
+   * no grant may exceed the high water at the time of its response.
    */
   #checkHighWater(answer: Answer<GrantedTimestamps>, highWater: number): void {
     if (answer.ok && answer.value.grant.physicalMs > highWater)
@@ -133,7 +133,7 @@ export class OracleCallers {
     this.#history.addBlocks(blocks, answer.value, times);
   }
 
-  /** Sets a sequence to begin at 0, where it begins anyway: no caller may notice. */
+  /** Initializes a sequence to its default start of 0, which must have no visible effect. */
   async initSequence(call: Call): Promise<void> {
     const key = this.#prng.pick(KEYS);
     await call((serving) => serving.initSequence(key, 0n));
@@ -205,7 +205,7 @@ export class OracleCallers {
     this.#history.addLease(grant, epoch, times);
   }
 
-  /** The id of a lease that was granted; 1 while none was. */
+  /** Picks the ID of a granted lease, or 1 if none has been granted yet. */
   #anyLease(): bigint {
     const { grants } = this.#history.leases;
     return grants.length === 0 ? 1n : (grants[this.#prng.below(grants.length)]?.id ?? 1n);
@@ -232,8 +232,9 @@ export class OracleCallers {
   }
 
   /**
-   * @returns `undecided`: it took too long to tell whether requests without an answer explain the
-   * gaps of a sequence. That is no violation, and no proof of the opposite.
+   * Runs the checkers on the recorded history.
+   * @returns the violations, and `undecided` if the search for unanswered requests that explain the
+   * gaps of a sequence hit its limit. An undecided result is neither a violation nor a pass.
    */
   judge(): { readonly violations: readonly object[]; readonly undecided: boolean } {
     const found = this.#history.check();
@@ -245,7 +246,7 @@ export class OracleCallers {
   }
 }
 
-/** The answer to a renewal, for a lease that was released, superseded or has expired. */
+/** Matches the error for renewing a lease that was released, was superseded or has expired. */
 const LEASE_IS_GONE = /^unknown lease|^lease \d+ expired/;
 
 export function mayHaveTakenEffect(

@@ -1,6 +1,4 @@
-/**
- * What simulated clients asked of an oracle and were answered, in the form that the checkers take.
- */
+/** The requests and responses of simulated clients, in the form that the checkers accept. */
 import {
   type Answered,
   checkEpochOrder,
@@ -61,14 +59,15 @@ export class OracleHistory {
     this.epochs.push({ epoch, invokedAt, respondedAt });
   }
 
-  /** Requests for blocks that have no answer can no longer take effect after this time. */
+  /** Records that unanswered sequence requests can no longer take effect after this time. */
   endOpenRequests(at: bigint): void {
     for (const request of this.sequences) if (request.answer === undefined) request.endedAt ??= at;
   }
 
   /**
-   * @returns the violations that the checkers found. One of type "undecided" is none: the search
-   * was too long to tell whether requests without an answer explain the gaps of a sequence.
+   * @returns the violations that the checkers found. An item of type "undecided" is not a
+   * violation: the search for unanswered requests that explain the gaps of a sequence hit its
+   * limit.
    */
   check(): readonly { readonly type: string }[] {
     const { timestamps, epochs, safePoints, sequences, sequenceReads, leases } = this;

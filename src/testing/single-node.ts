@@ -1,8 +1,8 @@
 /**
- * Simulates a single node: the real server core, file driver, journal and rules with a virtual
- * clock and a faulty disk. The node is started several times; most of its lives end with a power
- * cut at a random operation of the disk. Checkers then judge the answers that clients got. The same
- * seed gives the same run.
+ * Simulates a single node: the real server core, file driver, journal and rules, with a virtual
+ * clock and a faulty disk. The node is started several times. Each period from a start to the next
+ * stop is called a life, and most lives end with a power cut at a random disk operation. The
+ * checkers then validate the responses that clients received. The same seed produces the same run.
  */
 
 import { createHash } from "node:crypto";
@@ -19,22 +19,22 @@ import { type CallResult, OracleCallers, sampleState } from "./oracle-callers.ts
 const DIRECTORY = "/data";
 const JUMPS_MS = [0, 1, 50, 5_000, DAY_MS, 30 * DAY_MS, -1, -100, -10_000, -30 * DAY_MS] as const;
 
-/** Drawn from the seed. Limits are tiny, so that rare cases become common. */
+/** Settings drawn from the seed. The limits are tiny so that rare cases become common. */
 export interface SingleNodeSettings {
-  /** How often the node is started. */
+  /** The number of times that the node is started. */
   readonly lives: number;
-  /** Rounds of calls in a life. */
+  /** The number of rounds of calls after each start. */
   readonly rounds: number;
-  /** How many calls are made at a time, at most. */
+  /** The maximum number of concurrent calls. */
   readonly callers: number;
   readonly segmentBytes: number;
   readonly windowAheadMs: number;
   readonly failoverAdvanceMs: number;
   readonly clock: "steady" | "frozen" | "wild";
   readonly powerCut: "drops" | "keeps" | "tears";
-  /** Probability that a life ends without a power cut. */
+  /** The probability that the node stops cleanly instead of losing power. */
   readonly orderly: number;
-  /** Disk operations until a power cut, on average. */
+  /** The average number of disk operations before a power cut. */
   readonly operationsPerLife: number;
 }
 
@@ -44,11 +44,11 @@ export interface SingleNodeReport {
   readonly violations: readonly object[];
   readonly powerCuts: number;
   readonly requests: number;
-  /** Requests without an answer that may have changed something. */
+  /** The number of unanswered requests that may have taken effect. */
   readonly uncertain: number;
   readonly timestamps: number;
   readonly diskOperations: number;
-  /** A hash of all events in their order. */
+  /** A hash of all events, in order. */
   readonly trace: string;
 }
 
@@ -82,11 +82,11 @@ class Simulation {
   readonly #trace = createHash("sha256");
   #disk = new FaultyDisk();
   #clockMs = 1_800_000_000_000;
-  /** It runs on while the node is down. */
+  /** The monotonic clock, which keeps running while the node is down. */
   #monotonicMs = 0;
-  /** The highest clock on record that any life has shown. */
+  /** The highest stored clock observed in any life. */
   #recordedClockMs = 0;
-  /** The clock of the history: it counts calls and answers. */
+  /** The logical clock of the history, which counts calls and responses. */
   #moment = 0n;
   #powerCuts = 0;
   #requests = 0;
@@ -95,7 +95,7 @@ class Simulation {
   #hasPower = true;
   readonly #callers: OracleCallers;
 
-  /** The highest limit of sequences that a server has shown. */
+  /** The highest `maxKeys` limit that a server has reported. */
   #maxKeys = 0;
   readonly #loweredLimits: object[] = [];
 
@@ -111,8 +111,8 @@ class Simulation {
   }
 
   /**
-   * Runs the node from its start to a power cut or its close. The last life has no power cut, and
-   * ends with a read of the whole state.
+   * Runs the node from startup until a power cut or a clean shutdown. The last life has no power
+   * cut and ends with a read of the full state.
    */
   async runLife(isLast: boolean): Promise<void> {
     const { rounds, orderly, operationsPerLife } = this.settings;
@@ -155,7 +155,7 @@ class Simulation {
     if (this.#hasPower) this.#disk = disk.kill();
   }
 
-  /** A limit that a server has shown is durable, so later ones show at least this. */
+  /** A limit that a server has reported is durable, so later servers must not report less. */
   #checkLimit({ view, state }: Serving): void {
     const { maxKeys = 0 } = view.limits ?? {};
     if (state.type === "serving" && maxKeys < this.#maxKeys)
@@ -206,7 +206,7 @@ class Simulation {
     if (this.#hasPower) throw error;
   }
 
-  /** Makes some calls at once, and moves the clock while they wait. */
+  /** Makes several concurrent calls and advances the clock while they are pending. */
   async #round(serving: Serving, timers: VirtualTimers): Promise<void> {
     const calls = Array.from({ length: 1 + this.#prng.below(this.settings.callers) }, () =>
       this.#call(serving),
@@ -227,7 +227,7 @@ class Simulation {
     this.#callers.recordState(sampleState(answer.value.view), times);
   }
 
-  /** The answer is missing where the power was cut before it. */
+  /** Runs a request. Its response is lost if the power is cut first. */
   async #observe<T>(serving: Serving, request: () => Promise<T>): Promise<CallResult<T>> {
     const invokedAt = this.#nextMoment();
     const answer = await request();
@@ -245,7 +245,7 @@ class Simulation {
     return this.#moment;
   }
 
-  /** A wild clock jumps, but less than `maxClockJumpMs`, which servers refuse to follow. */
+  /** A wild clock jumps by less than `maxClockJumpMs`, because servers reject larger jumps. */
   #moveClock(): void {
     const { clock } = this.settings;
     this.#monotonicMs += 10;
@@ -258,7 +258,7 @@ class Simulation {
   }
 }
 
-/** Repeated work runs when the simulation calls `fire`; other waits end at once. */
+/** Periodic work runs when the simulation calls `fire`. Other waits finish immediately. */
 class VirtualTimers implements ServerTimers {
   readonly #repeating = new Set<() => void>();
   readonly now: () => number;

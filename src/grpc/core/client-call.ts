@@ -21,8 +21,8 @@ export type CallEnd =
       readonly trailers: readonly Field[];
     }
   /**
-   * No status arrived, or the response is malformed (`isUnreadable`). `isUnprocessed`: the server
-   * has not processed the request and never will, so it is safe to repeat.
+   * No status arrived, or the response is malformed (`isUnreadable`). `isUnprocessed` means that
+   * the server has not processed the request and never will, so it is safe to retry.
    */
   | {
       readonly type: "lost";
@@ -43,7 +43,7 @@ export interface ClientCall {
 export type ClientHttp = Connection<ResponseHead, ClientCall>;
 
 /**
- * How a call ends if its response is not gRPC, but probably the error page of a proxy. Returns
+ * Returns the outcome of a call whose response is not gRPC, such as a proxy's error page, or
  * `undefined` if the response is gRPC.
  */
 export function problemOf({ httpStatus, isGrpc, code }: ResponseHead): CallEnd | undefined {
@@ -53,14 +53,14 @@ export function problemOf({ httpStatus, isGrpc, code }: ResponseHead): CallEnd |
   );
 }
 
-/** How a call ends with these trailers, or with a response that has only headers. */
+/** Returns the outcome of a call from its trailers, or from a response that has only headers. */
 export function endOf({ code, details, fields }: ResponseHead): CallEnd {
   return code === undefined
     ? lost("the response ended without a status")
     : { type: "status", code, details, trailers: fields };
 }
 
-/** Error codes that have a meaning in gRPC, with the texts of grpc-js. */
+/** Error codes that have a meaning in gRPC, with the messages that grpc-js uses. */
 const MEANINGS = new Map<number, string>([
   [ErrorCode.ENHANCE_YOUR_CALM, "Bandwidth exhausted"],
   [ErrorCode.INADEQUATE_SECURITY, "the connection is not secure enough"],

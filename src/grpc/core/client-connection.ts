@@ -14,15 +14,17 @@ import { readResponseHead } from "./response-head.ts";
 export interface ClientConnectionOptions {
   /** Maximum size of a response message, in bytes. */
   readonly messageMax: number;
-  /** @defaultValue one that suits every server */
+  /** @defaultValue limits that suit every server */
   readonly allowance?: Allowance | undefined;
-  /** There are bytes to `take`, and not because of `receive`. */
+  /** Called when there are bytes to `take` that did not result from `receive`. */
   readonly onOutput: () => void;
-  /** The server's settings have arrived: calls can be made. */
+  /** Called when the server's settings have arrived, so that calls can be made. */
   readonly onReady: () => void;
-  /** The server accepts no more calls. Calls in progress continue, or fail right after this. */
+  /**
+   * Called when the server stops accepting calls. Calls in progress continue or fail right after.
+   */
   readonly onGoaway: (reason: string) => void;
-  /** The server has acknowledged a PING. */
+  /** Called when the server has acknowledged a PING. */
   readonly onProof: () => void;
 }
 
@@ -74,7 +76,7 @@ export class ClientConnection {
     this.#startWaiting();
   }
 
-  /** The socket is closed. */
+  /** Fails all calls after the socket has closed. */
   lose(reason: string): void {
     this.http.lose(ErrorCode.CANCEL, reason);
     this.#refuseWaiting(reason);
@@ -118,7 +120,7 @@ export class ClientConnection {
     this.#options.onOutput();
   }
 
-  /** There is something to send, or a call was cancelled, which makes room for one that waits. */
+  /** Handles new output or a cancelled call, which makes room for a waiting one. */
   #onOutput(): void {
     this.#startWaiting();
     this.#options.onOutput();

@@ -20,12 +20,12 @@ import type { MessageStream, StreamEvents } from "./service.ts";
 import { Status } from "./status.ts";
 
 export interface ClientStreamEvents extends StreamEvents {
-  /** The call has ended, but not because of `cancel`. */
+  /** Called when the call has ended for any reason other than `cancel`. */
   onEnd(end: CallEnd): void;
 }
 
 export interface ClientStream extends MessageStream {
-  /** Tells the server that no more messages follow. */
+  /** Signals to the server that no more messages follow. */
   halfClose(): void;
   /** Ends the call. No events follow. */
   cancel(): void;
@@ -118,7 +118,7 @@ export class ClientStreamCall implements ClientCall, ClientStream {
   onBlock({ meaning, isHead }: Block<ResponseHead>, isEnd: boolean): void {
     const problem = isHead ? problemOf(meaning) : undefined;
     if (problem !== undefined) return this.#break(problem);
-    // the first pipe was made before the encoding of the response was known
+    // The first pipe was created before the encoding of the response was known.
     if (isHead && meaning.encoding !== "identity" && this.#stream !== undefined)
       this.#pipe = this.#newPipe(this.#stream, meaning);
     if (!isEnd) return;

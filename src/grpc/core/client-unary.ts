@@ -73,7 +73,7 @@ export class ClientUnary implements ClientCall {
   }
 
   onData(bytes: Uint8Array, from: number, to: number, isEnd: boolean): void {
-    // the fast path: one DATA frame with exactly one message, which is not compressed
+    // Fast path: one DATA frame with exactly one uncompressed message.
     const { decompress, encoding = "identity" } = this.#response ?? {};
     const mayBeComplete =
       this.#reader === undefined &&

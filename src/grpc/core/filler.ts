@@ -1,7 +1,6 @@
 /**
- * Makes short replies longer, for clients that use the Rust crate h2 in versions 0.4.16 to 0.4.18.
- * They close a connection when about 110 short DATA frames have arrived that the callers have not
- * read.
+ * Pads short replies for clients that use versions 0.4.16 to 0.4.18 of the Rust crate h2. Those
+ * versions close a connection that has about 110 short DATA frames that the callers have not read.
  */
 import { PREFIX_BYTES } from "./message-reader.ts";
 
@@ -21,10 +20,7 @@ export function needsFiller(userAgent: string): boolean {
   return /\btonic\//.test(userAgent);
 }
 
-/**
- * `message`, which must be protobuf, with field 2047 appended if it is short. Readers skip fields
- * that they do not know.
- */
+/** Appends field 2047 to a protobuf `message` if it is short. Readers skip unknown fields. */
 export function withFiller(message: Uint8Array): Uint8Array {
   const missing = FRAME_MIN - PREFIX_BYTES - message.length;
   if (missing <= 0) return message;

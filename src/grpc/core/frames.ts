@@ -1,4 +1,4 @@
-/** gRPC messages and statuses as frames of HTTP/2. */
+/** Encodes gRPC messages and statuses as HTTP/2 frames. */
 import { LONG_BYTES, lengthOf, type Pieces } from "../../base/encoding/pieces.ts";
 import type { Connection } from "../../http2/connection.ts";
 import { encodeFields } from "../../http2/hpack/encoder.ts";
@@ -62,8 +62,8 @@ export function sendMessage<Meaning, Call>(
 }
 
 /**
- * As `sendMessage`, for a message that consists of `parts` and does not end its stream. The parts
- * must not change any more: long ones are not copied.
+ * Like `sendMessage`, for a message that consists of `parts` and does not end its stream. The parts
+ * must not be modified afterwards, because long ones are not copied.
  */
 export function sendParts<Meaning, Call>(
   http: Connection<Meaning, Call>,

@@ -11,8 +11,8 @@ export class MessagePipe<Meaning, Call> {
   readonly #reader: MessageReader;
   #isPaused = false;
   /**
-   * Number of bytes that arrived during the pause. The peer may send as many more only after
-   * `resume`.
+   * The number of bytes that arrived during the pause. They are returned to the peer's flow-control
+   * window only on `resume`.
    */
   #unused = 0;
 
@@ -33,7 +33,7 @@ export class MessagePipe<Meaning, Call> {
     return this.#reader.hasPartialMessage;
   }
 
-  /** Returns an error for a message that cannot be read; then `close` must be called. */
+  /** Returns an error if a message cannot be read, after which `close` must be called. */
   receive(bytes: Uint8Array, from: number, to: number): Unreadable | undefined {
     const problem = this.#reader.read(bytes, from, to, this.#onMessage);
     if (this.#isPaused) this.#unused += to - from;

@@ -22,13 +22,13 @@ export class ReceiveBudget {
   }
 }
 
-/** Why a message cannot be read: the status to answer with. */
+/** The status that explains why a message cannot be read. */
 export interface Unreadable {
   readonly code: Status;
   readonly details: string;
 }
 
-/** The budget is used up. */
+/** The status for an exhausted budget. */
 export const OVERLOADED: Unreadable = {
   code: Status.RESOURCE_EXHAUSTED,
   details: "overloaded: too many requests have arrived only in part",
@@ -40,7 +40,7 @@ export interface ReaderOptions {
   readonly budget: ReceiveBudget;
   /** `undefined` if `encoding` is `identity` or not supported. */
   readonly decompress: ((bytes: Uint8Array, max: number) => Uint8Array) | undefined;
-  /** The encoding that the headers name. */
+  /** The encoding that the headers specify. */
   readonly encoding: string;
 }
 
@@ -67,9 +67,9 @@ export class MessageReader {
   }
 
   /**
-   * Reads `bytes[from, to)`, and calls `onMessage` for each message, which is never written again.
-   * Returns an error for a message that cannot be read. Call `close` then: it also returns the
-   * buffer to the budget.
+   * Reads `bytes[from, to)` and calls `onMessage` for each message, whose bytes are never
+   * overwritten. Returns an error if a message cannot be read. The caller must then call `close`,
+   * which returns the buffer to the budget.
    */
   read(
     bytes: Uint8Array,
@@ -88,7 +88,7 @@ export class MessageReader {
           continue;
         }
       }
-      // first the prefix, then the message whose length it gives
+      // Buffer the prefix first, and then the message whose length it specifies.
       const wanted =
         this.#heldLength < PREFIX_BYTES ? PREFIX_BYTES : PREFIX_BYTES + lengthAt(this.#held, 0);
       const take = Math.min(wanted - this.#heldLength, to - at);
@@ -189,7 +189,7 @@ function tooLarge(length: number | undefined, max: number): Unreadable {
   return { code: Status.RESOURCE_EXHAUSTED, details: `message larger than max: ${excess}` };
 }
 
-/** The length in the prefix that begins at `at`. All 5 bytes of the prefix must be there. */
+/** Reads the length from the prefix at `at`. All 5 bytes of the prefix must be present. */
 export function lengthAt(bytes: Uint8Array, at: number): number {
   return (
     (((bytes[at + 1] ?? 0) << 24) |

@@ -108,5 +108,5 @@ function refusalOf(
   return undefined;
 }
 
-/** Tells a client that used another encoding which ones are supported. */
+/** Lists the supported encodings for a client that used an unsupported one. */
 export const ACCEPT_ENCODING: Field = ["grpc-accept-encoding", ACCEPTED_ENCODINGS];

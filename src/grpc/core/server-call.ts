@@ -9,13 +9,13 @@ export interface ServerCall {
   onData(bytes: Uint8Array, from: number, to: number, isEnd: boolean): void;
   onSent(): void;
   onLoss(loss: Loss): void;
-  /** Called once a second while the request has not ended; `age` is in seconds. */
+  /** Called once per second until the request has ended. `age` is in seconds. */
   onTick(age: number): void;
 }
 
 export type ServerHttp = Connection<RequestHead, ServerCall>;
 
-/** What a call uses of its connection. */
+/** The parts of a connection that a call uses. */
 export interface ServerContext {
   readonly http: ServerHttp;
   /** Maximum size of a request message, in bytes. */
@@ -24,10 +24,10 @@ export interface ServerContext {
   /** Streaming calls of this connection. */
   readonly streaming: { open: number; readonly max: number };
   /**
-   * A call was refused before it reached its method, which has this path; `undefined` if there is
+   * Called when a call is rejected before it reaches its method. `path` is `undefined` if there is
    * no such method.
    */
   readonly onCallRefused?: ((path: string | undefined, code: Status) => void) | undefined;
-  /** There are bytes to `take`, and not because of received ones. */
+  /** Called when there are bytes to `take` that did not result from received bytes. */
   readonly onOutput: () => void;
 }

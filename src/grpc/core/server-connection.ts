@@ -1,5 +1,5 @@
 /**
- * A server's gRPC connection, without a socket. It takes received bytes, calls the methods, and
+ * A server's gRPC connection, without a socket. It consumes received bytes, calls the methods, and
  * returns the bytes to send.
  */
 import type { Block } from "../../http2/block.ts";
@@ -17,11 +17,13 @@ export interface ServerConnectionOptions extends Omit<ServerContext, "http" | "s
   readonly methods: ReadonlyMap<string, Method>;
   /** Maximum number of concurrent calls on this connection. */
   readonly callsMax: number;
-  /** How many of them may be streaming calls, which last as long as the client likes. */
+  /** How many of those may be streaming calls, whose duration the client controls. */
   readonly streamingMax?: number | undefined;
-  /** @defaultValue one that suits every client */
+  /** @defaultValue limits that suit every client */
   readonly allowance?: Allowance | undefined;
-  /** The client opens no more calls, or the connection has ended. `code` is an `ErrorCode`. */
+  /**
+   * Called when the client stops opening calls or the connection ends. `code` is an `ErrorCode`.
+   */
   readonly onGoaway?: ((reason: string, code: number) => void) | undefined;
 }
 
@@ -57,7 +59,7 @@ export class ServerConnection {
     this.#context = { http: this.http, messageMax, budget, streaming, onOutput, onCallRefused };
   }
 
-  /** Called once a second. */
+  /** Called once per second. */
   tick(): void {
     this.http.tick();
     for (const stream of this.http.streams.values())

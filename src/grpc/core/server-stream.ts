@@ -36,7 +36,7 @@ export class ServerStreamCall implements ServerCall, ServerStream {
   }
 
   onData(bytes: Uint8Array, from: number, to: number, isEnd: boolean): void {
-    // let the client send the rest: it may read the end of the call only after that
+    // Let the client send the rest, because it may not read the end of the call until then.
     if (this.#hasEnded) return this.#context.http.use(this.#stream, to - from);
     const problem = this.#pipe.receive(bytes, from, to);
     if (problem !== undefined) this.#break(problem.code, problem.details);

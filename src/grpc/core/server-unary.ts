@@ -59,7 +59,7 @@ export class ServerUnary implements ServerCall, UnaryCall {
       if (isEnd) this.#refuseHead();
       return;
     }
-    // the fast path: one DATA frame with exactly one message, which is not compressed
+    // Fast path: one DATA frame with exactly one uncompressed message.
     const mayBeComplete =
       isEnd && this.#reader === undefined && bytes[from] === 0 && to - from >= PREFIX_BYTES;
     const { messageMax } = this.#context;
@@ -68,7 +68,7 @@ export class ServerUnary implements ServerCall, UnaryCall {
       lengthAt(bytes, from) === to - from - PREFIX_BYTES &&
       to - from - PREFIX_BYTES <= messageMax
     ) {
-      // no `use`: the client sends nothing more on this stream
+      // `use` is unnecessary, because the client sends nothing more on this stream.
       return this.#handle(bytes.subarray(from + PREFIX_BYTES, to));
     }
     this.#read(bytes, from, to, isEnd);
@@ -89,7 +89,7 @@ export class ServerUnary implements ServerCall, UnaryCall {
 
   fail(code: Status, details: string, trailers?: readonly Field[]): void {
     if (!this.#end()) return;
-    // a client that goes on exceeding a limit is read more slowly
+    // A client that keeps exceeding a limit is throttled.
     if (code === Status.RESOURCE_EXHAUSTED) this.#context.http.controls += 1;
     this.#context.http.sendBlock(this.#stream, statusOnly(200, code, details, trailers), true);
     this.#context.onOutput();

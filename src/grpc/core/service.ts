@@ -24,15 +24,19 @@ export interface UnaryCall {
 export interface UnaryMethod {
   /** `/package.Service/Method` */
   readonly path: string;
-  /** Must not throw. `request` is never written again. It may keep more than itself in memory. */
+  /**
+   * Must not throw. `request` is never overwritten, but may be a view that keeps a larger buffer in
+   * memory.
+   */
   handle(request: Uint8Array, call: UnaryCall): void;
 }
 
 /** One end of a streaming call, with any number of messages each way. */
 export interface MessageStream {
   /**
-   * Sends one message, which consists of `parts`. They must not change any more. Returns false if
-   * it was queued, because the peer reads too slowly: `onSent` follows when the queue is empty.
+   * Sends one message consisting of `parts`, which must not be modified afterwards. Returns false
+   * if the message was queued because the peer reads too slowly. `onSent` then follows when the
+   * queue is empty.
    */
   send(...parts: readonly Uint8Array[]): boolean;
   /**
@@ -45,7 +49,7 @@ export interface MessageStream {
 
 /** Events of a streaming call. The functions must not throw. */
 export interface StreamEvents {
-  /** `message` is never written again. It may keep more than itself in memory. */
+  /** `message` is never overwritten, but may be a view that keeps a larger buffer in memory. */
   onMessage(message: Uint8Array): void;
   onSent(): void;
 }
@@ -58,9 +62,9 @@ export interface ServerStream extends MessageStream {
 }
 
 export interface ServerStreamEvents extends StreamEvents {
-  /** The client sends no more messages. */
+  /** Called when the client has finished sending messages. */
   onHalfClosed(): void;
-  /** The call has ended, but not because of `end`. */
+  /** Called when the call has ended for any reason other than `end`. */
   onLost(reason: string): void;
 }
 

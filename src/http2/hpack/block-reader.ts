@@ -4,8 +4,8 @@ import { latin1 } from "./latin1.ts";
 import type { OctetCache } from "./octet-cache.ts";
 
 /**
- * Octets of an integer after its first. They hold 28 bits, more than any valid length or index
- * needs; a longer one is an error (RFC 7541, 5.1).
+ * The maximum number of octets in an integer after its first. They hold 28 bits, which is more than
+ * any valid length or index needs. A longer integer is an error (RFC 7541, 5.1).
  */
 const MAX_CONTINUATION = 4;
 

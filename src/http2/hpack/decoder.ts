@@ -7,11 +7,11 @@ import { STATIC_TABLE } from "./static-table.ts";
 
 export { HpackError } from "./hpack-error.ts";
 
-/** More fields than any known gRPC client sends. */
+/** The limit on fields in a block, which is more than any known gRPC client sends. */
 const MAX_FIELDS = 128;
 /**
- * Table size updates in one block: to the smallest size since the last block, and to the current
- * size (RFC 7541, 4.2).
+ * The maximum number of table size updates in one block: one to the smallest size since the last
+ * block, and one to the current size (RFC 7541, 4.2).
  */
 const MAX_SIZE_UPDATES = 2;
 
@@ -62,7 +62,7 @@ export class HpackDecoder<T> {
   }
 
   /**
-   * Decodes the whole block in `bytes[from, to)`.
+   * Decodes the complete block in `bytes[from, to)`.
    * @throws HpackError, after which the connection must be closed
    */
   decode(bytes: Uint8Array, from: number, to: number): T {

@@ -1,6 +1,6 @@
 import { type Field, sizeOf } from "./field.ts";
 
-/** Octets. The initial value in HTTP/2 (RFC 9113, 6.5.2); we never announce another one. */
+/** The table size in octets. This is HTTP/2's initial value (RFC 9113, 6.5.2), which we keep. */
 export const TABLE_SIZE = 4096;
 
 /**
@@ -20,7 +20,7 @@ export class DynamicTable {
   #size = 0;
   #limit = TABLE_SIZE;
 
-  /** In octets, as RFC 7541 counts them (4.1). */
+  /** The size in octets, as RFC 7541 counts it (4.1). */
   get size(): number {
     return this.#size;
   }

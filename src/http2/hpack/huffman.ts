@@ -15,8 +15,8 @@ export const CODE_LENGTHS: readonly number[] = Array.from(
 const END_OF_STRING = 256;
 
 /**
- * A step says what four bits of input do in a state. Its bits 0 to 7 are the next state. If the
- * input completes an octet, the bit `COMPLETE` is set, and bits 8 to 15 are that octet.
+ * A step encodes the effect of four bits of input in a state. Its bits 0 to 7 are the next state.
+ * If the input completes an octet, the bit `COMPLETE` is set, and bits 8 to 15 are that octet.
  */
 const COMPLETE = 0x1_0000;
 /** The step for input that contains the end-of-string code, which is an error (RFC 7541, 5.2). */
@@ -27,8 +27,8 @@ const FORBIDDEN = -1;
  */
 const STEPS = tabulate(codeTree());
 /**
- * State n below this was reached by n bits of 1. A string may end there: up to 7 bits of 1 are
- * padding (RFC 7541, 5.2).
+ * Each state n below this value is reached by n 1-bits. A string may end in such a state, because
+ * up to seven 1-bits are padding (RFC 7541, 5.2).
  */
 const PADDING_STATES = 8;
 

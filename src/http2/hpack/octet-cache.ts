@@ -1,6 +1,8 @@
-/** Octets of the longest key. Clients repeat a few short blocks and strings; long ones are rare. */
+/**
+ * Maximum key length in octets. Clients repeat a few short blocks and strings, rarely long ones.
+ */
 const MAX_KEY = 1024;
-/** Octets of all keys together. */
+/** Maximum total length of all keys, in octets. */
 const MAX_OCTETS = 16 * 1024;
 /** One slot for each value of the high octet of a hash. */
 const SLOTS = 256;
@@ -60,8 +62,8 @@ export class OctetCache<T> {
 const packed = new Int32Array(wordsOf(MAX_KEY));
 
 /**
- * Words for a key of `length` octets. The last one holds the 0 to 3 octets that are left over, and
- * their number.
+ * Returns the number of words for a key of `length` octets. The last word holds the remaining 0 to
+ * 3 octets and their count.
  */
 function wordsOf(length: number): number {
   return (length >> 2) + 1;
@@ -87,7 +89,7 @@ function pack(bytes: Uint8Array, from: number, to: number): number {
   return mix(hash, rest);
 }
 
-/** The high bits depend on all octets. */
+/** Mixes a word into the hash, so that the high bits depend on all octets. */
 function mix(hash: number, word: number): number {
   return Math.imul(hash ^ word ^ (hash >>> 15), 0x9e37_79b1);
 }

@@ -1,6 +1,6 @@
 /**
- * Runs nodes, their disks and the network between them in virtual time. It carries out the actions
- * of each turn and schedules the events that follow from them. Observers check the nodes.
+ * Runs nodes, their disks and the network between them in virtual time. The cluster executes the
+ * actions of each turn and schedules the resulting events. Observers check the nodes.
  */
 import type { NodeId } from "../../base/ids.ts";
 import { createPrng, type Prng } from "../../base/prng.ts";
@@ -26,34 +26,34 @@ import { Tracer } from "./trace/tracer.ts";
 
 export interface SimulatedNode {
   readonly id: NodeId;
-  /** Its place in `Cluster.nodes`, from 0. */
+  /** The node's index in `Cluster.nodes`. */
   readonly index: number;
   readonly disk: SimulatedDisk;
   readonly tickUs: number;
   /** Undefined while the node is down. */
   process: SimulatedProcess | undefined;
-  /** It was removed from the cluster, and is off. */
+  /** Whether the node was removed from the cluster and shut down. */
   isRetired: boolean;
 }
 
-/** What the cluster calls in the code that uses the nodes and causes faults. */
+/** Callbacks into the code that uses the nodes and injects faults. */
 export interface ClusterHandlers {
-  /** Makes a new, empty machine for a process that starts. */
+  /** Creates an empty machine for a starting process. */
   machine(): RestorableMachine;
   started(process: SimulatedProcess): void;
-  /** Called when a paused process goes on, before it reads what arrived during the pause. */
+  /** Called when a paused process resumes, before it reads what arrived during the pause. */
   resumed(process: SimulatedProcess): void;
   /** Called when the leadership that the process reports has changed. */
   led(process: SimulatedProcess, leadership: Leadership): void;
   settled(process: SimulatedProcess, settled: readonly Settled[]): void;
   answered(process: SimulatedProcess, answered: readonly Answered[]): void;
-  /** @param halted whether the process stopped itself, and did not crash */
+  /** @param halted true if the process stopped itself instead of crashing */
   stopped(process: SimulatedProcess, halted: boolean): void;
   /** Called when a write has failed, before the process and the observers are notified. */
   writeFailed(node: SimulatedNode): void;
 }
 
-/** The longest time from the end of a process until its peers notice their broken connections. */
+/** The maximum time from a process's exit until its peers notice their broken connections. */
 const LOSS_NOTICED_WITHIN_US = 3_000;
 /** Small, so that even a short log takes several reads. */
 const LOADED_AT_ONCE_BYTES = 600;
@@ -80,8 +80,8 @@ export class Cluster {
    */
   impostor: SimulatedProcess | undefined;
   /**
-   * The process that was the last to report that it leads. Undefined once it has stopped, or
-   * reports that it no longer leads.
+   * The process that most recently reported itself as the leader. Undefined once it has stopped or
+   * stepped down.
    */
   leader: SimulatedProcess | undefined;
 
@@ -137,7 +137,7 @@ export class Cluster {
     this.#now = this.#queue.nextAt;
     const event = this.#queue.pop();
     if (event === undefined)
-      throw new Error("the simulation has no events left: at least the ticks should go on");
+      throw new Error("the simulation has no events left, although ticks should never stop");
     return event;
   }
 
@@ -152,7 +152,7 @@ export class Cluster {
     return node;
   }
 
-  /** Starts a process on a node that is down. Does nothing if the node runs. */
+  /** Starts a process on a node that is down. Does nothing if the node is running. */
   start(index: number): void {
     const node = this.node(index);
     if (node.process !== undefined || node.isRetired) return;
@@ -180,7 +180,7 @@ export class Cluster {
     if (process !== undefined) this.#stop(process, false);
   }
 
-  /** Creates a disk as if it had been formatted for this cluster again: with a new storage id. */
+  /** Creates a disk with a new storage ID, as if it had been reformatted for this cluster. */
   emptyDisk(): SimulatedDisk {
     return new SimulatedDisk("f".repeat(32), this.#genesis, this.settings.disk, split(this.#prng));
   }
@@ -226,7 +226,7 @@ export class Cluster {
     this.scheduleTurn(process);
   }
 
-  /** Runs a turn of the process: at once, or after `turnDelayUs`. */
+  /** Runs a turn of the process, either immediately or after `turnDelayUs`. */
   scheduleTurn(process: SimulatedProcess): void {
     if (process.paused || process.turnIsDue) return;
     if (this.settings.turnDelayUs === 0) return this.#run(process);
@@ -299,7 +299,7 @@ export class Cluster {
 
   /** Counts an event at a node and adds it to the trace hash. */
   count(what: string, index: number): void {
-    // Faults end after `chaosEvents`. A snapshot has hundreds of steps, which would use them up.
+    // Faults end after `chaosEvents`, and the hundreds of steps of a snapshot would use those up.
     if (!what.startsWith("snapshot")) this.counts.events += 1;
     this.hash.note(this.#codeOf(what) + index * 64);
     this.hash.note(this.#now);
@@ -395,7 +395,7 @@ export class Cluster {
     }
   }
 
-  /** @returns false if the process has ended meanwhile */
+  /** @returns false if the process has exited in the meantime */
   #endWrite(process: SimulatedProcess): boolean {
     const { disk } = process;
     if (disk.failing && !process.impostor) this.#handlers?.writeFailed(this.node(process.index));
@@ -470,8 +470,9 @@ export class Cluster {
   }
 
   /**
-   * M6. A removed node may be switched off once its removal is complete. Every other time it runs
-   * on, and must disturb nobody. Nor may those that come back some changes later.
+   * M6. A removed node may be shut down once its removal is complete. For every second
+   * configuration version it keeps running instead, and must not disrupt the cluster. The same
+   * applies to removed nodes that restart several changes later.
    */
   #retireRemoved({ members, nextNodeId, version }: Configuration): void {
     if (version % 4 === 0) this.#returnRetired();
@@ -543,7 +544,7 @@ function split(prng: Prng): Prng {
 
 const MESSAGE_BYTES = 60;
 
-/** The approximate length of a message. Nothing else in the simulator looks into one. */
+/** Estimates the size of a message. Nothing else in the simulator inspects messages. */
 function bytesOf(message: PaxosMessage): number {
   let bytes = MESSAGE_BYTES;
   if ("bytes" in message) bytes += message.bytes?.length ?? 0;

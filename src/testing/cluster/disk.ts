@@ -1,7 +1,7 @@
 /**
- * The disk of a simulated node. It takes one batch at a time and makes it durable as a whole or not
- * at all; its state is what a power cut would leave. It checks that every batch fits the log on it,
- * so that an invalid write fails at once and not at the next start.
+ * The disk of a simulated node. It accepts one batch at a time and makes it durable atomically. Its
+ * state is what would survive a power cut. It checks every batch against the stored log, so that an
+ * invalid write fails immediately instead of at the next start.
  */
 import { type NodeId, type Slot, slot } from "../../base/ids.ts";
 import { createPrng, type Prng } from "../../base/prng.ts";
@@ -44,15 +44,15 @@ export class SimulatedDisk implements ObservedDisk {
   #writing: PersistBatch | undefined;
   /** A write that begins before this time ends after it. */
   stalledUntil = 0;
-  /** How full the disk is reported to be. */
+  /** The free space that the disk reports. */
   room: DiskRoom = "enough";
   /** Whether the write in flight fails, or the next one if there is none. */
   failing = false;
   /** Whether a fault has deleted its snapshots, and no new one covers the compacted log yet. */
   #lostSnapshots = false;
-  /** For a node that joins: the members as a peer knew them then (rule M8). */
+  /** For a joining node, the configuration that a peer reported when it joined (rule M8). */
   introduction: Configuration | undefined;
-  /** Healed: no write takes longer than `writeUs`. */
+  /** Whether the disk is healed, so that no write takes longer than `writeUs`. */
   clean = false;
 
   constructor(storageId: string, genesis: Genesis, settings: DiskSettings, prng: Prng) {
@@ -80,7 +80,7 @@ export class SimulatedDisk implements ObservedDisk {
     return this.#fitting.find(({ isRotten }) => !isRotten)?.meta;
   }
 
-  /** The snapshots that fit the log, newest first, whether or not they can be read. */
+  /** The snapshots that match the log, newest first, including unreadable ones. */
   get #fitting(): readonly StoredSnapshot[] {
     const { compactedThrough, decidedThrough } = this.#image;
     return [...this.#snapshots.values()]
@@ -107,7 +107,7 @@ export class SimulatedDisk implements ObservedDisk {
     return true;
   }
 
-  /** Whether the newest snapshot cannot be read. A process that runs has not noticed yet. */
+  /** Whether the newest snapshot is damaged. A running process may not have noticed yet. */
   get hasRot(): boolean {
     return this.#fitting[0]?.isRotten === true;
   }
@@ -127,7 +127,7 @@ export class SimulatedDisk implements ObservedDisk {
     this.#lostSnapshots = true;
   }
 
-  /** Whether no snapshot covers the compacted entries. No process can start then. */
+  /** Whether no snapshot covers the compacted entries, in which case no process can start. */
   get lacksSnapshot(): boolean {
     return this.#compactedThrough > 0 && this.snapshot === undefined;
   }
@@ -173,8 +173,8 @@ export class SimulatedDisk implements ObservedDisk {
   }
 
   /**
-   * Ends the write in flight.
-   * @returns false if it failed: it may be durable all the same
+   * Completes the write in flight.
+   * @returns false if the write failed, although it may still be durable
    */
   end(): boolean {
     const failed = this.failing;
@@ -184,8 +184,8 @@ export class SimulatedDisk implements ObservedDisk {
   }
 
   /**
-   * Ends the write in flight by a power cut.
-   * @returns whether there was one and it was completed
+   * Interrupts the write in flight with a power cut.
+   * @returns whether there was a write and it became durable
    */
   cutPower(): boolean {
     if (this.#writing === undefined) return false;
@@ -243,7 +243,7 @@ export class SimulatedDisk implements ObservedDisk {
     )?.meta;
     for (const { meta } of [...this.#snapshots.values()])
       if (meta !== snapshot && meta !== olderSnapshot) this.#snapshots.delete(meta.id);
-    if (this.lacksSnapshot) this.#lostSnapshots = true; // rot, because `#checkSnapshot` has passed
+    if (this.lacksSnapshot) this.#lostSnapshots = true; // must be bit rot: `#checkSnapshot` passed
     return {
       node,
       storageId: this.storageId,
@@ -291,7 +291,7 @@ export class SimulatedDisk implements ObservedDisk {
 
   #truncate(from: Slot, last: Slot): void {
     if (last !== this.#last)
-      throw new Violation("disk", "a truncation names the last entry of the log", {
+      throw new Violation("disk", "a truncation identifies the last entry of the log", {
         last,
         end: this.#last,
       });
@@ -304,7 +304,8 @@ export class SimulatedDisk implements ObservedDisk {
   }
 
   /**
-   * Begins the log after a snapshot. The batch's own image replaces this one when it is complete.
+   * Restarts the log after a snapshot. The batch's image replaces this one when the batch
+   * completes.
    */
   #install({ slot: at, origin, chain }: LogPoint, keepTail: boolean): void {
     const kept = this.entry(at);
@@ -349,7 +350,7 @@ export class SimulatedDisk implements ObservedDisk {
    * S4: a snapshot on this disk covers every compacted entry, so that a process could start now.
    */
   #checkSnapshot(): void {
-    // Rot does not count: the process could not know.
+    // Bit rot does not count, because the process could not have known about it.
     if (this.#compactedThrough === 0 || this.#fitting.length > 0) this.#lostSnapshots = false;
     else if (!this.#lostSnapshots)
       throw new Violation(
@@ -376,7 +377,7 @@ export class SimulatedDisk implements ObservedDisk {
       image.lastOrigin.node === origin.node &&
       image.lastOrigin.prio === origin.prio;
     if (!agrees)
-      throw new Violation("disk", "an image names the last entry of its log", {
+      throw new Violation("disk", "an image identifies the last entry of its log", {
         image: image.last,
         log: slot(this.#last),
       });

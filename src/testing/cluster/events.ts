@@ -1,4 +1,4 @@
-/** What can happen next in a simulated cluster, and the queue that orders it. */
+/** The events of a simulated cluster, and the queue that orders them. */
 import type { FactsToServe } from "../../paxos/core/model/effects.ts";
 import type { PaxosMessage } from "../../paxos/core/model/messages.ts";
 import type { TurnInput } from "../../paxos/turn/actions.ts";
@@ -18,7 +18,7 @@ export type NodeEvent =
       /** The number of the message in the trace. */
       readonly traced: number;
     }
-  /** The write in flight ends. */
+  /** The write in flight completes. */
   | { readonly type: "written"; readonly process: SimulatedProcess }
   /** Decided entries that the process wants to apply were read from its disk. */
   | {
@@ -34,14 +34,13 @@ export type NodeEvent =
 
 export type ClusterEvent =
   | NodeEvent
-  /** Code of the cluster's users runs. */
+  /** Runs code of the cluster's users. */
   | { readonly type: "call"; run(): void }
-  /** A fault strikes. Undefined: the nemesis draws one at that time. */
+  /** Injects a fault. If `fault` is undefined, the nemesis draws one at that time. */
   | { readonly type: "fault"; readonly fault: Fault | undefined }
   | { readonly type: "repair"; readonly repair: number };
 
-// Orders events by virtual time, in a binary heap. Events of the same time leave it in the order in
-// which they were added.
+// A binary heap that orders events by virtual time. Simultaneous events keep their insertion order.
 
 interface Due<Event> {
   readonly at: number;
@@ -70,7 +69,7 @@ export class EventQueue<Event> {
     while (hole > 0) {
       const above = (hole - 1) >> 1;
       const parent = heap[above];
-      // An event of the same time stays below its parent, which was added earlier.
+      // A simultaneous event stays below its parent, which was added earlier.
       if (parent === undefined || parent.at <= at) break;
       heap[hole] = parent;
       hole = above;

@@ -1,10 +1,10 @@
-/** The faults of a simulation, as data: a run can be repeated with the same ones, or with fewer. */
+/** The faults of a simulation as data, so that a run can be replayed with all or some of them. */
 import type { Link } from "./network.ts";
 import type { Topology } from "./topology.ts";
 
 /**
- * Everything that is needed to repeat the fault exactly. Nodes are numbered from 1. `forUs` is how
- * long it lasts, in microseconds of virtual time.
+ * A fault, with everything needed to replay it exactly. Nodes are numbered from 1. `forUs` is the
+ * duration in microseconds of virtual time.
  */
 export type Fault =
   | {
@@ -25,19 +25,19 @@ export type Fault =
   /** The node crashes, and after its restart none of its snapshots can be read. */
   | { readonly type: "snapshotLoss"; readonly node: number; readonly forUs: number }
   /**
-   * One bit of the node's newest snapshot flips, or the snapshot cannot be read (EIO). The node
-   * does not know, and goes on.
+   * One bit of the node's newest snapshot flips, or the snapshot becomes unreadable (EIO). The node
+   * keeps running without noticing.
    */
   | {
       readonly type: "snapshotRot";
       readonly node: number;
       readonly how: "flip" | "unreadable";
     }
-  /** The node is asked to hand over its leadership to `to`, or to the peer that it prefers. */
+  /** The node is requested to transfer leadership to `to`, or to its preferred peer. */
   | { readonly type: "transfer"; readonly node: number; readonly to?: number | undefined }
   /**
-   * The leader is asked to change the members. `pick` chooses the member, by its place among those
-   * to which the change applies.
+   * The leader is requested to change the membership. `pick` selects the member by its position
+   * among those to which the change applies.
    */
   | {
       readonly type: "change";
@@ -47,8 +47,8 @@ export type Fault =
   /** The next write fails, but may have reached the disk. */
   | { readonly type: "writeError"; readonly node: number }
   /**
-   * Cuts these links and opens all others. With `flaps`, the cut links open and close that many
-   * times meanwhile.
+   * Cuts these links and opens all others. With `flaps`, the cut links toggle that many times
+   * during the fault.
    */
   | {
       readonly type: "topology";
@@ -57,9 +57,7 @@ export type Fault =
       readonly forUs: number;
       readonly flaps?: number;
     }
-  /**
-   * `node` receives a report that the process of node `about` has ended, although it still runs.
-   */
+  /** `node` receives a false report that the process of node `about` has exited. */
   | { readonly type: "falseHint"; readonly node: number; readonly about: number }
   /** The send buffers of `node` towards these peers are full. */
   | {
@@ -69,7 +67,7 @@ export type Fault =
       readonly forUs: number;
     };
 
-/** A fault, and the virtual time at which it strikes, in microseconds since the run began. */
+/** A fault and its virtual start time, in microseconds since the start of the run. */
 export interface ScheduledFault {
   readonly atUs: number;
   readonly fault: Fault;
@@ -85,7 +83,7 @@ export type FaultKind =
 
 /** Which faults a seed draws, how often, and for how long. */
 export interface FaultSettings {
-  /** Time from one fault to the next. Undefined: a calm run, without faults. */
+  /** The interval between faults. Undefined for a run without faults. */
   readonly everyUs: readonly [least: number, most: number] | undefined;
   /** How often each kind is drawn, relative to the others. */
   readonly weights: {
@@ -102,37 +100,37 @@ export interface FaultSettings {
     readonly attack: number;
   };
   /**
-   * Chance that a disk fills up in addition to each of these faults. Drawn from a seed of its own,
-   * so that it does not change what else the run draws.
+   * The probability that a disk fills up in addition to each of these faults. It has a separate
+   * seed, so that it does not affect the run's other random choices.
    */
   readonly fullDisk: { readonly chance: number; readonly seed: number };
   /**
-   * Chance that, in addition to each of these faults, a node crashes and loses its snapshots. Drawn
-   * from a seed of its own.
+   * The probability that a node also crashes and loses its snapshots with each of these faults. It
+   * has a separate seed.
    */
   readonly lostSnapshots?: { readonly chance: number; readonly seed: number } | undefined;
   /**
-   * Chance that, in addition to each of these faults, a node's newest snapshot rots. Drawn from a
-   * seed of its own.
+   * The probability that a node's newest snapshot is also corrupted with each of these faults. It
+   * has a separate seed.
    */
   readonly rottenSnapshots?: { readonly chance: number; readonly seed: number } | undefined;
   /**
-   * Chance that, in addition to each of these faults, the leader is asked to hand over its
-   * leadership. Drawn from a seed of its own.
+   * The probability of an additional leadership transfer with each of these faults. It has a
+   * separate seed.
    */
   readonly transfers?: { readonly chance: number; readonly seed: number } | undefined;
   /**
-   * Chance that, in addition to each of these faults, the leader is asked to change the members.
-   * Drawn from a seed of its own.
+   * The probability of an additional membership change with each of these faults. It has a separate
+   * seed.
    */
   readonly changes?: { readonly chance: number; readonly seed: number } | undefined;
   /** How long a fault lasts. */
   readonly lastsUs: readonly [least: number, most: number];
-  /** Chance that a fault strikes the leader. */
+  /** The probability that a fault targets the leader. */
   readonly atLeader: number;
   readonly topologies: readonly [Topology, ...Topology[]];
-  /** Chance that a peer learns from its broken connection that a process has ended (rule E6). */
+  /** The probability that a peer detects a process's exit from its broken connection (rule E6). */
   readonly told: number;
-  /** Exactly these faults instead of drawn ones. */
+  /** A fixed list of faults to inject instead of random ones. */
   readonly script?: readonly ScheduledFault[] | undefined;
 }

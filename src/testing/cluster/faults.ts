@@ -1,7 +1,7 @@
 /**
- * Carries out the faults of a run and repairs them. It causes only faults that the protocol
- * promises to survive: no disk loses an acknowledged write, and a copied disk runs only while all
- * peers know the original. A run can be repeated from the list of its faults, or from a part of it.
+ * Injects and repairs the faults of a run. It injects only faults that the protocol promises to
+ * survive: no disk loses an acknowledged write, and a copied disk runs only while all peers know
+ * the original. A run can be replayed from all or part of its list of faults.
  */
 import { invalidOption } from "../../base/errors.ts";
 import { createPrng, type Prng } from "../../base/prng.ts";
@@ -13,7 +13,7 @@ import { Nemesis } from "./nemesis.ts";
 import { drawBetween, type Link } from "./network.ts";
 import type { SimulatedProcess } from "./process.ts";
 
-/** @throws OracleError TSO_INVALID_OPTION for a fault at a node that does not exist, naming it */
+/** @throws OracleError TSO_INVALID_OPTION if a fault refers to a node that does not exist */
 function checkScript(script: readonly ScheduledFault[], nodes: number): void {
   for (const [place, { fault }] of script.entries()) {
     const wrong = nodesOf(fault).find(
@@ -21,7 +21,7 @@ function checkScript(script: readonly ScheduledFault[], nodes: number): void {
     );
     if (wrong !== undefined)
       throw invalidOption(
-        `faults.script[${place}] names node ${wrong}, but the nodes are 1 to ${nodes}`,
+        `faults.script[${place}] refers to node ${wrong}, but the nodes are 1 to ${nodes}`,
       );
   }
 }
@@ -44,7 +44,7 @@ function nodesOf(fault: Fault): readonly number[] {
 }
 
 export class Faults {
-  /** The faults that were carried out, in order. */
+  /** The faults that were injected, in order. */
   readonly struck: ScheduledFault[] = [];
   readonly #cluster: Cluster;
   readonly #nemesis: Nemesis;
@@ -54,10 +54,10 @@ export class Faults {
    */
   readonly #restarts: Prng;
   readonly #repairs: (() => void)[] = [];
-  /** Nodes that stay healed: if one stops, it is started again at once. */
+  /** Nodes that stay healed. If one stops, it is restarted immediately. */
   readonly #healed = new Set<number>();
   readonly #blocked: { readonly process: SimulatedProcess; readonly peer: number }[] = [];
-  /** The process whose disk was copied. Peers that have met the copy may refuse this process. */
+  /** The process whose disk was copied. Peers that have seen the copy may reject this process. */
   #copied: SimulatedProcess | undefined;
   /** Counts the topologies, so that the repair of an earlier one does not end a later one. */
   #topology = 0;
@@ -92,7 +92,7 @@ export class Faults {
     this.#frozen = true;
   }
 
-  /** @param fault undefined: the nemesis draws one or several */
+  /** @param fault undefined to let the nemesis draw one or more faults */
   onFault(fault: Fault | undefined): void {
     if (this.#frozen) return;
     if (this.#script.length > 0) return this.#followScript();
@@ -118,7 +118,7 @@ export class Faults {
       );
   }
 
-  /** Repairs everything at these nodes and between them, for good. */
+  /** Permanently repairs these nodes and the links between them. */
   heal(nodes: readonly number[]): void {
     const cluster = this.#cluster;
     cluster.endImpostor();
@@ -141,8 +141,8 @@ export class Faults {
   }
 
   /**
-   * The nodes that are healed last may be far behind. They must get in step, although the snapshot
-   * that they would pull first rots now: that of a healed follower.
+   * Corrupts the snapshot of a healed follower, which lagging nodes would download first. The nodes
+   * that are healed last may be far behind, and must catch up regardless.
    */
   #rotSource(nodes: readonly number[]): void {
     const { settings, leader, now } = this.#cluster;
@@ -157,8 +157,8 @@ export class Faults {
   }
 
   /**
-   * Carries out all faults that are due now, and then schedules the next one. In this way faults of
-   * the same moment have the same order whether they were drawn or come from a script.
+   * Injects all faults that are due now, and then schedules the next one. This gives simultaneous
+   * faults the same order whether they were drawn or scripted.
    */
   #followScript(): void {
     for (const { atUs, fault } of this.#script) {
@@ -227,7 +227,7 @@ export class Faults {
         this.#scheduleRepair(fault.forUs, () => cluster.start(index));
         return true;
       case "snapshotRot":
-        // Counts as lost at once: the next crash may be of this node.
+        // The snapshot counts as lost immediately, because this node may be the next to crash.
         return this.#survivesLossAt(index) && cluster.node(index).disk.rotSnapshot(fault.how);
       case "transfer": {
         if (process === undefined) return false;
@@ -254,9 +254,9 @@ export class Faults {
   }
 
   /**
-   * Whether the other nodes could restore the state if this one lost its snapshots. Those that
-   * still have theirs can if they are a quorum, or if one of them knows all entries to be decided
-   * that a node without snapshots has compacted.
+   * Whether the other nodes could restore the state if this one lost its snapshots. The nodes that
+   * still have snapshots can do so if they form a quorum, or if one of them has decided every entry
+   * that the nodes without snapshots have compacted.
    */
   #survivesLossAt(index: number): boolean {
     const { nodes } = this.#cluster;
@@ -288,7 +288,7 @@ export class Faults {
     return true;
   }
 
-  /** Reports to a process that a peer's process has ended, although it still runs. */
+  /** Falsely reports to a process that a peer's process has exited. */
   #reportFalseLoss(to: SimulatedProcess | undefined, about: SimulatedProcess | undefined): boolean {
     if (about === undefined || to === undefined || to === about || !to.accepts(about)) return false;
     const input = { type: "connection-lost", peer: about.node, boot: about.boot } as const;
@@ -312,8 +312,8 @@ export class Faults {
   }
 
   /**
-   * Starts a second process on a copy of a node's disk. There is only one copy at a time, and only
-   * while every node is up and has accepted the original: a node that met the copy first would
+   * Starts a second process on a copy of a node's disk. Only one copy runs at a time, and only
+   * while every node is up and has accepted the original. A node that saw the copy first would
    * accept the copy instead.
    */
   #duplicate(process: SimulatedProcess, forUs: number): boolean {

@@ -22,7 +22,7 @@ export class SimulatedLog implements ReplicatedLog {
   readonly #leadership = new Watched<Leadership>({ role: "unknown" });
   #requests = 0;
 
-  /** @param membersWithoutFormat as that of a `ReplicatedLog` */
+  /** @param membersWithoutFormat see `ReplicatedLog.membersWithoutFormat` */
   constructor(
     cluster: Cluster,
     process: SimulatedProcess,
@@ -35,7 +35,7 @@ export class SimulatedLog implements ReplicatedLog {
     this.#watcher = watcher;
   }
 
-  /** The number of open proposals, barriers and confirmations. */
+  /** The number of pending proposals, barriers and confirmations. */
   get open(): number {
     return this.#proposals.size + this.#questions.size;
   }
@@ -105,8 +105,8 @@ export class SimulatedLog implements ReplicatedLog {
   }
 
   /**
-   * Puts the input in an event of its own. A violation there ends the run, and does not reject a
-   * promise of the application.
+   * Delivers the input in a separate event, so that a violation ends the run instead of rejecting
+   * one of the application's promises.
    */
   #put(input: TurnInput): void {
     const process = this.#process;

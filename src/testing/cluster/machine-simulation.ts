@@ -24,36 +24,37 @@ import { WrappedMachine } from "./wrapped-machine.ts";
 
 export interface MachineSimulationOptions<M extends StateMachine> {
   /**
-   * The same seed makes the same run, as long as the machine uses neither randomness nor a clock.
+   * The same seed produces the same run, provided that the machine uses neither randomness nor a
+   * clock.
    */
   readonly seed: number;
-  /** The kind of faults that strike most. @defaultValue "default" */
+  /** Selects the kinds of fault that are injected most often. @defaultValue "default" */
   readonly profile?: Profile | undefined;
   /**
-   * How many events (messages, writes, ticks and so on) the run has before everything is healed,
-   * from 100 up.
+   * The number of events (messages, writes, ticks and so on) before all faults are healed. Must be
+   * at least 100.
    * @defaultValue 2000
    */
   readonly events?: number | undefined;
   /** Receives every event of the run: see `TraceRecorder`. */
   readonly trace?: Trace | undefined;
-  /** Creates a new, empty machine. It must make and read its snapshots without promises. */
+  /** Creates an empty machine. It must write and read its snapshots synchronously. */
   create(): M;
   /**
-   * Creates the next command of a client, of up to about 200 bytes. Draw everything random from
-   * `random`. The command is the only part of its entry, so `at.earlier` is empty. To test a
-   * machine that reads sequence numbers from there, wrap its `apply` and pass
+   * Creates a client's next command, of up to about 200 bytes. Use `random` as the only source of
+   * randomness. The command is the only part of its entry, so `at.earlier` is empty. To test a
+   * machine that reads sequence numbers from it, wrap the machine's `apply` and pass
    * `[grantedBlocks(7n)]`.
    */
   command(random: Prng): Uint8Array;
   /**
-   * Called after each entry on every node. Throw to end the run with a failure. Also check here
-   * that commands succeed: a machine that refuses all of them passes every comparison.
+   * Called after each entry on every node. Throw an error to fail the run. Also check here that
+   * commands succeed, because a machine that rejects all of them passes every comparison.
    */
   check?(machine: M): void;
   /**
-   * Describes the state of a machine: equal strings for equal states. Compared across all nodes at
-   * the end.
+   * Describes a machine's state as a string, which must be equal for equal states. The strings of
+   * all nodes are compared at the end.
    * @defaultValue only the results of the entries are compared
    */
   state?(machine: M): string;
@@ -61,18 +62,18 @@ export interface MachineSimulationOptions<M extends StateMachine> {
 
 export interface MachineReport extends RunReport {
   readonly seed: number;
-  /** Commands that were reported as applied. */
+  /** The number of commands that were reported as applied. */
   readonly applied: number;
-  /** Commands whose outcome is unknown. */
+  /** The number of commands whose outcome is unknown. */
   readonly unknown: number;
 }
 
 const SNAPSHOT_US = 30_000;
 
 /**
- * Runs one simulation of the machine that `options.create` makes.
- * @throws SimulationFailure: its `cause` is a `Violation`, or what the machine or `check` threw, or
- * an OracleError TSO_INVALID_OPTION if the machine's snapshots need promises
+ * Runs one simulation of the machine that `options.create` returns.
+ * @throws SimulationFailure, whose `cause` is a `Violation`, the error that the machine or `check`
+ * threw, or an OracleError TSO_INVALID_OPTION if the machine's snapshots are asynchronous
  */
 export async function simulateMachine<M extends StateMachine>(
   options: MachineSimulationOptions<M>,
@@ -89,8 +90,8 @@ export async function simulateMachine<M extends StateMachine>(
   });
   const { seed, profile = "default", events = 2_000, trace } = options;
   const drawn = drawSettings(seed, profile);
-  // Replaced disks test the log and not the machine. Slow reads make snapshots take long enough
-  // that entries are applied meanwhile.
+  // Replacing disks would test the log instead of the machine. Slow reads ensure that entries are
+  // applied while a snapshot is in progress.
   const settings = {
     ...drawn,
     chaosEvents: events,
@@ -272,7 +273,7 @@ class MachineUsers<M extends StateMachine> implements ClusterUsers {
       const outcome = await this.#propose(node, patienceUs);
       if (outcome?.type === "applied") break;
       await this.#tasks.sleep(drawBetween(this.#prng, this.#cluster.settings.workload.retryUs));
-      // A node that knows no leader may be cut off from the leader, so another one is tried.
+      // A node that knows of no leader may be partitioned from it, so another node is tried.
       node =
         outcome?.type !== "not-applied"
           ? home

@@ -16,7 +16,7 @@ export interface Command {
   readonly key: number;
   /** Unique among the commands of a run. */
   readonly value: number;
-  /** How many bytes to add to the command. */
+  /** The number of padding bytes to add to the command. */
   readonly padding?: number;
 }
 

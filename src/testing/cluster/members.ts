@@ -1,6 +1,6 @@
 /**
- * Changes of the members in a simulated cluster, as an operator makes them, and what goes wrong
- * meanwhile.
+ * Membership changes in a simulated cluster, as an operator would make them, and the failures that
+ * occur during them.
  */
 import type { NodeId } from "../../base/ids.ts";
 import type { Prng } from "../../base/prng.ts";
@@ -16,11 +16,16 @@ const GROWING = ["add-learner", "add-learner", "promote", "promote", "promote"] 
 const ANY = [...GROWING, "demote", "remove", "remove", "set-address"] as const;
 /** Chance that a cluster with fewer than three voters grows next. */
 const GROWS = 0.85;
-/** Chance that the leader or the new disk fails while a change is under way. */
+/** The probability that the leader or the new node fails during a change. */
 const DISTURBED = 0.4;
-/** Chance that a voter is away instead, for this many election timeouts: it misses many changes. */
+/**
+ * The probability that a voter is instead down long enough to miss many changes, and the duration
+ * in election timeouts.
+ */
 const AWAY = { chance: 0.25, least: 10, most: 50 };
-/** How often an operator looks whether another node leads, and how many times. */
+/**
+ * The interval (in election timeouts) and maximum count of the operator's polls for a new leader.
+ */
 const LOOKS = { every: 0.5, most: 12 };
 
 /** Draws a change, and sometimes the failure of a node that takes part in it. */
@@ -47,7 +52,7 @@ export function drawChange(
     return [first, { atUs, fault: { type: "crash", node: other, forUs: awayUs } }];
   }
   const target = changeOf(configuration, first.fault)?.id;
-  // the member that leaves is asked to lead, and decides that itself (M4)
+  // Leadership is transferred to the departing member, which then decides the change itself (M4).
   if ((change === "remove" || change === "demote") && target !== leader.node && forUs % 2 === 0)
     return [first, { atUs: now + 1, fault: { type: "transfer", node: leader.node, to: target } }];
   const node = change === "add-learner" ? configuration.nextNodeId : leader.node;
@@ -55,9 +60,9 @@ export function drawChange(
 }
 
 /**
- * Asks the leader for a change.
+ * Requests a membership change from the leader.
  * @param isOver whether the operator has stopped making changes
- * @returns false if no node leads, or there is no member to which it applies
+ * @returns false if there is no leader, or no member to which the change applies
  */
 export function changeMembers(
   cluster: Cluster,
@@ -84,7 +89,9 @@ function configure(cluster: Cluster, process: SimulatedProcess, change: MemberCh
   cluster.at(cluster.now, { type: "input", process, input });
 }
 
-/** M2. No leader removes itself: another node takes over first, and is asked then. */
+/**
+ * M2. A leader never removes itself. Another node takes over first and then receives the request.
+ */
 function handOver(
   cluster: Cluster,
   process: SimulatedProcess,

@@ -1,7 +1,7 @@
 /**
- * Draws the next faults: a single one by the weights of the seed, or an attack, which is several
- * faults timed to test one rule of the protocol. It looks at which nodes lead or are down, and
- * changes nothing itself.
+ * Draws the next faults: either a single one according to the seed's weights, or an attack, which
+ * is several faults timed to test one rule of the protocol. The nemesis reads which nodes are
+ * leading or down, but changes nothing itself.
  */
 import { createPrng, type Prng } from "../../base/prng.ts";
 import type { Cluster } from "./cluster.ts";
@@ -14,8 +14,8 @@ const NOTHING: readonly ScheduledFault[] = [];
 /** How often the links of a flapping topology open and close. */
 const FLAPS = 5;
 /**
- * How long a duplicate process runs, as a share of a fault's usual duration. Peers refuse both
- * processes, so little else happens meanwhile.
+ * How long a duplicate process runs, as a fraction of a fault's usual duration. It is short because
+ * peers reject both processes, so little else happens during that time.
  */
 const DUPLICATE_LASTS = 0.3;
 
@@ -47,7 +47,7 @@ export class Nemesis {
   readonly #changePrng: Prng;
   /** The election timeout of the slowest node. */
   readonly #electionUs: number;
-  /** The end of the current attack: no other fault is drawn before. */
+  /** The end of the current attack, before which no other fault is drawn. */
   #busyUntil = 0;
 
   constructor(cluster: Cluster, prng: Prng) {
@@ -63,7 +63,7 @@ export class Nemesis {
     this.#electionUs = options.electionTicks * Math.max(...settings.ticksUs);
   }
 
-  /** Draws when the next fault strikes. @returns undefined for a run without faults */
+  /** Draws the time of the next fault. @returns undefined for a run without faults */
   nextAt(): number | undefined {
     const { everyUs } = this.#settings;
     return everyUs === undefined
@@ -76,7 +76,7 @@ export class Nemesis {
     return drawBetween(this.#prng, this.#settings.lastsUs);
   }
 
-  /** Draws what goes wrong now. @returns the faults in order of time, the first of them now */
+  /** Draws the next faults. @returns the faults in chronological order, starting now */
   draw(): readonly ScheduledFault[] {
     const kind = this.#drawKind();
     const faults =
@@ -89,7 +89,7 @@ export class Nemesis {
     return [...this.#drawAdditional(), ...faults];
   }
 
-  /** Faults that are drawn in addition, each kind from a seed of its own. */
+  /** Draws the additional faults, each kind from a separate seed. */
   #drawAdditional(): readonly ScheduledFault[] {
     const { changes, fullDisk, lostSnapshots, rottenSnapshots, transfers } = this.#settings;
     const additional: Fault[] = [];
@@ -124,7 +124,9 @@ export class Nemesis {
     return [...additional.map((fault) => ({ atUs: this.#cluster.now, fault })), ...scheduled];
   }
 
-  /** Fills the leader's disk in half of the cases. Several disks may be full at once, even all. */
+  /**
+   * Picks the leader's disk half of the time. Several disks, or all of them, may be full together.
+   */
   #drawFullDisk(): Fault {
     const { leader, nodes } = this.#cluster;
     const prng = this.#fullDiskPrng;
@@ -139,8 +141,8 @@ export class Nemesis {
   }
 
   /**
-   * Mostly asks the leader to hand over. The target is not named, or is any node, even the one that
-   * is asked.
+   * Draws a leadership transfer, usually at the leader. The target is either unspecified or any
+   * node, including the one that receives the request.
    */
   #drawTransfer(): Fault {
     const { leader, nodes } = this.#cluster;
@@ -208,7 +210,7 @@ export class Nemesis {
     }
   }
 
-  /** Draws the index of the node that a fault strikes. */
+  /** Draws the index of the node that a fault targets. */
   #drawVictim(): number {
     const { leader, nodes } = this.#cluster;
     const anyNode = this.#prng.below(nodes.length);
@@ -218,7 +220,7 @@ export class Nemesis {
   }
 
   /**
-   * Draws whether to cancel a crash or a pause. Mostly true if the cluster would lose its quorum,
+   * Draws whether to cancel a crash or a pause. Usually true if the cluster would lose its quorum,
    * because little happens without one.
    */
   #isSpared(): boolean {
@@ -229,7 +231,7 @@ export class Nemesis {
     );
   }
 
-  /** @param special the node with the special place in the topology, such as the hub of a star */
+  /** @param special the node with the distinguished position, such as the hub of a star */
   #drawTopology(special: number, flaps: number | undefined): Fault {
     const name = this.#prng.pick(this.#settings.topologies);
     const cut = this.#cutBy(reachOf(name, this.#drawOrder(special), this.#prng));
@@ -258,8 +260,8 @@ export class Nemesis {
   }
 
   /**
-   * Blocks what a node sends to one peer, or to all. With all, a leader's heartbeats still arrive
-   * but its entries do not (rule Q4).
+   * Blocks a node's sends to one peer or to all of them. If all are blocked, a leader's heartbeats
+   * still arrive but its entries do not (rule Q4).
    */
   #drawBlocked(index: number): Fault | undefined {
     const others = this.#drawOrder(index).slice(1);
@@ -351,7 +353,7 @@ export class Nemesis {
     return script;
   }
 
-  /** Draws a time between these numbers of election timeouts. */
+  /** Draws a duration between `least` and `most` election timeouts. */
   #drawElectionTimeouts(least: number, most: number): number {
     return Math.floor(this.#electionUs * (least + (most - least) * this.#prng.next()));
   }

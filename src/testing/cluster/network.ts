@@ -14,14 +14,14 @@ export interface NetworkSettings {
   /** Chance that a message arrives twice. */
   readonly duplication: number;
   /**
-   * Chance that a copy of a message arrives up to `echoUs` after it. Another node may then have led
-   * for long.
+   * The probability that a copy of a message arrives up to `echoUs` later, possibly long after a
+   * change of leader.
    */
   readonly echo: number;
   readonly echoUs: number;
   /** Chance that a message may overtake those sent before it. */
   readonly reordering: number;
-  /** The bandwidth of each link. 0: no limit. */
+  /** The bandwidth of each link, or 0 for no limit. */
   readonly bytesPerMs: number;
 }
 
@@ -30,9 +30,9 @@ export type Link = readonly [from: number, to: number];
 
 interface LinkState {
   cut: boolean;
-  /** Healed: no longer loses, duplicates or reorders messages, and adds no `tailUs`. */
+  /** Whether the link is healed: it has no loss, duplication, reordering or tail latency. */
   clean: boolean;
-  /** Arrival of the latest message that keeps its order: the next such message is not earlier. */
+  /** The arrival time of the latest in-order message. The next one cannot arrive earlier. */
   lastAt: number;
   /** When the latest message has left the sender completely, at the bandwidth of the link. */
   sentAt: number;
@@ -135,7 +135,7 @@ export class Network {
   }
 }
 
-/** Draws a time from this range. Short ones are more likely, as with real latencies. */
+/** Draws a duration from this range. Short ones are more likely, as with real latencies. */
 export function drawBetween(prng: Prng, [least, most]: readonly [number, number]): number {
   const share = prng.next();
   return least + Math.floor((most - least) * share * share);

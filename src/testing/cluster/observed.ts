@@ -1,6 +1,6 @@
 /**
- * The observers of a simulated cluster. They see the state of all nodes at once, check it, and do
- * not influence the run.
+ * The observers of a simulated cluster. They see and check the state of all nodes, and do not
+ * influence the run.
  */
 import type { NodeId, Slot } from "../../base/ids.ts";
 import type { Ballot } from "../../paxos/core/model/ballot.ts";
@@ -12,7 +12,7 @@ import type { ReplicaView } from "../../paxos/core/replica.ts";
 import type { PeerState } from "../../paxos/core/role-state.ts";
 import type { Actions } from "../../paxos/turn/actions.ts";
 
-/** The durable state of a node: what a power cut at this moment would leave. */
+/** The durable state of a node, which would survive a power cut at this moment. */
 export interface ObservedDisk {
   readonly image: Image;
   /** @returns undefined for a compacted entry, or one after the end of the log */
@@ -31,7 +31,7 @@ export interface ObservedVotes {
   readonly claims: ReadonlyMap<NodeId, DiskClaims>;
 }
 
-/** The part of a `Turn` that observers use. Their tests can provide just this. */
+/** The part of a `Turn` that observers use, and the only part that their tests need to provide. */
 export interface ObservedTurn {
   readonly appliedThrough: Slot;
   readonly replica: {
@@ -41,7 +41,7 @@ export interface ObservedTurn {
   };
 }
 
-/** A process of a node, from its start to its end. */
+/** A process of a node, from startup to exit. */
 export interface ObservedProcess {
   readonly node: NodeId;
   readonly storageId: string;
@@ -57,7 +57,7 @@ export interface ObservedProcess {
 export interface ClusterObserver {
   started(process: ObservedProcess): void;
   /**
-   * A turn has run. None of its `actions` has been carried out yet, and `disk` is as it was during
+   * Called after a turn has run, before any of its `actions` is executed. `disk` is unchanged since
    * the turn.
    */
   turned(process: ObservedProcess, actions: Actions): void;
@@ -70,12 +70,12 @@ export interface ClusterObserver {
   stopped(process: ObservedProcess): void;
 }
 
-/** The error that ends a simulated run in which a rule did not hold. */
+/** The error that ends a simulated run when a rule is violated. */
 export class Violation extends Error {
   override readonly name = "Violation";
   /**
-   * The name of the check that failed. Those of the protocol (`agreement`, `ack-durable` and so on)
-   * stand in brackets beside its invariants in `docs/internals/protocol.md`.
+   * The name of the check that failed. The protocol's checks (`agreement`, `ack-durable` and so on)
+   * are listed in the table of invariants in `docs/internals/protocol.md`.
    */
   readonly check: string;
   /** The rule, as a sentence that should have been true. */

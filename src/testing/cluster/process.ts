@@ -1,6 +1,6 @@
 /**
- * A process of a simulated node, from its start to its end. Inputs that arrive while it is paused
- * wait until it resumes. Most ticks of that time are lost, like the timers of a paused process.
+ * A process of a simulated node, from startup to exit. Inputs that arrive while it is paused wait
+ * until it resumes. Most ticks during a pause are lost, as with a real process's timers.
  */
 import type { Epoch } from "../../base/epoch.ts";
 import type { NodeId } from "../../base/ids.ts";
@@ -23,9 +23,9 @@ export interface InputTracer {
 
 export interface ProcessStart {
   readonly node: NodeId;
-  /** The node's place in `Cluster.nodes`. */
+  /** The node's index in `Cluster.nodes`. */
   readonly index: number;
-  /** New and empty. */
+  /** A new, empty machine. */
   readonly machine: RestorableMachine;
   readonly disk: SimulatedDisk;
   readonly nonce: number;
@@ -39,15 +39,15 @@ export interface ProcessStart {
    * already and does not raise the boot count.
    */
   readonly how: "started" | "copied";
-  /** Whether it runs on another disk than its node's. */
+  /** Whether the process runs on a disk other than its node's. */
   readonly impostor: boolean;
   readonly tracer?: InputTracer | undefined;
 }
 
-/** How many missed ticks a process catches up on, at most, after a pause. */
+/** The maximum number of missed ticks that a process replays after a pause. */
 const MISSED_TICKS_MAX = 2;
 
-/** Tells processes apart without keeping them in memory. */
+/** Identifies a process without keeping it in memory. */
 export type ProcessName = Pick<SimulatedProcess, "node" | "index" | "storageId" | "boot">;
 
 export class SimulatedProcess implements ObservedProcess {
@@ -62,7 +62,7 @@ export class SimulatedProcess implements ObservedProcess {
   readonly snapshots: SimulatedSnapshots;
   readonly tickUs: number;
   readonly impostor: boolean;
-  /** The process of each other node from which the newest message has come. */
+  /** For each peer, the process that sent the most recent message. */
   readonly heard = new Map<NodeId, ProcessName>();
   readonly #sessions = new Sessions();
   readonly #tracer: InputTracer | undefined;

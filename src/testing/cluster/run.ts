@@ -1,8 +1,8 @@
 /**
- * The course of a simulated run. First faults strike at random. Then a quorum of the nodes is
+ * The phases of a simulated run. First, random faults are injected. Then a quorum of the nodes is
  * healed while the others stay broken, and a client of each healed node must get a proposal
- * decided. Then everything is healed, and all nodes must reach the same state. The machines on the
- * nodes and their clients are provided by `ClusterUsers`.
+ * decided. Finally, everything is healed and all nodes must reach the same state. `ClusterUsers`
+ * provides the nodes' machines and their clients.
  */
 import type { NodeId } from "../../base/ids.ts";
 import { createPrng, type Prng } from "../../base/prng.ts";
@@ -19,17 +19,17 @@ import { SafetyChecker } from "./safety/safety.ts";
 import type { ClusterSettings } from "./settings.ts";
 import type { Trace } from "./trace/trace.ts";
 
-/** The machines on the nodes, the clients that send requests, and the check of their answers. */
+/** The nodes' machines, the clients that send requests, and the checks on their responses. */
 export interface ClusterUsers
   extends Pick<
     ClusterHandlers,
     "machine" | "started" | "resumed" | "led" | "settled" | "answered"
   > {
-  /** The process has ended, and with it all code that ran on it. */
+  /** Called when the process has exited, which stops all code that ran on it. */
   stopped(process: SimulatedProcess): void;
   /** Starts the clients. */
   start(): void;
-  /** Stops the clients. Open requests may still complete. */
+  /** Stops the clients. Pending requests may still complete. */
   stop(): void;
   /**
    * Starts a new client for each of these nodes, which repeats its proposal until one is decided.
@@ -60,18 +60,18 @@ export interface RunReport {
   readonly events: number;
   readonly turns: number;
   readonly messages: number;
-  /** Decided entries, including the log's own. */
+  /** The number of decided entries, including the log's internal ones. */
   readonly decided: number;
-  /** How often a node began to lead after the first one had. */
+  /** The number of leader changes after the first election. */
   readonly leaderChanges: number;
   readonly campaigns: number;
   /** How often each kind of fault was drawn. */
   readonly faults: Readonly<Record<FaultKind, number>>;
-  /** The faults in order. As `settings.faults.script` they reproduce the run. */
+  /** The injected faults, in order. Pass them as `settings.faults.script` to reproduce the run. */
   readonly struck: readonly ScheduledFault[];
   /** The highest round of any ballot. */
   readonly maxRound: number;
-  /** How long the run was in virtual time. */
+  /** The duration of the run in virtual time. */
   readonly virtualMs: number;
   /** Virtual time from the healing of a quorum until each of its clients had succeeded. */
   readonly coreSettledMs: number;
@@ -84,7 +84,7 @@ export interface RunReport {
 /** How often each outcome occurred in a run. */
 export type Counts<Name extends string> = Record<Name, number>;
 
-// All but the last are in election timeouts of the slowest node.
+// All of these durations except the last are in election timeouts of the slowest node.
 /** How long a healed quorum may take without any progress. */
 const SETTLES_WITHIN = 60;
 /** How long healed nodes may take without any progress until they are in the same state. */
@@ -94,7 +94,9 @@ const PROBE_PATIENCE = 20;
 const STANDSTILL = 8;
 /** How long nodes may take to learn that they were removed. */
 const SETTLING = 3;
-/** How long to check that nobody campaigns: a node that wanted to would within two of them. */
+/**
+ * How long to check that no node campaigns. A node that wanted to would do so within two timeouts.
+ */
 const CALM = 3;
 const CHECK_EVERY_US = 5_000;
 
@@ -195,7 +197,7 @@ export class Run<Users extends ClusterUsers> {
   *#requireProgress(): Steps<number> {
     if (this.#settings.founders !== undefined) {
       this.#faults.freeze();
-      yield* this.#stepUntil(this.#cluster.now + 1); // what an operator has just asked for
+      yield* this.#stepUntil(this.#cluster.now + 1); // delivers the operator's last request
     }
     const healthy = this.#drawQuorum();
     const began = this.#cluster.now;
@@ -213,7 +215,7 @@ export class Run<Users extends ClusterUsers> {
       for (const index of nodes) this.#cluster.setRoom(index, "low");
   }
 
-  /** Runs until a client of each of these nodes has got a proposal decided. */
+  /** Runs until a client of each of these nodes has had a proposal decided. */
   *#requireDecisions(nodes: readonly number[]): Steps {
     const began = this.#cluster.now;
     this.users.probe(nodes, PROBE_PATIENCE * this.#electionUs);
@@ -222,9 +224,9 @@ export class Run<Users extends ClusterUsers> {
     while (this.users.probing) {
       if (this.#step()) yield;
       const { now, nodes: all } = this.#cluster;
-      // A leader outside of the healed quorum may go on leading over bad links. It then decides
-      // slowly, or waits for a member that catches up slowly. Neither is an error while decided
-      // entries increase somewhere.
+      // A leader outside the healed quorum may keep leading over bad links. It then decides slowly,
+      // or waits for a member that catches up slowly. Neither is an error as long as some node
+      // keeps deciding entries.
       const progress = all.reduce<number>(
         (sum, { disk }) => sum + disk.image.decidedThrough,
         this.#safety.chosenThrough,
@@ -244,8 +246,8 @@ export class Run<Users extends ClusterUsers> {
   }
 
   /**
-   * M4. Nodes that were removed, and run again, disturb nobody: soon after everything is healed no
-   * node campaigns any more.
+   * M4. Removed nodes that run again must not disrupt the cluster: campaigns stop soon after
+   * everything is healed.
    */
   *#requireCalm(): Steps {
     const cluster = this.#cluster;
@@ -253,14 +255,14 @@ export class Run<Users extends ClusterUsers> {
     const { campaigns } = cluster.counts;
     yield* this.#stepUntil(cluster.now + CALM * this.#electionUs);
     if (cluster.counts.campaigns > campaigns)
-      throw new Violation("liveness", "no node campaigns while all is well", this.#state());
+      throw new Violation("liveness", "no node campaigns while the cluster is healthy", this.#state());
   }
 
   /**
-   * Restarts a node on another disk than its own. An empty disk has another storage id, so it does
-   * not count as the member (rule I1). An earlier copy is detected by peers that have received
-   * claims of newer state (I3). The other nodes must go on meanwhile, and the node must catch up
-   * once it runs on its own disk again.
+   * Restarts a node on a different disk. An empty disk has a different storage ID, so it does not
+   * count as the member (rule I1). An earlier copy is detected by peers that have received claims
+   * of newer state (I3). The other nodes must keep making progress, and the node must catch up once
+   * it runs on its own disk again.
    */
   *#loseDisk(how: "wiped" | "rolled-back", earlier: readonly SimulatedDisk[]): Steps {
     const cluster = this.#cluster;
@@ -287,8 +289,8 @@ export class Run<Users extends ClusterUsers> {
     }
     yield* this.#requireDecisions(others);
     cluster.endImpostor();
-    // The impostor may have claimed more than the node's own disk holds. To its peers the own disk
-    // would then be a rolled-back one, so the node stays down.
+    // The impostor may have claimed more than the node's real disk holds. Its peers would then
+    // consider the real disk rolled back, so the node stays down.
     if (this.#isBehindClaims(index, cluster.node(index).disk))
       return void (yield* this.#requireConvergence(others));
     // The impostor used the next boot count of this disk, so peers refuse the next process as its
@@ -300,8 +302,8 @@ export class Run<Users extends ClusterUsers> {
   }
 
   /**
-   * Keeps running one node fewer than a quorum, and the process on the empty disk. They must decide
-   * nothing: with that process they would be a quorum, but its vote does not count.
+   * Runs one node fewer than a quorum, plus the process on the empty disk. They must decide
+   * nothing, because the vote of that process, which would complete the quorum, does not count.
    */
   *#requireStandstill(others: readonly number[]): Steps {
     const cluster = this.#cluster;
@@ -351,7 +353,7 @@ export class Run<Users extends ClusterUsers> {
     }
   }
 
-  /** All nodes but those that never joined, or were switched off after their removal. */
+  /** All nodes except those that never joined or were shut down after their removal. */
   get #started(): readonly number[] {
     return this.#cluster.nodes
       .filter(({ disk, isRetired }) => disk.boot > 0 && !isRetired)
@@ -363,8 +365,8 @@ export class Run<Users extends ClusterUsers> {
     const { nodes } = this.#cluster;
     if (this.#settings.founders !== undefined)
       return drawQuorum(this.#safety.configuration, nodes, prng) ?? this.#started;
-    // Nodes that lost their snapshots are in this quorum only if there are too few others: one of
-    // them and a node that lags may together lack decided entries. All others together do not.
+    // Nodes that lost their snapshots are included only if there are too few others, because such a
+    // node and a lagging one may both lack decided entries. The other nodes together have them all.
     const indexesOf = (isWithout: boolean): number[] =>
       nodes.filter(({ disk }) => disk.lacksSnapshot === isWithout).map(({ index }) => index);
     const [candidates, without] = [indexesOf(false), indexesOf(true)];
@@ -386,8 +388,7 @@ export class Run<Users extends ClusterUsers> {
     this.#heal(nodes);
     let lastProgress = -1;
     /**
-     * The most bytes of a snapshot that each node has had: a transfer that starts anew is no
-     * progress.
+     * The most snapshot bytes that each node has received. Restarting a transfer is not progress.
      */
     const received = new Map<NodeId, number>();
     let checkAt = began;

@@ -1,8 +1,8 @@
 /**
- * Draws the settings of a run from its seed. Each seed enables other faults, at other rates, and
- * has other, very small limits, so that rare situations become common. All times depend on the
- * heartbeat interval: with a network or disk that is too slow for it no leader is elected, and such
- * a run tests nothing.
+ * Draws the settings of a run from its seed. Each seed enables different faults at different rates,
+ * and has different, very small limits, so that rare situations become common. All durations scale
+ * with the heartbeat interval, because no leader is elected if the network or disk is too slow for
+ * it, and such a run tests nothing.
  */
 import { createPrng, type Prng } from "../../base/prng.ts";
 import { RECORD_OVERHEAD } from "../../paxos/core/model/entry.ts";
@@ -25,11 +25,11 @@ export type Profile = (typeof PROFILES)[number];
 
 export interface WorkloadSettings {
   readonly clients: number;
-  /** How many requests a client makes at once, at most. */
+  /** The maximum number of concurrent requests per client. */
   readonly burst: number;
   /** Pause between a response and the client's next requests. */
   readonly thinkUs: readonly [least: number, most: number];
-  /** The same pause after requests of which none succeeded. */
+  /** The pause after a burst in which every request failed. */
   readonly retryUs: readonly [least: number, most: number];
   /** How long a client waits for its responses. */
   readonly patienceUs: number;
@@ -39,11 +39,11 @@ export interface WorkloadSettings {
   readonly appends: number;
   /** Chance that requests go to a random node, and not to the leader. */
   readonly anywhere: number;
-  /** Chance that a proposal at the leader names its epoch. */
+  /** The probability that a proposal at the leader specifies its epoch. */
   readonly fenced: number;
   /** Chance that a request at the leader is a confirmation. */
   readonly confirms: number;
-  /** How many bytes are added to a command, at most. */
+  /** The maximum number of padding bytes in a command. */
   readonly paddingBytes: number;
 }
 
@@ -51,7 +51,7 @@ export interface WorkloadSettings {
 export interface ClusterSettings {
   readonly nodes: number;
   /**
-   * How many of them found the cluster. The others are added later, in order.
+   * The number of founding members. The other nodes are added later, in order.
    * @defaultValue all
    */
   readonly founders?: number | undefined;
@@ -59,25 +59,25 @@ export interface ClusterSettings {
   readonly prios: readonly number[];
   /** Options of every node. */
   readonly core: Partial<CoreOptions>;
-  /** Faults end after this many events, or later, when the last fault of a script has struck. */
+  /** Faults end after this many events, or after the last scripted fault if that is later. */
   readonly chaosEvents: number;
-  /** The tick interval of each node: they differ like clocks that run fast or slow. */
+  /** The tick interval of each node. Differences simulate clocks that run fast or slow. */
   readonly ticksUs: readonly number[];
   /** Time from an event at a node to its turn, which reads everything that arrived by then. */
   readonly turnDelayUs: number;
-  /** Whether messages are encoded and decoded on their way. */
+  /** Whether messages are encoded and decoded in transit. */
   readonly encoded: boolean;
   readonly network: NetworkSettings;
   readonly disk: DiskSettings;
   readonly workload: WorkloadSettings;
   readonly faults: FaultSettings;
   /**
-   * Whether, at the end, a node restarts on an empty disk (`wiped`) or on an earlier copy of its
-   * own (`rolled-back`).
+   * Whether a node restarts at the end on an empty disk (`wiped`) or on an earlier copy of its disk
+   * (`rolled-back`).
    */
   readonly lostDisk: "none" | "wiped" | "rolled-back";
   /**
-   * Whether the disks of healed nodes stay nearly full. The cluster must go on serving all the same
+   * Whether the disks of healed nodes stay nearly full. The cluster must keep serving regardless
    * (rule F6).
    */
   readonly nearlyFull?: boolean | undefined;
@@ -90,10 +90,10 @@ const SIZES: Readonly<Partial<Record<Profile, readonly [number, ...number[]]>>> 
 };
 const TICK_MS = 10;
 const TICK_US = TICK_MS * 1000;
-/** For limits in bytes or entries: more than any simulation reaches. */
+/** A limit in bytes or entries that no simulation reaches. */
 const ANY_SIZE = 2 ** 20;
 
-/** Draws the settings of a seed and a profile: always the same ones, on every machine. */
+/** Draws the settings for a seed and a profile. The result is the same on every machine. */
 export function drawSettings(seed: number, profile: Profile): ClusterSettings {
   const prng = createPrng(seed);
   const calm = profile === "calm";
@@ -157,7 +157,7 @@ export function drawSettings(seed: number, profile: Profile): ClusterSettings {
   };
 }
 
-/** Uses a random source of its own, so that the seed's other settings do not depend on it. */
+/** Uses a separate random source, so that the seed's other settings do not depend on it. */
 function drawSnapshots(prng: Prng): Partial<CoreOptions> {
   if (prng.chance(0.35)) return {};
   const snapshotChunkBytes = prng.pick([16, 64, 400]);
@@ -327,7 +327,7 @@ function drawFaults(prng: Prng, profile: Profile, electionUs: number): FaultSett
   };
 }
 
-/** 0 for half of the seeds, otherwise a chance up to `most`. */
+/** Returns 0 for half of the seeds, and otherwise a probability of up to `most`. */
 function sometimes(prng: Prng, most: number): number {
   return prng.chance(0.5) ? 0 : most * prng.next();
 }

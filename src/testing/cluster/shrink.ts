@@ -1,6 +1,6 @@
 /**
- * Shrinks a failing run, so that there is less to understand. It removes faults and simplifies the
- * settings, and keeps each change with which the run still fails in the same way.
+ * Shrinks a failing run to make it easier to understand. The shrinker removes faults and simplifies
+ * the settings, and keeps each change after which the run still fails in the same way.
  */
 import { warnOfUnknownOptions } from "../../unknown-options.ts";
 import type { Fault, ScheduledFault } from "./fault.ts";
@@ -12,7 +12,8 @@ export interface ShrinkOptions {
   /** Creates the additional observers of a run. Called for each run. */
   readonly observers?: (() => readonly ClusterObserver[]) | undefined;
   /**
-   * The highest number of runs, from 1 up. With too few the result still fails, but is larger.
+   * The maximum number of runs, at least 1. With too few runs, the result still fails but is
+   * larger.
    * @defaultValue 4000
    */
   readonly maxRuns?: number | undefined;
@@ -25,12 +26,14 @@ export interface Shrunk {
   readonly failure: SimulationFailure;
   readonly runs: number;
   /**
-   * Whether no single further simplification fails in the same way. False: `maxRuns` was reached.
+   * Whether no further single simplification fails in the same way. False if `maxRuns` was reached.
    */
   readonly isSmallest: boolean;
 }
 
-/** Makes settings simpler in one respect. Returns undefined if they are as simple already. */
+/**
+ * Simplifies one aspect of the settings. Returns undefined if there is nothing left to simplify.
+ */
 type Simplification = (settings: ClusterSettings) => ClusterSettings | undefined;
 
 const DEFAULT_RUNS = 4_000;
@@ -150,7 +153,7 @@ function shortened(settings: ClusterSettings, place: number): ClusterSettings | 
   return withScript(settings, script.with(place, { ...scheduled, fault }));
 }
 
-/** Tried in this order: those that help a reader most come first. */
+/** The simplifications in the order in which they are tried, most helpful first. */
 const SIMPLIFICATIONS: readonly Simplification[] = [
   fewerNodes,
   earlier,
@@ -238,7 +241,7 @@ function amongNodes(fault: Fault, nodes: number): Fault | undefined {
   }
 }
 
-/** Lets all faults strike earlier, by half of the time before the first one. */
+/** Moves all faults earlier by half of the time before the first one. */
 function earlier(settings: ClusterSettings): ClusterSettings | undefined {
   const { script = [] } = settings.faults;
   const by = Math.floor((script[0]?.atUs ?? 0) / 2);
@@ -258,12 +261,12 @@ function evenTicks(settings: ClusterSettings): ClusterSettings | undefined {
 }
 
 /**
- * Delta debugging: finds a part of `items` that still fails, and from which no single item can be
+ * Delta debugging: finds a subset of `items` that still fails, and from which no single item can be
  * removed (ddmin of Zeller and Hildebrandt, "Simplifying and Isolating Failure-Inducing Input",
  * 2002).
  *
- * @param fails is called with parts of `items` in their order. It is never called with all of them:
- * they must fail.
+ * @param fails is called with subsets of `items`, in order. It is never called with the full list,
+ * which is assumed to fail.
  */
 export function ddmin<T>(
   items: readonly T[],
@@ -287,8 +290,8 @@ export function ddmin<T>(
 }
 
 /**
- * Removes one of `parts` pieces of about the same size.
- * @returns undefined if no such rest fails
+ * Splits the items into `parts` chunks of similar size, and tries removing each chunk.
+ * @returns the first remainder that still fails, or undefined if there is none
  */
 function withoutOne<T>(
   items: readonly T[],

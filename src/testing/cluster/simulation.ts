@@ -17,7 +17,7 @@ export interface SimulationOptions {
   readonly seed: number;
   /** @defaultValue "default" */
   readonly profile?: Profile | undefined;
-  /** @defaultValue those that `drawSettings` draws for this seed and profile */
+  /** @defaultValue the result of `drawSettings` for this seed and profile */
   readonly settings?: ClusterSettings | undefined;
   /** Further checks, in addition to the safety checker. */
   readonly observers?: readonly ClusterObserver[] | undefined;
@@ -30,7 +30,7 @@ export interface ClusterReport extends RunReport {
   readonly profile: Profile;
   readonly settings: ClusterSettings;
   readonly requests: Counts<"ok" | "notApplied" | "unknown" | "readsFailed">;
-  /** How many keys have a history for which the linearizability checker reached its limit. */
+  /** The number of keys for which the linearizability checker reached its limit. */
   readonly undecidedKeys: number;
 }
 
@@ -38,9 +38,9 @@ export interface FailureParts {
   readonly seed: number;
   readonly profile: Profile;
   readonly settings: ClusterSettings;
-  /** The faults that had struck by then, in order. */
+  /** The faults that were injected before the failure, in order. */
   readonly faults: readonly ScheduledFault[];
-  /** How to reproduce the run, if its settings are those that the seed draws. */
+  /** How to reproduce the run, provided that its settings were drawn from the seed. */
   readonly again: string;
   readonly cause: unknown;
 }

@@ -1,7 +1,7 @@
 /**
- * The snapshot work of a simulated node: it writes captured snapshots, stages received ones and
- * reads requested pieces. Each step takes its own time, so that a crash can happen between any two
- * of them. Finished snapshots are on the disk and survive the process. Staged ones do not.
+ * The snapshot work of a simulated node, which writes captured snapshots, stages received ones and
+ * reads requested chunks. Each step takes time, so that a crash can happen between any two of them.
+ * Finished snapshots are on the disk and survive a crash, but staged ones do not.
  */
 import { createHash } from "node:crypto";
 import type { Prng } from "../../base/prng.ts";
@@ -20,10 +20,10 @@ export type SnapshotStep =
   | { readonly type: "written"; readonly id: string; readonly capture: Capture }
   /** The node is notified that its snapshot is durable. */
   | { readonly type: "made"; readonly meta: SnapshotMeta }
-  /** A received snapshot is durable, and the machine restores it beside its current state. */
+  /** A received snapshot is durable, and the machine restores it alongside its current state. */
   | { readonly type: "restore"; readonly meta: SnapshotMeta };
 
-/** What follows from a step: an input for the node now, or another step later. */
+/** The result of a step: an immediate input for the node, or a later step. */
 export interface StepResult {
   readonly input?: TurnInput | undefined;
   readonly next?: SnapshotStep | undefined;

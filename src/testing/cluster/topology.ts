@@ -18,8 +18,8 @@ export type Topology = (typeof TOPOLOGIES)[number];
 export type Reach = (from: number, to: number) => boolean;
 
 /**
- * @param order all nodes. The first has the special part, if there is one: the hub of a star, the
- * bridge between two halves, or the isolated node
+ * @param order all nodes. The first has the distinguished role, if there is one: the hub of a star,
+ * the bridge between two halves, or the isolated node.
  */
 export function reachOf(topology: Topology, order: readonly number[], prng: Prng): Reach {
   const size = order.length;

@@ -56,7 +56,7 @@ export class VirtualTasks {
   }
 }
 
-/** Carries out a run whose users have asynchronous code. @throws the error that ends the run */
+/** Executes a run whose users have asynchronous code. @throws the error that ends the run */
 export async function runWithTasks(run: Run<ClusterUsers>): Promise<RunReport> {
   const steps = run.run();
   for (;;) {

@@ -1,7 +1,7 @@
 /**
  * The clients of `simulateCluster`. They write, append to and read lists under a few keys, mostly
- * through the leader, and give up when a response takes too long. They record every request and its
- * result. `operations` returns that history for the linearizability checker.
+ * through the leader, and time out when a response takes too long. They record every request and
+ * its result, and `operations` returns that history for the linearizability checker.
  */
 import type { Prng } from "../../base/prng.ts";
 import type { KeyOperation } from "../../checkers/linearizability.ts";
@@ -24,7 +24,7 @@ interface Request {
   readonly value: number;
   readonly client: number;
   readonly process: SimulatedProcess;
-  /** A logical time: every request and every response of any client raises it by 1. */
+  /** A logical time, which every request and response of any client increments. */
   readonly invokedAt: number;
   returnedAt: number | undefined;
   /** `unknown`: the request may have taken effect, or may still do so. */
@@ -39,27 +39,28 @@ export interface RequestWatcher {
   asked(process: ObservedProcess, id: RequestNumber, kind: "read" | "confirm"): void;
 }
 
-/** How many keys are in use at one time. */
+/** The number of keys in use at a time. */
 const KEYS = 6;
-/** After this many requests the clients change to new keys, so that each key's history is short. */
+/** The clients switch to new keys after this many requests, to keep each key's history short. */
 const REQUESTS_PER_KEY_SET = 90;
 
 interface Client {
   /**
-   * Probes only: the node that it asks, unless the last refusal gave a `hint`. A probe is done
-   * after its first decided proposal. Other clients ask the leader, or sometimes any node.
+   * For a probe, the node that it calls unless the last rejection included a `hint`. A probe is
+   * done after its first decided proposal. Other clients call the leader, or sometimes a random
+   * node.
    */
   readonly home: number | undefined;
-  /** The node that a probe asks next. */
+  /** The node that a probe calls next. */
   hint: number | undefined;
   done: boolean;
   /** Whether it is sending requests now. Some of them may complete immediately. */
   isSending: boolean;
-  /** How many of its requests are open. */
+  /** The number of the client's pending requests. */
   open: number;
-  /** Whether none of its last requests succeeded: it then waits longer before the next ones. */
+  /** Whether its last burst of requests failed entirely, in which case it waits longer. */
   failed: boolean;
-  /** Counts how often it has sent requests, so that an old timeout does not end later ones. */
+  /** The number of bursts sent, which prevents an old timeout from cancelling a later burst. */
   round: number;
 }
 
@@ -73,7 +74,7 @@ export class Workload implements ClusterUsers {
   readonly #clients: Client[] = [];
   readonly #open = new Map<RequestNumber, Request>();
   #requests = 0;
-  /** The clock of the history: see `Request.invokedAt`. */
+  /** The logical clock of the history. See `Request.invokedAt`. */
   #moment = 0;
   #stopped = false;
   #probePatienceUs = 0;
@@ -192,7 +193,7 @@ export class Workload implements ClusterUsers {
     }
   }
 
-  /** Gives up the requests of a client that are still open. */
+  /** Abandons a client's pending requests. */
   #onTimeout(index: number, round: number): void {
     const client = this.#clients[index];
     if (client === undefined || client.round !== round || client.open === 0) return;
@@ -203,7 +204,7 @@ export class Workload implements ClusterUsers {
         process.put({ type: "abandon", id });
         this.#cluster.scheduleTurn(process);
       }
-      // `scheduleTurn` may have run the turn, which has ended the request
+      // `scheduleTurn` may have run the turn and thereby completed the request.
       if (request.state === "open") this.#end(request, "unknown");
     }
   }
@@ -214,7 +215,7 @@ export class Workload implements ClusterUsers {
       if (request === undefined) continue;
       if (outcome.type === "not-applied") {
         const client = this.#clients[request.client];
-        // a node that knows no leader may be cut off from it, so a probe tries another node
+        // A node that knows of no leader may be partitioned from it, so a probe tries another.
         if (client !== undefined)
           client.hint = outcome.leader === undefined ? this.#anyNode() : outcome.leader - 1;
         this.#end(request, "not-applied");
@@ -233,13 +234,13 @@ export class Workload implements ClusterUsers {
     }
   }
 
-  /** Ends the requests at this process: their outcome stays unknown. */
+  /** Completes the requests at this process with an unknown outcome. */
   stopped(process: SimulatedProcess): void {
     for (const request of [...this.#open.values()])
       if (request.process === process) this.#end(request, "unknown");
   }
 
-  /** `home`: for a probe. */
+  /** @param home the home node if the client is a probe */
   #addClient(home: number | undefined): void {
     this.#clients.push({
       home,

@@ -1,6 +1,6 @@
 /**
- * Wraps any state machine, so that a simulated disk can keep its snapshots. They have the format of
- * snapshots on a real disk.
+ * Wraps any state machine so that a simulated disk can store its snapshots, in the same format as a
+ * real disk.
  */
 import { invalidOption, type OracleError } from "../../base/errors.ts";
 import {
@@ -62,6 +62,6 @@ function withoutPromise<T>(result: T | Promise<T>): T {
 
 function promiseError(): OracleError {
   return invalidOption(
-    "the simulator needs a state machine that makes and reads its snapshots without promises",
+    "the simulator needs a state machine that writes and reads its snapshots synchronously, without promises",
   );
 }

@@ -1,12 +1,12 @@
-/** What the conformance suites share: the shape of a test, and assertions with clear messages. */
+/** The test type and the assertions that the conformance suites share. */
 import assert from "node:assert/strict";
 import { inspect, isDeepStrictEqual } from "node:util";
 import { messageOf, OracleError } from "../../base/errors.ts";
 
 /**
- * Compares strictly and deeply, and fails with "<what>: expected ..., got ...". With a message of
- * its own, `assert.deepEqual` leaves out both values on some versions of Node.
- * @param what names the compared value
+ * Compares strictly and deeply, and fails with "<what>: expected ..., got ...". On some versions of
+ * Node, `assert.deepEqual` omits both values when it is given a custom message.
+ * @param what describes the compared value
  */
 export function assertEqual(actual: unknown, expected: unknown, what: string): void {
   if (isDeepStrictEqual(actual, expected)) return;
@@ -53,15 +53,15 @@ function textOf(value: unknown): string {
   });
 }
 
-/** One test of a conformance suite for drivers or storages, for any test runner. */
+/** One test of the driver or storage conformance suite. It works with any test runner. */
 export interface ConformanceTest {
   /** The behaviour that is tested. */
   readonly name: string;
   /**
-   * The optional method that what is under test must offer for this test. Leave the test out where
-   * it does not: `run` would fail.
+   * The optional method that this test requires. Skip the test if the implementation does not
+   * provide the method, because `run` would fail.
    */
   readonly needs?: "reopen" | "depose" | undefined;
-  /** Rejects if the code under test breaks the rule. It may also never settle: set a time limit. */
+  /** Rejects if the implementation breaks the rule. It may also hang, so set a timeout. */
   run(): Promise<void>;
 }

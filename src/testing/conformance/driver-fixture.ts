@@ -13,24 +13,25 @@ import type { Lease } from "../../oracle/rules/state.ts";
 import { assertEqual } from "./assertions.ts";
 
 /**
- * A driver made for one test, on a new, empty store. It leads already, or becomes the leader
- * without further calls.
+ * A driver created for one test, on a new, empty store. It must already be the leader, or become
+ * the leader without further calls.
  */
 export interface DriverUnderTest {
   readonly driver: ConsensusDriver;
   /**
-   * Restarts: closes the driver that was made or opened last, and opens another one on the same
-   * store. For drivers whose state survives them.
+   * Simulates a restart: closes the most recent driver and opens a new one on the same store.
+   * Provide this if the driver's state is durable.
    */
   readonly reopen?: (() => Promise<ConsensusDriver>) | undefined;
   /**
-   * Another node takes over: commits under the driver's present epoch are refused from now on. The
-   * driver need not know yet. For drivers whose leadership the test can script.
+   * Makes another node take over, so that commits under the driver's current epoch are rejected
+   * from now on. The driver does not have to notice yet. Provide this if the test can control
+   * leadership.
    */
   readonly depose?: (() => void | Promise<void>) | undefined;
-  /** Makes this node the leader again, with a new epoch. Needed where `depose` is given. */
+  /** Makes this node the leader again, with a new epoch. Required if `depose` is provided. */
   readonly lead?: (() => void | Promise<void>) | undefined;
-  /** Called at the end of each test, also after a failure. */
+  /** Called at the end of each test, even if it failed. */
   readonly cleanUp?: (() => void | Promise<void>) | undefined;
 }
 
@@ -49,7 +50,7 @@ export class DriverFixture {
     this.driver = underTest.driver;
   }
 
-  /** The one subscription to the driver's leadership; begins with the first call. */
+  /** Returns the single subscription to the driver's leadership, starting it on first use. */
   events(): AsyncIterator<ServedLeadership> {
     this.#events ??= this.driver.leadership()[Symbol.asyncIterator]();
     return this.#events;
@@ -85,7 +86,7 @@ export class DriverFixture {
     return outcome as Extract<OracleOutcome, { type: Type }>;
   }
 
-  /** Takes one block of a sequence. @returns its first value, in an array */
+  /** Allocates one block of a sequence. @returns its first value, in an array */
   async grant(key: string, count: number): Promise<readonly bigint[]> {
     const { groups } = await this.applied("sequence", {
       type: "sequence",
@@ -169,7 +170,7 @@ export function comparable(lease: Lease | undefined) {
 function offered<T>(method: T | undefined, name: string): T {
   assert.ok(
     method !== undefined,
-    `this test needs \`${name}\`, which the driver under test does not offer: leave the test out`,
+    `this test needs \`${name}\`, which the driver under test does not provide: skip the test`,
   );
   return method;
 }

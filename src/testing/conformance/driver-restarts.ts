@@ -107,7 +107,7 @@ export async function windowOverRestart(fixture: DriverFixture): Promise<void> {
 export async function raisedLimits(fixture: DriverFixture): Promise<void> {
   const epoch = await fixture.takeOver();
   const missing = bindFormatCheck(fixture.driver)?.(2);
-  if (missing === undefined || missing.length > 0) return; // it takes no such command now
+  if (missing === undefined || missing.length > 0) return; // the driver cannot accept this command
   const limits = { ...DEFAULT_LIMITS, maxKeys: DEFAULT_LIMITS.maxKeys + 1 };
   const asked = { ...limits, maxLeases: 1 };
   const raised = await fixture.applied("limits-raised", {
@@ -115,7 +115,7 @@ export async function raisedLimits(fixture: DriverFixture): Promise<void> {
     epoch,
     limits: asked,
   });
-  assertEqual(raised.limits, limits, "limits after one was raised and a lower one was asked for");
+  assertEqual(raised.limits, limits, "limits after one was raised and a lower one was requested");
   assertEqual(fixture.driver.view().limits, limits, "limits in the view after that");
   await fixture.reopen();
   const later = await fixture.leaderEpoch();
@@ -154,7 +154,7 @@ export async function deposed(fixture: DriverFixture): Promise<void> {
   assert.notEqual(
     withoutEpoch.type,
     "applied",
-    "a deposed leader must not apply a command, not even one that names no epoch, but it did",
+    "a deposed leader must not apply a command, not even one without an epoch, but it did",
   );
   await fixture.lead();
   const next = await fixture.takeOver();
@@ -162,7 +162,7 @@ export async function deposed(fixture: DriverFixture): Promise<void> {
   assertEqual(await fixture.grant("key", 1), [3n], "next block after 3 numbers were granted");
 }
 
-/** A take-over with other limits than the first one must be refused and must change nothing. */
+/** Asserts that a takeover with different limits is rejected and changes nothing. */
 export async function assertOtherLimitsRefused(
   fixture: DriverFixture,
   epoch: Epoch,

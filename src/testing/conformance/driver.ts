@@ -1,6 +1,6 @@
 /**
  * The conformance suite for `ConsensusDriver`, as data for any test runner. A driver that passes
- * can be used under an `OracleServer`.
+ * can be used with an `OracleServer`.
  */
 import assert from "node:assert/strict";
 import { epoch } from "../../base/epoch.ts";
@@ -36,8 +36,8 @@ export type { DriverUnderTest } from "./driver-fixture.ts";
 type Body = (fixture: DriverFixture) => Promise<void>;
 
 /**
- * The tests. Each calls `make` once and closes every driver that it opened. A test fails by
- * rejecting, or by not settling within the time limit of its runner.
+ * Returns the conformance tests for a driver. Each test calls `make` once and closes every driver
+ * that it opens. A test fails by rejecting, or by exceeding the runner's timeout.
  */
 export function driverConformance(
   make: () => Promise<DriverUnderTest>,
@@ -109,7 +109,7 @@ async function oneSubscriber(fixture: DriverFixture): Promise<void> {
   const again = await fixture.leaderEpoch();
   assert.ok(
     again >= current,
-    `the next subscriber must be told epoch ${current} or a later one, but was told ${again}`,
+    `the next subscriber must receive epoch ${current} or a later one, but received ${again}`,
   );
 }
 
@@ -352,13 +352,13 @@ async function sequenceWithoutEpoch(fixture: DriverFixture): Promise<void> {
   assertEqual(
     first.groups,
     [{ type: "granted", starts: [0n] }],
-    "answer to a sequence command that names no epoch",
+    "answer to a sequence command without an epoch",
   );
   const second = await fixture.applied("sequence", { type: "sequence", epoch: current, groups });
   assertEqual(
     second.groups,
     [{ type: "granted", starts: [3n] }],
-    "answer to the next sequence command, which names the current epoch",
+    "answer to the next sequence command, which carries the current epoch",
   );
   const { sequence } = await fixture.applied("sequence-ready", {
     type: "sequence-init",
@@ -419,7 +419,7 @@ async function closes(fixture: DriverFixture): Promise<void> {
     "[type, reason] of a command submitted after close()",
   );
   await driver.close();
-  // A closed driver ends the subscription; where it does not, this test does not settle.
+  // A closed driver must end the subscription. If it does not, this test hangs.
   let event = await events.next();
   while (event.done !== true) event = await events.next();
 }

@@ -12,42 +12,42 @@ import { RecordingMachine, resultOf } from "./log-machine.ts";
 import { assertOutcomes, type Proposal } from "./log-outcomes.ts";
 
 /**
- * The nodes of one test, on new, empty state. One of them leads already, or becomes the leader
- * without further calls.
+ * The nodes of one test, with new, empty state. One of them must already be the leader, or become
+ * the leader without further calls.
  */
 export interface LogsUnderTest {
   /** The log of each node. Nodes are numbered 0, 1, 2 in this order. */
   readonly logs: readonly ReplicatedLog[];
-  /** Closes a node's log, as its host does. */
+  /** Closes a node's log, as the host application would. */
   close(node: number): void | Promise<void>;
   /**
-   * Ends the current leadership and lets another one begin: at another node if there are several.
-   * May return before that: the suite waits for the new leader.
+   * Ends the current leadership and starts a new one, on another node if there are several. It may
+   * return early, because the suite waits for the new leader.
    */
   readonly depose?: (() => void | Promise<void>) | undefined;
   /**
-   * Delivers nothing between this node and the others from now on, without telling it: as if its
-   * process were paused or its network hung. All nodes go on running, and if this one led, one of
-   * the others takes over.
+   * Silently stops delivering messages between this node and the others, as if its process were
+   * paused or its network hung. All nodes keep running. If this node was the leader, another takes
+   * over.
    */
   readonly isolate?: ((node: number) => void | Promise<void>) | undefined;
   /**
-   * Ends `isolate`: first delivers what was held back, then everything new. Needed where `isolate`
-   * is given.
+   * Reverses `isolate`, delivering the held messages before any new ones. Required if `isolate` is
+   * provided.
    */
   readonly rejoin?: ((node: number) => void | Promise<void>) | undefined;
   /**
-   * Ends these nodes at once, as a loss of power does, and starts them again on what their disks
-   * hold, each with a new machine. Returns their logs in the same order.
+   * Stops these nodes abruptly, as in a power loss, and restarts them from their disks, each with a
+   * new state machine. Returns their logs in the same order.
    */
   readonly restart?: ((nodes: readonly number[]) => Promise<readonly ReplicatedLog[]>) | undefined;
-  /** Called at the end of each test, also after a failure: closes what is still open. */
+  /** Closes everything that is still open. Called at the end of each test, even if it failed. */
   cleanUp(): void | Promise<void>;
 }
 
 /**
- * Makes the nodes. `machineOf` returns the state machine for a node's number. Call it once for each
- * start of that node, and apply every decided entry to it.
+ * Creates the nodes. `machineOf` returns the state machine for a node's number. Call it each time
+ * that node starts, and apply every decided entry to the result.
  */
 export type MakeLogs = (machineOf: (node: number) => StateMachine) => Promise<LogsUnderTest>;
 
@@ -63,24 +63,24 @@ export type LogTest = readonly [
   needs?: LogPower,
 ];
 
-/** A node that reported that it leads, and with which epoch. */
+/** A node that reported itself as the leader, and its epoch. */
 export interface ReportedLeader {
   readonly node: number;
   readonly epoch: Epoch;
 }
 
 interface ProposeOptions {
-  /** @defaultValue a text that no other proposal has */
+  /** @defaultValue a string that is unique among the proposals */
   readonly text?: string;
   readonly epoch?: Epoch;
   readonly signal?: AbortSignal;
 }
 
-/** A node from one start to its end. */
+/** One run of a node, from startup until it stops. */
 interface RunningNode {
   readonly log: ReplicatedLog;
   readonly machine: RecordingMachine;
-  /** What its log reported last. */
+  /** The leadership that the node's log last reported. */
   leadership: Leadership | undefined;
   isOver: boolean;
 }
@@ -95,7 +95,7 @@ export class LogFixture {
   readonly #nodes: RunningNode[];
   readonly #proposals: Proposal[] = [];
   readonly #faults: string[];
-  /** Wakes every `until` that waits. */
+  /** Callbacks that wake the pending `until` calls. */
   readonly #waiting = new Set<() => void>();
 
   private constructor(
@@ -149,7 +149,7 @@ export class LogFixture {
     return this.#node(node).leadership;
   }
 
-  /** All nodes but this one. */
+  /** Returns all nodes except this one. */
   others(node: number): readonly number[] {
     return [...this.#nodes.keys()].filter((other) => other !== node);
   }
@@ -169,7 +169,7 @@ export class LogFixture {
     }
   }
 
-  /** Lets every `until` look again. */
+  /** Makes every pending `until` call check its condition again. */
   onChange(): void {
     for (const wake of this.#waiting) wake();
     this.#waiting.clear();
@@ -215,7 +215,7 @@ export class LogFixture {
     }
   }
 
-  /** Repeats a barrier until it resolves: it may reject while there is no leader. */
+  /** Retries a barrier until it resolves. A barrier may reject while there is no leader. */
   async barrier(node: number): Promise<void> {
     for (;;) {
       const shown = await this.log(node)
@@ -234,7 +234,7 @@ export class LogFixture {
     this.#node(node).isOver = true;
   }
 
-  /** Marks all nodes as ended, after each has applied a command on which the machine misbehaves. */
+  /** Marks all nodes as stopped, after a command that makes their machines fail. */
   markAllStopped(): void {
     for (const running of this.#nodes) running.isOver = true;
   }
@@ -273,8 +273,8 @@ export class LogFixture {
   }
 
   /**
-   * Waits until every proposal is settled and every node has applied everything, and then checks
-   * that all have applied the same and that each proposal's outcome is true.
+   * Waits until every proposal has settled and every node has caught up. Then checks that all nodes
+   * applied the same entries and that each proposal's reported outcome is correct.
    */
   async agree(): Promise<void> {
     if (this.#nodes.every(({ isOver }) => !isOver)) {
@@ -299,7 +299,7 @@ export class LogFixture {
     const running = this.#nodes[node];
     assert.ok(
       running !== undefined,
-      `this test needs a node ${node}, but there are ${this.size} nodes, from 0 up`,
+      `this test needs node ${node}, but there are ${this.size} nodes, numbered from 0`,
     );
     return running;
   }
@@ -327,12 +327,12 @@ export class LogFixture {
       }
     } catch (error) {
       this.#onFault(
-        `node ${node}: leadership() must take any number of subscribers and end without an error, but it failed with "${messageOf(error)}"`,
+        `node ${node}: leadership() must accept any number of subscribers and end without an error, but it failed with "${messageOf(error)}"`,
       );
     }
   }
 
-  /** Checks that an epoch belongs to one node, and that a node's epochs rise. */
+  /** Checks that each epoch belongs to one node, and that a node's epochs increase. */
   #onLeader(leader: ReportedLeader): void {
     const { node, epoch } = leader;
     const own = this.leaders.findLast((earlier) => earlier.node === node);
@@ -419,7 +419,7 @@ export class LogFixture {
     this.onChange();
   }
 
-  /** Fails with the first fault: later ones may follow from it. */
+  /** Fails with the first fault, because later ones may be consequences of it. */
   #assertFaultless(): void {
     const [fault] = this.#faults;
     if (fault !== undefined) assert.fail(fault);
@@ -429,7 +429,7 @@ export class LogFixture {
 function offered<T>(method: T | undefined, name: string): T {
   assert.ok(
     method !== undefined,
-    `this test needs \`${name}\`, which the logs under test do not offer: leave the test out`,
+    `this test needs \`${name}\`, which the logs under test do not provide: skip the test`,
   );
   return method;
 }

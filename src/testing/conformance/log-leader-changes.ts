@@ -87,8 +87,8 @@ async function earlierEpochOfThisNode(fixture: LogFixture): Promise<void> {
 }
 
 /**
- * Changes the leader while many entries are in flight. `RecordingMachine.apply` on the new leader
- * makes the check.
+ * Changes the leader while many entries are in flight. The check is in `RecordingMachine.apply` on
+ * the new leader.
  */
 async function leadsOnceApplied(fixture: LogFixture): Promise<void> {
   for (let change = 0; change < 6; change++) {
@@ -120,7 +120,7 @@ async function newestWins(fixture: LogFixture): Promise<void> {
     const { epoch } = await fixture.depose();
     await fixture.until(() => (epochIn(fixture.leadershipAt(node)) ?? EPOCH_ZERO) >= epoch);
     const received = epochIn((await slow.next()).value);
-    // "No leader" may be true again, or may be an old event in a queue: the next event shows which.
+    // "No leader" may be current again, or may be a stale queued event. The next event shows which.
     if (received === undefined) continue;
     assert.ok(
       received >= epoch,
@@ -171,9 +171,8 @@ async function deposedLeaderIsNotConfirmed(fixture: LogFixture): Promise<void> {
 }
 
 /**
- * The trap of a paused leader: its peers answered its quorum round, and then followed another
- * leader. When it resumes and reads their answers, these prove nothing for a `confirm` that was
- * called in between.
+ * Tests a paused leader whose peers answered its quorum round and then followed another leader.
+ * When it resumes, their responses prove nothing about a `confirm` that was called in between.
  */
 async function oldRoundConfirmsNothing(fixture: LogFixture): Promise<void> {
   for (let turns = 0; turns < TURNS_MAX; turns++) {
@@ -185,7 +184,7 @@ async function oldRoundConfirmsNothing(fixture: LogFixture): Promise<void> {
     const successor = await fixture.leader(epoch);
     const late = fixture.log(node).confirm(epoch);
     await fixture.rejoin(node);
-    await early; // called before the change, so both answers are right
+    await early; // called before the change, so either result is correct
     assertNotConfirmed(await late, epoch, successor.epoch);
   }
 }

@@ -1,6 +1,6 @@
 /**
- * The state machine of the conformance suite for logs. It records every entry, and reports where
- * the log breaks the contract of `StateMachine`.
+ * The state machine of the log conformance suite. It records every entry and reports any violation
+ * of the `StateMachine` contract by the log.
  */
 import { decodeUtf8Strict, encodeUtf8 } from "../../base/encoding/bytes.ts";
 import { EPOCH_ZERO, type Epoch, epoch } from "../../base/epoch.ts";
@@ -13,10 +13,10 @@ export interface RecordedEntry {
   readonly text: string;
 }
 
-/** Commands on which the machine misbehaves, as one with a bug does. */
+/** Commands that make the machine behave as if it had a bug. */
 export const THROWS = "throw";
 export const RETURNS_NO_BYTES = "return no bytes";
-/** The channel that this machine reports; the suite asks `membersWithoutChannel()` about it. */
+/** The channel that this machine reports. The suite passes it to `membersWithoutChannel()`. */
 export const CHANNEL = "witness";
 
 const ENTRIES_PER_CHUNK = 8;
@@ -58,7 +58,7 @@ export class RecordingMachine implements StateMachine {
     const last = this.#entries.at(-1);
     if (this.#isBroken)
       this.#onFault(
-        `a node must stop when apply() throws or returns no bytes, but it went on with entry ${at.slot}`,
+        `a node must stop when apply() throws or returns no bytes, but it continued with entry ${at.slot}`,
       );
     if (last !== undefined && last.slot >= at.slot)
       this.#onFault(
@@ -66,7 +66,7 @@ export class RecordingMachine implements StateMachine {
       );
     if (last !== undefined && last.epoch > at.epoch)
       this.#onFault(
-        `epochs must not go down along the log, but entry ${at.slot} of epoch ${at.epoch} came after one of epoch ${last.epoch}`,
+        `epochs must not decrease along the log, but entry ${at.slot} of epoch ${at.epoch} came after one of epoch ${last.epoch}`,
       );
     if (at.epoch < this.ledEpoch)
       this.#onFault(
@@ -101,7 +101,8 @@ export class RecordingMachine implements StateMachine {
   }
 
   stage(): RestoreSink {
-    // Not copied: the bytes belong to the machine, and a log that reuses them is found in #prepare.
+    // The chunks are not copied: the machine owns them, and #prepare detects a log that reuses
+    // them.
     const chunks: Uint8Array[] = [];
     let isWriting = false;
     return {
@@ -122,7 +123,7 @@ export class RecordingMachine implements StateMachine {
     const entries = entriesOf(chunks);
     if (entries === undefined)
       this.#onFault(
-        "a machine must be restored from the chunks of one snapshot in their order, but it was given others",
+        "a machine must be restored from the chunks of one snapshot in order, but it was given other chunks",
       );
     return {
       install: () => {
@@ -141,7 +142,7 @@ export class RecordingMachine implements StateMachine {
   }
 }
 
-/** The machine's answer to its `count`th entry: unique, even if two commands have the same text. */
+/** Returns the result of the `count`th entry, which is unique even for identical commands. */
 export function resultOf(count: number, text: string): string {
   return `${count}: ${text}`;
 }
@@ -160,7 +161,7 @@ function* chunksOf(entries: readonly RecordedEntry[]): Generator<Uint8Array> {
   }
 }
 
-/** @returns undefined unless these are all chunks of one snapshot in their order */
+/** @returns undefined unless these are all the chunks of one snapshot, in order */
 function entriesOf(chunks: readonly Uint8Array[]): RecordedEntry[] | undefined {
   const entries: RecordedEntry[] = [];
   for (const [index, bytes] of chunks.entries()) {
@@ -187,6 +188,6 @@ function readChunk(bytes: Uint8Array): Chunk {
   try {
     return JSON.parse(decodeUtf8Strict(bytes) ?? "");
   } catch {
-    return [-1, 0]; // no chunk of this machine
+    return [-1, 0]; // not a chunk that this machine wrote
   }
 }

@@ -1,6 +1,6 @@
 /**
- * The check at the end of every log test: all nodes have applied the same entries, and the outcome
- * of each proposal is true.
+ * The check at the end of every log test: all nodes have applied the same entries, and the reported
+ * outcome of each proposal is correct.
  */
 import assert from "node:assert/strict";
 import { isDeepStrictEqual } from "node:util";
@@ -8,10 +8,10 @@ import type { ProposalOutcome } from "../../log.ts";
 import type { RecordedEntry } from "./log-machine.ts";
 
 export interface Proposal {
-  /** The node that was asked. */
+  /** The node that received the proposal. */
   readonly node: number;
   readonly text: string;
-  /** Undefined while it is open. */
+  /** Undefined while the proposal is pending. */
   outcome: ProposalOutcome | undefined;
   readonly settled: Promise<ProposalOutcome>;
 }
@@ -59,7 +59,7 @@ function assertSameEntries(applied: readonly (readonly RecordedEntry[])[]) {
     for (const [index, entry] of entries.entries())
       if (!isDeepStrictEqual(entry, longest[index]))
         assert.fail(
-          `every node must apply the same entries in the same order, but as number ${index + 1} node ${node} applied ${textOf(entry)}, and another node ${textOf(longest[index])}`,
+          `every node must apply the same entries in the same order, but at position ${index + 1} node ${node} applied ${textOf(entry)}, and another node ${textOf(longest[index])}`,
         );
   }
   return longest;

@@ -1,6 +1,6 @@
 /**
- * The conformance suite for `ReplicatedLog`, as data for any test runner. A log that passes can
- * carry an oracle (`logDriver`), or any other `StateMachine`.
+ * The conformance suite for `ReplicatedLog`, as data for any test runner. A log that passes can run
+ * an oracle (`logDriver`) or any other `StateMachine`.
  */
 
 import assert from "node:assert/strict";
@@ -18,17 +18,18 @@ export interface LogConformanceTest {
   /** The behaviour that is tested. */
   readonly name: string;
   /**
-   * What the test needs beyond a single node. Leave it out where the logs under test do not offer
-   * that: `run` would fail. `followers`: there are several nodes.
+   * The capability that the test needs beyond a single node; `followers` means several nodes. Skip
+   * the test if the logs under test lack the capability, because `run` would fail.
    */
   readonly needs?: LogPower | undefined;
-  /** Rejects if the log breaks the rule. It may also never settle: set a time limit. */
+  /** Rejects if the log breaks the rule. It may also hang, so set a timeout. */
   run(): Promise<void>;
 }
 
 /**
- * The tests. Each calls `make` once. A test fails by rejecting, or by not settling within the time
- * limit of its runner. It waits for events and never for a time, so the nodes may run on any clock.
+ * Returns the conformance tests for a log. Each test calls `make` once, and fails by rejecting or
+ * by exceeding the runner's timeout. The tests wait only for events, so the nodes may use any
+ * clock.
  */
 export function logConformance(make: MakeLogs): readonly LogConformanceTest[] {
   return [...TESTS, ...LEADER_CHANGE_TESTS].map(([name, body, needs]) => ({
@@ -139,7 +140,7 @@ async function abortedBefore(fixture: LogFixture): Promise<void> {
   assertEqual(
     [outcome.type, "reason" in outcome && outcome.reason],
     ["not-applied", "aborted"],
-    "[type, reason] of a proposal whose signal was aborted before",
+    "[type, reason] of a proposal whose signal was already aborted",
   );
 }
 
@@ -192,7 +193,7 @@ async function exactEpoch(fixture: LogFixture): Promise<void> {
 async function followerRefuses(fixture: LogFixture): Promise<void> {
   assert.ok(
     fixture.size > 1,
-    `this test needs \`followers\`, but there is only ${fixture.size} node: leave the test out`,
+    `this test needs \`followers\`, but there is only ${fixture.size} node: skip the test`,
   );
   const { node } = await fixture.leader();
   for (const follower of fixture.others(node)) {
@@ -202,7 +203,7 @@ async function followerRefuses(fixture: LogFixture): Promise<void> {
     });
     const outcome = await fixture.propose(follower).settled;
     const known = fixture.leadershipAt(follower);
-    // The leader changed meanwhile: the outcome may name either.
+    // If the leader has changed in the meantime, the outcome may refer to either leader.
     if (known?.role !== "follower" || known.leader?.epoch !== leader.epoch) continue;
     assertEqual(
       outcome,
@@ -261,7 +262,7 @@ async function confirmsOwnEpoch(fixture: LogFixture): Promise<void> {
     assertEqual(await fixture.log(follower).confirm(own), false, `confirm(${own}) at a follower`);
 }
 
-/** The log may append an entry of its own now and then, but not one for each call. */
+/** The log may append an occasional internal entry, but not one per call. */
 async function readsWriteNothing(fixture: LogFixture): Promise<void> {
   const before = await fixture.applied();
   const { node, epoch: own } = await fixture.leader();
@@ -285,7 +286,7 @@ async function currentLeadershipFirst(fixture: LogFixture): Promise<void> {
       Array.from({ length: 20 }, () => firstOf(fixture.log(node).leadership())),
     );
     await turn(); // so that the fixture has received the same events
-    // The leadership changed meanwhile: either value would be right.
+    // If the leadership has changed in the meantime, either value is correct.
     if (fixture.leadershipAt(node) !== before) continue;
     for (const first of firsts)
       assertEqual(first, before, "first leadership that a new subscriber receives");
@@ -321,7 +322,7 @@ async function abortedSubscriber(fixture: LogFixture): Promise<void> {
   assert.notEqual(
     await firstOf(fixture.log(node).leadership()),
     undefined,
-    "other subscriptions must go on after one was aborted, but a new one ended at once",
+    "other subscriptions must continue after one was aborted, but a new one ended immediately",
   );
 }
 
@@ -336,7 +337,7 @@ async function lacksChannel(fixture: LogFixture): Promise<void> {
   if (check !== undefined)
     assert.ok(
       check("nobody-has-it").length > 0,
-      "membersWithoutChannel() must name this node for a channel that its machine does not have, but it named none",
+      "membersWithoutChannel() must list this node for a channel that its machine does not have, but it listed none",
     );
 }
 
@@ -364,7 +365,7 @@ async function closes(fixture: LogFixture): Promise<void> {
     () => true,
     "barrier() must reject after the log was closed",
   );
-  // A closed log ends the subscription; where it does not, this test does not settle.
+  // A closed log must end the subscription. If it does not, this test hangs.
   while ((await events.next()).done !== true);
 }
 

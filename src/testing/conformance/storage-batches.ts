@@ -1,6 +1,6 @@
 /**
- * Makes batches as a replica writes them, and keeps the log that results in memory: the model that
- * a storage is compared with.
+ * Builds batches the way a replica writes them, and keeps the resulting log in memory as the model
+ * that a storage is compared with.
  */
 import assert from "node:assert/strict";
 import { slot } from "../../base/ids.ts";
@@ -37,7 +37,7 @@ export interface BatchPlan {
 /** A node's durable log after a batch. */
 export interface LogState {
   readonly image: Image;
-  /** Without gaps up to the last slot. The first ones may be compacted already. */
+  /** The entries, contiguous up to the last slot. The first ones may already be compacted. */
   readonly entries: readonly Entry[];
 }
 
@@ -49,7 +49,7 @@ export class LogHistory {
     this.#state = state;
   }
 
-  /** The log of a newly formed cluster. */
+  /** Creates the log of a newly formed cluster. */
   static of(charter: Charter): LogHistory {
     return new LogHistory(genesisOf(membersOf(charter)));
   }
@@ -186,7 +186,7 @@ export function drawPlan(prng: Prng): BatchPlan {
 }
 
 /**
- * Reads the whole log in parts of `maxBytes` and compares it with the expected one.
+ * Reads the entire log in chunks of `maxBytes` and compares it with the expected log.
  * @throws AssertionError if an entry differs or is missing, or if a read returns too many bytes
  */
 export async function assertHolds(
@@ -221,7 +221,9 @@ export async function assertHolds(
   }
 }
 
-/** Compares what a replica starts with after a restart. @throws AssertionError if it differs */
+/**
+ * Checks the state that a replica recovers after a restart. @throws AssertionError on a mismatch
+ */
 export function assertRecovered(recovered: Recovered, { image, entries }: LogState): void {
   assertEqual(recovered.image, image, "image in recovered(), which must be the last one written");
   const origins = new Map(recovered.runs.map(({ from, origin }) => [from, origin]));

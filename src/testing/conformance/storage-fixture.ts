@@ -4,11 +4,13 @@ import type { NodeId } from "../../base/ids.ts";
 import type { LogStorage } from "../../paxos/storage/log-storage.ts";
 import { type BatchPlan, formAlone, type LogHistory } from "./storage-batches.ts";
 
-/** Where one node keeps its durable state: a directory, for example. New and empty. */
+/** A new, empty location for one node's durable state, such as a directory. */
 export interface StoragePlace {
-  /** Opens the storage, as a starting process does. Rejects with TSO_LOCKED while it is open. */
+  /**
+   * Opens the storage, as a process does at startup. Rejects with TSO_LOCKED if it is already open.
+   */
   open(node: NodeId): Promise<LogStorage>;
-  /** Called at the end of each test, also after a failure, when every storage is closed. */
+  /** Called at the end of each test, even if it failed, after every storage has been closed. */
   cleanUp?(): void | Promise<void>;
 }
 
@@ -23,7 +25,7 @@ export class StorageFixture {
     this.#make = make;
   }
 
-  /** Makes another place. */
+  /** Creates another storage location. */
   async place(): Promise<StoragePlace> {
     const place = await this.#make();
     this.#places.push(place);
@@ -37,7 +39,7 @@ export class StorageFixture {
     return storage;
   }
 
-  /** @param place the newest place if not given; made here if there is none */
+  /** @param place defaults to the newest location, which is created if there is none */
   async open({
     place,
     node = NODE,

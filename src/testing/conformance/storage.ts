@@ -1,6 +1,6 @@
 /**
  * The conformance suite for `LogStorage`, as data for any test runner. An engine that passes can
- * keep the log of a `PaxosNode`.
+ * store the log of a `PaxosNode`.
  */
 import assert from "node:assert/strict";
 import { createHash } from "node:crypto";
@@ -25,8 +25,9 @@ export type { StoragePlace } from "./storage-fixture.ts";
 const MIB = 1024 * 1024;
 
 /**
- * The tests. Each calls `make` for every place that it needs, and closes every storage that it
- * opened. A test fails by rejecting, or by not settling within the time limit of its runner.
+ * Returns the conformance tests for a storage engine. Each test calls `make` for every location
+ * that it needs, and closes every storage that it opens. A test fails by rejecting, or by exceeding
+ * the runner's timeout.
  */
 export function storageConformance(make: () => Promise<StoragePlace>): readonly ConformanceTest[] {
   const test = (
@@ -90,7 +91,7 @@ async function countsBoots(fixture: StorageFixture): Promise<void> {
   const { storageId } = await fixture.open();
   for (const boot of [2, 3, 4]) {
     const storage = await fixture.reopen();
-    assertEqual(storage.boot, boot, `boot after ${boot} times open()`);
+    assertEqual(storage.boot, boot, `boot after ${boot} calls of open()`);
     assertEqual(storage.storageId, storageId, "storageId after a restart");
   }
 }
@@ -132,7 +133,7 @@ async function keepsPledge(fixture: StorageFixture): Promise<void> {
     await assert.rejects(
       again.found({ type, charter: other }),
       InvariantViolation,
-      `found() must reject "${type}" for another charter than the pledged one`,
+      `found() must reject "${type}" for a charter other than the pledged one`,
     );
   assertEqual((await fixture.reopen()).founding, pledged, "founding after refused changes");
 }
@@ -368,7 +369,7 @@ async function refusesSnapshots(fixture: StorageFixture): Promise<void> {
     assertEqual(fixture.storage.snapshots(), [], "snapshots() after one was refused");
   }
   await addSnapshot(fixture.storage, meta, bytes);
-  assertEqual((await fixture.reopen()).snapshots(), [meta], "snapshots() after a valid second try");
+  assertEqual((await fixture.reopen()).snapshots(), [meta], "snapshots() after a valid second attempt");
 }
 
 async function dropsUnfinished(fixture: StorageFixture): Promise<void> {
@@ -391,12 +392,12 @@ async function dropsUnfinished(fixture: StorageFixture): Promise<void> {
   assertEqual(
     fixture.storage.snapshots(),
     [meta],
-    "snapshots() after the later of two tries finished",
+    "snapshots() after the later of two attempts finished",
   );
   assertEqual(
     await fixture.storage.readSnapshot(meta.id, 0, 10),
     bytes,
-    "bytes of a snapshot after an earlier try with the same id was discarded",
+    "bytes of a snapshot after an earlier attempt with the same id was discarded",
   );
 }
 

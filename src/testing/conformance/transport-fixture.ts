@@ -1,4 +1,4 @@
-/** The processes of one conformance test of a transport, and what each of them received. */
+/** The processes of one transport conformance test, and what each of them received. */
 import assert from "node:assert/strict";
 import type { NodeId, Slot } from "../../base/ids.ts";
 import type { Ballot } from "../../paxos/core/model/ballot.ts";
@@ -18,7 +18,10 @@ import type {
   TransportReceiver,
 } from "../../paxos/transport/transport.ts";
 
-/** A process that opens a transport. `place` stands for its address: one running process each. */
+/**
+ * A process that opens a transport. `place` identifies its address, and at most one process runs at
+ * each place.
+ */
 export interface TransportProcess {
   readonly place: string;
   readonly claim: PeerIdentity;
@@ -26,24 +29,24 @@ export interface TransportProcess {
   readonly options?: PeerTransportOptions | undefined;
 }
 
-/** The network of one test, with the failures that the test asks for. */
+/** The network of one test, with methods for injecting failures. */
 export interface TransportNetwork {
   open(process: TransportProcess): Promise<PeerTransport>;
-  /** The address under which a process at `from` reaches the process at `to`. */
+  /** Returns the address at which a process at `from` reaches the process at `to`. */
   address(from: string, to: string): string;
   /**
    * Kills the process at this place: its connections break, and new ones are refused. Its transport
    * is closed later.
    */
   kill(place: string): void | Promise<void>;
-  /** Breaks the connections between two places once. New ones can be made. */
+  /** Breaks the current connections between two places. New connections are still possible. */
   cut(place: string, other: string): void | Promise<void>;
   /**
-   * With `held`, delivers nothing between two places from now on, without ending any connection.
-   * Otherwise delivers again.
+   * If `held` is true, stops delivery between two places without closing any connection. Otherwise,
+   * resumes delivery.
    */
   hold(place: string, other: string, held: boolean): void;
-  /** Called at the end of each test, also after a failure, when every transport is closed. */
+  /** Called at the end of each test, even if it failed, after every transport has been closed. */
   cleanUp(): void | Promise<void>;
 }
 
@@ -53,12 +56,12 @@ export const OTHER_CLUSTER = "c2".padEnd(32, "0");
 export const SHORT = { connectTimeoutMs: 200, reconnectMaxMs: 50, silenceMs: 300 };
 const BALLOT: Ballot = { round: 1, prio: 0, node: 1 as NodeId };
 
-/** A message of the control lane, told apart by its round. */
+/** Creates a message for the control lane, identified by its round. */
 export function heartbeat(round: number): HeartbeatMessage {
   return { type: "heartbeat", round, decidedThrough: 0 as Slot, readSeq: 0, configVersion: 1 };
 }
 
-/** A message of the bulk lane with so many bytes of payload, told apart by its base. */
+/** Creates a message for the bulk lane with a payload of `bytes` bytes, identified by its base. */
 export function bulk(base: number, bytes: number): AcceptMessage {
   const payload = new Uint8Array(bytes).fill(base);
   const entry = createEntry({
@@ -78,7 +81,7 @@ export function bulk(base: number, bytes: number): AcceptMessage {
   };
 }
 
-/** A message of the transfer lane. */
+/** Creates a message for the transfer lane. */
 export function transfer(count: number): PaxosMessage {
   return {
     type: "fetch-reply",
@@ -95,7 +98,7 @@ export function storageOf(node: number): string {
   return `d${node}`.padEnd(32, "0");
 }
 
-/** Lets the event loop turn once. */
+/** Waits for one iteration of the event loop. */
 export function turn(): Promise<void> {
   return new Promise((resolve) => setImmediate(resolve));
 }
@@ -161,8 +164,8 @@ export class TransportFixture {
   }
 
   /**
-   * Waits until `holds` returns true, without a limit: the time limit is the test runner's.
-   * @param _ what is awaited, for the reader of the test
+   * Waits until `holds` returns true. Only the test runner's timeout limits the wait.
+   * @param _ describes the condition for readers of the test
    */
   async until(_: string, holds: () => boolean): Promise<void> {
     while (!holds()) await turn();
@@ -253,7 +256,7 @@ export class TestPeer {
     } = events);
   }
 
-  /** How many events of any kind the transport has reported. */
+  /** The total number of events that the transport has reported. */
   get eventCount(): number {
     return (
       this.received.length +
@@ -264,7 +267,7 @@ export class TestPeer {
     );
   }
 
-  /** How many connections the transport has tried to make. */
+  /** The number of connection attempts that the transport has made. */
   get attempts(): number {
     return this.transport.links().reduce((sum, { attempts }) => sum + attempts, 0);
   }

@@ -1,4 +1,4 @@
-/** The transport tests in which connections break, hang or end, or the process behind them does. */
+/** The transport tests in which a connection or a peer process fails, hangs or closes. */
 import assert from "node:assert/strict";
 import { assertEqual } from "./assertions.ts";
 import { heartbeat, SHORT, type TestPeer, type TransportFixture } from "./transport-fixture.ts";
@@ -50,7 +50,7 @@ export async function laterBoot(fixture: TransportFixture): Promise<void> {
 }
 
 export async function comesBack(fixture: TransportFixture): Promise<void> {
-  // Longer than the default, as a busy machine may take longer to connect again.
+  // Longer than the default, because a busy machine may take longer to reconnect.
   const [a, b] = await fixture.pair({}, { probeMs: 2_000 });
   const attempts = a.attempts + b.attempts;
   await fixture.network.cut("a", "b");
@@ -63,9 +63,9 @@ export async function comesBack(fixture: TransportFixture): Promise<void> {
     () => a.received.length > 0 && b.received.length > 0,
   );
   a.setPeers([2, "b"], [3, "nobody"]);
-  // The pauses between so many attempts last longer than probeMs in total.
+  // The delays between this many attempts add up to more than probeMs.
   await fixture.until("probeMs have passed", () => a.link(3).attempts >= 24);
-  for (const peer of [a, b]) assertLost(peer, [], "after a broken connection was made again");
+  for (const peer of [a, b]) assertLost(peer, [], "after a broken connection was restored");
   await fixture.kill(b);
   await fixture.until("a reports the loss of b", () => a.lost.length > 0);
   assertLost(a, [{ node: 2, boot: 1 }], "after a broken connection, and then a kill, of node 2");
@@ -76,15 +76,15 @@ export async function doesNotComeBack(fixture: TransportFixture): Promise<void> 
   fixture.network.hold("a", "b", true);
   await fixture.network.cut("a", "b");
   await fixture.until("both report a loss", () => a.lost.length > 0 && b.lost.length > 0);
-  assertLost(a, [{ node: 2, boot: 1 }], "after the connections to node 2 broke for good");
-  assertLost(b, [{ node: 1, boot: 1 }], "after the connections to node 1 broke for good");
+  assertLost(a, [{ node: 2, boot: 1 }], "after the connections to node 2 broke permanently");
+  assertLost(b, [{ node: 1, boot: 1 }], "after the connections to node 1 broke permanently");
   fixture.network.hold("a", "b", false);
   await fixture.until("a and b are connected again", () => a.reaches(2) && b.reaches(1));
 }
 
 export async function silence(fixture: TransportFixture): Promise<void> {
   const [a, b] = await fixture.pair({}, SHORT);
-  // the first attempts may have been too slow: SHORT leaves little time to connect
+  // The first attempts may have timed out, because SHORT leaves little time to connect.
   for (const { problems } of [a, b]) problems.length = 0;
   fixture.network.hold("a", "b", true);
   a.send(2, heartbeat(1));
@@ -112,10 +112,10 @@ export async function listenerSilence(fixture: TransportFixture): Promise<void> 
   await fixture.attempts(a, 3);
   fixture.network.hold("a", "b", false);
   await fixture.until("a reaches b again", () => a.reaches(2));
-  for (const peer of [a, b]) assertLost(peer, [], "after node 2, which dials nobody, was silent");
+  for (const peer of [a, b]) assertLost(peer, [], "after node 2, which has no outgoing connections, was silent");
 }
 
-/** @param when completes the sentence in a failure */
+/** @param when completes the failure message */
 export function assertLost(
   { lost, claim }: TestPeer,
   expected: readonly { readonly node: number; readonly boot: number }[],

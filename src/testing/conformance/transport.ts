@@ -33,13 +33,13 @@ import {
 export interface TransportConformanceTest {
   /** The behaviour that is tested. */
   readonly name: string;
-  /** Rejects if the transport breaks the rule. It may also never settle: set a time limit. */
+  /** Rejects if the transport breaks the rule. It may also hang, so set a timeout. */
   run(): Promise<void>;
 }
 
 /**
- * The tests. Each calls `make` once and closes every transport that it opened. A test fails by
- * rejecting, or by not settling within the time limit of its runner.
+ * Returns the conformance tests for a transport. Each test calls `make` once and closes every
+ * transport that it opens. A test fails by rejecting, or by exceeding the runner's timeout.
  */
 export function transportConformance(
   make: () => Promise<TransportNetwork>,
@@ -107,7 +107,7 @@ async function delivers(fixture: TransportFixture): Promise<void> {
     assertEqual(from, a.claim, "sender of a message that node 1 sent");
   const accept = b.received.find(({ message }) => message.type === "accept")?.message;
   assertEqual(accept, bulk(1, 10), "accept message that node 2 received");
-  assertEqual(a.received, [], "messages that node 1 received, to which none was sent");
+  assertEqual(a.received, [], "messages that node 1 received although none was sent to it");
 }
 
 async function keepsOrder(fixture: TransportFixture): Promise<void> {
@@ -115,7 +115,7 @@ async function keepsOrder(fixture: TransportFixture): Promise<void> {
   for (let round = 1; round <= 300; round++) {
     a.send(2, heartbeat(round));
     a.send(2, bulk(round, round % 7 === 0 ? 50_000 : 10));
-    if (round % 50 === 0) await turn(); // so that some messages leave alone and some together
+    if (round % 50 === 0) await turn(); // sends some messages alone and some in batches
   }
   await fixture.until("b received everything", () => b.received.length === 600);
   const rounds = b.received.flatMap(({ message }) =>
@@ -134,7 +134,7 @@ async function carriesLongMessages(fixture: TransportFixture): Promise<void> {
     {},
     { bulkBytesMax: 1_000_000, bulkBlockedBytes: 900_000, bulkFreeBytes: 0 },
   );
-  // The first is longer than bulkBytesMax: it is accepted because nothing else waits.
+  // The first message exceeds bulkBytesMax, but is accepted because the queue is empty.
   const sent = [bulk(1, 3_000_000), bulk(2, 0), bulk(3, 262_144), bulk(4, 262_100)];
   for (const message of sent) {
     a.send(2, message);
@@ -212,7 +212,7 @@ async function reportsOnce(fixture: TransportFixture): Promise<void> {
   await fixture.kill(b);
   await fixture.open({ place: "b", node: 2, boot: 2 });
   await fixture.until("a reaches a node 2 of its own cluster", () => a.reaches(2));
-  assertEqual(a.link(2).problem, undefined, "problem in links() after it is over");
+  assertEqual(a.link(2).problem, undefined, "problem in links() after it is resolved");
 }
 
 async function wrongCluster(fixture: TransportFixture): Promise<void> {
@@ -310,7 +310,7 @@ async function staleBoot(fixture: TransportFixture): Promise<void> {
   assertEqual(
     a.received.map(({ from, message }) => [from.boot, message]),
     [[2, heartbeat(8)]],
-    "[boot of the sender, message] that node 1 received of two processes of node 2",
+    "[boot of the sender, message] that node 1 received from two processes of node 2",
   );
   assert.ok(a.reaches(2), "node 1 must stay connected to the later process, but it is not");
 }
@@ -333,7 +333,7 @@ async function duplicate(fixture: TransportFixture): Promise<void> {
   b.send(1, heartbeat(1));
   copy.send(1, heartbeat(2));
   await fixture.attempts(copy, 3);
-  assertEqual(a.received, [], "messages that node 1 received of two processes on one disk");
+  assertEqual(a.received, [], "messages that node 1 received from two processes on one disk");
   await fixture.kill(b);
   const restarted = await fixture.open({ place: "b", node: 2, boot: 2 });
   restarted.setPeers([1, "a"]);
@@ -354,7 +354,7 @@ async function ownNumber(fixture: TransportFixture): Promise<void> {
   assertEqual(
     a.transport.links().map(({ node }) => node),
     [2],
-    "nodes in links() of node 1 when setPeers() names nodes 1 and 2",
+    "nodes in links() of node 1 when setPeers() lists nodes 1 and 2",
   );
   assertEqual(
     [twin.received, b.problems],
@@ -378,7 +378,7 @@ async function bulkLimit(fixture: TransportFixture): Promise<void> {
     const { queuedBytes } = a.link(2);
     assert.ok(
       queuedBytes <= limits.bulkBytesMax + 1_000_000,
-      `about bulkBytesMax (${limits.bulkBytesMax}) bytes may wait, but ${queuedBytes} do`,
+      `about bulkBytesMax (${limits.bulkBytesMax}) bytes may be queued, but ${queuedBytes} are`,
     );
   }
   assertEqual(a.blocked, [], "calls of onSendBlocked() from within send()");
@@ -434,7 +434,7 @@ async function removesPeers(fixture: TransportFixture): Promise<void> {
   assertEqual(
     b.received[0]?.message,
     heartbeat(3),
-    "first message that node 2 received; the one sent while it was no peer must be dropped",
+    "first message that node 2 received; the one sent while it was not a peer must be dropped",
   );
   b.setPeers();
   await b.transport.close();
@@ -466,7 +466,7 @@ async function closes(fixture: TransportFixture): Promise<void> {
   assertLost(a, [], "after node 2 closed its transport");
 }
 
-/** A problem must name both sides, so that an operator knows which of them to correct. */
+/** A problem must identify both sides, so that an operator knows which one to correct. */
 function assertNames(detail: string, names: readonly string[]): void {
   const missing = names.filter((name) => !detail.includes(name));
   assertEqual(missing, [], `names that are missing in the problem "${detail}"`);

@@ -1,10 +1,10 @@
 /**
- * Types of the browser's objects, as far as the page uses them. TypeScript's own DOM types would
- * declare globals like `name` and `event` for all sources, where a forgotten variable of that name
- * must stay an error.
+ * Types for the browser objects that the page uses. TypeScript's own DOM types would declare
+ * globals such as `name` and `event` for all sources, which would hide the accidental use of an
+ * undeclared variable with such a name.
  */
 
-/** Has the properties of several kinds of elements; the page uses each only where it exists. */
+/** Combines the properties of several kinds of element. The page uses each only where it exists. */
 export interface PageElement {
   textContent: string | null;
   value: string;
@@ -44,7 +44,7 @@ export interface PageEvent {
   readonly altKey: boolean;
   readonly shiftKey: boolean;
   readonly target: PageElement | null;
-  /** Of a `hashchange`. */
+  /** The new URL of a `hashchange` event. */
   readonly newURL: string;
   preventDefault(): void;
 }

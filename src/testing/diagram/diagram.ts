@@ -1,6 +1,6 @@
 /**
- * Draws a trace as one page of HTML that needs no network and no other file. The page's script is
- * the source text of the classes in this folder, which is why these use nothing from outside.
+ * Renders a trace as a self-contained HTML page. The page's script is the source text of the
+ * classes in this folder, so those classes must not reference anything outside themselves.
  */
 import { warnOfUnknownOptions } from "../../unknown-options.ts";
 import type { TraceEvent } from "../cluster/trace/trace.ts";
@@ -22,13 +22,14 @@ ${Object.entries({ Layout, Geometry, Painter, Panel, Page })
 globalThis.diagram = new Page(window, { Layout, Geometry, Painter, Panel }, JSON.parse(document.getElementById("trace").textContent));`;
 
 export interface DiagramOptions {
-  /** Names the run. */
+  /** The title of the page, which identifies the run. */
   readonly title: string;
 }
 
 /**
- * @param events of one run, in order and without a gap, as a `TraceRecorder` has them
- * @returns the page
+ * Renders a trace as an interactive space-time diagram.
+ * @param events the consecutive events of one run, as a `TraceRecorder` provides them
+ * @returns a self-contained HTML page
  */
 export function traceDiagram(events: readonly TraceEvent[], options: DiagramOptions): string {
   warnOfUnknownOptions("traceDiagram", options, { title: true });
@@ -61,7 +62,7 @@ function headerOf({ title, first, violation, events }: DiagramData): string {
   const failed = violation === undefined ? "" : (events[violation]?.what ?? "");
   const dropped =
     first > 1
-      ? `<p><strong>The first ${first - 1} events of this run are not here:</strong> only the last ${events.length} were recorded.</p>`
+      ? `<p><strong>The first ${first - 1} events of this run are missing:</strong> only the last ${events.length} were recorded.</p>`
       : "";
   return `<header>
 <h1>${escaped(title)}</h1><button type="button" id="violation" title="Key v">${escaped(failed)}</button>
@@ -69,8 +70,8 @@ ${dropped}
 <div class="bar">
 <span><button type="button" id="up" title="Arrow up">&uarr;</button> <button type="button" id="down" title="Arrow down">&darr;</button></span>
 <span><button type="button" id="farther" title="Key -">&minus;</button> <button type="button" id="closer" title="Key +">+</button></span>
-<button type="button" id="scale" title="Key t: a row for each event, or distances as in time">by order</button>
-<label>only with <input id="search" type="search" size="22" placeholder="slot, ballot, words" title="Key /: events that contain all of these words"></label>
+<button type="button" id="scale" title="Key t: one row per event, or spacing proportional to time">by order</button>
+<label>filter <input id="search" type="search" size="22" placeholder="slot, ballot, words" title="Key /: events that contain all of these words"></label>
 <details><summary>events</summary><div class="choice" id="kinds"></div></details>
 <details><summary>nodes</summary><div class="choice" id="lanes"></div></details>
 <span id="count"></span>
@@ -88,7 +89,7 @@ const ROLES = {
   down: "1px dotted",
 };
 
-/** Roles, marks beside a lane, messages and their ends, keys. */
+/** The legend: roles, lane marks, messages and their outcomes, and keyboard shortcuts. */
 const LEGEND = [
   ...Object.entries(ROLES).map(
     ([role, look]) =>
@@ -101,9 +102,9 @@ const LEGEND = [
   `<p><b style="color: var(--phase2)">&rarr;</b> sync, accept, accepted, nack, decide</p>`,
   `<p><b style="color: var(--other)">&rarr;</b> all others</p>`,
   "<p>a broken arrow with a cross: lost; with a bar: the link was cut</p>",
-  "<p>a cross at the receiver: no process ran there; a ring: the receiver refused the sender</p>",
+  "<p>a cross at the receiver: the node was down; a ring: the receiver refused the sender</p>",
   "<p>dotted: the run ended before it arrived, or before it was sent</p>",
-  "<p><kbd>&uarr;</kbd> <kbd>&darr;</kbd> next and previous event; <kbd>&larr;</kbd> <kbd>&rarr;</kbd> the same at this node; <kbd>Home</kbd> <kbd>End</kbd></p>",
+  "<p><kbd>&uarr;</kbd> <kbd>&darr;</kbd> next and previous event; <kbd>&larr;</kbd> <kbd>&rarr;</kbd> the same within this node; <kbd>Home</kbd> <kbd>End</kbd></p>",
   "<p><kbd>m</kbd> other end of the message or write; <kbd>v</kbd> violation; <kbd>/</kbd> search</p>",
   "<p><kbd>+</kbd> <kbd>-</kbd> <kbd>0</kbd> or Ctrl and wheel: zoom; <kbd>t</kbd> rows or time</p>",
 ].join("\n");

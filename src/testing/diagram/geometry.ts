@@ -17,15 +17,15 @@ export interface View {
   readonly top: number;
   readonly width: number;
   readonly height: number;
-  /** Device pixels for each CSS pixel. */
+  /** The number of device pixels per CSS pixel. */
   readonly ratio: number;
   readonly selected: number;
   readonly hovered: number | undefined;
 }
 
 /**
- * Where lanes, events and messages are in the visible part of the diagram. The page contains this
- * class as text, so it may use nothing from outside but types.
+ * The positions of lanes, events and messages in the visible part of the diagram. The page embeds
+ * this class as source text, so it may import only types.
  */
 export class Geometry {
   /** Height of the row with the names of the nodes, which does not scroll. */
@@ -65,7 +65,7 @@ export class Geometry {
         end: arrival === "accepted" ? "arrow" : arrival === "refused" ? "ring" : "cross",
       };
     }
-    // How much of its way a message that does not arrive is drawn.
+    // The fraction of its path that is drawn for a message that does not arrive.
     const share = { lost: 0.55, cut: 0.25, nowhere: 0.25, ended: 0.2, open: 0.7, arrived: 1 }[end];
     const x = start.x + (receiver < 0 ? 30 : this.laneX(receiver) - start.x) * share;
     return {
@@ -124,7 +124,7 @@ export class Geometry {
     return this.y(this.#layout.y.length - 1) + 14;
   }
 
-  /** Whether all between these two heights is outside of the visible part. */
+  /** Whether the range between these two heights is entirely outside the visible part. */
   isOutside(from: number, to: number): boolean {
     return Math.max(from, to) < this.head - 20 || Math.min(from, to) > this.view.height + 20;
   }

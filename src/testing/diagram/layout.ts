@@ -4,7 +4,7 @@ import type { DiagramData } from "./model.ts";
 export interface Filter {
   readonly hiddenKinds: ReadonlySet<string>;
   readonly hiddenLanes: ReadonlySet<number>;
-  /** Words that an event must contain, all of them. Numbers match whole: 14 does not match 145. */
+  /** Words that an event must all contain. Numbers match exactly: 14 does not match 145. */
   readonly text: string;
 }
 
@@ -12,8 +12,8 @@ export interface Filter {
 export type Scale = "order" | "time";
 
 /**
- * A message as a line between two events. `to` is undefined where it did not arrive, `from` where
- * it was sent before the first recorded event.
+ * A message as a line between two events. `to` is undefined if the message did not arrive, and
+ * `from` is undefined if it was sent before the first recorded event.
  */
 export interface Arrow {
   readonly message: number;
@@ -22,19 +22,19 @@ export interface Arrow {
 }
 
 /**
- * Which events are shown, and how far from the top of the whole diagram. It does not depend on a
- * browser. The page contains this class as text, so it may use nothing from outside but types.
+ * Determines which events are shown, and their vertical positions in the diagram. It does not
+ * depend on a browser. The page embeds this class as source text, so it may import only types.
  */
 export class Layout {
   readonly data: DiagramData;
   /** Indexes of the events that are shown, in order. */
   shown: readonly number[] = [];
-  /** The height of each event by its index; hidden events lie between the shown ones. */
+  /** The vertical position of each event by index. Hidden events lie between the shown ones. */
   readonly y: Float64Array;
   arrows: readonly Arrow[] = [];
   height = 0;
   scale: Scale = "order";
-  /** The height of a row, or of a millisecond where the scale is `time`. */
+  /** The height of a row, or of a millisecond if the scale is `time`. */
   zoom = 18;
   readonly #texts: (string | undefined)[] = [];
   readonly #fullTexts: (string | undefined)[] = [];
@@ -106,8 +106,8 @@ export class Layout {
   }
 
   /**
-   * @returns the next shown event, down (1) or up (-1), in this lane if one is given; undefined
-   * where there is none
+   * @returns the next shown event below (1) or above (-1), within `lane` if given, or undefined if
+   * there is none
    */
   next(from: number, step: 1 | -1, lane?: number): number | undefined {
     const { events } = this.data;
@@ -121,7 +121,10 @@ export class Layout {
     return undefined;
   }
 
-  /** An arrival has the details of its message, which are stored where it was sent. */
+  /**
+   * Returns an event's details. Those of an arrival are stored with the event that sent the
+   * message.
+   */
   detailsOf(index: number): unknown {
     const event = this.data.events[index];
     if (event === undefined || event.details !== undefined || event.message === undefined)
@@ -135,7 +138,7 @@ export class Layout {
     if (known !== undefined) return known;
     const event = this.data.events[index];
     const details = this.detailsOf(index);
-    // `what` names the type already.
+    // `what` already includes the type.
     const rest = this.#brief(
       typeof details === "object" && !Array.isArray(details)
         ? { ...details, type: undefined }
@@ -172,7 +175,7 @@ export class Layout {
     return undefined;
   }
 
-  /** The next event of the same message or write; after the last one, the first. */
+  /** Returns the next event of the same message or write, wrapping around after the last one. */
   otherEnd(index: number): number | undefined {
     const event = this.data.events[index];
     if (event?.write !== undefined) {
@@ -232,12 +235,12 @@ export class Layout {
     this.arrows = arrows;
   }
 
-  /** Leaves out fields that hardly ever matter to a reader, such as checksums. */
+  /** Formats details, omitting fields that rarely matter to a reader, such as checksums. */
   #brief(details: unknown): string {
     if (typeof details !== "object" || details === null)
       return details === undefined ? "" : String(details);
     if (Array.isArray(details)) {
-      // Of a long list of entries only the first and the last are named.
+      // A long list of entries is abbreviated to its first and last.
       const isLong = details.length > 3 && details.every((each) => typeof each === "string");
       const ends = isLong ? [details[0], "..", details.at(-1)] : details;
       return `[${ends.map((each) => this.#brief(each)).join(" ")}]`;

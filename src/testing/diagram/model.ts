@@ -1,6 +1,6 @@
 /**
- * Builds the data of a diagram from a trace: lanes, their events, and what connects several events,
- * which is messages, writes and roles. The page contains it as JSON. Events refer to each other by
+ * Builds the data of a diagram from a trace: lanes, their events, and the messages, writes and
+ * roles that span several events. The page embeds the data as JSON. Events refer to each other by
  * their index in `events`.
  */
 import { unreachable } from "../../base/invariant.ts";
@@ -23,7 +23,7 @@ export interface DiagramEvent {
   /** The group by which events are filtered: the type of a message, or a group of other events. */
   readonly kind: string;
   readonly what: string;
-  /** Absent at an arrival if the event that sent the message has them. */
+  /** Absent for an arrival if the event that sent the message has the details. */
   readonly details?: unknown;
   /** Index in `states` of the lane's state after this event. */
   readonly state?: number;
@@ -37,16 +37,16 @@ export interface DiagramEvent {
   readonly slot?: number;
 }
 
-/** `open`: the message had not arrived when the run ended. Others are those of `MessageFate`. */
+/** `open` means that the message was in flight when the run ended. See also `MessageFate`. */
 export type MessageEnd = "arrived" | "lost" | "cut" | "nowhere" | "ended" | "open";
 
 export interface DiagramMessage {
   readonly type: string;
   readonly from: number;
   readonly to: number;
-  /** Absent where it was sent before the first recorded event. */
+  /** Absent if the message was sent before the first recorded event. */
   sent?: number;
-  /** Two events where the network duplicated the message. */
+  /** The arrival events. There are two if the network duplicated the message. */
   readonly received: number[];
   end: MessageEnd;
 }
@@ -54,7 +54,7 @@ export interface DiagramMessage {
 export interface DiagramWrite {
   readonly lane: number;
   begun?: number;
-  /** Absent where the run ended first. */
+  /** Absent if the run ended first. */
   ended?: number;
   how?: "done" | "failed" | "cut";
   durable?: boolean;
@@ -73,7 +73,7 @@ export interface RoleSpan {
 
 export interface DiagramData {
   readonly title: string;
-  /** Number of the first recorded event: above 1 where earlier ones were dropped. */
+  /** The number of the first recorded event. It is above 1 if earlier events were dropped. */
   readonly first: number;
   readonly lanes: readonly Lane[];
   /** The names of the fields of a state. */
@@ -105,7 +105,7 @@ export function diagramOf(events: readonly TraceEvent[], title: string): Diagram
   return violation === undefined ? data : { ...data, violation };
 }
 
-/** Ordered by node, each one before its impostor. */
+/** Lists the lanes ordered by node, with each node before its impostor. */
 function lanesOf(events: readonly TraceEvent[]): readonly Lane[] {
   const lanes = new Map<string, Lane>();
   const add = (node: number, impostor: boolean): void => {

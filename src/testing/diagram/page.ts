@@ -5,7 +5,7 @@ import type { DiagramData } from "./model.ts";
 import type { Painter } from "./painter.ts";
 import type { Panel } from "./panel.ts";
 
-/** The other classes of the page. `Page` gets them as values, because it may name none of them. */
+/** The page's other classes. `Page` receives them as values because it must not import them. */
 export interface Parts {
   readonly Layout: typeof Layout;
   readonly Geometry: typeof Geometry;
@@ -14,9 +14,9 @@ export interface Parts {
 }
 
 /**
- * The program of the page: it handles keys, the mouse and filters. The page contains this class as
- * text, so it may use nothing from outside but types. The browser's console can use it as
- * `diagram`.
+ * The page's controller, which handles the keyboard, the mouse and the filters. The page embeds
+ * this class as source text, so it may import only types. It is available as `diagram` in the
+ * browser's console.
  */
 export class Page {
   readonly data: DiagramData;
@@ -45,7 +45,7 @@ export class Page {
     this.#layout = new Layout(data);
     this.#geometry = new Geometry(this.#layout);
     const ink = this.#canvas.getContext("2d");
-    if (ink === null) throw new Error("this browser does not draw on a canvas");
+    if (ink === null) throw new Error("this browser does not support canvas drawing");
     this.#painter = new Painter(ink, this.#layout, this.#geometry, (name) => this.#colour(name));
     this.#panel = new Panel(window.document, this.#layout, (index) => this.#selectIndex(index));
     this.#hiddenKinds = new Set(["heartbeat", "heartbeat-reply", "clients", "applied"]);
@@ -60,7 +60,7 @@ export class Page {
     return this.data.first + this.#selected;
   }
 
-  /** How many events the filters let through. */
+  /** The number of events that pass the filters. */
   get shown(): number {
     return this.#layout.shown.length;
   }
@@ -105,7 +105,7 @@ export class Page {
     return colour;
   }
 
-  /** The index of the event that an address names, as in `#e=7242`. */
+  /** Returns the index of the event that a URL refers to, as in `#e=7242`. */
   #eventIn(address: string): number | undefined {
     const number = /#e=(\d+)$/.exec(address)?.[1];
     const index = Number(number ?? Number.NaN) - this.data.first;
@@ -124,8 +124,8 @@ export class Page {
   }
 
   /**
-   * Waits until the user stops stepping: browsers refuse an address that changes with every repeat
-   * of a key that is held down.
+   * Updates the URL once the user stops stepping, because browsers reject a URL change on every
+   * repeat of a held key.
    */
   #updateAddress(): void {
     this.#window.clearTimeout(this.#addressTimer);
@@ -158,13 +158,13 @@ export class Page {
     this.#draw();
   }
 
-  /** Makes the scrolled element as high as the whole diagram. */
+  /** Sets the height of the scrolled element to that of the entire diagram. */
   #updateHeight(): void {
     this.#element("tall").style["height"] =
       `${Math.ceil(this.#layout.height + this.#geometry.head)}px`;
   }
 
-  /** @param y a height on the canvas: the event there keeps its position */
+  /** @param y the canvas position whose event stays in place */
   #zoom(
     factor: number,
     y: number = this.#layout.yOf(this.#selected) - this.#scroll.scrollTop,
@@ -192,7 +192,7 @@ export class Page {
     this.#scrollToSelected();
   }
 
-  /** Draws in the next frame, however often it is called before that. */
+  /** Schedules a single redraw for the next frame. */
   #draw(): void {
     if (this.#isDrawScheduled) return;
     this.#isDrawScheduled = true;
@@ -309,7 +309,7 @@ export class Page {
     if (this.#press(event.key)) event.preventDefault();
   }
 
-  /** @returns whether the key has a meaning */
+  /** @returns whether the key is a shortcut */
   #press(key: string): boolean {
     const lane = this.data.events[this.#selected]?.lane;
     const to = (index: number | undefined): void => this.#selectIndex(index ?? this.#selected);

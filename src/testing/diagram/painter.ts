@@ -4,8 +4,8 @@ import type { Arrow, Layout } from "./layout.ts";
 import type { DiagramEvent, RoleSpan } from "./model.ts";
 
 /**
- * Draws the visible part of the diagram. The page contains this class as text, so it may use
- * nothing from outside but types.
+ * Draws the visible part of the diagram. The page embeds this class as source text, so it may
+ * import only types.
  */
 export class Painter {
   readonly #ink: Ink;
@@ -199,7 +199,7 @@ export class Painter {
       const y = this.#geometry.y(index);
       if (event === undefined || y > height + 20) break;
       this.#drawMark(event, this.#geometry.pointOf(index), index === selected);
-      // Texts are drawn where they do not overlap; that of the selected event comes first.
+      // Labels are drawn only if they do not overlap. The selected event's label has priority.
       const isFree =
         index === selected ||
         (y >= freeFrom && (Math.abs(y - selectedY) >= 14 || y > selectedY + 14));

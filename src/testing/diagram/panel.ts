@@ -2,8 +2,8 @@ import type { PageElement, PageWindow } from "./browser.ts";
 import type { Layout } from "./layout.ts";
 
 /**
- * Shows one event in detail, beside the diagram. The page contains this class as text, so it may
- * use nothing from outside but types.
+ * The side panel that shows one event in detail. The page embeds this class as source text, so it
+ * may import only types.
  */
 export class Panel {
   readonly #document: PageWindow["document"];
@@ -76,7 +76,7 @@ export class Panel {
     if (write !== undefined) {
       add("begun", write.begun);
       add("ended", write.ended);
-      if (write.ended === undefined) links.push("The run ended before this write. ");
+      if (write.ended === undefined) links.push("The run ended before this write completed. ");
     }
     if (links.length === 0) return [];
     const line = this.#make("p", "ends", "");

@@ -9,15 +9,15 @@ import type { TraceEvent } from "../cluster/trace/trace.ts";
 export interface TraceWords {
   readonly what: string;
   /**
-   * Can be written as JSON, and is short: a ballot is `round.prio.node`, an entry `slot@ballot`,
-   * and bytes are their number.
+   * Compact details that can be serialized as JSON. A ballot is `round.prio.node`, an entry is
+   * `slot@ballot`, and a byte array is reduced to its length.
    */
   readonly details?: unknown;
 }
 
 /**
- * One line: time in ms, the event's number, the node (with a prime for an impostor), what happened,
- * and details as JSON.
+ * Formats an event as one line: the time in milliseconds, the event's number, the node (with a
+ * prime for an impostor), a description, and the details as JSON.
  */
 export function formatTraceEvent(event: TraceEvent): string {
   const { what, details } = traceWords(event);
@@ -96,7 +96,9 @@ const ARRIVALS = {
 } as const;
 const WRITE_ENDS = { done: "done", failed: "failed", cut: "cut off by a crash" } as const;
 
-/** Leaves out configurations, which never change in a run and would fill the screen. */
+/**
+ * Abbreviates a value for display. Configurations are omitted because they would fill the screen.
+ */
 function brief(value: unknown): unknown {
   if (typeof value === "bigint") return String(value);
   if (value instanceof Uint8Array) return `${value.length} bytes`;

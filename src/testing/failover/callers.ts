@@ -1,4 +1,4 @@
-/** Makes calls through several clients, and records the answers for the checkers. */
+/** Makes calls through several clients and records the responses for the checkers. */
 import { OracleError } from "../../base/errors.ts";
 import type { Answered } from "../../checkers/oracle.ts";
 import type { SequenceRequest } from "../../checkers/sequences.ts";
@@ -20,20 +20,20 @@ export const CALL_KINDS = [
 export type CallKind = (typeof CALL_KINDS)[number];
 
 const KEYS = ["invoices", "orders"] as const;
-/** Leases last this long in virtual time, whatever the nodes' clocks read. */
+/** The lease TTL in virtual time, regardless of the nodes' wall clocks. */
 export const TTL_MS = 10_000;
 
 const ABORTED = new Error("aborted by the simulation");
-/** Where no other node can answer, callers are told which failure ended the last one. */
+/** Matches the injected error, which callers receive if no other node can respond. */
 const PLANNED = "planned failure";
-/** Codes of errors that any call may end with while no node leads. The call had no effect. */
+/** Error codes that any call may fail with while there is no leader. The call had no effect. */
 const EXPECTED_CODES: ReadonlySet<string> = new Set(["TSO_DEADLINE", "TSO_NO_LEADER"]);
 
 interface CallResult<T> extends Answered {
-  /** Undefined where the call failed. */
+  /** Undefined if the call failed. */
   readonly value?: T;
   readonly isUnknown: boolean;
-  /** The node answered that there is no such lease. */
+  /** Whether the node reported that the lease does not exist. */
   readonly isLeaseLost: boolean;
 }
 
@@ -46,7 +46,7 @@ export class ClientCallers {
   readonly #open = new Set<Promise<void>>();
   readonly #history = new OracleHistory();
   readonly #unexpectedErrors: string[] = [];
-  /** The clock of the history: it counts calls and answers. */
+  /** The logical clock of the history, which counts calls and responses. */
   #moment = 0n;
   #calls = 0;
 
@@ -61,8 +61,8 @@ export class ClientCallers {
   }
 
   /**
-   * Starts a call, and does not wait for its end. Calls that leave no trace in the oracle's state
-   * are made by every client, so that some reach a node that has been replaced as leader.
+   * Starts a call without waiting for it. Every client makes the calls that do not change the
+   * oracle's state, so that some of them reach a deposed leader.
    */
   call(kind: CallKind): void {
     const leavesNoTrace = kind === "timestamp" || kind === "bounds";
@@ -73,14 +73,14 @@ export class ClientCallers {
     }
   }
 
-  /** Returns when every call has ended. */
+  /** Waits until every call has finished. */
   async settled(): Promise<void> {
     while (this.#open.size > 0) await Promise.all(this.#open);
   }
 
   /**
-   * Call this when no node holds a request any more: one without an answer has taken effect by now,
-   * or never will. The blocks that are taken here show which.
+   * Completes the history. Call this once no node has a request in flight, so that an unanswered
+   * request has either taken effect or never will. The blocks allocated here reveal which.
    */
   async conclude(): Promise<void> {
     await this.settled();
@@ -88,12 +88,12 @@ export class ClientCallers {
     for (const key of KEYS) await this.#takeBlocks([{ key, count: 1 }]);
   }
 
-  /** @returns errors that no call should end with, and violations that the checkers found */
+  /** @returns unexpected errors, and the violations that the checkers found */
   judge(): readonly unknown[] {
     return [...this.#unexpectedErrors, ...this.#history.check()];
   }
 
-  /** @param number of the call, from which its arguments are derived */
+  /** @param number the index of the call, from which its arguments are derived */
   #makeCall(kind: CallKind, number: number): Promise<void> {
     switch (kind) {
       case "timestamp":
@@ -101,7 +101,7 @@ export class ClientCallers {
       case "range":
         return this.#takeTimestamps(1 + ((number * 7_919) % 20_000));
       case "block":
-        // Different counts tell the checker which of several requests has filled a gap.
+        // Different counts let the checker identify which request filled a gap.
         return this.#takeBlocks([{ key: KEYS[0], count: 1 + (number % 5) }]);
       case "batch":
         return this.#takeBlocks(
@@ -154,7 +154,7 @@ export class ClientCallers {
     this.#history.addTimestamps({ first: value.first, count, epoch: value.epoch }, times);
   }
 
-  /** Aborts a call at about the time of its commit. Every other caller then uses its claim. */
+  /** Aborts a call around the time of its commit. Every second caller retries with its claim. */
   #abortBlock(number: number): Promise<void> {
     const client = this.#client;
     const blocks = [{ key: KEYS[0], count: 1 + (number % 7) }];
@@ -164,7 +164,7 @@ export class ClientCallers {
       client.getSeqBatch(blocks, { signal: abort.signal }).catch((error: unknown) => {
         const claim = error instanceof OracleError && number % 2 === 0 ? error.claim : undefined;
         if (claim === undefined) throw error;
-        // if this fails too, the outcome of the first call is still unknown
+        // If the retry also fails, the outcome of the first call is still unknown.
         return client.getSeqBatch(blocks, { claim }).catch(() => Promise.reject(error));
       }),
     );
@@ -204,7 +204,7 @@ export class ClientCallers {
     if (isUnknown) uncertainRenewals.push({ id: last.id, invokedAt: times.invokedAt });
     if (isLeaseLost) {
       unknown.push({ id: last.id, atMs: this.#now(), ...times });
-      // The client repeats renewals: an earlier attempt may have raised the bound.
+      // The client retries renewals, so an earlier attempt may have raised the bound.
       uncertainRenewals.push({
         id: last.id,
         invokedAt: times.invokedAt,
@@ -221,7 +221,7 @@ export class ClientCallers {
       id: first.id,
       invokedAt: this.#moment,
     };
-    releases.push(release); // before the call, so that no other call renews this lease meanwhile
+    releases.push(release); // before the call, to prevent a concurrent renewal of this lease
     const { value, respondedAt } = await this.#observe(() =>
       this.#client.releaseLease(first.id).then(() => true),
     );
@@ -245,7 +245,7 @@ export class ClientCallers {
     { id, upperBoundMs, epoch, askedAtMs }: ClientLease & { readonly askedAtMs: number },
     times: Answered,
   ): void {
-    // The holder counts from before it asked. The servers count in whole ms.
+    // The holder measures the TTL from before its request. Servers round to milliseconds.
     const expiresAtMs = BigInt(Math.floor(askedAtMs) + TTL_MS - 1);
     const bounds = { bound: BigInt(upperBoundMs), expiresAtMs };
     this.#history.addLease({ type, id, holder, ...bounds }, epoch, times);
@@ -255,7 +255,7 @@ export class ClientCallers {
     return BigInt(Math.ceil(this.#timeMs()));
   }
 
-  /** The clients take turns. */
+  /** Selects the clients in round-robin order. */
   get #client(): OracleClient {
     return this.#clients[this.#calls % this.#clients.length] ?? this.#clients[0];
   }

@@ -1,6 +1,6 @@
 /**
- * The client's transport in virtual time: it connects to the simulated nodes of this process.
- * Connections and calls break when their node ends.
+ * The client's transport in virtual time, which connects to the simulated nodes in this process.
+ * Connections and calls break when their node stops.
  */
 
 import { AsyncResource } from "node:async_hooks";
@@ -20,7 +20,7 @@ import type { Endpoint } from "../../net/endpoint.ts";
 import type { PeerTimers } from "../../timers.ts";
 import type { VirtualProcess } from "./virtual-process.ts";
 
-/** A node that accepts connections of clients. */
+/** A node that accepts client connections. */
 export interface ListeningNode {
   readonly process: VirtualProcess;
   readonly methods: ReadonlyMap<string, UnaryMethod>;
@@ -29,7 +29,7 @@ export interface ListeningNode {
 export interface ClientWireOptions {
   readonly timers: PeerTimers;
   readonly at: (endpoint: Endpoint) => ListeningNode | undefined;
-  /** Draws how long a message takes in one direction, ms. */
+  /** Returns a random one-way delay in milliseconds. */
   readonly delayMs: () => number;
 }
 
@@ -64,7 +64,7 @@ export class ClientWire implements Transport {
     const { path, encodeRequest, decodeResponse } = codecOf(method);
     const bytes = encodeRequest(request);
     const isConnected = this.isReady(endpoint);
-    // The node's code delivers the answer, but it must run in the context of the client.
+    // The node's code delivers the response, but the callback must run in the client's context.
     const context = new AsyncResource("tsoracle-call");
     const call: WireCall = new WireCall((end, message) =>
       context.runInAsyncScope(() => {
@@ -107,7 +107,7 @@ class WireCall implements UnaryCall {
     this.#onEnd = onEnd;
   }
 
-  /** Delivers the request. If the process ends before it answers, the outcome is unknown. */
+  /** Delivers the request. If the process exits before it responds, the outcome is unknown. */
   arrive(process: VirtualProcess, handle: () => void): void {
     this.#forget = process.onEnd(() =>
       this.end({

@@ -1,7 +1,7 @@
 /**
- * A whole cluster in one process and in virtual time: nodes with their log, journal, oracle and
- * server on disks in memory, clients, and any state machines of an application on the same log.
- * Failures can be injected at the failpoints of the real code.
+ * A complete cluster in one process and in virtual time. It consists of clients and of nodes with a
+ * log, journal, oracle and server on in-memory disks. An application's state machines can share the
+ * log. Failures can be injected at the failpoints of the real code.
  */
 
 import { invalidOption } from "../../base/errors.ts";
@@ -39,9 +39,9 @@ import {
 import { armProcesses, VirtualProcess } from "./virtual-process.ts";
 
 export interface FailoverOptions<Machines extends Readonly<Record<string, StateMachine>>> {
-  /** Decides what is random: delays, elections, failures with a probability. @defaultValue 0 */
+  /** The seed for delays, elections and probabilistic failures. @defaultValue 0 */
   readonly seed?: number | undefined;
-  /** 1 to 9. @defaultValue 3 */
+  /** The number of nodes, from 1 to 9. @defaultValue 3 */
   readonly nodes?: number | undefined;
   /**
    * `"log"`: nodes with a replicated log, like `tsoracle serve paxos`. `"file"`: one node with a
@@ -50,13 +50,16 @@ export interface FailoverOptions<Machines extends Readonly<Record<string, StateM
    */
   readonly keeps?: "log" | "file" | undefined;
   /**
-   * Creates an application's state machines, by their channels on the log, whenever a node starts.
+   * Creates the application's state machines, keyed by channel name. Called whenever a node starts.
    * @defaultValue none
    */
   readonly machines?: (() => Machines) | undefined;
-  /** @defaultValue elections that take a second, and a snapshot every 200 entries */
+  /**
+   * Options for the Paxos core.
+   * @defaultValue an election timeout of one second, and a snapshot every 200 entries
+   */
   readonly core?: PaxosNodeOptions["core"];
-  /** How far the clock of each node is off, ms. @defaultValue 0 */
+  /** The clock offset of each node, in milliseconds. @defaultValue 0 */
   readonly clocksOffMs?: readonly number[] | undefined;
   readonly server?:
     | Pick<
@@ -67,8 +70,8 @@ export interface FailoverOptions<Machines extends Readonly<Record<string, StateM
 }
 
 /**
- * Where a failure happens: on the node that leads when it is armed, on the one of the others that
- * reaches the site first, in the clients, or on the node with this id.
+ * Where to inject a failure: on the node that is the leader when the failure is armed, on whichever
+ * other node reaches the site first, in the clients, or on the node with the given ID.
  */
 export type FailurePlace = "leader" | "others" | "client" | number;
 
@@ -77,31 +80,31 @@ interface Running<Machines> extends FailoverNode<Machines>, ListeningNode {
   readonly driver: ConsensusDriver;
 }
 
-/** Virtual time that `until` waits. */
+/** The timeout of `until`, in virtual time. */
 const UNTIL_MS = 120_000;
 /**
- * A flush mostly takes longer than a message, so an entry may be decided before the leader itself
- * has flushed it.
+ * A flush usually takes longer than a message, so an entry may be decided before the leader has
+ * flushed it.
  */
 const FLUSH_MS_MAX = 10;
-/** Time between two attempts to start a node that ends by itself. */
+/** The interval between attempts to restart a node that keeps exiting. */
 const RESTART_MS = 1_000;
-/** Time from an error that ends a node until its process is gone. */
+/** The time between a fatal error and the exit of the node's process. */
 const EXIT_MS = 5;
 /**
- * How long connections from before an interruption stay silent after it. TCP sends again after a
- * pause that has doubled several times by then.
+ * How long existing connections stay silent after a network outage ends. By then, TCP's
+ * retransmission timeout has doubled several times.
  */
 const SILENT_MS = 60_000;
 
 /**
- * Nodes, servers and clients that run in this process until `end()`. Their virtual time passes only
- * while all of them wait.
+ * Nodes, servers and clients that run in this process until `end()` is called. Virtual time
+ * advances only while all of them are idle.
  */
 export class FailoverCluster<
   Machines extends Readonly<Record<string, StateMachine>> = Readonly<Record<string, never>>,
 > {
-  /** Why nodes ended by themselves. */
+  /** The errors that caused nodes to exit. */
   readonly faults: string[] = [];
   readonly #options: FailoverOptions<Machines>;
   readonly #timers = new IdleTimers();
@@ -116,13 +119,13 @@ export class FailoverCluster<
   });
   readonly #clientProcess = new VirtualProcess((...visit) => this.#failures.visit(...visit));
   readonly #disks = new Map<number, FaultyDisk>();
-  /** How far each node's wall clock is off, ms. */
+  /** The offset of each node's wall clock, in milliseconds. */
   readonly #clocksOffMs: number[];
   readonly #processes = new Map<number, VirtualProcess>();
   readonly #running = new Map<number, Running<Machines>>();
   /** Nodes whose links are interrupted: see `silence`. */
   readonly #silenced = new Set<number>();
-  /** Processes that have failed, and end in a moment. */
+  /** Processes that have failed and are about to exit. */
   readonly #ending = new Set<VirtualProcess>();
   readonly #clients: OracleClient[] = [];
   readonly #disarm: () => void;
@@ -133,14 +136,15 @@ export class FailoverCluster<
     this.#clocksOffMs = [...(options.clocksOffMs ?? [])];
     this.#prng = createPrng(seed);
     this.#network = new MemoryNetwork({ seed, timers: this.#timers, delayMaxMs: 2 });
-    // Last, because it makes this the one cluster of the process, until `end()`.
+    // This comes last, because it blocks other clusters in this process until `end()`.
     this.#disarm = armProcesses(this.#clientProcess);
   }
 
   /**
-   * Returns once the cluster serves. One cluster runs in a process at a time.
-   * @throws OracleError TSO_INVALID_OPTION; Error where no node ever serves, with the reasons why
-   * nodes ended
+   * Starts a cluster and waits until it is serving. Only one cluster can run in a process at a
+   * time.
+   * @throws OracleError TSO_INVALID_OPTION, or an Error that lists the nodes' failures if no node
+   * starts serving
    */
   static async start<
     Machines extends Readonly<Record<string, StateMachine>> = Readonly<Record<string, never>>,
@@ -157,10 +161,10 @@ export class FailoverCluster<
     warnOfUnknownOptions("server", options.server, SERVER_OPTIONS);
     const { nodes = 3, keeps = "log" } = options;
     if (!Number.isInteger(nodes) || nodes < 1 || nodes > 9)
-      throw invalidOption(`nodes ${nodes} is not from 1 to 9`);
+      throw invalidOption(`nodes is ${nodes}, but must be an integer from 1 to 9`);
     if (keeps === "file" && (nodes !== 1 || options.machines !== undefined))
       throw invalidOption(
-        'keeps "file" means one node without a log: nodes must be 1, and machines absent',
+        'keeps "file" means one node without a log: nodes must be 1, and machines must be omitted',
       );
     const cluster = new FailoverCluster(options);
     try {
@@ -177,23 +181,24 @@ export class FailoverCluster<
     return Array.from({ length: this.#options.nodes ?? 3 }, (_, index) => index + 1);
   }
 
-  /** How often each failpoint was reached. */
+  /** The number of times that each failpoint was reached. */
   get reached(): Map<FailpointName, number> {
     return this.#failures.reached;
   }
 
-  /** How often a failure happened at each failpoint. */
+  /** The number of failures injected at each failpoint. */
   get happened(): Map<FailpointName, number> {
     return this.#failures.happened;
   }
 
-  /** Virtual time since the start, ms. */
+  /** The virtual time since the start, in milliseconds. */
   get now(): number {
     return this.#timers.now();
   }
 
   /**
-   * The node whose server serves; while two believe that they do, the one with the higher epoch.
+   * The ID of the serving node. If two nodes believe that they are serving, this is the one with
+   * the higher epoch.
    */
   get leader(): number | undefined {
     const serving = [...this.#running.values()].flatMap(({ id, serving: { state } }) =>
@@ -202,15 +207,15 @@ export class FailoverCluster<
     return serving.sort((a, b) => (a.epoch < b.epoch ? 1 : -1))[0]?.id;
   }
 
-  /** How many leases the leader has on record. */
+  /** The number of leases that the leader has stored. */
   get leaseCount(): number {
     return this.#running.get(this.leader ?? 0)?.driver.view().leaseCount ?? 0;
   }
 
-  /** @throws TypeError where the node does not run */
+  /** @throws TypeError if the node is not running */
   node(id: number): FailoverNode<Machines> {
     const running = this.#running.get(id);
-    if (running === undefined) throw new TypeError(`node ${id} does not run`);
+    if (running === undefined) throw new TypeError(`node ${id} is not running`);
     return running;
   }
 
@@ -236,8 +241,8 @@ export class FailoverCluster<
   }
 
   /**
-   * Arms failures from now on: a list, or the text that `parseFailures` reads. At a site whose code
-   * cannot wait, a delay suspends the whole node.
+   * Arms failures, given as a list or as a string in the syntax of `parseFailures`. At a site whose
+   * code cannot wait, a delay suspends the entire node.
    * @throws OracleError TSO_INVALID_ARGUMENT
    */
   arm(place: FailurePlace, failures: readonly ScheduledFailure[] | string): void {
@@ -246,14 +251,14 @@ export class FailoverCluster<
     for (const process of this.#processesAt(place)) this.#failures.arm(process, plan);
   }
 
-  /** Ends all stalls. */
+  /** Releases all stalls. */
   release(): void {
     this.#failures.release();
   }
 
   /**
-   * Kills the node's process, or cuts the power of its machine, which loses all or parts of what
-   * was not flushed. The seed decides.
+   * Kills the node's process or cuts its power, depending on the seed. A power cut loses some or
+   * all unflushed data.
    */
   kill(id: number): void {
     const process = this.#processes.get(id);
@@ -270,15 +275,15 @@ export class FailoverCluster<
     );
   }
 
-  /** Suspends a node for this time, as when its virtual machine is paused. */
+  /** Suspends a node for `ms` milliseconds, as if its virtual machine were paused. */
   sleep(id: number, ms: number): void {
     const process = this.#processes.get(id);
     if (process !== undefined) this.#sleep(process, ms);
   }
 
   /**
-   * For this time, the network drops everything between a node and the others, and no end learns of
-   * it. Connections from before stay silent for a minute more.
+   * Silently drops all traffic between a node and its peers for `ms` milliseconds. Existing
+   * connections stay silent for another minute.
    */
   silence(id: number, ms: number): void {
     if (!this.#processes.has(id)) return;
@@ -288,7 +293,7 @@ export class FailoverCluster<
     this.#timers.after(ms, () => this.#restoreLinks(id));
   }
 
-  /** Starts a node with the content of its disk, unless it runs. */
+  /** Starts a node from the contents of its disk, unless it is already running. */
   restart(id: number): void {
     if (this.#processes.has(id)) return;
     const process = new VirtualProcess((...visit) => this.#failures.visit(...visit));
@@ -299,8 +304,8 @@ export class FailoverCluster<
   }
 
   /**
-   * Asks the leader to hand over its leadership, as a node does that is asked to stop. Does not
-   * wait for the result.
+   * Starts a leadership transfer, as a leader does during a graceful shutdown. Does not wait for
+   * the result.
    */
   handOver(): void {
     const running = this.#running.get(this.leader ?? 0);
@@ -308,17 +313,17 @@ export class FailoverCluster<
   }
 
   /**
-   * Disarms all failures, ends stalls, sleeps and interruptions of links, and starts nodes that do
-   * not run. Returns once all nodes run and one serves.
+   * Disarms all failures, releases stalls, resumes suspended nodes, restores links and restarts
+   * stopped nodes. Resolves once all nodes are running and one is serving.
    */
   async heal(): Promise<void> {
     this.#failures.clear();
     for (const process of this.#processes.values()) process.wake(this.#timers);
     for (const id of this.#silenced) this.#restoreLinks(id);
     let restartAt = 0;
-    await this.until("all nodes run, and one serves", () => {
+    await this.until("all nodes are running and one is serving", () => {
       if (this.now >= restartAt) {
-        // Repeatedly, because a node may still end of an earlier failure.
+        // This is repeated because a node may still exit after an earlier failure.
         for (const id of this.ids) this.restart(id);
         restartAt = this.now + RESTART_MS;
       }
@@ -328,14 +333,14 @@ export class FailoverCluster<
     });
   }
 
-  /** Returns once some node serves. */
+  /** Waits until a node is serving, and returns its ID. */
   async serves(): Promise<number> {
-    return this.until("a node serves", () => this.leader);
+    return this.until("a node is serving", () => this.leader);
   }
 
   /**
-   * The whole state of each node as a text, after the same entry of the log. All texts must be
-   * equal.
+   * Returns each node's full state as a string, once all have applied the same entries. The strings
+   * must be equal.
    */
   async states(): Promise<readonly string[]> {
     const running = [...this.#running.values()];
@@ -349,12 +354,12 @@ export class FailoverCluster<
     );
   }
 
-  /** Sets a node's wall clock ahead, or back. It stays so when the node is started again. */
+  /** Moves a node's wall clock forwards or backwards. The offset survives restarts. */
   turnClock(id: number, ms: number): void {
     this.#clocksOffMs[id - 1] = (this.#clocksOffMs[id - 1] ?? 0) + ms;
   }
 
-  /** Returns after this much virtual time. */
+  /** Waits for `ms` milliseconds of virtual time. */
   async pass(ms: number): Promise<void> {
     await new Promise<void>((resolve) => {
       this.#timers.after(ms, resolve);
@@ -362,8 +367,9 @@ export class FailoverCluster<
   }
 
   /**
-   * Calls `look` again and again until it finds something, and returns that.
-   * @param what should happen, for the error
+   * Polls `look` until it returns something other than `undefined` or `false`, and returns that
+   * value.
+   * @param what describes the condition in the error message
    * @throws Error after two minutes of virtual time
    */
   async until<T>(
@@ -376,13 +382,13 @@ export class FailoverCluster<
       if (found !== undefined && found !== false) return found;
       if (this.now > endsAt)
         throw new Error(
-          `this did not happen in ${UNTIL_MS / 1_000} s: ${what}${this.faults.map((fault) => `\n${fault}`).join("")}`,
+          `timed out after ${UNTIL_MS / 1_000} s waiting until: ${what}${this.faults.map((fault) => `\n${fault}`).join("")}`,
         );
       await this.pass(10);
     }
   }
 
-  /** Ends all nodes and clients. */
+  /** Stops all nodes and clients. */
   async end(): Promise<void> {
     this.#failures.clear();
     for (const client of this.#clients) await client.close();
@@ -432,19 +438,19 @@ export class FailoverCluster<
       random: createPrng(this.#prng.below(2 ** 32)),
     });
     node.log?.done.catch((error: unknown) => this.#onFault(id, process, error));
-    // Its disk and its network are dead by then: this only ends its timers.
+    // The disk and the network are already dead by then, so this only stops the timers.
     process.onEnd(() => void node.log?.close().catch(() => undefined));
     return node;
   }
 
-  /** Ends a node after an error, as its process would exit. */
+  /** Stops a node after an error, as if its process had exited. */
   #onFault(id: number, process: VirtualProcess, error: unknown): void {
     if (process.isOver || this.#ending.has(process)) return;
     this.faults.push(
       `node ${id} ended at ${Math.round(this.now)} ms: ${error instanceof Error ? error.message : error}`,
     );
     this.#ending.add(process);
-    // A process that closes still answers requests until it exits.
+    // A process that is shutting down still answers requests until it exits.
     this.#timers.after(EXIT_MS, () => this.#end(id, process, (disk) => disk.kill()));
   }
 

@@ -1,4 +1,4 @@
-/** Which failures are armed in which simulated process, and what they do when one is due. */
+/** Tracks the failures that are armed in each simulated process, and injects them when due. */
 import {
   FAILPOINT_SITES,
   type FailpointName,
@@ -11,9 +11,9 @@ import type { VirtualProcess } from "./virtual-process.ts";
 
 interface FailureEffects {
   readonly kill: (process: VirtualProcess) => void;
-  /** Suspends a whole process for so long. */
+  /** Suspends an entire process for `ms` milliseconds. */
   readonly sleep: (process: VirtualProcess, ms: number) => void;
-  /** Returns after this much virtual time. */
+  /** Waits for `ms` milliseconds of virtual time. */
   readonly pass: (ms: number) => Promise<void>;
 }
 
@@ -21,9 +21,9 @@ const DEFAULT_DELAY_MS = 100;
 const NEVER = new Promise<never>(() => undefined);
 
 export class ProcessFailures {
-  /** How often each failpoint was reached. */
+  /** The number of times that each failpoint was reached. */
   readonly reached = new Map<FailpointName, number>();
-  /** How often a failure happened at each failpoint. */
+  /** The number of failures injected at each failpoint. */
   readonly happened = new Map<FailpointName, number>();
   readonly #effects: FailureEffects;
   readonly #plans = new Map<VirtualProcess, FailurePlan[]>();
@@ -41,13 +41,13 @@ export class ProcessFailures {
     this.#plans.delete(process);
   }
 
-  /** Disarms every failure, and ends all stalls. */
+  /** Disarms every failure and releases all stalls. */
   clear(): void {
     this.#plans.clear();
     this.release();
   }
 
-  /** Ends all stalls. */
+  /** Releases all stalls. */
   release(): void {
     for (const release of [...this.#stalled]) release();
   }
@@ -96,8 +96,8 @@ export class ProcessFailures {
 }
 
 /**
- * The code of a dead process still runs here, but must have no effect. It gets an error where it
- * can handle one, so that it ends; elsewhere it skips the step or waits for ever.
+ * The code of a dead process keeps running here, but must have no effect. If the site can handle an
+ * error, it receives one so that the code stops. Otherwise, it skips the step or waits forever.
  */
 function afterDeath(site: FailpointName): FailpointResult | Promise<FailpointResult> {
   if (!canWait(site)) return "drop";

@@ -9,8 +9,8 @@ interface Timer {
 }
 
 /**
- * Virtual time for all code in this process. It passes only while no other work is left, so a timer
- * never fires early because the machine is slow. A callback runs in the async context in which its
+ * Virtual time for all code in this process. It advances only when no other work is pending, so a
+ * slow machine never makes a timer fire early. A callback runs in the async context in which its
  * timer was set.
  */
 export class IdleTimers implements PeerTimers {
@@ -40,8 +40,8 @@ export class IdleTimers implements PeerTimers {
   }
 
   /**
-   * Runs one timer in each turn of the event loop, so that code which awaits its effects goes on
-   * before the next timer.
+   * Runs one timer per event loop iteration, so that code awaiting its effects resumes before the
+   * next timer fires.
    */
   #scheduleTurn(): void {
     if (this.#isScheduled) return;

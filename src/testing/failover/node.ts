@@ -1,6 +1,6 @@
 /**
- * Builds a node of a simulated cluster from the real parts, as `tsoracle serve` does, on a disk in
- * memory.
+ * Builds a node of a simulated cluster from the real components, as `tsoracle serve` does, on an
+ * in-memory disk.
  */
 import type { NodeId } from "../../base/ids.ts";
 import { type Channel, channel } from "../../channels/channel.ts";
@@ -20,7 +20,7 @@ export interface FailoverNode<Machines> {
   readonly id: number;
   readonly machines: Machines;
   readonly oracle: OracleMachine | undefined;
-  /** Undefined where the cluster keeps its state in a file. */
+  /** Undefined if the cluster stores its state in a file. */
   readonly log: PaxosNode | undefined;
   /** The channel of one state machine. */
   channel(name: keyof Machines & string): Channel;

@@ -1,6 +1,6 @@
 /**
- * Carries out the steps of a failover on a simulated cluster, and judges what its clients were
- * answered and what its nodes hold in the end.
+ * Runs the steps of a failover on a simulated cluster, and checks the clients' responses and the
+ * nodes' final states.
  */
 
 import type { FailpointName } from "../../base/failpoint-sites.ts";
@@ -13,35 +13,37 @@ import { type FailoverStep, formatSteps, parseSteps } from "./steps.ts";
 
 export interface FailoverSimulationOptions {
   /**
-   * Decides what is random, and the number of nodes, their clocks and the timestamp window.
+   * The seed for all random choices, including the number of nodes, their clocks and the timestamp
+   * window.
    * @defaultValue 0
    */
   readonly seed?: number | undefined;
   /**
-   * "log": a cluster of three nodes, or for every fourth seed of one, whose log an application
-   * shares. "file": one node with a journal.
+   * "log" runs a cluster whose log is shared with an application. It has three nodes, or one node
+   * for every fourth seed. "file" runs one node with a journal.
    * @defaultValue "log"
    */
   readonly keeps?: "log" | "file" | undefined;
 }
 
 export interface FailoverReport {
-  /** How often each failpoint was reached. */
+  /** The number of times that each failpoint was reached. */
   readonly reached: ReadonlyMap<FailpointName, number>;
-  /** How often a failure happened at each failpoint. */
+  /** The number of failures injected at each failpoint. */
   readonly happened: ReadonlyMap<FailpointName, number>;
-  /** Calls of clients by their end: an answer, an error without effect, or an unknown outcome. */
+  /**
+   * The number of client calls that succeeded, failed without effect, or had an unknown outcome.
+   */
   readonly calls: { readonly answered: number; readonly refused: number; readonly unknown: number };
-  /** Invoices that the application's client received. */
+  /** The number of invoices that the application's client received. */
   readonly invoices: number;
   readonly violations: readonly unknown[];
 }
 
 /**
- * Carries out the steps, heals the cluster, and checks the answers of clients and the states of
- * nodes.
- * @throws Error where the cluster does not serve again; OracleError TSO_INVALID_ARGUMENT for steps
- * that cannot be read
+ * Runs the steps, heals the cluster, and checks the clients' responses and the nodes' states.
+ * @throws Error if the cluster does not recover, or OracleError TSO_INVALID_ARGUMENT if the steps
+ * cannot be parsed
  */
 export async function simulateFailover(
   steps: readonly FailoverStep[] | string,
@@ -55,7 +57,7 @@ export async function simulateFailover(
     ...{ seed, keeps, clocksOffMs },
     nodes: keeps === "file" || seed % SINGLE_EVERY === SINGLE_EVERY - 1 ? 1 : 3,
     core: { snapshotEntries: 20 },
-    // With an even seed, a leader that was asleep still has a long window; else it must extend it.
+    // With an even seed, a resumed leader still has a long window. Otherwise it must extend it.
     server: {
       windowAheadMs: seed % 2 === 0 ? 10_000 : 400,
       claims: { maxSessions: SESSIONS_MAX[seed % SESSIONS_MAX.length] },
@@ -63,7 +65,7 @@ export async function simulateFailover(
     machines: keeps === "log" ? () => ({ ledger: new Ledger() }) : undefined,
   });
   try {
-    // Each node also has a client that knows it alone, and so may ask a leader that was replaced.
+    // Each node also has a dedicated client, which may therefore call a deposed leader.
     const clients = [
       cluster.client(),
       ...cluster.ids.map((id) => cluster.client({}, [id])),
@@ -93,7 +95,7 @@ export async function simulateFailover(
         ...(shop?.judge() ?? []),
         ...(immortal === 0 ? [] : [`${immortal} leases outlived their ttl under one leader`]),
         ...(recoveredMs > RECOVERS_WITHIN_MS
-          ? [`every node has a new entry only ${recoveredMs} ms after all failures have ended`]
+          ? [`a new entry took ${recoveredMs} ms to reach every node after all failures had ended`]
           : []),
         ...(new Set(states).size > 1
           ? ["nodes that applied the same entries have different states"]
@@ -105,32 +107,32 @@ export async function simulateFailover(
   }
 }
 
-/** How much longer than its ttl a lease may stay on record while a leader works, ms. */
+/** How long a lease may remain stored after its TTL while there is a working leader. */
 const LATE_MS = 3_000;
 
-/** The leases that are on record after a leader has served for long enough to end them all. */
+/** Counts the leases that remain after a leader has served long enough to expire them all. */
 async function leasesLeft(cluster: ShopCluster): Promise<number> {
   await cluster.pass(TTL_MS + LATE_MS);
   return cluster.leaseCount;
 }
 
 /**
- * Time from the end of all failures until a new entry is on every node. Peers notice within 3 s
- * that a connection is silent; then they connect again, and may have to elect a leader.
+ * The time allowed from the end of all failures until a new entry is on every node. Peers detect a
+ * silent connection within 3 s, and then reconnect and may have to elect a leader.
  */
 const RECOVERS_WITHIN_MS = 15_000;
-/** Every fourth cluster has one node: there, every answer depends on its disk alone. */
+/** Every fourth cluster has a single node, so that every response depends on one disk. */
 const SINGLE_EVERY = 4;
 /** The seed picks one. With the small limits, clients evict each other's sessions. */
 const SESSIONS_MAX = [undefined, undefined, undefined, 1, 3] as const;
-/** How far the nodes' clocks are off. The seed picks one line. */
+/** The nodes' clock offsets. The seed picks one row. */
 const CLOCKS_OFF_MS = [
   [0, 0, 0],
   [0, -3_000, 2_000],
   [2_000, 0, -3_000],
 ] as const;
 
-/** The command that runs these steps again. */
+/** Returns the command that replays these steps. */
 export function failoverCommand(
   steps: readonly FailoverStep[],
   { seed = 0, keeps = "log" }: FailoverSimulationOptions = {},
@@ -178,7 +180,7 @@ async function carryOut(step: FailoverStep, { cluster, callers, shop }: Actors):
   }
 }
 
-/** @returns 0, which is no node, where none has this role */
+/** @returns the node's ID, or 0 if no node has this role */
 function nodeWithRole(on: "leader" | "other", cluster: ShopCluster): number {
   const { leader, ids } = cluster;
   return (on === "leader" ? leader : ids.find((id) => id !== leader && cluster.isRunning(id))) ?? 0;
@@ -201,7 +203,7 @@ class Shop {
     return shop;
   }
 
-  /** Returns once a new entry, which names the customer again, is applied on every node. */
+  /** Adds the customer again, and waits until every node has applied that entry. */
   async sells(): Promise<void> {
     const cluster = this.#cluster;
     const command = ledgerCommandCodec.encode({ type: "customer", customer: CUSTOMER });
@@ -224,7 +226,7 @@ class Shop {
     return this.#orders.counts.written;
   }
 
-  /** Orders an invoice from the node that leads, if one does. */
+  /** Orders an invoice from the leader, if there is one. */
   order(): void {
     const { leader } = this.#cluster;
     if (leader === undefined) return;

@@ -1,6 +1,6 @@
 /**
- * The steps of a simulated failover, as data and as text. A failing test prints the text, and `npm
- * run failover` runs it again.
+ * The steps of a simulated failover, as data and as text. A failing test prints the text, which
+ * `npm run failover` replays.
  */
 import { OracleError } from "../../base/errors.ts";
 import { formatFailures, parseFailures, type ScheduledFailure } from "../failpoints/schedule.ts";
@@ -8,35 +8,35 @@ import { CALL_KINDS, type CallKind } from "./callers.ts";
 
 export type FailoverStep =
   /**
-   * Clients make a call; the next step does not wait for the answer. "invoice": a client of the
-   * application orders an invoice, whose numbers the oracle grants in the same entry.
+   * Makes a client call. The next step does not wait for the response. With "invoice", a client of
+   * the application orders an invoice whose numbers the oracle grants in the same entry.
    */
   | { readonly type: "ask"; readonly what: CallKind | "invoice" }
-  /** Arms a failure on the node that leads now, on the other nodes, or in the clients. */
+  /** Arms a failure on the current leader, on the other nodes, or in the clients. */
   | {
       readonly type: "fail";
       readonly on: "leader" | "others" | "client";
       readonly failure: ScheduledFailure;
     }
-  /** Kills the node that leads now, or another one. */
+  /** Kills the current leader or another node. */
   | { readonly type: "kill"; readonly on: "leader" | "other" }
-  /** Suspends a node for this virtual time. */
+  /** Suspends a node for `ms` milliseconds of virtual time. */
   | { readonly type: "sleep"; readonly on: "leader" | "other"; readonly ms: number }
-  /** Sets the wall clock of the node that leads now, or of all others, this much ahead or back. */
+  /** Moves the wall clock of the current leader, or of all other nodes, by `ms` milliseconds. */
   | { readonly type: "clock"; readonly on: "leader" | "others"; readonly ms: number }
-  /** For this virtual time, the links of a node drop everything, and nobody learns of it. */
+  /** Silently drops a node's peer traffic for `ms` milliseconds of virtual time. */
   | { readonly type: "silence"; readonly on: "leader" | "other"; readonly ms: number }
-  /** Lets this virtual time pass. */
+  /** Advances virtual time by `ms` milliseconds. */
   | { readonly type: "pass"; readonly ms: number }
   /**
-   * "release" ends all stalls, "restart" starts every node that does not run, "hand over" asks the
-   * leader to hand over its leadership.
+   * "release" releases all stalls, "restart" starts every stopped node, and "hand over" makes the
+   * leader transfer its leadership.
    */
   | { readonly type: "release" | "restart" | "hand over" };
 
 /**
- * Writes steps as text, separated by `;`, such as `ask block; leader journal/after-write=kill@2;
- * pass 300; hand over; restart`.
+ * Formats steps as a string, separated by `;`, such as
+ * `ask block; leader journal/after-write=kill@2; pass 300; hand over; restart`.
  */
 export function formatSteps(steps: readonly FailoverStep[]): string {
   return steps
@@ -61,7 +61,10 @@ export function formatSteps(steps: readonly FailoverStep[]): string {
     .join("; ");
 }
 
-/** @throws OracleError TSO_INVALID_ARGUMENT, naming the step that cannot be read */
+/**
+ * Parses steps in the syntax of `formatSteps`.
+ * @throws OracleError TSO_INVALID_ARGUMENT, with the invalid step in its message
+ */
 export function parseSteps(text: string): readonly FailoverStep[] {
   return text
     .split(";")

@@ -1,6 +1,6 @@
 /**
- * Simulated processes within one real process. The async context tells which of them the running
- * code belongs to, so that a failpoint can fail in one of them alone.
+ * Simulated processes within one real process. The async context identifies the process that the
+ * running code belongs to, so that a failpoint can fail in only one of them.
  */
 
 import { AsyncLocalStorage } from "node:async_hooks";
@@ -42,8 +42,8 @@ export class VirtualProcess {
   }
 
   /**
-   * Runs an event in the process. It waits while the process is asleep, and is lost where the
-   * process has ended. After a sleep, events from sockets run before timers.
+   * Runs an event in the process. The event is queued while the process is suspended, and dropped
+   * if it has exited. After a suspension, socket events run before timers.
    */
   deliver(event: () => void, from: "socket" | "timer" = "timer"): void {
     if (this.#isOver) return;
@@ -56,7 +56,7 @@ export class VirtualProcess {
     this.#isAsleep = true;
   }
 
-  /** Runs the events that arrived meanwhile, each in a turn of the event loop of its own. */
+  /** Resumes the process and runs each queued event in a separate event loop iteration. */
   wake(timers: PeerTimers): void {
     this.#isAsleep = false;
     const { socket, timer } = this.#waiting;
@@ -74,7 +74,8 @@ export class VirtualProcess {
   }
 
   /**
-   * Calls `act` when the process ends, or at once if it has ended. Returns a function that cancels.
+   * Calls `act` when the process exits, or immediately if it already has. Returns a function that
+   * cancels the call.
    */
   onEnd(act: () => void): () => void {
     if (this.#isOver) act();
@@ -85,7 +86,7 @@ export class VirtualProcess {
     };
   }
 
-  /** From now on the process gets no events. */
+  /** Stops the process, which receives no further events. */
   end(): void {
     if (this.#isOver) return;
     this.#isOver = true;
@@ -105,7 +106,7 @@ let disarms: (() => void)[] = [];
  */
 export function armProcesses(outside: VirtualProcess): () => void {
   if (disarms.length > 0)
-    throw invalidOption("another FailoverCluster runs in this process: call its end() first");
+    throw invalidOption("another FailoverCluster is running in this process: call its end() first");
   const sites = Object.keys(FAILPOINT_SITES) as FailpointName[];
   disarms = sites.map((site) =>
     armFailpoint(site, () => (running.getStore() ?? outside).visit(site)),

@@ -1,4 +1,4 @@
-/** Makes the planned failures happen in this process. */
+/** Injects scheduled failures into this process. */
 
 import { setTimeout as delay } from "node:timers/promises";
 import {
@@ -12,27 +12,27 @@ import { systemError } from "../faulty-disk.ts";
 import { FailurePlan, parseFailures, type ScheduledFailure } from "./schedule.ts";
 
 export interface ArmOptions {
-  /** Decides when failures with a `chance` happen. @defaultValue 0 */
+  /** The seed for failures that have a `chance`. @defaultValue 0 */
   readonly seed?: number | undefined;
-  /** Called before a failure happens, also before one that kills the process. */
+  /** Called before each failure, including one that kills the process. */
   readonly onFailure?: ((failure: ScheduledFailure) => void) | undefined;
 }
 
-/** Failures that are armed until `disarm`. */
+/** A handle for failures that stay armed until `disarm` is called. */
 export interface ArmedFailures {
-  /** How often each armed site was reached. */
+  /** The number of times that each armed site was reached. */
   readonly reached: ReadonlyMap<FailpointName, number>;
-  /** How often a failure happened at each site. */
+  /** The number of failures injected at each site. */
   readonly happened: ReadonlyMap<FailpointName, number>;
-  /** Ends all current stalls. */
+  /** Releases all current stalls. */
   release(): void;
-  /** Disarms all failures, and ends all stalls. */
+  /** Disarms all failures and releases all stalls. */
   disarm(): void;
 }
 
 /**
- * Arms failures in this process: a list, or the text that `parseFailures` reads. A site can be
- * armed by one call at a time.
+ * Arms failures in this process, given as a list or as a string in the syntax of `parseFailures`. A
+ * site can be armed by only one call at a time.
  * @throws OracleError TSO_INVALID_ARGUMENT
  */
 export function armFailures(
@@ -47,7 +47,7 @@ export function armFailures(
   );
   const stalled = new Set<() => void>();
   const stall = (): Promise<void> => {
-    const keepAlive = setInterval(() => undefined, 2 ** 30); // or Node.js would exit during a stall
+    const keepAlive = setInterval(() => undefined, 2 ** 30); // keeps the process alive
     return new Promise((resolve) => {
       const release = (): void => {
         clearInterval(keepAlive);
@@ -100,14 +100,14 @@ function carryOut(
   }
 }
 
-/** The error of a failure whose action is `throw` or `error`. */
+/** Creates the error for a failure whose action is `throw` or `error`. */
 export function errorOf({ site, action, code = "EIO" }: ScheduledFailure): Error {
   return action === "throw"
     ? new Error(`planned failure at ${site}`)
     : systemError(code, `failpoint ${site}`);
 }
 
-/** Whether the code at this site can wait. Where it cannot, a delay blocks the whole process. */
+/** Whether the code at this site can wait. If it cannot, a delay blocks the entire process. */
 export function canWait(site: FailpointName): boolean {
   const { actions }: FailpointSite = FAILPOINT_SITES[site];
   return actions.includes("stall");

@@ -1,6 +1,6 @@
 /**
- * Schedules of failures: which failure happens at which failpoint, and when. A schedule is data or
- * a text; a `FailurePlan` decides by it whenever a failpoint is reached.
+ * Failure schedules, which specify the failure to inject at each failpoint and when to inject it. A
+ * schedule is a list or a string. A `FailurePlan` consults it whenever a failpoint is reached.
  */
 import { OracleError } from "../../base/errors.ts";
 import {
@@ -11,7 +11,7 @@ import {
 } from "../../base/failpoint-sites.ts";
 import { createPrng, type Prng } from "../../base/prng.ts";
 
-/** One failure. Without `nth` and `chance` it happens every time that the site is reached. */
+/** A failure to inject. Without `nth` or `chance`, it happens every time the site is reached. */
 export interface ScheduledFailure {
   readonly site: FailpointName;
   readonly action: FailpointAction;
@@ -19,9 +19,9 @@ export interface ScheduledFailure {
   readonly code?: string | undefined;
   /** Duration of `delay`, 1 to 600000 ms. @defaultValue 100 */
   readonly ms?: number | undefined;
-  /** The failure happens only when the site is reached for the `nth` time, from 1. */
+  /** Injects the failure only the `nth` time that the site is reached, counting from 1. */
   readonly nth?: number | undefined;
-  /** Probability of the failure each time, above 0 and at most 1. */
+  /** The probability of the failure on each visit: greater than 0 and at most 1. */
   readonly chance?: number | undefined;
 }
 
@@ -31,14 +31,15 @@ const ITEM =
 const DURATION = /^(\d+)(ms|s)$/;
 
 /**
- * Reads `SITE=ACTION[:ARGUMENT][@WHEN]`, separated by commas, semicolons or white space:
+ * Parses items of the form `SITE=ACTION[:ARGUMENT][@WHEN]`, separated by commas, semicolons or
+ * white space, such as
  * `journal/after-write=kill@3, client/before-send=drop@5%, log/before-write=delay:200ms`.
- * @throws OracleError TSO_INVALID_ARGUMENT, naming the part that cannot be read
+ * @throws OracleError TSO_INVALID_ARGUMENT, with the invalid item in its message
  */
 export function parseFailures(text: string): readonly ScheduledFailure[] {
   const items = text.split(/[\s,;]+/).filter((item) => item !== "");
   if (items.length === 0)
-    throw invalid("the schedule of failures is empty: it needs at least one SITE=ACTION");
+    throw invalid("the failure schedule is empty: it needs at least one SITE=ACTION");
   return items.map((item) => checkFailure(parseFailure(item)));
 }
 
@@ -58,9 +59,9 @@ function argumentOf(
   if (argument === undefined) return {};
   if (action === "error") return { code: argument };
   if (action !== "delay")
-    throw invalid(`"${item}": ${action} takes no argument; error:CODE and delay:200ms do`);
+    throw invalid(`"${item}": ${action} takes no argument; only error:CODE and delay:200ms do`);
   const [, count, unit] = DURATION.exec(argument) ?? [];
-  if (count === undefined) throw invalid(`"${item}": ${argument} is not a time like 200ms or 2s`);
+  if (count === undefined) throw invalid(`"${item}": ${argument} is not a duration such as 200ms or 2s`);
   return { ms: Number(count) * (unit === "s" ? 1_000 : 1) };
 }
 
@@ -78,19 +79,19 @@ function checkFailure(failure: ScheduledFailure): ScheduledFailure {
   if (known === undefined)
     throw invalid(`there is no failpoint "${site}": docs/reference/failpoints.md lists them`);
   if (!known.actions.includes(action))
-    throw invalid(`"${action}" cannot happen at ${site}; ${known.actions.join(", ")} can`);
+    throw invalid(`"${action}" is not supported at ${site}; use one of: ${known.actions.join(", ")}`);
   if (code !== undefined && !/^E[A-Z0-9]{1,15}$/.test(code))
-    throw invalid(`"${code}" is not a system error like EIO or ENOSPC`);
+    throw invalid(`"${code}" is not a system error code such as EIO or ENOSPC`);
   if (ms !== undefined && !(Number.isSafeInteger(ms) && ms >= 1 && ms <= DELAY_MS_MAX))
-    throw invalid(`a delay of ${ms} ms at ${site} is not from 1 to ${DELAY_MS_MAX} ms`);
+    throw invalid(`the delay at ${site} is ${ms} ms, but must be 1 to ${DELAY_MS_MAX} ms`);
   if (nth !== undefined && !(Number.isSafeInteger(nth) && nth >= 1))
-    throw invalid(`"@${nth}" at ${site} is not a whole number from 1`);
+    throw invalid(`"@${nth}" at ${site} must be a positive integer`);
   if (chance !== undefined && !(chance > 0 && chance <= 1))
-    throw invalid(`"@${chance * 100}%" at ${site} is not above 0% and at most 100%`);
+    throw invalid(`"@${chance * 100}%" at ${site} must be above 0% and at most 100%`);
   return failure;
 }
 
-/** Writes failures as the text that `parseFailures` reads. */
+/** Formats failures as a string that `parseFailures` accepts. */
 export function formatFailures(failures: readonly ScheduledFailure[]): string {
   return failures
     .map(({ site, action, code, ms, nth, chance }) => {
@@ -103,13 +104,13 @@ export function formatFailures(failures: readonly ScheduledFailure[]): string {
 }
 
 /**
- * Decides which failure happens when a process reaches a site. The same seed and the same visits
- * give the same failures.
+ * Decides which failure to inject when a process reaches a site. The same seed and the same visits
+ * produce the same failures.
  */
 export class FailurePlan {
-  /** How often each site was reached. */
+  /** The number of times that each site was reached. */
   readonly reached = new Map<FailpointName, number>();
-  /** How often a failure happened at each site. */
+  /** The number of failures injected at each site. */
   readonly happened = new Map<FailpointName, number>();
   readonly #bySite = new Map<FailpointName, ScheduledFailure[]>();
   readonly #prng: Prng;

@@ -1,6 +1,6 @@
 /**
- * What clients were answered to requests that are granted once, and its judgement. A claim here is
- * whatever identifies a request: copies of it must get the same blocks.
+ * Records and checks the responses to exactly-once requests. Here, a claim is anything that
+ * identifies a request. All copies of a request must receive the same blocks.
  */
 
 import { type ClaimedBlock, checkClaims, type RefusedClaim } from "../../checkers/claims.ts";
@@ -9,15 +9,15 @@ import { checkSequence, type SequenceRequest } from "../../checkers/sequences.ts
 import type { OracleView } from "../../oracle/driver.ts";
 
 export interface ClaimHistoryOptions {
-  /** Only the requests in this history take numbers of these sequences. */
+  /** The sequences that are used only by the requests in this history. */
   readonly keys: readonly string[];
-  /** For how long claims must be kept, ms. */
+  /** How long claims must be retained, in milliseconds. */
   readonly keptMs: number;
-  /** Whether a claim without any block in the end may have taken one. */
+  /** Whether a claim that has no stored block at the end may still have allocated one. */
   readonly areForgotten: boolean;
 }
 
-/** A request that may have taken a block. */
+/** A request that may have allocated a block. */
 interface Ask {
   readonly key: string;
   readonly claim: string;
@@ -49,7 +49,7 @@ export class ClaimHistory {
     this.#refusals.push(refusal);
   }
 
-  /** A request without a claim. */
+  /** Records a request without a claim. */
   plain(request: SequenceRequest, times: Answered): void {
     this.#plain.push(request);
     const { answer } = request;
@@ -60,10 +60,10 @@ export class ClaimHistory {
   }
 
   /**
-   * Judges all answers.
-   * @param view the state in the end, of which an operator could read all claims
-   * @param times of that reading
-   * @returns `undecided`: as `OracleCallers.judge`
+   * Checks all responses.
+   * @param view the final state, from which an operator could read all claims
+   * @param times when that state was read
+   * @returns the violations, and `undecided` as in `OracleCallers.judge`
    */
   judge(
     view: OracleView,
@@ -96,8 +96,8 @@ export class ClaimHistory {
   }
 
   /**
-   * Each block of a claim as one request: from the first that asked for it until its first answer.
-   * Where claims are kept, one without any block has taken none.
+   * Converts each block of a claim into one request that lasts from its first attempt to its first
+   * response. If claims are never forgotten, a claim without a block has allocated nothing.
    */
   #claimed(blocks: readonly ClaimedBlock[]): readonly SequenceRequest[] {
     const answered = new Map<string, ClaimedBlock>();

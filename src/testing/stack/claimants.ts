@@ -1,7 +1,8 @@
 /**
- * Clients that take numbers with claims, and ask everything again: at once from two places, after a
- * lost answer, and long after they had one. Others take numbers of the same sequences without a
- * claim. This file must not know any rule of claims, or it could repeat the mistakes of the oracle.
+ * Clients that allocate numbers with claims and repeat their requests: concurrently from two
+ * places, after a lost response, and long after a successful one. Other clients use the same
+ * sequences without a claim. This file must not depend on the rules for claims, or it could repeat
+ * the oracle's mistakes.
  */
 
 import type { Prng } from "../../base/prng.ts";
@@ -12,20 +13,20 @@ import { type Call, mayHaveTakenEffect } from "../oracle-callers.ts";
 import { ClaimHistory } from "./claim-history.ts";
 import { START_MS, type StackTime } from "./clock.ts";
 
-/** Only these clients take numbers of these sequences. */
+/** The sequences that only these clients use. */
 const KEYS = ["seats", "rooms"] as const;
-/** How many claims are asked for again when the faults have ended. */
+/** The number of claims that are retried after the faults have ended. */
 const AGAIN_AFTER_FAULTS = 12;
 const MINUTE_MS = 60_000;
 
 export interface ClaimantSettings {
-  /** For how long claims must be kept, ms. */
+  /** How long claims must be retained, in milliseconds. */
   readonly keptMs: number;
   /** Whether a claim may be dropped at any time. */
   readonly areForgotten: boolean;
   /**
-   * Whether a request says the date of its claim: each one, always with the same date, or only some
-   * of them. Where claims are forgotten, the latter needs clocks that agree.
+   * Whether all requests or only some carry the date of their claim, which is the same on every
+   * attempt. If claims are forgotten, "sometimes" requires synchronized clocks.
    */
   readonly dates: "always" | "sometimes";
 }
@@ -34,17 +35,17 @@ interface ClaimantParts {
   readonly prng: Prng;
   readonly time: StackTime;
   readonly settings: ClaimantSettings;
-  /** Adds to the trace of the run. */
+  /** Appends an event to the trace of the run. */
   readonly note: (...what: readonly unknown[]) => void;
 }
 
 type ClaimedRequest = Extract<ClaimRequest, { readonly type: "claim" }>;
 
-/** What a number is needed for. */
+/** A need for numbers, identified by its claim. */
 interface Purpose {
   readonly claim: string;
   readonly blocks: SequenceGroup;
-  /** When it came up, ms of simulated time. */
+  /** When the need arose, in milliseconds of simulated time. */
   readonly createdAtMs: number;
   readonly sinceMs: number;
 }
@@ -61,19 +62,19 @@ export class Claimants {
     this.history = new ClaimHistory({ keys: KEYS, keptMs, areForgotten });
   }
 
-  /** Makes one or two calls. @param call may go to another node each time */
+  /** Makes one or two calls. @param call may reach a different node each time */
   async callAny(call: Call): Promise<void> {
     const { prng } = this.#parts;
     if (prng.chance(0.2)) return this.#takePlain(call);
     const purpose = prng.chance(0.4) ? this.#create() : this.#pick();
     const copies = Array.from({ length: prng.chance(0.3) ? 2 : 1 }, () =>
-      // two requests in one command
+      // Sometimes two requests share one command.
       this.#take(call, prng.chance(0.2) ? [purpose, this.#pick()] : [purpose]),
     );
     await Promise.all(copies);
   }
 
-  /** Asks for some of the claims again, one after the other. */
+  /** Retries some of the claims sequentially. */
   async askAgain(call: Call): Promise<void> {
     for (let asked = 0; asked < Math.min(AGAIN_AFTER_FAULTS, this.#purposes.length); asked++)
       await this.#take(call, [this.#pick()]);
@@ -93,7 +94,7 @@ export class Claimants {
     return purpose;
   }
 
-  /** Any that has come up, often one of the last. */
+  /** Picks an existing purpose, with a bias towards recent ones. */
   #pick(): Purpose {
     const { prng } = this.#parts;
     const { length } = this.#purposes;
@@ -117,7 +118,7 @@ export class Claimants {
     });
   }
 
-  /** Mostly the same one for each purpose; else with another count, or for other sequences. */
+  /** Builds the request for a purpose, occasionally with a different count or other sequences. */
   #requestFor({ claim, blocks, sinceMs }: Purpose): ClaimedRequest {
     const { prng, settings } = this.#parts;
     const asked = prng.chance(0.9)

@@ -1,6 +1,6 @@
 /**
- * A node's clock: fast or slow, ahead or behind, standing still or jumping. It keeps running while
- * the node is down.
+ * A node's clock, which may run fast or slow, be offset, stand still or jump. It keeps running
+ * while the node is down.
  */
 
 import type { Prng } from "../../base/prng.ts";
@@ -38,7 +38,7 @@ export class NodeClock {
     return Math.floor(START_MS + this.#offsetMs + (nowUs / 1000) * this.#rate);
   }
 
-  /** The node begins to lead: a wild clock often jumps just then. */
+  /** Called when the node becomes the leader. A wild clock often jumps at that moment. */
   led(): void {
     if (this.#kind === "wild" && this.#prng.chance(0.5)) this.#jump();
   }
@@ -48,9 +48,9 @@ export class NodeClock {
   }
 }
 
-// The time that passes for the servers and clients of a simulated stack. It runs with that of the
-// cluster, and can skip hours, as if all machines had slept: what lasts for hours then ends within
-// a run of seconds.
+// The time seen by the servers and clients of a simulated stack. It follows the cluster's time, but
+// can skip hours as if all machines had been suspended, so that retention periods of hours expire
+// within a run of seconds.
 
 export class StackTime {
   readonly #cluster: Pick<Cluster, "now">;

@@ -1,6 +1,6 @@
 /**
- * What runs in a simulated process besides the log: the real server code on the oracle's channel,
- * and the application on the channel of its ledger. All time comes from the simulation.
+ * The code that runs on top of the log in a simulated process: the real server on the oracle's
+ * channel, and the application on its ledger's channel. All time comes from the simulation.
  */
 import { type Channel, channel } from "../../channels/channel.ts";
 import type { ReplicatedLog } from "../../log.ts";
@@ -22,8 +22,8 @@ export interface HostSettings {
   readonly windowAheadMs: number;
   readonly failoverAdvanceMs: number;
   /**
-   * How many commands of the oracle may be in the log undecided. Others wait in the host, some of
-   * them until another node leads.
+   * The maximum number of undecided oracle commands in the log. Further commands wait in the host,
+   * possibly until another node is the leader.
    */
   readonly windowEntries: number;
 }
@@ -31,7 +31,7 @@ export interface HostSettings {
 export interface HostParts {
   readonly cluster: Cluster;
   readonly time: StackTime;
-  /** Runs the code that timers and answers wake. */
+  /** Runs the code that is woken by timers and responses. */
   readonly tasks: VirtualTasks;
   readonly process: SimulatedProcess;
   readonly machine: StackMachine;
@@ -45,7 +45,7 @@ export interface HostParts {
   readonly leaseClock: LeaseClockRecord;
   /** Time from a change of leadership until the server learns of it. */
   readonly newsUs: number;
-  /** The server cannot serve any more. No simulated fault should cause that. */
+  /** Called if the server fails permanently. No simulated fault should cause that. */
   readonly onFault: (fault: unknown) => void;
 }
 
@@ -114,20 +114,20 @@ export class Host {
     for (const run of unread) run();
   }
 
-  /** Hours have passed at once: runs what is due. */
+  /** Runs the timers that are due after a time skip. */
   skipped(): void {
     this.#timers.skipped();
   }
 
   /**
-   * Stops the server of a process that has ended. It can answer nothing any more, but would keep
-   * waiting calls in memory until its signals are aborted.
+   * Stops the server of a process that has exited. It can no longer respond, but would keep pending
+   * calls in memory until their signals were aborted.
    */
   end(): void {
     this.serving.stop();
   }
 
-  /** Stops the timers that repeat. From now on the host only answers requests. */
+  /** Stops the periodic timers. From now on, the host only answers requests. */
   stopPeriodicWork(): void {
     this.#timers.canRepeat = false;
   }
@@ -139,7 +139,7 @@ class HostTimers implements ServerTimers {
   readonly #deliver: (run: () => void) => void;
   /** Whether `every` still calls its functions. */
   canRepeat = true;
-  /** What `every` calls. */
+  /** The callbacks registered with `every`. */
   readonly #repeated = new Set<() => void>();
 
   constructor({

@@ -1,7 +1,7 @@
 /**
- * The hosts of all processes that run now, and the connections from clients to them. A request
- * reaches a node after some time, waits there while the node is paused, and gets no answer if the
- * process ends first.
+ * The hosts of all running processes, and the clients' connections to them. A request reaches a
+ * node after a delay, waits while the node is paused, and gets no response if the process exits
+ * first.
  */
 
 import type { NodeId } from "../../base/ids.ts";
@@ -25,18 +25,18 @@ import type { LeaseClockRecord } from "./lease-clock.ts";
 import { StackMachine } from "./machine.ts";
 
 export interface HostsSettings extends HostSettings {
-  /** One for each node. */
+  /** The kind of clock on each node. */
   readonly clocks: readonly ClockKind[];
   /**
-   * The longest time from a change of leadership until a server learns of it. It may delay when the
-   * server begins to serve, and must change nothing else.
+   * The maximum delay before a server learns of a change of leadership. It may postpone the start
+   * of serving, but must have no other effect.
    */
   readonly newsUs: number;
-  /** How many processes of each node run an old release, before the others. */
+  /** For each node, the number of initial starts that run an old release. */
   readonly oldBoots: readonly number[];
-  /** The limits that each node is given. */
+  /** The limits that each node is configured with. */
   readonly limits: readonly GivenLimits[];
-  /** How each node keeps claims. */
+  /** The claim options of each node. */
   readonly claims: readonly ServerClaimOptions[];
 }
 
@@ -50,7 +50,7 @@ interface HostsParts {
   readonly leaseClock: LeaseClockRecord;
 }
 
-/** Time that a request or an answer takes between a client and a node. */
+/** The one-way latency between a client and a node. */
 const LATENCY_US = [20, 400] as const;
 
 export class Hosts {
@@ -58,9 +58,9 @@ export class Hosts {
   readonly #clocks: readonly NodeClock[];
   readonly #releases: Releases;
   readonly #hosts = new Map<SimulatedProcess, Host>();
-  /** For each process the requests that it has not answered: called when the process ends. */
+  /** For each process, callbacks that fail its unanswered requests when it exits. */
   readonly #unanswered = new Map<SimulatedProcess, Set<() => void>>();
-  /** Requests from their sending until the client has the answer, or cannot get one any more. */
+  /** The number of requests that were sent and whose response may still arrive. */
   #open = 0;
   #hasPeriodicWork = true;
 
@@ -83,7 +83,7 @@ export class Hosts {
     if (!(machine instanceof StackMachine) || clock === undefined)
       throw new TypeError("each process has a StackMachine, and each node a clock");
     const isOld = this.#releases.isOld(process);
-    // A removed node is sent entries until it knows of its removal. It may stop at one of them.
+    // A removed node receives entries until it learns of its removal, and may stop at one of them.
     machine.canRead = (format) =>
       this.#releases.formatsOf(process).includes(format) ||
       !process.turn.replica.state.configuration.members.some(({ id }) => id === process.node);
@@ -139,14 +139,14 @@ export class Hosts {
     this.#parts.tasks.wake();
   }
 
-  /** Lets hours pass at once, for all nodes. */
+  /** Skips time forwards on all nodes. */
   skip(ms: number): void {
     this.#parts.time.skip(ms);
     for (const host of this.#hosts.values()) host.skipped();
     this.#parts.tasks.wake();
   }
 
-  /** Stops the timers that repeat, also on hosts that start later. Requests are still answered. */
+  /** Stops the periodic timers, including those of future hosts. Requests are still answered. */
   stopPeriodicWork(): void {
     this.#hasPeriodicWork = false;
     for (const host of this.#hosts.values()) host.stopPeriodicWork();
@@ -156,7 +156,7 @@ export class Hosts {
     for (const host of this.#hosts.values()) host.end();
   }
 
-  /** Sends a request to the host at a node, if one runs there when the request arrives. */
+  /** Sends a request to a node's host, if the node is running when the request arrives. */
   send<T>(
     node: number,
     request: (host: Host) => Promise<T>,
@@ -196,17 +196,17 @@ export class Hosts {
   }
 }
 
-// The releases that simulated processes run. The first processes of a node may run an old one: it
-// reads entries of format 1 only, and would stop at any other. The next one then runs a release
-// that lacks up to three of the newest formats. What a node knows of the others comes with their
-// messages, and is judged by the code of real nodes.
+// The releases that simulated processes run. A node's first processes may run an old release, which
+// reads only format 1 and would stop at any other. The next process runs a release that lacks up to
+// three of the newest formats. A node learns its peers' formats from their messages, and evaluates
+// them with the production code.
 
 type Claim = Pick<PeerIdentity, "node" | "storageId" | "boot" | "channels" | "formats">;
 
 export class Releases {
   readonly #oldBoots: readonly number[];
 
-  /** @param oldBoots how many processes of each node run the old release, before the others */
+  /** @param oldBoots for each node, the number of initial starts that run the old release */
   constructor(oldBoots: readonly number[]) {
     this.#oldBoots = oldBoots;
   }

@@ -1,4 +1,4 @@
-/** Records the clock that the leaders of a simulated stack put on record, for its checker. */
+/** Records the lease clock that the leaders of a simulated stack store, for its checker. */
 
 import type { Epoch } from "../../base/epoch.ts";
 import { bindFormatCheck } from "../../base/member-checks.ts";
@@ -13,7 +13,7 @@ import type { OracleState } from "../../oracle/rules/state.ts";
 export interface AppliedEntry {
   readonly entry: Uint8Array;
   readonly epoch: Epoch;
-  /** Whether leases were on record before it, or claims that end by the same clock. */
+  /** Whether the previous state had leases, or claims that expire by the same clock. */
   readonly hadLeases: boolean;
 }
 
@@ -22,19 +22,19 @@ export class LeaseClockRecord {
   /** When each command was first submitted, ms of simulated time. */
   readonly #submitted = new Map<string, number>();
   readonly #nowMs: () => number;
-  /** When the timers ended that record the clock while nobody asks. */
+  /** When the timers that store the clock during idle periods were stopped. */
   #timersEndedAtMs = Number.POSITIVE_INFINITY;
 
   constructor(nowMs: () => number) {
     this.#nowMs = nowMs;
   }
 
-  /** Commands without a clock prove nothing from now on: it may have stood still before them. */
+  /** From now on, ignores commands without a clock, because the stored clock may be stale. */
   stopPeriodicWork(): void {
     this.#timersEndedAtMs = Math.min(this.#timersEndedAtMs, this.#nowMs());
   }
 
-  /** The driver, with a record of what is submitted. */
+  /** Wraps a driver so that its submitted commands are recorded. */
   watch(driver: ConsensusDriver): ConsensusDriver {
     return {
       leadership: (options) => driver.leadership(options),
@@ -56,7 +56,7 @@ export class LeaseClockRecord {
     if (only?.channel !== "oracle" || others.length > 0) return; // a compound entry has no epoch
     const command = commandCodec.decode(only.command);
     const issuedAtMs = this.#submitted.get(keyOf(command));
-    // a command that was fenced has put nothing on record
+    // A fenced command stores nothing.
     const isFenced = command.epoch !== epoch || command.epoch !== state.fence;
     if (issuedAtMs === undefined || isFenced) return;
     const carries =

@@ -1,7 +1,7 @@
 /**
- * An application that shares the log with the oracle: it has customers, and invoices whose numbers
- * the oracle grants in the same entry. Customers are added by entries of their own, so an invoice
- * is accepted or refused by what was applied before it.
+ * An application that shares the log with the oracle. It has customers, and invoices whose numbers
+ * the oracle grants in the same entry. Customers are added by separate entries, so whether an
+ * invoice is accepted depends on what was applied before it.
  */
 import { createCodec, list, record, text, u64, union, whole } from "../../base/encoding/shape.ts";
 import type { AppliedAt, Prepared, RestoreSink, SnapshotView, StateMachine } from "../../log.ts";
@@ -17,14 +17,14 @@ export type LedgerCommand =
       readonly count: number;
     };
 
-/** With the numbers `[first, first + count)`. */
+/** An invoice with the numbers `[first, first + count)`. */
 export interface Invoice {
   readonly request: number;
   readonly first: bigint;
   readonly count: number;
 }
 
-/** The oracle's sequence for invoice numbers. Nothing else takes numbers from it. */
+/** The oracle's sequence for invoice numbers, which nothing else uses. */
 export const INVOICE_KEY = "numbers";
 const INVOICES_PER_CUSTOMER = 40;
 const CHUNK_INVOICES = 20;
@@ -56,11 +56,11 @@ const chunkCodec = createCodec(
 );
 
 export class Ledger implements StateMachine {
-  /** How many numbers each customer may still take. */
+  /** The remaining quota of numbers for each customer. */
   #customers = new Map<number, number>();
   #invoices: Invoice[] = [];
 
-  /** In the order in which they were applied. */
+  /** The invoices, in the order in which they were applied. */
   get invoices(): readonly Invoice[] {
     return this.#invoices;
   }

@@ -19,13 +19,13 @@ import { INVOICE_KEY, Ledger } from "./ledger.ts";
 
 type OnApplied = (machine: StackMachine, at: Slot, applied: AppliedEntry) => void;
 
-/** Nodes are compared after every fourth slot: a whole state as text is slow. */
+/** Nodes are compared only after every fourth slot, because formatting a full state is slow. */
 const COMPARED_EVERY = 4;
 
 export class StackMachine extends WrappedMachine {
   readonly oracle: OracleMachine;
   readonly ledger: Ledger;
-  /** False where it belongs to a member whose release does not read this format. */
+  /** Returns false if the machine belongs to a member whose release cannot read the format. */
   canRead = (_format: number): boolean => true;
   readonly #onApplied: OnApplied;
 
@@ -54,7 +54,7 @@ export class StackMachine extends WrappedMachine {
 }
 
 export class MachineChecker {
-  /** The state after a slot, as the first node had it that applied this slot. */
+  /** The state after each slot, as seen by the first node that applied the slot. */
   readonly #known = new Map<Slot, string>();
 
   /** @throws Violation */
@@ -85,7 +85,7 @@ function checkReadable(machine: StackMachine, entry: Uint8Array, { slot }: Appli
   }
 }
 
-/** Limits only go up, and the state keeps them. */
+/** Checks that limits only increase and that the state stays within them. */
 function checkLimits(
   { limits, sequenceCount, leaseCount }: OracleTables,
   before: OracleLimits | undefined,
@@ -94,7 +94,7 @@ function checkLimits(
   const isKept = LIMIT_NAMES.every((name) => (limits?.[name] ?? 0) >= (before?.[name] ?? 0));
   const { maxKeys = 0, maxLeases = 0 } = limits ?? {};
   if (!isKept || sequenceCount > maxKeys || leaseCount > maxLeases)
-    throw new Violation("limits", "limits only go up, and the state is within them", {
+    throw new Violation("limits", "limits only increase, and the state is within them", {
       slot,
       before,
       limits,
@@ -104,9 +104,8 @@ function checkLimits(
 }
 
 /**
- * A command changes nothing if another leader appended it than the one that issued it, or if a
- * newer leader has taken over before it. A leader relies on this when it answers from its own
- * memory.
+ * Checks that a command has no effect if it was appended by a leader other than its issuer, or
+ * after a newer leader took over. A leader relies on this when it responds from memory.
  */
 function checkFenced(
   entry: Uint8Array,
@@ -114,7 +113,7 @@ function checkFenced(
   { slot, epoch, fence }: AppliedAt & { readonly fence: Epoch },
 ): void {
   const [only, ...others] = frameCodec.decode(entry);
-  if (only?.channel !== "oracle" || others.length > 0) return; // a compound entry names no epoch
+  if (only?.channel !== "oracle" || others.length > 0) return; // a compound entry has no epoch
   const command = commandCodec.decode(only.command);
   const isCurrent =
     command.epoch === undefined ||
@@ -131,7 +130,7 @@ function checkFenced(
     });
 }
 
-/** The last invoice ends where the sequence of invoice numbers ends. */
+/** Checks that the last invoice ends where the sequence of invoice numbers ends. */
 function checkInvoices({ oracle, ledger }: StackMachine, at: Slot): void {
   const taken = oracle.state.sequence(INVOICE_KEY)?.next ?? 0n;
   const last = ledger.invoices.at(-1);

@@ -1,6 +1,6 @@
 /**
- * Orders of an application's clients: each asks for one invoice, whose numbers the oracle grants in
- * the same log entry. They are judged against the invoices that a node holds in the end.
+ * The orders of an application's clients. Each requests one invoice, whose numbers the oracle
+ * grants in the same log entry. The orders are checked against a node's final invoices.
  */
 import type { Channel, CompoundOutcome } from "../../channels/channel.ts";
 import { takeBlocks } from "../../oracle/blocks.ts";
@@ -10,8 +10,8 @@ import { INVOICE_KEY, type Invoice, invoiceCodec, ledgerCommandCodec } from "./l
 type OrderNumber = number;
 
 /**
- * What the client knows of its order: nothing yet, an unknown outcome, that no invoice was written,
- * or its invoice.
+ * What the client knows about its order: it is pending, its outcome is unknown, no invoice was
+ * written, or this invoice was written.
  */
 type OrderOutcome = "open" | "unknown" | "absent" | Invoice;
 
@@ -24,7 +24,7 @@ export interface OrderViolation {
 export class Orders {
   readonly #outcomes = new Map<OrderNumber, OrderOutcome>();
 
-  /** Orders by what their clients know of them. */
+  /** The number of orders with each outcome, as known to their clients. */
   get counts(): { readonly written: number; readonly refused: number; readonly unknown: number } {
     const count = (test: (outcome: OrderOutcome) => boolean): number =>
       [...this.#outcomes.values()].filter(test).length;
@@ -35,7 +35,7 @@ export class Orders {
     };
   }
 
-  /** @returns the number of a new order, and what proposes it to a node */
+  /** @returns the number of a new order, and a function that proposes it to a node */
   create(
     customer: number,
     count: number,
@@ -50,28 +50,28 @@ export class Orders {
     return { request, propose: (ledger) => ledger.proposeTogether([numbers], command) };
   }
 
-  /** @param outcome undefined where no answer arrived */
+  /** @param outcome undefined if no response arrived */
   settle(request: OrderNumber, outcome: CompoundOutcome | undefined): void {
     this.#outcomes.set(request, outcomeOf(outcome));
   }
 
-  /** No node received the order. */
+  /** Records that no node received the order. */
   lose(request: OrderNumber): void {
     this.#outcomes.set(request, "absent");
   }
 
-  /** @param invoices of a node that has applied everything, in order */
+  /** @param invoices the invoices of a node that has applied everything, in order */
   check(invoices: readonly Invoice[]): readonly OrderViolation[] {
     const violations: OrderViolation[] = [];
     const violated = (claim: string, details: OrderViolation["details"]): void =>
       void violations.push({ claim, details });
     const byRequest = new Map(invoices.map((invoice) => [invoice.request, invoice]));
     if (byRequest.size !== invoices.length)
-      violated("a request makes one invoice", { invoices: invoices.length });
+      violated("a request creates at most one invoice", { invoices: invoices.length });
     let next = 0n;
     for (const { request, first, count } of invoices) {
       if (first !== next)
-        violated("invoices have all numbers, in order, once", { request, first, next });
+        violated("invoices use every number exactly once, in order", { request, first, next });
       next += BigInt(count);
     }
     for (const [request, outcome] of this.#outcomes) {

@@ -1,7 +1,7 @@
 /**
- * Clients with sessions. They send a request again, to any node, until it is answered, and often
- * once more; some of them end, and another process asks for what they lost. This file must not know
- * any rule of sessions, or it could repeat the mistakes of the oracle.
+ * Clients with sessions. They retry a request on any node until it is answered, and often once
+ * more. Some of them exit, and another process requests the responses that they lost. This file
+ * must not depend on the rules for sessions, or it could repeat the oracle's mistakes.
  */
 
 import type { Prng } from "../../base/prng.ts";
@@ -12,9 +12,9 @@ import { type Call, mayHaveTakenEffect } from "../oracle-callers.ts";
 import { ClaimHistory } from "./claim-history.ts";
 import type { StackTime } from "./clock.ts";
 
-/** Only these clients take numbers of this sequence. */
+/** The sequence that only these clients use. */
 const KEY = "desks";
-/** How many requests are sent again when the faults have ended. */
+/** The number of requests that are retried after the faults have ended. */
 const AGAIN_AFTER_FAULTS = 4;
 /** How long a session must be kept after its last request, ms. */
 const KEPT_MS = 2 * 3_600_000;
@@ -24,7 +24,7 @@ interface SessionClientParts {
   readonly time: StackTime;
   /** Whether the limit is so small that a session may be closed at any time. */
   readonly areEvicted: boolean;
-  /** Adds to the trace of the run. */
+  /** Appends an event to the trace of the run. */
   readonly note: (...what: readonly unknown[]) => void;
 }
 
@@ -33,7 +33,7 @@ interface Request {
   readonly serial: number;
   readonly blocks: SequenceGroup;
   readonly createdAtMs: number;
-  /** Whether somebody will ask for the answer, perhaps again. */
+  /** Whether a client may still retry this request. */
   isWanted: boolean;
 }
 
@@ -51,7 +51,7 @@ export class SessionClients {
     this.history = new ClaimHistory({ keys: [KEY], keptMs, areForgotten: true });
   }
 
-  /** Makes one or two calls. @param call may go to another node each time */
+  /** Makes one or two calls. @param call may reach a different node each time */
   async callAny(call: Call): Promise<void> {
     const { prng } = this.#parts;
     if (this.#session === 0 || prng.chance(0.03)) return this.#open(call);
@@ -62,7 +62,7 @@ export class SessionClients {
     await Promise.all(Array.from({ length: copies }, () => this.#send(call, request)));
   }
 
-  /** Asks for some of the answers that are still wanted, one after the other. */
+  /** Sequentially retries some of the requests whose responses are still wanted. */
   async askAgain(call: Call): Promise<void> {
     for (const request of [...this.#wanted].slice(0, AGAIN_AFTER_FAULTS))
       await this.#send(call, request);
@@ -118,7 +118,7 @@ export class SessionClients {
       });
     } else {
       this.counts.refused += 1;
-      // a late copy may be refused once the answer is not wanted any more
+      // A late duplicate may be rejected once the response is no longer wanted.
       const ageMs = time.nowMs - request.createdAtMs;
       if (request.isWanted)
         for (const { key } of request.blocks) this.history.refused({ key, claim, ageMs, ...times });

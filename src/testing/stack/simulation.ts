@@ -1,7 +1,7 @@
 /**
- * Simulates the whole stack on a cluster: the log, the envelope, the oracle with its server's code,
- * an application that takes numbers from it, and clients. Clocks are wrong, and leaders are paused.
- * The same seed gives the same run.
+ * Simulates the full stack on a cluster: the log, the envelope, the oracle with its server code, an
+ * application that allocates numbers from it, and clients. Clocks are skewed and leaders are
+ * paused. The same seed produces the same run.
  */
 
 import { createPrng } from "../../base/prng.ts";
@@ -32,16 +32,16 @@ export interface StackReport extends RunReport {
   /** What clients were granted. `uncertain` counts requests whose outcome they do not know. */
   readonly granted: Counts<"timestamps" | "sequences" | "leases" | "uncertain">;
   readonly invoices: Counts<"written" | "refused" | "unknown">;
-  /** Answers to requests with claims. */
+  /** Counts of the responses to requests with claims. */
   readonly claims: Counts<"granted" | "repeated" | "differing" | "tooOld" | "refused">;
   readonly sessions: Counts<"opened" | "granted" | "repeated" | "refused">;
-  /** How often limits on record were raised. */
+  /** The number of times that the stored limits were raised. */
   readonly raises: number;
-  /** False where it took too long to tell whether a sequence has a gap. */
+  /** False if the check for gaps in the sequences hit its search limit. */
   readonly isJudged: boolean;
 }
 
-/** @throws SimulationFailure */
+/** Runs one simulation of the full stack. @throws SimulationFailure */
 export async function simulateStack(options: StackOptions): Promise<StackReport> {
   warnOfUnknownOptions("simulateStack", options, {
     seed: true,
@@ -92,11 +92,11 @@ export async function simulateStack(options: StackOptions): Promise<StackReport>
 }
 
 /**
- * Events with faults in a run. The log alone gets more, but an event costs more here, and further
- * seeds find more than longer runs.
+ * The number of events in a run's fault phase. It is lower than for the log alone, because events
+ * cost more here and additional seeds find more bugs than longer runs.
  */
 const CHAOS_EVENTS = 2_000;
-/** Reading a snapshot takes this long, so that entries are applied meanwhile. */
+/** Reading a snapshot is slow enough for entries to be applied concurrently. */
 const SNAPSHOT_US = [100, 20_000] as const;
 
 function drawStack(seed: number, settings: ClusterSettings): StackSettings {
@@ -115,7 +115,7 @@ function drawStack(seed: number, settings: ClusterSettings): StackSettings {
     ledger: prng.pick([0.1, 0.4]),
     windowEntries: prng.pick([1, 3, 1_024]),
     newsUs: Math.floor(workload.patienceUs * prng.pick([0, 0.3, 1])),
-    // The old release cannot join a cluster: it has founded this one, or is not in it.
+    // The old release cannot join a cluster, so only founders may run it.
     oldBoots: Array.from({ length: nodes }, (_, index) => {
       const boots = prng.pick(oldBoots);
       return index < founders ? boots : 0;
@@ -129,8 +129,9 @@ function drawStack(seed: number, settings: ClusterSettings): StackSettings {
 }
 
 /**
- * Claims are forgotten in some runs. In some of these only some nodes are told so. Their clocks are
- * often right: claims with a date that is far from the clocks of the servers are refused.
+ * Draws the claim settings. Some runs forget claims, and in some of those only a subset of the
+ * nodes has a retention period. Such runs often use accurate clocks, because a claim is rejected if
+ * its date is far from the servers' clocks.
  */
 function drawClaims(
   seed: number,
@@ -150,13 +151,13 @@ function drawClaims(
   const isMixed = prng.chance(0.4);
   const clocks = prng.chance(0.6) ? drawnClocks.map(() => "steady" as const) : drawnClocks;
   const areRight = clocks.every((kind) => kind === "steady");
-  // Few enough to be dropped by one entry of the small size that these logs take.
+  // Few enough claims that one entry, which is small in these logs, can drop them all.
   const max = prng.pick([8, 16]);
   return {
     clocks,
     claims: clocks.map(() => ({ max, retentionMs: isMixed && prng.chance(0.5) ? 0 : retentionMs })),
     claimants: {
-      // Clocks may jump while nothing ends by them, and what begins to end then ends early.
+      // Clocks may jump while nothing expires, so claims can expire early once retention starts.
       keptMs: isMixed ? 0 : retentionMs,
       areForgotten: true,
       dates: isMixed && areRight ? "sometimes" : "always",

@@ -1,7 +1,7 @@
 /**
- * Clients of a simulated stack. They make every kind of call to the oracle of any node, and order
- * invoices whose numbers come from it. They may believe the wrong node to lead, call nodes that are
- * paused, and give up; checkers judge the answers that they got.
+ * Clients of a simulated stack. They make every kind of call to the oracle on any node, and order
+ * invoices whose numbers come from it. They may pick the wrong node as the leader, call paused
+ * nodes, and time out. The checkers validate their responses.
  */
 import type { Slot } from "../../base/ids.ts";
 import type { Prng } from "../../base/prng.ts";
@@ -33,12 +33,12 @@ import { Orders } from "./orders.ts";
 import { SessionClients } from "./session-clients.ts";
 
 export interface StackSettings extends HostsSettings {
-  /** Probability that a request goes to a random node, not to the one that leads or led last. */
+  /** The probability that a request goes to a random node instead of the latest leader. */
   readonly anywhere: number;
   /** Probability that a request is an order for an invoice. */
   readonly ledger: number;
   readonly claimants: ClaimantSettings;
-  /** Spans that pass at once now and then, ms; none where nothing lasts for hours. */
+  /** The durations of occasional time skips, in milliseconds. Empty if nothing lasts for hours. */
   readonly skipsMs: readonly number[];
 }
 
@@ -47,7 +47,7 @@ const CUSTOMERS = 8;
 const STATE_READS = 0.2;
 /** Probability that a request to the oracle sets the first value of a sequence. */
 const SEQUENCE_INITS = 0.05;
-/** Probability that hours pass after a call with a claim, where they pass at all. */
+/** The probability of a time skip after a call with a claim, in runs that have time skips. */
 const SKIPS = 0.3;
 
 export class StackUsers implements ClusterUsers {
@@ -64,16 +64,16 @@ export class StackUsers implements ClusterUsers {
   #applied = { through: 0, clockMs: 0 };
   readonly #leaseClock: LeaseClockRecord;
   #limits: OracleLimits | undefined;
-  /** How often limits on record were raised. */
+  /** The number of times that the stored limits were raised. */
   raises = 0;
   readonly #orders = new Orders();
-  /** Customers of whom a client knows that the ledger has them. */
+  /** The customers that a client knows to be in the ledger. */
   readonly #customers = new Set<number>();
   /** The last node that answered as a leader. */
   #lastServed = 0;
   /** Successful requests of all clients. */
   #served = 0;
-  /** The clock of the history: it counts requests, answers and applied entries. */
+  /** The logical clock of the history, which counts requests, responses and applied entries. */
   #moment = 0n;
   #stopped = false;
   #probes = 0;
@@ -85,7 +85,7 @@ export class StackUsers implements ClusterUsers {
     this.#settings = settings;
     const time = new StackTime(cluster);
     this.#leaseClock = new LeaseClockRecord(() => time.nowMs);
-    // Hours may pass between two readings, and then the clock is on record late.
+    // Hours may pass between two readings, in which case the stored clock lags behind.
     if (settings.skipsMs.length > 0) this.#leaseClock.stopPeriodicWork();
     this.#hosts = new Hosts({
       cluster,
@@ -100,7 +100,7 @@ export class StackUsers implements ClusterUsers {
       cluster.note(undefined, `${what} ${values.join(" ")}`);
     this.callers = new OracleCallers({
       prng,
-      // leases expire by the recorded clock
+      // Leases expire by the stored clock.
       clockMs: () => this.#applied.clockMs,
       note,
     });
@@ -113,7 +113,7 @@ export class StackUsers implements ClusterUsers {
     });
   }
 
-  /** Invoices that clients ordered, by what the clients know of them. */
+  /** The number of ordered invoices with each outcome, as known to the clients. */
   get invoices(): { readonly written: number; readonly refused: number; readonly unknown: number } {
     return this.#orders.counts;
   }
@@ -122,7 +122,7 @@ export class StackUsers implements ClusterUsers {
     return new StackMachine((...applied) => this.#onApplied(...applied));
   }
 
-  /** An application may show what its node has applied, so later answers must include it. */
+  /** An application may expose what its node has applied, so later responses must reflect it. */
   #onApplied(machine: StackMachine, at: Slot, applied: AppliedEntry): void {
     this.#machines.check(machine, at);
     if (at <= this.#applied.through) return;
@@ -178,7 +178,7 @@ export class StackUsers implements ClusterUsers {
     this.#leaseClock.stopPeriodicWork();
   }
 
-  /** Ends the hosts, after the simulation. */
+  /** Stops the hosts after the simulation. */
   end(): void {
     this.#hosts.end();
   }
@@ -218,8 +218,8 @@ export class StackUsers implements ClusterUsers {
   }
 
   /**
-   * Judges all answers. No request may be open any more.
-   * @returns false where it took too long to tell whether a sequence has a gap
+   * Checks all responses. No request may still be in flight.
+   * @returns false if the check for gaps in the sequences hit its search limit
    * @throws Violation
    */
   judge([process]: readonly SimulatedProcess[]): boolean {
@@ -234,7 +234,7 @@ export class StackUsers implements ClusterUsers {
     );
     const [wrongClaim] = claims.flatMap(({ violations }) => violations);
     if (wrongClaim !== undefined)
-      throw new Violation("claims", "a number is taken once, however often it is asked for", {
+      throw new Violation("claims", "a number is allocated once, however often it is requested", {
         violation: wrongClaim,
       });
     const [violation] = violations;
@@ -244,7 +244,7 @@ export class StackUsers implements ClusterUsers {
     if (wrongClock !== undefined)
       throw new Violation(
         "lease-clock",
-        "no lease ends early, and none for its leader's clock late",
+        "no lease expires early, or late because of its leader's clock",
         {
           ...wrongClock,
         },
@@ -266,9 +266,9 @@ export class StackUsers implements ClusterUsers {
   }
 
   /**
-   * Asks the node that it believes to lead for timestamps, again and again with short patience,
-   * until that node refuses. So a leader that is paused nearly always has a request in hand that it
-   * must not answer when it resumes.
+   * Repeatedly requests timestamps from the presumed leader with a short timeout, until that node
+   * rejects a request. A paused leader therefore almost always holds a request that it must not
+   * answer when it resumes.
    */
   async #runImpatientClient(): Promise<void> {
     const { retryUs } = this.#cluster.settings.workload;
@@ -286,7 +286,7 @@ export class StackUsers implements ClusterUsers {
     }
   }
 
-  /** Takes numbers with claims and asks for them again, also hours later. */
+  /** Allocates numbers with claims and retries the requests, sometimes hours later. */
   async #runClaimants(): Promise<void> {
     const { thinkUs, retryUs, patienceUs } = this.#cluster.settings.workload;
     const { skipsMs } = this.#settings;
@@ -300,7 +300,7 @@ export class StackUsers implements ClusterUsers {
     }
   }
 
-  /** Takes numbers in sessions. */
+  /** Allocates numbers in sessions. */
   async #runSessions(): Promise<void> {
     const { thinkUs, retryUs, patienceUs } = this.#cluster.settings.workload;
     while (!this.#stopped) {
@@ -327,9 +327,9 @@ export class StackUsers implements ClusterUsers {
   }
 
   /**
-   * A client that gives up does not learn the outcome, but the call goes on and its answer is still
-   * recorded. Fewer requests are then left whose outcome is unknown, and each of those could
-   * explain away a gap.
+   * Waits for a call until a timeout. The call continues after the timeout and its response is
+   * still recorded. This leaves fewer requests with an unknown outcome, each of which could mask a
+   * gap.
    */
   #waitAtMost(patienceUs: number, call: () => Promise<void>): Promise<void> {
     const called = call();
@@ -350,8 +350,8 @@ export class StackUsers implements ClusterUsers {
   }
 
   /**
-   * Asks a healed node, and those to which it refers, until one of them has granted a block. The
-   * last client to succeed then asks that node for earlier claims.
+   * Calls a healed node and follows its leader hints until a node grants a block. The last client
+   * to succeed then retries earlier claims on that node.
    */
   async #probe(home: number, patienceUs: number): Promise<void> {
     this.#probes += 1;
@@ -367,9 +367,9 @@ export class StackUsers implements ClusterUsers {
       );
       if (isOk(answer)) break;
       await this.#tasks.sleep(drawBetween(this.#prng, this.#cluster.settings.workload.retryUs));
-      // A node that refuses and knows no leader may be cut off from it, so a random node is next. A
-      // node that did not answer is paused, and the client starts again at its own, unless that was
-      // switched off after its removal.
+      // A node that rejects the call without a leader hint may be partitioned, so a random node is
+      // tried next. A node that did not respond is paused, so the client returns to its home node,
+      // unless that node was shut down after its removal.
       node =
         answer === undefined && !this.#cluster.node(home).isRetired
           ? home
@@ -419,7 +419,7 @@ export class StackUsers implements ClusterUsers {
     if (answer?.type === "applied") this.#served += 1;
   }
 
-  /** Draws a node: mostly the one that leads, or that was the last to serve. */
+  /** Picks a node, usually the leader or the last node that served a request. */
   #drawNode(): number {
     if (this.#prng.chance(this.#settings.anywhere))
       return this.#prng.below(this.#cluster.nodes.length);

@@ -18,13 +18,14 @@ import { type ObservedProcess, Violation } from "../observed.ts";
 import { entryText, type LogNode } from "./log.ts";
 import type { ChosenLog, LeadershipRecord } from "./votes.ts";
 
-/** The proposals of the same payload to one node: mostly a single one. */
+/** The proposals of one payload to one node. There is usually only one. */
 interface Proposals {
   proposed: number;
   /** How many of them were reported as not applied. */
   refused: number;
   /**
-   * The slots in which such an entry is chosen. True once a proposal was reported as applied there.
+   * The slots in which this payload is chosen. The value is true once a proposal has been reported
+   * as applied in that slot.
    */
   readonly chosen: Map<Slot, boolean>;
 }
@@ -176,7 +177,7 @@ export function recordQuery(
   application.queries.set(id, query);
 }
 
-/** @param leadership the newest one of this process */
+/** @param leadership the most recent leadership of this process */
 export function assertFresh(
   { process, queries }: ApplicationHistory,
   { id, ok, through }: Answered,
@@ -193,7 +194,7 @@ export function assertFresh(
   if (!ok) return;
   if (query.kind === "read") {
     if (through === undefined)
-      throw new Violation("read-fresh", "a successful read names the last slot that it includes", {
+      throw new Violation("read-fresh", "a successful read reports the last slot that it includes", {
         node,
         id,
       });

@@ -1,6 +1,6 @@
 /**
  * Checks that a node's messages claim nothing that its disk does not hold when they are sent
- * (INV-8), and that a disk never goes back to an earlier state (INV-5, rule I3).
+ * (INV-8), and that a disk never reverts to an earlier state (INV-5, rule I3).
  */
 import type { NodeId, Slot } from "../../../base/ids.ts";
 import {
@@ -37,19 +37,19 @@ export interface DiskHistory {
   damaged: boolean;
 }
 
-/** @throws Violation if `after` takes back anything that the disk held before */
+/** @throws Violation if `after` loses anything that the disk held before */
 export function assertRises({ node, storageId, image: held }: DiskHistory, after: Image): void {
   const fail = (claim: string, details: Readonly<Record<string, unknown>>): never => {
     throw new Violation("mono", claim, { node, storageId, ...details });
   };
   const accepted = compareBallots(after.accepted, held.accepted);
   if (compareBallots(after.promised, held.promised) < 0)
-    fail("a disk's promise never goes down", {
+    fail("a disk's promise never decreases", {
       before: ballotText(held.promised),
       after: ballotText(after.promised),
     });
   if (accepted < 0)
-    fail("a disk's accepted ballot never goes down", {
+    fail("a disk's accepted ballot never decreases", {
       before: ballotText(held.accepted),
       after: ballotText(after.accepted),
     });
@@ -72,7 +72,7 @@ export function assertRises({ node, storageId, image: held }: DiskHistory, after
     accepted === 0 &&
     (after.cut < held.cut || (after.cut === held.cut && after.last < held.last))
   )
-    fail("(accepted, cut, last) never goes down", {
+    fail("(accepted, cut, last) never decreases", {
       before: [held.cut, held.last],
       after: [after.cut, after.last],
     });
@@ -148,9 +148,10 @@ export function assertStateDurable(
 }
 
 /**
- * An acknowledgement, in an accepted message or in a heartbeat-reply, claims that the log on the
- * disk equals the leader's log through `through`. Until the process is notified of a write, it may
- * describe the disk as it was before that: its `cut` tells.
+ * An acknowledgement, in an accepted message or a heartbeat-reply, claims that the log on disk
+ * equals the leader's log through `through`. Until the process is notified of a write, the
+ * acknowledgement may describe the disk before that write. Its `cut` indicates which state it
+ * describes.
  */
 export function assertAcceptedDurable(
   process: ObservedProcess,

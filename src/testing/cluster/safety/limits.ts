@@ -7,8 +7,8 @@ import type { ReplicaView } from "../../../paxos/core/replica.ts";
 import { Violation } from "../observed.ts";
 
 /**
- * Start and config entries are not limited. There is one for each leadership that ended before it
- * decided anything, and in a simulation there are fewer than this.
+ * An allowance for start and config entries, which have no limit. There is one for each leadership
+ * that ended before deciding anything, and a simulation has fewer than this.
  */
 const UNLIMITED_ENTRIES = 64;
 
@@ -38,7 +38,7 @@ export function assertSizes({ node, role, sizes }: ReplicaView, options: CoreOpt
     options.maxInflightBytes +
       Math.max(options.maxAcceptBytes, oneEntry, options.maxSyncBytes + window),
   ); // the last one sent may be a Sync
-  // A new leader has taken over what a promise brought.
+  // A new leader has adopted the entries that came with a promise.
   const promised = role === "leader" ? options.promiseInlineBytes : 0;
   const unpersisted =
     options.maxUnpersistedBytes +
@@ -58,8 +58,8 @@ export function assertSizes({ node, role, sizes }: ReplicaView, options: CoreOpt
 }
 
 /**
- * F3. A leader takes no proposal while too much waits for its disk, however fast those of its
- * followers are.
+ * F3. A leader accepts no proposals while too much data is waiting for its disk, however fast its
+ * followers' disks are.
  * @param newest the last entry of the log, which the turn has appended
  */
 export function assertProposalsFit(
@@ -70,7 +70,7 @@ export function assertProposalsFit(
   if (role !== "leader" || newest?.kind !== "app" || !sameBallot(newest.origin, ballot)) return;
   const waited = sizes.unpersistedBytes - newest.record.length;
   if (waited > options.maxUnpersistedBytes)
-    throw new Violation("memory", "a leader that waits for its own disk takes no proposals (F3)", {
+    throw new Violation("memory", "a leader that waits for its own disk accepts no proposals (F3)", {
       node,
       waited,
       limit: options.maxUnpersistedBytes,

@@ -1,8 +1,8 @@
 /**
- * Keeps all logs of a cluster in one tree. A slot and an origin identify one entry, and each entry
- * has one predecessor (INV-2, INV-3). So the last entry stands for a whole log, and two logs agree
- * through a slot if their ancestors at that slot are the same object. Entries are compared only
- * when they are first seen.
+ * Stores all logs of a cluster in one tree. A slot and an origin identify one entry, and each entry
+ * has one predecessor (INV-2, INV-3). The last entry therefore represents an entire log, and two
+ * logs agree through a slot if their ancestors at that slot are the same object. Entries are
+ * compared only when they are first seen.
  */
 import type { NodeId, Slot } from "../../../base/ids.ts";
 import {
@@ -48,7 +48,7 @@ export class LogNode {
 }
 
 export class LogTree {
-  /** Stands before the first slot. */
+  /** A sentinel that precedes the first slot. */
   readonly root: LogNode;
   /** The entries of each slot: several if leaders proposed different ones before it was decided. */
   readonly #entries: LogNode[][] = [];
@@ -75,8 +75,8 @@ export class LogTree {
 
   /**
    * Finds the entry with this slot and origin.
-   * @param where the node that names it
-   * @throws Violation if the known entry has another chain
+   * @param where the node that refers to the entry
+   * @throws Violation if the known entry has a different chain
    */
   known(at: Slot, origin: Ballot, chain: number, where: NodeId): LogNode | undefined {
     const node = this.find(at, origin);
@@ -109,7 +109,7 @@ export class LogTree {
         after: entryText(parent),
       });
     if (compareBallots(entry.origin, parent.origin) < 0)
-      throw new Violation("origin-mono", "origins never go down along a log", {
+      throw new Violation("origin-mono", "origins never decrease along a log", {
         where,
         entry: entryText(entry),
         after: entryText(parent),

@@ -22,14 +22,14 @@ export function assertNextMembers(entry: LogNode, storageIds: Map<string, number
   const fail = (claim: string): never => {
     throw new Violation("config-lemma", claim, { entry: entryText(entry), after });
   };
-  if (after.slot !== entry.slot) fail("a configuration names its own slot");
+  if (after.slot !== entry.slot) fail("a configuration records its own slot");
   for (const { id, storageId } of after.members)
     if ((storageIds.get(storageId) ?? id) !== id) fail("a disk is never bound to another member");
     else storageIds.set(storageId, id);
   if (before.kind !== "config") return;
   const earlier = configurationCodec.decode(before.payload);
-  if (after.version !== earlier.version + 1) fail("versions go up by one");
-  if (votersThatDiffer(earlier, after) > 1) fail("at most one voter comes or goes at a time");
+  if (after.version !== earlier.version + 1) fail("versions increase by one");
+  if (votersThatDiffer(earlier, after) > 1) fail("at most one voter is added or removed at a time");
   if (after.nextNodeId < earlier.nextNodeId) fail("an id is never used again");
   const known = new Set(earlier.members.map(({ id }) => id));
   if (after.members.some(({ id }) => !known.has(id) && id < earlier.nextNodeId))
@@ -37,7 +37,8 @@ export function assertNextMembers(entry: LogNode, storageIds: Map<string, number
 }
 
 /**
- * D2, M3, W6. A disk knows the members as of its last decided slot, and holds nothing after others.
+ * D2, M3, W6. A disk stores the configuration as of its last decided slot, and holds no entries
+ * after an undecided configuration.
  * @param last the end of the log on that disk
  */
 export function assertMembersOnDisk(
@@ -50,13 +51,13 @@ export function assertMembersOnDisk(
   if (configuration.slot !== config.slot)
     throw new Violation("config-lemma", "the members are those of the last decided slot", details);
   if (last.slot > decidedThrough && last.parent.config !== config)
-    throw new Violation("config-lemma", "nothing follows undecided members on a disk", details);
+    throw new Violation("config-lemma", "no entry follows an undecided configuration on a disk", details);
 }
 
 /**
- * Some voters that must be able to decide alone, or undefined while a change is under way. It is
- * complete once a quorum of the new members has it on disk as decided (M6), and no later one is in
- * any log.
+ * Draws a quorum of voters that must be able to decide alone, or returns undefined while a change
+ * is in progress. A change is complete once a quorum of the new members has stored it as decided
+ * (M6) and no log contains a later one.
  */
 export function drawQuorum(
   configuration: Configuration,

@@ -52,7 +52,7 @@ export class MessageChecker {
         const leadership = assertLeaderOf(history, message.type, message.ballot);
         const base = this.#assertEntries(history, message.base, message.entries, leadership);
         if (base !== undefined && !sameBallot(base.origin, message.baseOrigin))
-          throw new Violation("prefix", "a sync names the origin of the entry before its own", {
+          throw new Violation("prefix", "a sync carries the origin of the entry before its own", {
             node: process.node,
             base: entryText(base),
           });
@@ -62,7 +62,7 @@ export class MessageChecker {
         const leadership = assertLeaderOf(history, message.type, message.ballot);
         const base = this.#assertEntries(history, message.base, message.entries, leadership);
         if (base !== undefined && base.chain !== message.baseChain)
-          throw new Violation("prefix", "an accept names the chain of the entry before its own", {
+          throw new Violation("prefix", "an accept carries the chain of the entry before its own", {
             node: process.node,
             base: entryText(base),
           });
@@ -89,7 +89,7 @@ export class MessageChecker {
   /**
    * Checks that sent entries are in some log, and follow each other. Entries that a leader sends
    * must also be in its own log.
-   * @param leadership that of the sender, if it sends the entries as a leader
+   * @param leadership the sender's leadership, if it sends the entries as a leader
    * @returns the entry before them in the leader's log
    */
   #assertEntries(

@@ -1,4 +1,4 @@
-/** What the safety checker records about one process, from its start to its end. */
+/** What the safety checker records about one process, from startup to exit. */
 import type { Slot } from "../../../base/ids.ts";
 import type { Entry } from "../../../paxos/core/model/entry.ts";
 import type { Image } from "../../../paxos/core/model/image.ts";
@@ -58,7 +58,7 @@ export function followLog(history: ProcessHistory, image: Image, tree: LogTree):
     if (entry !== undefined) log = tree.add(entry, log, node);
   }
   if (log.slot !== last || log.chain !== lastChain)
-    throw new Violation("prefix", "an image names the last entry of its log", {
+    throw new Violation("prefix", "an image identifies the last entry of its log", {
       node,
       last,
       has: entryText(log),

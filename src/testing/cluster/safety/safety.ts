@@ -1,8 +1,8 @@
 /**
- * Checks the invariants of docs/internals/protocol.md after every event of a simulated cluster. It finds the
- * chosen entries from disks and acknowledgements alone, without the protocol's own code. Then it
- * compares them with everything that a node sends, applies or reports. Each check runs hundreds of
- * millions of times, so it costs a few comparisons, however long the logs are.
+ * Checks the invariants of docs/internals/protocol.md after every event of a simulated cluster. It
+ * derives the chosen entries from disks and acknowledgements alone, without the protocol's own
+ * code, and compares them with everything that a node sends, applies or reports. Each check runs
+ * hundreds of millions of times, so it must cost only a few comparisons regardless of log length.
  */
 import type { NodeId, Slot } from "../../../base/ids.ts";
 import { ballotText, sameBallot } from "../../../paxos/core/model/ballot.ts";
@@ -49,9 +49,11 @@ export class SafetyChecker implements ClusterObserver {
   readonly #messages: MessageChecker;
   readonly #proposals = new ProposalBook();
   readonly #processes = new Map<ObservedProcess, ProcessHistory>();
-  /** By disk, not by storage id: the copy of a disk has the same id, but a history of its own. */
+  /**
+   * Keyed by disk instead of storage ID, because a copied disk has the same ID but its own history.
+   */
   readonly #disks = new Map<ObservedDisk, DiskHistory>();
-  /** Nodes whose disk was damaged, so that they may stop. */
+  /** Nodes whose disk was damaged, and which are therefore allowed to stop. */
   readonly #mayHalt = new Set<NodeId>();
   /** The highest slot that any node has known to be decided. */
   #decidedThrough: Slot;
@@ -272,7 +274,7 @@ export class SafetyChecker implements ClusterObserver {
     return disk;
   }
 
-  /** Reads a new disk's whole log into the tree. Done once for each disk. */
+  /** Reads a new disk's entire log into the tree. This happens once per disk. */
   #readLog({ node, disk }: ObservedProcess): LogNode {
     const { compactedThrough, compactedOrigin, compactedChain } = disk.image;
     let log =
@@ -301,7 +303,7 @@ export class SafetyChecker implements ClusterObserver {
     const log = this.#tree.known(last, image.lastOrigin, image.lastChain, node);
     const there = last > image.compactedThrough ? disk.entry(last)?.chain : image.lastChain;
     if (log === undefined || there !== image.lastChain)
-      throw new Violation("prefix", "a disk holds the last entry that its image names", {
+      throw new Violation("prefix", "a disk holds the last entry that its image identifies", {
         node,
         last,
         has: there,

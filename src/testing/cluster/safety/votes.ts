@@ -20,13 +20,13 @@ import {
 import { type ObservedProcess, type ObservedVotes, Violation } from "../observed.ts";
 import { ancestorAt, entryText, hasEntry, type LogNode, type LogTree } from "./log.ts";
 
-/** What a leader counts of a peer: its newest acknowledgement, and the `cut` that came with it. */
+/** For each peer, the latest acknowledgement that the leader counts, and its `cut`. */
 const counted = new WeakMap<object, { readonly match: Slot; readonly cut: number }>();
 
 /**
- * I3. What a leader remembers of a follower's disk is never below what it counts, in the order of
- * claims: ballot, cut, last. Otherwise the follower would not notice that its disk has lost those
- * entries.
+ * I3. A leader's record of a follower's disk is never lower than the acknowledgement that it
+ * counts, comparing ballot, cut and last in that order. Otherwise the follower would not notice
+ * that its disk has lost those entries.
  */
 export function assertCountedIsClaimed(node: NodeId, { role, claims }: ObservedVotes): void {
   if (role.type !== "leader") return;
@@ -69,14 +69,11 @@ export interface LeadershipRecord {
   /** Undefined for genesis, which no node led. */
   readonly leader: ObservedProcess | undefined;
   readonly votes: Votes[];
-  /**
-   * The configuration whose voters choose what follows `chosen`, and their votes: the last one that
-   * was decided.
-   */
+  /** The last decided configuration, whose voters choose the entries after `chosen`. */
   configuration: Configuration;
   voters: readonly Votes[];
   quorum: number;
-  /** End of the leader's log when it was last looked at. */
+  /** The end of the leader's log when it was last observed. */
   tip: LogNode;
   /** The last entry that a quorum voted for at this ballot. */
   chosen: LogNode;
@@ -85,7 +82,7 @@ export interface LeadershipRecord {
 export class ChosenLog {
   readonly #tree: LogTree;
   readonly #onChosen: (entry: LogNode) => void;
-  /** By slot. */
+  /** The chosen entries, indexed by slot. */
   readonly #chosen: LogNode[];
   /** All leaderships, in the order of their ballots. */
   readonly #leaderships: LeadershipRecord[] = [];
@@ -163,7 +160,7 @@ export class ChosenLog {
     if (!isVoter(configuration, node, storageId))
       throw new Violation(
         "identity",
-        "a leader is a voter of its configuration, on the disk named there",
+        "a leader is a voter of its configuration, on the disk that it lists",
         details,
       );
     for (const leadership of this.#leaderships) {
@@ -186,9 +183,8 @@ export class ChosenLog {
   }
 
   /**
-   * The disk of `node` holds the leader's log up to and including `through`. The vote counts only
-   * for entries that are decided by a configuration which names this disk for a voter (rules I1 and
-   * M3).
+   * Records that the disk of `node` holds the leader's log through `through`. The vote counts only
+   * for entries decided by a configuration that lists this disk as a voter (rules I1 and M3).
    */
   vote(leadership: LeadershipRecord, node: NodeId, storageId: string, through: Slot): void {
     const votes = votesOf(leadership, node, storageId);
@@ -199,8 +195,8 @@ export class ChosenLog {
   }
 
   /**
-   * Chooses what a quorum has voted for. A configuration on the way is chosen by the voters of the
-   * one before it, and what follows it by its own.
+   * Marks what a quorum has voted for as chosen. A configuration entry is chosen by the voters of
+   * the previous configuration, and later entries by the voters of the new one.
    */
   #count(leadership: LeadershipRecord): void {
     for (;;) {
@@ -289,7 +285,7 @@ function votesOf({ votes }: LeadershipRecord, node: NodeId, storageId: string): 
   return added;
 }
 
-/** From now on the voters of this configuration choose. */
+/** Switches to counting the votes of this configuration's voters. */
 function elect(leadership: LeadershipRecord, configuration: Configuration): void {
   leadership.configuration = configuration;
   leadership.voters = configuration.members

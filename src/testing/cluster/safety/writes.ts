@@ -10,7 +10,7 @@ import { assertMembersOnDisk } from "./members.ts";
 import type { ProcessHistory } from "./process.ts";
 import type { ChosenLog } from "./votes.ts";
 
-/** Follows the log through the operations of a batch: each must fit the log before it. */
+/** Applies the operations of a batch to the log, checking that each one is valid at that point. */
 export function assertWrite(
   history: ProcessHistory,
   { image, ops }: PersistBatch,
@@ -49,7 +49,7 @@ export function assertWrite(
         decidedThrough: history.disk.image.decidedThrough,
       });
     if (op.last !== log.slot)
-      throw new Violation("prefix", "a truncation names the last entry of the log", {
+      throw new Violation("prefix", "a truncation identifies the last entry of the log", {
         node,
         claimed: op.last,
         has: entryText(log),
@@ -57,7 +57,7 @@ export function assertWrite(
     log = ancestorAt(log, op.from - 1);
   }
   if (image.last !== log.slot || image.lastChain !== log.chain)
-    throw new Violation("prefix", "a write's image names the last entry after the write", {
+    throw new Violation("prefix", "a write's image identifies the last entry after the write", {
       node,
       last: image.last,
       has: entryText(log),

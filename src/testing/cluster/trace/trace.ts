@@ -19,7 +19,7 @@ export interface TracedImage {
   readonly decidedThrough: Slot;
 }
 
-/** `down`: the node has crashed. `fenced`: its process has stopped by itself. */
+/** `down` means that the node has crashed, and `fenced` that its process has stopped itself. */
 export type TracedRole = "follower" | "candidate" | "leader" | "fenced" | "paused" | "down";
 
 export interface TracedState {
@@ -39,7 +39,7 @@ export interface TracedState {
   readonly appliedThrough: Slot | undefined;
 }
 
-/** The number of a message, or of a write, in a run, from 1 up. */
+/** The sequence number of a message or a write in a run, starting at 1. */
 export type TracedNumber = number;
 
 /**
@@ -99,7 +99,9 @@ export type TracedHappening =
       readonly batch: PersistBatch;
       readonly endsAtUs: number | undefined;
     }
-  /** After `failed` or `cut` (a power cut), `durable` tells whether the write is on the disk. */
+  /**
+   * After `failed` or `cut` (a power cut), `durable` indicates whether the write reached the disk.
+   */
   | {
       readonly type: "write-ended";
       readonly write: TracedNumber;
@@ -121,13 +123,13 @@ export type TracedHappening =
 
 /** When and where an event happened. */
 export interface TracePlace {
-  /** The number of the event in its run, from 1 up. */
+  /** The sequence number of the event in its run, starting at 1. */
   readonly number: number;
   /** Virtual time in microseconds. */
   readonly atUs: number;
   /** Undefined for an event that concerns several nodes or the network. */
   readonly node: NodeId | undefined;
-  /** Whether the event is that of a process that runs under the node's id, but on another disk. */
+  /** Whether the event belongs to a process that runs under the node's ID on a different disk. */
   readonly impostor: boolean;
   /**
    * The state of the process after the turn to which the event belongs. It is the same object until
@@ -142,7 +144,7 @@ export type TraceEvent = TracePlace & TracedHappening;
 export type Trace = (event: TraceEvent) => void;
 
 export interface RecorderOptions {
-  /** How many events are kept: the last ones of a run. @defaultValue 30000 */
+  /** The number of most recent events to keep. @defaultValue 30000 */
   readonly maxEvents?: number | undefined;
 }
 

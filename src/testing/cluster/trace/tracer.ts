@@ -17,9 +17,9 @@ import type {
   TracedState,
 } from "./trace.ts";
 
-/** Notes that have an event type of their own, because they change the state of a process. */
+/** Notes that have a dedicated event type, because they change the state of a process. */
 const PROCESS_NOTES = ["start", "crash", "fenced", "pause", "resume"] as const;
-/** Inputs that are traced as such. The others are ticks, or have event types of their own. */
+/** Inputs that are traced directly. The others are ticks, or have dedicated event types. */
 const INPUTS: readonly string[] = [
   "propose",
   "read",
@@ -47,9 +47,9 @@ export class Tracer {
   #events = 0;
   #messages = 0;
   #writes = 0;
-  /** The process that runs a turn or ends a write. */
+  /** The process that is running a turn or completing a write. */
   #acting: SimulatedProcess | undefined;
-  /** The actions of its turn, until all have been carried out. */
+  /** The actions of that turn, until all have been executed. */
   #actions: Actions | undefined;
   /** How many messages of `#actions` were sent. */
   #sent = 0;
@@ -65,7 +65,7 @@ export class Tracer {
     if (!process.impostor) this.#byNode.set(process.node, process);
   }
 
-  /** @param index the index of a node, from 0. Undefined: the note concerns all of them */
+  /** @param index the node's index, or undefined if the note concerns all nodes */
   note(index: number | undefined, what: string, details: unknown): void {
     const change = PROCESS_NOTES.find((known) => known === what);
     const process = index === undefined ? undefined : this.#byNode.get(index + 1);
@@ -128,12 +128,14 @@ export class Tracer {
     );
   }
 
-  /** The process begins a turn, or the end of a write. A violation now is attributed to it. */
+  /**
+   * Marks the start of a turn or of a write's completion, so that violations are attributed to it.
+   */
   beginWork(process: SimulatedProcess): void {
     this.#acting = process;
   }
 
-  /** A turn has run. Its messages and its write are traced later, as they are carried out. */
+  /** Traces a turn. Its messages and its write are traced later, when they are executed. */
   turned(process: SimulatedProcess, actions: Actions): void {
     this.#actions = actions;
     this.#sent = 0;
@@ -193,7 +195,7 @@ export class Tracer {
     else this.#emitAt(at, happening);
   }
 
-  /** Traces the actions that the failure has prevented: they are usually what was wrong. */
+  /** Traces the actions that the failure prevented, because they usually show what went wrong. */
   #traceUnfinished(process: SimulatedProcess): void {
     const actions = this.#actions;
     if (actions === undefined) return;

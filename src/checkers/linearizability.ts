@@ -299,8 +299,8 @@ class Search {
   }
 
   /**
-   * The earliest `returnedAt` of the operations that are not placed yet. One that was invoked later
-   * cannot be the next.
+   * The earliest `returnedAt` of the unplaced operations. An operation that was invoked later
+   * cannot be placed next.
    */
   #deadline(): number {
     while (this.#answered[this.#first]?.placed === true) this.#first += 1;

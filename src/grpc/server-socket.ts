@@ -102,7 +102,7 @@ export class ServerSocket {
     const { http } = this.#connection;
     if (http.isOpen) {
       http.drain();
-      // in case the client does not answer the PING of `drain`
+      // This covers a client that does not acknowledge the PING of `drain`.
       setTimeout(() => {
         http.refuseStreams();
         this.#flush();

@@ -212,8 +212,8 @@ export class OracleCallers {
   }
 
   /**
-   * Records a state that a client could have read at this time. Later answers must not contradict
-   * it.
+   * Records a state that a client could have read at this time. Later responses must not
+   * contradict it.
    */
   recordState({ next, highWater, frontier, fence }: StateSample, times: Answered): void {
     const { epochs, sequenceReads, leases } = this.#history;

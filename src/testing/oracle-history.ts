@@ -19,7 +19,7 @@ type Growing<History> = {
 
 export class OracleHistory {
   readonly timestamps: TimestampGrant[] = [];
-  /** The epoch of each answer. */
+  /** The epoch of each response. */
   readonly epochs: EpochAnswer[] = [];
   readonly safePoints: SafePointRead[] = [];
   readonly sequences: (SequenceRequest & { endedAt?: bigint | undefined })[] = [];

@@ -91,7 +91,7 @@ class Simulation {
   #powerCuts = 0;
   #requests = 0;
   #diskOperations = 0;
-  /** The simulated process still runs after a power cut, but its answers reach no client. */
+  /** The simulated process still runs after a power cut, but its responses are lost. */
   #hasPower = true;
   readonly #callers: OracleCallers;
 

@@ -115,7 +115,7 @@ describe("simulateMachine finds a machine with a bug:", () => {
             return { chunks, release: () => undefined };
           }
         })(),
-      /^TSO_INVALID_OPTION: the simulator needs a state machine that makes and reads its snapshots without promises$/,
+      /^TSO_INVALID_OPTION: the simulator needs a state machine that writes and reads its snapshots synchronously, without promises$/,
     ],
   };
   test.each(Object.entries(planted))("%s", async (_, [create, cause, check]) => {

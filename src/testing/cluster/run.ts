@@ -255,7 +255,11 @@ export class Run<Users extends ClusterUsers> {
     const { campaigns } = cluster.counts;
     yield* this.#stepUntil(cluster.now + CALM * this.#electionUs);
     if (cluster.counts.campaigns > campaigns)
-      throw new Violation("liveness", "no node campaigns while the cluster is healthy", this.#state());
+      throw new Violation(
+        "liveness",
+        "no node campaigns while the cluster is healthy",
+        this.#state(),
+      );
   }
 
   /**

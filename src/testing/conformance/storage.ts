@@ -369,7 +369,11 @@ async function refusesSnapshots(fixture: StorageFixture): Promise<void> {
     assertEqual(fixture.storage.snapshots(), [], "snapshots() after one was refused");
   }
   await addSnapshot(fixture.storage, meta, bytes);
-  assertEqual((await fixture.reopen()).snapshots(), [meta], "snapshots() after a valid second attempt");
+  assertEqual(
+    (await fixture.reopen()).snapshots(),
+    [meta],
+    "snapshots() after a valid second attempt",
+  );
 }
 
 async function dropsUnfinished(fixture: StorageFixture): Promise<void> {

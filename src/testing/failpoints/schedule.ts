@@ -61,7 +61,8 @@ function argumentOf(
   if (action !== "delay")
     throw invalid(`"${item}": ${action} takes no argument; only error:CODE and delay:200ms do`);
   const [, count, unit] = DURATION.exec(argument) ?? [];
-  if (count === undefined) throw invalid(`"${item}": ${argument} is not a duration such as 200ms or 2s`);
+  if (count === undefined)
+    throw invalid(`"${item}": ${argument} is not a duration such as 200ms or 2s`);
   return { ms: Number(count) * (unit === "s" ? 1_000 : 1) };
 }
 
@@ -79,7 +80,9 @@ function checkFailure(failure: ScheduledFailure): ScheduledFailure {
   if (known === undefined)
     throw invalid(`there is no failpoint "${site}": docs/reference/failpoints.md lists them`);
   if (!known.actions.includes(action))
-    throw invalid(`"${action}" is not supported at ${site}; use one of: ${known.actions.join(", ")}`);
+    throw invalid(
+      `"${action}" is not supported at ${site}; use one of: ${known.actions.join(", ")}`,
+    );
   if (code !== undefined && !/^E[A-Z0-9]{1,15}$/.test(code))
     throw invalid(`"${code}" is not a system error code such as EIO or ENOSPC`);
   if (ms !== undefined && !(Number.isSafeInteger(ms) && ms >= 1 && ms <= DELAY_MS_MAX))

@@ -240,7 +240,7 @@ describe.skipIf(isMissing("chromium"))("a diagram in a browser", () => {
     expect(recorder.events).toHaveLength(30_000);
     await open(recorder.events);
     expect(await page.textContent("header p")).toMatch(
-      /^The first \d+ events of this run are not here/,
+      /^The first \d+ events of this run are missing/,
     );
     await page.click("details:has(#kinds) summary");
     for (const kind of ["heartbeat (", "heartbeat-reply (", "clients (", "applied ("])

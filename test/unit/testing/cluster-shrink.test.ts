@@ -170,18 +170,21 @@ test("a run that fails without faults is left with none, and one that fails anot
 });
 
 test.each([
-  [{ type: "crash", node: 9, forUs: 1 }, "faults.script[1] names node 9, but the nodes are 1 to"],
+  [
+    { type: "crash", node: 9, forUs: 1 },
+    "faults.script[1] refers to node 9, but the nodes are 1 to",
+  ],
   [
     { type: "topology", name: "mine", cut: [[1, 0]], forUs: 1 },
-    "faults.script[1] names node 0, but the nodes are 1 to",
+    "faults.script[1] refers to node 0, but the nodes are 1 to",
   ],
   [
     { type: "sendBlocked", node: 1, peers: [1.5], forUs: 1 },
-    "faults.script[1] names node 1.5, but the nodes are 1 to",
+    "faults.script[1] refers to node 1.5, but the nodes are 1 to",
   ],
   [
     { type: "falseHint", node: 1, about: 8 },
-    "faults.script[1] names node 8, but the nodes are 1 to",
+    "faults.script[1] refers to node 8, but the nodes are 1 to",
   ],
 ] satisfies readonly (readonly [Fault, string])[])(
   "a script with %j is refused before anything runs",

@@ -260,8 +260,8 @@ describe("the page", () => {
 
   test("says how many events are missing at the beginning", () => {
     expect(traceDiagram(small().events.slice(5), { title: "x" })).toContain(
-      "The first 5 events of this run are not here",
+      "The first 5 events of this run are missing",
     );
-    expect(traceDiagram(small().events, { title: "x" })).not.toContain("are not here");
+    expect(traceDiagram(small().events, { title: "x" })).not.toContain("are missing");
   });
 });

@@ -29,7 +29,7 @@ describe("a cluster in one process", () => {
   test("refuses a second cluster in the process until the first one has ended", async () => {
     const cluster = await FailoverCluster.start({ nodes: 1 });
     await expect(FailoverCluster.start()).rejects.toThrow(
-      invalid(/another FailoverCluster runs in this process/),
+      invalid(/another FailoverCluster is running in this process/),
     );
     await cluster.end();
     await (await FailoverCluster.start({ nodes: 1, keeps: "file" })).end();
@@ -52,7 +52,7 @@ describe("a cluster in one process", () => {
       for (const id of cluster.ids) cluster.kill(id);
       for (const id of cluster.ids) cluster.restart(id);
       await expect(cluster.serves()).rejects.toThrow(
-        /this did not happen in 120 s: a node serves\nnode \d ended at \d+ ms: not written yet/,
+        /timed out after 120 s waiting until: a node is serving\nnode \d ended at \d+ ms: not written yet/,
       );
     } finally {
       await cluster.end();
@@ -60,10 +60,10 @@ describe("a cluster in one process", () => {
   });
 
   test.each([
-    [{ nodes: 0 }, /nodes 0 is not from 1 to 9/],
-    [{ nodes: 10 }, /nodes 10 is not from 1 to 9/],
+    [{ nodes: 0 }, /nodes is 0, but must be an integer from 1 to 9/],
+    [{ nodes: 10 }, /nodes is 10, but must be an integer from 1 to 9/],
     [{ keeps: "file" }, /nodes must be 1/],
-    [{ keeps: "file", nodes: 1, machines: () => ({}) }, /machines absent/],
+    [{ keeps: "file", nodes: 1, machines: () => ({}) }, /machines must be omitted/],
   ] as const)("refuses %j", async (options, reason) => {
     await expect(FailoverCluster.start(options)).rejects.toThrow(invalid(reason));
   });

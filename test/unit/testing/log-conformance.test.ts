@@ -57,7 +57,7 @@ function aborted(signal: AbortSignal | undefined): Promise<ProposalOutcome> {
 const VIOLATIONS: Readonly<Record<string, Violation>> = {
   "a node skips an entry now and then": {
     test: "applies the same entries in the same order on every node",
-    says: /every node must apply the same entries in the same order, but as number \d+ node \d|has not applied that entry yet/,
+    says: /every node must apply the same entries in the same order, but at position \d+ node \d|has not applied that entry yet/,
     machineOf: (machine, node) =>
       machineBut(machine, {
         apply: (command, at) =>
@@ -208,7 +208,7 @@ const VIOLATIONS: Readonly<Record<string, Violation>> = {
   },
   "membersWithoutChannel() names no node": {
     test: "names this node among those that lack a channel",
-    says: /membersWithoutChannel\(\) must name this node/,
+    says: /membersWithoutChannel\(\) must list this node/,
     logOf: (log) => but(log, { membersWithoutChannel: () => [], lacking: () => [] }),
   },
   "a closed log says that it does not lead": {
@@ -342,7 +342,7 @@ const VIOLATIONS: Readonly<Record<string, Violation>> = {
   },
   "a snapshot is restored with each chunk twice": {
     test: "brings a node up to date that was isolated for long",
-    says: /must be restored from the chunks of one snapshot in their order/,
+    says: /must be restored from the chunks of one snapshot in order/,
     machineOf: (machine) =>
       machineBut(machine, {
         stage: () => {

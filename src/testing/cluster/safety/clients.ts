@@ -61,7 +61,7 @@ export function createApplicationHistory(process: ObservedProcess): ApplicationH
   };
 }
 
-/** The proposals of the whole cluster, by their bytes and the node that received them. */
+/** The proposals of all nodes, indexed by payload and by the node that received them. */
 export class ProposalBook {
   readonly #byPayload = new Map<string, Map<NodeId, Proposals>>();
 
@@ -194,10 +194,14 @@ export function assertFresh(
   if (!ok) return;
   if (query.kind === "read") {
     if (through === undefined)
-      throw new Violation("read-fresh", "a successful read reports the last slot that it includes", {
-        node,
-        id,
-      });
+      throw new Violation(
+        "read-fresh",
+        "a successful read reports the last slot that it includes",
+        {
+          node,
+          id,
+        },
+      );
     if (through < query.decidedThrough)
       throw new Violation(
         "read-fresh",

@@ -122,7 +122,7 @@ export function assertStateDurable(
   };
   if (decidedThrough !== image.decidedThrough)
     fail("the last decided slot", decidedThrough, image.decidedThrough);
-  // Such a sync-request claims decided entries only, and asks the leader to begin after them (A2).
+  // Such a sync-request claims only decided entries, so the leader resumes after them (A2).
   const isDecidedOnly =
     message.type === "sync-request" &&
     sameBallot(message.accepted, BALLOT_ZERO) &&

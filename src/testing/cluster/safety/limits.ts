@@ -70,11 +70,15 @@ export function assertProposalsFit(
   if (role !== "leader" || newest?.kind !== "app" || !sameBallot(newest.origin, ballot)) return;
   const waited = sizes.unpersistedBytes - newest.record.length;
   if (waited > options.maxUnpersistedBytes)
-    throw new Violation("memory", "a leader that waits for its own disk accepts no proposals (F3)", {
-      node,
-      waited,
-      limit: options.maxUnpersistedBytes,
-    });
+    throw new Violation(
+      "memory",
+      "a leader that waits for its own disk accepts no proposals (F3)",
+      {
+        node,
+        waited,
+        limit: options.maxUnpersistedBytes,
+      },
+    );
 }
 
 function atMost(

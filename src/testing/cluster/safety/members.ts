@@ -51,7 +51,11 @@ export function assertMembersOnDisk(
   if (configuration.slot !== config.slot)
     throw new Violation("config-lemma", "the members are those of the last decided slot", details);
   if (last.slot > decidedThrough && last.parent.config !== config)
-    throw new Violation("config-lemma", "no entry follows an undecided configuration on a disk", details);
+    throw new Violation(
+      "config-lemma",
+      "no entry follows an undecided configuration on a disk",
+      details,
+    );
 }
 
 /**

@@ -9,7 +9,7 @@ export function mix(hash: number, value: number): number {
   return (Math.imul(mixed, 5) + 0xe6546b64) | 0;
 }
 
-/** Two 32-bit hashes with different seeds: with 64 bits, different runs hardly ever collide. */
+/** Two 32-bit hashes with different seeds. With 64 bits, different runs almost never collide. */
 export class TraceHash {
   #low = 0x2545f491;
   #high = 0x1f123bb5;

@@ -63,7 +63,7 @@ export function checkLinearizability(
       return {
         type: "violation",
         key,
-        excerpt: excerptOf(operations, Math.min(stepsMax, EXCERPT_STEPS_MAX)),
+        excerpt: findExcerpt(operations, Math.min(stepsMax, EXCERPT_STEPS_MAX)),
       };
     if (found === "undecided") undecided.push(key);
   }
@@ -88,7 +88,10 @@ const EXCERPT_STEPS_MAX = 500;
  * linearizable, and then removes operations as long as the rest is still not linearizable. Both
  * steps only remove constraints, so a violation in the excerpt proves one in the full history.
  */
-function excerptOf(operations: readonly KeyOperation[], stepsMax: number): readonly KeyOperation[] {
+function findExcerpt(
+  operations: readonly KeyOperation[],
+  stepsMax: number,
+): readonly KeyOperation[] {
   const violates = (some: readonly KeyOperation[]): boolean => search(some, stepsMax) === "no";
   const ends = operations
     .flatMap(({ returnedAt }) => (returnedAt === undefined ? [] : [returnedAt]))

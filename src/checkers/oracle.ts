@@ -269,7 +269,7 @@ function checkOneLease(
   }));
   found.push(...stepsBack(bounds).map(violation("bound-fell")));
   for (const read of history.frontiers) {
-    const grant = ended(read) ? undefined : holding(grants, history, read);
+    const grant = ended(read) ? undefined : findLimitingGrant(grants, history, read);
     if (grant !== undefined && read.frontierMs > grant.bound)
       found.push({ type: "frontier-above-bound", grant, read });
   }
@@ -294,7 +294,7 @@ function answeredBefore(
  * Finds the grant whose bound the frontier in `read` must not exceed.
  * @returns undefined if the lease may have ended by then, or if its bound is uncertain
  */
-function holding(
+function findLimitingGrant(
   grants: readonly RecordedLeaseGrant[],
   history: LeaseHistory,
   read: FrontierRead,

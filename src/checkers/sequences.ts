@@ -312,7 +312,7 @@ function checkOneOrder<R extends SequenceRequest>(
   const answered = requests.flatMap((request) =>
     request.answer === undefined ? [] : [{ request, ...request.answer }],
   );
-  const after = orderOf(answered);
+  const after = buildOrderGraph(answered);
   const waitsFor = new Array<number>(after.length).fill(0);
   for (const targets of after)
     for (const target of targets) waitsFor[target] = (waitsFor[target] ?? 0) + 1;
@@ -336,7 +336,7 @@ function checkOneOrder<R extends SequenceRequest>(
  * an edge for every pair of requests, each response is also a separate node (numbered after the
  * requests), which leads to the next response and to the requests sent between the two.
  */
-function orderOf(
+function buildOrderGraph(
   answered: readonly {
     readonly request: SequenceRequest;
     readonly starts: readonly bigint[];

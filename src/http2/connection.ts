@@ -377,7 +377,7 @@ export class Connection<Meaning, Call> {
     const length = to - from;
     this.#receiver.count(length);
     const isEnd = (flags & Flag.END_STREAM) !== 0;
-    const [start, end] = (flags & Flag.PADDED) === 0 ? [from, to] : unpadded(bytes, from, to);
+    const [start, end] = (flags & Flag.PADDED) === 0 ? [from, to] : stripPadding(bytes, from, to);
     const stream = this.#streams.receiving(id, isEnd, "DATA");
     if (stream === undefined) return;
     if (!stream.hasHead) throw protocolFault("DATA before the headers");
@@ -396,7 +396,7 @@ export class Connection<Meaning, Call> {
 
   #onHeaders(flags: number, id: number, bytes: Uint8Array, from: number, to: number): void {
     if (id === 0) throw protocolFault("HEADERS on stream 0");
-    let [start, end] = (flags & Flag.PADDED) === 0 ? [from, to] : unpadded(bytes, from, to);
+    let [start, end] = (flags & Flag.PADDED) === 0 ? [from, to] : stripPadding(bytes, from, to);
     if ((flags & Flag.PRIORITY) !== 0) start += 5;
     if (start > end) throw protocolFault("HEADERS shorter than its priority fields");
     this.#onBlock(this.#headers.begin(id, flags, bytes, start, end, this.#now));
@@ -578,7 +578,7 @@ function withTableSize(block: Uint8Array): Uint8Array {
 }
 
 /** The payload in `bytes[from, to)` without its padding (RFC 9113, 6.1). */
-function unpadded(
+function stripPadding(
   bytes: Uint8Array,
   from: number,
   to: number,

@@ -259,7 +259,7 @@ export class FaultyDisk implements ReplacingDisk {
         const room =
           Math.max(0, this.capacityBytes - (this.#bytesUsed() - inode.current.length)) - position;
         const fits = stored.subarray(0, Math.max(0, room));
-        inode.current = writtenInto(inode.current, fits, position);
+        inode.current = writeInto(inode.current, fits, position);
         if (fits.length < stored.length) throw systemError("ENOSPC", path);
       },
       datasync: async () => {
@@ -303,7 +303,7 @@ export class FaultyDisk implements ReplacingDisk {
   }
 }
 
-function writtenInto(file: Uint8Array, bytes: Uint8Array, position: number): Uint8Array {
+function writeInto(file: Uint8Array, bytes: Uint8Array, position: number): Uint8Array {
   invariant(position <= file.length, "files are written without holes", {
     position,
     length: file.length,

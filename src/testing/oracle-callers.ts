@@ -236,7 +236,7 @@ export class OracleCallers {
    * @returns the violations, and `undecided` if the search for unanswered requests that explain the
    * gaps of a sequence hit its limit. An undecided result is neither a violation nor a pass.
    */
-  judge(): { readonly violations: readonly object[]; readonly undecided: boolean } {
+  check(): { readonly violations: readonly object[]; readonly undecided: boolean } {
     const found = this.#history.check();
     const violations = found.filter(({ type }) => type !== "undecided");
     return {

@@ -165,7 +165,7 @@ class Simulation {
 
   report(): SingleNodeReport {
     const { timestamps, uncertain } = this.#callers.counts;
-    const { violations: found, undecided } = this.#callers.judge();
+    const { violations: found, undecided } = this.#callers.check();
     const violations = [...found, ...this.#loweredLimits];
     return {
       seed: this.#seed,

@@ -56,7 +56,7 @@ export interface ClusterHandlers {
 /** The maximum time from a process's exit until its peers notice their broken connections. */
 const LOSS_NOTICED_WITHIN_US = 3_000;
 /** Small, so that even a short log takes several reads. */
-const LOADED_AT_ONCE_BYTES = 600;
+const LOAD_CHUNK_BYTES = 600;
 
 export class Cluster {
   readonly settings: ClusterSettings;
@@ -271,7 +271,7 @@ export class Cluster {
       case "load":
         process.put({
           type: "loaded",
-          entries: process.disk.read(event.after, event.through, LOADED_AT_ONCE_BYTES),
+          entries: process.disk.read(event.after, event.through, LOAD_CHUNK_BYTES),
         });
         break;
       case "serve": {
@@ -509,7 +509,7 @@ export class Cluster {
       this.#tracer?.sent(process, to, message, { type: "nowhere" });
       return;
     }
-    const arrivals = this.network.send(this.#now, process.index, index, bytesOf(message));
+    const arrivals = this.network.send(this.#now, process.index, index, estimateBytes(message));
     const traced =
       this.#tracer?.sent(process, to, message, this.#fateOf(process.index, index, arrivals)) ?? 0;
     for (const at of arrivals)
@@ -545,7 +545,7 @@ function split(prng: Prng): Prng {
 const MESSAGE_BYTES = 60;
 
 /** Estimates the size of a message. Nothing else in the simulator inspects messages. */
-function bytesOf(message: PaxosMessage): number {
+function estimateBytes(message: PaxosMessage): number {
   let bytes = MESSAGE_BYTES;
   if ("bytes" in message) bytes += message.bytes?.length ?? 0;
   if ("entries" in message) for (const { record } of message.entries) bytes += record.length;

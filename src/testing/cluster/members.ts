@@ -26,7 +26,7 @@ const AWAY = { chance: 0.25, least: 10, most: 50 };
 /**
  * The interval (in election timeouts) and maximum count of the operator's polls for a new leader.
  */
-const LOOKS = { every: 0.5, most: 12 };
+const POLLS = { every: 0.5, most: 12 };
 
 /** Draws a change, and sometimes the failure of a node that takes part in it. */
 export function drawChange(
@@ -101,15 +101,15 @@ function handOver(
   const input = { type: "transfer", id: 0 as RequestNumber, to: undefined } as const;
   cluster.note(process.index, "hands over to be removed");
   cluster.at(cluster.now, { type: "input", process, input });
-  const everyUs = Math.ceil(LOOKS.every * cluster.options.electionTicks * process.tickUs);
-  const look = (left: number): void => {
+  const everyUs = Math.ceil(POLLS.every * cluster.options.electionTicks * process.tickUs);
+  const poll = (left: number): void => {
     const { leader } = cluster;
     if (isOver()) return;
     if (leader !== undefined && leader.node !== process.node)
       return configure(cluster, leader, change);
-    if (left > 0) cluster.at(cluster.now + everyUs, { type: "call", run: () => look(left - 1) });
+    if (left > 0) cluster.at(cluster.now + everyUs, { type: "call", run: () => poll(left - 1) });
   };
-  cluster.at(cluster.now + everyUs, { type: "call", run: () => look(LOOKS.most) });
+  cluster.at(cluster.now + everyUs, { type: "call", run: () => poll(POLLS.most) });
 }
 
 /** Starts the next node, which has joined through the leader, and adds it. */

@@ -62,7 +62,7 @@ class Shrinking {
 
   constructor(failure: SimulationFailure, options: ShrinkOptions) {
     this.#smallest = failure;
-    this.#wanted = signatureOf(failure.cause);
+    this.#wanted = failureSignature(failure.cause);
     this.#options = options;
   }
 
@@ -101,7 +101,7 @@ class Shrinking {
     try {
       simulateCluster({ seed, profile, settings, observers: this.#options.observers?.() });
     } catch (error) {
-      if (!(error instanceof SimulationFailure) || signatureOf(error.cause) !== this.#wanted)
+      if (!(error instanceof SimulationFailure) || failureSignature(error.cause) !== this.#wanted)
         return false;
       this.#smallest = error;
       this.#options.onSmaller?.(error, this.#runs);
@@ -123,13 +123,16 @@ class Shrinking {
   #shortenFaults(): void {
     const faults = this.#smallest.settings.faults.script?.length ?? 0;
     for (let place = 0; place < faults; place++) {
-      while (!this.#isLimitReached && this.#simplifies((settings) => shortened(settings, place)));
+      while (
+        !this.#isLimitReached &&
+        this.#simplifies((settings) => shortenFault(settings, place))
+      );
     }
   }
 }
 
 /** Two runs fail in the same way if the same check fails. */
-function signatureOf(cause: unknown): string {
+function failureSignature(cause: unknown): string {
   if (cause instanceof Violation) return `Violation ${cause.check}`;
   if (!(cause instanceof Error)) return String(cause);
   const { name, message: claim } = cause;
@@ -140,7 +143,7 @@ function withScript(settings: ClusterSettings, script: readonly ScheduledFault[]
   return { ...settings, faults: { ...settings.faults, script } };
 }
 
-function shortened(settings: ClusterSettings, place: number): ClusterSettings | undefined {
+function shortenFault(settings: ClusterSettings, place: number): ClusterSettings | undefined {
   const script = settings.faults.script ?? [];
   const scheduled = script[place];
   if (

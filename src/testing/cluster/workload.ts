@@ -138,9 +138,9 @@ export class Workload implements ClusterUsers {
 
   /** Adds a read of every key on this process to the history, once the run has ended. */
   readAll(process: SimulatedProcess): void {
-    for (const key of listsOf(process).keys) {
+    for (const key of listMachineOf(process).keys) {
       const invokedAt = this.#nextMoment();
-      const result = listsOf(process).read(key);
+      const result = listMachineOf(process).read(key);
       const id = 0 as RequestNumber;
       this.#history.push({
         id,
@@ -159,9 +159,9 @@ export class Workload implements ClusterUsers {
 
   agree([first, ...others]: readonly SimulatedProcess[]): boolean {
     if (first === undefined) return false;
-    const { hash, applied } = listsOf(first);
+    const { hash, applied } = listMachineOf(first);
     return others
-      .map(listsOf)
+      .map(listMachineOf)
       .every((machine) => machine.hash === hash && machine.applied === applied);
   }
 
@@ -229,7 +229,7 @@ export class Workload implements ClusterUsers {
     for (const { id, ok } of answered) {
       const request = this.#open.get(id);
       if (request === undefined) continue;
-      if (ok && request.kind === "read") request.result = listsOf(process).read(request.key);
+      if (ok && request.kind === "read") request.result = listMachineOf(process).read(request.key);
       this.#end(request, ok ? "ok" : "not-applied");
     }
   }
@@ -359,7 +359,7 @@ export class Workload implements ClusterUsers {
   }
 }
 
-function listsOf({ machine }: SimulatedProcess): ListMachine {
+function listMachineOf({ machine }: SimulatedProcess): ListMachine {
   if (machine instanceof ListMachine) return machine;
   throw new TypeError("a process of this workload must run a ListMachine");
 }

@@ -26,7 +26,7 @@ export class WrappedMachine implements RestorableMachine {
   /** Joins all chunks into one for the disk. `prepare` splits it again. */
   capture(): SnapshotView {
     const view = this.#machine.capture();
-    return { chunks: () => [joined(view)], release: () => view.release() };
+    return { chunks: () => [joinChunks(view)], release: () => view.release() };
   }
 
   stage(): RestoreSink {
@@ -42,16 +42,16 @@ export class WrappedMachine implements RestorableMachine {
   }
 }
 
-function joined(view: SnapshotView): Uint8Array {
+function joinChunks(view: SnapshotView): Uint8Array {
   const chunks = view.chunks();
   if (!(Symbol.iterator in chunks)) throw promiseError();
-  const pieces = [snapshotHead()];
+  const parts = [snapshotHead()];
   let count = 0;
   for (const chunk of chunks) {
-    pieces.push(chunkHead(chunk), chunk);
+    parts.push(chunkHead(chunk), chunk);
     count += 1;
   }
-  return new Uint8Array(Buffer.concat([...pieces, snapshotEnd(count)]));
+  return new Uint8Array(Buffer.concat([...parts, snapshotEnd(count)]));
 }
 
 /** Virtual time cannot wait for a promise. */

@@ -11,7 +11,7 @@ import { messageOf, OracleError } from "../../base/errors.ts";
 export function assertEqual(actual: unknown, expected: unknown, what: string): void {
   if (isDeepStrictEqual(actual, expected)) return;
   throw new assert.AssertionError({
-    message: `${what}: expected ${textOf(expected)}, got ${textOf(actual)}`,
+    message: `${what}: expected ${formatValue(expected)}, got ${formatValue(actual)}`,
     actual,
     expected,
   });
@@ -44,7 +44,7 @@ export async function assertRejection(
   if (outcome !== undefined) assert.fail(`${rule}, but ${outcome}`);
 }
 
-function textOf(value: unknown): string {
+function formatValue(value: unknown): string {
   return inspect(value, {
     depth: 5,
     breakLength: Number.POSITIVE_INFINITY,

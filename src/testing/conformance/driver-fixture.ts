@@ -79,10 +79,14 @@ export class DriverFixture {
   ): Promise<Extract<OracleOutcome, { type: Type }>> {
     const submitted: Submitted = await this.driver.submit(command);
     if (submitted.type !== "applied")
-      assert.fail(`"${command.type}" must be applied, but submit() returned ${json(submitted)}`);
+      assert.fail(
+        `"${command.type}" must be applied, but submit() returned ${formatJson(submitted)}`,
+      );
     const { outcome } = submitted;
     if (outcome.type !== type)
-      assert.fail(`"${command.type}" must have the outcome "${type}", but it had ${json(outcome)}`);
+      assert.fail(
+        `"${command.type}" must have the outcome "${type}", but it had ${formatJson(outcome)}`,
+      );
     return outcome as Extract<OracleOutcome, { type: Type }>;
   }
 
@@ -106,17 +110,17 @@ export class DriverFixture {
   }
 
   async reopen(): Promise<void> {
-    const reopen = offered(this.#underTest.reopen, "reopen");
+    const reopen = requireMethod(this.#underTest.reopen, "reopen");
     await this.unsubscribe();
     this.driver = await reopen();
   }
 
   async depose(): Promise<void> {
-    await offered(this.#underTest.depose, "depose")();
+    await requireMethod(this.#underTest.depose, "depose")();
   }
 
   async lead(): Promise<void> {
-    await offered(this.#underTest.lead, "lead")();
+    await requireMethod(this.#underTest.lead, "lead")();
   }
 
   async end(): Promise<void> {
@@ -167,7 +171,7 @@ export function comparable(lease: Lease | undefined) {
   return lease === undefined ? undefined : { ...lease, holder: [...lease.holder] };
 }
 
-function offered<T>(method: T | undefined, name: string): T {
+function requireMethod<T>(method: T | undefined, name: string): T {
   assert.ok(
     method !== undefined,
     `this test needs \`${name}\`, which the driver under test does not provide: skip the test`,
@@ -175,6 +179,6 @@ function offered<T>(method: T | undefined, name: string): T {
   return method;
 }
 
-function json(value: unknown): string {
+function formatJson(value: unknown): string {
   return JSON.stringify(value, (_, raw) => (typeof raw === "bigint" ? `${raw}` : raw));
 }

@@ -241,20 +241,20 @@ export class LogFixture {
 
   /** @returns the next leader */
   async depose(): Promise<ReportedLeader> {
-    return this.#successor(offered(this.#underTest.depose, "depose"));
+    return this.#successor(requireMethod(this.#underTest.depose, "depose"));
   }
 
   async isolate(node: number): Promise<void> {
-    await offered(this.#underTest.isolate, "isolate")(node);
+    await requireMethod(this.#underTest.isolate, "isolate")(node);
   }
 
   async rejoin(node: number): Promise<void> {
-    await offered(this.#underTest.rejoin, "rejoin")(node);
+    await requireMethod(this.#underTest.rejoin, "rejoin")(node);
   }
 
   /** @returns the next leader */
   async restart(nodes: readonly number[]): Promise<ReportedLeader> {
-    const restart = offered(this.#underTest.restart, "restart");
+    const restart = requireMethod(this.#underTest.restart, "restart");
     return this.#successor(async () => {
       for (const node of nodes) this.#node(node).isOver = true;
       const logs = await restart(nodes);
@@ -426,7 +426,7 @@ export class LogFixture {
   }
 }
 
-function offered<T>(method: T | undefined, name: string): T {
+function requireMethod<T>(method: T | undefined, name: string): T {
   assert.ok(
     method !== undefined,
     `this test needs \`${name}\`, which the logs under test do not provide: skip the test`,

@@ -92,7 +92,7 @@ export class RecordingMachine implements StateMachine {
       chunks: () => {
         if (isAsked) this.#onFault("chunks() of a snapshot was called twice");
         isAsked = true;
-        return chunksOf(frozen);
+        return encodeChunks(frozen);
       },
       release: () => {
         this.#isCaptured = false;
@@ -120,7 +120,7 @@ export class RecordingMachine implements StateMachine {
   }
 
   #prepare(chunks: readonly Uint8Array[]): Prepared {
-    const entries = entriesOf(chunks);
+    const entries = decodeChunks(chunks);
     if (entries === undefined)
       this.#onFault(
         "a machine must be restored from the chunks of one snapshot in order, but it was given other chunks",
@@ -147,7 +147,7 @@ export function resultOf(count: number, text: string): string {
   return `${count}: ${text}`;
 }
 
-function* chunksOf(entries: readonly RecordedEntry[]): Generator<Uint8Array> {
+function* encodeChunks(entries: readonly RecordedEntry[]): Generator<Uint8Array> {
   const chunks = Math.ceil(entries.length / ENTRIES_PER_CHUNK);
   for (let chunk = 0; chunk < chunks; chunk++) {
     const part = entries.slice(chunk * ENTRIES_PER_CHUNK, (chunk + 1) * ENTRIES_PER_CHUNK);
@@ -162,7 +162,7 @@ function* chunksOf(entries: readonly RecordedEntry[]): Generator<Uint8Array> {
 }
 
 /** @returns undefined unless these are all the chunks of one snapshot, in order */
-function entriesOf(chunks: readonly Uint8Array[]): RecordedEntry[] | undefined {
+function decodeChunks(chunks: readonly Uint8Array[]): RecordedEntry[] | undefined {
   const entries: RecordedEntry[] = [];
   for (const [index, bytes] of chunks.entries()) {
     const [chunk, count, ...part] = readChunk(bytes);

@@ -59,13 +59,13 @@ function assertSameEntries(applied: readonly (readonly RecordedEntry[])[]) {
     for (const [index, entry] of entries.entries())
       if (!isDeepStrictEqual(entry, longest[index]))
         assert.fail(
-          `every node must apply the same entries in the same order, but at position ${index + 1} node ${node} applied ${textOf(entry)}, and another node ${textOf(longest[index])}`,
+          `every node must apply the same entries in the same order, but at position ${index + 1} node ${node} applied ${formatRecordedEntry(entry)}, and another node ${formatRecordedEntry(longest[index])}`,
         );
   }
   return longest;
 }
 
-function textOf(entry: RecordedEntry | undefined): string {
+function formatRecordedEntry(entry: RecordedEntry | undefined): string {
   return entry === undefined
     ? "nothing"
     : `entry ${entry.slot} of epoch ${entry.epoch}, "${entry.text}"`;

@@ -53,7 +53,7 @@ const TESTS: readonly LogTest[] = [
   ["copies the command", copiesCommand],
   ["rejects a command that is no Uint8Array, and goes on", rejectsOtherKinds],
   ["does not apply a command whose signal was aborted before propose()", abortedBefore],
-  ["reports an aborted command as not applied only if it never will be", abortedUnderWay],
+  ["reports an aborted command as not applied only if it never will be", abortedInFlight],
   ["appends a command that names an epoch only while this node leads with it", exactEpoch],
   [
     "refuses proposals at a follower, forwards none, and names the leader",
@@ -148,7 +148,7 @@ async function abortedBefore(fixture: LogFixture): Promise<void> {
  * Aborts proposals after 0 to 11 turns of the event loop. The last one is aborted while a machine
  * applies it: from then on "not-applied" would be wrong.
  */
-async function abortedUnderWay(fixture: LogFixture): Promise<void> {
+async function abortedInFlight(fixture: LogFixture): Promise<void> {
   const { node } = await fixture.leader();
   for (let turns = 0; turns < 12; turns++) {
     const controller = new AbortController();

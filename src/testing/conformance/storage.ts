@@ -314,8 +314,8 @@ async function stagesSnapshots(fixture: StorageFixture): Promise<void> {
   await fixture.write(history, { append: [1, 2, 3, 4, 5], decide: 5 });
   const bytes = Uint8Array.from({ length: 300_000 }, (_, index) => index % 253);
   const short = bytes.subarray(0, 10);
-  const newer = await addSnapshot(fixture.storage, metaOf("b", history, 5, bytes), bytes);
-  const older = await addSnapshot(fixture.storage, metaOf("a", history, 2, short), short);
+  const newer = await addSnapshot(fixture.storage, createMeta("b", history, 5, bytes), bytes);
+  const older = await addSnapshot(fixture.storage, createMeta("a", history, 2, short), short);
   for (const storage of [fixture.storage, await fixture.reopen()]) {
     assertEqual(storage.snapshots(), [older, newer], "snapshots(), oldest slot first");
     assertEqual(
@@ -354,7 +354,7 @@ async function stagesSnapshots(fixture: StorageFixture): Promise<void> {
 async function refusesSnapshots(fixture: StorageFixture): Promise<void> {
   const history = await fixture.formed();
   const bytes = Uint8Array.of(1, 2, 3);
-  const meta = metaOf("a", history, 1, bytes);
+  const meta = createMeta("a", history, 1, bytes);
   for (const wrong of [
     { ...meta, bytes: 4 },
     { ...meta, sha256: "0".repeat(64) },
@@ -379,7 +379,7 @@ async function refusesSnapshots(fixture: StorageFixture): Promise<void> {
 async function dropsUnfinished(fixture: StorageFixture): Promise<void> {
   const history = await fixture.formed();
   const bytes = Uint8Array.of(1, 2, 3);
-  const meta = metaOf("a", history, 1, bytes);
+  const meta = createMeta("a", history, 1, bytes);
   const discarded = await fixture.storage.stageSnapshot(meta.id);
   await discarded.write(bytes);
   await discarded.discard();
@@ -417,7 +417,12 @@ async function closesTwice(fixture: StorageFixture): Promise<void> {
   );
 }
 
-function metaOf(digit: string, { state }: LogHistory, at: number, bytes: Uint8Array): SnapshotMeta {
+function createMeta(
+  digit: string,
+  { state }: LogHistory,
+  at: number,
+  bytes: Uint8Array,
+): SnapshotMeta {
   const entry = state.entries[at - 1];
   assert.ok(entry !== undefined);
   const { slot, origin, chain } = entry;

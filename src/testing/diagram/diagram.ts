@@ -41,11 +41,11 @@ export function traceDiagram(events: readonly TraceEvent[], options: DiagramOpti
 <meta charset="utf-8">
 <meta name="viewport" content="width=device-width">
 <meta http-equiv="Content-Security-Policy" content="default-src 'none'; style-src 'unsafe-inline'; script-src 'unsafe-inline'">
-<title>${escaped(title)}</title>
+<title>${escapeHtml(title)}</title>
 <style>${STYLE}</style>
 </head>
 <body>
-${headerOf(data)}
+${renderHeader(data)}
 <main>
 <div id="scroll" tabindex="0" role="application" aria-label="Space-time diagram: arrow keys step through the events"><div id="tall"><canvas id="canvas"></canvas></div></div>
 <aside id="panel" aria-label="The selected event"></aside>
@@ -58,14 +58,14 @@ ${headerOf(data)}
 `;
 }
 
-function headerOf({ title, first, violation, events }: DiagramData): string {
+function renderHeader({ title, first, violation, events }: DiagramData): string {
   const failed = violation === undefined ? "" : (events[violation]?.what ?? "");
   const dropped =
     first > 1
       ? `<p><strong>The first ${first - 1} events of this run are missing:</strong> only the last ${events.length} were recorded.</p>`
       : "";
   return `<header>
-<h1>${escaped(title)}</h1><button type="button" id="violation" title="Key v">${escaped(failed)}</button>
+<h1>${escapeHtml(title)}</h1><button type="button" id="violation" title="Key v">${escapeHtml(failed)}</button>
 ${dropped}
 <div class="bar">
 <span><button type="button" id="up" title="Arrow up">&uarr;</button> <button type="button" id="down" title="Arrow down">&darr;</button></span>
@@ -109,7 +109,7 @@ const LEGEND = [
   "<p><kbd>+</kbd> <kbd>-</kbd> <kbd>0</kbd> or Ctrl and wheel: zoom; <kbd>t</kbd> rows or time</p>",
 ].join("\n");
 
-function escaped(text: string): string {
+function escapeHtml(text: string): string {
   return text.replaceAll("&", "&amp;").replaceAll("<", "&lt;").replaceAll('"', "&quot;");
 }
 

@@ -139,7 +139,7 @@ export class Layout {
     const event = this.data.events[index];
     const details = this.detailsOf(index);
     // `what` already includes the type.
-    const rest = this.#brief(
+    const rest = this.#abbreviate(
       typeof details === "object" && !Array.isArray(details)
         ? { ...details, type: undefined }
         : details,
@@ -236,20 +236,22 @@ export class Layout {
   }
 
   /** Formats details, omitting fields that rarely matter to a reader, such as checksums. */
-  #brief(details: unknown): string {
+  #abbreviate(details: unknown): string {
     if (typeof details !== "object" || details === null)
       return details === undefined ? "" : String(details);
     if (Array.isArray(details)) {
       // A long list of entries is abbreviated to its first and last.
       const isLong = details.length > 3 && details.every((each) => typeof each === "string");
       const ends = isLong ? [details[0], "..", details.at(-1)] : details;
-      return `[${ends.map((each) => this.#brief(each)).join(" ")}]`;
+      return `[${ends.map((each) => this.#abbreviate(each)).join(" ")}]`;
     }
     const fields = Object.entries(details).filter(
       ([key]) => !/chain|^compacted|^seq$|^configVersion$/i.test(key),
     );
     return fields
-      .map(([key, value]) => (key === "type" ? this.#brief(value) : `${key} ${this.#brief(value)}`))
+      .map(([key, value]) =>
+        key === "type" ? this.#abbreviate(value) : `${key} ${this.#abbreviate(value)}`,
+      )
       .filter((part) => part !== "")
       .join(", ");
   }

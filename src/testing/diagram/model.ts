@@ -87,7 +87,7 @@ export interface DiagramData {
 }
 
 export function diagramOf(events: readonly TraceEvent[], title: string): DiagramData {
-  const builder = new DiagramBuilder(lanesOf(events), events[0]?.number === 1);
+  const builder = new DiagramBuilder(collectLanes(events), events[0]?.number === 1);
   for (const event of events) builder.add(event);
   const { lanes, states, drawn, messages, writes, spans, violation } = builder;
   const fields = FIELDS.map(([name]) => name);
@@ -106,7 +106,7 @@ export function diagramOf(events: readonly TraceEvent[], title: string): Diagram
 }
 
 /** Lists the lanes ordered by node, with each node before its impostor. */
-function lanesOf(events: readonly TraceEvent[]): readonly Lane[] {
+function collectLanes(events: readonly TraceEvent[]): readonly Lane[] {
   const lanes = new Map<string, Lane>();
   const add = (node: number, impostor: boolean): void => {
     const name = nameOf(node, impostor);

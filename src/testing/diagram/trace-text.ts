@@ -27,11 +27,11 @@ export function formatTraceEvent(event: TraceEvent): string {
 }
 
 export function traceWords(event: TraceEvent): TraceWords {
-  const [what, details] = wordsOf(event);
-  return details === undefined ? { what } : { what, details: brief(details) };
+  const [what, details] = describeEvent(event);
+  return details === undefined ? { what } : { what, details: abbreviate(details) };
 }
 
-function wordsOf(event: TraceEvent): readonly [what: string, details?: unknown] {
+function describeEvent(event: TraceEvent): readonly [what: string, details?: unknown] {
   switch (event.type) {
     case "start":
     case "crash":
@@ -99,19 +99,19 @@ const WRITE_ENDS = { done: "done", failed: "failed", cut: "cut off by a crash" }
 /**
  * Abbreviates a value for display. Configurations are omitted because they would fill the screen.
  */
-function brief(value: unknown): unknown {
+function abbreviate(value: unknown): unknown {
   if (typeof value === "bigint") return String(value);
   if (value instanceof Uint8Array) return `${value.length} bytes`;
-  if (value instanceof Map) return brief(Object.fromEntries(value));
-  if (Array.isArray(value)) return value.map(brief);
+  if (value instanceof Map) return abbreviate(Object.fromEntries(value));
+  if (Array.isArray(value)) return value.map(abbreviate);
   if (typeof value !== "object" || value === null) return value;
   if (isBallot(value)) return ballotText(value);
   if ("record" in value && "slot" in value && "origin" in value)
-    return `${value.slot}@${brief(value.origin)}`;
+    return `${value.slot}@${abbreviate(value.origin)}`;
   const rest = Object.entries(value).filter(
     ([key, each]) => key !== "configuration" && each !== undefined,
   );
-  return Object.fromEntries(rest.map(([key, each]) => [key, brief(each)]));
+  return Object.fromEntries(rest.map(([key, each]) => [key, abbreviate(each)]));
 }
 
 function isBallot(value: object): value is Parameters<typeof ballotText>[0] {

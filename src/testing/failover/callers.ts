@@ -89,7 +89,7 @@ export class ClientCallers {
   }
 
   /** @returns unexpected errors, and the violations that the checkers found */
-  judge(): readonly unknown[] {
+  check(): readonly unknown[] {
     return [...this.#unexpectedErrors, ...this.#history.check()];
   }
 

@@ -349,7 +349,9 @@ export class FailoverCluster<
     await this.until("all nodes have applied the same entries", isLevel);
     return Promise.all(
       running.map(({ driver, oracle, machines }) =>
-        oracle === undefined ? viewText(driver) : snapshotText(envelope({ oracle, ...machines })),
+        oracle === undefined
+          ? formatView(driver)
+          : formatSnapshot(envelope({ oracle, ...machines })),
       ),
     );
   }
@@ -493,7 +495,7 @@ export class FailoverCluster<
 }
 
 /** The snapshot of a state machine, in base64. */
-async function snapshotText(machine: StateMachine): Promise<string> {
+async function formatSnapshot(machine: StateMachine): Promise<string> {
   const view = machine.capture();
   const chunks: string[] = [];
   for await (const chunk of view.chunks()) chunks.push(Buffer.from(chunk).toString("base64"));
@@ -501,7 +503,7 @@ async function snapshotText(machine: StateMachine): Promise<string> {
   return chunks.join("\n");
 }
 
-function viewText(driver: ConsensusDriver): string {
+function formatView(driver: ConsensusDriver): string {
   const { highWater, frontier, fence, clock } = driver.view();
   return [highWater, frontier, fence, clock].join(" ");
 }

@@ -5,7 +5,7 @@ import {
   type FailpointSite,
 } from "../../base/failpoint-sites.ts";
 import type { FailpointResult } from "../../base/failpoints.ts";
-import { canWait, errorOf } from "../failpoints/arm.ts";
+import { canWait, createFailureError } from "../failpoints/arm.ts";
 import type { FailurePlan, ScheduledFailure } from "../failpoints/schedule.ts";
 import type { VirtualProcess } from "./virtual-process.ts";
 
@@ -76,7 +76,7 @@ export class ProcessFailures {
         return afterDeath(site);
       case "throw":
       case "error":
-        return Promise.reject(errorOf(failure));
+        return Promise.reject(createFailureError(failure));
       case "stall":
         return new Promise((resolve) => {
           const release = (): void => {

@@ -91,8 +91,8 @@ export async function simulateFailover(
       calls: callers.counts,
       invoices: shop?.written ?? 0,
       violations: [
-        ...callers.judge(),
-        ...(shop?.judge() ?? []),
+        ...callers.check(),
+        ...(shop?.check() ?? []),
         ...(immortal === 0 ? [] : [`${immortal} leases outlived their ttl under one leader`]),
         ...(recoveredMs > RECOVERS_WITHIN_MS
           ? [`a new entry took ${recoveredMs} ms to reach every node after all failures had ended`]
@@ -243,7 +243,7 @@ class Shop {
     await Promise.all(this.#open);
   }
 
-  judge(): readonly unknown[] {
+  check(): readonly unknown[] {
     const [any = 0] = this.#cluster.ids; // all nodes have the same state by now
     return this.#orders.check(this.#cluster.node(any).machines.ledger.invoices);
   }

@@ -90,7 +90,7 @@ function carryOut(
       return undefined;
     case "throw":
     case "error":
-      return Promise.reject(errorOf(failure));
+      return Promise.reject(createFailureError(failure));
     case "stall":
       return stall();
     case "delay":
@@ -101,7 +101,7 @@ function carryOut(
 }
 
 /** Creates the error for a failure whose action is `throw` or `error`. */
-export function errorOf({ site, action, code = "EIO" }: ScheduledFailure): Error {
+export function createFailureError({ site, action, code = "EIO" }: ScheduledFailure): Error {
   return action === "throw"
     ? new Error(`planned failure at ${site}`)
     : systemError(code, `failpoint ${site}`);

@@ -47,11 +47,11 @@ function parseFailure(item: string): ScheduledFailure {
   const { site = "", action = "", argument, when } = ITEM.exec(item)?.groups ?? {};
   if (site === "")
     throw invalid(`"${item}" is not SITE=ACTION, SITE=ACTION:ARGUMENT or SITE=ACTION@WHEN`);
-  const failure = { site, action, ...argumentOf(item, action, argument), ...whenOf(when) };
+  const failure = { site, action, ...parseArgument(item, action, argument), ...parseWhen(when) };
   return failure as ScheduledFailure; // `checkFailure` checks the names next
 }
 
-function argumentOf(
+function parseArgument(
   item: string,
   action: string,
   argument: string | undefined,
@@ -66,7 +66,7 @@ function argumentOf(
   return { ms: Number(count) * (unit === "s" ? 1_000 : 1) };
 }
 
-function whenOf(when: string | undefined): Pick<ScheduledFailure, "nth" | "chance"> {
+function parseWhen(when: string | undefined): Pick<ScheduledFailure, "nth" | "chance"> {
   if (when === undefined) return {};
   return when.endsWith("%") ? { chance: Number(when.slice(0, -1)) / 100 } : { nth: Number(when) };
 }

@@ -63,9 +63,9 @@ export class ClaimHistory {
    * Checks all responses.
    * @param view the final state, from which an operator could read all claims
    * @param times when that state was read
-   * @returns the violations, and `undecided` as in `OracleCallers.judge`
+   * @returns the violations, and `undecided` as in `OracleCallers.check`
    */
-  judge(
+  check(
     view: OracleView,
     times: Answered,
   ): { readonly violations: readonly object[]; readonly undecided: boolean } {

@@ -16,7 +16,7 @@ import { START_MS, type StackTime } from "./clock.ts";
 /** The sequences that only these clients use. */
 const KEYS = ["seats", "rooms"] as const;
 /** The number of claims that are retried after the faults have ended. */
-const AGAIN_AFTER_FAULTS = 12;
+const RETRIES_AFTER_FAULTS = 12;
 const MINUTE_MS = 60_000;
 
 export interface ClaimantSettings {
@@ -75,8 +75,8 @@ export class Claimants {
   }
 
   /** Retries some of the claims sequentially. */
-  async askAgain(call: Call): Promise<void> {
-    for (let asked = 0; asked < Math.min(AGAIN_AFTER_FAULTS, this.#purposes.length); asked++)
+  async retryEarlier(call: Call): Promise<void> {
+    for (let asked = 0; asked < Math.min(RETRIES_AFTER_FAULTS, this.#purposes.length); asked++)
       await this.#take(call, [this.#pick()]);
   }
 

@@ -61,7 +61,7 @@ export class MachineChecker {
   check(machine: StackMachine, at: Slot): void {
     checkInvoices(machine, at);
     if (at % COMPARED_EVERY !== 0) return;
-    const state = stateText(machine);
+    const state = formatState(machine);
     const known = this.#known.get(at);
     if (known === undefined) this.#known.set(at, state);
     else if (known !== state)
@@ -143,12 +143,12 @@ function checkInvoices({ oracle, ledger }: StackMachine, at: Slot): void {
     });
 }
 
-export function stateText({ oracle, ledger }: StackMachine): string {
+export function formatState({ oracle, ledger }: StackMachine): string {
   const last = ledger.invoices.at(-1);
-  return `${oracleText(oracle.state)}; ${[...ledger.customers].join(" ")}; ${ledger.invoices.length} ${last?.request} ${last?.first} ${last?.count}`;
+  return `${formatOracle(oracle.state)}; ${[...ledger.customers].join(" ")}; ${ledger.invoices.length} ${last?.request} ${last?.first} ${last?.count}`;
 }
 
-function oracleText(state: OracleTables): string {
+function formatOracle(state: OracleTables): string {
   const sequences = [...state.sequences()]
     .map(([key, { first, next }]) => `${key} ${first} ${next}`)
     .toSorted();

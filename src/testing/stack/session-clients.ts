@@ -15,7 +15,7 @@ import type { StackTime } from "./clock.ts";
 /** The sequence that only these clients use. */
 const KEY = "desks";
 /** The number of requests that are retried after the faults have ended. */
-const AGAIN_AFTER_FAULTS = 4;
+const RETRIES_AFTER_FAULTS = 4;
 /** How long a session must be kept after its last request, ms. */
 const KEPT_MS = 2 * 3_600_000;
 
@@ -63,8 +63,8 @@ export class SessionClients {
   }
 
   /** Sequentially retries some of the requests whose responses are still wanted. */
-  async askAgain(call: Call): Promise<void> {
-    for (const request of [...this.#wanted].slice(0, AGAIN_AFTER_FAULTS))
+  async retryEarlier(call: Call): Promise<void> {
+    for (const request of [...this.#wanted].slice(0, RETRIES_AFTER_FAULTS))
       await this.#send(call, request);
   }
 

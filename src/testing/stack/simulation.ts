@@ -69,7 +69,7 @@ export async function simulateStack(options: StackOptions): Promise<StackReport>
   const { users } = run;
   try {
     const report = await runWithTasks(run);
-    const isJudged = users.judge(run.processes);
+    const isJudged = users.check(run.processes);
     return {
       seed,
       profile,

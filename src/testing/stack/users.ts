@@ -28,7 +28,7 @@ import type { Host } from "./host.ts";
 import { Hosts, type HostsSettings } from "./hosts.ts";
 import { type AppliedEntry, LeaseClockRecord } from "./lease-clock.ts";
 import { type LedgerCommand, ledgerCommandCodec } from "./ledger.ts";
-import { MachineChecker, StackMachine, stateText } from "./machine.ts";
+import { formatState, MachineChecker, StackMachine } from "./machine.ts";
 import { Orders } from "./orders.ts";
 import { SessionClients } from "./session-clients.ts";
 
@@ -197,9 +197,9 @@ export class StackUsers implements ClusterUsers {
 
   agree([first, ...others]: readonly SimulatedProcess[]): boolean {
     if (first === undefined) return false;
-    const state = stateText(this.#hosts.of(first).machine);
+    const state = formatState(this.#hosts.of(first).machine);
     for (const process of others) {
-      const other = stateText(this.#hosts.of(process).machine);
+      const other = formatState(this.#hosts.of(process).machine);
       if (other !== state)
         throw new Violation(
           "equal-state",
@@ -222,15 +222,15 @@ export class StackUsers implements ClusterUsers {
    * @returns false if the check for gaps in the sequences hit its search limit
    * @throws Violation
    */
-  judge([process]: readonly SimulatedProcess[]): boolean {
+  check([process]: readonly SimulatedProcess[]): boolean {
     this.takeWake();
     if (process === undefined) throw new TypeError("a node runs at the end of the simulation");
     const { oracle, ledger } = this.#hosts.of(process).machine;
     const times = { invokedAt: this.#nextMoment(), respondedAt: this.#nextMoment() };
     this.callers.recordState(sampleState(oracle.state), times);
-    const { violations, undecided } = this.callers.judge();
+    const { violations, undecided } = this.callers.check();
     const claims = [this.claimants, this.sessions].map(({ history }) =>
-      history.judge(oracle.state, times),
+      history.check(oracle.state, times),
     );
     const [wrongClaim] = claims.flatMap(({ violations }) => violations);
     if (wrongClaim !== undefined)
@@ -378,8 +378,8 @@ export class StackUsers implements ClusterUsers {
     if (this.#probes === 1)
       await this.#waitAtMost(patienceUs, async () => {
         const call: Call = (request) => this.#call(node, ({ serving }) => request(serving));
-        await this.claimants.askAgain(call);
-        await this.sessions.askAgain(call);
+        await this.claimants.retryEarlier(call);
+        await this.sessions.retryEarlier(call);
       });
     this.#probes -= 1;
   }

@@ -15,7 +15,7 @@ import {
 import type { RequestNumber } from "../../../paxos/core/model/effects.ts";
 import type { Answered, Settled } from "../../../paxos/turn/actions.ts";
 import { type ObservedProcess, Violation } from "../observed.ts";
-import { entryText, type LogNode } from "./log.ts";
+import { formatEntry, type LogNode } from "./log.ts";
 import type { ChosenLog, LeadershipRecord } from "./votes.ts";
 
 /** The proposals of one payload to one node. There is usually only one. */
@@ -82,14 +82,14 @@ export class ProposalBook {
     const nodes = this.#byPayload.get(keyOf(entry.payload));
     if (nodes === undefined)
       throw new Violation("only-proposed", "every appended entry was proposed", {
-        entry: entryText(entry),
+        entry: formatEntry(entry),
       });
     if (!nodes.has(entry.origin.node))
       throw new Violation(
         "only-proposed",
         "a proposal is appended only by the node that received it",
         {
-          entry: entryText(entry),
+          entry: formatEntry(entry),
           by: [...nodes.keys()],
         },
       );
@@ -104,7 +104,7 @@ export class ProposalBook {
     const { proposed, refused, chosen } = proposals;
     if (chosen.size >= proposed)
       throw new Violation("outcome", "a proposal is chosen in at most one slot", {
-        entry: entryText(entry),
+        entry: formatEntry(entry),
         earlier: [...chosen.keys()],
       });
     if (chosen.size >= proposed - refused)
@@ -112,7 +112,7 @@ export class ProposalBook {
         "outcome",
         "a proposal that was reported as not applied is never chosen",
         {
-          entry: entryText(entry),
+          entry: formatEntry(entry),
         },
       );
     chosen.set(entry.slot, false);
@@ -161,7 +161,7 @@ export class ProposalBook {
         {
           node,
           id,
-          entry: entryText(entry),
+          entry: formatEntry(entry),
           epoch: outcome.epoch,
         },
       );
@@ -280,14 +280,14 @@ export function assertApplied(
       "only the application's entries are applied to its state machine",
       {
         node,
-        entry: entryText(entry),
+        entry: formatEntry(entry),
         kind: entry.kind,
       },
     );
   if (Buffer.compare(entry.payload, payload) !== 0)
     throw new Violation("apply-order", "the applied command is that of the chosen entry", {
       node,
-      entry: entryText(entry),
+      entry: formatEntry(entry),
     });
   if (at > disk.image.last)
     throw new Violation(

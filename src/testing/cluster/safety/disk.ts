@@ -17,7 +17,7 @@ import type {
   LogState,
 } from "../../../paxos/core/model/messages.ts";
 import { type ObservedDisk, type ObservedProcess, Violation } from "../observed.ts";
-import { ancestorAt, entryText, type LogNode } from "./log.ts";
+import { ancestorAt, formatEntry, type LogNode } from "./log.ts";
 import type { ChosenLog, LeadershipRecord } from "./votes.ts";
 
 /** What the checker records about one disk, across all processes that have used it. */
@@ -38,7 +38,7 @@ export interface DiskHistory {
 }
 
 /** @throws Violation if `after` loses anything that the disk held before */
-export function assertRises({ node, storageId, image: held }: DiskHistory, after: Image): void {
+export function assertMonotonic({ node, storageId, image: held }: DiskHistory, after: Image): void {
   const fail = (claim: string, details: Readonly<Record<string, unknown>>): never => {
     throw new Violation("mono", claim, { node, storageId, ...details });
   };
@@ -138,7 +138,7 @@ export function assertStateDurable(
   if (message.cut !== image.cut) fail("`cut`", message.cut, image.cut);
   const decided = ancestorAt(disk.log, decidedThrough);
   if (chosen.at(decidedThrough) !== decided)
-    fail("the last decided slot", entryText(decided), "not chosen");
+    fail("the last decided slot", formatEntry(decided), "not chosen");
   if (!sameBallot(message.decidedOrigin, decided.origin))
     fail(
       "the origin of the last decided entry",
@@ -197,14 +197,14 @@ export function assertAcceptedDurable(
     throw new Violation("ack-durable", "a node acknowledges no more entries than the leader has", {
       node,
       through,
-      last: entryText(leadership.tip),
+      last: formatEntry(leadership.tip),
     });
   const chain = isNow ? chainOf(disk, through) : undefined;
   if (chain !== undefined && chain !== ancestorAt(leadership.tip, through).chain)
     throw new Violation("ack-durable", "a node acknowledges only entries of the leader's log", {
       node,
       through,
-      leader: entryText(ancestorAt(leadership.tip, through)),
+      leader: formatEntry(ancestorAt(leadership.tip, through)),
     });
 }
 

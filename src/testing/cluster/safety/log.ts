@@ -80,7 +80,7 @@ export class LogTree {
    */
   known(at: Slot, origin: Ballot, chain: number, where: NodeId): LogNode | undefined {
     const node = this.find(at, origin);
-    if (node !== undefined && node.chain !== chain) throw differs(node, chain, where);
+    if (node !== undefined && node.chain !== chain) throw chainViolation(node, chain, where);
     return node;
   }
 
@@ -91,28 +91,28 @@ export class LogTree {
       if (known.parent !== parent)
         throw new Violation("prefix", "an entry has the same predecessor in every log", {
           where,
-          entry: entryText(entry),
-          after: entryText(parent),
+          entry: formatEntry(entry),
+          after: formatEntry(parent),
         });
       return known;
     }
     if (entry.slot !== parent.slot + 1)
       throw new Violation("prefix", "a log has no gaps", {
         where,
-        entry: entryText(entry),
-        after: entryText(parent),
+        entry: formatEntry(entry),
+        after: formatEntry(parent),
       });
     if (!continues(parent.chain, entry))
       throw new Violation("prefix", "an entry's chain continues that of its predecessor", {
         where,
-        entry: entryText(entry),
-        after: entryText(parent),
+        entry: formatEntry(entry),
+        after: formatEntry(parent),
       });
     if (compareBallots(entry.origin, parent.origin) < 0)
       throw new Violation("origin-mono", "origins never decrease along a log", {
         where,
-        entry: entryText(entry),
-        after: entryText(parent),
+        entry: formatEntry(entry),
+        after: formatEntry(parent),
       });
     const node = new LogNode(entry, parent);
     const there = this.#entries[entry.slot];
@@ -137,7 +137,7 @@ export function hasEntry(tip: LogNode, node: LogNode): boolean {
   return ancestorAt(tip, node.slot) === node;
 }
 
-export function entryText({
+export function formatEntry({
   slot,
   origin,
 }: {
@@ -147,10 +147,10 @@ export function entryText({
   return `${slot}@${ballotText(origin)}`;
 }
 
-function differs(node: LogNode, chain: number, where: NodeId): Violation {
+function chainViolation(node: LogNode, chain: number, where: NodeId): Violation {
   return new Violation("slot-origin-unique", "a slot and an origin identify one entry", {
     where,
-    entry: entryText(node),
+    entry: formatEntry(node),
     chains: [node.chain, chain],
   });
 }

@@ -13,14 +13,14 @@ import {
 import type { Image } from "../../../paxos/core/model/image.ts";
 import type { SimulatedNode } from "../cluster.ts";
 import { Violation } from "../observed.ts";
-import { ancestorAt, entryText, type LogNode } from "./log.ts";
+import { ancestorAt, formatEntry, type LogNode } from "./log.ts";
 
 /** @param storageIds the disks of all members so far */
 export function assertNextMembers(entry: LogNode, storageIds: Map<string, number>): void {
   const after = configurationCodec.decode(entry.payload);
   const before = entry.parent.config;
   const fail = (claim: string): never => {
-    throw new Violation("config-lemma", claim, { entry: entryText(entry), after });
+    throw new Violation("config-lemma", claim, { entry: formatEntry(entry), after });
   };
   if (after.slot !== entry.slot) fail("a configuration records its own slot");
   for (const { id, storageId } of after.members)
@@ -47,7 +47,7 @@ export function assertMembersOnDisk(
   last: LogNode,
 ): void {
   const { config } = ancestorAt(last, decidedThrough);
-  const details = { node, decidedThrough, last: entryText(last), has: configuration.version };
+  const details = { node, decidedThrough, last: formatEntry(last), has: configuration.version };
   if (configuration.slot !== config.slot)
     throw new Violation("config-lemma", "the members are those of the last decided slot", details);
   if (last.slot > decidedThrough && last.parent.config !== config)

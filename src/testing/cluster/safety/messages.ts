@@ -10,7 +10,7 @@ import {
   assertReplyDurable,
   assertStateDurable,
 } from "./disk.ts";
-import { ancestorAt, entryText, hasEntry, type LogNode, type LogTree } from "./log.ts";
+import { ancestorAt, formatEntry, hasEntry, type LogNode, type LogTree } from "./log.ts";
 import type { ProcessHistory } from "./process.ts";
 import type { ChosenLog, LeadershipRecord } from "./votes.ts";
 import { assertChosen } from "./writes.ts";
@@ -54,7 +54,7 @@ export class MessageChecker {
         if (base !== undefined && !sameBallot(base.origin, message.baseOrigin))
           throw new Violation("prefix", "a sync carries the origin of the entry before its own", {
             node: process.node,
-            base: entryText(base),
+            base: formatEntry(base),
           });
         return;
       }
@@ -64,7 +64,7 @@ export class MessageChecker {
         if (base !== undefined && base.chain !== message.baseChain)
           throw new Violation("prefix", "an accept carries the chain of the entry before its own", {
             node: process.node,
-            base: entryText(base),
+            base: formatEntry(base),
           });
         return;
       }
@@ -105,12 +105,12 @@ export class MessageChecker {
       if (sent === undefined)
         throw new Violation("prefix", "an entry that is sent is in some log", {
           node,
-          entry: entryText(entry),
+          entry: formatEntry(entry),
         });
       if (before === undefined ? sent.parent.slot !== after : sent.parent !== before)
         throw new Violation("prefix", "entries that are sent together follow each other", {
           node,
-          entry: entryText(entry),
+          entry: formatEntry(entry),
           after,
         });
       before = sent;
@@ -119,8 +119,8 @@ export class MessageChecker {
     if (before !== undefined && !hasEntry(leadership.tip, before))
       throw new Violation("prefix", "a leader sends entries of its own log", {
         node,
-        entry: entryText(before),
-        last: entryText(leadership.tip),
+        entry: formatEntry(before),
+        last: formatEntry(leadership.tip),
       });
     return ancestorAt(leadership.tip, after);
   }

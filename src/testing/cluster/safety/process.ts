@@ -5,7 +5,7 @@ import type { Image } from "../../../paxos/core/model/image.ts";
 import { type ObservedProcess, Violation } from "../observed.ts";
 import type { ApplicationHistory } from "./clients.ts";
 import type { DiskHistory } from "./disk.ts";
-import { entryText, type LogNode, type LogTree } from "./log.ts";
+import { formatEntry, type LogNode, type LogTree } from "./log.ts";
 import type { LeadershipRecord } from "./votes.ts";
 
 export interface ProcessHistory {
@@ -61,7 +61,7 @@ export function followLog(history: ProcessHistory, image: Image, tree: LogTree):
     throw new Violation("prefix", "an image identifies the last entry of its log", {
       node,
       last,
-      has: entryText(log),
+      has: formatEntry(log),
     });
   history.log = log;
 }

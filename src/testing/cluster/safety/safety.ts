@@ -26,9 +26,9 @@ import {
   ProposalBook,
   recordQuery,
 } from "./clients.ts";
-import { assertRises, type DiskHistory } from "./disk.ts";
+import { assertMonotonic, type DiskHistory } from "./disk.ts";
 import { assertProposalsFit, assertSizes } from "./limits.ts";
-import { ancestorAt, entryText, hasEntry, type LogNode, LogTree } from "./log.ts";
+import { ancestorAt, formatEntry, hasEntry, type LogNode, LogTree } from "./log.ts";
 import { assertNextMembers } from "./members.ts";
 import { MessageChecker } from "./messages.ts";
 import { followLog, type ProcessHistory } from "./process.ts";
@@ -227,7 +227,7 @@ export class SafetyChecker implements ClusterObserver {
       if (decided === undefined || decided !== this.#chosen.at(image.decidedThrough))
         throw new Violation("convergence", "every healed node has the chosen log", {
           node,
-          decided: decided === undefined ? "unknown" : entryText(decided),
+          decided: decided === undefined ? "unknown" : formatEntry(decided),
         });
     }
   }
@@ -266,7 +266,7 @@ export class SafetyChecker implements ClusterObserver {
       damaged: false,
     };
     this.#disks.set(process.disk, disk);
-    assertRises(disk, image);
+    assertMonotonic(disk, image);
     if (!this.#hasGenesis) {
       this.#hasGenesis = true;
       this.#chosen.genesis(image.accepted, disk.log, image.decidedThrough, image.configuration);
@@ -284,7 +284,7 @@ export class SafetyChecker implements ClusterObserver {
       if (entry === undefined)
         throw new Violation("prefix", "a log has no gaps", {
           node,
-          after: entryText(log),
+          after: formatEntry(log),
           last: disk.image.last,
         });
       log = this.#tree.add(entry, log, node);
@@ -295,7 +295,7 @@ export class SafetyChecker implements ClusterObserver {
   #rememberDisk(history: DiskHistory, { node, disk }: ObservedProcess): void {
     const { image } = disk;
     if (image === history.image) return;
-    if (!history.damaged) assertRises(history, image);
+    if (!history.damaged) assertMonotonic(history, image);
     history.damaged = false;
     history.before = history.image;
     history.image = image;
@@ -363,8 +363,9 @@ export class SafetyChecker implements ClusterObserver {
     if (here !== chosen) {
       throw new Violation("agreement", "an entry that a node knows to be decided is chosen", {
         node,
-        decided: entryText(here),
-        chosen: chosen === undefined ? `through ${entryText(this.#chosen.tip)}` : entryText(chosen),
+        decided: formatEntry(here),
+        chosen:
+          chosen === undefined ? `through ${formatEntry(this.#chosen.tip)}` : formatEntry(chosen),
       });
     }
     history.decidedThrough = decidedThrough;

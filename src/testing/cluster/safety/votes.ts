@@ -18,7 +18,7 @@ import {
   quorumOf,
 } from "../../../paxos/core/model/configuration.ts";
 import { type ObservedProcess, type ObservedVotes, Violation } from "../observed.ts";
-import { ancestorAt, entryText, hasEntry, type LogNode, type LogTree } from "./log.ts";
+import { ancestorAt, formatEntry, hasEntry, type LogNode, type LogTree } from "./log.ts";
 
 /** For each peer, the latest acknowledgement that the leader counts, and its `cut`. */
 const counted = new WeakMap<object, { readonly match: Slot; readonly cut: number }>();
@@ -176,8 +176,8 @@ export class ChosenLog {
     if (!hasEntry(tip, leadership.tip))
       throw new Violation("prefix", "a leader's log only grows", {
         ballot: ballotText(leadership.ballot),
-        before: entryText(leadership.tip),
-        after: entryText(tip),
+        before: formatEntry(leadership.tip),
+        after: formatEntry(tip),
       });
     leadership.tip = tip;
   }
@@ -234,8 +234,8 @@ export class ChosenLog {
       const other = this.#chosen[Math.min(node.slot, before.slot)] ?? before;
       throw new Violation("agreement", "only one entry is chosen for a slot", {
         ballot: ballotText(leadership.ballot),
-        chosen: entryText(other),
-        now: entryText(ancestorAt(node, other.slot)),
+        chosen: formatEntry(other),
+        now: formatEntry(ancestorAt(node, other.slot)),
       });
     }
     leadership.chosen = node;
@@ -309,8 +309,8 @@ function assertComplete(tip: LogNode, ballot: Ballot, chosen: LogNode, chosenAt:
     "a leader's log has everything that was chosen at a lower ballot",
     {
       ballot: ballotText(ballot),
-      last: entryText(tip),
-      chosen: entryText(chosen),
+      last: formatEntry(tip),
+      chosen: formatEntry(chosen),
       chosenAt: ballotText(chosenAt),
     },
   );

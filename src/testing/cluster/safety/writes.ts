@@ -5,7 +5,7 @@ import type { Configuration } from "../../../paxos/core/model/configuration.ts";
 import type { PersistBatch } from "../../../paxos/core/model/image.ts";
 import type { LogPoint, SnapshotMeta } from "../../../paxos/core/model/snapshot.ts";
 import { Violation } from "../observed.ts";
-import { ancestorAt, entryText, hasEntry, type LogNode, type LogTree } from "./log.ts";
+import { ancestorAt, formatEntry, hasEntry, type LogNode, type LogTree } from "./log.ts";
 import { assertMembersOnDisk } from "./members.ts";
 import type { ProcessHistory } from "./process.ts";
 import type { ChosenLog } from "./votes.ts";
@@ -26,7 +26,7 @@ export function assertWrite(
     }
     if (op.type === "install") {
       const point = assertChosen(node, op.point, chosen);
-      const details = { node, at: op.point.slot, has: entryText(log) };
+      const details = { node, at: op.point.slot, has: formatEntry(log) };
       if (op.keepTail && !hasEntry(log, point))
         throw new Violation(
           "prefix",
@@ -52,7 +52,7 @@ export function assertWrite(
       throw new Violation("prefix", "a truncation identifies the last entry of the log", {
         node,
         claimed: op.last,
-        has: entryText(log),
+        has: formatEntry(log),
       });
     log = ancestorAt(log, op.from - 1);
   }
@@ -60,7 +60,7 @@ export function assertWrite(
     throw new Violation("prefix", "a write's image identifies the last entry after the write", {
       node,
       last: image.last,
-      has: entryText(log),
+      has: formatEntry(log),
     });
   assertMembersOnDisk(node, image, log);
   history.requestedLog = log;
@@ -106,8 +106,8 @@ export function assertChosen(
   )
     throw new Violation("agreement", "a snapshot ends with a chosen entry", {
       node,
-      point: entryText(point),
-      chosen: chosen && entryText(chosen),
+      point: formatEntry(point),
+      chosen: chosen && formatEntry(chosen),
     });
   if (
     point.configuration !== undefined &&
@@ -115,7 +115,7 @@ export function assertChosen(
   )
     throw new Violation("config-lemma", "a snapshot has the configuration of its slot", {
       node,
-      point: entryText(point),
+      point: formatEntry(point),
       version: point.configuration.version,
     });
   return chosen;

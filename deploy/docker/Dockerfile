@@ -1,4 +1,4 @@
-# From a checkout: docker build -f deploy/docker/Dockerfile -t tsoracle .
+# Build from a checkout: docker build -f deploy/docker/Dockerfile -t tsoracle .
 FROM node:24-bookworm-slim AS build
 WORKDIR /app
 COPY package.json package-lock.json ./
@@ -7,10 +7,10 @@ COPY tsconfig.json tsconfig.build.json ./
 COPY src src
 RUN npx tsc -p tsconfig.build.json && npm prune --omit=dev --omit=peer --ignore-scripts
 
-# Debian with Node alone is smaller than the image of Node, which brings npm and yarn.
+# Debian plus the Node binary is smaller than the Node image, which includes npm and yarn.
 FROM debian:bookworm-slim
-# A first process gets no signal that it has no handler for, and Node takes a moment to set its own:
-# tini passes SIGTERM on from the first instant.
+# Process 1 ignores signals for which it has no handler, and Node installs its handlers only after
+# startup. With tini as process 1, an early SIGTERM is not lost.
 RUN apt-get update && apt-get install -y --no-install-recommends tini \
     && rm -rf /var/lib/apt/lists/* \
     && groupadd --gid 10001 tsoracle \
@@ -25,7 +25,7 @@ COPY bin /app/bin
 COPY LICENSE /app/
 COPY deploy/docker/entrypoint.sh /usr/local/bin/entrypoint.sh
 
-# Numbers, because Kubernetes cannot tell from a name that a user is not root.
+# The IDs are numeric, because Kubernetes cannot verify runAsNonRoot for a user name.
 USER 10001:10001
 WORKDIR /data
 VOLUME /data

@@ -1,7 +1,8 @@
 #!/bin/sh
-# Turns the variables of a container into a `tsoracle serve` command. Their names are those of the
-# image of tsoracle in Rust; deploy/README.md has the table. Arguments that begin with a dash are
-# added to that command; any others are a command of their own: `docker run IMAGE status`.
+# Builds a `tsoracle serve` command from the container's environment variables, which have the same
+# names as in the Rust tsoracle image (see docs/operations/docker.md). Arguments that start with a
+# dash are appended to that command. Other arguments run as a separate command, as in
+# `docker run IMAGE status`.
 set -eu
 
 case "${1:--}" in
@@ -13,7 +14,7 @@ fail() {
   echo "error: $1" >&2
   exit 2
 }
-# In the form of the server's own log lines.
+# Logs a warning in the same format as the server.
 note() {
   printf '{"level":"warn","time":"%s","event":"%s","msg":"%s"}\n' \
     "$(date -u +%Y-%m-%dT%H:%M:%S.000Z)" container-variable "$1" >&2
@@ -22,12 +23,12 @@ note() {
 data="${DATA_DIR:-/data}"
 driver="${DRIVER:-}"
 if [ -z "$driver" ]; then
-  # Several single nodes behind one service would each grant the same numbers.
-  [ -z "${REPLICAS:-}${STATEFULSET_NAME:-}" ] || fail "DRIVER is missing: file, or paxos for a cluster"
+  # Several single servers behind one service would each grant the same numbers.
+  [ -z "${REPLICAS:-}${STATEFULSET_NAME:-}" ] || fail "DRIVER is missing: set it to paxos for a cluster, or to file for a single server"
   driver="file"
 fi
 
-# The arguments before these, if any, come last: they take precedence.
+# Options are prepended, so that the container's own arguments come last and take precedence.
 set -- --listen "0.0.0.0:${TSO_PORT:-50551}" "$@"
 [ -z "${WINDOW_AHEAD:-}" ] || set -- --window-ahead "$WINDOW_AHEAD" "$@"
 [ -z "${FAILOVER_ADVANCE:-}" ] || set -- --failover-advance "$FAILOVER_ADVANCE" "$@"
@@ -38,8 +39,9 @@ else
   set -- --metrics-listen "${METRICS_LISTEN:-0.0.0.0:9551}" "$@"
 fi
 
-# The original takes a filter such as `info,tsoracle_server=debug`, in upper or lower case, and info
-# where it cannot read it. Here a level is for everything.
+# Rust tsoracle accepts a case-insensitive filter such as `info,tsoracle_server=debug`, and falls
+# back to info if the filter is invalid. This server has one global level, so only the first part
+# is used.
 level="$(printf %s "${LOG_LEVEL:-info}" | tr '[:upper:]' '[:lower:]')"
 level="${level%%,*}"
 case "$level" in
@@ -63,19 +65,19 @@ fi
 
 case "$driver" in
 file)
-  [ -z "${ADMIN_PORT:-}" ] || note "ADMIN_PORT has no effect: a single node has no such port"
+  [ -z "${ADMIN_PORT:-}" ] || note "ADMIN_PORT has no effect: a single server has no admin port"
   exec tsoracle serve file --state-dir "$data" "$@"
   ;;
 openraft | paxos) ;;
 *) fail "DRIVER is \"$driver\", but must be file, paxos or openraft" ;;
 esac
 
-[ "$driver" = paxos ] || note "DRIVER openraft: the node runs the replicated log of this package"
-# A volume of the original's openraft driver: an empty log beside it would grant its numbers again.
+[ "$driver" = paxos ] || note "DRIVER openraft is treated as paxos"
+# Refuse a volume of Rust tsoracle's openraft driver. A new, empty log would repeat its numbers.
 [ ! -e "$data/raft" ] ||
-  fail "$data/raft holds the data of another program: carry it over with tsoracle takeover (docs/operations/migrating-from-rust.md)"
-# The volume of a single node: its data moves to the first node of the cluster. Its old files may be
-# deleted then.
+  fail "$data/raft contains the data of a Rust tsoracle cluster: migrate it with tsoracle takeover (docs/operations/migrating-from-rust.md)"
+# If the volume belonged to a single server, move its data to the first node of the cluster. The old
+# files may have been deleted after the move, so also check for the new directory.
 for name in "$data"/wal-*.seg "$data/node"; do
   [ -e "$name" ] || continue
   set -- --move-from "$data" "$@"
@@ -83,15 +85,15 @@ for name in "$data"/wal-*.seg "$data/node"; do
   break
 done
 for name in REPLICAS STATEFULSET_NAME PEER_SERVICE POD_NAMESPACE; do
-  eval "[ -n \"\${$name:-}\" ]" || fail "$name is missing: a cluster needs it"
+  eval "[ -n \"\${$name:-}\" ]" || fail "$name is missing: it is required for a cluster"
 done
 
-# Pods are named <statefulset>-<ordinal>; nodes count from 1.
+# Pods are named <statefulset>-<ordinal>. Ordinals start at 0, and node IDs at 1.
 pod="${POD_NAME:-$(hostname)}"
 ordinal="${pod##*-}"
 case "$REPLICAS" in '' | *[!0-9]*) fail "REPLICAS is \"$REPLICAS\", but must be a number" ;; esac
 case "$ordinal" in
-'' | *[!0-9]*) fail "the host is called \"$pod\", but must end in the number of its pod: NAME-0" ;;
+'' | *[!0-9]*) fail "the pod name is \"$pod\", but must end in an ordinal, as in NAME-0: set POD_NAME" ;;
 esac
 
 host_of() {
@@ -110,11 +112,12 @@ while [ "$i" -lt "$REPLICAS" ]; do
 done
 
 if [ "$REPLICAS" -eq 1 ]; then
-  # On an empty volume, pod 0 would begin a new cluster beside the one that others had joined.
-  [ "$ordinal" -eq 0 ] || fail "REPLICAS is 1, so $pod has no cluster to join: set the number of pods"
+  # With --init, pod 0 starts a new cluster if its volume is empty. If other pods had joined the old
+  # cluster, there would then be two.
+  [ "$ordinal" -eq 0 ] || fail "REPLICAS is 1, so $pod has no cluster to join: set REPLICAS to the number of pods"
   set -- --init "$@"
 else
-  # On an empty volume, a node joins the cluster if there is one.
+  # On an empty volume, a node joins the cluster if it already exists.
   set -- --join "$members" "$@"
 fi
 if [ "$ordinal" -lt "$REPLICAS" ]; then
@@ -132,7 +135,7 @@ elif [ "${ALLOW_INSECURE_PEER:-false}" = true ]; then
 fi
 case "${ADMIN_PORT:-}" in
 '') ;;
-*[!0-9]*) note "ADMIN_PORT has no effect: it is no number" ;; # Kubernetes sets it for a service "admin"
+*[!0-9]*) note "ADMIN_PORT has no effect: it is not a number" ;; # Kubernetes sets it for a service "admin"
 *) set -- --admin-listen "127.0.0.1:$ADMIN_PORT" "$@" ;;
 esac
 

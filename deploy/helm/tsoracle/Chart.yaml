@@ -3,6 +3,6 @@ name: tsoracle
 description: Strictly increasing timestamps, gapless sequences and leases
 type: application
 version: 0.1.0
-# The release of the package, and the tag of the image.
+# The package version, which is also the default image tag.
 appVersion: "0.1.0"
 kubeVersion: ">=1.25.0-0"

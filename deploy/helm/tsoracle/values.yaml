@@ -1,17 +1,19 @@
-# Names and meanings are those of the chart of tsoracle in Rust, whose values file carries over but
-# for image.repository. What is new here is marked with +.
+# See docs/operations/kubernetes.md for instructions.
+#
+# A values file for the Rust tsoracle chart works after you change image.repository. Values that
+# exist only in this chart are marked with +.
 
-# paxos: a cluster. file: a single node, which can become the first of a cluster: upgrade with paxos
-# and replicas 1, and then with 3. openraft, from an older values file, means paxos.
+# `paxos` runs a cluster, and `file` runs a single server. `openraft` is an alias for `paxos`. To
+# turn a single server into a cluster, upgrade with `paxos` and 1 replica, and then with 3.
 driver: paxos
-# 1, 3, 5 or 7. Nodes that are added later have no vote until `tsoracle admin promote` gives them
-# one; `tsoracle admin remove` comes before a smaller number. With driver file always 1.
+# Must be 1, 3, 5 or 7. Ignored with the `file` driver. After you raise it, run
+# `tsoracle admin promote` for each new node. Before you lower it, run `tsoracle admin remove`.
 replicas: 3
 
 image:
-  # Yours: deploy/README.md says how to build it. None is published.
+  # No image is published. Build your own as described in docs/operations/docker.md.
   repository: tsoracle
-  # Default: appVersion of the chart.
+  # Defaults to the chart's appVersion.
   tag: ""
   pullPolicy: IfNotPresent
   pullSecrets: [] # +
@@ -20,25 +22,28 @@ ports:
   client: 50551
   peer: 51001
   metrics: 9551 # +
-  # For tools of the original, on the loopback of each pod: `kubectl port-forward`. 0: none.
+  # The read-only port for Rust tsoracle's tools. It listens on each pod's loopback interface, so
+  # use `kubectl port-forward`. 0 disables it.
   admin: 0
 
 tls:
   enabled: false
-  # A Secret with tls.crt, tls.key and ca.crt, as cert-manager makes it. The certificate must be good
-  # for *.RELEASE-peer.NAMESPACE.svc.cluster.local. Renewed ones are used without a restart.
+  # A Secret with tls.crt, tls.key and ca.crt, such as one from cert-manager. The certificate must
+  # be valid for *.RELEASE-peer.NAMESPACE.svc.cluster.local. Renewals do not need a restart.
   secretName: ""
-  # Serve only clients with a certificate of that authority.
+  # Requires client certificates from the CA in ca.crt. Ignored unless tls.enabled is true. The peer
+  # port accepts these certificates too: see docs/operations/security.md.
   clientMtls: false
-  # Without TLS, anyone who reaches the peer port can impersonate a node: this accepts it.
+  # Allows a cluster without TLS. Anyone who can reach the peer port can then impersonate a node.
   allowInsecurePeer: false
 
 networkPolicy:
-  # Only the nodes themselves reach the peer port.
+  # Restricts the peer port to this release's pods, and the other ports as configured below.
   enabled: true
-  # + Who reaches the port for clients; a list as in `ingress.from`. Empty: everyone.
+  # + Sources that may reach the client port, in the format of `ingress.from`. An empty list allows
+  # all sources.
   clientsFrom: []
-  # + Who reaches metrics and status page. Default: all pods of this Kubernetes cluster.
+  # + Sources that may reach the metrics port. The default allows all pods in all namespaces.
   metricsFrom:
     - namespaceSelector: {}
 
@@ -49,11 +54,11 @@ server:
   shutdownGrace: 10s # +
 
 persistence:
-  # From 2Gi on there is room for everything that a node keeps under its default limits.
+  # 2Gi is enough for a node with the default limits. An upgrade cannot change this value.
   size: 2Gi
   storageClassName: ""
 
-# At least 11 s more than server.shutdownGrace, or a node is killed while it ends its calls.
+# Must be at least 11 s longer than server.shutdownGrace, or a node can be killed during shutdown.
 terminationGracePeriodSeconds: 30
 
 resources:
@@ -70,18 +75,18 @@ podSecurityContext:
   seccompProfile:
     type: RuntimeDefault
 
-# All below: +
+# All of the following values exist only in this chart.
 
-# required: each node on a machine of its own. preferred: for a test on fewer machines.
+# `required` puts each pod on a different machine. `preferred` allows fewer machines, for tests.
 spread: required
-# In place of what `spread` says.
+# Overrides `spread` if it is not empty.
 affinity: {}
 nodeSelector: {}
 tolerations: []
 topologySpreadConstraints: []
 priorityClassName: ""
 
-# More options of `tsoracle serve`: { name: TSORACLE_MAX_SEQ_KEYS, value: "50000" }
+# Additional options for `tsoracle serve`, such as { name: TSORACLE_MAX_SEQ_KEYS, value: "50000" }.
 extraEnv: []
 podAnnotations: {}
 podLabels: {}
@@ -89,16 +94,16 @@ serviceAnnotations: {}
 
 clusterDomain: cluster.local
 
-# For the Prometheus operator.
+# Creates a ServiceMonitor for the Prometheus operator.
 serviceMonitor:
   enabled: false
   interval: 15s
   labels: {}
-# The alert rules of deploy/prometheus, also for the operator.
+# Creates a PrometheusRule with the alert rules from deploy/prometheus.
 prometheusRule:
   enabled: false
   labels: {}
-# The dashboard of deploy/grafana, where Grafana's sidecar looks for it.
+# Creates a ConfigMap with the dashboard from deploy/grafana, for Grafana's sidecar.
 dashboard:
   enabled: false
   labels:

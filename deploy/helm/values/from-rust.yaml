@@ -1,4 +1,4 @@
-# A values file of the chart of tsoracle in Rust; only the image is another one.
+# A values file for the Rust tsoracle chart, with only the image changed.
 driver: openraft
 replicas: 5
 image: { repository: registry.example/tsoracle, tag: "0.1.0", pullPolicy: Always }

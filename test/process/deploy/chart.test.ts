@@ -30,9 +30,9 @@ describe.skipIf(isMissing("helm"))("the chart", () => {
     ["four nodes", [...tls, "--set", "replicas=4"], "replicas is 4, but must be 1, 3, 5 or 7"],
     ["an unknown driver", ["--set", "driver=etcd"], 'driver is "etcd"'],
     [
-      "the image of the original",
+      "the Rust tsoracle image",
       [...tls, "--set", "image.repository=ghcr.io/prisma-risk/tsoracle"],
-      "the image of another program",
+      "which is the Rust tsoracle image",
     ],
     [
       "too little time to stop",
@@ -46,7 +46,7 @@ describe.skipIf(isMissing("helm"))("the chart", () => {
   test("stops no pods whose nodes may still be members", async () => {
     const { error } = await renderUpgrade({ pods: 5 }, ...tls, "--set", "replicas=3");
     expect(error).toContain(
-      "5 pods run, and 2 would stop, whose nodes may still have votes. First run `tsoracle admin remove ID` for each node on oracle-3 and above",
+      "5 pods are running, and this upgrade would stop 2 whose nodes may still be voters. First run `tsoracle admin remove ID` for each node on oracle-3 and above",
     );
     // none: they were stopped for maintenance
     for (const pods of [0, 1, 3])

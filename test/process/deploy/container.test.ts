@@ -196,8 +196,8 @@ describe("the entrypoint", () => {
   });
 
   test.each([
-    ["a single node has no such port", { ADMIN_PORT: "51002" }],
-    ["it is no number", { ...POD, DRIVER: "paxos", ADMIN_PORT: "tcp://10.0.0.1:80" }],
+    ["a single server has no admin port", { ADMIN_PORT: "51002" }],
+    ["it is not a number", { ...POD, DRIVER: "paxos", ADMIN_PORT: "tcp://10.0.0.1:80" }],
   ])("says in a line of the log what has no effect: %s", (reason, variables) => {
     const { status, args, stderr } = commandLine(variables);
     expect(args).not.toContain("--admin-listen");
@@ -213,7 +213,7 @@ describe("the entrypoint", () => {
     ["REPLICAS without DRIVER", { REPLICAS: "3" }, "DRIVER is missing"],
     ["an unknown DRIVER", { DRIVER: "etcd" }, 'DRIVER is "etcd"'],
     ["a cluster without names", { DRIVER: "paxos", REPLICAS: "3" }, "STATEFULSET_NAME is missing"],
-    ["a host without a number", { ...POD, DRIVER: "paxos", POD_NAME: "web" }, 'called "web"'],
+    ["a host without a number", { ...POD, DRIVER: "paxos", POD_NAME: "web" }, 'name is "web"'],
     [
       "a second pod of one that would begin a new cluster on an empty volume",
       { ...POD, DRIVER: "paxos", REPLICAS: "1" },
@@ -229,6 +229,6 @@ describe("the entrypoint", () => {
     mkdirSync(join(directory, "data/raft"), { recursive: true });
     const { status, stderr } = commandLine({ ...POD, DRIVER: "openraft" });
     expect(status).toBe(2);
-    expect(stderr).toContain("holds the data of another program");
+    expect(stderr).toContain("contains the data of a Rust tsoracle cluster");
   });
 });

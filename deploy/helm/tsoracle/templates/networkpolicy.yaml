@@ -16,7 +16,7 @@ spec:
       {{- with .Values.networkPolicy.clientsFrom }}
       from:
         {{- toYaml . | nindent 8 }}
-        # `tsoracle status` asks all nodes from within one.
+        # Lets `tsoracle status` query all nodes from inside a pod.
         - podSelector:
             matchLabels:
               {{- include "tsoracle.selector" $ | nindent 14 }}
@@ -29,7 +29,7 @@ spec:
             matchLabels:
               {{- include "tsoracle.selector" . | nindent 14 }}
     {{- end }}
-    # Probes come from the pod's own machine, which a policy never keeps out.
+    # Probes need no rule: a network policy never blocks traffic from the pod's own machine.
     {{- with .Values.networkPolicy.metricsFrom }}
     - ports:
         - port: metrics

@@ -1,4 +1,4 @@
-{{- /* With one node it would stop every drain of its machine. */ -}}
+{{- /* A single pod has no budget, which would block every drain of its machine. */ -}}
 {{- if gt (int (include "tsoracle.replicas" .)) 1 }}
 apiVersion: policy/v1
 kind: PodDisruptionBudget

@@ -17,7 +17,8 @@ spec:
     - port: metrics
       interval: {{ .Values.serviceMonitor.interval }}
       relabelings:
-        # Alerts and dashboard look for `tsoracle` in it, and take each job for a cluster.
+        # The alerts and the dashboard select jobs whose name contains `tsoracle`, and treat each
+        # job as one cluster.
         - targetLabel: job
           replacement: {{ contains "tsoracle" .Release.Name | ternary .Release.Name (printf "tsoracle-%s" .Release.Name) }}
 {{- end }}

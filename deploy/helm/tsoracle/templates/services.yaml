@@ -1,4 +1,4 @@
-# For clients: any node refers them to the leader.
+# The Service for clients. Any node redirects them to the leader.
 apiVersion: v1
 kind: Service
 metadata:
@@ -18,7 +18,7 @@ spec:
       port: {{ .Values.ports.client }}
       targetPort: tso
 ---
-# Gives each node its name.
+# The headless Service that gives each pod a stable DNS name.
 apiVersion: v1
 kind: Service
 metadata:

@@ -10,7 +10,7 @@ metadata:
 spec:
   serviceName: {{ include "tsoracle.peerService" . }}
   replicas: {{ include "tsoracle.replicas" . }}
-  # None is ready before all have met.
+  # The pods must start in parallel, because none is ready until all have connected.
   podManagementPolicy: Parallel
   minReadySeconds: 5
   selector:
@@ -28,7 +28,7 @@ spec:
         {{- toYaml . | nindent 8 }}
       {{- end }}
     spec:
-      # Variables of a service called `tsoracle` would look like options.
+      # The variables for a Service named `tsoracle` would look like server options.
       enableServiceLinks: false
       automountServiceAccountToken: false
       terminationGracePeriodSeconds: {{ int .Values.terminationGracePeriodSeconds }}
@@ -121,7 +121,7 @@ spec:
                 fieldRef:
                   fieldPath: metadata.namespace
             {{- end }}
-            # For `kubectl exec POD -- tsoracle ...`.
+            # Used by `kubectl exec POD -- tsoracle ...`.
             - name: TSORACLE_ENDPOINTS
               value: {{ include "tsoracle.endpoints" . | quote }}
             {{- if .Values.tls.enabled }}
@@ -138,7 +138,7 @@ spec:
               value: {{ $tls }}/tls.key
             {{- end }}
             {{- if $isCluster }}
-            # For `tsoracle admin`, which asks the nodes where they listen for each other.
+            # Used by `tsoracle admin`, which connects to the peer port.
             - name: TSORACLE_PEER_TLS_CERT
               value: {{ $tls }}/tls.crt
             - name: TSORACLE_PEER_TLS_KEY
@@ -162,7 +162,7 @@ spec:
             {{- end }}
             - name: metrics
               containerPort: {{ .Values.ports.metrics }}
-          # Ten minutes: a node may first have to read a large state from a slow disk.
+          # Allows ten minutes, because a node may have to read a large state from a slow disk.
           startupProbe:
             httpGet:
               path: /livez
@@ -170,7 +170,7 @@ spec:
             periodSeconds: 2
             timeoutSeconds: 2
             failureThreshold: 300
-          # Says nothing about disk and quorum, which a restart does not bring back.
+          # Ignores a full disk and a lost quorum, which a restart cannot fix.
           livenessProbe:
             httpGet:
               path: /livez

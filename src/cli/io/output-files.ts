@@ -70,7 +70,10 @@ async function writeStream(chunks: Chunks): Promise<number> {
   } catch (error) {
     if (!hasBegun) throw error;
     const reason = isErrno(error, "EPIPE") ? "the reader closed the pipe" : messageOf(error);
-    throw new ExitError(EXIT.failed, `standard output is incomplete and cannot be imported: ${reason}`);
+    throw new ExitError(
+      EXIT.failed,
+      `standard output is incomplete and cannot be imported: ${reason}`,
+    );
   }
 }
 

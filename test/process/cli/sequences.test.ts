@@ -87,7 +87,7 @@ describe("a file of sequences", () => {
     await refused(
       `new\t5\n${"k".repeat(129)}\t5\n`,
       2,
-      /line 2: .*: invalid sequence key.* 129 bytes; the limit is 128/,
+      /line 2: .*: invalid sequence key.* 129 bytes; the default limit is 128/,
     );
     await refused("new\t5\nnewer\n", 2, /line 2: the line has 1 column, but line 1 has 2/);
   });

@@ -1,6 +1,6 @@
 /**
- * Checks the dashboard against the types that Grafana publishes for programs: every field must be
- * known, and none that is required may be missing. Needs Go. `npx tsx scripts/check-dashboard.ts`
+ * Checks the dashboard against the types in Grafana's SDK: every field must be known, and every
+ * required field must be present. Requires Go. Run it with `npx tsx scripts/check-dashboard.ts`.
  */
 import { spawnSync } from "node:child_process";
 import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
@@ -33,7 +33,7 @@ func main() {
 	}
 	parsed := dashboard.Dashboard{}
 	format := parsed.UnmarshalJSONStrict(text)
-	// an error without a text is an empty list
+	// An error with an empty message is an empty list of errors.
 	for _, err := range []error{format, parsed.Validate()} {
 		if err != nil && err.Error() != "" {
 			fmt.Println(err)

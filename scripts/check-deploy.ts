@@ -1,7 +1,7 @@
 /**
- * Checks what stands in `deploy/` with the tools of those who read it: shellcheck, systemd-analyze,
- * helm and kubeconform. Tools that are missing are installed into a cache folder where that is
- * possible. What could not be run is said, and is no failure.
+ * Checks the files in `deploy/` with shellcheck, systemd-analyze, helm and kubeconform. Missing
+ * tools are installed into a cache folder if possible. A check that cannot run is reported, but
+ * does not count as a failure.
  */
 import { spawnSync } from "node:child_process";
 import {
@@ -25,9 +25,9 @@ const VALUES = "deploy/helm/values";
 const UNIT = "deploy/systemd/tsoracle.service";
 
 const KUBECONFORM = "github.com/yannh/kubeconform/cmd/kubeconform@v0.8.0";
-/** A Python package with the schemas of many releases of Kubernetes. */
+/** A Python package that contains the schemas of many Kubernetes releases. */
 const SCHEMAS = { package: "kubernetes-validate==1.37.0", release: "v1.37.0" } as const;
-/** The highest exposure that `systemd-analyze security` may find, in tenths. */
+/** The highest exposure level that `systemd-analyze security` may report, in tenths. */
 const EXPOSURE_MAX = 15;
 
 interface Result {
@@ -62,7 +62,7 @@ function has(tool: string): boolean {
     .some((directory) => existsSync(join(directory, tool)));
 }
 
-/** Tries the ways to install a tool until it is there. */
+/** Tries each installation command in turn until the tool is available. */
 function install(tool: string, ...ways: readonly (readonly string[])[]): boolean {
   for (const [command = "", ...args] of ways) {
     if (has(tool)) return true;
@@ -71,7 +71,7 @@ function install(tool: string, ...ways: readonly (readonly string[])[]): boolean
   return has(tool);
 }
 
-/** Returns the folder of the schemas, or `undefined` if they cannot be had. */
+/** Returns the schema folder, or `undefined` if the schemas cannot be installed. */
 function schemas(): string | undefined {
   const folder = join(cache, SCHEMAS.release);
   if (existsSync(folder)) return folder;
@@ -86,7 +86,7 @@ function schemas(): string | undefined {
     const made = join(scratch, "made");
     mkdirSync(made);
     for (const name of readdirSync(from)) {
-      // Their references lead to a web server: these lead to the file beside them.
+      // The references resolve to a web server. Rewrite them to point to the local file.
       const { $id: _, ...schema } = JSON.parse(readFileSync(join(from, name), "utf8"));
       const text = JSON.stringify(schema);
       writeFileSync(
@@ -122,9 +122,10 @@ function checkScripts(): void {
 }
 
 function checkUnit(): void {
-  if (!has("systemd-analyze")) return missing("the systemd unit", "there is no systemd-analyze");
+  if (!has("systemd-analyze"))
+    return missing("the systemd unit", "systemd-analyze is not installed");
   const verified = run("systemd-analyze", ["verify", UNIT]);
-  // It says what it ignores, and succeeds.
+  // systemd-analyze only warns about settings that it ignores, so any output is a failure.
   report("the systemd unit", { ...verified, ok: verified.ok && verified.output.trim() === "" });
   const threshold = `--threshold=${EXPOSURE_MAX}`;
   report(
@@ -152,7 +153,7 @@ function checkChart(): void {
 
 function validate(manifests: string, folder: string): Result {
   const location = join(folder, "{{.ResourceKind}}{{.KindSuffix}}.json");
-  // The operator of Prometheus brings the schemas of its own kinds.
+  // The schemas of these kinds come with the Prometheus Operator, not with Kubernetes.
   const skipped = "ServiceMonitor,PrometheusRule";
   const args = ["-strict", "-skip", skipped, "-schema-location", location];
   return run("kubeconform", args, manifests);

@@ -1,4 +1,4 @@
-/** Checks that `src/gen` is what `buf generate` makes of `proto/`, byte for byte. */
+/** Checks that `src/gen` matches the output of `buf generate` for `proto/`, byte for byte. */
 import { spawnSync } from "node:child_process";
 import { mkdtempSync, readdirSync, readFileSync, rmSync, statSync } from "node:fs";
 import { tmpdir } from "node:os";
@@ -13,7 +13,7 @@ try {
     stdio: "inherit",
   });
   if (run.status !== 0)
-    throw new Error(`buf generate ended with ${run.status ?? run.signal ?? run.error?.message}`);
+    throw new Error(`buf generate exited with ${run.status ?? run.signal ?? run.error?.message}`);
   const differences = compareTrees(join(generated, "src/gen"), join(root, "src/gen"));
   if (differences.length > 0) {
     console.error(
@@ -29,7 +29,8 @@ function compareTrees(wanted: string, found: string): string[] {
   const names = new Set([...filesBelow(wanted), ...filesBelow(found)]);
   return [...names].sort().flatMap((name) => {
     if (!filesBelow(found).includes(name)) return [`  ${name} is missing`];
-    if (!filesBelow(wanted).includes(name)) return [`  ${name} belongs to no .proto file`];
+    if (!filesBelow(wanted).includes(name))
+      return [`  ${name} is not generated from any .proto file`];
     return firstDifference(name, readFileSync(join(wanted, name)), readFileSync(join(found, name)));
   });
 }
@@ -44,7 +45,7 @@ function firstDifference(name: string, wanted: Buffer, found: Buffer): string[] 
   if (wanted.equals(found)) return [];
   const [wantedLines, foundLines] = [wanted.toString().split("\n"), found.toString().split("\n")];
   const at = wantedLines.findIndex((line, i) => line !== foundLines[i]);
-  const line = at === -1 ? wantedLines.length : at; // src/gen has more lines at its end
+  const line = at === -1 ? wantedLines.length : at; // src/gen has extra lines at the end
   return [
     `  ${name}, line ${line + 1}`,
     `    generated: ${wantedLines[line] ?? "(end)"}`,

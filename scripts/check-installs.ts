@@ -1,9 +1,9 @@
 /**
- * Installs the package with npm, pnpm and yarn, from an archive, a checkout and a git URL (the last
- * commit), and runs a program that uses it. Then it runs that program in Jest. Takes minutes: a
- * package manager that builds from a git URL installs all development dependencies first.
+ * Installs the package with npm, pnpm and yarn from an archive, a checkout and a git URL (the last
+ * commit), and runs a program that uses it. Then runs that program in Jest. This takes minutes,
+ * because a package manager that builds from a git URL first installs all development dependencies.
  *
- *     npx tsx scripts/check-installs.ts [NAME]    # only those whose name contains it
+ *     npx tsx scripts/check-installs.ts [NAME]    # only the cases whose name contains NAME
  */
 import { copyFileSync, mkdtempSync, rmSync, symlinkSync } from "node:fs";
 import { tmpdir } from "node:os";
@@ -14,9 +14,9 @@ interface Way {
   readonly name: string;
   /** A command with its arguments. */
   readonly install: readonly string[];
-  /** What the user's folder has besides the program. */
+  /** The files in the user's folder, in addition to the program. */
   readonly files?: Readonly<Record<string, string>>;
-  /** What runs the programs; `node` unless told. */
+  /** The command that runs the programs. Defaults to `node`. */
   readonly node?: readonly string[];
   readonly programs?: readonly string[];
 }
@@ -65,7 +65,7 @@ function ways(tarball: string): readonly Way[] {
   const commit = run(checkout, "git", ["rev-parse", "HEAD"]).trim();
   const npm = ["npm", "install", "--prefer-offline"];
   const pnpm = [join(tools, "node_modules/.bin/pnpm"), "add", "--store-dir", join(folder, "pnpm")];
-  /** Without an answer for each package that has an install script, pnpm fails. */
+  /** pnpm fails unless every package with an install script is explicitly allowed or denied. */
   const allowed = (builds = "") => ({
     "pnpm-workspace.yaml": `allowBuilds:\n  msgpackr-extract: false\n  protobufjs: false\n${builds}`,
   });
@@ -74,7 +74,7 @@ function ways(tarball: string): readonly Way[] {
   const plugAndPlay = {
     files: { "yarn.lock": "" },
     node: [...yarn4, "node"],
-    programs: ["program.mjs"], // it cannot require ES modules
+    programs: ["program.mjs"], // Plug'n'Play cannot require ES modules
   };
   const folders = { "yarn.lock": "", ".yarnrc.yml": "nodeLinker: node-modules\n" };
   return [
@@ -91,7 +91,7 @@ function ways(tarball: string): readonly Way[] {
     { name: "yarn 1, archive", install: [...yarn, tarball] },
     { name: "yarn 1, checkout", install: [...yarn, `link:${checkout}`] },
     { name: "yarn 1, git", install: [...yarn, url] },
-    // Yarn 4 takes no git URL without a host.
+    // Yarn 4 does not accept a git URL without a host.
     {
       name: "yarn 4, archive",
       install: [...yarn4, "add", `${manifest.name}@file:${tarball}`],
@@ -110,7 +110,9 @@ function ways(tarball: string): readonly Way[] {
   ];
 }
 
-/** As a project of CommonJS, whose Babel also compiles this package, and as one of ES modules. */
+/**
+ * Returns two Jest projects: CommonJS, in which Babel also compiles this package, and ES modules.
+ */
 function jest(tarball: string): readonly Way[] {
   const install = [
     ...["npm", "install", "--ignore-scripts", "--prefer-offline", tarball],

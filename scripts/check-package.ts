@@ -1,7 +1,8 @@
 /**
- * Checks that the package works once it is installed: packs `dist/` as it is, installs the tarball
- * in an empty folder, imports everything that it exports and runs its command. Then it compiles,
- * bundles and runs a program that uses it. `check-installs.ts` tries other package managers.
+ * Checks that the installed package works. Packs `dist/` without rebuilding it, installs the
+ * tarball in an empty folder, imports every entry point and runs the command. Then compiles,
+ * bundles and runs a program that uses the package. `check-installs.ts` covers other package
+ * managers.
  */
 
 import { spawnSync } from "node:child_process";
@@ -12,8 +13,8 @@ import { findUnexportedTypes } from "./package/exported-types.ts";
 import { manifest, pack, root, run, TOOLS, writeFiles, writeProgram } from "./package/user.ts";
 
 /**
- * `require` comes first: after an import it would take the module from the cache, and would not
- * fail for a top-level await.
+ * `require` runs first. After an import it would load the module from the cache, and would not fail
+ * on a top-level await.
  */
 const IMPORTS = `
 import { existsSync } from "node:fs";
@@ -73,7 +74,7 @@ try {
   rmSync(folder, { recursive: true });
 }
 
-/** Users must be able to import every type that a public signature names. */
+/** Users must be able to import every type that a public signature refers to. */
 function checkExportedTypes(): void {
   const main = join(root, "dist/index.d.ts");
   const others = Object.values(manifest.typesVersions["*"]).flat();
@@ -88,7 +89,7 @@ function checkExportedTypes(): void {
   );
 }
 
-/** A program of CommonJS, compiled by TypeScript 5 and bundled by esbuild. */
+/** Checks a CommonJS program, compiled by TypeScript 5 and bundled by esbuild. */
 function checkCommonJs(): void {
   const user = join(folder, "commonjs");
   writeFiles(user, { "package.json": JSON.stringify({ type: "commonjs" }) });
@@ -97,7 +98,7 @@ function checkCommonJs(): void {
   const compile = (...args: readonly string[]) =>
     node("../node_modules/typescript/bin/tsc", "--strict", "--target", "es2022", ...args);
   compile("--module", "node16", "--noEmit", "--skipLibCheck", "program.ts");
-  compile("--module", "commonjs", "program.ts"); // resolves as node10 does: without "exports"
+  compile("--module", "commonjs", "program.ts"); // node10 resolution, which ignores "exports"
   node("program.js");
 
   const bundle = (...args: readonly string[]) =>
@@ -111,7 +112,7 @@ function checkCommonJs(): void {
   node("bundle.mjs");
 }
 
-/** Without `dist/`, as after an installation from a git URL with scripts off. */
+/** Checks the error for a missing `dist/`, as after an install from git with scripts disabled. */
 function checkUnbuilt(): void {
   rmSync(join(folder, "node_modules", manifest.name, "dist"), { recursive: true });
   for (const args of [
@@ -120,7 +121,9 @@ function checkUnbuilt(): void {
   ]) {
     const { status, stderr } = spawnSync(process.execPath, args, { cwd: folder, encoding: "utf8" });
     if (status !== 1 || !stderr.includes("npm install && npm pack"))
-      throw new Error(`${args.join(" ")}: does not say how to build the package\n${stderr}`);
+      throw new Error(
+        `${args.join(" ")}: the error does not explain how to build the package\n${stderr}`,
+      );
   }
 }
 

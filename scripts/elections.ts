@@ -1,12 +1,12 @@
 /**
- * Elects leaders with the real core while some links between the nodes are cut for good: on the
- * topologies of the election model (`test/models/`), on stars, chains and rings, and with reports
- * of lost connections that are false. Prints how long the elections took. Ends with 1 where a
- * topology that allows a leader has none in the end, or keeps changing it.
+ * Runs leader elections with the real protocol core while some links are permanently cut. Covers
+ * the topologies of the election model (`test/models/`), stars, chains and rings, each with and
+ * without false reports of lost connections. Prints how long the elections took. Exits with 1 if a
+ * topology that allows a leader ends up without one, or keeps changing its leader.
  *
  *     npx tsx scripts/elections.ts [--seeds N] [--from S]
  *
- *     --seeds N    topologies of the model, 2,000 by default, and up to 200 of each other kind
+ *     --seeds N    N model topologies (2,000 by default), and up to 200 of each other kind
  *     --from S     the first seed, 1 by default
  */
 import { parseArgs } from "node:util";

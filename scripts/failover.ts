@@ -1,24 +1,24 @@
 /**
- * Carries out the steps of a failover on a simulated cluster, and checks the answers that clients
- * got.
+ * Runs the steps of a failover on a simulated cluster, and checks the responses that clients
+ * received.
  *
  *     npm run failover -- [--seed N] [--single-node] STEPS
  *     npm run failover -- 'ask block; leader journal/after-write=kill@2; pass 300; ask block'
  *
- *     --seed N         decides what is random, and the size, clocks and window; 0 by default
+ *     --seed N         determines all randomness, the size, the clocks and the window; 0 by default
  *     --single-node    one node with a journal instead of a cluster
  *
  * Steps:
  *
- *     ask WHAT                       clients ask for a timestamp, range, block, batch, lease,
- *                                    renewal, release, bounds or invoice; no step waits for answers
- *     leader|others|client SITE=ACTION    injects one failure there (docs/reference/failpoints.md)
+ *     ask WHAT                       clients request a timestamp, range, block, batch, lease,
+ *                                    renewal, release, bounds or invoice; no step waits for a reply
+ *     leader|others|client SITE=ACTION    injects one failure (docs/reference/failpoints.md)
  *     kill leader, kill other, sleep leader 3000, hand over
- *     clock leader 72000000, clock others -5000    wall clocks jump, ms
- *     silence other 9000             its links drop everything, and no end learns of it
- *     pass 300, release, restart     time passes; stalls end; stopped nodes start
+ *     clock leader 72000000, clock others -5000    shifts wall clocks by this many milliseconds
+ *     silence other 9000             the node's links drop all traffic, and neither end is notified
+ *     pass 300, release, restart     advances time; ends stalls; restarts stopped nodes
  *
- * Ends with 1 where an answer violates a guarantee, and with 2 for steps that cannot be read.
+ * Exits with 1 if a response violates a guarantee, and with 2 if the steps cannot be parsed.
  */
 import { inspect, parseArgs } from "node:util";
 import { OracleError } from "../src/base/errors.ts";

@@ -1,20 +1,20 @@
 /**
- * Injects failures into real nodes while clients take timestamps, blocks, batches and leases: every
- * action that a failpoint allows, at every failpoint, on every kind of node that reaches it.
- * Checkers judge the answers that clients got, and a table shows how often each failure happened.
+ * Injects failures into real nodes while clients request timestamps, blocks, batches and leases.
+ * Covers every action that a failpoint allows, at every failpoint, on every kind of node that
+ * reaches it. Checkers verify the responses, and a table shows how often each failure occurred.
  *
  *     npm run failpoints -- [--site PREFIX] [--action A] [--role R] [--seed N] [--seconds N]
  *     npm run failpoints -- --failures 'leader:journal/after-write=kill@2'
  *
- *     --site PREFIX    only failpoints whose names begin like this (docs/reference/failpoints.md lists them)
+ *     --site PREFIX    only failpoints with this name prefix (see docs/reference/failpoints.md)
  *     --action A       only this action: kill, throw, error, stall, delay or drop
  *     --role R         only on this kind of node: leader, follower, next (it is being elected),
  *                      forming (its cluster is being formed), single (without a cluster) or client
- *     --seed N         decides order, moments and durations; random by default
+ *     --seed N         determines the order, timing and durations; random by default
  *     --seconds N      stops after about N seconds; by default after all failures
  *     --failures F     exactly these failures, in this order, separated by spaces
  *
- * Ends with 1 where something is wrong, or where a complete run left out a failure.
+ * Exits with 1 if a check fails, or if a complete run did not trigger every failure.
  */
 import { inspect, parseArgs } from "node:util";
 import { messageOf } from "../src/base/errors.ts";
@@ -36,7 +36,7 @@ const failed: string[] = [];
 const startedAt = performance.now();
 const endsAt = startedAt + 1000 * options.seconds;
 await run(options.injections);
-// Chance may have left out a failure: it gets a second try.
+// Retry once any failure that was not triggered by chance.
 if (options.isComplete) await run(drawInjections(table.missing, options.seed + 1));
 
 console.log(`\n${table}\n`);
@@ -59,7 +59,7 @@ async function run(injections: readonly Injection[]): Promise<void> {
   }
 }
 
-/** @returns the injections that follow one with problems, which ends the batch */
+/** @returns the remaining injections if a problem ended the batch early */
 async function runOne(batch: readonly Injection[]): Promise<readonly Injection[]> {
   const { seed } = options;
   let done = 0;
@@ -88,7 +88,7 @@ interface Options {
   readonly seconds: number;
   readonly cells: readonly Cell[];
   readonly injections: readonly Injection[];
-  /** The run takes as long as it needs, and every failure has to happen. */
+  /** Whether the run has no time limit, in which case every failure must occur. */
   readonly isComplete: boolean;
 }
 

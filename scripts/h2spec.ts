@@ -2,10 +2,10 @@
  * Tests the HTTP/2 layer with h2spec, a client that violates the protocol on purpose.
  *
  *     npx tsx scripts/h2spec.ts              all cases
- *     npx tsx scripts/h2spec.ts http2/6.9    those of one section
+ *     npx tsx scripts/h2spec.ts http2/6.9    the cases of one section
  *
- * h2spec is installed with Go into the system's folder for temporary files, unless `H2SPEC=PATH`
- * names one.
+ * h2spec is installed with Go into the system's temporary folder, unless `H2SPEC=PATH` points to an
+ * existing binary.
  */
 import { spawn, spawnSync } from "node:child_process";
 import { once } from "node:events";
@@ -18,7 +18,7 @@ import { encodeFields } from "../src/http2/hpack/encoder.ts";
 
 const PACKAGE = "github.com/summerwind/h2spec/cmd/h2spec@latest";
 
-/** RFC 9113 dropped priorities, so a stream that depends on itself is no error any more. */
+/** RFC 9113 deprecates priorities, so a stream that depends on itself is no longer an error. */
 const MAY_FAIL = new Set([
   "Sends HEADERS frame that depend on itself",
   "Sends PRIORITY frame that depend on itself",
@@ -31,8 +31,8 @@ const HEAD = encodeFields([[":status", "200"]]);
 const BODY = new TextEncoder().encode("ok\n");
 
 /**
- * Answers each request once it is complete. After an earlier answer the connection may ignore
- * further frames, and h2spec would miss the errors that it expects.
+ * Responds to each request only after it is complete. After an earlier response, the connection may
+ * ignore further frames, and h2spec would miss the errors that it expects.
  */
 function serve(socket: Socket): void {
   const connection = new Connection<undefined, undefined>(

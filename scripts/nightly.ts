@@ -1,23 +1,23 @@
 /**
- * The long campaign, for the background: simulated clusters with new seeds on every core, then the
- * exhaustive scopes, elections, mutants, single nodes, fuzz targets, h2spec (which needs Go) and
- * properties. Results are kept in `.nightly/<commit>/`, so the same command continues a campaign
- * that was stopped. The report is written to `campaigns/`.
+ * Runs the long test campaign: cluster simulations with new seeds on every core, followed by the
+ * exhaustive scopes, elections, mutants, single nodes, fuzz targets, h2spec (which requires Go) and
+ * property tests. Results are stored in `.nightly/<commit>/`, so the same command resumes a stopped
+ * campaign. The report is written to `campaigns/`.
  *
  *     npm run nightly -- [OPTIONS]
  *
- *     --minutes N     how long the campaign takes, 60 by default; seeds of clusters get half of it
- *     --only A,B      only the parts whose names begin like this: `seeds`, or a name in
- *                     scripts/campaign/steps.ts; seeds then get all of the time
+ *     --minutes N     the duration, 60 by default; cluster simulations get half of it
+ *     --only A,B      only the parts with these name prefixes: `seeds`, or a name in
+ *                     scripts/campaign/steps.ts; `seeds` then gets all of the time
  *     --from SEED     the first seed, 100001 by default
  *     --seeds N       at most N seeds of each profile
- *     --profile P     simulates clusters of one profile only; `members` has changes of members
+ *     --profile P     simulates only one cluster profile; `members` has membership changes
  *     --executions N  gives each fuzz target N inputs, however long they take
- *     --jobs N        simulates in N processes at once, one for each core by default
- *     --fresh         discards the results of earlier calls for this commit
- *     --out FOLDER    where `.nightly` and `campaigns` are, this repository by default
+ *     --jobs N        simulates in N parallel processes, one per core by default
+ *     --fresh         discards earlier results for this commit
+ *     --out FOLDER    the parent of `.nightly` and `campaigns`, this repository by default
  *
- * Ends with 1 where a part fails, a mutant survives, or no run reached one of the coverage marks.
+ * Exits with 1 if a part fails, a mutant survives, or a coverage mark is never reached.
  */
 import { spawn, spawnSync } from "node:child_process";
 import { once } from "node:events";
@@ -48,7 +48,7 @@ const { values } = parseArgs({
   },
 });
 
-/** Seeds that one process simulates: enough to make up for the slow start of its code. */
+/** The number of seeds per process, large enough to amortise the warm-up of its code. */
 const CHUNK = 1_000;
 const SEEDS_SHARE = 0.5;
 const root = fileURLToPath(new URL("../", import.meta.url));
@@ -60,7 +60,7 @@ const resultsFolder = join(out, ".nightly", commit);
 if (values.fresh) rmSync(resultsFolder, { recursive: true, force: true });
 const results = new Results(resultsFolder);
 
-/** What failed first. No further part begins after it. */
+/** The first part that failed. No further part starts after a failure. */
 let failure: string | undefined;
 if (isWanted("seeds")) await simulateSeeds();
 const finished = new Set(results.steps().map(({ name }) => name));
@@ -73,7 +73,7 @@ function isWanted(name: string): boolean {
   return only === undefined || only.some((wanted) => name.startsWith(wanted));
 }
 
-/** Simulates chunks on all cores until the time is up; the time of earlier calls counts too. */
+/** Simulates chunks on all cores until the time is up. Time spent by earlier invocations counts. */
 async function simulateSeeds(): Promise<void> {
   const jobs = numberOption("jobs", values.jobs);
   const spent = results.chunks().reduce((sum, { seconds }) => sum + seconds, 0) / jobs;
@@ -92,7 +92,7 @@ async function simulateSeeds(): Promise<void> {
 }
 
 /**
- * Chunks begin at fixed seeds, whatever `--from` says, so that those of two calls never overlap.
+ * Chunks start at fixed seeds regardless of `--from`, so chunks of two invocations never overlap.
  */
 function* missingChunks(): Generator<ChunkName> {
   const first = Math.floor((numberOption("from", values.from) - 1) / CHUNK) * CHUNK + 1;
@@ -157,7 +157,7 @@ async function runNode(
 function writeReport(): void {
   const chunks = results.chunks();
   const scenarioMarks = marksOfScenarios();
-  // No single profile reaches all of them.
+  // No single profile reaches every mark.
   if (failure === undefined && chunks.length > 0 && values.profile === undefined) {
     const missing = missingMarks({ chunks, scenarioMarks });
     if (missing.length > 0) failure = `marks that were not reached: ${missing.join(", ")}`;
@@ -196,7 +196,7 @@ function marksOfScenarios(): ReadonlyMap<Mark, number> {
   }
 }
 
-/** Uncommitted changes make it another one, which has results of its own. */
+/** Adds a suffix if there are uncommitted changes, so that their results are stored separately. */
 function commitName(): string {
   const git = (...args: readonly string[]): string =>
     spawnSync("git", args, { cwd: root, encoding: "utf8" }).stdout?.trim() ?? "";

@@ -1,6 +1,6 @@
 /**
- * A plugin of `buf generate`: writes descriptors.ts, from which server reflection answers. It has
- * the encoded descriptor of each .proto file, and the names that are defined there.
+ * A `buf generate` plugin that writes descriptors.ts for server reflection. The file contains the
+ * encoded descriptor of each .proto file and the names that it defines.
  */
 import { buffer } from "node:stream/consumers";
 import { create, fromBinary, toBinary } from "@bufbuild/protobuf";
@@ -40,7 +40,7 @@ process.stdout.write(
 
 function entryOf(file: FileDescriptorProto): object {
   const inPackage = (name: string): string => `${file.package}.${name}`;
-  const plain = { ...file, sourceCodeInfo: undefined }; // comments are most of it
+  const plain = { ...file, sourceCodeInfo: undefined }; // comments are most of the size
   return {
     name: file.name,
     services: file.service.map(({ name }) => inPackage(name)),

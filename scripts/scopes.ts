@@ -1,13 +1,13 @@
 /**
- * Model-checks the core of the protocol: explores every order of messages, writes and crashes in
- * very small clusters (docs/guides/simulator.md). Ends with 1 where a state violates the protocol, and
- * prints a shortest path to it.
+ * Model-checks the protocol core by exploring every order of messages, writes and crashes in very
+ * small clusters (docs/guides/simulator.md). If a state violates the protocol, prints a shortest
+ * path to it and exits with 1.
  *
  *     npm run scopes -- [--minutes N] [--scope NAME] [--changes]
  *
  *     --minutes N     stops after N minutes, 10 by default
  *     --scope NAME    explores one scope only; an unknown name lists them
- *     --changes       explores the scopes in which the members change, and no others
+ *     --changes       explores only the scopes with membership changes
  */
 import { parseArgs } from "node:util";
 import { countMarks } from "../src/base/marks.ts";
@@ -28,7 +28,7 @@ const scopes = SCOPES.filter(({ name, changes }) =>
 );
 if (scopes.length === 0)
   exitWithUsageError(
-    `--scope ${values.scope} is none of ${SCOPES.map(({ name }) => name).join(", ")}`,
+    `--scope ${values.scope} is not one of ${SCOPES.map(({ name }) => name).join(", ")}`,
   );
 
 for (const scope of scopes) {

@@ -1,6 +1,6 @@
 /**
- * Takes the picture of the status page in the manual: three nodes under load, one of which was
- * stopped and started again. It takes a few minutes.
+ * Takes the manual's screenshot of the status page, which shows three nodes under load after one of
+ * them was restarted. This takes a few minutes.
  *
  *     npx tsx scripts/screenshot.ts [FILE]
  */
@@ -14,7 +14,7 @@ import { StatusCluster } from "../test/support/status-cluster.ts";
 
 const [file = "docs/images/status-page.png"] = process.argv.slice(2);
 const LOAD_MS = 60_000;
-/** Long enough for warnings about the last minute to go. */
+/** Long enough for warnings about the last minute to clear. */
 const PATIENCE_MS = 240_000;
 
 const directory = mkdtempSync(join(tmpdir(), "status-page-"));

@@ -1,11 +1,11 @@
 /**
- * Simulates seeds 1 to SEEDS, each with the next profile, until one finds the mutant that
- * `scripts/mutants.ts` has planted, and prints which.
+ * Simulates seeds 1 to SEEDS, rotating through the profiles, until one detects the mutant that
+ * `scripts/mutants.ts` has applied. Prints that seed.
  *
  *     tsx scripts/seeds-to-kill.ts SEEDS assertions|checkers cluster|stack
  *
- *     assertions    any failure finds the mutant, an assertion in the code or a TypeError too
- *     checkers      only a checker of the simulator does; other failures are counted
+ *     assertions    any failure kills the mutant, including a failed assertion or a TypeError
+ *     checkers      only a simulator checker kills it; other failures are counted
  */
 import { messageOf } from "../src/base/errors.ts";
 import { Violation } from "../src/testing/cluster/observed.ts";

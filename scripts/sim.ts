@@ -1,23 +1,23 @@
 /**
- * Simulates clusters and single nodes in virtual time, one run for each seed (docs/guides/simulator.md).
- * The first run that fails ends the program: it prints what was violated and the commands that
- * repeat, print, draw and shrink that run, whose settings are in
- * `sim-failure-<profile>-<seed>.json`.
+ * Simulates clusters and single nodes in virtual time, with one run per seed
+ * (docs/guides/simulator.md). Stops at the first failed run, saves its settings in
+ * `sim-failure-<profile>-<seed>.json`, and prints the violation and the commands that repeat,
+ * print, draw and shrink the run.
  *
  *     npm run sim -- [--seeds N] [--from S] [--seconds N] [--profile P] [--single-node]
  *     npm run sim -- --replay FILE [--html OUT] [--events N]
  *     npm run sim -- --shrink SEED|FILE [--profile P]
  *
  *     --seeds N        simulates N seeds of each profile
- *     --from S         begins with seed S, 1 by default; --seed S is the same
- *     --seconds N      begins no run after N seconds, 60 by default where --seeds is not given
- *     --profile P      simulates clusters of one profile only, not of all but `calm`
+ *     --from S         starts with seed S, 1 by default; --seed S is an alias
+ *     --seconds N      starts no new run after N seconds; 60 by default unless --seeds is given
+ *     --profile P      simulates only one cluster profile, instead of all except `calm`
  *     --single-node    simulates single nodes with their oracle, not clusters
  *     --replay FILE    prints all events of a failed run, or repeats the steps that a stopped node
  *                      recorded
- *     --html OUT       writes the events to a page instead of printing them (docs/guides/simulator.md)
+ *     --html OUT       writes the events to an HTML page instead of printing them
  *     --events N       keeps the last N events for that page, 30,000 by default
- *     --shrink WHAT    looks for the smallest run that fails like this seed or this failure file
+ *     --shrink WHAT    searches for the smallest run that fails like this seed or failure file
  *
  * With --seconds and neither --seeds nor --profile, single nodes get a quarter of the time and
  * clusters the rest.

@@ -1,14 +1,14 @@
 /**
- * Simulates whole stacks, one run for each seed: the log, the envelope, the oracle behind its
- * server's code, an application that takes numbers from it, and clients whose answers are checked
- * (docs/guides/simulator.md). Ends with 1 at the first run that fails, and prints how to repeat it.
+ * Simulates the full stack, with one run per seed: the log, the envelope, the oracle behind the
+ * server code, an application that allocates numbers, and clients whose responses are checked
+ * (docs/guides/simulator.md). At the first failed run, prints how to repeat it and exits with 1.
  *
  *     npm run stack -- [--seeds N] [--from S] [--seconds N] [--profile P]
  *
  *     --seeds N      simulates N seeds of each profile
- *     --from S       begins with seed S, 1 by default
- *     --seconds N    begins no run after N seconds, 60 by default where --seeds is not given
- *     --profile P    simulates one profile only, not all but `calm`
+ *     --from S       starts with seed S, 1 by default
+ *     --seconds N    starts no new run after N seconds; 60 by default unless --seeds is given
+ *     --profile P    simulates only one profile, instead of all except `calm`
  */
 import { inspect, parseArgs } from "node:util";
 import type { Profile } from "../src/testing/cluster/settings.ts";
@@ -78,7 +78,7 @@ async function runOrExit(seed: number, profile: Profile): Promise<StackReport> {
       (await simulateStack({ seed, profile })).traceHash === report.traceHash
     )
       return report;
-    console.error(`seed ${seed}, profile ${profile}: a second run left another trace`);
+    console.error(`seed ${seed}, profile ${profile}: a second run produced a different trace`);
   } catch (error) {
     if (!(error instanceof SimulationFailure)) throw error;
     console.error(`seed ${seed}, profile ${profile}:`);

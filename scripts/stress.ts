@@ -1,27 +1,27 @@
 /**
- * Three real nodes under load, while processes and connections fail. What all clients were told is
- * judged: it must be what one correct oracle could have said, in time, and soon after each fault
- * all calls must succeed again. Time in which the processes had to wait for a processor does not
- * count, so a busy machine shows little of how fast a cluster recovers.
+ * Runs three real nodes under load while processes and connections fail. Checks that all responses
+ * are consistent with a single correct oracle and arrive on time, and that all calls succeed again
+ * soon after each fault. Time that the processes spend waiting for a CPU is not counted, so a run
+ * on a busy machine reveals little about recovery times.
  *
  *     npm run stress -- [--scenario NAME] [--seed N] [--seconds N] [--save FILE] [--report FILE]
  *     npm run stress -- --replay FILE [--report FILE]
  *
  *     --scenario NAME  steady, burst, kills, pauses, partitions, connections, restarts, slow-disk,
  *                      full-disk, clock-jumps, failpoints, new-members, or random, the default,
- *                      which has all of them but new members
- *     --seed N         decides which faults there are, and when; random by default
- *     --seconds N      how long clients are served, 60 by default
+ *                      which combines all of them except new-members
+ *     --seed N         determines the faults and their timing; random by default
+ *     --seconds N      the duration of the load, 60 by default
  *     --save FILE      writes the faults to this file, as JSON
- *     --replay FILE    brings the faults of such a file, which may have been edited
- *     --report FILE    where the report goes, an HTML page; campaigns/stress-SEED.html by default
+ *     --replay FILE    injects the faults from a saved file, which may have been edited
+ *     --report FILE    the path of the HTML report, campaigns/stress-SEED.html by default
  *
- *     --inject-violation [CHECKER...]  falsifies what clients were told, once for each checker, or
- *                      for those that are named: timestamps, leaders, safe-points,
+ *     --inject-violation [CHECKER...]  falsifies the recorded responses, once for each checker, or
+ *                      for the named checkers only: timestamps, leaders, safe-points,
  *                      doubled-numbers, lost-numbers, leases, deadlines, interruptions, recoveries
  *
- * Ends with 1 where something is wrong, and with 2 for options that cannot be read. With an
- * injected violation it ends with 1, too, and with 3 where a checker did not find it.
+ * Exits with 1 if a check fails, and with 2 for invalid options. With an injected violation, exits
+ * with 1 if the checker detects it and with 3 if it does not.
  */
 
 import { spawnSync } from "node:child_process";
@@ -42,7 +42,7 @@ import { drawSchedule, readSchedule, type Schedule } from "./stress/schedule.ts"
 
 const root = fileURLToPath(new URL("../", import.meta.url));
 const { schedule, again, report, injected } = readOptions();
-// the nodes are killed when this process exits, but not when a signal ends it
+// The nodes are killed when this process exits, but not when a signal terminates it.
 for (const signal of ["SIGINT", "SIGTERM"] as const) process.once(signal, () => process.exit(130));
 console.log(
   `${counted(schedule.faults.length, "fault")} in ${schedule.seconds} s; again: ${again}`,
@@ -64,7 +64,7 @@ for (const { name, fromS, toS, interruptedMs, starvedMs, recoveredMs } of faults
 if (violations.length > 0) {
   console.log(`${counted(violations.length, "violation")}, the first of them:`);
   console.log(inspect(violations.slice(0, 3), { depth: 6 }));
-  console.log(`the same faults again: ${again}`);
+  console.log(`to repeat these faults: ${again}`);
   process.exitCode = 1;
 } else console.log("no violation");
 const missed = injected.filter((name) => !isFound(name, violations));
@@ -94,11 +94,11 @@ function tell(index: number, second: Second, fault: string | undefined): void {
 
 interface Options {
   readonly schedule: Schedule;
-  /** The command that brings the same faults. */
+  /** The command that repeats the same faults. */
   readonly again: string;
-  /** The file of the report. */
+  /** The path of the report. */
   readonly report: string;
-  /** Names of violations. */
+  /** The names of the violations to inject. */
   readonly injected: readonly string[];
 }
 
@@ -130,7 +130,8 @@ function scheduleOf(
   const { scenario = "random", save, replay } = values;
   if (replay !== undefined) {
     const other = (["scenario", "seed", "seconds", "save"] as const).find((name) => values[name]);
-    if (other !== undefined) throw new RangeError(`--replay has no --${other}: edit the file`);
+    if (other !== undefined)
+      throw new RangeError(`--${other} cannot be combined with --replay: edit the file instead`);
     const schedule = readSchedule(readFileSync(replay, "utf8"));
     return { schedule, again: `npm run stress -- --replay ${replay}` };
   }
@@ -142,14 +143,14 @@ function scheduleOf(
   return { schedule, again };
 }
 
-/** All, where none is named. */
+/** Returns the checkers to inject violations for. If none is named, returns all of them. */
 function checkersOf(isInjected: boolean, names: readonly string[]): readonly string[] {
   const unknown = names.find((name) => !isInjected || !INJECTIONS.includes(name));
   if (unknown !== undefined)
     throw new RangeError(
       isInjected
-        ? `--inject-violation ${unknown} is none of ${INJECTIONS.join(", ")}`
-        : `${unknown} belongs to no option`,
+        ? `--inject-violation ${unknown} is not one of ${INJECTIONS.join(", ")}`
+        : `unexpected argument ${unknown}`,
     );
   return isInjected && names.length === 0 ? INJECTIONS : names;
 }

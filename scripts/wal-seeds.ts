@@ -1,14 +1,14 @@
 /**
- * Repeats the disk writes of simulated clusters with the real storage engine, the wal, on a faulty
- * disk (test/support/disk/wal-tape.ts). After each power cut, which drops, keeps or tears bytes
- * that were not flushed, the wal must recover what the simulated process started with.
+ * Replays the disk writes of simulated clusters with the real wal storage engine on a faulty disk
+ * (test/support/disk/wal-tape.ts). Each power cut drops, keeps or tears unflushed bytes.
+ * Afterwards, the wal must recover the state that the simulated process started with.
  *
  *     npx tsx scripts/wal-seeds.ts [--seeds N] [--from S] [--seconds N] [--profile P]
  *
  *     --seeds N      simulates N seeds of each profile; all that fit the time by default
- *     --from S       begins with seed S, 1 by default
- *     --seconds N    begins no seed after N seconds; no limit by default
- *     --profile P    simulates one profile only, not all but `calm`
+ *     --from S       starts with seed S, 1 by default
+ *     --seconds N    starts no new seed after N seconds; no limit by default
+ *     --profile P    simulates only one profile, instead of all except `calm`
  */
 import { parseArgs } from "node:util";
 import type { Profile } from "../src/testing/cluster/settings.ts";

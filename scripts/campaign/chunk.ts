@@ -1,7 +1,7 @@
 /**
- * Simulates COUNT seeds of one profile, in a process of its own, and writes the figures and marks
- * of their runs to OUTPUT. Ends with 1 at the first run that fails, whose settings it leaves in
- * `sim-failure-<profile>-<seed>.json`.
+ * Simulates COUNT seeds of one profile in a separate process, and writes the statistics and
+ * coverage marks of the runs to OUTPUT. Exits with 1 at the first failed run, after saving its
+ * settings in `sim-failure-<profile>-<seed>.json`.
  *
  *     tsx scripts/campaign/chunk.ts PROFILE FROM COUNT OUTPUT
  */

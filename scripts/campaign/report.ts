@@ -1,4 +1,4 @@
-/** The report of a campaign, as a page of Markdown. */
+/** Renders the campaign report as Markdown. */
 import { MARKS, type Mark } from "../../src/base/marks.ts";
 import type { Profile } from "../../src/testing/cluster/settings.ts";
 import { BUSY_RUN, type Figure, REPEAT_EVERY, valuesOf } from "../sim/cluster-run.ts";
@@ -23,7 +23,7 @@ export function campaignPage(campaign: Campaign): string {
   return [
     `# Campaign of ${date}`,
     "",
-    `Commit ${commit}, \`${command}\`, ${machine}. ${runs.toLocaleString("en")} runs of clusters, ${failure === undefined ? "no violation" : `**stopped by: ${failure}**`}. Every ${REPEAT_EVERY}th seed was run twice and left the same trace.`,
+    `Commit ${commit}, \`${command}\`, ${machine}. ${runs.toLocaleString("en")} runs of clusters, ${failure === undefined ? "no violation" : `**stopped by: ${failure}**`}. Every ${REPEAT_EVERY}th seed was run twice and produced the same trace.`,
     "",
     ...seedTable(chunks),
     "",
@@ -42,7 +42,7 @@ export function campaignPage(campaign: Campaign): string {
   ].join("\n");
 }
 
-/** Marks that neither a seed nor a scenario reached. */
+/** Returns the marks that neither a seed nor a scenario reached. */
 export function missingMarks({
   chunks,
   scenarioMarks,

@@ -1,6 +1,6 @@
 /**
- * The results of a campaign so far: a folder with one file for each finished part. A campaign that
- * was stopped and is started again skips these parts.
+ * Stores the results of a campaign in a folder, with one file for each finished part. A restarted
+ * campaign skips those parts.
  */
 import {
   existsSync,
@@ -22,19 +22,19 @@ export interface ChunkName {
   readonly count: number;
 }
 
-/** What came out of a chunk. */
+/** The result of simulating a chunk. */
 export interface Chunk {
   readonly profile: Profile;
   readonly from: number;
-  /** Time on one core. */
+  /** The elapsed time on one core. */
   readonly seconds: number;
-  /** One for each seed. */
+  /** One entry for each seed. */
   readonly runs: readonly RunFigures[];
   /** How often each mark was reached. */
   readonly marks: Readonly<Partial<Record<Mark, number>>>;
 }
 
-/** Any other part of the campaign, with the end of its output. */
+/** The result of a campaign step, with the last lines of its output. */
 export interface StepResult {
   readonly name: string;
   readonly command: string;
@@ -59,8 +59,8 @@ export class Results {
   }
 
   /**
-   * In the order of their seeds. Of two chunks that begin with the same seed, as an earlier call
-   * with a smaller `--seeds` may have left one, only the longer counts.
+   * Returns the chunks in seed order. An earlier run with a smaller `--seeds` may have left a
+   * shorter chunk with the same first seed. In that case, only the longer chunk is returned.
    */
   chunks(): readonly Chunk[] {
     const all = this.#read<Chunk>("seeds-").toSorted(
@@ -91,7 +91,7 @@ export class Results {
   }
 }
 
-/** The file appears only once it is complete, so that a campaign may be killed at any time. */
+/** Writes the file atomically, so that a campaign can be killed at any time. */
 export function writeWhole(file: string, content: Chunk | StepResult): void {
   writeFileSync(`${file}.part`, JSON.stringify(content));
   renameSync(`${file}.part`, file);

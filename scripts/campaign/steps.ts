@@ -1,28 +1,28 @@
-/** What a campaign runs besides the seeds of clusters. */
+/** The steps that a campaign runs in addition to the cluster simulations. */
 import { readdirSync } from "node:fs";
 
 export interface Step {
   readonly name: string;
-  /** A script with its arguments, or vitest's. */
+  /** The script to run (or vitest), followed by its arguments. */
   readonly args: readonly string[];
   readonly env?: Readonly<Record<string, string>>;
   /** How many lines the report quotes, from the end of the output. */
   readonly lines: number;
 }
 
-/** Together they have 1,000 kills and 9,000 cut connections, in a campaign of 50 minutes. */
+/** In a campaign of 50 minutes, the parts add up to 1,000 kills and 9,000 cut connections. */
 const CLAIM_PARTS = 20;
 
 /**
  * The steps take about half of the campaign's time, apart from those whose length is fixed.
- * @param minutes of the whole campaign
- * @param seed for all that is random, so that each campaign tests something new
- * @param executions of each fuzz target, instead of its share of the time
+ * @param minutes the duration of the whole campaign
+ * @param seed the seed for all randomness, so that each campaign tests something new
+ * @param executions the number of inputs for each fuzz target, which replaces its time limit
  */
 export function campaignSteps(minutes: number, seed: string, executions?: string): readonly Step[] {
   const secondsOf = (share: number): string =>
     String(Math.max(1, Math.floor(minutes * 60 * share)));
-  /** `count` for each minute of the campaign, within these limits. */
+  /** Returns `count` per minute of the campaign, clamped to the given limits. */
   const perMinute = (count: number, least: number, most: number): string =>
     String(Math.max(least, Math.min(most, Math.round(minutes * count))));
   const vitest = (...args: readonly string[]): readonly string[] => [
@@ -100,7 +100,7 @@ export function campaignSteps(minutes: number, seed: string, executions?: string
       env: { ROUNDS: perMinute(0.2, 2, 20), SEED: seed },
       lines: 80,
     },
-    // in parts, because a campaign that was stopped goes on with the first step that is missing
+    // This test is split into parts because a stopped campaign resumes at the first missing step.
     ...Array.from({ length: CLAIM_PARTS }, (_, part) => ({
       name: `claims ${part + 1} of ${CLAIM_PARTS}`,
       args: vitest("test/smoke/claims.test.ts"),
@@ -112,7 +112,7 @@ export function campaignSteps(minutes: number, seed: string, executions?: string
       args: ["scripts/failpoints.ts", "--seed", seed, "--seconds", secondsOf(0.05)],
       lines: 110,
     },
-    // the tests take twenty minutes on each: `--only node` runs them alone
+    // The tests take twenty minutes on each version. `--only node` runs only these steps.
     ...["20", "22", "24", "26"].map((major) => ({
       name: `node ${major}`,
       args: ["scripts/on-node.ts", major],

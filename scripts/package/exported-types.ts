@@ -1,6 +1,6 @@
 /**
- * Finds the types that an entry point's declarations name but that it does not export. It reads
- * `.d.ts` files, where inferred types are written out. Members marked `@internal` are not public.
+ * Finds the types that an entry point refers to but does not export. Reads the `.d.ts` files, in
+ * which inferred types are explicit. Members marked `@internal` are not public.
  */
 import { readFileSync } from "node:fs";
 import { dirname, join } from "node:path";
@@ -34,7 +34,7 @@ export interface Declared {
 }
 
 interface Module {
-  /** Names that this file imports or re-exports, and where they come from. */
+  /** The names that this file imports or re-exports, mapped to their origin. */
   readonly links: ReadonlyMap<string, Declared>;
   /** The names that each declaration refers to. */
   readonly uses: ReadonlyMap<string, readonly Declared[]>;
@@ -44,8 +44,9 @@ interface Module {
 const modules = new Map<string, Module>();
 
 /**
- * Includes the types that only other missing types refer to. An entry point may borrow a type from
- * outside its folder that `root` exports: it must export that type, and `root` exports its parts.
+ * The result includes types that are referenced only by other missing types. An entry point may use
+ * a type from outside its folder that `root` exports. It must then export that type, but not the
+ * types that it refers to, because `root` exports those.
  */
 export function findUnexportedTypes(entry: string, root: string): readonly Declared[] {
   const keyOf = ({ file, name }: Declared): string => `${file} ${name}`;
@@ -60,7 +61,9 @@ export function findUnexportedTypes(entry: string, root: string): readonly Decla
   return [...seen.values()].slice(exportedCount);
 }
 
-/** Follows imports to the declaration. Globals and names of other packages have none. */
+/**
+ * Follows imports to the declaration. Returns nothing for globals and names from other packages.
+ */
 function resolve({ file, name }: Declared): readonly Declared[] {
   const { links, uses, exports } = readModule(file);
   if (name === "*") return exports.flatMap((each) => resolve({ file, name: each }));

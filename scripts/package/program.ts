@@ -1,6 +1,6 @@
 /**
- * What a user writes: a program that needs the types of every entry point, starts a server and gets
- * a timestamp. The checks of the package compile, bundle and run it as their users do.
+ * A sample user program that imports types from the entry points, starts a server and requests a
+ * timestamp. The package checks compile, bundle and run it as a user would.
  */
 import * as root from "tsoracle";
 import { OracleClient, OracleError, Timestamps } from "tsoracle/client";
@@ -10,7 +10,7 @@ import type { RocksdbOptions } from "tsoracle/storage/rocksdb";
 import type { EtcdStoreOptions } from "tsoracle/stores/etcd";
 import type { SimulationOptions } from "tsoracle/testing";
 
-/** Fails to compile where one of them is `any`, as it is where no types are found. */
+/** Fails to compile if one of the types is `any`, which happens when no declarations are found. */
 type Typed<T> = 0 extends 1 & T ? never : true;
 export const typed: readonly [
   Typed<MonitoringOptions>,
@@ -20,7 +20,7 @@ export const typed: readonly [
   Typed<typeof OracleClient>,
 ] = [true, true, true, true, true];
 
-/** Settles when the program has ended. */
+/** Settles when the program has finished. */
 export const done: Promise<void> = main();
 
 async function main(): Promise<void> {

@@ -1,4 +1,4 @@
-/** A folder of somebody who uses the package. */
+/** Helpers that set up a project in which the package is installed. */
 import { spawnSync } from "node:child_process";
 import { copyFileSync, mkdirSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
@@ -13,7 +13,9 @@ export const manifest: {
   readonly typesVersions: { readonly "*": Readonly<Record<string, readonly string[]>> };
 } = JSON.parse(readFileSync(join(root, "package.json"), "utf8"));
 
-/** What compiles and bundles `program.ts`: not this project's versions, but common ones. */
+/**
+ * The tools that compile and bundle `program.ts`, in common versions rather than this project's.
+ */
 export const TOOLS: readonly string[] = [
   "typescript@5.9.3",
   "@types/node@20.19.43",
@@ -21,7 +23,7 @@ export const TOOLS: readonly string[] = [
 ];
 
 /**
- * Packs `dist/` as it is.
+ * Packs `dist/` without rebuilding it.
  * @returns the path of the tarball, and the paths in it
  */
 export function pack(folder: string): {
@@ -31,7 +33,7 @@ export function pack(folder: string): {
   const output = run(folder, "npm", [
     "pack",
     "--json",
-    "--ignore-scripts", // a build would print into the JSON
+    "--ignore-scripts", // build output would corrupt the JSON
     "--pack-destination",
     folder,
     root,
@@ -43,7 +45,7 @@ export function pack(folder: string): {
   };
 }
 
-/** Writes `files`, whose keys are names, into `folder`, and creates it if necessary. */
+/** Writes `files`, keyed by file name, into `folder`. Creates the folder if necessary. */
 export function writeFiles(folder: string, files: Readonly<Record<string, string>>): void {
   mkdirSync(folder, { recursive: true });
   for (const [name, text] of Object.entries(files)) writeFileSync(join(folder, name), text);
@@ -54,8 +56,8 @@ export function writeProgram(folder: string): void {
 }
 
 /**
- * @returns what it prints
- * @throws Error with its output, unless it ends with 0
+ * @returns the standard output of the command
+ * @throws Error that contains the output, if the command does not exit with 0
  */
 export function run(
   folder: string,

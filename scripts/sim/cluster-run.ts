@@ -1,8 +1,8 @@
-/** One simulated cluster, as `npm run sim` and `npm run nightly` run it. */
+/** Runs one cluster simulation for `npm run sim` and `npm run nightly`. */
 import type { Profile } from "../../src/testing/cluster/settings.ts";
 import { type ClusterReport, simulateCluster } from "../../src/testing/cluster/simulation.ts";
 
-/** Figures of a run whose distribution over many runs is reported. */
+/** The statistics of a run whose distribution over many runs is reported. */
 export const FIGURES = [
   "events",
   "decided",
@@ -25,14 +25,15 @@ export function valuesOf(figure: Figure, runs: readonly RunFigures[]): readonly 
   return runs.map((run) => run[FIGURES.indexOf(figure)] ?? 0);
 }
 
-/** A run that stays below these figures tests little; reports count such runs. */
+/** A run that stays below these thresholds tests little. Reports count such runs. */
 export const BUSY_RUN = { decided: 200, leaderChanges: 2 } as const;
 
 /** Every 50th seed runs twice, to show that a seed determines its run. */
 export const REPEAT_EVERY = 50;
 
 /**
- * @throws SimulationFailure for a run that fails; Error where a repeated run left another trace
+ * @throws SimulationFailure if the run fails
+ * @throws Error if a repeated run produces a different trace
  */
 export function runCluster(seed: number, profile: Profile): ClusterReport {
   const report = simulateCluster({ seed, profile });
@@ -40,6 +41,6 @@ export function runCluster(seed: number, profile: Profile): ClusterReport {
     seed % REPEAT_EVERY === 0 &&
     simulateCluster({ seed, profile }).traceHash !== report.traceHash
   )
-    throw new Error(`seed ${seed}, profile ${profile}: a second run left another trace`);
+    throw new Error(`seed ${seed}, profile ${profile}: a second run produced a different trace`);
   return report;
 }

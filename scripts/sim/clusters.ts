@@ -1,4 +1,4 @@
-/** Simulates clusters, seed after seed, and prints how much happened in them. */
+/** Simulates clusters with consecutive seeds, and prints statistics about the runs. */
 import { inspect } from "node:util";
 import type { Profile } from "../../src/testing/cluster/settings.ts";
 import { type ClusterReport, SimulationFailure } from "../../src/testing/cluster/simulation.ts";

@@ -1,9 +1,9 @@
-/** @returns the value below which this share of the sorted values lies, 0 where there are none */
+/** @returns the `share` quantile of the sorted values, or 0 if there are no values */
 export function quantile(sorted: readonly number[], share: number): number {
   return sorted[Math.min(sorted.length - 1, Math.floor(share * sorted.length))] ?? 0;
 }
 
-/** A table with one line for each figure: how its values are distributed over the runs. */
+/** Formats a table with one row per statistic, which shows its distribution over the runs. */
 export function distributionTable(
   figures: Iterable<readonly [name: string, values: readonly number[]]>,
 ): string {

@@ -1,4 +1,4 @@
-/** The file that a failed run leaves, from which it can be repeated. */
+/** Writes and reads the file from which a failed run can be replayed. */
 import { readFileSync, writeFileSync } from "node:fs";
 import { messageOf } from "../../src/base/errors.ts";
 import type { ClusterSettings, Profile } from "../../src/testing/cluster/settings.ts";
@@ -17,7 +17,7 @@ export function writeFailureFile({ seed, profile, settings }: FailedRun, suffix 
   return file;
 }
 
-/** Exits with 2 where the file is none. It may have been edited by hand. */
+/** Exits with 2 if the file is not a valid failure file. It may have been edited by hand. */
 export function readFailureFile(file: string): FailedRun {
   let problem = "it lacks a seed, a profile or settings";
   try {
@@ -31,7 +31,7 @@ export function readFailureFile(file: string): FailedRun {
   return exitWithUsageError(`${file} is not the file of a failed run: ${problem}`);
 }
 
-/** The commands that show what happened in the run of such a file. */
+/** Returns the commands that print and draw the run in a failure file. */
 export function replayCommands(file: string): string {
   const replay = `npm run sim -- --replay ${file}`;
   return [

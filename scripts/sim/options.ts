@@ -1,25 +1,25 @@
-/** Options that the simulating scripts share. */
+/** Options shared by the simulation scripts. */
 import { PROFILES, type Profile } from "../../src/testing/cluster/settings.ts";
 
 export interface SeedRange {
   readonly first: number;
-  /** Seeds of each profile. */
+  /** The number of seeds for each profile. */
   readonly count: number;
-  /** No run begins later than this. */
+  /** No new run starts after this many seconds. */
   readonly seconds: number;
 }
 
-/** @returns the named profile, or all but `calm`, in which nothing goes wrong */
+/** @returns the named profile, or all profiles except `calm`, which has no faults */
 export function selectProfiles(name: string | undefined): readonly Profile[] {
   const profiles = PROFILES.filter((profile) =>
     name === undefined ? profile !== "calm" : profile === name,
   );
   return profiles.length > 0
     ? profiles
-    : exitWithUsageError(`--profile ${name} is none of ${PROFILES.join(", ")}`);
+    : exitWithUsageError(`--profile ${name} is not one of ${PROFILES.join(", ")}`);
 }
 
-/** The number in an option that may be missing. Exits with 2 where it is none, or below 0. */
+/** Parses an optional numeric option. Exits with 2 if the value is negative or not a number. */
 export function numberOption(name: string, value: string): number;
 export function numberOption(name: string, value: string | undefined): number | undefined;
 export function numberOption(name: string, value: string | undefined): number | undefined {
@@ -27,7 +27,7 @@ export function numberOption(name: string, value: string | undefined): number | 
   const number = Number(value);
   return value.trim() !== "" && number >= 0
     ? number
-    : exitWithUsageError(`--${name} ${value} is not a number from 0`);
+    : exitWithUsageError(`--${name} ${value} is not a non-negative number`);
 }
 
 export function exitWithUsageError(message: string): never {

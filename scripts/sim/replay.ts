@@ -16,9 +16,9 @@ import { readFailureFile } from "./failure-file.ts";
 import { exitWithUsageError } from "./options.ts";
 
 export interface ReplayOptions {
-  /** Where the events are written as a page; without it they are printed. */
+  /** The HTML file to write the events to. If it is undefined, the events are printed. */
   readonly html: string | undefined;
-  /** Events that the page has at most: the last ones. */
+  /** The maximum number of events on the page. The most recent events are kept. */
   readonly maxEvents: number | undefined;
 }
 

@@ -9,7 +9,7 @@ import { exitWithUsageError } from "./options.ts";
 
 /**
  * @param what a seed, or the file of a failed run
- * @param profiles where a seed is looked for: the first profile in which it fails is taken
+ * @param profiles the profiles to try for a seed; the first in which it fails is used
  */
 export function shrink(what: string, profiles: readonly Profile[]): void {
   const failure = failAgain(what, profiles);
@@ -31,8 +31,8 @@ export function shrink(what: string, profiles: readonly Profile[]): void {
   const file = writeFailureFile(smallest, "-small");
   console.log(
     isSmallest
-      ? `after ${runs} runs: without any of the rest it does not fail`
-      : `stopped after ${runs} runs: a smaller one may exist`,
+      ? `after ${runs} runs: nothing more can be removed without the run passing`
+      : `stopped after ${runs} runs: a smaller failing run may exist`,
   );
   console.log(inspect(smallest.cause, { depth: 8 }));
   const { settings, faults } = smallest;

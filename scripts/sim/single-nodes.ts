@@ -1,4 +1,4 @@
-/** Simulates single nodes with their oracle, seed after seed. */
+/** Simulates single nodes and their oracle with consecutive seeds. */
 import { type SingleNodeReport, simulateSingleNode } from "../../src/testing/single-node.ts";
 import { REPEAT_EVERY } from "./cluster-run.ts";
 import type { SeedRange } from "./options.ts";
@@ -17,7 +17,7 @@ export async function simulateSingleNodes({ first, count, seconds }: SeedRange):
     const report = await runOrExit(seed);
     if (report.violations.length > 0) fail(seed, "a guarantee was violated", report);
     if (seed % REPEAT_EVERY === 0 && (await runOrExit(seed)).trace !== report.trace)
-      fail(seed, "a second run left another trace", report);
+      fail(seed, "a second run produced a different trace", report);
     total.seeds += 1;
     total.powerCuts += report.powerCuts;
     total.requests += report.requests;

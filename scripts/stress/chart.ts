@@ -1,4 +1,4 @@
-/** Draws what clients saw over time, with the faults behind it, as SVG. Pure. */
+/** Draws throughput, latency and failed calls over time as SVG, with the faults as bands. Pure. */
 import type { Second } from "./meter.ts";
 
 export interface Band {
@@ -9,7 +9,7 @@ export interface Band {
 
 interface Line {
   readonly name: string;
-  /** `undefined`: in that second there is none. */
+  /** One value per second, or `undefined` for a second without data. */
   readonly values: readonly (number | undefined)[];
 }
 
@@ -20,12 +20,12 @@ interface Panel {
 }
 
 const [WIDTH, LEFT, RIGHT, TOP, GAP, BOTTOM] = [1_040, 52, 16, 22, 34, 24];
-/** Between the numbers of two faults, of up to three digits. */
+/** The minimum distance between two fault numbers of up to three digits. */
 const NUMBER_PX = 28;
 const STEPS_S = [1, 2, 5, 10, 30, 60, 120, 300, 600, 1_800, 3_600];
 const MOST_STEPS = 12;
 
-/** Bands have the numbers from 1 on, in their order. */
+/** Draws the chart. The bands are numbered in order, starting at 1. */
 export function chart(seconds: readonly Second[], bands: readonly Band[]): string {
   const values = (read: (second: Second) => number | undefined): Line["values"] =>
     seconds.map(read);
@@ -94,7 +94,7 @@ function drawTimes(seconds: number, xAt: (s: number) => number, bottom: number):
   });
 }
 
-/** Logarithmic, because a rush is twenty times as much as usual; but with a place for 0. */
+/** The scale is logarithmic, because a burst is twenty times the usual load. It includes 0. */
 function drawPanel(
   { label, height, lines }: Panel,
   top: number,
@@ -121,7 +121,7 @@ function drawPanel(
   ];
 }
 
-/** Each second is a level line of its own, so that one between two silent ones can be seen. */
+/** Draws each second as a horizontal segment, so that a value between two gaps is visible. */
 function steps(
   values: Line["values"],
   xAt: (s: number) => number,

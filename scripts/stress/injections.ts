@@ -1,16 +1,16 @@
 /**
- * Changes what clients saw into what no correct cluster could have told them: one change for each
- * checker, which has to find it. Pure.
+ * Falsifies the client history so that no correct cluster could have produced it. There is one
+ * change for each checker, which that checker must detect. Pure.
  */
 import type { Seen } from "../../test/support/processes/client-history.ts";
 import type { FaultTimes, RecoveryHistory } from "./recovery.ts";
 
 interface InjectionKind {
-  /** Of the violation that a checker has to report. */
+  /** The type of the violation that a checker must report. */
   readonly type: string;
-  /** Changes what the clients of one process were told. */
+  /** Changes the responses recorded by one client process. */
   readonly change?: (seen: Seen) => void;
-  /** Returns what is judged instead. `quiet`: the fault with the longest quiet time after it. */
+  /** Returns the history to check instead. `quiet` is the fault with the longest quiet period. */
   readonly recovery?: (history: RecoveryHistory, quiet: FaultTimes) => RecoveryHistory;
 }
 
@@ -38,7 +38,7 @@ const KINDS: Readonly<Record<string, InjectionKind>> = {
   "lost-numbers": {
     type: "unexplained",
     change: ({ sequences }) => {
-      // so many values that no call without an answer can have taken them
+      // The largest allocation has too many values for an unanswered call to account for them.
       const largest = one(answeredBySize(sequences).slice(-1));
       sequences.splice(sequences.indexOf(largest), 1);
     },
@@ -75,12 +75,12 @@ const KINDS: Readonly<Record<string, InjectionKind>> = {
 
 export const INJECTIONS: readonly string[] = Object.keys(KINDS);
 
-/** @throws RangeError where these clients were told too little for that */
+/** @throws RangeError if the clients recorded too few responses for the change */
 export function changeAnswers(names: readonly string[], seen: Seen): void {
   for (const name of names) KINDS[name]?.change?.(seen);
 }
 
-/** @returns the history to judge */
+/** @returns the history to check */
 export function changeRecovery(
   names: readonly string[],
   history: RecoveryHistory,
@@ -95,7 +95,7 @@ export function changeRecovery(
   );
 }
 
-/** Whether a checker has found what was injected under this name. */
+/** Whether a checker has detected the violation that was injected under this name. */
 export function isFound(name: string, violations: readonly unknown[]): boolean {
   return violations.some(
     (violation) =>
@@ -113,7 +113,7 @@ function one<T>(items: readonly T[]): T {
   return first;
 }
 
-/** The smallest first. */
+/** Returns the answered calls, sorted by ascending size. */
 function answeredBySize(sequences: Seen["sequences"]): Seen["sequences"] {
   const sizeOf = ({ blocks }: Seen["sequences"][number]): number =>
     blocks.reduce((sum, { count }) => sum + count, 0);

@@ -1,4 +1,4 @@
-/** Machines whose nodes are replaced one after the other: three are members at a time. */
+/** A cluster whose nodes are replaced one after another. It has three members at a time. */
 import { type Machine, Machines } from "../../test/support/processes/machines.ts";
 import type { StruckNodes, Undo } from "./nodes.ts";
 
@@ -46,7 +46,7 @@ export class ChangingMembers implements StruckNodes {
     return this.#machines.end();
   }
 
-  /** A new node joins, and the member that is the oldest leaves. */
+  /** Replaces the oldest member with a new node. */
   async strike(): Promise<Undo> {
     const { all } = this.#machines;
     const [old, fresh] = [this.#replaced, this.#replaced + MEMBERS].map(
@@ -68,7 +68,7 @@ export class ChangingMembers implements StruckNodes {
     const ids = [oldId, await fresh.memberId()].map(String);
     const { code, stderr } = await this.#machines.admin("replace", ...ids).ended;
     if (code !== 0)
-      throw new Error(`admin replace ${ids.join(" ")} ended with ${code}:\n${stderr}`);
+      throw new Error(`admin replace ${ids.join(" ")} exited with ${code}:\n${stderr}`);
     await old.stop();
     old.loseDisk();
   }

@@ -1,39 +1,39 @@
-/** Throughput and latency by second, from what clients were told so far. */
+/** Computes throughput and latency for each second from the responses recorded so far. */
 import type { Answered } from "../../src/checkers/oracle.ts";
 import type { Seen } from "../../test/support/processes/client-history.ts";
 import { quantile } from "../sim/distribution.ts";
 
 export interface Second {
-  /** Calls that brought a value. */
+  /** The number of calls that returned a value. */
   readonly calls: number;
-  /** Calls without an answer, or whose outcome is unknown. */
+  /** The number of calls that had no response or an unknown outcome. */
   readonly failed: number;
-  /** 0 where no call brought a value, ms. */
+  /** The median latency in milliseconds, or 0 if no call returned a value. */
   readonly medianMs: number;
   readonly p99Ms: number;
   readonly worstMs: number;
 }
 
-/** What ended in one second. */
+/** The calls that completed within one second. */
 interface Ended {
-  /** Calls that brought a value, ms. */
+  /** The latencies of the calls that returned a value, in milliseconds. */
   readonly tookMs: number[];
   failed: number;
 }
 
 export class Meter {
   readonly #from: bigint;
-  /** What was read before, by list. */
+  /** The number of entries already read from each list. */
   readonly #known = new Map<readonly unknown[], number>();
   readonly #seconds: Ended[] = [];
   readonly #answeredAt: bigint[] = [];
 
-  /** `from`: when the first second begins, on the clock of the calls. */
+  /** @param from the start of the first second, on the clock that times the calls */
   constructor(from: bigint) {
     this.#from = from;
   }
 
-  /** Reads what has come since the last time. The lists only grow. */
+  /** Reads the entries added since the previous call. The lists are append-only. */
   read(seen: readonly Seen[]): void {
     for (const { timestamps, sequences, safePoints, frontiers, grants, failed } of seen) {
       for (const list of [timestamps, safePoints, frontiers, grants])
@@ -47,12 +47,12 @@ export class Meter {
     }
   }
 
-  /** Those that have begun, in order. */
+  /** Returns the statistics of each second that has started, in order. */
   seconds(): readonly Second[] {
     return this.#seconds.map(figuresOf);
   }
 
-  /** When calls brought a value, in order. */
+  /** Returns the times at which calls returned a value, in ascending order. */
   answeredAt(): readonly bigint[] {
     return this.#answeredAt.toSorted((a, b) => Number(a - b));
   }
@@ -72,7 +72,7 @@ export class Meter {
     this.#at(respondedAt)?.tookMs.push(Number(respondedAt - invokedAt) / 1e6);
   }
 
-  /** `undefined` before the first one. */
+  /** Returns `undefined` for a time before the first second. */
   #at(time: bigint): Ended | undefined {
     const index = Math.floor(Number(time - this.#from) / 1e9);
     if (index < 0) return undefined;

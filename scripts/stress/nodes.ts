@@ -1,4 +1,4 @@
-/** Three real nodes with proxies between them, and in front of them for clients. */
+/** Three real nodes, with proxies on the peer links and on the client connections. */
 import { unreachable } from "../../src/base/invariant.ts";
 import { parseFailures } from "../../src/testing/failpoints/schedule.ts";
 import type { ServedNodes } from "../../test/support/processes/cluster-run.ts";
@@ -12,24 +12,24 @@ import { ArmedNode } from "../../test/support/processes/programs/failing-node.ts
 import { until } from "../../test/support/until.ts";
 import { type Action, type Blow, FAILURES, parseBlow, type Target } from "./schedule.ts";
 
-/** Stands for all clients in their links. */
+/** The node number that represents all clients in a link. */
 const CLIENTS = 0;
 const SLOW_MS = 100;
-/** Lets SIGUSR2 set the wall clock of a node three days ahead; the monotonic one goes on. */
+/** Makes SIGUSR2 set a node's wall clock three days ahead. The monotonic clock is unaffected. */
 const CLOCK = {
   CLOCK_BEHIND_MS: "",
   NODE_OPTIONS: `--import ${new URL("../../test/support/processes/programs/shifted-clock.js", import.meta.url).href}`,
 };
 
-/** Ends what a blow has begun. Returns whether it happened: some failpoints are not reached. */
+/** Ends a fault. Returns whether it occurred, because some failpoints are never reached. */
 export type Undo = () => Promise<boolean>;
 
-/** Nodes that faults can meet. */
+/** A cluster into which faults can be injected. */
 export interface StruckNodes extends ServedNodes {
   readonly pids: readonly number[];
-  /** @returns what ends it, and returns whether all of it happened */
+  /** @returns a function that ends the fault and reports whether every part of it occurred */
   strike(blows: readonly Blow[]): Promise<Undo>;
-  /** Returns when all nodes run and have nearly all that their leader has. */
+  /** Resolves when all nodes are running and have nearly caught up with the leader. */
   inStep(): Promise<void>;
 }
 
@@ -45,7 +45,7 @@ export class StressedNodes implements StruckNodes {
   static async start(): Promise<StressedNodes> {
     let ports: readonly number[] = [];
     const doors = await PeerLinks.open(NODES, (node) => ports[node - 1] ?? 0, CLIENTS);
-    // nodes refer clients to each other: there, too, they come through the proxies
+    // Nodes redirect clients to each other, and the redirects must also lead through the proxies.
     const clients = NODES.map((node) => `${node}=${doors.address(node)}`).join(",");
     const cluster = await OracleCluster.start({
       args: ["--tso-peers", clients],
@@ -95,7 +95,7 @@ export class StressedNodes implements StruckNodes {
     }
     return async () => {
       this.#cluster.links.heal();
-      // What clients have given up must not arrive later: see `ClusterRun.settle`.
+      // Requests that clients have abandoned must not arrive later. See `ClusterRun.settle`.
       const isClients = blows.some((blow) => blow.includes("clients"));
       if (isClients) for (const to of NODES) this.#doors.cut({ from: CLIENTS, to });
       this.#doors.heal();
@@ -164,7 +164,7 @@ export class StressedNodes implements StruckNodes {
     return async () => {
       const { code, stderr } = await this.#cluster.ended(node);
       if (signal === "SIGTERM" && code !== 0)
-        throw new Error(`node ${node} ended with ${code} after SIGTERM:\n${stderr}`);
+        throw new Error(`node ${node} exited with ${code} after SIGTERM:\n${stderr}`);
       this.#cluster.restart(node, CLOCK);
       return true;
     };

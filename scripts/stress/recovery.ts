@@ -1,31 +1,33 @@
-/** Whether clients are served again soon after each fault, and then without failures. Pure. */
+/** Checks that service resumes soon after each fault, and that calls then stop failing. Pure. */
 import type { FailedCall } from "../../test/support/processes/client-history.ts";
 
-/** A fault, and the time after it in which nothing else happened. On the clock of calls, ns. */
+/** A fault and the quiet period after it, in nanoseconds on the clock that times the calls. */
 export interface FaultTimes {
   readonly name: string;
   readonly beganAt: bigint;
   readonly endedAt: bigint;
-  /** When the next one began. */
+  /** The time at which the next fault began. */
   readonly quietUntil: bigint;
-  /** The nodes that it spares are enough to go on without the others. */
+  /** Whether the unaffected nodes are enough to keep serving. */
   readonly leavesMajority: boolean;
 }
 
 export interface Recovery {
-  /** The longest time in which no client got an answer, from the beginning of the fault. */
+  /** The longest period without a response to any client, from the start of the fault. */
   readonly interruptedMs: number;
-  /** So long the processes of the run, taken together, had no processor in that time. */
+  /** The total time that the run's processes spent waiting for a CPU in that period. */
   readonly starvedMs: number;
-  /** From the end of the fault until the last call began that failed before the next one. */
+  /**
+   * The time from the end of the fault to the start of the last failed call before the next one.
+   */
   readonly recoveredMs: number;
   readonly violations: readonly RecoveryViolation[];
 }
 
 export type RecoveryViolation =
-  /** Nobody was served for too long, though a majority of the nodes worked. */
+  /** No client was served for too long, although a majority of the nodes was working. */
   | { readonly type: "interrupted"; readonly fault: string; readonly ms: number }
-  /** Calls failed that began too late after the fault for that. */
+  /** Calls failed although they started after the cluster should have recovered. */
   | {
       readonly type: "not-recovered";
       readonly fault: string;
@@ -34,20 +36,20 @@ export type RecoveryViolation =
       readonly last: FailedCall | undefined;
     };
 
-/** After so long clients are served, and no call that begins later fails. */
+/** Service must resume within this time, and calls that start later must not fail. */
 export const RECOVERY_MS = 5_000;
-/** Some calls have less time than a flush may take on a disk that others use, too. */
+/** A call may time out before this, because a flush on a shared disk can exceed short deadlines. */
 const LEAST_MS = 1_000;
-/** A call that ended so long before its deadline did not fail for lack of time. */
+/** A call that ended more than this long before its deadline did not fail by timing out. */
 const EARLY_MS = 100;
 
 export interface RecoveryHistory {
   readonly failed: readonly FailedCall[];
-  /** When calls brought a value, in order. */
+  /** The times at which calls returned a value, in ascending order. */
   readonly answeredAt: readonly bigint[];
   /**
-   * How long the processes of the run had to wait for a processor meanwhile, ms. That is not their
-   * fault.
+   * Returns how many milliseconds the run's processes spent waiting for a CPU in the interval. That
+   * time does not count against the cluster.
    */
   readonly waitedMs: (from: bigint, to: bigint) => number;
 }

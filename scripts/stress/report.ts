@@ -1,4 +1,4 @@
-/** The report of a run, as one HTML page that needs nothing else. Pure. */
+/** Renders the report of a run as a self-contained HTML page. Pure. */
 
 import { inspect } from "node:util";
 import { counted } from "../../src/format.ts";
@@ -6,13 +6,13 @@ import { chart, clock, escaped } from "./chart.ts";
 import type { Happened, StressResult } from "./run.ts";
 
 export interface Report extends StressResult {
-  /** Brings the same faults again. */
+  /** The command that repeats the same faults. */
   readonly command: string;
-  /** When, where and of which build. */
+  /** The date, commit and machine of the run. */
   readonly about: string;
 }
 
-/** The others are like them. */
+/** The maximum number of violations to show. Further violations tend to be similar. */
 const SHOWN_VIOLATIONS = 20;
 
 const STYLE = `

@@ -1,4 +1,4 @@
-/** Carries out a schedule on real nodes, under load, and judges what clients saw. */
+/** Runs a fault schedule on real nodes under load, and checks the client history. */
 import { setTimeout as delay } from "node:timers/promises";
 import { messageOf } from "../../src/base/errors.ts";
 import type { Seen } from "../../test/support/processes/client-history.ts";
@@ -13,7 +13,7 @@ import { type Fault, hasNewMembers, leavesMajority, QUIET_MS, type Schedule } fr
 
 const LOAD = { processes: 2, callers: 24, progress: 40 };
 
-/** A fault as it happened, in seconds since clients were served. */
+/** A fault as it occurred. Times are in seconds since clients were first served. */
 export interface Happened extends Recovery {
   readonly name: string;
   readonly fromS: number;
@@ -22,25 +22,25 @@ export interface Happened extends Recovery {
 
 export interface StressResult {
   readonly seconds: readonly Second[];
-  /** The first one is the start, which is judged like a fault. */
+  /** The first entry is the startup, which is checked like a fault. */
   readonly faults: readonly Happened[];
   readonly violations: readonly unknown[];
-  /** For people: calls by kind and outcome. */
+  /** A human-readable summary of the calls by kind and outcome. */
   readonly figures: string;
 }
 
 export interface Watcher {
-  /** Each second. `fault`: what goes on. */
+  /** Called once per second. `fault` is the active fault, if any. */
   readonly onSecond: (index: number, second: Second, fault: string | undefined) => void;
 }
 
-/** `injected`: names of the violations that the checkers have to find. */
+/** @param injected the names of the violations that the checkers must detect */
 export async function runSchedule(
   schedule: Schedule,
   injected: readonly string[],
   watcher: Watcher,
 ): Promise<StressResult> {
-  const knowsAll = hasNewMembers(schedule); // no node stays for long
+  const knowsAll = hasNewMembers(schedule); // no node stays a member for long
   const nodes: StruckNodes = await (knowsAll ? ChangingMembers : StressedNodes).start();
   const run = await ClusterRun.on(nodes, schedule.seed, { ...LOAD, knowsAll });
   const waits = new ProcessorWaits(() => [...nodes.pids, ...run.pids]);
@@ -76,13 +76,13 @@ class Stress {
     let told = 0;
     this.#timer = setInterval(() => {
       this.#meter.read(run.seen);
-      // clients tell what they saw a little later
+      // Clients report their results with a short delay.
       for (; told + 1 < this.#seconds(); told++)
         onSecond(told, this.#meter.second(told), this.#fault);
     }, 500);
   }
 
-  /** @throws Error where nodes end by themselves, or do not come together again */
+  /** @throws Error if a node exits unexpectedly or the cluster does not recover */
   async suffer({ seconds, faults }: Schedule): Promise<void> {
     for (const fault of faults) {
       await this.#passUntil(fault.atMs);
@@ -91,7 +91,7 @@ class Stress {
     await this.#passUntil(seconds * 1_000);
   }
 
-  /** Ends the load. */
+  /** Stops the load and checks the history. */
   async judge(
     trouble: readonly unknown[],
     injected: readonly string[],
@@ -141,7 +141,7 @@ class Stress {
       if (blows.includes("rush")) await delay(forMs);
       return end;
     };
-    const end = await this.#run.strike(suffer); // every caller has a call under way
+    const end = await this.#run.strike(suffer); // every caller has a call in flight
     await delay(forMs - Number(process.hrtime.bigint() - beganAt) / 1e6);
     const hasHappened = await end();
     const name = hasHappened ? this.#fault : `${this.#fault} (a failpoint was not reached)`;
@@ -173,8 +173,8 @@ class Stress {
 const DAY_MS = 86_400_000n;
 
 /**
- * Leaders name the end of a lease in their own time, which may have jumped three days ahead. The
- * checker compares it with the time of clients.
+ * A leader reports the expiry of a lease by its own clock, which may have jumped three days ahead.
+ * The checker compares the expiry with the clients' clock.
  */
 function inRealTime(grant: Seen["grants"][number]): Seen["grants"][number] {
   const { expiresAtMs } = grant;

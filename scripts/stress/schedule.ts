@@ -1,13 +1,13 @@
-/** Which faults a cluster meets, and when: drawn from a seed, or read from a file. Pure. */
+/** Generates a fault schedule from a seed, or parses one from a file. Pure. */
 import { createPrng, type Prng } from "../../src/base/prng.ts";
 
-/** Failures at failpoints of a node, for as long as the fault lasts: see docs/reference/failpoints.md. */
+/** Failpoint actions that stay armed for the duration of a fault (docs/reference/failpoints.md). */
 export const FAILURES = {
   "slow disk of": "journal/before-write=delay:100ms",
-  /** The node ends, and starts again when there is room. */
+  /** The node exits, and is restarted when the disk has space again. */
   "fill disk of": "journal/before-write=error:ENOSPC",
   "kill after write of": "log/after-write=kill@5",
-  /** What calls asked for is granted, and they have no answer yet. */
+  /** The requests have been granted, but the responses have not been sent yet. */
   "kill after grant of": "log/after-apply=kill@5",
   "lose answers of": "server/before-answer=drop@5%",
   "lose acknowledgements of": "log/before-accepted=drop@20%",
@@ -15,26 +15,26 @@ export const FAILURES = {
 type Failure = keyof typeof FAILURES;
 const FAILING = Object.keys(FAILURES) as readonly Failure[];
 
-/** What may be done to a node. */
+/** The actions that can be applied to a node. */
 const ACTIONS = [
   ...FAILING,
-  /** Its clock goes three days ahead. At the end it starts again with the right time. */
+  /** The clock jumps three days ahead. Afterwards, the node restarts with the correct time. */
   "jump clock of",
-  /** SIGKILL; it starts again at the end of the fault. */
+  /** Sends SIGKILL. The node is restarted at the end of the fault. */
   "kill",
-  /** SIGSTOP until the end of the fault. */
+  /** Suspends the node with SIGSTOP until the end of the fault. */
   "pause",
-  /** SIGTERM, as in a rolling restart; it starts again at the end of the fault. */
+  /** Sends SIGTERM, as in a rolling restart. The node is restarted at the end of the fault. */
   "restart",
-  /** Nothing gets through between it and the others, and no end of a connection either. */
+  /** Blocks all traffic between the node and its peers, including connection closes. */
   "isolate",
-  /** The others do not hear it. */
+  /** Blocks traffic from the node to its peers. */
   "mute",
-  /** It does not hear the others. */
+  /** Blocks traffic from the peers to the node. */
   "deafen",
   "slow peers of",
   "cut peers of",
-  /** Ends the connections for the end that dialled; the other one still believes in them. */
+  /** Closes the connections on the dialling side only. The other side considers them open. */
   "half-open peers of",
   "hold clients of",
   "slow clients of",
@@ -47,31 +47,33 @@ const TARGETS = ["leader", "follower", "node 1", "node 2", "node 3"] as const;
 export type Target = (typeof TARGETS)[number];
 
 /**
- * "rush": all callers ask without a pause. "replace a member": it needs nodes on more machines,
- * which meet nothing else but a rush.
+ * "rush" makes all callers send requests without pausing. "replace a member" requires a cluster
+ * with spare machines, which supports no other fault except "rush".
  */
 export type Blow = "rush" | "replace a member" | `${Action} ${Target}`;
 const WITHOUT_TARGET: readonly Blow[] = ["rush", "replace a member"];
 
-/** What happens at one moment, and lasts for a while. */
+/** A set of actions that start together and last for `forMs`. */
 export interface Fault {
-  /** Since clients are served. Later, where the cluster was not left alone for long enough. */
+  /**
+   * The time since clients were first served. A fault is delayed if the quiet period is not over.
+   */
   readonly atMs: number;
   readonly forMs: number;
   readonly blows: readonly Blow[];
 }
 
 export interface Schedule {
-  /** Also decides what clients ask. */
+  /** The seed, which also determines the clients' requests. */
   readonly seed: number;
   readonly seconds: number;
   readonly faults: readonly Fault[];
 }
 
-/** After each fault the cluster is left alone for so long. */
+/** The quiet period after each fault. */
 export const QUIET_MS = 8_000;
 const FIRST_MS = 3_000;
-/** What a process can go through only one at a time. */
+/** The actions of which only one can be applied to a process at a time. */
 const OF_PROCESSES: readonly Action[] = ["kill", "pause", "restart", "jump clock of", ...FAILING];
 
 const PARSED: ReadonlyMap<string, { readonly action: Action; readonly target: Target }> = new Map(
@@ -80,22 +82,22 @@ const PARSED: ReadonlyMap<string, { readonly action: Action; readonly target: Ta
   ),
 );
 
-/** `undefined` where it aims at no node. */
+/** Returns `undefined` if the blow does not target a node. */
 export function parseBlow(
   blow: Blow,
 ): { readonly action: Action; readonly target: Target } | undefined {
   return PARSED.get(blow);
 }
 
-/** Whether it needs nodes that can be replaced. */
+/** Whether the schedule requires nodes that can be replaced. */
 export function hasNewMembers({ faults }: Schedule): boolean {
   return faults.some(({ blows }) => blows.includes("replace a member"));
 }
 
-/** Blows that leave a leader in office whom clients cannot reach. */
+/** The actions after which a node remains leader although clients cannot reach it. */
 const OF_CLIENTS_ALONE: readonly Action[] = ["hold clients of"];
 
-/** Whether the nodes that are spared can serve clients without the others. */
+/** Whether the unaffected nodes are enough to serve clients. */
 export function leavesMajority({ blows }: Fault): boolean {
   const parsed = blows.flatMap((blow) => parseBlow(blow) ?? []);
   return (
@@ -115,7 +117,7 @@ const AT_FAILPOINTS: readonly [Action, ...Action[]] = [
 ];
 const IN_TURN = ["restart node 1", "restart node 2", "restart node 3"] as const;
 
-/** `index`: of the fault. */
+/** `index` is the position of the fault in the schedule. */
 type Draw = (prng: Prng, index: number) => readonly Blow[];
 
 const burst: Draw = () => ["rush"];
@@ -136,7 +138,7 @@ const DRAWS: readonly [Draw, ...Draw[]] = [
   ...([slowDisk, fullDisk, clockJumps, failpoints] as const),
 ];
 
-/** One of them, and in one of three cases something with the connections beside it. */
+/** Draws any fault, and adds a partition or a connection fault in one case out of three. */
 const anything: Draw = (prng, index) => {
   const first = prng.pick(DRAWS)(prng, index);
   if (!prng.chance(1 / 3)) return first;
@@ -159,9 +161,9 @@ function drawNode(prng: Prng): Target {
 }
 
 /**
- * The faults of a scenario that fit into the time.
+ * Generates as many faults of a scenario as fit into `seconds`.
  *
- * @throws RangeError where there is no such scenario.
+ * @throws RangeError if the scenario does not exist.
  */
 export function drawSchedule(scenario: string, seed: number, seconds: number): Schedule {
   if (!SCENARIOS.has(scenario))
@@ -180,9 +182,9 @@ export function drawSchedule(scenario: string, seed: number, seconds: number): S
 }
 
 /**
- * Reads a schedule that was saved, and maybe edited.
+ * Parses a saved schedule, which may have been edited.
  *
- * @throws RangeError, or SyntaxError where it is no JSON.
+ * @throws RangeError if the schedule is invalid, or SyntaxError if it is not valid JSON.
  */
 export function readSchedule(text: string): Schedule {
   const { seed, seconds, faults } = fieldsOf(JSON.parse(text), "the schedule");

@@ -1,8 +1,8 @@
 /**
- * Damaged answers that a client reads: of each method, of a proxy, and the hint to a leader. Each
- * is malformed, or read as values that the client may hand to its caller. The text that an
- * application keeps of a lost request is here, too: it is refused, or names a request with the same
- * text.
+ * Fuzzes what a client parses: the response of each method, a proxy's response and the leader hint.
+ * Each input must be reported as malformed, or yield values that the client may return to its
+ * caller. Also fuzzes the string that an application stores for a lost request, which must be
+ * rejected or survive a round trip.
  */
 import { OracleError } from "../src/base/errors.ts";
 import { invariant } from "../src/base/invariant.ts";
@@ -33,7 +33,7 @@ const BLOCKS = [
 const [BLOCK] = BLOCKS;
 const U64_MAX = 2n ** 64n - 1n;
 
-/** What each method's answer says, or why it is malformed. */
+/** Each reader returns the value in a method's response, or the reason why it is malformed. */
 const READERS: {
   readonly [M in Method]?: (answer: Messages[M]["response"]) => { readonly type: string };
 } = {
@@ -60,7 +60,7 @@ await main({
     join(field(1, field(1, fromHex("0102"))), field(2, epoch)), // claimSeq
     join(field(1, join(field(3, join(field(1, 5), field(2, "no such session"))))), field(2, epoch)),
     join(field(1, 7), field(2, PHYSICAL_MS_MAX), field(3, PHYSICAL_MS_MAX), field(4, epoch)),
-    join(field(1, "10.0.0.2:50551"), field(2, epoch)), // a hint
+    join(field(1, "10.0.0.2:50551"), field(2, epoch)), // a leader hint
     ...[
       "HTTP/1.1 200 OK\r\n\r\nPRI",
       "HTTP/1.1 100 Continue\r\n\r\nHTTP/1.0 403 Forbidden\r\nA: b\r\n\r\n",
@@ -88,24 +88,31 @@ function checkAnswer<M extends Method>(method: M, bytes: Uint8Array): void {
   const end = { type: "status", code: Status.OK, details: "", trailers } as const;
   const reply = replyOf(end, bytes, codecOf(method).decodeResponse);
   if (reply.type !== "answer") {
-    invariant(reply.type === "lost" && reply.reason === "decode_error", "bytes cannot be read");
+    invariant(
+      reply.type === "lost" && reply.reason === "decode_error",
+      "undecodable bytes are reported",
+    );
     return;
   }
   const reading = READERS[method]?.(reply.value);
   if (reading?.type === "value") checkNumbers(reading);
 }
 
-/** A caller gets whole numbers of 64 bits, and epochs of 128. */
+/** Checks that a caller receives only unsigned integers: 64 bits wide, or 128 for epochs. */
 function checkNumbers(value: unknown): void {
   if (typeof value === "number")
-    invariant(Number.isSafeInteger(value) && value >= 0, "a number is whole, from 0 up", { value });
+    invariant(
+      Number.isSafeInteger(value) && value >= 0,
+      "a number is a non-negative safe integer",
+      { value },
+    );
   else if (typeof value === "bigint")
-    invariant(value >= 0n && value < 2n ** 128n, "a large number fits its bits", { value });
+    invariant(value >= 0n && value < 2n ** 128n, "a bigint fits in 128 unsigned bits", { value });
   else if (typeof value === "object" && value !== null)
     for (const part of Object.values(value)) checkNumbers(part);
 }
 
-/** Bytes after the proxy's answer belong to the tunnel: none may be lost. */
+/** Bytes after the proxy's response belong to the tunnel and must not be lost. */
 function checkProxy(bytes: Buffer): void {
   const answer = readConnectAnswer(bytes);
   if (answer.type === "open")
@@ -124,7 +131,7 @@ function checkLostRequest(text: string): void {
   try {
     const request = readLostRequest(text);
     if (request !== undefined)
-      invariant(textOf(request) === text.trimEnd(), "the text is the same");
+      invariant(textOf(request) === text.trimEnd(), "a lost request survives a round trip");
   } catch (error) {
     if (!(error instanceof OracleError) || error.code !== "TSO_INVALID_ARGUMENT") throw error;
   }

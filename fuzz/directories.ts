@@ -1,7 +1,7 @@
 /**
- * Damaged parts of data directories: the entries in the journal of a single node, and the small
- * files that name an engine, new addresses and a move. Each is refused with TSO_WRONG_FORMAT or
- * TSO_STORAGE, or read as values that can be written and read again.
+ * Fuzzes parts of a data directory: the journal entries of a single node, and the small files that
+ * record the engine, new addresses and a move. Each input must be rejected with TSO_WRONG_FORMAT or
+ * TSO_STORAGE, or yield values that survive a round trip.
  */
 import { isDeepStrictEqual } from "node:util";
 import { crc32 } from "node:zlib";
@@ -47,7 +47,7 @@ const LIST: readonly ListedNode[] = [
   { id: 2 as NodeId, address: "[::1]:7000" },
 ];
 
-/** Changes of a state, as a commit and as a whole state have them. */
+/** State changes, encoded both as a commit and as a full state. */
 const entries = fc
   .sample(fc.tuple(anyChanges, fc.array(anyClaimChange, { maxLength: 3 })), { numRuns: 8, seed: 1 })
   .map((lists) => lists.flat())
@@ -83,7 +83,7 @@ await main({
   },
 });
 
-/** The state after an entry is the same when it is written as a whole and read again. */
+/** Checks that the state after an entry is unchanged when it is written in full and read back. */
 function checkEntry(bytes: Uint8Array): void {
   const replay = new Replay();
   try {
@@ -122,7 +122,7 @@ async function written<T>({ name, write }: SmallFile<T>, value: T): Promise<Uint
   return disk.bytesOf(`${DIRECTORY}/${name}`).slice();
 }
 
-/** Whatever file is read has these bytes. */
+/** Returns a disk on which every file contains these bytes. */
 function diskWith(bytes: Uint8Array): Disk {
   return Object.assign(new FaultyDisk(), { read: () => Promise.resolve(bytes) });
 }
@@ -140,7 +140,7 @@ function checkRefusal(error: unknown): void {
   if (!isRefusal) throw error;
 }
 
-/** New addresses with a valid checksum, which random changes would hardly ever produce. */
+/** Gives an addresses file a valid checksum, which random mutations would rarely produce. */
 function repaired(bytes: Uint8Array): Uint8Array {
   const [, body] =
     /^(tsoracle addresses.*), checksum /s.exec(Buffer.from(bytes).toString("latin1")) ?? [];

@@ -1,6 +1,6 @@
 /**
- * Damaged entries, outcomes and snapshots of an envelope. Two nodes must treat each entry alike,
- * and one that is not applied must change nothing.
+ * Fuzzes the entries, outcomes and snapshots of an envelope. Two nodes must handle each entry
+ * identically, and an entry that is not applied must change nothing.
  */
 import fc from "fast-check";
 import { encodeUtf8 } from "../src/base/encoding/bytes.ts";
@@ -61,7 +61,7 @@ await main({
     checkDecoder(frameCodec, bytes);
     checkDecoder(entryOutcomeCodec, bytes);
     checkEntry(bytes);
-    // in place of one piece, which depends on the input only
+    // Replace one chunk, chosen deterministically from the input.
     const sum = bytes.reduce((total, byte) => total + byte, 0);
     checkSnapshot(SNAPSHOT.with(sum % SNAPSHOT.length, bytes));
   },
@@ -74,8 +74,8 @@ function newNode(): StateMachine {
 }
 
 /**
- * A node stops for an entry in the format of a later release. Then every other node must stop too,
- * with the same error.
+ * A node stops on an entry in the format of a later release. Every other node must then stop with
+ * the same error.
  */
 function checkEntry(bytes: Uint8Array): void {
   const [here, there] = [newNode(), newNode()];
@@ -99,7 +99,7 @@ function checkEntry(bytes: Uint8Array): void {
 }
 
 /**
- * A snapshot is refused with TSO_WRONG_FORMAT, or restores a machine that can be captured again.
+ * A snapshot must be rejected with TSO_WRONG_FORMAT, or restore a machine that can be captured.
  */
 function checkSnapshot(pieces: readonly Uint8Array[]): void {
   const node = newNode();

@@ -1,6 +1,6 @@
 /**
- * Damaged values of the oracle's keys in etcd. Each is refused with TSO_WRONG_FORMAT, or read as a
- * valid value that is the same after it was written again.
+ * Fuzzes the values of the oracle's keys in etcd. Each input must be rejected with
+ * TSO_WRONG_FORMAT, or yield a valid value that survives a round trip.
  */
 import fc from "fast-check";
 import type { OracleChange } from "../src/oracle/rules/state.ts";
@@ -11,7 +11,7 @@ import { anyChanges } from "../test/support/oracle/oracle-values.ts";
 import { main } from "./harness.ts";
 
 const keys = new Keys("/tsoracle/");
-/** The keys with which a value may be found, one of each kind. */
+/** One key of each kind under which a value can be stored. */
 const FOUND = [keys.sequence("é"), keys.lease(7), keys.claim("a/b", "c"), keys.answer(7, 8)];
 const changes = fc
   .sample(fc.tuple(anyChanges, fc.array(anyClaimChange, { maxLength: 3 })), {

@@ -1,12 +1,12 @@
 /**
- * Changes valid inputs at random and runs a target with them. Ends with 1 at the first input for
- * which the target fails, or takes too much time or memory, and prints that input.
+ * Mutates valid inputs at random and runs a target with them. At the first input for which the
+ * target fails or uses too much time or memory, prints that input and exits with 1.
  *
  *     npx tsx fuzz/TARGET.ts [--seconds N | --executions N] [--seed N] [--input HEX]
  *
  *     --seconds N       stops after N seconds, 10 by default
  *     --executions N    stops after N inputs, however long they take
- *     --seed N          makes the inputs of this seed; random by default
+ *     --seed N          the seed that determines the inputs; random by default
  *     --input HEX       runs the target once, with this input
  */
 
@@ -17,15 +17,15 @@ import { createPrng, type Prng } from "../src/base/prng.ts";
 
 export interface FuzzTarget {
   readonly name: string;
-  /** Valid inputs, from which all others are made. */
+  /** Valid inputs, from which all other inputs are derived. */
   readonly corpus: readonly Uint8Array[];
-  /** Byte strings that random changes would hardly ever produce; they are written into inputs. */
+  /** Byte strings that random mutations would rarely produce. They are spliced into inputs. */
   readonly words?: readonly Uint8Array[];
-  /** Throws where the target fails. It may change the bytes. */
+  /** Throws if the target fails. May modify the bytes. */
   run(bytes: Uint8Array): void | Promise<void>;
 }
 
-/** Inputs in one turn of the event loop. */
+/** The number of inputs per turn of the event loop. */
 const TURN = 64;
 
 interface Thrown {
@@ -41,7 +41,7 @@ export interface FuzzOptions {
   readonly seed: number;
   /** Called before each execution with the number of executions so far. */
   readonly shouldContinue: (executions: number) => boolean;
-  /** What one input may take. @defaultValue 1 s of processor time, 200 MB */
+  /** The limits for a single input. @defaultValue 1 s of CPU time, 200 MB */
   readonly limits?: Limits | undefined;
 }
 
@@ -50,7 +50,7 @@ interface Limits {
   readonly mb: number;
 }
 
-/** Runs `target` with its corpus, then with changed inputs, until it fails or time is up. */
+/** Runs `target` with its corpus and then with mutated inputs, until it fails or time is up. */
 export async function fuzz(
   target: FuzzTarget,
   { seed, shouldContinue, limits = { ms: 1_000, mb: 200 } }: FuzzOptions,
@@ -66,13 +66,13 @@ export async function fuzz(
     if (error !== undefined)
       return { executions: executions + 1, failure: { input, error: error.thrown } };
     if (!shouldContinue(executions + 1)) return { executions: executions + 1 };
-    // a target whose disk is in memory needs no turn, and its immediates would wait for ever
+    // A target with an in-memory disk never yields, so its immediates would otherwise never run.
     if (executions % TURN === 0) await setImmediate();
   }
   return { executions: 0 };
 }
 
-/** The command line of a target. */
+/** Parses the command line and runs the target. */
 export async function main(target: FuzzTarget): Promise<void> {
   const { values } = parseArgs({
     options: {
@@ -83,7 +83,7 @@ export async function main(target: FuzzTarget): Promise<void> {
     },
   });
   if (values.input !== undefined) {
-    // An error of the target ends the program, with its stack.
+    // An error from the target terminates the program with a stack trace.
     await target.run(new Uint8Array(Buffer.from(values.input, "hex")));
     console.log(`${target.name}: this input passes`);
     return;
@@ -92,7 +92,7 @@ export async function main(target: FuzzTarget): Promise<void> {
   const until = performance.now() + 1_000 * Number(values.seconds ?? 10);
   const wanted = values.executions === undefined ? undefined : Number(values.executions);
   const { stackTraceLimit } = Error;
-  Error.stackTraceLimit = 0; // most inputs are refused, and stacks would take much of the time
+  Error.stackTraceLimit = 0; // most inputs are rejected, and capturing stacks is slow
   const { executions, failure } = await fuzz(target, {
     seed,
     shouldContinue: (count) =>
@@ -110,7 +110,7 @@ export async function main(target: FuzzTarget): Promise<void> {
   process.exitCode = 1;
 }
 
-/** Runs a target again that took long: perhaps it had to wait for a processor. */
+/** Repeats a slow input and measures its CPU time, in case the first run waited for a CPU. */
 async function slownessOf(
   target: FuzzTarget,
   input: Uint8Array,
@@ -131,7 +131,7 @@ function processorMs(): number {
   return (user + system) / 1_000;
 }
 
-/** With garbage that was not collected yet. */
+/** Includes garbage that has not been collected yet. */
 function memoryMb(): number {
   const { used_heap_size: heap, external_memory: buffers } = getHeapStatistics();
   return (heap + buffers) / 2 ** 20;
@@ -146,7 +146,7 @@ async function errorOf(target: FuzzTarget, input: Uint8Array): Promise<Thrown | 
   }
 }
 
-/** Makes one to four changes to a valid input. */
+/** Applies one to four mutations to a valid input. */
 export function mutate(random: Prng, inputs: Inputs): Uint8Array {
   let bytes = pickFrom(random, inputs.corpus);
   for (let changes = 1 + random.below(4); changes > 0; changes--)
@@ -157,7 +157,7 @@ export function mutate(random: Prng, inputs: Inputs): Uint8Array {
 type Inputs = Pick<FuzzTarget, "corpus" | "words">;
 type Mutation = (random: Prng, bytes: Uint8Array, inputs: Inputs) => Uint8Array;
 
-/** Numbers for which code that reads lengths and counts often fails. */
+/** Boundary values that often break code that reads lengths and counts. */
 const EDGES = [
   0, 1, 0x1f, 0x7f, 0x80, 0xff, 0x100, 0x7fff, 0xffff, 0x1_0000, 0x7fff_ffff, 0x8000_0000,
   0xffff_ffff,
@@ -174,7 +174,7 @@ const setByte: Mutation = (random, bytes) => {
   changed[random.below(bytes.length)] = random.below(256);
   return changed;
 };
-/** Writes a number of one to eight bytes, in either byte order: it may replace a length field. */
+/** Writes a number of one to eight bytes in either byte order, which may hit a length field. */
 const setLength: Mutation = (random, bytes) => {
   const width = random.pick([1, 2, 4, 8]);
   const value = random.chance(0.5)
@@ -228,7 +228,7 @@ const writeWord: Mutation = (random, bytes, { words = [] }) => {
   );
 };
 
-/** Chosen more often than the others. */
+/** Mutations that are chosen more often than the others. */
 const FREQUENT = [flipBit, setByte, setLength, writeWord] as const;
 const MUTATIONS: readonly [Mutation, ...Mutation[]] = [
   ...FREQUENT,

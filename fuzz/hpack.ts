@@ -1,6 +1,6 @@
 /**
- * Damaged header blocks of a connection. Each is decoded or refused as RFC 7541 says, also where it
- * is repeated and the decoder may have cached it.
+ * Fuzzes the header blocks of a connection. Each block must be decoded or rejected as RFC 7541
+ * specifies, even if it is repeated and the decoder may have cached it.
  */
 import fc from "fast-check";
 import { encodeFields } from "../src/http2/hpack/encoder.ts";
@@ -15,7 +15,7 @@ const REQUEST = encodeFields([
   ["content-type", "application/grpc"],
   ["grpc-timeout", "5S"],
 ]);
-/** RFC 7541, C.4 and C.6: Huffman coding and the dynamic table, in C.6 with 256 octets. */
+/** RFC 7541, C.4 and C.6: Huffman coding and the dynamic table (256 octets in C.6). */
 const EXAMPLES = [
   [
     "828684418cf1e3c2e5f23a6ba0ab90f4ff",
@@ -38,7 +38,7 @@ const inputs = [[REQUEST], ...EXAMPLES, ...connections].map((blocks) =>
 await main({
   name: "hpack",
   corpus: inputs.filter(({ length }) => length < 1_000), // the plain decoder is slow
-  // Changes of the table's size, kinds of fields, the newest entries, long integers, a Huffman EOS.
+  // Table size updates, field types, the newest entries, long integers and a Huffman EOS.
   words: [
     "20",
     "3fe11f",
@@ -57,13 +57,13 @@ await main({
   run: (bytes) => {
     const blocks = split(bytes);
     checkDecoding(blocks, LIST_MAX);
-    // The decoder caches a block from its third time on, until another one changes the table.
+    // The decoder caches a block from its third occurrence until another block changes the table.
     const repeated = blocks.flatMap((block) => [block, block, block]);
     checkDecoding([...repeated, ...repeated], LIST_MAX);
   },
 });
 
-/** Each block follows two octets with its length. */
+/** Splits the input into blocks, each of which has a two-byte length prefix. */
 function split(bytes: Uint8Array): Uint8Array[] {
   const blocks: Uint8Array[] = [];
   for (let at = 0; at < bytes.length; ) {

@@ -1,6 +1,6 @@
 /**
- * Damaged octets from a server. Each call of the client ends exactly once, with the same result
- * however the octets are split into chunks, and the connection keeps no state of it.
+ * Fuzzes the bytes that a client receives. Each call must complete exactly once, with the same
+ * result however the bytes are split into chunks, and must leave no state in the connection.
  */
 import { ErrorCode, FrameType, Setting, WINDOW_MAX } from "../src/http2/codes.ts";
 import { checkOctets, createClientEnd, realTraffic } from "../test/support/wire/grpc-octets.ts";

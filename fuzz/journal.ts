@@ -1,8 +1,8 @@
 /**
- * Damaged directories of a journal. Each input is a small program that writes, cuts, copies, moves
- * and removes parts of the files, and may repair checksums. The journal then opens with all
- * acknowledged entries, or is refused with an OracleError. The last frames may be missing only
- * where one of their sectors looks as if it had never been written.
+ * Fuzzes a journal directory. Each input is a small program that overwrites, truncates, copies,
+ * moves and removes parts of the files, and may repair checksums. The journal must then open with
+ * all acknowledged entries, or be rejected with an OracleError. A final frame may be missing only
+ * if one of its sectors looks as if it had never been written.
  */
 import { crc32 } from "node:zlib";
 import { EPOCH_ZERO } from "../src/base/epoch.ts";
@@ -24,7 +24,7 @@ const INSTRUCTION_BYTES = 8;
 
 type Files = ReadonlyMap<number, Uint8Array>;
 
-/** The bytes of a frame in the newest segment. */
+/** The byte range of a frame in the newest segment. */
 interface FramePosition {
   readonly seq: number;
   readonly from: number;
@@ -32,7 +32,7 @@ interface FramePosition {
 }
 
 interface Valid {
-  /** By segment number. */
+  /** The segment files, keyed by segment number. */
   readonly files: Files;
   readonly firstSeq: number;
   readonly lastSeq: number;
@@ -41,8 +41,8 @@ interface Valid {
 }
 
 /**
- * What an instruction does to a segment, from `offset`. `value` is a byte, a bit, the source of a
- * copy or the number of the renamed segment.
+ * The operations that an instruction can apply to a segment, starting at `offset`. `value` is a
+ * byte, a bit, the source of a copy or the new number of a renamed segment.
  */
 const OPERATIONS = [
   "nothing",
@@ -92,7 +92,7 @@ await main({
   },
 });
 
-/** Does the same damage to the directory of a file driver: it opens and answers, or is refused. */
+/** Applies the same damage to a file driver's directory, which must work or be rejected. */
 async function checkDriver(bytes: Uint8Array): Promise<void> {
   const { files, repaired } = execute(bytes, driverFiles);
   const disk = await diskWith(files);
@@ -119,19 +119,19 @@ async function checkDriver(bytes: Uint8Array): Promise<void> {
 function checkRefusal(refusal: Error, repaired: boolean): void {
   if (!(refusal instanceof OracleError))
     throw new Error("refused with an error that is not an OracleError", { cause: refusal });
-  // Refused by a decoder, or as damaged.
+  // A decoder rejected the journal, or it was reported as damaged.
   if (refusal.code !== "TSO_STORAGE" || refusal.cause === undefined) return;
-  // An error of the disk has a code. A violated invariant is allowed only where the input repaired
-  // checksums, which lets entries contradict each other; otherwise it is a bug.
+  // A disk error has a code. An invariant violation is allowed only if the input repaired
+  // checksums, which lets entries contradict each other. Otherwise it is a bug.
   const { cause } = refusal;
   const isDiskError = cause instanceof Error && "code" in cause;
   if (!isDiskError && !(cause instanceof InvariantViolation && repaired))
-    throw new Error("opening the journal met a bug", { cause: refusal });
+    throw new Error("internal error while opening the journal", { cause: refusal });
 }
 
 /**
- * All entries must be there, up to the last one. Entries may be missing at the end if each of them
- * has a sector that looks as if it had never been written.
+ * Checks that all entries are present. Entries may be missing at the end if each of them has a
+ * sector that looks as if it had never been written.
  */
 function checkEntries(found: readonly number[], files: Files): void {
   const last = found.at(-1) ?? 0;
@@ -139,7 +139,7 @@ function checkEntries(found: readonly number[], files: Files): void {
   if (!isWithoutGap) throw new Error(`entries are missing in the middle: ${found}`);
   if (last === valid.lastSeq) return;
   const newest = files.get(valid.newestSegment);
-  // A journal cannot notice that its newest segment was removed: the rest is a valid older state.
+  // A journal cannot detect the removal of its newest segment: the rest is a valid older state.
   if (newest === undefined) return;
   const lost = valid.frames.filter(({ seq }) => seq > last);
   for (const frame of lost)
@@ -150,7 +150,7 @@ function checkEntries(found: readonly number[], files: Files): void {
 function looksUnwritten(segment: Uint8Array, { from, to }: FramePosition): boolean {
   const before = valid.files.get(valid.newestSegment) ?? new Uint8Array(0);
   for (let at = from; at < to; at += SECTOR) {
-    // Segments have their full size from the start, so a missing sector is damage, not unwritten.
+    // Segments are preallocated, so a missing sector counts as damage, not as unwritten.
     const isInFile = at + SECTOR <= segment.length;
     if (isInFile && isZero(segment, at, at + SECTOR) && !isZero(before, at, at + SECTOR))
       return true;
@@ -159,8 +159,8 @@ function looksUnwritten(segment: Uint8Array, { from, to }: FramePosition): boole
 }
 
 /**
- * @returns the numbers of the entries, or the error with which the journal was refused. The replay
- * refuses a frame whose content differs from what was written.
+ * @returns the numbers of the entries, or the error with which the journal was rejected. The replay
+ * rejects a frame whose content differs from what was written.
  */
 async function open(disk: FaultyDisk): Promise<readonly number[] | Error> {
   const found: number[] = [];
@@ -357,8 +357,8 @@ function execute(
 }
 
 /**
- * Gives the header, and everything that looks like a frame, valid checksums, so that the checks
- * behind the checksums are tested, too.
+ * Gives valid checksums to the header and to everything that looks like a frame, so that the
+ * validation after the checksums is also tested.
  */
 function repair(file: Uint8Array): void {
   const view = new DataView(file.buffer, file.byteOffset, file.byteLength);

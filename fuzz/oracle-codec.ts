@@ -1,6 +1,6 @@
 /**
- * Damaged commands, outcomes, changes and snapshots of the oracle. Each is refused with
- * TSO_WRONG_FORMAT, or read as a valid value of its type.
+ * Fuzzes the commands, outcomes, changes and snapshots of the oracle. Each input must be rejected
+ * with TSO_WRONG_FORMAT, or yield a valid value of its type.
  */
 
 import fc from "fast-check";
@@ -48,7 +48,7 @@ const end = [...snapshotChunks([{ type: "clock", clock: 0 }])].slice(1);
  * references.
  */
 const MSGPACK = [
-  // Nil, an unused type, false, maps, texts, a list and bytes that are too long, floats.
+  // Nil, an unused type, false, maps, strings, an oversized array and binary, floats.
   "c0 c1 c2 80 81 de0001 a0 d9ff dbffffffff ddffffffff c6ffffffff ca3f800000 cb8000000000000000",
   // Integers.
   "cf8000000000000000 d38000000000000000 d3ffffffffffffffff ff d0ff",
@@ -57,7 +57,7 @@ const MSGPACK = [
   "c70cff000000000000000000000001",
   // Classes, and records with the definitions to which they refer.
   "d40000 d47301 d47890 d46590 d5740100 c7027401 d6740800 d47240 d472409201a161 d57240e0 40 41",
-  // Bundled texts, and references to earlier values.
+  // Bundled strings, and references to earlier values.
   "d66200000004 d662fffffff0 d66900000001 d66900000001929200 d67000000001",
 ].flatMap((group) => group.split(" ").map(fromHex));
 
@@ -82,7 +82,7 @@ await main({
 });
 
 /**
- * The machine answers any command with a valid outcome, or stops for the format of a later release.
+ * The machine must return a valid outcome for any command, or stop on a later release's format.
  */
 function checkAnswer(bytes: Uint8Array): void {
   try {

@@ -1,6 +1,6 @@
 /**
- * Damaged messages between nodes. Each is refused with TSO_WRONG_FORMAT, or read as a valid message
- * that encodes and decodes to itself.
+ * Fuzzes the messages between nodes. Each input must be rejected with TSO_WRONG_FORMAT, or yield a
+ * valid message that survives a round trip.
  */
 import { crc32 } from "node:zlib";
 import fc from "fast-check";
@@ -17,14 +17,14 @@ import { main } from "./harness.ts";
 const packer = new Packr({ useRecords: false });
 const unpacker = new Unpackr({ useRecords: false, int64AsType: "bigint" });
 /**
- * msgpack values that no message has, such as nil, maps, texts, fractions, references and
- * extensions; and the largest and smallest numbers that a message can have.
+ * msgpack values that no message contains, such as nil, maps, strings, fractions, references and
+ * extensions, and the largest and smallest numbers that a message can contain.
  */
 const WORDS = [
-  // Nil, an unused type, booleans, maps, a text, a list and bytes that are too long, floats.
+  // Nil, an unused type, booleans, maps, a string, an oversized array and binary, floats.
   "c0 c1 c2 c3 80 81 a0 ddffffffff c6ffffffff cb8000000000000000 cb433fffffffffffff",
   "cb4340000000000000",
-  // Not a number, and integers.
+  // NaN and integers.
   "cb7ff8000000000000 cf8000000000000000 d3ffffffffffffffff ff cdffff ce00010000 ceffffffff",
   "cf0000000100000000",
   // Extensions: references, big integers, dates, records.
@@ -48,8 +48,8 @@ await main({
 });
 
 /**
- * The same message, with records whose lengths and checksums match their bytes. Random changes
- * would hardly ever pass the checksums.
+ * Returns the same message with the lengths and checksums of its records repaired. Random mutations
+ * would rarely pass the checksums.
  */
 function withRepairedRecords(bytes: Uint8Array): Uint8Array | undefined {
   try {

@@ -1,6 +1,6 @@
 /**
- * Damaged records, configurations, images and operations, as a disk may return them. Each is
- * refused with TSO_WRONG_FORMAT, or read as a valid value of its type.
+ * Fuzzes the records, configurations, images and operations that are read from disk. Each input
+ * must be rejected with TSO_WRONG_FORMAT, or yield a valid value of its type.
  */
 import { isDeepStrictEqual } from "node:util";
 import { crc32 } from "node:zlib";
@@ -90,7 +90,7 @@ function checkRecord(bytes: Uint8Array): void {
   const { slot, origin, kind, payload } = entry;
   for (const number of [slot, origin.round, origin.prio, origin.node]) {
     if (!Number.isSafeInteger(number) || number < 0)
-      throw new Error(`${number} is not a whole number from 0`);
+      throw new Error(`${number} is not a non-negative safe integer`);
   }
   if (slot < 1) throw new Error("a slot is below 1");
   // The fields determine all bytes of a record except its chain checksum, which covers the records
@@ -115,7 +115,7 @@ function unlessRefused<T>(decode: () => T): T | undefined {
   }
 }
 
-/** With a valid magic, length and checksum, which random changes would hardly ever produce. */
+/** Gives a record a valid magic, length and checksum, which mutations would rarely produce. */
 function repaired(bytes: Uint8Array): Uint8Array {
   const record = new Uint8Array(bytes);
   const view = new DataView(record.buffer);

@@ -1,6 +1,6 @@
 /**
- * Damaged frames of the port for other nodes, and what they carry before one is admitted. A frame
- * is refused, or read as one that encodes and decodes to itself.
+ * Fuzzes the frames on the peer port, and the payloads that they carry before a peer is admitted.
+ * Each frame must be rejected, or survive a round trip.
  */
 import { isDeepStrictEqual } from "node:util";
 import { charterCodec } from "../src/paxos/forming/charter.ts";
@@ -70,7 +70,7 @@ await main({
   },
 });
 
-/** Whatever class their bytes have. */
+/** Compares deeply, treating a Buffer and a Uint8Array with the same bytes as equal. */
 function isSame(a: unknown, b: unknown): boolean {
   return isDeepStrictEqual(plain(a), plain(b));
 }

@@ -1,6 +1,6 @@
 /**
- * Damaged requests, read by the decoder of each method. It never throws: it refuses a request with
- * a reason, or returns a valid value of its type that encodes and decodes to itself.
+ * Fuzzes the request decoder of each method. A decoder must never throw. It either rejects a
+ * request with a reason, or returns a valid value of its type that survives a round trip.
  */
 import { isDeepStrictEqual } from "node:util";
 import { HealthDefinition } from "../src/gen/grpc/health/v1/health.ts";
@@ -45,7 +45,7 @@ const methods: readonly Method[] = Object.entries({
   return { name, read, write: definition.encodeRequest };
 });
 if (methods.length !== 27) throw new Error(`27 methods were expected, not ${methods.length}`);
-/** The fields that hold messages. */
+/** The number of the field that holds nested messages, by method. */
 const NESTED: Readonly<Record<string, number>> = {
   GetSeqBatch: 1,
   ClaimSeq: 1,
@@ -73,7 +73,7 @@ await main({
     encodeRequest("InitSeq", { key: "key", first: U64_MAX }),
     encodeRequest("ListSeqs", { page_size: 1_000, page_token: "key" }),
     encodeRequest("CopyState", { copy: U64_MAX, part: 3 }),
-    // ClaimSeq: a claim with its date, and a request of a session
+    // ClaimSeq: a dated claim, and a session request
     field(1, join(field(1, join(field(1, "key"), field(2, 3))), field(2, "order é"), field(3, 1))),
     field(
       1,
@@ -108,7 +108,7 @@ await main({
       "1b",
       "1c",
     ),
-    // Nested messages whose fields reach beyond their end, where the bytes are valid, too.
+    // Nested messages whose fields extend past their end, into bytes that are also valid.
     ...bytesOf("0a040a016b101000", "0a020a01"),
     // Repeated keys, and lengths beyond the end.
     ...bytesOf("0a00", "0a0161", "0affffffff0f", "0a80808080f0ffffffff01"),
@@ -134,8 +134,8 @@ function readWith({ name, read, write }: Method, bytes: Buffer): void {
 }
 
 /**
- * Whether every field ends within its message, also in the messages of the field `nested`. Numbers
- * may have any length.
+ * Whether every field ends within its message, including the messages in the field `nested`.
+ * Varints may have any length.
  */
 function hasValidLengths(bytes: Buffer, nested: number): boolean {
   let at = 0;
@@ -173,7 +173,7 @@ function hasValidLengths(bytes: Buffer, nested: number): boolean {
 }
 
 /**
- * Allows unsigned numbers of 32 and 64 bits, texts and bytes that are part of the input, and lists
+ * Allows unsigned 32-bit and 64-bit numbers, strings and bytes that occur in the input, and arrays
  * and objects of these.
  */
 function checkValue(path: string, value: unknown, input: Buffer): void {
@@ -182,7 +182,7 @@ function checkValue(path: string, value: unknown, input: Buffer): void {
   else if (typeof value === "number")
     check(path, Number.isInteger(value) && value >= 0 && value <= 0xffff_ffff);
   else if (typeof value === "bigint") check(path, value >= 0n && value <= U64_MAX);
-  // A decoder that replaces invalid UTF-8 by U+FFFD would return a text that was never sent.
+  // A decoder that replaces invalid UTF-8 with U+FFFD would return a string that was never sent.
   else if (typeof value === "string") check(path, input.includes(value) && value.isWellFormed());
   else if (value instanceof Uint8Array) check(path, input.includes(Buffer.from(value)));
   else {

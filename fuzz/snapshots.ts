@@ -1,7 +1,7 @@
 /**
- * Damaged snapshots: the description of one, its bytes on a disk or from a peer, and exported files
- * and backups, which have a head. Each is refused with TSO_WRONG_FORMAT, or read as a state that
- * can be written and read again.
+ * Fuzzes snapshots: their metadata, their bytes from a disk or a peer, and exports and backups,
+ * which have a header. Each input must be rejected with TSO_WRONG_FORMAT, or yield a state that
+ * survives a round trip.
  */
 import { crc32 } from "node:zlib";
 import fc from "fast-check";
@@ -68,7 +68,7 @@ await main({
       }),
     ),
   ],
-  // Chunks without bytes, ends, sizes beyond the limit; values as in a state's changes.
+  // Empty chunks, end markers, sizes beyond the limit, and values that occur in state changes.
   words: [
     "0000000000000000",
     "ffffffff01000000",
@@ -87,20 +87,20 @@ await main({
   },
 });
 
-/** The chunks are the same in whatever pieces they come, and have the same bytes again. */
+/** Checks that the chunks do not depend on how the input is split, and re-encode to the input. */
 function checkChunks(bytes: Uint8Array): void {
   const middle = bytes.length >> 1;
   const chunks = chunksIn([bytes]);
   const again = chunksIn([bytes.subarray(0, middle), bytes.subarray(middle)]);
   invariant(
     chunks?.map(toHex).join() === again?.map(toHex).join(),
-    "a snapshot is read alike in one piece and in two",
+    "a snapshot has the same chunks whether it is read in one part or in two",
   );
   if (chunks === undefined) return;
   const written = [HEAD, ...chunks.flatMap((chunk) => [chunkHead(chunk), chunk])];
   invariant(
     Buffer.compare(joined([...written, snapshotEnd(chunks.length)]), bytes) === 0,
-    "two different snapshots have the same chunks",
+    "the chunks of a snapshot re-encode to its bytes",
   );
 }
 
@@ -113,7 +113,7 @@ function chunksIn(pieces: readonly Uint8Array[]): readonly Uint8Array[] | undefi
   });
 }
 
-/** What an import takes from a file is the same after it was exported again. */
+/** Checks that an imported state is unchanged after it is exported and imported again. */
 function checkExport(bytes: Uint8Array): void {
   const found = readExport(bytes);
   if (found === undefined) return;
@@ -143,7 +143,7 @@ function unlessRefused<T>(read: () => T): T | undefined {
   }
 }
 
-/** With valid checksums, which random changes would hardly ever produce. */
+/** Repairs the checksums, because random mutations would rarely produce valid ones. */
 function repaired(bytes: Uint8Array): Uint8Array {
   const copy = new Uint8Array(bytes);
   const view = new DataView(copy.buffer);

@@ -1,5 +1,5 @@
 /**
- * Builds the package and runs one benchmark of `suites/`. Without a name, lists them.
+ * Builds the package and runs one benchmark from `suites/`. Without a name, lists the benchmarks.
  *
  *     npm run bench -- NAME [OPTIONS]
  */
@@ -30,7 +30,7 @@ else if (!SUITES.has(name)) {
   console.error(`there is no benchmark ${JSON.stringify(name)}\n\n${usage()}`);
   process.exitCode = 2;
 } else {
-  // Standard output is for figures only.
+  // Standard output is reserved for results.
   const { status } = spawnSync("npm", ["run", "--silent", "build"], { stdio: ["ignore", 2, 2] });
   if (status === 0) await import(`./suites/${name}.ts`);
   else process.exitCode = 1;

@@ -1,6 +1,6 @@
 /**
- * Memory and disk use of every node in a cluster that runs for a long time with one dead, one slow
- * and one flapping follower, sampled every few seconds. Prints JSON lines, and draws a plot;
+ * Measures the memory and disk use of every node in a long-running cluster with one dead, one slow
+ * and one flapping follower, sampled every few seconds. Prints JSON lines and draws a plot;
  * `bench/README.md` explains them.
  *
  *     npm run bench -- bounded --seconds 600 --per-second 400 --plot bounded.svg
@@ -23,12 +23,12 @@ const { values } = parseArgs({
 });
 const [seconds, perSecond] = [Number(values.seconds), Number(values["per-second"])];
 const MIB = 1024 * 1024;
-/** Size of an entry: 400 a second make 0.8 MB/s of log, 480 MB in ten minutes. */
+/** At 400 entries per second, the log grows by 0.8 MB/s, or 480 MB in ten minutes. */
 const ENTRY_BYTES = 2_000;
 const SAMPLE_MS = 5_000;
-/** Bandwidth of node 5, which is less than the log grows. */
+/** The bandwidth of node 5, which is lower than the rate at which the log grows. */
 const SLOW_BYTES_PER_SECOND = 200 * 1024;
-/** Node 6 runs for this long, then is down for this long, in turn. */
+/** Node 6 alternates between running and being down, each for this long. */
 const FLAP_MS = 20_000;
 const NODES = [1, 2, 3, 4, 5, 6, 7];
 const ROLES = ["", "", "", "", "slow", "flapping", "dead"];
@@ -162,7 +162,7 @@ function mibOf(bytes: number | undefined): number | undefined {
 }
 
 /**
- * The maximum in the second quarter and in the last: growth is bounded where they are about equal.
+ * Returns the maximum of the second and the last quarter. Growth is bounded if they are similar.
  */
 function growthOf(points: Series["points"]): object {
   const maxWithin = (from: number, to: number): number =>

@@ -1,7 +1,7 @@
 /**
- * Plain `getTs()` and `getSeq()` of this build, compared with another built checkout. Each side has
- * its own server and client, and they take turns in one run. Prints JSON lines; `bench/README.md`
- * explains them.
+ * Compares plain `getTs()` and `getSeq()` in this build with another built checkout. Each side has
+ * its own server and client, and the sides alternate within one run. Prints JSON lines;
+ * `bench/README.md` explains them.
  *
  *     npm run bench -- checkout DIRECTORY [--only seq]
  */
@@ -15,7 +15,7 @@ type Subject = `${"" | "cluster-"}${"ts" | "seq"}`;
 type SideName = `${"other" | "this"}-${Subject}`;
 
 const [given = ""] = process.argv.splice(2, 1);
-// npm runs scripts in the package's folder, and INIT_CWD is where it was called.
+// npm runs scripts in the package folder. INIT_CWD is the folder in which npm was invoked.
 const other = resolve(process.env["INIT_CWD"] ?? "", given);
 if (given === "" || !existsSync(join(other, "dist/client/index.js"))) {
   console.error(`the first argument must be a built checkout, not ${JSON.stringify(given)}`);

@@ -1,7 +1,7 @@
 /**
- * What a million claims cost the callers who do not use them: the longest waits of steady callers
- * beside everything that handles the whole state, on a single server and on a node of the log, and
- * the same without claims. Prints a table; `bench/README.md` explains it.
+ * Measures how a million stored claims affect other callers. Reports the worst latency of steady
+ * callers during each operation that processes the entire state, on a single server and on a log
+ * node, with and without the claims. Prints a table; `bench/README.md` explains it.
  *
  *     npm run bench -- claims-at-rest --claims 100000 --kinds file --phases calm,state
  */
@@ -35,12 +35,12 @@ const START_MS = 600_000;
 const SPELL_MS = Number(values.seconds) * 1_000;
 /** The segment into which a single server writes its base. */
 const UNFINISHED_BASE = "wal-001fffffffffffff.tmp";
-/** They make the log grow by 14 kB, again and again. Many more at once would hold up callers. */
+/** Each use of these claims grows the log by 14 kB. A much larger batch would delay callers. */
 const LONG_CLAIMS = Array.from({ length: 50 }, (_, index) => `${index} `.padEnd(256, "long "));
 
 interface Server {
   readonly process: ChildProcess;
-  /** Until its first timestamp: seconds, and those for which its main thread had the processor. */
+  /** The seconds until the first timestamp: elapsed time, and CPU time of the main thread. */
   readonly started: { readonly seconds: number; readonly worked: number };
 }
 
@@ -65,7 +65,8 @@ for (const fact of facts) console.log(fact);
 async function measure(kind: Kind, claims: number, filled: string): Promise<void> {
   const directory = join(place, kind);
   const { address, args } = await commandOf(kind, directory, filled);
-  if (kind === "log") await stop(await start(address, args)); // takes over what was filled
+  // moves the prepared state into the log
+  if (kind === "log") await stop(await start(address, args));
   const caller = await startChild({ script: "claims-caller.ts", args: [address] });
   let server = await start(address, args);
   const show = async (phase: string, work: () => Promise<unknown>): Promise<void> => {
@@ -80,7 +81,7 @@ async function measure(kind: Kind, claims: number, filled: string): Promise<void
   try {
     const { seconds, worked } = server.started;
     const memory = memoryOf(server, "VmRSS");
-    // A single server begins its base with its first commits after a start.
+    // A single server starts writing its base with the first commits after it starts.
     if (phases.includes("state") && kind === "file")
       await show("a base is written", () => baseWritten(directory));
     if (phases.includes("state") && kind === "log") {
@@ -107,7 +108,7 @@ async function measure(kind: Kind, claims: number, filled: string): Promise<void
   }
 }
 
-/** How to serve what is in `filled`, which stays as it is. */
+/** Returns the address and arguments that serve a copy of `filled`. */
 async function commandOf(kind: Kind, directory: string, filled: string) {
   const [port, peerPort] = await freePorts(2);
   const address = `127.0.0.1:${port}`;
@@ -149,7 +150,7 @@ async function baseWritten(directory: string): Promise<void> {
   while (isBeingWritten() || performance.now() < endsAt) await delay(10);
 }
 
-/** Lets the log grow until a snapshot is due, which takes some seconds. */
+/** Grows the log until a snapshot starts, which takes a few seconds. */
 async function snapshotBegun(directory: string, address: string): Promise<void> {
   const client = OracleClient.connect([address], { deadlineMs: START_MS });
   const known = new Set(snapshotsIn(directory).map(({ name }) => name));
@@ -160,7 +161,7 @@ async function snapshotBegun(directory: string, address: string): Promise<void> 
   await client.close();
 }
 
-/** For a spell at least, in which the log before the snapshot is deleted, too. */
+/** Waits for at least `SPELL_MS`, which also covers deleting the log before the snapshot. */
 async function snapshotWritten(directory: string): Promise<void> {
   await delay(SPELL_MS);
   while (snapshotsIn(directory).some(({ isComplete }) => !isComplete)) await delay(10);
@@ -175,7 +176,7 @@ async function listed(address: string): Promise<void> {
   await once(list, "exit");
 }
 
-/** The server looks for old claims once a minute. */
+/** The server checks for expired claims once a minute. */
 async function dropped(address: string, claims: number): Promise<void> {
   if (claims === 0) return delay(SPELL_MS);
   for (;;) {
@@ -217,7 +218,7 @@ function cellsOf({ getTs, getSeq, claim }: LongestCalls): readonly string[] {
   );
 }
 
-/** In MiB; 0 on systems that do not tell. */
+/** Returns MiB, or 0 on systems without procfs. */
 function memoryOf({ process: { pid } }: Server, name: "VmRSS" | "VmHWM"): number {
   const found = new RegExp(`${name}:\\s+(\\d+)`).exec(procfs(pid, "status"))?.[1];
   return Math.round(Number(found ?? 0) / 1_024);

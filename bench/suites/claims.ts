@@ -1,6 +1,6 @@
 /**
- * The cost of a claim: `getSeq()` of one key with a new claim for each call, beside `getSeq()`
- * without, on a single server and on a cluster of three. Both sides take turns in one run. Prints
+ * Measures the cost of a claim by comparing `getSeq()` on one key with and without a new claim per
+ * call, on a single server and on a three-node cluster. The sides alternate within one run. Prints
  * JSON lines; `bench/README.md` explains them.
  *
  *     npm run bench -- claims
@@ -11,14 +11,15 @@ import { type Bench, type Place, runBenches } from "../support/rounds.ts";
 import { remoteSide, type Side } from "../support/sides.ts";
 
 /**
- * `claimed` end in a counter. `random` have nothing in common, and `dated` a `since`, too.
+ * `claimed` claims end in a counter, `random` claims have no common prefix, and `dated` claims are
+ * random and also have a `since`.
  */
 type Kind = "claimed" | "random" | "dated";
 type Prefix = "" | "cluster-";
-/** `plain`: calls without claims to the same server. */
+/** A `-plain` side calls the same server without claims. */
 type SideName = `${Prefix}${Kind}${"" | "-plain"}`;
 
-/** Most code runs once for all callers of a turn, so V8 takes seconds to compile it. */
+/** Most code runs only once per batch of callers, so V8 takes seconds to optimise it. */
 const warmSeconds = 5;
 
 const bench = (prefix: Prefix, kind: Kind, callers: number): Bench<SideName> => ({
@@ -30,7 +31,7 @@ const bench = (prefix: Prefix, kind: Kind, callers: number): Bench<SideName> => 
   ...(callers > 1 && { warmSeconds }),
 });
 
-/** Both sides ask the same servers, because only one of them is measured at a time. */
+/** Both sides share the same servers, because only one side is measured at a time. */
 const servers = new Map<string, Promise<BenchCluster>>();
 
 await runBenches(

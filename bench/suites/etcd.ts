@@ -1,9 +1,9 @@
 /**
- * Two processes of `tsoracle serve etcd` on a three-node etcd, beside one serial client of the same
- * etcd, and beside the other drivers. Prints JSON lines; `bench/README.md` explains them.
+ * Compares two `tsoracle serve etcd` processes on a three-node etcd with one serial client of the
+ * same etcd, and with the other drivers. Prints JSON lines; `bench/README.md` explains them.
  *
  *     npm run bench -- etcd --only seq-64 --seconds 3 --rounds 5
- *     ETCD=/path/to/etcd npm run bench -- etcd      # another release than Debian's
+ *     ETCD=/path/to/etcd npm run bench -- etcd      # a release other than Debian's
  */
 import { join } from "node:path";
 import { type BenchCluster, startEtcd } from "../support/clusters.ts";
@@ -75,7 +75,7 @@ async function startOracles(driver: Driver, place: Place): Promise<BenchCluster>
   return startOraclesOnEtcd(place, members);
 }
 
-/** One client raises a counter by one transaction after the other, at the leader. */
+/** One client increments a counter with sequential transactions on the etcd leader. */
 async function transactions(members: BenchCluster | undefined): Promise<Side | undefined> {
   if (members === undefined) return undefined;
   const { address = "" } = members.nodes[await members.leader()] ?? {};

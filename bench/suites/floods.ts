@@ -1,7 +1,7 @@
 /**
- * The latency of honest callers while one hostile client floods their server: `getTs()` without a
- * flood and under each flood in turn, in one run. Prints JSON lines; `bench/README.md` explains
- * them.
+ * Measures the `getTs()` latency of well-behaved callers while one hostile client floods their
+ * server. One run alternates between no flood and each kind of flood. Prints JSON lines;
+ * `bench/README.md` explains them.
  *
  *     npm run bench -- floods --rounds 5 --only PING
  */
@@ -14,9 +14,9 @@ import type { Load, RunFigures } from "../support/sides.ts";
 
 /** The highest acceptable ratio of the p99 under a flood to the p99 without one. */
 const AIM = 2;
-/** How much longer the flood lasts than the measurement, s. */
+/** How many seconds longer the flood lasts than the measurement. */
 const MARGIN = 0.5;
-/** Sequences with keys of 128 characters: the largest answers that a client can ask for. */
+/** Sequences with 128-character keys, which produce the largest responses that a client can get. */
 const SEQUENCES = 1_000;
 
 const { values } = parseArgs({

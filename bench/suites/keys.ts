@@ -1,6 +1,6 @@
 /**
- * What many sequences cost: a server with 10,000, 100,000 and 1,000,000 of them, as a single server
- * and as a node of the log, one process at a time. Prints a table; `bench/README.md` explains it.
+ * Measures the cost of 10,000, 100,000 and 1,000,000 sequences on a single server and on a log
+ * node, one process at a time. Prints a table; `bench/README.md` explains it.
  *
  *     npm run bench -- keys --keys 10000,100000 --kinds file
  */
@@ -26,10 +26,10 @@ const { values } = parseArgs({
     },
   },
 });
-/** Sequences created by a call. */
+/** The number of sequences that one call creates. */
 const BATCH = 128;
 const PARALLEL = 8;
-/** For the whole state to be written, at the latest. */
+/** Long enough for the entire state to be written. */
 const PROBE_MS = 10_000;
 
 const COLUMNS = [
@@ -70,7 +70,7 @@ async function measure(kind: string, keys: number): Promise<readonly unknown[]> 
     await served(address, server);
     const started = seconds(began);
 
-    // the first writes after a start are followed by the whole state
+    // The first writes after a restart trigger a write of the entire state.
     const afterStart = await worstCall(address, write);
     const memory = /VmRSS:\s+(\d+)/.exec(readFileSync(`/proc/${server.pid}/status`, "utf8"))?.[1];
 
@@ -96,9 +96,9 @@ function run(args: readonly string[]): ChildProcess {
 async function served(address: string, server: ChildProcess): Promise<void> {
   const client = OracleClient.connect([address], { deadlineMs: 120_000 });
   const ended = once(server, "exit").then(() => {
-    throw new Error(`the server has ended with code ${server.exitCode}`);
+    throw new Error(`the server exited with code ${server.exitCode}`);
   });
-  ended.catch(() => undefined); // it ends in the course of the measurement
+  ended.catch(() => undefined); // the server is stopped later in the measurement
   await Promise.race([client.getTs(), ended]);
   await client.close();
 }
@@ -126,7 +126,7 @@ async function write(client: OracleClient): Promise<void> {
   await Promise.all(Array.from({ length: PARALLEL }, work));
 }
 
-/** The longest call of a caller that takes one number after the other while `load` runs, in ms. */
+/** Returns the worst latency, in milliseconds, of a sequential caller while `load` runs. */
 async function worstCall(
   address: string,
   load: (client: OracleClient) => Promise<void>,
@@ -155,7 +155,7 @@ async function list(
 ): Promise<{ readonly first: string; readonly lines: number }> {
   const child = run(["seq", "list", "--endpoint", address, "--timeout", "1m"]);
   let [first, lines] = ["", 0];
-  if (child.stdout === null) throw new Error("its output is read");
+  if (child.stdout === null) throw new Error("the standard output of seq list is not a pipe");
   for await (const _ of createInterface({ input: child.stdout })) {
     if (lines === 0) first = seconds(began);
     lines += 1;

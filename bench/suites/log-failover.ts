@@ -1,7 +1,8 @@
 /**
- * How long a client that knows all three nodes waits for the next decided entry after the leader
- * was killed with SIGKILL: `examples/replicated-map.ts` and etcd with its defaults, in turn. Each
- * node is a process, whose pid is printed. Prints JSON lines; `bench/README.md` explains them.
+ * Measures how long a client that knows all three nodes waits for the next decided entry after the
+ * leader is killed with SIGKILL. Alternates between `examples/replicated-map.ts` and etcd with its
+ * defaults. Each node is a process, whose pid is printed. Prints JSON lines; `bench/README.md`
+ * explains them.
  *
  *     npm run bench -- log-failover --rounds 20
  */
@@ -16,22 +17,21 @@ import { percentiles } from "../support/figures.ts";
 import { ETCD_PUT, MAP_PUT } from "../support/puts.ts";
 import type { Method } from "../support/raw-caller.ts";
 
-/** The highest acceptable median, ms. */
+/** The highest acceptable median. */
 const AIM_MS = 300;
 /**
- * Deadline of one attempt, ms: shorter than any election, so that an attempt at a node that hangs
- * costs little.
+ * The deadline of one attempt. It is shorter than any election, so that little time is lost on an
+ * unresponsive node.
  */
 const ATTEMPT_MS = 200;
-/** Puts before the leader is killed. */
+/** The number of puts before the leader is killed. */
 const WARM_PUTS = 50;
-/** Time for the killed node to restart and catch up before the next one is killed, ms. */
+/** The time for the killed node to restart and catch up before the next one is killed. */
 const REST_MS = 1_500;
 const identity = (bytes: Buffer): Buffer => bytes;
 
 /**
- * Puts through one node after the other, beginning with the one that answered last, until a put is
- * decided.
+ * Tries a put on each node in turn until it is decided, starting with the node that responded last.
  */
 class Putter {
   readonly #clients: readonly Client[];
@@ -50,7 +50,7 @@ class Putter {
     this.#method = method;
   }
 
-  /** Returns how long the put took, ms. */
+  /** Returns the duration of the put in milliseconds. */
   async put(): Promise<number> {
     const began = performance.now();
     while (!(await this.#attempt())) {
@@ -133,7 +133,7 @@ class Failovers {
 const { values } = parseArgs({ options: { rounds: { type: "string", default: "20" } } });
 const rounds = Number(values.rounds);
 if (!(rounds >= 1))
-  throw new RangeError(`--rounds ${values.rounds} is not a number of rounds, from 1 up`);
+  throw new RangeError(`--rounds ${values.rounds} must be a number of at least 1`);
 const directory = mkdtempSync(join(tmpdir(), "tsoracle-bench-"));
 try {
   const map = new Failovers("replicated-map", await startMap(join(directory, "map")), MAP_PUT);

@@ -1,7 +1,8 @@
 /**
- * The replicated log compared with etcd, and with the least that a write costs. Each of the three
- * nodes is a process, whose pid is printed. Both sides of a ratio take turns in one run, called by
- * the same client code in this process. Prints JSON lines; `bench/README.md` explains them.
+ * Compares the replicated log with etcd, and with the minimum cost of a write. Each of the three
+ * nodes is a process, whose pid is printed. The two sides of a ratio alternate within one run, and
+ * the same client code in this process calls both. Prints JSON lines; `bench/README.md` explains
+ * them.
  *
  *     npm run bench -- log --only put --rounds 3
  */

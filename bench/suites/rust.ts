@@ -1,7 +1,7 @@
 /**
- * This project compared with the Rust project that it replaces: a single node of each, under a
- * shared load generator, and called by each project's own client. The sides take turns in one run.
- * Prints a table; `bench/README.md` explains its rows and what the benchmark needs.
+ * Compares a single node or a cluster of this project with Rust tsoracle, both under a shared load
+ * generator and with each project's own client. The sides alternate within one run. Prints a table;
+ * `bench/README.md` explains its rows and the prerequisites.
  *
  *     npm run bench -- rust --only h2load --side ours
  */
@@ -34,11 +34,11 @@ const chosen = ROWS.filter(
     flags.only.length === 0 ||
     flags.only.some((only) => name === only || name.startsWith(`${only}-`)),
 );
-/** The original's driver for clusters takes 25 minutes to build, so it is not built here. */
+/** The cluster driver of Rust tsoracle takes 25 minutes to build, so it is not built here. */
 const rows = chosen.filter(({ nodes }) => nodes === 1 || flags.cluster !== undefined);
 if (rows.length < chosen.length)
   console.error(
-    "the rows of clusters are skipped: they need --cluster PATH, a binary of the original with its driver openraft",
+    "skipping the cluster rows: they require --cluster PATH, a Rust tsoracle binary with the openraft driver",
   );
 if (!(seconds > 0) || !(rounds >= 1) || sides.length === 0 || rows.length === 0) {
   console.error(
@@ -53,11 +53,11 @@ const programs = findPrograms({
   loads: new Set(rows.map(({ load }) => load)),
 });
 const directory = mkdtempSync(join(tmpdir(), "tsoracle-bench-"));
-/** By number of nodes and side. */
+/** The servers, keyed by number of nodes and by side. */
 const servers = new Map<Row["nodes"], ReadonlyMap<SideName, OracleServer>>();
-// Our servers inherit this: the row with claims would fill the default table.
+// This project's servers inherit the setting. The claims row would exceed the default limit.
 process.env["TSORACLE_CLAIMS_MAX"] = "10000000";
-process.once("SIGTERM", () => process.exit(143)); // the servers end with this process
+process.once("SIGTERM", () => process.exit(143)); // the servers are killed when this process exits
 try {
   const fileSystem = `0x${statfsSync(directory).type.toString(16)}`;
   const machine = {

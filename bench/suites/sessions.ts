@@ -1,7 +1,7 @@
 /**
- * What it costs that calls for numbers can be repeated: `getSeq()` on a server that keeps sessions,
- * beside one that keeps none. Callers of one turn share a request, or each has its own. Both sides
- * take turns in one run. Prints JSON lines; `bench/README.md` explains them.
+ * Measures the cost of safe retries by comparing `getSeq()` on servers with and without sessions.
+ * Callers in the same event loop turn either share a request or each send their own. The sides
+ * alternate within one run. Prints JSON lines; `bench/README.md` explains them.
  *
  *     npm run bench -- sessions
  */
@@ -20,7 +20,7 @@ const BENCHES: readonly Bench<SideName>[] = [
     ] as const,
     aim,
   })),
-  // what two servers differ by that do the same
+  // The control measures the difference between two identical servers.
   {
     name: "control-1",
     parts: [

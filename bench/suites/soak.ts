@@ -1,7 +1,7 @@
 /**
- * Memory over time, of a single server, a node of the log and a client process, while callers come
- * and go. Prints a table, and ends with exit code 1 if something grows with the number of requests;
- * `bench/README.md` explains it.
+ * Measures the memory of a single server, a log node and a client process over time, while callers
+ * connect and disconnect. Prints a table, and exits with 1 if a resource grows with the number of
+ * requests; `bench/README.md` explains the table.
  *
  *     npm run bench -- soak --minutes 15
  */
@@ -17,14 +17,14 @@ import { freePorts } from "../../examples/free-ports.ts";
 import { round3 } from "../support/figures.ts";
 import { growthOf } from "../support/soak/growth.ts";
 
-/** What `soak-probe.js` tells of a process. */
+/** What `bench/support/soak/probe.js` reports about a process. */
 interface Held {
-  /** Bytes in use after a collection. */
+  /** The heap bytes in use after garbage collection. */
   readonly heap: number;
-  /** Bytes. */
+  /** The resident set size in bytes. */
   readonly resident: number;
   readonly descriptors: number;
-  /** Sockets, timers and the like. */
+  /** The number of active resources, such as sockets and timers. */
   readonly handles: number;
 }
 
@@ -38,18 +38,18 @@ interface Server {
 interface Measured {
   readonly name: string;
   readonly process: ChildProcess;
-  /** The ports for metrics of the servers that count its requests. */
+  /** The metrics ports of the servers that count this process's requests. */
   readonly metrics: readonly number[];
   readonly samples: (Held & { readonly requests: number })[];
 }
 
 const MIB = 1024 * 1024;
-/** The highest growth after the warm-up that still counts as none. */
+/** The largest growth after the warm-up that still counts as flat. */
 const LIMITS: Held = { heap: MIB, resident: 16 * MIB, descriptors: 0.5, handles: 0.5 };
 const FIGURES = Object.keys(LIMITS) as (keyof Held)[];
-/** After each the callers rest, and every process is measured. */
+/** After each round, the callers pause and every process is measured. */
 const ROUNDS = 8;
-/** For calls of the benchmark's own, ms. */
+/** The deadline for the benchmark's own calls. */
 const PATIENCE_MS = 600_000;
 
 const { values } = parseArgs({
@@ -59,10 +59,10 @@ const { values } = parseArgs({
   },
 });
 const seconds = (Number(values.minutes) * 60) / ROUNDS;
-if (!(seconds > 0)) throw new RangeError(`--minutes ${values.minutes} is no time`);
+if (!(seconds > 0)) throw new RangeError(`--minutes ${values.minutes} must be a positive number`);
 const kinds = values.kinds.split(",");
 if (!kinds.every((kind) => kind === "file" || kind === "log"))
-  throw new RangeError(`--kinds ${values.kinds}: they are file and log`);
+  throw new RangeError(`--kinds ${values.kinds}: the valid kinds are file and log`);
 
 const children: ChildProcess[] = [];
 const ended = new AbortController();
@@ -120,7 +120,7 @@ async function serve(name: string): Promise<Server> {
 async function run(script: string, args: readonly string[]): Promise<ChildProcess> {
   const path = fileURLToPath(new URL(script, import.meta.url));
   const child = start([...process.execArgv, path, ...args]);
-  await once(child, "message", { signal: ended.signal }); // it is ready
+  await once(child, "message", { signal: ended.signal }); // the child is ready
   return child;
 }
 
@@ -129,12 +129,12 @@ function start(args: readonly string[]): ChildProcess {
   const child = spawn(process.execPath, ["--expose-gc", "--import", probe, ...args], {
     stdio: ["ignore", "ignore", "inherit", "ipc"],
   });
-  child.once("exit", (code) => ended.abort(new Error(`${args.join(" ")} ended with ${code}`)));
+  child.once("exit", (code) => ended.abort(new Error(`${args.join(" ")} exited with ${code}`)));
   children.push(child);
   return child;
 }
 
-/** Sends a message, and returns the answer. */
+/** Sends a message and returns the reply. */
 async function ask<Answer>(child: ChildProcess, message: object | string): Promise<Answer> {
   const answered = once(child, "message", { signal: ended.signal });
   child.send(message);
@@ -143,9 +143,9 @@ async function ask<Answer>(child: ChildProcess, message: object | string): Promi
 }
 
 /**
- * A node keeps the last 64 MiB of its log in memory, and for a replay also those of 32 MiB before.
- * After some hours these are a hundred thousand small entries, and as many objects; here they are
- * the same few large ones at each measurement.
+ * A node keeps the last 64 MiB of its log in memory, and the preceding 32 MiB for replay. After a
+ * few hours, these amount to a hundred thousand small entries and as many objects. This function
+ * replaces them with the same few large entries before each measurement.
  */
 async function replaceCache(address: string): Promise<void> {
   await using client = OracleClient.connect(address, { deadlineMs: PATIENCE_MS });
@@ -161,7 +161,7 @@ async function sample({ process: child, metrics, samples }: Measured): Promise<v
   samples.push({ ...held, requests });
 }
 
-/** How many calls have ended at the server, with any status. */
+/** Returns the number of calls that the server has completed, with any status. */
 async function requestsAt(port: number): Promise<number> {
   const headers = { connection: "close" };
   const answer = await fetch(`http://127.0.0.1:${port}/metrics`, { headers });
@@ -177,7 +177,7 @@ function show(minutes: number, { name, samples }: Measured): void {
   line([minutes.toFixed(1), name, requests, mib(heap), mib(resident), descriptors, handles]);
 }
 
-/** Prints how much each figure grows, and returns whether none does. */
+/** Prints the growth of each resource, and returns whether all of them are flat. */
 function judge({ name, samples }: Measured): boolean {
   const growth = FIGURES.map((figure) =>
     growthOf(samples.map((each) => ({ requests: each.requests, value: each[figure] }))),

@@ -1,7 +1,8 @@
 /**
- * How long a client that calls `getTs()` without pause receives no timestamp after the leader was
- * killed, or stopped with SIGTERM: three processes of `tsoracle serve paxos`, or two of `tsoracle
- * serve etcd`, with their defaults. Prints JSON lines; `bench/README.md` explains them.
+ * Measures how long a client that calls `getTs()` continuously receives no timestamp after the
+ * leader is killed, or stopped with SIGTERM. Uses three `tsoracle serve paxos` processes or two
+ * `tsoracle serve etcd` processes, with their defaults. Prints JSON lines; `bench/README.md`
+ * explains them.
  *
  *     npm run bench -- standalone-failover --rounds 20
  *     npm run bench -- standalone-failover --driver etcd --signal SIGTERM --sequences 1000
@@ -18,15 +19,15 @@ import { type BenchCluster, startEtcd } from "../support/clusters.ts";
 import { median } from "../support/figures.ts";
 import { startOracleCluster, startOraclesOnEtcd } from "../support/oracle-nodes.ts";
 
-/** The highest acceptable median, ms. On etcd, a killed server's lease lasts 3 s. */
+/** The highest acceptable median. On etcd, a killed server's lease lasts 3 s. */
 const AIM_MS = {
   paxos: { SIGKILL: 400, SIGTERM: 400 },
   etcd: { SIGKILL: 4_000, SIGTERM: 100 },
 } as const;
-/** Pause after the killed node has restarted, before the next one is killed, ms. */
+/** The pause after the killed node has restarted, before the next one is killed. */
 const REST_MS = 1_500;
 
-/** Calls `getTs()` without pause, and notices when timestamps of a new epoch arrive. */
+/** Calls `getTs()` continuously, and detects the first timestamp of each new epoch. */
 class EpochWatcher {
   readonly #client: OracleClient;
   readonly #calls: Promise<void>;
@@ -74,7 +75,7 @@ const driver = oneOf("driver", values.driver, ["paxos", "etcd"] as const);
 const signal = oneOf("signal", values.signal, ["SIGKILL", "SIGTERM"] as const);
 const rounds = Number(values.rounds);
 if (!(rounds >= 1))
-  throw new RangeError(`--rounds ${values.rounds} is not a number of rounds, from 1 up`);
+  throw new RangeError(`--rounds ${values.rounds} must be a number of at least 1`);
 const directory = mkdtempSync(join(tmpdir(), "tsoracle-bench-"));
 const members = driver === "etcd" ? await startEtcd(join(directory, "members")) : undefined;
 const place = { directory: join(directory, "nodes") };
@@ -147,7 +148,7 @@ async function makeSequences(nodes: BenchCluster, count: number): Promise<void> 
   await client.close();
 }
 
-/** Returns once the node at `address` refers callers to a leader. */
+/** Resolves once the node at `address` redirects callers to a leader. */
 async function follows(address: string): Promise<void> {
   const client = new Client(address, credentials.createInsecure(), {
     "grpc.max_reconnect_backoff_ms": 100,

@@ -1,8 +1,7 @@
 /**
- * Three processes of `tsoracle serve paxos`: their timestamps compared with those of a single node,
- * and the numbers of one sequence compared with a counter in a row of PostgreSQL and a
- * compare-and-swap counter in a three-node etcd. Prints JSON lines; `bench/README.md` explains
- * them.
+ * Benchmarks three `tsoracle serve paxos` processes. Compares their timestamps with those of a
+ * single node, and one sequence with a counter row in PostgreSQL and a compare-and-swap counter in
+ * a three-node etcd. Prints JSON lines; `bench/README.md` explains them.
  *
  *     npm run bench -- standalone --only seq-64 --seconds 5 --rounds 3
  */
@@ -43,8 +42,8 @@ const seq = (
 const FIVEFOLD = { aim: { figure: "perSecond", atLeast: 5 } } as const;
 
 /**
- * Three nodes need more calls than one process until they are compiled. Without this load, the
- * first rounds of a cluster had half the figures of the later ones.
+ * Three nodes need more calls than one process to warm up the JIT compiler. Without this load, the
+ * first rounds of a cluster reach only half the throughput of later rounds.
  */
 const WARM: Load = { callers: 1_024, seconds: 20 };
 

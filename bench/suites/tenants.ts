@@ -1,7 +1,8 @@
 /**
- * The latency of the oracle's callers while a tenant of the same log misbehaves: three nodes in
- * processes of their own, the tenant in the leader's. One caller takes durable sequence numbers,
- * another one timestamps, one after the other. Prints JSON lines with the medians of the rounds.
+ * Measures the latency of the oracle's callers while a tenant of the same log misbehaves. The three
+ * nodes run in separate processes, and the tenant runs in the leader's. One caller requests durable
+ * sequence numbers and another requests timestamps, each sequentially. Prints JSON lines with the
+ * medians of the rounds.
  *
  *     npm run bench -- tenants --seconds 2 --rounds 5
  */

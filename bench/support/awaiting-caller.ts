@@ -1,12 +1,12 @@
 /**
- * Callers as in a program: each awaits one timestamp, or one sequence number, after the other. This
- * code calls both sides of a ratio.
+ * Callers that behave like an application: each awaits one timestamp or sequence number at a time.
+ * The same code calls both sides of a ratio.
  */
 import type { Caller, CallFigures, Load } from "./sides.ts";
 
 /**
- * Only so many callers time their calls and check that numbers rise: at millions of calls a second,
- * reading the clock for each call would distort the figure.
+ * At most this many callers time their calls and check that the numbers increase. At millions of
+ * calls per second, reading the clock for every call would distort the result.
  */
 const TIMED_MAX = 64;
 const TIMED_PER_SECOND_MAX = 1_000_000;
@@ -20,7 +20,7 @@ export class AwaitingCaller implements Caller {
     this.#close = close;
   }
 
-  /** @throws the error of the first call that fails; RangeError where numbers do not go up */
+  /** @throws the error of the first failed call, or RangeError if the numbers do not increase */
   async run({ callers, seconds }: Load): Promise<CallFigures> {
     const ask = this.#ask;
     const latenciesUs = new Float64Array(Math.ceil(TIMED_PER_SECOND_MAX * seconds));

@@ -1,7 +1,7 @@
 /**
- * The callers of one benchmark, in a process of their own: two clients in one process would slow
- * each other down. Runs as a child process of the benchmark, and answers each load with its
- * figures.
+ * Runs the callers of one benchmark in a separate process, because two clients in one process would
+ * slow each other down. Runs as a child process of the benchmark, and replies to each load with its
+ * results.
  *
  *     node --import tsx bench/support/caller.ts SIDE ADDRESS[,ADDRESS...] [CHECKOUT]
  */
@@ -14,9 +14,9 @@ import { http2Caller } from "./http2-caller.ts";
 import { ETCD_PUT } from "./puts.ts";
 import { type Caller, type Load, runCaller } from "./sides.ts";
 
-/** Each has its own connection. */
+/** The number of clients, each with its own connection. */
 const CLIENTS = 8;
-/** As many as a server of the benchmark keeps. */
+/** The number of claims that a benchmark server keeps. */
 const CLAIMS_MAX = 10_000_000;
 
 const [side = "", address = "", checkout] = process.argv.slice(2);
@@ -45,15 +45,16 @@ function callerOf(name: string): Caller {
     case "dated":
     case "random": {
       const client = OracleClient.connect(address.split(","));
-      // no other process of the benchmark has the same
+      // This prefix is unique among the processes of the benchmark.
       const run = `${process.pid}-${Date.now()}`;
       let orders = 0;
       const isRandom = name === "random" || name === "dated";
-      // as long as a UUID, and made beforehand: `randomUUID()` takes as long as a claim does
+      // These claims have the length of a UUID. They are generated in advance, because
+      // `randomUUID()` takes as long as a claim does.
       const digits = isRandom ? randomBytes(CLAIMS_MAX / 2).toString("hex") : "";
       const claim = (order: number): string =>
         isRandom ? digits.slice(order, order + 36) : `order-${run}-${order}`;
-      let since = Date.now() - CLAIMS_MAX; // each has its own
+      let since = Date.now() - CLAIMS_MAX; // each claim gets a different value
       const options = (order: number) =>
         name === "dated" ? { claim: claim(order), since: since++ } : { claim: claim(order) };
       return new AwaitingCaller(

@@ -1,8 +1,8 @@
 /**
- * Steady callers of a server: one takes timestamps, one numbers, one numbers with claims, each a
- * call after the other with a short pause. Runs as a child process of the benchmark. Each message
- * names the server's process, and is answered with the longest calls since the one before; the
- * first begins the calls.
+ * Three steady callers, which request timestamps, numbers, and numbers with claims. Each calls
+ * sequentially with a short pause. Runs as a child process of the benchmark. Each message contains
+ * the server's pid, and the reply contains the longest calls since the previous message. The first
+ * message starts the callers.
  *
  *     node --import tsx bench/support/claims-caller.ts ADDRESS
  */
@@ -10,17 +10,17 @@ import { readFileSync } from "node:fs";
 import { setTimeout as delay } from "node:timers/promises";
 import { OracleClient } from "../../src/client/index.ts";
 
-/** The longest calls of a phase, ms. */
+/** The longest calls of a phase, in milliseconds. */
 export interface Longest {
   readonly waited: number;
-  /** Processor time that the server's main thread used in the time of one call. */
+  /** The CPU time that the server's main thread used during one call. */
   readonly worked: number;
 }
 
 export type LongestCalls = Readonly<Record<"getTs" | "getSeq" | "claim", Longest>>;
 
 const PAUSE_MS = 5;
-/** No other claim of the server's is dated so late, so it is never taken for a forgotten one. */
+/** Dates each claim later than all others, so that it is never mistaken for a forgotten claim. */
 const LATER_MS = 60_000;
 
 const [address = ""] = process.argv.slice(2);
@@ -51,7 +51,7 @@ async function repeat(name: keyof typeof calls): Promise<void> {
   for (;;) {
     const [phase, began] = [longest, { atMs: performance.now(), workedMs: workedMs() }];
     await calls[name]();
-    const { waited, worked } = phase[name]; // of a phase that has ended, nobody asks again
+    const { waited, worked } = phase[name]; // harmless if the phase has already been reported
     phase[name] = {
       waited: Math.max(waited, performance.now() - began.atMs),
       worked: Math.max(worked, workedMs() - began.workedMs),
@@ -60,7 +60,7 @@ async function repeat(name: keyof typeof calls): Promise<void> {
   }
 }
 
-/** Processor time of the server's main thread since it started; 0 on systems that do not tell. */
+/** Returns the CPU time of the server's main thread since it started, or 0 without procfs. */
 function workedMs(): number {
   try {
     return Number(readFileSync(`/proc/${server}/schedstat`, "utf8").split(" ")[0]) / 1e6;

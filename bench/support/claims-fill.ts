@@ -1,6 +1,6 @@
 /**
- * Fills a new directory of a single server with claims that were taken two hours ago, each with a
- * number. Leaves several segments, after which the next start writes the whole state beside its
+ * Fills a new single-server directory with claims that are two hours old, each with one number.
+ * Leaves several segments, so that the next start writes the entire state concurrently with its
  * first commits. Runs as a child process of the benchmark.
  *
  *     node --import tsx bench/support/claims-fill.ts DIRECTORY CLAIMS
@@ -13,9 +13,12 @@ import { resolveServerOptions } from "../../src/server/shared/options.ts";
 
 const AGO_MS = 2 * 3_600_000;
 const PART = 1_000;
-/** With five, the next start writes the whole state; with a hundred, before it serves. */
+/**
+ * With five segments, the next start writes the entire state. With a hundred, it does so before
+ * serving.
+ */
 const SEGMENTS = 6;
-/** Small enough that no base is due before there are so many segments. */
+/** Small enough that no base is due before `SEGMENTS` segments exist. */
 const SEGMENT_BYTES_PER_CLAIM = 4;
 
 const [directory = "", count = ""] = process.argv.slice(2);

@@ -17,7 +17,7 @@ export interface ClusterNode {
 
 export interface BenchCluster {
   readonly nodes: readonly ClusterNode[];
-  /** Index of the current leader, as far as is known; waits until there is one. */
+  /** Returns the index of the last known leader. Waits until there is one. */
   leader(): Promise<number>;
   /** Restarts a killed node. */
   restart(index: number): void;
@@ -60,8 +60,8 @@ export async function startMap(directory: string): Promise<BenchCluster> {
 }
 
 /**
- * Three nodes of Debian's etcd, or of the program that ETCD names, with its defaults. @returns
- * undefined, after printing why, where it cannot be installed.
+ * Starts three nodes of Debian's etcd, or of the binary in ETCD, with default settings.
+ * @returns undefined, after printing the reason, if etcd cannot be installed.
  */
 export async function startEtcd(directory: string): Promise<BenchCluster | undefined> {
   if (programsOf("etcd", ["etcd", "etcdctl"], ["etcd-server", "etcd-client"]) === undefined)
@@ -114,8 +114,8 @@ export async function startEtcd(directory: string): Promise<BenchCluster | undef
 }
 
 /**
- * Returns once a node leads. `signal` ends the nodes: only one that can be caught lets a node write
- * a CPU profile.
+ * Resolves once a node is leader. `signal` stops the nodes on close. A node can write a CPU profile
+ * only if that signal can be caught.
  */
 export async function clusterOf(
   what: string,
@@ -169,13 +169,13 @@ async function etcdLeader(endpoints: string, ports: readonly number[]): Promise<
       if (leading !== undefined)
         return NODES.findIndex((index) => leading.Endpoint.endsWith(`:${ports[index + 3]}`));
     } catch {
-      // not all nodes answer yet
+      // Some nodes are not responding yet.
     }
     await delay(50);
   }
 }
 
-/** CPU time of all nodes together, us. Linux counts in ticks of 10 ms. */
+/** Returns the total CPU time of all nodes in microseconds. Linux counts in ticks of 10 ms. */
 export function clusterCpuUs({
   nodes,
 }: {

@@ -1,6 +1,6 @@
 /**
- * A counter as applications build it on etcd: a caller writes the next number if the key has not
- * changed since it was read, and otherwise tries again from the new value.
+ * A compare-and-swap counter, as applications build it on etcd. A caller writes the next number if
+ * the key is unchanged since it was read, and otherwise retries with the new value.
  */
 import { BinaryReader, BinaryWriter } from "@bufbuild/protobuf/wire";
 import { Client, credentials, type ServiceError } from "@grpc/grpc-js";
@@ -26,7 +26,7 @@ export class EtcdCounter implements Caller {
     this.#client = new Client(address, credentials.createInsecure());
   }
 
-  /** Counts the numbers taken, not the attempts. */
+  /** Counts the numbers allocated, not the attempts. */
   async run({ callers, seconds }: Load): Promise<CallFigures> {
     const latenciesUs = new Float64Array(Math.ceil(100_000 * seconds));
     let calls = 0;

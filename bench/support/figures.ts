@@ -1,11 +1,11 @@
-/** The figures of a measurement, and how to summarize several. */
+/** The results of a measurement, and functions that summarise several measurements. */
 import { cpus } from "node:os";
 
 export interface Measurement {
   readonly perSecond: number;
   readonly p50Us: number;
   readonly p99Us: number;
-  /** CPU time per call, where client and server are separate processes. */
+  /** The CPU time per call, if the client and the server are separate processes. */
   readonly clientCpuUs?: number;
   readonly serverCpuUs?: number;
   readonly flushesPerRequest: number;
@@ -46,8 +46,8 @@ export function medians(list: readonly Measurement[]): Measurement {
 }
 
 /**
- * The median of the ratios of the second side to the first, each within one round: a temporary
- * slowdown of the machine then affects both.
+ * Returns the median ratio of the second side to the first. Each ratio is computed within one
+ * round, so that a temporary slowdown of the machine affects both sides.
  */
 export function medianRatio(
   figure: keyof Measurement,
@@ -60,18 +60,18 @@ export function medianRatio(
   );
 }
 
-/** Rounds to three digits; `undefined` for a figure that was not measured. */
+/** Rounds to three significant digits. Returns `undefined` for a value that was not measured. */
 export function round3(value: number | undefined): number | undefined {
   return value === undefined || Number.isNaN(value) ? undefined : Number(value.toPrecision(3));
 }
 
-/** CPU time of this process, us. */
+/** Returns the CPU time of this process in microseconds. */
 export function processCpuUs(): number {
   const { user, system } = process.cpuUsage();
   return user + system;
 }
 
-/** CPU time of all processes on the machine, us. */
+/** Returns the CPU time of all processes on the machine in microseconds. */
 export function machineCpuUs(): number {
   return (
     cpus().reduce((sum, { times }) => sum + times.user + times.nice + times.sys + times.irq, 0) *

@@ -1,6 +1,6 @@
 /**
- * A hostile client in a process of its own, so that it does not slow down the honest one. Runs as a
- * child process of the benchmark, and answers the name of each flood with its outcome.
+ * A hostile client in a separate process, so that it does not slow down the well-behaved one. Runs
+ * as a child process of the benchmark: receives the name of a flood and replies with its outcome.
  *
  *     node --import tsx bench/support/flooder.ts ADDRESS
  */
@@ -8,8 +8,8 @@ import { execFileSync } from "node:child_process";
 import { FLOODS, flood } from "../../test/support/wire/floods.ts";
 
 const [address = ""] = process.argv.slice(2);
-// A real attacker has a machine of its own. This process runs at idle priority, so that it takes no
-// processor time from the others.
+// A real attacker would use another machine. This process runs at idle priority, so that it takes
+// no CPU time from the other processes.
 execFileSync("chrt", ["--all-tasks", "--idle", "--pid", "0", String(process.pid)]);
 
 process.on(

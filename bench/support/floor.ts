@@ -2,7 +2,7 @@ import { open } from "node:fs/promises";
 import { Client, credentials } from "@grpc/grpc-js";
 import type { Caller, CallFigures, Load } from "./sides.ts";
 
-/** The least that a decided entry costs: one flush, and one round trip to another process. */
+/** Measures the minimum cost of a decided entry: one flush and one inter-process round trip. */
 export class FloorCaller implements Caller {
   readonly #client: Client;
   readonly #path: string;

@@ -1,6 +1,6 @@
 /**
- * A client for raw figures on this project's own HTTP/2 layer, for servers that it has no client
- * library for. Requests are encoded once, and replies are not decoded.
+ * A minimal client on this project's HTTP/2 layer, for measuring servers for which there is no
+ * client library here. Requests are encoded once, and replies are not decoded.
  */
 
 import { ClientSocket } from "../../src/grpc/client-socket.ts";
@@ -11,7 +11,7 @@ import type { Method } from "./raw-caller.ts";
 
 const NEVER_MS = 2 ** 31;
 
-/** Its answers are the numbers of the calls. */
+/** Each call resolves with the number of calls completed so far. */
 export function http2Caller(address: string, { path, request }: Method): AwaitingCaller {
   const head = requestBlock({
     isSecure: false,

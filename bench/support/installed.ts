@@ -1,6 +1,6 @@
 /**
- * Programs of other projects that benchmarks compare with: Debian's packages, installed if they are
- * missing and this is permitted.
+ * Finds the third-party programs that benchmarks compare against. Missing programs are installed
+ * from Debian packages if permissions allow.
  */
 import { execFileSync } from "node:child_process";
 import { existsSync, readdirSync } from "node:fs";
@@ -10,7 +10,8 @@ import { join } from "node:path";
 const POSTGRES_VERSIONS = "/usr/lib/postgresql";
 
 /**
- * The paths of `programs`. @returns undefined, after printing why, where they cannot be installed.
+ * @returns the paths of `programs`, or undefined, after printing the reason, if they cannot be
+ * installed.
  */
 export function programsOf(
   what: string,
@@ -25,7 +26,7 @@ export function programsOf(
       stdio: "ignore",
     });
   } catch {
-    // reported below, as for packages that lack the programs
+    // The failure is reported below, as it is for packages that lack the programs.
   }
   const installed = find(programs);
   if (installed === undefined) {

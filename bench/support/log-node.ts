@@ -1,7 +1,7 @@
 /**
- * A node of the log whose host proposes in the same process. Runs as a child process of the
- * benchmark: reports whether it leads once there is a leader, and answers each load with its
- * figures.
+ * A log node that proposes entries from its own process. Runs as a child process of the benchmark.
+ * Once there is a leader, reports whether this node is the leader. Replies to each load with its
+ * results.
  *
  *     node --import tsx bench/support/log-node.ts NODE PEERS DIRECTORY
  */

@@ -21,7 +21,7 @@ for await (const state of server.states()) {
   break;
 }
 
-/** In memory there are no flushes: commits are counted instead. */
+/** The memory driver does not flush, so commits are counted instead. */
 function onMemory(): Counted {
   const memory = memoryDriver();
   return { driver: memory, flushes: () => memory.commits };

@@ -1,6 +1,6 @@
 /**
- * Processes of `tsoracle serve` with its defaults, each with a directory of its own: a cluster of
- * three, or a single node.
+ * Starts `tsoracle serve` processes with default settings and separate directories, as a cluster or
+ * as a single node.
  */
 import { spawn } from "node:child_process";
 import { mkdirSync } from "node:fs";
@@ -17,11 +17,11 @@ const ROOT = fileURLToPath(new URL("../../", import.meta.url));
 export interface OracleNodesOptions {
   /** A directory that does not exist yet. */
   readonly directory: string;
-  /** Where each node writes a CPU profile when it ends. */
+  /** The directory to which each node writes a CPU profile when it exits. */
   readonly profile?: string | undefined;
-  /** A built checkout whose command runs. @defaultValue this one */
+  /** The built checkout whose command is run. @defaultValue this checkout */
   readonly checkout?: string | undefined;
-  /** More options of the command. */
+  /** Additional command-line options. */
   readonly flags?: readonly string[] | undefined;
   /**
    * Receives each line that node `index` logs, with a heartbeat every second.
@@ -69,7 +69,7 @@ export async function startOraclesOnEtcd(
   ]);
 }
 
-/** The cluster as a server for `remoteSide`: its clients know all nodes. */
+/** Wraps the cluster as a server for `remoteSide`. Its clients are given all node addresses. */
 export function servedBy(cluster: BenchCluster): Served {
   return {
     address: cluster.nodes.map(({ address }) => address).join(","),
@@ -85,7 +85,7 @@ async function startNodes(
   args: (index: number) => readonly string[],
 ): Promise<BenchCluster> {
   const profiling = profile === undefined ? [] : ["--cpu-prof", `--cpu-prof-dir=${profile}`];
-  // at info, a node logs that it leads
+  // At the info level, a node logs when it becomes leader.
   const log =
     onLog === undefined
       ? ["--heartbeat-interval", "0s", "--no-metrics"]

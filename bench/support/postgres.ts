@@ -1,7 +1,7 @@
 /**
- * A counter in a row of PostgreSQL with the server's defaults, so each commit is flushed before it
- * is answered. Called by PostgreSQL's own `pgbench`, written in C, so that no client of this
- * project limits it.
+ * A counter in a PostgreSQL row. The server uses its defaults, so each commit is flushed before it
+ * is acknowledged. The client is PostgreSQL's `pgbench`, which is written in C, so that no client
+ * code of this project limits the result.
  */
 import { type ChildProcess, execFileSync, spawn } from "node:child_process";
 import { once } from "node:events";
@@ -28,7 +28,7 @@ const NEXT = "UPDATE counters SET value = value + 1 WHERE key = 'k' RETURNING va
 const CONNECTIONS_MAX = 300;
 const READY_MS = 60_000;
 
-/** @returns undefined, after printing why, where PostgreSQL cannot be installed. */
+/** @returns undefined, after printing the reason, if PostgreSQL cannot be installed. */
 export async function startPostgres(): Promise<Side | undefined> {
   const programs = programsOf(
     "PostgreSQL",
@@ -37,7 +37,7 @@ export async function startPostgres(): Promise<Side | undefined> {
   );
   if (programs === undefined) return undefined;
   const [initdb = "", postgres = "", psql = "", pgbench = ""] = programs;
-  // not the benchmark's directory: the server's user must have access
+  // This is outside the benchmark's directory, because the server's user needs access to it.
   const directory = mkdtempSync(join(tmpdir(), "tsoracle-postgres-"));
   const user = userOf(directory);
   const data = join(directory, "data");
@@ -79,7 +79,7 @@ export async function startPostgres(): Promise<Side | undefined> {
   };
 }
 
-/** PostgreSQL refuses to run as root; then it runs as the user of Debian's package. */
+/** PostgreSQL refuses to run as root, so under root it runs as Debian's `postgres` user. */
 function userOf(directory: string): { readonly uid?: number; readonly gid?: number } {
   if (process.getuid?.() !== 0) return {};
   const [uid, gid] = ["-u", "-g"].map((flag) =>
@@ -90,7 +90,7 @@ function userOf(directory: string): { readonly uid?: number; readonly gid?: numb
   return { uid, gid };
 }
 
-/** Creates the table as soon as the server answers. */
+/** Creates the table as soon as the server accepts connections. */
 async function createTable(
   server: ChildProcess,
   psql: string,
@@ -112,8 +112,8 @@ async function createTable(
 }
 
 /**
- * Runs pgbench, which takes whole seconds. It logs a line for each transaction: client, number,
- * microseconds, and more.
+ * Runs pgbench, whose duration is in whole seconds. It logs one line per transaction, which starts
+ * with the client, the transaction number and the latency in microseconds.
  */
 async function runPgbench(
   pgbench: string,
@@ -142,7 +142,7 @@ async function runPgbench(
   });
   const [code] = await once(child, "close");
   const perSecond = Number(/^tps = ([\d.]+)/m.exec(printed)?.[1]);
-  if (code !== 0 || !(perSecond > 0)) throw new Error(`pgbench ended with ${code}: ${printed}`);
+  if (code !== 0 || !(perSecond > 0)) throw new Error(`pgbench exited with ${code}: ${printed}`);
   const lines = readdirSync(logs).flatMap((name) =>
     readFileSync(join(logs, name), "utf8").trim().split("\n"),
   );

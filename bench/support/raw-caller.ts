@@ -1,6 +1,6 @@
 /**
- * The client for raw figures: grpc-js, with requests encoded once and replies parsed by hand. The
- * same code calls both sides of a ratio.
+ * A minimal grpc-js client that encodes requests once and parses replies by hand. The same code
+ * calls both sides of a ratio.
  */
 import { Client, credentials, type ServiceError } from "@grpc/grpc-js";
 import type { Caller, CallFigures, Load } from "./sides.ts";
@@ -64,8 +64,8 @@ export class RawCaller implements Caller {
 }
 
 /**
- * Parses a whole reply and returns its first number. Texts and nested messages are skipped; numbers
- * above 2^53 are inexact.
+ * Parses an entire reply and returns its first number. Strings and nested messages are skipped.
+ * Numbers above 2^53 are inexact.
  */
 function firstNumber(bytes: Buffer): number {
   let first: number | undefined;

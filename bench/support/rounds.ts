@@ -1,5 +1,5 @@
 /**
- * Runs benchmarks in rounds, in which both sides take turns, and prints JSON lines.
+ * Runs benchmarks in rounds that alternate between the two sides, and prints JSON lines.
  * `bench/README.md` explains the lines and the flags.
  */
 import { mkdtempSync, rmSync, statfsSync } from "node:fs";
@@ -22,7 +22,7 @@ export interface Bench<SideName extends string> {
   readonly name: string;
   /** The baseline first, then the side that is compared with it. */
   readonly parts: readonly [Part<SideName>] | readonly [Part<SideName>, Part<SideName>];
-  /** Load on each part before the first round, where its code runs too rarely to be warm, s. */
+  /** The warm-up for each part before the first round, for code that is otherwise still cold. */
   readonly warmSeconds?: number;
   /** The target for the ratio of the second part to the first. */
   readonly aim?:
@@ -30,7 +30,7 @@ export interface Bench<SideName extends string> {
     | { readonly figure: Figure; readonly atLeast: number };
 }
 
-/** What a side may use during the benchmarks. */
+/** The directories that a side may use during the benchmarks. */
 export interface Place {
   /** The side's own directory, which does not exist yet. */
   readonly directory: string;
@@ -38,7 +38,7 @@ export interface Place {
   readonly profile: string | undefined;
 }
 
-/** With `--quiet`: cores that other processes may use in a round that counts. */
+/** With `--quiet`, a round is discarded if other processes use more cores than this. */
 const QUIET_CORES = 0.3;
 const QUIET_MS = 500;
 
@@ -49,8 +49,8 @@ interface Settings {
 }
 
 /**
- * Runs the benchmarks that the command line names. `open` creates a side when the first benchmark
- * needs it; benchmarks with a side that is not available are skipped.
+ * Runs the benchmarks selected on the command line. `open` creates each side that they need.
+ * Benchmarks with an unavailable side are skipped.
  */
 export async function runBenches<SideName extends string>(
   all: readonly Bench<SideName>[],
@@ -195,7 +195,7 @@ function sideOf<SideName extends string>(sides: ReadonlyMap<SideName, Side>, nam
 }
 
 function shown({ unit }: Side, figures: Measurement | undefined): object {
-  if (figures === undefined) throw new TypeError("every part was measured");
+  if (figures === undefined) throw new TypeError("a part has no measurement");
   const { perSecond, p50Us, p99Us, clientCpuUs, serverCpuUs, flushesPerRequest, otherCores } =
     figures;
   return {

@@ -18,29 +18,29 @@ export interface Served {
 }
 
 export interface Child<First> {
-  /** Its first message, sent once it was ready. */
+  /** The first message, which the child sends when it is ready. */
   readonly first: First;
-  /** Sends a message and returns the answer; one at a time. */
+  /** Sends a message and returns the reply. Only one message may be in flight. */
   ask<Answer>(message: object): Promise<Answer>;
   close(): Promise<void>;
 }
 
 export interface ChildProgram {
   /**
-   * Relative to this folder. The script sends a message once it is ready, answers every message,
-   * and ends when it is disconnected.
+   * The path, relative to this folder. The script sends a message when it is ready, replies to
+   * every message, and exits when it is disconnected.
    */
   readonly script: string;
   readonly args?: readonly string[];
-  /** A directory for a CPU profile, which is written when the process ends. */
+  /** A directory for a CPU profile, which is written when the process exits. */
   readonly profile?: string | undefined;
-  /** Runs it only while a core is idle, as if it had a machine of its own (Linux). */
+  /** Runs the process at idle priority, to approximate a separate machine (Linux only). */
   readonly isBackground?: boolean;
 }
 
 /**
- * Starts a server. Its script sends `{ address }` once it serves, and answers every message with
- * its `Counters`: see `counters.ts`.
+ * Starts a server. Its script sends `{ address }` once it is serving, and replies to every message
+ * with its `Counters` (see `counters.ts`).
  */
 export async function start(server: ChildProgram): Promise<Served> {
   const child = await startChild<{ readonly address: string }>(server);
@@ -88,7 +88,7 @@ function nextMessage<T>(child: ChildProcess): Promise<T> {
     };
     const onExit = (code: number | null): void => {
       child.off("message", onMessage);
-      reject(new Error(`a child of the benchmark ended with ${code}`));
+      reject(new Error(`a child process of the benchmark exited with ${code}`));
     };
     child.once("message", onMessage);
     child.once("exit", onExit);

@@ -14,7 +14,7 @@ export interface CallFigures {
   readonly latenciesUs: Float64Array;
 }
 
-/** The figures of a load, measured in the process that made the calls. */
+/** The results of a load, measured in the process that made the calls. */
 export interface RunFigures {
   readonly calls: number;
   readonly seconds: number;
@@ -43,7 +43,7 @@ export interface Side {
   close(): Promise<void>;
 }
 
-/** The load before the first measurement, until the JIT compilers of both processes are done. */
+/** The load before the first measurement, which warms up the JIT compilers of both processes. */
 const WARM: Load = { callers: 64, seconds: 2 };
 
 /** Starts a server and calls it from this process. Returns once both are warm. */
@@ -67,7 +67,7 @@ export async function runCaller(caller: Caller, load: Load): Promise<RunFigures>
 /**
  * Starts a server, and the named caller of `caller.ts` in another process. Returns once both are
  * warm.
- * @param checkout a built checkout whose client calls; by default this one
+ * @param checkout the built checkout whose client is used; this checkout by default
  */
 export async function remoteSide(
   unit: Side["unit"],
@@ -96,7 +96,7 @@ async function openSide(
   return {
     unit,
     measure: async (load) => {
-      // the other side's turn has emptied the caches
+      // The other side's turn has evicted the caches.
       await caller.run({ ...load, seconds: load.seconds / 4 });
       const before = { server: await served.counters(), machineUs: machineCpuUs() };
       const { calls, seconds, cpuUs: clientUs, p50Us, p99Us } = await caller.run(load);

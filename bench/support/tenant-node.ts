@@ -1,7 +1,7 @@
 /**
- * A node of a log that an oracle shares with a tenant. Runs as a child process of the benchmark:
- * reports its address once there is a leader, and answers each misbehaviour with the number of the
- * tenant's entries that were applied meanwhile.
+ * A node of a log that an oracle shares with a tenant. Runs as a child process of the benchmark.
+ * Reports its address once there is a leader, and replies to each misbehaviour with the number of
+ * tenant entries that were applied during it.
  *
  *     node --import tsx bench/support/tenant-node.ts NODE PEERS DIRECTORY
  */
@@ -20,7 +20,7 @@ import {
 } from "tsoracle";
 import { OracleServer } from "tsoracle/server";
 
-/** A load that the tenant makes for `ms`. */
+/** A load that the tenant generates for `ms` milliseconds. */
 export interface Misbehaviour {
   /** Proposals in flight at any time, and the size of each. */
   readonly open: number;
@@ -28,7 +28,7 @@ export interface Misbehaviour {
   readonly ms: number;
   /** Whether the channel's default limits are lifted. */
   readonly unbounded?: boolean | undefined;
-  /** Whether the tenant's snapshots never end from here on. */
+  /** Whether the tenant's snapshots stall indefinitely from now on. */
   readonly stalls?: boolean | undefined;
 }
 

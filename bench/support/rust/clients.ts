@@ -1,5 +1,5 @@
 /**
- * The clients that call a server, each in a process of its own, and one measurement with a client.
+ * The clients that call a server, each in a separate process, and a single measurement.
  */
 import { spawn } from "node:child_process";
 import { once } from "node:events";
@@ -11,13 +11,13 @@ import type { OracleServer } from "./server.ts";
 export interface Run {
   readonly calls: number;
   readonly seconds: number;
-  /** NaN, as `p99Us`, where the client does not time each call. */
+  /** NaN if the client does not time each call. The same applies to `p99Us`. */
   readonly p50Us: number;
   readonly p99Us: number;
 }
 
 export interface Client {
-  /** Calls without pause for about this long. */
+  /** Calls the server continuously for about `seconds`. */
   run(seconds: number): Promise<Run>;
   close(): Promise<void>;
 }
@@ -34,7 +34,7 @@ export type Method = "ts" | "seq";
 
 const WARM_SECONDS = 2;
 
-/** Runs until the JIT compilers are done and h2load knows how many calls fit into a second. */
+/** Runs until the JIT compilers have warmed up and h2load's call rate is calibrated. */
 export async function warmUp(client: Client): Promise<void> {
   for (const until = performance.now() + WARM_SECONDS * 1000; performance.now() < until; )
     await client.run(WARM_SECONDS / 4);
@@ -45,7 +45,7 @@ export async function measure(
   server: OracleServer,
   seconds: number,
 ): Promise<Measured> {
-  await client.run(seconds / 4); // the other side's turn has emptied the caches
+  await client.run(seconds / 4); // the other side's turn has evicted the caches
   const before = server.cpuUs();
   const { calls, seconds: took, p50Us, p99Us } = await client.run(seconds);
   return { perSecond: calls / took, p50Us, p99Us, serverCpuUs: (server.cpuUs() - before) / calls };
@@ -67,7 +67,7 @@ export async function ourClient(
   };
 }
 
-/** The original's client, called by the program in `client/`. */
+/** Rust tsoracle's client, called by the program in `client/`. */
 export async function originalClient(
   program: string,
   method: Method,
@@ -83,7 +83,7 @@ export async function originalClient(
     run: async (seconds) => {
       child.stdin.write(`${callers} ${seconds}\n`);
       const { done, value } = await lines.next();
-      if (done) throw new Error(`${program} ended`);
+      if (done) throw new Error(`${program} exited unexpectedly`);
       return JSON.parse(value) as Run;
     },
     close: async () => {

@@ -1,6 +1,6 @@
 /**
- * Three nodes of either project, with their defaults and their state on disk. The original runs its
- * driver `openraft`, the one that has sequences.
+ * Starts three nodes of either project, with default settings and state on disk. Rust tsoracle uses
+ * its `openraft` driver, which supports sequences.
  */
 import { type ChildProcess, execFileSync, spawn } from "node:child_process";
 import { once } from "node:events";
@@ -15,10 +15,13 @@ import { startOracleCluster } from "../oracle-nodes.ts";
 import type { OracleServer, SideName } from "./server.ts";
 
 const NODES = [0, 1, 2];
-/** A new cluster of the original grants sequences only after these formats were activated. */
+/** A new Rust tsoracle cluster serves sequences only after these formats are activated. */
 const FORMATS = ["5", "6"];
 
-/** Its `address` is that of the leader. @param program of the original */
+/**
+ * Starts a cluster. The returned `address` is the leader's.
+ * @param program the Rust tsoracle binary
+ */
 export async function startCluster(
   side: SideName,
   program: string,
@@ -73,7 +76,7 @@ async function startOriginal(program: string, directory: string): Promise<Oracle
   } finally {
     await client.close();
   }
-  while (leader < 0) await delay(10); // its next heartbeat says so
+  while (leader < 0) await delay(10); // the leader's next heartbeat identifies it
   for (const format of FORMATS)
     execFileSync(program, [
       ...["admin", "activate-format", "--endpoint", `http://${at(leader, 2)}`],
@@ -90,7 +93,7 @@ function served(
   close: () => Promise<void>,
 ): OracleServer {
   const unused = (): never => {
-    throw new TypeError("the rows of clusters have no load that needs it");
+    throw new TypeError("this method is not available for cluster rows");
   };
   return {
     address,

@@ -1,6 +1,6 @@
 /**
- * nghttp2's load generator, written in C: measures what a server can answer, not what a client can
- * ask for.
+ * Runs nghttp2's load generator, which is written in C, so that the server limits the throughput
+ * rather than the client.
  */
 import { execFile } from "node:child_process";
 import { readFileSync, writeFileSync } from "node:fs";
@@ -27,8 +27,8 @@ const HEADERS = ["-H", "content-type: application/grpc", "-H", "te: trailers"];
 const execute = promisify(execFile);
 
 /**
- * h2load takes a number of calls, not a duration. This is the assumed rate of the first run; each
- * later run uses the rate of the one before.
+ * h2load is given a number of calls, not a duration. This is the assumed rate for the first run.
+ * Each later run uses the rate of the previous run.
  */
 const FIRST_PER_SECOND = 2_000;
 
@@ -41,7 +41,7 @@ export function h2load(
   const { name, request } = method === "ts" ? GET_TS : GET_SEQ;
   const [body, log] = [join(directory, `${name}.bin`), join(directory, "h2load.log")];
   writeFileSync(body, Buffer.concat([Buffer.of(0, 0, 0, 0, request.length), request]));
-  // Logging each call costs time, so it is done only where there is one call at a time.
+  // Logging each call costs time, so it is enabled only if there is one call at a time.
   const isSerial = connections * streams === 1;
   const shape = [
     "-c",
@@ -68,7 +68,7 @@ export function h2load(
     const succeeded = Number(/(\d+) succeeded/.exec(stdout)?.[1]);
     perSecond = Number(/finished in .*?, ([\d.]+) req\/s/.exec(stdout)?.[1]);
     if (succeeded !== calls || !(perSecond > 0))
-      throw new Error(`h2load had ${succeeded} answers to ${calls} calls:\n${stdout}`);
+      throw new Error(`h2load received ${succeeded} responses to ${calls} calls:\n${stdout}`);
     return {
       calls,
       seconds: calls / perSecond,
@@ -90,14 +90,14 @@ export function h2load(
   };
 }
 
-/** The position of the sequence, without the numbers taken to read it. */
+/** Returns a reader for the position of the sequence, excluding the numbers used to read it. */
 function numbersTaken(server: OracleServer): () => Promise<number> {
   let own = 0;
   return async () => Number(await server.nextNumber(KEY)) - own++;
 }
 
 /**
- * The columns of h2load's log: start time, status, and microseconds until the answer was complete.
+ * The columns of h2load's log are the start time, the status and the latency in microseconds.
  */
 function latenciesUs(log: string): Float64Array {
   return Float64Array.from(readFileSync(log, "utf8").trim().split("\n"), (line) =>

@@ -1,6 +1,6 @@
 /**
- * The programs of other projects: h2load, the original's server, and a caller for its client. The
- * last two are built with cargo, in the user's cache directory.
+ * Finds the third-party programs: h2load, the Rust tsoracle server, and a caller for its client.
+ * The last two are built with cargo in the user's cache directory.
  */
 import { execFileSync, spawnSync } from "node:child_process";
 import { existsSync } from "node:fs";
@@ -13,7 +13,7 @@ import type { SideName } from "./server.ts";
 export interface Needs {
   readonly sides: readonly SideName[];
   readonly loads: ReadonlySet<Row["load"]>;
-  /** Path of an existing binary of the original. */
+  /** The path of an existing Rust tsoracle binary. */
   readonly original: string | undefined;
 }
 
@@ -34,8 +34,7 @@ const SOURCES = {
 } as const;
 
 /**
- * Builds missing programs. Where a tool is missing, prints what to install, and ends the process
- * with exit code 2.
+ * Builds missing programs. If a tool is missing, prints what to install and exits with 2.
  */
 export function findPrograms({ sides, loads, original }: Needs): Programs {
   if (original !== undefined && !existsSync(original))
@@ -50,7 +49,7 @@ export function findPrograms({ sides, loads, original }: Needs): Programs {
   ]);
   if (installs) {
     console.error(
-      `building tsoracle ${VERSION}, the Rust original, in ${CACHE}: once, and it takes some minutes`,
+      `building Rust tsoracle ${VERSION} in ${CACHE}; this is needed once and takes a few minutes`,
     );
     const features = ["--no-default-features", "--features", "file,metrics"];
     cargo([
@@ -67,7 +66,7 @@ export function findPrograms({ sides, loads, original }: Needs): Programs {
   if (builds) {
     if (!existsSync(built))
       console.error(
-        `building the caller of its client in ${CACHE}: once, and it takes a minute or more`,
+        `building the Rust client program in ${CACHE}; this is needed once and takes a minute or more`,
       );
     cargo([
       "build",
@@ -99,7 +98,7 @@ function fail(lines: readonly string[]): never {
   process.exit(2);
 }
 
-/** cargo prints to stderr, because stdout is for figures. */
+/** Sends cargo's output to stderr, because stdout is reserved for results. */
 function cargo(args: readonly string[]): void {
   execFileSync("cargo", args, { stdio: ["ignore", process.stderr, process.stderr] });
 }

@@ -7,17 +7,17 @@ import type { OracleServer, SideName } from "./server.ts";
 export interface Place {
   readonly side: SideName;
   readonly server: OracleServer;
-  /** For the client's files. */
+  /** The directory for the client's files. */
   readonly directory: string;
-  /** The program that calls the original's own client. */
+  /** The program that calls Rust tsoracle's client. */
   readonly originalClient: string;
 }
 
 export interface Row {
   readonly name: string;
-  /** Calls a single node, or the leader of three. */
+  /** The cluster size. With three nodes, the calls go to the leader. */
   readonly nodes: 1 | 3;
-  /** The kind of caller: a load generator that both sides share, or a client of one of them. */
+  /** The kind of caller: a load generator shared by both sides, or a project's client. */
   readonly load: "h2load" | "client";
   open(place: Place): Promise<Client>;
 }
@@ -58,7 +58,7 @@ function byClient(method: Method | "claims", callers: number, nodes: Row["nodes"
   };
 }
 
-/** The original's client on both sides. */
+/** Rust tsoracle's client on both sides. */
 function byOriginalClient(method: Method, callers: number): Row {
   return {
     name: `cluster-original-client-${method}-${callers}`,

@@ -1,6 +1,6 @@
 /**
- * A single node of either project, with its defaults and its state on disk. Both commands take the
- * same flags.
+ * Starts a single node of either project, with default settings and state on disk. Both commands
+ * accept the same flags.
  */
 import { spawn } from "node:child_process";
 import { once } from "node:events";
@@ -9,17 +9,17 @@ import { createInterface } from "node:readline";
 import { OracleClient } from "tsoracle/client";
 import { freePorts } from "../../../examples/free-ports.ts";
 
-/** In the order of their turns. */
+/** The sides, in the order in which they are measured. */
 export const SIDES = ["original", "ours"] as const;
 export type SideName = (typeof SIDES)[number];
 
 export interface OracleServer {
   readonly address: string;
-  /** CPU time since it started, us; Linux counts in ticks of 10 ms. */
+  /** Returns the CPU time since startup in microseconds. Linux counts in ticks of 10 ms. */
   cpuUs(): number;
   /** How many timestamps the server has granted, including every call answered before this one. */
   timestampsIssued(): Promise<number>;
-  /** Takes the next number of a sequence. */
+  /** Allocates the next number of a sequence. */
   nextNumber(key: string): Promise<bigint>;
   close(): Promise<void>;
 }
@@ -27,8 +27,8 @@ export interface OracleServer {
 const HEARTBEAT = "100ms";
 
 /**
- * Returns once the server has answered a call. @param command - the program, and arguments before
- * `serve`
+ * Resolves once the server has answered a call. The first argument is the program, followed by the
+ * arguments that precede `serve`.
  */
 export async function startServer(
   [program = "", ...args]: readonly string[],
@@ -61,7 +61,7 @@ export async function startServer(
   await Promise.race([
     client.getTs(),
     ended.then(([code]) =>
-      Promise.reject(new Error(`${program} ended with ${code}: ${heartbeats.lastLine}`)),
+      Promise.reject(new Error(`${program} exited with ${code}: ${heartbeats.lastLine}`)),
     ),
   ]);
   return {
@@ -82,8 +82,8 @@ export async function startServer(
 }
 
 /**
- * Reads the heartbeats that a node logs: this project's has the count since the start, the
- * original's the count since the last heartbeat.
+ * Reads the heartbeats that a node logs. This project logs the count since startup, and Rust
+ * tsoracle logs the count since the previous heartbeat.
  */
 class Heartbeats {
   lastLine = "";
@@ -100,7 +100,7 @@ class Heartbeats {
   }
 
   async timestampsIssued(): Promise<number> {
-    // waits for two, because the first may have been written before the latest calls
+    // Wait for two heartbeats, because the first may have been written before the latest calls.
     for (let heard = 0; heard < 2; heard++)
       await new Promise<void>((resolve) => this.#waiting.push(resolve));
     return this.#issued;

@@ -1,4 +1,4 @@
-/** The formats of a row: a table that grows as rows are measured, or lines of JSON. */
+/** Formats rows as a table that grows while they are measured, or as JSON lines. */
 import { median, round3 } from "../figures.ts";
 import type { Measured } from "./clients.ts";
 import type { SideName } from "./server.ts";
@@ -24,8 +24,8 @@ export function tableHead(): string {
 }
 
 /**
- * "spread" has the lowest and the highest ratio or, where one side is measured alone, its calls a
- * second.
+ * The "spread" column shows the lowest and the highest ratio or, if only one side is measured, its
+ * lowest and highest calls per second.
  */
 export function tableRow(name: string, found: Found): string {
   const [original, ours] = [mediansOf(found.get("original")), mediansOf(found.get("ours"))];
@@ -67,8 +67,8 @@ export function jsonRow(name: string, found: Found): string {
 }
 
 /**
- * The ratio of this project to the original in each round: a temporary slowdown of the machine then
- * affects both.
+ * Returns the ratio of this project to Rust tsoracle for each round. Comparing within a round means
+ * that a temporary slowdown of the machine affects both sides.
  */
 function ratiosOf(found: Found): readonly number[] {
   const [original, ours] = [found.get("original"), found.get("ours")];

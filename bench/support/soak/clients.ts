@@ -1,6 +1,7 @@
 /**
- * Callers that come and go: each makes a client of its own, asks once, and closes it. Some give up
- * while their call is under way. Runs as a child process of the benchmark, which says for how long.
+ * Short-lived callers: each creates a client, makes one call and closes the client. Some cancel
+ * their call while it is in flight. Runs as a child process of the benchmark, which sets the
+ * duration.
  *
  *     node --import tsx bench/support/soak/clients.ts ADDRESS...
  */
@@ -9,19 +10,19 @@ import { type CallOptions, OracleClient, OracleError } from "tsoracle/client";
 import { GrpcTransport } from "../../../src/client/connection/grpc-transport.ts";
 import { readLostRequest } from "../../../src/client/sequences/lost-request.ts";
 
-/** What a caller wants. */
+/** The call that a caller makes. */
 type Ask = (client: OracleClient, options: CallOptions, caller: string) => Promise<unknown>;
 /** How a call ends. */
 type End = (client: OracleClient, ask: (options: CallOptions) => Promise<unknown>) => Promise<void>;
 
-/** For each server. */
+/** The number of callers per server. */
 const CALLERS = 40;
 const PAUSE_MS = 400;
-/** Callers give up within this time: some are answered before. */
+/** Callers cancel within this time. Some calls complete first. */
 const SOON_MS = 4;
-/** For calls that must not fail, on a machine that is busy. */
+/** The deadline for calls that must not fail, even on a busy machine. */
 const PATIENCE_MS = 600_000;
-/** Servers keep claims for ever, so the same ones are used again. */
+/** The servers keep claims indefinitely, so the same claims are reused. */
 const CLAIMS = 100;
 
 const getSeq: Ask = (client, options) => client.getSeq("orders", 1, options);
@@ -29,7 +30,7 @@ const ASKS: readonly Ask[] = [
   (client, options) => client.getTs(options),
   getSeq,
   (client, options) => client.getSeq("orders", 1, { ...options, claim: `order-${below(CLAIMS)}` }),
-  // those that are not released end before the next measurement
+  // Leases that are not released expire before the next measurement.
   (client, options, caller) =>
     client.withLease(caller, { ...options, ttlMs: 5_000 }, () => delay(below(SOON_MS))),
 ];
@@ -47,7 +48,7 @@ const ENDS: readonly End[] = [
   },
   async (client, ask) => {
     const asked = ask({});
-    asked.catch(() => undefined); // is waited for below
+    asked.catch(() => undefined); // awaited below
     await delay(below(SOON_MS));
     await client.close();
     await asked;
@@ -64,24 +65,25 @@ process.on("message", async ({ seconds }: { readonly seconds?: number }) => {
   await Promise.all(callers);
   process.send?.("they are gone");
 });
-process.channel?.ref(); // waits for messages; the probe alone would let the process end
+process.channel?.ref(); // keeps the process alive, because the probe unrefs the channel
 process.send?.("ready");
 
 async function comeAndGo(address: string, caller: string, endsAt: number): Promise<void> {
   while (performance.now() < endsAt) {
     const [ask, end] = [oneOf(ASKS), oneOf(ENDS)];
     await using client = OracleClient.connect(address, { deadlineMs: PATIENCE_MS });
-    // A session whose opening was cancelled would stay for two hours: it is opened before.
+    // Open the session first. If opening it were cancelled, it would remain for two hours.
     if (ask === getSeq) await ask(client, {}, caller);
     await end(client, (options) => ask(client, options, caller)).catch((error) => {
-      if (end === answered && error.code !== "TSO_LEASE_LOST") throw error; // on a busy machine
+      // A lease can be lost on a busy machine.
+      if (end === answered && error.code !== "TSO_LEASE_LOST") throw error;
       return endSession(address, error);
     });
     await delay(PAUSE_MS);
   }
 }
 
-/** Servers keep the answer to a lost request for two hours, and this caller never asks for it. */
+/** Closes the session, because the server would keep a lost request's response for two hours. */
 async function endSession(address: string, error: unknown): Promise<void> {
   const claim = error instanceof OracleError ? error.claim : undefined;
   const session = readLostRequest(claim)?.session;
@@ -98,7 +100,7 @@ function oneOf<T>(list: readonly T[]): T {
   return list[below(list.length)] as T;
 }
 
-/** From 0 to `end` - 1. */
+/** Returns a random integer from 0 to `end` - 1. */
 function below(end: number): number {
   return Math.floor(Math.random() * end);
 }

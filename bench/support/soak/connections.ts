@@ -1,6 +1,6 @@
 /**
- * Connections that stay idle, and others that break off in the middle of a request. Runs as a child
- * process of the benchmark, which says for how long.
+ * Opens connections that stay idle, and others that are reset in the middle of a request. Runs as a
+ * child process of the benchmark, which sets the duration.
  *
  *     node --import tsx bench/support/soak/connections.ts ADDRESS...
  */
@@ -8,9 +8,9 @@ import { setTimeout as delay } from "node:timers/promises";
 import { OracleClient } from "tsoracle/client";
 import { callFrames, Http2Peer } from "../../../test/support/wire/http2-peer.ts";
 
-/** At each server: so many clients that have asked once, and connections without any request. */
+/** Each server gets this many clients that call once, and this many connections that never call. */
 const IDLE = 10;
-/** The longest time between two requests that break off, and before each does. */
+/** The maximum delay before a request is aborted, and between two aborted requests. */
 const PAUSE_MS = 50;
 
 process.on("message", async ({ seconds }: { readonly seconds: number }) => {
@@ -25,7 +25,7 @@ process.on("message", async ({ seconds }: { readonly seconds: number }) => {
   await Promise.all(connections);
   process.send?.("they are gone");
 });
-process.channel?.ref(); // waits for messages; the probe alone would let the process end
+process.channel?.ref(); // keeps the process alive, because the probe unrefs the channel
 process.send?.("ready");
 
 async function breakOff(address: string, endsAt: number): Promise<void> {

@@ -1,4 +1,4 @@
-/** Whether something grows with the number of requests. */
+/** Estimates how a value grows with the number of requests. */
 import { median } from "../figures.ts";
 
 export interface Sample {
@@ -8,13 +8,13 @@ export interface Sample {
 
 export interface Growth {
   readonly perRequest: number;
-  /** From the first to the last of the samples that count. */
+  /** The total growth from the first to the last sample after the warm-up. */
   readonly inAll: number;
 }
 
 /**
- * How the value grows once the first third of the samples is over, which is the time to warm up. It
- * is the median slope between two samples, so that a single one changes little.
+ * Estimates the growth, ignoring the first third of the samples as warm-up. Uses the median slope
+ * over all pairs of samples, so that a single outlier has little effect.
  */
 export function growthOf(samples: readonly Sample[]): Growth {
   const warm = samples.slice(Math.ceil(samples.length / 3));

@@ -1,11 +1,11 @@
-// Loaded into each process that `bench/suites/soak.ts` measures, the command included: tells what
-// the process holds after a collection. Needs --expose-gc.
+// Loaded into each process that `bench/suites/soak.ts` measures, including the server. Reports the
+// resources that the process holds after garbage collection. Requires --expose-gc.
 import { readdirSync } from "node:fs";
 import { setTimeout as delay } from "node:timers/promises";
 
 process.on("message", async (message) => {
   if (message !== "measure") return;
-  // finalizers run, and pages go back to the system, a while after a collection
+  // Finalizers run, and pages are returned to the system, some time after a collection.
   for (let round = 0; round < 3; round++) {
     globalThis.gc();
     await delay(2_000);

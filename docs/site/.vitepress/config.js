@@ -18,6 +18,11 @@ function readSections() {
   }));
 }
 
+function readEntryPoints() {
+  const links = read("api/README.md").matchAll(/^\| \[(.+?)\]\((.+?)README\.md\)/gm);
+  return [...links].map(([, text, path]) => ({ text, link: join("/api", path) }));
+}
+
 /** Points links at the pages that stand for a README or a source file on the site. */
 function rewriteLinks(markdown) {
   const renderLink = markdown.renderer.rules.link_open;
@@ -36,6 +41,7 @@ export default defineConfig({
   outDir: "dist",
   rewrites: (path) => path.replace("README.md", "index.md"),
   metaChunk: true,
+  head: [["link", { rel: "icon", href: "data:," }]],
   markdown: { anchor: { slugify: slug }, config: rewriteLinks },
   themeConfig: {
     search: { provider: "local" },
@@ -46,6 +52,6 @@ export default defineConfig({
       { text: "Examples", link: "/examples/" },
       { text: "Changelog", link: "/CHANGELOG" },
     ],
-    sidebar: { "/api/": JSON.parse(read("api/typedoc-sidebar.json")), "/": readSections() },
+    sidebar: { "/api/": readEntryPoints(), "/": readSections() },
   },
 });

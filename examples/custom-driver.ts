@@ -6,6 +6,7 @@
  *
  *     npx tsx examples/custom-driver.ts
  */
+import { once } from "node:events";
 import { link, mkdtemp, open, readdir, readFile, rm, unlink, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
@@ -25,6 +26,7 @@ type Changes = Parameters<FencedStore["commit"]>[0];
 /** Stores each commit's epoch and changes in files 1, 2, 3, ... No file is ever overwritten. */
 function sharedDirectory(directory: string, ownEpoch: Epoch): FencedStore {
   let last = 0; // number of the newest file when this writer last read or wrote
+  const closed = new AbortController();
 
   async function readAll() {
     const names = (await readdir(directory)).filter((name) => /^\d+$/.test(name));
@@ -70,9 +72,10 @@ function sharedDirectory(directory: string, ownEpoch: Epoch): FencedStore {
     async *leadership({ signal } = {}) {
       // the operator picks the leader by giving it a higher epoch, which must never be reused
       yield { role: "leader", epoch: ownEpoch };
-      await new Promise((resolve) => signal?.addEventListener("abort", resolve));
+      const ended = AbortSignal.any([closed.signal, ...(signal ? [signal] : [])]);
+      if (!ended.aborted) await once(ended, "abort");
     },
-    close: async () => undefined,
+    close: async () => closed.abort(),
   };
 }
 

@@ -12,12 +12,17 @@ const driver = memoryDriver();
 const server = await OracleServer.start({ driver, listen: "127.0.0.1:0", heartbeatMs: 0 });
 const client = OracleClient.connect([server.address ?? ""]);
 const records: string[] = [];
+let newestLease = 0n;
 
 /** Writes a record every 200 ms, up to `count`. Throws once the loss of the lease is known. */
 async function work(name: string, lease: HeldLease, count: number): Promise<void> {
   for (let i = 0; i < count; i++) {
     lease.assertHeld(); // check immediately before each write that relies on the lease
-    records.push(`${name}: up to ${lease.upperBoundMs}`);
+    // Like a database that checks a fencing token, accept no write from an older lease.
+    if (lease.id >= newestLease) {
+      newestLease = lease.id;
+      records.push(`${name}: record ${i}`);
+    }
     await new Promise((resolve) => setTimeout(resolve, 200));
   }
 }

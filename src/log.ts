@@ -26,9 +26,12 @@ export interface AppliedAt {
  */
 export interface StateMachine {
   /**
-   * Applies a command synchronously and returns its result. It must handle any command. Throwing,
-   * or returning anything but bytes, is a bug and stops the node, because every other replica would
-   * fail at the same entry. Do not modify `command`, and copy it if you keep it.
+   * Applies a command synchronously and returns its result. Do not modify `command`, and copy it if
+   * you keep it.
+   *
+   * Throwing, or returning anything but bytes, stops the node, so return an expected failure as a
+   * result. Do throw on a command that this release does not know: skipping it would make this
+   * replica diverge from upgraded ones during a rolling upgrade.
    */
   apply(command: Uint8Array, at: AppliedAt): Uint8Array;
   /**
@@ -55,7 +58,7 @@ export interface StateMachine {
   /**
    * Checks whether `apply` would accept this command now, without changing anything. Implement it
    * if this machine's command can be the last one in a compound entry. `at.earlier` contains the
-   * results of the preceding commands.
+   * results of the preceding commands. Like `apply`, it must throw on an unknown command.
    *
    * @returns `undefined` to accept the command; `apply` is then called immediately and must
    * succeed. To reject it, return the reason as bytes. No part of the entry then takes effect, and
@@ -63,7 +66,8 @@ export interface StateMachine {
    */
   check?(command: Uint8Array, at: AppliedAt): Uint8Array | undefined;
   /**
-   * Validates a command before it is appended, to catch obvious mistakes early.
+   * Validates a command before it is appended, to catch obvious mistakes early. It is not called
+   * for a state machine inside an envelope.
    *
    * @returns the reason why the command is invalid, or `undefined` if it is valid. For an invalid
    * command, `propose` rejects with TSO_INVALID_ARGUMENT and appends nothing.

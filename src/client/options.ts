@@ -36,7 +36,10 @@ export interface ClientOptions {
    * @defaultValue 50
    */
   readonly backoffBaseMs?: number | undefined;
-  /** Maximum backoff, in ms (`backoffBaseMs` to 60000). @defaultValue 500 */
+  /**
+   * Maximum backoff, in ms (`backoffBaseMs` to 60000).
+   * @defaultValue 500, or `backoffBaseMs` if that is higher
+   */
   readonly backoffMaxMs?: number | undefined;
   /**
    * How long the leader stays cached after its last response or the last hint that identified it,

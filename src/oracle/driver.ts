@@ -203,7 +203,10 @@ export interface FencedStore {
    * @defaultValue Only the number of changes is limited.
    */
   readonly batchBytes?: number | undefined;
-  /** Reports the leadership to a single subscriber. See `ConsensusDriver.leadership`. */
+  /**
+   * Reports the leadership to a single subscriber. It must end when the signal is aborted or the
+   * store is closed. See `ConsensusDriver.leadership`.
+   */
   leadership(options?: {
     readonly signal?: AbortSignal | undefined;
   }): AsyncIterable<ServedLeadership>;

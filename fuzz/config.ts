@@ -1,6 +1,6 @@
 /**
- * Damaged configuration files of every kind of server, and any text as the value of an option. Each
- * is refused with a reason that names the file, or read as a value that the option allows.
+ * Fuzzes the configuration file of every kind of server, and the values of options. Each input must
+ * be rejected with an error that identifies the file, or yield a value that the option allows.
  */
 import { Command, InvalidArgumentError } from "commander";
 import { EXIT, ExitError } from "../src/base/exit-codes.ts";
@@ -83,7 +83,7 @@ await main({
   ],
   run: async (bytes) => {
     const text = new TextDecoder().decode(bytes);
-    // Different for similar inputs, and the same whenever an input is repeated.
+    // The sum differs between similar inputs, but is deterministic for each input.
     const sum = bytes.reduce((total, byte) => total + byte, 0);
     const command = commands[sum % commands.length] ?? new Command();
     const known = keysOf(command);

@@ -1,7 +1,7 @@
 /**
- * Damaged files that people bring: lists of sequences, receipts of a takeover, and the files and
- * receipts of tsoracle in Rust. Each is refused with a reason that names the file, or read as
- * values that can be on record.
+ * Fuzzes the files that users import: sequence lists, takeover receipts, and the files and receipts
+ * of Rust tsoracle. Each input must be rejected with an error that identifies the file, or yield
+ * values that can be stored.
  */
 import { createHash } from "node:crypto";
 import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
@@ -99,7 +99,7 @@ await main({
   },
 });
 
-/** The three files of a server in Rust. */
+/** Checks the three state files of a Rust tsoracle server. */
 function checkOriginal(bytes: Uint8Array): void {
   const highWater = unlessRefused(() => decodeState(NAME, bytes)) ?? 0;
   const sequences = unlessRefused(() => decodeDense(NAME, bytes)) ?? { maxKeys: 0n, next: [] };
@@ -112,7 +112,7 @@ function checkOriginal(bytes: Uint8Array): void {
   );
 }
 
-/** Ends the receipt with the checksum of its lines, without which nothing in it counts. */
+/** Appends a valid checksum to the receipt, because its content is not accepted without one. */
 async function checkTakeover(bytes: Uint8Array): Promise<void> {
   const lines = bytes.subarray(0, Buffer.from(bytes).lastIndexOf('{"sha256"'));
   const sha256 = createHash("sha256").update(lines).digest("hex");

@@ -645,8 +645,8 @@ export const ORACLE_MUTANTS: readonly Mutant[] = [
     edits: [
       {
         file: "src/client/answers.ts",
-        find: "if (count !== asked) return",
-        replace: "if (count > asked) return",
+        find: "if (count !== requested) return",
+        replace: "if (count > requested) return",
       },
     ],
     tests: ["test/unit/client/timestamp-queue.test.ts"],

@@ -26,7 +26,7 @@ import {
  * Entries of one sector each: segments 1 and 2 are full, and segment 3 has the entries 15 to 18.
  */
 const ENTRIES = 18;
-const CUT_OFF = `the file was cut off: it had ${SEGMENT_BYTES} bytes before it had its name`;
+const CUT_OFF = `the file is truncated: it was created with ${SEGMENT_BYTES} bytes`;
 const WAY_OUT = /^TSO_STORAGE: (\/data[^ ]*) at byte (\d+): (.*)\. Nothing was changed\. /;
 
 interface Refusal {
@@ -39,14 +39,14 @@ describe("refused with file and offset, without writing anything:", () => {
   test("a bad header, in the newest segment", async () => {
     await expectDamage((disk) => flip(disk, 3, 30), {
       ...at(3, 0),
-      what: "its header is damaged, or it is not a segment",
+      what: "the segment header is damaged, or the file is not a segment",
     });
   });
 
   test("a bad header, in an older segment", async () => {
     await expectDamage((disk) => flip(disk, 1, 30), {
       ...at(1, 0),
-      what: "its header is damaged, or it is not a segment",
+      what: "the segment header is damaged, or the file is not a segment",
     });
   });
 
@@ -67,35 +67,35 @@ describe("refused with file and offset, without writing anything:", () => {
   test("a flipped bit in the middle of the newest segment", async () => {
     await expectDamage((disk) => flip(disk, 3, 2 * SECTOR + 100), {
       ...at(3, 2 * SECTOR),
-      what: "frame 16 does not read back, and frame 17 behind it says that it was durable",
+      what: "frame 16 is unreadable, but the later frame 17 records that it was durable",
     });
   });
 
   test("a flipped bit in the head of a frame in the middle of the newest segment", async () => {
     await expectDamage((disk) => flip(disk, 3, 2 * SECTOR + 30), {
       ...at(3, 2 * SECTOR),
-      what: "frame 16 does not read back, and frame 17 behind it says that it was durable",
+      what: "frame 16 is unreadable, but the later frame 17 records that it was durable",
     });
   });
 
   test("a flipped bit in the tail frame", async () => {
     await expectDamage((disk) => flip(disk, 3, 4 * SECTOR + 100), {
       ...at(3, 4 * SECTOR),
-      what: "frame 18 was written whole, and its checksum is wrong",
+      what: "frame 18 was written completely, but its checksum is wrong",
     });
   });
 
   test("a flipped bit in the head of the tail frame", async () => {
     await expectDamage((disk) => flip(disk, 3, 4 * SECTOR + 30), {
       ...at(3, 4 * SECTOR),
-      what: "no frame begins here, and it is not empty",
+      what: "found data that is not the start of a frame",
     });
   });
 
   test("a whole frame that is missing from the middle of the newest segment", async () => {
     await expectDamage((disk) => disk.bytesOf(segmentPath(3)).fill(0, 2 * SECTOR, 3 * SECTOR), {
       ...at(3, 2 * SECTOR),
-      what: "frame 16 does not read back, and frame 17 behind it says that it was durable",
+      what: "frame 16 is unreadable, but the later frame 17 records that it was durable",
     });
   });
 
@@ -104,7 +104,7 @@ describe("refused with file and offset, without writing anything:", () => {
       (disk) => disk.bytesOf(segmentPath(3)).copyWithin(5 * SECTOR, 4 * SECTOR, 5 * SECTOR),
       {
         ...at(3, 5 * SECTOR),
-        what: "frame 18 stands where frame 19 belongs",
+        what: "expected frame 19, but found frame 18",
       },
     );
   });
@@ -118,7 +118,7 @@ describe("refused with file and offset, without writing anything:", () => {
         })),
       {
         ...at(3, 3 * SECTOR),
-        what: "frame 17 does not read back, and frame 18 behind it says that it was durable",
+        what: "frame 17 is unreadable, but the later frame 18 records that it was durable",
       },
     );
   });
@@ -128,7 +128,7 @@ describe("refused with file and offset, without writing anything:", () => {
       (disk) => exchange(disk, 4 * SECTOR, (frame) => ({ ...frame, seq: 25, ...contentOf(25) })),
       {
         ...at(3, 4 * SECTOR),
-        what: "frame 25 stands where frame 18 belongs",
+        what: "expected frame 18, but found frame 25",
       },
     );
   });
@@ -136,14 +136,14 @@ describe("refused with file and offset, without writing anything:", () => {
   test("other bytes after the last frame", async () => {
     await expectDamage((disk) => disk.bytesOf(segmentPath(3)).fill(1, 5 * SECTOR, 5 * SECTOR + 1), {
       ...at(3, 5 * SECTOR),
-      what: "no frame begins here, and it is not empty",
+      what: "found data that is not the start of a frame",
     });
   });
 
   test("a newest segment without its first frame", async () => {
     await expectDamage((disk) => disk.bytesOf(segmentPath(3)).fill(0, SECTOR), {
       ...at(3, SECTOR),
-      what: "its first frame, which was durable before the file had its name, is gone",
+      what: "the first frame is missing, although it was durable before the segment was published",
     });
   });
 
@@ -153,14 +153,14 @@ describe("refused with file and offset, without writing anything:", () => {
   ])("a flipped bit in an older segment, in %s of a frame", async (_, offset) => {
     await expectDamage((disk) => flip(disk, 1, 3 * SECTOR + offset), {
       ...at(1, 3 * SECTOR),
-      what: "frame 3, which was durable, does not read back",
+      what: "frame 3 was durable, but is unreadable",
     });
   });
 
   test("a frame that is missing from the end of an older segment", async () => {
     await expectDamage((disk) => disk.bytesOf(segmentPath(2)).fill(0, 7 * SECTOR), {
       ...at(2, 7 * SECTOR),
-      what: "frame 14, which was durable, does not read back",
+      what: "frame 14 was durable, but is unreadable",
     });
   });
 
@@ -174,7 +174,7 @@ describe("refused with file and offset, without writing anything:", () => {
   test.each([0, 100, SECTOR - 1])("a segment cut to %i bytes", async (length) => {
     await expectDamage((disk) => disk.truncate(segmentPath(3), length), {
       ...at(3, 0),
-      what: "its header is damaged, or it is not a segment",
+      what: "the segment header is damaged, or the file is not a segment",
     });
   });
 
@@ -196,7 +196,7 @@ describe("refused with file and offset, without writing anything:", () => {
     const other = await filledDisk(new FaultyDisk(), ENTRIES);
     await expectDamage((disk) => disk.bytesOf(segmentPath(2)).set(other.bytesOf(segmentPath(2))), {
       ...at(2, 0),
-      what: "it belongs to another directory",
+      what: "the segment belongs to another data directory",
     });
   });
 
@@ -204,7 +204,7 @@ describe("refused with file and offset, without writing anything:", () => {
     const other = await filledDisk(new FaultyDisk(), ENTRIES);
     await expectDamage((disk) => disk.bytesOf(segmentPath(3)).set(other.bytesOf(segmentPath(3))), {
       ...at(1, 0),
-      what: "it belongs to another directory",
+      what: "the segment belongs to another data directory",
     });
   });
 
@@ -220,7 +220,7 @@ describe("refused with file and offset, without writing anything:", () => {
     two.bytesOf(segmentPath(3)).set(one.bytesOf(segmentPath(3)));
     expect(refusal(await refusalOf(reopen(two)))).toEqual({
       ...at(2, 3 * SECTOR),
-      what: "segment wal-0000000000000003.seg continues another history",
+      what: "segment wal-0000000000000003.seg does not continue this segment's history",
     });
   });
 
@@ -230,7 +230,7 @@ describe("refused with file and offset, without writing anything:", () => {
         await disk.link(segmentPath(3), segmentPath(4));
         await disk.remove(segmentPath(3));
       },
-      { ...at(4, 0), what: "it is segment 3 under another name" },
+      { ...at(4, 0), what: "the file contains segment 3, which does not match its name" },
     );
   });
 
@@ -240,7 +240,7 @@ describe("refused with file and offset, without writing anything:", () => {
         await disk.remove(segmentPath(2));
         await disk.link(segmentPath(1), segmentPath(2));
       },
-      { ...at(2, 0), what: "it is segment 1 under another name" },
+      { ...at(2, 0), what: "the file contains segment 1, which does not match its name" },
     );
   });
 
@@ -279,7 +279,7 @@ describe("of another format:", () => {
       await disk.create(`${DIRECTORY}/${name}`);
       const refused = {
         code: "TSO_WRONG_FORMAT",
-        message: expect.stringContaining(`${DIRECTORY}/${name} is not a file of this program`),
+        message: expect.stringContaining(`${DIRECTORY}/${name} is an unexpected file`),
       };
       expect(await refusalOf(reopen(disk))).toMatchObject(refused);
       expect(await refusalOf(hasJournal({ disk, directory: DIRECTORY }))).toMatchObject(refused);
@@ -333,7 +333,7 @@ describe("torn, and discarded, which the caller learns only from `torn`:", () =>
     bytes[last] = (bytes[last] ?? 0) ^ 0xff;
     expect(refusal(await refusalOf(reopen(disk)))).toEqual({
       ...at(1, 9 * SECTOR + 0),
-      what: "frame 2 was written whole, and its checksum is wrong",
+      what: "frame 2 was written completely, but its checksum is wrong",
     });
   });
 });

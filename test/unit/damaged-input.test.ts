@@ -32,7 +32,7 @@ test.each([
     `0300000001000000${"01".padEnd(16, "0")}${"f".repeat(16)}00000000`,
   ],
 ])("an operation of the log that %s is refused", (_, hex) => {
-  expect(() => decodeOp(fromHex(hex))).toThrow("TSO_WRONG_FORMAT: an operation of the log has");
+  expect(() => decodeOp(fromHex(hex))).toThrow("TSO_WRONG_FORMAT: a log operation has the value");
 });
 
 test.each(["\ufffd=10.0.0.1:7000", "1", "0=10.0.0.1:7000", "1=10.0.0.1:7000,"])(

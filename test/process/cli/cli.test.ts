@@ -284,7 +284,7 @@ describe.concurrent("exit codes", () => {
   });
 
   const TOO_LONG =
-    /invalid sequence key.*\b129 bytes; the limit is 128, unless the server has another/;
+    /invalid sequence key.*\b129 bytes; the default limit is 128/;
   const refusedByServer: readonly (readonly [
     what: string,
     code: number,
@@ -297,7 +297,7 @@ describe.concurrent("exit codes", () => {
       ["lease", "acquire", "x", "--ttl", "1s"],
       /ttl_ms 1000 outside server bounds \[5000, 300000\]/,
     ],
-    ["an empty key", 2, ["seq", "next", ""], /key "" of 0 bytes must have 1 to 1024/],
+    ["an empty key", 2, ["seq", "next", ""], /key "" is 0 bytes long, but must be 1 to 1024/],
     ["a key of 129 bytes", 2, ["seq", "next", "x".repeat(129)], TOO_LONG],
     ["a key of 129 bytes that is not taken", 2, ["seq", "peek", "x".repeat(129)], TOO_LONG],
     [
@@ -318,12 +318,12 @@ describe.concurrent("exit codes", () => {
       ["seq", "next", "x", "-n", "65537"],
       /count must be between 1 and the maximum/,
     ],
-    ["an empty holder", 2, ["lease", "acquire", ""], /holder of 0 bytes must have 1 to 1024/],
+    ["an empty holder", 2, ["lease", "acquire", ""], /holder is 0 bytes long, but must be 1 to 1024/],
     [
       "a holder of 129 bytes",
       2,
       ["lease", "acquire", "x".repeat(129)],
-      /TSO_INVALID_ARGUMENT: \S+:\d+: lease holder must be 1\.\.=128 bytes, got 129; asked for ttlMs 10000, holder of 129 bytes$/,
+      /TSO_INVALID_ARGUMENT: \S+:\d+: lease holder must be 1\.\.=128 bytes, got 129; requested ttlMs 10000, holder of 129 bytes$/,
     ],
     [
       "a sequence that was never used",

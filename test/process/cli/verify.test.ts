@@ -65,7 +65,7 @@ test("two runs at once take nothing for a gap, and use the same eight sequences"
   const runs = await Promise.all([reported(server.address), reported(server.address)]);
   for (const { code, results, text } of runs)
     expect({ code, results }, text).toEqual({ code: 0, results: all("holds") });
-  expect(runs[0].text).toContain("as other runs of this command take them");
+  expect(runs[0].text).toContain("attributed to other runs of this command");
   const { stdout } = await processes.run(["seq", "list", "--endpoints", server.address]);
   expect(stdout.match(/^\S+/gm)).toEqual(
     [1, 2, 3, 4, 5, 6, 7, 8].map((number) => `tsoracle-verify/${number}`),
@@ -185,7 +185,7 @@ test("nothing is broken while the leader is killed and comes back", async () => 
       code: 0,
       promises: PROMISES.map((name) => ({ name, result: "holds" })),
     });
-    expect(stdout).toContain("1 change of leader meanwhile");
+    expect(stdout).toContain("1 change of leader during the run");
     expect(stdout).toContain("refers to");
   } finally {
     await cluster.end();
@@ -229,7 +229,7 @@ describe("1: finds what no correct server does", () => {
           return { ...answer, epochLo: sometimes(() => 0n) ?? answer.epochLo };
         },
       },
-      /answered in epoch 0, asked .* later than/,
+      /answered in epoch 0 to a request sent .* ms after/,
     ],
     [
       "sequences",
@@ -240,7 +240,7 @@ describe("1: finds what no correct server does", () => {
           return ask(request);
         },
       },
-      /blocks? of \d+ values taken for this run and never answered/,
+      /blocks? of \d+ values allocated for this run and never returned/,
     ],
     [
       "sequences",
@@ -263,7 +263,7 @@ describe("1: finds what no correct server does", () => {
           return { ...answer, start };
         },
       },
-      /some values twice/,
+      /some values were granted twice/,
     ],
     [
       "batches",
@@ -275,7 +275,7 @@ describe("1: finds what no correct server does", () => {
           return ask(request);
         },
       },
-      /one took a part of its blocks/,
+      /a batch was applied only partly/,
     ],
     [
       "leases",
@@ -322,7 +322,7 @@ describe("1: finds what no correct server does", () => {
           return ask(request);
         },
       },
-      /refused getSeq as "not leader" without the trailer/,
+      /refused getSeq as "not leader" without the leader-hint trailer/,
     ],
     [
       "clock",

@@ -63,7 +63,7 @@ test("it goes on: every next value, timestamps above all earlier ones, and lease
   const server = processes.start(serve(directory));
   const client = connect(await server.serving());
   expect(server.stderr).toContain(
-    `took over ${directory} from the original tsoracle: 2 sequences, 1 leases, high water ${highWater} ms.`,
+    `took over ${directory} from Rust tsoracle: 2 sequences, 1 leases, high water ${highWater} ms.`,
   );
   expect(await client.getSeq("orders")).toMatchObject({ start: 7n });
   expect(await client.getSeq("Köln", 9)).toMatchObject({ start: BIG });
@@ -134,7 +134,7 @@ test.each(["takeover/kept", "takeover/sealed", "takeover/written"])(
     const server = processes.start(serve(directory));
     expect(await connect(await server.serving()).getSeq("orders")).toMatchObject({ start: 7n });
     expect(server.stderr).toContain(
-      "from the original tsoracle: 2 sequences, 1 leases, high water",
+      "from Rust tsoracle: 2 sequences, 1 leases, high water",
     );
   },
 );

@@ -96,10 +96,10 @@ describe.concurrent("init", () => {
     const foreign = processes.directory();
     writeFileSync(join(foreign, "notes.txt"), "mine");
     for (const [directory, reason] of [
-      [made, `TSO_WRONG_FORMAT: ${made} holds a journal already`],
+      [made, `TSO_WRONG_FORMAT: ${made} already contains a journal`],
       [
         foreign,
-        `TSO_WRONG_FORMAT: ${join(foreign, "notes.txt")} is not a file of this program: check the path. A server needs a directory of its own, and the same one at every start`,
+        `TSO_WRONG_FORMAT: ${join(foreign, "notes.txt")} is an unexpected file: check the path. A server needs a dedicated directory, and must use the same one at every start`,
       ],
     ] as const) {
       const before = contentsOf(directory);
@@ -309,27 +309,27 @@ describe.concurrent("a directory that cannot be used", () => {
     [
       "a file of somebody else's",
       (_, directory) => writeFileSync(join(directory, "notes.txt"), "mine"),
-      /^TSO_WRONG_FORMAT: DIR\/notes\.txt is not a file of this program/,
+      /^TSO_WRONG_FORMAT: DIR\/notes\.txt is an unexpected file/,
     ],
     [
       "a directory in it",
       (_, directory) => mkdirSync(join(directory, "backup")),
-      /^TSO_WRONG_FORMAT: DIR\/backup is not a file of this program/,
+      /^TSO_WRONG_FORMAT: DIR\/backup is an unexpected file/,
     ],
     [
       "a bit that flipped in its header",
       (file) => flip(file, 30),
-      /^TSO_STORAGE: FILE at byte 0: its header is damaged/,
+      /^TSO_STORAGE: FILE at byte 0: the segment header is damaged/,
     ],
     [
       "a bit that flipped in the middle, in a frame's head",
       (file) => flip(file, (framesOf(file)[2] ?? 0) + 20),
-      /^TSO_STORAGE: FILE at byte \d+: frame 3 does not read back/,
+      /^TSO_STORAGE: FILE at byte \d+: frame 3 is unreadable/,
     ],
     [
       "a bit that flipped in the middle, in a frame's body",
       (file) => flip(file, (framesOf(file)[2] ?? 0) + 100),
-      /^TSO_STORAGE: FILE at byte \d+: frame 3 does not read back/,
+      /^TSO_STORAGE: FILE at byte \d+: frame 3 is unreadable/,
     ],
     [
       "a bit that flipped in the last frame's head",
@@ -339,7 +339,7 @@ describe.concurrent("a directory that cannot be used", () => {
     [
       "a bit that flipped in the last frame's body",
       (file) => flip(file, (framesOf(file).at(-1) ?? 0) + 100),
-      /^TSO_STORAGE: FILE at byte \d+: frame \d+ was written whole, and its checksum is wrong/,
+      /^TSO_STORAGE: FILE at byte \d+: frame \d+ was written completely, but its checksum is wrong/,
     ],
     [
       "something behind the last frame",
@@ -365,7 +365,7 @@ describe.concurrent("a directory that cannot be used", () => {
     [
       "a segment under another name",
       (file) => cpSync(file, file.replace(/1\.seg$/, "2.seg")),
-      /^TSO_STORAGE: DIR\/wal-0000000000000002\.seg at byte 0: it is segment 1 under another name/,
+      /^TSO_STORAGE: DIR\/wal-0000000000000002\.seg at byte 0: the file contains segment 1, which does not match its name/,
     ],
     [
       "a format of a later release",

@@ -100,7 +100,7 @@ describe.concurrent("a directory that is sound", () => {
         "node         4, disk X, boot 1",
         `cluster      ${"c".repeat(32)}, members 4=127.0.0.1:1`,
         "log          entries 1 to 41, decided through 41",
-        "state        unknown: not a snapshot: it does not begin like one",
+        "state        unknown: not a snapshot: it does not start with the snapshot magic",
         "promised     0.0.4, accepted 0.0.4",
         "files        23 frames, in segment 1",
         "end          clean",
@@ -214,7 +214,7 @@ describe.concurrent("a directory that is not", () => {
     const directory = processes.directory();
     expect(await doctor(directory)).toMatchObject({
       code: 1,
-      stderr: `error: TSO_WRONG_FORMAT: ${directory} holds no journal\n`,
+      stderr: `error: TSO_WRONG_FORMAT: ${directory} contains no journal\n`,
     });
     writeFileSync(join(directory, "notes.txt"), "mine");
     expect(await doctor(directory)).toMatchObject({
@@ -245,9 +245,9 @@ describe.concurrent("a directory that is not", () => {
 
   test("of another engine, or format", async () => {
     for (const [line, expected] of [
-      ["tsoracle log, engine memory, format 1\n", /kept by the engine memory/],
-      ["tsoracle log, engine wal, format 9\n", /has format 9, and this release reads 1/],
-      ["hello\n", /does not name an engine: it reads "hello/],
+      ["tsoracle log, engine memory, format 1\n", /created by the memory engine/],
+      ["tsoracle log, engine wal, format 9\n", /has format 9, but this release reads format 1/],
+      ["hello\n", /does not identify a storage engine: it contains "hello/],
     ] as const) {
       const directory = copyOf("node");
       writeFileSync(join(directory, "ENGINE"), line);

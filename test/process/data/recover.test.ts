@@ -151,7 +151,7 @@ describe("wrong input changes nothing", () => {
     expect(await recover(join(directory, "none"), "--skip", "1")).toMatchObject({ code: 2 });
     expect(await recover(directory, "--skip", "1")).toMatchObject({
       code: 1,
-      stderr: expect.stringContaining(`${directory} is not that of a node of a cluster`),
+      stderr: expect.stringContaining(`${directory} is not the data directory of a cluster node`),
     });
     const server = await processes.serve(join(directory, "single"));
     await server.stop();

@@ -121,8 +121,8 @@ describe("three nodes that are stopped", () => {
     for (const [peers, reason] of [
       [`1=${one},2=${two}`, "--peers has nodes 1, 2, but the cluster has 1, 2, 3"],
       [`1=${one},2=${two},4=${three}`, "--peers has nodes 1, 2, 4, but the cluster has 1, 2, 3"],
-      [`1=${one},2=${two},3=${two}`, `nodes 2 and 3 have one address, ${two}`],
-      [`2=${two},3=${three}`, "peers does not have this node, 1"],
+      [`1=${one},2=${two},3=${two}`, `nodes 2 and 3 have the same address, ${two}`],
+      [`2=${two},3=${three}`, "peers does not include this node (1)"],
       [`1=${one},2=${two},3=0.0.0.0:1`, "node 3 cannot be reached at 0.0.0.0:1"],
     ] as const) {
       expect(await nodes.setAddresses(1, peers)).toMatchObject({

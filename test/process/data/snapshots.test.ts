@@ -123,7 +123,7 @@ describe.concurrent("an oracle that is carried to another place", () => {
     refusedWith(
       await processes.run(["import", "--data-dir", other, exported]),
       2,
-      /sequence "invoice" began with 500 here and with 0 in the imported state/,
+      /sequence "invoice" started at 500 here but at 0 in the imported state/,
     );
     const listed = await processes.serve(other);
     expect(
@@ -142,11 +142,11 @@ describe.concurrent("an oracle that is carried to another place", () => {
         bad,
         /is not an exported state, or is damaged: not a snapshot: the checksum of chunk \d does not match/,
       ],
-      ["cut", bytes.subarray(0, -20), /is damaged: not a snapshot: it is cut off after/],
+      ["cut", bytes.subarray(0, -20), /is damaged: not a snapshot: it is truncated after/],
       [
         "text",
         Buffer.from("hello, this is a text"),
-        /is not an exported state, or is damaged: not a snapshot: it does not begin like one/,
+        /is not an exported state, or is damaged: not a snapshot: it does not start with the snapshot magic/,
       ],
       ["machine", machineSnapshot(), /is not an exported state, or is damaged/],
     ] as const) {

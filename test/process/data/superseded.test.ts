@@ -17,7 +17,7 @@ test("an old node ends, does not start again, and its data can still be read", a
   for (const _ of ["it meets the survivor", "it finds the marker"]) {
     expect(await old.startInVain()).toMatchObject({
       code: 2,
-      stderr: expect.stringContaining(`${marker} keeps the node from starting`),
+      stderr: expect.stringContaining(`${marker} prevents the node from starting`),
     });
     await survivor.kill();
   }

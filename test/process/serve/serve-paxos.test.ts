@@ -157,7 +157,7 @@ describe("wrong usage is refused before anything is touched, with 2 and the reas
       code: 2,
       stdout: "",
       stderr: expect.stringContaining(
-        "TSO_INVALID_OPTION: the list of peers has node 1 alone, and its disk belongs to no cluster",
+        "TSO_INVALID_OPTION: node 1 is the only node in the peer list, and its disk belongs to no cluster",
       ),
     });
   });
@@ -210,12 +210,12 @@ describe("a cluster of one node", () => {
     [
       "as another node",
       { "node-id": "2" },
-      "belongs to node 1, and this is node 2: use the directory of this node",
+      "belongs to node 1, but this is node 2: use this node's own directory",
     ],
     [
       "by another engine",
       { storage: "rocksdb" },
-      "is kept by the engine wal, and this node is to use rocksdb",
+      "was created by the wal engine, but this node is configured to use rocksdb",
     ],
   ])(
     "its directory is refused to a start %s, with 1, and left as it is",
@@ -247,7 +247,7 @@ describe("a cluster of one node", () => {
       expect(asked).toMatchObject({ code: 0 });
       return node.stop();
     };
-    expect((await accepts(65_536, "7")).stderr).toContain("7 is ignored: 65536 is on record");
+    expect((await accepts(65_536, "7")).stderr).toContain("7 is ignored: the stored limit is 65536");
     expect((await accepts(65_537, "65537")).stderr).toContain("limits were raised");
   });
 

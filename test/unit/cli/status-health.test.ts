@@ -226,7 +226,7 @@ const readings: readonly (readonly [
   [
     "a new leader has not taken over yet",
     [node(1, { leader: 2 }), node(2, { leader: 2, serving: false }), node(3, { leader: 2 })],
-    "down: node 2 leads but does not serve yet",
+    "down: node 2 is the leader but is not serving yet",
   ],
   [
     "a leader that was paused does not know of its successor",

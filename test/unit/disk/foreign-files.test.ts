@@ -54,7 +54,7 @@ describe("the advice about another file keeps the data:", () => {
     [["MOVED-TO-CLUSTER", SEGMENT], "MOVED-TO-CLUSTER may belong to the data"],
   ])("a single server finds %j", async (names, advice) => {
     await expect(listSegments(await diskWith(...names), "/data")).rejects.toThrow(
-      `/data/${names[0]} is not a file of this program: ${advice}`,
+      `/data/${names[0]} is an unexpected file: ${advice}`,
     );
   });
 

@@ -95,7 +95,7 @@ test("flags that fit no cluster of one node, or no new directory", async () => {
   await expectRefused(disk, "--data-dir and --move-from are both /old", { to: "/new/../old/" });
   await disk.makeDirectory("/new");
   await write(disk, "/new/notes.txt");
-  await expectRefused(disk, "/new/notes.txt is not a file of a node");
+  await expectRefused(disk, "/new/notes.txt does not belong in a node's data directory");
   await (await fileDriver({ directory: "/old", disk, create: false })).close();
 });
 

@@ -90,8 +90,7 @@ export class ArmedNode {
     return (
       this.running.isOver ||
       this.#lines().some(
-        ({ msg }) =>
-          msg === "the node is stopping because of an error" || msg === "this server cannot serve",
+        ({ event }) => event === "node-failed" || event === "server-failed",
       )
     );
   }

@@ -419,7 +419,7 @@ describe("a state machine whose snapshots fail stops its node, with the reason",
           released = true;
         },
       }),
-      /TSO_INVALID_ARGUMENT: a chunk of the state machine's snapshot has 16777217 bytes, and may have 16777216/,
+      /TSO_INVALID_ARGUMENT: a chunk of the state machine's snapshot has 16777217 bytes, but the limit is 16777216/,
     ],
   ])("%s", async (_, view, reason) => {
     world = new NodeWorld(1);

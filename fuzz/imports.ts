@@ -11,7 +11,7 @@ import { U64_MAX } from "../src/base/encoding/u64.ts";
 import { OracleError } from "../src/base/errors.ts";
 import { EXIT, ExitError } from "../src/base/exit-codes.ts";
 import { decodeDense, decodeLeases, decodeState } from "../src/oracle/drivers/rust/format.ts";
-import { tablesOfOriginal } from "../src/oracle/drivers/rust/state.ts";
+import { convertRustState } from "../src/oracle/drivers/rust/state.ts";
 import type { OracleTables } from "../src/oracle/rules/state.ts";
 import { PHYSICAL_MS_MAX } from "../src/oracle/rules/timestamp.ts";
 import { readSequenceLines } from "../src/recovery/lists/reader.ts";
@@ -92,7 +92,7 @@ await main({
     const list = unlessRefused(() => readSequenceLines(NAME, bytes));
     for (const { key, next } of list?.sequences ?? []) checkSequence(key, next);
     const receipt = unlessRefused(() => decodeReceipt(NAME, decodeText(NAME, bytes)));
-    if (receipt !== undefined) checkTables(tablesOfOriginal(receipt, 0));
+    if (receipt !== undefined) checkTables(convertRustState(receipt, 0));
     if (bytes.length > 9) checkOriginal(withChecksum(bytes.subarray(0, -4)));
     if (Buffer.from(bytes).toString("latin1").startsWith("tsoracle takeover, format 1"))
       await checkTakeover(bytes);
@@ -105,7 +105,7 @@ function checkOriginal(bytes: Uint8Array): void {
   const sequences = unlessRefused(() => decodeDense(NAME, bytes)) ?? { maxKeys: 0n, next: [] };
   const leases = unlessRefused(() => decodeLeases(NAME, bytes)) ?? [];
   checkTables(
-    tablesOfOriginal(
+    convertRustState(
       { highWater, leases, sequences: { ...sequences, next: new Map(sequences.next) } },
       0,
     ),

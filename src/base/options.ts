@@ -27,7 +27,7 @@ export function integerArgument(name: string, value: number, range: IntegerRange
  * `await` immediately, instead of at the first method call.
  * @throws OracleError TSO_INVALID_OPTION, with the option's name and `what` it must be.
  */
-export function mustHave(
+export function requireMethods(
   name: string,
   value: unknown,
   methods: readonly string[],

@@ -9,7 +9,7 @@ import type { Epoch } from "../base/epoch.ts";
 import { OracleError } from "../base/errors.ts";
 import { InvariantViolation, unreachable } from "../base/invariant.ts";
 import { bindChannelCheck, bindFormatCheck } from "../base/member-checks.ts";
-import { integerOption, mustHave } from "../base/options.ts";
+import { integerOption, requireMethods } from "../base/options.ts";
 import {
   checkChannelName,
   entryOutcomeCodec,
@@ -110,7 +110,7 @@ export interface Channel extends ReplicatedLog {
  * limit is out of range.
  */
 export function channel(log: ReplicatedLog, name: string, options: ChannelOptions = {}): Channel {
-  mustHave(
+  requireMethods(
     "log",
     log,
     ["propose", "barrier", "confirm", "leadership"],

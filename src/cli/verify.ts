@@ -97,7 +97,7 @@ async function run(flags: VerifyFlags): Promise<void> {
       leases: flags.leases,
       clockLimitMs: flags.clockLimit,
       // Rust tsoracle has no status method.
-      isOriginal: statuses.every(({ type }) => type !== "responded"),
+      isRust: statuses.every(({ type }) => type !== "responded"),
       durationMs: duration,
       signal: stop.signal,
       onProgress: (...soFar) => process.stderr.write(`${progressLine(...soFar)}\n`),

@@ -72,14 +72,14 @@ export function u64Argument(name: string, value: bigint): bigint {
 
 /** Formats a block request for an error message. The key is truncated to 40 characters. */
 export function formatBlock({ key, count }: BlockRequest): string {
-  return `${count} of ${quoteTruncated(key)} (${keySize(key)})`;
+  return `${count} of ${quoteTruncated(key)} (${formatKeySize(key)})`;
 }
 
 /**
  * Formats the size of a key for an error message, with the default limit if the key exceeds it. The
  * server's status does not explain why a key was rejected.
  */
-export function keySize(key: string): string {
+export function formatKeySize(key: string): string {
   const size = `${encodeUtf8(key).length} bytes`;
   return isLong(key) ? `${size}; the default limit is ${KEY_BYTES}` : size;
 }

@@ -23,9 +23,9 @@ export interface JournalOptions {
    */
   readonly segmentBytes?: number | undefined;
   /** Advice for the operator, added to the error for a damaged directory. */
-  readonly wayOut?: string | undefined;
+  readonly remedy?: string | undefined;
   /** Names of other files that may be in the directory. @defaultValue none */
-  readonly beside?: ReadonlySet<string> | undefined;
+  readonly allowedFiles?: ReadonlySet<string> | undefined;
 }
 
 export interface JournalCreation extends JournalOptions {
@@ -67,12 +67,12 @@ export async function createJournal(
   first: FrameContent,
   storageId: Uint8Array = randomBytes(16),
 ): Promise<Journal> {
-  const { disk, directory, beside, segmentBytes = SEGMENT_BYTES } = options;
+  const { disk, directory, allowedFiles, segmentBytes = SEGMENT_BYTES } = options;
   return guardStorage(directory, async () => {
     await disk.makeDirectory(directory);
     return withLock(options, async (lock) => {
       await lock.beginWriting?.();
-      const { segments, unfinished } = await listSegments(disk, directory, beside);
+      const { segments, unfinished } = await listSegments(disk, directory, allowedFiles);
       if (segments.length > 0)
         throw new OracleError("TSO_WRONG_FORMAT", `${directory} already contains a journal`);
       for (const name of unfinished) await disk.remove(join(directory, name));
@@ -103,10 +103,14 @@ export async function createJournal(
  * Whether the directory contains a journal. False if the directory is missing or empty, or if a
  * crash interrupted `createJournal`.
  */
-export async function hasJournal({ disk, directory, beside }: JournalOptions): Promise<boolean> {
+export async function hasJournal({
+  disk,
+  directory,
+  allowedFiles,
+}: JournalOptions): Promise<boolean> {
   return guardStorage(
     directory,
-    async () => (await listSegments(disk, directory, beside)).segments.length > 0,
+    async () => (await listSegments(disk, directory, allowedFiles)).segments.length > 0,
   );
 }
 
@@ -117,11 +121,11 @@ export async function hasJournal({ disk, directory, beside }: JournalOptions): P
  * disk fails; TSO_WRONG_FORMAT if it has a newer format or contains foreign files.
  */
 export async function openJournal(options: JournalOpening): Promise<Journal> {
-  const { disk, directory, beside, segmentBytes = SEGMENT_BYTES, revive } = options;
+  const { disk, directory, allowedFiles, segmentBytes = SEGMENT_BYTES, revive } = options;
   return guardStorage(directory, () =>
     withLock(options, async (lock) => {
       await lock.beginWriting?.();
-      const { segments, unfinished } = await listSegments(disk, directory, beside);
+      const { segments, unfinished } = await listSegments(disk, directory, allowedFiles);
       if (segments.length === 0)
         throw new OracleError("TSO_WRONG_FORMAT", `${directory} contains no journal`);
       const recovered = await replayAll(options, segments);
@@ -193,8 +197,8 @@ export async function inspectJournal(
 export async function inspectLocked(
   options: Omit<JournalOpening, "revive">,
 ): Promise<JournalFound> {
-  const { disk, directory, beside, replay } = options;
-  const { segments } = await listSegments(disk, directory, beside);
+  const { disk, directory, allowedFiles, replay } = options;
+  const { segments } = await listSegments(disk, directory, allowedFiles);
   if (segments.length === 0)
     throw new OracleError("TSO_WRONG_FORMAT", `${directory} contains no journal`);
   let frames = 0;
@@ -210,9 +214,9 @@ export async function inspectLocked(
   return { storageId, firstSegment, lastSegment, frames, torn, seq, meta };
 }
 
-/** Replays every needed frame, and appends `wayOut` to any error about damage. */
+/** Replays every needed frame, and appends `remedy` to any error about damage. */
 async function replayAll(
-  { disk, directory, wayOut, replay, verify }: Omit<JournalOpening, "revive">,
+  { disk, directory, remedy, replay, verify }: Omit<JournalOpening, "revive">,
   segments: readonly number[],
 ): Promise<Recovered> {
   try {
@@ -224,7 +228,7 @@ async function replayAll(
     if (!(error instanceof OracleError) || error.code !== "TSO_STORAGE") throw error;
     throw new OracleError(
       "TSO_STORAGE",
-      `${error.detail}. Nothing was changed. ${wayOut ?? ""}`.trimEnd(),
+      `${error.detail}. Nothing was changed. ${remedy ?? ""}`.trimEnd(),
       { cause: error.cause },
     );
   }

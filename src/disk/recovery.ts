@@ -43,13 +43,13 @@ export interface DirectoryContents {
 }
 
 /**
- * @param beside The names of other files that are allowed in the directory.
+ * @param allowedFiles The names of other files that are allowed in the directory.
  * @throws OracleError TSO_WRONG_FORMAT if the directory contains foreign files.
  */
 export async function listSegments(
   disk: Disk,
   directory: string,
-  beside: ReadonlySet<string> = new Set(),
+  allowedFiles: ReadonlySet<string> = new Set(),
 ): Promise<DirectoryContents> {
   const segments: number[] = [];
   const unfinished: string[] = [];
@@ -58,13 +58,13 @@ export async function listSegments(
     const number = SEGMENT_NAME.exec(name)?.[1];
     if (number !== undefined) segments.push(Number.parseInt(number, 16));
     else if (UNFINISHED_NAME.test(name)) unfinished.push(name);
-    else if (name !== LOCK_NAME && !beside.has(name)) foreign.push(name);
+    else if (name !== LOCK_NAME && !allowedFiles.has(name)) foreign.push(name);
   }
   const [name] = foreign;
   if (name !== undefined)
     throw new OracleError(
       "TSO_WRONG_FORMAT",
-      `${join(directory, name)} is an unexpected file: ${adviseOnForeignFiles(foreign, segments.length > 0 || beside.size > 0)}`,
+      `${join(directory, name)} is an unexpected file: ${adviseOnForeignFiles(foreign, segments.length > 0 || allowedFiles.size > 0)}`,
     );
   return { segments: segments.sort((a, b) => a - b), unfinished };
 }

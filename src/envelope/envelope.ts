@@ -8,7 +8,7 @@ import { NewerFormat } from "../base/encoding/shape.ts";
 import { messageOf, OracleError } from "../base/errors.ts";
 import type { Slot } from "../base/ids.ts";
 import { InvariantViolation } from "../base/invariant.ts";
-import { mustHave } from "../base/options.ts";
+import { requireMethods } from "../base/options.ts";
 import type { AppliedAt, Draft, RestoreSink, SnapshotView, StateMachine } from "../log.ts";
 import {
   checkChannelName,
@@ -75,7 +75,7 @@ class Envelope implements StateMachine {
       throw new OracleError("TSO_INVALID_OPTION", "an envelope needs at least one machine");
     for (const [name, machine] of machines) {
       checkChannelName(name);
-      mustHave(`machine ${name}`, machine, ["apply", "capture", "stage"], "a StateMachine");
+      requireMethods(`machine ${name}`, machine, ["apply", "capture", "stage"], "a StateMachine");
     }
     if (new Set(machines.values()).size < machines.size)
       throw new OracleError(

@@ -10,11 +10,11 @@ import {
   checkDiskRoom,
   checkLag,
   checkPeer,
+  diagnoseOutage,
   HANGING_WRITE_MS,
   stoppedWarning,
   type Warning,
   warning,
-  whyDown,
 } from "../server/rpc/diagnosis.ts";
 import type { ServerReadings } from "../server/rpc/readings.ts";
 import type { Latency } from "./history.ts";
@@ -69,14 +69,14 @@ export function findWarnings(inputs: WarningInputs): readonly Warning[] {
   );
 }
 
-/** Applies `whyDown` to this node's view of the cluster. */
+/** Applies `diagnoseOutage` to this node's view of the cluster. */
 export function findOutage(readings: ServerReadings): Warning | undefined {
   const { serving, role, log } = readings;
   if (serving) return undefined;
   if (log?.role === "stopped") return stoppedWarning(log.node);
   const isTakingOver = role === "leader";
   const name = knownLeader(readings)?.name ?? (isTakingOver ? "this node" : undefined);
-  return whyDown({
+  return diagnoseOutage({
     leader: name === undefined ? undefined : { name, isTakingOver },
     logs: log === undefined ? [] : [log],
     voters: log?.members.filter((member) => member.role === "voter").map(({ id }) => id) ?? [],
@@ -131,7 +131,7 @@ function checkPeers({ server: { log, serving } }: WarningInputs): readonly Warni
     checkPeer({
       ...peer,
       address: log.members.find(({ id }) => id === peer.node)?.address,
-      cutOffFrom: peer.connected ? [] : [`node ${log.node}`],
+      unreachableFrom: peer.connected ? [] : [`node ${log.node}`],
       // Only the leader receives regular progress reports from its peers.
       lag: serving && peer.connected ? peer.lag : undefined,
     }),
@@ -150,7 +150,7 @@ function checkState({ server, nowMs }: WarningInputs): readonly Warning[] {
         "The node catches up automatically, unless this machine is too slow.",
       ),
     );
-  // Until the cluster has formed, `whyDown` reports these problems.
+  // Until the cluster has formed, `diagnoseOutage` reports these problems.
   if (log !== undefined && log.members.length > 0)
     for (const problem of log.problems)
       found.push(warning(`node ${log.node}: ${problem}`, "See this node's log for details."));

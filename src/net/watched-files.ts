@@ -10,7 +10,7 @@ export interface WatchedFilesOptions {
   readonly everyMs: number;
   /**
    * Called when any file has changed. `contentsOf` returns the contents of a watched path. If
-   * `onChange` throws, `onTrouble` receives the reason, and `onChange` is called again after the
+   * `onChange` throws, `onProblem` receives the reason, and `onChange` is called again after the
    * next change, because a certificate may be replaced shortly before its key.
    */
   readonly onChange: (contentsOf: (path: string) => Uint8Array) => void;
@@ -18,13 +18,13 @@ export interface WatchedFilesOptions {
    * Called if a file is missing or empty, or if `onChange` threw. It is not called again while the
    * reason stays the same.
    */
-  readonly onTrouble: (details: string) => void;
+  readonly onProblem: (details: string) => void;
 }
 
 /** The result of a check. `problem` means that the files cannot be used. */
 export type FilesCheck =
   | { readonly type: "unchanged" | "changed" }
-  | { readonly type: "trouble"; readonly details: string };
+  | { readonly type: "problem"; readonly details: string };
 
 /**
  * Polls a few small files. It compares contents, so it detects a file that is overwritten, renamed
@@ -36,7 +36,7 @@ export class WatchedFiles {
   #known: ReadonlyMap<string, Uint8Array>;
   /** Why `onChange` threw for these contents, if it did. */
   #refusal: string | undefined;
-  /** The problem last reported to `onTrouble`, if it persists. */
+  /** The problem last reported to `onProblem`, if it persists. */
   #problem: string | undefined;
   #checking: Promise<FilesCheck> | undefined;
   #timer: NodeJS.Timeout | undefined;
@@ -96,8 +96,8 @@ export class WatchedFiles {
     const isNew = problem !== this.#problem;
     this.#problem = problem;
     if (problem === undefined) return { type };
-    if (isNew) this.#options.onTrouble(problem);
-    return { type: "trouble", details: problem };
+    if (isNew) this.#options.onProblem(problem);
+    return { type: "problem", details: problem };
   }
 
   #apply(found: ReadonlyMap<string, Uint8Array>): void {

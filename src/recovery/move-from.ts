@@ -33,8 +33,8 @@ import {
   readMove,
   writeMove,
 } from "../oracle/drivers/moved.ts";
-import { findOriginal } from "../oracle/drivers/rust/directory.ts";
-import { takeOverOriginal } from "../oracle/drivers/rust/migration.ts";
+import { findRustDirectory } from "../oracle/drivers/rust/directory.ts";
+import { takeOverRustDirectory } from "../oracle/drivers/rust/migration.ts";
 import type { ListedNode } from "../paxos/forming/messages.ts";
 import { resolveDiskRoom } from "../paxos/node/disk-room.ts";
 import type { JoinOptions } from "../paxos/node/options.ts";
@@ -78,7 +78,7 @@ interface MovePaths {
    * can write to only one directory. Once that entry exists, no release starts a single server on
    * `from`.
    */
-  readonly beside: ReadonlySet<string>;
+  readonly allowedFiles: ReadonlySet<string>;
 }
 
 /**
@@ -91,7 +91,7 @@ export async function moveFrom(options: MoveOptions): Promise<void> {
   const { membership, engine, logger, disk = nodeDisk } = options;
   if (options.from === "") throw usageError("--move-from is empty: specify a directory");
   const [from, to] = [resolve(options.from), resolve(membership.dataDir)];
-  const paths = { disk, from, to, beside: await namesInside(from, to) };
+  const paths = { disk, from, to, allowedFiles: await namesInside(from, to) };
   if (await isLogDirectory(disk, to)) return checkEarlierMove(paths);
   if (engine !== "wal")
     throw usageError(
@@ -101,7 +101,7 @@ export async function moveFrom(options: MoveOptions): Promise<void> {
   if ((await readMove(disk, from, MOVED_TO)) === undefined) {
     requireOnlyNode(membership);
     await checkFreeSpace(disk, to);
-    await takeOverOriginal({ directory: from, disk, logger });
+    await takeOverRustDirectory({ directory: from, disk, logger });
   }
   const lock = await disk.lock(from);
   try {
@@ -134,9 +134,9 @@ async function buildAndSeal(
   membership: MoveOptions["membership"],
 ): Promise<void> {
   const node = requireOnlyNode(membership);
-  const { disk, from, to, beside } = paths;
+  const { disk, from, to, allowedFiles } = paths;
   await refuseOtherMove(paths);
-  const tables = await readLockedFileDirectory({ directory: from, disk }, beside);
+  const tables = await readLockedFileDirectory({ directory: from, disk }, allowedFiles);
   const clusterId = randomId();
   await buildDirectory(disk, to, {
     command: `tsoracle serve paxos --data-dir ${to} --move-from ${from}`,
@@ -202,7 +202,7 @@ async function checkInterrupted({ disk, from, to }: MovePaths, earlier: Move): P
 }
 
 /** On a start after the move, checks that the node's directory contains the data of `from`. */
-async function checkEarlierMove({ disk, from, to, beside }: MovePaths): Promise<void> {
+async function checkEarlierMove({ disk, from, to, allowedFiles }: MovePaths): Promise<void> {
   const [sealed, own] = [
     await readMove(disk, from, MOVED_TO),
     await readMove(disk, to, MOVED_FROM),
@@ -212,7 +212,7 @@ async function checkEarlierMove({ disk, from, to, beside }: MovePaths): Promise<
   const isGone = async (): Promise<boolean> =>
     sealed === undefined &&
     own?.from === from &&
-    !(await hasJournal({ disk, directory: from, beside }));
+    !(await hasJournal({ disk, directory: from, allowedFiles }));
   if (isSame || (await isGone())) return completeDirectory(disk, to);
   throw usageError(
     `--data-dir ${to} already contains a node's data, which did not come from --move-from ${from}: ` +
@@ -227,7 +227,7 @@ async function checkSource({ disk, from }: MovePaths): Promise<void> {
     throw error;
   });
   if (names.some((name) => name.endsWith(".seg") || name === MOVED_TO.name)) return;
-  if ((await findOriginal(disk, from)).stage !== "absent") return;
+  if ((await findRustDirectory(disk, from)).stage !== "absent") return;
   throw usageError(
     `--move-from ${from} contains no data from \`tsoracle serve file\`: specify that server's --state-dir`,
   );

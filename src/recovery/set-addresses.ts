@@ -7,7 +7,7 @@
 import { EXIT, ExitError, usageError } from "../base/exit-codes.ts";
 import type { NodeId } from "../base/ids.ts";
 import { nodeDisk } from "../disk/node-disk.ts";
-import { listOf, listText } from "../paxos/forming/member-list.ts";
+import { formatPeerList, listOf } from "../paxos/forming/member-list.ts";
 import type { ListedNode } from "../paxos/forming/messages.ts";
 import { FIRST_VERSION } from "../paxos/node/member-addresses.ts";
 import type { StoppedLog } from "../paxos/storage/log-storage.ts";
@@ -59,7 +59,7 @@ export async function setAddresses(options: SetAddressesOptions): Promise<{
     const { clusterId } = founding.charter;
     const version = configuration?.version ?? FIRST_VERSION;
     await writeNewAddresses(nodeDisk, dataDir, { clusterId, version, list });
-    return { node, clusterId, version, members: listText(list) };
+    return { node, clusterId, version, members: formatPeerList(list) };
   });
 }
 

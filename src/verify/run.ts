@@ -22,7 +22,7 @@ export interface VerifyOptions {
   readonly leases: boolean;
   readonly clockLimitMs: number;
   /** See `History`. */
-  readonly isOriginal: boolean;
+  readonly isRust: boolean;
   /** The duration in ms, measured from when all processes have started making calls. */
   readonly durationMs: number;
   /** Stops the run early. The run then returns its findings so far. */

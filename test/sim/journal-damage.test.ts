@@ -27,7 +27,7 @@ import {
  */
 const ENTRIES = 18;
 const CUT_OFF = `the file is truncated: it was created with ${SEGMENT_BYTES} bytes`;
-const WAY_OUT = /^TSO_STORAGE: (\/data[^ ]*) at byte (\d+): (.*)\. Nothing was changed\. /;
+const DAMAGE_REMEDY = /^TSO_STORAGE: (\/data[^ ]*) at byte (\d+): (.*)\. Nothing was changed\. /;
 
 interface Refusal {
   readonly path: string;
@@ -408,7 +408,7 @@ async function expectDamage(
 function refusal(error: unknown): Refusal {
   expect(error).toMatchObject({ code: "TSO_STORAGE" });
   const [, path = "", offset = "", what = ""] =
-    WAY_OUT.exec(String((error as Error).message)) ?? [];
+    DAMAGE_REMEDY.exec(String((error as Error).message)) ?? [];
   return { path, offset: Number(offset), what };
 }
 

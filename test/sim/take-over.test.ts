@@ -8,7 +8,7 @@ import { createPrng } from "../../src/base/prng.ts";
 import type { DirectoryLock } from "../../src/disk/disk.ts";
 import type { ConsensusDriver } from "../../src/oracle/driver.ts";
 import { fileDriver } from "../../src/oracle/drivers/file.ts";
-import { takeOverOriginal } from "../../src/oracle/drivers/rust/migration.ts";
+import { takeOverRustDirectory } from "../../src/oracle/drivers/rust/migration.ts";
 import { FaultyDisk } from "../../src/testing/faulty-disk.ts";
 import { dyingDisk, isDeath } from "../support/disk/crashes.ts";
 import { range } from "../support/disk/journals.ts";
@@ -38,7 +38,7 @@ const LEASE = {
 
 const lockFile = async (): Promise<DirectoryLock> => ({ release: async () => undefined });
 const takeOver = (disk: FaultyDisk): Promise<void> =>
-  takeOverOriginal({ directory: DIRECTORY, disk, lockFile, now: () => NOW });
+  takeOverRustDirectory({ directory: DIRECTORY, disk, lockFile, now: () => NOW });
 
 /** Whether the process died before this operation of the take-over, counted from 1. */
 async function dies(disk: FaultyDisk, operation: number): Promise<boolean> {

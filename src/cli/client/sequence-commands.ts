@@ -6,7 +6,7 @@ import { type Command, Option } from "commander";
 import { epochParts } from "../../base/epoch.ts";
 import { messageOf, OracleError } from "../../base/errors.ts";
 import { EXIT, ExitError, usageError } from "../../base/exit-codes.ts";
-import { keySize } from "../../client/arguments.ts";
+import { formatKeySize } from "../../client/arguments.ts";
 import type { Sequence } from "../../gen/tsoracle/node/v1/node.ts";
 import { claimLine, incompleteLine, sequenceLine } from "../../recovery/lists/lines.ts";
 import { EARLIEST_MS } from "../../recovery/times.ts";
@@ -153,7 +153,7 @@ function unprintedBlockError(
 async function addKeySizeOnError<T>(key: string, reply: Promise<T>): Promise<T> {
   return reply.catch((error: unknown) => {
     if (!(error instanceof ExitError) || error.exitCode !== EXIT.usage) throw error;
-    throw usageError(`${error.message}: the key has ${keySize(key)}`);
+    throw usageError(`${error.message}: the key has ${formatKeySize(key)}`);
   });
 }
 

@@ -2,7 +2,7 @@
 import { messageOf, OracleError } from "../../base/errors.ts";
 import { nodeDisk } from "../../disk/node-disk.ts";
 import { inspectFileDirectory } from "../../oracle/drivers/file.ts";
-import { ballotText } from "../../paxos/core/model/ballot.ts";
+import { formatBallot } from "../../paxos/core/model/ballot.ts";
 import { membersOf } from "../../paxos/node/member-addresses.ts";
 import { checkFinished, isLogDirectory } from "../../paxos/storage/directory.ts";
 import { findSuperseded } from "../../paxos/storage/lineage.ts";
@@ -57,8 +57,8 @@ async function inspectStoppedNode(
     decidedThrough: image.decidedThrough,
   };
   const ballots = image && {
-    promised: ballotText(image.promised),
-    accepted: ballotText(image.accepted),
+    promised: formatBallot(image.promised),
+    accepted: formatBallot(image.accepted),
   };
   const members =
     image &&

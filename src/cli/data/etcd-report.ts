@@ -3,7 +3,7 @@
 import { type EtcdLocation, findFault } from "../../recovery/state/etcd.ts";
 import { describeContents } from "../../recovery/state/stopped-node.ts";
 import { withEtcd } from "../../stores/etcd/administration.ts";
-import { type Leader, SET_BACK } from "../../stores/etcd/keys.ts";
+import { type Leader, ROLLBACK_MARKER } from "../../stores/etcd/keys.ts";
 import type { Inspection } from "./doctor-report.ts";
 
 export async function inspectEtcd(access: EtcdLocation): Promise<Inspection> {
@@ -55,7 +55,8 @@ export async function inspectEtcd(access: EtcdLocation): Promise<Inspection> {
 
 function describeLeader(leader: Leader | undefined): string {
   if (leader === undefined) return "no server";
-  if (leader.instance.startsWith(SET_BACK)) return "no server can serve: etcd was rolled back";
+  if (leader.instance.startsWith(ROLLBACK_MARKER))
+    return "no server can serve: etcd was rolled back";
   return leader.endpoint === "" ? "no server: an import holds the lock" : leader.endpoint;
 }
 

@@ -32,7 +32,7 @@ export async function reloadCertificates(logger: Logger): Promise<void> {
   const pathsOf = (type: "changed" | "unchanged"): readonly string[] =>
     checks.flatMap(({ path, check }) => (check.type === type ? path : []));
   const refused = checks.flatMap(({ path, check }) =>
-    check.type === "trouble" ? { path, details: check.details } : [],
+    check.type === "problem" ? { path, details: check.details } : [],
   );
   const fields = { event: "reload", renewed: pathsOf("changed"), unchanged: pathsOf("unchanged") };
   if (refused.length > 0)
@@ -63,7 +63,7 @@ export function watchRenewals(renewal: Renewal): () => void {
       current = next;
       logger.info({ event: `${event}-renewed`, [option]: cert }, renewed);
     },
-    onTrouble: (details) => logger.warn({ event: `${event}-renewal-failed`, details }, refused),
+    onProblem: (details) => logger.warn({ event: `${event}-renewal-failed`, details }, refused),
   });
   const used = { path: cert, files: watched };
   inUse.add(used);

@@ -2,7 +2,7 @@
 
 import { messageOf } from "../../base/errors.ts";
 import { EXIT, ExitError, usageError } from "../../base/exit-codes.ts";
-import { keySize } from "../../client/arguments.ts";
+import { formatKeySize } from "../../client/arguments.ts";
 import type { Claim, Sequence } from "../../gen/tsoracle/node/v1/node.ts";
 import { Status, statusName } from "../../grpc/core/status.ts";
 import type { SequenceLine } from "../../recovery/lists/lines.ts";
@@ -113,7 +113,7 @@ async function peekStates(
       known.set(key, reply.value.sequence);
     if (reply.type === "status" && reply.code !== Status.NOT_FOUND)
       throw usageError(
-        `${name} line ${line}: ${JSON.stringify(key)}: ${reply.details} (${statusName(reply.code)}): the key has ${keySize(key)}. Nothing was changed`,
+        `${name} line ${line}: ${JSON.stringify(key)}: ${reply.details} (${statusName(reply.code)}): the key has ${formatKeySize(key)}. Nothing was changed`,
       );
   });
   return known;

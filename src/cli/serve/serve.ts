@@ -38,10 +38,10 @@ export function addServe(program: Command): void {
     async (_: unknown, command: Command) => {
       const flags = await readServeFlags<ServeFileFlags>(command);
       const { fileDriver } = await import("../../oracle/drivers/file.ts");
-      const { takeOverOriginal } = await import("../../oracle/drivers/rust/migration.ts");
+      const { takeOverRustDirectory } = await import("../../oracle/drivers/rust/migration.ts");
       const { runServer } = await import("./run-server.ts");
       await runServer(flags, async (logger) => {
-        await takeOverOriginal({ directory: flags.stateDir, logger });
+        await takeOverRustDirectory({ directory: flags.stateDir, logger });
         const driver = await fileDriver({
           directory: flags.stateDir,
           create: flags.requireData !== true,

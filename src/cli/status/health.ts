@@ -18,12 +18,12 @@ import {
   checkClaims,
   checkDiskRoom,
   checkPeer,
+  diagnoseOutage,
   IN_SYNC_ENTRIES,
   inSync,
   list,
   reaches,
   stoppedWarning,
-  whyDown,
 } from "../../server/rpc/diagnosis.ts";
 import type { NodeResponse } from "../remote/leader-calls.ts";
 
@@ -203,7 +203,7 @@ function findOutage(cluster: Cluster): string | undefined {
     leaderResponse === undefined &&
     unreachable.some(({ endpoint }) => endpoint === endpointOf(cluster, leader));
   if (isSilent) return `${describeService(cluster)}, but does not answer`;
-  return whyDown({
+  return diagnoseOutage({
     leader: leader && {
       name: nameOfLeader(leader),
       isTakingOver: leaderResponse?.status.serving === false,
@@ -331,7 +331,7 @@ function problemsSeenByPeers(cluster: Cluster, node: number): readonly string[] 
   const cut = links.filter(({ connected }) => !connected);
   return checkPeer({
     node,
-    cutOffFrom: cut.map(({ from }) => from),
+    unreachableFrom: cut.map(({ from }) => from),
     problem: cut.find(({ problem }) => problem !== undefined)?.problem,
     lag: lagOf(cluster, node),
     lacking: [...new Set(links.flatMap((link) => link.lacking))],

@@ -2,7 +2,7 @@
 
 import { OracleError } from "../../base/errors.ts";
 import { Histogram, RecentValues } from "../../base/measures.ts";
-import { mustHave } from "../../base/options.ts";
+import { requireMethods } from "../../base/options.ts";
 import type { OracleServer } from "../../server/server.ts";
 import { warnOfUnknownOptions } from "../../unknown-options.ts";
 import { ProcessWatch } from "../process-readings.ts";
@@ -59,8 +59,8 @@ export function registerMetrics(options: MetricsOptions): () => void {
     logLinesDropped: true,
   });
   const { server, registry, labels = {}, logLinesDropped } = options;
-  mustHave("server", server, ["readings"], "an OracleServer");
-  mustHave(
+  requireMethods("server", server, ["readings"], "an OracleServer");
+  requireMethods(
     "registry",
     registry,
     ["registerMetric", "getSingleMetric", "removeSingleMetric"],

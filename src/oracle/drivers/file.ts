@@ -136,17 +136,17 @@ async function inspected(
 
 /**
  * Like `readFileDirectory`, for a caller that already holds the directory lock.
- * @param beside The names of other files that are allowed in the directory.
+ * @param allowedFiles The names of other files that are allowed in the directory.
  */
 export async function readLockedFileDirectory(
   options: FileDriverOptions,
-  beside: ReadonlySet<string> = new Set(),
+  allowedFiles: ReadonlySet<string> = new Set(),
 ): Promise<OracleTables> {
   const place = await journalPlace(options);
-  const names = new Set([...place.beside, ...beside]);
+  const names = new Set([...place.allowedFiles, ...allowedFiles]);
   const replay = new Replay();
   const { meta } = await guardStorage(place.directory, () =>
-    inspectLocked({ ...place, beside: names, replay: (frame) => replay.frame(frame) }),
+    inspectLocked({ ...place, allowedFiles: names, replay: (frame) => replay.frame(frame) }),
   );
   imageCodec.decode(meta); // rejects a cluster node's journal
   return replay.tables;
@@ -226,7 +226,7 @@ async function openFileStore(options: FileDriverOptions): Promise<FileStore> {
 async function journalPlace({ disk = nodeDisk, directory, segmentBytes }: FileDriverOptions) {
   if (segmentBytes !== undefined)
     integerOption("segmentBytes", segmentBytes, { from: 4096, through: 1024 * 1024 * 1024 });
-  const beside = await takenOverFiles(disk, directory);
+  const allowedFiles = await takenOverFiles(disk, directory);
   await refuseMoved(disk, directory);
-  return { disk, directory, segmentBytes, wayOut: REMEDY, beside };
+  return { disk, directory, segmentBytes, remedy: REMEDY, allowedFiles };
 }

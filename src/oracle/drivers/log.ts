@@ -8,7 +8,7 @@ import type { Epoch } from "../../base/epoch.ts";
 import { messageOf, OracleError } from "../../base/errors.ts";
 import type { NodeId } from "../../base/ids.ts";
 import { bindFormatCheck } from "../../base/member-checks.ts";
-import { mustHave } from "../../base/options.ts";
+import { requireMethods } from "../../base/options.ts";
 import type { Leadership, NotAppliedReason, ReplicatedLog } from "../../log.ts";
 import { warnOfUnknownOptions } from "../../unknown-options.ts";
 import type {
@@ -65,13 +65,13 @@ const inUse = new WeakSet<OracleMachine>();
  */
 export function logDriver(options: LogDriverOptions): ConsensusDriver {
   warnOfUnknownOptions("logDriver", options, { log: true, machine: true, endpointOf: true });
-  mustHave(
+  requireMethods(
     "log",
     options.log,
     ["propose", "confirm", "leadership"],
     "a ReplicatedLog (for a shared log, use channel(node, NAME))",
   );
-  mustHave(
+  requireMethods(
     "machine",
     options.machine,
     ["begin"],

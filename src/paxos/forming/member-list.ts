@@ -44,7 +44,7 @@ export function resolvePeerList(peers: PeerList, node: NodeId | undefined): read
     addresses.set(address, id);
   }
   if (node !== undefined && !ordered.some(({ id }) => id === node))
-    throw invalidOption(`peers does not include this node (${node}): ${listText(ordered)}`);
+    throw invalidOption(`peers does not include this node (${node}): ${formatPeerList(ordered)}`);
   return ordered;
 }
 
@@ -74,7 +74,7 @@ export function listOf({ founders }: Charter): readonly ListedNode[] {
 }
 
 /** Formats a list as it is written on the command line. */
-export function listText(list: readonly ListedNode[]): string {
+export function formatPeerList(list: readonly ListedNode[]): string {
   return list.map(({ id, address }) => `${id}=${address}`).join(",");
 }
 

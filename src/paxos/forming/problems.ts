@@ -4,7 +4,7 @@
  */
 import type { NodeId } from "../../base/ids.ts";
 import type { Charter } from "./charter.ts";
-import { listText } from "./member-list.ts";
+import { formatPeerList } from "./member-list.ts";
 import type { ListedNode } from "./messages.ts";
 
 /**
@@ -38,7 +38,7 @@ export function otherList(
   speaker: string,
   lists: { readonly ours: readonly ListedNode[]; readonly theirs: readonly ListedNode[] },
 ): FormingProblem {
-  const detail = `${speaker} has a different peer list, ${listText(lists.theirs)}; this node has ${listText(lists.ours)}: start every node with the same list`;
+  const detail = `${speaker} has a different peer list, ${formatPeerList(lists.theirs)}; this node has ${formatPeerList(lists.ours)}: start every node with the same list`;
   return { fault: "other-list", detail };
 }
 
@@ -51,10 +51,10 @@ export function pledgedList({
   charter: Charter;
   given: readonly ListedNode[];
 }): FormingProblem {
-  const pledge = `the disk of node ${node} is pledged to cluster ${charter.clusterId} of ${listText(charter.founders)}`;
+  const pledge = `the disk of node ${node} is pledged to cluster ${charter.clusterId} of ${formatPeerList(charter.founders)}`;
   return {
     fault: "other-list",
-    detail: `${pledge}: that list applies, and the configured list, ${listText(given)}, is ignored`,
+    detail: `${pledge}: that list applies, and the configured list, ${formatPeerList(given)}, is ignored`,
   };
 }
 
@@ -82,7 +82,7 @@ export function diskGone({
   const pledge = `a pledge to cluster ${charter.clusterId} lists disk ${named} for node ${node}, which now has disk ${found}`;
   return {
     fault: "disk-gone",
-    detail: `${pledge}: bring disk ${named} back. Otherwise, ${WIPE} (${listText(charter.founders)})`,
+    detail: `${pledge}: bring disk ${named} back. Otherwise, ${WIPE} (${formatPeerList(charter.founders)})`,
   };
 }
 

@@ -9,7 +9,7 @@ import { invariant } from "../../base/invariant.ts";
 import type { Charter } from "../forming/charter.ts";
 import type { FormingInput } from "../forming/effects.ts";
 import { Forming } from "../forming/forming.ts";
-import { listText } from "../forming/member-list.ts";
+import { formatPeerList } from "../forming/member-list.ts";
 import type { FormingMessage } from "../forming/messages.ts";
 import type { FormingProblem } from "../forming/problems.ts";
 import type { LogStorage } from "../storage/log-storage.ts";
@@ -78,7 +78,7 @@ export class FormingRunner {
         event: "cluster-forming",
         node: storage.node,
         disk: storage.storageId,
-        peers: listText(peers),
+        peers: formatPeerList(peers),
       },
       "forming a cluster",
     );
@@ -134,7 +134,7 @@ export class FormingRunner {
   #warnAboutSilentPeers(): void {
     const { logger, timers } = this.#options;
     this.#stopWarning = timers.after(WARN_EVERY_MS, () => {
-      const silent = listText(this.#forming.unresponsive);
+      const silent = formatPeerList(this.#forming.unresponsive);
       if (silent !== "")
         logger.warn(
           { event: "peers-silent", silent },

@@ -21,7 +21,7 @@ import type { Configuration, Member, MemberChange } from "../core/model/configur
 import type { TransferFailure } from "../core/model/effects.ts";
 import type { Charter } from "../forming/charter.ts";
 import { answerForming } from "../forming/forming.ts";
-import { listText } from "../forming/member-list.ts";
+import { formatPeerList } from "../forming/member-list.ts";
 import type { FormingMessage } from "../forming/messages.ts";
 import { type AnsweringMember, answerQuestion, type ChangeOutcome } from "../joining/admission.ts";
 import type { LogStorage } from "../storage/log-storage.ts";
@@ -501,14 +501,14 @@ export class PaxosNode implements ReplicatedLog {
         event: "cluster-joined",
         node: storage.node,
         cluster: charter.clusterId,
-        members: listText(members),
+        members: formatPeerList(members),
         boot: storage.boot,
       },
       "starting as a member of the cluster",
     );
     if (isListMisleading(peers, { members, canJoin: join !== undefined })) {
       logger.warn(
-        { event: "peers-ignored", peers: listText(peers), members: listText(members) },
+        { event: "peers-ignored", peers: formatPeerList(peers), members: formatPeerList(members) },
         "the peer list differs from the cluster's members and is ignored: use `tsoracle set-addresses` to change their addresses",
       );
     }

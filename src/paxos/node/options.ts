@@ -5,7 +5,7 @@ import { kindOf } from "../../base/encoding/bytes.ts";
 import { invalidOption } from "../../base/errors.ts";
 import type { NodeId } from "../../base/ids.ts";
 import { type Logger, silentLogger } from "../../base/logger.ts";
-import { mustHave } from "../../base/options.ts";
+import { requireMethods } from "../../base/options.ts";
 import { createPrng, type Prng } from "../../base/prng.ts";
 import type { StateMachine } from "../../log.ts";
 import { type PeerTimers, realTimers } from "../../timers.ts";
@@ -167,7 +167,7 @@ export function resolveNodeOptions(options: PaxosNodeOptions): ResolvedNodeOptio
     throw invalidOption(
       `${unknown} is not an option of a node; the options are ${Object.keys(NAMES).join(", ")}`,
     );
-  mustHave(
+  requireMethods(
     "storage",
     storage,
     ["write", "read", "found", "recovered", "freeBytes", "close"],
@@ -177,7 +177,7 @@ export function resolveNodeOptions(options: PaxosNodeOptions): ResolvedNodeOptio
     throw invalidOption(
       `transport is ${kindOf(transport)}, and must be a function: grpcTransport({ listen })`,
     );
-  mustHave("machine", machine, ["apply", "capture", "stage"], "a StateMachine");
+  requireMethods("machine", machine, ["apply", "capture", "stage"], "a StateMachine");
   const { channels = [] } = machine;
   if (!Array.isArray(channels) || !areChannelNames(channels)) {
     const limits = `at most ${CHANNELS_MAX} names, each of 1 to ${CHANNEL_NAME_MAX} characters`;
@@ -189,7 +189,7 @@ export function resolveNodeOptions(options: PaxosNodeOptions): ResolvedNodeOptio
     options.peers === undefined && options.join !== undefined
       ? []
       : resolvePeerList(options.peers as PeerList, founderOf(options));
-  mustHave("logger", logger, ["debug", "info", "warn", "error"], "a Logger");
+  requireMethods("logger", logger, ["debug", "info", "warn", "error"], "a Logger");
   warnOfUnknownOptions("join", options.join, { through: true, address: true });
   warnOfUnknownOptions("diskRoom", options.diskRoom, { lowBytes: true, noneBytes: true });
   return {

@@ -17,7 +17,7 @@ import type { Prng } from "../../base/prng.ts";
 import type { Leadership, ProposalOutcome, StateMachine } from "../../log.ts";
 import type { PeerTimers } from "../../timers.ts";
 import { preventsLeader } from "../core/low-disk.ts";
-import { ballotText } from "../core/model/ballot.ts";
+import { formatBallot } from "../core/model/ballot.ts";
 import type { Configuration } from "../core/model/configuration.ts";
 import type {
   ChangeRequest,
@@ -405,7 +405,7 @@ export class Runtime {
     }
     const { role, ballot, reason } = event;
     this.#parts.logger.info(
-      { event: "role-changed", role, ballot: ballotText(ballot), reason },
+      { event: "role-changed", role, ballot: formatBallot(ballot), reason },
       "the role of this node changed",
     );
   }

@@ -4,7 +4,7 @@ import { messageOf } from "../../base/errors.ts";
 import type { NodeId, Slot } from "../../base/ids.ts";
 import type { LogReadings } from "../../base/measures.ts";
 import type { Leadership } from "../../log.ts";
-import { ballotText } from "../core/model/ballot.ts";
+import { formatBallot } from "../core/model/ballot.ts";
 import type { Member } from "../core/model/configuration.ts";
 import type { DiskRoom } from "../core/model/effects.ts";
 import type { LogStorage } from "../storage/log-storage.ts";
@@ -222,7 +222,7 @@ export function buildStatus({
       : view === undefined || view.role === "fenced"
         ? "forming"
         : view.role,
-    ballot: view?.ballot === undefined ? undefined : ballotText(view.ballot),
+    ballot: view?.ballot === undefined ? undefined : formatBallot(view.ballot),
     epoch: leadership.role === "leader" ? leadership.epoch : undefined,
     leader:
       leadership.role === "leader"

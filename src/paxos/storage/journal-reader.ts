@@ -15,7 +15,7 @@ import type { EntryRange } from "./log-storage.ts";
 import { type NodeState, nodeStateShape } from "./node-state.ts";
 
 /** Advice for the operator, appended to every error about a damaged directory. */
-export const WAY_OUT =
+export const DAMAGE_REMEDY =
   "Keep this node stopped: the remaining data, and any older copy of the directory, may lack votes that its peers have counted (docs/operations/recovery.md)";
 
 export const stateCodec: Codec<NodeState> = createCodec(

@@ -10,7 +10,7 @@ import { encodeUtf8 } from "../../base/encoding/bytes.ts";
 import { OracleError } from "../../base/errors.ts";
 import type { NodeId } from "../../base/ids.ts";
 import { type Disk, isErrno, type ReplacingDisk } from "../../disk/disk.ts";
-import { listText } from "../forming/member-list.ts";
+import { formatPeerList } from "../forming/member-list.ts";
 import type { ListedNode } from "../forming/messages.ts";
 
 /** Member addresses set by `tsoracle set-addresses`, which override those in the log. */
@@ -85,7 +85,7 @@ export async function writeNewAddresses(
   await disk.remove(unfinished).catch((error: unknown) => {
     if (!isErrno(error, "ENOENT")) throw error;
   });
-  const body = `tsoracle addresses, format ${FORMAT}, cluster ${clusterId}, configuration ${version}, members ${listText(list)}`;
+  const body = `tsoracle addresses, format ${FORMAT}, cluster ${clusterId}, configuration ${version}, members ${formatPeerList(list)}`;
   const file = await disk.create(unfinished);
   try {
     await file.write(encodeUtf8(`${body}, checksum ${checksumOf(body)}\n`), 0);
@@ -103,7 +103,7 @@ function checksumOf(body: string): string {
   return crc32(body).toString(16).padStart(8, "0");
 }
 
-/** Parses `ID=HOST:PORT`, as written by `listText`. */
+/** Parses `ID=HOST:PORT`, as written by `formatPeerList`. */
 function parseMember(text: string): ListedNode {
   const at = text.indexOf("=");
   return { id: Number(text.slice(0, at)) as NodeId, address: text.slice(at + 1) };

@@ -21,7 +21,7 @@ import type { PersistBatch } from "../core/model/image.ts";
 import { type LogDirectory, prepareDirectory } from "./directory.ts";
 import { checkDirectoryOption, DiskStorage, type OpenedDirectory } from "./disk-storage.ts";
 import type { Extents } from "./extents.ts";
-import { JournalReader, readEntries, stateCodec, WAY_OUT } from "./journal-reader.ts";
+import { DAMAGE_REMEDY, JournalReader, readEntries, stateCodec } from "./journal-reader.ts";
 import { readLineage, refuseSuperseded } from "./lineage.ts";
 import { encodeOp, locateOps } from "./log-ops.ts";
 import { LogReplay } from "./log-replay.ts";
@@ -77,7 +77,7 @@ export async function openWal(options: WalOptions): Promise<LogStorage> {
   return guardStorage(directory, async () => {
     await refuseSuperseded(disk, directory);
     const parts = await prepareDirectory(disk, directory, "wal");
-    const place = { disk, directory: parts.log, segmentBytes, wayOut: WAY_OUT };
+    const place = { disk, directory: parts.log, segmentBytes, remedy: DAMAGE_REMEDY };
     const { journal, state, replay } = (await hasJournal(place))
       ? await reopen(place, wanted)
       : await create(place, wanted);

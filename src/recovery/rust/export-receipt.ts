@@ -5,7 +5,7 @@
 
 import { U64_MAX } from "../../base/encoding/u64.ts";
 import { messageOf, OracleError } from "../../base/errors.ts";
-import type { OriginalLease, OriginalState } from "../../oracle/drivers/rust/state.ts";
+import type { RustLease, RustState } from "../../oracle/drivers/rust/state.ts";
 import { DEFAULT_LIMITS } from "../../oracle/rules/limits.ts";
 import { isSequenceKey } from "../../oracle/rules/sequence.ts";
 import { PHYSICAL_MS_MAX } from "../../oracle/rules/timestamp.ts";
@@ -16,7 +16,7 @@ const VERSION = 1n;
 const STRING_OR_NUMBER = /"[^"\\]*(?:\\.[^"\\]*)*"|-?\d[\d.eE+-]*/g;
 
 /** @throws OracleError TSO_WRONG_FORMAT with `path` and the invalid field */
-export function decodeReceipt(path: string, text: string): OriginalState {
+export function decodeReceipt(path: string, text: string): RustState {
   const receipt = new Field(path, "", parse(path, text));
   const schema = receipt.get("schema").text();
   if (schema !== SCHEMA)
@@ -43,7 +43,7 @@ function decodeNext([key, value]: readonly [string, Field]): readonly [string, b
   return [key, value.number()];
 }
 
-function decodeLease(lease: Field): OriginalLease {
+function decodeLease(lease: Field): RustLease {
   return {
     id: lease.get("lease_id").ms(),
     holder: lease.get("holder_hex").bytes(),

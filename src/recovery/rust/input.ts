@@ -6,8 +6,12 @@ import { open, readFile, stat } from "node:fs/promises";
 import { OracleError } from "../../base/errors.ts";
 import { usageError } from "../../base/exit-codes.ts";
 import { nodeDisk } from "../../disk/node-disk.ts";
-import { findOriginal, lockOriginal, readOriginal } from "../../oracle/drivers/rust/directory.ts";
-import { tablesOfOriginal } from "../../oracle/drivers/rust/state.ts";
+import {
+  findRustDirectory,
+  lockRustDirectory,
+  readRustDirectory,
+} from "../../oracle/drivers/rust/directory.ts";
+import { convertRustState } from "../../oracle/drivers/rust/state.ts";
 import type { OracleTables } from "../../oracle/rules/state.ts";
 import { decodeText } from "../lists/text-encoding.ts";
 import type { Reporter } from "../reporter.ts";
@@ -29,21 +33,21 @@ export async function readRustInput(
   if (found.size > RECEIPT_BYTES_MAX)
     throw usageError(`${path} is longer than ${RECEIPT_BYTES_MAX} bytes`);
   const text = decodeText(path, await readFile(path));
-  return tablesOfOriginal(decodeReceipt(path, text), Date.now());
+  return convertRustState(decodeReceipt(path, text), Date.now());
 }
 
 async function readDirectory(directory: string, reporter: Reporter): Promise<OracleTables> {
   const place = { disk: nodeDisk, directory };
-  const { stage } = await findOriginal(nodeDisk, directory);
+  const { stage } = await findRustDirectory(nodeDisk, directory);
   if (stage !== "original" && stage !== "sealed")
     throw new OracleError(
       "TSO_WRONG_FORMAT",
       `${directory} is not a Rust tsoracle directory. If it belongs to a node of this package, write its state to a file with \`tsoracle export\` and import that file`,
     );
-  const lock = await lockOriginal(nodeDisk, directory);
+  const lock = await lockRustDirectory(nodeDisk, directory);
   try {
-    const found = await findOriginal(nodeDisk, directory);
-    const tables = await readOriginal(place, found, Date.now());
+    const found = await findRustDirectory(nodeDisk, directory);
+    const tables = await readRustDirectory(place, found, Date.now());
     reporter.note(
       `note: never start Rust tsoracle on ${directory} again: it would issue duplicate values`,
     );

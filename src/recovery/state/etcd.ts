@@ -4,7 +4,7 @@ import { messageOf, OracleError } from "../../base/errors.ts";
 import { EXIT, ExitError } from "../../base/exit-codes.ts";
 import type { OracleChange, OracleTables } from "../../oracle/rules/state.ts";
 import { type ReadContents, withEtcd } from "../../stores/etcd/administration.ts";
-import { SET_BACK } from "../../stores/etcd/keys.ts";
+import { ROLLBACK_MARKER } from "../../stores/etcd/keys.ts";
 import type { EtcdAccess } from "../../stores/etcd/options.ts";
 
 const HOW_TO_STOP =
@@ -47,7 +47,7 @@ export async function readStoppedEtcd(location: EtcdLocation): Promise<ReadConte
 function checkStopped({ leader }: ReadContents, { prefix }: EtcdLocation): void {
   if (leader === undefined) return;
   const { endpoint, instance } = leader.value;
-  if (instance.startsWith(SET_BACK)) return; // The state that remains after a rollback may be read.
+  if (instance.startsWith(ROLLBACK_MARKER)) return; // The state that remains after a rollback may be read.
   throw new ExitError(
     EXIT.failed,
     endpoint === ""

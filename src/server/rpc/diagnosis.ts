@@ -56,7 +56,12 @@ export interface LeadershipView {
 }
 
 /** Returns why no leader is available to clients, or `undefined` if one is. */
-export function whyDown({ leader, logs, voters, problems }: LeadershipView): Warning | undefined {
+export function diagnoseOutage({
+  leader,
+  logs,
+  voters,
+  problems,
+}: LeadershipView): Warning | undefined {
   if (leader?.isTakingOver === true)
     return urgent(
       `${leader.name} is the leader but is not serving yet`,
@@ -114,7 +119,7 @@ export interface SeenPeer {
   /** The node's peer address. */
   readonly address?: string | undefined;
   /** The names of the nodes that have no connection to this peer. `problem` is the reason. */
-  readonly cutOffFrom: readonly string[];
+  readonly unreachableFrom: readonly string[];
   readonly problem?: string | undefined;
   /** The peer's lag in entries, if known. */
   readonly lag: number | bigint | undefined;
@@ -125,16 +130,16 @@ export interface SeenPeer {
 export function checkPeer({
   node,
   address,
-  cutOffFrom,
+  unreachableFrom,
   problem,
   lag = 0,
   lacking,
 }: SeenPeer): readonly Warning[] {
   const found: Warning[] = [];
-  if (cutOffFrom.length > 0)
+  if (unreachableFrom.length > 0)
     found.push(
       warning(
-        formatUnreachable(cutOffFrom, node, problem),
+        formatUnreachable(unreachableFrom, node, problem),
         `Check that node ${node} is running and that ${address ?? "its address in --peers"} is reachable from here.`,
       ),
     );

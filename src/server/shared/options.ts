@@ -1,5 +1,5 @@
 import { type Logger, silentLogger } from "../../base/logger.ts";
-import { integerOption, mustHave } from "../../base/options.ts";
+import { integerOption, requireMethods } from "../../base/options.ts";
 import { DAY_MS, HOUR_MS } from "../../format.ts";
 import type { ConsensusDriver } from "../../oracle/driver.ts";
 import type { ClaimSettings } from "../../oracle/rules/claims/claim.ts";
@@ -138,7 +138,7 @@ export const SERVER_OPTIONS: OptionNames<OracleServerOptions> = {
 
 /** Fills in defaults and validates the options. @throws OracleError TSO_INVALID_OPTION */
 export function resolveServerOptions(options: OracleServerOptions): ServingOptions {
-  mustHave(
+  requireMethods(
     "driver",
     options.driver,
     ["leadership", "submit", "confirm", "view"],

@@ -5,7 +5,7 @@
 import { randomUUID } from "node:crypto";
 import { OracleError } from "../../base/errors.ts";
 import type { ResponseHeader } from "../../gen/etcdserverpb/rpc.ts";
-import { fenceCodec, type Keys, leaderCodec, SET_BACK } from "./keys.ts";
+import { fenceCodec, type Keys, leaderCodec, ROLLBACK_MARKER } from "./keys.ts";
 import type { Members } from "./members.ts";
 import { get, put, readBy, remove, transaction } from "./transactions.ts";
 import { METHODS } from "./wire.ts";
@@ -82,7 +82,7 @@ export class History {
       0,
     );
     const reign = (found === undefined ? 0n : fenceCodec.decode(found.value).reign) + 1n;
-    const instance = `${SET_BACK} ${randomUUID()}`;
+    const instance = `${ROLLBACK_MARKER} ${randomUUID()}`;
     const request = transaction(
       [],
       [

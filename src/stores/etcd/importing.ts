@@ -13,7 +13,14 @@ import { Chain } from "./chain.ts";
 import { readState } from "./contents.ts";
 import type { HeldLeadership } from "./election.ts";
 import { EtcdError } from "./failures.ts";
-import { encodeItem, fenceCodec, type Keys, type Leader, leaderCodec, SET_BACK } from "./keys.ts";
+import {
+  encodeItem,
+  fenceCodec,
+  type Keys,
+  type Leader,
+  leaderCodec,
+  ROLLBACK_MARKER,
+} from "./keys.ts";
 import type { Members } from "./members.ts";
 import { get, lastWrittenAt, put, readBy, remove, transaction } from "./transactions.ts";
 import { METHODS } from "./wire.ts";
@@ -158,7 +165,7 @@ function checkMayFollow({ endpoint, instance }: Leader, file: string, keys: Keys
       "TSO_LOCKED",
       `the server at ${endpoint} is using ${keys.all}: first stop all servers that use this prefix, including standby servers`,
     );
-  if (instance.startsWith(SET_BACK)) return; // the lost data may be imported
+  if (instance.startsWith(ROLLBACK_MARKER)) return; // the lost data may be imported
   if (!instance.startsWith(`${file} `))
     throw new OracleError(
       "TSO_LOCKED",

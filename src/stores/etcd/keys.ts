@@ -43,7 +43,7 @@ export interface Head {
 }
 
 /** The prefix of `instance` in a leader key that blocks all servers after an etcd rollback. */
-export const SET_BACK = "set-back";
+export const ROLLBACK_MARKER = "set-back";
 
 /** The maximum number of earlier epochs in `Head.ended`. */
 export const ENDED_MAX = 8;

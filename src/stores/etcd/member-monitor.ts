@@ -9,7 +9,7 @@ import { DAY_MS, HOUR_MS } from "../../format.ts";
 import type { StatusResponse } from "../../gen/etcdserverpb/rpc.ts";
 import type { StoreMember, StoreStatus, StoreWarning } from "../../oracle/store-status.ts";
 import { EtcdError } from "./failures.ts";
-import { type Keys, leaderCodec, SET_BACK } from "./keys.ts";
+import { type Keys, leaderCodec, ROLLBACK_MARKER } from "./keys.ts";
 import type { Members } from "./members.ts";
 import { rangeRequest } from "./transactions.ts";
 import { hasLinearizableReads, losesWrites, type Version } from "./versions.ts";
@@ -175,7 +175,7 @@ export class MemberMonitor {
     try {
       const { header, kvs } = await this.#members.call(METHODS.range, request, options);
       const leader = kvs[0] && leaderCodec.decode(kvs[0].value);
-      const by = leader?.instance.startsWith(SET_BACK) ? "set-back" : "import";
+      const by = leader?.instance.startsWith(ROLLBACK_MARKER) ? "set-back" : "import";
       return { revision: header?.revision ?? 0n, heldBy: leader?.endpoint === "" ? by : undefined };
     } catch {
       return undefined; // the election reads the same key and reports any error

@@ -4,7 +4,7 @@
  * their index in `events`.
  */
 import { unreachable } from "../../base/invariant.ts";
-import { ballotText } from "../../paxos/core/model/ballot.ts";
+import { formatBallot } from "../../paxos/core/model/ballot.ts";
 import type { TracedImage, TracedRole, TracedState, TraceEvent } from "../cluster/trace/trace.ts";
 import { traceWords } from "./trace-text.ts";
 
@@ -309,10 +309,10 @@ function ofImages(
 const FIELDS: readonly (readonly [name: string, read: Read])[] = [
   ["role", ({ role }) => role],
   ["boot", ({ boot }) => boot],
-  ["ballot", ({ ballot }) => (ballot === undefined ? NONE : ballotText(ballot))],
+  ["ballot", ({ ballot }) => (ballot === undefined ? NONE : formatBallot(ballot))],
   ["happy", ({ happy }) => (happy ? "yes" : "no")],
-  ...ofImages("promised", ({ promised }) => ballotText(promised)),
-  ...ofImages("accepted", ({ accepted }) => ballotText(accepted)),
+  ...ofImages("promised", ({ promised }) => formatBallot(promised)),
+  ...ofImages("accepted", ({ accepted }) => formatBallot(accepted)),
   ...ofImages("last", ({ last }) => last),
   ["match", ({ match }) => match ?? NONE],
   ...ofImages("decided", ({ decidedThrough }) => decidedThrough),

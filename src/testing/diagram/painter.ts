@@ -103,7 +103,7 @@ export class Painter {
     ink.setLineDash([]);
   }
 
-  /** Draws writes as bars beside the lane, hollow if they are not on the disk. */
+  /** Draws writes as bars next to the lane, hollow if they are not on the disk. */
   #drawWrites(): void {
     const ink = this.#ink;
     const { writes } = this.#layout.data;
@@ -268,7 +268,7 @@ export class Painter {
     ink.stroke();
   }
 
-  /** Draws a tick with the decided slot beside it, or a short tick for applied entries. */
+  /** Draws a tick with the decided slot next to it, or a short tick for applied entries. */
   #drawSlot({ type, slot = 0 }: DiagramEvent, { x, y }: Point): void {
     const ink = this.#ink;
     if (type === "applied") return this.#line({ x: x + 6, y }, { x: x + 10, y });

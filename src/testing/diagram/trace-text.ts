@@ -3,7 +3,7 @@
  * diagrams.
  */
 import { unreachable } from "../../base/invariant.ts";
-import { ballotText } from "../../paxos/core/model/ballot.ts";
+import { formatBallot } from "../../paxos/core/model/ballot.ts";
 import type { TraceEvent } from "../cluster/trace/trace.ts";
 
 export interface TraceWords {
@@ -105,7 +105,7 @@ function abbreviate(value: unknown): unknown {
   if (value instanceof Map) return abbreviate(Object.fromEntries(value));
   if (Array.isArray(value)) return value.map(abbreviate);
   if (typeof value !== "object" || value === null) return value;
-  if (isBallot(value)) return ballotText(value);
+  if (isBallot(value)) return formatBallot(value);
   if ("record" in value && "slot" in value && "origin" in value)
     return `${value.slot}@${abbreviate(value.origin)}`;
   const rest = Object.entries(value).filter(
@@ -114,6 +114,6 @@ function abbreviate(value: unknown): unknown {
   return Object.fromEntries(rest.map(([key, each]) => [key, abbreviate(each)]));
 }
 
-function isBallot(value: object): value is Parameters<typeof ballotText>[0] {
+function isBallot(value: object): value is Parameters<typeof formatBallot>[0] {
   return "round" in value && "prio" in value && "node" in value;
 }

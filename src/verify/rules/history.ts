@@ -52,7 +52,7 @@ export interface History {
    * Whether the servers run Rust tsoracle, which has weaker guarantees. Its timestamps may be below
    * an earlier result of GetCurrentMaxSafe, and arbitrarily far ahead of the clock.
    */
-  readonly isOriginal: boolean;
+  readonly isRust: boolean;
 }
 
 /** The sequences used by batches. Every batch allocates the same count from each. */

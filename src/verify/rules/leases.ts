@@ -48,8 +48,8 @@ export function verifyFrontier(facts: Facts, history: History): Finding {
   const { frontiers, safePoints, timestamps } = facts;
   if (frontiers.length < 2) return withoutAnswers("frontier", history.calls, ["getSafeFrontier"]);
   const found = leaseViolations(facts, history).filter(({ type }) => isOfFrontier(type));
-  const below = history.isOriginal ? [] : checkSafePoint(safePoints, timestamps);
-  const above = history.isOriginal
+  const below = history.isRust ? [] : checkSafePoint(safePoints, timestamps);
+  const above = history.isRust
     ? ""
     : `; timestamps above ${counted(safePoints.length, "earlier answer")} of GetCurrentMaxSafe`;
   return finding(

@@ -48,7 +48,7 @@ export function verifyLeaders({ epochs }: Facts, { calls }: History): Finding {
 }
 
 /** Timestamps are near this machine's clock. */
-export function verifyClock(facts: Facts, { calls, clockLimitMs, isOriginal }: History): Finding {
+export function verifyClock(facts: Facts, { calls, clockLimitMs, isRust }: History): Finding {
   const { timestamps } = facts;
   if (timestamps.length === 0) return withoutAnswers("clock", calls, ["getTs"]);
   const farthestMs = timestamps
@@ -66,7 +66,7 @@ export function verifyClock(facts: Facts, { calls, clockLimitMs, isOriginal }: H
       isWrong ? [`${text}, and the limit is ${formatDuration(clockLimitMs)}`] : [],
       text,
     );
-  if (!isOriginal || farthestMs < 0 || !isFar(farthestMs))
+  if (!isRust || farthestMs < 0 || !isFar(farthestMs))
     return toFinding(isFar(farthestMs), evidence);
 
   // In Rust tsoracle, leases can push timestamps arbitrarily far ahead after a restart, even if the

@@ -283,8 +283,7 @@ describe.concurrent("exit codes", () => {
     expect(refusal).toEqual({ code: 2, reason: expect.stringContaining(value) });
   });
 
-  const TOO_LONG =
-    /invalid sequence key.*\b129 bytes; the default limit is 128/;
+  const TOO_LONG = /invalid sequence key.*\b129 bytes; the default limit is 128/;
   const refusedByServer: readonly (readonly [
     what: string,
     code: number,
@@ -318,7 +317,12 @@ describe.concurrent("exit codes", () => {
       ["seq", "next", "x", "-n", "65537"],
       /count must be between 1 and the maximum/,
     ],
-    ["an empty holder", 2, ["lease", "acquire", ""], /holder is 0 bytes long, but must be 1 to 1024/],
+    [
+      "an empty holder",
+      2,
+      ["lease", "acquire", ""],
+      /holder is 0 bytes long, but must be 1 to 1024/,
+    ],
     [
       "a holder of 129 bytes",
       2,

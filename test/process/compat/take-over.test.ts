@@ -133,8 +133,6 @@ test.each(["takeover/kept", "takeover/sealed", "takeover/written"])(
     expect(killed).toMatchObject({ signal: "SIGKILL", stdout: "" });
     const server = processes.start(serve(directory));
     expect(await connect(await server.serving()).getSeq("orders")).toMatchObject({ start: 7n });
-    expect(server.stderr).toContain(
-      "from Rust tsoracle: 2 sequences, 1 leases, high water",
-    );
+    expect(server.stderr).toContain("from Rust tsoracle: 2 sequences, 1 leases, high water");
   },
 );

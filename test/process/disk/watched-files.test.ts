@@ -38,7 +38,7 @@ function watching(everyMs = NEVER_MS): { readonly files: WatchedFiles; readonly 
       if (text.includes("bad")) throw new Error(`refused: ${text}`);
       said.push(text);
     },
-    onTrouble: (details) => said.push(details.replaceAll(folder, "")),
+    onProblem: (details) => said.push(details.replaceAll(folder, "")),
   });
   ends.push(() => files.stop());
   return { files, said };

@@ -247,7 +247,9 @@ describe("a cluster of one node", () => {
       expect(asked).toMatchObject({ code: 0 });
       return node.stop();
     };
-    expect((await accepts(65_536, "7")).stderr).toContain("7 is ignored: the stored limit is 65536");
+    expect((await accepts(65_536, "7")).stderr).toContain(
+      "7 is ignored: the stored limit is 65536",
+    );
     expect((await accepts(65_537, "65537")).stderr).toContain("limits were raised");
   });
 

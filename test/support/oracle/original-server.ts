@@ -6,7 +6,7 @@ import { encodeUtf8 } from "../../../src/base/encoding/bytes.ts";
 import { crc32c } from "../../../src/disk/crc32c.ts";
 import { isErrno, type ReplacingDisk } from "../../../src/disk/disk.ts";
 import { decodeDense, decodeState } from "../../../src/oracle/drivers/rust/format.ts";
-import type { OriginalLease } from "../../../src/oracle/drivers/rust/state.ts";
+import type { RustLease } from "../../../src/oracle/drivers/rust/state.ts";
 
 export function stateFile(highWater: number | bigint): Uint8Array {
   return sealed("TSOR", [u64(highWater)]);
@@ -20,7 +20,7 @@ export function denseFile(next: Iterable<readonly [string, bigint]>, maxKeys = 1
   return sealed("TSOD", [u64(maxKeys), u32(keys.length), ...records]);
 }
 
-export function leasesFile(leases: readonly OriginalLease[]): Uint8Array {
+export function leasesFile(leases: readonly RustLease[]): Uint8Array {
   const records = [...leases]
     .sort((a, b) => a.id - b.id)
     .flatMap((lease) => [

@@ -1,7 +1,7 @@
 /** Files in a data directory that no server wrote, for a single server and for a node. */
 import { describe, expect, test } from "vitest";
 import { listSegments, segmentName } from "../../../src/disk/recovery.ts";
-import { findOriginal } from "../../../src/oracle/drivers/rust/directory.ts";
+import { findRustDirectory } from "../../../src/oracle/drivers/rust/directory.ts";
 import { findDirectory } from "../../../src/paxos/storage/directory.ts";
 import { FaultyDisk } from "../../../src/testing/faulty-disk.ts";
 
@@ -39,7 +39,7 @@ test("the attribute file of a segment is not taken for a journal", async () => {
   const state = await disk.create("/data/state");
   await state.write(Buffer.from("TSOR"), 0);
   await state.close();
-  expect(await findOriginal(disk, "/data")).toMatchObject({ stage: "original" });
+  expect(await findRustDirectory(disk, "/data")).toMatchObject({ stage: "original" });
 });
 
 describe("the advice about another file keeps the data:", () => {

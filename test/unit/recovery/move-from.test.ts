@@ -9,7 +9,7 @@ import {
   inspectFileDirectory,
   readFileDirectory,
 } from "../../../src/oracle/drivers/file.ts";
-import { takeOverOriginal } from "../../../src/oracle/drivers/rust/migration.ts";
+import { takeOverRustDirectory } from "../../../src/oracle/drivers/rust/migration.ts";
 import { OracleTables } from "../../../src/oracle/rules/state.ts";
 import type { JoinOptions } from "../../../src/paxos/node/options.ts";
 import { withStoppedWal } from "../../../src/paxos/storage/offline/stopped-wal.ts";
@@ -163,7 +163,7 @@ test("a directory that `serve file` has taken over from the original tsoracle", 
   await replaceFile(disk, "/old", "state", stateFile(1_800_000_000_000));
   await replaceFile(disk, "/old", "dense", denseFile([["orders", 40n]]));
   const lockFile = async () => ({ release: async () => undefined });
-  await takeOverOriginal({ directory: "/old", disk, lockFile, now: () => 1_800_000_000_000 });
+  await takeOverRustDirectory({ directory: "/old", disk, lockFile, now: () => 1_800_000_000_000 });
   await move(disk);
   expect(await sequencesIn(disk, "/new")).toEqual(["orders"]);
 });

@@ -60,7 +60,7 @@ function judged(calls: readonly Call[], rest: Partial<History> = {}): readonly F
     blocks: SIZES,
     leases: true,
     clockLimitMs: 10_000,
-    isOriginal: false,
+    isRust: false,
     ...rest,
   });
 }
@@ -371,7 +371,7 @@ describe("what only looks wrong", () => {
 
   test("only a new lease tells why timestamps of tsoracle in Rust are ahead", () => {
     const clock = (calls: readonly Call[]): unknown =>
-      judged(calls, { isOriginal: true }).find(({ name }) => name === "clock");
+      judged(calls, { isRust: true }).find(({ name }) => name === "clock");
     const ahead = ts([0, 1], 60_000);
     const lease = (serverMs: number): Call =>
       call(

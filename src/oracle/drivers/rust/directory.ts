@@ -10,7 +10,7 @@ import { damaged } from "../../../disk/recovery.ts";
 import { guardStorage } from "../../../disk/storage-error.ts";
 import type { OracleTables } from "../../rules/state.ts";
 import { decodeDense, decodeLeases, decodeState } from "./format.ts";
-import { tablesOfOriginal } from "./state.ts";
+import { convertRustState } from "./state.ts";
 
 /** The file that Rust tsoracle reads first. If it is missing, Rust tsoracle reissues all values. */
 export const STATE = "state";
@@ -55,7 +55,7 @@ export interface Found {
  * @throws OracleError TSO_STORAGE if `state` is damaged; TSO_WRONG_FORMAT if a file that records
  * granted values is missing, or if the directory contains data from both programs.
  */
-export async function findOriginal(disk: Disk, directory: string): Promise<Found> {
+export async function findRustDirectory(disk: Disk, directory: string): Promise<Found> {
   return guardStorage(directory, async () => {
     const names = await listIfExists(disk, directory);
     const left = FILES.filter((name) => name !== STATE && names.includes(name));
@@ -90,11 +90,11 @@ async function readSeal(disk: Disk, directory: string): Promise<boolean> {
 
 /**
  * Returns the file names that are allowed alongside the journal.
- * @throws OracleError in the same cases as `findOriginal`; TSO_WRONG_FORMAT if Rust tsoracle can
+ * @throws OracleError in the same cases as `findRustDirectory`; TSO_WRONG_FORMAT if Rust tsoracle can
  * still use the directory, or if its takeover was interrupted.
  */
 export async function takenOverFiles(disk: Disk, directory: string): Promise<ReadonlySet<string>> {
-  const { stage } = await findOriginal(disk, directory);
+  const { stage } = await findRustDirectory(disk, directory);
   if (stage === "absent") return NONE;
   if (stage === "taken-over") return TAKEN_OVER;
   throw wrong(
@@ -109,7 +109,7 @@ export type LockFile = (path: string) => Promise<DirectoryLock>;
  * Acquires the directory locks of both this program and Rust tsoracle.
  * @throws OracleError TSO_LOCKED if either program is using the directory.
  */
-export async function lockOriginal(
+export async function lockRustDirectory(
   disk: Disk,
   directory: string,
   lockFile: LockFile = holdFlock,
@@ -140,7 +140,7 @@ export async function lockOriginal(
  * Reads and verifies everything that Rust tsoracle has granted. The caller must hold the lock.
  * @throws OracleError TSO_STORAGE, with the file and offset, if a file is damaged.
  */
-export async function readOriginal(
+export async function readRustDirectory(
   place: { readonly disk: Disk; readonly directory: string },
   { stage, left }: Found,
   nowMs: number,
@@ -162,7 +162,7 @@ export async function readOriginal(
   const next = new Map<string, bigint>();
   for (const [key, value] of dense.flatMap((each) => [...each.next]))
     if (value >= (next.get(key) ?? 0n)) next.set(key, value);
-  return tablesOfOriginal(
+  return convertRustState(
     {
       highWater: Math.max(...highWaters),
       sequences: { maxKeys: dense.at(-1)?.maxKeys ?? 0n, next },

@@ -16,7 +16,7 @@ import { OracleError } from "../../../base/errors.ts";
 import { crc32c } from "../../../disk/crc32c.ts";
 import { damaged } from "../../../disk/recovery.ts";
 import { PHYSICAL_MS_MAX } from "../../rules/timestamp.ts";
-import type { OriginalLease, OriginalSequences } from "./state.ts";
+import type { RustLease, RustSequences } from "./state.ts";
 
 const FORMAT = 1;
 const HEAD_BYTES = 5;
@@ -32,7 +32,7 @@ export function decodeState(path: string, bytes: Uint8Array): number {
   return highWater;
 }
 
-export function decodeDense(path: string, bytes: Uint8Array): OriginalSequences {
+export function decodeDense(path: string, bytes: Uint8Array): RustSequences {
   const fields = new Fields(path, bytes, "TSOD");
   const maxKeys = fields.u64();
   const next = new Map<string, bigint>();
@@ -50,12 +50,12 @@ export function decodeDense(path: string, bytes: Uint8Array): OriginalSequences 
   return { maxKeys, next };
 }
 
-export function decodeLeases(path: string, bytes: Uint8Array): readonly OriginalLease[] {
+export function decodeLeases(path: string, bytes: Uint8Array): readonly RustLease[] {
   const fields = new Fields(path, bytes, "TSOO");
-  const leases: OriginalLease[] = [];
+  const leases: RustLease[] = [];
   for (let left = fields.u32(); left > 0; left--) {
     const { at } = fields;
-    const lease: OriginalLease = {
+    const lease: RustLease = {
       id: fields.ms("lease id"),
       holder: fields.name("holder"),
       holderEpoch: fields.u64(),

@@ -29,12 +29,12 @@ import { frameOf } from "../file-ops.ts";
 import { refuseMoved } from "../moved.ts";
 import {
   type Found,
-  findOriginal,
+  findRustDirectory,
   kept,
   type LockFile,
-  lockOriginal,
+  lockRustDirectory,
   NAMES,
-  readOriginal,
+  readRustDirectory,
   SEAL,
   SEAL_UNFINISHED,
   STATE,
@@ -66,7 +66,7 @@ const ROOM_BYTES = 1024 * 1024;
  * or a file is damaged (with the file and offset); TSO_WRONG_FORMAT if the directory also contains
  * other data.
  */
-export async function takeOverOriginal({
+export async function takeOverRustDirectory({
   directory,
   logger = silentLogger,
   disk = nodeDisk,
@@ -74,11 +74,11 @@ export async function takeOverOriginal({
   now = Date.now,
 }: TakeOverOptions): Promise<void> {
   const place = { disk, directory };
-  if (isOurs(await findOriginal(disk, directory))) return;
+  if (isOurs(await findRustDirectory(disk, directory))) return;
   await refuseMoved(disk, directory);
-  const lock = await lockOriginal(disk, directory, lockFile);
+  const lock = await lockRustDirectory(disk, directory, lockFile);
   try {
-    const found = await findOriginal(disk, directory); // another process may have taken it over
+    const found = await findRustDirectory(disk, directory); // another process may have taken it over
     if (isOurs(found)) return;
     await guardStorage(directory, async () => {
       if (found.stage !== "written") await write(place, found, now());
@@ -99,7 +99,7 @@ function isOurs({ stage }: Found): boolean {
 async function write(place: Place, found: Found, nowMs: number): Promise<void> {
   const { disk, directory } = place;
   await listSegments(disk, directory, NAMES); // refuses foreign files, as the journal would
-  const tables = await readOriginal(place, found, nowMs).catch((error: unknown) => {
+  const tables = await readRustDirectory(place, found, nowMs).catch((error: unknown) => {
     if (!(error instanceof OracleError) || error.code !== "TSO_STORAGE") throw error;
     const detail = `${error.detail}. Nothing was changed. ${REMEDY}`;
     throw new OracleError("TSO_STORAGE", detail, { cause: error });
@@ -120,7 +120,7 @@ async function write(place: Place, found: Found, nowMs: number): Promise<void> {
   await disk.syncDirectory(directory);
   if (failpointsArmed()) await failpoint("takeover/sealed");
   const lock: DirectoryLock = { release: async () => undefined }; // the caller holds the lock
-  const journal = await createJournal({ ...place, beside: NAMES, lock }, first);
+  const journal = await createJournal({ ...place, allowedFiles: NAMES, lock }, first);
   await journal.close();
   if (failpointsArmed()) await failpoint("takeover/written");
 }

@@ -2,7 +2,7 @@
 import { DEFAULT_LIMITS, LIMIT_RANGES } from "../../rules/limits.ts";
 import { type Lease, OracleTables } from "../../rules/state.ts";
 
-export interface OriginalSequences {
+export interface RustSequences {
   /** The maximum number of sequences. */
   readonly maxKeys: bigint;
   /** The next value of each key. All sequences start at 0. */
@@ -10,14 +10,14 @@ export interface OriginalSequences {
 }
 
 /** Rust tsoracle does not record which holder epoch superseded a lease. */
-export interface OriginalLease extends Omit<Lease, "supersededBy"> {
+export interface RustLease extends Omit<Lease, "supersededBy"> {
   readonly isSuperseded: boolean;
 }
 
-export interface OriginalState {
+export interface RustState {
   readonly highWater: number;
-  readonly sequences: OriginalSequences;
-  readonly leases: readonly OriginalLease[];
+  readonly sequences: RustSequences;
+  readonly leases: readonly RustLease[];
 }
 
 /**
@@ -31,8 +31,8 @@ export const HIGH_WATER_MIN = Date.UTC(2025, 0, 1);
  * expires leases by the wall clock, and already treats leases that expired before `nowMs` as
  * nonexistent, so they are omitted.
  */
-export function tablesOfOriginal(
-  { highWater, sequences, leases }: OriginalState,
+export function convertRustState(
+  { highWater, sequences, leases }: RustState,
   nowMs: number,
 ): OracleTables {
   const tables = new OracleTables();
@@ -64,7 +64,7 @@ export function tablesOfOriginal(
  * that expired before `nowMs` have expired. The wall clock itself is not stored: if it were wrong,
  * timestamps could never return to the correct time.
  */
-function clockOf(leases: readonly OriginalLease[], nowMs: number): number {
+function clockOf(leases: readonly RustLease[], nowMs: number): number {
   let clock = 0;
   for (const { expiresAtMs, ttlMs } of leases)
     clock = Math.max(clock, expiresAtMs <= nowMs ? expiresAtMs : expiresAtMs - ttlMs);
@@ -72,7 +72,7 @@ function clockOf(leases: readonly OriginalLease[], nowMs: number): number {
 }
 
 /** Returns the highest epoch among each holder's leases. */
-function epochsByHolder(leases: readonly OriginalLease[]): ReadonlyMap<string, bigint> {
+function epochsByHolder(leases: readonly RustLease[]): ReadonlyMap<string, bigint> {
   const epochs = new Map<string, bigint>();
   for (const { holder, holderEpoch } of leases) {
     const key = keyOf(holder);

@@ -53,7 +53,7 @@ export function epochOf(ballot: Ballot): Epoch {
 }
 
 /** `round.prio.node`, for traces and logs. */
-export function ballotText(ballot: Ballot): string {
+export function formatBallot(ballot: Ballot): string {
   return `${ballot.round}.${ballot.prio}.${ballot.node}`;
 }
 

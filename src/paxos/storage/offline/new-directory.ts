@@ -30,7 +30,7 @@ import {
   resolveLayout,
   writeEngine,
 } from "../directory.ts";
-import { stateCodec, WAY_OUT } from "../journal-reader.ts";
+import { DAMAGE_REMEDY, stateCodec } from "../journal-reader.ts";
 import { encodeOp } from "../log-ops.ts";
 import type { NewSnapshot, SnapshotMeta } from "../log-storage.ts";
 import type { NodeState } from "../node-state.ts";
@@ -214,7 +214,7 @@ async function writeLog(
   const point = { slot: compactedThrough, origin: compactedOrigin, chain: compactedChain };
   const begin: PersistOp = { type: "install", point, keepTail: false };
   const journal = await createJournal(
-    { disk, directory, wayOut: WAY_OUT },
+    { disk, directory, remedy: DAMAGE_REMEDY },
     contentOf(written, compactedThrough > 0 ? [begin] : []),
     Buffer.from(storageId, "hex"),
   );

@@ -6,7 +6,7 @@ import { inspectLocked } from "../../../disk/journal.ts";
 import { nodeDisk } from "../../../disk/node-disk.ts";
 import { guardStorage } from "../../../disk/storage-error.ts";
 import { findDirectory, type LogDirectory } from "../directory.ts";
-import { JournalReader, readEntries, WAY_OUT } from "../journal-reader.ts";
+import { DAMAGE_REMEDY, JournalReader, readEntries } from "../journal-reader.ts";
 import type { StoppedLog } from "../log-storage.ts";
 import { SnapshotFiles } from "../snapshot-files.ts";
 import type { Progress } from "../snapshot-metas.ts";
@@ -75,7 +75,7 @@ export async function readWal({
   const found = await inspectLocked({
     disk,
     directory: parts.log,
-    wayOut: WAY_OUT,
+    remedy: DAMAGE_REMEDY,
     replay: (frame) => reading.frame(frame),
     verify: () => reading.verify(),
   });

@@ -8,9 +8,9 @@ import { type NodeId, type Slot, slot } from "../../../base/ids.ts";
 import type { Leadership } from "../../../log.ts";
 import {
   type Ballot,
-  ballotText,
   compareBallots,
   epochOf,
+  formatBallot,
 } from "../../../paxos/core/model/ballot.ts";
 import type { RequestNumber } from "../../../paxos/core/model/effects.ts";
 import type { Answered, Settled } from "../../../paxos/turn/actions.ts";
@@ -228,8 +228,8 @@ export function assertFresh(
       "a leader confirms only if no higher ballot had a leader when the confirmation was requested",
       {
         node,
-        ballot: ballotText(leadership.ballot),
-        higher: ballotText(query.ballot),
+        ballot: formatBallot(leadership.ballot),
+        higher: formatBallot(query.ballot),
       },
     );
 }

@@ -6,8 +6,8 @@ import type { NodeId, Slot } from "../../../base/ids.ts";
 import {
   BALLOT_ZERO,
   type Ballot,
-  ballotText,
   compareBallots,
+  formatBallot,
   sameBallot,
 } from "../../../paxos/core/model/ballot.ts";
 import type { Image } from "../../../paxos/core/model/image.ts";
@@ -45,18 +45,18 @@ export function assertMonotonic({ node, storageId, image: held }: DiskHistory, a
   const accepted = compareBallots(after.accepted, held.accepted);
   if (compareBallots(after.promised, held.promised) < 0)
     fail("a disk's promise never decreases", {
-      before: ballotText(held.promised),
-      after: ballotText(after.promised),
+      before: formatBallot(held.promised),
+      after: formatBallot(after.promised),
     });
   if (accepted < 0)
     fail("a disk's accepted ballot never decreases", {
-      before: ballotText(held.accepted),
-      after: ballotText(after.accepted),
+      before: formatBallot(held.accepted),
+      after: formatBallot(after.accepted),
     });
   if (compareBallots(after.accepted, after.promised) > 0)
     fail("nothing is accepted above the promise", {
-      accepted: ballotText(after.accepted),
-      promised: ballotText(after.promised),
+      accepted: formatBallot(after.accepted),
+      promised: formatBallot(after.promised),
     });
   if (after.decidedThrough < held.decidedThrough)
     fail("the decided entries on a disk stay decided", {
@@ -98,8 +98,8 @@ export function assertPromiseDurable(
       `a ${message} is sent only after the sender's disk has promised its ballot`,
       {
         node: process.node,
-        ballot: ballotText(ballot),
-        promised: ballotText(promised),
+        ballot: formatBallot(ballot),
+        promised: formatBallot(promised),
       },
     );
 }
@@ -129,12 +129,16 @@ export function assertStateDurable(
     message.last === decidedThrough;
   if (!isDecidedOnly) {
     if (!sameBallot(message.accepted, image.accepted))
-      fail("the accepted ballot", ballotText(message.accepted), ballotText(image.accepted));
+      fail("the accepted ballot", formatBallot(message.accepted), formatBallot(image.accepted));
     if (message.last !== image.last) fail("the end of the log", message.last, image.last);
   }
   const last = ancestorAt(disk.log, message.last);
   if (!sameBallot(message.lastOrigin, last.origin))
-    fail("the origin of the last entry", ballotText(message.lastOrigin), ballotText(last.origin));
+    fail(
+      "the origin of the last entry",
+      formatBallot(message.lastOrigin),
+      formatBallot(last.origin),
+    );
   if (message.cut !== image.cut) fail("`cut`", message.cut, image.cut);
   const decided = ancestorAt(disk.log, decidedThrough);
   if (chosen.at(decidedThrough) !== decided)
@@ -142,8 +146,8 @@ export function assertStateDurable(
   if (!sameBallot(message.decidedOrigin, decided.origin))
     fail(
       "the origin of the last decided entry",
-      ballotText(message.decidedOrigin),
-      ballotText(decided.origin),
+      formatBallot(message.decidedOrigin),
+      formatBallot(decided.origin),
     );
 }
 
@@ -172,8 +176,8 @@ export function assertAcceptedDurable(
       "a node acknowledges only the ballot that its disk has accepted",
       {
         node,
-        ballot: ballotText(ballot),
-        accepted: ballotText(image.accepted),
+        ballot: formatBallot(ballot),
+        accepted: formatBallot(image.accepted),
       },
     );
   if (image.last < through)
@@ -191,7 +195,7 @@ export function assertAcceptedDurable(
   if (leadership === undefined)
     throw new Violation("ack-durable", "a node acknowledges only a ballot that has a leader", {
       node,
-      ballot: ballotText(ballot),
+      ballot: formatBallot(ballot),
     });
   if (leadership.tip.slot < through)
     throw new Violation("ack-durable", "a node acknowledges no more entries than the leader has", {

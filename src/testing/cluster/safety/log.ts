@@ -8,8 +8,8 @@ import type { NodeId, Slot } from "../../../base/ids.ts";
 import {
   BALLOT_ZERO,
   type Ballot,
-  ballotText,
   compareBallots,
+  formatBallot,
   sameBallot,
 } from "../../../paxos/core/model/ballot.ts";
 import { continues, type Entry, type EntryKind } from "../../../paxos/core/model/entry.ts";
@@ -144,7 +144,7 @@ export function formatEntry({
   readonly slot: Slot;
   readonly origin: Ballot;
 }): string {
-  return `${slot}@${ballotText(origin)}`;
+  return `${slot}@${formatBallot(origin)}`;
 }
 
 function chainViolation(node: LogNode, chain: number, where: NodeId): Violation {

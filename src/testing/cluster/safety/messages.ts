@@ -1,6 +1,6 @@
 /** Checks what a node sends against its disk, its log and the logs of the leaders. */
 import type { Slot } from "../../../base/ids.ts";
-import { type Ballot, ballotText, sameBallot } from "../../../paxos/core/model/ballot.ts";
+import { type Ballot, formatBallot, sameBallot } from "../../../paxos/core/model/ballot.ts";
 import type { Entry } from "../../../paxos/core/model/entry.ts";
 import type { PaxosMessage } from "../../../paxos/core/model/messages.ts";
 import { Violation } from "../observed.ts";
@@ -137,7 +137,7 @@ function assertLeaderOf(
     throw new Violation(
       "one-leader-per-ballot",
       `only the leader of a ballot sends its ${message} messages`,
-      { node: process.node, ballot: ballotText(ballot) },
+      { node: process.node, ballot: formatBallot(ballot) },
     );
   return leadership;
 }

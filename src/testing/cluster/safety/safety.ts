@@ -5,7 +5,7 @@
  * hundreds of millions of times, so it must cost only a few comparisons regardless of log length.
  */
 import type { NodeId, Slot } from "../../../base/ids.ts";
-import { ballotText, sameBallot } from "../../../paxos/core/model/ballot.ts";
+import { formatBallot, sameBallot } from "../../../paxos/core/model/ballot.ts";
 import type { Configuration } from "../../../paxos/core/model/configuration.ts";
 import type { CoreEvent, RequestNumber } from "../../../paxos/core/model/effects.ts";
 import type { CoreOptions } from "../../../paxos/core/model/options.ts";
@@ -336,7 +336,7 @@ export class SafetyChecker implements ClusterObserver {
     if (!isLeader || leadership === undefined || !sameBallot(leadership.ballot, ballot))
       throw new Violation("one-leader-per-ballot", "a node that leads has reported its ballot", {
         node: process.node,
-        ballot: ballot && ballotText(ballot),
+        ballot: ballot && formatBallot(ballot),
       });
   }
 

@@ -7,8 +7,8 @@
 import type { NodeId, Slot } from "../../../base/ids.ts";
 import {
   type Ballot,
-  ballotText,
   compareBallots,
+  formatBallot,
   sameBallot,
 } from "../../../paxos/core/model/ballot.ts";
 import {
@@ -50,8 +50,8 @@ export function assertCountedIsClaimed(node: NodeId, { role, claims }: ObservedV
         node,
         follower: id,
         counted: match,
-        ballot: ballotText(role.ballot),
-        claimed: claimed && `${claimed.last}@${ballotText(claimed.accepted)}`,
+        ballot: formatBallot(role.ballot),
+        claimed: claimed && `${claimed.last}@${formatBallot(claimed.accepted)}`,
       });
   }
 }
@@ -138,7 +138,7 @@ export class ChosenLog {
     configuration: Configuration,
   ): LeadershipRecord {
     const { node, storageId, boot } = process;
-    const details = { ballot: ballotText(ballot), node, boot };
+    const details = { ballot: formatBallot(ballot), node, boot };
     const earlier = this.leadershipWith(ballot);
     if (earlier !== undefined)
       throw new Violation("one-leader-per-ballot", "a ballot has one leader, once", {
@@ -155,7 +155,7 @@ export class ChosenLog {
     if (!sameBallot(process.disk.image.promised, ballot))
       throw new Violation("ack-durable", "a leader has promised its ballot on its own disk", {
         ...details,
-        promised: ballotText(process.disk.image.promised),
+        promised: formatBallot(process.disk.image.promised),
       });
     if (!isVoter(configuration, node, storageId))
       throw new Violation(
@@ -175,7 +175,7 @@ export class ChosenLog {
     if (tip === leadership.tip) return;
     if (!hasEntry(tip, leadership.tip))
       throw new Violation("prefix", "a leader's log only grows", {
-        ballot: ballotText(leadership.ballot),
+        ballot: formatBallot(leadership.ballot),
         before: formatEntry(leadership.tip),
         after: formatEntry(tip),
       });
@@ -233,7 +233,7 @@ export class ChosenLog {
     if (!agrees) {
       const other = this.#chosen[Math.min(node.slot, before.slot)] ?? before;
       throw new Violation("agreement", "only one entry is chosen for a slot", {
-        ballot: ballotText(leadership.ballot),
+        ballot: formatBallot(leadership.ballot),
         chosen: formatEntry(other),
         now: formatEntry(ancestorAt(node, other.slot)),
       });
@@ -308,10 +308,10 @@ function assertComplete(tip: LogNode, ballot: Ballot, chosen: LogNode, chosenAt:
     "completeness",
     "a leader's log has everything that was chosen at a lower ballot",
     {
-      ballot: ballotText(ballot),
+      ballot: formatBallot(ballot),
       last: formatEntry(tip),
       chosen: formatEntry(chosen),
-      chosenAt: ballotText(chosenAt),
+      chosenAt: formatBallot(chosenAt),
     },
   );
 }

@@ -89,9 +89,7 @@ export class ArmedNode {
   get isEnding(): boolean {
     return (
       this.running.isOver ||
-      this.#lines().some(
-        ({ event }) => event === "node-failed" || event === "server-failed",
-      )
+      this.#lines().some(({ event }) => event === "node-failed" || event === "server-failed")
     );
   }
 

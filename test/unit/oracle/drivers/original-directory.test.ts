@@ -5,7 +5,7 @@ import { encodeUtf8 } from "../../../../src/base/encoding/bytes.ts";
 import { OracleError } from "../../../../src/base/errors.ts";
 import type { DirectoryLock } from "../../../../src/disk/disk.ts";
 import { fileDriver, readFileDirectory } from "../../../../src/oracle/drivers/file.ts";
-import { takeOverOriginal } from "../../../../src/oracle/drivers/rust/migration.ts";
+import { takeOverRustDirectory } from "../../../../src/oracle/drivers/rust/migration.ts";
 import { HIGH_WATER_MIN } from "../../../../src/oracle/drivers/rust/state.ts";
 import type { OracleTables } from "../../../../src/oracle/rules/state.ts";
 import { PHYSICAL_MS_MAX } from "../../../../src/oracle/rules/timestamp.ts";
@@ -19,7 +19,7 @@ const SEGMENT = "wal-0000000000000001.seg";
 let disk: FaultyDisk;
 
 const lockFile = async (): Promise<DirectoryLock> => ({ release: async () => undefined });
-const takeOver = () => takeOverOriginal({ directory, disk, lockFile });
+const takeOver = () => takeOverRustDirectory({ directory, disk, lockFile });
 const write = (name: string, bytes: Uint8Array) => replaceFile(disk, directory, name, bytes);
 
 async function taken(): Promise<OracleTables> {
@@ -104,7 +104,7 @@ test("a server that runs keeps it", async () => {
   const held = async () => {
     throw new OracleError("TSO_LOCKED", "/data/LOCK is locked by another process");
   };
-  await expect(takeOverOriginal({ directory, disk, lockFile: held })).rejects.toThrow(
+  await expect(takeOverRustDirectory({ directory, disk, lockFile: held })).rejects.toThrow(
     "TSO_LOCKED: /data/LOCK is locked by another process: first stop the Rust tsoracle server",
   );
   expect(await contents()).toEqual(before);

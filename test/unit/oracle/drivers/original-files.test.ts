@@ -8,9 +8,9 @@ import {
   decodeState,
 } from "../../../../src/oracle/drivers/rust/format.ts";
 import {
+  convertRustState,
   HIGH_WATER_MIN,
-  type OriginalLease,
-  tablesOfOriginal,
+  type RustLease,
 } from "../../../../src/oracle/drivers/rust/state.ts";
 import { PHYSICAL_MS_MAX } from "../../../../src/oracle/rules/timestamp.ts";
 import {
@@ -22,7 +22,7 @@ import {
 import { property } from "../../../support/property.ts";
 
 const hex = (text: string): Uint8Array => new Uint8Array(Buffer.from(text, "hex"));
-const LEASE: OriginalLease = {
+const LEASE: RustLease = {
   id: 100,
   holder: Uint8Array.of(0, 255),
   holderEpoch: 3n,
@@ -153,13 +153,13 @@ describe("what they say, as our state", () => {
   test("no timestamp up to the bound of any lease is granted again", () => {
     const bound = HIGH_WATER_MIN + 200;
     const highWater = HIGH_WATER_MIN + 150;
-    const tables = tablesOfOriginal({ ...state, highWater, leases: [{ ...LEASE, bound }] }, 1_000);
+    const tables = convertRustState({ ...state, highWater, leases: [{ ...LEASE, bound }] }, 1_000);
     expect(tables.highWater).toBe(bound);
   });
 
   test("a lease that the original has let expire stays so, and others keep at most their ttl", () => {
     const later = { ...LEASE, id: 300, bound: 300, expiresAtMs: 9_000, holderEpoch: 4n };
-    const tables = tablesOfOriginal(
+    const tables = convertRustState(
       { ...state, leases: [LEASE, { ...later, isSuperseded: false }] },
       7_000,
     );
@@ -169,12 +169,12 @@ describe("what they say, as our state", () => {
 
   test("a superseded lease was superseded by the highest epoch of its holder", () => {
     const next = { ...LEASE, id: 300, bound: 300, holderEpoch: 9n, isSuperseded: false };
-    const tables = tablesOfOriginal({ ...state, leases: [LEASE, next] }, 2_000);
+    const tables = convertRustState({ ...state, leases: [LEASE, next] }, 2_000);
     expect(tables.lease(100)?.supersededBy).toBe(9n);
     expect(tables.leaseOf(LEASE.holder)?.id).toBe(300);
   });
 
   test("a wall clock that is far ahead is not recorded", () => {
-    expect(tablesOfOriginal({ ...state, leases: [LEASE] }, PHYSICAL_MS_MAX).clock).toBe(6_000);
+    expect(convertRustState({ ...state, leases: [LEASE] }, PHYSICAL_MS_MAX).clock).toBe(6_000);
   });
 });

@@ -5,9 +5,9 @@ import type { NodeId } from "../../../../src/base/ids.ts";
 import {
   BALLOT_ZERO,
   type Ballot,
-  ballotText,
   compareBallots,
   epochOf,
+  formatBallot,
   maxBallot,
   sameBallot,
 } from "../../../../src/paxos/core/model/ballot.ts";
@@ -89,5 +89,5 @@ test("an absent ballot equals no ballot, and zero is below all", () => {
 });
 
 test("a ballot's text has round, prio and node", () => {
-  expect(ballotText({ round: 7, prio: 5, node: 2 as NodeId })).toBe("7.5.2");
+  expect(formatBallot({ round: 7, prio: 5, node: 2 as NodeId })).toBe("7.5.2");
 });

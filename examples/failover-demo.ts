@@ -1,5 +1,5 @@
 /**
- * Timestamps keep increasing across changes of leader, even if the clock is set back. The program
+ * Timestamps keep increasing across leader changes, even if the clock is set back. The program
  * controls the clock and the leadership, so its output is the same on every machine.
  *
  *     npx tsx examples/failover-demo.ts

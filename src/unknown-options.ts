@@ -12,7 +12,7 @@ const emitted = new Set<string>();
 
 /**
  * Emits one process warning for each name in `options` that is not in `known`.
- * @param owner - The function or option that received `options`, for the message.
+ * @param owner The function or option that received `options`, for the message.
  */
 export function warnOfUnknownOptions<T extends object>(
   owner: string,

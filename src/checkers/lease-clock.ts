@@ -20,7 +20,7 @@ export interface LeaseClockReading {
 export interface LeaseClockRules {
   /**
    * How far the stored clock may fall behind under a working leader, in milliseconds. A lease may
-   * last this much longer for each change of leader.
+   * last this much longer for each leader change.
    * @defaultValue 5000
    */
   readonly slackMs?: number | undefined;

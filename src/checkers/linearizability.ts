@@ -255,7 +255,7 @@ class Search {
   /**
    * Places the operations for which no later place can be better: reads that return exactly this
    * list and, if the list is unseen, updates that keep it so.
-   * @returns the list, or undefined if no remaining read needs it any more
+   * @returns the list, or undefined if no remaining read needs it
    */
   #settle(from: Prefix | undefined, trail: Operation[]): Prefix | undefined {
     let at = from;

@@ -219,7 +219,7 @@ export type LeaseViolation =
 
 /**
  * Finds leases, frontiers and high waters that violate the lease guarantees, including across
- * restarts and changes of leader. O(leases * frontier reads).
+ * restarts and leader changes. O(leases * frontier reads).
  */
 export function checkLeases(history: LeaseHistory): readonly LeaseViolation[] {
   const frontiers = history.frontiers.map((read) => ({

@@ -79,7 +79,7 @@ export class OracleClient implements AsyncDisposable {
   /**
    * Creates a client and returns immediately. Connections are opened on first use and then reused.
    *
-   * @param endpoints - One or more `host:port` addresses in the same cluster, as an array or a
+   * @param endpoints One or more `host:port` addresses in the same cluster, as an array or a
    * comma-separated string.
    * @throws OracleError TSO_INVALID_OPTION if an option or an endpoint is invalid.
    */
@@ -178,8 +178,8 @@ export class OracleClient implements AsyncDisposable {
    * the request within its session until it gets a response or the deadline passes. If no session
    * is available, the client retries only when the previous attempt provably had no effect.
    *
-   * @param key - 1 to 1024 bytes of UTF-8. By default, servers accept at most 128.
-   * @param count - 1 to 2^32-1. By default, servers accept at most 65536.
+   * @param key 1 to 1024 bytes of UTF-8. By default, servers accept at most 128.
+   * @param count 1 to 2^32-1. By default, servers accept at most 65536.
    * @throws OracleError TSO_OUTCOME_UNKNOWN if the values may have been allocated, or may still be.
    * Pass the error's `claim` to a new call to get those values; a call without it allocates new
    * ones. The error has no `claim` if the request had no session. A call that is aborted after its
@@ -209,7 +209,7 @@ export class OracleClient implements AsyncDisposable {
    * Acquires a lease for `holder`. If the holder already has a lease with the same `holderEpoch`,
    * that lease is returned. Use `withLease` to renew and release the lease automatically.
    *
-   * @param holder - 1 to 1024 bytes. By default, servers accept at most 128. A string is encoded as
+   * @param holder 1 to 1024 bytes. By default, servers accept at most 128. A string is encoded as
    * UTF-8.
    * @throws OracleError TSO_FENCED if a higher holder epoch has the lease, or TSO_OUTCOME_UNKNOWN
    * if the lease may have been granted, in which case acquiring it again returns it. Other errors

@@ -43,8 +43,8 @@ export interface HeldLease {
   readonly signal: AbortSignal;
   /**
    * Throws if the lease has expired or is known to be lost. Call it immediately before a write that
-   * relies on the lease: after a process pause, `signal` may be aborted late, but this method checks
-   * the clock. It is not a lock, because a takeover is noticed only at the next renewal.
+   * relies on the lease: after a process pause, `signal` may be aborted late, but this method
+   * checks the clock. It is not a lock, because a takeover is noticed only at the next renewal.
    * @throws OracleError TSO_LEASE_LOST
    */
   assertHeld(): void;

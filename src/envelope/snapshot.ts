@@ -26,8 +26,8 @@ type Fragment =
     }
   /**
    * `channel` is the index of the section's channel in the head, and `index` numbers the fragments
-   * of a section. A chunk larger than `FRAGMENT_BYTES` is split into fragments, and all but the last
-   * have `continues` set.
+   * of a section. A chunk larger than `FRAGMENT_BYTES` is split into fragments, and all but the
+   * last have `continues` set.
    */
   | {
       readonly type: "chunk";

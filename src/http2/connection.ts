@@ -554,7 +554,7 @@ export class Connection<Meaning, Call> {
   /** Removes `stream`. Returns whether it was open. */
   #close(stream: Stream<Call>): boolean {
     this.#sender.drop(stream);
-    stream.isReceiveEnded = true; // `use` sends no WINDOW_UPDATE for it any more
+    stream.isReceiveEnded = true; // `use` no longer sends WINDOW_UPDATE for it
     return this.#streams.open.delete(stream.id);
   }
 

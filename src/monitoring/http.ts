@@ -76,7 +76,7 @@ export class HttpPort {
   }
 
   /**
-   * @param address - HOST:PORT. With port 0, the system chooses a port.
+   * @param address HOST:PORT. With port 0, the system chooses a port.
    * @throws OracleError TSO_INVALID_OPTION if listening fails. `cause` is the system's error.
    */
   static async listen(

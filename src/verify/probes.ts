@@ -75,7 +75,7 @@ export class LeaseProbe {
   /** No lease is acquired before this time, by `performance.now()`. */
   #next = 0;
 
-  /** @param signal - Once it is aborted, the current lease is released without further use. */
+  /** @param signal Once it is aborted, the current lease is released without further use. */
   constructor(caller: Caller, signal: AbortSignal) {
     this.#caller = caller;
     this.#signal = signal;

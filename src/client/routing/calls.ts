@@ -58,9 +58,9 @@ export class Calls {
   /**
    * Sends the request to one node after another until it gets a response or a final error.
    *
-   * @param read - Converts the response into the result. `mayBeDone` is true if an earlier attempt
+   * @param read Converts the response into the result. `mayBeDone` is true if an earlier attempt
    * may have been applied.
-   * @param describe - Describes the arguments for the error message if they are rejected, because
+   * @param describe Describes the arguments for the error message if they are rejected, because
    * not every server includes them in its status.
    * @throws OracleError TSO_OUTCOME_UNKNOWN if the request may have been applied. Any other code
    * means that it was not.
@@ -161,7 +161,7 @@ export class Call {
     this.#endPause?.();
   }
 
-  /** Like `stop`, for a call that no caller is waiting for any more. */
+  /** Like `stop`, for a call that no longer has a waiting caller. */
   abandon(reason: () => unknown, why: string): void {
     const connection =
       this.#attempt === undefined ? "keep" : recordAbandoned(this.#attempt, this.#context);

@@ -142,7 +142,7 @@ function isAwaited({ limits: { signal }, reject }: Waiting): boolean {
   return false;
 }
 
-/** @param isUncertain - Whether an earlier attempt may have been granted. */
+/** @param isUncertain Whether an earlier attempt may have been granted. */
 export function readAnswers(
   sent: readonly { readonly request: Pick<ClaimedBlocks, "blocks"> }[],
   { answers, epoch: parts }: ClaimSeqResponse,

@@ -132,7 +132,7 @@ export class Sequences {
     );
   }
 
-  /** @param once - Allocates the blocks without a session. That request must not be sent twice. */
+  /** @param once Allocates the blocks without a session. That request must not be sent twice. */
   async #take(
     blocks: readonly BlockRequest[],
     limits: CallLimits,

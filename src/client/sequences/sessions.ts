@@ -48,7 +48,7 @@ class Session {
   readonly #wanted: number[] = [];
 
   /**
-   * @param base - A random offset for the serials. After a restore or a recovery, the servers may
+   * @param base A random offset for the serials. After a restore or a recovery, the servers may
    * reassign the ID of a live session to another client, and that client's answers must not be
    * mistaken for this client's.
    */
@@ -103,7 +103,7 @@ export class Sessions {
   /** Whether the missing session has been logged since the last successful request in a session. */
   #hasWarned = false;
 
-  /** @param random - Returns a number in [0, 1). */
+  /** @param random Returns a number in [0, 1). */
   constructor(context: RetryContext, calls: Calls, queue: SequenceQueue, random: () => number) {
     this.#context = context;
     this.#calls = calls;

@@ -26,8 +26,8 @@ export class ServerUnary implements ServerCall, UnaryCall {
   /** Bytes of `#pending` that are reserved in the budget. */
   #reserved = 0;
   /**
-   * `lost`: the client has cancelled, but the method is still working. `ended`: no response is
-   * needed any more.
+   * `lost`: the client has cancelled, but the method is still working. `ended`: a response is
+   * no longer needed.
    */
   #state: "receiving" | "working" | "lost" | "ended" = "receiving";
 

@@ -56,7 +56,7 @@ export class View {
     this.#elements.setText("said", "This node is starting.");
   }
 
-  /** @param sinceMs - The time of the last response. Both times are by the browser's clock. */
+  /** @param sinceMs The time of the last response. Both times are by the browser's clock. */
   showNoAnswer(sinceMs: number, nowMs: number): void {
     const since = this.#texts.time(sinceMs - this.#texts.clockOffsetMs);
     const older = this.#hasStatus ? " The data below is out of date." : "";

@@ -250,7 +250,7 @@ export class TurnSnapshots {
     this.#context.put({ type: "snapshot-lost", meta, newest });
   }
 
-  /** Deletes snapshots that neither this node nor a peer needs any more. */
+  /** Deletes snapshots that this node and its peers no longer need. */
   #expire(): void {
     const { replica } = this.#context;
     const { newest } = replica.state.snapshots;

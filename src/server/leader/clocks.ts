@@ -36,9 +36,9 @@ export class LeaseClock {
   readonly #monotonic: () => number;
 
   /**
-   * @param record - Returns the stored state. It must already reflect the take-over.
-   * @param asked - The clock readings from before the take-over was submitted.
-   * @param monotonic - Reads the monotonic clock.
+   * @param record Returns the stored state. It must already reflect the take-over.
+   * @param asked The clock readings from before the take-over was submitted.
+   * @param monotonic Reads the monotonic clock.
    */
   constructor(record: () => StoredClock, asked: ClockReading, monotonic: () => number) {
     this.#record = record;

@@ -197,7 +197,7 @@ export class Window {
     return answer;
   }
 
-  /** @param tookMs - The duration, or undefined if the extension was for a lease. */
+  /** @param tookMs The duration, or undefined if the extension was for a lease. */
   #count(hasEffect: boolean, tookMs: number | undefined): void {
     const { counters, measures, currentEpoch, epoch } = this.#options;
     counters.extensions += 1;

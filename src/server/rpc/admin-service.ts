@@ -38,7 +38,7 @@ export const adminRequests = {
   ReportCapabilities: strictly(ReportCapabilitiesRequest),
 };
 
-/** @param read - Returns this node's status, or `undefined` while the node is opening its data. */
+/** @param read Returns this node's status, or `undefined` while the node is opening its data. */
 export function adminMethods(read: () => LogStatus | undefined): readonly UnaryMethod[] {
   const withLog = <Response>(answer: (log: LogStatus) => Response): Answer<Response> => {
     const log = read();

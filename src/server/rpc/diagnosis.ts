@@ -175,7 +175,7 @@ export function checkClaims(claims: number, maxClaims: number): readonly Warning
   ];
 }
 
-/** @param problem - The transport's description of why there is no connection. */
+/** @param problem The transport's description of why there is no connection. */
 export function formatUnreachable(
   from: readonly string[],
   node: number,

@@ -20,8 +20,8 @@ class InvalidUtf8 extends Error {}
  * Creates a strict decoder, which rejects strings that are not valid UTF-8. The default decoders
  * replace invalid bytes with U+FFFD, which would merge distinct keys into one sequence.
  *
- * @param nested - The number of the field that holds nested messages, if any.
- * @param texts - What the request's strings are called in the error message.
+ * @param nested The number of the field that holds nested messages, if any.
+ * @param texts What the request's strings are called in the error message.
  */
 export function strictly<Request>(
   decoder: Decoder<Request>,

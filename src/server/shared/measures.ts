@@ -114,7 +114,7 @@ export class Measures {
   readonly batchKeys = new RecentValues();
   readonly #methods = new Map<string, MethodMeter>();
 
-  /** @param path - The path of one of this server's methods. Each method has one meter. */
+  /** @param path The path of one of this server's methods. Each method has one meter. */
   meterOf(path: string): MethodMeter {
     const name = path.slice(path.lastIndexOf("/") + 1);
     let meter = this.#methods.get(name);

@@ -15,7 +15,7 @@ export interface NetworkSettings {
   readonly duplication: number;
   /**
    * The probability that a copy of a message arrives up to `echoUs` later, possibly long after a
-   * change of leader.
+   * leader change.
    */
   readonly echo: number;
   readonly echoUs: number;

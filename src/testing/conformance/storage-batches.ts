@@ -17,7 +17,7 @@ import { assertEqual } from "./assertions.ts";
 
 /** What the next batch does, in the order of these fields. */
 export interface BatchPlan {
-  /** Promises and accepts the next higher ballot, as at a change of leader. */
+  /** Promises and accepts the next higher ballot, as at a leader change. */
   readonly newBallot?: boolean | undefined;
   /**
    * Installs a snapshot at slot `decidedThrough + 1 + beyond`. With `keepTail`, entries after that

@@ -43,7 +43,7 @@ export interface HostParts {
   readonly membersWithoutFormat: ReplicatedLog["membersWithoutFormat"];
   readonly clock: () => number;
   readonly leaseClock: LeaseClockRecord;
-  /** Time from a change of leadership until the server learns of it. */
+  /** Time from a leadership change until the server learns of it. */
   readonly newsUs: number;
   /** Called if the server fails permanently. No simulated fault should cause that. */
   readonly onFault: (fault: unknown) => void;

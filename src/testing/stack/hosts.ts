@@ -28,7 +28,7 @@ export interface HostsSettings extends HostSettings {
   /** The kind of clock on each node. */
   readonly clocks: readonly ClockKind[];
   /**
-   * The maximum delay before a server learns of a change of leadership. It may postpone the start
+   * The maximum delay before a server learns of a leadership change. It may postpone the start
    * of serving, but must have no other effect.
    */
   readonly newsUs: number;

@@ -131,7 +131,7 @@ function drawStack(seed: number, settings: ClusterSettings): StackSettings {
 /**
  * Draws the claim settings. Some runs forget claims, and in some of those only a subset of the
  * nodes has a retention period. Such runs often use accurate clocks, because a claim is rejected if
- * its date is far from the servers' clocks.
+ * its `since` is far from the servers' clocks.
  */
 function drawClaims(
   seed: number,

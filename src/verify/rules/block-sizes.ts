@@ -14,7 +14,7 @@ export interface BlockSizes {
 /** Below this size, there are too few primes to tell runs apart. */
 const DISTINGUISHABLE_MIN = 1_024;
 
-/** @param run - The number of this run. */
+/** @param run The number of this run. */
 export function blockSizes(least: number, run: bigint): BlockSizes {
   const primes: number[] = [];
   for (let size = least; size < largestBlock(least); size++) if (isPrime(size)) primes.push(size);

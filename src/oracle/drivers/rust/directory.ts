@@ -90,8 +90,8 @@ async function readSeal(disk: Disk, directory: string): Promise<boolean> {
 
 /**
  * Returns the file names that are allowed alongside the journal.
- * @throws OracleError in the same cases as `findRustDirectory`; TSO_WRONG_FORMAT if Rust tsoracle can
- * still use the directory, or if its takeover was interrupted.
+ * @throws OracleError in the same cases as `findRustDirectory`; TSO_WRONG_FORMAT if Rust tsoracle
+ * can still use the directory, or if its takeover was interrupted.
  */
 export async function takenOverFiles(disk: Disk, directory: string): Promise<ReadonlySet<string>> {
   const { stage } = await findRustDirectory(disk, directory);

@@ -18,7 +18,10 @@ export interface Claim {
   readonly count: number;
   /** The value of the stored clock when the block was allocated. */
   readonly atMs: number;
-  /** A time before the claim was first used, supplied by the caller, in ms since 1970. */
+  /**
+   * The caller's `since`: a time before the claim was first used, in ms since 1970. The rules call
+   * it the claim's date.
+   */
   readonly sinceMs?: number | undefined;
 }
 
@@ -35,7 +38,7 @@ export type ClaimChange =
       readonly type: "claim-settings";
       readonly settings: ClaimSettings;
       /**
-       * The latest time at which a claim without a date can have been first used, in ms since 1970.
+       * The latest time at which a claim without `since` can have been first used (Unix ms).
        */
       readonly undatedUntilMs: number;
     }

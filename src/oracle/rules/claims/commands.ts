@@ -109,7 +109,7 @@ export type ClaimRefusal =
     }
   /** Claims from that time may have been dropped, so this claim may already have had a block. */
   | { readonly reason: "claim-too-old"; readonly forgottenMs: number }
-  /** Claims expire, so every request must include the claim's date. */
+  /** Claims expire, so every request must include `since`. */
   | { readonly reason: "claim-undated" }
   | { readonly reason: "claim-from-future"; readonly sinceMs: number; readonly latestMs: number }
   | { readonly reason: "claim-limit"; readonly limit: number }

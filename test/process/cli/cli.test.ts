@@ -309,7 +309,7 @@ describe.concurrent("exit codes", () => {
       "a key of 65 characters and 130 bytes",
       2,
       ["seq", "next", "ä".repeat(65)],
-      /invalid sequence key.*\b130 bytes; the limit is 128/,
+      /invalid sequence key.*\b130 bytes; the default limit is 128/,
     ],
     [
       "more values than one block may hold",

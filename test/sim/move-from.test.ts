@@ -100,7 +100,9 @@ test("a move that dies at any moment leaves one directory that serves, or none, 
     const disk = single.powerCut("keeps");
     dyingDisk(disk, { operation, when: "before" });
     await dies(move(disk));
-    const cuts = [disk.powerCut("drops"), disk.powerCut(prng), disk.kill()];
+    // A second death could hide what the killed run left unflushed, so one copy is spared it.
+    const killedOnce = disk.kill();
+    const cuts = [disk.powerCut("drops"), disk.powerCut(prng), disk.kill(), killedOnce];
     for (const found of cuts) {
       const isNode = await isLogDirectory(found, NEW);
       const later = await serveFile(found, 1);
@@ -108,7 +110,7 @@ test("a move that dies at any moment leaves one directory that serves, or none, 
       left[isNode ? "new" : later === undefined ? "none" : "old"] += 1;
 
       let repeated = found;
-      if (prng.chance(0.3)) {
+      if (found !== killedOnce && prng.chance(0.3)) {
         const at = found.operations + 1 + prng.below(operations);
         dyingDisk(found, { operation: at, when: "before" });
         await move(found).catch((error: unknown) => {

@@ -89,7 +89,9 @@ test("clients go on at the same address: no gap, no duplicate, higher timestamps
   });
   expect(await processes.run(single, released)).toMatchObject({
     code: 1,
-    stderr: expect.stringContaining(`${join(old, "MOVED-TO-CLUSTER")} is not a file of this program`),
+    stderr: expect.stringContaining(
+      `${join(old, "MOVED-TO-CLUSTER")} is not a file of this program`,
+    ),
   });
 });
 

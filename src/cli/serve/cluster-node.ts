@@ -1,7 +1,6 @@
 /** Runs a cluster node for `tsoracle serve paxos`. */
 import { messageOf, OracleError } from "../../base/errors.ts";
 import { ExitError } from "../../base/exit-codes.ts";
-import { failpoint, failpointsArmed } from "../../base/failpoints.ts";
 import type { NodeId } from "../../base/ids.ts";
 import type { Logger } from "../../base/logger.ts";
 import { channel } from "../../channels/channel.ts";
@@ -10,6 +9,7 @@ import { nodeDisk } from "../../disk/node-disk.ts";
 import { envelope } from "../../envelope/envelope.ts";
 import { logDriver } from "../../oracle/drivers/log.ts";
 import { OracleMachine } from "../../oracle/rules/machine.ts";
+import { handOver } from "../../paxos/node/hand-over.ts";
 import { membersOn } from "../../paxos/node/member-addresses.ts";
 import { PaxosNode } from "../../paxos/node/node.ts";
 import { isLogDirectory } from "../../paxos/storage/directory.ts";
@@ -81,22 +81,6 @@ async function openNode(
     await node.close();
     await node.done; // Rejects with the reason if the node has failed.
   };
-  const handOver = async (): Promise<void> => {
-    if (node.status().members.length === 1) return; // No other node can take over.
-    if (failpointsArmed()) await failpoint("handover/before");
-    let outcome = await node.transferLeadership();
-    // The chosen successor was lost, and this node was elected again.
-    while (outcome.type === "transferred" && outcome.leader === node.node)
-      outcome = await node.transferLeadership();
-    if (failpointsArmed()) await failpoint("handover/after");
-    if (outcome.type === "transferred")
-      logger.info({ event: "handover", leader: outcome.leader }, "leadership was handed over");
-    else if (outcome.reason !== "not-leader")
-      logger.warn(
-        { event: "handover-failed", reason: outcome.reason },
-        "no node took over leadership; an election follows",
-      );
-  };
   const logStatus = (): LogStatus => {
     const { members, ...status } = node.status();
     return {
@@ -107,7 +91,7 @@ async function openNode(
       })),
     };
   };
-  return { driver, logStatus, handOver, close };
+  return { driver, logStatus, handOver: () => handOver(node, logger), close };
 }
 
 /**

@@ -11,7 +11,7 @@ import { FORMATS, type PeerIdentity } from "../transport/transport.ts";
 
 type ChannelIdentity = Pick<
   PeerIdentity,
-  "node" | "storageId" | "boot" | "channels" | "formats" | "endpoint"
+  "node" | "storageId" | "boot" | "channels" | "formats" | "endpoint" | "release"
 >;
 
 /** The formats that a process can read if its identity lists none. */
@@ -33,11 +33,12 @@ export class MemberChannels {
   }
 
   /** @param claim the identity of a process that belongs to this cluster. */
-  noteClaim({ node, storageId, boot, channels, formats, endpoint }: ChannelIdentity): void {
+  noteClaim(claim: ChannelIdentity): void {
+    const { node, storageId, boot } = claim;
     const known = this.#claims.get(storageId);
     if (known !== undefined && boot <= known.boot) return;
     const before = this.missing(storageId).join(", ");
-    this.#claims.set(storageId, { node, storageId, boot, channels, formats, endpoint });
+    this.#claims.set(storageId, claim);
     const missing = this.missing(storageId).join(", ");
     if (missing === "" || missing === before) return;
     this.#logger.warn(
@@ -54,6 +55,12 @@ export class MemberChannels {
   /** The client endpoint that the member's newest process has advertised. */
   endpointOf(storageId: string): string | undefined {
     return this.#claims.get(storageId)?.endpoint;
+  }
+
+  /** The release of the member's newest process. It is empty if that process reported none. */
+  releaseOf(storageId: string): Uint8Array | undefined {
+    const claim = this.#claims.get(storageId);
+    return claim && (claim.release ?? new Uint8Array());
   }
 
   /**

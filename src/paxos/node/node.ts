@@ -354,10 +354,26 @@ export class PaxosNode implements ReplicatedLog {
     return this.membersWithoutFormat(format);
   }
 
+  /** Sends a message, which may be lost, to the host application of another node. @internal */
+  sendToHost(to: NodeId, bytes: Uint8Array): void {
+    this.#transport?.sendToHost?.(to, bytes);
+  }
+
+  /** Returns the members, with the releases that they have reported so far. @internal */
+  hosts(): readonly { id: NodeId; isVoter: boolean; release: Uint8Array | undefined }[] {
+    return this.#members.map(({ id, storageId, role }) => ({
+      id,
+      isVoter: role === "voter",
+      release: this.#channels.releaseOf(storageId),
+    }));
+  }
+
   /** The members of the current configuration, or only this node if it has none yet. */
-  get #members(): readonly Pick<Member, "id" | "storageId">[] {
+  get #members(): readonly Pick<Member, "id" | "storageId" | "role">[] {
     const { node: id, storageId } = this.#options.storage;
-    return this.#runtime?.turn.replica.state.configuration.members ?? [{ id, storageId }];
+    return (
+      this.#runtime?.turn.replica.state.configuration.members ?? [{ id, storageId, role: "voter" }]
+    );
   }
 
   /** Returns the node's current status. The call is cheap and never throws. */
@@ -409,6 +425,10 @@ export class PaxosNode implements ReplicatedLog {
         this.#channels.noteClaim(from);
         const { node, storageId, boot } = from;
         this.#runtime?.put({ type: "message", from: node, storageId, boot, message });
+      },
+      onHostMessage: (from, bytes) => {
+        this.#channels.noteClaim(from);
+        this.#options.host?.onMessage(from.node, bytes);
       },
       onForming: (from, message) => this.#onForming(from, message),
       onConnectionLost: (peer, boot) => this.#runtime?.put({ type: "connection-lost", peer, boot }),
@@ -651,6 +671,7 @@ function createIdentity({
   peers,
   join,
   endpoint,
+  host,
 }: ResolvedNodeOptions): PeerIdentity {
   const { node, storageId, boot } = storage;
   const address = (membersOn(storage) ?? peers).find(({ id }) => id === node)?.address;
@@ -666,6 +687,7 @@ function createIdentity({
     formats: FORMATS,
     address: address ?? join?.address,
     endpoint,
+    ...(host && { release: host.release }),
   };
 }
 

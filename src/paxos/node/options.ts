@@ -90,6 +90,13 @@ export interface PaxosNodeOptions {
    * @defaultValue a randomly seeded generator
    */
   readonly random?: Prng | undefined;
+  /**
+   * Lets the host applications of the nodes identify their releases and exchange messages.
+   * @internal
+   */
+  readonly host?:
+    | { readonly release: Uint8Array; onMessage(from: NodeId, bytes: Uint8Array): void }
+    | undefined;
 }
 
 /** Options for joining a running cluster. */
@@ -129,6 +136,7 @@ export interface ResolvedNodeOptions {
   readonly random: Prng;
   readonly dumpDirectory: string | undefined;
   readonly diskRoom: DiskRoomLimits;
+  readonly host: PaxosNodeOptions["host"];
 }
 
 const NAMES: Readonly<Record<keyof PaxosNodeOptions, true>> = {
@@ -145,6 +153,7 @@ const NAMES: Readonly<Record<keyof PaxosNodeOptions, true>> = {
   dumpDirectory: true,
   timers: true,
   random: true,
+  host: true,
 };
 
 /**
@@ -201,6 +210,7 @@ export function resolveNodeOptions(options: PaxosNodeOptions): ResolvedNodeOptio
     logger,
     timers,
     peers,
+    host: options.host,
     join: options.join && resolveJoin(options.join, peers, storage),
     endpoint: options.endpoint && addressOption("endpoint", options.endpoint),
     core: resolveCoreOptions(options.core),

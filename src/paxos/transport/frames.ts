@@ -22,6 +22,7 @@ import {
   type PeerFault,
   type PeerIdentity,
   PREDECESSORS_MAX,
+  RELEASE_BYTES_MAX,
 } from "./transport.ts";
 
 /** The version of the peer protocol. Nodes with different versions refuse each other. */
@@ -328,6 +329,7 @@ function encodeIdentity({
   address = "",
   endpoint = "",
   predecessors = [],
+  release = new Uint8Array(),
 }: PeerIdentity): Claim {
   invariant(
     ID.test(storageId) && (clusterId === "" || ID.test(clusterId)),
@@ -348,6 +350,7 @@ function encodeIdentity({
     address,
     endpoint,
     predecessors: [...predecessors],
+    release: bufferOf(release),
   };
 }
 
@@ -359,7 +362,7 @@ function decodeIdentity(raw: Claim | undefined): PeerIdentity | undefined {
     Number.isSafeInteger(boot) && Number.isSafeInteger(nonce) && node >= 1 && ID.test(storageId);
   if (!isKnown || !(clusterId === "" || ID.test(clusterId)) || !areChannelNames(channels))
     return undefined;
-  if (formats.length > FORMATS_MAX) return undefined;
+  if (formats.length > FORMATS_MAX || raw.release.length > RELEASE_BYTES_MAX) return undefined;
   if (predecessors.length > PREDECESSORS_MAX || !predecessors.every((id) => ID.test(id)))
     return undefined;
   if (Math.max(address.length, endpoint.length) > ADDRESS_LENGTH_MAX) return undefined;
@@ -374,6 +377,7 @@ function decodeIdentity(raw: Claim | undefined): PeerIdentity | undefined {
     ...(address === "" ? {} : { address }),
     ...(endpoint === "" ? {} : { endpoint }),
     ...(predecessors.length === 0 ? {} : { predecessors }),
+    ...(raw.release.length === 0 ? {} : { release: new Uint8Array(raw.release) }),
   };
 }
 

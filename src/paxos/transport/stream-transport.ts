@@ -17,7 +17,7 @@ import { DialledLane, type LaneContext, type LaneOwner } from "./dialled-lane.ts
 import type { DialledEnd, DialledStream } from "./dialled-stream.ts";
 import type { HelloFrame } from "./frames.ts";
 import { type Ending, LostConnections } from "./lost-connections.ts";
-import { MessageEncoder } from "./message-encoder.ts";
+import { checksumOf, MessageEncoder } from "./message-encoder.ts";
 import type { PeerTransportSettings } from "./options.ts";
 import { askPeer, identify } from "./outside.ts";
 import { PeerAdmission, type Refusal } from "./peer-admission.ts";
@@ -60,6 +60,8 @@ interface Peer {
   problem: PeerProblem | undefined;
 }
 
+/** The first byte of a host message. Messages of the log start with a msgpack array instead. */
+const HOST_MESSAGE = 0;
 /** The maximum number of concurrent incoming streams, which is far more than a cluster needs. */
 const ACCEPTED_MAX = 1_024;
 /** How many notices are remembered, and for how long. */
@@ -196,6 +198,13 @@ export class StreamTransport implements PeerTransport, LaneOwner, AcceptOwner {
     else lane?.drop();
   }
 
+  sendToHost(to: NodeId, bytes: Uint8Array): void {
+    const lane = this.#peers.get(to)?.lanes.get("transfer");
+    const pieces = [Uint8Array.of(HOST_MESSAGE), bytes];
+    if (lane?.claim?.release !== undefined) lane.send("message", pieces, checksumOf(pieces));
+    else lane?.drop();
+  }
+
   ask(question: PeerQuestion): Promise<Uint8Array> {
     const { dial } = this.#wire;
     return askPeer({ dial, timers: this.#timers }, question);
@@ -327,6 +336,8 @@ export class StreamTransport implements PeerTransport, LaneOwner, AcceptOwner {
 
   deliver({ claim }: HelloFrame, type: "message" | "forming", bytes: Uint8Array): void {
     if (type === "message" && !this.#admission.sharesCluster(claim)) return;
+    if (type === "message" && bytes[0] === HOST_MESSAGE && claim.release !== undefined)
+      return this.#report((to) => to.onHostMessage?.(claim, bytes.subarray(1)));
     const read = this.#read(claim, () => {
       if (type === "message") return { type, message: messageCodec.decode(bytes) } as const;
       return { type, message: formingCodec.decode(bytes) } as const;

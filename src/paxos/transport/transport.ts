@@ -28,7 +28,12 @@ export interface PeerIdentity extends ProcessIdentity {
   readonly endpoint?: string | undefined;
   /** The clusters that its cluster was recovered from, latest first, at most 64 (rule M10). */
   readonly predecessors?: readonly string[] | undefined;
+  /** Describes the release of the host application, in at most 32 KiB. The log does not read it. */
+  readonly release?: Uint8Array | undefined;
 }
+
+/** The maximum size of the release in a `PeerIdentity`. */
+export const RELEASE_BYTES_MAX = 32 * 1024;
 
 /** The maximum number of predecessors in a `PeerIdentity`. */
 export const PREDECESSORS_MAX = 64;
@@ -94,6 +99,8 @@ export interface TransportReceiver {
   /** @param from a process that was admitted (rule I2) and belongs to this node's cluster. */
   onMessage(from: PeerIdentity, message: PaxosMessage): void;
   onForming(from: PeerIdentity, message: FormingMessage): void;
+  /** Receives a message that a member of this cluster sent with `sendToHost`. */
+  onHostMessage?(from: PeerIdentity, bytes: Uint8Array): void;
   /**
    * Called when the connection to this process of a peer broke without a `bye` and the process has
    * not reconnected, which means that it is probably dead (rule E6).
@@ -171,6 +178,11 @@ export interface PeerTransport {
    */
   send(to: NodeId, message: PaxosMessage): void;
   sendForming(to: NodeId, message: FormingMessage): void;
+  /**
+   * Like `send`, for a message between the host applications of two nodes. It is dropped unless the
+   * peer has a `release`. Without this method, the transport cannot be used for `tsoracle/app`.
+   */
+  sendToHost?(to: NodeId, bytes: Uint8Array): void;
   links(): readonly PeerLink[];
   /**
    * Sends a request to the process at an address, which need not be a peer. Without this method, a

@@ -110,6 +110,11 @@ export interface Claim {
    * releases leave it empty.
    */
   predecessors: string[];
+  /**
+   * The machines, versions and commands of a `tsoracle/app` node, in at most 32 KiB. Nodes that both
+   * have this field can exchange messages of the application, which start with a zero byte.
+   */
+  release: Buffer;
 }
 
 export interface Hello {
@@ -357,6 +362,7 @@ function createBaseClaim(): Claim {
     address: "",
     endpoint: "",
     predecessors: [],
+    release: Buffer.alloc(0),
   };
 }
 
@@ -401,6 +407,9 @@ export const Claim: MessageFns<Claim> = {
     }
     for (const v of message.predecessors) {
       writer.uint32(82).string(v!);
+    }
+    if (message.release.length !== 0) {
+      writer.uint32(90).bytes(message.release);
     }
     return writer;
   },
@@ -506,6 +515,14 @@ export const Claim: MessageFns<Claim> = {
             }
 
             message.predecessors.push(reader.string());
+            continue;
+          }
+          case 11: {
+            if (tag !== 90) {
+              break;
+            }
+
+            message.release = Buffer.from(reader.bytes());
             continue;
           }
         }

@@ -9,7 +9,7 @@ import { Listener } from "../grpc/listener.ts";
 import { descriptorRoom } from "../net/descriptors.ts";
 import { bareHost, hostPort } from "../net/host.ts";
 import { LIMIT_RANGES } from "../oracle/rules/limits.ts";
-import { createClockTimers, realTimers } from "../timers.ts";
+import { createClockTimers, realTimers, type ServerTimers } from "../timers.ts";
 import { warnOfUnknownOptions } from "../unknown-options.ts";
 import type { ServingState } from "./leader/gate.ts";
 import { Serving } from "./requests/serving.ts";
@@ -128,7 +128,15 @@ export class OracleServer {
    * @throws OracleError TSO_INVALID_OPTION if an option is out of range, the address is
    * unavailable, or the certificate or key is invalid.
    */
-  static async start(options: OracleServerOptions & ListenOptions): Promise<OracleServer> {
+  static start(options: OracleServerOptions & ListenOptions): Promise<OracleServer> {
+    return OracleServer.inWorld(options, undefined);
+  }
+
+  /** @internal */
+  static async inWorld(
+    options: OracleServerOptions & ListenOptions,
+    timers: ServerTimers | undefined,
+  ): Promise<OracleServer> {
     warnOfUnknownOptions("OracleServer.start", options, {
       ...SERVER_OPTIONS,
       listen: true,
@@ -138,7 +146,7 @@ export class OracleServer {
     const resolved = resolveServerOptions(options);
     const serving = new Serving(
       resolved,
-      options.clock === undefined ? realTimers : createClockTimers(resolved.clock),
+      timers ?? (options.clock === undefined ? realTimers : createClockTimers(resolved.clock)),
     );
     const startedAtMs = Date.now();
     if (options.listen === undefined)
@@ -209,6 +217,11 @@ export class OracleServer {
   states(options: { readonly signal?: AbortSignal | undefined } = {}): AsyncIterable<ServingState> {
     warnOfUnknownOptions("OracleServer.states", options, { signal: true });
     return this.#serving.states(options.signal);
+  }
+
+  /** @internal */
+  get serving(): Serving {
+    return this.#serving;
   }
 
   /** The current serving state. */

@@ -250,6 +250,20 @@ export class Serving {
     });
   }
 
+  /**
+   * Grants timestamps without confirming the leadership. They may be used only in a log entry of
+   * the returned epoch: such an entry is never decided if a later leader is already serving.
+   */
+  async getUnconfirmedTs(count: number): Promise<Answer<GrantedTimestamps>> {
+    const { leadership } = this.#gate;
+    const now = this.#gate.now();
+    if (leadership === undefined || now === undefined) return this.#gate.refuse();
+    const { window, epoch } = leadership;
+    const ready = window.take(count, now);
+    const taken = ready === "exhausted" ? await window.extendAndTake(count, now) : ready;
+    return taken.ok ? ok({ grant: taken.value, epoch }) : taken;
+  }
+
   takeTimestamps(request: TimestampRequest): void {
     this.#timestamps.submit(request);
   }

@@ -28,6 +28,9 @@ export const ERROR_OUTCOMES = {
   TSO_CLAIM_FORGOTTEN: "not-applied",
   TSO_SERVER_ERROR: "not-applied",
   TSO_ALREADY_SUBSCRIBED: "not-applied",
+  TSO_COMMAND_REFUSED: "not-applied",
+  TSO_COMMAND_FAILED: "not-applied",
+  TSO_NOT_ACTIVE: "not-applied",
 } as const satisfies Readonly<Record<string, Outcome>>;
 
 /** An error code: one of the keys of `ERROR_OUTCOMES`. */

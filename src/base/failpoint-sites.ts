@@ -236,6 +236,14 @@ export const FAILPOINT_SITES = {
     "The caller is about to receive the outcome of a request. `drop` treats the reply as lost.",
     SYNC_SKIPPABLE,
   ),
+  "app/before-forward": at(
+    "A node of `tsoracle/app` is about to send a batch of calls to the leader.",
+    SYNC_SKIPPABLE,
+  ),
+  "app/before-propose": at(
+    "The leader has taken the timestamps for a batch of calls, and has not appended it yet.",
+    ASYNC_INFALLIBLE,
+  ),
 } as const satisfies Readonly<Record<string, FailpointSite>>;
 
 /** The name of a failpoint, such as `server/after-sequence`. */

@@ -9,7 +9,7 @@ import type { BlockRequest } from "./rules/blocks.ts";
 import type { ClaimAnswer, ClaimRefusal, ClaimRequest } from "./rules/claims/commands.ts";
 import { commandCodec, outcomeCodec } from "./rules/codec.ts";
 import type { OracleOutcome } from "./rules/command.ts";
-import type { Refusal } from "./rules/refusal.ts";
+import { formatRefusal, type Refusal } from "./rules/refusal.ts";
 
 /** A block to allocate with `takeBlocks`. */
 export interface TakenBlock extends BlockRequest {
@@ -112,10 +112,7 @@ export function grantedBlocks(...starts: readonly bigint[]): Uint8Array {
 export function describeRefusal(result: Uint8Array): string {
   const outcome = outcomeCodec.decode(result);
   const refusal = refusalIn(outcome);
-  if (refusal === undefined) return outcome.type;
-  const { reason, ...details } = refusal;
-  const shown = Object.entries(details).map(([name, value]) => `${name} ${value}`);
-  return shown.length === 0 ? reason : `${reason} (${shown.join(", ")})`;
+  return refusal === undefined ? outcome.type : formatRefusal(refusal);
 }
 
 function refusalIn(

@@ -83,6 +83,25 @@ const HOUSE: House = {
       imports: [...API, "oracle", "oracle/rules", "net", "server"],
       packages: ["prom-client"],
     },
+    "app/rules": {
+      imports: [...JOINT, "oracle/rules"],
+      packages: ["msgpackr", "sorted-btree"],
+    },
+    app: {
+      imports: [
+        ...API,
+        ...PAXOS,
+        "envelope",
+        "channels",
+        ...ORACLE,
+        "net",
+        "grpc/core",
+        "server",
+        "client",
+        "monitoring",
+        "app/rules",
+      ],
+    },
     // backups, restores and recovery; it prints nothing, and reports through a `Reporter`
     recovery: {
       imports: [
@@ -150,6 +169,8 @@ const HOUSE: House = {
         "client",
         "checkers",
         "gen",
+        "app",
+        "app/rules",
       ],
       packages: Object.keys(dependencies), // what a user has installed: no test runner
     },

@@ -47,3 +47,9 @@ export type Refusal =
 export function outOfRange(value: number): Refusal {
   return { reason: "out-of-range", value: Math.min(value, Number.MAX_SAFE_INTEGER) };
 }
+
+/** Formats a refusal as its reason, followed by its details in parentheses. */
+export function formatRefusal({ reason, ...details }: { readonly reason: string }): string {
+  const shown = Object.entries(details).map(([name, value]) => `${name} ${value}`);
+  return shown.length === 0 ? reason : `${reason} (${shown.join(", ")})`;
+}

@@ -1,0 +1,62 @@
+/** Decides which version and commands of a machine all members can apply. */
+import type { Definition } from "./rules/definition.ts";
+import type { Capabilities } from "./rules/entries.ts";
+
+/** The versions of one machine that a member has, or undefined if it has not reported them. */
+export interface MemberVersions {
+  readonly id: number;
+  readonly versions: readonly Capabilities[] | undefined;
+}
+
+export function listVersions(definition: Definition): readonly Capabilities[] {
+  return definition.versions.map(({ version, commands }) => ({
+    version,
+    commands: Object.keys(commands),
+  }));
+}
+
+/**
+ * Returns the next activation, or undefined if nothing can change. Versions are activated one at a
+ * time, so that every migration runs.
+ * @param own the versions of this node, newest first
+ */
+export function planActivation(
+  active: Capabilities,
+  own: readonly Capabilities[],
+  members: readonly MemberVersions[],
+): Capabilities | undefined {
+  const reported = members.flatMap(({ versions }) => (versions === undefined ? [] : [versions]));
+  const findCommon = ({ version, commands }: Capabilities): Capabilities | undefined => {
+    const theirs = reported.map((versions) => versions.find((each) => each.version === version));
+    if (theirs.includes(undefined)) return undefined;
+    const isCommon = (name: string) => theirs.every((each) => each?.commands.includes(name));
+    return { version, commands: commands.filter(isCommon) };
+  };
+  // A new machine must be usable while a member is down.
+  if (active.version === 0) return own.map(findCommon).find((each) => each !== undefined);
+
+  const haveAllReported = reported.length === members.length;
+  const index = own.findIndex(({ version }) => version === active.version);
+  const [current, next] = [own[index], own[index - 1]].map((each) => each && findCommon(each));
+  if (next !== undefined && haveAllReported) return next;
+  if (current === undefined) return undefined;
+  // A command is withdrawn as soon as one member lacks it, for example after a rollback.
+  const commands = current.commands.filter(
+    (name) => haveAllReported || active.commands.includes(name),
+  );
+  const isSame =
+    commands.length === active.commands.length &&
+    commands.every((name) => active.commands.includes(name));
+  return isSame ? undefined : { version: active.version, commands };
+}
+
+/** Returns the members that are not known to have this version, or this command of it. */
+export function findLacking(
+  members: readonly MemberVersions[],
+  version: number,
+  command?: string,
+): readonly number[] {
+  const has = (each: Capabilities): boolean =>
+    each.version === version && (command === undefined || each.commands.includes(command));
+  return members.filter(({ versions }) => !versions?.some(has)).map(({ id }) => id);
+}

@@ -1,0 +1,154 @@
+/** Connects the machines and the oracle's client to a running log and server. */
+import { messageOf, type OracleError } from "../base/errors.ts";
+import type { NodeId } from "../base/ids.ts";
+import { unreachable } from "../base/invariant.ts";
+import type { Logger } from "../base/logger.ts";
+import { OracleClient } from "../client/oracle-client.ts";
+import type { PaxosNode } from "../paxos/node/node.ts";
+import type { Serving } from "../server/requests/serving.ts";
+import { claimMethods } from "../server/rpc/claim-service.ts";
+import { tsoMethods } from "../server/rpc/tso-service.ts";
+import type { Timers } from "../timers.ts";
+import { HostedMachine } from "./hosted-machine.ts";
+import { Members } from "./members.ts";
+import { type AppMessage, messageCodec } from "./messages.ts";
+import { LEADER_ENDPOINT, OracleLink } from "./oracle-link.ts";
+import { Reads } from "./reads.ts";
+import type { DefinedMachine } from "./rules/machine.ts";
+
+export interface ApplicationParts {
+  readonly machines: readonly DefinedMachine[];
+  readonly log: PaxosNode;
+  readonly serving: Serving;
+  readonly timers: Timers;
+  /** Returns a number in [0, 1). */
+  readonly random: () => number;
+  readonly deadlineMs: number;
+  readonly logger: Logger;
+  readonly onFault: (error: unknown) => void;
+}
+
+/** The interval of activations, checks and reports, in ms. */
+const UPKEEP_MS = 1_000;
+
+export class Application {
+  readonly machines: ReadonlyMap<string, HostedMachine>;
+  readonly reads: Reads;
+  readonly oracle: OracleClient;
+  readonly #parts: ApplicationParts;
+  readonly #members: Members;
+  readonly #link: OracleLink;
+  readonly #stopped = new AbortController();
+  readonly #stopUpkeep: () => void;
+  #hasChanged = false;
+
+  constructor(parts: ApplicationParts) {
+    const { log, serving, timers, random, deadlineMs, logger, onFault } = parts;
+    const { storageId: disk, boot } = log.status();
+    const nonce = Math.floor(random() * 2 ** 52);
+    const members = new Members(log, (from, message) => this.#deliver(from, message));
+    this.#parts = parts;
+    this.#members = members;
+    this.machines = new Map(
+      parts.machines.map((machine) => {
+        machine.onChange = () => this.#onChange();
+        const session = { disk, boot, nonce };
+        return [machine.name, new HostedMachine(machine, { ...parts, members, session })];
+      }),
+    );
+    this.reads = new Reads(log, timers);
+    this.#link = new OracleLink({
+      nonce,
+      methods: [...tsoMethods(serving), ...claimMethods(serving)],
+      timers,
+      send: (request) => members.sendToLeader(request),
+    });
+    const world = { transport: this.#link, timers, random };
+    this.oracle = OracleClient.inWorld([LEADER_ENDPOINT], { deadlineMs, logger }, world);
+    this.#stopUpkeep = timers.every(UPKEEP_MS, () => this.#runUpkeep());
+    this.#followLeader().catch(onFault);
+    this.#followServer().catch(onFault);
+    this.#onChange();
+  }
+
+  /** Whether a call is waiting for its result. */
+  get isBusy(): boolean {
+    return [...this.machines.values()].some(({ calls }) => calls.size > 0);
+  }
+
+  onMessage(from: NodeId, bytes: Uint8Array): void {
+    let message: AppMessage;
+    try {
+      message = messageCodec.decode(bytes);
+    } catch (error) {
+      const fields = { event: "app-message-dropped", peer: from, error: messageOf(error) };
+      return this.#parts.logger.debug(fields, "dropped an unreadable message from a peer");
+    }
+    this.#deliver(from, message);
+  }
+
+  /** Rejects all calls and reads, and stops the background work. */
+  stop(reason: OracleError): void {
+    this.#stopped.abort();
+    this.#stopUpkeep();
+    for (const { calls } of this.machines.values()) calls.fail(reason);
+    this.reads.fail(reason);
+  }
+
+  #deliver(from: NodeId, message: AppMessage): void {
+    switch (message.type) {
+      case "calls":
+        return this.machines.get(message.machine)?.proposer.offer(message.batch);
+      case "request":
+        return this.#link.onRequest(from, message, (response) =>
+          this.#members.send(from, response),
+        );
+      case "response":
+        return this.#link.onResponse(message);
+      case "report":
+        return this.#members.onReport(from, message);
+      default:
+        return unreachable(message);
+    }
+  }
+
+  /** Waits until the log has applied the entries of its current turn. */
+  #onChange(): void {
+    if (this.#hasChanged) return;
+    this.#hasChanged = true;
+    queueMicrotask(() => {
+      this.#hasChanged = false;
+      for (const { calls } of this.machines.values()) calls.collect();
+      this.reads.onChange();
+    });
+  }
+
+  async #followLeader(): Promise<void> {
+    for await (const leadership of this.#parts.log.leadership({ signal: this.#stopped.signal })) {
+      this.#members.onLeadership(leadership);
+      this.#link.onLeaderChange();
+      for (const { calls, proposer } of this.machines.values()) {
+        if (leadership.role === "follower") proposer.clear();
+        calls.resend();
+      }
+    }
+  }
+
+  async #followServer(): Promise<void> {
+    for await (const _ of this.#parts.serving.states(this.#stopped.signal))
+      for (const { proposer } of this.machines.values()) proposer.runUpkeep();
+  }
+
+  #runUpkeep(): void {
+    const hosted = [...this.machines.values()];
+    this.#members.broadcast({
+      type: "report",
+      compactedThrough: this.#parts.log.status().compactedThrough ?? 0,
+      machines: hosted.map(({ machine: { name, state } }) => ({ name, checks: state.checks })),
+    });
+    for (const each of hosted) {
+      each.proposer.runUpkeep();
+      each.compareHashes();
+    }
+  }
+}

@@ -1,0 +1,220 @@
+/**
+ * The calls of one process to one machine. Each is sent to the leader repeatedly, until this node
+ * has applied it. The machine's session makes all copies but one have no effect.
+ */
+import { Aborts } from "../base/aborts.ts";
+import { OracleError } from "../base/errors.ts";
+import { invariant } from "../base/invariant.ts";
+import type { CallLimits } from "../client/limits.ts";
+import type { PeerTimers } from "../timers.ts";
+import { type Batch, CALLS_IN_FLIGHT_MAX, type Call, type SessionId } from "./rules/entries.ts";
+import type { DefinedMachine } from "./rules/machine.ts";
+import type { CallResult } from "./rules/state.ts";
+import { causes } from "./rules/transaction.ts";
+import { decodeValue } from "./rules/values.ts";
+
+export interface CallsParts {
+  readonly machine: DefinedMachine;
+  readonly timers: PeerTimers;
+  readonly session: SessionId;
+  /** Sends a batch to the leader, which may lose it. Returns false if no leader is known. */
+  readonly send: (batch: Batch) => boolean;
+  /** Explains why a command is not active. */
+  readonly explainInactive: (command: string) => string;
+  readonly onFault: (error: OracleError) => void;
+}
+
+interface Waiting extends Call {
+  readonly deadlineMs: number;
+  readonly endsAt: number;
+  readonly resolve: (value: unknown) => void;
+  readonly reject: (reason: unknown) => void;
+  forgetSignal: (() => void) | undefined;
+}
+
+export const WAITING_MAX = { calls: 16_384, bytes: 64 * 1024 * 1024 };
+const IN_FLIGHT_BYTES = 4 * 1024 * 1024;
+/** With one more input, a batch still fits into the 1 MiB command of a channel. */
+const BATCH_BYTES = 512 * 1024;
+/** The interval at which deadlines are checked, in ms. */
+const TICK_MS = 50;
+/** The time without progress after which calls are resent, in ms. It doubles up to `max`. */
+const RESEND_MS = { min: 250, max: 2_000 };
+
+export class Calls {
+  readonly #parts: CallsParts;
+  readonly #aborts = new Aborts();
+  /** By ascending serial. */
+  readonly #waiting = new Map<number, Waiting>();
+  #waitingBytes = 0;
+  #lastSerial = 0;
+  /** The highest serial that was ever sent. Calls above it have certainly not been applied. */
+  #everSent = 0;
+  /** The highest serial that was sent since the last decision to resend. */
+  #sent = 0;
+  #resendMs = RESEND_MS.min;
+  #resendAt = 0;
+  #isScheduled = false;
+  #isTicking = false;
+
+  constructor(parts: CallsParts) {
+    this.#parts = parts;
+  }
+
+  get size(): number {
+    return this.#waiting.size;
+  }
+
+  /** The serial is assigned before this returns, so calls take effect in call order. */
+  call(command: string, input: Uint8Array, { deadlineMs, signal }: CallLimits): Promise<unknown> {
+    return new Promise((resolve, reject) => {
+      if (this.size === WAITING_MAX.calls || this.#waitingBytes + input.length > WAITING_MAX.bytes)
+        throw new OracleError(
+          "TSO_OVERLOADED",
+          `${this.size} calls with ${this.#waitingBytes} bytes are waiting for machine ${this.#parts.machine.name}; the limits are ${WAITING_MAX.calls} and ${WAITING_MAX.bytes}`,
+        );
+      const now = this.#parts.timers.now();
+      if (this.size === 0) this.#noteProgress(now);
+      const serial = ++this.#lastSerial;
+      const endsAt = now + deadlineMs;
+      const forgetSignal =
+        signal &&
+        this.#aborts.on(signal, () => this.#abandon(call, signal.reason, "it was aborted"));
+      const call = { serial, command, input, deadlineMs, endsAt, resolve, reject, forgetSignal };
+      this.#waiting.set(serial, call);
+      this.#waitingBytes += input.length;
+      this.#schedule();
+      this.#startTicking();
+    });
+  }
+
+  /** Settles the calls that this node has applied, or found in a snapshot. */
+  collect(): void {
+    const { machine, session: own, timers, onFault } = this.#parts;
+    const session = machine.state.sessions.get(own.disk);
+    if (session === undefined || session.id.boot < own.boot) return;
+    if (session.id.nonce !== own.nonce)
+      return onFault(
+        new OracleError(
+          "TSO_STORAGE",
+          `this is start ${own.boot} of this data directory, but the log has calls from another start ${session.id.boot}. The directory is a copy or was rolled back: replace this node with an empty one`,
+        ),
+      );
+    for (const call of this.#waiting.values()) {
+      if (call.serial > session.applied) break;
+      const result = session.results.get(call.serial);
+      invariant(result !== undefined, "an awaited call is never skipped, and its result is kept");
+      this.#remove(call);
+      this.#noteProgress(timers.now());
+      if (result.type === "returned") call.resolve(decodeValue(result.value));
+      else call.reject(this.#toError(call, result));
+    }
+  }
+
+  /** Sends all waiting calls again, for example to a new leader. */
+  resend(): void {
+    this.#sent = 0;
+    this.#schedule();
+  }
+
+  /** Rejects all waiting calls. */
+  fail(error: OracleError): void {
+    for (const call of this.#waiting.values()) this.#abandon(call, error, error.detail);
+  }
+
+  #schedule(): void {
+    if (this.#isScheduled) return;
+    this.#isScheduled = true;
+    process.nextTick(() => {
+      this.#isScheduled = false;
+      this.#flush();
+    });
+  }
+
+  #flush(): void {
+    const [waitingFrom] = this.#waiting.keys();
+    if (waitingFrom === undefined) return;
+    let batch = { after: 0, calls: [] as Call[], bytes: 0 };
+    const send = (): void => {
+      const { after, calls } = batch;
+      const last = calls.at(-1)?.serial ?? after;
+      const { session } = this.#parts;
+      if (calls.length > 0 && this.#parts.send({ session, waitingFrom, after, calls })) {
+        this.#sent = last;
+        this.#everSent = Math.max(this.#everSent, last);
+      }
+      batch = { after: last, calls: [], bytes: 0 };
+    };
+    let [count, bytes] = [0, 0];
+    for (const call of this.#waiting.values()) {
+      if (++count > CALLS_IN_FLIGHT_MAX || bytes >= IN_FLIGHT_BYTES) break;
+      bytes += call.input.length;
+      if (call.serial <= this.#sent) {
+        batch.after = call.serial;
+        continue;
+      }
+      batch.calls.push(call);
+      batch.bytes += call.input.length;
+      if (batch.bytes >= BATCH_BYTES) send();
+    }
+    send();
+  }
+
+  #startTicking(): void {
+    if (this.#isTicking || this.size === 0) return;
+    this.#isTicking = true;
+    this.#parts.timers.after(TICK_MS, () => {
+      this.#isTicking = false;
+      this.#tick();
+      this.#startTicking();
+    });
+  }
+
+  #tick(): void {
+    const now = this.#parts.timers.now();
+    for (const call of this.#waiting.values()) {
+      if (call.endsAt > now) continue;
+      const why = `it was not applied on this node within ${call.deadlineMs} ms`;
+      const error = new OracleError(
+        "TSO_DEADLINE",
+        `${call.command} was not sent within ${call.deadlineMs} ms, because no leader was known or earlier calls were still in flight`,
+      );
+      this.#abandon(call, error, why);
+    }
+    if (now < this.#resendAt) return;
+    this.#resendMs = Math.min(2 * this.#resendMs, RESEND_MS.max);
+    this.#resendAt = now + this.#resendMs;
+    this.resend();
+  }
+
+  #noteProgress(now: number): void {
+    this.#resendMs = RESEND_MS.min;
+    this.#resendAt = now + RESEND_MS.min;
+  }
+
+  /** @param unsent the error if no copy of the call has left this process */
+  #abandon(call: Waiting, unsent: unknown, why: string): void {
+    this.#remove(call);
+    call.reject(
+      call.serial > this.#everSent
+        ? unsent
+        : new OracleError("TSO_OUTCOME_UNKNOWN", `${call.command} may take effect: ${why}`, {
+            cause: unsent,
+          }),
+    );
+  }
+
+  #remove(call: Waiting): void {
+    this.#waiting.delete(call.serial);
+    this.#waitingBytes -= call.input.length;
+    call.forgetSignal?.();
+    if (this.#sent < this.#lastSerial) this.#schedule();
+  }
+
+  #toError({ command }: Call, result: Extract<CallResult, { type: "failed" }>): OracleError {
+    const { code, detail } = result;
+    if (code === "TSO_NOT_ACTIVE")
+      return new OracleError(code, `${detail}: ${this.#parts.explainInactive(command)}`);
+    return new OracleError(code, detail, causes.has(result) ? { cause: causes.get(result) } : {});
+  }
+}

@@ -1,0 +1,60 @@
+/**
+ * Replicated applications. `defineMachine` describes the tables and commands, and `startNode` runs
+ * them on a log that they share with the oracle.
+ *
+ * @example
+ * Store an invoice and allocate its number in one transaction.
+ *
+ * ```ts
+ * import { defineMachine, startNode, table } from "tsoracle/app";
+ *
+ * const ledger = defineMachine({
+ *   state: { invoices: table<string, bigint>() },
+ *   commands: {
+ *     issue({ invoices }, orderId: string, tx) {
+ *       const number = invoices.get(orderId) ?? tx.nextNumber("invoices", { first: 1n });
+ *       invoices.set(orderId, number);
+ *       return number;
+ *     },
+ *   },
+ * });
+ *
+ * const init = process.argv.includes("--init");
+ * const node = await startNode({ directory: "./data", machines: { ledger }, init });
+ * console.log(await node.machines.ledger.issue("order-1"));
+ * await node.close();
+ * ```
+ *
+ * @module tsoracle/app
+ */
+
+export { OracleError } from "../base/errors.ts";
+export type { PortOptions } from "../monitoring/port.ts";
+export type { MachineStatus } from "./hosted-machine.ts";
+export {
+  type AppNode,
+  type AppNodeStatus,
+  type CommandCall,
+  type MachineCalls,
+  type MachineViews,
+  startNode,
+} from "./node.ts";
+export type { AppOracleOptions, Machines, NodeOptions } from "./options.ts";
+export {
+  type Commands,
+  defineMachine,
+  type InputOf,
+  type InputSchema,
+  type Machine,
+  type MachineOptions,
+  type ReadonlyState,
+  type SchemaResult,
+  type State,
+  type StateDeclaration,
+  type Synchronous,
+  type TableDeclaration,
+  type Transaction,
+  table,
+} from "./rules/definition.ts";
+export type { Key, KeyPart } from "./rules/keys.ts";
+export type { Range, ReadonlyTable, Table } from "./rules/table.ts";

@@ -1,0 +1,24 @@
+/** Validates and encodes the input of a call, on the calling node. */
+import { OracleError } from "../base/errors.ts";
+import type { Definition } from "./rules/definition.ts";
+import { checkSynchronous } from "./rules/transaction.ts";
+import { encodeValue } from "./rules/values.ts";
+
+const ISSUES_SHOWN = 3;
+
+/** @throws OracleError TSO_INVALID_ARGUMENT */
+export function encodeInput(definition: Definition, command: string, input: unknown): Uint8Array {
+  const what = `the input of ${command}`;
+  const result = definition.inputs[command]?.["~standard"].validate(input) ?? { value: input };
+  checkSynchronous(`the schema of ${command}`, result);
+  if ("issues" in result && result.issues !== undefined) {
+    const shown = result.issues.slice(0, ISSUES_SHOWN).map(({ path = [], message }) => {
+      const names = path.map((part) => String(typeof part === "object" ? part.key : part));
+      return names.length === 0 ? message : `${names.join(".")}: ${message}`;
+    });
+    throw new OracleError("TSO_INVALID_ARGUMENT", `${what} is invalid: ${shown.join("; ")}`, {
+      cause: result.issues,
+    });
+  }
+  return encodeValue(what, "value" in result ? result.value : undefined);
+}

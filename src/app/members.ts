@@ -1,0 +1,91 @@
+/** What an application node knows about the members of its cluster, and its messages to them. */
+import { OracleError } from "../base/errors.ts";
+import type { NodeId } from "../base/ids.ts";
+import type { Leadership } from "../log.ts";
+import type { PaxosNode } from "../paxos/node/node.ts";
+import type { MemberVersions } from "./activation.ts";
+import type { ReportedChecks } from "./divergence.ts";
+import {
+  type AppMessage,
+  messageCodec,
+  type Release,
+  type Report,
+  releaseCodec,
+} from "./messages.ts";
+
+export class Members {
+  readonly log: PaxosNode;
+  readonly #deliver: (from: NodeId, message: AppMessage) => void;
+  readonly #reports = new Map<NodeId, Report>();
+  readonly #releases = new WeakMap<Uint8Array, Release>();
+  #leader: NodeId | undefined;
+
+  /** @param deliver receives the messages that this node sends to itself */
+  constructor(log: PaxosNode, deliver: (from: NodeId, message: AppMessage) => void) {
+    this.log = log;
+    this.#deliver = deliver;
+  }
+
+  onLeadership(leadership: Leadership): void {
+    if (leadership.role === "leader") this.#leader = this.log.node;
+    else this.#leader = leadership.role === "follower" ? leadership.leader?.node : undefined;
+  }
+
+  onReport(from: NodeId, report: Report): void {
+    this.#reports.set(from, report);
+  }
+
+  /** Sends a message that may be lost. */
+  send(to: NodeId, message: AppMessage): void {
+    if (to === this.log.node) this.#deliver(to, message);
+    else this.log.sendToHost(to, messageCodec.encode(message));
+  }
+
+  /** Returns false if no leader is known. */
+  sendToLeader(message: AppMessage): boolean {
+    if (this.#leader !== undefined) this.send(this.#leader, message);
+    return this.#leader !== undefined;
+  }
+
+  /** Sends a report to every member, and forgets the reports of former members. */
+  broadcast(report: Report): void {
+    const ids = this.log.hosts().map(({ id }) => id);
+    for (const id of this.#reports.keys()) if (!ids.includes(id)) this.#reports.delete(id);
+    for (const id of ids) this.send(id, report);
+  }
+
+  versionsOf(machine: string): readonly MemberVersions[] {
+    return this.log.hosts().map(({ id, release }) => ({
+      id,
+      versions:
+        release && (this.#decode(release).find(({ name }) => name === machine)?.versions ?? []),
+    }));
+  }
+
+  checksOf(machine: string): readonly ReportedChecks[] {
+    return this.log.hosts().map(({ id, isVoter }) => ({
+      id,
+      isVoter,
+      checks: this.#reports.get(id)?.machines.find(({ name }) => name === machine)?.checks ?? [],
+    }));
+  }
+
+  /** Whether the log and both snapshots of every member are past `slot`. */
+  haveCompacted(slot: number): boolean {
+    return this.log
+      .hosts()
+      .every(({ id }) => (this.#reports.get(id)?.compactedThrough ?? -1) >= slot);
+  }
+
+  /** A release that cannot be decoded counts as one without machines. */
+  #decode(bytes: Uint8Array): Release {
+    try {
+      const release = this.#releases.get(bytes) ?? releaseCodec.decode(bytes);
+      this.#releases.set(bytes, release);
+      return release;
+    } catch (error) {
+      if (error instanceof OracleError) return [];
+      throw error;
+    }
+  }
+}

@@ -1,0 +1,293 @@
+/** A node of a replicated application. */
+import { messageOf, OracleError } from "../base/errors.ts";
+import { InvariantViolation } from "../base/invariant.ts";
+import { withResolvers } from "../base/resolvers.ts";
+import { type Channel, channel } from "../channels/channel.ts";
+import { CALL_OPTIONS, type CallLimits, type CallOptions, callLimits } from "../client/limits.ts";
+import type { OracleClient } from "../client/oracle-client.ts";
+import { handOver } from "../paxos/node/hand-over.ts";
+import type { PaxosNode } from "../paxos/node/node.ts";
+import type { NodeStatus } from "../paxos/node/status.ts";
+import type { OracleServer } from "../server/server.ts";
+import { realTimers } from "../timers.ts";
+import { warnOfUnknownOptions } from "../unknown-options.ts";
+import type { HostedMachine, MachineStatus } from "./hosted-machine.ts";
+import { type NodeParts, openParts, readStatus, type World } from "./open.ts";
+import {
+  type Machines,
+  type NodeOptions,
+  type ResolvedOptions,
+  resolveOptions,
+} from "./options.ts";
+import type { InputOf, Machine, ReadonlyState } from "./rules/definition.ts";
+import { DefinedMachine } from "./rules/machine.ts";
+import { Scope } from "./rules/table.ts";
+import { checkSynchronous } from "./rules/transaction.ts";
+
+/** Calls a command. The promise resolves once this node has applied it. */
+export type CommandCall<Command> = (
+  ...args: unknown extends InputOf<Command>
+    ? [input?: unknown, options?: CallOptions]
+    : [InputOf<Command>] extends [never]
+      ? [input?: undefined, options?: CallOptions]
+      : [input: InputOf<Command>, options?: CallOptions]
+) => Promise<Command extends (...args: never[]) => infer Result ? Result : never>;
+
+/** The commands of each defined machine, and the channel of each hand-written one. */
+export type MachineCalls<M extends Machines> = {
+  readonly [Name in keyof M]: M[Name] extends Machine<infer _, infer C>
+    ? { readonly [Command in keyof C]: CommandCall<C[Command]> }
+    : Channel;
+};
+
+/** The tables of each defined machine, and each hand-written machine itself. */
+export type MachineViews<M extends Machines> = {
+  readonly [Name in keyof M]: M[Name] extends Machine<infer S> ? ReadonlyState<S> : M[Name];
+};
+
+/** The state of a node and of its defined machines. */
+export interface AppNodeStatus extends NodeStatus {
+  readonly machines: readonly MachineStatus[];
+}
+
+/** The time limit for each of the waits in `close()`, in ms. */
+const CLOSING_MS = 5_000;
+const POLL_MS = 10;
+
+/**
+ * Starts a node of a replicated application, with its log and its oracle. The promise resolves once
+ * the node is listening. Calls wait until there is a leader.
+ *
+ * @throws OracleError TSO_INVALID_OPTION, TSO_LOCKED, TSO_STORAGE or TSO_WRONG_FORMAT
+ */
+export function startNode<M extends Machines>(options: NodeOptions<M>): Promise<AppNode<M>> {
+  return AppNode.inWorld(options, { timers: realTimers });
+}
+
+/** A running node, as returned by {@link startNode}. */
+export class AppNode<M extends Machines = Machines> implements AsyncDisposable {
+  /**
+   * The commands of the machines. A call works on any node and takes effect exactly once. The calls
+   * of one node to one machine take effect in call order.
+   *
+   * A call rejects with an `OracleError`. After TSO_OUTCOME_UNKNOWN the command may have taken
+   * effect, or may still do so. After any other error, it had no effect.
+   */
+  readonly machines: MachineCalls<M>;
+  /** A client of this cluster's oracle. It works on any node, and `close()` closes it. */
+  readonly oracle: OracleClient;
+  /** The replicated log, for membership changes and leadership transfers. */
+  readonly log: PaxosNode;
+  /** The oracle's server. Its `address` is that of the gRPC port, if there is one. */
+  readonly server: OracleServer;
+  /** The HOST:PORT of the monitoring port, if there is one. */
+  readonly monitoringAddress: string | undefined;
+  /**
+   * Resolves after `close()`, and rejects if the node has stopped because of a failure. The process
+   * should then exit.
+   */
+  readonly done: Promise<void>;
+  /** @internal */
+  readonly parts: NodeParts;
+  readonly #options: ResolvedOptions;
+  readonly #world: World;
+  readonly #defaults: CallLimits;
+  readonly #done = withResolvers<void>();
+  #closed: OracleError | undefined;
+  #closing: Promise<void> | undefined;
+  #fault: unknown;
+
+  private constructor(options: ResolvedOptions, world: World, parts: NodeParts) {
+    this.parts = parts;
+    this.#options = options;
+    this.#world = world;
+    this.#defaults = { deadlineMs: options.deadlineMs, signal: undefined };
+    this.oracle = parts.application.oracle;
+    this.log = parts.log;
+    this.server = parts.server;
+    this.monitoringAddress = parts.monitoring?.address;
+    const calls = Object.keys(parts.machines).map((name) => {
+      const hosted = parts.application.machines.get(name);
+      return [name, hosted === undefined ? channel(parts.log, name) : this.#createCalls(hosted)];
+    });
+    this.machines = Object.fromEntries(calls);
+    this.done = this.#done.promise;
+    this.done.catch(() => undefined); // The failure is logged, and later calls report it.
+    for (const { done } of [parts.log, parts.server]) done.catch((error) => this.abort(error));
+  }
+
+  /** @internal */
+  static async inWorld<M extends Machines>(
+    given: NodeOptions<M>,
+    world: World,
+  ): Promise<AppNode<M>> {
+    const options = resolveOptions(given);
+    const failed = withResolvers<unknown>();
+    const node = new AppNode<M>(options, world, await openParts(options, world, failed.resolve));
+    void failed.promise.then((error) => node.abort(error));
+    node.#moveToAddress().catch((error) => node.abort(error));
+    return node;
+  }
+
+  /**
+   * Reads the state linearizably: `read` sees every command that any node had acknowledged before
+   * this call. It must be synchronous, and sees all machines as of the same log entry.
+   * @throws OracleError TSO_NO_LEADER at the deadline, TSO_OVERLOADED or TSO_CLOSED
+   */
+  async read<T>(read: (machines: MachineViews<M>) => T, options?: CallOptions): Promise<T> {
+    const limits = this.#limitsOf("read", options);
+    return this.parts.application.reads.until(
+      () => this.#read(read),
+      () => true,
+      limits,
+    );
+  }
+
+  /**
+   * Reads this node's state immediately. It includes the commands that this node has acknowledged,
+   * but can be arbitrarily far behind the cluster, and is empty at first after a restart.
+   */
+  readStale<T>(read: (machines: MachineViews<M>) => T): T {
+    if (this.#closed !== undefined) throw this.#closed;
+    return this.#read(read);
+  }
+
+  /**
+   * Calls `read` like {@link AppNode.read}, and again after changes of the defined machines, until
+   * it returns something other than `undefined`, `null` or `false`. It may skip intermediate states.
+   * @throws OracleError TSO_DEADLINE if the condition does not hold in time, or as `read`
+   */
+  async waitFor<T>(
+    read: (machines: MachineViews<M>) => T | undefined | null | false,
+    options?: CallOptions,
+  ): Promise<T> {
+    const limits = this.#limitsOf("waitFor", options);
+    const isFound = (value: unknown) => value !== undefined && value !== null && value !== false;
+    return this.parts.application.reads.until(() => this.#read(read) as T, isFound, limits);
+  }
+
+  /** Returns the state of the log and of the defined machines. The call is cheap. */
+  status(): AppNodeStatus {
+    return readStatus(this.log, this.parts.application);
+  }
+
+  /**
+   * Rejects new calls, waits briefly for those in flight, hands the leadership over, and closes the
+   * ports and the storage. It is safe to call this method more than once.
+   */
+  close(): Promise<void> {
+    this.#closed ??= new OracleError("TSO_CLOSED", "the node was closed");
+    this.#closing ??= this.#finishWork().then(() => this.#closeParts());
+    return this.#closing;
+  }
+
+  async [Symbol.asyncDispose](): Promise<void> {
+    await this.close();
+  }
+
+  /** Stops the node after a failure. @internal */
+  abort(error: unknown): void {
+    if (this.#fault !== undefined) return;
+    // The envelope reports every exception of a machine as a bug, including a missing version.
+    const isWrapped = error instanceof InvariantViolation && error.cause instanceof OracleError;
+    const fault = isWrapped ? error.cause : error;
+    this.#fault = fault;
+    const message = `the node has stopped: ${messageOf(fault)}`;
+    this.#closed = new OracleError("TSO_CLOSED", message, { cause: fault });
+    this.#options.logger.error({ event: "app-failed" }, message);
+    this.parts.application.stop(this.#closed);
+    this.#done.reject(fault);
+    this.#closing ??= this.#closeParts().catch(() => undefined);
+  }
+
+  #createCalls(hosted: HostedMachine): object {
+    const { name, definition } = hosted.machine;
+    const commands = Object.keys(definition.commands);
+    const calls = commands.map((command) => [
+      command,
+      async (input: unknown, options?: CallOptions) =>
+        hosted.call(command, input, this.#limitsOf(command, options)),
+    ]);
+    const rejectUnknown = (command: string) => async () => {
+      const detail = `machine ${name} has no command ${command}. It has ${commands.join(", ")}`;
+      throw new OracleError("TSO_INVALID_ARGUMENT", detail);
+    };
+    // `await`, `JSON.stringify` and `console.log` look for optional methods, and must find none.
+    const get = (target: object, key: string | symbol): unknown =>
+      typeof key === "symbol" || key in target || key === "then" || key === "toJSON"
+        ? Reflect.get(target, key)
+        : rejectUnknown(key);
+    return Object.setPrototypeOf(Object.fromEntries(calls), new Proxy({}, { get }));
+  }
+
+  #limitsOf(method: string, options: CallOptions | undefined): CallLimits {
+    if (this.#closed !== undefined) throw this.#closed;
+    if (options !== undefined && (typeof options !== "object" || options === null))
+      throw new OracleError(
+        "TSO_INVALID_ARGUMENT",
+        `the second argument of ${method} must be options such as { signal }. To pass several values to a command, put them in one object`,
+      );
+    warnOfUnknownOptions(method, options, CALL_OPTIONS);
+    return callLimits(options, this.#defaults);
+  }
+
+  #read<T>(read: (machines: MachineViews<M>) => T): T {
+    const scope = new Scope();
+    const views = Object.entries(this.parts.machines).map(([name, each]) => [
+      name,
+      each instanceof DefinedMachine ? each.openTables(scope) : each,
+    ]);
+    try {
+      const value = read(Object.fromEntries(views));
+      checkSynchronous("the callback of a read", value);
+      return value;
+    } finally {
+      scope.close();
+    }
+  }
+
+  /** Gives a node that ran alone its new address, so that others can join it. */
+  async #moveToAddress(): Promise<void> {
+    const { address, logger } = this.#options;
+    if (address === undefined) return;
+    for await (const { role } of this.log.leadership()) {
+      const { node: id, members } = this.log.status();
+      if (members.length > 1 || members[0]?.address === address) return;
+      if (role !== "leader") continue;
+      const outcome = await this.log.changeMembers({ type: "set-address", id, address });
+      if (outcome.type === "changed" || this.#closed !== undefined) return;
+      const reason = "detail" in outcome ? outcome.detail : outcome.type;
+      logger.warn({ event: "address-unchanged" }, `cannot move this node to ${address}: ${reason}`);
+    }
+  }
+
+  async #finishWork(): Promise<void> {
+    const { application, monitoring } = this.parts;
+    const { timers } = this.#world;
+    const finished = new AbortController();
+    const wait = (ms: number): Promise<void> => timers.wait(ms, finished.signal);
+    monitoring?.stopping();
+    for (const endsAt = timers.now() + CLOSING_MS; application.isBusy && timers.now() < endsAt; )
+      await wait(POLL_MS);
+    await this.oracle.close();
+    await Promise.race([handOver(this.log, this.#options.logger), wait(CLOSING_MS)]);
+    finished.abort();
+  }
+
+  async #closeParts(): Promise<void> {
+    const { application, server, driver, log, monitoring } = this.parts;
+    application.stop(this.#closed ?? new OracleError("TSO_CLOSED", "the node was closed"));
+    try {
+      await this.oracle.close();
+      await server.close({ graceMs: this.#fault === undefined ? CLOSING_MS : 0 });
+      await driver.close();
+      await log.close();
+      this.#done.resolve();
+    } catch (error) {
+      this.#done.reject(error);
+      throw error;
+    } finally {
+      monitoring?.close();
+    }
+  }
+}

@@ -1,0 +1,194 @@
+/** Opens the storage, the log, the oracle and the ports of an application node. */
+import { invalidOption, OracleError } from "../base/errors.ts";
+import type { NodeId } from "../base/ids.ts";
+import type { Prng } from "../base/prng.ts";
+import { channel } from "../channels/channel.ts";
+import { envelope } from "../envelope/envelope.ts";
+import type { StateMachine } from "../log.ts";
+import type { MonitoringPort } from "../monitoring/port.ts";
+import type { ConsensusDriver } from "../oracle/driver.ts";
+import { logDriver } from "../oracle/drivers/log.ts";
+import { OracleMachine } from "../oracle/rules/machine.ts";
+import { membersOn } from "../paxos/node/member-addresses.ts";
+import { PaxosNode } from "../paxos/node/node.ts";
+import type { PaxosNodeOptions } from "../paxos/node/options.ts";
+import type { LogStorage } from "../paxos/storage/log-storage.ts";
+import { openWal, type WalOptions } from "../paxos/storage/wal.ts";
+import { grpcTransport } from "../paxos/transport/grpc.ts";
+import { MemoryNetwork } from "../paxos/transport/memory.ts";
+import { type OpenTransport, RELEASE_BYTES_MAX } from "../paxos/transport/transport.ts";
+import { OracleServer } from "../server/server.ts";
+import type { LogStatus } from "../server/shared/log-status.ts";
+import { realTimers, type Timers } from "../timers.ts";
+import { listVersions } from "./activation.ts";
+import { Application } from "./application.ts";
+import { releaseCodec } from "./messages.ts";
+import { checkPeerPort, type Machines, type ResolvedOptions } from "./options.ts";
+import { Definition } from "./rules/definition.ts";
+import { DefinedMachine } from "./rules/machine.ts";
+
+/** What the test cluster replaces with simulations. */
+export interface World {
+  readonly timers: Timers;
+  readonly random?: Prng;
+  readonly storage?: Pick<WalOptions, "disk" | "segmentBytes">;
+  readonly transport?: OpenTransport;
+  readonly diskRoom?: PaxosNodeOptions["diskRoom"];
+}
+
+export interface NodeParts extends Instances {
+  readonly log: PaxosNode;
+  readonly driver: ConsensusDriver;
+  readonly server: OracleServer;
+  readonly application: Application;
+  readonly monitoring: MonitoringPort | undefined;
+}
+
+/** The state machines of one node, in their initial state. */
+export interface Instances {
+  readonly oracle: OracleMachine;
+  /** The application's machines. */
+  readonly machines: Readonly<Record<string, StateMachine>>;
+}
+
+/** The stored address of a node that runs alone. The top-level domain is reserved. */
+const ALONE = { id: 1, address: "alone.invalid:1" };
+
+export function instantiate(machines: Machines): Instances {
+  const oracle = new OracleMachine();
+  const instances = Object.entries(machines).map(([name, each]) => [
+    name,
+    each instanceof Definition ? new DefinedMachine(name, each, oracle) : each,
+  ]);
+  return { oracle, machines: Object.fromEntries(instances) };
+}
+
+/** If a step fails, everything that was opened before is closed. */
+export async function openParts(
+  options: ResolvedOptions,
+  world: World,
+  onFault: (error: unknown) => void,
+): Promise<NodeParts> {
+  const { logger, deadlineMs } = options;
+  const { timers, random } = world;
+  const instances = instantiate(options.machines);
+  const defined = Object.values(instances.machines).filter(
+    (each) => each instanceof DefinedMachine,
+  );
+  const machine = envelope({ oracle: instances.oracle, ...instances.machines });
+  let application: Application | undefined;
+  const host = {
+    release: encodeRelease(defined),
+    onMessage: (from: NodeId, bytes: Uint8Array) => application?.onMessage(from, bytes),
+  };
+  const opened: { close(): unknown }[] = [];
+  try {
+    const monitoring = await openMonitoring(options);
+    if (monitoring !== undefined) opened.push(monitoring);
+    const log = await openLog(options, world, { machine, host });
+    opened.push(log);
+    const endpointOf = (node: NodeId) => log.endpointOf(node);
+    const driver = logDriver({
+      log: channel(log, "oracle"),
+      machine: instances.oracle,
+      endpointOf,
+    });
+    opened.push(driver);
+    const { advertise: _, ...oracle } = options.oracle ?? {};
+    const logStatus = (): LogStatus => readStatus(log, application);
+    const server = await OracleServer.inWorld(
+      { heartbeatMs: 0, ...oracle, driver, logger, logStatus },
+      world.timers === realTimers ? undefined : timers,
+    );
+    monitoring?.watch(server);
+    application = new Application({
+      ...{ log, timers, deadlineMs, logger, onFault },
+      machines: defined,
+      serving: server.serving,
+      random: () => random?.next() ?? Math.random(),
+    });
+    return { ...instances, log, driver, server, application, monitoring };
+  } catch (error) {
+    for (const each of opened.reverse()) await Promise.allSettled([each.close()]);
+    throw error;
+  }
+}
+
+export function readStatus(log: PaxosNode, application: Application | undefined) {
+  const status = log.status();
+  const machines = [...(application?.machines.values() ?? [])].map((each) => each.status());
+  const problems = [...status.problems, ...machines.flatMap((each) => each.problems)];
+  return { ...status, problems, machines };
+}
+
+async function openMonitoring({
+  monitoring,
+}: ResolvedOptions): Promise<MonitoringPort | undefined> {
+  if (monitoring === undefined) return undefined;
+  const { MonitoringPort } = await import("../monitoring/port.ts");
+  return MonitoringPort.listen(monitoring);
+}
+
+async function openLog(
+  options: ResolvedOptions,
+  world: World,
+  parts: Pick<PaxosNodeOptions, "machine" | "host">,
+): Promise<PaxosNode> {
+  const { directory, address, join, init, core, endpoint, logger } = options;
+  const isAlone = address === undefined;
+  if (!isAlone && world.transport === undefined)
+    checkPeerPort(options.peerListen ?? address, options);
+  const node = isAlone ? ALONE.id : options.id;
+  const storage = await openWal({ directory, node, join: join !== undefined, ...world.storage });
+  for (const repair of storage.repairs) logger.warn({ event: "storage-opened", directory }, repair);
+  let transport: OpenTransport;
+  try {
+    checkStorage(storage, options);
+    transport = world.transport ?? createTransport(storage, options);
+  } catch (error) {
+    await storage.close();
+    throw error;
+  }
+  const members = membersOn(storage);
+  return PaxosNode.start({
+    ...{ ...parts, storage, transport, join, init, core, endpoint, logger },
+    ...{ timers: world.timers, random: world.random, diskRoom: world.diskRoom },
+    // A sole member moves to its new address by a change of the configuration, once it leads.
+    peers:
+      members?.length === 1 && join === undefined ? members : isAlone ? [ALONE] : options.peers,
+    dumpDirectory: world.storage === undefined ? directory : undefined,
+  });
+}
+
+function checkStorage(storage: LogStorage, { directory, address, init }: ResolvedOptions): void {
+  if (address !== undefined) return;
+  const members = membersOn(storage);
+  if (members === undefined && init !== true)
+    throw invalidOption(
+      `${directory} has no data. If this is the first start, pass init: true once. Otherwise, check the path and the volume, because an empty directory restarts every sequence`,
+    );
+  if (members !== undefined && members.length > 1)
+    throw invalidOption(
+      `${directory} belongs to a cluster of ${members.length} nodes, so this node needs id and peers`,
+    );
+}
+
+function createTransport(storage: LogStorage, options: ResolvedOptions): OpenTransport {
+  if (options.address === undefined) return new MemoryNetwork().transport(ALONE.address);
+  const members = membersOn(storage) ?? [];
+  const stored = members.length > 1 ? members.find(({ id }) => id === storage.node) : undefined;
+  const listen = options.peerListen ?? stored?.address ?? options.address;
+  checkPeerPort(listen, options);
+  return grpcTransport({ listen, tls: options.peerTls });
+}
+
+function encodeRelease(machines: readonly DefinedMachine[]): Uint8Array {
+  const release = releaseCodec.encode(
+    machines.map(({ name, definition }) => ({ name, versions: listVersions(definition) })),
+  );
+  if (release.length <= RELEASE_BYTES_MAX) return release;
+  throw new OracleError(
+    "TSO_INVALID_OPTION",
+    `the command names of all machines and versions need ${release.length} bytes, but the limit is ${RELEASE_BYTES_MAX}: delete previous versions that are no longer needed`,
+  );
+}

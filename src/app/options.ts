@@ -1,0 +1,176 @@
+/** The options of `startNode`, with their defaults and validation. */
+import { kindOf } from "../base/encoding/bytes.ts";
+import { invalidOption } from "../base/errors.ts";
+import { type LogFields, type Logger, silentLogger } from "../base/logger.ts";
+import { integerOption } from "../base/options.ts";
+import { HOUR_MS } from "../format.ts";
+import type { StateMachine } from "../log.ts";
+import type { PortOptions } from "../monitoring/port.ts";
+import { type PeerList, resolvePeerList } from "../paxos/forming/member-list.ts";
+import type { JoinOptions, PaxosNodeOptions } from "../paxos/node/options.ts";
+import { isLoopback, isUnspecified } from "../paxos/transport/address-kinds.ts";
+import type { PeerTls } from "../paxos/transport/peer-certificate.ts";
+import type { ListenOptions } from "../server/server.ts";
+import type { OracleServerOptions } from "../server/shared/options.ts";
+import type { OptionNames } from "../unknown-options.ts";
+import type { Machine } from "./rules/definition.ts";
+
+/** An application's machines, by name. A name has 1 to 32 characters of a-z, 0-9 and -. */
+export type Machines = Readonly<Record<string, Machine | StateMachine>>;
+
+/** The oracle's limits and, with `listen`, its gRPC port. */
+export interface AppOracleOptions
+  extends Omit<OracleServerOptions, "driver" | "logger" | "logStatus">,
+    ListenOptions {
+  /** The HOST:PORT at which clients reach this node's gRPC port. @defaultValue `listen` */
+  readonly advertise?: string | undefined;
+}
+
+/** The options of {@link startNode}. */
+export interface NodeOptions<M extends Machines = Machines> {
+  /** This node's data directory. It is created if necessary. */
+  readonly directory: string;
+  /**
+   * The application's machines. Each is a definition from `defineMachine`, or a new instance of a
+   * hand-written `StateMachine`. A later release may add machines, but cannot remove or rename one.
+   */
+  readonly machines: M;
+  /**
+   * Allows a single node to start on an empty directory. Set it only for the first start, or a lost
+   * volume will silently restart every sequence.
+   * @defaultValue false
+   */
+  readonly init?: boolean | undefined;
+  /** This node's ID in `peers`. */
+  readonly id?: number | undefined;
+  /**
+   * The founding nodes, as `"1=HOST:PORT,2=HOST:PORT,3=HOST:PORT"`. Without `peers` and `join`, the
+   * node runs alone and opens no port for peers.
+   */
+  readonly peers?: PeerList | undefined;
+  /** Joins a running cluster as a learner if the directory is empty. */
+  readonly join?: JoinOptions | undefined;
+  /** The HOST:PORT to listen on for peers. @defaultValue this node's address in the cluster */
+  readonly peerListen?: string | undefined;
+  /** Encrypts and authenticates the connections between nodes. */
+  readonly peerTls?: PeerTls | undefined;
+  /**
+   * Allows a peer port without TLS on an address other than loopback. Anyone who can reach that
+   * port controls the cluster.
+   * @defaultValue false
+   */
+  readonly allowInsecurePeer?: boolean | undefined;
+  /** Options of the oracle. `node.oracle` works without them, and needs no port. */
+  readonly oracle?: AppOracleOptions | undefined;
+  /** Opens an HTTP port with metrics, health checks and the status page. */
+  readonly monitoring?: PortOptions | undefined;
+  /** The time limit of a call or a read, in ms (1 to 3600000). @defaultValue 10000 */
+  readonly deadlineMs?: number | undefined;
+  /** Timeouts and limits of the log. Use the same values on every node. */
+  readonly core?: PaxosNodeOptions["core"];
+  /** Receives log messages. @defaultValue warnings and errors are written to standard error */
+  readonly logger?: Logger | undefined;
+}
+
+export interface ResolvedOptions extends NodeOptions {
+  readonly deadlineMs: number;
+  readonly logger: Logger;
+  /** The address at which peers reach this node, or undefined if it runs alone. */
+  readonly address: string | undefined;
+  /** The address at which clients reach the gRPC port, if they can be redirected to it. */
+  readonly endpoint: string | undefined;
+}
+
+const NAMES: OptionNames<NodeOptions> = {
+  directory: true,
+  machines: true,
+  init: true,
+  id: true,
+  peers: true,
+  join: true,
+  peerListen: true,
+  peerTls: true,
+  allowInsecurePeer: true,
+  oracle: true,
+  monitoring: true,
+  deadlineMs: true,
+  core: true,
+  logger: true,
+};
+
+/** The size of the largest batch of calls, rounded up. */
+const ENTRY_BYTES_MIN = 1024 * 1024;
+
+/** @throws OracleError TSO_INVALID_OPTION */
+export function resolveOptions(options: NodeOptions): ResolvedOptions {
+  const unknown = Object.keys(options ?? {}).find((name) => !Object.hasOwn(NAMES, name));
+  if (unknown !== undefined)
+    throw invalidOption(
+      `startNode has no option ${unknown}. It has ${Object.keys(NAMES).join(", ")}`,
+    );
+  const { machines, init, deadlineMs = 10_000, logger = standardErrorLogger, core } = options ?? {};
+  if (typeof machines !== "object" || machines === null || Array.isArray(machines))
+    throw invalidOption(`machines is ${kindOf(machines)}, but must be an object like { ledger }`);
+  if ("oracle" in machines) throw invalidOption('the machine name "oracle" is reserved');
+  // An environment variable such as INIT=false would otherwise count as true.
+  if (init !== undefined && typeof init !== "boolean")
+    throw invalidOption(`init is ${kindOf(init)}, but must be true or false`);
+  if ((core?.maxEntryBytes ?? ENTRY_BYTES_MIN) < ENTRY_BYTES_MIN)
+    throw invalidOption(
+      `core.maxEntryBytes ${core?.maxEntryBytes} must be at least ${ENTRY_BYTES_MIN}`,
+    );
+  const address = resolveAddress(options);
+  return {
+    ...options,
+    deadlineMs: integerOption("deadlineMs", deadlineMs, { from: 1, through: HOUR_MS }),
+    logger,
+    address,
+    endpoint: resolveEndpoint(options.oracle, address !== undefined),
+  };
+}
+
+function resolveAddress({ id, peers, join, peerListen, peerTls }: NodeOptions): string | undefined {
+  if (peers === undefined && join === undefined) {
+    // Three processes with an unset PEERS variable must not become three separate oracles.
+    if (id !== undefined || peerListen !== undefined || peerTls !== undefined)
+      throw invalidOption(
+        "id, peerListen and peerTls need peers or join. Omit them for a single node",
+      );
+    return undefined;
+  }
+  const listed = peers === undefined ? [] : resolvePeerList(peers, undefined);
+  const address = join?.address ?? listed.find((peer) => peer.id === id)?.address;
+  if (address !== undefined) return address;
+  throw invalidOption(
+    peers === undefined
+      ? "join.address is missing: set it to the HOST:PORT at which the other nodes reach this node"
+      : `id is ${typeof id === "number" ? id : kindOf(id)}, but must be one of the numbers in peers: ${listed.map((peer) => peer.id).join(", ")}`,
+  );
+}
+
+function resolveEndpoint(
+  oracle: AppOracleOptions | undefined,
+  hasPeers: boolean,
+): string | undefined {
+  const { listen, advertise = listen } = oracle ?? {};
+  if (advertise === undefined || advertise.endsWith(":0")) return undefined;
+  if (!isUnspecified(advertise)) return advertise;
+  if (!hasPeers) return undefined;
+  throw invalidOption(
+    `clients cannot be redirected to ${advertise}: set oracle.advertise to this node's HOST:PORT`,
+  );
+}
+
+/** @throws OracleError TSO_INVALID_OPTION if other machines could use the port without a certificate */
+export function checkPeerPort(listen: string, { peerTls, allowInsecurePeer }: NodeOptions): void {
+  if (peerTls !== undefined || allowInsecurePeer === true || isLoopback(listen)) return;
+  throw invalidOption(
+    `anyone who can reach the peer port ${listen} would control the cluster: set peerTls, or allowInsecurePeer on a trusted network`,
+  );
+}
+
+function writeLine({ event }: LogFields, message: string): void {
+  process.stderr.write(`tsoracle: ${message} (${event})\n`);
+}
+
+const standardErrorLogger: Logger = { ...silentLogger, warn: writeLine, error: writeLine };

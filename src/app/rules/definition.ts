@@ -1,0 +1,229 @@
+/** The definition of an application's state machine: its tables, commands and versions. */
+import { types } from "node:util";
+import { kindOf } from "../../base/encoding/bytes.ts";
+import { invalidOption } from "../../base/errors.ts";
+import { integerOption } from "../../base/options.ts";
+import type { Timestamp } from "../../oracle/rules/timestamp.ts";
+import type { Key } from "./keys.ts";
+import type { ReadonlyTable, Table } from "./table.ts";
+
+/** The declaration of a table, as returned by {@link table}. */
+export interface TableDeclaration<K extends Key = Key, Row = unknown> {
+  readonly kind: "table";
+  /** Carries the types. It is never set. */
+  readonly types?: { readonly key: K; readonly row: Row };
+}
+
+/** The tables of a machine, by name. */
+export type StateDeclaration = Readonly<Record<string, TableDeclaration>>;
+
+/** The tables that a command receives. */
+export type State<S extends StateDeclaration> = {
+  readonly [Name in keyof S]: S[Name] extends TableDeclaration<infer K, infer Row>
+    ? Table<K, Row>
+    : never;
+};
+
+/** The tables that a read receives. */
+export type ReadonlyState<S extends StateDeclaration> = {
+  readonly [Name in keyof S]: S[Name] extends TableDeclaration<infer K, infer Row>
+    ? ReadonlyTable<K, Row>
+    : never;
+};
+
+/** The oracle, as a command sees it. It can be used only until the command returns. */
+export interface Transaction {
+  /**
+   * The command's timestamp, which is the same on every replica. It is above every timestamp that
+   * was received before the call began, and below every one requested after the call returned.
+   */
+  readonly timestamp: Timestamp;
+  /**
+   * The physical part of `timestamp`, in ms since 1970. Use it instead of `Date.now()`. After a
+   * leader change, it can be a few seconds ahead of the wall clock.
+   */
+  readonly timeMs: number;
+  /**
+   * Allocates the next number of a gapless sequence. If the command throws, the number is not used.
+   * @param options `first` is the first number if the sequence does not exist yet (default 0).
+   * `count` allocates that many consecutive numbers, of which the lowest is returned (default 1).
+   * @throws OracleError TSO_INVALID_ARGUMENT or TSO_LIMIT_REACHED
+   */
+  nextNumber(
+    key: string,
+    options?: { readonly first?: bigint | undefined; readonly count?: number | undefined },
+  ): bigint;
+  /** Throws an error that rolls the command back. The caller receives TSO_COMMAND_REFUSED. */
+  refuse(message: string): never;
+}
+
+/** Any value except a promise. */
+export type Synchronous =
+  | void
+  | null
+  | boolean
+  | number
+  | bigint
+  | string
+  | (object & { readonly then?: never });
+
+/** The commands of a machine, by name. Each is a deterministic, synchronous function. */
+export type Commands<S extends StateDeclaration> = Readonly<
+  Record<string, (state: State<S>, input: never, tx: Transaction) => Synchronous>
+>;
+
+/** The input type of a command. */
+export type InputOf<Command> = Command extends (state: never, input: infer I, tx: never) => unknown
+  ? I
+  : never;
+
+/** A Standard Schema validator, such as a schema of Zod, Valibot or ArkType. */
+export interface InputSchema<Output = unknown> {
+  readonly "~standard": {
+    readonly validate: (value: unknown) => SchemaResult<Output> | Promise<SchemaResult<Output>>;
+  };
+}
+
+/** The result of an {@link InputSchema}. */
+export type SchemaResult<Output> =
+  | { readonly value: Output; readonly issues?: undefined }
+  | {
+      readonly issues: readonly {
+        readonly message: string;
+        readonly path?: readonly (PropertyKey | { readonly key: PropertyKey })[] | undefined;
+      }[];
+    };
+
+/** The argument of {@link defineMachine}. */
+export interface MachineOptions<S extends StateDeclaration, C, Before extends StateDeclaration> {
+  /** The tables. All rows are kept in memory on every node. */
+  readonly state: S;
+  /**
+   * The commands. Once a command has run in production, do not change what it does, because a node
+   * replays its log after a restart. Define a new `version` instead.
+   */
+  readonly commands: C;
+  /** Synchronous schemas, by command. The calling node validates an input before it sends it. */
+  readonly inputs?: { readonly [Name in keyof C]?: InputSchema<InputOf<C[Name]>> } | undefined;
+  /** The version of this definition. It must be above that of `previous`. @defaultValue 1 */
+  readonly version?: number | undefined;
+  /** The unchanged definition of the version before this one. */
+  readonly previous?: Machine<Before, unknown> | undefined;
+  /**
+   * Converts the state when this version is activated. Each table of `state` starts with the rows
+   * of the previous table of the same name. If this function throws, the previous version stays
+   * active.
+   */
+  readonly migrate?:
+    | ((state: State<S>, previous: ReadonlyState<Before>) => void | undefined)
+    | undefined;
+}
+
+/** A machine definition, as returned by {@link defineMachine}. It holds no state. */
+export interface Machine<S extends StateDeclaration = StateDeclaration, C = unknown> {
+  readonly version: number;
+  readonly state: S;
+  readonly commands: C;
+}
+
+export type Tables = Readonly<Record<string, Table<Key, unknown>>>;
+export type RunCommand = (state: Tables, input: unknown, tx: Transaction) => unknown;
+
+/** The limit for the numbers of tables and commands, and for the length of their names. */
+export const NAMES_MAX = 256;
+const NAME = /^[A-Za-z][\w$]{0,63}$/;
+const OPTIONS = ["state", "commands", "inputs", "version", "previous", "migrate"];
+
+/** A validated definition, without its types. */
+export class Definition implements Machine {
+  readonly version: number;
+  readonly state: StateDeclaration;
+  readonly commands: Readonly<Record<string, RunCommand>>;
+  readonly inputs: Readonly<Record<string, InputSchema | undefined>>;
+  readonly previous: Definition | undefined;
+  readonly migrate: ((state: Tables, previous: Tables) => unknown) | undefined;
+
+  /** @throws OracleError TSO_INVALID_OPTION */
+  constructor(options: Partial<Definition>) {
+    const unknown = Object.keys(options ?? {}).find((name) => !OPTIONS.includes(name));
+    if (unknown !== undefined)
+      throw invalidOption(`defineMachine has no option ${unknown}. It has ${OPTIONS.join(", ")}`);
+    const { state, commands, inputs = {}, version = 1, previous, migrate } = options ?? {};
+    this.state = checkNamed("state", state, "a table()", (each) => each?.kind === "table");
+    this.commands = checkNamed("commands", commands, "a synchronous function", isSynchronous);
+    this.inputs = checkNamed(
+      "inputs",
+      inputs,
+      "a Standard Schema for one of the commands",
+      (schema, name) => name in this.commands && schema?.["~standard"] !== undefined,
+    );
+    if (previous !== undefined && !(previous instanceof Definition))
+      throw invalidOption(`previous is ${kindOf(previous)}, but must come from defineMachine`);
+    const from = (previous?.version ?? 0) + 1;
+    this.version = integerOption("version", version, { from, through: 2 ** 31 });
+    if (migrate !== undefined && !isSynchronous(migrate))
+      throw invalidOption("migrate must be a synchronous function");
+    this.previous = previous;
+    this.migrate = migrate;
+  }
+
+  /** This definition and all earlier ones, newest first. */
+  get versions(): readonly Definition[] {
+    return [this, ...(this.previous?.versions ?? [])];
+  }
+}
+
+/**
+ * Declares a table for the `state` of {@link defineMachine}.
+ *
+ * In a new version, reuse the declaration of a table whose rows do not change, as in
+ * `state: { ...v1.state, notes: table<string, Note>() }`. A table with a new declaration cannot be
+ * read until that version is active.
+ */
+export function table<K extends Key, Row>(): TableDeclaration<K, Row> {
+  return { kind: "table" };
+}
+
+/**
+ * Defines a replicated state machine. A command is a transaction: its writes and the numbers that
+ * it allocates all take effect, or none does if it throws.
+ *
+ * Commands must be deterministic. They may use only their tables, their input and `tx`, and never a
+ * clock, random numbers or other variables of the process.
+ * @throws OracleError TSO_INVALID_OPTION
+ */
+export function defineMachine<
+  S extends StateDeclaration,
+  C extends Commands<S>,
+  Before extends StateDeclaration = Record<never, never>,
+>(options: MachineOptions<S, C, Before>): Machine<S, C> {
+  // The constructor validates at run time what the types promise.
+  return new Definition(options as object) as Machine as Machine<S, C>;
+}
+
+/** Returns a copy without a prototype, so that a name such as `toString` is not found in it. */
+function checkNamed<T>(
+  option: string,
+  named: Readonly<Record<string, T>> | undefined,
+  expected: string,
+  isValid: (value: T, name: string) => boolean,
+): Readonly<Record<string, T>> {
+  if (typeof named !== "object" || named === null || Array.isArray(named))
+    throw invalidOption(`${option} is ${kindOf(named)}, but must be an object`);
+  const entries = Object.entries(named);
+  if (entries.length > NAMES_MAX)
+    throw invalidOption(`${option} has ${entries.length} fields, but the limit is ${NAMES_MAX}`);
+  for (const [name, value] of entries) {
+    // An object with a method named `then` would be mistaken for a promise.
+    if (!NAME.test(name) || name === "then")
+      throw invalidOption(
+        `${option} has the name ${JSON.stringify(name)}. Use an identifier of at most 64 characters that starts with a letter, other than "then"`,
+      );
+    if (!isValid(value, name)) throw invalidOption(`${option}.${name} must be ${expected}`);
+  }
+  return Object.freeze(Object.assign(Object.create(null), named));
+}
+
+function isSynchronous(run: unknown): boolean {
+  return typeof run === "function" && !types.isAsyncFunction(run);
+}

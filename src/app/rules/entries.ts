@@ -1,0 +1,105 @@
+/** The log entries of a defined machine. */
+import {
+  bytes,
+  createCodec,
+  empty,
+  list,
+  record,
+  refined,
+  type Shape,
+  text,
+  u64,
+  union,
+  whole,
+} from "../../base/encoding/shape.ts";
+import { OracleError } from "../../base/errors.ts";
+import { NAMES_MAX } from "./definition.ts";
+import { VALUE_BYTES_MAX } from "./values.ts";
+
+/** Identifies one start of one node. */
+export interface SessionId {
+  /** The storage ID of the node's disk. */
+  readonly disk: string;
+  readonly boot: number;
+  readonly nonce: number;
+}
+
+export interface Call {
+  /** Increases with each call of a session. */
+  readonly serial: number;
+  readonly command: string;
+  readonly input: Uint8Array;
+}
+
+/** Consecutive calls that one node is waiting for, in call order. */
+export interface Batch {
+  readonly session: SessionId;
+  /** The lowest serial that the node is waiting for. Earlier results can be discarded. */
+  readonly waitingFrom: number;
+  /** The serial of the awaited call before these, or 0. The batch is ignored until it has run. */
+  readonly after: number;
+  readonly calls: readonly Call[];
+}
+
+/** A version of a machine, and those of its commands that are available. */
+export interface Capabilities {
+  readonly version: number;
+  readonly commands: readonly string[];
+}
+
+export type MachineEntry =
+  /** The calls have consecutive timestamps, starting at `timestamp`. */
+  | { readonly type: "calls"; readonly batch: Batch; readonly timestamp: bigint }
+  /** Ignored unless `from` is the active version, which is 0 before the first activation. */
+  | { readonly type: "activate"; readonly from: number; readonly to: Capabilities }
+  /** Makes every replica record its hash, for comparison with the others. */
+  | { readonly type: "check" };
+
+/** The maximum number of calls that one node has in flight for one machine. */
+export const CALLS_IN_FLIGHT_MAX = 1_024;
+
+export const sessionIdShape: Shape<SessionId> = record({
+  disk: text,
+  boot: whole(),
+  nonce: whole(),
+});
+
+const inputShape = refined(bytes, ({ length }) =>
+  length > VALUE_BYTES_MAX ? `expected at most ${VALUE_BYTES_MAX} bytes, got ${length}` : undefined,
+);
+
+export const batchShape: Shape<Batch> = record<Batch>({
+  session: sessionIdShape,
+  waitingFrom: whole(),
+  after: whole(),
+  calls: refined(
+    list(record<Call>({ serial: whole(), command: text, input: inputShape }), CALLS_IN_FLIGHT_MAX),
+    ({ length }) => (length === 0 ? "expected at least one call" : undefined),
+  ),
+});
+
+export const capabilitiesShape: Shape<Capabilities> = record<Capabilities>({
+  version: whole(),
+  commands: list(text, NAMES_MAX),
+});
+
+/** The formats start at 110, so that the command of a hand-written machine is not taken for one. */
+export const entryCodec = createCodec(
+  "an entry of a defined machine",
+  110,
+  union<MachineEntry, "type">("type", {
+    calls: [1, record({ batch: batchShape, timestamp: u64 })],
+    activate: [2, record({ from: whole(), to: capabilitiesShape })],
+    check: [3, empty],
+  }),
+);
+
+/** Whether these bytes are a batch of calls, whose commands may have allocated numbers. */
+export function isCallsEntry(command: Uint8Array): boolean {
+  try {
+    return entryCodec.decode(command).type === "calls";
+  } catch (error) {
+    if (error instanceof OracleError) return false;
+    throw error;
+  }
+}

@@ -1,0 +1,76 @@
+/** The keys of a table, and their order. */
+import { kindOf } from "../../base/encoding/bytes.ts";
+import { U64_MAX } from "../../base/encoding/u64.ts";
+import { OracleError } from "../../base/errors.ts";
+
+/** A simple key, or one element of a tuple key. */
+export type KeyPart = string | number | bigint;
+
+/**
+ * The key of a row. Numbers and bigints sort first, by value, so `1` and `1n` are the same key.
+ * Strings follow, by UTF-16 code unit, and then tuples, element by element.
+ */
+export type Key = KeyPart | readonly KeyPart[];
+
+/** A position in the order of keys, which need not be a valid key. */
+export type Position = KeyPart | readonly Position[];
+
+const STRING_LENGTH_MAX = 1_024;
+const TUPLE_LENGTH_MAX = 16;
+const AFTER_EVERY_SUFFIX = "\uffff".repeat(STRING_LENGTH_MAX + 1);
+
+export function compareKeys(a: Position, b: Position): number {
+  if (typeof a === "object" && typeof b === "object") {
+    for (const [index, part] of a.entries()) {
+      const other = b[index];
+      const order = other === undefined ? 1 : compareKeys(part, other);
+      if (order !== 0) return order;
+    }
+    return a.length - b.length;
+  }
+  return rankOf(a) - rankOf(b) || (a < b ? -1 : a > b ? 1 : 0);
+}
+
+function rankOf(key: Position): number {
+  return typeof key === "object" ? 2 : typeof key === "string" ? 1 : 0;
+}
+
+/** Returns the position after all keys that start with `prefix`. */
+export function endOfPrefix(prefix: string | readonly KeyPart[]): Position {
+  return typeof prefix === "string" ? prefix + AFTER_EVERY_SUFFIX : [...prefix, []];
+}
+
+/**
+ * Validates a key, and returns an immutable copy.
+ * @throws OracleError TSO_INVALID_ARGUMENT
+ */
+export function toKey(table: string, key: unknown): Key {
+  if (!Array.isArray(key)) return toKeyPart(table, key);
+  if (key.length > TUPLE_LENGTH_MAX) throw invalidKey(table, `a tuple of ${key.length} elements`);
+  return Object.freeze(Array.from(key, (part) => toKeyPart(table, part)));
+}
+
+function toKeyPart(table: string, part: unknown): KeyPart {
+  switch (typeof part) {
+    case "string":
+      if (part.length > STRING_LENGTH_MAX)
+        throw invalidKey(table, `a string of ${part.length} characters`);
+      if (!part.isWellFormed()) throw invalidKey(table, "a string with a lone surrogate");
+      return part;
+    case "number":
+      if (!Number.isFinite(part)) throw invalidKey(table, String(part));
+      return part + 0; // A snapshot would turn -0 into 0.
+    case "bigint":
+      if (part < -(2n ** 63n) || part > U64_MAX) throw invalidKey(table, "a bigint over 64 bits");
+      return part;
+    default:
+      throw invalidKey(table, kindOf(part));
+  }
+}
+
+function invalidKey(table: string, found: string): OracleError {
+  return new OracleError(
+    "TSO_INVALID_ARGUMENT",
+    `a key of table ${table} contains ${found}. Use a finite number, a 64-bit bigint, a string of at most ${STRING_LENGTH_MAX} characters, or a tuple of at most ${TUPLE_LENGTH_MAX} of these`,
+  );
+}

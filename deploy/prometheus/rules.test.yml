@@ -416,6 +416,10 @@ tests:
       - eval_time: 14m
         alertname: TsoracleStoreNeedsCare
       - eval_time: 14m
+        alertname: TsoracleReplicasDiffer
+      - eval_time: 14m
+        alertname: TsoracleMigrationFails
+      - eval_time: 14m
         alertname: TsoracleSequencesNearLimit
       - eval_time: 14m
         alertname: TsoracleClaimsNearLimit
@@ -441,6 +445,54 @@ tests:
               description: >-
                 Requests are still being served. `tsoracle status` and the status page show what to fix in etcd:
                 auto-compaction, its version, a member that is down, or the database quota.
+  - name: a differing replica that only one scrape sees
+    interval: 1m
+    input_series:
+      - series: 'tsoracle_machine_differing_replicas{job="tsoracle",instance="a:9551",state_machine="ledger"}'
+        values: "0+0x3 1 0+0x20"
+      - series: 'tsoracle_machine_differing_replicas{job="tsoracle",instance="a:9551",state_machine="jobs"}'
+        values: "0+0x25"
+    alert_rule_test:
+      - eval_time: 3m
+        alertname: TsoracleReplicasDiffer
+      - eval_time: 22m
+        alertname: TsoracleReplicasDiffer
+      - eval_time: 6m
+        alertname: TsoracleReplicasDiffer
+        exp_alerts:
+          - exp_labels:
+              severity: critical
+              job: tsoracle
+              state_machine: ledger
+            exp_annotations:
+              summary: The replicas of ledger in tsoracle differ
+              description: >-
+                The nodes may return different results. A command is not deterministic, or was changed without a
+                new version. The log event replicas-differ names the nodes and the range of slots. Copy the data
+                directories, then find the command with `checkMachine`.
+  - name: a migration that fails on one leader after the other
+    interval: 1m
+    input_series:
+      - series: 'tsoracle_machine_migration_failed{job="tsoracle",instance="a:9551",state_machine="ledger"}'
+        values: "0+0x3 1+0x2 0+0x10"
+      - series: 'tsoracle_machine_migration_failed{job="tsoracle",instance="b:9551",state_machine="ledger"}'
+        values: "0+0x6 1+0x10"
+    alert_rule_test:
+      - eval_time: 8m
+        alertname: TsoracleMigrationFails
+      - eval_time: 10m
+        alertname: TsoracleMigrationFails
+        exp_alerts:
+          - exp_labels:
+              severity: warning
+              job: tsoracle
+              state_machine: ledger
+            exp_annotations:
+              summary: The migration of ledger in tsoracle is failing
+              description: >-
+                No data has changed, and the active version is still served, but commands that only the new
+                version has are refused. `tsoracle status` shows the error. Fix `migrate`, and deploy the fix to
+                every node.
   - name: TsoracleSequencesNearLimit
     interval: 1m
     input_series:
@@ -632,6 +684,10 @@ tests:
         alertname: TsoracleStoreFails
       - eval_time: 30m
         alertname: TsoracleStoreNeedsCare
+      - eval_time: 30m
+        alertname: TsoracleReplicasDiffer
+      - eval_time: 30m
+        alertname: TsoracleMigrationFails
       - eval_time: 30m
         alertname: TsoracleSequencesNearLimit
       - eval_time: 30m
@@ -869,6 +925,10 @@ tests:
       - eval_time: 1m
         alertname: TsoracleStoreNeedsCare
       - eval_time: 1m
+        alertname: TsoracleReplicasDiffer
+      - eval_time: 1m
+        alertname: TsoracleMigrationFails
+      - eval_time: 1m
         alertname: TsoracleSequencesNearLimit
       - eval_time: 1m
         alertname: TsoracleClaimsNearLimit
@@ -911,6 +971,10 @@ tests:
       - eval_time: 3m
         alertname: TsoracleStoreNeedsCare
       - eval_time: 3m
+        alertname: TsoracleReplicasDiffer
+      - eval_time: 3m
+        alertname: TsoracleMigrationFails
+      - eval_time: 3m
         alertname: TsoracleSequencesNearLimit
       - eval_time: 3m
         alertname: TsoracleClaimsNearLimit
@@ -953,6 +1017,10 @@ tests:
       - eval_time: 10m
         alertname: TsoracleStoreNeedsCare
       - eval_time: 10m
+        alertname: TsoracleReplicasDiffer
+      - eval_time: 10m
+        alertname: TsoracleMigrationFails
+      - eval_time: 10m
         alertname: TsoracleSequencesNearLimit
       - eval_time: 10m
         alertname: TsoracleClaimsNearLimit
@@ -995,6 +1063,10 @@ tests:
       - eval_time: 16m
         alertname: TsoracleStoreNeedsCare
       - eval_time: 16m
+        alertname: TsoracleReplicasDiffer
+      - eval_time: 16m
+        alertname: TsoracleMigrationFails
+      - eval_time: 16m
         alertname: TsoracleSequencesNearLimit
       - eval_time: 16m
         alertname: TsoracleClaimsNearLimit
@@ -1037,6 +1109,10 @@ tests:
       - eval_time: 17m
         alertname: TsoracleStoreNeedsCare
       - eval_time: 17m
+        alertname: TsoracleReplicasDiffer
+      - eval_time: 17m
+        alertname: TsoracleMigrationFails
+      - eval_time: 17m
         alertname: TsoracleSequencesNearLimit
       - eval_time: 17m
         alertname: TsoracleClaimsNearLimit
@@ -1079,6 +1155,10 @@ tests:
       - eval_time: 21m
         alertname: TsoracleStoreNeedsCare
       - eval_time: 21m
+        alertname: TsoracleReplicasDiffer
+      - eval_time: 21m
+        alertname: TsoracleMigrationFails
+      - eval_time: 21m
         alertname: TsoracleSequencesNearLimit
       - eval_time: 21m
         alertname: TsoracleClaimsNearLimit
@@ -1121,6 +1201,10 @@ tests:
       - eval_time: 22m
         alertname: TsoracleStoreNeedsCare
       - eval_time: 22m
+        alertname: TsoracleReplicasDiffer
+      - eval_time: 22m
+        alertname: TsoracleMigrationFails
+      - eval_time: 22m
         alertname: TsoracleSequencesNearLimit
       - eval_time: 22m
         alertname: TsoracleClaimsNearLimit
@@ -1163,6 +1247,10 @@ tests:
       - eval_time: 26m
         alertname: TsoracleStoreNeedsCare
       - eval_time: 26m
+        alertname: TsoracleReplicasDiffer
+      - eval_time: 26m
+        alertname: TsoracleMigrationFails
+      - eval_time: 26m
         alertname: TsoracleSequencesNearLimit
       - eval_time: 26m
         alertname: TsoracleClaimsNearLimit
@@ -1205,6 +1293,10 @@ tests:
       - eval_time: 27m
         alertname: TsoracleStoreNeedsCare
       - eval_time: 27m
+        alertname: TsoracleReplicasDiffer
+      - eval_time: 27m
+        alertname: TsoracleMigrationFails
+      - eval_time: 27m
         alertname: TsoracleSequencesNearLimit
       - eval_time: 27m
         alertname: TsoracleClaimsNearLimit
@@ -1247,6 +1339,10 @@ tests:
       - eval_time: 30m
         alertname: TsoracleStoreNeedsCare
       - eval_time: 30m
+        alertname: TsoracleReplicasDiffer
+      - eval_time: 30m
+        alertname: TsoracleMigrationFails
+      - eval_time: 30m
         alertname: TsoracleSequencesNearLimit
       - eval_time: 30m
         alertname: TsoracleClaimsNearLimit
@@ -1288,6 +1384,10 @@ tests:
         alertname: TsoracleStoreFails
       - eval_time: 40m
         alertname: TsoracleStoreNeedsCare
+      - eval_time: 40m
+        alertname: TsoracleReplicasDiffer
+      - eval_time: 40m
+        alertname: TsoracleMigrationFails
       - eval_time: 40m
         alertname: TsoracleSequencesNearLimit
       - eval_time: 40m

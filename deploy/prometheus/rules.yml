@@ -156,6 +156,30 @@ groups:
           description: >-
             Requests are still being served. `tsoracle status` and the status page show what to fix in etcd:
             auto-compaction, its version, a member that is down, or the database quota.
+      - alert: TsoracleReplicasDiffer
+        expr: >-
+          max by (cluster, namespace, job, state_machine)
+          (max_over_time(tsoracle_machine_differing_replicas[15m])) > 0
+        for: 1m
+        labels:
+          severity: critical
+        annotations:
+          summary: "The replicas of {{ $labels.state_machine }} in {{ $labels.job }} differ"
+          description: >-
+            The nodes may return different results. A command is not deterministic, or was changed without a
+            new version. The log event replicas-differ names the nodes and the range of slots. Copy the data
+            directories, then find the command with `checkMachine`.
+      - alert: TsoracleMigrationFails
+        expr: "max by (cluster, namespace, job, state_machine) (tsoracle_machine_migration_failed) == 1"
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "The migration of {{ $labels.state_machine }} in {{ $labels.job }} is failing"
+          description: >-
+            No data has changed, and the active version is still served, but commands that only the new
+            version has are refused. `tsoracle status` shows the error. Fix `migrate`, and deploy the fix to
+            every node.
       - alert: TsoracleSequencesNearLimit
         expr: "tsoracle_sequences / tsoracle_sequences_limit > 0.9"
         for: 15m

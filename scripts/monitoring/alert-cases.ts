@@ -26,6 +26,7 @@ const B = 'job="tsoracle",instance="b:9551"';
 const C = 'job="tsoracle",instance="c:9551"';
 const NODE = { job: "tsoracle", instance: "a:9551" };
 const CLUSTER = { job: "tsoracle" };
+const LEDGER = { ...CLUSTER, state_machine: "ledger" };
 
 /** Builds a case in which one alert is inactive at `quietAt` and fires at `at`. */
 function fires(
@@ -181,6 +182,24 @@ export const ALERT_CASES: readonly AlertCase[] = [
     series: { [`tsoracle_store_warning{${A},about="release"}`]: "1+0x30" },
     quiet: { at: ["14m"] },
     fires: { alert: "TsoracleStoreNeedsCare", at: "16m", labels: { ...CLUSTER, about: "release" } },
+  },
+  {
+    title: "a differing replica that only one scrape sees",
+    series: {
+      [`tsoracle_machine_differing_replicas{${A},state_machine="ledger"}`]: "0+0x3 1 0+0x20",
+      [`tsoracle_machine_differing_replicas{${A},state_machine="jobs"}`]: "0+0x25",
+    },
+    quiet: { at: ["3m", "22m"], alerts: ["TsoracleReplicasDiffer"] },
+    fires: { alert: "TsoracleReplicasDiffer", at: "6m", labels: LEDGER },
+  },
+  {
+    title: "a migration that fails on one leader after the other",
+    series: {
+      [`tsoracle_machine_migration_failed{${A},state_machine="ledger"}`]: "0+0x3 1+0x2 0+0x10",
+      [`tsoracle_machine_migration_failed{${B},state_machine="ledger"}`]: "0+0x6 1+0x10",
+    },
+    quiet: { at: ["8m"], alerts: ["TsoracleMigrationFails"] },
+    fires: { alert: "TsoracleMigrationFails", at: "10m", labels: LEDGER },
   },
   fires(
     "TsoracleSequencesNearLimit",

@@ -1,6 +1,6 @@
 /**
- * The alert rules. A `critical` alert means that requests are failing or soon will. A `warning` can
- * wait until working hours.
+ * The alert rules. A `critical` alert means that requests are failing, soon will, or may return
+ * wrong results. A `warning` can wait until working hours.
  *
  * Nodes with the same `cluster`, `namespace` and `job` labels form one cluster. The `up` metric
  * exists for all targets, so the rules select it by a job name that contains "tsoracle".
@@ -183,6 +183,29 @@ export const ALERTS: readonly Alert[] = [
     description:
       "Requests are still being served. `tsoracle status` and the status page show what to fix " +
       "in etcd: auto-compaction, its version, a member that is down, or the database quota.",
+  },
+  {
+    name: "TsoracleReplicasDiffer",
+    severity: "critical",
+    for: "1m",
+    // An outvoted node stops, after which the others may report the difference only briefly.
+    query: `max by (${CLUSTER}, state_machine) (max_over_time(tsoracle_machine_differing_replicas[15m])) > 0`,
+    summary: "The replicas of {{ $labels.state_machine }} in {{ $labels.job }} differ",
+    description:
+      "The nodes may return different results. A command is not deterministic, or was changed " +
+      "without a new version. The log event replicas-differ names the nodes and the range of " +
+      "slots. Copy the data directories, then find the command with `checkMachine`.",
+  },
+  {
+    name: "TsoracleMigrationFails",
+    severity: "warning",
+    for: "5m",
+    query: `max by (${CLUSTER}, state_machine) (tsoracle_machine_migration_failed) == 1`,
+    summary: "The migration of {{ $labels.state_machine }} in {{ $labels.job }} is failing",
+    description:
+      "No data has changed, and the active version is still served, but commands that only the " +
+      "new version has are refused. `tsoracle status` shows the error. Fix `migrate`, and deploy " +
+      "the fix to every node.",
   },
   {
     name: "TsoracleSequencesNearLimit",

@@ -32,14 +32,16 @@ const NOTES = `
   requests were refused.
 - \`tsoracle_disk_free_bytes\` is the result of the latest check. Cluster nodes check every second,
   and \`serve file\` checks after a commit.
+- The \`tsoracle_machine_\` metrics describe the machines of an application. See
+  [Monitor an application](../operations/monitoring.md#monitor-an-application).
 `;
 
 const ALERT_RULES = `
 ## Alerts
 
 These alerts are defined in [\`deploy/prometheus/rules.yml\`](../../deploy/prometheus/rules.yml). A
-\`critical\` alert means that requests are failing or soon will. A \`warning\` can wait until working
-hours.
+\`critical\` alert means that requests are failing, soon will, or may return wrong results. A
+\`warning\` can wait until working hours.
 `;
 
 export function metricsPage(): string {

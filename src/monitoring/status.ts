@@ -4,8 +4,9 @@ import { DURATION_BOUNDS_S } from "../base/measures.ts";
 import { formatCount, formatSize } from "../format.ts";
 import type { StoreMember } from "../oracle/store-status.ts";
 import { IN_SYNC_ENTRIES, inSync, type Warning } from "../server/rpc/diagnosis.ts";
+import { describeMachine, qualifySummary } from "../server/rpc/machine-diagnosis.ts";
 import type { ServerReadings } from "../server/rpc/readings.ts";
-import type { LogStatus } from "../server/shared/log-status.ts";
+import { type LogStatus, listHandWritten } from "../server/shared/log-status.ts";
 import type { History, Latency, Leadership, Rates, TrafficPoint } from "./history.ts";
 import { epochNumber, knownLeader } from "./leader.ts";
 import type { ProcessReadings } from "./process-readings.ts";
@@ -33,6 +34,8 @@ export interface Status {
   readonly warnings: readonly Warning[];
   /** All members of the cluster, this node included. */
   readonly nodes: readonly NodeStatus[];
+  /** The application's machines on this node, if it has any. */
+  readonly machines?: readonly MachineRow[] | undefined;
   /** The external store, if the driver uses one. */
   readonly store:
     | { readonly kind: string; readonly members: readonly StoreMemberStatus[] }
@@ -59,6 +62,18 @@ export interface NodeStatus {
   /** A short description, such as `in sync` or `not connected`. */
   readonly state: string;
   readonly isFine: boolean;
+}
+
+export interface MachineRow {
+  readonly name: string;
+  /** The active version and that of this node's release. Empty for a hand-written machine. */
+  readonly versions: string;
+  /** Each table with its number of rows. */
+  readonly tables: readonly string[];
+  /** A short description, such as `active` or `version 2 waits for node 3`. */
+  readonly state: string;
+  /** Absent for a hand-written machine, whose replicas are not compared. */
+  readonly isFine?: boolean;
 }
 
 export interface StoreMemberStatus {
@@ -112,7 +127,7 @@ export function statusOf({ server, process, history, nowMs }: StatusParts): Stat
     startedAtMs: server.startedAtMs,
     node: log?.node,
     health: outage !== undefined ? "down" : isFine ? "ok" : "degraded",
-    summary: outage?.problem ?? summarize(server, nodes),
+    summary: outage?.problem ?? qualifySummary(summarize(server, nodes), log?.machines ?? []),
     serving,
     leader: leader && {
       name: leader.name,
@@ -121,6 +136,7 @@ export function statusOf({ server, process, history, nowMs }: StatusParts): Stat
     },
     warnings,
     nodes,
+    machines: log && describeMachines(log),
     store: server.store && {
       kind: server.store.kind,
       members: server.store.members.map(storeMember),
@@ -198,6 +214,25 @@ function describeState(
   return lag > IN_SYNC_ENTRIES
     ? { state: `${formatCount(lag)} entries behind`, isFine: false }
     : { state: "in sync", isFine: true };
+}
+
+function describeMachines(log: LogStatus): readonly MachineRow[] | undefined {
+  const defined = (log.machines ?? []).map((machine): MachineRow => {
+    const { name, version, releaseVersion, rows, problems } = machine;
+    const active = version === 0 ? "no version" : `version ${version}`;
+    return {
+      name,
+      versions: `${active} is active, this release has version ${releaseVersion}`,
+      tables: Object.entries(rows).map(([table, count]) => `${table}: ${formatCount(count)}`),
+      state: describeMachine(machine),
+      isFine: problems.length === 0,
+    };
+  });
+  const handWritten = listHandWritten(log).map(
+    (name): MachineRow => ({ name, versions: "", tables: [], state: "hand-written" }),
+  );
+  const all = [...defined, ...handWritten];
+  return all.length === 0 ? undefined : all;
 }
 
 function storeMember(member: StoreMember): StoreMemberStatus {

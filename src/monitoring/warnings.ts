@@ -16,6 +16,7 @@ import {
   type Warning,
   warning,
 } from "../server/rpc/diagnosis.ts";
+import { adviseOnMachine } from "../server/rpc/machine-diagnosis.ts";
 import type { ServerReadings } from "../server/rpc/readings.ts";
 import type { Latency } from "./history.ts";
 import { knownLeader } from "./leader.ts";
@@ -152,8 +153,11 @@ function checkState({ server, nowMs }: WarningInputs): readonly Warning[] {
     );
   // Until the cluster has formed, `diagnoseOutage` reports these problems.
   if (log !== undefined && log.members.length > 0)
-    for (const problem of log.problems)
-      found.push(warning(`node ${log.node}: ${problem}`, "See this node's log for details."));
+    for (const problem of log.problems) {
+      const machine = log.machines?.find(({ problems }) => problems.includes(problem));
+      const advice = machine ? adviseOnMachine(machine) : "See this node's log for details.";
+      found.push(warning(`node ${log.node}: ${problem}`, advice));
+    }
   if (sequences >= SEQUENCES_SHARE * maxSequences)
     found.push(
       warning(

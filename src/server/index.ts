@@ -39,6 +39,7 @@ export type { ClaimReadings, RequestCounts, ServerReadings } from "./rpc/reading
 export { type CloseOptions, type ListenOptions, OracleServer, type TlsOptions } from "./server.ts";
 export type { Hint } from "./shared/answer.ts";
 export type {
+  LogMachineStatus,
   LogMemberStatus,
   LogPeerStatus,
   LogStatus,

@@ -26,7 +26,7 @@ export function addAdmin(program: Command): void {
       await (await import("./views.ts")).showMembers(flags);
     });
   addConnectionOptions(admin.command("capabilities"))
-    .description("show which log formats each member supports")
+    .description("show which log formats each member supports, and any machines")
     .action(async (flags: AdminFlags) => {
       await (await import("./views.ts")).showCapabilities(flags);
     });

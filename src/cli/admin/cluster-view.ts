@@ -8,6 +8,7 @@ import {
 } from "../../gen/tsoracle/node/v1/node.ts";
 import { type ConnectionFlags, readClientTls } from "../remote/connection.ts";
 import { fetchStatus, type NodeResponse } from "../remote/leader-calls.ts";
+import { type NodeMachines, selectMachines } from "../status/machines.ts";
 
 export interface MemberView {
   readonly id: number;
@@ -30,6 +31,8 @@ export interface ClusterView {
   /** The node that reported this view. It is the leader if the leader could be reached. */
   readonly seenBy: number;
   readonly members: readonly MemberView[];
+  /** The application's machines on that node, if it has any. */
+  readonly application?: NodeMachines | undefined;
 }
 
 /** How long to wait for the leader's response after the first node has responded, in ms. */
@@ -148,17 +151,12 @@ function noResponseError(responses: readonly NodeResponse[]): ExitError {
   return new ExitError(EXIT.notApplied, `no node responded: ${problems.join("; ")}${hint}`);
 }
 
-function buildView({
-  node: seenBy,
-  clusterId,
-  leader,
-  members,
-  peers,
-  formats,
-}: LogStatus): ClusterView {
+function buildView(log: LogStatus): ClusterView {
+  const { node: seenBy, clusterId, leader, members, peers, formats } = log;
   return {
     clusterId,
     seenBy,
+    application: selectMachines(log),
     members: members.map(({ node: id, voter, address, endpoint }) => {
       const peer = peers.find(({ node }) => node === id);
       const isSelf = id === seenBy;

@@ -2,6 +2,7 @@
 
 import { formatColumns } from "../io/columns.ts";
 import { print } from "../io/print.ts";
+import { formatMachines } from "../status/machines.ts";
 import { type AdminFlags, awaitView, createAdminCluster } from "./cluster.ts";
 import { type ClusterView, isLeadersView, type MemberView } from "./cluster-view.ts";
 
@@ -22,18 +23,19 @@ export async function showMembers(flags: AdminFlags): Promise<void> {
 }
 
 export async function showCapabilities(flags: AdminFlags): Promise<void> {
-  const { members, seenBy } = await readView(flags);
+  const { members, seenBy, application } = await readView(flags);
   const common = findCommonFormat(members);
   const rows = members.map(({ id, formats, problem }) =>
     formats === undefined
       ? [`${id}`, problem ?? "not reported yet"]
       : [`${id}`, formats.join(", "), ""],
   );
-  await print(flags, { seenBy, members, common }, [
+  await print(flags, { seenBy, members, common, ...application }, [
     ...formatColumns(["NODE", "READS FORMATS", ""], rows),
     common === undefined
       ? "a member has not reported its formats, so only format 1 is written"
       : `every member reads format ${common}, so new entries may use it`,
+    ...formatMachines(application === undefined ? [] : [{ node: seenBy, ...application }]),
   ]);
 }
 

@@ -25,6 +25,7 @@ import {
   reaches,
   stoppedWarning,
 } from "../../server/rpc/diagnosis.ts";
+import { qualifySummary } from "../../server/rpc/machine-diagnosis.ts";
 import type { NodeResponse } from "../remote/leader-calls.ts";
 
 type Responded = Extract<NodeResponse, { type: "responded" }>;
@@ -133,7 +134,8 @@ export function readCluster(responses: readonly NodeResponse[]): ClusterReport {
       lag: node === undefined ? undefined : lagOf(cluster, node),
     };
   });
-  const summary = `${health}: ${outage ?? describeService(cluster)}`;
+  const machines = logs.flatMap((log) => log.machines);
+  const summary = `${health}: ${outage ?? qualifySummary(describeService(cluster), machines)}`;
   return { health, summary, findings, nodes, store };
 }
 

@@ -13,6 +13,7 @@ import {
 } from "../../gen/tsoracle/node/v1/node.ts";
 import { formatColumns } from "../io/columns.ts";
 import { type ClusterReport, isWaiting, type NodeReport, type SeenStore } from "./health.ts";
+import { formatMachines, selectMachines } from "./machines.ts";
 
 /** Returns the full report for JSON output, with the field names of the protocol. */
 export function reportDocument({ health, summary, findings, nodes }: ClusterReport): object {
@@ -46,8 +47,10 @@ function storeDocument({ warnings, ...store }: StoreStatus): object {
 }
 
 function logDocument(log: NonNullable<StatusResponse["log"]>): object {
+  const { machines, handWrittenMachines, ...rest } = log;
   return {
-    ...log,
+    ...rest,
+    ...selectMachines({ machines, handWrittenMachines }),
     role: enumName(LogStatus_Role, log.role),
     diskRoom: enumName(LogStatus_DiskRoom, log.diskRoom),
     work: log.work.map((each) => ({ ...each, type: enumName(SnapshotWork_Type, each.type) })),
@@ -61,7 +64,7 @@ function enumName(names: Readonly<Record<string, number>>, value: number): strin
 }
 
 /**
- * Returns the summary, the findings, a table with one row per node, and remarks: each node's last
+ * Returns the summary, the findings, the tables of nodes and machines, and remarks: each node's last
  * fault and any limits that are not in force yet. Remarks are not findings, because during a
  * rolling upgrade the operator waits after each node until there are no findings.
  */
@@ -75,11 +78,15 @@ export function reportLines({ summary, findings, nodes, store }: ClusterReport):
       ...(waitingLimits === undefined ? [] : [`limits of ${name}: ${waitingLimits}`]),
     ];
   });
+  const logs = nodes.flatMap(({ response }) =>
+    response.type === "responded" ? (response.status.log ?? []) : [],
+  );
   return [
     summary,
     ...findings.map((each) => `  ${each}`),
     "",
     ...formatTable(nodes),
+    ...formatMachines(logs),
     ...(store === undefined ? [] : ["", ...formatStore(store)]),
     ...(remarks.length === 0 ? [] : ["", ...remarks]),
   ];

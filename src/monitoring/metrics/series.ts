@@ -4,6 +4,7 @@
  * depend on it.
  */
 import { LOG_SERIES } from "./log-series.ts";
+import { MACHINE_SERIES } from "./machine-series.ts";
 import { PROCESS_SERIES } from "./process-series.ts";
 import { RUST_SERIES } from "./rust-series.ts";
 import type { Series } from "./series-types.ts";
@@ -16,6 +17,7 @@ export type { Labelled, Readings, Series, Value } from "./series-types.ts";
 export const METRICS: readonly Series[] = [
   ...SERVER_SERIES,
   ...LOG_SERIES,
+  ...MACHINE_SERIES,
   ...STORE_SERIES,
   ...RUST_SERIES,
   ...PROCESS_SERIES,

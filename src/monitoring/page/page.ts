@@ -74,6 +74,13 @@ ${MARKS}
 <tbody id="members"></tbody>
 </table>
 </section>
+<section id="machines" aria-labelledby="machines-title" hidden>
+<h2 id="machines-title">Machines</h2>
+<table aria-labelledby="machines-title">
+<thead><tr><th scope="col">Machine</th><th scope="col">Rows</th><th scope="col">State</th></tr></thead>
+<tbody id="machine-rows"></tbody>
+</table>
+</section>
 <section id="store" aria-labelledby="store-title" hidden>
 <h2 id="store-title"></h2>
 <table aria-labelledby="store-title">

@@ -36,6 +36,7 @@ export class View {
     this.#showWarnings(status);
     this.#showFigures(status);
     this.#showNodes(status);
+    this.#showMachines(status);
     this.#showStore(status);
     this.#showHour(status);
     this.#showDetails(status);
@@ -159,6 +160,23 @@ export class View {
           this.#elements.create("td", role === "leader" ? "leads" : "", role),
           health,
         );
+        return row;
+      }),
+    );
+  }
+
+  #showMachines({ machines = [] }: Status): void {
+    this.#elements.show("machines", machines.length > 0);
+    this.#elements.fill("machine-rows", machines, () =>
+      machines.map(({ name, versions, tables, state, isFine }) => {
+        const row = this.#elements.create("tr");
+        const heading = this.#elements.create("th", "", name);
+        heading.setAttribute("scope", "row");
+        heading.append(" ", this.#elements.create("small", "", versions));
+        const counts = this.#elements.create("td");
+        counts.append(...tables.map((table) => this.#elements.create("div", "", table)));
+        const mark = isFine === undefined ? "" : isFine ? "fine" : "off";
+        row.append(heading, counts, this.#elements.create("td", mark, state));
         return row;
       }),
     );

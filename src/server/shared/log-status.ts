@@ -31,7 +31,7 @@ export interface LogStatus {
   readonly diskRoom: keyof typeof DISK_ROOMS;
   readonly members: readonly LogMemberStatus[];
   readonly peers: readonly LogPeerStatus[];
-  /** The problems that prevent the cluster from forming. */
+  /** The problems that prevent the cluster from forming, or that affect snapshots or machines. */
   readonly problems: readonly string[];
   readonly work: readonly LogWorkStatus[];
   /** The failure that stopped the node, if any. */
@@ -43,6 +43,34 @@ export interface LogStatus {
   readonly readings?: LogReadings | undefined;
   /** The entry formats that this node can read. */
   readonly formats?: readonly number[] | undefined;
+  /** The channels of this node's state machine, including the oracle's. */
+  readonly channels?: readonly string[] | undefined;
+  /** The application's machines that were created with `defineMachine`. */
+  readonly machines?: readonly LogMachineStatus[] | undefined;
+}
+
+/** The state of a defined machine on this node. */
+export interface LogMachineStatus {
+  readonly name: string;
+  /** The active version, or 0 before the first activation. */
+  readonly version: number;
+  /** The version that this node's release defines. */
+  readonly releaseVersion: number;
+  /** The commands of this node's release that cannot be called yet. */
+  readonly inactiveCommands: readonly string[];
+  /** The members whose upgrade the inactive version or commands are waiting for. */
+  readonly waitingFor: readonly number[];
+  /** Whether the next release can delete the definition's `previous` version. */
+  readonly canDropPrevious: boolean;
+  /** The number of rows in each table. */
+  readonly rows: Readonly<Record<string, number>>;
+  /** The members whose replica differs from this node's. */
+  readonly differsFrom: readonly number[];
+  /**
+   * One message if a migration has failed on this leader, and one if replicas differ. They are also
+   * in `LogStatus.problems`.
+   */
+  readonly problems: readonly string[];
 }
 
 /** A member of the cluster's configuration. */
@@ -135,7 +163,25 @@ export function logMessage(log: LogStatus): LogMessage {
       bytes: BigInt(bytes),
       of: optional(of),
     })),
+    machines: (log.machines ?? []).map(({ rows, ...machine }) => ({
+      ...machine,
+      tables: Object.entries(rows).map(([name, count]) => ({ name, rows: count })),
+      inactiveCommands: [...machine.inactiveCommands],
+      waitingFor: [...machine.waitingFor],
+      differsFrom: [...machine.differsFrom],
+      problems: [...machine.problems],
+    })),
+    handWrittenMachines: listHandWritten(log),
   };
+}
+
+/**
+ * Returns the channels that belong neither to the oracle nor to a defined machine. If the oracle's
+ * channel has a custom name, it cannot be told from the others, so none is returned.
+ */
+export function listHandWritten({ channels = [], machines = [] }: LogStatus): string[] {
+  const known = ["oracle", ...machines.map(({ name }) => name)];
+  return channels.includes("oracle") ? channels.filter((name) => !known.includes(name)) : [];
 }
 
 function optional(value: number | undefined): bigint | undefined {

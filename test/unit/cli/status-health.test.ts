@@ -63,6 +63,8 @@ function node(id: number, { leader, round = 1, cut = {}, log, ...said }: Said = 
       appliedThrough: 20_000n,
       compactedThrough: 0n,
       formats: [],
+      machines: [],
+      handWrittenMachines: [],
       diskRoom: LogStatus_DiskRoom.DISK_ROOM_ENOUGH,
       members: NODES.map((each) => ({
         node: each,

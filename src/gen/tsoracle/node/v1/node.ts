@@ -183,11 +183,15 @@ export interface LogStatus {
   members: LogMember[];
   /** The peers, as seen by this node. */
   peers: LogPeer[];
-  /** The problems that prevent the cluster from forming. */
+  /** The problems that prevent the cluster from forming, or that affect snapshots or machines. */
   problems: string[];
   work: SnapshotWork[];
   /** The entry formats that this node supports. Earlier releases leave it empty. */
   formats: number[];
+  /** The application's machines that were created with `defineMachine`. */
+  machines: MachineStatus[];
+  /** The names of the application's other state machines. */
+  handWrittenMachines: string[];
 }
 
 export const LogStatus_Role = {
@@ -231,6 +235,34 @@ export namespace LogStatus_DiskRoom {
   export type DISK_ROOM_LOW = typeof LogStatus_DiskRoom.DISK_ROOM_LOW;
   export type DISK_ROOM_NONE = typeof LogStatus_DiskRoom.DISK_ROOM_NONE;
   export type UNRECOGNIZED = typeof LogStatus_DiskRoom.UNRECOGNIZED;
+}
+
+/** The state of a defined machine on this node. */
+export interface MachineStatus {
+  name: string;
+  /** The active version, or 0 before the first activation. */
+  version: number;
+  /** The version that this node's release defines. */
+  releaseVersion: number;
+  /** The commands of this node's release that cannot be called yet. */
+  inactiveCommands: string[];
+  /** The members whose upgrade the inactive version or commands are waiting for. */
+  waitingFor: number[];
+  /** Whether the next release can delete the definition's `previous` version. */
+  canDropPrevious: boolean;
+  tables: MachineTable[];
+  /** The members whose replica differs from this node's. */
+  differsFrom: number[];
+  /**
+   * One message if a migration has failed on this leader, and one if replicas differ. They are
+   * also in `LogStatus.problems`.
+   */
+  problems: string[];
+}
+
+export interface MachineTable {
+  name: string;
+  rows: number;
 }
 
 export interface LogMember {
@@ -1182,6 +1214,8 @@ function createBaseLogStatus(): LogStatus {
     problems: [],
     work: [],
     formats: [],
+    machines: [],
+    handWrittenMachines: [],
   };
 }
 
@@ -1253,6 +1287,12 @@ export const LogStatus: MessageFns<LogStatus> = {
         writer.uint32(v);
       }
       writer.join();
+    }
+    for (const v of message.machines) {
+      MachineStatus.encode(v!, writer.uint32(138).fork()).join();
+    }
+    for (const v of message.handWrittenMachines) {
+      writer.uint32(146).string(v!);
     }
     return writer;
   },
@@ -1407,6 +1447,251 @@ export const LogStatus: MessageFns<LogStatus> = {
             }
 
             break;
+          }
+          case 17: {
+            if (tag !== 138) {
+              break;
+            }
+
+            message.machines.push(MachineStatus.decode(reader, reader.uint32()));
+            continue;
+          }
+          case 18: {
+            if (tag !== 146) {
+              break;
+            }
+
+            message.handWrittenMachines.push(reader.string());
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+};
+
+function createBaseMachineStatus(): MachineStatus {
+  return {
+    name: "",
+    version: 0,
+    releaseVersion: 0,
+    inactiveCommands: [],
+    waitingFor: [],
+    canDropPrevious: false,
+    tables: [],
+    differsFrom: [],
+    problems: [],
+  };
+}
+
+export const MachineStatus: MessageFns<MachineStatus> = {
+  encode(message: MachineStatus, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.name !== "") {
+      writer.uint32(10).string(message.name);
+    }
+    if (message.version !== 0) {
+      writer.uint32(16).uint32(message.version);
+    }
+    if (message.releaseVersion !== 0) {
+      writer.uint32(24).uint32(message.releaseVersion);
+    }
+    for (const v of message.inactiveCommands) {
+      writer.uint32(34).string(v!);
+    }
+    if (message.waitingFor.length !== 0) {
+      writer.uint32(42).fork();
+      for (const v of message.waitingFor) {
+        writer.uint32(v);
+      }
+      writer.join();
+    }
+    if (message.canDropPrevious !== false) {
+      writer.uint32(48).bool(message.canDropPrevious);
+    }
+    for (const v of message.tables) {
+      MachineTable.encode(v!, writer.uint32(58).fork()).join();
+    }
+    if (message.differsFrom.length !== 0) {
+      writer.uint32(66).fork();
+      for (const v of message.differsFrom) {
+        writer.uint32(v);
+      }
+      writer.join();
+    }
+    for (const v of message.problems) {
+      writer.uint32(74).string(v!);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): MachineStatus {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseMachineStatus();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.name = reader.string();
+            continue;
+          }
+          case 2: {
+            if (tag !== 16) {
+              break;
+            }
+
+            message.version = reader.uint32();
+            continue;
+          }
+          case 3: {
+            if (tag !== 24) {
+              break;
+            }
+
+            message.releaseVersion = reader.uint32();
+            continue;
+          }
+          case 4: {
+            if (tag !== 34) {
+              break;
+            }
+
+            message.inactiveCommands.push(reader.string());
+            continue;
+          }
+          case 5: {
+            if (tag === 40) {
+              message.waitingFor.push(reader.uint32());
+
+              continue;
+            }
+
+            if (tag === 42) {
+              const end2 = reader.uint32() + reader.pos;
+              while (reader.pos < end2) {
+                message.waitingFor.push(reader.uint32());
+              }
+
+              continue;
+            }
+
+            break;
+          }
+          case 6: {
+            if (tag !== 48) {
+              break;
+            }
+
+            message.canDropPrevious = reader.bool();
+            continue;
+          }
+          case 7: {
+            if (tag !== 58) {
+              break;
+            }
+
+            message.tables.push(MachineTable.decode(reader, reader.uint32()));
+            continue;
+          }
+          case 8: {
+            if (tag === 64) {
+              message.differsFrom.push(reader.uint32());
+
+              continue;
+            }
+
+            if (tag === 66) {
+              const end2 = reader.uint32() + reader.pos;
+              while (reader.pos < end2) {
+                message.differsFrom.push(reader.uint32());
+              }
+
+              continue;
+            }
+
+            break;
+          }
+          case 9: {
+            if (tag !== 74) {
+              break;
+            }
+
+            message.problems.push(reader.string());
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+};
+
+function createBaseMachineTable(): MachineTable {
+  return { name: "", rows: 0 };
+}
+
+export const MachineTable: MessageFns<MachineTable> = {
+  encode(message: MachineTable, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.name !== "") {
+      writer.uint32(10).string(message.name);
+    }
+    if (message.rows !== 0) {
+      writer.uint32(16).uint32(message.rows);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): MachineTable {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseMachineTable();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.name = reader.string();
+            continue;
+          }
+          case 2: {
+            if (tag !== 16) {
+              break;
+            }
+
+            message.rows = reader.uint32();
+            continue;
           }
         }
         if ((tag & 7) === 4 || tag === 0) {

@@ -1,0 +1,36 @@
+/** The table of an application's machines, for `status` and `admin capabilities`. */
+import { formatCount } from "../../format.ts";
+import type { LogStatus } from "../../gen/tsoracle/node/v1/node.ts";
+import { describeMachine } from "../../server/rpc/machine-diagnosis.ts";
+import { formatColumns } from "../io/columns.ts";
+
+export type NodeMachines = Pick<LogStatus, "machines" | "handWrittenMachines">;
+
+/** Returns undefined for a node without machines, whose JSON output has neither field. */
+export function selectMachines({
+  machines,
+  handWrittenMachines,
+}: NodeMachines): NodeMachines | undefined {
+  const isEmpty = machines.length === 0 && handWrittenMachines.length === 0;
+  return isEmpty ? undefined : { machines, handWrittenMachines };
+}
+
+/** Returns an empty line and one row for each machine on each node, or nothing without machines. */
+export function formatMachines(
+  nodes: readonly (NodeMachines & { readonly node: number })[],
+): readonly string[] {
+  const rows = nodes.flatMap(({ node, machines, handWrittenMachines }) => [
+    ...machines.map((machine) => [
+      machine.name,
+      `${node}`,
+      machine.version === 0 ? "-" : `${machine.version}`,
+      `${machine.releaseVersion}`,
+      formatCount(machine.tables.reduce((sum, table) => sum + table.rows, 0)),
+      describeMachine(machine),
+    ]),
+    ...handWrittenMachines.map((name) => [name, `${node}`, "-", "-", "-", "hand-written"]),
+  ]);
+  if (rows.length === 0) return [];
+  rows.sort(([a = ""], [b = ""]) => a.localeCompare(b, "en"));
+  return ["", ...formatColumns(["MACHINE", "NODE", "ACTIVE", "RELEASE", "ROWS", "STATE"], rows)];
+}

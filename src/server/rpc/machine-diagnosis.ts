@@ -1,0 +1,55 @@
+/** Describes an application's machines, for the command and the status page. This module is pure. */
+import type { LogMachineStatus } from "../shared/log-status.ts";
+import { list } from "./diagnosis.ts";
+
+/** The fields that a node's own status and the status message have in common. */
+type MachineState = Omit<LogMachineStatus, "rows">;
+
+export function hasFailedMigration({ problems, differsFrom }: MachineState): boolean {
+  // Differing replicas account for one problem, however many there are.
+  return problems.length > Math.min(1, differsFrom.length);
+}
+
+/** Returns a short description, such as `active` or `version 2 waits for node 3`. */
+export function describeMachine(machine: MachineState): string {
+  const { differsFrom, canDropPrevious } = machine;
+  const upgrade = describeUpgrade(machine);
+  const parts = [
+    ...(differsFrom.length > 0 ? [`differs from ${listNodes(differsFrom)}`] : []),
+    ...(upgrade === undefined ? [] : [upgrade]),
+    ...(canDropPrevious ? ["`previous` can be deleted"] : []),
+  ];
+  return parts.length === 0 ? "active" : parts.join("; ");
+}
+
+/**
+ * Adds differing replicas to the summary of a cluster, because "in sync" covers only the positions
+ * in the log.
+ */
+export function qualifySummary(summary: string, machines: readonly MachineState[]): string {
+  const names = machines.flatMap(({ name, differsFrom }) => (differsFrom.length > 0 ? name : []));
+  if (names.length === 0) return summary;
+  return `${summary}, but the replicas of ${list([...new Set(names)])} differ`;
+}
+
+export function adviseOnMachine({ differsFrom }: MachineState): string {
+  return differsFrom.length > 0
+    ? "The nodes may return different results. Copy their data directories, then find the command with checkMachine."
+    : "No data has changed, and the active version is still served. Fix migrate, and deploy the fix to every node.";
+}
+
+function describeUpgrade(machine: MachineState): string | undefined {
+  const { version, releaseVersion, inactiveCommands, waitingFor } = machine;
+  if (hasFailedMigration(machine)) return "migration failed";
+  const isCurrent = version === releaseVersion;
+  if (isCurrent && inactiveCommands.length === 0) return undefined;
+  const awaited = waitingFor.length === 0 ? "activation by the leader" : listNodes(waitingFor);
+  if (!isCurrent) return `version ${releaseVersion} waits for ${awaited}`;
+  return inactiveCommands.length === 1
+    ? `command ${list(inactiveCommands)} waits for ${awaited}`
+    : `commands ${list(inactiveCommands)} wait for ${awaited}`;
+}
+
+function listNodes(nodes: readonly number[]): string {
+  return `${nodes.length === 1 ? "node" : "nodes"} ${list(nodes.map(String))}`;
+}

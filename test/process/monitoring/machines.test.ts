@@ -1,0 +1,148 @@
+/** What an operator sees of the machines of three application nodes, which run in this process. */
+import { afterEach, expect, test } from "vitest";
+import { type AppNode, defineMachine, startNode, table } from "../../../src/app/index.ts";
+import type { Machines } from "../../../src/app/options.ts";
+import { silentLogger } from "../../../src/base/logger.ts";
+import type { Status } from "../../../src/monitoring/status.ts";
+import { runInProcess } from "../../support/in-process.ts";
+import { reservePorts } from "../../support/processes/ports.ts";
+import { Processes } from "../../support/processes/server-process.ts";
+import { until } from "../../support/until.ts";
+
+const IDS = [1, 2, 3];
+const state = { rows: table<string, number>() };
+const first = defineMachine({
+  state,
+  commands: {
+    store: ({ rows }, key: string) => void rows.set(key, 1),
+    storeRandom: ({ rows }, key: string) => void rows.set(key, Math.random()),
+  },
+});
+
+const processes = new Processes();
+const nodes = new Map<number, Pick<AppNode, "close" | "server" | "monitoringAddress">>();
+
+afterEach(async () => {
+  await Promise.all([...nodes.values()].map((node) => node.close()));
+  nodes.clear();
+  await processes.end();
+});
+
+test("a command that stores a random number is reported within 10 s", async () => {
+  const { ledger } = await startCluster();
+  await ledger.store("a");
+  await expect.poll(() => run("status")).toMatch(/^ok: .*(\nledger +\d +1 +1 +1 +active){3}\n$/s);
+  expect(await readMetric("differing_replicas")).toEqual([0, 0, 0]);
+
+  const beganAt = performance.now();
+  await ledger.storeRandom("b");
+  await expect.poll(() => readMetric("differing_replicas")).toEqual([2, 2, 2]);
+  const output = await run("status");
+  expect(performance.now() - beganAt).toBeLessThan(10_000);
+  expect(output).toMatch(/^degraded: .*, but the replicas of ledger differ\n/);
+  expect(output).toMatch(/^ledger +1 +1 +1 +2 +differs from nodes 2 and 3$/m);
+  expect(await readMetric("migration_failed")).toEqual([0, 0, 0]);
+  expect(JSON.parse(await run("status", "--json")).nodes[1].log.machines).toMatchObject([
+    { name: "ledger", tables: [{ name: "rows", rows: 2 }], differsFrom: [1, 3] },
+  ]);
+  const page = await readPage(1);
+  expect(page).toMatchObject({
+    health: "degraded",
+    summary: expect.stringContaining("ledger differ"),
+    machines: [{ name: "ledger", tables: ["rows: 2"], isFine: false }],
+  });
+  expect(page.warnings).toContainEqual({
+    severity: "warning",
+    problem: expect.stringMatching(/ledger.*differs from node 2, 3/),
+    advice: expect.stringContaining("checkMachine"),
+  });
+});
+
+test("an upgrade that waits for a node is healthy, and a failed migration is not", async () => {
+  const second = defineMachine({
+    state,
+    commands: first.commands,
+    version: 2,
+    previous: first,
+    migrate: () => {
+      throw new Error("no currency");
+    },
+  });
+  const { ledger, start } = await startCluster();
+  await ledger.store("a");
+  for (const id of [1, 2]) await start(id, { ledger: second });
+  await expect
+    .poll(() => run("status"))
+    .toMatch(/^ok: .*(\nledger +\d +1 +2 +1 +version 2 waits for node 3){2}\nledger +3 +1 +1 /s);
+  expect(await readMetric("awaited_members")).toEqual([1, 1, 0]);
+
+  await start(3, { ledger: second });
+  const leader = await until("the leader reports the failure", async () => {
+    const values = await readMetric("migration_failed");
+    return IDS[values.indexOf(1)];
+  });
+  expect(await run("status")).toMatch(/^degraded: .*version 2 failed: .*no currency/s);
+  expect(await run("admin", "capabilities")).toMatch(/^ledger +\d +1 +2 +1 +migration failed$/m);
+  expect(JSON.parse(await run("admin", "capabilities", "--json")).machines).toMatchObject([
+    { name: "ledger", version: 1, releaseVersion: 2 },
+  ]);
+  expect((await readPage(leader)).warnings).toContainEqual({
+    severity: "warning",
+    problem: expect.stringContaining("no currency"),
+    advice: expect.stringContaining("migrate"),
+  });
+});
+
+test("a cluster without machines has no table and no fields for them", async () => {
+  const start = await prepareCluster();
+  await Promise.all(IDS.map((id) => start(id, {})));
+  await expect.poll(() => run("status")).toMatch(/^ok: /);
+  for (const command of [["status"], ["admin", "capabilities"]])
+    for (const flags of [[], ["--json"]])
+      expect(await run(...command, ...flags)).not.toMatch(/machine/i);
+  expect(await readPage(1)).not.toHaveProperty("machines");
+});
+
+/** Returns a function that starts a node, or restarts it with other machines. */
+async function prepareCluster() {
+  const ports = await reservePorts(IDS.length);
+  const peers = IDS.map((id) => `${id}=127.0.0.1:${ports[id - 1]}`).join(",");
+  const directory = processes.directory();
+  return async <M extends Machines>(id: number, machines: M): Promise<AppNode<M>> => {
+    await nodes.get(id)?.close();
+    const node = await startNode({
+      ...{ id, peers, machines, directory: `${directory}/${id}`, logger: silentLogger },
+      oracle: { listen: "127.0.0.1:0" },
+      monitoring: { listen: "127.0.0.1:0" },
+      deadlineMs: 60_000,
+    });
+    nodes.set(id, node);
+    return node;
+  };
+}
+
+async function startCluster() {
+  const start = await prepareCluster();
+  const machines = { ledger: first };
+  const [node] = await Promise.all([start(1, machines), start(2, machines), start(3, machines)]);
+  return { ledger: node.machines.ledger, start };
+}
+
+async function run(...args: readonly string[]): Promise<string> {
+  const endpoints = IDS.map((id) => nodes.get(id)?.server.address).join(",");
+  return (await runInProcess([...args, "--endpoints", endpoints])).stdout;
+}
+
+/** Returns the value for the ledger on each node. */
+function readMetric(name: string): Promise<readonly number[]> {
+  const sample = new RegExp(`^tsoracle_machine_${name}\\{state_machine="ledger"\\} (\\d+)$`, "m");
+  return Promise.all(IDS.map(async (id) => Number(sample.exec(await get(id, "metrics"))?.[1])));
+}
+
+async function readPage(id: number): Promise<Status> {
+  return JSON.parse(await get(id, "status.json"));
+}
+
+async function get(id: number, path: string): Promise<string> {
+  return (await fetch(`http://${nodes.get(id)?.monitoringAddress}/${path}`)).text();
+}

@@ -1,0 +1,90 @@
+/** How the command, the status page and the metrics describe an application's machines. */
+import { expect, test } from "vitest";
+import { formatMachines, selectMachines } from "../../../src/cli/status/machines.ts";
+import { MACHINE_SERIES } from "../../../src/monitoring/metrics/machine-series.ts";
+import { describeMachine } from "../../../src/server/rpc/machine-diagnosis.ts";
+import {
+  type LogMachineStatus,
+  type LogStatus,
+  logMessage,
+} from "../../../src/server/shared/log-status.ts";
+import { logStatus, processReadings, serverReadings } from "../../support/readings.ts";
+
+const LEDGER: LogMachineStatus = {
+  name: "ledger",
+  version: 2,
+  releaseVersion: 2,
+  inactiveCommands: [],
+  waitingFor: [],
+  canDropPrevious: false,
+  rows: { invoices: 1_200, balances: 34 },
+  differsFrom: [],
+  problems: [],
+};
+
+test.each<[string, Partial<LogMachineStatus>]>([
+  ["active", {}],
+  ["version 3 waits for nodes 2 and 3", { releaseVersion: 3, waitingFor: [2, 3] }],
+  ["version 3 waits for activation by the leader", { releaseVersion: 3 }],
+  ["command refund waits for node 3", { inactiveCommands: ["refund"], waitingFor: [3] }],
+  ["commands a and b wait for node 3", { inactiveCommands: ["a", "b"], waitingFor: [3] }],
+  ["`previous` can be deleted", { canDropPrevious: true }],
+  ["migration failed", { releaseVersion: 3, problems: ["failed"] }],
+  ["differs from nodes 2 and 3", { differsFrom: [2, 3], problems: ["differs"] }],
+  [
+    "differs from nodes 2 and 3; migration failed",
+    { releaseVersion: 3, differsFrom: [2, 3], problems: ["failed", "differs"] },
+  ],
+])("a machine's state is: %s", (state, changes) => {
+  expect(describeMachine({ ...LEDGER, ...changes })).toBe(state);
+});
+
+test("the table groups the nodes by machine, and lists other channels as hand-written", () => {
+  const channels = ["oracle", "ledger", "audit"];
+  const logs = [
+    logStatus({ channels, machines: [{ ...LEDGER, releaseVersion: 3, waitingFor: [2] }] }),
+    logStatus({ node: 2, channels, machines: [LEDGER] }),
+  ];
+  expect(formatMachines(logs.map(logMessage))).toEqual([
+    "",
+    "MACHINE  NODE  ACTIVE  RELEASE  ROWS   STATE",
+    "audit    1     -       -        -      hand-written",
+    "audit    2     -       -        -      hand-written",
+    "ledger   1     2       3        1,234  version 3 waits for node 2",
+    "ledger   2     2       2        1,234  active",
+  ]);
+});
+
+test("the metrics describe each machine", () => {
+  const ledger = { ...LEDGER, releaseVersion: 5, waitingFor: [2, 3, 4], canDropPrevious: true };
+  expect(samplesOf(logStatus({ channels: ["oracle", "audit"], machines: [ledger] }))).toEqual([
+    "tsoracle_machine_active_version ledger 2",
+    "tsoracle_machine_release_version ledger 5",
+    "tsoracle_machine_awaited_members ledger 3",
+    "tsoracle_machine_previous_deletable ledger 1",
+    "tsoracle_machine_migration_failed ledger 0",
+    "tsoracle_machine_differing_replicas ledger 0",
+    "tsoracle_machine_rows ledger,invoices 1200",
+    "tsoracle_machine_rows ledger,balances 34",
+    "tsoracle_machine_hand_written audit 1",
+  ]);
+});
+
+test.each([[undefined], [["oracle"]], [["custom-oracle"]]])(
+  "a node with the channels %j reports no machines",
+  (channels) => {
+    const log = logStatus({ channels });
+    expect(formatMachines([logMessage(log)])).toEqual([]);
+    expect(selectMachines(logMessage(log))).toBeUndefined();
+    expect(samplesOf(log)).toEqual([]);
+  },
+);
+
+function samplesOf(log: LogStatus): readonly string[] {
+  const readings = { server: serverReadings({ log }), process: processReadings() };
+  return MACHINE_SERIES.flatMap(({ name, read }) => {
+    const samples = read(readings);
+    if (!Array.isArray(samples)) return [];
+    return samples.map(({ labels, value }) => `${name} ${Object.values(labels)} ${value}`);
+  });
+}

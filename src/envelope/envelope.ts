@@ -39,13 +39,16 @@ export function envelope(machines: Readonly<Record<string, StateMachine>>): Stat
  * and absent machines cannot be computed, so `apply` throws for it unless `onShared` is given.
  * @param used Receives the name of every channel that had an entry.
  * @param onShared Receives the parts of such a mixed entry, which is then skipped.
+ * @param onSkipped Receives the parts of an entry that targets only absent machines.
  */
 export function envelopePart(
   machines: Readonly<Record<string, StateMachine>>,
   used: Set<string>,
   onShared?: (parts: readonly Part[]) => void,
+  onSkipped?: (parts: readonly Part[]) => void,
 ): StateMachine {
-  return new Envelope(new Map(Object.entries(machines)), { used, isPart: true, onShared });
+  const options = { used, isPart: true, onShared, onSkipped };
+  return new Envelope(new Map(Object.entries(machines)), options);
 }
 
 class Envelope implements StateMachine {
@@ -58,6 +61,7 @@ class Envelope implements StateMachine {
   readonly #used: Set<string>;
   readonly #isPart: boolean;
   readonly #onShared: ((parts: readonly Part[]) => void) | undefined;
+  readonly #onSkipped: ((parts: readonly Part[]) => void) | undefined;
 
   constructor(
     machines: ReadonlyMap<string, StateMachine>,
@@ -65,10 +69,12 @@ class Envelope implements StateMachine {
       used,
       isPart,
       onShared,
+      onSkipped,
     }: {
       readonly used: Set<string>;
       readonly isPart: boolean;
       readonly onShared?: ((parts: readonly Part[]) => void) | undefined;
+      readonly onSkipped?: ((parts: readonly Part[]) => void) | undefined;
     },
   ) {
     if (machines.size === 0)
@@ -86,6 +92,7 @@ class Envelope implements StateMachine {
     this.#used = used;
     this.#isPart = isPart;
     this.#onShared = onShared;
+    this.#onSkipped = onSkipped;
     this.channels = [...machines.keys()];
   }
 
@@ -123,6 +130,7 @@ class Envelope implements StateMachine {
     if (this.#isPart && (known === 0 || (isShared && this.#onShared !== undefined))) {
       for (const { channel } of parts) this.#used.add(channel);
       if (isShared) this.#onShared?.(parts);
+      else this.#onSkipped?.(parts);
       return { type: "applied", results: [] };
     }
     const [only] = parts;

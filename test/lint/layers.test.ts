@@ -99,6 +99,7 @@ const HOUSE: House = {
         "server",
         "client",
         "monitoring",
+        "recovery",
         "app/rules",
       ],
     },
@@ -114,12 +115,14 @@ const HOUSE: House = {
         "grpc/core",
         "server",
         "gen",
+        "app/rules",
       ],
       packages: ["csv-parse"],
     },
     cli: {
       imports: [
         "recovery",
+        "app",
         "stores/etcd",
         "monitoring",
         ...API,
@@ -192,6 +195,7 @@ const HOUSE: House = {
   },
   /** Two files of the CLI, at most, load `testing`, and only when they are asked to. */
   lazy: { "cli/serve/failpoints.ts": ["testing"], "cli/verify.ts": ["verify"] },
+  userModuleLoader: "cli/options/machines.ts",
 };
 
 describe("src keeps to the house", () => {

@@ -52,6 +52,8 @@ export interface House {
   readonly units: Readonly<Record<string, UnitRules>>;
   /** Files that may load further units, by `import()` only. */
   readonly lazy: Readonly<Record<string, readonly string[]>>;
+  /** The only file that may `import()` a path that the user supplies. */
+  readonly userModuleLoader: string;
 }
 
 /** What is wrong with one file of src/, a sentence each. `file` is relative to src/. */
@@ -221,7 +223,10 @@ function importFault(
   house: House,
 ): string | undefined {
   const { specifier } = target;
-  if (specifier === undefined) return "import() of something that is not a literal";
+  if (specifier === undefined)
+    return file === house.userModuleLoader
+      ? undefined
+      : "import() of something that is not a literal";
   if (specifier.startsWith("node:")) {
     return rules.purity === undefined || rules.node?.includes(specifier) === true
       ? undefined

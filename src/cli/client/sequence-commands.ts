@@ -15,6 +15,7 @@ import { print, printList, printOnce } from "../io/print.ts";
 import { stderrReporter } from "../io/progress.ts";
 import { addEtcdOptions, type EtcdFlags } from "../options/etcd-options.ts";
 import { resolveExistingLocation } from "../options/location.ts";
+import { addMachinesOption, loadMachines, type MachinesFlags } from "../options/machines.ts";
 import { generateValues, parseTime, parseU64, parseWhole } from "../options/values.ts";
 import { addConnectionOptions, type ConnectionFlags, withClient } from "../remote/connection.ts";
 import { checkListedKeys, checkNames } from "../remote/garbled-names.ts";
@@ -197,7 +198,7 @@ async function initFrom(file: string, flags: ConnectionFlags): Promise<void> {
 const ETCD_ENDPOINTS_HELP =
   "read directly from this etcd cluster instead of a server: HOST:PORT,HOST:PORT,HOST:PORT";
 
-interface ListFlags extends ConnectionFlags, EtcdFlags {
+interface ListFlags extends ConnectionFlags, EtcdFlags, MachinesFlags {
   readonly limit?: number;
   readonly after: string;
   readonly dataDir?: string;
@@ -234,8 +235,10 @@ function addList(seq: Command): void {
         return withLeader(flags, (calls) => printPages(listSequences(calls, flags)));
       const { listStoredSequences } = await import("../../recovery/state/location.ts");
       const location = await resolveExistingLocation(command, flags);
-      await printPages(listStoredSequences(location, { ...flags, reporter: stderrReporter }));
+      const options = { ...flags, instances: await loadMachines(flags), reporter: stderrReporter };
+      await printPages(listStoredSequences(location, options));
     });
+  addMachinesOption(command);
   // Like --data-dir, this option has no environment variable.
   addEtcdOptions(command, new Option("--etcd-endpoints <list>", ETCD_ENDPOINTS_HELP));
 }

@@ -13,6 +13,7 @@ import type { StoppedWal } from "../../paxos/storage/offline/stopped-wal.ts";
 import {
   describeContents,
   describePosition,
+  describeUnreplayed,
   readStoppedState,
 } from "../../recovery/state/stopped-node.ts";
 import { Progress, stderrReporter } from "../io/progress.ts";
@@ -93,7 +94,7 @@ async function inspectStoppedNode(
         log === undefined
           ? "none yet"
           : `entries ${log.from} to ${log.through}, decided through ${log.decidedThrough}`,
-      ...(state === undefined ? {} : { state: state.line }),
+      ...state?.lines,
       ...(ballots === undefined
         ? {}
         : { promised: `${ballots.promised}, accepted ${ballots.accepted}` }),
@@ -125,20 +126,34 @@ async function inspectAddresses(
 }
 
 /** An unreadable oracle state is not reported as damage: a custom application may own the log. */
-async function inspectState(
-  stopped: StoppedLog,
-): Promise<{ readonly report: object; readonly line: string }> {
+async function inspectState(stopped: StoppedLog): Promise<Pick<Inspection, "report" | "lines">> {
   try {
-    const state = await readStoppedState(stopped, { reporter: stderrReporter });
-    const { through, undecided, tables } = state;
+    const state = await readStoppedState(stopped, {
+      allowUnreplayed: true,
+      reporter: stderrReporter,
+    });
+    const { through, undecided, tables, channels, unreplayed } = state;
     const { highWater, sequenceCount: sequences, leaseCount: leases } = tables;
     return {
-      report: { through, undecided, highWater, sequences, leases },
-      line: `${describeContents(tables)}, ${describePosition(state)}`,
+      report: {
+        through,
+        undecided,
+        highWater,
+        sequences,
+        leases,
+        ...(channels.length > 0 && { channels, unreplayed }),
+      },
+      lines: {
+        state: `${describeContents(tables)}, ${describePosition(state)}`,
+        ...(channels.length > 0 && { channels: ["oracle", ...channels].join(", ") }),
+        ...(unreplayed.length > 0 && {
+          "not replayed": `${describeUnreplayed(unreplayed)}, so the count of sequences may be too low`,
+        }),
+      },
     };
   } catch (error) {
     if (!(error instanceof OracleError)) throw error;
-    return { report: { problem: error.detail }, line: `unknown: ${error.detail}` };
+    return { report: { problem: error.detail }, lines: { state: `unknown: ${error.detail}` } };
   }
 }
 

@@ -16,6 +16,7 @@ import {
   resolveExistingLocation,
   resolveLocation,
 } from "../options/location.ts";
+import { addMachinesOption, loadMachines, type MachinesFlags } from "../options/machines.ts";
 import {
   addRestoreOptions,
   type RestoreFlags,
@@ -30,6 +31,9 @@ the node knows to be decided. The cluster may have issued more values. For a
 complete export, stop all nodes and run \`tsoracle doctor\` on each. Choose the
 node with the highest \`accepted\` ballot (on a tie, the longest log), and export
 it with --with-undecided.
+
+An export contains only the oracle's state, and not that of an application that
+shares its log. Use \`tsoracle backup\` to copy both.
 
 For etcd, the export contains everything that the servers have issued. Stop all
 servers first.`;
@@ -58,7 +62,7 @@ run it again with a corrected list. Timestamps resume above the current time
 plus the longest lease TTL. Restore a backup only if the old server, or its
 entire cluster, is permanently lost.`;
 
-interface ExportFlags extends LocationFlags {
+interface ExportFlags extends LocationFlags, MachinesFlags {
   readonly withUndecided?: boolean;
   readonly json?: boolean;
 }
@@ -68,7 +72,7 @@ export function addExport(program: Command): void {
     .command("export")
     .description("export the state of a stopped node, or of stopped servers on etcd, to a file")
     .addHelpText("after", EXPORT_HELP);
-  addLocationOptions(command, "data directory of the stopped node")
+  addMachinesOption(addLocationOptions(command, "data directory of the stopped node"))
     .argument("<file>", "file to create, or - for standard output")
     .option("--with-undecided", "include the last log entries, which may be undecided")
     .option("--json", "print JSON")
@@ -82,16 +86,25 @@ export function addExport(program: Command): void {
       );
       const { tables, stopped } = await readStopped(location, {
         ...flags,
+        instances: await loadMachines(flags),
         reporter: stderrReporter,
       });
       const bytes = await writeOutput(file, exportBytes(tables, Date.now()));
       const { highWater, sequenceCount: sequences, leaseCount: leases } = tables;
       const through = stopped && { through: stopped.through, undecided: stopped.undecided };
-      await printAlongside(file, flags, { file, bytes, highWater, sequences, leases, ...through }, [
+      const leftOut = stopped?.channels ?? [];
+      const value = { file, bytes, highWater, sequences, leases, ...through };
+      await printAlongside(file, flags, { ...value, ...(leftOut.length > 0 && { leftOut }) }, [
         `exported ${describeLocation(location)} to ${outputName(file)}: ${describeContents(tables)}, ${bytes} bytes`,
         ...(stopped === undefined ? [] : [`the state ${describePosition(stopped)}`]),
+        ...describeLeftOut(leftOut),
       ]);
     });
+}
+
+function describeLeftOut(channels: readonly string[]): readonly string[] {
+  if (channels.length === 0) return [];
+  return [`warning: the file contains only the oracle, and leaves out ${channels.join(", ")}`];
 }
 
 type ImportFlags = LocationFlags & RestoreFlags & ConnectionFlags;

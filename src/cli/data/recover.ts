@@ -8,6 +8,7 @@ import { checkDataDir, checkOwner } from "../io/input-files.ts";
 import { print } from "../io/print.ts";
 import { stderrReporter } from "../io/progress.ts";
 import { option } from "../options/config.ts";
+import { addMachinesOption, loadMachines, type MachinesFlags } from "../options/machines.ts";
 import {
   addRestoreOptions,
   type RestoreFlags,
@@ -43,7 +44,7 @@ interface OfflineFlags extends PeerTlsFlags {
   readonly json?: boolean;
 }
 
-interface RecoverFlags extends OfflineFlags, RestoreFlags {
+interface RecoverFlags extends OfflineFlags, RestoreFlags, MachinesFlags {
   readonly nothingIsMissing?: boolean;
 }
 
@@ -52,7 +53,7 @@ export function addRecover(program: Command): void {
     .command("recover")
     .description("recover from quorum loss using one surviving node")
     .addHelpText("after", RECOVER_HELP);
-  addRestoreOptions(addOfflineOptions(command))
+  addMachinesOption(addRestoreOptions(addOfflineOptions(command)))
     .option("--nothing-is-missing", "confirm that this disk contains everything that was issued")
     .action(async (flags: RecoverFlags) => {
       await checkDataDir(flags.dataDir);
@@ -62,6 +63,7 @@ export function addRecover(program: Command): void {
       const { value, lines } = await recover({
         ...offlineOptions(flags),
         since,
+        instances: await loadMachines(flags),
         // With --json, the final report includes this information.
         onDisk: async (found) => {
           if (flags.json !== true || since === undefined)

@@ -25,6 +25,7 @@ import { type GrantedSince, planRestore } from "../plan.ts";
 import type { ProbeOptions } from "../probe.ts";
 import type { Report } from "../report.ts";
 import type { Reporter } from "../reporter.ts";
+import type { ReplayMachines } from "../state/stopped-node.ts";
 import { RecoveryCommands } from "./commands.ts";
 import { type LostCluster, readLostCluster, refuseRunningMembers } from "./members.ts";
 import { buildDiskReport, buildSuccessorReport, nextSteps } from "./report.ts";
@@ -34,6 +35,8 @@ export interface RecoverOptions extends ProbeOptions {
   readonly dataDir: string;
   /** What the disk is missing. If absent, the command only completes an interrupted run. */
   readonly since: GrantedSince | undefined;
+  /** The application's machines (`--machines`). */
+  readonly instances?: ReplayMachines | undefined;
   /** Receives a report of the disk's contents before anything is changed. */
   readonly onDisk: (found: Report) => Promise<void>;
   readonly reporter: Reporter;
@@ -106,10 +109,10 @@ interface Recovery {
 
 /** Reports the disk's contents and runs all checks, without changing anything. */
 async function planRecovery(options: RecoverOptions, log: StoppedLog): Promise<Recovery> {
-  const { dataDir, since, onDisk, reporter } = options;
+  const { dataDir, since, onDisk, reporter, instances } = options;
   const cluster = await readLostCluster(dataDir, log);
   const { members, self, isRecovered } = cluster;
-  const survivor = await readSurvivor(log, reporter);
+  const survivor = await readSurvivor(log, reporter, instances);
   const found = buildDiskReport(log.node, survivor);
   await onDisk(found);
   if (since === undefined)

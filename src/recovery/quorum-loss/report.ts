@@ -10,14 +10,29 @@ import type { Survivor } from "./survivor.ts";
  * the time of the last entry is reported as a range: from the stored clock, which lags while there
  * are leases, to the high water, which the leader keeps ahead of real time.
  */
-export function buildDiskReport(node: number, { tables, through, undecided }: Survivor): Report {
+export function buildDiskReport(
+  node: number,
+  { tables, through, undecided, channels }: Survivor,
+): Report {
   const { clock, highWater } = tables;
   const written = highWater === 0 ? {} : { after: isoTime(clock), before: isoTime(highWater) };
   const time = highWater === 0 ? "" : `, written between ${written.after} and ${written.before}`;
   const doubt = undecided === 0 ? "" : `; the last ${undecided} may be undecided, and are kept`;
   return {
-    value: { node, lastEntry: through, written, undecided },
-    lines: [`last entry   ${through}${time}${doubt}`, `holds        ${describeContents(tables)}`],
+    value: {
+      node,
+      lastEntry: through,
+      written,
+      undecided,
+      ...(channels.length > 0 && { machines: channels }),
+    },
+    lines: [
+      `last entry   ${through}${time}${doubt}`,
+      `holds        ${describeContents(tables)}`,
+      ...(channels.length === 0
+        ? []
+        : [`machines     ${channels.join(", ")}: kept as of the last entry`]),
+    ],
   };
 }
 

@@ -3,7 +3,7 @@ import { LEADERSHIPS_MAX } from "../../base/epoch.ts";
 import type { OracleTables, SequenceState } from "../../oracle/rules/state.ts";
 import type { StoppedLog } from "../../paxos/storage/log-storage.ts";
 import type { Reporter } from "../reporter.ts";
-import { readStoppedState, type StoppedState } from "../state/stopped-node.ts";
+import { type ReplayMachines, readStoppedState, type StoppedState } from "../state/stopped-node.ts";
 import { sequencesIn } from "./commands.ts";
 
 type Sequences = ReadonlyMap<string, SequenceState>;
@@ -18,7 +18,11 @@ export interface Survivor extends StoppedState {
 }
 
 /** Reads all entries, including undecided ones, whose results clients may have received. */
-export async function readSurvivor(log: StoppedLog, reporter?: Reporter): Promise<Survivor> {
+export async function readSurvivor(
+  log: StoppedLog,
+  reporter?: Reporter,
+  instances?: ReplayMachines,
+): Promise<Survivor> {
   const uncertain = new Set<string>();
   const sequencesOf = (tables: OracleTables): Sequences => {
     const sequences = new Map(tables.sequences());
@@ -30,6 +34,7 @@ export async function readSurvivor(log: StoppedLog, reporter?: Reporter): Promis
   const state = await readStoppedState(log, {
     withUndecided: true,
     reporter,
+    instances,
     onShared: (command) => {
       for (const key of sequencesIn(command)) uncertain.add(key);
     },

@@ -2,8 +2,11 @@
  * Reads the oracle's state on a stopped cluster node from its newest snapshot and the later entries
  * that the node knows to be decided. Other nodes may have more entries.
  */
+import { isCallsEntry } from "../../app/rules/entries.ts";
 import { OracleError } from "../../base/errors.ts";
+import { usageError } from "../../base/exit-codes.ts";
 import { type Slot, slot } from "../../base/ids.ts";
+import { InvariantViolation } from "../../base/invariant.ts";
 import { nodeDisk } from "../../disk/node-disk.ts";
 import { SnapshotReader } from "../../disk/snapshot-format.ts";
 import { envelopePart } from "../../envelope/envelope.ts";
@@ -33,6 +36,17 @@ export interface StoppedState {
   readonly withUndecided: boolean;
   /** Whether other nodes may know later entries to be decided. */
   readonly hasPeers: boolean;
+  /** The channels that have had an entry, other than the oracle's. */
+  readonly channels: readonly string[];
+  /** The defined machines whose commands were skipped, so that `tables` may lack their numbers. */
+  readonly unreplayed: readonly string[];
+}
+
+/** The state machines of one node, in their initial state. */
+export interface ReplayMachines {
+  readonly oracle: OracleMachine;
+  /** The application's machines, which allocate their numbers from `oracle`. */
+  readonly machines: Readonly<Record<string, StateMachine>>;
 }
 
 export function describeContents({ sequenceCount, leaseCount, highWater }: OracleTables): string {
@@ -53,7 +67,18 @@ export function describePosition({
     : `${place}; this disk has ${undecided} later entries that may be decided, and other nodes may have more`;
 }
 
+export function describeUnreplayed(unreplayed: readonly string[]): string {
+  return `the log has commands of ${unreplayed.join(", ")}, and only the application can determine which numbers they allocated`;
+}
+
 export interface StoppedStateOptions {
+  /** The machines that replay the log. @defaultValue only an oracle */
+  readonly instances?: ReplayMachines | undefined;
+  /**
+   * Whether to skip the commands of defined machines that are not in `instances`.
+   * @defaultValue such a command is an error
+   */
+  readonly allowUnreplayed?: boolean | undefined;
   /**
    * Whether to treat the undecided entries as decided.
    * @defaultValue false
@@ -105,11 +130,14 @@ export async function readOracle(
 
 /**
  * @throws OracleError TSO_WRONG_FORMAT if the log is not an oracle's log, or was written by a newer
- * release; TSO_STORAGE if the snapshot that precedes the log cannot be read.
+ * release; TSO_STORAGE if the snapshot that precedes the log cannot be read. ExitError if the
+ * log has commands of a defined machine that is not in `instances`.
  */
 export async function readStoppedState(
   log: StoppedLog,
   {
+    instances,
+    allowUnreplayed = false,
     withUndecided = false,
     onShared,
     beforeEntry,
@@ -123,16 +151,21 @@ export async function readStoppedState(
   // A sole voter is a quorum, so every entry on its disk is decided.
   const known = hasPeers ? image.decidedThrough : image.last;
   const through = withUndecided ? image.last : known;
-  const oracle = new OracleMachine();
+  const { oracle, machines } = instances ?? { oracle: new OracleMachine(), machines: {} };
   const used = new Set<string>();
+  const unreplayed = new Set<string>();
   // An application may run other state machines alongside the oracle.
   const machine = envelopePart(
-    { oracle },
+    { oracle, ...machines },
     used,
     onShared &&
       ((parts) => {
         for (const { channel, command } of parts) if (channel === "oracle") onShared(command);
       }),
+    (parts) => {
+      for (const { channel, command } of parts)
+        if (!unreplayed.has(channel) && isCallsEntry(command)) unreplayed.add(channel);
+    },
   );
   const snapshot = snapshots.findLast(
     (each) => each.slot >= image.compactedThrough && each.slot <= through,
@@ -149,14 +182,26 @@ export async function readStoppedState(
     beforeEntry?.(entry, previous, oracle.state);
     previous = origin;
     if (kind === "app") machine.apply(payload, { slot: at, epoch: epochOf(origin), earlier: [] });
+  }).catch((error: unknown) => {
+    // The envelope reports every exception of a machine as a bug, including a missing version.
+    const isWrapped = error instanceof InvariantViolation && error.cause instanceof OracleError;
+    throw isWrapped ? error.cause : error;
   });
+  if (unreplayed.size > 0 && !allowUnreplayed)
+    throw usageError(
+      `${describeUnreplayed([...unreplayed])}: ${instances === undefined ? "specify --machines MODULE, an ES module that exports the `machines` of startNode" : "add the missing machines to the module of --machines"}`,
+    );
   if (used.size > 0 && !used.has("oracle"))
     throw new OracleError(
       "TSO_WRONG_FORMAT",
       `the log has no oracle entries, only entries for ${[...used].join(", ")}`,
     );
   const undecided = image.last - known;
-  return { tables: oracle.state, through, undecided, withUndecided, hasPeers };
+  return {
+    ...{ tables: oracle.state, through, undecided, withUndecided, hasPeers },
+    channels: [...used].filter((channel) => channel !== "oracle").sort(),
+    unreplayed: [...unreplayed].sort(),
+  };
 }
 
 function isAlone({ node, storageId }: StoppedLog, configuration: Configuration): boolean {

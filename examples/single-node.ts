@@ -38,7 +38,7 @@ class Counter implements StateMachine {
   }
 }
 
-async function run(directory: string): Promise<void> {
+async function run(directory: string, init: boolean): Promise<void> {
   const counter = new Counter();
   const storage = await openWal({ directory, node: 1 });
   // A single node has no peers, so it needs no real network. Several nodes would use
@@ -48,9 +48,9 @@ async function run(directory: string): Promise<void> {
     storage,
     machine: counter,
     peers: "1=alone:1",
-    // A single node forms a new cluster only with `init`. In production, pass it on the first start
-    // only, so that a node that has lost its directory fails instead of starting empty.
-    init: true,
+    // A single node forms a new cluster only with `init`. Pass it on the first start only, so that
+    // a node that has lost its directory fails instead of starting empty.
+    init,
     transport: network.transport("alone:1"),
   });
   for await (const { role } of node.leadership()) if (role === "leader") break;
@@ -71,6 +71,6 @@ async function run(directory: string): Promise<void> {
 
 const [chosen] = process.argv.slice(2);
 const directory = chosen ?? mkdtempSync(`${tmpdir()}/single-node-`);
-await run(directory);
-await run(directory); // the second start recovers the state from the directory
+await run(directory, true);
+await run(directory, false); // the second start recovers the state from the directory
 if (chosen === undefined) rmSync(directory, { recursive: true });

@@ -1,0 +1,28 @@
+/** The examples of `tsoracle/app`, each on three processes whose leader is killed. */
+import { expect, test } from "vitest";
+import { exampleOutput } from "../support/processes/examples.ts";
+
+const linesOf = async (name: string): Promise<string[]> =>
+  (await exampleOutput(name)).trimEnd().split("\n");
+
+test("invoice-ledger: the numbers are dense, and each has one order, on every node", async () => {
+  expect(await linesOf("invoice-ledger")).toEqual([
+    "100 invoices are issued, through all three nodes",
+    "an order is refused: 422 the amount must be positive",
+    expect.stringMatching(/^node [123] is the leader, and is killed /),
+    expect.stringMatching(/^node [123] is restarted/),
+    ...[1, 2, 3].map(
+      (id) =>
+        `node ${id}: 200 invoices for 200 orders, 0 out of sequence, 0 different from a response`,
+    ),
+  ]);
+});
+
+test("job-queue: no job is lost or run twice", async () => {
+  expect(await linesOf("job-queue")).toEqual([
+    "4 workers wait for jobs, and 200 jobs are added twice each",
+    expect.stringMatching(/^node [123] is the leader, and is killed /),
+    ...[1, 2, 3].map((id) => `node ${id}: 200 jobs, all finished`),
+    "the workers made 200 runs of 200 jobs, 0 out of sequence",
+  ]);
+});

@@ -72,7 +72,7 @@ test.each(
 )("%s runs", async (_, { file, output }) => {
   const program = join(project, `${file}.js`);
   writeFileSync(program, await withTestAddresses(readFileSync(program, "utf8")));
-  const { stdout } = await promisify(execFile)(process.execPath, [program], {
+  const { stdout } = await promisify(execFile)(process.execPath, [program, "--init"], {
     cwd: servers.directory(),
     timeout: 100_000,
     killSignal: "SIGKILL",

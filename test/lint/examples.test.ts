@@ -5,6 +5,12 @@ import { expect, test } from "vitest";
 const read = (path: string): string =>
   readFileSync(new URL(`../../${path}`, import.meta.url), "utf8");
 
+test("the README's first sample is a ledger that takes at most 30 lines with its start", () => {
+  const [, sample = ""] = /```ts\n(.*?)\n```/s.exec(read("README.md")) ?? [];
+  expect(sample).toMatch(/defineMachine\(.*nextNumber\(.*startNode\(/s);
+  expect(sample.split("\n").length).toBeLessThanOrEqual(30);
+});
+
 test("the README's client takes at most 10 lines", () => {
   const [, sample] = /```ts\n(import \{ OracleClient[\s\S]*?)```/.exec(read("README.md")) ?? [];
   expect(sample?.split("\n").filter((line) => line !== "").length).toBeLessThanOrEqual(10);

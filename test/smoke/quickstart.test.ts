@@ -32,7 +32,8 @@ test("the README's commands do what it says", async () => {
 });
 
 test("the README's client does what it says", async () => {
-  const [{ source = "" } = {}] = findSamples(readme);
+  const { source = "" } =
+    findSamples(readme).find((sample) => sample.source.includes("OracleClient")) ?? {};
   const address = await start();
   const program = source.replace(/127\.0\.0\.1:5055\d/g, address);
   expect(program).not.toBe(source);

@@ -65,18 +65,18 @@ async function demo(): Promise<void> {
     for (;;) {
       const job = await send<Job | null>("POST /take", { worker });
       if (job === null) continue;
-      if (ran.push(job) === 50) {
+      if (ran.push(job) === 25) {
         kill(leader);
-        console.log(`node ${leader} is the leader, and is killed after 50 jobs`);
+        console.log(`node ${leader} is the leader, and is killed after 25 jobs`);
       }
       await send("POST /finish", { worker, number: job.number });
     }
   }
   const add = (): Promise<number>[] =>
-    Array.from({ length: 200 }, (_, n) => send("POST /jobs", { id: `mail-${n}`, task: "send" }));
+    Array.from({ length: 100 }, (_, n) => send("POST /jobs", { id: `mail-${n}`, task: "send" }));
 
   for (const worker of ["ada", "ben", "cleo", "dora"]) void work(worker);
-  console.log("4 workers wait for jobs, and 200 jobs are added twice each");
+  console.log("4 workers wait for jobs, and 100 jobs are added twice each");
   await Promise.all([...add(), ...add()]);
   await send("GET /idle");
   start(leader);

@@ -20,9 +20,9 @@ test("invoice-ledger: the numbers are dense, and each has one order, on every no
 
 test("job-queue: no job is lost or run twice", async () => {
   expect(await linesOf("job-queue")).toEqual([
-    "4 workers wait for jobs, and 200 jobs are added twice each",
+    "4 workers wait for jobs, and 100 jobs are added twice each",
     expect.stringMatching(/^node [123] is the leader, and is killed /),
-    ...[1, 2, 3].map((id) => `node ${id}: 200 jobs, all finished`),
-    "the workers made 200 runs of 200 jobs, 0 out of sequence",
+    ...[1, 2, 3].map((id) => `node ${id}: 100 jobs, all finished`),
+    "the workers made 100 runs of 100 jobs, 0 out of sequence",
   ]);
 });

@@ -16,6 +16,7 @@ const SUITES = new Map([
   ["claims-at-rest", "how a million stored claims affect other callers"],
   ["keys", "time and memory with up to a million sequences"],
   ["log", "the replicated log, compared with etcd"],
+  ["app", "commands of `startNode`, compared with etcd, and the delay caused by a snapshot"],
   ["log-failover", "failover time of the replicated log, compared with etcd"],
   ["tenants", "latency while an application on the same log misbehaves"],
   ["floods", "latency while a hostile client floods the server"],

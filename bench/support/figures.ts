@@ -5,6 +5,8 @@ export interface Measurement {
   readonly perSecond: number;
   readonly p50Us: number;
   readonly p99Us: number;
+  /** The duration of the slowest call, if the benchmark is about a pause. */
+  readonly longestMs?: number;
   /** The CPU time per call, if the client and the server are separate processes. */
   readonly clientCpuUs?: number;
   readonly serverCpuUs?: number;
@@ -38,6 +40,7 @@ export function medians(list: readonly Measurement[]): Measurement {
     perSecond: of("perSecond"),
     p50Us: of("p50Us"),
     p99Us: of("p99Us"),
+    longestMs: of("longestMs"),
     clientCpuUs: of("clientCpuUs"),
     serverCpuUs: of("serverCpuUs"),
     flushesPerRequest: of("flushesPerRequest"),

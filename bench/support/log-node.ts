@@ -6,8 +6,7 @@
  *     node --import tsx bench/support/log-node.ts NODE PEERS DIRECTORY
  */
 import { grpcTransport, openWal, PaxosNode, type StateMachine } from "tsoracle";
-import { percentiles, processCpuUs } from "./figures.ts";
-import type { Load, RunFigures } from "./sides.ts";
+import { type Load, runCalls } from "./sides.ts";
 
 const ENTRY_BYTES = 100;
 
@@ -35,7 +34,7 @@ const node = await PaxosNode.start({
 });
 
 process.on("message", async (load: Load) => {
-  process.send?.(await run(load));
+  process.send?.(await runCalls(propose, load));
 });
 process.on("disconnect", () => process.exit());
 
@@ -45,29 +44,8 @@ for await (const leadership of node.leadership()) {
   break;
 }
 
-/** Runs `callers`, each with one proposal in flight. */
-async function run({ callers, seconds }: Load): Promise<RunFigures> {
-  const latenciesUs = new Float64Array(Math.ceil(1_000_000 * seconds));
-  const cpuUs = processCpuUs();
-  const began = performance.now();
-  const until = began + seconds * 1000;
-  let calls = 0;
-  const caller = async (): Promise<void> => {
-    for (let before = performance.now(); before < until; ) {
-      const outcome = await node.propose(new Uint8Array(ENTRY_BYTES));
-      if (outcome.type !== "applied")
-        throw new Error(`a proposal was ${outcome.type}: ${outcome.reason}`);
-      const after = performance.now();
-      latenciesUs[calls++] = (after - before) * 1000;
-      before = after;
-    }
-  };
-  await Promise.all(Array.from({ length: callers }, caller));
-  const took = (performance.now() - began) / 1000;
-  return {
-    calls,
-    seconds: took,
-    cpuUs: processCpuUs() - cpuUs,
-    ...percentiles(latenciesUs.subarray(0, calls)),
-  };
+async function propose(): Promise<void> {
+  const outcome = await node.propose(new Uint8Array(ENTRY_BYTES));
+  if (outcome.type !== "applied")
+    throw new Error(`a proposal was ${outcome.type}: ${outcome.reason}`);
 }

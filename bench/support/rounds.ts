@@ -202,6 +202,7 @@ function shown({ unit }: Side, figures: Measurement | undefined): object {
     [`${unit}PerSecond`]: Math.round(perSecond),
     p50Us: Math.round(p50Us),
     p99Us: Math.round(p99Us),
+    longestMs: round3(figures.longestMs),
     clientCpuUs: round3(clientCpuUs),
     serverCpuUs: round3(serverCpuUs),
     flushesPerRequest: round3(flushesPerRequest),

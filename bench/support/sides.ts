@@ -38,7 +38,7 @@ export interface Caller {
 
 export interface Side {
   /** The unit that `perSecond` counts. */
-  readonly unit: "rpc" | "timestamps" | "numbers" | "records" | "entries";
+  readonly unit: "rpc" | "timestamps" | "numbers" | "records" | "entries" | "commands";
   measure(load: Load): Promise<Measurement>;
   close(): Promise<void>;
 }
@@ -62,6 +62,34 @@ export async function runCaller(caller: Caller, load: Load): Promise<RunFigures>
   const before = processCpuUs();
   const { calls, seconds, latenciesUs } = await caller.run(load);
   return { calls, seconds, cpuUs: processCpuUs() - before, ...percentiles(latenciesUs) };
+}
+
+/** Runs `callers` in this process, each with one call in flight. */
+export async function runCalls(
+  call: () => Promise<unknown>,
+  { callers, seconds }: Load,
+): Promise<RunFigures> {
+  const latenciesUs = new Float64Array(Math.ceil(1_000_000 * seconds));
+  const cpuUs = processCpuUs();
+  const began = performance.now();
+  const until = began + seconds * 1000;
+  let calls = 0;
+  const caller = async (): Promise<void> => {
+    for (let before = performance.now(); before < until; ) {
+      await call();
+      const after = performance.now();
+      latenciesUs[calls++] = (after - before) * 1000;
+      before = after;
+    }
+  };
+  await Promise.all(Array.from({ length: callers }, caller));
+  const took = (performance.now() - began) / 1000;
+  return {
+    calls,
+    seconds: took,
+    cpuUs: processCpuUs() - cpuUs,
+    ...percentiles(latenciesUs.subarray(0, calls)),
+  };
 }
 
 /**

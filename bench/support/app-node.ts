@@ -1,0 +1,102 @@
+/**
+ * An application node that calls commands from its own process. Runs as a child process of the
+ * benchmark. Once there is a leader, reports whether this node is the leader. Replies to each task
+ * with its results.
+ *
+ *     node --import tsx bench/support/app-node.ts NODE PEERS DIRECTORY [SNAPSHOT_ENTRIES]
+ */
+import { silentLogger } from "tsoracle";
+import { defineMachine, startNode, table } from "tsoracle/app";
+import { type Load, type RunFigures, runCalls } from "./sides.ts";
+
+export type Task =
+  | Load
+  /** Stores this many rows. */
+  | { readonly fill: number }
+  /** Runs this many callers until this node has stored its first snapshot. */
+  | { readonly snapshotCallers: number };
+
+/** The durations of the calls that overlapped a snapshot, and the length of that period. */
+export interface SnapshotFigures {
+  readonly latenciesUs: readonly number[];
+  readonly seconds: number;
+}
+
+const ROW = "v".repeat(100);
+/** Calls cycle through this many keys, so that the state does not grow from round to round. */
+const KEYS = 10_000;
+const FILL_ROWS = 1_000;
+const POLL_MS = 10;
+const SNAPSHOT_WAIT_MS = 300_000;
+
+const store = defineMachine({
+  state: { rows: table<string, string>() },
+  commands: {
+    put({ rows }, { key, row }: { key: string; row: string }) {
+      rows.set(key, row);
+    },
+    fill({ rows }, from: number) {
+      for (let index = from; index < from + FILL_ROWS; index++) rows.set(`k${index}`, ROW);
+    },
+  },
+});
+
+const [id = "", peers = "", directory = "", snapshotEntries] = process.argv.slice(2);
+const node = await startNode({
+  ...{ id: Number(id), peers, directory, machines: { store }, deadlineMs: 60_000 },
+  logger: silentLogger,
+  core: snapshotEntries === undefined ? {} : { snapshotEntries: Number(snapshotEntries) },
+});
+let calls = 0;
+
+process.on("message", async (task: Task) => {
+  process.send?.(await run(task));
+});
+process.on("disconnect", () => process.exit());
+
+await put();
+const leads = node.status().role === "leader";
+process.send?.({ leads });
+
+async function run(task: Task): Promise<RunFigures | SnapshotFigures | object> {
+  if ("snapshotCallers" in task) return runUntilSnapshot(task.snapshotCallers);
+  if ("fill" in task) {
+    for (let from = 0; from < task.fill; from += FILL_ROWS) await node.machines.store.fill(from);
+    return {};
+  }
+  const figures = await runCalls(put, task);
+  if ((node.status().role === "leader") !== leads)
+    throw new Error("leadership changed during a measurement: run the benchmark again");
+  return figures;
+}
+
+function put(): Promise<void> {
+  return node.machines.store.put({ key: `k${calls++ % KEYS}`, row: ROW });
+}
+
+async function runUntilSnapshot(callers: number): Promise<SnapshotFigures> {
+  if (node.status().snapshot !== undefined)
+    throw new Error("the snapshot was taken before the measurement: raise SNAPSHOT_ENTRIES");
+  const giveUpAt = performance.now() + SNAPSHOT_WAIT_MS;
+  let latenciesUs: number[] = [];
+  let began = performance.now();
+  let isOver = false;
+  // The period starts at the last poll without a snapshot, so it includes a pause at the start.
+  const poll = setInterval(() => {
+    const { work, snapshot } = node.status();
+    if (work.length > 0) return;
+    isOver = snapshot !== undefined;
+    if (!isOver) [latenciesUs, began] = [[], performance.now()];
+  }, POLL_MS);
+  const caller = async (): Promise<void> => {
+    while (!isOver) {
+      const before = performance.now();
+      if (before > giveUpAt) throw new Error(`no snapshot was taken in ${SNAPSHOT_WAIT_MS} ms`);
+      await put();
+      latenciesUs.push((performance.now() - before) * 1000);
+    }
+  };
+  await Promise.all(Array.from({ length: callers }, caller));
+  clearInterval(poll);
+  return { latenciesUs, seconds: (performance.now() - began) / 1000 };
+}

@@ -1,0 +1,70 @@
+/** Sides that consist of three nodes, whose callers are in this process or in one of the nodes. */
+import { mkdirSync } from "node:fs";
+import { join } from "node:path";
+import { freePorts } from "../../examples/free-ports.ts";
+import { type BenchCluster, clusterCpuUs } from "./clusters.ts";
+import { type Method, RawCaller } from "./raw-caller.ts";
+import type { Place } from "./rounds.ts";
+import { type Child, type Served, startChild } from "./served.ts";
+import { type Load, type RunFigures, type Side, servedSide } from "./sides.ts";
+
+/** A node that replies to each load with its results. */
+export type LoadedNode = Child<{ readonly leads: boolean }>;
+
+/** Calls the leader from this process. */
+export async function clusterSide(cluster: BenchCluster, method: Method): Promise<Side> {
+  const leader = cluster.nodes[await cluster.leader()];
+  const served: Served = {
+    address: leader?.address ?? "",
+    counters: async () => ({ cpuUs: clusterCpuUs(cluster), flushes: 0 }),
+    close: () => cluster.close(),
+  };
+  return servedSide("rpc", served, (address) => new RawCaller(address, method));
+}
+
+/** Starts three processes of `script`, with the arguments NODE PEERS DIRECTORY and then `more`. */
+export async function startNodes(
+  script: string,
+  { directory, profile }: Place,
+  more: readonly string[] = [],
+): Promise<readonly LoadedNode[]> {
+  const ports = await freePorts(3);
+  const peers = ports.map((port, index) => `${index + 1}=127.0.0.1:${port}`).join(",");
+  mkdirSync(directory);
+  return Promise.all(
+    ["1", "2", "3"].map(
+      (id): Promise<LoadedNode> =>
+        startChild({ script, args: [id, peers, join(directory, id), ...more], profile }),
+    ),
+  );
+}
+
+/** Runs the callers in the process of the leader or of a follower. Returns once it is warm. */
+export async function inProcessSide(
+  unit: Side["unit"],
+  nodes: readonly LoadedNode[],
+  role: "leader" | "follower",
+): Promise<Side> {
+  const node = nodes.find(({ first }) => first.leads === (role === "leader"));
+  if (node === undefined)
+    throw new Error("leadership changed while the nodes started: run the benchmark again");
+  const load = (asked: Load): Promise<RunFigures> => node.ask<RunFigures>(asked);
+  await load({ callers: 64, seconds: 2 });
+  return {
+    unit,
+    measure: async (asked) => {
+      await load({ ...asked, seconds: asked.seconds / 4 });
+      const { calls, seconds, p50Us, p99Us } = await load(asked);
+      return {
+        perSecond: calls / seconds,
+        p50Us,
+        p99Us,
+        flushesPerRequest: Number.NaN,
+        otherCores: Number.NaN,
+      };
+    },
+    close: async () => {
+      for (const each of nodes) await each.close();
+    },
+  };
+}

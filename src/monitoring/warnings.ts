@@ -155,8 +155,11 @@ function checkState({ server, nowMs }: WarningInputs): readonly Warning[] {
   if (log !== undefined && log.members.length > 0)
     for (const problem of log.problems) {
       const machine = log.machines?.find(({ problems }) => problems.includes(problem));
-      const advice = machine ? adviseOnMachine(machine) : "See this node's log for details.";
-      found.push(warning(`node ${log.node}: ${problem}`, advice));
+      found.push(
+        machine === undefined
+          ? warning(`node ${log.node}: ${problem}`, "See this node's log for details.")
+          : warning(problem, adviseOnMachine(machine)),
+      );
     }
   if (sequences >= SEQUENCES_SHARE * maxSequences)
     found.push(

@@ -30,6 +30,12 @@
 
 export { OracleError } from "../base/errors.ts";
 export type { PortOptions } from "../monitoring/port.ts";
+export {
+  type BackupResult,
+  type RestoreOptions,
+  type RestoreResult,
+  restoreBackup,
+} from "./backup.ts";
 export type { MachineStatus } from "./hosted-machine.ts";
 export {
   type AppNode,

@@ -11,6 +11,7 @@ import type { NodeStatus } from "../paxos/node/status.ts";
 import type { OracleServer } from "../server/server.ts";
 import { realTimers } from "../timers.ts";
 import { warnOfUnknownOptions } from "../unknown-options.ts";
+import { BACKUP_LIMITS, type BackupResult, writeBackup } from "./backup.ts";
 import type { HostedMachine, MachineStatus } from "./hosted-machine.ts";
 import { type NodeParts, openParts, readStatus, type World } from "./open.ts";
 import {
@@ -164,6 +165,23 @@ export class AppNode<M extends Machines = Machines> implements AsyncDisposable {
     const limits = this.#limitsOf("waitFor", options);
     const isFound = (value: unknown) => value !== undefined && value !== null && value !== false;
     return this.parts.application.reads.until(() => this.#read(read) as T, isFound, limits);
+  }
+
+  /**
+   * Writes a backup of the oracle and all machines, as of one log entry, to a new file. It works on
+   * any node, and includes every command that was acknowledged before this call. The file is
+   * written atomically. See `restoreBackup`.
+   *
+   * @param options `deadlineMs` limits the wait for a snapshot, and defaults to ten minutes.
+   * @throws OracleError TSO_INVALID_ARGUMENT if the file exists, TSO_STORAGE, TSO_DEADLINE, or as
+   * `read`
+   */
+  async backup(file: string, options?: CallOptions): Promise<BackupResult> {
+    const limits = this.#limitsOf("backup", options);
+    // A restore derives its epochs from the stored fence, so the oracle must have served.
+    await this.oracle.getTs(limits);
+    await this.read(() => undefined, limits);
+    return writeBackup(this.log, file, callLimits(options, BACKUP_LIMITS));
   }
 
   /** Returns the state of the log and of the defined machines. The call is cheap. */

@@ -9,7 +9,7 @@ import type { MonitoringPort } from "../monitoring/port.ts";
 import type { ConsensusDriver } from "../oracle/driver.ts";
 import { logDriver } from "../oracle/drivers/log.ts";
 import { OracleMachine } from "../oracle/rules/machine.ts";
-import { membersOn } from "../paxos/node/member-addresses.ts";
+import { ALONE, membersOn } from "../paxos/node/member-addresses.ts";
 import { PaxosNode } from "../paxos/node/node.ts";
 import type { PaxosNodeOptions } from "../paxos/node/options.ts";
 import type { LogStorage } from "../paxos/storage/log-storage.ts";
@@ -22,6 +22,7 @@ import type { LogStatus } from "../server/shared/log-status.ts";
 import { realTimers, type Timers } from "../timers.ts";
 import { listVersions } from "./activation.ts";
 import { Application } from "./application.ts";
+import { readBackup } from "./backup.ts";
 import { releaseCodec } from "./messages.ts";
 import { checkPeerPort, type Machines, type ResolvedOptions } from "./options.ts";
 import { Definition } from "./rules/definition.ts";
@@ -50,9 +51,6 @@ export interface Instances {
   /** The application's machines. */
   readonly machines: Readonly<Record<string, StateMachine>>;
 }
-
-/** The stored address of a node that runs alone. The top-level domain is reserved. */
-const ALONE = { id: 1, address: "alone.invalid:1" };
 
 export function instantiate(machines: Machines): Instances {
   const oracle = new OracleMachine();
@@ -97,7 +95,7 @@ export async function openParts(
     const { advertise: _, ...oracle } = options.oracle ?? {};
     const logStatus = (): LogStatus => readStatus(log, application);
     const server = await OracleServer.inWorld(
-      { heartbeatMs: 0, ...oracle, driver, logger, logStatus },
+      { heartbeatMs: 0, ...oracle, driver, logger, logStatus, readBackup: () => readBackup(log) },
       world.timers === realTimers ? undefined : timers,
     );
     monitoring?.watch(server);

@@ -20,7 +20,7 @@ export type Machines = Readonly<Record<string, Machine | StateMachine>>;
 
 /** The oracle's limits and, with `listen`, its gRPC port. */
 export interface AppOracleOptions
-  extends Omit<OracleServerOptions, "driver" | "logger" | "logStatus">,
+  extends Omit<OracleServerOptions, "driver" | "logger" | "logStatus" | "readBackup">,
     ListenOptions {
   /** The HOST:PORT at which clients reach this node's gRPC port. @defaultValue `listen` */
   readonly advertise?: string | undefined;

@@ -56,7 +56,7 @@ const FRAGMENT_BYTES = 8 * 1024 * 1024;
 
 /** Captures all machines immediately. Their chunks are read later, one machine at a time. */
 export function captureSections(
-  machines: ReadonlyMap<string, StateMachine>,
+  machines: ReadonlyMap<string, Pick<StateMachine, "capture">>,
   used: ReadonlySet<string>,
 ): SnapshotView {
   const views = [...machines.values()].map((machine) => machine.capture());
@@ -135,10 +135,20 @@ function* splitChunk(
  * channels to `used`.
  */
 export function stageSections(
-  machines: ReadonlyMap<string, StateMachine>,
+  machines: ReadonlyMap<string, Pick<StateMachine, "stage">>,
   options: SectionOptions,
 ): RestoreSink {
   return new SectionReader(machines, options);
+}
+
+/**
+ * Returns the channels of a snapshot, given its first chunk.
+ * @throws OracleError TSO_WRONG_FORMAT
+ */
+export function readChannels(chunk: Uint8Array): readonly string[] {
+  const fragment = fragmentCodec.decode(chunk);
+  if (fragment.type === "head") return fragment.channels;
+  throw notRestorable("it does not begin with the list of its channels");
 }
 
 interface SectionOptions {
@@ -153,7 +163,7 @@ interface Section {
 }
 
 class SectionReader implements RestoreSink {
-  readonly #machines: ReadonlyMap<string, StateMachine>;
+  readonly #machines: ReadonlyMap<string, Pick<StateMachine, "stage">>;
   readonly #used: Set<string>;
   readonly #isPart: boolean;
   #sections: readonly Section[] = [];
@@ -164,7 +174,10 @@ class SectionReader implements RestoreSink {
   /** The fragments received for the current, incomplete chunk. */
   #chunk: Uint8Array[] = [];
 
-  constructor(machines: ReadonlyMap<string, StateMachine>, { used, isPart }: SectionOptions) {
+  constructor(
+    machines: ReadonlyMap<string, Pick<StateMachine, "stage">>,
+    { used, isPart }: SectionOptions,
+  ) {
     this.#machines = machines;
     this.#used = used;
     this.#isPart = isPart;

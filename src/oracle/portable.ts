@@ -50,7 +50,8 @@ const running = record<RunningOracle>({ entry: optional(whole()), clusterId: opt
 
 /**
  * Format 2 marks an export of a running oracle. Earlier releases reject it, because they would
- * import it as if nothing had been granted since.
+ * import it as if nothing had been granted since. Format 3 is the backup of an application, in
+ * `recovery/backup-file.ts`.
  */
 const headCodec = createFormatsCodec<ExportHead>(
   "an exported oracle",

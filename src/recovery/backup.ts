@@ -5,6 +5,7 @@ import type { CopyStateRequest, CopyStateResponse } from "../gen/tsoracle/node/v
 import { Status, statusName } from "../grpc/core/status.ts";
 import { copyBytes, type ExportHead } from "../oracle/portable.ts";
 import { KEPT_MS } from "../server/listing/state-copies.ts";
+import { isFileStart, StateFileReader } from "./backup-file.ts";
 import { type Reporter, silentReporter } from "./reporter.ts";
 
 const PART_CHANGES = 1_000;
@@ -16,6 +17,8 @@ export interface Backup {
   readonly bytes: number;
   /** The SHA-256 hash of the entire file. */
   readonly sha256: string;
+  /** The application's machines. Absent if the backup contains only the oracle. */
+  readonly machines?: readonly string[];
 }
 
 /** Calls CopyState on the current leader, and returns its response or its final status. */
@@ -38,14 +41,35 @@ export async function backUpState(
 ): Promise<Backup> {
   for (let attempt = 1; ; attempt++) {
     const { head, chunks } = await readLiveState(copyState, reporter);
-    const hash = createHash("sha256");
     try {
+      if (head === undefined) return await writeApplicationBackup(chunks, write);
+      const hash = createHash("sha256");
       const bytes = await write(hashChunks(copyBytes(head, chunks), hash));
       return { head, bytes, sha256: hash.digest("hex") };
     } catch (error) {
       if (!(error instanceof CopyLost) || attempt === ATTEMPTS) throw error;
     }
   }
+}
+
+/** Verifies the bytes of an application's backup file while it writes them. */
+export async function writeApplicationBackup(
+  file: AsyncIterable<Uint8Array>,
+  write: (chunks: AsyncIterable<Uint8Array>) => Promise<number>,
+): Promise<Required<Backup>> {
+  const hash = createHash("sha256");
+  const reader = new StateFileReader({ keepsMachines: false });
+  async function* checked(): AsyncIterable<Uint8Array> {
+    for await (const chunk of file) {
+      reader.push(chunk);
+      yield chunk;
+    }
+    reader.finish();
+  }
+  const bytes = await write(hashChunks(checked(), hash));
+  const { head, application } = reader.finish();
+  const machines = [...(application?.machines.keys() ?? [])];
+  return { head, bytes, sha256: hash.digest("hex"), machines };
 }
 
 async function* hashChunks(
@@ -62,8 +86,9 @@ async function* hashChunks(
 class CopyLost extends ExitError {}
 
 interface LiveState {
-  readonly head: ExportHead;
-  /** The chunks of an oracle snapshot. Iterating over them may throw `CopyLost`. */
+  /** Undefined if the leader sends the backup file of a whole application. */
+  readonly head: ExportHead | undefined;
+  /** The chunks of an oracle snapshot, or that file. Iterating over them may throw `CopyLost`. */
   readonly chunks: AsyncIterable<Uint8Array>;
 }
 
@@ -91,7 +116,7 @@ async function readLiveState(copyState: CopyState, reporter: Reporter): Promise<
     }
     progress.end();
   }
-  return { head: buildHead(first), chunks: chunks() };
+  return { head: isFileStart(first.chunks[0]) ? undefined : buildHead(first), chunks: chunks() };
 }
 
 async function fetchPart(

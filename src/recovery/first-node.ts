@@ -11,6 +11,7 @@ import { createEntry } from "../paxos/core/model/entry.ts";
 import { type Charter, membersOf } from "../paxos/forming/charter.ts";
 import { genesisOf } from "../paxos/forming/genesis.ts";
 import type { NewDirectory } from "../paxos/storage/offline/new-directory.ts";
+import type { ApplicationState } from "./backup-file.ts";
 
 export interface FirstNode {
   readonly clusterId: string;
@@ -22,11 +23,13 @@ export interface FirstNode {
 /**
  * Returns the directory contents for the only node of a new cluster that starts with this state.
  * The log starts after entry 2. A joining node already has entry 1, so if entry 2 were in the log,
- * that node would replicate the log from there and never receive the snapshot.
+ * that node would replicate the log from there and never receive the snapshot. The log of an
+ * application starts after the last entry of its backup instead, because its state may contain slots.
  */
 export function firstNode(
   { clusterId, node, address }: FirstNode,
   tables: OracleTables,
+  application?: ApplicationState,
 ): NewDirectory {
   const storageId = randomId();
   const charter: Charter = { clusterId, founders: [{ id: node, storageId, address }] };
@@ -34,7 +37,7 @@ export function firstNode(
   // A single server's epochs have round 0, unless its state was imported from a cluster.
   const origin: Ballot = { round: Number(epochParts(tables.fence).hi) + 1, prio: 0, node };
   const { slot: last, chain } = createEntry({
-    slot: slot(image.last + 1),
+    slot: slot(Math.max(image.last, application?.entry ?? 0) + 1),
     origin,
     kind: "start",
     payload: new Uint8Array(),
@@ -61,7 +64,7 @@ export function firstNode(
       {
         id: randomId(),
         about: { slot: last, origin, chain, configuration: image.configuration },
-        pieces: encodeSnapshot(oracleSnapshot(tables).chunks()),
+        pieces: encodeSnapshot(oracleSnapshot(tables, application).chunks()),
       },
     ],
   };
@@ -79,7 +82,11 @@ const CHANNEL = "oracle";
  * Returns an oracle's state as a snapshot that `envelope({ oracle })` can restore. The channel is
  * marked as used, so a program without an oracle rejects the snapshot instead of skipping the
  * state.
+ * @param application the machines to include alongside the oracle
  */
-export function oracleSnapshot(tables: OracleTables): SnapshotView {
-  return captureSections(new Map([[CHANNEL, new OracleMachine(tables)]]), new Set([CHANNEL]));
+export function oracleSnapshot(tables: OracleTables, application?: ApplicationState): SnapshotView {
+  return captureSections(
+    new Map([[CHANNEL, new OracleMachine(tables)], ...(application?.machines ?? [])]),
+    new Set([CHANNEL, ...(application?.used ?? [])]),
+  );
 }

@@ -8,12 +8,14 @@ import { type ExitError, usageError } from "../base/exit-codes.ts";
 import { nodeDisk } from "../disk/node-disk.ts";
 import { isoTime } from "../format.ts";
 import { importIntoFileDirectory, readImportTarget } from "../oracle/drivers/file.ts";
-import { type ExportHead, ExportReader, exportBytes } from "../oracle/portable.ts";
+import { type ExportHead, exportBytes } from "../oracle/portable.ts";
 import type { OracleChange, OracleTables } from "../oracle/rules/state.ts";
 import { isLogDirectory } from "../paxos/storage/directory.ts";
+import { type ApplicationState, StateFileReader } from "./backup-file.ts";
 import type { GrantedSince, Restored } from "./plan.ts";
 import { raiseBackup } from "./raise-backup.ts";
 import { type Reporter, silentReporter } from "./reporter.ts";
+import { restoreApplication } from "./restore-application.ts";
 import { readRustInput } from "./rust/input.ts";
 import { readReceipt } from "./rust/takeover-receipt.ts";
 import type { StateLocation } from "./state/location.ts";
@@ -34,6 +36,8 @@ export interface Imported {
   readonly restored?: Restored;
   /** Whether the target's epochs may be lower than those that running clients have cached. */
   readonly needsNewClients?: boolean;
+  /** Present if the source was an application's backup, and the target is now its first node. */
+  readonly machines?: readonly string[];
 }
 
 /**
@@ -47,12 +51,23 @@ export async function importState(
   reporter: Reporter = silentReporter,
 ): Promise<Imported> {
   if ("directory" in location) await refuseClusterNode(location.directory);
-  const { tables, digest, backup } = await readImportable(source, reporter);
+  const { tables, digest, backup, application } = await readImportable(source, reporter);
   if (since?.list === undefined && since?.skip === undefined) {
     if (backup !== undefined) throw missingNumbersError(source.name, backup);
     if (since?.above !== undefined)
       throw usageError("--above requires --sequences FILE or --skip N");
     return { changes: await merge(location, tables, digest) };
+  }
+  if (application !== undefined) {
+    if (!("directory" in location)) throw applicationError(source.name, application);
+    const restored = await restoreApplication(location.directory, { tables, application }, since);
+    const changes = [
+      ...[...tables.sequences()].map(
+        ([key, each]) => ({ type: "sequence", key, ...each }) as const,
+      ),
+      ...[...tables.leases()].map((lease) => ({ type: "lease", lease }) as const),
+    ];
+    return { changes, restored, machines: [...application.machines.keys()] };
   }
   const target = await readTarget(location);
   const restoredAtMs = Date.now();
@@ -74,6 +89,8 @@ interface Importable {
   readonly digest: string;
   /** Present if the source is a backup of a running server, which may have issued more since. */
   readonly backup?: ExportHead;
+  /** Present if the source is the backup of a whole application. */
+  readonly application?: ApplicationState | undefined;
 }
 
 /** Reads any importable file or directory. A stream must be an export or a backup. */
@@ -87,8 +104,8 @@ export async function readImportable(
       ? undefined
       : ((await readRustInput(path, reporter)) ?? (await readReceipt(path)));
   if (old !== undefined) return { tables: old, digest: computeDigest(old) };
-  const { head, tables, digest } = await readExport(source);
-  if (head.running !== undefined) return { tables, digest, backup: head };
+  const { head, tables, digest, application } = await readExport(source);
+  if (head.running !== undefined) return { tables, digest, backup: head, application };
   // Reset the fence so that the first release (commit 4bad028) can use the directory. That release
   // cannot serve after the epoch has been raised.
   tables.change({ type: "fence", fence: EPOCH_ZERO });
@@ -113,6 +130,13 @@ async function merge(
   return importIntoEtcd(location.etcd, tables, digest, restoredAtMs);
 }
 
+/** Only a log can hold an application's machines. */
+export function applicationError(file: string, { machines }: ApplicationState): ExitError {
+  return usageError(
+    `${file} is the backup of an application, whose machines (${[...machines.keys()].join(", ")}) would be lost: import it into a new directory with --data-dir. Nothing was changed`,
+  );
+}
+
 function missingNumbersError(file: string, { exportedAtMs }: ExportHead): ExitError {
   return usageError(
     `${file} is a backup of a running server, so it does not include values issued after ${isoTime(exportedAtMs)}. ` +
@@ -125,14 +149,14 @@ function missingNumbersError(file: string, { exportedAtMs }: ExportHead): ExitEr
 async function refuseClusterNode(directory: string): Promise<void> {
   if (!(await isLogDirectory(nodeDisk, directory))) return;
   throw usageError(
-    `${directory} belongs to a cluster node (it contains ${join(directory, "ENGINE")}), but an import requires the directory of a single server. Import into a new directory, then create a cluster from it with \`tsoracle serve paxos --move-from\``,
+    `${directory} belongs to a cluster node (it contains ${join(directory, "ENGINE")}), but an import requires the directory of a single server. Import into a new directory, then create a cluster from it with \`tsoracle serve paxos --move-from\`. An application's backup also needs a new directory`,
   );
 }
 
 async function readExport(
   source: ImportSource,
 ): Promise<Importable & { readonly head: ExportHead }> {
-  const reader = new ExportReader();
+  const reader = new StateFileReader({ keepsMachines: true });
   const hash = createHash("sha256");
   try {
     await source.read((chunk) => {

@@ -23,7 +23,7 @@ import {
   readGrantedSince,
 } from "../options/restore-options.ts";
 import { addConnectionOptions, type ConnectionFlags } from "../remote/connection.ts";
-import { withLeader } from "../remote/leader-calls.ts";
+import { type LeaderCalls, withLeader } from "../remote/leader-calls.ts";
 
 const EXPORT_HELP = `
 For a cluster node, the export contains the state after the last log entry that
@@ -55,6 +55,9 @@ backup, so it requires one or both of these options:
                     is one more than the highest value in use
   --skip N          advance each sequence at least N values past the backup;
                     N must exceed what any sequence can have issued since
+
+The backup of an application is restored with all of its machines. It needs a
+new --data-dir, on which the application then starts as the only node.
 
 A sequence created after the backup starts at 0 unless it is listed in FILE, and
 claims made after the backup are lost. An import only raises values, so you can
@@ -169,7 +172,7 @@ async function importRunning(file: string, flags: ImportFlags): Promise<void> {
 
 function buildImportReport(
   location: StateLocation,
-  { needsNewClients }: Imported,
+  { needsNewClients, machines }: Imported,
   restored: Restored,
   goOn: readonly { readonly key: string; readonly first: bigint; readonly next: bigint }[],
 ): Report {
@@ -184,11 +187,16 @@ function buildImportReport(
         ? ["restart all clients: they may have cached higher epochs"]
         : [];
   return {
-    value: { ...value, unraised, goOn },
+    value: { ...value, unraised, goOn, machines },
     lines: [
       `timestamps resume after ${new Date(restored.highWater).toISOString()}`,
       ...lines,
       ...restart,
+      ...(machines === undefined
+        ? []
+        : [
+            `restored the machines ${machines.join(", ")} as of the backup: start the application on this directory, as a single node or as node 1`,
+          ]),
       ...(goOn.length === 0 ? [] : ["sequences added or raised (key, first value, next value):"]),
       ...goOn.map(({ key, first, next }) => sequenceLine(key, first, next)),
     ],
@@ -205,6 +213,9 @@ values issued afterwards, so \`tsoracle import\` also requires the next value of
 each sequence at the time of the loss, or a number of values to skip (see
 \`tsoracle import --help\`). Record with your backups how to obtain both.
 
+The backup of a node from startNode contains all of the application's machines.
+Any other backup contains only the oracle.
+
 If the file is -, the report goes to standard error. Check the exit code: after
 a failure the output is incomplete, and \`tsoracle import\` rejects it.
 
@@ -219,19 +230,36 @@ export function addBackup(program: Command): void {
     .action(async (file: string, flags: ConnectionFlags) => {
       checkOutput(file);
       const { backUpState } = await import("../../recovery/backup.ts");
-      const { head, bytes, sha256 } = await withLeader(flags, (calls) =>
-        backUpState(
+      const { head, bytes, sha256, machines, leftOut } = await withLeader(flags, async (calls) => {
+        const known = await listMachines(calls);
+        const backup = await backUpState(
           (request) => calls.call("copyState", request),
           (chunks) => writeOutput(file, chunks),
           stderrReporter,
-        ),
-      );
+        );
+        return { ...backup, leftOut: backup.machines === undefined ? known : [] };
+      });
       const { exportedAtMs, running, ...holds } = head;
       const at = new Date(exportedAtMs).toISOString();
-      await printAlongside(file, flags, { file, at, ...running, ...holds, bytes, sha256 }, [
+      const value = { file, at, ...running, ...holds, bytes, sha256, machines };
+      await printAlongside(file, flags, { ...value, ...(leftOut.length > 0 && { leftOut }) }, [
         `backed up ${flags.endpoints.join(", ")} to ${outputName(file)}: ${holds.sequences} sequences, ${holds.leases} leases, high water ${holds.highWater} ms, ${bytes} bytes`,
         `the state ${running?.entry === undefined ? "" : `after entry ${running.entry} of cluster ${running.clusterId}, `}at ${at}`,
         `sha256 ${sha256}`,
+        ...(machines !== undefined
+          ? [`machines: ${machines.join(", ")}`]
+          : leftOut.length > 0
+            ? describeLeftOut(leftOut)
+            : // An earlier release, or a server without `logStatus`, does not report its channels.
+              ["the file contains only the oracle, and no application that may share its log"]),
       ]);
     });
+}
+
+/** Returns the machines that share the oracle's log, as far as the server reports them. */
+async function listMachines(calls: LeaderCalls): Promise<readonly string[]> {
+  const reply = await calls.call("status", {});
+  const log = reply.type === "answer" ? reply.value.log : undefined;
+  if (log === undefined) return [];
+  return [...log.machines.map(({ name }) => name), ...log.handWrittenMachines];
 }

@@ -8,7 +8,7 @@ import { EXIT, ExitError, usageError } from "../../base/exit-codes.ts";
 import { isoTime } from "../../format.ts";
 import type { OracleTables } from "../../oracle/rules/state.ts";
 import { physicalMsOf } from "../../oracle/rules/timestamp.ts";
-import { readImportable } from "../../recovery/import.ts";
+import { applicationError, readImportable } from "../../recovery/import.ts";
 import { inputName, openImport } from "../io/input-files.ts";
 import { stderrReporter } from "../io/progress.ts";
 import { type ConnectionFlags, withClient } from "../remote/connection.ts";
@@ -23,8 +23,12 @@ export async function importIntoRunning(
   path: string,
   flags: ConnectionFlags,
 ): Promise<BatchResult> {
-  const { tables, backup } = await readImportable(await openImport(path), stderrReporter);
+  const { tables, backup, application } = await readImportable(
+    await openImport(path),
+    stderrReporter,
+  );
   const file = inputName(path);
+  if (application !== undefined) throw applicationError(file, application);
   if (backup !== undefined)
     throw usageError(
       `${file} is a backup, which cannot be imported into a running server. ${NEW_CLUSTER}`,

@@ -4,9 +4,9 @@ import { OracleError } from "../../base/errors.ts";
 import { usageError } from "../../base/exit-codes.ts";
 import { nodeDisk } from "../../disk/node-disk.ts";
 import { SnapshotReader } from "../../disk/snapshot-format.ts";
-import { ExportReader } from "../../oracle/portable.ts";
 import { isLogDirectory } from "../../paxos/storage/directory.ts";
 import { withStoppedLog } from "../../paxos/storage/offline/stopped-log.ts";
+import { StateFileReader } from "../../recovery/backup-file.ts";
 import { readChunks, statInput } from "../io/input-files.ts";
 import { Progress } from "../io/progress.ts";
 
@@ -73,7 +73,7 @@ export function describeUnusable(
 async function inspectFile(path: string): Promise<Inspection> {
   const hash = createHash("sha256");
   const reader = new SnapshotReader();
-  const exported = new ExportReader();
+  const exported = new StateFileReader({ keepsMachines: false });
   let [bytes, largest] = [0, 0];
   let isExport = true;
   await readChunks(path, (data) => {
@@ -95,17 +95,19 @@ async function inspectFile(path: string): Promise<Inspection> {
       ],
     };
   }
-  const { head } = exported.finish();
+  const { head, application } = exported.finish();
+  const machines = application && [...application.machines.keys()];
   const { running } = head;
   const entry = running?.entry === undefined ? "" : `, after entry ${running.entry}`;
   return {
     report: {
       kind: running === undefined ? "exported oracle" : "backup",
-      ...{ ...head, bytes, chunks, sha256 },
+      ...{ ...head, machines, bytes, chunks, sha256 },
     },
     lines: [
       `${running === undefined ? "an exported state" : "a backup of a running server"}: ${head.sequences} sequences, ${head.leases} leases, high water ${head.highWater} ms`,
       `exported at ${new Date(head.exportedAtMs).toISOString()}${entry}, ${bytes} bytes, sha256 ${sha256}`,
+      ...(machines === undefined ? [] : [`machines: ${machines.join(", ")}`]),
       "ok: the entire file can be read",
     ],
   };

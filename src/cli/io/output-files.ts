@@ -1,12 +1,10 @@
 /** Writes an export or a backup to a new file, or to standard output. */
-import { existsSync, fdatasyncSync, fstatSync, writeFileSync } from "node:fs";
-import { type FileHandle, open } from "node:fs/promises";
-import { dirname } from "node:path";
+import { fdatasyncSync, fstatSync, writeFileSync } from "node:fs";
 import { isatty } from "node:tty";
 import { messageOf } from "../../base/errors.ts";
 import { EXIT, ExitError, usageError } from "../../base/exit-codes.ts";
 import { isErrno } from "../../disk/disk.ts";
-import { nodeDisk } from "../../disk/node-disk.ts";
+import { type Chunks, writeNew } from "../../recovery/new-file.ts";
 import { formatJson, print } from "./print.ts";
 
 const STDOUT = 1;
@@ -15,8 +13,6 @@ const STDOUT = 1;
  * not hold up the server's copy, and a failed copy can be restarted.
  */
 const READ_AHEAD_BYTES = 64 * 1024 * 1024;
-
-type Chunks = Iterable<Uint8Array> | AsyncIterable<Uint8Array>;
 
 /** Returns the name by which messages refer to an output. */
 export function outputName(path: string): string {
@@ -84,36 +80,4 @@ async function writePipe(chunks: AsyncIterable<Uint8Array>): Promise<void> {
     await new Promise<void>((resolve, reject) => {
       process.stdout.write(chunk, (error) => (error ? reject(error) : resolve()));
     });
-}
-
-/** Never overwrites a file. */
-async function writeNew(path: string, chunks: Chunks): Promise<number> {
-  const unfinished = `${path}.tmp`;
-  let file: FileHandle | undefined;
-  try {
-    // Fail early: `link` would detect this only after all the work is done.
-    if (existsSync(path)) throw usageError(`${path} already exists and will not be overwritten`);
-    file = await open(unfinished, "wx");
-    let bytes = 0;
-    for await (const chunk of chunks) {
-      await file.writeFile(chunk);
-      bytes += chunk.length;
-    }
-    await file.datasync();
-    await nodeDisk.link(unfinished, path);
-    await nodeDisk.syncDirectory(dirname(path));
-    return bytes;
-  } catch (error) {
-    if (error instanceof ExitError) throw error;
-    if (isErrno(error, "EEXIST"))
-      throw usageError(
-        `${file === undefined ? unfinished : path} already exists and will not be overwritten`,
-      );
-    if (isErrno(error, "ENOENT"))
-      throw usageError(`cannot create ${path}: the directory ${dirname(path)} does not exist`);
-    throw new ExitError(EXIT.failed, `cannot write ${path}: ${messageOf(error)}`);
-  } finally {
-    await file?.close();
-    if (file !== undefined) await nodeDisk.remove(unfinished).catch(() => undefined);
-  }
 }

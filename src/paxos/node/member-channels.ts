@@ -47,6 +47,11 @@ export class MemberChannels {
     );
   }
 
+  /** The channels of this node's state machine. */
+  get own(): readonly string[] {
+    return this.#own;
+  }
+
   /** Whether a process on this disk has sent a message as a member of the cluster. */
   hasSpoken(storageId: string): boolean {
     return this.#claims.has(storageId);

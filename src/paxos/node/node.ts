@@ -35,6 +35,7 @@ import {
 import type { ReadFailure } from "../turn/actions.ts";
 import { checkAddress } from "./address-check.ts";
 import { Bootstrap } from "./bootstrap.ts";
+import { type FreshSnapshot, takeSnapshot } from "./fresh-snapshot.ts";
 import { LineageKeeper } from "./lineage-keeper.ts";
 import { isListMisleading, membersOf, membersOn } from "./member-addresses.ts";
 import { MemberChannels } from "./member-channels.ts";
@@ -357,6 +358,18 @@ export class PaxosNode implements ReplicatedLog {
   /** Sends a message, which may be lost, to the host application of another node. @internal */
   sendToHost(to: NodeId, bytes: Uint8Array): void {
     this.#transport?.sendToHost?.(to, bytes);
+  }
+
+  /**
+   * Returns a snapshot that includes everything that this node has applied.
+   * @throws OracleError TSO_CLOSED, TSO_DEADLINE or TSO_STORAGE
+   * @internal
+   */
+  async snapshot(limits: Parameters<typeof takeSnapshot>[1]): Promise<FreshSnapshot> {
+    const [runtime, store] = [this.#runtime, this.#snapshots];
+    if (runtime === undefined || store === undefined) throw createReadError("not-leader");
+    const isStopping = (): boolean => this.#isStopping;
+    return takeSnapshot({ ...this.#options, turn: runtime.turn, store, isStopping }, limits);
   }
 
   /** Returns the members, with the releases that they have reported so far. @internal */

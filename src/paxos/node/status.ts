@@ -69,6 +69,8 @@ export interface NodeStatus {
   readonly lastFault: string | undefined;
   /** The entry formats that this node can read. */
   readonly formats?: readonly number[] | undefined;
+  /** The channels of this node's state machine. Empty unless it is an envelope. */
+  readonly channels?: readonly string[] | undefined;
   /** The raw values behind the metrics of `tsoracle/monitoring`. */
   readonly readings?: LogReadings | undefined;
 }
@@ -247,6 +249,7 @@ export function buildStatus({
     dropped: Object.fromEntries(runtime?.dropped ?? []),
     lastFault: fault === undefined ? undefined : messageOf(fault),
     formats: FORMATS,
+    channels: channels.own,
     readings: runtime &&
       snapshots && {
         disk: runtime.disk,

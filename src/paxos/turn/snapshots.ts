@@ -4,7 +4,7 @@
  * runtime owns the files: it executes the work that `takeWork` returns, and reports the results
  * with `put`.
  */
-import type { NodeId } from "../../base/ids.ts";
+import type { NodeId, Slot } from "../../base/ids.ts";
 import { InvariantViolation, unreachable } from "../../base/invariant.ts";
 import { mark } from "../../base/marks.ts";
 import type { Prepared, StateMachine } from "../../log.ts";
@@ -60,6 +60,8 @@ export class TurnSnapshots {
    * Whether to capture as soon as possible, regardless of the thresholds, as when a peer needs one.
    */
   #isCaptureWanted = false;
+  /** A snapshot that includes this slot is needed, regardless of the thresholds. */
+  #wantedThrough = 0;
   /** The earliest tick for the next capture. */
   #captureFrom = 0;
   /**
@@ -168,6 +170,11 @@ export class TurnSnapshots {
     this.#expire();
   }
 
+  /** Requests a snapshot that includes the applied entry at `slot`, unless there is one already. */
+  want(slot: Slot): void {
+    this.#wantedThrough = Math.max(this.#wantedThrough, slot);
+  }
+
   onApplied(bytes: number): void {
     this.#entries += 1;
     this.#bytes += bytes;
@@ -190,10 +197,11 @@ export class TurnSnapshots {
 
   captureIfDue({ slot, origin, chain, configuration }: AppliedPoint): Capture | undefined {
     const { options, replica, machine } = this.#context;
-    const { newest, installing, missing } = replica.state.snapshots;
+    const { newest, made, installing, missing } = replica.state.snapshots;
     if (this.#isCapturing || this.#tick < this.#captureFrom) return undefined;
     if (configuration === undefined || slot <= (newest?.slot ?? 0)) return undefined;
     if (installing !== undefined || missing) return undefined;
+    if (this.#wantedThrough > ((made ?? newest)?.slot ?? 0)) this.#isCaptureWanted = true;
     const isOverThreshold =
       this.#entries >= options.snapshotEntries || this.#bytes >= options.snapshotBytes;
     if (

@@ -119,6 +119,11 @@ export class Turn {
     );
   }
 
+  /** Makes a later turn capture the state, unless a snapshot includes everything applied so far. */
+  wantSnapshot(): void {
+    this.#snapshots.want(this.appliedThrough);
+  }
+
   put(input: TurnInput): void {
     switch (input.type) {
       case "written": {

@@ -2,6 +2,7 @@
  * Point-in-time copies of the oracle's state, for backups. A client reads a copy in parts while the
  * live state continues to change.
  */
+import { OracleError } from "../../base/errors.ts";
 import type { CopyStateRequest, CopyStateResponse } from "../../gen/tsoracle/node/v1/node.ts";
 import { Status } from "../../grpc/core/status.ts";
 import { snapshotChunks } from "../../oracle/rules/snapshot.ts";
@@ -14,6 +15,8 @@ import { TimeSlice } from "../shared/time-slice.ts";
 const CHUNK_CHANGES = 50;
 /** The number of chunks per part. With keys of the maximum length, a part is up to 1 MB. */
 const PART_CHUNKS = 20;
+/** The size of one chunk of a backup file, which makes a part about 1 MB. */
+const FILE_CHUNK_BYTES = 48 * 1024;
 /**
  * How long an unfinished copy is kept after its last request, in ms. While it exists, state that
  * changes is held in memory twice.
@@ -23,14 +26,18 @@ export const KEPT_MS = 10_000;
 /** The metadata of a copy. */
 export type CopyFacts = Omit<CopyStateResponse, "chunks" | "isLast">;
 
-export interface Captured {
-  readonly facts: CopyFacts;
-  readonly state: CapturedState;
-}
+export type Captured =
+  | { readonly facts: CopyFacts; readonly state: CapturedState }
+  /** The bytes of an application's backup file, which contains its own metadata. */
+  | { readonly file: AsyncIterable<Uint8Array> };
 
-interface Copy extends Captured {
+const NO_FACTS: CopyFacts = { atMs: 0n, highWaterMs: 0n, sequences: 0, leases: 0 };
+
+interface Copy {
   readonly id: bigint;
-  readonly chunks: Iterator<Uint8Array>;
+  readonly facts: CopyFacts;
+  readonly state?: CapturedState;
+  readonly chunks: Iterator<Uint8Array> | AsyncIterator<Uint8Array>;
   part: number;
   answer: CopyStateResponse;
 }
@@ -47,7 +54,19 @@ export class StateCopies {
   }
 
   /** Calls must not overlap. */
-  async read({ copy: id, part }: CopyStateRequest): Promise<Answer<CopyStateResponse>> {
+  async read(request: CopyStateRequest): Promise<Answer<CopyStateResponse>> {
+    try {
+      return await this.#read(request);
+    } catch (error) {
+      if (!(error instanceof OracleError)) throw error;
+      // An iterator that has thrown appears to be at its end, so the copy must not be continued.
+      this.#forget();
+      // For a later part, newer snapshots have usually replaced the one that was being read.
+      return failed(request.part === 0 ? Status.INTERNAL : Status.NOT_FOUND, error.detail);
+    }
+  }
+
+  async #read({ copy: id, part }: CopyStateRequest): Promise<Answer<CopyStateResponse>> {
     const found = this.#copy?.id === id ? this.#copy : undefined;
     if (found === undefined) return part === 0 ? this.#begin(id) : notKept(id);
     this.#keep();
@@ -77,10 +96,13 @@ export class StateCopies {
       );
     const captured = await this.#capture();
     if (!captured.ok) return captured;
-    const { facts, state } = captured.value;
-    const chunks = snapshotChunks(state, CHUNK_CHANGES)[Symbol.iterator]();
-    const answer = await nextPart({ facts, chunks });
-    this.#copy = { id, facts, state, chunks, part: 0, answer };
+    const { value } = captured;
+    const source =
+      "file" in value
+        ? { facts: NO_FACTS, chunks: splitFile(value.file) }
+        : { ...value, chunks: snapshotChunks(value.state, CHUNK_CHANGES)[Symbol.iterator]() };
+    const answer = await nextPart(source);
+    this.#copy = { ...source, id, part: 0, answer };
     this.#keep();
     return ok(answer);
   }
@@ -88,13 +110,20 @@ export class StateCopies {
   /** Restarts the timer that discards the copy after `KEPT_MS`. */
   #keep(): void {
     this.#forgetLater?.();
-    const stop = this.#timers.every(KEPT_MS, () => {
-      stop();
-      this.#copy?.state.release();
-      this.#copy = undefined;
-    });
-    this.#forgetLater = stop;
+    this.#forgetLater = this.#timers.every(KEPT_MS, () => this.#forget());
   }
+
+  #forget(): void {
+    this.#forgetLater?.();
+    this.#copy?.state?.release();
+    this.#copy = undefined;
+  }
+}
+
+async function* splitFile(file: AsyncIterable<Uint8Array>): AsyncGenerator<Uint8Array> {
+  for await (const bytes of file)
+    for (let at = 0; at < bytes.length; at += FILE_CHUNK_BYTES)
+      yield bytes.subarray(at, at + FILE_CHUNK_BYTES);
 }
 
 async function nextPart({
@@ -104,7 +133,7 @@ async function nextPart({
   const { pause } = new TimeSlice();
   const part: Buffer[] = [];
   while (part.length < PART_CHUNKS) {
-    const next = chunks.next();
+    const next = await chunks.next();
     if (next.done === true) return { ...facts, chunks: part, isLast: true };
     const { buffer, byteOffset, length } = next.value;
     part.push(Buffer.from(buffer, byteOffset, length));

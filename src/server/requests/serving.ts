@@ -173,6 +173,11 @@ export class Serving {
     return this.#options.logStatus();
   }
 
+  /** Set if the server belongs to an application that can back up all of its machines. */
+  get readBackup(): ServingOptions["readBackup"] {
+    return this.#options.readBackup;
+  }
+
   /** What is known about the leader while this node is not serving. */
   get hint(): Hint {
     return this.#gate.hint;

@@ -79,6 +79,8 @@ export interface OracleServerOptions {
    * @defaultValue no log status is reported
    */
   readonly logStatus?: (() => LogStatus | undefined) | undefined;
+  /** Yields a backup file of the whole application, which replaces that of the oracle. @internal */
+  readonly readBackup?: (() => AsyncIterable<Uint8Array>) | undefined;
 }
 
 /** The `claims` option of `OracleServer.start`. */
@@ -108,7 +110,7 @@ export interface ServerClaimOptions {
 }
 
 export type ServingOptions = {
-  readonly [Name in keyof Omit<OracleServerOptions, "claims">]-?: Exclude<
+  readonly [Name in keyof Omit<OracleServerOptions, "claims" | "readBackup">]-?: Exclude<
     OracleServerOptions[Name],
     undefined
   >;
@@ -117,6 +119,7 @@ export type ServingOptions = {
   readonly limits: OracleLimits;
   readonly givenLimits: GivenLimits;
   readonly claims: ClaimSettings;
+  readonly readBackup?: (() => AsyncIterable<Uint8Array>) | undefined;
 };
 
 export const SERVER_OPTIONS: OptionNames<OracleServerOptions> = {
@@ -134,6 +137,7 @@ export const SERVER_OPTIONS: OptionNames<OracleServerOptions> = {
   clock: true,
   logger: true,
   logStatus: true,
+  readBackup: true,
 };
 
 /** Fills in defaults and validates the options. @throws OracleError TSO_INVALID_OPTION */
@@ -194,6 +198,7 @@ export function resolveServerOptions(options: OracleServerOptions): ServingOptio
     clock,
     logger: options.logger ?? silentLogger,
     logStatus: options.logStatus ?? (() => undefined),
+    readBackup: options.readBackup,
   };
 }
 

@@ -1,0 +1,196 @@
+/** Backup and restore of a whole application. The recovery code is loaded on first use. */
+import { createReadStream } from "node:fs";
+import { kindOf } from "../base/encoding/bytes.ts";
+import { U64_MAX } from "../base/encoding/u64.ts";
+import { invalidOption, messageOf, OracleError } from "../base/errors.ts";
+import { EXIT, ExitError } from "../base/exit-codes.ts";
+import { integerOption } from "../base/options.ts";
+import type { CallLimits } from "../client/limits.ts";
+import { DAY_MS, HOUR_MS } from "../format.ts";
+import { LIMIT_RANGES } from "../oracle/rules/limits.ts";
+import type { PaxosNode } from "../paxos/node/node.ts";
+import type { GrantedSince } from "../recovery/plan.ts";
+import type { OptionNames } from "../unknown-options.ts";
+
+/** The result of `node.backup`. */
+export interface BackupResult {
+  /** The last log entry that the backup includes. */
+  readonly entry: number;
+  /** The names of the machines in the backup. */
+  readonly machines: readonly string[];
+  /** The size of the file. */
+  readonly bytes: number;
+  /** The SHA-256 hash of the file, in hex. */
+  readonly sha256: string;
+}
+
+/** The options of {@link restoreBackup}. At least one of `sequences` and `skip` is required. */
+export interface RestoreOptions {
+  /** A file from `node.backup` or `tsoracle backup`. */
+  readonly file: string;
+  /** The data directory to create. If it exists, it must be empty. */
+  readonly directory: string;
+  /**
+   * The next value of each sequence, from your own records: one more than the highest value in use.
+   * Pass `{}` only if you are certain that nothing was allocated after the backup.
+   */
+  readonly sequences?: Readonly<Record<string, bigint>> | undefined;
+  /** Advances each sequence in the backup by at least this many values, which can leave a gap. */
+  readonly skip?: number | undefined;
+  /** Accepts new keys that differ from stored ones only in details such as case. @defaultValue false */
+  readonly allowSimilarKeys?: boolean | undefined;
+  /** The highest timestamp known to have been granted, if the old nodes' clocks were ahead. */
+  readonly above?: bigint | undefined;
+  /** The old nodes' `oracle.leaseTtlCeilingMs`. @defaultValue 300000 */
+  readonly leaseTtlCeilingMs?: number | undefined;
+  /** The old nodes' `oracle.windowAheadMs`. @defaultValue 3000 */
+  readonly windowAheadMs?: number | undefined;
+}
+
+/** The result of {@link restoreBackup}. */
+export interface RestoreResult {
+  /** The names of the restored machines. */
+  readonly machines: readonly string[];
+  /** The next value of every sequence. */
+  readonly sequences: Readonly<Record<string, bigint>>;
+  /** The raised, new and unlisted keys, and warnings, as `tsoracle import` prints them. */
+  readonly report: readonly string[];
+}
+
+export const BACKUP_LIMITS: CallLimits = { deadlineMs: 600_000, signal: undefined };
+
+/** Yields a backup file that includes everything that `log` has applied. */
+export async function* readBackup(log: PaxosNode): AsyncIterable<Uint8Array> {
+  yield* await openBackup(log, BACKUP_LIMITS);
+}
+
+export async function writeBackup(
+  log: PaxosNode,
+  file: string,
+  limits: CallLimits,
+): Promise<BackupResult> {
+  if (typeof file !== "string" || file === "")
+    throw new OracleError("TSO_INVALID_ARGUMENT", `file is ${kindOf(file)}, but must be a path`);
+  const { writeApplicationBackup } = await import("../recovery/backup.ts");
+  const { writeNew } = await import("../recovery/new-file.ts");
+  const { head, ...written } = await writeApplicationBackup(
+    await openBackup(log, limits),
+    (chunks) => writeNew(file, chunks),
+  ).catch(rethrowForApi);
+  return { entry: head.running?.entry ?? 0, ...written };
+}
+
+async function openBackup(log: PaxosNode, limits: CallLimits): Promise<AsyncIterable<Uint8Array>> {
+  const { encodeBackup } = await import("../recovery/backup-file.ts");
+  // The operator must account for everything after this time, so it precedes the snapshot.
+  const exportedAtMs = Date.now();
+  const { slot: entry, chunks } = await log.snapshot(limits);
+  return encodeBackup({ exportedAtMs, entry, clusterId: log.status().clusterId ?? "" }, chunks);
+}
+
+/**
+ * Creates the data directory of a new cluster from a backup. `startNode` then runs on it as a single
+ * node or as node 1, and other nodes can `join`. Epochs and timestamps continue above the old ones.
+ *
+ * The old cluster must be permanently stopped, or both would allocate the same numbers. Rows that
+ * were written after the backup are lost.
+ *
+ * @throws OracleError TSO_INVALID_OPTION, TSO_INVALID_ARGUMENT if the sequences cannot be raised as
+ * requested, TSO_WRONG_FORMAT if the file is not an application's backup or the directory has data,
+ * TSO_LOCKED or TSO_STORAGE. No node starts on the directory of an interrupted restore: repeat it.
+ */
+export async function restoreBackup(options: RestoreOptions): Promise<RestoreResult> {
+  const since = resolveRestoreOptions(options);
+  const { file, directory } = options;
+  const { StateFileReader } = await import("../recovery/backup-file.ts");
+  const { restoreApplication } = await import("../recovery/restore-application.ts");
+  const { buildRestoreReport } = await import("../recovery/report.ts");
+  const reader = new StateFileReader({ keepsMachines: true });
+  try {
+    for await (const bytes of createReadStream(file)) reader.push(bytes);
+  } catch (error) {
+    if (error instanceof OracleError) throw error;
+    throw new OracleError("TSO_STORAGE", `cannot read ${file}: ${messageOf(error)}`, {
+      cause: error,
+    });
+  }
+  const { tables, application } = reader.finish();
+  if (application === undefined)
+    throw new OracleError(
+      "TSO_WRONG_FORMAT",
+      `${file} contains only an oracle, and no machines: restore it with \`tsoracle import\``,
+    );
+  const restored = await restoreApplication(directory, { tables, application }, since).catch(
+    rethrowForApi,
+  );
+  return {
+    machines: [...application.machines.keys()],
+    sequences: Object.fromEntries([...tables.sequences()].map(([key, { next }]) => [key, next])),
+    report: buildRestoreReport(restored, "the backup").lines,
+  };
+}
+
+const KEY_BYTES_MAX = LIMIT_RANGES.maxKeyBytes.through;
+
+const NAMES: OptionNames<RestoreOptions> = {
+  file: true,
+  directory: true,
+  sequences: true,
+  skip: true,
+  allowSimilarKeys: true,
+  above: true,
+  leaseTtlCeilingMs: true,
+  windowAheadMs: true,
+};
+
+function resolveRestoreOptions(options: RestoreOptions): GrantedSince {
+  const unknown = Object.keys(options ?? {}).find((name) => !Object.hasOwn(NAMES, name));
+  if (unknown !== undefined)
+    throw invalidOption(
+      `restoreBackup has no option ${unknown}. It has ${Object.keys(NAMES).join(", ")}`,
+    );
+  for (const name of ["file", "directory"] as const)
+    if (typeof options?.[name] !== "string" || options[name] === "")
+      throw invalidOption(`${name} is ${kindOf(options?.[name])}, but must be a path`);
+  const { sequences, skip, above, leaseTtlCeilingMs = 300_000, windowAheadMs = 3_000 } = options;
+  if (sequences === undefined && skip === undefined)
+    throw invalidOption(
+      "a backup lacks the numbers that were allocated after it: pass sequences with the next value of each from your own records, or skip with more values than any can have allocated since, or both",
+    );
+  const upTo = (name: string, value: number, through: number): number =>
+    integerOption(name, value, { from: 1, through });
+  return {
+    list: sequences === undefined ? undefined : toList(sequences),
+    ...(skip !== undefined && { skip: upTo("skip", skip, Number.MAX_SAFE_INTEGER) }),
+    ...(above !== undefined && { above: checkU64("above", above) }),
+    allowSimilarKeys: options.allowSimilarKeys === true,
+    leaseTtlCeiling: upTo("leaseTtlCeilingMs", leaseTtlCeilingMs, 365 * DAY_MS),
+    windowAhead: upTo("windowAheadMs", windowAheadMs, HOUR_MS),
+  };
+}
+
+function toList(sequences: Readonly<Record<string, bigint>>): GrantedSince["list"] {
+  // A Map or a promise has no entries here, and would silently count as an empty list.
+  if (Object.prototype.toString.call(sequences) !== "[object Object]")
+    throw invalidOption("sequences must be a plain object, such as { invoices: 1043n }");
+  const lines = Object.entries(sequences).map(([key, next], at) => {
+    const name = `sequences[${JSON.stringify(key.slice(0, 200))}]`;
+    if (key === "" || !key.isWellFormed() || Buffer.byteLength(key) > KEY_BYTES_MAX)
+      throw invalidOption(`the key of ${name} must have 1 to ${KEY_BYTES_MAX} bytes of UTF-8`);
+    return { line: at + 1, key, next: checkU64(name, next) };
+  });
+  return { name: "sequences", sequences: lines };
+}
+
+function checkU64(name: string, value: unknown): bigint {
+  if (typeof value === "bigint" && value >= 0n && value <= U64_MAX) return value;
+  const found = typeof value === "bigint" ? value : kindOf(value);
+  throw invalidOption(`${name} is ${found}, but must be a bigint from 0 to ${U64_MAX}`);
+}
+
+/** The recovery code reports failures as exit codes of the command. */
+function rethrowForApi(error: unknown): never {
+  if (!(error instanceof ExitError)) throw error;
+  const code = error.exitCode === EXIT.usage ? "TSO_INVALID_ARGUMENT" : "TSO_STORAGE";
+  throw new OracleError(code, error.message, { cause: error });
+}

@@ -1,0 +1,66 @@
+/** Takes a snapshot on request and reads it back, for backups. */
+import { OracleError } from "../../base/errors.ts";
+import type { Slot } from "../../base/ids.ts";
+import { SnapshotReader } from "../../disk/snapshot-format.ts";
+import type { PeerTimers } from "../../timers.ts";
+import type { SnapshotMeta } from "../core/model/snapshot.ts";
+import type { LogStorage } from "../storage/log-storage.ts";
+import type { Turn } from "../turn/turn.ts";
+import type { SnapshotStore } from "./snapshot-store.ts";
+
+export interface FreshSnapshot {
+  /** The last entry that the snapshot includes. */
+  readonly slot: Slot;
+  /** The state machine's chunks. Reading fails if newer snapshots have replaced this one. */
+  readonly chunks: AsyncIterable<Uint8Array>;
+}
+
+export interface SnapshotParts {
+  readonly storage: LogStorage;
+  readonly timers: PeerTimers;
+  readonly turn: Turn;
+  readonly store: SnapshotStore;
+  readonly isStopping: () => boolean;
+}
+
+const POLL_MS = 10;
+/** Small reads keep the work between two turns of the event loop short. */
+const READ_BYTES = 256 * 1024;
+
+/**
+ * Only the log captures the state, because a state machine may have just one view open at a time.
+ * @throws OracleError TSO_CLOSED, TSO_DEADLINE or TSO_STORAGE
+ */
+export async function takeSnapshot(
+  { storage, timers, turn, store, isStopping }: SnapshotParts,
+  {
+    deadlineMs,
+    signal,
+  }: { readonly deadlineMs: number; readonly signal?: AbortSignal | undefined },
+): Promise<FreshSnapshot> {
+  const [through, { failed }] = [turn.appliedThrough, store.counts];
+  const endsAt = timers.now() + deadlineMs;
+  turn.wantSnapshot();
+  for (;;) {
+    signal?.throwIfAborted();
+    if (isStopping()) throw new OracleError("TSO_CLOSED", "the node has stopped");
+    const meta = storage.snapshots().at(-1);
+    if (meta !== undefined && meta.slot >= through)
+      return { slot: meta.slot, chunks: readChunks(storage, meta) };
+    if (store.counts.failed > failed)
+      throw new OracleError("TSO_STORAGE", `no snapshot was taken: ${store.problems.join("; ")}`);
+    if (timers.now() >= endsAt)
+      throw new OracleError("TSO_DEADLINE", `no snapshot was taken within ${deadlineMs} ms`);
+    await new Promise<void>((resolve) => timers.after(POLL_MS, resolve));
+  }
+}
+
+async function* readChunks(storage: LogStorage, meta: SnapshotMeta): AsyncIterable<Uint8Array> {
+  const reader = new SnapshotReader();
+  for (let at = 0; at < meta.bytes; at += READ_BYTES) {
+    if (!storage.snapshots().some(({ id }) => id === meta.id))
+      throw new OracleError("TSO_STORAGE", "newer snapshots replaced the one being read: retry");
+    yield* reader.push(await storage.readSnapshot(meta.id, at, READ_BYTES));
+  }
+  reader.end();
+}

@@ -1,0 +1,179 @@
+/**
+ * The backup file of an application. It is format 3 of an export file: a head, followed by the
+ * chunks of the log's snapshot, which has one section for the oracle and one for each machine.
+ */
+import { createCodec, record, text, whole } from "../base/encoding/shape.ts";
+import { OracleError } from "../base/errors.ts";
+import { invariant } from "../base/invariant.ts";
+import { encodeSnapshot, SnapshotReader, snapshotHead } from "../disk/snapshot-format.ts";
+import { readChannels, stageSections } from "../envelope/snapshot.ts";
+import type { RestoreSink, SnapshotView, StateMachine } from "../log.ts";
+import { type ExportHead, ExportReader } from "../oracle/portable.ts";
+import { OracleMachine } from "../oracle/rules/machine.ts";
+import type { OracleTables } from "../oracle/rules/state.ts";
+
+export interface BackupHead {
+  /** In ms since 1970. */
+  readonly exportedAtMs: number;
+  /** The last log entry that the state includes. */
+  readonly entry: number;
+  readonly clusterId: string;
+}
+
+/** Small chunks are combined up to this size, because each write or message has a fixed cost. */
+const WRITE_BYTES = 256 * 1024;
+
+const FORMAT = 3;
+const headCodec = createCodec(
+  "the backup of an application",
+  FORMAT,
+  record<BackupHead>({ exportedAtMs: whole(), entry: whole(), clusterId: text }),
+);
+
+/** The part of a backup that does not belong to the oracle. */
+export interface ApplicationState {
+  readonly entry: number;
+  readonly machines: ReadonlyMap<string, Pick<StateMachine, "capture">>;
+  /** The channels that have had an entry. */
+  readonly used: ReadonlySet<string>;
+}
+
+export interface StateFile {
+  readonly head: ExportHead;
+  readonly tables: OracleTables;
+  readonly application?: ApplicationState | undefined;
+}
+
+/** Yields the bytes of the file, given the chunks of an envelope's snapshot. */
+export async function* encodeBackup(
+  head: BackupHead,
+  snapshot: AsyncIterable<Uint8Array> | Iterable<Uint8Array>,
+): AsyncIterable<Uint8Array> {
+  async function* chunks(): AsyncIterable<Uint8Array> {
+    yield headCodec.encode(head);
+    yield* snapshot;
+  }
+  let [held, length]: [Uint8Array[], number] = [[], 0];
+  for await (const bytes of encodeSnapshot(chunks())) {
+    held.push(bytes);
+    length += bytes.length;
+    if (length < WRITE_BYTES) continue;
+    yield Buffer.concat(held);
+    [held, length] = [[], 0];
+  }
+  yield Buffer.concat(held);
+}
+
+/** Whether these are the first bytes of a file, as opposed to a chunk of an oracle's snapshot. */
+export function isFileStart(bytes: Uint8Array | undefined): boolean {
+  return snapshotHead().every((byte, at) => bytes?.[at] === byte);
+}
+
+/** Reads and verifies an export or any backup, which may be pushed in chunks of any size. */
+export class StateFileReader {
+  readonly #keepsMachines: boolean;
+  readonly #chunks = new SnapshotReader();
+  /** The input so far, until the first chunk has revealed the format. */
+  #held: Uint8Array[] = [];
+  #reader: ExportReader | BackupReader | undefined;
+  #file: StateFile | undefined;
+
+  /** @param keepsMachines whether to keep the state of the application's machines in memory */
+  constructor({ keepsMachines }: { readonly keepsMachines: boolean }) {
+    this.#keepsMachines = keepsMachines;
+  }
+
+  /** @throws OracleError TSO_WRONG_FORMAT */
+  push(input: Uint8Array): void {
+    if (this.#reader !== undefined) return this.#reader.push(input);
+    this.#held.push(new Uint8Array(input));
+    const [head] = this.#chunks.push(input);
+    if (head === undefined) return;
+    // A head is encoded as `[format, value]`.
+    this.#reader = head[1] === FORMAT ? new BackupReader(this.#keepsMachines) : new ExportReader();
+    for (const bytes of this.#held.splice(0)) this.#reader.push(bytes);
+  }
+
+  /** @throws OracleError TSO_WRONG_FORMAT if the file is incomplete. */
+  finish(): StateFile {
+    if (this.#reader === undefined) {
+      this.#chunks.end();
+      throw new OracleError("TSO_WRONG_FORMAT", "the file has no head");
+    }
+    this.#file ??= this.#reader.finish();
+    return this.#file;
+  }
+}
+
+class BackupReader {
+  readonly #keepsMachines: boolean;
+  readonly #chunks = new SnapshotReader();
+  readonly #oracle = new OracleMachine();
+  readonly #machines = new Map<string, StoredSection>();
+  readonly #used = new Set<string>();
+  #head: BackupHead | undefined;
+  #sink: RestoreSink | undefined;
+
+  constructor(keepsMachines: boolean) {
+    this.#keepsMachines = keepsMachines;
+  }
+
+  push(input: Uint8Array): void {
+    for (const chunk of this.#chunks.push(input)) {
+      if (this.#head === undefined) {
+        this.#head = headCodec.decode(chunk);
+        continue;
+      }
+      this.#sink ??= this.#stage(readChannels(chunk));
+      void this.#sink.write(chunk); // All of these sinks are synchronous.
+    }
+  }
+
+  finish(): StateFile {
+    this.#chunks.end();
+    const prepared = this.#sink?.finish();
+    if (this.#head === undefined || prepared === undefined)
+      throw new OracleError("TSO_WRONG_FORMAT", "the backup has no snapshot");
+    invariant("install" in prepared, "the sections of a backup are restored synchronously");
+    prepared.install();
+    const { exportedAtMs, entry, clusterId } = this.#head;
+    const tables = this.#oracle.state;
+    const { highWater, sequenceCount: sequences, leaseCount: leases } = tables;
+    return {
+      head: { exportedAtMs, highWater, sequences, leases, running: { entry, clusterId } },
+      tables,
+      application: { entry, machines: this.#machines, used: this.#used },
+    };
+  }
+
+  #stage(channels: readonly string[]): RestoreSink {
+    for (const channel of channels)
+      if (channel !== "oracle") this.#machines.set(channel, new StoredSection(this.#keepsMachines));
+    const all = new Map<string, Pick<StateMachine, "stage">>(this.#machines);
+    return stageSections(all.set("oracle", this.#oracle), { used: this.#used, isPart: false });
+  }
+}
+
+/** Holds a machine's chunks without interpreting them, so that a restore needs no application. */
+class StoredSection {
+  readonly #chunks: Uint8Array[] | undefined;
+
+  constructor(isKept: boolean) {
+    this.#chunks = isKept ? [] : undefined;
+  }
+
+  stage(): RestoreSink {
+    const nothing = (): void => undefined;
+    return {
+      write: (chunk) => void this.#chunks?.push(chunk),
+      finish: () => ({ install: nothing, discard: nothing }),
+      discard: nothing,
+    };
+  }
+
+  capture(): SnapshotView {
+    const chunks = this.#chunks;
+    invariant(chunks !== undefined, "only a section that was kept is restored");
+    return { chunks: () => chunks, release: () => undefined };
+  }
+}

@@ -97,7 +97,7 @@ test("a follower's backup under load is consistent, and starts a cluster that ca
   const first = await start({ directory: path("new"), id: 1, peers: `1=${addresses[3]}` });
   const numbers = await first.read(({ ledger }) => [...ledger.invoices.values()].map(Number));
   expect(numbers.sort((a, b) => a - b)).toEqual(
-    Array.from({ length: Number(exact.sequences.invoices) - 1 }, (_, at) => at + 1),
+    Array.from({ length: Number(exact.sequences["invoices"]) - 1 }, (_, at) => at + 1),
   );
   expect(await first.oracle.getTs()).toBeGreaterThan(timestamp);
   expect(first.oracle.epoch).toBeGreaterThan(epoch);

@@ -37,7 +37,7 @@ export interface RestoreOptions {
   readonly sequences?: Readonly<Record<string, bigint>> | undefined;
   /** Advances each sequence in the backup by at least this many values, which can leave a gap. */
   readonly skip?: number | undefined;
-  /** Accepts new keys that differ from stored ones only in details such as case. @defaultValue false */
+  /** Accepts new keys that resemble stored ones, such as `Invoices`. @defaultValue false */
   readonly allowSimilarKeys?: boolean | undefined;
   /** The highest timestamp known to have been granted, if the old nodes' clocks were ahead. */
   readonly above?: bigint | undefined;
@@ -89,8 +89,8 @@ async function openBackup(log: PaxosNode, limits: CallLimits): Promise<AsyncIter
 }
 
 /**
- * Creates the data directory of a new cluster from a backup. `startNode` then runs on it as a single
- * node or as node 1, and other nodes can `join`. Epochs and timestamps continue above the old ones.
+ * Creates the data directory of a new cluster from a backup. `startNode` then runs on it alone or
+ * as node 1, and other nodes can `join`. Epochs and timestamps continue above the old ones.
  *
  * The old cluster must be permanently stopped, or both would allocate the same numbers. Rows that
  * were written after the backup are lost.

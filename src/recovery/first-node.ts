@@ -24,7 +24,7 @@ export interface FirstNode {
  * Returns the directory contents for the only node of a new cluster that starts with this state.
  * The log starts after entry 2. A joining node already has entry 1, so if entry 2 were in the log,
  * that node would replicate the log from there and never receive the snapshot. The log of an
- * application starts after the last entry of its backup instead, because its state may contain slots.
+ * application starts after the last entry of its backup, because its state may contain slots.
  */
 export function firstNode(
   { clusterId, node, address }: FirstNode,

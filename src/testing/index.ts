@@ -30,6 +30,9 @@
  * @module tsoracle/testing
  */
 
+export { type Arbitrary, type CheckMachineOptions, type CommandArbitraries, checkMachine } from "./app/check-machine.ts";
+export { TestCluster, type TestClusterOptions, type TestRelease } from "./app/test-cluster.ts";
+export type { FailurePlace, SimulatedCluster, SimulatedOptions } from "./failover/simulated-cluster.ts";
 export type { Epoch } from "../base/epoch.ts";
 export {
   FAILPOINT_SITES,
@@ -226,7 +229,7 @@ export {
   formatTraceEvent as traceText,
 } from "./diagram/trace-text.ts";
 export type { CallKind } from "./failover/callers.ts";
-export { FailoverCluster, type FailoverOptions, type FailurePlace } from "./failover/cluster.ts";
+export { FailoverCluster, type FailoverOptions } from "./failover/cluster.ts";
 export type { FailoverNode } from "./failover/node.ts";
 export {
   type FailoverReport,

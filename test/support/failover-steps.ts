@@ -15,7 +15,7 @@ type Place = "leader" | "others" | "client";
  * a client or the forming of a cluster.
  */
 function placesOf(site: FailpointName, keeps: "log" | "file"): readonly Place[] {
-  if (/^(handover|forming)|^client\/(opened|lost|after-send)|^peers\/replaced/.test(site))
+  if (/^(handover|forming|app)|^client\/(opened|lost|after-send)|^peers\/replaced/.test(site))
     return [];
   if (site.startsWith("client/")) return ["client"];
   if (keeps === "file") return /^(journal|server)/.test(site) ? ["leader"] : [];

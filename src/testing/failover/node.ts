@@ -39,10 +39,11 @@ interface LogNodeOptions<Machines>
   readonly machines: Machines;
 }
 
-const DIRECTORY = "/data";
+export const DIRECTORY = "/data";
 /** Small, so that a few entries fill a segment. */
-const SEGMENT_BYTES = { log: 16_384, file: 4_096 };
-const CORE = {
+export const SEGMENT_BYTES = { log: 16_384, file: 4_096 };
+export const SHORT_WINDOWS = { windowAheadMs: 400, failoverAdvanceMs: 100 };
+export const CORE = {
   heartbeatTicks: 4,
   electionTicks: 20,
   checkQuorumTicks: 20,

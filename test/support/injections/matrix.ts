@@ -111,6 +111,9 @@ const TRIGGERS: Readonly<Record<FailpointName, Triggers>> = {
   "client/before-send": { client: "load" },
   "client/after-send": { client: "load" },
   "client/before-delivery": { client: "load" },
+  // `tsoracle serve` runs no application: test/sim/app.property.test.ts.
+  "app/before-forward": {},
+  "app/before-propose": {},
 };
 
 /** One cell of the table: an action at a site, on one kind of node. */

@@ -1,0 +1,178 @@
+/** A property test that a state machine is deterministic and survives a snapshot. */
+import { isDeepStrictEqual } from "node:util";
+import { Definition, type InputOf, type Machine, type StateDeclaration } from "../../app/rules/definition.ts";
+import { invalidOption, messageOf } from "../../base/errors.ts";
+import type { SnapshotView, StateMachine } from "../../log.ts";
+import { warnOfUnknownOptions } from "../../unknown-options.ts";
+import { type Environment, FIRST, runIn, SECOND } from "./environment.ts";
+import { createDefined, createHandWritten, type Effect, type Replica, type Step, show } from "./replicas.ts";
+
+/** A generator of fast-check, such as `fc.string()`. */
+export interface Arbitrary<T> {
+  generate(...args: never[]): { readonly value: T };
+}
+
+/** A generator of inputs for each command. Use `fc.constant(undefined)` if it takes none. */
+export type CommandArbitraries<C> = {
+  readonly [Name in keyof C]: Arbitrary<[InputOf<C[Name]>] extends [never] ? unknown : InputOf<C[Name]>>;
+};
+
+/** The options of {@link checkMachine}. */
+export interface CheckMachineOptions<Commands> {
+  readonly commands: Commands;
+  /** The number of random command sequences. @defaultValue 100 */
+  readonly runs?: number | undefined;
+  /** The seed of the generators. @defaultValue a random seed */
+  readonly seed?: number | undefined;
+  /** With `seed`, repeats only the failure whose message gave these two values. */
+  readonly path?: string | undefined;
+}
+
+/** A snapshot is captured after `captureAt` steps, and read after all of them. */
+interface Case {
+  readonly steps: readonly Step[];
+  readonly captureAt: number;
+}
+
+/** fast-check is an optional peer dependency, so bundlers must not follow its import. */
+const FAST_CHECK = "fast-check";
+
+/**
+ * Runs random commands on two replicas that have different clocks, time zones and random numbers.
+ * It also captures a snapshot while commands continue, restores it, and replays the rest. It needs
+ * the package `fast-check`.
+ *
+ * @param machine a definition, or a function that creates a hand-written state machine
+ * @throws Error that says what differed, with the shortest sequence of commands and a way to repeat
+ * it. It also throws if a command never succeeded, because the check would prove nothing about it.
+ */
+export function checkMachine<S extends StateDeclaration, C>(
+  machine: Machine<S, C>,
+  options: CheckMachineOptions<CommandArbitraries<C>>,
+): Promise<void>;
+export function checkMachine(
+  create: () => StateMachine,
+  options: CheckMachineOptions<Arbitrary<Uint8Array>>,
+): Promise<void>;
+export async function checkMachine(
+  machine: Machine | (() => StateMachine),
+  options: CheckMachineOptions<unknown>,
+): Promise<void> {
+  const names = { commands: true, runs: true, seed: true, path: true } as const;
+  warnOfUnknownOptions("checkMachine", options, names);
+  const { commands, runs = 100, seed, path } = options;
+  const fc = await import(FAST_CHECK).catch((cause: unknown) => {
+    throw invalidOption("checkMachine needs fast-check: npm install --save-dev fast-check", { cause });
+  });
+  const { create, inputs } = resolveMachine(machine, commands);
+  const step = fc.oneof(
+    ...inputs.map(([command, input]) => fc.record({ command: fc.constant(command), input })),
+  );
+  const cases = fc.record({
+    steps: fc.array(step, { minLength: 1, maxLength: 40, size: "max" }),
+    captureAt: fc.nat(40),
+  });
+  /** The last failure of each command that has not succeeded yet. */
+  const unproven = new Map(inputs.map(([command]) => [command, ""]));
+  const onEffect = ({ command }: Step, { failure }: Effect): void => {
+    if (failure === undefined) unproven.delete(command);
+    else if (failure !== "" && unproven.has(command)) unproven.set(command, failure);
+  };
+  const report = await fc.check(
+    fc.asyncProperty(cases, (each: Case) => checkCase(create, each, onEffect)),
+    { numRuns: runs, ...(seed !== undefined && { seed }), ...(path !== undefined && { path, endOnFailure: true }) },
+  );
+  if (report.failed) {
+    const [{ steps }]: [Case] = report.counterexample;
+    const lines = [
+      messageOf(report.errorInstance),
+      "",
+      ...steps.map(({ command, input }, index) => `  ${index + 1}. ${command}(${show(input)})`),
+      "",
+      `To repeat this, pass { seed: ${report.seed}, path: "${report.counterexamplePath}" } to checkMachine.`,
+    ];
+    throw new Error(lines.join("\n"), { cause: report.errorInstance?.cause });
+  }
+  for (const [command, failure] of path === undefined ? unproven : [])
+    throw new Error(
+      `Command ${command} never succeeded, so it was not checked: ${failure || "it refused every generated input"}.`,
+    );
+}
+
+function resolveMachine(
+  machine: unknown,
+  commands: unknown,
+): { readonly create: () => Replica; readonly inputs: readonly (readonly [string, unknown])[] } {
+  const isDefined = machine instanceof Definition;
+  if (!isDefined && typeof machine !== "function")
+    throw invalidOption(
+      "checkMachine needs a definition from defineMachine, or a function that creates a StateMachine",
+    );
+  const inputs = isDefined
+    ? Object.keys(machine.commands).map((name) => [name, Object(commands)[name]] as const)
+    : [["apply", commands] as const];
+  for (const [name, input] of inputs)
+    if (typeof Object(input).generate !== "function")
+      throw invalidOption(`commands${isDefined ? `.${name}` : ""} must be a generator of fast-check`);
+  return { inputs, create: () => (isDefined ? createDefined(machine) : createHandWritten(machine())) };
+}
+
+async function checkCase(
+  create: () => Replica,
+  { steps, captureAt }: Case,
+  onEffect: (step: Step, effect: Effect) => void,
+): Promise<void> {
+  const split = captureAt % (steps.length + 1);
+  const run = (replica: Replica, environment: Environment, from: number, to: number): Effect[] =>
+    runIn(environment, () =>
+      steps.slice(from, to).map((step, offset) => {
+        try {
+          return replica.apply(step, from + offset);
+        } catch (cause) {
+          const what = `Command ${from + offset + 1} threw, which would stop every node`;
+          throw new Error(`${what}: ${messageOf(cause)}`, { cause });
+        }
+      }),
+    );
+  const [first, second] = [runIn(FIRST, create), runIn(SECOND, create)];
+  const expected = run(first, FIRST, 0, split);
+  const view = first.machine.capture();
+  expected.push(...run(first, FIRST, split, steps.length));
+  const snapshot = await readView(view);
+  for (const [index, effect] of expected.entries()) onEffect(steps[index] as Step, effect);
+
+  const found = run(second, SECOND, 0, split);
+  const prompt = await readView(second.machine.capture());
+  found.push(...run(second, SECOND, split, steps.length));
+  const other = "on a replica with another clock, time zone and random numbers";
+  compare(expected, found, 0, other);
+  const [end, otherEnd] = [await readView(first.machine.capture()), await readView(second.machine.capture())];
+  if (!isDeepStrictEqual(end, otherEnd)) throw new Error(`The final state was different ${other}.`);
+  if (!isDeepStrictEqual(snapshot, prompt))
+    throw new Error(`A snapshot that was captured after ${split} commands was changed by the later ones.`);
+
+  const restored = runIn(FIRST, create);
+  const sink = restored.machine.stage();
+  for (const chunk of snapshot) await sink.write(chunk);
+  (await sink.finish()).install();
+  const replayed = run(restored, FIRST, split, steps.length);
+  compare(expected, replayed, split, `on a replica that was restored from a snapshot after ${split} commands`);
+}
+
+function compare(expected: readonly Effect[], found: readonly Effect[], from: number, where: string): void {
+  for (const [offset, { result, writes }] of found.entries()) {
+    const wanted = expected[from + offset];
+    const command = `Command ${from + offset + 1}`;
+    if (result !== wanted?.result)
+      throw new Error(`${command} returned ${result.slice(0, 200)} instead of ${wanted?.result.slice(0, 200)} ${where}.`);
+    if (writes !== wanted.writes)
+      throw new Error(`${command} wrote different rows or allocated different numbers ${where}.`);
+  }
+}
+
+async function readView(view: SnapshotView): Promise<Uint8Array[]> {
+  const chunks: Uint8Array[] = [];
+  for await (const chunk of view.chunks()) chunks.push(new Uint8Array(chunk));
+  view.release();
+  return chunks;
+}

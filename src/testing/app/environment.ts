@@ -1,0 +1,35 @@
+/** Replaces what differs between the machines of a cluster, for the duration of a call. */
+import { createPrng } from "../../base/prng.ts";
+
+export interface Environment {
+  readonly nowMs: number;
+  readonly timeZone: string;
+  readonly seed: number;
+}
+
+/** New Year's Eve in UTC, when it is already the next year in the other environment. */
+export const START_MS = Date.UTC(2030, 11, 31, 22, 45);
+
+export const FIRST: Environment = { nowMs: START_MS, timeZone: "UTC", seed: 1 };
+export const SECOND: Environment = { nowMs: START_MS + 34_567_891_234, timeZone: "Asia/Kolkata", seed: 2 };
+
+/** `run` must be synchronous, so that no other code sees the replacements. */
+export function runIn<T>({ nowMs, timeZone, seed }: Environment, run: () => T): T {
+  const real = { Date, random: Math.random, timeZone: process.env["TZ"] };
+  const prng = createPrng(seed);
+  globalThis.Date = new Proxy(Date, {
+    construct: (target, args, newTarget) =>
+      Reflect.construct(target, args.length === 0 ? [nowMs] : args, newTarget),
+    get: (target, name) => (name === "now" ? () => nowMs : Reflect.get(target, name)),
+  });
+  Math.random = () => prng.next();
+  process.env["TZ"] = timeZone;
+  try {
+    return run();
+  } finally {
+    globalThis.Date = real.Date;
+    Math.random = real.random;
+    if (real.timeZone === undefined) delete process.env["TZ"];
+    else process.env["TZ"] = real.timeZone;
+  }
+}

@@ -1,0 +1,92 @@
+/** Runs a machine without a log, for `checkMachine`. */
+import { inspect } from "node:util";
+import { encodeInput } from "../../app/inputs.ts";
+import type { Definition } from "../../app/rules/definition.ts";
+import { entryCodec } from "../../app/rules/entries.ts";
+import { DefinedMachine } from "../../app/rules/machine.ts";
+import { decodeValue } from "../../app/rules/values.ts";
+import { epoch } from "../../base/epoch.ts";
+import { OracleError } from "../../base/errors.ts";
+import { slot } from "../../base/ids.ts";
+import { envelope } from "../../envelope/envelope.ts";
+import type { AppliedAt, StateMachine } from "../../log.ts";
+import { DEFAULT_LIMITS } from "../../oracle/rules/limits.ts";
+import { OracleMachine } from "../../oracle/rules/machine.ts";
+import { packTimestamp } from "../../oracle/rules/timestamp.ts";
+import { START_MS } from "./environment.ts";
+
+/** A call of a defined machine, or a command of a hand-written one under the name `apply`. */
+export interface Step {
+  readonly command: string;
+  readonly input: unknown;
+}
+
+/** What one step did. Two replicas must agree on `result` and `writes`. */
+export interface Effect {
+  readonly result: string;
+  readonly writes?: number | undefined;
+  /** Set if the step did not succeed. It is empty for a deliberate refusal. */
+  readonly failure?: string | undefined;
+}
+
+export interface Replica {
+  readonly machine: StateMachine;
+  apply(step: Step, index: number): Effect;
+}
+
+const EPOCH = epoch(1n);
+const SESSION = { disk: "test", boot: 1, nonce: 0 };
+
+const at = (index: number): AppliedAt => ({ slot: slot(index + 2), epoch: EPOCH, earlier: [] });
+
+export function show(value: unknown): string {
+  const unlimited = { depth: null, maxArrayLength: null, maxStringLength: null };
+  return inspect(value, { ...unlimited, breakLength: Number.POSITIVE_INFINITY, compact: true });
+}
+
+export function createHandWritten(machine: StateMachine): Replica {
+  return {
+    machine,
+    apply: ({ input }, index) => {
+      if (!(input instanceof Uint8Array)) throw new TypeError("a command must be a Uint8Array");
+      const failure = machine.refuses?.(input);
+      if (failure !== undefined) return { result: "refused", failure };
+      return { result: Buffer.from(machine.apply(input.slice(), at(index))).toString("hex") };
+    },
+  };
+}
+
+export function createDefined(definition: Definition): Replica {
+  const oracle = new OracleMachine();
+  const machine = new DefinedMachine("machine", definition, oracle);
+  const takeOver = oracle.begin({ epoch: EPOCH });
+  takeOver.apply({
+    ...{ type: "take-over", epoch: EPOCH, now: START_MS, limits: DEFAULT_LIMITS },
+    ...{ failoverAdvanceMs: 1, maxClockJumpMs: 1_000 },
+  });
+  takeOver.commit();
+  const to = { version: definition.version, commands: Object.keys(definition.commands) };
+  machine.apply(entryCodec.encode({ type: "activate", from: 0, to }), at(-1));
+  return {
+    machine: envelope({ oracle, machine }),
+    apply: ({ command, input }, index) => {
+      const serial = index + 1;
+      let encoded: Uint8Array;
+      try {
+        encoded = encodeInput(definition, command, input);
+      } catch (error) {
+        if (!(error instanceof OracleError)) throw error;
+        return { result: error.code, failure: error.detail };
+      }
+      const calls = [{ serial, command, input: encoded }];
+      const batch = { session: SESSION, waitingFrom: serial, after: 0, calls };
+      const timestamp = packTimestamp({ physicalMs: START_MS + 1_000 * serial, logical: 0 });
+      machine.apply(entryCodec.encode({ type: "calls", batch, timestamp }), at(index));
+      const { hash: writes, sessions } = machine.state;
+      const result = sessions.get(SESSION.disk)?.results.get(serial);
+      if (result?.type === "returned") return { result: show(decodeValue(result.value)), writes };
+      const failure = result?.code === "TSO_COMMAND_REFUSED" ? "" : result?.detail;
+      return { result: `${result?.code}`, writes, failure };
+    },
+  };
+}

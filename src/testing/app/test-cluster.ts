@@ -1,0 +1,126 @@
+/** A simulated cluster of the nodes that `startNode` runs. */
+import { AppNode } from "../../app/node.ts";
+import type { Machines, NodeOptions } from "../../app/options.ts";
+import { silentLogger } from "../../base/logger.ts";
+import { envelope } from "../../envelope/envelope.ts";
+import { warnOfUnknownOptions } from "../../unknown-options.ts";
+import { extendTimers } from "../failover/idle-timers.ts";
+import { CORE, DIRECTORY, peerAddress, SEGMENT_BYTES, SHORT_WINDOWS } from "../failover/node.ts";
+import {
+  SimulatedCluster,
+  type SimulatedOptions,
+  type StartedNode,
+  type Surroundings,
+} from "../failover/simulated-cluster.ts";
+
+/** A release's machines. Pass a function if one is hand-written, because each start needs a new instance. */
+export type TestRelease<M extends Machines> = M | (() => M);
+
+/** The options of {@link TestCluster.start}. */
+export interface TestClusterOptions<M extends Machines>
+  extends SimulatedOptions,
+    Pick<NodeOptions, "deadlineMs" | "logger"> {
+  readonly machines: TestRelease<M>;
+  /** @defaultValue an election timeout of one second, and a snapshot every 200 entries */
+  readonly core?: NodeOptions["core"];
+}
+
+/**
+ * Application nodes that run in this process, on simulated disks and a simulated network, until
+ * `end()` is called. Virtual time advances only while all of them are idle. The same seed and the
+ * same calls produce the same run.
+ */
+export class TestCluster<M extends Machines> extends SimulatedCluster<AppNode<M>> {
+  readonly #options: TestClusterOptions<M>;
+  readonly #releases = new Map<number, TestRelease<Machines>>();
+
+  private constructor(options: TestClusterOptions<M>) {
+    super(options);
+    this.#options = options;
+  }
+
+  /**
+   * Starts a cluster and waits until all nodes are running and one is serving. Only one simulated
+   * cluster can run in a process at a time.
+   * @throws OracleError TSO_INVALID_OPTION, or an Error with the nodes' failures
+   */
+  static async start<M extends Machines>(options: TestClusterOptions<M>): Promise<TestCluster<M>> {
+    warnOfUnknownOptions("TestCluster.start", options, {
+      machines: true,
+      seed: true,
+      nodes: true,
+      clocksOffMs: true,
+      core: true,
+      deadlineMs: true,
+      logger: true,
+    });
+    const cluster = await new TestCluster(options).launch();
+    await cluster.heal();
+    return cluster;
+  }
+
+  /**
+   * Drops all traffic between a node and the others for `ms` milliseconds. The node keeps running
+   * and accepting calls.
+   */
+  partition(id: number, ms: number): void {
+    this.silence(id, ms);
+  }
+
+  /**
+   * Kills a node and restarts it with another release, which it keeps for later restarts.
+   * @returns the restarted node, with the types of that release
+   */
+  async deploy<Next extends Machines>(id: number, machines: TestRelease<Next>): Promise<AppNode<Next>> {
+    this.#releases.set(id, machines);
+    this.kill(id);
+    return (await this.#startAndWait(id)) as AppNode as AppNode<Next>;
+  }
+
+  /**
+   * Starts one more node, which joins as a learner. Use `node(leader).log.changeMembers` to promote
+   * it.
+   * @param machines its release, by default the one that the cluster started with
+   * @returns the ID of the node in this cluster
+   */
+  async join(machines: TestRelease<Machines> = this.#options.machines): Promise<number> {
+    const id = this.ids.length + 1;
+    this.#releases.set(id, machines);
+    await this.#startAndWait(id);
+    return id;
+  }
+
+  /** @internal */
+  protected async open(id: number, surroundings: Surroundings): Promise<StartedNode<AppNode<M>>> {
+    const { disk, founders, transport, timers, createRandom, clock, onFault, onEnd } = surroundings;
+    const { core, deadlineMs, logger = silentLogger } = this.#options;
+    const release = this.#releases.get(id) ?? this.#options.machines;
+    const peers = founders.map((each) => ({ id: each, address: peerAddress(each) }));
+    const join = { through: founders.map(peerAddress), address: peerAddress(id) };
+    const node = await AppNode.inWorld(
+      {
+        ...(founders.includes(id) ? { id, peers, init: true } : { join }),
+        ...{ directory: DIRECTORY, deadlineMs, logger },
+        machines: (typeof release === "function" ? release() : release) as M,
+        core: { ...CORE, ...core },
+        oracle: { ...SHORT_WINDOWS, clock },
+      },
+      {
+        transport,
+        timers: extendTimers(timers),
+        random: createRandom(),
+        storage: { disk, segmentBytes: SEGMENT_BYTES.log },
+        diskRoom: { lowBytes: 0, noneBytes: 0 },
+      },
+    );
+    node.done.catch(onFault);
+    onEnd(() => node.abort(new Error(`node ${id} was killed`)));
+    const { log, driver, server, oracle, machines } = node.parts;
+    return { node, log, driver, serving: server.serving, machine: envelope({ oracle, ...machines }) };
+  }
+
+  async #startAndWait(id: number): Promise<AppNode<M>> {
+    this.restart(id);
+    return this.until(`node ${id} is running`, () => this.isRunning(id) && this.node(id));
+  }
+}

@@ -1,0 +1,447 @@
+/**
+ * The processes, disks, network and virtual time of a cluster that runs in this process. Failures
+ * can be injected at the failpoints of the real code.
+ */
+
+import { invalidOption } from "../../base/errors.ts";
+import type { FailpointName } from "../../base/failpoint-sites.ts";
+import { createPrng, type Prng } from "../../base/prng.ts";
+import type { ClientOptions } from "../../client/options.ts";
+import { OracleClient } from "../../client/oracle-client.ts";
+import type { StateMachine } from "../../log.ts";
+import type { ConsensusDriver } from "../../oracle/driver.ts";
+import type { PaxosNode } from "../../paxos/node/node.ts";
+import { MemoryNetwork } from "../../paxos/transport/memory.ts";
+import type { OpenTransport } from "../../paxos/transport/transport.ts";
+import type { Serving } from "../../server/requests/serving.ts";
+import { claimMethods } from "../../server/rpc/claim-service.ts";
+import { tsoMethods } from "../../server/rpc/tso-service.ts";
+import type { PeerTimers } from "../../timers.ts";
+import { FailurePlan, parseFailures, type ScheduledFailure } from "../failpoints/schedule.ts";
+import { FaultyDisk } from "../faulty-disk.ts";
+import { ClientWire, type ListeningNode } from "./client-wire.ts";
+import { ProcessFailures } from "./failures.ts";
+import { extendTimers, IdleTimers, WALL_MS } from "./idle-timers.ts";
+import { endpointOf, peerAddress } from "./node.ts";
+import { armProcesses, VirtualProcess } from "./virtual-process.ts";
+
+/** The options that all simulated clusters have. */
+export interface SimulatedOptions {
+  /** The seed for delays, elections and probabilistic failures. @defaultValue 0 */
+  readonly seed?: number | undefined;
+  /** The number of nodes, from 1 to 9. @defaultValue 3 */
+  readonly nodes?: number | undefined;
+  /** The clock offset of each node, in milliseconds. @defaultValue 0 */
+  readonly clocksOffMs?: readonly number[] | undefined;
+}
+
+/** What a simulated process offers to the node that starts in it. */
+export interface Surroundings {
+  readonly disk: FaultyDisk;
+  readonly founders: readonly number[];
+  readonly transport: OpenTransport;
+  readonly timers: PeerTimers;
+  readonly createRandom: () => Prng;
+  readonly clock: () => number;
+  /** Ends the process after an error. */
+  readonly onFault: (error: unknown) => void;
+  readonly onEnd: (act: () => void) => void;
+}
+
+export interface StartedNode<Node> {
+  readonly node: Node;
+  readonly serving: Serving;
+  readonly driver: ConsensusDriver;
+  /** The log and the envelope that it drives. Both are undefined for a node with a file. */
+  readonly log: PaxosNode | undefined;
+  readonly machine: StateMachine | undefined;
+}
+
+/**
+ * Where to inject a failure: on the node that is the leader when the failure is armed, on whichever
+ * other node reaches the site first, in the clients, or on the node with the given ID.
+ */
+export type FailurePlace = "leader" | "others" | "client" | number;
+
+/** The timeout of `until`, in virtual time. */
+const UNTIL_MS = 120_000;
+/**
+ * A flush usually takes longer than a message, so an entry may be decided before the leader has
+ * flushed it.
+ */
+const FLUSH_MS_MAX = 10;
+/** The interval between attempts to restart a node that keeps exiting. */
+const RESTART_MS = 1_000;
+/** The time between a fatal error and the exit of the node's process. */
+const EXIT_MS = 5;
+/**
+ * How long existing connections stay silent after a network outage ends. By then, TCP's
+ * retransmission timeout has doubled several times.
+ */
+const SILENT_MS = 60_000;
+
+/**
+ * Nodes, servers and clients that run in this process until `end()` is called. Virtual time
+ * advances only while all of them are idle.
+ */
+export abstract class SimulatedCluster<Node> {
+  /** The errors that caused nodes to exit. */
+  readonly faults: string[] = [];
+  readonly #founders: readonly number[];
+  readonly #timers = new IdleTimers();
+  readonly #prng: Prng;
+  readonly #network: MemoryNetwork;
+  readonly #failures = new ProcessFailures({
+    kill: (process) => {
+      for (const [id, each] of this.#processes) if (each === process) this.kill(id);
+    },
+    sleep: (process, ms) => this.#sleep(process, ms),
+    pass: (ms) => this.pass(ms),
+  });
+  readonly #clientProcess = new VirtualProcess((...visit) => this.#failures.visit(...visit));
+  readonly #disks = new Map<number, FaultyDisk>();
+  /** The offset of each node's wall clock, in milliseconds. */
+  readonly #clocksOffMs: number[];
+  readonly #processes = new Map<number, VirtualProcess>();
+  readonly #running = new Map<number, StartedNode<Node> & ListeningNode>();
+  /** Nodes whose links are interrupted: see `silence`. */
+  readonly #silenced = new Set<number>();
+  /** Processes that have failed and are about to exit. */
+  readonly #ending = new Set<VirtualProcess>();
+  readonly #clients: OracleClient[] = [];
+  readonly #disarm: () => void;
+
+  /** @internal */
+  protected constructor({ seed = 0, nodes = 3, clocksOffMs = [] }: SimulatedOptions) {
+    if (!Number.isInteger(nodes) || nodes < 1 || nodes > 9)
+      throw invalidOption(`nodes is ${nodes}, but must be an integer from 1 to 9`);
+    this.#founders = Array.from({ length: nodes }, (_, index) => index + 1);
+    this.#clocksOffMs = [...clocksOffMs];
+    this.#prng = createPrng(seed);
+    this.#network = new MemoryNetwork({ seed, timers: this.#timers, delayMaxMs: 2 });
+    // This comes last, because it blocks other clusters in this process until `end()`.
+    this.#disarm = armProcesses(this.#clientProcess);
+  }
+
+  /** Starts one node in its simulated process. @internal */
+  protected abstract open(id: number, surroundings: Surroundings): Promise<StartedNode<Node>>;
+
+  /** Starts all nodes and waits until one is serving. @internal */
+  protected async launch(): Promise<this> {
+    try {
+      for (const id of this.ids) this.restart(id);
+      await this.serves();
+      return this;
+    } catch (error) {
+      await this.end();
+      throw error;
+    }
+  }
+
+  /** @internal */
+  protected get started(): ReadonlyMap<number, StartedNode<Node>> {
+    return this.#running;
+  }
+
+  /** The IDs of all nodes that have been started, whether or not they are running. */
+  get ids(): readonly number[] {
+    return [...new Set([...this.#founders, ...this.#disks.keys()])];
+  }
+
+  /** The number of times that each failpoint was reached. */
+  get reached(): Map<FailpointName, number> {
+    return this.#failures.reached;
+  }
+
+  /** The number of failures injected at each failpoint. */
+  get happened(): Map<FailpointName, number> {
+    return this.#failures.happened;
+  }
+
+  /** The virtual time since the start, in milliseconds. */
+  get now(): number {
+    return this.#timers.now();
+  }
+
+  /**
+   * The ID of the serving node. If two nodes believe that they are serving, this is the one with
+   * the higher epoch.
+   */
+  get leader(): number | undefined {
+    const serving = [...this.#running].flatMap(([id, { serving: { state } }]) =>
+      state.type === "serving" ? [{ id, epoch: state.epoch }] : [],
+    );
+    return serving.sort((a, b) => (a.epoch < b.epoch ? 1 : -1))[0]?.id;
+  }
+
+  /** @throws TypeError if the node is not running */
+  node(id: number): Node {
+    const running = this.#running.get(id);
+    if (running === undefined) throw new TypeError(`node ${id} is not running`);
+    return running.node;
+  }
+
+  isRunning(id: number): boolean {
+    return this.#running.has(id);
+  }
+
+  /** Connects a client to the nodes `ids`. Its deadlines are in virtual time. */
+  client(options: ClientOptions = {}, ids: readonly number[] = this.ids): OracleClient {
+    const wire = new ClientWire({
+      timers: this.#timers,
+      at: (endpoint) => this.#listeningAt(endpoint),
+      delayMs: () => 0.1 + this.#prng.next(),
+    });
+    const world = {
+      transport: wire,
+      timers: extendTimers(this.#timers),
+      random: () => this.#prng.next(),
+    };
+    const client = OracleClient.inWorld(ids.map(endpointOf), options, world);
+    this.#clients.push(client);
+    return client;
+  }
+
+  /**
+   * Arms failures, given as a list or as a string in the syntax of `parseFailures`. At a site whose
+   * code cannot wait, a delay suspends the entire node.
+   * @throws OracleError TSO_INVALID_ARGUMENT
+   */
+  arm(place: FailurePlace, failures: readonly ScheduledFailure[] | string): void {
+    const listed = typeof failures === "string" ? parseFailures(failures) : failures;
+    const plan = new FailurePlan(listed, this.#prng.below(2 ** 32));
+    for (const process of this.#processesAt(place)) this.#failures.arm(process, plan);
+  }
+
+  /** Releases all stalls. */
+  release(): void {
+    this.#failures.release();
+  }
+
+  /**
+   * Kills the node's process or cuts its power, depending on the seed. A power cut loses some or
+   * all unflushed data.
+   */
+  kill(id: number): void {
+    const process = this.#processes.get(id);
+    if (process === undefined) return;
+    const prng = this.#prng;
+    this.#end(
+      id,
+      process,
+      prng.pick([
+        (disk) => disk.kill(),
+        (disk) => disk.powerCut("drops"),
+        (disk) => disk.powerCut(prng),
+      ]),
+    );
+  }
+
+  /** Suspends a node for `ms` milliseconds, as if its virtual machine were paused. */
+  sleep(id: number, ms: number): void {
+    const process = this.#processes.get(id);
+    if (process !== undefined) this.#sleep(process, ms);
+  }
+
+  /**
+   * Silently drops all traffic between a node and its peers for `ms` milliseconds. Existing
+   * connections stay silent for another minute.
+   */
+  silence(id: number, ms: number): void {
+    if (!this.#processes.has(id)) return;
+    for (const other of this.ids)
+      if (other !== id) this.#network.hold(peerAddress(id), peerAddress(other), true);
+    this.#silenced.add(id);
+    this.#timers.after(ms, () => this.#restoreLinks(id));
+  }
+
+  /** Starts a node from the contents of its disk, unless it is already running. */
+  restart(id: number): void {
+    if (this.#processes.has(id)) return;
+    const process = new VirtualProcess((...visit) => this.#failures.visit(...visit));
+    this.#processes.set(id, process);
+    process.run(() => {
+      this.#open(id, process).catch((error: unknown) => this.#onFault(id, process, error));
+    });
+  }
+
+  /**
+   * Starts a leadership transfer, as a leader does during a graceful shutdown. Does not wait for
+   * the result.
+   */
+  handOver(): void {
+    const running = this.#running.get(this.leader ?? 0);
+    running?.process.run(() => void running.log?.transferLeadership());
+  }
+
+  /**
+   * Disarms all failures, releases stalls, resumes suspended nodes, restores links and restarts
+   * stopped nodes. Resolves once all nodes are running and one is serving.
+   */
+  async heal(): Promise<void> {
+    this.#failures.clear();
+    for (const process of this.#processes.values()) process.wake(this.#timers);
+    for (const id of this.#silenced) this.#restoreLinks(id);
+    let restartAt = 0;
+    await this.until("all nodes are running and one is serving", () => {
+      if (this.now >= restartAt) {
+        // This is repeated because a node may still exit after an earlier failure.
+        for (const id of this.ids) this.restart(id);
+        restartAt = this.now + RESTART_MS;
+      }
+      return (
+        this.#ending.size === 0 && this.ids.every((id) => this.#running.has(id)) && this.leader
+      );
+    });
+  }
+
+  /** Waits until a node is serving, and returns its ID. */
+  async serves(): Promise<number> {
+    return this.until("a node is serving", () => this.leader);
+  }
+
+  /**
+   * Returns each node's full state as a string, once all have applied the same entries. The strings
+   * must be equal.
+   */
+  async states(): Promise<readonly string[]> {
+    const running = [...this.started.values()];
+    const isLevel = (): boolean =>
+      new Set(running.map(({ log }) => log?.status().appliedThrough)).size === 1;
+    await this.until("all nodes have applied the same entries", isLevel);
+    return Promise.all(
+      running.map(({ driver, machine }) =>
+        machine === undefined ? formatView(driver) : formatSnapshot(machine),
+      ),
+    );
+  }
+
+  /** Moves a node's wall clock forwards or backwards. The offset survives restarts. */
+  turnClock(id: number, ms: number): void {
+    this.#clocksOffMs[id - 1] = (this.#clocksOffMs[id - 1] ?? 0) + ms;
+  }
+
+  /** Waits for `ms` milliseconds of virtual time. */
+  async pass(ms: number): Promise<void> {
+    await new Promise<void>((resolve) => {
+      this.#timers.after(ms, resolve);
+    });
+  }
+
+  /**
+   * Polls `look` until it returns something other than `undefined` or `false`, and returns that
+   * value.
+   * @param what describes the condition in the error message
+   * @throws Error after two minutes of virtual time
+   */
+  async until<T>(
+    what: string,
+    look: () => T | undefined | false | Promise<T | undefined | false>,
+  ): Promise<T> {
+    const endsAt = this.now + UNTIL_MS;
+    for (;;) {
+      const found = await look();
+      if (found !== undefined && found !== false) return found;
+      if (this.now > endsAt)
+        throw new Error(
+          `timed out after ${UNTIL_MS / 1_000} s waiting until: ${what}${this.faults.map((fault) => `\n${fault}`).join("")}`,
+        );
+      await this.pass(10);
+    }
+  }
+
+  /** Stops all nodes and clients. */
+  async end(): Promise<void> {
+    this.#failures.clear();
+    for (const client of this.#clients) await client.close();
+    for (const id of this.ids) this.kill(id);
+    this.#disarm();
+  }
+
+  async [Symbol.asyncDispose](): Promise<void> {
+    await this.end();
+  }
+
+  async #open(id: number, process: VirtualProcess): Promise<void> {
+    const disk = this.#disks.get(id) ?? new FaultyDisk();
+    this.#disks.set(id, disk);
+    disk.before = ({ name }) =>
+      name === "datasync" ? this.pass(FLUSH_MS_MAX * this.#prng.next()) : undefined;
+    const started = await this.open(id, {
+      disk,
+      founders: this.#founders,
+      transport: this.#network.transport(peerAddress(id)),
+      timers: process.timers(this.#timers),
+      createRandom: () => createPrng(this.#prng.below(2 ** 32)),
+      clock: () => WALL_MS + this.#timers.now() + (this.#clocksOffMs[id - 1] ?? 0),
+      onFault: (error) => this.#onFault(id, process, error),
+      onEnd: (act) => process.onEnd(act),
+    });
+    if (process.isOver) return;
+    const all = [...tsoMethods(started.serving), ...claimMethods(started.serving)];
+    const methods = new Map(all.map((method) => [method.path, method]));
+    this.#running.set(id, { ...started, process, methods });
+  }
+
+  /** Stops a node after an error, as if its process had exited. */
+  #onFault(id: number, process: VirtualProcess, error: unknown): void {
+    if (process.isOver || this.#ending.has(process)) return;
+    this.faults.push(
+      `node ${id} ended at ${Math.round(this.now)} ms: ${error instanceof Error ? error.message : error}`,
+    );
+    this.#ending.add(process);
+    // A process that is shutting down still answers requests until it exits.
+    this.#timers.after(EXIT_MS, () => this.#end(id, process, (disk) => disk.kill()));
+  }
+
+  #restoreLinks(id: number): void {
+    if (!this.#silenced.delete(id)) return;
+    for (const other of this.ids)
+      if (other !== id && !this.#silenced.has(other))
+        this.#network.restore(peerAddress(id), peerAddress(other), SILENT_MS);
+  }
+
+  #sleep(process: VirtualProcess, ms: number): void {
+    process.sleep();
+    this.#timers.after(ms, () => process.wake(this.#timers));
+  }
+
+  /** @param crash returns the disk as the next process finds it */
+  #end(id: number, process: VirtualProcess, crash: (disk: FaultyDisk) => FaultyDisk): void {
+    if (process.isOver) return;
+    this.#running.delete(id);
+    this.#processes.delete(id);
+    this.#failures.disarm(process);
+    this.#ending.delete(process);
+    this.#network.kill(peerAddress(id));
+    const disk = this.#disks.get(id);
+    if (disk !== undefined) this.#disks.set(id, crash(disk));
+    process.end();
+  }
+
+  #listeningAt(endpoint: string): ListeningNode | undefined {
+    return [...this.#running].find(([id]) => endpointOf(id) === endpoint)?.[1];
+  }
+
+  #processesAt(place: FailurePlace): readonly VirtualProcess[] {
+    if (place === "client") return [this.#clientProcess];
+    const leader = this.leader;
+    const isAt = (id: number): boolean =>
+      place === "leader" ? id === leader : place === "others" ? id !== leader : id === place;
+    return [...this.#processes].flatMap(([id, process]) => (isAt(id) ? [process] : []));
+  }
+}
+
+/** The snapshot of a state machine, in base64. */
+async function formatSnapshot(machine: StateMachine): Promise<string> {
+  const view = machine.capture();
+  const chunks: string[] = [];
+  for await (const chunk of view.chunks()) chunks.push(Buffer.from(chunk).toString("base64"));
+  view.release();
+  return chunks.join("\n");
+}
+
+function formatView(driver: ConsensusDriver): string {
+  const { highWater, frontier, fence, clock } = driver.view();
+  return [highWater, frontier, fence, clock].join(" ");
+}

@@ -1,0 +1,70 @@
+import fc from "fast-check";
+import { expect, test } from "vitest";
+import { defineMachine, type Transaction, table } from "../../../src/app/index.ts";
+import type { StateMachine } from "../../../src/log.ts";
+import { checkMachine } from "../../../src/testing/index.ts";
+import { v2 } from "../../support/ledger-releases.ts";
+
+const order = fc.record({ id: fc.nat(9), fails: fc.boolean() });
+
+test("a deterministic machine passes, and the environment is restored", async () => {
+  const before = [Date, Math.random, process.env["TZ"]];
+  await checkMachine(v2, { commands: { issue: order, reissue: order }, seed: 1, runs: 20 });
+  expect([Date, Math.random, process.env["TZ"]]).toEqual(before);
+});
+
+const storing = (value: (tx: Transaction) => unknown) =>
+  defineMachine({
+    state: { rows: table<number, unknown>() },
+    commands: { put: ({ rows }, key: number, tx) => rows.set(key, key > 5 ? value(tx) : 0) },
+  });
+const commands = { put: fc.nat(9) };
+let counter = 0;
+
+test.each<readonly [string, (tx: Transaction) => unknown]>([
+  ["Date.now()", () => Date.now()],
+  ["new Date()", () => new Date()],
+  ["Math.random()", () => Math.random()],
+  ["the time zone", (tx) => new Date(tx.timeMs).getFullYear()],
+  ["a variable of the process", () => counter++],
+])("a write that depends on %s is found, shrunk and repeatable", async (_, value) => {
+  const failure = await checkMachine(storing(value), { commands, seed: 1 }).catch((error) => error);
+  const [sentence, , step, , replay = ""] = failure.message.split("\n");
+  expect([sentence, step]).toEqual([expect.stringMatching(/^Command 1 wrote different rows/), "  1. put(6)"]);
+  const [, seed, path] = /seed: (\d+), path: "(.*)"/.exec(replay) ?? [];
+  await expect(checkMachine(storing(value), { commands, seed: Number(seed), path })).rejects.toThrow(sentence);
+});
+
+test("a result that depends on the clock is found", async () => {
+  const machine = defineMachine({ state: {}, commands: { now: () => Date.now() } });
+  await expect(checkMachine(machine, { commands: { now: fc.constant(undefined) }, seed: 1 })).rejects.toThrow(/^Command 1 returned \d+ instead of \d+/);
+});
+
+test("a command that never succeeds, or has no generator, fails the check", async () => {
+  await expect(checkMachine(storing(() => new Map()), { commands: { put: fc.constant(9) }, runs: 3 })).rejects.toThrow(/put never succeeded.*Map/);
+  // @ts-expect-error every command needs a generator
+  await expect(checkMachine(v2, { commands: { issue: order } })).rejects.toThrow(/commands.reissue/);
+});
+
+function createSum(bug: "none" | "live view" | "empty snapshot"): StateMachine {
+  let sum = 0;
+  return {
+    apply: ([value = 0]) => Uint8Array.of((sum = (sum + value) % 256)),
+    capture: () => {
+      const captured = bug === "empty snapshot" ? 0 : sum;
+      return { chunks: () => [Uint8Array.of(bug === "live view" ? sum : captured)], release() {} };
+    },
+    stage: () => {
+      let staged = 0;
+      const install = () => void (sum = staged);
+      return { write: ([value = 0]) => void (staged = value), finish: () => ({ install, discard() {} }), discard() {} };
+    },
+  };
+}
+
+test("the snapshot bugs of a hand-written machine are found", async () => {
+  const options = { commands: fc.uint8Array({ minLength: 1, maxLength: 1 }), seed: 1, runs: 20 };
+  await checkMachine(() => createSum("none"), options);
+  await expect(checkMachine(() => createSum("live view"), options)).rejects.toThrow(/was changed by the later ones/);
+  await expect(checkMachine(() => createSum("empty snapshot"), options)).rejects.toThrow(/restored from a snapshot/);
+});

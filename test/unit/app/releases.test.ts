@@ -1,0 +1,151 @@
+/** Rolling upgrades, and replicas that differ. */
+import { afterEach, expect, test } from "vitest";
+import { defineMachine, type Machines, table } from "../../../src/app/index.ts";
+import { TestCluster, type TestClusterOptions } from "../../../src/testing/index.ts";
+import { v1, v1b, v2, v2Parts } from "../../support/ledger-releases.ts";
+
+let end = async (): Promise<void> => undefined;
+afterEach(() => end());
+
+async function start<M extends Machines>(options: TestClusterOptions<M>) {
+  const cluster = await TestCluster.start(options);
+  end = () => cluster.end();
+  return cluster;
+}
+
+test("a new command is refused until every member has it, and the error names the others", async () => {
+  const cluster = await start({ machines: { ledger: v1 } });
+  await cluster.node(1).machines.ledger.issue({ id: 1 });
+  await cluster.deploy(1, { ledger: v1b });
+  const node = await cluster.deploy(2, { ledger: v1b });
+  await expect(node.machines.ledger.reissue({ id: 2 })).rejects.toMatchObject({
+    code: "TSO_NOT_ACTIVE",
+    message: expect.stringContaining("node 3 "),
+  });
+  expect(node.status().machines).toMatchObject([{ inactiveCommands: ["reissue"], waitingFor: [3] }]);
+  const last = await cluster.deploy(3, { ledger: v1b });
+  expect(await last.machines.ledger.reissue({ id: 3 })).toBe(2n);
+  expect(cluster.faults).toEqual([]);
+});
+
+test("a member that is down and has not reported delays an activation", async () => {
+  const cluster = await start({ machines: { ledger: v1 } });
+  await cluster.node(1).machines.ledger.issue({ id: 1 });
+  cluster.kill(3);
+  await cluster.deploy(1, { ledger: v2 });
+  const node = await cluster.deploy(2, { ledger: v2 });
+  await cluster.pass(5_000);
+  expect(await node.machines.ledger.issue({ id: 2 })).toBe(2n);
+  await expect(node.machines.ledger.reissue({ id: 3 })).rejects.toMatchObject({ code: "TSO_NOT_ACTIVE" });
+  expect(node.status().machines).toMatchObject([{ version: 1, waitingFor: [3] }]);
+});
+
+test("an unused command is withdrawn after a rollback, and the old release keeps running", async () => {
+  const cluster = await start({ machines: { ledger: v1b } });
+  await cluster.node(1).machines.ledger.issue({ id: 1 });
+  await cluster.deploy(3, { ledger: v1 });
+  await cluster.pass(5_000);
+  await expect(cluster.node(1).machines.ledger.reissue({ id: 2 })).rejects.toMatchObject({ code: "TSO_NOT_ACTIVE" });
+  expect(await cluster.node(3).machines.ledger.issue({ id: 3 })).toBe(2n);
+});
+
+test("a new machine is refused until no member lacks it", async () => {
+  const cluster = await start({ machines: { ledger: v1 } });
+  const node = await cluster.deploy(1, { ledger: v1, other: v1 });
+  await node.machines.ledger.issue({ id: 1 });
+  await expect(node.machines.other.issue({ id: 2 })).rejects.toMatchObject({ code: "TSO_NOT_ACTIVE" });
+  for (const id of [2, 3]) await cluster.deploy(id, { ledger: v1, other: v1 });
+  await cluster.pass(1_000);
+  expect(await node.machines.other.issue({ id: 3 })).toBe(2n);
+});
+
+test("a version migrates once all members have it, and a restart replays each entry with its own", async () => {
+  const cluster = await start({ machines: { ledger: v1b } });
+  await cluster.node(1).machines.ledger.issue({ id: 10 });
+  const node = await cluster.deploy(1, { ledger: v2 });
+  await node.machines.ledger.issue({ id: 20 });
+  await expect(node.read(({ ledger }) => ledger.numbers.size)).rejects.toMatchObject({ code: "TSO_NOT_ACTIVE" });
+  for (const id of [2, 3]) await cluster.deploy(id, { ledger: v2 });
+  await cluster.until("version 2 is active", () => node.status().machines[0]?.version === 2);
+  await node.machines.ledger.issue({ id: 30 });
+  const restarted = await cluster.deploy(1, { ledger: v2 });
+  expect(
+    await restarted.read(({ ledger }) => [ledger.records.values().map(({ version }) => version), ledger.numbers.keys()]),
+  ).toEqual([[1, 1, 2], [10, 20, 30]]);
+});
+
+test("a node without a definition that its log needs stops, until `previous` can be dropped", async () => {
+  const cluster = await start({ machines: { ledger: v1b }, core: { snapshotEntries: 50 } });
+  await cluster.node(1).machines.ledger.issue({ id: 0 });
+  for (const id of cluster.ids) await cluster.deploy(id, { ledger: v2 });
+  const status = () => cluster.node(1).status().machines[0];
+  await cluster.until("version 2 is active", () => status()?.version === 2);
+  await cluster.pass(2_000);
+  expect(status()?.canDropPrevious).toBe(false);
+  const alone = defineMachine(v2Parts);
+  for (const [ledger, missing] of [[alone, "version 1"], [v1b, "version 2"]] as const) {
+    await cluster.deploy(3, { ledger }).catch(() => undefined);
+    await cluster.until("node 3 has stopped", () => !cluster.isRunning(3));
+    expect(cluster.faults.splice(0)).toEqual([expect.stringMatching(`TSO_WRONG_FORMAT.*${missing}`)]);
+  }
+  await cluster.deploy(3, { ledger: v2 });
+  await cluster.until("previous can be dropped", () => status()?.canDropPrevious);
+  for (const id of cluster.ids) {
+    const node = await cluster.deploy(id, { ledger: alone });
+    expect(await node.machines.ledger.issue({ id })).toBe(BigInt(id + 1));
+  }
+  expect(cluster.faults).toEqual([]);
+});
+
+test("a failing migration is reported and stays out of the log, so that a fixed one can follow", async () => {
+  const broken = defineMachine({
+    ...v2Parts,
+    previous: v1b,
+    migrate({ records }) {
+      records.delete(1n);
+      throw new Error("not yet");
+    },
+  });
+  const cluster = await start({ machines: { ledger: v1b } });
+  await cluster.node(1).machines.ledger.issue({ id: 1 });
+  for (const id of cluster.ids) await cluster.deploy(id, { ledger: broken });
+  await cluster.pass(5_000);
+  expect(cluster.node(await cluster.serves()).status().problems).toEqual([expect.stringContaining("not yet")]);
+  expect(await cluster.node(1).machines.ledger.issue({ id: 2 })).toBe(2n);
+  for (const id of cluster.ids) await cluster.deploy(id, { ledger: v2 });
+  await cluster.pass(5_000);
+  const node = await cluster.deploy(1, { ledger: v2 });
+  expect(await node.read(({ ledger }) => ledger.numbers.keys())).toEqual([1, 2]);
+  expect(new Set(await cluster.states()).size).toBe(1);
+});
+
+const storing = (value: () => number, returns = false) => ({
+  notes: defineMachine({
+    state: { notes: table<number, number>() },
+    commands: { add: ({ notes }) => (returns ? value() : notes.set(notes.size, value())) },
+  }),
+});
+
+test.each([
+  ["stores Math.random()", () => Math.random(), false],
+  ["returns Math.random()", () => Math.random(), true],
+])("a command that %s is reported by every node within 10 s, and none stops", async (_, value, returns) => {
+  const events: unknown[] = [];
+  const ignore = () => undefined;
+  const logger = { debug: ignore, info: ignore, warn: ignore, error: (fields: object) => events.push(fields) };
+  const cluster = await start({ machines: storing(value, returns), logger });
+  await cluster.node(1).machines.notes.add();
+  await cluster.pass(10_000);
+  expect(cluster.ids.map((id) => cluster.node(id).status().machines[0]?.differsFrom)).toEqual([[2, 3], [1, 3], [1, 2]]);
+  expect(events).toContainEqual(expect.objectContaining({ event: "replicas-differ", machine: "notes" }));
+});
+
+test("a node whose command was edited stops, because the majority agree with each other", async () => {
+  const cluster = await start({ machines: storing(() => 1) });
+  await cluster.node(1).machines.notes.add();
+  await cluster.pass(3_000);
+  await cluster.deploy(2, storing(() => 2));
+  await cluster.pass(10_000);
+  expect(cluster.ids.filter((id) => cluster.isRunning(id))).toEqual([1, 3]);
+  expect(cluster.faults).toEqual([expect.stringMatching(/node 2 .*machine notes .*slots \d+ to \d+/)]);
+});

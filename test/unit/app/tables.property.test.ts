@@ -1,0 +1,111 @@
+/** Values and tables, compared with naive models. */
+import fc from "fast-check";
+import { expect, test } from "vitest";
+import { compareKeys, type Key } from "../../../src/app/rules/keys.ts";
+import { createRows, Scope, TableView } from "../../../src/app/rules/table.ts";
+import { decodeValue, encodeValue } from "../../../src/app/rules/values.ts";
+import { property } from "../../support/property.ts";
+
+const { value } = fc.letrec((tie) => ({
+  value: fc.oneof(
+    { maxDepth: 3 },
+    fc.constantFrom(null, undefined, true, false),
+    fc.double({ noNaN: true }).map((each) => each + 0),
+    fc.bigInt(-(2n ** 63n), 2n ** 64n - 1n),
+    fc.string({ unit: "binary" }),
+    fc.date({ noInvalidDate: true }),
+    fc.uint8Array(),
+    fc.array(tie("value")),
+    fc.dictionary(fc.constantFrom("a", "", "7", "toJSON", "é"), tie("value"), { noNullPrototype: true }),
+  ),
+}));
+
+property(
+  "a value is decoded as an equal one",
+  fc.property(value, (each) => {
+    expect(decodeValue(encodeValue("a value", each))).toStrictEqual(each);
+  }),
+  { runs: 1_000 },
+);
+
+const circular: unknown[] = [];
+circular.push(circular);
+
+test.each([
+  ["NaN", { total: Number.NaN }],
+  ["Map", new Map()],
+  ["Float64Array", new Float64Array(1)],
+  ["function", [() => 1]],
+  ["64 bits", 2n ** 64n],
+  ["surrogate", "\ud800"],
+  ["invalid Date", new Date(Number.NaN)],
+  ["__proto__", JSON.parse('{"__proto__":1}')],
+  ["circular", circular],
+  ["262144", "é".repeat(200_000)],
+])("a value that would change is rejected: %s", (part, each) => {
+  expect(() => encodeValue("a value", each)).toThrow(part);
+});
+
+test("numbers sort first and by value, then strings, then tuples", () => {
+  const sorted: Key[] = [-1.5, 2n, 10, "", "10", "2", [], [2], [2, 1n], [2, "a"], [10], ["a"]];
+  expect(sorted.toReversed().sort(compareKeys)).toEqual(sorted);
+});
+
+const part = fc.oneof(fc.nat(3), fc.bigInt(0n, 3n), fc.string({ unit: fc.constantFrom("a", "\uffff"), maxLength: 3 }));
+const tuple = fc.array(part, { maxLength: 2 });
+const key = fc.oneof(part, tuple);
+const writes = fc.array(fc.tuple(key, fc.option(fc.nat(), { nil: undefined })), { size: "large" });
+const range = fc.record(
+  { from: key, after: key, before: key, prefix: fc.oneof(fc.constantFrom("", "a", "a\uffff"), tuple), reverse: fc.boolean(), limit: fc.nat(9) },
+  { requiredKeys: [] },
+);
+
+function hasPrefix(each: Key, prefix: string | readonly unknown[]): boolean {
+  if (typeof prefix === "string") return typeof each === "string" && each.startsWith(prefix);
+  return Array.isArray(each) && compareKeys(each.slice(0, prefix.length), prefix as Key) === 0;
+}
+
+property(
+  "a scan returns what a sorted list does, also after a rollback and in an earlier clone",
+  fc.property(writes, writes, fc.array(range), (kept, undone, ranges) => {
+    const rows = createRows();
+    const write = (scope: Scope, list: typeof kept): void => {
+      const view = new TableView("t", rows, scope);
+      for (const [at, row] of list) row === undefined ? view.delete(at) : view.set(at, row);
+    };
+    write(new Scope(0), kept);
+    const clone = rows.clone();
+    const scope = new Scope(0);
+    write(scope, undone);
+    const cloned = new TableView("t", clone, scope).entries();
+    scope.rollBack();
+
+    const model = kept
+      .filter(([at], index) => !kept.slice(index + 1).some(([later]) => compareKeys(at, later) === 0))
+      .filter(([, row]) => row !== undefined)
+      .sort(([a], [b]) => compareKeys(a, b));
+    expect(cloned).toEqual(model);
+    for (const each of [{}, ...ranges] as typeof ranges) {
+      const { from, after, before, prefix, reverse, limit } = each;
+      const matching = model.filter(
+        ([at]) =>
+          (from === undefined || compareKeys(at, from) >= 0) &&
+          (after === undefined || compareKeys(at, after) > 0) &&
+          (before === undefined || compareKeys(at, before) < 0) &&
+          (prefix === undefined || hasPrefix(at, prefix)),
+      );
+      const expected = (reverse ? matching.toReversed() : matching).slice(0, limit);
+      expect(new TableView("t", rows, scope).entries(each)).toEqual(expected);
+    }
+  }),
+  { runs: 300 },
+);
+
+test("changing a row or a key that was stored or read does not change the table", () => {
+  const view = new TableView("t", createRows(), new Scope(0));
+  const [at, row] = [["a"], { bytes: Uint8Array.of(1) }];
+  view.set(at, row);
+  at[0] = "b";
+  for (const each of [row, view.get(["a"]) as typeof row]) each.bytes.fill(9);
+  expect(view.entries()).toEqual([[["a"], { bytes: Uint8Array.of(1) }]]);
+});

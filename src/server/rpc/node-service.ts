@@ -129,6 +129,7 @@ export function nodeMethods(serving: Serving, info: NodeInfo): readonly UnaryMet
 async function captureState(serving: Serving): Promise<Answer<Captured>> {
   const result = await serving.readView();
   if (!result.ok) return result;
+  if (serving.readBackup !== undefined) return ok({ file: serving.readBackup() });
   const { view } = result.value;
   if (view.capture === undefined)
     return failed(Status.UNIMPLEMENTED, "the driver of this server cannot copy its state");

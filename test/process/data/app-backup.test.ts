@@ -190,3 +190,31 @@ test("the backup of a hand-assembled node names the channels that it leaves out"
   ).rejects.toMatchObject({ code: "TSO_WRONG_FORMAT" });
   expect(existsSync(path("new"))).toBe(false);
 });
+
+test("tsoracle backup copies all machines, in several parts", async () => {
+  const path = createRoot();
+  const node = await start({
+    directory: path("old"),
+    init: true,
+    oracle: { listen: "127.0.0.1:0" },
+  });
+  await node.machines.ledger.issue({ order: "a" });
+  for (let at = 0; at < 12; at++)
+    await node.machines.notes.propose(new Uint8Array(250_000).fill(at));
+  const [file, directory] = [path("backup"), path("new")];
+  const { stdout } = await runInProcess([
+    "backup",
+    file,
+    "--endpoints",
+    `${node.server.address}`,
+    "--json",
+  ]);
+  expect(JSON.parse(stdout)).toMatchObject({ sequences: 1, machines: ["ledger", "notes"] });
+  const before = await node.read(({ notes }) => Buffer.concat(notes.notes));
+  await node.close();
+
+  await restoreBackup({ file, directory, sequences: { invoices: 2n } });
+  const restored = await start({ directory });
+  expect(await restored.machines.ledger.issue({ order: "b" })).toBe(2n);
+  expect(await restored.read(({ notes }) => before.equals(Buffer.concat(notes.notes)))).toBe(true);
+});

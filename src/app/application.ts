@@ -30,6 +30,7 @@ export interface ApplicationParts {
 
 /** The interval of activations, checks and reports, in ms. */
 const UPKEEP_MS = 1_000;
+const BARRIER_RETRY_MS = 200;
 
 export class Application {
   readonly machines: ReadonlyMap<string, HostedMachine>;
@@ -68,12 +69,21 @@ export class Application {
     this.#stopUpkeep = timers.every(UPKEEP_MS, () => this.#runUpkeep());
     this.#followLeader().catch(onFault);
     this.#followServer().catch(onFault);
+    void this.#endReplay();
     this.#onChange();
   }
 
-  /** Whether a call is waiting for its result. */
-  get isBusy(): boolean {
-    return [...this.machines.values()].some(({ calls }) => calls.size > 0);
+  /**
+   * Prepares a shutdown. Returns true once no call is waiting and, on a single node, the log ends with
+   * a check, so that the next start verifies all of its replay.
+   */
+  settle(): boolean {
+    const hosted = [...this.machines.values()];
+    if (hosted.some(({ calls }) => calls.size > 0)) return false;
+    const { serving, log } = this.#parts;
+    if (serving.state.type !== "serving" || log.hosts().length > 1) return true;
+    for (const { proposer } of hosted) proposer.runUpkeep();
+    return hosted.every(({ machine }) => machine.state.isChecked);
   }
 
   onMessage(from: NodeId, bytes: Uint8Array): void {
@@ -121,6 +131,18 @@ export class Application {
       for (const { calls } of this.machines.values()) calls.collect();
       this.reads.onChange();
     });
+  }
+
+  async #endReplay(): Promise<void> {
+    const { log, timers, machines } = this.#parts;
+    const { signal } = this.#stopped;
+    const passBarrier = (): Promise<boolean> =>
+      log.barrier().then(
+        () => true,
+        () => false,
+      );
+    while (!signal.aborted && !(await passBarrier())) await timers.wait(BARRIER_RETRY_MS, signal);
+    for (const machine of machines) machine.isReplaying = signal.aborted;
   }
 
   async #followLeader(): Promise<void> {

@@ -48,6 +48,8 @@ export interface HostParts {
   readonly onFault: (error: unknown) => void;
 }
 
+const CAUSES = "A command is not deterministic, or was changed without a new version";
+
 export class HostedMachine {
   readonly machine: DefinedMachine;
   readonly calls: Calls;
@@ -90,6 +92,14 @@ export class HostedMachine {
   compareHashes(): void {
     const { members, logger, onFault } = this.#parts;
     const { name, state } = this.machine;
+    if (this.machine.replayDiffersAt !== undefined) {
+      const slot = this.machine.replayDiffersAt;
+      this.machine.replayDiffersAt = undefined;
+      logger.error(
+        { event: "replay-differs", machine: name, slot },
+        `replaying machine ${name} up to slot ${slot} produced other rows or results than the original run did. ${CAUSES}`,
+      );
+    }
     const before = this.#divergence;
     const found = findDivergence(state.checks, members.checksOf(name));
     const isKnown = found !== undefined && before?.members.join() === found.members.join();
@@ -131,7 +141,9 @@ export class HostedMachine {
         definition.previous !== undefined &&
         isCurrent &&
         this.#parts.members.haveCompacted(state.migratedAt),
-      rows: Object.fromEntries([...state.tables].map(([table, { size }]) => [table, size])),
+      rows: Object.fromEntries(
+        Object.keys(definition.state).map((table) => [table, state.tables.get(table)?.size ?? 0]),
+      ),
       differsFrom: this.#divergence?.members ?? [],
       problems: problems.filter((problem) => problem !== undefined),
     };
@@ -148,7 +160,7 @@ export class HostedMachine {
   }
 
   #describeDivergence({ members, afterSlot, throughSlot }: Divergence): string {
-    return `machine ${this.machine.name} on node ${this.#parts.members.log.node} differs from node ${members.join(", ")}, since an entry in slots ${afterSlot + 1} to ${throughSlot}. A command is not deterministic, or was changed without a new version`;
+    return `machine ${this.machine.name} on node ${this.#parts.members.log.node} differs from node ${members.join(", ")}, since an entry in slots ${afterSlot + 1} to ${throughSlot}. ${CAUSES}`;
   }
 }
 

@@ -1,6 +1,6 @@
 /** Validates and encodes the input of a call, on the calling node. */
 import { OracleError } from "../base/errors.ts";
-import type { Definition } from "./rules/definition.ts";
+import type { Definition, InputSchema } from "./rules/definition.ts";
 import { checkSynchronous } from "./rules/transaction.ts";
 import { encodeValue } from "./rules/values.ts";
 
@@ -9,7 +9,7 @@ const ISSUES_SHOWN = 3;
 /** @throws OracleError TSO_INVALID_ARGUMENT */
 export function encodeInput(definition: Definition, command: string, input: unknown): Uint8Array {
   const what = `the input of ${command}`;
-  const result = definition.inputs[command]?.["~standard"].validate(input) ?? { value: input };
+  const result = findSchema(definition, command)?.["~standard"].validate(input) ?? { value: input };
   checkSynchronous(`the schema of ${command}`, result);
   if ("issues" in result && result.issues !== undefined) {
     const shown = result.issues.slice(0, ISSUES_SHOWN).map(({ path = [], message }) => {
@@ -21,4 +21,13 @@ export function encodeInput(definition: Definition, command: string, input: unkn
     });
   }
   return encodeValue(what, "value" in result ? result.value : undefined);
+}
+
+/** A command that a version has taken over unchanged keeps its schema. */
+function findSchema(
+  { inputs, commands, previous }: Definition,
+  command: string,
+): InputSchema | undefined {
+  const isUnchanged = previous !== undefined && previous.commands[command] === commands[command];
+  return inputs[command] ?? (isUnchanged ? findSchema(previous, command) : undefined);
 }

@@ -29,9 +29,7 @@ import { checkSynchronous } from "./rules/transaction.ts";
 export type CommandCall<Command> = (
   ...args: unknown extends InputOf<Command>
     ? [input?: unknown, options?: CallOptions]
-    : [InputOf<Command>] extends [never]
-      ? [input?: undefined, options?: CallOptions]
-      : [input: InputOf<Command>, options?: CallOptions]
+    : [input: InputOf<Command>, options?: CallOptions]
 ) => Promise<Command extends (...args: never[]) => infer Result ? Result : never>;
 
 /** The commands of each defined machine, and the channel of each hand-written one. */
@@ -114,7 +112,9 @@ export class AppNode<M extends Machines = Machines> implements AsyncDisposable {
     this.machines = Object.fromEntries(calls);
     this.done = this.#done.promise;
     this.done.catch(() => undefined); // The failure is logged, and later calls report it.
-    for (const { done } of [parts.log, parts.server]) done.catch((error) => this.abort(error));
+    parts.log.done.catch((error) => this.abort(error));
+    // The server also stops when the log fails, and the log's error has the cause.
+    parts.server.done.catch((error) => parts.log.status().lastFault ?? this.abort(error));
   }
 
   /** @internal */
@@ -285,7 +285,7 @@ export class AppNode<M extends Machines = Machines> implements AsyncDisposable {
     const finished = new AbortController();
     const wait = (ms: number): Promise<void> => timers.wait(ms, finished.signal);
     monitoring?.stopping();
-    for (const endsAt = timers.now() + CLOSING_MS; application.isBusy && timers.now() < endsAt; )
+    for (const endsAt = timers.now() + CLOSING_MS; !application.settle() && timers.now() < endsAt; )
       await wait(POLL_MS);
     await this.oracle.close();
     await Promise.race([handOver(this.log, this.#options.logger), wait(CLOSING_MS)]);

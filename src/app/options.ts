@@ -169,8 +169,10 @@ export function checkPeerPort(listen: string, { peerTls, allowInsecurePeer }: No
   );
 }
 
-function writeLine({ event }: LogFields, message: string): void {
-  process.stderr.write(`tsoracle: ${message} (${event})\n`);
+function writeLine({ event, error }: LogFields, message: string): void {
+  process.stderr.write(
+    `tsoracle: ${message}${error === undefined ? "" : `: ${error}`} (${event})\n`,
+  );
 }
 
 const standardErrorLogger: Logger = { ...silentLogger, warn: writeLine, error: writeLine };

@@ -80,18 +80,18 @@ export class Proposer {
   async #run(): Promise<void> {
     this.#isRunning = true;
     for (let epoch = this.#epoch; epoch !== undefined; epoch = this.#epoch) {
-      const { state } = this.#parts.machine;
       if (this.#isUpkeepDue) {
         this.#isUpkeepDue = false;
         await this.#activate(epoch);
-        if (!state.isChecked) this.#propose({ type: "check" }, epoch);
+        await this.#check(epoch);
         continue;
       }
       const batch = this.#queue.shift();
       if (batch === undefined) break;
       this.#queuedBytes -= sizeOf(batch);
+      const { commands } = this.#parts.machine.state.active;
       // A member may have been upgraded since the last upkeep.
-      if (batch.calls.some(({ command }) => !state.active.commands.includes(command)))
+      if (batch.calls.some(({ command }) => !commands.includes(command)))
         await this.#activate(epoch);
       await this.#proposeCalls(batch);
     }
@@ -105,6 +105,13 @@ export class Proposer {
     const { grant, epoch } = taken.value;
     const timestamp = packTimestamp({ physicalMs: grant.physicalMs, logical: grant.logicalStart });
     this.#propose({ type: "calls", batch, timestamp }, epoch);
+  }
+
+  /** Waits for the entries in flight, so that the check has the hashes of the state before it. */
+  async #check(epoch: Epoch): Promise<void> {
+    await this.#proposed;
+    const { isChecked, hash, numbersHash } = this.#parts.machine.state;
+    if (!isChecked) this.#propose({ type: "check", hash, numbersHash }, epoch);
   }
 
   async #activate(epoch: Epoch): Promise<void> {

@@ -30,9 +30,6 @@
  * @module tsoracle/testing
  */
 
-export { type Arbitrary, type CheckMachineOptions, type CommandArbitraries, checkMachine } from "./app/check-machine.ts";
-export { TestCluster, type TestClusterOptions, type TestRelease } from "./app/test-cluster.ts";
-export type { FailurePlace, SimulatedCluster, SimulatedOptions } from "./failover/simulated-cluster.ts";
 export type { Epoch } from "../base/epoch.ts";
 export {
   FAILPOINT_SITES,
@@ -175,6 +172,13 @@ export type {
 } from "../paxos/turn/actions.ts";
 export type { SnapshotPiece, SnapshotWork } from "../paxos/turn/snapshot-transfer.ts";
 export type { OracleServerOptions, ServerClaimOptions } from "../server/shared/options.ts";
+export {
+  type Arbitrary,
+  type CheckMachineOptions,
+  type CommandArbitraries,
+  checkMachine,
+} from "./app/check-machine.ts";
+export { TestCluster, type TestClusterOptions, type TestRelease } from "./app/test-cluster.ts";
 export type { DiskSettings } from "./cluster/disk.ts";
 export type { Fault, FaultKind, FaultSettings, ScheduledFault } from "./cluster/fault.ts";
 export {
@@ -231,6 +235,11 @@ export {
 export type { CallKind } from "./failover/callers.ts";
 export { FailoverCluster, type FailoverOptions } from "./failover/cluster.ts";
 export type { FailoverNode } from "./failover/node.ts";
+export type {
+  FailurePlace,
+  SimulatedCluster,
+  SimulatedOptions,
+} from "./failover/simulated-cluster.ts";
 export {
   type FailoverReport,
   type FailoverSimulationOptions,

@@ -72,9 +72,11 @@ export type Commands<S extends StateDeclaration> = Readonly<
   Record<string, (state: State<S>, input: never, tx: Transaction) => Synchronous>
 >;
 
-/** The input type of a command. */
+/** The input type of a command. It is `unknown` if the command does not declare one. */
 export type InputOf<Command> = Command extends (state: never, input: infer I, tx: never) => unknown
-  ? I
+  ? [I] extends [never]
+    ? unknown
+    : I
   : never;
 
 /** A Standard Schema validator, such as a schema of Zod, Valibot or ArkType. */

@@ -2,7 +2,6 @@
 import {
   bytes,
   createCodec,
-  empty,
   list,
   record,
   refined,
@@ -52,8 +51,19 @@ export type MachineEntry =
   | { readonly type: "calls"; readonly batch: Batch; readonly timestamp: bigint }
   /** Ignored unless `from` is the active version, which is 0 before the first activation. */
   | { readonly type: "activate"; readonly from: number; readonly to: Capabilities }
-  /** Makes every replica record its hash, for comparison with the others. */
-  | { readonly type: "check" };
+  /**
+   * Makes every replica record its hash, for comparison with the others. It contains the leader's
+   * hashes, so that a later replay can be compared with the original run.
+   */
+  | ({ readonly type: "check" } & Hashes);
+
+/** Running CRC-32 values of everything that the commands have done. */
+export interface Hashes {
+  /** Covers the writes, the allocated numbers and the results. */
+  readonly hash: number;
+  /** Covers only the allocated numbers, and the calls that received them. */
+  readonly numbersHash: number;
+}
 
 /** The maximum number of calls that one node has in flight for one machine. */
 export const CALLS_IN_FLIGHT_MAX = 1_024;
@@ -90,7 +100,7 @@ export const entryCodec = createCodec(
   union<MachineEntry, "type">("type", {
     calls: [1, record({ batch: batchShape, timestamp: u64 })],
     activate: [2, record({ from: whole(), to: capabilitiesShape })],
-    check: [3, empty],
+    check: [3, record({ hash: whole(), numbersHash: whole() })],
   }),
 );
 

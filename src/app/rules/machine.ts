@@ -5,7 +5,7 @@ import type { AppliedAt, RestoreSink, SnapshotView, StateMachine } from "../../l
 import type { OracleMachine } from "../../oracle/rules/machine.ts";
 import { timestamp } from "../../oracle/rules/timestamp.ts";
 import type { Definition, Tables } from "./definition.ts";
-import { type Batch, type Call, type Capabilities, entryCodec } from "./entries.ts";
+import { type Batch, type Call, type Capabilities, entryCodec, type Hashes } from "./entries.ts";
 import {
   type CallResult,
   cloneState,
@@ -31,6 +31,10 @@ export class DefinedMachine implements StateMachine {
   #state = createState();
   /** Called after each entry and each restore. It must not throw. */
   onChange: () => void = () => undefined;
+  /** True until the node has applied everything that was decided before it started. */
+  isReplaying = true;
+  /** A check at which the replay had other rows or results than the original run, until it is logged. */
+  replayDiffersAt: number | undefined;
 
   /** @param oracle the oracle in the same envelope */
   constructor(name: string, definition: Definition, oracle: OracleMachine) {
@@ -55,7 +59,7 @@ export class DefinedMachine implements StateMachine {
         if (entry.from === state.active.version) this.#activate(entry.to, at);
         break;
       case "check":
-        state.checks = [...state.checks, { slot: at.slot, hash: state.hash }].slice(-CHECKS_KEPT);
+        this.#check(entry, at);
         break;
       default:
         return unreachable(entry);
@@ -121,6 +125,21 @@ export class DefinedMachine implements StateMachine {
     } catch (error) {
       return describeThrown(error);
     }
+  }
+
+  /**
+   * Comparing with the other members would miss a command that was edited on all of them, so a
+   * replay is compared with the log. If it allocates other numbers, the node would issue some twice.
+   */
+  #check(recorded: Hashes, { slot }: AppliedAt): void {
+    const state = this.#state;
+    if (this.isReplaying && recorded.numbersHash !== state.numbersHash)
+      throw new OracleError(
+        "TSO_WRONG_FORMAT",
+        `replaying machine ${this.name} up to slot ${slot} allocated other numbers than the original run did. A command was changed without a new version, or is not deterministic. Restore the earlier code, and make the change in a new version with \`previous\``,
+      );
+    if (this.isReplaying && recorded.hash !== state.hash) this.replayDiffersAt ??= slot;
+    state.checks = [...state.checks, { slot, hash: state.hash }].slice(-CHECKS_KEPT);
   }
 
   #activate(to: Capabilities, { slot }: AppliedAt): void {

@@ -46,8 +46,9 @@ interface Head {
   active: Capabilities;
   /** The slot of the last migration, or 0. */
   migratedAt: number;
-  /** A running CRC-32 of all writes, allocated numbers and results. */
+  /** See `Hashes` for this field and the next. */
   hash: number;
+  numbersHash: number;
   /** The latest checks, oldest first. */
   checks: readonly Check[];
   /** Whether the last entry was a check. */
@@ -66,6 +67,7 @@ export function createState(): MachineState {
     active: { version: 0, commands: [] },
     migratedAt: 0,
     hash: 0,
+    numbersHash: 0,
     checks: [],
     isChecked: true,
     tables: new Map(),
@@ -121,6 +123,7 @@ const chunkCodec = createCodec(
         active: capabilitiesShape,
         migratedAt: whole(),
         hash: whole(),
+        numbersHash: whole(),
         checks: checksShape,
         isChecked: boolean,
       }),

@@ -1,5 +1,6 @@
 /** Runs a command or a migration, so that all of its effects are applied or none is. */
 import { types } from "node:util";
+import { crc32 } from "node:zlib";
 import { kindOf } from "../../base/encoding/bytes.ts";
 import type { Epoch } from "../../base/epoch.ts";
 import { OracleError } from "../../base/errors.ts";
@@ -63,7 +64,8 @@ export function runCommand(
   } finally {
     scope.close();
   }
-  numbers.finish(result.type === "returned" ? "commit" : "abandon");
+  if (result.type === "returned") numbers.commit(timestamp);
+  else numbers.abandon();
   state.hash = scope.hash ?? 0;
   return result;
 }
@@ -138,7 +140,7 @@ class Numbers {
   readonly #context: CommandContext;
   readonly #scope: Scope;
   #allocation: Allocation | undefined;
-  readonly #keys = new Set<string>();
+  readonly #blocks: (readonly [key: string, start: bigint, count: number])[] = [];
 
   constructor(context: CommandContext, scope: Scope) {
     this.#context = context;
@@ -151,7 +153,9 @@ class Numbers {
     const { oracle, epoch } = this.#context;
     this.#allocation ??= oracle.begin({ epoch });
     // `sequence-init` would also reset a restored sequence that has not granted anything yet.
-    if (first !== undefined && !this.#keys.has(key) && oracle.state.sequence(key) === undefined) {
+    const isNew =
+      oracle.state.sequence(key) === undefined && this.#blocks.every(([each]) => each !== key);
+    if (first !== undefined && isNew) {
       const outcome = this.#allocation.apply({ type: "sequence-init", epoch, key, first });
       if (outcome.type !== "sequence-ready") throw toError(key, outcome);
     }
@@ -159,13 +163,21 @@ class Numbers {
     const group = outcome.type === "sequence" ? outcome.groups[0] : undefined;
     const start = group?.type === "granted" ? group.starts[0] : undefined;
     if (start === undefined) throw toError(key, group?.type === "refused" ? group : outcome);
-    this.#keys.add(key);
+    this.#blocks.push([key, start, count]);
     this.#scope.record([key, start, count]);
     return start;
   }
 
-  finish(how: "commit" | "abandon"): void {
-    this.#allocation?.[how]();
+  /** @param timestamp identifies the call in the hash */
+  commit(timestamp: Timestamp): void {
+    const { state } = this.#context;
+    this.#allocation?.commit();
+    for (const block of this.#blocks)
+      state.numbersHash = crc32(`${timestamp} ${block}`, state.numbersHash);
+  }
+
+  abandon(): void {
+    this.#allocation?.abandon();
   }
 }
 

@@ -1,11 +1,23 @@
 /** A property test that a state machine is deterministic and survives a snapshot. */
 import { isDeepStrictEqual } from "node:util";
-import { Definition, type InputOf, type Machine, type StateDeclaration } from "../../app/rules/definition.ts";
+import {
+  Definition,
+  type InputOf,
+  type Machine,
+  type StateDeclaration,
+} from "../../app/rules/definition.ts";
 import { invalidOption, messageOf } from "../../base/errors.ts";
 import type { SnapshotView, StateMachine } from "../../log.ts";
 import { warnOfUnknownOptions } from "../../unknown-options.ts";
 import { type Environment, FIRST, runIn, SECOND } from "./environment.ts";
-import { createDefined, createHandWritten, type Effect, type Replica, type Step, show } from "./replicas.ts";
+import {
+  createDefined,
+  createHandWritten,
+  type Effect,
+  type Replica,
+  type Step,
+  show,
+} from "./replicas.ts";
 
 /** A generator of fast-check, such as `fc.string()`. */
 export interface Arbitrary<T> {
@@ -14,7 +26,7 @@ export interface Arbitrary<T> {
 
 /** A generator of inputs for each command. Use `fc.constant(undefined)` if it takes none. */
 export type CommandArbitraries<C> = {
-  readonly [Name in keyof C]: Arbitrary<[InputOf<C[Name]>] extends [never] ? unknown : InputOf<C[Name]>>;
+  readonly [Name in keyof C]: Arbitrary<InputOf<C[Name]>>;
 };
 
 /** The options of {@link checkMachine}. */
@@ -62,7 +74,9 @@ export async function checkMachine(
   warnOfUnknownOptions("checkMachine", options, names);
   const { commands, runs = 100, seed, path } = options;
   const fc = await import(FAST_CHECK).catch((cause: unknown) => {
-    throw invalidOption("checkMachine needs fast-check: npm install --save-dev fast-check", { cause });
+    throw invalidOption("checkMachine needs fast-check: npm install --save-dev fast-check", {
+      cause,
+    });
   });
   const { create, inputs } = resolveMachine(machine, commands);
   const step = fc.oneof(
@@ -80,7 +94,11 @@ export async function checkMachine(
   };
   const report = await fc.check(
     fc.asyncProperty(cases, (each: Case) => checkCase(create, each, onEffect)),
-    { numRuns: runs, ...(seed !== undefined && { seed }), ...(path !== undefined && { path, endOnFailure: true }) },
+    {
+      numRuns: runs,
+      ...(seed !== undefined && { seed }),
+      ...(path !== undefined && { path, endOnFailure: true }),
+    },
   );
   if (report.failed) {
     const [{ steps }]: [Case] = report.counterexample;
@@ -113,8 +131,13 @@ function resolveMachine(
     : [["apply", commands] as const];
   for (const [name, input] of inputs)
     if (typeof Object(input).generate !== "function")
-      throw invalidOption(`commands${isDefined ? `.${name}` : ""} must be a generator of fast-check`);
-  return { inputs, create: () => (isDefined ? createDefined(machine) : createHandWritten(machine())) };
+      throw invalidOption(
+        `commands${isDefined ? `.${name}` : ""} must be a generator of fast-check`,
+      );
+  return {
+    inputs,
+    create: () => (isDefined ? createDefined(machine) : createHandWritten(machine())),
+  };
 }
 
 async function checkCase(
@@ -146,25 +169,42 @@ async function checkCase(
   found.push(...run(second, SECOND, split, steps.length));
   const other = "on a replica with another clock, time zone and random numbers";
   compare(expected, found, 0, other);
-  const [end, otherEnd] = [await readView(first.machine.capture()), await readView(second.machine.capture())];
+  const [end, otherEnd] = [
+    await readView(first.machine.capture()),
+    await readView(second.machine.capture()),
+  ];
   if (!isDeepStrictEqual(end, otherEnd)) throw new Error(`The final state was different ${other}.`);
   if (!isDeepStrictEqual(snapshot, prompt))
-    throw new Error(`A snapshot that was captured after ${split} commands was changed by the later ones.`);
+    throw new Error(
+      `A snapshot that was captured after ${split} commands was changed by the later ones.`,
+    );
 
   const restored = runIn(FIRST, create);
   const sink = restored.machine.stage();
   for (const chunk of snapshot) await sink.write(chunk);
   (await sink.finish()).install();
   const replayed = run(restored, FIRST, split, steps.length);
-  compare(expected, replayed, split, `on a replica that was restored from a snapshot after ${split} commands`);
+  compare(
+    expected,
+    replayed,
+    split,
+    `on a replica that was restored from a snapshot after ${split} commands`,
+  );
 }
 
-function compare(expected: readonly Effect[], found: readonly Effect[], from: number, where: string): void {
+function compare(
+  expected: readonly Effect[],
+  found: readonly Effect[],
+  from: number,
+  where: string,
+): void {
   for (const [offset, { result, writes }] of found.entries()) {
     const wanted = expected[from + offset];
     const command = `Command ${from + offset + 1}`;
     if (result !== wanted?.result)
-      throw new Error(`${command} returned ${result.slice(0, 200)} instead of ${wanted?.result.slice(0, 200)} ${where}.`);
+      throw new Error(
+        `${command} returned ${result.slice(0, 200)} instead of ${wanted?.result.slice(0, 200)} ${where}.`,
+      );
     if (writes !== wanted.writes)
       throw new Error(`${command} wrote different rows or allocated different numbers ${where}.`);
   }

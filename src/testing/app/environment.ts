@@ -11,7 +11,11 @@ export interface Environment {
 export const START_MS = Date.UTC(2030, 11, 31, 22, 45);
 
 export const FIRST: Environment = { nowMs: START_MS, timeZone: "UTC", seed: 1 };
-export const SECOND: Environment = { nowMs: START_MS + 34_567_891_234, timeZone: "Asia/Kolkata", seed: 2 };
+export const SECOND: Environment = {
+  nowMs: START_MS + 34_567_891_234,
+  timeZone: "Asia/Kolkata",
+  seed: 2,
+};
 
 /** `run` must be synchronous, so that no other code sees the replacements. */
 export function runIn<T>({ nowMs, timeZone, seed }: Environment, run: () => T): T {

@@ -71,7 +71,10 @@ export class TestCluster<M extends Machines> extends SimulatedCluster<AppNode<M>
    * Kills a node and restarts it with another release, which it keeps for later restarts.
    * @returns the restarted node, with the types of that release
    */
-  async deploy<Next extends Machines>(id: number, machines: TestRelease<Next>): Promise<AppNode<Next>> {
+  async deploy<Next extends Machines>(
+    id: number,
+    machines: TestRelease<Next>,
+  ): Promise<AppNode<Next>> {
     this.#releases.set(id, machines);
     this.kill(id);
     return (await this.#startAndWait(id)) as AppNode as AppNode<Next>;
@@ -116,7 +119,13 @@ export class TestCluster<M extends Machines> extends SimulatedCluster<AppNode<M>
     node.done.catch(onFault);
     onEnd(() => node.abort(new Error(`node ${id} was killed`)));
     const { log, driver, server, oracle, machines } = node.parts;
-    return { node, log, driver, serving: server.serving, machine: envelope({ oracle, ...machines }) };
+    return {
+      node,
+      log,
+      driver,
+      serving: server.serving,
+      machine: envelope({ oracle, ...machines }),
+    };
   }
 
   async #startAndWait(id: number): Promise<AppNode<M>> {

@@ -16,9 +16,15 @@ import {
 import { warnOfUnknownOptions } from "../../unknown-options.ts";
 import { extendTimers } from "./idle-timers.ts";
 import { type FailoverNode, type OpenNode, openFile, openLog, SHORT_WINDOWS } from "./node.ts";
-import { SimulatedCluster, type SimulatedOptions, type StartedNode, type Surroundings } from "./simulated-cluster.ts";
+import {
+  SimulatedCluster,
+  type SimulatedOptions,
+  type StartedNode,
+  type Surroundings,
+} from "./simulated-cluster.ts";
 
-export interface FailoverOptions<Machines extends Readonly<Record<string, StateMachine>>> extends SimulatedOptions {
+export interface FailoverOptions<Machines extends Readonly<Record<string, StateMachine>>>
+  extends SimulatedOptions {
   /**
    * `"log"`: nodes with a replicated log, like `tsoracle serve paxos`. `"file"`: one node with a
    * journal, like `tsoracle serve file`.
@@ -90,10 +96,15 @@ export class FailoverCluster<
   }
 
   /** @internal */
-  protected async open(id: number, surroundings: Surroundings): Promise<StartedNode<FailoverNode<Machines>>> {
+  protected async open(
+    id: number,
+    surroundings: Surroundings,
+  ): Promise<StartedNode<FailoverNode<Machines>>> {
     const { disk, timers, clock, onFault, onEnd } = surroundings;
     const { driver, ...parts } =
-      this.#options.keeps === "file" ? await openFile<Machines>(disk) : await this.#openLog(id, surroundings);
+      this.#options.keeps === "file"
+        ? await openFile<Machines>(disk)
+        : await this.#openLog(id, surroundings);
     const serving = new Serving(
       resolveServerOptions({ ...SHORT_WINDOWS, ...this.#options.server, driver, clock }),
       extendTimers(timers),

@@ -168,8 +168,13 @@ export abstract class SimulatedCluster<Node> {
    * the higher epoch.
    */
   get leader(): number | undefined {
-    const serving = [...this.#running].flatMap(([id, { serving: { state } }]) =>
-      state.type === "serving" ? [{ id, epoch: state.epoch }] : [],
+    const serving = [...this.#running].flatMap(
+      ([
+        id,
+        {
+          serving: { state },
+        },
+      ]) => (state.type === "serving" ? [{ id, epoch: state.epoch }] : []),
     );
     return serving.sort((a, b) => (a.epoch < b.epoch ? 1 : -1))[0]?.id;
   }

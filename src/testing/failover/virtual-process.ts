@@ -106,7 +106,9 @@ let disarms: (() => void)[] = [];
  */
 export function armProcesses(outside: VirtualProcess): () => void {
   if (disarms.length > 0)
-    throw invalidOption("another FailoverCluster or TestCluster is running in this process: call its end() first");
+    throw invalidOption(
+      "another FailoverCluster or TestCluster is running in this process: call its end() first",
+    );
   const sites = Object.keys(FAILPOINT_SITES) as FailpointName[];
   disarms = sites.map((site) =>
     armFailpoint(site, () => (running.getStore() ?? outside).visit(site)),

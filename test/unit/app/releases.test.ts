@@ -1,6 +1,7 @@
 /** Rolling upgrades, and replicas that differ. */
 import { afterEach, expect, test } from "vitest";
 import { defineMachine, type Machines, table } from "../../../src/app/index.ts";
+import { type LogFields, silentLogger } from "../../../src/base/logger.ts";
 import { TestCluster, type TestClusterOptions } from "../../../src/testing/index.ts";
 import { v1, v1b, v2, v2Parts } from "../../support/ledger-releases.ts";
 
@@ -22,7 +23,9 @@ test("a new command is refused until every member has it, and the error names th
     code: "TSO_NOT_ACTIVE",
     message: expect.stringContaining("node 3 "),
   });
-  expect(node.status().machines).toMatchObject([{ inactiveCommands: ["reissue"], waitingFor: [3] }]);
+  expect(node.status().machines).toMatchObject([
+    { inactiveCommands: ["reissue"], waitingFor: [3] },
+  ]);
   const last = await cluster.deploy(3, { ledger: v1b });
   expect(await last.machines.ledger.reissue({ id: 3 })).toBe(2n);
   expect(cluster.faults).toEqual([]);
@@ -36,7 +39,9 @@ test("a member that is down and has not reported delays an activation", async ()
   const node = await cluster.deploy(2, { ledger: v2 });
   await cluster.pass(5_000);
   expect(await node.machines.ledger.issue({ id: 2 })).toBe(2n);
-  await expect(node.machines.ledger.reissue({ id: 3 })).rejects.toMatchObject({ code: "TSO_NOT_ACTIVE" });
+  await expect(node.machines.ledger.reissue({ id: 3 })).rejects.toMatchObject({
+    code: "TSO_NOT_ACTIVE",
+  });
   expect(node.status().machines).toMatchObject([{ version: 1, waitingFor: [3] }]);
 });
 
@@ -45,7 +50,9 @@ test("an unused command is withdrawn after a rollback, and the old release keeps
   await cluster.node(1).machines.ledger.issue({ id: 1 });
   await cluster.deploy(3, { ledger: v1 });
   await cluster.pass(5_000);
-  await expect(cluster.node(1).machines.ledger.reissue({ id: 2 })).rejects.toMatchObject({ code: "TSO_NOT_ACTIVE" });
+  await expect(cluster.node(1).machines.ledger.reissue({ id: 2 })).rejects.toMatchObject({
+    code: "TSO_NOT_ACTIVE",
+  });
   expect(await cluster.node(3).machines.ledger.issue({ id: 3 })).toBe(2n);
 });
 
@@ -53,7 +60,9 @@ test("a new machine is refused until no member lacks it", async () => {
   const cluster = await start({ machines: { ledger: v1 } });
   const node = await cluster.deploy(1, { ledger: v1, other: v1 });
   await node.machines.ledger.issue({ id: 1 });
-  await expect(node.machines.other.issue({ id: 2 })).rejects.toMatchObject({ code: "TSO_NOT_ACTIVE" });
+  await expect(node.machines.other.issue({ id: 2 })).rejects.toMatchObject({
+    code: "TSO_NOT_ACTIVE",
+  });
   for (const id of [2, 3]) await cluster.deploy(id, { ledger: v1, other: v1 });
   await cluster.pass(1_000);
   expect(await node.machines.other.issue({ id: 3 })).toBe(2n);
@@ -64,14 +73,22 @@ test("a version migrates once all members have it, and a restart replays each en
   await cluster.node(1).machines.ledger.issue({ id: 10 });
   const node = await cluster.deploy(1, { ledger: v2 });
   await node.machines.ledger.issue({ id: 20 });
-  await expect(node.read(({ ledger }) => ledger.numbers.size)).rejects.toMatchObject({ code: "TSO_NOT_ACTIVE" });
+  await expect(node.read(({ ledger }) => ledger.numbers.size)).rejects.toMatchObject({
+    code: "TSO_NOT_ACTIVE",
+  });
   for (const id of [2, 3]) await cluster.deploy(id, { ledger: v2 });
   await cluster.until("version 2 is active", () => node.status().machines[0]?.version === 2);
   await node.machines.ledger.issue({ id: 30 });
   const restarted = await cluster.deploy(1, { ledger: v2 });
   expect(
-    await restarted.read(({ ledger }) => [ledger.records.values().map(({ version }) => version), ledger.numbers.keys()]),
-  ).toEqual([[1, 1, 2], [10, 20, 30]]);
+    await restarted.read(({ ledger }) => [
+      ledger.records.values().map(({ version }) => version),
+      ledger.numbers.keys(),
+    ]),
+  ).toEqual([
+    [1, 1, 2],
+    [10, 20, 30],
+  ]);
 });
 
 test("a node without a definition that its log needs stops, until `previous` can be dropped", async () => {
@@ -83,10 +100,15 @@ test("a node without a definition that its log needs stops, until `previous` can
   await cluster.pass(2_000);
   expect(status()?.canDropPrevious).toBe(false);
   const alone = defineMachine(v2Parts);
-  for (const [ledger, missing] of [[alone, "version 1"], [v1b, "version 2"]] as const) {
+  for (const [ledger, missing] of [
+    [alone, "version 1"],
+    [v1b, "version 2"],
+  ] as const) {
     await cluster.deploy(3, { ledger }).catch(() => undefined);
     await cluster.until("node 3 has stopped", () => !cluster.isRunning(3));
-    expect(cluster.faults.splice(0)).toEqual([expect.stringMatching(`TSO_WRONG_FORMAT.*${missing}`)]);
+    expect(cluster.faults.splice(0)).toEqual([
+      expect.stringMatching(`TSO_WRONG_FORMAT.*${missing}`),
+    ]);
   }
   await cluster.deploy(3, { ledger: v2 });
   await cluster.until("previous can be dropped", () => status()?.canDropPrevious);
@@ -110,7 +132,9 @@ test("a failing migration is reported and stays out of the log, so that a fixed 
   await cluster.node(1).machines.ledger.issue({ id: 1 });
   for (const id of cluster.ids) await cluster.deploy(id, { ledger: broken });
   await cluster.pass(5_000);
-  expect(cluster.node(await cluster.serves()).status().problems).toEqual([expect.stringContaining("not yet")]);
+  expect(cluster.node(await cluster.serves()).status().problems).toEqual([
+    expect.stringContaining("not yet"),
+  ]);
   expect(await cluster.node(1).machines.ledger.issue({ id: 2 })).toBe(2n);
   for (const id of cluster.ids) await cluster.deploy(id, { ledger: v2 });
   await cluster.pass(5_000);
@@ -129,23 +153,101 @@ const storing = (value: () => number, returns = false) => ({
 test.each([
   ["stores Math.random()", () => Math.random(), false],
   ["returns Math.random()", () => Math.random(), true],
-])("a command that %s is reported by every node within 10 s, and none stops", async (_, value, returns) => {
-  const events: unknown[] = [];
-  const ignore = () => undefined;
-  const logger = { debug: ignore, info: ignore, warn: ignore, error: (fields: object) => events.push(fields) };
-  const cluster = await start({ machines: storing(value, returns), logger });
-  await cluster.node(1).machines.notes.add();
-  await cluster.pass(10_000);
-  expect(cluster.ids.map((id) => cluster.node(id).status().machines[0]?.differsFrom)).toEqual([[2, 3], [1, 3], [1, 2]]);
-  expect(events).toContainEqual(expect.objectContaining({ event: "replicas-differ", machine: "notes" }));
-});
+])(
+  "a command that %s is reported by every node within 10 s, and none stops",
+  async (_, value, returns) => {
+    const { logger, events } = recordErrors();
+    const cluster = await start({ machines: storing(value, returns), logger });
+    await cluster.node(1).machines.notes.add();
+    await cluster.pass(10_000);
+    expect(cluster.ids.map((id) => cluster.node(id).status().machines[0]?.differsFrom)).toEqual([
+      [2, 3],
+      [1, 3],
+      [1, 2],
+    ]);
+    expect(events).toContainEqual(
+      expect.objectContaining({ event: "replicas-differ", machine: "notes" }),
+    );
+  },
+);
 
 test("a node whose command was edited stops, because the majority agree with each other", async () => {
   const cluster = await start({ machines: storing(() => 1) });
   await cluster.node(1).machines.notes.add();
   await cluster.pass(3_000);
-  await cluster.deploy(2, storing(() => 2));
+  await cluster.deploy(
+    2,
+    storing(() => 2),
+  );
   await cluster.pass(10_000);
   expect(cluster.ids.filter((id) => cluster.isRunning(id))).toEqual([1, 3]);
-  expect(cluster.faults).toEqual([expect.stringMatching(/node 2 .*machine notes .*slots \d+ to \d+/)]);
+  expect(cluster.faults).toEqual([
+    expect.stringMatching(/node 2 .*machine notes .*slots \d+ to \d+/),
+  ]);
 });
+
+const numbering = (refusesFree: boolean) => ({
+  ledger: defineMachine({
+    state: {},
+    commands: {
+      issue: (_, cents: number, tx) =>
+        refusesFree && cents === 0 ? tx.refuse("free") : tx.nextNumber("n"),
+    },
+  }),
+});
+
+test.each([1, 3])(
+  "%i nodes do not start with an edited command that would repeat a number",
+  async (nodes) => {
+    const cluster = await start({ machines: numbering(false), nodes });
+    for (const cents of [5, 0, 5]) await cluster.node(1).machines.ledger.issue(cents);
+    // A single node appends the check when it closes, and a cluster within a second.
+    await (nodes === 1 ? cluster.node(1).close() : cluster.pass(2_500));
+    for (const id of cluster.ids) cluster.kill(id);
+    for (const id of cluster.ids) await cluster.deploy(id, numbering(true)).catch(() => undefined);
+    await cluster.pass(10_000);
+    expect(cluster.faults).toEqual(
+      cluster.ids.map(() => expect.stringContaining("allocated other numbers")),
+    );
+    for (const id of cluster.ids) await cluster.deploy(id, numbering(false));
+    expect(await cluster.node(1).machines.ledger.issue(5)).toBe(3n);
+  },
+);
+
+test("a single node reports a replay that produces other rows, and keeps running", async () => {
+  const { logger, events } = recordErrors();
+  const cluster = await start({ machines: storing(() => Math.random()), nodes: 1, logger });
+  await cluster.node(1).machines.notes.add();
+  await cluster.node(1).close();
+  const node = await cluster.deploy(
+    1,
+    storing(() => Math.random()),
+  );
+  await cluster.pass(5_000);
+  expect(events.filter(({ event }) => event === "replay-differs")).toHaveLength(1);
+  await node.machines.notes.add();
+});
+
+test("a command that a new version takes over unchanged keeps its schema", async () => {
+  const never = { "~standard": { validate: () => ({ issues: [{ message: "no" }] }) } };
+  const previous = defineMachine({
+    state: {},
+    commands: { run: (_, n: number) => n },
+    inputs: { run: never },
+  });
+  const next = defineMachine({
+    version: 2,
+    previous,
+    state: {},
+    commands: { ...previous.commands },
+  });
+  const cluster = await start({ machines: { next }, nodes: 1 });
+  await expect(cluster.node(1).machines.next.run(1)).rejects.toMatchObject({
+    code: "TSO_INVALID_ARGUMENT",
+  });
+});
+
+function recordErrors() {
+  const events: LogFields[] = [];
+  return { events, logger: { ...silentLogger, error: (fields: LogFields) => events.push(fields) } };
+}

@@ -25,6 +25,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { fileURLToPath } from "node:url";
 import { parseArgs } from "node:util";
+import { APP_MUTANTS } from "../test/mutants/app.ts";
 import { ENVELOPE_MUTANTS } from "../test/mutants/envelope.ts";
 import { FAILOVER_MUTANTS } from "../test/mutants/failover.ts";
 import { MEMBER_MUTANTS } from "../test/mutants/members.ts";
@@ -79,6 +80,7 @@ try {
     ...ENVELOPE_MUTANTS,
     ...STACK_MUTANTS,
     ...FAILOVER_MUTANTS,
+    ...APP_MUTANTS,
   ].filter(({ name }) => name.includes(values.only))) {
     console.log(mutant.name);
     count += 1;

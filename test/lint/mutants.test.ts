@@ -1,5 +1,6 @@
 import { readFileSync } from "node:fs";
 import { describe, expect, test } from "vitest";
+import { APP_MUTANTS } from "../mutants/app.ts";
 import { ENVELOPE_MUTANTS } from "../mutants/envelope.ts";
 import { FAILOVER_MUTANTS } from "../mutants/failover.ts";
 import { MEMBER_MUTANTS } from "../mutants/members.ts";
@@ -17,6 +18,7 @@ describe("each mutant changes a text that stands in its file exactly once", () =
     ...ENVELOPE_MUTANTS,
     ...STACK_MUTANTS,
     ...FAILOVER_MUTANTS,
+    ...APP_MUTANTS,
   ])("$name", ({ edits }) => {
     for (const { file, find, replace } of edits) {
       const source = readFileSync(new URL(`../../${file}`, import.meta.url), "utf8");

@@ -11,7 +11,7 @@ import { property } from "../support/property.ts";
 const RELEASES = [v1, v1b, v2];
 const FAILURES = [
   "app/before-forward=drop@2",
-  "app/before-forward=drop%30",
+  "app/before-forward=drop@30%",
   "app/before-forward=kill@2",
   "app/before-propose=kill@2",
   "app/before-propose=stall",
@@ -85,7 +85,11 @@ class Run {
         for (const each of step.calls) this.call(id, each);
         return;
       case "read":
-        return this.#track(this.reads, {}, running.read(({ ledger }) => ledger.records.size));
+        return this.#track(
+          this.reads,
+          {},
+          running.read(({ ledger }) => ledger.records.size),
+        );
       case "timestamp":
         return this.#track(this.timestamps, {}, running.oracle.getTs());
       case "kill":
@@ -110,25 +114,39 @@ class Run {
         return void (await cluster.join({ ledger: v2 }));
       case "change":
         if (cluster.leader !== undefined)
-          void cluster.node(cluster.leader).log.changeMembers({ type: step.change, id: id as NodeId });
+          void cluster
+            .node(cluster.leader)
+            .log.changeMembers({ type: step.change, id: id as NodeId });
     }
   }
 
-  call(id: number, { fails = false, abortsAfterMs = -1, isNew = false }: { fails?: boolean; abortsAfterMs?: number | undefined; isNew?: boolean }): void {
+  call(
+    id: number,
+    {
+      fails = false,
+      abortsAfterMs = -1,
+      isNew = false,
+    }: { fails?: boolean; abortsAfterMs?: number | undefined; isNew?: boolean },
+  ): void {
     const process = this.cluster.node(id);
     const abort = new AbortController();
     if (abortsAfterMs >= 0) void this.cluster.pass(abortsAfterMs).then(() => abort.abort());
     const command = isNew && this.releases.has(id) ? "reissue" : "issue";
     const order = { id: this.calls.length, fails };
     const result = process.machines.ledger[command](order, { signal: abort.signal });
-    this.#track(this.calls, { process }, result);
+    this.#track(this.calls, { process: process as object }, result);
   }
 
   #track<T, Fields>(list: (Operation<T> & Fields)[], fields: Fields, result: Promise<T>): void {
     const operation: Operation<T> & Fields = { began: this.#clock++, ...fields };
     list.push(operation);
     const end = (outcome: object) => Object.assign(operation, outcome, { ended: this.#clock++ });
-    this.pending.push(result.then((value) => end({ value }), (error) => end({ error })));
+    this.pending.push(
+      result.then(
+        (value) => end({ value }),
+        (error) => end({ error }),
+      ),
+    );
   }
 
   /** Makes the network duplicate, delay and reorder what the application sends from this node. */
@@ -144,7 +162,10 @@ class Run {
 }
 
 function checkHistory(run: Run, records: readonly (readonly [bigint, Entry])[]): void {
-  expect(records.map(([number]) => number), "numbers are dense").toEqual(records.map((_, index) => BigInt(index + 1)));
+  expect(
+    records.map(([number]) => number),
+    "numbers are dense",
+  ).toEqual(records.map((_, index) => BigInt(index + 1)));
   const found = new Map(records.map(([number, entry]) => [entry.id, { number, ...entry }]));
   expect(found.size, "no command runs twice").toBe(records.length);
   for (const [index, [, entry]] of records.entries()) {
@@ -165,7 +186,9 @@ function checkHistory(run: Run, records: readonly (readonly [bigint, Entry])[]):
     if (record === undefined) continue;
     for (const [earlierId, earlier] of run.calls.slice(0, id).entries())
       if (earlier.process === call.process || precedes(earlier, call))
-        expect(found.get(earlierId)?.number ?? 0n, "calls keep their order").toBeLessThan(record.number);
+        expect(found.get(earlierId)?.number ?? 0n, "calls keep their order").toBeLessThan(
+          record.number,
+        );
     for (const each of run.timestamps) {
       if (precedes(each, call)) expect(each.value).toBeLessThan(record.at);
       if (precedes(call, each) && each.value) expect(each.value).toBeGreaterThan(record.at);
@@ -181,7 +204,9 @@ function checkHistory(run: Run, records: readonly (readonly [bigint, Entry])[]):
     for (const a of list)
       for (const b of list)
         if (precedes(a, b) && b.value !== undefined)
-          expect(b.value, "reads and timestamps never go back").toBeGreaterThanOrEqual(a.value ?? 0);
+          expect(b.value, "reads and timestamps never go back").toBeGreaterThanOrEqual(
+            a.value ?? 0,
+          );
 }
 
 property(
@@ -204,7 +229,9 @@ property(
         run.call(id, {});
       }
       await Promise.all(run.pending);
-      expect(run.calls.slice(length).map(({ error }) => error)).toEqual(cluster.ids.map(() => undefined));
+      expect(run.calls.slice(length).map(({ error }) => error)).toEqual(
+        cluster.ids.map(() => undefined),
+      );
       await cluster.pass(3_000);
 
       const records = await cluster.node(1).read(({ ledger }) => ledger.records.entries());
@@ -213,7 +240,8 @@ property(
       expect(next.start, "each number has its record").toBe(BigInt(records.length + 1));
       expect(cluster.faults).toEqual([]);
       expect(new Set(await cluster.states()).size, "all replicas are equal").toBe(1);
-      for (const id of cluster.ids) expect(cluster.node(id).status().machines[0]?.problems).toEqual([]);
+      for (const id of cluster.ids)
+        expect(cluster.node(id).status().machines[0]?.problems).toEqual([]);
     },
   ),
   { runs: 40, timeoutMs: 300_000 },

@@ -6,6 +6,17 @@
  */
 import { readFileSync, writeFileSync } from "node:fs";
 import { expect, test } from "vitest";
+import { messageCodec, releaseCodec } from "../../src/app/messages.ts";
+import { entryCodec } from "../../src/app/rules/entries.ts";
+import {
+  type CallResult,
+  createState,
+  encodeState,
+  openRows,
+  restoreChunk,
+} from "../../src/app/rules/state.ts";
+import { toStoredRow } from "../../src/app/rules/table.ts";
+import { decodeValue, encodeValue } from "../../src/app/rules/values.ts";
 import { encodeUtf8 } from "../../src/base/encoding/bytes.ts";
 import { epoch } from "../../src/base/epoch.ts";
 import { type NodeId, slot } from "../../src/base/ids.ts";
@@ -119,7 +130,59 @@ const SETTINGS: OracleChange = {
 const keys = new Keys("/tsoracle/");
 const keyedBy = (change: OracleChange): Uint8Array => keys.keyOf(change) ?? new Uint8Array();
 
+const session = { disk: DISK_1, boot: 2, nonce: 99 };
+const batch = {
+  session,
+  waitingFrom: 3,
+  after: 4,
+  calls: [{ serial: 5, command: "issue", input: Uint8Array.of(1) }],
+};
+const active = { version: 2, commands: ["issue"] };
+const checks = [{ slot: 9, hash: 0xffff_fffe }];
+const response = { nonce: 99, id: 7, message: Uint8Array.of(1) };
+
+function chunksOfMachine(): Uint8Array[] {
+  const state = { ...createState(), active, checks, migratedAt: 4, hash: 5, numbersHash: 6 };
+  const failed = { type: "failed", code: "TSO_COMMAND_FAILED", detail: "é" } as const;
+  const results = new Map<number, CallResult>([
+    [4, failed],
+    [5, { type: "returned", value: Uint8Array.of(1) }],
+  ] as const);
+  state.sessions.set(DISK_1, { id: session, applied: 5, results });
+  openRows(state, "invoices").set(["é", 1n, 1.5], toStoredRow(encodeValue("a row", "é")));
+  return [...encodeState(state)];
+}
+
 const FORMATS: Readonly<Record<string, Rows>> = {
+  application: {
+    ...coded(entryCodec, {
+      calls: { type: "calls", batch, timestamp: 2n ** 60n },
+      activate: { type: "activate", from: 1, to: active },
+      check: { type: "check", hash: 0xffff_fffe, numbersHash: 1 },
+    }),
+    ...coded(messageCodec, {
+      forward: { type: "calls", machine: "ledger", batch },
+      request: { type: "request", path: "/a/B", ...response },
+      response: { type: "response", code: 3, details: "é", ...response },
+      report: { type: "report", compactedThrough: 8, machines: [{ name: "ledger", checks }] },
+    }),
+    ...coded(releaseCodec, { release: [{ name: "ledger", versions: [active] }] }),
+    ...rows((value) => encodeValue("a value", value), decodeValue, {
+      value: {
+        a: [null, undefined, true, -1, 1.5, 2 ** 40, 1n, "é", Uint8Array.of(1)],
+        b: new Date(MS + 1),
+      },
+    }),
+    ...rows(
+      (chunks: readonly Uint8Array[]) => encodeValue("chunks", chunks),
+      (frozen) => {
+        const state = createState();
+        for (const chunk of decodeValue(frozen) as Uint8Array[]) restoreChunk(state, chunk);
+        return [...encodeState(state)];
+      },
+      { snapshot: chunksOfMachine() },
+    ),
+  },
   "peer-frames": {
     ...rows(encodeRequest, decodeRequest, {
       hello: { type: "hello", version: 1, claim, toNode: 1, lane: "bulk" },

@@ -171,6 +171,7 @@ function rawHello(changes: Partial<Claim>): Buffer {
     address: "",
     endpoint: "",
     predecessors: [],
+    release: Buffer.alloc(0),
     ...changes,
   };
   return Buffer.from(

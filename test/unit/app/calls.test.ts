@@ -21,7 +21,9 @@ let escaped: Table<string, unknown> | undefined;
 const positive = {
   "~standard": {
     validate: (value: unknown) =>
-      Number(value) > 0 ? { value: Number(value) } : { issues: [{ message: "too low", path: ["n"] }] },
+      Number(value) > 0
+        ? { value: Number(value) }
+        : { issues: [{ message: "too low", path: ["n"] }] },
   },
 };
 const misc = defineMachine({
@@ -33,7 +35,9 @@ const misc = defineMachine({
       rows.set("row", tx.nextNumber("n"));
       return "x".repeat(length);
     },
-    leak: ({ rows }) => void (escaped = rows),
+    leak({ rows }) {
+      escaped = rows;
+    },
     promise: ({ rows }) => Promise.resolve().then(() => rows.size) as unknown as number,
     throwObject() {
       throw Object.create(null);
@@ -47,7 +51,10 @@ test("bad input is rejected with its cause, has no effect, and stops no node", a
   const { cluster, follower } = await start({ machines: { misc } });
   const node = cluster.node(follower);
   const calls = node.machines.misc;
-  const loose = calls as unknown as Record<"put" | "missing", (...args: unknown[]) => Promise<unknown>>;
+  const loose = calls as unknown as Record<
+    "put" | "missing",
+    (...args: unknown[]) => Promise<unknown>
+  >;
   const cases: readonly (readonly [() => Promise<unknown>, string, string | number])[] = [
     [() => calls.put("x".repeat(VALUE_BYTES_MAX)), "TSO_INVALID_ARGUMENT", VALUE_BYTES_MAX],
     [() => calls.put({ tags: new Set() }), "TSO_INVALID_ARGUMENT", "at tags is an instance of Set"],
@@ -59,11 +66,22 @@ test("bad input is rejected with its cause, has no effect, and stops no node", a
     [() => calls.throwObject(), "TSO_COMMAND_FAILED", "an Object"],
     [() => calls.take(""), "TSO_COMMAND_FAILED", "invalid-key"],
     [() => node.read(async () => 1), "TSO_INVALID_ARGUMENT", "synchronous"],
-    [() => node.read((all) => (all.misc.rows as Table<string, 1>).set("a", 1)), "TSO_INVALID_ARGUMENT", "read-only"],
-    [() => calls.leak().then(() => escaped?.set("a", 1)), "TSO_INVALID_ARGUMENT", "after its callback"],
+    [
+      () => node.read((all) => (all.misc.rows as Table<string, 1>).set("a", 1)),
+      "TSO_INVALID_ARGUMENT",
+      "read-only",
+    ],
+    [
+      () => calls.leak().then(() => escaped?.set("a", 1)),
+      "TSO_INVALID_ARGUMENT",
+      "after its callback",
+    ],
   ];
   for (const [call, code, part] of cases)
-    await expect(call(), String(part)).rejects.toMatchObject({ code, message: expect.stringContaining(String(part)) });
+    await expect(call(), String(part)).rejects.toMatchObject({
+      code,
+      message: expect.stringContaining(String(part)),
+    });
   expect(await calls.double("21" as unknown as number)).toBe(42);
   expect(await node.read((all) => all.misc.rows.size)).toBe(0);
   expect((await node.oracle.getSeq("n")).start).toBe(0n);
@@ -77,11 +95,16 @@ test("mistakes in the use of a machine are compile errors", async () => {
   const number: bigint = await ledger.issue({ id: "1" });
   expect(number).toBe(1n);
   // @ts-expect-error the input is required
-  await expect(ledger.issue()).rejects.toMatchObject({ code: "TSO_COMMAND_FAILED", cause: expect.any(TypeError) });
+  await expect(ledger.issue()).rejects.toMatchObject({
+    code: "TSO_COMMAND_FAILED",
+    cause: expect.any(TypeError),
+  });
   // @ts-expect-error there is no such command
   await expect(ledger.isue({ id: 1 })).rejects.toThrow(/no command isue/);
   // @ts-expect-error a command is synchronous
-  expect(() => defineMachine({ state: {}, commands: { async wait() {} } })).toThrow(/commands.wait/);
+  expect(() => defineMachine({ state: {}, commands: { async wait() {} } })).toThrow(
+    /commands.wait/,
+  );
 });
 
 test("`first` applies only to a sequence that does not exist", async () => {
@@ -96,16 +119,23 @@ test("many large calls through a follower all take effect, in order", async () =
   const { cluster, follower } = await start({ machines: { ledger: v1 } });
   const { ledger } = cluster.node(follower).machines;
   const padded = (id: number) => ({ id, padding: "x".repeat(id % 100 === 0 ? 250_000 : 0) });
-  const numbers = await Promise.all(Array.from({ length: 3_000 }, (_, id) => ledger.issue(padded(id))));
+  const numbers = await Promise.all(
+    Array.from({ length: 3_000 }, (_, id) => ledger.issue(padded(id))),
+  );
   expect(numbers).toEqual(numbers.map((_, index) => BigInt(index + 1)));
 });
 
 test("a caller that catches up from a snapshot finds its result there", async () => {
-  const { cluster, leader, follower } = await start({ machines: { ledger: v1 }, core: { snapshotEntries: 5 } });
+  const { cluster, leader, follower } = await start({
+    machines: { ledger: v1 },
+    core: { snapshotEntries: 5 },
+  });
   const node = cluster.node(follower);
   await node.machines.ledger.issue({ id: 0 });
   cluster.arm(leader, "app/before-propose=stall");
-  const result = node.machines.ledger.issue({ id: 1, fails: true }, { deadlineMs: 60_000 }).catch((error) => error);
+  const result = node.machines.ledger
+    .issue({ id: 1, fails: true }, { deadlineMs: 60_000 })
+    .catch((error) => error);
   await cluster.pass(50);
   cluster.partition(follower, 10_000);
   cluster.release();
@@ -120,8 +150,12 @@ test("without a quorum, only a call that was sent has an unknown outcome", async
   const node = cluster.node(leader);
   await node.machines.ledger.issue({ id: 0 });
   for (const id of cluster.ids) if (id !== leader) cluster.kill(id);
-  await expect(node.machines.ledger.issue({ id: 1 })).rejects.toMatchObject({ code: "TSO_OUTCOME_UNKNOWN" });
-  await expect(node.machines.ledger.issue({ id: 2 })).rejects.toMatchObject({ code: "TSO_DEADLINE" });
+  await expect(node.machines.ledger.issue({ id: 1 })).rejects.toMatchObject({
+    code: "TSO_OUTCOME_UNKNOWN",
+  });
+  await expect(node.machines.ledger.issue({ id: 2 })).rejects.toMatchObject({
+    code: "TSO_DEADLINE",
+  });
   await expect(node.read(() => 1)).rejects.toMatchObject({ code: "TSO_NO_LEADER" });
   expect(node.readStale(({ ledger }) => ledger.records.size)).toBe(1);
 });
@@ -132,7 +166,9 @@ test("waitFor resolves at a change on another node, and ends at its deadline or 
   const second = node.waitFor(({ ledger }) => ledger.records.get(2n));
   for (const id of [7, 8]) await cluster.node(leader).machines.ledger.issue({ id });
   expect(await second).toMatchObject({ id: 8 });
-  await expect(node.waitFor(() => false, { deadlineMs: 500 })).rejects.toMatchObject({ code: "TSO_DEADLINE" });
+  await expect(node.waitFor(() => false, { deadlineMs: 500 })).rejects.toMatchObject({
+    code: "TSO_DEADLINE",
+  });
   const abort = new AbortController();
   const aborted = node.waitFor(() => undefined, { signal: abort.signal });
   abort.abort("enough");
@@ -163,8 +199,12 @@ test("a follower's oracle has leases and a frontier, and survives the loss of th
 });
 
 test("a hand-written machine gets its channel, and can be read", async () => {
-  const { cluster, leader, follower } = await start({ machines: () => ({ ledger: v1, tally: new TallyMachine() }) });
+  const { cluster, leader, follower } = await start({
+    machines: () => ({ ledger: v1, tally: new TallyMachine() }),
+  });
   const outcome = await cluster.node(leader).machines.tally.propose(encodeUtf8("a1"));
   expect(outcome.type).toBe("applied");
-  expect(await cluster.node(follower).read(({ tally }) => tally)).toEqual(cluster.node(leader).readStale(({ tally }) => tally));
+  expect(await cluster.node(follower).read(({ tally }) => tally)).toEqual(
+    cluster.node(leader).readStale(({ tally }) => tally),
+  );
 });

@@ -30,34 +30,59 @@ test.each<readonly [string, (tx: Transaction) => unknown]>([
 ])("a write that depends on %s is found, shrunk and repeatable", async (_, value) => {
   const failure = await checkMachine(storing(value), { commands, seed: 1 }).catch((error) => error);
   const [sentence, , step, , replay = ""] = failure.message.split("\n");
-  expect([sentence, step]).toEqual([expect.stringMatching(/^Command 1 wrote different rows/), "  1. put(6)"]);
+  expect([sentence, step]).toEqual([
+    expect.stringMatching(/^Command 1 wrote different rows/),
+    "  1. put(6)",
+  ]);
   const [, seed, path] = /seed: (\d+), path: "(.*)"/.exec(replay) ?? [];
-  await expect(checkMachine(storing(value), { commands, seed: Number(seed), path })).rejects.toThrow(sentence);
+  await expect(
+    checkMachine(storing(value), { commands, seed: Number(seed), path }),
+  ).rejects.toThrow(sentence);
 });
 
 test("a result that depends on the clock is found", async () => {
   const machine = defineMachine({ state: {}, commands: { now: () => Date.now() } });
-  await expect(checkMachine(machine, { commands: { now: fc.constant(undefined) }, seed: 1 })).rejects.toThrow(/^Command 1 returned \d+ instead of \d+/);
+  await expect(
+    checkMachine(machine, { commands: { now: fc.constant(undefined) }, seed: 1 }),
+  ).rejects.toThrow(/^Command 1 returned \d+ instead of \d+/);
 });
 
 test("a command that never succeeds, or has no generator, fails the check", async () => {
-  await expect(checkMachine(storing(() => new Map()), { commands: { put: fc.constant(9) }, runs: 3 })).rejects.toThrow(/put never succeeded.*Map/);
+  await expect(
+    checkMachine(
+      storing(() => new Map()),
+      { commands: { put: fc.constant(9) }, runs: 3 },
+    ),
+  ).rejects.toThrow(/put never succeeded.*Map/);
   // @ts-expect-error every command needs a generator
-  await expect(checkMachine(v2, { commands: { issue: order } })).rejects.toThrow(/commands.reissue/);
+  await expect(checkMachine(v2, { commands: { issue: order } })).rejects.toThrow(
+    /commands.reissue/,
+  );
 });
 
 function createSum(bug: "none" | "live view" | "empty snapshot"): StateMachine {
   let sum = 0;
   return {
-    apply: ([value = 0]) => Uint8Array.of((sum = (sum + value) % 256)),
+    apply([value = 0]) {
+      sum = (sum + value) % 256;
+      return Uint8Array.of(sum);
+    },
     capture: () => {
       const captured = bug === "empty snapshot" ? 0 : sum;
       return { chunks: () => [Uint8Array.of(bug === "live view" ? sum : captured)], release() {} };
     },
     stage: () => {
       let staged = 0;
-      const install = () => void (sum = staged);
-      return { write: ([value = 0]) => void (staged = value), finish: () => ({ install, discard() {} }), discard() {} };
+      const install = () => {
+        sum = staged;
+      };
+      return {
+        write([value = 0]) {
+          staged = value;
+        },
+        finish: () => ({ install, discard() {} }),
+        discard() {},
+      };
     },
   };
 }
@@ -65,6 +90,10 @@ function createSum(bug: "none" | "live view" | "empty snapshot"): StateMachine {
 test("the snapshot bugs of a hand-written machine are found", async () => {
   const options = { commands: fc.uint8Array({ minLength: 1, maxLength: 1 }), seed: 1, runs: 20 };
   await checkMachine(() => createSum("none"), options);
-  await expect(checkMachine(() => createSum("live view"), options)).rejects.toThrow(/was changed by the later ones/);
-  await expect(checkMachine(() => createSum("empty snapshot"), options)).rejects.toThrow(/restored from a snapshot/);
+  await expect(checkMachine(() => createSum("live view"), options)).rejects.toThrow(
+    /was changed by the later ones/,
+  );
+  await expect(checkMachine(() => createSum("empty snapshot"), options)).rejects.toThrow(
+    /restored from a snapshot/,
+  );
 });

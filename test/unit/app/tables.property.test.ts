@@ -16,7 +16,9 @@ const { value } = fc.letrec((tie) => ({
     fc.date({ noInvalidDate: true }),
     fc.uint8Array(),
     fc.array(tie("value")),
-    fc.dictionary(fc.constantFrom("a", "", "7", "toJSON", "é"), tie("value"), { noNullPrototype: true }),
+    fc.dictionary(fc.constantFrom("a", "", "7", "toJSON", "é"), tie("value"), {
+      noNullPrototype: true,
+    }),
   ),
 }));
 
@@ -51,12 +53,23 @@ test("numbers sort first and by value, then strings, then tuples", () => {
   expect(sorted.toReversed().sort(compareKeys)).toEqual(sorted);
 });
 
-const part = fc.oneof(fc.nat(3), fc.bigInt(0n, 3n), fc.string({ unit: fc.constantFrom("a", "\uffff"), maxLength: 3 }));
+const part = fc.oneof(
+  fc.nat(3),
+  fc.bigInt(0n, 3n),
+  fc.string({ unit: fc.constantFrom("a", "\uffff"), maxLength: 3 }),
+);
 const tuple = fc.array(part, { maxLength: 2 });
 const key = fc.oneof(part, tuple);
 const writes = fc.array(fc.tuple(key, fc.option(fc.nat(), { nil: undefined })), { size: "large" });
 const range = fc.record(
-  { from: key, after: key, before: key, prefix: fc.oneof(fc.constantFrom("", "a", "a\uffff"), tuple), reverse: fc.boolean(), limit: fc.nat(9) },
+  {
+    from: key,
+    after: key,
+    before: key,
+    prefix: fc.oneof(fc.constantFrom("", "a", "a\uffff"), tuple),
+    reverse: fc.boolean(),
+    limit: fc.nat(9),
+  },
   { requiredKeys: [] },
 );
 
@@ -81,7 +94,9 @@ property(
     scope.rollBack();
 
     const model = kept
-      .filter(([at], index) => !kept.slice(index + 1).some(([later]) => compareKeys(at, later) === 0))
+      .filter(
+        ([at], index) => !kept.slice(index + 1).some(([later]) => compareKeys(at, later) === 0),
+      )
       .filter(([, row]) => row !== undefined)
       .sort(([a], [b]) => compareKeys(a, b));
     expect(cloned).toEqual(model);

@@ -130,6 +130,7 @@ describe("the channels of a claim", () => {
       address: "",
       endpoint: "",
       predecessors: [],
+      release: Buffer.alloc(0),
     };
     return [
       Buffer.from(

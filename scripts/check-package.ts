@@ -77,10 +77,11 @@ try {
 /** Users must be able to import every type that a public signature refers to. */
 function checkExportedTypes(): void {
   const main = join(root, "dist/index.d.ts");
+  const app = join(root, "dist/app/index.d.ts");
   const others = Object.values(manifest.typesVersions["*"]).flat();
   expectNone(
     [main, ...others.map((path) => join(root, path))].flatMap((entry) =>
-      findUnexportedTypes(entry, main).map(
+      findUnexportedTypes(entry, entry.includes("/dist/testing/") ? [main, app] : [main]).map(
         ({ file, name }) =>
           `${sourceOf(relative(root, entry))}: ${name} of ${sourceOf(relative(root, file))}`,
       ),

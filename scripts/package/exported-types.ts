@@ -45,12 +45,12 @@ const modules = new Map<string, Module>();
 
 /**
  * The result includes types that are referenced only by other missing types. An entry point may use
- * a type from outside its folder that `root` exports. It must then export that type, but not the
- * types that it refers to, because `root` exports those.
+ * a type from outside its folder that one of `roots` exports. It must then export that type, but
+ * not the types that it refers to, because that root exports those.
  */
-export function findUnexportedTypes(entry: string, root: string): readonly Declared[] {
+export function findUnexportedTypes(entry: string, roots: readonly string[]): readonly Declared[] {
   const keyOf = ({ file, name }: Declared): string => `${file} ${name}`;
-  const inRoot = new Set(resolve({ file: root, name: "*" }).map(keyOf));
+  const inRoot = new Set(roots.flatMap((file) => resolve({ file, name: "*" })).map(keyOf));
   const seen = new Map(resolve({ file: entry, name: "*" }).map((each) => [keyOf(each), each]));
   const exportedCount = seen.size;
   for (const [key, { file, name }] of seen) {

@@ -29,7 +29,20 @@
  */
 
 export { OracleError } from "../base/errors.ts";
-export type { PortOptions } from "../monitoring/port.ts";
+export type { Logger } from "../base/logger.ts";
+export type { Channel } from "../channels/channel.ts";
+export type { CallOptions } from "../client/limits.ts";
+export type { OracleClient } from "../client/oracle-client.ts";
+export type { StateMachine } from "../log.ts";
+export type { PortOptions, ServedRegistry } from "../monitoring/port.ts";
+export type { Timestamp } from "../oracle/rules/timestamp.ts";
+export type { PeerList } from "../paxos/forming/member-list.ts";
+export type { PaxosNode } from "../paxos/node/node.ts";
+export type { JoinOptions, PaxosNodeOptions } from "../paxos/node/options.ts";
+export type { NodeStatus } from "../paxos/node/status.ts";
+export type { PeerTls } from "../paxos/transport/peer-certificate.ts";
+export type { ListenOptions, OracleServer } from "../server/server.ts";
+export type { OracleServerOptions } from "../server/shared/options.ts";
 export {
   type BackupResult,
   type RestoreOptions,

@@ -30,6 +30,14 @@
  * @module tsoracle/testing
  */
 
+export type {
+  AppNode,
+  InputOf,
+  Machine,
+  Machines,
+  NodeOptions,
+  StateDeclaration,
+} from "../app/index.ts";
 export type { Epoch } from "../base/epoch.ts";
 export {
   FAILPOINT_SITES,

@@ -175,7 +175,8 @@ const HOUSE: House = {
         "app",
         "app/rules",
       ],
-      packages: Object.keys(dependencies), // what a user has installed: no test runner
+      // No test runner. The package check imports the test kit without the optional fast-check.
+      packages: [...Object.keys(dependencies), "fast-check"],
     },
     gen: { imports: [], packages: WIRE },
     "index.ts": {

@@ -52,8 +52,24 @@ export interface Table<K extends Key, Row> extends ReadonlyTable<K, Row> {
 // Node imports this CommonJS package as its `exports` object, and some bundlers as the class.
 const BTree = "default" in sortedBtree ? sortedBtree.default : sortedBtree;
 
-/** Encoded rows as Latin-1 strings, which are immutable and much smaller than typed arrays. */
-export type Rows = InstanceType<typeof BTree<Position, string>>;
+type Pair = [key: Position, row: string];
+
+/**
+ * A B-tree of encoded rows. They are Latin-1 strings, which are immutable and much smaller than
+ * typed arrays. The package's own types are not used, because they depend on the module system.
+ */
+export interface Rows {
+  readonly size: number;
+  get(key: Position): string | undefined;
+  has(key: Position): boolean;
+  set(key: Position, row: string): unknown;
+  delete(key: Position): unknown;
+  getPairOrNextLower(key: Position): Pair | undefined;
+  entries(lowest?: Position): Iterable<Pair>;
+  entriesReversed(highest: Position | undefined, _: undefined, skipHighest: true): Iterable<Pair>;
+  /** Takes constant time, because the copies share their nodes until they are changed. */
+  clone(): Rows;
+}
 
 export function createRows(): Rows {
   return new BTree<Position, string>(undefined, compareKeys);
@@ -72,7 +88,7 @@ export class Scope {
   /** The running hash, including the writes so far. It is undefined if the scope is read-only. */
   hash: number | undefined;
   #isOpen = true;
-  readonly #undo: (readonly [Rows, Key, readonly [Position, string] | undefined])[] = [];
+  readonly #undo: (readonly [Rows, Key, Pair | undefined])[] = [];
 
   constructor(hash?: number) {
     this.hash = hash;

@@ -19,7 +19,7 @@
  *   transport: grpcTransport({ listen: "127.0.0.1:7001" }),
  *   machine: new OracleMachine(), // or your own StateMachine
  *   peers: "1=127.0.0.1:7001",
- *   init: true, // allow a new cluster of one node
+ *   init: process.argv.includes("--init"), // allow a new cluster of one node
  * });
  * for await (const { role } of node.leadership()) {
  *   if (role === "leader") break;

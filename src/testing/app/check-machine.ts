@@ -1,5 +1,6 @@
 /** A property test that a state machine is deterministic and survives a snapshot. */
 import { isDeepStrictEqual } from "node:util";
+import type { Arbitrary as Generator } from "fast-check";
 import {
   Definition,
   type InputOf,
@@ -46,9 +47,6 @@ interface Case {
   readonly captureAt: number;
 }
 
-/** fast-check is an optional peer dependency, so bundlers must not follow its import. */
-const FAST_CHECK = "fast-check";
-
 /**
  * Runs random commands on two replicas that have different clocks, time zones and random numbers.
  * It also captures a snapshot while commands continue, restores it, and replays the rest. It needs
@@ -73,7 +71,8 @@ export async function checkMachine(
   const names = { commands: true, runs: true, seed: true, path: true } as const;
   warnOfUnknownOptions("checkMachine", options, names);
   const { commands, runs = 100, seed, path } = options;
-  const fc = await import(FAST_CHECK).catch((cause: unknown) => {
+  // It is an optional peer dependency, which the rest of the test kit does not need.
+  const fc = await import("fast-check").catch((cause: unknown) => {
     throw invalidOption("checkMachine needs fast-check: npm install --save-dev fast-check", {
       cause,
     });
@@ -101,7 +100,7 @@ export async function checkMachine(
     },
   );
   if (report.failed) {
-    const [{ steps }]: [Case] = report.counterexample;
+    const steps = report.counterexample?.[0].steps ?? [];
     const lines = [
       messageOf(report.errorInstance),
       "",
@@ -109,7 +108,7 @@ export async function checkMachine(
       "",
       `To repeat this, pass { seed: ${report.seed}, path: "${report.counterexamplePath}" } to checkMachine.`,
     ];
-    throw new Error(lines.join("\n"), { cause: report.errorInstance?.cause });
+    throw new Error(lines.join("\n"), { cause: Object(report.errorInstance).cause });
   }
   for (const [command, failure] of path === undefined ? unproven : [])
     throw new Error(
@@ -120,7 +119,10 @@ export async function checkMachine(
 function resolveMachine(
   machine: unknown,
   commands: unknown,
-): { readonly create: () => Replica; readonly inputs: readonly (readonly [string, unknown])[] } {
+): {
+  readonly create: () => Replica;
+  readonly inputs: readonly (readonly [string, Generator<unknown>])[];
+} {
   const isDefined = machine instanceof Definition;
   if (!isDefined && typeof machine !== "function")
     throw invalidOption(
@@ -128,7 +130,7 @@ function resolveMachine(
     );
   const inputs = isDefined
     ? Object.keys(machine.commands).map((name) => [name, Object(commands)[name]] as const)
-    : [["apply", commands] as const];
+    : [["apply", Object(commands)] as const];
   for (const [name, input] of inputs)
     if (typeof Object(input).generate !== "function")
       throw invalidOption(

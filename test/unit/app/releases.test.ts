@@ -251,3 +251,14 @@ function recordErrors() {
   const events: LogFields[] = [];
   return { events, logger: { ...silentLogger, error: (fields: LogFields) => events.push(fields) } };
 }
+
+test("a command that stores Date.now() is reported once two replicas have read different times", async () => {
+  const cluster = await start({ machines: storing(() => Date.now()) });
+  const node = cluster.node(1);
+  const isReported = (id: number) =>
+    !cluster.isRunning(id) || cluster.node(id).status().problems.length > 0;
+  await cluster.until("the difference is reported", async () => {
+    await node.machines.notes.add().catch(() => undefined);
+    return cluster.ids.some(isReported);
+  });
+});

@@ -71,8 +71,10 @@ test.each(
     .map((sample) => [sample.name, sample] as const),
 )("%s runs", async (_, { file, output }) => {
   const program = join(project, `${file}.js`);
-  writeFileSync(program, await withTestAddresses(readFileSync(program, "utf8")));
-  const { stdout } = await promisify(execFile)(process.execPath, [program, "--init"], {
+  const source = await withTestAddresses(readFileSync(program, "utf8"));
+  writeFileSync(program, source);
+  const flags = source.includes('"--init"') ? ["--init"] : [];
+  const { stdout } = await promisify(execFile)(process.execPath, [program, ...flags], {
     cwd: servers.directory(),
     timeout: 100_000,
     killSignal: "SIGKILL",

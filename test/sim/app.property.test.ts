@@ -1,4 +1,5 @@
 /** Whole application nodes under random failures, upgrades and membership changes. */
+import { setImmediate } from "node:timers/promises";
 import fc from "fast-check";
 import { expect } from "vitest";
 import { OracleError } from "../../src/base/errors.ts";
@@ -242,7 +243,13 @@ property(
       expect(new Set(await cluster.states()).size, "all replicas are equal").toBe(1);
       for (const id of cluster.ids)
         expect(cluster.node(id).status().machines[0]?.problems).toEqual([]);
+
+      await cluster.end();
+      await cluster.pass(200_000);
+      const { now } = cluster;
+      for (const _ of Array(10)) await setImmediate();
+      expect(cluster.now, "nothing runs after the end").toBe(now);
     },
   ),
-  { runs: 40, timeoutMs: 300_000 },
+  { runs: 80, timeoutMs: 300_000 },
 );

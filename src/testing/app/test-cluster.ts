@@ -109,7 +109,12 @@ export class TestCluster<M extends Machines> extends SimulatedCluster<AppNode<M>
         oracle: { ...SHORT_WINDOWS, clock },
       },
       {
-        transport,
+        // A killed node never finishes closing, and its transport would keep reconnecting.
+        transport: async (...parameters) => {
+          const opened = await transport(...parameters);
+          onEnd(() => void opened.close());
+          return opened;
+        },
         timers: extendTimers(timers),
         random: createRandom(),
         storage: { disk, segmentBytes: SEGMENT_BYTES.log },

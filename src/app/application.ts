@@ -126,11 +126,13 @@ export class Application {
   #onChange(): void {
     if (this.#hasChanged) return;
     this.#hasChanged = true;
-    queueMicrotask(() => {
-      this.#hasChanged = false;
-      for (const { calls } of this.machines.values()) calls.collect();
-      this.reads.onChange();
-    });
+    Promise.resolve()
+      .then(() => {
+        this.#hasChanged = false;
+        for (const { calls } of this.machines.values()) calls.collect();
+        this.reads.onChange();
+      })
+      .catch(this.#parts.onFault);
   }
 
   async #endReplay(): Promise<void> {

@@ -30,9 +30,14 @@ const call = fc.record({
   fails: fc.nat(5).map((each) => each === 0),
   abortsAfterMs: fc.option(fc.constantFrom(0, 3, 20, 400), { freq: 2, nil: undefined }),
   isNew: fc.boolean(),
+  endsBatch: fc.boolean(),
 });
 const step = fc.oneof(
-  kind(10, "call", { node, calls: fc.array(call, { minLength: 1, maxLength: 4 }) }),
+  kind(10, "call", {
+    node,
+    garbles: fc.boolean(),
+    calls: fc.array(call, { minLength: 1, maxLength: 4 }),
+  }),
   kind(4, "read", { node }),
   kind(3, "timestamp", { node }),
   kind(10, "pass", { ms: fc.constantFrom(1, 5, 15, 40, 300, 1_500) }),
@@ -41,7 +46,6 @@ const step = fc.oneof(
   kind(2, "partition", { node, ms: fc.constantFrom(300, 3_000) }),
   kind(1, "sleep", { node, ms: fc.constantFrom(300, 3_000) }),
   kind(1, "hand-over", { node }),
-  kind(3, "garble", { node }),
   kind(2, "arm", { node, failure: fc.constantFrom(...FAILURES) }),
   kind(1, "release", { node }),
   kind(3, "upgrade", { node, by: fc.constantFrom(1, 2) }),
@@ -83,7 +87,11 @@ class Run {
     const running = cluster.node(id);
     switch (step.type) {
       case "call":
-        for (const each of step.calls) this.call(id, each);
+        if (step.garbles) this.#garble(id);
+        for (const each of step.calls) {
+          if (cluster.isRunning(id)) this.call(id, each);
+          if (each.endsBatch) await cluster.pass(0);
+        }
         return;
       case "read":
         return this.#track(
@@ -100,8 +108,6 @@ class Run {
         return cluster[step.type](id, step.ms);
       case "hand-over":
         return cluster.handOver();
-      case "garble":
-        return this.#garble(id);
       case "arm":
         return cluster.arm(id, step.failure);
       case "upgrade": {

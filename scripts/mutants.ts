@@ -41,6 +41,8 @@ const { values } = parseArgs({
 const SCENARIOS = ["test/sim/scenarios.test.ts"];
 /** A mutant may cause an endless loop. A run that is stopped for it has not found the mutant. */
 const TIMEOUT_MS = 15 * 60_000;
+/** Excludes the limit of a simulated cluster's `until`, which is in virtual time. */
+const REAL_TIMEOUT = /timed out(?! after \d+ s waiting until)/;
 /** What a copy of the repository needs to run the tests and the simulations. */
 const COPIED = [
   "src",
@@ -186,7 +188,7 @@ function runTests(
 ): string {
   const failed = failedTests(files, folder).filter(({ fullName }) => !failingAnyway.has(fullName));
   const [first] = failed.filter(({ failureMessages }) =>
-    failureMessages.every((message) => !message.includes("timed out")),
+    failureMessages.every((message) => !REAL_TIMEOUT.test(message)),
   );
   if (first === undefined) return `not by ${files.join(", ")}`;
   return `killed by the test "${first.title}"${failed.length > 1 ? ` and ${failed.length - 1} others` : ""}`;

@@ -67,7 +67,6 @@ class Run {
   readonly calls: (Operation<bigint> & { readonly process: object })[] = [];
   readonly reads: Operation<number>[] = [];
   readonly timestamps: Operation<bigint>[] = [];
-  readonly pending: Promise<unknown>[] = [];
   readonly releases = new Map<number, number>();
   readonly #prng = createPrng(1);
   #clock = 0;
@@ -144,15 +143,19 @@ class Run {
     this.#track(this.calls, { process: process as object }, result);
   }
 
+  async settle(): Promise<void> {
+    await this.cluster.until("all operations have ended", () =>
+      [...this.calls, ...this.reads, ...this.timestamps].every(({ ended }) => ended !== undefined),
+    );
+  }
+
   #track<T, Fields>(list: (Operation<T> & Fields)[], fields: Fields, result: Promise<T>): void {
     const operation: Operation<T> & Fields = { began: this.#clock++, ...fields };
     list.push(operation);
     const end = (outcome: object) => Object.assign(operation, outcome, { ended: this.#clock++ });
-    this.pending.push(
-      result.then(
-        (value) => end({ value }),
-        (error) => end({ error }),
-      ),
+    void result.then(
+      (value) => end({ value }),
+      (error) => end({ error }),
     );
   }
 
@@ -229,13 +232,13 @@ property(
       const run = new Run(cluster);
       for (const each of steps) await run.take(each);
       await cluster.heal();
-      await Promise.all(run.pending);
+      await run.settle();
       const { length } = run.calls;
       for (const id of cluster.ids) {
         await cluster.node(id).read(() => true, { deadlineMs: 100_000 });
         run.call(id, {});
       }
-      await Promise.all(run.pending);
+      await run.settle();
       expect(run.calls.slice(length).map(({ error }) => error)).toEqual(
         cluster.ids.map(() => undefined),
       );

@@ -97,12 +97,19 @@ test("a move that dies at any moment leaves one directory that serves, or none, 
   const prng = createPrng(SEED);
   const left = { old: 0, none: 0, new: 0 };
   for (const operation of range(1, operations)) {
-    const disk = single.powerCut("keeps");
-    dyingDisk(disk, { operation, when: "before" });
-    await dies(move(disk));
-    // A second death could hide what the killed run left unflushed, so one copy is spared it.
-    const killedOnce = disk.kill();
-    const cuts = [disk.powerCut("drops"), disk.powerCut(prng), disk.kill(), killedOnce];
+    const interrupt = async (): Promise<FaultyDisk> => {
+      const disk = single.powerCut("keeps");
+      dyingDisk(disk, { operation, when: "before" });
+      await dies(move(disk));
+      return disk;
+    };
+    // Any other step before the repeated move could flush what the killed run left unflushed.
+    const killed = (await interrupt()).kill();
+    await move(killed);
+    expect(await serveFile(killed.powerCut("drops"), 1), "the seal is durable").toBeUndefined();
+
+    const disk = await interrupt();
+    const cuts = [disk.powerCut("drops"), disk.powerCut(prng), disk.kill()];
     for (const found of cuts) {
       const isNode = await isLogDirectory(found, NEW);
       const later = await serveFile(found, 1);
@@ -110,7 +117,7 @@ test("a move that dies at any moment leaves one directory that serves, or none, 
       left[isNode ? "new" : later === undefined ? "none" : "old"] += 1;
 
       let repeated = found;
-      if (found !== killedOnce && prng.chance(0.3)) {
+      if (prng.chance(0.3)) {
         const at = found.operations + 1 + prng.below(operations);
         dyingDisk(found, { operation: at, when: "before" });
         await move(found).catch((error: unknown) => {

@@ -86,7 +86,8 @@ try {
   ].filter(({ name }) => name.includes(values.only))) {
     console.log(mutant.name);
     count += 1;
-    for (const [foundBy, folder] of folders) if (!isKilled(mutant, foundBy, folder)) survivors += 1;
+    for (const [foundBy, folder] of mutant.needsAssertions ? folders.slice(0, 1) : folders)
+      if (!isKilled(mutant, foundBy, folder)) survivors += 1;
   }
   console.log(
     `${count} mutants, each with assertions and without: ${survivors === 0 ? "all killed" : `${survivors} times ALIVE`}`,

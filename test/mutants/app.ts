@@ -71,11 +71,14 @@ export const APP_MUTANTS: readonly Mutant[] = [
     "if (bytes !== undefined) this.hash = crc32(bytes, this.hash);",
     "",
   ),
-  mutant(
-    "a replay that allocates other numbers continues",
-    RELEASES,
-    "rules/machine.ts",
-    "recorded.numbersHash !== state.numbersHash",
-    "false",
-  ),
+  {
+    ...mutant(
+      "a replay that allocates other numbers continues",
+      RELEASES,
+      "rules/machine.ts",
+      "recorded.numbersHash !== state.numbersHash",
+      "false",
+    ),
+    needsAssertions: true,
+  },
 ];

@@ -4,7 +4,9 @@
  */
 import fc from "fast-check";
 import type { OracleChange } from "../src/oracle/rules/state.ts";
-import { encodeItem, fenceCodec, headCodec, Keys, leaderCodec } from "../src/stores/etcd/keys.ts";
+import { fenceCodec, Keys, leaderCodec } from "../src/stores/etcd/keys.ts";
+import { headCodec } from "../src/stores/shared/head.ts";
+import { encodeItem } from "../src/stores/shared/items.ts";
 import { checkDecoder, fromHex } from "../test/support/decoding.ts";
 import { anyClaimChange } from "../test/support/oracle/claim-values.ts";
 import { anyChanges } from "../test/support/oracle/oracle-values.ts";

@@ -24,7 +24,9 @@ export type ServedLeadership =
         | undefined;
     }
   /** The reason `disk-low` means that no node can lead because the disks are full. */
-  | { readonly role: "unknown"; readonly reason?: "disk-low" | undefined };
+  | { readonly role: "unknown"; readonly reason?: "disk-low" | undefined }
+  /** This server cannot use its store. `detail` is the store's last error, without credentials. */
+  | { readonly role: "unknown"; readonly reason: "store-unavailable"; readonly detail: string };
 
 /** The result of submitting a command to a driver. */
 export type Submitted =

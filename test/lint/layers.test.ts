@@ -59,9 +59,14 @@ const HOUSE: House = {
     oracle: { imports: [...API, "disk", "oracle/rules"] },
     "oracle/drivers": { imports: [...API, "disk", "oracle/rules", "oracle"] },
 
+    "stores/shared": { imports: [...API, "oracle", "oracle/rules", "net"] },
     "stores/etcd": {
-      imports: [...API, "oracle", "oracle/rules", "net", "grpc", "gen"],
+      imports: [...API, "oracle", "oracle/rules", "stores/shared", "net", "grpc", "gen"],
       packages: WIRE,
+    },
+    "stores/postgres": {
+      imports: [...API, "oracle", "oracle/rules", "stores/shared", "net"],
+      packages: ["pg"],
     },
 
     http2: { imports: ["base"], purity: "synchronous" },
@@ -111,7 +116,9 @@ const HOUSE: House = {
         ...PAXOS,
         "envelope",
         ...ORACLE,
+        "stores/shared",
         "stores/etcd",
+        "stores/postgres",
         "grpc/core",
         "server",
         "gen",
@@ -123,7 +130,9 @@ const HOUSE: House = {
       imports: [
         "recovery",
         "app",
+        "stores/shared",
         "stores/etcd",
+        "stores/postgres",
         "monitoring",
         ...API,
         "disk",

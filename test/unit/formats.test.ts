@@ -47,13 +47,9 @@ import type { PeerIdentity } from "../../src/paxos/transport/transport.ts";
 import { sequenceLine } from "../../src/recovery/lists/lines.ts";
 import { readSequenceLines } from "../../src/recovery/lists/reader.ts";
 import { Receipt, readReceipt } from "../../src/recovery/rust/takeover-receipt.ts";
-import {
-  encodeItem,
-  fenceCodec,
-  headCodec,
-  Keys,
-  leaderCodec,
-} from "../../src/stores/etcd/keys.ts";
+import { fenceCodec, Keys, leaderCodec } from "../../src/stores/etcd/keys.ts";
+import { headCodec } from "../../src/stores/shared/head.ts";
+import { encodeItem } from "../../src/stores/shared/items.ts";
 import { fromHex, toHex } from "../support/decoding.ts";
 import {
   CLUSTER,

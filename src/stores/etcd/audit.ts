@@ -7,15 +7,8 @@ import type { Codec } from "../../base/encoding/shape.ts";
 import { OracleError } from "../../base/errors.ts";
 import type { KeyValue } from "../../gen/etcdserverpb/rpc.ts";
 import { type OracleChange, OracleTables } from "../../oracle/rules/state.ts";
-import {
-  type Fence,
-  fenceCodec,
-  type Head,
-  headCodec,
-  type Keys,
-  type Leader,
-  leaderCodec,
-} from "./keys.ts";
+import { type Head, headCodec } from "../shared/head.ts";
+import { type Fence, fenceCodec, type Keys, type Leader, leaderCodec } from "./keys.ts";
 
 /** A value in etcd and the revision at which it was written. */
 export interface Written<T> {

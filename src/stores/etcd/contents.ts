@@ -1,7 +1,8 @@
 /** Reads the oracle's keys as they were at one revision. */
 import type { KeyValue } from "../../gen/etcdserverpb/rpc.ts";
 import type { OracleChange } from "../../oracle/rules/state.ts";
-import { endOf, type Head, type Keys } from "./keys.ts";
+import type { Head } from "../shared/head.ts";
+import { endOf, type Keys } from "./keys.ts";
 import type { Members } from "./members.ts";
 import { rangeRequest } from "./transactions.ts";
 import { METHODS } from "./wire.ts";

@@ -9,18 +9,12 @@ import { epoch, leadershipAfterLoss } from "../../base/epoch.ts";
 import { messageOf, OracleError } from "../../base/errors.ts";
 import { importChanges } from "../../oracle/rules/import.ts";
 import { type OracleChange, OracleTables } from "../../oracle/rules/state.ts";
+import { encodeItem } from "../shared/items.ts";
 import { Chain } from "./chain.ts";
 import { readState } from "./contents.ts";
 import type { HeldLeadership } from "./election.ts";
 import { EtcdError } from "./failures.ts";
-import {
-  encodeItem,
-  fenceCodec,
-  type Keys,
-  type Leader,
-  leaderCodec,
-  ROLLBACK_MARKER,
-} from "./keys.ts";
+import { fenceCodec, type Keys, type Leader, leaderCodec, ROLLBACK_MARKER } from "./keys.ts";
 import type { Members } from "./members.ts";
 import { get, lastWrittenAt, put, readBy, remove, transaction } from "./transactions.ts";
 import { METHODS } from "./wire.ts";

@@ -3,14 +3,9 @@ import { expect, test } from "vitest";
 import type { KeyValue } from "../../../src/gen/etcdserverpb/rpc.ts";
 import type { Lease } from "../../../src/oracle/rules/state.ts";
 import { Audit, type Contents } from "../../../src/stores/etcd/audit.ts";
-import {
-  encodeItem,
-  fenceCodec,
-  type Head,
-  headCodec,
-  Keys,
-  leaderCodec,
-} from "../../../src/stores/etcd/keys.ts";
+import { fenceCodec, Keys, leaderCodec } from "../../../src/stores/etcd/keys.ts";
+import { type Head, headCodec } from "../../../src/stores/shared/head.ts";
+import { encodeItem } from "../../../src/stores/shared/items.ts";
 
 const keys = new Keys("/o/");
 const HEAD: Head = {
@@ -106,7 +101,7 @@ const head = (more: Partial<Head>): Found => ({
 });
 
 test.each<readonly [string, Readonly<Record<string, Found | undefined>>]>([
-  ["/o/seq/x cannot be read: a value in etcd", { "seq/x": { value: new Uint8Array([1, 2]) } }],
+  ["/o/seq/x cannot be read: a stored value", { "seq/x": { value: new Uint8Array([1, 2]) } }],
   ["/o/notes cannot be read", { notes: { value: Buffer.from("hello") } }],
   [
     "the value of /o/lease/901 does not match its key",

@@ -5,9 +5,10 @@
 
 import { messageOf, OracleError } from "../../base/errors.ts";
 import type { Logger } from "../../base/logger.ts";
-import { DAY_MS, HOUR_MS } from "../../format.ts";
+import { HOUR_MS } from "../../format.ts";
 import type { StatusResponse } from "../../gen/etcdserverpb/rpc.ts";
-import type { StoreMember, StoreStatus, StoreWarning } from "../../oracle/store-status.ts";
+import type { StoreMember, StoreStatus } from "../../oracle/store-status.ts";
+import { WarningLog } from "../shared/warning-log.ts";
 import { EtcdError } from "./failures.ts";
 import { type Keys, leaderCodec, ROLLBACK_MARKER } from "./keys.ts";
 import type { Members } from "./members.ts";
@@ -70,7 +71,7 @@ export class MemberMonitor {
     this.#members = members;
     this.#keys = keys;
     this.#logger = logger;
-    this.#warningLog = new WarningLog(logger);
+    this.#warningLog = new WarningLog(logger, "etcd");
     this.#versions = members.endpoints.map(() => undefined);
   }
 
@@ -248,38 +249,4 @@ function describeMember(
     isQuotaAssumed: dbSizeQuota === 0n,
     alarms: errors.flatMap((each) => /alarm:(\w+)/.exec(each)?.[1] ?? []),
   };
-}
-
-/** Logs each warning when it first appears, and once per day while it persists. */
-class WarningLog {
-  readonly #logger: Logger;
-  /** The time at which each warning was last logged. */
-  readonly #written = new Map<string, number>();
-
-  constructor(logger: Logger) {
-    this.#logger = logger;
-  }
-
-  report(warnings: readonly StoreWarning[], nowMs: number): void {
-    const current = new Map(
-      warnings.map((warning) => [
-        [warning.about, warning.severity, ...warning.members].join(" "),
-        warning,
-      ]),
-    );
-    for (const name of this.#written.keys())
-      if (!current.has(name)) {
-        this.#written.delete(name);
-        const [about] = name.split(" ");
-        if (!warnings.some((warning) => warning.about === about))
-          this.#logger.info({ event: "etcd-warning-over", about }, "an etcd warning has cleared");
-      }
-    for (const [name, { about, severity, problem, advice }] of current) {
-      const writtenAt = this.#written.get(name);
-      if (writtenAt !== undefined && nowMs - writtenAt < DAY_MS) continue;
-      this.#written.set(name, nowMs);
-      const level = severity === "note" ? "info" : "warn";
-      this.#logger[level]({ event: "etcd-warning", about, advice }, problem);
-    }
-  }
 }

@@ -4,8 +4,9 @@ import type { SecureContext } from "node:tls";
 import { invalidOption } from "../../base/errors.ts";
 import { type Logger, silentLogger } from "../../base/logger.ts";
 import { integerOption } from "../../base/options.ts";
-import { parseEndpoint, resolveEndpoints } from "../../net/endpoint.ts";
+import { resolveEndpoints } from "../../net/endpoint.ts";
 import { type ClientTls, clientSecurity } from "../../net/tls.ts";
+import { advertised } from "../shared/advertise.ts";
 import type { Login } from "./members.ts";
 
 /** The connection settings for etcd, and the location of an oracle's keys. */
@@ -42,6 +43,12 @@ export interface EtcdStoreOptions extends EtcdAccess {
    * @defaultValue 3
    */
   readonly leaseSeconds?: number | undefined;
+  /**
+   * Whether to start from nothing if `prefix` holds no data. Set this to false after the first
+   * start, so that a wrong prefix or an emptied etcd cannot restart the sequences.
+   * @defaultValue true
+   */
+  readonly create?: boolean | undefined;
   readonly logger?: Logger | undefined;
 }
 
@@ -56,6 +63,7 @@ export interface ResolvedAccess {
 export interface ResolvedOptions extends ResolvedAccess {
   readonly advertise: string;
   readonly leaseSeconds: number;
+  readonly create: boolean;
   readonly logger: Logger;
 }
 
@@ -70,6 +78,7 @@ export function resolveOptions(options: EtcdStoreOptions): ResolvedOptions {
       from: 2,
       through: 60,
     }),
+    create: options.create ?? true,
     logger: options.logger ?? silentLogger,
   };
 }
@@ -89,16 +98,4 @@ export function resolveAccess(options: EtcdAccess): ResolvedAccess {
     prefix: prefix.endsWith("/") ? prefix : `${prefix}/`,
     tls: security?.context,
   };
-}
-
-function advertised(text: string): string {
-  const parsed = parseEndpoint(text);
-  if (parsed === undefined)
-    throw invalidOption(`advertise ${JSON.stringify(text)} must be HOST:PORT, with a nonzero port`);
-  const { endpoint } = parsed;
-  if (/^(?:0\.0\.0\.0|\[(?:0*:)*:?0*\]):/.test(endpoint))
-    throw invalidOption(
-      `advertise ${endpoint} is a wildcard address that clients cannot connect to: use this machine's host name`,
-    );
-  return endpoint;
 }

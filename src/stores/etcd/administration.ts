@@ -3,11 +3,12 @@
 import { silentLogger } from "../../base/logger.ts";
 import type { OracleChange, OracleTables } from "../../oracle/rules/state.ts";
 import type { StoreStatus } from "../../oracle/store-status.ts";
+import type { StoreAdministration, StoreContents } from "../shared/administration.ts";
 import { Audit, type Contents } from "./audit.ts";
 import { readPages } from "./contents.ts";
 import { EtcdError } from "./failures.ts";
 import { importInto } from "./importing.ts";
-import { Keys } from "./keys.ts";
+import { holderOf, Keys } from "./keys.ts";
 import { MemberMonitor } from "./member-monitor.ts";
 import { Members } from "./members.ts";
 import { type EtcdAccess, resolveAccess } from "./options.ts";
@@ -21,6 +22,46 @@ const ATTEMPTS = 5;
 export interface ReadContents extends Contents {
   /** The revision at which all of the contents were read. */
   readonly revision: bigint;
+}
+
+export interface EtcdContents extends StoreContents {
+  /** The revision at which all of the contents were read. */
+  readonly revision: bigint;
+  /** The epoch of the fence. It is above that of the head until a new leader has written. */
+  readonly epoch: bigint | undefined;
+  /** The revision at which the head was written. */
+  readonly headRevision: bigint | undefined;
+}
+
+export interface EtcdAdministration extends StoreAdministration {
+  read(): Promise<EtcdContents>;
+}
+
+/** @throws OracleError TSO_INVALID_OPTION */
+export function openEtcd(access: EtcdAccess): EtcdAdministration {
+  const { endpoints, login, prefix, tls } = resolveAccess(access);
+  const members = new Members(
+    endpoints.map((endpoint) => new GrpcMember(endpoint, tls)),
+    login,
+  );
+  const oracle = new OracleInEtcd(members, new Keys(prefix));
+  return {
+    name: `etcd under ${prefix}`,
+    read: async () => {
+      const { leader, fence, head, ...rest } = await oracle.read();
+      return {
+        ...rest,
+        exists: fence !== undefined,
+        holder: holderOf(leader?.value),
+        head: head?.value,
+        epoch: fence?.value.reign,
+        headRevision: head?.revision,
+      };
+    },
+    status: () => oracle.status(),
+    merge: (imported, { digest, restoredAtMs }) => oracle.merge(imported, digest, restoredAtMs),
+    close: async () => members.close(),
+  };
 }
 
 /** Connects to etcd, runs `work`, and closes the connections when it settles. */

@@ -7,6 +7,7 @@ import type { Codec } from "../../base/encoding/shape.ts";
 import { OracleError } from "../../base/errors.ts";
 import type { KeyValue } from "../../gen/etcdserverpb/rpc.ts";
 import { type OracleChange, OracleTables } from "../../oracle/rules/state.ts";
+import { findStateFaults, limitFaults } from "../shared/audit.ts";
 import { type Head, headCodec } from "../shared/head.ts";
 import { type Fence, fenceCodec, type Keys, type Leader, leaderCodec } from "./keys.ts";
 
@@ -26,12 +27,9 @@ export interface Contents {
   readonly faults: readonly string[];
 }
 
-const FAULTS_MAX = 20;
-
 export class Audit {
   readonly #keys: Keys;
   readonly #faults: string[] = [];
-  #faultCount = 0;
   readonly #items: Written<OracleChange>[] = [];
   /** The creation revision of each key, in the same order as `#items`. */
   readonly #made: bigint[] = [];
@@ -78,9 +76,7 @@ export class Audit {
     }
     this.#checkOrder();
     this.#checkEpochOrder();
-    if (head !== undefined) this.#checkState(tables, head.value.reign);
-    const more = this.#faultCount - this.#faults.length;
-    const faults = more > 0 ? [...this.#faults, `and ${more} more`] : this.#faults;
+    const faults = limitFaults([...this.#faults, ...findStateFaults(tables, head?.value)]);
     return { leader, fence, head, tables, faults };
   }
 
@@ -122,30 +118,6 @@ export class Audit {
     if (!isRising) this.#fault(`the epochs are out of order: ${epochs.join(", ")} (newest first)`);
   }
 
-  #checkState(tables: OracleTables, headEpoch: bigint): void {
-    if (tables.fence > headEpoch)
-      this.#fault(
-        `the state was written in epoch ${tables.fence}, but the head has epoch ${headEpoch}`,
-      );
-    for (const [key, { first, next }] of tables.sequences())
-      if (next < first)
-        this.#fault(
-          `sequence ${JSON.stringify(key)} started at ${first}, but its next value is ${next}`,
-        );
-    for (const { id, bound } of tables.leases())
-      if (bound > tables.highWater)
-        this.#fault(
-          `lease ${id} has the bound ${bound}, which is above the high water ${tables.highWater}`,
-        );
-    for (const { key, name, first, count } of tables.claims.claims()) {
-      const [end, next] = [first + BigInt(count), tables.sequence(key)?.next ?? 0n];
-      if (end > next)
-        this.#fault(
-          `claim ${JSON.stringify(name)} has values ${first} to ${end - 1n} of sequence ${JSON.stringify(key)}, but the next value of that sequence is ${next}`,
-        );
-    }
-  }
-
   #decode<T>(
     codec: Pick<Codec<T>, "decode">,
     { key, value, modRevision }: KeyValue,
@@ -160,7 +132,6 @@ export class Audit {
   }
 
   #fault(text: string): void {
-    this.#faultCount += 1;
-    if (this.#faults.length < FAULTS_MAX) this.#faults.push(text);
+    this.#faults.push(text);
   }
 }

@@ -1,5 +1,6 @@
 /** The layout and encoding of the oracle's keys in etcd. See `docs/operations/etcd.md`. */
 import { createCodec, record, text, u64 } from "../../base/encoding/shape.ts";
+import type { Holder } from "../shared/administration.ts";
 import { FOLDERS, ItemKeys } from "../shared/items.ts";
 
 /**
@@ -22,6 +23,16 @@ export interface Fence {
 
 /** The prefix of `instance` in a leader key that blocks all servers after an etcd rollback. */
 export const ROLLBACK_MARKER = "set-back";
+
+export function holderOf(leader: Leader | undefined): Holder {
+  if (leader === undefined) return { type: "none" };
+  const { endpoint, instance } = leader;
+  if (endpoint !== "") return { type: "server", endpoint };
+  if (!instance.startsWith(ROLLBACK_MARKER)) return { type: "import" };
+  // The marker and a random ID come first. Earlier releases do not add a reason.
+  const reason = instance.split(" ").slice(2).join(" ");
+  return { type: "rollback", reason: reason || "a server found an older revision" };
+}
 
 const instance = text;
 

@@ -62,6 +62,7 @@ export function etcdStore(options: EtcdStoreOptions): EtcdStore {
     tls: true,
     advertise: true,
     leaseSeconds: true,
+    create: true,
     logger: true,
   });
   warnOfUnknownOptions("tls", options.tls, { ca: true, cert: true, key: true, serverName: true });

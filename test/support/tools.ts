@@ -1,6 +1,7 @@
 /** Programs that some tests need besides Node. `.ci/run` installs all of them. */
 import { spawnSync } from "node:child_process";
-import { delimiter } from "node:path";
+import { existsSync, readdirSync } from "node:fs";
+import { delimiter, join } from "node:path";
 import { fileURLToPath } from "node:url";
 
 export const ETCD = process.env["ETCD"] ?? "/usr/bin/etcd";
@@ -8,10 +9,18 @@ export const CHROMIUM = process.env["CHROMIUM"] ?? "/usr/bin/chromium";
 
 /** Where `.ci/run` and `scripts/check-deploy.ts` install helm if the system has none. */
 const HELM_FOLDER = new URL("../../node_modules/.cache/check-deploy/helm/bin", import.meta.url);
-/** An environment in which helm is found. */
+/** Debian keeps PostgreSQL's server programs out of the `PATH`, in a folder for each release. */
+const POSTGRES_RELEASES = "/usr/lib/postgresql";
+const POSTGRES_FOLDERS = (existsSync(POSTGRES_RELEASES) ? readdirSync(POSTGRES_RELEASES) : [])
+  .sort((one, other) => Number(other) - Number(one))
+  .map((release) => join(POSTGRES_RELEASES, release, "bin"))
+  .filter((folder) => existsSync(join(folder, "postgres")));
+/** An environment in which helm, PostgreSQL and PgBouncer are found. */
 export const TOOLS_ENV = {
   ...process.env,
-  PATH: [process.env["PATH"], fileURLToPath(HELM_FOLDER)].join(delimiter),
+  PATH: [process.env["PATH"], fileURLToPath(HELM_FOLDER), ...POSTGRES_FOLDERS, "/usr/sbin"].join(
+    delimiter,
+  ),
 };
 
 /** For each tool, a command that ends with 0 if it is installed. */
@@ -20,6 +29,8 @@ const PROBES = {
   etcd: [ETCD, "--version"],
   etcdctl: ["etcdctl", "--help"],
   helm: ["helm", "version"],
+  pgbouncer: ["pgbouncer", "--version"],
+  postgres: ["postgres", "--version"],
   prometheus: ["prometheus", "--version"],
   promtool: ["promtool", "--version"],
   strace: ["strace", "-V"],

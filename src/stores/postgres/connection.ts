@@ -1,0 +1,203 @@
+/** One connection to one host. This is the only file that uses `pg`, and it exports no type of it. */
+
+import { createRequire } from "node:module";
+import { Socket } from "node:net";
+import type { Client, QueryResult } from "pg";
+import { invalidOption } from "../../base/errors.ts";
+import { readPassword, readTlsOptions } from "./credentials.ts";
+import { classify, PostgresError, unavailable } from "./failures.ts";
+import type { PostgresAccess } from "./options.ts";
+import type { Host, Target } from "./target.ts";
+
+export interface Result<Row> {
+  /** The command tag, such as `COMMIT`. */
+  readonly command: string;
+  readonly rows: Row[];
+}
+
+const KEEPALIVE_MS = 10_000;
+/** The OIDs of `bigint` and `numeric`, which applications often make `pg` round to doubles. */
+const EXACT_TYPES = [20, 1700];
+const UNBOUND =
+  "channel_binding is require, but the server or this release of pg does not offer it";
+
+let clientClass: typeof Client | undefined;
+
+/** @throws OracleError TSO_INVALID_OPTION if `pg` is not installed. */
+export function loadPg(): void {
+  requireClient();
+}
+
+function requireClient(): typeof Client {
+  try {
+    const loaded: typeof Client = clientClass ?? createRequire(import.meta.url)("pg").Client;
+    clientClass = loaded;
+    return loaded;
+  } catch (cause) {
+    throw invalidOption(
+      "the PostgreSQL store needs the package pg, which could not be loaded: run `npm install pg`",
+      { cause },
+    );
+  }
+}
+
+export class Connection {
+  readonly host: Host;
+  readonly #onClosed: (connection: Connection) => void;
+  #socket: Socket | undefined;
+  #client: Client | undefined;
+  /** Rejects the operation in progress. */
+  #reject: ((error: unknown) => void) | undefined;
+  #warning: string | undefined;
+  #isClosed = false;
+
+  constructor(host: Host, onClosed: (connection: Connection) => void) {
+    this.host = host;
+    this.#onClosed = onClosed;
+  }
+
+  get isClosed(): boolean {
+    return this.#isClosed;
+  }
+
+  /** Connects and logs in. Rejects with a "refused" PostgresError, also if the host is a replica. */
+  async open(target: Target, password: PostgresAccess["password"]): Promise<void> {
+    const { endpoint } = this.host;
+    const timer = setTimeout(() => this.destroy("no response"), target.connectTimeoutMs);
+    try {
+      await new Promise((resolve, reject) => {
+        this.#reject = reject;
+        this.#negotiate(target, password).then(resolve, reject);
+      });
+      const { rows } = await this.query<{ readonly role: string }>(
+        "select case when pg_catalog.pg_is_in_recovery() then 'replica' end as role",
+        undefined,
+        target.connectTimeoutMs,
+      );
+      if (rows[0]?.role === "replica")
+        throw unavailable(endpoint, "it is a replica, not the primary", "refused");
+    } catch (error) {
+      this.destroy();
+      const failure = classify(endpoint, error, false);
+      throw new PostgresError(failure.message, { ...failure, fate: "refused" });
+    } finally {
+      clearTimeout(timer);
+    }
+  }
+
+  /** Runs one statement at a time. A failure whose fate is "lost" destroys the connection. */
+  query<Row>(
+    text: string,
+    values: readonly unknown[] | undefined,
+    timeoutMs: number,
+  ): Promise<Result<Row>> {
+    const { endpoint } = this.host;
+    const client = this.#client;
+    if (client === undefined || this.#isClosed)
+      return Promise.reject(unavailable(endpoint, "the connection is closed", "refused"));
+    return new Promise((resolve, reject) => {
+      // A cancel request would turn a wait for a synchronous standby into a success.
+      const timer = setTimeout(() => this.destroy("no response"), timeoutMs);
+      const fail = (error: unknown): void => {
+        clearTimeout(timer);
+        this.#reject = undefined;
+        const failure = classify(endpoint, error, true);
+        if (failure.fate === "lost") this.destroy();
+        reject(failure);
+      };
+      this.#reject = fail;
+      this.#warning = undefined;
+      const query = { text, values: values === undefined ? [] : [...values] };
+      client.query(query, (error: Error | null, result: QueryResult | QueryResult[]) => {
+        if (error) return fail(error);
+        if (this.#warning !== undefined) {
+          const message = `PostgreSQL at ${endpoint}: ${this.#warning}`;
+          return fail(
+            new PostgresError(message, { code: "01000", fate: "lost", isTransient: true }),
+          );
+        }
+        clearTimeout(timer);
+        this.#reject = undefined;
+        // A text with several statements has a result for each.
+        resolve(Array.isArray(result) ? result.reduce((_, last) => last) : result);
+      });
+    });
+  }
+
+  /** Closes the socket immediately, and fails the operation in progress with `problem`. */
+  destroy(problem = "the connection was closed"): void {
+    if (this.#isClosed) return;
+    this.#isClosed = true;
+    this.#socket?.destroy();
+    this.#reject?.(unavailable(this.host.endpoint, problem, "lost"));
+    this.#onClosed(this);
+  }
+
+  /** Tries with and without TLS, as far as `sslmode` permits. */
+  async #negotiate(target: Target, password: PostgresAccess["password"]): Promise<void> {
+    let failure: unknown;
+    for (const isEncrypted of this.host.encryption) {
+      try {
+        return await this.#logIn(target, password, isEncrypted);
+      } catch (error) {
+        this.#socket?.destroy();
+        const { code, message } = classify(this.host.endpoint, error, false);
+        const lacksTls = message.includes("does not support SSL");
+        if (!lacksTls && code !== "28000" && !message.includes("SSL required")) throw error;
+        if (!lacksTls || this.host.encryption.length === 1) failure ??= error;
+      }
+    }
+    throw failure;
+  }
+
+  async #logIn(
+    target: Target,
+    password: PostgresAccess["password"],
+    isEncrypted: boolean,
+  ): Promise<void> {
+    const { user, database, settings } = target;
+    const ssl = isEncrypted && (await readTlsOptions(target, this.host));
+    if (this.#isClosed) return;
+    const socket = new Socket();
+    this.#socket = socket;
+    const mustBind = settings.channel_binding === "require";
+    const binding = { isOffered: false, isProved: false };
+    const client = new (requireClient())({
+      stream: () => socket,
+      host: this.host.host,
+      port: this.host.port,
+      user,
+      database,
+      password: () => {
+        if (mustBind && !binding.isOffered) throw new Error(UNBOUND);
+        return readPassword(password, target, this.host);
+      },
+      ssl,
+      enableChannelBinding: mustBind,
+      application_name: settings.application_name ?? "tsoracle",
+      options: settings.options,
+      keepAlive: true,
+      keepAliveInitialDelayMillis: KEEPALIVE_MS,
+    });
+    // `pg` uses channel binding if the server offers it, but cannot insist on it.
+    client.connection.on("authenticationSASL", ({ mechanisms }: { mechanisms: string[] }) => {
+      binding.isOffered =
+        "enableChannelBinding" in client && mechanisms.includes("SCRAM-SHA-256-PLUS");
+    });
+    client.connection.on("authenticationSASLFinal", () => {
+      binding.isProved = binding.isOffered;
+    });
+    for (const oid of EXACT_TYPES) client.setTypeParser(oid, String);
+    client.on("error", (error) => {
+      if (this.#socket !== socket) return;
+      this.#reject?.(error);
+      this.destroy();
+    });
+    client.on("notice", ({ code, message }) => {
+      if (code === "01000") this.#warning = message ?? "warning";
+    });
+    await client.connect();
+    if (mustBind && !binding.isProved) throw new Error(UNBOUND);
+    this.#client = client;
+  }
+}

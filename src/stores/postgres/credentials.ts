@@ -1,0 +1,67 @@
+/** Reads the password and the TLS files. Each new connection does so, which allows rotation. */
+
+import { readFile, stat } from "node:fs/promises";
+import { type ConnectionOptions, createSecureContext } from "node:tls";
+import type { PostgresAccess } from "./options.ts";
+import type { Host, Target } from "./target.ts";
+
+/** A line of the password file: host, port, database, user and password, with `\` as the escape. */
+const PASSWORD_LINE = new RegExp(`^${Array(5).fill(String.raw`((?:\\.|[^:\\])*)`).join(":")}`);
+
+/** Rejects if there is no password. */
+export async function readPassword(
+  given: PostgresAccess["password"],
+  target: Target,
+  host: Host,
+): Promise<string> {
+  const password =
+    typeof given === "function"
+      ? await given()
+      : (given ?? target.settings.password ?? (await searchPasswordFile(target, host)));
+  if (typeof password === "string" && password !== "") return password;
+  throw new Error(`a password is required for the user ${target.user}, but none was given`);
+}
+
+async function searchPasswordFile(
+  { passwordFile, database, user }: Target,
+  { host, port }: Host,
+): Promise<string | undefined> {
+  const file = await stat(passwordFile).catch(() => undefined);
+  if (file === undefined) return undefined;
+  if (process.platform !== "win32" && (file.mode & 0o077) !== 0)
+    throw new Error(`other users have access to the password file: run chmod 600 ${passwordFile}`);
+  const wanted = [
+    [host, host.startsWith("/") ? "localhost" : host],
+    [`${port}`],
+    [database],
+    [user],
+  ];
+  for (const line of (await readFile(passwordFile, "utf8")).split(/\r?\n/)) {
+    const fields = PASSWORD_LINE.exec(line)?.slice(1) ?? [];
+    const values = fields.map((field) => field.replace(/\\(.)/g, "$1"));
+    if (wanted.every((names, at) => fields[at] === "*" || names.includes(values[at] ?? "")))
+      return values[4];
+  }
+  return undefined;
+}
+
+/** Rejects if a file is missing or invalid. */
+export async function readTlsOptions(
+  { files, verify, settings }: Target,
+  { host }: Host,
+): Promise<ConnectionOptions> {
+  const [ca, cert, key, crl] = await Promise.all(
+    [files.ca, files.cert, files.key, files.crl].map(async (path) => {
+      const pem = path === undefined ? undefined : await readFile(path, "utf8");
+      // Node would treat an empty file as absent, and trust its default CAs instead.
+      if (pem?.includes("-----BEGIN ") === false) throw new Error(`${path} is not a PEM file`);
+      return pem;
+    }),
+  );
+  return {
+    host,
+    secureContext: createSecureContext({ ca, cert, key, crl, passphrase: settings.sslpassword }),
+    rejectUnauthorized: verify !== "nothing",
+    ...(verify === "ca" && { checkServerIdentity: () => undefined }),
+  };
+}

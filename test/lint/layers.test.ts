@@ -65,7 +65,7 @@ const HOUSE: House = {
       packages: WIRE,
     },
     "stores/postgres": {
-      imports: [...API, "oracle", "oracle/rules", "stores/shared", "net"],
+      imports: [...API, ...ORACLE, "stores/shared", "net"],
       packages: ["pg"],
     },
 

@@ -1,0 +1,94 @@
+/** One server's view of the database. Every row that it returns was checked for a rollback. */
+import { messageOf, OracleError } from "../../base/errors.ts";
+import type { Logger } from "../../base/logger.ts";
+import { History } from "../shared/history.ts";
+import { type Connections, PostgresError } from "./connections.ts";
+import { buildHomeSql } from "./home.ts";
+import { createMissing, type Names } from "./schema.ts";
+import { type HeadRow, isMissingTable, OnReplica, Statements } from "./statements.ts";
+
+export const RECOVER_FLAGS = "--postgres-url URL";
+
+export class Database {
+  readonly names: Names;
+  readonly history: History;
+  /** The last error, if no row has been received since. */
+  lastFailure: string | undefined;
+  readonly #connections: Connections;
+  readonly #logger: Logger;
+  #statements: Promise<Statements> | undefined;
+
+  constructor(connections: Connections, names: Names, logger: Logger) {
+    this.names = names;
+    this.#connections = connections;
+    this.#logger = logger;
+    this.history = new History({
+      store: "PostgreSQL",
+      flags: RECOVER_FLAGS,
+      block: (reason) => this.#block(reason),
+    });
+  }
+
+  statements(): Promise<Statements> {
+    this.#statements ??= buildHomeSql(this.#connections, this.names, this.#logger).then(
+      (homeSql) => new Statements(this.#connections, this.names, homeSql),
+      (error: unknown) => {
+        this.#statements = undefined;
+        throw error;
+      },
+    );
+    return this.#statements;
+  }
+
+  /**
+   * Runs a statement that returns the row.
+   * @throws PostgresError, and the errors of `History.reportRollback`.
+   */
+  async fetch(
+    run: (statements: Statements) => Promise<HeadRow | undefined>,
+  ): Promise<HeadRow | undefined> {
+    const before = this.history.seen;
+    try {
+      const row = await run(await this.statements());
+      await this.history.check(row?.head, before);
+      this.lastFailure = undefined;
+      return row;
+    } catch (error) {
+      this.lastFailure = messageOf(error);
+      if (error instanceof OnReplica) this.failOver();
+      if (before !== undefined && isMissingTable(error))
+        await this.history.reportRollback(error.message);
+      throw error;
+    }
+  }
+
+  failOver(): void {
+    this.#connections.failOver();
+  }
+
+  /** @throws OracleError TSO_INVALID_OPTION if the role may not create the tables. */
+  async createTables(): Promise<void> {
+    try {
+      await this.#connections.transaction(BEGIN, (session) => createMissing(session, this.names));
+    } catch (error) {
+      if (!(error instanceof PostgresError) || error.code !== "42501") throw error;
+      throw new OracleError(
+        "TSO_INVALID_OPTION",
+        `cannot create the tables in the schema ${this.names.schema}: ${error.message}. Create them with the SQL from \`tsoracle serve postgres --print-schema\``,
+        { cause: error },
+      );
+    }
+  }
+
+  /** Missing tables are recreated with the mark, or a new server would start from zero. */
+  async #block(reason: string): Promise<void> {
+    const statements = await this.statements();
+    await this.#connections.transaction(BEGIN, async (session) => {
+      await createMissing(session, this.names);
+      await statements.within(session).block(reason);
+    });
+  }
+}
+
+/** Each statement must see what was committed while an earlier one waited for a lock. */
+export const BEGIN = "begin isolation level read committed";

@@ -1,0 +1,191 @@
+/**
+ * Leader election by polling, because advisory locks and `LISTEN` do not work through a pooler. The
+ * leader writes heartbeats, and a server that sees none for the length of the lease takes over.
+ * Safety does not depend on this timing: taking over changes the token that every write compares.
+ */
+import { randomUUID } from "node:crypto";
+import { isDeepStrictEqual } from "node:util";
+import { epoch } from "../../base/epoch.ts";
+import { messageOf, OracleError } from "../../base/errors.ts";
+import type { Logger } from "../../base/logger.ts";
+import { Watched } from "../../base/watched.ts";
+import type { ServedLeadership } from "../../oracle/driver.ts";
+import { pause } from "../../timers.ts";
+import { type Head, successor } from "../shared/head.ts";
+import { adviseRecovery } from "../shared/history.ts";
+import { Chain } from "./chain.ts";
+import { type Database, RECOVER_FLAGS } from "./database.ts";
+import { describeMove } from "./home.ts";
+import { type HeadRow, isMissingTable } from "./statements.ts";
+
+/** The interval of heartbeats and of the standbys' reads, in ms. */
+export const BEAT_MS = 250;
+const READ_MS = 2_000;
+
+export interface ElectionOptions {
+  readonly advertise: string;
+  readonly leaseSeconds: number;
+  readonly losslessFailover: boolean;
+  readonly create: boolean;
+  readonly logger: Logger;
+  /** Rejects if the database must not be used. */
+  readonly checkSettings: () => Promise<void>;
+}
+
+export class Election {
+  readonly #database: Database;
+  readonly #options: ElectionOptions;
+  #chain: Chain | undefined;
+  /** The token of the last campaign, which reveals a victory whose response was lost. */
+  #campaignToken: string | undefined;
+  /** The last sign of life of another leader, and when it was first seen. */
+  #lastSign: { readonly sign: string; readonly at: number } | undefined;
+  #stepping: Promise<unknown> = Promise.resolve();
+  #isResigned = false;
+
+  constructor(database: Database, options: ElectionOptions) {
+    this.#database = database;
+    this.#options = options;
+  }
+
+  /** The writes of this server's latest leadership, which may have ended. */
+  get chain(): Chain | undefined {
+    return this.#chain;
+  }
+
+  /** Yields the current leadership and then its changes, until `signal` is aborted. */
+  events(signal: AbortSignal): AsyncIterable<ServedLeadership> {
+    const state = new Watched<ServedLeadership>({ role: "unknown" });
+    this.#run(state, signal).catch((error: Error) => state.end(error));
+    return state.values(signal);
+  }
+
+  async resign(): Promise<void> {
+    this.#isResigned = true;
+    if (this.#chain?.isEnded !== false) await this.#stepping; // a campaign may be about to win
+    await this.#chain?.resign();
+  }
+
+  /**
+   * Reads the row, and creates the tables if this is the first server.
+   * @throws OracleError TSO_WRONG_FORMAT if there is no state, and `create` is false.
+   */
+  async read(): Promise<HeadRow | undefined> {
+    const database = this.#database;
+    const { create, checkSettings } = this.#options;
+    const read = (): Promise<HeadRow | undefined> => database.fetch((sql) => sql.read(READ_MS));
+    const noData = (): OracleError =>
+      new OracleError(
+        "TSO_WRONG_FORMAT",
+        `the schema ${database.names.schema} contains no data: check the database and the schema, or import a backup`,
+      );
+    const row = await read().catch(async (error: unknown) => {
+      if (!isMissingTable(error)) throw error;
+      if (!create) throw noData();
+      await checkSettings();
+      await database.createTables();
+      return read();
+    });
+    if (!create && row?.head === undefined && row?.blocked === undefined) throw noData();
+    return row;
+  }
+
+  async #run(state: Watched<ServedLeadership>, signal: AbortSignal): Promise<void> {
+    const report = (event: ServedLeadership): void => {
+      if (!isDeepStrictEqual(event, state.value)) state.set(event);
+    };
+    const leaseMs = this.#options.leaseSeconds * 1_000;
+    let failure: string | undefined;
+    // A step can take longer than the lease, after which another server may be leading.
+    const silence = setInterval(() => {
+      const last = this.#database.lastFailure ?? failure;
+      report(unavailable(last ?? `PostgreSQL has not responded for ${leaseMs} ms`));
+    }, leaseMs);
+    try {
+      do {
+        const step = this.#step();
+        this.#stepping = step.catch(() => undefined);
+        try {
+          report(await step);
+          failure = undefined;
+          silence.refresh();
+        } catch (error) {
+          if (error instanceof OracleError) throw error;
+          failure = messageOf(error);
+          this.#lastSign = undefined; // the leader may have been unable to write for the same reason
+          if (state.value.role === "unknown") report(unavailable(failure));
+        }
+      } while (await pause(BEAT_MS, signal));
+    } finally {
+      clearInterval(silence);
+    }
+  }
+
+  async #step(): Promise<ServedLeadership> {
+    const chain = this.#chain;
+    if (chain?.isEnded === false) {
+      const outcome = chain.idleMs < BEAT_MS / 2 ? "committed" : await chain.commit([]);
+      if (typeof outcome === "object") throw new Error(outcome.notApplied);
+      if (outcome === "committed") return { role: "leader", epoch: chain.epoch };
+    }
+    const askedAt = performance.now();
+    const row = await this.read();
+    if (row === undefined) return blocked(`the row in ${this.#database.names.head} is missing`);
+    if (row.blocked !== undefined) return blocked(row.blocked);
+    const { head, token, leader, currentHome: home } = row;
+    if (head !== undefined && token === this.#campaignToken && !this.#isResigned)
+      return this.#lead(new Chain(this.#database, { head, token, home }));
+    const sign = `${token} ${row.beat}`;
+    if (this.#lastSign?.sign !== sign) this.#lastSign = { sign, at: performance.now() };
+    const isSilent = askedAt - this.#lastSign.at >= this.#options.leaseSeconds * 1_000;
+    if (head !== undefined && leader !== undefined && !isSilent)
+      return leader === this.#options.advertise
+        ? { role: "unknown" } // an earlier process at this address
+        : { role: "follower", leader: { epoch: epoch(head.reign), endpoint: leader } };
+    const move = describeMove(row, this.#options.losslessFailover);
+    return move === undefined ? this.#campaign(row) : blocked(move);
+  }
+
+  async #campaign(row: HeadRow): Promise<ServedLeadership> {
+    if (this.#isResigned) return { role: "unknown" };
+    const { advertise, checkSettings, logger } = this.#options;
+    await checkSettings();
+    const next = { head: beginEpoch(row.head), token: randomUUID(), leader: advertise };
+    this.#campaignToken = next.token;
+    const place = await (await this.#database.statements()).takeOver(row, next);
+    if (place === undefined) return { role: "unknown" };
+    if (row.head === undefined)
+      logger.info(
+        { event: "data-created", schema: this.#database.names.schema },
+        "the schema is empty: starting with new data",
+      );
+    return this.#lead(new Chain(this.#database, place));
+  }
+
+  #lead(chain: Chain): ServedLeadership {
+    this.#campaignToken = undefined;
+    this.#chain = chain;
+    return { role: "leader", epoch: chain.epoch };
+  }
+}
+
+/**
+ * Returns the head of a new epoch. The epoch follows the clock, because after a restore the next
+ * number may already have been used, and clients reject epochs below those that they have seen.
+ */
+export function beginEpoch(before: Head | undefined, nowMs = Date.now()): Head {
+  // Naming epoch 0 tells a server that remembers an earlier state that this one began from nothing.
+  const last = before ?? { reign: 0n, commit: 0, ended: [], changes: [] };
+  const reign = last.reign < BigInt(nowMs) ? BigInt(nowMs) : last.reign + 1n;
+  return successor(last, { reign, commit: 0 });
+}
+
+function blocked(reason: string): ServedLeadership {
+  return unavailable(
+    `PostgreSQL may have been rolled back: ${reason}. ${adviseRecovery(RECOVER_FLAGS)}`,
+  );
+}
+
+function unavailable(detail: string): ServedLeadership {
+  return { role: "unknown", reason: "store-unavailable", detail };
+}

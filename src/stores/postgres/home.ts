@@ -1,0 +1,77 @@
+/**
+ * The home identifies the tables in one history of one database. It changes when a replica is
+ * promoted, after a point-in-time recovery, and when a dump is restored. Any of these may have lost
+ * commits, so a server may take over only in the home in which the state was last written.
+ */
+import type { Logger } from "../../base/logger.ts";
+import { PostgresError, type Queryable } from "./connections.ts";
+import type { Names } from "./schema.ts";
+
+const SERVER_PARTS = {
+  cluster: "(pg_control_system()).system_identifier",
+  // `pg_control_checkpoint()` still has the old timeline just after a promotion.
+  timeline: "left(pg_walfile_name(pg_current_wal_lsn()), 8)",
+};
+
+/** The errors of a function that a managed service has restricted, disabled or removed. */
+const WITHHELD: ReadonlySet<string | undefined> = new Set(["42501", "0A000", "42883", "55000"]);
+
+/** Returns an SQL expression for the current home. Its value is null on a replica. */
+export async function buildHomeSql(
+  database: Queryable,
+  { head, items }: Names,
+  logger: Logger,
+): Promise<string> {
+  await database.query("select 1"); // a refused connection must not look like a withheld function
+  const parts: string[] = [];
+  for (const [part, sql] of Object.entries(SERVER_PARTS)) {
+    try {
+      await database.query(`select ${onPrimary(sql)}`);
+      parts.push(sql);
+    } catch (error) {
+      if (!(error instanceof PostgresError && WITHHELD.has(error.code))) throw error;
+      logger.warn(
+        { event: "postgres-identity-unknown", part, reason: error.message },
+        `cannot read the database's ${part}: a new server will not detect a failover or a restore that changes only the ${part}`,
+      );
+      parts.push("''");
+    }
+  }
+  for (const table of [head, items]) parts.push(`${literal(table)}::regclass::oid`);
+  return onPrimary(`concat_ws('/', ${parts.join(", ")})`);
+}
+
+/** Describes how the home has changed, or returns `undefined` if a server may take over. */
+export function describeMove(
+  { home, currentHome }: { readonly home: string | undefined; readonly currentHome: string },
+  losslessFailover: boolean,
+): string | undefined {
+  if (home === undefined) return undefined;
+  const [before, now] = [parseHome(home), parseHome(currentHome)];
+  if (before.cluster !== now.cluster) return "the state was copied from another database cluster";
+  if (before.head !== now.head || before.items !== now.items)
+    return "the tables were recreated, as by restoring a dump";
+  if (before.timeline === now.timeline || losslessFailover) return undefined;
+  return `the timeline changed from ${before.timeline} to ${now.timeline}, as in a failover or a point-in-time recovery, and no leader has confirmed that nothing was lost`;
+}
+
+/** Whether only the items were replaced. The token in the head then says nothing about them. */
+export function hasReplacedItems(home: string, currentHome: string): boolean {
+  if (home === currentHome) return false;
+  const [before, now] = [parseHome(home), parseHome(currentHome)];
+  return before.cluster === now.cluster && before.head === now.head && before.items !== now.items;
+}
+
+function parseHome(home: string): Record<"cluster" | "timeline" | "head" | "items", string> {
+  const [cluster = "", timeline = "", head = "", items = ""] = home.split("/");
+  return { cluster, timeline, head, items };
+}
+
+function onPrimary(sql: string): string {
+  return `case when not pg_is_in_recovery() then ${sql} end`;
+}
+
+/** The escape syntax does not depend on `standard_conforming_strings`. */
+function literal(text: string): string {
+  return `E'${text.replace(/['\\]/g, "$&$&")}'`;
+}

@@ -1,0 +1,212 @@
+/** The statements on the head and the items. Each is one round trip, and its own transaction. */
+import { randomUUID } from "node:crypto";
+import { type Head, headCodec } from "../shared/head.ts";
+import type { ItemWrite } from "../shared/writes.ts";
+import { PostgresError, type Queryable } from "./connections.ts";
+import type { Names } from "./schema.ts";
+
+/** The only row of the table `head`. */
+export interface HeadRow {
+  /** Missing until the first server or import has taken over. */
+  readonly head: Head | undefined;
+  /** The leader's client address. Missing if the last leader has resigned. */
+  readonly leader: string | undefined;
+  /** Changes with every commit and heartbeat. */
+  readonly beat: string;
+  /** Changes with the state, the epoch and the mark. Every write is conditional on it. */
+  readonly token: string;
+  readonly home: string | undefined;
+  readonly currentHome: string;
+  /** The mark of a rollback: the reason why no server may lead. */
+  readonly blocked: string | undefined;
+}
+
+/** What a writer knows about the row after its last write. */
+export interface Place {
+  readonly head: Head;
+  readonly token: string;
+  readonly home: string;
+}
+
+export interface StoredItem {
+  readonly key: Buffer;
+  /** Increases with the time at which the key was created. */
+  readonly made: string;
+  readonly value: Buffer;
+}
+
+type Columns = Record<"beat" | "token", string> &
+  Record<"leader" | "home" | "current" | "blocked", string | null> & { state: Buffer | null };
+
+/**
+ * Overrides the role's settings for one transaction. Without `synchronous_commit`, a crash loses
+ * acknowledged writes. `lock_timeout` keeps abandoned copies from piling up behind a lock. A
+ * cancelled wait for a synchronous standby is reported only by a warning, which must not be hidden.
+ */
+const SETTINGS = `set_config('synchronous_commit', 'on', true) || set_config('lock_timeout', '900', true)
+  || set_config('client_min_messages', 'warning', true) is not null`;
+
+const PAGE_ITEMS = 5_000;
+const PAGE_MS = 30_000;
+
+/** Methods return `undefined` for the row if it is missing. All of them throw PostgresError. */
+export class Statements {
+  readonly #database: Queryable;
+  readonly #names: Names;
+  readonly #homeSql: string;
+  readonly #columns: string;
+
+  constructor(database: Queryable, names: Names, homeSql: string) {
+    this.#database = database;
+    this.#names = names;
+    this.#homeSql = homeSql;
+    this.#columns = `leader, beat, token, home, blocked, state, ${homeSql} as current`;
+  }
+
+  /** Returns the same statements for an open transaction. */
+  within(session: Queryable): Statements {
+    return new Statements(session, this.#names, this.#homeSql);
+  }
+
+  /** Reads the row on the primary. */
+  async read(timeoutMs?: number): Promise<HeadRow | undefined> {
+    const sql = `select ${this.#columns} from (select) one left join ${this.#names.head} on id = 1`;
+    return toRow(await this.#database.query(sql, [], timeoutMs));
+  }
+
+  /**
+   * Begins the epoch of `head` and clears the mark, unless the row has changed since it was read.
+   * @returns The new place, or `undefined` if the row had changed.
+   */
+  async takeOver(
+    { token, beat, currentHome: home }: HeadRow,
+    next: Pick<HeadRow, "leader" | "token"> & { readonly head: Head },
+  ): Promise<Place | undefined> {
+    const { head, leader } = next;
+    const updated = await this.#database.query(
+      `update ${this.#names.head} set epoch = $4, state = $5, token = $6, leader = $7, home = $3,
+         blocked = null
+       where id = 1 and token = $1 and beat = $2 and ${this.#homeSql} = $3 and ${SETTINGS}
+       returning id`,
+      [token, beat, home, `${head.reign}`, encodeHead(head), next.token, leader],
+    );
+    return updated.length === 0 ? undefined : { head, token: next.token, home };
+  }
+
+  /**
+   * Writes `next` and the items if the row has the token `previous`. Any number of copies may be
+   * sent, and the returned row has `next.token` if one of them took effect.
+   *
+   * The row is updated even if the token differs. A copy that only read it would miss a first copy
+   * for whose lock it had waited, and could see one that has not reached the synchronous standby.
+   */
+  async commit(
+    previous: string,
+    next: Place,
+    items: readonly ItemWrite[],
+    timeoutMs: number,
+  ): Promise<HeadRow | undefined> {
+    const { head, items: table } = this.#names;
+    const sql = `with h as (
+        update ${head} set beat = beat + (token = $1)::int,
+          token = case when token = $1 then $2 else token end,
+          state = case when token = $1 then $3 else state end,
+          home = case when token = $1 then $4 else home end
+        where id = 1 and ${SETTINGS}
+        returning ${this.#columns}),
+      put as (insert into ${table} (key, value)
+        select k, v from unnest($5::bytea[], $6::bytea[]) u(k, v) where $2 = (select token from h)
+        on conflict (key) do update set value = excluded.value),
+      del as (delete from ${table} where key = any($7::bytea[]) and $2 = (select token from h))
+      select * from h`;
+    const stored = items.filter(({ value }) => value !== undefined);
+    const values = [
+      ...[previous, next.token, encodeHead(next.head), next.home],
+      stored.map(({ key }) => key),
+      stored.map(({ value }) => value),
+      items.filter(({ value }) => value === undefined).map(({ key }) => key),
+    ];
+    return toRow(await this.#database.query(sql, values, timeoutMs));
+  }
+
+  /** Lets another server take over immediately. */
+  async resign({ token, home }: Place, timeoutMs: number): Promise<void> {
+    await this.#database.query(
+      `update ${this.#names.head} set leader = null, home = $2
+       where id = 1 and token = $1 and ${SETTINGS}`,
+      [token, home],
+      timeoutMs,
+    );
+  }
+
+  /** Leaves the mark of a rollback. The new token rejects every write that is in flight. */
+  async block(reason: string): Promise<void> {
+    const { head } = this.#names;
+    const updated = await this.#database.query(
+      `update ${head} set blocked = coalesce(blocked, $1), leader = null, token = $2
+       where id = 1 and ${SETTINGS} returning id`,
+      [reason, randomUUID()],
+    );
+    if (updated.length > 0) return;
+    // Separate, because an ordinary role has no right to insert. No server leads without the row.
+    await this.#database.query(
+      `insert into ${head} (blocked) select $1 where ${SETTINGS}
+       on conflict (id) do update set blocked = $1, leader = null, token = default`,
+      [reason],
+    );
+  }
+
+  /**
+   * Yields the items in pages, by key. Each page is read together with the token, so the pages
+   * belong to one state even if they come from different connections or hosts.
+   * @param token `undefined` if the row is missing.
+   * @throws Error if the row no longer has `token`.
+   */
+  async *readItems(token: string | undefined): AsyncGenerator<readonly StoredItem[], void, void> {
+    const { head, items } = this.#names;
+    const sql = `select i.* from (select) one left join
+        (select key, made, value from ${items} where key > $2 order by key limit ${PAGE_ITEMS}) i
+      on true where $1 is not distinct from (select token from ${head} where id = 1) order by key`;
+    for (let after: Buffer = Buffer.alloc(0); ; ) {
+      const rows = await this.#database.query<StoredItem | Record<keyof StoredItem, null>>(
+        sql,
+        [token, after],
+        PAGE_MS,
+      );
+      if (rows.length === 0) throw new Error(`${head} changed while the state was being read`);
+      const page = rows.filter((row) => row.key !== null);
+      yield page;
+      const last = page[PAGE_ITEMS - 1];
+      if (last === undefined) return;
+      after = last.key;
+    }
+  }
+}
+
+/** The connection leads to a replica, as it can through a pooler. Its data may be outdated. */
+export class OnReplica extends Error {
+  override readonly name = "OnReplica";
+}
+
+/** Whether a statement failed because the schema or a table does not exist. */
+export function isMissingTable(error: unknown): error is PostgresError {
+  return error instanceof PostgresError && (error.code === "42P01" || error.code === "3F000");
+}
+
+function encodeHead(head: Head): Buffer {
+  return Buffer.from(headCodec.encode(head));
+}
+
+function toRow([row]: readonly (Columns | Record<keyof Columns, null>)[]): HeadRow | undefined {
+  if (row?.current === null) throw new OnReplica("PostgreSQL is a replica, not the primary");
+  if (row?.token == null) return undefined;
+  return {
+    head: row.state === null ? undefined : headCodec.decode(row.state),
+    leader: row.leader ?? undefined,
+    beat: row.beat,
+    token: row.token,
+    home: row.home ?? undefined,
+    currentHome: row.current,
+    blocked: row.blocked ?? undefined,
+  };
+}

@@ -4,7 +4,10 @@
  */
 import type { SequenceGroup } from "./blocks.ts";
 
-/** `units` is the total length of all keys and claims in UTF-16 units, each at most 3 bytes. */
+/**
+ * `units` is the total length of all keys and claims in UTF-16 units, each at most 3 bytes. A claim
+ * counts once for each of its keys, because a store writes it that often.
+ */
 export const BATCH_MAX = { requests: 1_024, blocks: 8_192, units: 262_144 } as const;
 
 export interface BatchedRequest {
@@ -52,8 +55,7 @@ function measure(requests: readonly BatchedRequest[]): {
   const size = { requests: requests.length, blocks: 0, units: 0 };
   for (const { blocks, name = "" } of requests) {
     size.blocks += blocks.length;
-    size.units += name.length;
-    for (const { key } of blocks) size.units += key.length;
+    for (const { key } of blocks) size.units += key.length + name.length;
   }
   return size;
 }

@@ -12,6 +12,10 @@ const START_MS = 5_000;
 /** The signals received before `onStopSignals` was called. */
 const early: NodeJS.Signals[] = [];
 
+/** How long a server's last bytes may take to leave after everything has been closed. */
+const LINGER_MS = 1_000;
+let isServer = false;
+
 /**
  * Queues SIGINT and SIGTERM for `onStopSignals`, so that a server that is stopped during startup
  * closes what it has opened and exits with 0. Call this as early as possible.
@@ -75,11 +79,20 @@ export function onReloadSignal(reload: () => void): void {
 }
 
 /**
+ * Makes the process exit when the command has finished, even if a socket or a timer remains. Other
+ * commands than servers must not do this, because their output may still be waiting for a reader.
+ */
+export function exitWhenFinished(): void {
+  isServer = true;
+}
+
+/**
  * Call this when the command has finished. On a natural exit, Node removes its signal handlers
  * first, so a late SIGHUP would kill a process that has already shut down cleanly.
  */
 export function handleSignalsUntilExit(): void {
   process.once("beforeExit", () => process.exit());
+  if (isServer) setTimeout(() => process.exit(), LINGER_MS).unref();
 }
 
 /** Node restores terminal settings on exit, and aborts if a terminal has been closed. */

@@ -10,7 +10,7 @@ import { OracleServer, type TlsOptions } from "../../server/server.ts";
 import type { LogStatus } from "../../server/shared/log-status.ts";
 import { exitCodeOf } from "../io/exit-codes.ts";
 import { createLogger } from "../io/logger.ts";
-import { exitBy, onReloadSignal, onStopSignals } from "../io/signals.ts";
+import { exitBy, exitWhenFinished, onReloadSignal, onStopSignals } from "../io/signals.ts";
 import { droppedLogLines, printLine } from "../io/standard-streams.ts";
 import { reloadCertificates } from "../options/renewal.ts";
 import { readTls, reloadTlsOnChange } from "../options/tls.ts";
@@ -18,10 +18,12 @@ import { enableFailpoints } from "./failpoints.ts";
 import { tuneHeapGrowth } from "./heap.ts";
 import { METRICS_LISTEN_DEFAULT, type ServeFlags } from "./options.ts";
 
-/** The timeout for the leadership handover, and the minimum timeout for closing the backend. */
-const CLOSING_MS = 5_000;
+/** The timeout for the leadership handover. */
+const HAND_OVER_MS = 5_000;
+/** How much longer than `--shutdown-grace` the whole shutdown may take. */
+const BEYOND_GRACE_MS = 10_000;
 
-/** The storage behind a server: a data directory, a node of the replicated log, or etcd. */
+/** The storage behind a server: a data directory, a node of the replicated log, or a store. */
 export interface Backend {
   readonly driver: ConsensusDriver;
   readonly logStatus?: (() => LogStatus) | undefined;
@@ -36,6 +38,7 @@ interface Setup {
   readonly tls: TlsOptions | undefined;
   readonly monitoring: Monitoring | undefined;
   readonly logger: Logger;
+  readonly limit: ShutdownLimit;
 }
 
 /**
@@ -47,6 +50,7 @@ export async function runServer(
   openBackend: (logger: Logger) => Promise<Backend>,
 ): Promise<void> {
   tuneHeapGrowth();
+  exitWhenFinished();
   const logger = createLogger(flags.log.level, flags.log.ignored);
   onReloadSignal(() => void reloadCertificates(logger));
   const tls = await readTls(flags);
@@ -55,10 +59,12 @@ export async function runServer(
     const disarm = await enableFailpoints(flags, logger);
     try {
       const backend = await openBackend(logger);
+      const limit = createShutdownLimit(flags.shutdownGrace + BEYOND_GRACE_MS, logger);
       try {
-        await serve(backend, { flags, tls, monitoring, logger });
+        await serve(backend, { flags, tls, monitoring, logger, limit });
       } finally {
-        await closeBackend(backend, flags.shutdownGrace, logger);
+        limit.start();
+        await backend.close().finally(limit.clear);
       }
     } finally {
       disarm();
@@ -68,7 +74,8 @@ export async function runServer(
   }
 }
 
-async function serve(backend: Backend, { flags, tls, monitoring, logger }: Setup): Promise<void> {
+async function serve(backend: Backend, setup: Setup): Promise<void> {
+  const { flags, tls, monitoring, logger } = setup;
   const server = await OracleServer.start({
     driver: backend.driver,
     logStatus: backend.logStatus,
@@ -98,24 +105,21 @@ async function serve(backend: Backend, { flags, tls, monitoring, logger }: Setup
   monitoring?.watch(server);
   const stopReloading =
     tls === undefined ? undefined : reloadTlsOnChange(flags, tls, server, logger);
-  await runUntilEnd(server, backend, { graceMs: flags.shutdownGrace, monitoring, logger });
+  await runUntilEnd(server, backend, setup);
   stopReloading?.();
 }
 
 async function runUntilEnd(
   server: OracleServer,
   { handOver }: Backend,
-  {
-    graceMs,
-    monitoring,
-    logger,
-  }: { readonly graceMs: number } & Pick<Setup, "monitoring" | "logger">,
+  { flags: { shutdownGrace: graceMs }, monitoring, logger, limit }: Setup,
 ): Promise<void> {
   const stop = (signal: NodeJS.Signals): void => {
     logger.info(
       { event: "shutdown", signal, graceMs },
       "shutting down; a second signal forces an immediate exit",
     );
+    limit.start();
     monitoring?.stopping();
     void (async () => {
       const handedOver = handOver?.().catch((error: unknown) =>
@@ -125,7 +129,7 @@ async function runUntilEnd(
         ),
       );
       // The log's own handover timeout is in ticks, which --tick-interval can make long.
-      await Promise.race([handedOver, delay(CLOSING_MS, undefined, { ref: false })]);
+      await Promise.race([handedOver, delay(HAND_OVER_MS, undefined, { ref: false })]);
       await server.close({ graceMs });
     })();
   };
@@ -140,21 +144,33 @@ async function runUntilEnd(
     await server.done;
   } finally {
     onClosing();
+    limit.start();
     await server.close({ graceMs });
   }
 }
 
-/** Closes the backend. If the disk hangs, the process exits without a clean close. */
-async function closeBackend(backend: Backend, graceMs: number, logger: Logger): Promise<void> {
-  const late = Symbol("late");
-  const timeoutMs = Math.max(graceMs, CLOSING_MS);
-  const ended = await Promise.race([backend.close(), delay(timeoutMs, late, { ref: false })]);
-  if (ended !== late) return;
-  logger.error(
-    { event: "close-timeout", timeoutMs },
-    "the disk did not respond in time; exiting without a clean close",
-  );
-  process.exit(EXIT.failed);
+interface ShutdownLimit {
+  /** Only the first call has an effect. */
+  readonly start: () => void;
+  readonly clear: () => void;
+}
+
+/** Ends the process if a shutdown hangs. That is safe, because the storage tolerates a crash. */
+function createShutdownLimit(timeoutMs: number, logger: Logger): ShutdownLimit {
+  let timer: NodeJS.Timeout | undefined;
+  const exit = (): never => {
+    logger.error(
+      { event: "close-timeout", timeoutMs },
+      "the shutdown did not finish in time, probably because the storage is not responding; exiting without a clean close",
+    );
+    process.exit(EXIT.failed);
+  };
+  return {
+    start: () => {
+      timer ??= setTimeout(exit, timeoutMs);
+    },
+    clear: () => clearTimeout(timer),
+  };
 }
 
 type Monitoring = Pick<MonitoringPort, "watch" | "stopping" | "close">;

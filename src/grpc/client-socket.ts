@@ -45,6 +45,8 @@ export class ClientSocket {
   #isFlushDue = false;
   #readAt = performance.now();
   #calledAt = performance.now();
+  /** When the first call since the server last sent anything began. */
+  #unansweredAt: number | undefined;
   /** When the keepalive PING was sent; `undefined` if the server has sent anything since. */
   #pingedAt: number | undefined;
   /** Callbacks of `prove` that wait for a PING to be acknowledged. */
@@ -86,6 +88,11 @@ export class ClientSocket {
   /** Time since the server last sent anything, ms. */
   get silentMs(): number {
     return performance.now() - this.#readAt;
+  }
+
+  /** Time for which the server has sent nothing although a call was made, ms. */
+  get unansweredMs(): number {
+    return this.#unansweredAt === undefined ? 0 : performance.now() - this.#unansweredAt;
   }
 
   /** Time since the last call began, ms. */
@@ -145,11 +152,13 @@ export class ClientSocket {
   #begin(): void {
     this.callsBegun += 1;
     this.#calledAt = performance.now();
+    this.#unansweredAt ??= this.#calledAt;
   }
 
   #onData(bytes: Uint8Array): void {
     this.#readAt = performance.now();
     this.#pingedAt = undefined;
+    this.#unansweredAt = undefined;
     this.#connection.receive(bytes);
     if (this.#connection.http.hasOutput || this.#isGone) this.#schedule();
   }

@@ -13,6 +13,8 @@ export interface DialOptions {
   /** `undefined` for a connection without TLS. */
   readonly tls: ClientSecurity | undefined;
   readonly proxy: HttpProxy | undefined;
+  /** Whether the caller speaks HTTP/1.1. By default, a TLS server must agree to HTTP/2. */
+  readonly isHttp1?: boolean;
 }
 
 export type Dialled =
@@ -36,7 +38,7 @@ const ADDRESS_TIMEOUT_MS = 500;
  * cancel.
  */
 export function dial(
-  { host, port, tls, proxy }: DialOptions,
+  { host, port, tls, proxy, isHttp1 = false }: DialOptions,
   done: (result: Dialled) => void,
 ): () => void {
   const proxyName = proxy === undefined ? "" : `proxy ${hostPort(proxy)}`;
@@ -73,13 +75,13 @@ export function dial(
     const secured = connectTls({
       socket: release(), // the TLS socket reports its errors from now on
       secureContext: context,
-      ALPNProtocols: ["h2"],
+      ALPNProtocols: [isHttp1 ? "http/1.1" : "h2"],
       host: checked,
       ...(sent === undefined ? {} : { servername: sent }),
     });
     socket = watch(secured);
     secured.once("secureConnect", () =>
-      secured.alpnProtocol === "h2" ? succeed() : failWith(NO_PROTOCOL),
+      isHttp1 || secured.alpnProtocol === "h2" ? succeed() : failWith(NO_PROTOCOL),
     );
   };
 

@@ -61,8 +61,16 @@ const HOUSE: House = {
 
     "stores/shared": { imports: [...API, "oracle", "oracle/rules", "net"] },
     "stores/etcd": {
-      imports: [...API, "oracle", "oracle/rules", "stores/shared", "net", "grpc", "gen"],
-      packages: WIRE,
+      imports: [
+        ...API,
+        "oracle",
+        "oracle/rules",
+        "stores/shared",
+        "net",
+        "grpc",
+        "grpc/core",
+        "gen",
+      ],
     },
     "stores/postgres": {
       imports: [...API, ...ORACLE, "stores/shared", "net"],

@@ -1,13 +1,24 @@
 /** The `--etcd-` options. */
 
-import { readFile } from "node:fs/promises";
 import type { Command, Option } from "commander";
-import { messageOf } from "../../base/errors.ts";
 import { usageError } from "../../base/exit-codes.ts";
-import type { EtcdLocation } from "../../recovery/state/etcd.ts";
+import type { Logger } from "../../base/logger.ts";
+import { type ClientTls, clientSecurity } from "../../net/tls.ts";
 import type { EtcdAccess } from "../../stores/etcd/options.ts";
-import { readInput } from "../io/input-files.ts";
 import { option } from "./config.ts";
+import { readPasswordFile } from "./password-file.ts";
+import { watchRenewals } from "./renewal.ts";
+import { readPem } from "./tls.ts";
+
+export interface EtcdLocation extends EtcdAccess {
+  readonly prefix: string;
+}
+
+export interface EtcdOptions {
+  readonly location: EtcdLocation;
+  /** Returns the location with credentials that follow their files until the process exits. */
+  watch(logger: Logger): EtcdLocation;
+}
 
 /**
  * The etcd connection options, shared by `serve etcd` and the commands that access etcd directly.
@@ -25,8 +36,6 @@ export interface EtcdFlags {
 /** The help text of `--etcd-endpoints`. */
 const ENDPOINTS =
   "client addresses of all members of the etcd cluster: HOST:PORT,HOST:PORT,HOST:PORT";
-
-const PASSWORD_MAX = 4_096;
 
 export function addEtcdOptions(
   command: Command,
@@ -53,49 +62,78 @@ export function addEtcdOptions(
 
 /** @throws ExitError that identifies the invalid option */
 export async function etcdOptions(flags: EtcdFlags): Promise<EtcdLocation> {
+  return (await readEtcdOptions(flags)).location;
+}
+
+/** Like `etcdOptions`, for a server. */
+export async function readEtcdOptions(flags: EtcdFlags): Promise<EtcdOptions> {
   const { etcdEndpoints, etcdPrefix, etcdUser, etcdPasswordFile } = flags;
   if (etcdEndpoints === undefined)
     throw usageError("--etcd-endpoints HOST:PORT,HOST:PORT,HOST:PORT is required");
   if ((etcdUser === undefined) !== (etcdPasswordFile === undefined))
     throw usageError("--etcd-user and --etcd-password-file must be used together");
-  return {
+  const login =
+    etcdPasswordFile === undefined
+      ? undefined
+      : await readPasswordFile("--etcd-password-file", etcdPasswordFile);
+  const files = await readTlsFiles(flags);
+  const tls = files.size === 0 ? undefined : tlsOf(flags, (path) => files.get(path));
+  const location = {
     endpoints: etcdEndpoints
       .split(",")
       .map((each) => each.trim())
       .filter((each) => each !== ""),
     prefix: etcdPrefix,
     user: etcdUser,
-    password: etcdPasswordFile === undefined ? undefined : await readPassword(etcdPasswordFile),
-    tls: await readTls(flags),
+    password: login?.password,
+    tls,
+  };
+  return {
+    location,
+    watch: (logger) => ({
+      ...location,
+      password: login?.watch(logger, "etcd"),
+      tls: tls && watchTls(flags, files, logger),
+    }),
   };
 }
 
-/** Strips the trailing line ending and the byte order mark that editors and shells may add. */
-async function readPassword(path: string): Promise<string> {
-  const text = Buffer.from(await readInput(path, PASSWORD_MAX)).toString("utf8");
-  const password = text.replace(/^\uFEFF/, "").replace(/\r?\n$/, "");
-  if (password === "" || /[\r\n\0]/.test(password))
-    throw usageError(
-      `--etcd-password-file ${path} must contain the password as a single line of UTF-8`,
-    );
-  return password;
-}
+type Files = ReadonlyMap<string, Uint8Array>;
 
-async function readTls({ etcdCa, etcdCert, etcdKey }: EtcdFlags): Promise<EtcdAccess["tls"]> {
-  if (etcdCa === undefined && etcdCert === undefined && etcdKey === undefined) return undefined;
+async function readTlsFiles({ etcdCa, etcdCert, etcdKey }: EtcdFlags): Promise<Files> {
   if ((etcdCert === undefined) !== (etcdKey === undefined))
     throw usageError("--etcd-cert and --etcd-key must be used together");
-  const [ca, cert, key] = await Promise.all([
-    readPem("--etcd-ca", etcdCa),
-    readPem("--etcd-cert", etcdCert),
-    readPem("--etcd-key", etcdKey),
-  ]);
+  const paths = { "--etcd-ca": etcdCa, "--etcd-cert": etcdCert, "--etcd-key": etcdKey };
+  const files = new Map<string, Uint8Array>();
+  for (const [flag, path] of Object.entries(paths))
+    if (path !== undefined) files.set(path, await readPem(flag, path));
+  return files;
+}
+
+/** @throws OracleError TSO_INVALID_OPTION if the files cannot be used. */
+function tlsOf(
+  { etcdCa, etcdCert, etcdKey }: EtcdFlags,
+  contentsOf: (path: string) => Uint8Array | undefined,
+): ClientTls {
+  const [ca, cert, key] = [etcdCa, etcdCert, etcdKey].map((path) => path && contentsOf(path));
+  clientSecurity({ ca, cert, key });
   return { ca, cert, key };
 }
 
-async function readPem(flag: string, path: string | undefined): Promise<Buffer | undefined> {
-  if (path === undefined) return undefined;
-  return readFile(path).catch((error: unknown) => {
-    throw usageError(`${flag}: ${messageOf(error)}`);
+function watchTls(flags: EtcdFlags, files: Files, logger: Logger): () => ClientTls {
+  let tls = tlsOf(flags, (path) => files.get(path));
+  watchRenewals({
+    files,
+    cert: flags.etcdCert,
+    use: (contentsOf) => {
+      tls = tlsOf(flags, contentsOf);
+    },
+    logger,
+    event: "etcd-tls",
+    option: "path",
+    renewed: "new connections to etcd use the renewed certificates",
+    refused:
+      "the TLS files for etcd have changed but cannot be used; the server keeps using the previous files",
   });
+  return () => tls;
 }

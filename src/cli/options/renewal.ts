@@ -1,4 +1,4 @@
-/** Reloads renewed certificates while a server runs, and warns before a certificate expires. */
+/** Reloads renewed certificates and passwords while a server runs, and warns before a certificate expires. */
 
 import { X509Certificate } from "node:crypto";
 import type { Logger } from "../../base/logger.ts";
@@ -9,22 +9,22 @@ import { WatchedFiles, type WatchedFilesOptions } from "../../net/watched-files.
 const CHECK_MS = 10_000;
 
 export interface Renewal extends Pick<WatchedFilesOptions, "files"> {
-  /** The path of the certificate, which is one of `files`. */
-  readonly cert: string;
+  /** The path of the certificate, if one of `files` is a certificate that must not expire. */
+  readonly cert?: string | undefined;
   /** Uses the changed files for new connections. Throws if they cannot be used. */
   readonly use: WatchedFilesOptions["onChange"];
   readonly logger: Logger;
-  /** The log event prefix. The event `<event>-renewed` has the certificate path in `<option>`. */
+  /** The log event prefix. The event `<event>-renewed` has the path of `cert`, or else of the first file, in `<option>`. */
   readonly event: string;
   readonly option: string;
   readonly renewed: string;
   readonly refused: string;
 }
 
-/** The certificates that this process is using, with their files. */
+/** The credentials that this process is using, with their files. */
 const inUse = new Set<{ readonly path: string; readonly files: WatchedFiles }>();
 
-/** Reloads the certificates immediately and logs the result. Called on SIGHUP. */
+/** Reloads the credentials immediately and logs the result. Called on SIGHUP. */
 export async function reloadCertificates(logger: Logger): Promise<void> {
   const checks = await Promise.all(
     [...inUse].map(async ({ path, files }) => ({ path, check: await files.checkAgain() })),
@@ -38,9 +38,9 @@ export async function reloadCertificates(logger: Logger): Promise<void> {
   if (refused.length > 0)
     logger.warn(
       { ...fields, refused },
-      "SIGHUP: reloaded the certificates; some cannot be used, so the server keeps their previous versions",
+      "SIGHUP: reloaded the credentials; some cannot be used, so the server keeps their previous versions",
     );
-  else if (checks.length > 0) logger.info(fields, "SIGHUP: reloaded the certificates");
+  else if (checks.length > 0) logger.info(fields, "SIGHUP: reloaded the credentials");
   else
     logger.info(
       fields,
@@ -51,25 +51,28 @@ export async function reloadCertificates(logger: Logger): Promise<void> {
 /** Starts watching for renewed files and for expiry. Returns a function that stops both. */
 export function watchRenewals(renewal: Renewal): () => void {
   const { files, cert, use, logger, event, option, renewed, refused } = renewal;
-  let current = files.get(cert) ?? new Uint8Array();
+  const [path = ""] = cert === undefined ? files.keys() : [cert];
+  const findExpiry = (contents: Uint8Array, days?: number): string | undefined =>
+    cert === undefined ? undefined : expiryWarning(cert, contents, Date.now(), days);
+  let current = files.get(path) ?? new Uint8Array();
   const watched = new WatchedFiles({
     files,
     everyMs: CHECK_MS,
     onChange: (contentsOf) => {
-      const next = contentsOf(cert);
-      const expired = expiryWarning(cert, next, Date.now(), 0);
+      const next = contentsOf(path);
+      const expired = findExpiry(next, 0);
       if (expired !== undefined) throw new Error(expired);
       use(contentsOf);
       current = next;
-      logger.info({ event: `${event}-renewed`, [option]: cert }, renewed);
+      logger.info({ event: `${event}-renewed`, [option]: path }, renewed);
     },
     onProblem: (details) => logger.warn({ event: `${event}-renewal-failed`, details }, refused),
   });
-  const used = { path: cert, files: watched };
+  const used = { path, files: watched };
   inUse.add(used);
   const warnOfExpiry = (): void => {
-    const warning = expiryWarning(cert, current, Date.now());
-    if (warning !== undefined) logger.warn({ event: "certificate-expires", path: cert }, warning);
+    const warning = findExpiry(current);
+    if (warning !== undefined) logger.warn({ event: "certificate-expires", path }, warning);
   };
   warnOfExpiry();
   const timer = setInterval(warnOfExpiry, DAY_MS).unref();

@@ -9,7 +9,9 @@ import { METHODS } from "./wire.ts";
 
 /** The maximum number of keys per response. */
 const PAGE_KEYS = 2_000n;
-const PAGE_MS = { all: 10_000, attempt: 2_000 };
+const PAGE_MS = { timeoutMs: 15_000, attemptMs: 5_000 };
+/** The number of ranges that are read concurrently. */
+const RANGES_MAX = 8;
 
 interface Part {
   readonly prefix: Buffer;
@@ -25,21 +27,32 @@ export async function* readPages(
   { cuts }: Keys,
   { prefix, revision }: Part,
 ): AsyncGenerator<readonly KeyValue[], void, void> {
+  /** Returns one page, and the start of the next one if there are more keys. */
+  const readPage = async (key: Buffer, rangeEnd: Buffer) => {
+    const request = rangeRequest(key, { rangeEnd, limit: PAGE_KEYS, revision, serializable: true });
+    const { kvs, more } = await members.callWithRetry(METHODS.range, request, PAGE_MS);
+    const last = more ? kvs.at(-1) : undefined;
+    return { kvs, next: last && Buffer.concat([last.key, Buffer.of(0)]) };
+  };
+  const readRange = async (key: Buffer, rangeEnd: Buffer): Promise<(readonly KeyValue[])[]> => {
+    const { kvs, next } = await readPage(key, rangeEnd);
+    return next === undefined ? [kvs] : [kvs, ...(await readRange(next, rangeEnd))];
+  };
   const end = endOf(prefix);
-  let rangeEnd = end;
-  for (let key = prefix; ; ) {
-    const { kvs, more } = await members.callWithRetry(
-      METHODS.range,
-      rangeRequest(key, { rangeEnd, limit: PAGE_KEYS, revision, serializable: true }),
-      { timeoutMs: PAGE_MS.all, attemptMs: PAGE_MS.attempt },
-    );
-    yield kvs;
-    const last = kvs.at(-1);
-    if (more && last !== undefined) key = Buffer.concat([last.key, Buffer.of(0)]);
-    else if (rangeEnd.equals(end)) return;
-    else key = rangeEnd;
-    const next = cuts.find((cut) => Buffer.compare(cut, key) > 0);
-    rangeEnd = next === undefined || Buffer.compare(next, end) > 0 ? end : next;
+  const { kvs, next } = await readPage(prefix, end);
+  yield kvs;
+  if (next === undefined) return;
+  // etcd scans a whole range for each page. The folders are about equally full, so the rest is cut
+  // into ranges of slightly fewer folders than the first page has covered.
+  const between = (from: Buffer, to: Buffer): readonly Buffer[] =>
+    cuts.filter((cut) => cut.compare(from) > 0 && cut.compare(to) < 0);
+  const folders = Math.max(1, Math.floor(0.8 * between(prefix, next).length));
+  const starts = [next, ...between(next, end).filter((_, at) => (at + 1) % folders === 0)];
+  for (let first = 0; first < starts.length; first += RANGES_MAX) {
+    const ranges = starts
+      .slice(first, first + RANGES_MAX)
+      .map((start, at) => readRange(start, starts[first + at + 1] ?? end));
+    yield* (await Promise.all(ranges)).flat();
   }
 }
 

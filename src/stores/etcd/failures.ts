@@ -1,5 +1,6 @@
 /** Classifies etcd errors by what they imply about the outcome of a write. */
-import { type ServiceError, status } from "@grpc/grpc-js";
+import { Status } from "../../grpc/core/status.ts";
+import type { Committed } from "../../oracle/driver.ts";
 
 /**
  * The outcome of a failed write:
@@ -20,43 +21,52 @@ export class EtcdError extends Error {
   /** Whether the error is transient: another member or a later attempt may succeed. */
   readonly isTransient: boolean;
 
-  constructor(member: string, { code, details }: Pick<ServiceError, "code" | "details">) {
-    super(`etcd at ${member}: ${reasonIn(details)}`);
+  constructor(
+    member: string,
+    { code, details }: { readonly code: number; readonly details: string },
+  ) {
+    super(`etcd at ${member}: ${details}`);
     this.fate = classifyFailure(code, details);
     // A lagging member has not reached the revision yet.
-    const isBehind = code === status.OUT_OF_RANGE && details.includes("future revision");
-    this.isTransient = this.fate === "lost" || code === status.UNAVAILABLE || isBehind;
+    const isBehind = code === Status.OUT_OF_RANGE && details.includes("future revision");
+    this.isTransient = this.fate === "lost" || code === Status.UNAVAILABLE || isBehind;
     this.needsToken =
-      code === status.UNAUTHENTICATED ||
-      (code === status.INVALID_ARGUMENT &&
+      code === Status.UNAUTHENTICATED ||
+      (code === Status.INVALID_ARGUMENT &&
         /user name is empty|revision of auth store is old/.test(details));
   }
+
+  /** Creates the error for a request to which etcd gave no usable response. */
+  static lost(member: string, details: string): EtcdError {
+    return new EtcdError(member, { code: Status.UNAVAILABLE, details });
+  }
+}
+
+/** Returns the result of a commit that etcd has certainly not applied. */
+export function notApplied({ message }: EtcdError): Committed {
+  const isTooLarge = /request is too large|too many operations|message larger/.test(message);
+  return { notApplied: message, ...(isTooLarge && { isTooLarge }) };
 }
 
 const REFUSALS: ReadonlySet<number> = new Set([
-  status.INVALID_ARGUMENT,
-  status.PERMISSION_DENIED,
-  status.UNAUTHENTICATED,
-  status.NOT_FOUND,
-  status.OUT_OF_RANGE,
-  status.FAILED_PRECONDITION,
-  status.UNIMPLEMENTED,
+  Status.INVALID_ARGUMENT,
+  Status.PERMISSION_DENIED,
+  Status.UNAUTHENTICATED,
+  Status.NOT_FOUND,
+  Status.OUT_OF_RANGE,
+  Status.FAILED_PRECONDITION,
+  Status.UNIMPLEMENTED,
 ]);
 
 function classifyFailure(code: number, details: string): Fate {
+  // Callers repeat a lost request on the next member, which is what a learner's refusal calls for.
+  if (details.includes("not supported for learner")) return "lost";
   if (REFUSALS.has(code)) return "refused";
-  if (code === status.RESOURCE_EXHAUSTED) {
+  if (code === Status.RESOURCE_EXHAUSTED) {
     if (details.includes("database space exceeded")) return "full";
-    // grpc-js uses the same code for a dropped connection and for an oversized response.
+    // A proxy may use the same code after it has passed the request on.
     return /^etcdserver: |^grpc: received message larger/.test(details) ? "refused" : "lost";
   }
   // etcd returns this error for a call with `hasleader` before it processes the request.
-  return code === status.UNAVAILABLE && details === "etcdserver: no leader" ? "refused" : "lost";
-}
-
-/** Extracts the cause of a failed connection from the boilerplate that grpc-js adds to it. */
-function reasonIn(details: string): string {
-  return details
-    .replace(/^No connection established\. Last error: (?:Error: )?/, "")
-    .replace(/\. Resolution note:\s*$/, "");
+  return code === Status.UNAVAILABLE && details === "etcdserver: no leader" ? "refused" : "lost";
 }

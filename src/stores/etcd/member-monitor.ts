@@ -13,15 +13,13 @@ import { EtcdError } from "./failures.ts";
 import { type Keys, leaderCodec, ROLLBACK_MARKER } from "./keys.ts";
 import type { Members } from "./members.ts";
 import { rangeRequest } from "./transactions.ts";
-import { hasLinearizableReads, losesWrites, type Version } from "./versions.ts";
+import { hasLinearizableReads, losesWrites, parseVersion, type Version } from "./versions.ts";
 import { collectWarnings, type HeldKey, type KeptHistory } from "./warnings.ts";
 import { METHODS } from "./wire.ts";
 
 const EVERY_MS = 60_000;
 /** A member that takes longer than this to respond is considered unreachable, in ms. */
 const REQUEST_TIMEOUT_MS = 2_000;
-/** How long a newly started server waits for the members' versions before it serves, in ms. */
-const RELEASES_MS = 500;
 /** etcd's default quota. Releases before 3.6 do not report their quota. */
 const QUOTA_BYTES = 2 * 2 ** 30;
 
@@ -59,9 +57,9 @@ export class MemberMonitor {
   readonly #notes: Note[] = [];
   /** The last version that each member reported. An unreachable member cannot serve stale reads. */
   readonly #versions: (Version | undefined)[];
-  #hasLinearizableReads = false;
+  #hasLinearizableReads: boolean | undefined;
   /** Settles when the first request for the versions has finished. */
-  #versionsFetched: Promise<void> | undefined;
+  #versionsFetched: Promise<unknown> | undefined;
   #status: StoreStatus | undefined;
   #timer: NodeJS.Timeout | undefined;
   #polling: Promise<void> | undefined;
@@ -77,12 +75,19 @@ export class MemberMonitor {
 
   /** Whether every member runs a release whose reads are safe for confirming leadership. */
   get hasLinearizableReads(): boolean {
-    return this.#hasLinearizableReads;
+    return this.#hasLinearizableReads === true;
+  }
+
+  /** Waits for the members' versions, and then calls `checkKnownReleases`. */
+  async checkReleases(): Promise<void> {
+    await this.#versionsFetched;
+    // etcd may have been unreachable until now.
+    if (this.#versions.every((version) => version === undefined)) await this.#fetchMembers();
+    this.checkKnownReleases();
   }
 
   /** @throws OracleError TSO_STORAGE if a member runs a release that can lose committed writes. */
-  async checkReleases(): Promise<void> {
-    await this.#versionsFetched;
+  checkKnownReleases(): void {
     if (this.#versions.some((version) => version !== undefined && losesWrites(version)))
       throw new OracleError(
         "TSO_STORAGE",
@@ -126,7 +131,9 @@ export class MemberMonitor {
 
   async #poll(): Promise<void> {
     const nowMs = performance.now();
-    const members = await this.#fetchMembers();
+    const fetching = this.#fetchMembers();
+    this.#versionsFetched ??= fetching;
+    const members = await fetching;
     const answering = members.findIndex(({ problem }) => problem === undefined);
     const leader = await this.#read(answering);
     const revision = leader?.revision ?? 0n;
@@ -139,18 +146,21 @@ export class MemberMonitor {
   }
 
   async #fetchMembers(): Promise<readonly StoreMember[]> {
-    const releases = this.#fetchVersions();
-    this.#versionsFetched ??= releases;
-    const found = await this.#members.fetchStatuses(REQUEST_TIMEOUT_MS);
-    await releases;
-    return found.map((answer, at) =>
-      describeMember(this.#members.endpoints[at] ?? "", answer, this.#versions[at]),
-    );
+    // Some releases report their status only to root, and the HTTP path can be on another port.
+    const [statuses, versions] = await Promise.all([
+      this.#members.fetchStatuses(REQUEST_TIMEOUT_MS),
+      this.#members.versions(REQUEST_TIMEOUT_MS),
+    ]);
+    const members = statuses.map((answer, at) => {
+      const reported = answer instanceof EtcdError ? undefined : parseVersion(answer.version);
+      this.#versions[at] = reported ?? versions[at] ?? this.#versions[at];
+      return describeMember(this.#members.endpoints[at] ?? "", answer, this.#versions[at]);
+    });
+    if (!this.#isClosed) this.#chooseConfirmation();
+    return members;
   }
 
-  async #fetchVersions(): Promise<void> {
-    for (const [at, version] of (await this.#members.versions(RELEASES_MS)).entries())
-      if (version !== undefined) this.#versions[at] = version;
+  #chooseConfirmation(): void {
     const trusted = this.#versions.every(
       (each) => each !== undefined && hasLinearizableReads(each),
     );

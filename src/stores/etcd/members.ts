@@ -1,12 +1,15 @@
 /** A client for an etcd cluster. It sends requests to one member until that member fails. */
+import { once } from "node:events";
+import { messageOf } from "../../base/errors.ts";
 import type { StatusResponse } from "../../gen/etcdserverpb/rpc.ts";
+import { within } from "../../timers.ts";
 import { EtcdError } from "./failures.ts";
 import type { Version } from "./versions.ts";
 import { type FollowOptions, METHODS, type Member, type Method } from "./wire.ts";
 
 export interface Login {
   readonly name: string;
-  readonly password: string;
+  readonly password: string | (() => string | Promise<string>);
 }
 
 /** The delay before a request is retried on the next member, in ms. */
@@ -18,9 +21,11 @@ export class Members {
   readonly #members: readonly Member[];
   readonly #login: Login | undefined;
   #preferred = 0;
-  #token: string | undefined;
-  /** Shared by all calls that need a token at the same time. */
-  #authenticating: Promise<void> | undefined;
+  /** The result of the last login. It has no token if etcd has authentication disabled. */
+  #session: { readonly token: string | undefined } | undefined;
+  /** The logins in flight. They are per member, so that one that hangs does not block the others. */
+  readonly #loggingIn = new Map<Member, Promise<void>>();
+  #isClosed = false;
 
   constructor(members: readonly Member[], login: Login | undefined) {
     this.#members = members;
@@ -42,21 +47,16 @@ export class Members {
   }
 
   /** @throws EtcdError */
-  async call<Request, Answer>(
+  call<Request, Answer>(
     method: Method<Request, Answer>,
     request: Request,
     options: { readonly timeoutMs: number; readonly member?: number },
   ): Promise<Answer> {
     const { timeoutMs, member = this.#preferred } = options;
     const target = this.#at(member);
-    try {
-      return await target.call(method, request, { timeoutMs, token: this.#token });
-    } catch (error) {
-      if (!(error instanceof EtcdError && error.needsToken) || this.#login === undefined)
-        throw error;
-      await this.#authenticate(target, timeoutMs);
-      return target.call(method, request, { timeoutMs, token: this.#token });
-    }
+    return this.#withToken(target, timeoutMs, (token) =>
+      target.call(method, request, { timeoutMs, token }),
+    );
   }
 
   /**
@@ -77,7 +77,7 @@ export class Members {
         return await this.call(method, request, { timeoutMs: Math.min(leftMs, attemptMs), member });
       } catch (error) {
         this.failOver(member);
-        const mayRetry = error instanceof EtcdError && error.isTransient;
+        const mayRetry = error instanceof EtcdError && error.isTransient && !this.#isClosed;
         if (!mayRetry || performance.now() + RETRY_MS >= endsAt) throw error;
         await new Promise((resolve) => setTimeout(resolve, RETRY_MS));
       }
@@ -92,13 +92,11 @@ export class Members {
   ): Promise<boolean> {
     const member = this.#preferred;
     const target = this.#at(member);
-    const follow = (): Promise<boolean> =>
-      target.follow(method, request, { ...options, token: this.#token });
-    const isDone = await follow().catch(async (error: unknown) => {
-      if (!(error instanceof EtcdError)) throw error;
-      if (this.#login === undefined) return false;
-      // A token can also expire while a stream is open.
-      return this.#authenticate(target, AUTHENTICATE_MS).then(follow).catch(ignoreEtcd);
+    const isDone = await this.#withToken(target, AUTHENTICATE_MS, (token) =>
+      target.follow(method, request, { ...options, token }),
+    ).catch((error: unknown) => {
+      if (error instanceof EtcdError) return false; // a stream that could not be opened has ended
+      throw error;
     });
     if (!isDone) this.failOver(member);
     return isDone;
@@ -131,6 +129,7 @@ export class Members {
   }
 
   close(): void {
+    this.#isClosed = true;
     for (const member of this.#members) member.close();
   }
 
@@ -140,21 +139,63 @@ export class Members {
     return member;
   }
 
-  #authenticate(member: Member, timeoutMs: number): Promise<void> {
-    this.#authenticating ??= (async () => {
-      const { name, password } = this.#login ?? { name: "", password: "" };
-      const options = { timeoutMs, token: undefined };
-      const { token } = await member.call(METHODS.authenticate, { name, password }, options);
-      this.#token = token;
-    })().finally(() => {
-      this.#authenticating = undefined;
-    });
-    return this.#authenticating;
+  /** Calls `send`, and calls it again after a login if etcd rejects the token. */
+  async #withToken<T>(
+    member: Member,
+    timeoutMs: number,
+    send: (token: string | undefined) => Promise<T>,
+  ): Promise<T> {
+    const login = this.#login;
+    if (login === undefined) return send(undefined);
+    // Without a token, etcd would take the name in the client certificate as the user.
+    if (this.#session === undefined) await this.#logIn(member, login, timeoutMs);
+    const session = this.#session;
+    try {
+      return await send(session?.token);
+    } catch (error) {
+      if (!(error instanceof EtcdError)) throw error;
+      const isAuthNew = session?.token === undefined && error.message.includes("permission denied");
+      if (!error.needsToken && !isAuthNew) throw error;
+      if (this.#session === session) await this.#logIn(member, login, timeoutMs);
+      return send(this.#session?.token);
+    }
+  }
+
+  #logIn(member: Member, login: Login, timeoutMs: number): Promise<void> {
+    const loggingIn =
+      this.#loggingIn.get(member) ??
+      fetchToken(member, login, timeoutMs)
+        .then((token) => {
+          this.#session = { token };
+        })
+        .finally(() => this.#loggingIn.delete(member));
+    this.#loggingIn.set(member, loggingIn);
+    return loggingIn;
   }
 }
 
-/** Treats a stream that could not be opened as one that has ended. */
-function ignoreEtcd(error: unknown): false {
-  if (error instanceof EtcdError) return false;
-  throw error;
+/** Returns `undefined` if etcd has authentication disabled. @throws EtcdError */
+async function fetchToken(
+  member: Member,
+  { name, password: source }: Login,
+  timeoutMs: number,
+): Promise<string | undefined> {
+  const password = await within(
+    [],
+    (signal) =>
+      Promise.race([
+        typeof source === "string" ? source : source(),
+        once(signal, "abort").then(() => Promise.reject(new Error("it took too long"))),
+      ]),
+    timeoutMs,
+  ).catch((error: unknown) => {
+    throw EtcdError.lost(member.endpoint, `cannot get the password: ${messageOf(error)}`);
+  });
+  try {
+    const options = { timeoutMs, token: undefined };
+    return (await member.call(METHODS.authenticate, { name, password }, options)).token;
+  } catch (error) {
+    if (messageOf(error).includes("authentication is not enabled")) return undefined;
+    throw error;
+  }
 }

@@ -1,11 +1,10 @@
 /** The options of `etcdStore`, with their defaults and validation. */
 
-import type { SecureContext } from "node:tls";
 import { invalidOption } from "../../base/errors.ts";
 import { type Logger, silentLogger } from "../../base/logger.ts";
 import { integerOption } from "../../base/options.ts";
 import { resolveEndpoints } from "../../net/endpoint.ts";
-import { type ClientTls, clientSecurity } from "../../net/tls.ts";
+import { type ClientSecurity, type ClientTls, clientSecurity } from "../../net/tls.ts";
 import { advertised } from "../shared/advertise.ts";
 import type { Login } from "./members.ts";
 
@@ -24,10 +23,13 @@ export interface EtcdAccess {
    * `prefix`.
    */
   readonly user?: string | undefined;
-  /** The password of `user`. */
-  readonly password?: string | undefined;
-  /** Enables TLS for the connections to etcd. An endpoint that starts with `https://` does too. */
-  readonly tls?: ClientTls | undefined;
+  /** The password of `user`. A function is called for each login, so the password can change. */
+  readonly password?: string | (() => string | Promise<string>) | undefined;
+  /**
+   * Enables TLS for the connections to etcd. An endpoint that starts with `https://` does too. A
+   * function is called for each new connection, so certificates can be renewed.
+   */
+  readonly tls?: ClientTls | (() => ClientTls) | undefined;
 }
 
 /** The options of {@link etcdStore}. */
@@ -57,7 +59,7 @@ export interface ResolvedAccess {
   readonly endpoints: readonly string[];
   readonly login: Login | undefined;
   readonly prefix: string;
-  readonly tls: SecureContext | undefined;
+  readonly tls: (() => ClientSecurity) | undefined;
 }
 
 export interface ResolvedOptions extends ResolvedAccess {
@@ -85,9 +87,10 @@ export function resolveOptions(options: EtcdStoreOptions): ResolvedOptions {
 
 /** @throws OracleError TSO_INVALID_OPTION */
 export function resolveAccess(options: EtcdAccess): ResolvedAccess {
-  const { prefix = "/tsoracle/", user, password } = options;
+  const { prefix = "/tsoracle/", user, password, tls = {} } = options;
   const { endpoints, secure } = resolveEndpoints(options.endpoints, options.tls !== undefined);
-  const security = secure ? clientSecurity(options.tls ?? {}) : undefined;
+  // Invalid settings are rejected now, even if a function can replace them later.
+  const first = secure ? clientSecurity(typeof tls === "function" ? tls() : tls) : undefined;
   if (prefix === "" || prefix.length > PREFIX_MAX)
     throw invalidOption(`prefix ${JSON.stringify(prefix)} must have 1 to ${PREFIX_MAX} characters`);
   if ((user === undefined) !== (password === undefined))
@@ -96,6 +99,6 @@ export function resolveAccess(options: EtcdAccess): ResolvedAccess {
     endpoints,
     login: user === undefined || password === undefined ? undefined : { name: user, password },
     prefix: prefix.endsWith("/") ? prefix : `${prefix}/`,
-    tls: security?.context,
+    tls: first && (() => (typeof tls === "function" ? clientSecurity(tls()) : first)),
   };
 }

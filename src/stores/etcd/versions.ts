@@ -1,9 +1,7 @@
 /** The known bugs of etcd releases, and detection of a member's version. */
-import { request as httpRequest } from "node:http";
-import { connect } from "node:net";
-import { connect as connectTls, type SecureContext } from "node:tls";
-import { bareHost } from "../../net/host.ts";
-import { serverNames } from "../../net/tls.ts";
+import { request } from "node:http";
+import { type DialOptions, dial } from "../../net/dial.ts";
+import { hostPort } from "../../net/host.ts";
 
 export type Version = readonly [major: number, minor: number, patch: number];
 
@@ -54,49 +52,32 @@ const RESPONSE_LENGTH_MAX = 10_000;
 
 /** Requests a member's version, which needs no authentication. Returns `undefined` on failure. */
 export function fetchVersion(
-  endpoint: string,
-  { tls, timeoutMs }: { readonly tls: SecureContext | undefined; readonly timeoutMs: number },
+  route: DialOptions,
+  signal: AbortSignal,
 ): Promise<Version | undefined> {
   return new Promise((resolve) => {
-    const [, host = "", port = ""] = /^(.*):(\d+)$/.exec(endpoint) ?? [];
-    const at = { host: bareHost(host), port: Number(port) };
-    const request = httpRequest(`http://${endpoint}/version`, {
-      // If `agent` were set, even to false, Node would ignore this option and send plaintext to a
-      // TLS port.
-      createConnection: () =>
-        tls === undefined
-          ? connect(at)
-          : connectTls({
-              ...at,
-              secureContext: tls,
-              servername: serverNames(host, undefined).sent,
-            }),
-    });
-    const end = (version?: Version): void => {
-      clearTimeout(timer);
-      request.destroy();
-      resolve(version);
+    if (signal.aborted) return resolve(undefined);
+    let text = "";
+    const end = (): void => {
+      cancel();
+      resolve(parseVersion(/"etcdserver": *"([^"]*)"/.exec(text)?.[1] ?? ""));
     };
-    const timer = setTimeout(end, timeoutMs);
-    request.on("error", () => end());
-    request.on("response", (response) => {
-      let text = "";
-      response.setEncoding("utf8");
-      response.on("error", () => end());
-      response.on("data", (part: string) => {
-        text += part;
-        if (text.length > RESPONSE_LENGTH_MAX) end();
-      });
-      response.on("end", () => end(parseVersion(versionIn(text))));
+    signal.addEventListener("abort", end);
+    let cancel = dial({ ...route, isHttp1: true }, (dialled) => {
+      if (dialled.type === "failed") return end();
+      const { socket } = dialled;
+      cancel = () => socket.destroy();
+      socket.on("error", end);
+      const options = { path: "/version", headers: { host: hostPort(route) } };
+      request({ ...options, createConnection: () => socket }, (response) => {
+        response.on("error", end).on("end", end);
+        response.on("data", (part: Buffer) => {
+          text += part.toString("latin1");
+          if (text.length > RESPONSE_LENGTH_MAX) end();
+        });
+      })
+        .on("error", end)
+        .end();
     });
-    request.end();
   });
-}
-
-function versionIn(json: string): string {
-  try {
-    return String(Reflect.get(Object(JSON.parse(json)), "etcdserver"));
-  } catch {
-    return "";
-  }
 }

@@ -141,6 +141,7 @@ function checkVersions({ members }: Findings): readonly StoreWarning[] {
     const version = parseVersion(member.version ?? "");
     return version === undefined ? [] : [{ ...member, version }];
   });
+  const unknown = members.filter(({ problem, version }) => (problem ?? version) === undefined);
   const losing = known.filter(({ version }) => losesWrites(version));
   const stale = known.filter(
     ({ version }) => !losesWrites(version) && !hasLinearizableReads(version),
@@ -154,6 +155,11 @@ function checkVersions({ members }: Findings): readonly StoreWarning[] {
     ...warn("urgent", "lost-writes", losing, (names) => ({
       problem: `etcd 3.5.0 to 3.5.2 can lose committed writes, so servers refuse to use it: ${on(losing, names)}`,
       advice: `${update}, one member at a time.`,
+    })),
+    ...warn("warning", "release-unknown", unknown, (names) => ({
+      problem: `the etcd release is unknown, so each timestamp request waits for a write to etcd: ${on(unknown, names)}`,
+      advice:
+        "Let the server's etcd user read the members' status, or serve /version on the client port.",
     })),
     ...warn("warning", "release", stale, (names) => ({
       problem:

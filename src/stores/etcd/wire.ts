@@ -1,38 +1,30 @@
 /** The gRPC client for one etcd member. */
-import type { SecureContext } from "node:tls";
-import {
-  type ChannelCredentials,
-  type ChannelOptions,
-  Client,
-  credentials,
-  Metadata,
-  type MethodDefinition,
-  type ServiceError,
-  status,
-} from "@grpc/grpc-js";
+import { messageOf } from "../../base/errors.ts";
 import {
   AuthDefinition,
   KVDefinition,
   LeaseDefinition,
   MaintenanceDefinition,
-  type MessageFns,
   WatchDefinition,
 } from "../../gen/etcdserverpb/rpc.ts";
-import { forAddresses } from "../../grpc/connections.ts";
+import type { Channel, ChannelLimits } from "../../grpc/channel.ts";
+import type { CallEnd } from "../../grpc/core/client-call.ts";
+import type { Field } from "../../grpc/core/service.ts";
+import { createChannel, resolveRoute } from "../../grpc/create-channel.ts";
+import { type MethodCodec, methodCodecs } from "../../grpc/method-codec.ts";
+import type { ClientSecurity } from "../../net/tls.ts";
+import { within } from "../../timers.ts";
 import { EtcdError } from "./failures.ts";
 import { fetchVersion, type Version } from "./versions.ts";
 
-export type Method<Request, Answer> = MethodDefinition<Request, Answer>;
+export type Method<Request, Answer> = MethodCodec<Request, Answer>;
 
 export const METHODS = {
-  range: methodOf(KVDefinition, KVDefinition.methods.range),
-  txn: methodOf(KVDefinition, KVDefinition.methods.txn),
-  leaseGrant: methodOf(LeaseDefinition, LeaseDefinition.methods.leaseGrant),
-  leaseRevoke: methodOf(LeaseDefinition, LeaseDefinition.methods.leaseRevoke),
-  leaseKeepAlive: methodOf(LeaseDefinition, LeaseDefinition.methods.leaseKeepAlive),
-  watch: methodOf(WatchDefinition, WatchDefinition.methods.watch),
-  status: methodOf(MaintenanceDefinition, MaintenanceDefinition.methods.status),
-  authenticate: methodOf(AuthDefinition, AuthDefinition.methods.authenticate),
+  ...methodCodecs(KVDefinition),
+  ...methodCodecs(LeaseDefinition),
+  ...methodCodecs(WatchDefinition),
+  ...methodCodecs(MaintenanceDefinition),
+  ...methodCodecs(AuthDefinition),
 } as const;
 
 export interface CallOptions {
@@ -72,127 +64,107 @@ export interface Member {
   close(): void;
 }
 
-const CHANNEL: ChannelOptions = {
+const LIMITS: ChannelLimits = {
+  // Long enough for a lookup in which the first name server times out after 5 s.
+  connectTimeoutMs: 7_000,
+  unansweredMs: 1_000,
+  // etcd rejects pings on a connection without calls, so such a connection is closed first.
+  keepaliveMs: 10_000,
+  idleMs: 9_000,
   // Large enough for one page of the state with the longest possible keys.
-  "grpc.max_receive_message_length": 64 * 1024 * 1024,
-  // etcd closes connections that ping more often than every 5 s, or that ping without an open call.
-  "grpc.keepalive_time_ms": 10_000,
-  "grpc.keepalive_timeout_ms": 3_000,
-  "grpc.initial_reconnect_backoff_ms": 100,
-  "grpc.max_reconnect_backoff_ms": 1_000,
-  // The caller decides which requests are safe to retry.
-  "grpc.enable_retries": 0,
-  "grpc.enable_channelz": 0,
+  answerMax: 64 * 1024 * 1024,
 };
 
 export class GrpcMember implements Member {
   readonly endpoint: string;
-  readonly #client: Client;
-  readonly #tls: SecureContext | undefined;
+  readonly #channel: Channel;
+  readonly #tls: (() => ClientSecurity) | undefined;
+  readonly #closing = new AbortController();
 
-  constructor(endpoint: string, tls: SecureContext | undefined) {
+  constructor(endpoint: string, tls: (() => ClientSecurity) | undefined) {
     this.endpoint = endpoint;
     this.#tls = tls;
-    this.#client = new Client(endpoint, credentialsOf(tls), CHANNEL);
+    this.#channel = createChannel(endpoint, tls, LIMITS);
   }
 
   call<Request, Answer>(
-    method: Method<Request, Answer>,
+    { path, encodeRequest, decodeResponse }: Method<Request, Answer>,
     request: Request,
     { timeoutMs, token }: CallOptions,
   ): Promise<Answer> {
     return new Promise((resolve, reject) => {
-      const settle = (error: ServiceError | null, answer?: Answer): void => {
-        if (error === null && answer !== undefined) return resolve(answer);
-        const { code, details } = error ?? { code: status.INTERNAL, details: "an empty answer" };
-        reject(new EtcdError(this.endpoint, { code, details }));
+      const settle = (end: CallEnd, message: Uint8Array | undefined): void => {
+        clearTimeout(timer);
+        if (message === undefined) return reject(this.#errorOf(end));
+        try {
+          resolve(decodeResponse(message));
+        } catch (error) {
+          reject(EtcdError.lost(this.endpoint, `cannot decode the response: ${messageOf(error)}`));
+        }
       };
-      this.#client.makeUnaryRequest(
-        method.path,
-        method.requestSerialize,
-        method.responseDeserialize,
-        request,
-        metadataWith(token),
-        { deadline: Date.now() + timeoutMs },
-        settle,
-      );
+      const cancel = this.#channel.call(path, encodeRequest(request), settle, metadataWith(token));
+      const timer = setTimeout(() => {
+        const missing = this.#channel.isReady() ? "response" : "connection";
+        cancel();
+        reject(EtcdError.lost(this.endpoint, `no ${missing} in time`));
+      }, timeoutMs);
     });
   }
 
-  async follow<Request, Answer>(
-    method: Method<Request, Answer>,
+  follow<Request, Answer>(
+    { path, encodeRequest, decodeResponse }: Method<Request, Answer>,
     request: Request,
     { token, onAnswer, signal }: FollowOptions<Answer>,
   ): Promise<boolean> {
-    if (signal.aborted) return true;
-    const stream = this.#client.makeBidiStreamRequest(
-      method.path,
-      method.requestSerialize,
-      method.responseDeserialize,
-      metadataWith(token),
-    );
-    const cancel = (): void => stream.cancel();
-    signal.addEventListener("abort", cancel);
-    try {
-      return await new Promise<boolean>((resolve, reject) => {
-        stream.on("data", (answer: Answer) => {
-          if (onAnswer(answer)) resolve(true);
-        });
-        stream.on("error", (error: ServiceError) => {
-          const failure = new EtcdError(this.endpoint, error);
-          if (failure.needsToken && !signal.aborted) reject(failure);
-          else resolve(signal.aborted);
-        });
-        stream.on("end", () => resolve(signal.aborted));
-        stream.write(request);
-      });
-    } finally {
-      signal.removeEventListener("abort", cancel);
-      stream.cancel();
-    }
+    return new Promise((resolve, reject) => {
+      if (signal.aborted) return resolve(true);
+      const settle = (result: boolean | EtcdError): void => {
+        signal.removeEventListener("abort", onAbort);
+        queueMicrotask(cancel); // not while the connection is reading this stream
+        if (typeof result === "boolean") resolve(result);
+        else if (result.needsToken) reject(result);
+        else resolve(false);
+      };
+      const onAbort = (): void => settle(true);
+      const onMessage = (message: Uint8Array): void => {
+        try {
+          if (onAnswer(decodeResponse(message))) settle(true);
+        } catch {
+          settle(false); // the response cannot be decoded
+        }
+      };
+      const cancel = this.#channel.stream(
+        path,
+        encodeRequest(request),
+        { onMessage, onSent: () => undefined, onEnd: (end) => settle(this.#errorOf(end)) },
+        metadataWith(token),
+      );
+      signal.addEventListener("abort", onAbort);
+    });
   }
 
   version(timeoutMs: number): Promise<Version | undefined> {
-    return fetchVersion(this.endpoint, { tls: this.#tls, timeoutMs });
+    return within(
+      [this.#closing.signal],
+      async (signal) => fetchVersion(resolveRoute(this.endpoint, this.#tls?.()), signal),
+      timeoutMs,
+    ).catch(() => undefined);
   }
 
   close(): void {
-    this.#client.close();
+    this.#closing.abort();
+    this.#channel.destroy();
+  }
+
+  #errorOf(end: CallEnd): EtcdError {
+    if (end.type === "status") return new EtcdError(this.endpoint, end);
+    return EtcdError.lost(this.endpoint, end.reason.replace("No connection established: ", ""));
   }
 }
 
-function credentialsOf(tls: SecureContext | undefined): ChannelCredentials {
-  return tls === undefined
-    ? credentials.createInsecure()
-    : forAddresses(credentials.createFromSecureContext(tls));
-}
-
 /** With `hasleader`, a member that has no leader fails calls immediately and closes its streams. */
-function metadataWith(token: string | undefined): Metadata {
-  const metadata = new Metadata();
-  metadata.set("hasleader", "true");
-  if (token !== undefined) metadata.set("token", token);
-  return metadata;
-}
+const HAS_LEADER: readonly Field[] = [["hasleader", "true"]];
 
-function methodOf<Request, Answer>(
-  { fullName }: { readonly fullName: string },
-  method: {
-    readonly name: string;
-    readonly requestStream: boolean;
-    readonly responseStream: boolean;
-    readonly requestType: MessageFns<Request>;
-    readonly responseType: MessageFns<Answer>;
-  },
-): Method<Request, Answer> {
-  const { name, requestStream, responseStream, requestType, responseType } = method;
-  return {
-    path: `/${fullName}/${name}`,
-    requestStream,
-    responseStream,
-    requestSerialize: (message) => Buffer.from(requestType.encode(message).finish()),
-    requestDeserialize: (bytes) => requestType.decode(bytes),
-    responseSerialize: (message) => Buffer.from(responseType.encode(message).finish()),
-    responseDeserialize: (bytes) => responseType.decode(bytes),
-  };
+function metadataWith(token: string | undefined): readonly Field[] {
+  return token === undefined ? HAS_LEADER : [...HAS_LEADER, ["token", token]];
 }

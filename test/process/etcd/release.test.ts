@@ -3,13 +3,13 @@ import { readFileSync } from "node:fs";
 import { createServer, type RequestListener } from "node:http";
 import { createServer as createTlsServer } from "node:https";
 import { type AddressInfo, createServer as createTcpServer, type Server } from "node:net";
-import { createSecureContext } from "node:tls";
 import { afterEach, expect, test } from "vitest";
-import { fetchVersion } from "../../../src/stores/etcd/versions.ts";
+import { clientSecurity } from "../../../src/net/tls.ts";
+import { GrpcMember } from "../../../src/stores/etcd/wire.ts";
 
 const pem = (name: string): Buffer =>
   readFileSync(new URL(`../../fixtures/tls/${name}`, import.meta.url));
-const trusting = createSecureContext({ ca: pem("authority.pem") });
+const trusting = (name: string) => () => clientSecurity({ ca: pem(name) });
 const answer: RequestListener = (request, response) =>
   response.end(request.url === "/version" ? '{"etcdserver":"3.6.9","etcdcluster":"3.6.0"}' : "");
 
@@ -24,19 +24,20 @@ async function listen(started: Server): Promise<string> {
 
 test("without TLS", async () => {
   const endpoint = await listen(createServer(answer));
-  expect(await fetchVersion(endpoint, { tls: undefined, timeoutMs: 5_000 })).toEqual([3, 6, 9]);
+  expect(await new GrpcMember(endpoint, undefined).version(30_000)).toEqual([3, 6, 9]);
 });
 
 test("with TLS, and not from a member that cannot be trusted", async () => {
   const key = { key: pem("server.key"), cert: pem("server.pem") };
   const endpoint = await listen(createTlsServer(key, answer));
-  expect(await fetchVersion(endpoint, { tls: trusting, timeoutMs: 5_000 })).toEqual([3, 6, 9]);
-  const stranger = createSecureContext({ ca: pem("stranger.pem") });
-  expect(await fetchVersion(endpoint, { tls: stranger, timeoutMs: 5_000 })).toBeUndefined();
+  expect(await new GrpcMember(endpoint, trusting("authority.pem")).version(30_000)).toEqual([
+    3, 6, 9,
+  ]);
+  expect(await new GrpcMember(endpoint, trusting("stranger.pem")).version(30_000)).toBeUndefined();
 });
 
 test("a member that is paused tells none, and holds nobody up", async () => {
   // it takes connections, and reads nothing
   const endpoint = await listen(createTcpServer({ pauseOnConnect: true }));
-  expect(await fetchVersion(endpoint, { tls: undefined, timeoutMs: 50 })).toBeUndefined();
+  expect(await new GrpcMember(endpoint, undefined).version(50)).toBeUndefined();
 });

@@ -1,0 +1,48 @@
+/** Reads a password from a file, and reloads it while a server runs. */
+import { stat } from "node:fs/promises";
+import { usageError } from "../../base/exit-codes.ts";
+import type { Logger } from "../../base/logger.ts";
+import { readInput } from "../io/input-files.ts";
+import { watchRenewals } from "./renewal.ts";
+
+const PASSWORD_MAX = 4_096;
+
+export interface PasswordFile {
+  readonly password: string;
+  /**
+   * Watches the file until the process exits, and returns a function that gives the current
+   * password. A pipe is not watched. `store` is the prefix of the log events.
+   */
+  watch(logger: Logger, store: string): () => string;
+}
+
+/** @throws ExitError that identifies the flag and the file */
+export async function readPasswordFile(flag: string, path: string): Promise<PasswordFile> {
+  const contents = await readInput(path, PASSWORD_MAX);
+  const isFile = path !== "-" && (await stat(path)).isFile();
+  let password = parsePassword(`${flag} ${path}`, contents);
+  const watch: PasswordFile["watch"] = (logger, store) => {
+    if (isFile)
+      watchRenewals({
+        files: new Map([[path, contents]]),
+        use: (contentsOf) => {
+          password = parsePassword(`${flag} ${path}`, contentsOf(path));
+        },
+        logger,
+        event: `${store}-password`,
+        option: "path",
+        renewed: "the next login uses the new password",
+        refused: `${flag} has changed but cannot be used; the server keeps using the previous password`,
+      });
+    return () => password;
+  };
+  return { password, watch };
+}
+
+/** Strips the trailing line ending and the byte order mark that editors and shells may add. */
+function parsePassword(source: string, contents: Uint8Array): string {
+  const password = new TextDecoder().decode(contents).replace(/\r?\n$/, "");
+  if (password === "" || /[\r\n\0]/.test(password))
+    throw usageError(`${source} must contain the password as a single line of UTF-8`);
+  return password;
+}

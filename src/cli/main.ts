@@ -70,7 +70,7 @@ export async function runCommand(
   } catch (error) {
     // Commander has already printed the error or the help.
     if (error instanceof CommanderError) return error.exitCode === 0 ? EXIT.done : EXIT.usage;
-    report(`error: ${messageOf(error)}`);
+    report(`error: ${hidePasswords(messageOf(error))}`);
     return exitCodeOf(error);
   }
 }
@@ -89,7 +89,7 @@ export function createProgram(): Command {
   }
   program.commandsGroup("Help:").helpCommand(true);
   const outputError = (text: string, write: (text: string) => void): void =>
-    write(text + serviceHint(text));
+    write(hidePasswords(text) + serviceHint(text));
   for (const each of withSubcommands(program)) {
     each.exitOverride().showHelpAfterError(USAGE_HINT).configureOutput({ outputError });
     addDirectoryAlias(each);
@@ -105,6 +105,13 @@ function checkCommand(program: Command, word: string | undefined): void {
   const known = ["help", ...program.commands.map((each) => each.name())];
   if (word === undefined || word.startsWith("-") || known.includes(word)) return;
   throw usageError(`unknown command "${word}"${suggestion(word, known)}`);
+}
+
+/** An error may quote a database URL that was given in the wrong place. */
+function hidePasswords(text: string): string {
+  return text
+    .replace(/(postgres(?:ql)?:\/+[^\s:/]*:)\S*@/gi, "$1***@")
+    .replace(/(password=)[^\s&]+/gi, "$1***");
 }
 
 function withSubcommands(command: Command): readonly Command[] {

@@ -63,9 +63,13 @@ const headCodec = createFormatsCodec<ExportHead>(
 );
 
 /** Yields the bytes of the file in chunks. The state must not change during the iteration. */
-export function* exportBytes(tables: OracleTables, exportedAtMs: number): Iterable<Uint8Array> {
+export function* exportBytes(
+  tables: OracleTables,
+  exportedAtMs: number,
+  running?: RunningOracle,
+): Iterable<Uint8Array> {
   const { highWater, sequenceCount: sequences, leaseCount: leases } = tables;
-  const head = headCodec.encode({ exportedAtMs, highWater, sequences, leases });
+  const head = headCodec.encode({ exportedAtMs, highWater, sequences, leases, running });
   yield snapshotHead();
   yield chunkHead(head);
   yield head;

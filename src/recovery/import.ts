@@ -1,4 +1,4 @@
-/** Merges an export, a backup or a Rust tsoracle state into a single server's directory or etcd. */
+/** Merges an export, a backup or a Rust tsoracle state into a directory or a shared store. */
 
 import { createHash } from "node:crypto";
 import { join } from "node:path";
@@ -19,6 +19,7 @@ import { restoreApplication } from "./restore-application.ts";
 import { readRustInput } from "./rust/input.ts";
 import { readReceipt } from "./rust/takeover-receipt.ts";
 import type { StateLocation } from "./state/location.ts";
+import { mergeIntoStore, withStore } from "./state/store.ts";
 
 export interface ImportSource {
   /** The name by which messages refer to the source. */
@@ -79,8 +80,7 @@ export async function importState(
 /** Reads the target's state before the import, without changing it. The state may be empty. */
 async function readTarget(location: StateLocation): Promise<OracleTables> {
   if ("directory" in location) return readImportTarget(location);
-  const { readEtcdTarget } = await import("./state/etcd.ts");
-  return readEtcdTarget(location.etcd);
+  return (await withStore(location.store, (store) => store.read())).tables;
 }
 
 interface Importable {
@@ -126,8 +126,9 @@ async function merge(
 ): Promise<readonly OracleChange[]> {
   if ("directory" in location)
     return importIntoFileDirectory({ directory: location.directory }, tables);
-  const { importIntoEtcd } = await import("./state/etcd.ts");
-  return importIntoEtcd(location.etcd, tables, digest, restoredAtMs);
+  return withStore(location.store, (store) =>
+    mergeIntoStore(store, tables, { digest, restoredAtMs }),
+  );
 }
 
 /** Only a log can hold an application's machines. */

@@ -18,7 +18,8 @@ const HOLD = { id: 1, holder: encodeUtf8("tsoracle:import"), holderEpoch: 0n } a
 
 /**
  * Modifies `backup` so that it can be merged into `target`.
- * @param target the state to import into, which an earlier import may have raised
+ * @param target the state to import into, which an earlier import may have raised. It may be
+ * `backup` itself.
  * @throws ExitError with `EXIT.usage` if a sequence cannot be raised as requested.
  */
 export function raiseBackup(

@@ -8,10 +8,13 @@ export interface Report {
   readonly lines: readonly string[];
 }
 
-/** @param source describes what the state was restored from, such as "the backup" */
-export function buildRestoreReport(restored: Restored, source: string): Report {
+/**
+ * @param source describes what the state was restored from, such as "the backup"
+ * @param isLoss whether anything may have been issued after that
+ */
+export function buildRestoreReport(restored: Restored, source: string, isLoss = true): Report {
   const { raised, created, unlisted, highWater, leasesEnd, hold } = restored;
-  const warnings = collectWarnings(restored, source);
+  const warnings = isLoss ? collectWarnings(restored, source) : [];
   const keysOf = (sequences: readonly { readonly key: string }[]) =>
     sequences.map(({ key }) => key);
   return {

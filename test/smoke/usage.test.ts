@@ -173,6 +173,46 @@ test.each(["50551", "50551,50551,50552", "1,2,x", "0,1,2"])("cluster --ports %s"
   expectUsageError(await run(["cluster", "--ports", ports]), ["--ports", ports]);
 });
 
+describe("the location of the state", () => {
+  const url = "postgres://user:s3cret@127.0.0.1:1/db";
+  const pg = `--postgres-url ${url}`;
+  const etcd = "--etcd-endpoints 127.0.0.1:1";
+
+  test.each<readonly [line: string, named: readonly string[]]>([
+    ["serve postgres", ["--postgres-url", "PGHOST"]],
+    ["serve postgres --postgres-url=", ["--postgres-url", "PGHOST"]],
+    [`serve postgres ${pg} --postgres-lease 61s`, ['"61s"', "1s to 60s"]],
+    [`serve postgres ${pg} --listen 127.0.0.1:0`, ["port 0"]],
+    [`serve postgres ${pg} --postgres-password-file none`, ["none", "ENOENT"]],
+    ["serve postgres --print-schema --postgres-schema pg_x", ['"pg_x"']],
+    [`serve postgres --postgres-uri=${url}`, ["--postgres-uri", "user:***@"]],
+    [`serve postgres --advertise postgres://127.0.0.1:1/db?password=s3cret`, ["password=***"]],
+    [`doctor --data-dir ${url}`, ["--data-dir", "user:***@"]],
+    [`doctor ${pg} ${etcd}`, ["--etcd-endpoints", "--postgres-url"]],
+    [`doctor ${pg} --etcd-prefix /a/`, ["--etcd-prefix", "--postgres-url"]],
+    [`export file ${etcd} --postgres-schema a`, ["--postgres-schema", "--etcd-endpoints"]],
+    [`import file --endpoints 127.0.0.1:1 ${pg}`, ["--postgres-url", "--endpoints"]],
+    [
+      "seq list --endpoints 127.0.0.1:1 --postgres-schema a",
+      ["--postgres-schema", "--postgres-url"],
+    ],
+    ["recover", ["--data-dir", "--etcd-endpoints", "--postgres-url"]],
+    [`recover --data-dir . ${pg}`, ["--data-dir", "--postgres-url"]],
+    ["recover --data-dir . --etcd-prefix /a/", ["--etcd-prefix", "--data-dir"]],
+    ["recover --data-dir . --allow-unlisted-keys", ["--allow-unlisted-keys", "--data-dir"]],
+    [`recover ${pg} --machines app.js`, ["--machines", "PostgreSQL"]],
+    [`recover ${etcd} --peer-tls-ca ca.pem`, ["--peer-tls-ca", "etcd"]],
+    [`recover ${etcd} --old-machines-are-off`, ["--old-machines-are-off", "etcd"]],
+    [`recover ${pg} --skip 1 --nothing-is-missing`, ["--nothing-is-missing", "--skip"]],
+  ])("%s", async (line, named) => {
+    const ended = await runInProcess(line.split(" "), {
+      cwd: processes.directory(),
+      env: { PGHOST: "", PGDATABASE: "" },
+    });
+    expect(expectUsageError(ended, named)).not.toContain("s3cret");
+  });
+});
+
 describe("a configuration file", () => {
   test.each<readonly [what: string, content: unknown, named: readonly string[]]>([
     ["an unknown key", { "lease-ttl-flor": "5s" }, ['key "lease-ttl-flor"', "lease-ttl-floor?"]],

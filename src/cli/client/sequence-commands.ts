@@ -13,9 +13,10 @@ import { EARLIEST_MS } from "../../recovery/times.ts";
 import { readSequenceFile } from "../io/input-files.ts";
 import { print, printList, printOnce } from "../io/print.ts";
 import { stderrReporter } from "../io/progress.ts";
-import { addEtcdOptions, type EtcdFlags } from "../options/etcd-options.ts";
-import { resolveExistingLocation } from "../options/location.ts";
+import { addEtcdOptions } from "../options/etcd-options.ts";
+import { type LocationFlags, refuseFlags, resolveExistingLocation } from "../options/location.ts";
 import { addMachinesOption, loadMachines, type MachinesFlags } from "../options/machines.ts";
+import { addPostgresOptions } from "../options/postgres-options.ts";
 import { generateValues, parseTime, parseU64, parseWhole } from "../options/values.ts";
 import { addConnectionOptions, type ConnectionFlags, withClient } from "../remote/connection.ts";
 import { checkListedKeys, checkNames } from "../remote/garbled-names.ts";
@@ -197,11 +198,12 @@ async function initFrom(file: string, flags: ConnectionFlags): Promise<void> {
 
 const ETCD_ENDPOINTS_HELP =
   "read directly from this etcd cluster instead of a server: HOST:PORT,HOST:PORT,HOST:PORT";
+const POSTGRES_URL_HELP =
+  "read directly from this database instead of a server: postgres://USER@HOST:PORT/DATABASE";
 
-interface ListFlags extends ConnectionFlags, EtcdFlags, MachinesFlags {
+interface ListFlags extends ConnectionFlags, LocationFlags, MachinesFlags {
   readonly limit?: number;
   readonly after: string;
-  readonly dataDir?: string;
   readonly withUndecided?: boolean;
 }
 
@@ -225,22 +227,25 @@ function addList(seq: Command): void {
       "with --data-dir: include the last log entries, which may be undecided",
     )
     .action(async (flags: ListFlags) => {
-      const { dataDir, etcdEndpoints } = flags;
+      const { dataDir, etcdEndpoints, postgresUrl } = flags;
       const printPages = (pages: AsyncIterable<readonly Listed[]>): Promise<void> =>
         printList(flags, "sequences", pages, {
           lineOf: ({ key, first, next }, isFirst) => sequenceLine(key, first, next, isFirst),
           incompleteLine,
         });
-      if (dataDir === undefined && etcdEndpoints === undefined)
+      if ((dataDir ?? etcdEndpoints ?? postgresUrl) === undefined) {
+        refuseFlags(command, /^--postgres-/, "a server: add --postgres-url");
         return withLeader(flags, (calls) => printPages(listSequences(calls, flags)));
+      }
       const { listStoredSequences } = await import("../../recovery/state/location.ts");
-      const location = await resolveExistingLocation(command, flags);
+      const location = await resolveExistingLocation(command);
       const options = { ...flags, instances: await loadMachines(flags), reporter: stderrReporter };
       await printPages(listStoredSequences(location, options));
     });
   addMachinesOption(command);
-  // Like --data-dir, this option has no environment variable.
+  // Like --data-dir, these options have no environment variables.
   addEtcdOptions(command, new Option("--etcd-endpoints <list>", ETCD_ENDPOINTS_HELP));
+  addPostgresOptions(command, new Option("--postgres-url <url>", POSTGRES_URL_HELP));
 }
 
 type Listed = Pick<Sequence, "key" | "first" | "next">;

@@ -18,12 +18,12 @@ export function addDoctor(program: Command): void {
   const command = program
     .command("doctor")
     .description(
-      "verify and summarise the data of a stopped node, or the state in etcd (read-only)",
+      "verify and summarise the data of a stopped node, or the state in etcd or PostgreSQL (read-only)",
     );
   addLocationOptions(command, "data directory of a stopped single server or cluster node")
     .option("--json", "print JSON")
     .action(async (flags: DoctorFlags) => {
-      const location = await resolveExistingLocation(command, flags);
+      const location = await resolveExistingLocation(command);
       const { report, lines, fault } = await inspect(location);
       const named = "directory" in location ? location : {};
       const verdict =
@@ -34,9 +34,9 @@ export function addDoctor(program: Command): void {
 }
 
 async function inspect(location: StateLocation): Promise<Inspection> {
-  if ("etcd" in location) {
-    const { inspectEtcd } = await import("./etcd-report.ts");
-    return inspectEtcd(location.etcd);
+  if ("store" in location) {
+    const { inspectStore } = await import("./store-report.ts");
+    return inspectStore(location.store);
   }
   const { inspectNode } = await import("./doctor-report.ts");
   return inspectNode(location.directory);

@@ -13,6 +13,7 @@ import { stderrReporter } from "../io/progress.ts";
 import {
   addLocationOptions,
   type LocationFlags,
+  refuseFlags,
   resolveExistingLocation,
   resolveLocation,
 } from "../options/location.ts";
@@ -35,8 +36,9 @@ it with --with-undecided.
 An export contains only the oracle's state, and not that of an application that
 shares its log. Use \`tsoracle backup\` to copy both.
 
-For etcd, the export contains everything that the servers have issued. Stop all
-servers first.`;
+For etcd and PostgreSQL, the export contains everything that the servers have
+issued. Stop all servers first. If the store is blocked after a rollback, the
+file is a backup instead.`;
 
 const IMPORT_HELP = `
 After the import, the target never issues a timestamp or sequence value that is
@@ -46,8 +48,9 @@ With --endpoints, the target is a running server or cluster that has not issued
 any values yet. Start its clients only after the import. A backup, or a file
 that contains claims or leases, is rejected.
 
-To import into etcd, first stop all servers that use it. If a large import is
-interrupted, no server can serve until you run the import again.
+To import into etcd or PostgreSQL, first stop all servers that use it. If a large
+import into etcd is interrupted, no server can serve until you run it again. A
+store that is blocked after a rollback requires --sequences or --skip.
 
 A file from \`tsoracle backup\` does not include the values issued after the
 backup, so it requires one or both of these options:
@@ -73,34 +76,46 @@ interface ExportFlags extends LocationFlags, MachinesFlags {
 export function addExport(program: Command): void {
   const command = program
     .command("export")
-    .description("export the state of a stopped node, or of stopped servers on etcd, to a file")
+    .description(
+      "export the state of a stopped node, or of stopped servers on etcd or PostgreSQL, to a file",
+    )
     .addHelpText("after", EXPORT_HELP);
   addMachinesOption(addLocationOptions(command, "data directory of the stopped node"))
     .argument("<file>", "file to create, or - for standard output")
     .option("--with-undecided", "include the last log entries, which may be undecided")
     .option("--json", "print JSON")
     .action(async (file: string, flags: ExportFlags) => {
-      const location = await resolveExistingLocation(command, flags);
+      const location = await resolveExistingLocation(command);
       checkOutput(file);
       const { exportBytes } = await import("../../oracle/portable.ts");
       const { readStopped } = await import("../../recovery/state/location.ts");
       const { describeContents, describePosition } = await import(
         "../../recovery/state/stopped-node.ts"
       );
-      const { tables, stopped } = await readStopped(location, {
+      const { tables, stopped, loss } = await readStopped(location, {
         ...flags,
         instances: await loadMachines(flags),
         reporter: stderrReporter,
       });
-      const bytes = await writeOutput(file, exportBytes(tables, Date.now()));
+      // A state that may lack values must not become importable as if it were complete.
+      const chunks =
+        loss === undefined
+          ? exportBytes(tables, Date.now())
+          : exportBytes(tables, tables.clock, {});
+      const bytes = await writeOutput(file, chunks);
       const { highWater, sequenceCount: sequences, leaseCount: leases } = tables;
       const through = stopped && { through: stopped.through, undecided: stopped.undecided };
       const leftOut = stopped?.channels ?? [];
-      const value = { file, bytes, highWater, sequences, leases, ...through };
+      const value = { file, bytes, highWater, sequences, leases, ...through, loss };
       await printAlongside(file, flags, { ...value, ...(leftOut.length > 0 && { leftOut }) }, [
         `exported ${describeLocation(location)} to ${outputName(file)}: ${describeContents(tables)}, ${bytes} bytes`,
         ...(stopped === undefined ? [] : [`the state ${describePosition(stopped)}`]),
         ...describeLeftOut(leftOut),
+        ...(loss === undefined
+          ? []
+          : [
+              `warning: ${loss}. The file is a backup: importing it requires --sequences or --skip`,
+            ]),
       ]);
     });
 }
@@ -118,7 +133,7 @@ export function addImport(program: Command): void {
   const command = program
     .command("import")
     .description(
-      "import an export or a backup into a stopped single server or etcd, or an export into a new running cluster",
+      "import an export or a backup into a stopped single server, etcd or PostgreSQL, or an export into a new running cluster",
     )
     .addHelpText("after", IMPORT_HELP);
   addRestoreOptions(
@@ -136,9 +151,10 @@ export function addImport(program: Command): void {
           throw usageError(
             "--endpoints imports into a running server, and cannot be combined with --data-dir, --etcd-endpoints, --sequences, --skip or --above",
           );
+        refuseFlags(command, /^--postgres-/, "--endpoints");
         return importRunning(file, flags);
       }
-      const location = await resolveLocation(command, flags);
+      const location = await resolveLocation(command);
       if (file === "-" && flags.sequences === "-")
         throw usageError(
           "the file and --sequences cannot both be standard input: specify a path for one of them",
@@ -149,7 +165,7 @@ export function addImport(program: Command): void {
       const { changes, restored } = imported;
       const sequences = changes.filter((change) => change.type === "sequence");
       const leases = changes.filter(({ type }) => type === "lease").length;
-      const named = "directory" in location ? location : { prefix: location.etcd.prefix };
+      const named = "directory" in location ? location : location.store.place;
       const counts = { changes: changes.length, sequences: sequences.length, leases };
       const report = restored && buildImportReport(location, imported, restored, sequences);
       await print(flags, { file, ...named, ...counts, ...report?.value }, [
@@ -179,9 +195,9 @@ function buildImportReport(
   const { value, lines } = buildRestoreReport(restored, "the backup");
   const unraised = restored.unlisted.filter(({ isSkipped }) => !isSkipped).map(({ key }) => key);
   const restart =
-    "etcd" in location
+    "store" in location
       ? [
-          "restart all clients, unless they have only ever used servers on etcd: they may have cached higher epochs",
+          `restart all clients, unless they have only ever used servers on ${location.store.kind}: they may have cached higher epochs`,
         ]
       : needsNewClients === true
         ? ["restart all clients: they may have cached higher epochs"]
@@ -204,7 +220,7 @@ function buildImportReport(
 }
 
 function describeLocation(location: StateLocation): string {
-  return "directory" in location ? location.directory : `etcd ${location.etcd.prefix}`;
+  return "directory" in location ? location.directory : location.store.name;
 }
 
 const BACKUP_HELP = `

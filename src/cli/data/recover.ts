@@ -1,13 +1,15 @@
-/** `tsoracle recover` and `set-addresses`, which change the directory of a stopped node. */
+/** `tsoracle recover` and `set-addresses`, which change the state of stopped servers. */
 import type { Command } from "commander";
 import { usageError } from "../../base/exit-codes.ts";
 import type { GrantedSince } from "../../recovery/plan.ts";
 import type { ProbeOptions } from "../../recovery/probe.ts";
+import type { Report } from "../../recovery/report.ts";
 import type { Reporter } from "../../recovery/reporter.ts";
 import { checkDataDir, checkOwner } from "../io/input-files.ts";
 import { print } from "../io/print.ts";
 import { stderrReporter } from "../io/progress.ts";
 import { option } from "../options/config.ts";
+import { addLocationOptions, refuseFlags, resolveExistingLocation } from "../options/location.ts";
 import { addMachinesOption, loadMachines, type MachinesFlags } from "../options/machines.ts";
 import {
   addRestoreOptions,
@@ -17,64 +19,97 @@ import {
 import { addPeerTlsOptions, type PeerTlsFlags } from "../options/tls.ts";
 
 const RECOVER_HELP = `
+The state that remains lacks whatever was issued after its last write, so
+specify --sequences, --skip or both, or else --nothing-is-missing:
+  --sequences FILE      keys and next values from your own records, in the
+                        format of \`seq init --from\`
+  --skip N              advance each sequence by at least N values
+  --nothing-is-missing  nothing was issued after the last write that remains
+Without any of these options, the command only shows what the state contains.
+
+After quorum loss (--data-dir):
 Use this command only if a majority of the data directories is lost. If a
 majority is still readable, start those nodes instead.
 
 Stop all surviving nodes and run \`tsoracle doctor\` on each. Choose the directory
 with the highest \`accepted\` ballot (on a tie, the longest log). The other
-directories must never be used again: delete them first.
-
-The node keeps its entire log and becomes the only member of a new cluster.
-Entries that only the lost nodes stored are gone, so specify --sequences, --skip
-or both, or else --nothing-is-missing:
-  --sequences FILE      keys and next values from your own records, in the
-                        format of \`seq init --from\`
-  --skip N              advance each sequence by at least N values
-  --nothing-is-missing  nothing was issued after the last entry on this disk
-Without any of these options, the command only shows what the disk contains.
+directories must never be used again: delete them first. The node keeps its
+entire log and becomes the only member of a new cluster.
 
 While this node is the only voter, you can run the command again, for example
 with a corrected list. It only raises values. --skip always counts from the
-values before the first run, so repeated runs are not cumulative.`;
+values before the first run, so repeated runs are not cumulative.
 
-/** The flags of a command that changes the directory of a stopped node. */
+After a rollback of a store (--etcd-endpoints or --postgres-url):
+Use this command after a restore, or a failover that may have lost writes, even
+if no server has noticed. It clears the mark that keeps servers from serving,
+and those that are running resume immediately. Stop them first if you use
+leases, or to review the result.
+
+While no server leads, you can run the command again, for example with a
+corrected list. It only raises values. --skip counts from the stored values, so
+every run with --skip leaves a further gap.`;
+
 interface OfflineFlags extends PeerTlsFlags {
-  readonly dataDir: string;
   readonly oldMachinesAreOff?: boolean;
   readonly json?: boolean;
 }
 
 interface RecoverFlags extends OfflineFlags, RestoreFlags, MachinesFlags {
   readonly nothingIsMissing?: boolean;
+  readonly allowUnlistedKeys?: boolean;
 }
 
 export function addRecover(program: Command): void {
   const command = program
     .command("recover")
-    .description("recover from quorum loss using one surviving node")
+    .description(
+      "recover from quorum loss using one surviving node, or from a rollback of etcd or PostgreSQL",
+    )
     .addHelpText("after", RECOVER_HELP);
+  addLocationOptions(command, "data directory of the stopped node");
   addMachinesOption(addRestoreOptions(addOfflineOptions(command)))
-    .option("--nothing-is-missing", "confirm that this disk contains everything that was issued")
+    .option("--nothing-is-missing", "confirm that the state contains everything that was issued")
+    .option(
+      "--allow-unlisted-keys",
+      "for a store: confirm that the sequences that are not in the list are missing no values",
+    )
     .action(async (flags: RecoverFlags) => {
-      await checkDataDir(flags.dataDir);
+      const location = await resolveExistingLocation(command);
+      if ("store" in location)
+        refuseFlags(command, /^--(?:peer-tls-|old-machines-|machines$)/, location.store.kind);
+      else refuseFlags(command, /^--(?:etcd-|allow-unlisted-keys$)/, "--data-dir");
       const since = await readRestoreFlags(flags);
-      await checkOwner(flags.dataDir);
-      const { recover } = await import("../../recovery/quorum-loss/recover.ts");
-      const { value, lines } = await recover({
-        ...offlineOptions(flags),
-        since,
-        instances: await loadMachines(flags),
-        // With --json, the final report includes this information.
-        onDisk: async (found) => {
-          if (flags.json !== true || since === undefined)
-            await print(flags, found.value, found.lines);
-        },
-      });
-      await print(flags, value, lines);
+      // With --json, the final report includes this information.
+      const onFound = async (found: Report): Promise<void> => {
+        if (flags.json !== true || since === undefined)
+          await print(flags, found.value, found.lines);
+      };
+      let report: Report;
+      if ("store" in location) {
+        const { recoverStore } = await import("../../recovery/state/rollback.ts");
+        const allowUnlistedKeys = flags.allowUnlistedKeys === true;
+        report = await recoverStore({
+          location: location.store,
+          since,
+          allowUnlistedKeys,
+          onFound,
+        });
+      } else {
+        await checkOwner(location.directory);
+        const { recover } = await import("../../recovery/quorum-loss/recover.ts");
+        report = await recover({
+          ...offlineOptions(location.directory, flags),
+          since,
+          instances: await loadMachines(flags),
+          onDisk: onFound,
+        });
+      }
+      await print(flags, report.value, report.lines);
     });
 }
 
-/** Reads the options that describe what the disk is missing. Returns `undefined` if none is set. */
+/** Reads the options that describe what the state is missing. Returns `undefined` if none is set. */
 async function readRestoreFlags(flags: RecoverFlags): Promise<GrantedSince | undefined> {
   const isMissing = flags.sequences !== undefined || flags.skip !== undefined;
   const isComplete = flags.nothingIsMissing === true;
@@ -91,7 +126,8 @@ the first copy has made. With peer TLS, each node's certificate must be valid
 for the host of its new address.`;
 
 export function addSetAddresses(program: Command): void {
-  addOfflineOptions(program.command("set-addresses"))
+  const directory = option("--data-dir <dir>", "data directory of the stopped node");
+  addOfflineOptions(program.command("set-addresses").addOption(directory.makeOptionMandatory()))
     .description("change the peer addresses of a stopped cluster")
     .addHelpText("after", SET_ADDRESSES_HELP)
     .addOption(
@@ -100,12 +136,12 @@ export function addSetAddresses(program: Command): void {
         "new peer addresses of all nodes, as for `serve paxos`: 1=HOST:PORT,2=HOST:PORT,3=HOST:PORT",
       ).makeOptionMandatory(),
     )
-    .action(async (flags: OfflineFlags & { readonly peers: string }) => {
+    .action(async (flags: OfflineFlags & { readonly dataDir: string; readonly peers: string }) => {
       await checkDataDir(flags.dataDir);
       const { setAddresses } = await import("../../recovery/set-addresses.ts");
       const { readNodeList } = await import("../options/node-addresses.ts");
       const { node, clusterId, version, members } = await setAddresses({
-        ...offlineOptions(flags),
+        ...offlineOptions(flags.dataDir, flags),
         readList: (self) => readNodeList("--peers", flags.peers, self),
       });
       await print(flags, { node, cluster: clusterId, configuration: version, members }, [
@@ -116,9 +152,6 @@ export function addSetAddresses(program: Command): void {
 }
 
 function addOfflineOptions(command: Command): Command {
-  command.addOption(
-    option("--data-dir <dir>", "data directory of the stopped node").makeOptionMandatory(),
-  );
   return addPeerTlsOptions(command, "PEM certificate of this node, if the cluster uses peer TLS")
     .option(
       "--old-machines-are-off",
@@ -128,10 +161,11 @@ function addOfflineOptions(command: Command): Command {
 }
 
 function offlineOptions(
+  dataDir: string,
   flags: OfflineFlags,
 ): ProbeOptions & { readonly dataDir: string; readonly reporter: Reporter } {
   return {
-    dataDir: flags.dataDir,
+    dataDir,
     oldMachinesAreOff: flags.oldMachinesAreOff === true,
     readTls: async (address) => {
       const { hostOf } = await import("../options/node-addresses.ts");

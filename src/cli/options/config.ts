@@ -28,7 +28,11 @@ export const FAILPOINTS = "TSORACLE_FAILPOINTS";
 export const FAILPOINTS_SEED = "TSORACLE_FAILPOINTS_SEED";
 
 /** Flags that a configuration file cannot set. */
-const NOT_IN_FILE: readonly (string | undefined)[] = ["--config", "--enable-failpoints"];
+const NOT_IN_FILE: readonly (string | undefined)[] = [
+  "--config",
+  "--enable-failpoints",
+  "--print-schema",
+];
 
 /** The values that an environment variable may have for a boolean option. */
 const SWITCH: Readonly<Record<string, boolean>> = {

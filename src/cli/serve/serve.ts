@@ -3,9 +3,9 @@ import { PHYSICAL_MS_MAX } from "../../oracle/rules/timestamp.ts";
 import { CLOCK_JUMP_MS } from "../../recovery/times.ts";
 import { option } from "../options/config.ts";
 import { parseWhole } from "../options/values.ts";
-import { addServeEtcd } from "./etcd.ts";
 import { addServeOptions, readServeFlags, type ServeFlags } from "./options.ts";
 import { addServePaxos } from "./paxos.ts";
+import { addServeEtcd, addServePostgres } from "./stores.ts";
 
 const STATE_DIR = "./tsoracle-data";
 
@@ -53,6 +53,7 @@ export function addServe(program: Command): void {
   );
   addServePaxos(command);
   addServeEtcd(command);
+  addServePostgres(command);
 }
 
 interface InitFlags {

@@ -1,15 +1,15 @@
-/** Reads the state of an oracle without a server. The etcd client is loaded only if needed. */
+/** Reads the state of an oracle without a server. */
 import { compareUtf8 } from "../../base/encoding/bytes.ts";
 import type { OracleTables, SequenceState } from "../../oracle/rules/state.ts";
-import type { EtcdLocation } from "./etcd.ts";
 import {
   describePosition,
   readOracle,
   type StoppedStateOptions,
   type StoredOracle,
 } from "./stopped-node.ts";
+import { describeLoss, readStoppedStore, readStore, type StoreLocation } from "./store.ts";
 
-export type StateLocation = { readonly directory: string } | { readonly etcd: EtcdLocation };
+export type StateLocation = { readonly directory: string } | { readonly store: StoreLocation };
 
 interface StoredSequence extends SequenceState {
   readonly key: string;
@@ -18,20 +18,20 @@ interface StoredSequence extends SequenceState {
 const PAGE = 4_096;
 
 /**
- * Reads the complete state.
+ * Reads the complete state. `loss` explains why a store may lack values that were issued.
  * @throws if a server is still using it, because the values that it issues next would be missing.
  */
 export async function readStopped(
   location: StateLocation,
   options?: StoppedStateOptions,
-): Promise<StoredOracle> {
+): Promise<StoredOracle & { readonly loss?: string | undefined }> {
   if ("directory" in location) return readOracle(location.directory, options);
-  const { readStoppedEtcd } = await import("./etcd.ts");
-  return { tables: (await readStoppedEtcd(location.etcd)).tables };
+  const contents = await readStoppedStore(location.store);
+  return { tables: contents.tables, loss: describeLoss(location.store, contents) };
 }
 
 /**
- * Yields the sequences in the order in which a server lists them. Servers on etcd may be running.
+ * Yields the sequences in the order in which a server lists them. Servers on a store may be running.
  */
 export async function* listStoredSequences(
   location: StateLocation,
@@ -54,9 +54,11 @@ async function readTables(
   location: StateLocation,
   options: StoppedStateOptions,
 ): Promise<OracleTables> {
-  if ("etcd" in location) {
-    const { readEtcd } = await import("./etcd.ts");
-    return (await readEtcd(location.etcd)).tables;
+  if ("store" in location) {
+    const contents = await readStore(location.store);
+    const loss = describeLoss(location.store, contents);
+    if (loss !== undefined) options.reporter?.note(`warning: ${loss}`);
+    return contents.tables;
   }
   const { tables, stopped } = await readOracle(location.directory, options);
   if (stopped !== undefined) options.reporter?.note(`the state ${describePosition(stopped)}`);

@@ -1,0 +1,151 @@
+/** `tsoracle serve etcd` and `serve postgres`: run one of several servers that share a store. */
+
+import { type Command, Option } from "commander";
+import { usageError } from "../../base/exit-codes.ts";
+import type { Logger } from "../../base/logger.ts";
+import type { FencedStore } from "../../oracle/driver.ts";
+import { print } from "../io/print.ts";
+import { option } from "../options/config.ts";
+import { addEtcdOptions, type EtcdFlags, readEtcdOptions } from "../options/etcd-options.ts";
+import {
+  addPostgresOptions,
+  type PostgresFlags,
+  postgresOptions,
+} from "../options/postgres-options.ts";
+import { parseAddress, parseDurationBetween } from "../options/values.ts";
+import { addServeOptions, readServeFlags, type ServeFlags } from "./options.ts";
+
+interface ServeStoreFlags extends ServeFlags {
+  readonly advertise?: string;
+  readonly requireData?: boolean;
+}
+
+interface ServeEtcdFlags extends ServeStoreFlags, EtcdFlags {
+  readonly etcdLease: number;
+}
+
+interface ServePostgresFlags extends ServeStoreFlags, PostgresFlags {
+  readonly postgresLease: number;
+  readonly postgresLosslessFailover?: boolean;
+  readonly printSchema?: boolean;
+}
+
+/** The options that both stores take. */
+interface CommonOptions {
+  readonly advertise: string;
+  readonly create: boolean;
+  readonly logger: Logger;
+}
+
+interface SharedStore extends FencedStore {
+  check(): Promise<void>;
+  resign(): Promise<void>;
+  close(): Promise<void>;
+}
+
+export function addServeEtcd(serve: Command): void {
+  const command = addEtcdOptions(addStoreCommand(serve, "etcd", "etcd")).addOption(
+    leaseOption("--etcd-lease <time>", "2s"),
+  );
+  addServerOptions(command).action(async () => {
+    const flags = await readServeFlags<ServeEtcdFlags>(command);
+    const options = await readEtcdOptions(flags);
+    await runStoreServer(flags, async (common) => {
+      const { etcdStore } = await import("../../stores/etcd/store.ts");
+      return etcdStore({
+        ...options.watch(common.logger),
+        ...common,
+        leaseSeconds: Math.ceil(flags.etcdLease / 1_000),
+      });
+    });
+  });
+}
+
+export function addServePostgres(serve: Command): void {
+  const command = addPostgresOptions(addStoreCommand(serve, "postgres", "PostgreSQL"))
+    .addOption(leaseOption("--postgres-lease <time>", "1s"))
+    .addOption(
+      option(
+        "--postgres-lossless-failover",
+        "serve after any failover of the database; only if it always promotes a synchronous standby",
+      ),
+    )
+    .addOption(new Option("--print-schema", "print the SQL that creates the tables, and exit"));
+  addServerOptions(command).action(async () => {
+    const flags = await readServeFlags<ServePostgresFlags>(command);
+    if (flags.printSchema === true) {
+      const { schemaSql } = await import("../../stores/postgres/schema.ts");
+      return print({}, {}, [schemaSql(flags.postgresSchema).trimEnd()]);
+    }
+    const access = await postgresOptions(flags);
+    await runStoreServer(flags, async (common) => {
+      const { postgresStore } = await import("../../stores/postgres/store.ts");
+      return postgresStore({
+        ...access,
+        ...common,
+        leaseSeconds: Math.ceil(flags.postgresLease / 1_000),
+        losslessFailover: flags.postgresLosslessFailover === true,
+      });
+    });
+  });
+}
+
+function addStoreCommand(serve: Command, name: string, store: string): Command {
+  return serve
+    .command(name)
+    .description(
+      `run a server that stores its state in ${store}; of the servers that share the state, one is the leader and the others stand by`,
+    );
+}
+
+function leaseOption(flags: string, shortest: string): Option {
+  return option(flags, "another server takes over if the leader is unresponsive for this long")
+    .argParser(parseDurationBetween(shortest, "60s"))
+    .default(3_000, "3s");
+}
+
+function addServerOptions(command: Command): Command {
+  command
+    .addOption(
+      option(
+        "--require-data",
+        "refuse to start if the store contains no data, instead of starting from zero",
+      ),
+    )
+    .addOption(
+      option(
+        "--advertise <host:port>",
+        "address that clients use to reach this server (default: --listen)",
+      ).argParser(parseAddress),
+    );
+  const listen = option("--listen <host:port>", "address to listen on for clients");
+  return addServeOptions(command, listen.default("127.0.0.1:50551"));
+}
+
+async function runStoreServer(
+  flags: ServeStoreFlags,
+  createStore: (common: CommonOptions) => Promise<SharedStore>,
+): Promise<void> {
+  const advertise = flags.advertise ?? flags.listen;
+  if (flags.advertise === undefined && /^(?:0\.0\.0\.0|\[[0:]+\]):/.test(advertise))
+    throw usageError(
+      `clients cannot connect to the wildcard address in --listen ${advertise}: add --advertise HOST:PORT with this machine's host name`,
+    );
+  if (/:0+$/.test(advertise))
+    throw usageError(
+      `port 0 in ${advertise} is not allowed, because the other servers redirect clients to this address: specify a fixed port`,
+    );
+  const { storeDriver } = await import("../../oracle/drivers/store.ts");
+  const { runServer } = await import("./run-server.ts");
+  await runServer(flags, async (logger) => {
+    const store = await createStore({ advertise, create: flags.requireData !== true, logger });
+    try {
+      await store.check();
+    } catch (error) {
+      await store.close();
+      throw error;
+    }
+    const driver = storeDriver(store);
+    return { driver, handOver: () => store.resign(), close: () => driver.close() };
+  });
+}

@@ -1,6 +1,5 @@
 /** One connection to one host. This is the only file that uses `pg`, and it exports no type of it. */
 
-import { createRequire } from "node:module";
 import { Socket } from "node:net";
 import type { Client, QueryResult } from "pg";
 import { invalidOption } from "../../base/errors.ts";
@@ -21,24 +20,20 @@ const EXACT_TYPES = [20, 1700];
 const UNBOUND =
   "channel_binding is require, but the server or this release of pg does not offer it";
 
-let clientClass: typeof Client | undefined;
-
 /** @throws OracleError TSO_INVALID_OPTION if `pg` is not installed. */
-export function loadPg(): void {
-  requireClient();
+export async function checkPg(): Promise<void> {
+  await importClient();
 }
 
-function requireClient(): typeof Client {
-  try {
-    const loaded: typeof Client = clientClass ?? createRequire(import.meta.url)("pg").Client;
-    clientClass = loaded;
-    return loaded;
-  } catch (cause) {
+async function importClient(): Promise<typeof Client> {
+  // In this form, a bundler includes the package if it is installed, and otherwise skips it.
+  const pg = await import("pg").catch((cause: unknown) => {
     throw invalidOption(
       "the PostgreSQL store needs the package pg, which could not be loaded: run `npm install pg`",
       { cause },
     );
-  }
+  });
+  return pg.default.Client;
 }
 
 export class Connection {
@@ -108,7 +103,7 @@ export class Connection {
       this.#reject = fail;
       this.#warning = undefined;
       const query = { text, values: values === undefined ? [] : [...values] };
-      client.query(query, (error: Error | null, result: QueryResult | QueryResult[]) => {
+      void client.query(query, (error: Error | null, result: QueryResult | QueryResult[]) => {
         if (error) return fail(error);
         if (this.#warning !== undefined) {
           const message = `PostgreSQL at ${endpoint}: ${this.#warning}`;
@@ -156,13 +151,14 @@ export class Connection {
     isEncrypted: boolean,
   ): Promise<void> {
     const { user, database, settings } = target;
+    const PgClient = await importClient();
     const ssl = isEncrypted && (await readTlsOptions(target, this.host));
     if (this.#isClosed) return;
     const socket = new Socket();
     this.#socket = socket;
     const mustBind = settings.channel_binding === "require";
     const binding = { isOffered: false, isProved: false };
-    const client = new (requireClient())({
+    const client = new PgClient({
       stream: () => socket,
       host: this.host.host,
       port: this.host.port,

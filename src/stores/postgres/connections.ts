@@ -1,7 +1,7 @@
 /** A small pool of connections to whichever host is the primary. */
 
 import { invalidOption } from "../../base/errors.ts";
-import { Connection, loadPg } from "./connection.ts";
+import { Connection } from "./connection.ts";
 import { combine, PostgresError, unavailable } from "./failures.ts";
 import type { PostgresAccess } from "./options.ts";
 import { type Host, resolveTarget, type Target } from "./target.ts";
@@ -42,7 +42,7 @@ export class Connections implements Queryable {
 
   /**
    * Does not connect yet.
-   * @throws OracleError TSO_INVALID_OPTION if a setting is invalid or `pg` is not installed.
+   * @throws OracleError TSO_INVALID_OPTION if a setting is invalid.
    */
   constructor({ url, password }: PostgresAccess) {
     if (!["undefined", "string", "function"].includes(typeof password))
@@ -51,7 +51,6 @@ export class Connections implements Queryable {
     this.#password = password;
     const { hosts, database } = this.#target;
     this.description = `${hosts.map(({ endpoint }) => endpoint).join()}/${database}`;
-    loadPg();
   }
 
   /** HOST:PORT of the host that was last found to be the primary, or else of the first host. */

@@ -5,6 +5,7 @@ import type { Logger } from "../../base/logger.ts";
 import { formatCount } from "../../format.ts";
 import type { StoreStatus, StoreWarning } from "../../oracle/store-status.ts";
 import { WarningLog } from "../shared/warning-log.ts";
+import { checkPg } from "./connection.ts";
 import type { Connections } from "./connections.ts";
 
 export interface DatabaseMonitorOptions {
@@ -82,10 +83,12 @@ export class DatabaseMonitor {
   }
 
   /**
-   * @throws OracleError TSO_INVALID_OPTION if a crash could lose commits, unless that is allowed.
+   * @throws OracleError TSO_INVALID_OPTION if `pg` is not installed, or if a crash could lose
+   * commits and that is not allowed.
    * @throws PostgresError if the database cannot be queried.
    */
   async checkSettings(): Promise<void> {
+    await checkPg();
     const unsafe = this.#describeUnsafe(await this.#fetch<Settings>(SETTINGS));
     if (unsafe !== undefined && !this.#options.allowUnsafeSettings)
       throw invalidOption(

@@ -5,7 +5,11 @@ COPY package.json package-lock.json ./
 RUN npm ci --ignore-scripts --no-audit --no-fund
 COPY tsconfig.json tsconfig.build.json ./
 COPY src src
-RUN npx tsc -p tsconfig.build.json && npm prune --omit=dev --omit=peer --ignore-scripts
+# pg is optional in the package. As a regular dependency it survives pruning, at its locked version.
+RUN npx tsc -p tsconfig.build.json \
+    && npm pkg set "dependencies.pg=$(node -p 'require("pg/package.json").version')" \
+    && npm pkg delete devDependencies.pg peerDependencies.pg peerDependenciesMeta.pg \
+    && npm prune --omit=dev --omit=peer --ignore-scripts
 
 # Debian plus the Node binary is smaller than the Node image, which includes npm and yarn.
 FROM debian:bookworm-slim

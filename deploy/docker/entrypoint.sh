@@ -25,6 +25,7 @@ driver="${DRIVER:-}"
 if [ -z "$driver" ]; then
   # Several single servers behind one service would each grant the same numbers.
   [ -z "${REPLICAS:-}${STATEFULSET_NAME:-}" ] || fail "DRIVER is missing: set it to paxos for a cluster, or to file for a single server"
+  [ -z "${TSORACLE_POSTGRES_URL:-}" ] || fail "DRIVER is missing: set it to postgres to use TSORACLE_POSTGRES_URL"
   driver="file"
 fi
 
@@ -68,8 +69,17 @@ file)
   [ -z "${ADMIN_PORT:-}" ] || note "ADMIN_PORT has no effect: a single server has no admin port"
   exec tsoracle serve file --state-dir "$data" "$@"
   ;;
+postgres)
+  # The database knows nothing of the numbers that were granted from this volume.
+  for name in "$data"/wal-*.seg "$data/ENGINE" "$data/node" "$data/state" "$data/raft"; do
+    [ ! -e "$name" ] ||
+      fail "$name belongs to another driver: export and import its state, then remove the volume (docs/operations/postgres.md)"
+  done
+  [ -z "${ADMIN_PORT:-}" ] || note "ADMIN_PORT has no effect: a server on PostgreSQL has no admin port"
+  exec tsoracle serve postgres "$@"
+  ;;
 openraft | paxos) ;;
-*) fail "DRIVER is \"$driver\", but must be file, paxos or openraft" ;;
+*) fail "DRIVER is \"$driver\", but must be file, postgres, paxos or openraft" ;;
 esac
 
 [ "$driver" = paxos ] || note "DRIVER openraft is treated as paxos"

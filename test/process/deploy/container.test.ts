@@ -211,6 +211,7 @@ describe("the entrypoint", () => {
 
   test.each([
     ["REPLICAS without DRIVER", { REPLICAS: "3" }, "DRIVER is missing"],
+    ["a database without DRIVER", { TSORACLE_POSTGRES_URL: "postgres://db" }, "DRIVER is missing"],
     ["an unknown DRIVER", { DRIVER: "etcd" }, 'DRIVER is "etcd"'],
     ["a cluster without names", { DRIVER: "paxos", REPLICAS: "3" }, "STATEFULSET_NAME is missing"],
     ["a host without a number", { ...POD, DRIVER: "paxos", POD_NAME: "web" }, 'name is "web"'],
@@ -223,6 +224,17 @@ describe("the entrypoint", () => {
   ])("refuses %s", (_, variables, message) => {
     const { status, stderr } = commandLine(variables);
     expect({ status, stderr }).toEqual({ status: 2, stderr: expect.stringContaining(message) });
+  });
+
+  test("serves from PostgreSQL, unless the volume has the state of another driver", () => {
+    const { args } = commandLine({ DRIVER: "postgres" }, ["--advertise", "oracle-a:50551"]);
+    expect(args.slice(0, 2)).toEqual(["serve", "postgres"]);
+    expect(optionIn("--advertise", args)).toBe("oracle-a:50551");
+
+    mkdirSync(join(directory, "data"));
+    writeFileSync(join(directory, "data/ENGINE"), "");
+    const { status, stderr } = commandLine({ DRIVER: "postgres" });
+    expect([status, stderr]).toEqual([2, expect.stringContaining("belongs to another driver")]);
   });
 
   test("refuses the volume of another program", () => {

@@ -8,6 +8,7 @@ import type { MonitoringOptions } from "tsoracle/monitoring";
 import { OracleServer } from "tsoracle/server";
 import type { RocksdbOptions } from "tsoracle/storage/rocksdb";
 import type { EtcdStoreOptions } from "tsoracle/stores/etcd";
+import { type PostgresStoreOptions, postgresStore } from "tsoracle/stores/postgres";
 import type { SimulationOptions } from "tsoracle/testing";
 
 /** Fails to compile if one of the types is `any`, which happens when no declarations are found. */
@@ -16,9 +17,10 @@ export const typed: readonly [
   Typed<MonitoringOptions>,
   Typed<RocksdbOptions>,
   Typed<EtcdStoreOptions>,
+  Typed<PostgresStoreOptions>,
   Typed<SimulationOptions>,
   Typed<typeof OracleClient>,
-] = [true, true, true, true, true];
+] = [true, true, true, true, true, true];
 
 /** Settles when the program has finished. */
 export const done: Promise<void> = main();
@@ -38,4 +40,14 @@ async function main(): Promise<void> {
   if (!(refused instanceof OracleError)) throw refused;
   if (Timestamps.toDate(timestamp).getUTCFullYear() < 2026 || start !== 0n)
     throw new Error(`timestamp ${timestamp}, and the first invoice is ${start}`);
+  await checkWithoutPg();
+}
+
+/** The user has not installed `pg`, so the store cannot connect and must say what is missing. */
+async function checkWithoutPg(): Promise<void> {
+  const store = postgresStore({ url: "postgres://user@%2Fnowhere/db", advertise: "127.0.0.1:1" });
+  const refused = await store.check().catch((error: unknown) => error);
+  await store.close?.();
+  if (!(refused instanceof OracleError && refused.message.includes("npm install pg")))
+    throw new Error(`without pg, the check of the PostgreSQL store returned ${refused}`);
 }

@@ -10,6 +10,7 @@ const SUITES = new Map([
   ["rust", "a single server or a cluster, compared with Rust tsoracle"],
   ["standalone", "a cluster, compared with a single server and counters in PostgreSQL and etcd"],
   ["standalone-failover", "how long clients wait after the leader is killed or stopped"],
+  ["postgres", "`tsoracle serve postgres`, compared with a counter row in the same database"],
   ["etcd", "`tsoracle serve etcd`, compared with the other drivers"],
   ["sessions", "getSeq with and without client sessions"],
   ["claims", "getSeq with and without claims"],

@@ -1,10 +1,11 @@
 /**
  * Measures how long a client that calls `getTs()` continuously receives no timestamp after the
- * leader is killed, or stopped with SIGTERM. Uses three `tsoracle serve paxos` processes or two
- * `tsoracle serve etcd` processes, with their defaults. Prints JSON lines; `bench/README.md`
- * explains them.
+ * leader is killed, or stopped with SIGTERM. Uses three `tsoracle serve paxos` processes, or two
+ * processes of `serve postgres` or `serve etcd`, with their defaults. Prints JSON lines;
+ * `bench/README.md` explains them.
  *
  *     npm run bench -- standalone-failover --rounds 20
+ *     npm run bench -- standalone-failover --driver postgres --rounds 5
  *     npm run bench -- standalone-failover --driver etcd --signal SIGTERM --sequences 1000
  */
 import { once } from "node:events";
@@ -17,11 +18,17 @@ import { Client, credentials, type ServiceError } from "@grpc/grpc-js";
 import { OracleClient } from "tsoracle/client";
 import { type BenchCluster, startEtcd } from "../support/clusters.ts";
 import { median } from "../support/figures.ts";
-import { startOracleCluster, startOraclesOnEtcd } from "../support/oracle-nodes.ts";
+import {
+  startOracleCluster,
+  startOraclesOnEtcd,
+  startOraclesOnPostgres,
+} from "../support/oracle-nodes.ts";
+import { startPostgres } from "../support/postgres.ts";
 
-/** The highest acceptable median. On etcd, a killed server's lease lasts 3 s. */
+/** The highest acceptable median. On a store, a killed server's lease lasts 3 s. */
 const AIM_MS = {
   paxos: { SIGKILL: 400, SIGTERM: 400 },
+  postgres: { SIGKILL: 4_000, SIGTERM: 400 },
   etcd: { SIGKILL: 4_000, SIGTERM: 100 },
 } as const;
 /** The pause after the killed node has restarted, before the next one is killed. */
@@ -71,21 +78,14 @@ const { values } = parseArgs({
     sequences: { type: "string", default: "0" },
   },
 });
-const driver = oneOf("driver", values.driver, ["paxos", "etcd"] as const);
+const driver = oneOf("driver", values.driver, ["paxos", "postgres", "etcd"] as const);
 const signal = oneOf("signal", values.signal, ["SIGKILL", "SIGTERM"] as const);
 const rounds = Number(values.rounds);
 if (!(rounds >= 1))
   throw new RangeError(`--rounds ${values.rounds} must be a number of at least 1`);
 const directory = mkdtempSync(join(tmpdir(), "tsoracle-bench-"));
 const members = driver === "etcd" ? await startEtcd(join(directory, "members")) : undefined;
-const place = { directory: join(directory, "nodes") };
-const cluster =
-  members === undefined
-    ? await startOracleCluster(place)
-    : await startOraclesOnEtcd(
-        place,
-        members.nodes.map(({ address }) => address),
-      );
+const cluster = await startOracles();
 try {
   await makeSequences(cluster, Number(values.sequences));
   const watcher = new EpochWatcher(cluster);
@@ -131,6 +131,16 @@ try {
   await cluster.close();
   await members?.close();
   rmSync(directory, { recursive: true });
+}
+
+async function startOracles(): Promise<BenchCluster> {
+  const place = { directory: join(directory, "nodes") };
+  if (driver === "paxos") return startOracleCluster(place);
+  const url = driver === "postgres" ? await startPostgres() : undefined;
+  if (url !== undefined) return startOraclesOnPostgres(place, url);
+  if (members === undefined) throw new Error(`${driver} is not installed`);
+  const endpoints = members.nodes.map(({ address }) => address);
+  return startOraclesOnEtcd(place, endpoints);
 }
 
 function oneOf<T extends string>(flag: string, value: string, known: readonly T[]): T {

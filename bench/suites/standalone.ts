@@ -8,7 +8,7 @@
 import { type BenchCluster, startEtcd } from "../support/clusters.ts";
 import { EtcdCounter } from "../support/etcd-counter.ts";
 import { servedBy, startOracleCluster, startSingleOracle } from "../support/oracle-nodes.ts";
-import { startPostgres } from "../support/postgres.ts";
+import { counterRow, startPostgres } from "../support/postgres.ts";
 import { type Bench, type Place, runBenches } from "../support/rounds.ts";
 import { type Load, remoteSide, type Side, servedSide } from "../support/sides.ts";
 
@@ -76,8 +76,10 @@ async function openSide(side: SideName, place: Place): Promise<Side | undefined>
       return side === "cluster"
         ? oracleSide("timestamps", await cluster, "client", place)
         : oracleSide("numbers", await cluster, side, place);
-    case "postgres":
-      return startPostgres();
+    case "postgres": {
+      const url = await startPostgres();
+      return url === undefined ? undefined : counterRow(url, place.directory);
+    }
     case "etcd":
     case "etcd-put": {
       const etcd = await startEtcd(place.directory);

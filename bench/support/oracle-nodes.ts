@@ -69,6 +69,18 @@ export async function startOraclesOnEtcd(
   ]);
 }
 
+/** Two processes of `tsoracle serve postgres` on the database at `url`. */
+export async function startOraclesOnPostgres(
+  options: OracleNodesOptions,
+  url: string,
+): Promise<BenchCluster> {
+  return startNodes("tsoracle serve postgres", options, await freePorts(2), () => [
+    "postgres",
+    "--postgres-url",
+    url,
+  ]);
+}
+
 /** Wraps the cluster as a server for `remoteSide`. Its clients are given all node addresses. */
 export function servedBy(cluster: BenchCluster): Served {
   return {

@@ -3,21 +3,11 @@
  * is acknowledged. The client is PostgreSQL's `pgbench`, which is written in C, so that no client
  * code of this project limits the result.
  */
-import { type ChildProcess, execFileSync, spawn } from "node:child_process";
+import { execFileSync, spawn } from "node:child_process";
 import { once } from "node:events";
-import {
-  chownSync,
-  mkdirSync,
-  mkdtempSync,
-  readdirSync,
-  readFileSync,
-  rmSync,
-  writeFileSync,
-} from "node:fs";
-import { tmpdir } from "node:os";
+import { mkdirSync, readdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
-import { setTimeout as delay } from "node:timers/promises";
-import { freePorts } from "../../examples/free-ports.ts";
+import { startLocalPostgres } from "../../examples/local-postgres.ts";
 import { type Measurement, percentiles } from "./figures.ts";
 import { programsOf } from "./installed.ts";
 import type { Load, Side } from "./sides.ts";
@@ -25,90 +15,29 @@ import type { Load, Side } from "./sides.ts";
 const TABLE =
   "CREATE TABLE counters (key text PRIMARY KEY, value bigint NOT NULL); INSERT INTO counters VALUES ('k', 0)";
 const NEXT = "UPDATE counters SET value = value + 1 WHERE key = 'k' RETURNING value;\n";
+const SCRIPT = "next.sql";
 const CONNECTIONS_MAX = 300;
-const READY_MS = 60_000;
 
-/** @returns undefined, after printing the reason, if PostgreSQL cannot be installed. */
-export async function startPostgres(): Promise<Side | undefined> {
-  const programs = programsOf(
-    "PostgreSQL",
-    ["initdb", "postgres", "psql", "pgbench"],
-    ["postgresql"],
-  );
-  if (programs === undefined) return undefined;
-  const [initdb = "", postgres = "", psql = "", pgbench = ""] = programs;
-  // This is outside the benchmark's directory, because the server's user needs access to it.
-  const directory = mkdtempSync(join(tmpdir(), "tsoracle-postgres-"));
-  const user = userOf(directory);
-  const data = join(directory, "data");
-  const [port] = await freePorts(1);
-  execFileSync(initdb, ["--pgdata", data, "--username", "bench", "--auth", "trust"], {
-    ...user,
-    cwd: directory,
-    stdio: "ignore",
-  });
-  const settings = {
-    port,
-    listen_addresses: "127.0.0.1",
-    unix_socket_directories: "",
-    max_connections: CONNECTIONS_MAX,
-    log_min_messages: "fatal",
-  };
-  const args = Object.entries(settings).flatMap(([name, value]) => ["-c", `${name}=${value}`]);
-  const server = spawn(postgres, ["-D", data, ...args], {
-    ...user,
-    cwd: directory,
-    stdio: ["ignore", "ignore", "inherit"],
-  });
-  const connection = ["--host", "127.0.0.1", "--port", String(port), "--username", "bench"];
-  await createTable(server, psql, connection);
-  const script = join(directory, "next.sql");
-  writeFileSync(script, NEXT);
-  const run = (load: Load): Promise<Measurement> =>
-    runPgbench(pgbench, [...connection, "--file", script], join(directory, "log"), load);
-  await run({ callers: 64, seconds: 2 });
-  return {
-    unit: "numbers",
-    measure: run,
-    close: async () => {
-      const ended = once(server, "exit");
-      server.kill("SIGINT");
-      await ended;
-      rmSync(directory, { recursive: true });
-    },
-  };
+const findPrograms = () => programsOf("PostgreSQL", ["psql", "pgbench", "pg_ctl"], ["postgresql"]);
+
+/**
+ * Starts a server that runs until this process exits.
+ * @returns its URL, or undefined, after printing the reason, if PostgreSQL cannot be installed.
+ */
+export async function startPostgres(): Promise<string | undefined> {
+  if (findPrograms() === undefined) return undefined;
+  return (await startLocalPostgres(`-c max_connections=${CONNECTIONS_MAX}`)).url;
 }
 
-/** PostgreSQL refuses to run as root, so under root it runs as Debian's `postgres` user. */
-function userOf(directory: string): { readonly uid?: number; readonly gid?: number } {
-  if (process.getuid?.() !== 0) return {};
-  const [uid, gid] = ["-u", "-g"].map((flag) =>
-    Number(execFileSync("id", [flag, "postgres"]).toString()),
-  );
-  if (uid === undefined || gid === undefined) throw new TypeError("id printed nothing");
-  chownSync(directory, uid, gid);
-  return { uid, gid };
-}
-
-/** Creates the table as soon as the server accepts connections. */
-async function createTable(
-  server: ChildProcess,
-  psql: string,
-  connection: readonly string[],
-): Promise<void> {
-  for (const until = performance.now() + READY_MS; ; ) {
-    try {
-      execFileSync(
-        psql,
-        [...connection, "--no-psqlrc", "--quiet", "--command", TABLE, "postgres"],
-        { stdio: "ignore" },
-      );
-      return;
-    } catch (error) {
-      if (server.exitCode !== null || performance.now() > until) throw error;
-      await delay(50);
-    }
-  }
+/** Creates the counter in the database at `url`. pgbench keeps its files in `directory`. */
+export async function counterRow(url: string, directory: string): Promise<Side> {
+  const [psql = "", pgbench = ""] = findPrograms() ?? [];
+  execFileSync(psql, ["--no-psqlrc", "--quiet", "--command", TABLE, url]);
+  mkdirSync(directory, { recursive: true });
+  writeFileSync(join(directory, SCRIPT), NEXT);
+  const measure = (load: Load): Promise<Measurement> => runPgbench(pgbench, url, directory, load);
+  await measure({ callers: 64, seconds: 2 });
+  return { unit: "numbers", measure, close: async () => undefined };
 }
 
 /**
@@ -117,10 +46,11 @@ async function createTable(
  */
 async function runPgbench(
   pgbench: string,
-  args: readonly string[],
-  logs: string,
+  url: string,
+  directory: string,
   { callers, seconds }: Load,
 ): Promise<Measurement> {
+  const logs = join(directory, "log");
   rmSync(logs, { recursive: true, force: true });
   mkdirSync(logs);
   const load = [
@@ -132,7 +62,7 @@ async function runPgbench(
     "prepared",
     "--no-vacuum",
   ];
-  const child = spawn(pgbench, [...args, ...load, "--log", "postgres"], {
+  const child = spawn(pgbench, ["--file", join(directory, SCRIPT), ...load, "--log", url], {
     cwd: logs,
     stdio: ["ignore", "pipe", "inherit"],
   });

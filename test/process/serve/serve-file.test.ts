@@ -108,6 +108,12 @@ describe.concurrent("how a server ends", () => {
     expect(await server.ended).toMatchObject({ code: 0 });
   });
 
+  test("a timer or a socket that remains does not keep it running", async () => {
+    const NODE_OPTIONS = "--import=data:text/javascript,setInterval(Date.now,1000)";
+    const server = await start([], { env: { NODE_OPTIONS } });
+    expect(await server.stop()).toMatchObject({ code: 0 });
+  });
+
   test("clients that are connected and ask nothing do not hold it up", async () => {
     const server = await start(["--shutdown-grace", "1h"]);
     const idle = new Stubs(server.address);

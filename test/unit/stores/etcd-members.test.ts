@@ -1,6 +1,6 @@
 /** Tokens and failures of etcd's members. */
 import { status } from "@grpc/grpc-js";
-import { expect, test } from "vitest";
+import { afterEach, expect, test, vi } from "vitest";
 import { EtcdError } from "../../../src/stores/etcd/failures.ts";
 import { Members } from "../../../src/stores/etcd/members.ts";
 import { METHODS, type Member } from "../../../src/stores/etcd/wire.ts";
@@ -41,6 +41,93 @@ test("a stream whose token has expired gets a new one, and goes on", async () =>
   expect(made).toBe(2);
   valid = "another";
   expect(await keepAlive()()).toBe(false);
+});
+
+afterEach(() => vi.useRealTimers());
+
+/** A member with client certificates: without a token, the caller is a user without rights. */
+function guarded(etcd: { password: string | undefined }): Member {
+  return {
+    endpoint: "e:1",
+    call: async (method, request, { token }) => {
+      if (method.path === METHODS.authenticate.path) {
+        if (etcd.password === undefined)
+          throw failure(status.FAILED_PRECONDITION, "etcdserver: authentication is not enabled");
+        if ((request as { password: string }).password === etcd.password)
+          return { token: etcd.password } as never;
+        throw failure(status.INVALID_ARGUMENT, "etcdserver: authentication failed");
+      }
+      if (token === etcd.password) return {} as never;
+      throw token === undefined
+        ? failure(status.PERMISSION_DENIED, "etcdserver: permission denied")
+        : failure(status.UNAUTHENTICATED, "etcdserver: invalid auth token");
+    },
+    follow: async () => true,
+    version: async () => undefined,
+    close: () => undefined,
+  };
+}
+
+const ask = (members: Members, member = 0): Promise<unknown> =>
+  members.call(METHODS.status, {}, { timeoutMs: 1_000, member });
+
+test("the first request already has a token", async () => {
+  const member = guarded({ password: "p" });
+  const call = vi.spyOn(member, "call");
+  await ask(new Members([member], { name: "u", password: "p" }));
+  expect(call.mock.calls.map(([{ path }]) => path)).toEqual([
+    METHODS.authenticate.path,
+    METHODS.status.path,
+  ]);
+});
+
+test("requests continue when authentication is enabled, and when the password changes", async () => {
+  const etcd: { password: string | undefined } = { password: undefined };
+  let password = "first";
+  const members = new Members([guarded(etcd)], { name: "u", password: async () => password });
+  await ask(members);
+  etcd.password = "first";
+  await ask(members);
+  etcd.password = "second";
+  await expect(ask(members)).rejects.toThrow("authentication failed");
+  password = "second";
+  await ask(members);
+});
+
+test("a login that hangs on one member does not hold up another", async () => {
+  const member = guarded({ password: "p" });
+  const hanging: Member = { ...member, call: () => new Promise(() => undefined) };
+  const members = new Members([hanging, member], { name: "u", password: "p" });
+  void ask(members, 0);
+  await expect(ask(members, 1)).resolves.toEqual({});
+});
+
+test.each([
+  ["the vault is sealed", () => Promise.reject(new Error("the vault is sealed"))],
+  ["it took too long", () => new Promise<string>(() => undefined)],
+])("a password that is unavailable is a transient error: %s", async (reason, password) => {
+  vi.useFakeTimers();
+  const members = new Members([guarded({ password: "p" })], { name: "u", password });
+  const asking = ask(members).catch((error: unknown) => error);
+  await vi.advanceTimersByTimeAsync(1_000);
+  expect(await asking).toMatchObject({
+    isTransient: true,
+    message: expect.stringContaining(reason),
+  });
+});
+
+test("a learner is passed over", async () => {
+  vi.useFakeTimers();
+  const voter = guarded({ password: undefined });
+  const refusal = failure(status.FAILED_PRECONDITION, "etcdserver: rpc not supported for learner");
+  const members = new Members(
+    [{ ...voter, call: () => Promise.reject(refusal) }, voter],
+    undefined,
+  );
+  const asking = members.callWithRetry(METHODS.status, {}, { timeoutMs: 1_000 });
+  await Promise.all([asking, vi.advanceTimersByTimeAsync(1_000)]);
+  expect(members.preferred).toBe(1);
+  expect(refusal.fate, "a commit is sent to the next member too").toBe("lost");
 });
 
 test.each([

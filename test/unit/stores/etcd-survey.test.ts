@@ -1,13 +1,14 @@
 /** What operators are told about an etcd cluster, in virtual time. */
 import { status } from "@grpc/grpc-js";
 import { afterEach, beforeEach, expect, test, vi } from "vitest";
-import type { Logger } from "../../../src/base/logger.ts";
+import { type Logger, silentLogger } from "../../../src/base/logger.ts";
 import type { RangeRequest, StatusResponse } from "../../../src/gen/etcdserverpb/rpc.ts";
 import type { StoreStatus } from "../../../src/oracle/store-status.ts";
 import { EtcdError } from "../../../src/stores/etcd/failures.ts";
 import { Keys, leaderCodec } from "../../../src/stores/etcd/keys.ts";
 import { MemberMonitor } from "../../../src/stores/etcd/member-monitor.ts";
 import { Members } from "../../../src/stores/etcd/members.ts";
+import type { Version } from "../../../src/stores/etcd/versions.ts";
 import { METHODS, type Member } from "../../../src/stores/etcd/wire.ts";
 
 const MIB = 2 ** 20;
@@ -21,6 +22,8 @@ class ScriptedEtcd {
   /** By member. */
   readonly answers: (Partial<StatusResponse> | EtcdError)[] = [{}, {}, {}];
   leader: Buffer | undefined;
+  /** What the HTTP path `/version` returns. */
+  httpVersion: Version | undefined = [3, 6, 9];
 
   members(): Members {
     return new Members(
@@ -39,7 +42,7 @@ class ScriptedEtcd {
         return (isRead ? this.#read(request as RangeRequest) : this.#status(at, answer)) as never;
       },
       follow: async () => true,
-      version: async () => [3, 6, 9],
+      version: async () => this.httpVersion,
       close: () => undefined,
     };
   }
@@ -174,6 +177,49 @@ test.each([
 ])("release %s is one to leave", async (version, kind, problem) => {
   etcd.answers[0] = { version };
   expect(await warnings()).toEqual({ [kind]: expect.stringContaining(problem) });
+});
+
+/** Replaces the monitor, as if the server had just started. */
+async function restart(): Promise<void> {
+  monitor.close();
+  monitor = new MemberMonitor({
+    members: etcd.members(),
+    keys: new Keys("/o/"),
+    logger: silentLogger,
+  });
+  monitor.start();
+  await pass(0);
+}
+
+test("the release in the status is enough to trust reads", async () => {
+  etcd.httpVersion = undefined;
+  await restart();
+  expect(monitor.hasLinearizableReads).toBe(true);
+});
+
+test("a release that cannot be determined is a warning", async () => {
+  etcd.httpVersion = undefined;
+  etcd.answers[1] = failure(status.PERMISSION_DENIED, "etcdserver: permission denied");
+  await restart();
+  expect(monitor.hasLinearizableReads).toBe(false);
+  expect(await warnings()).toMatchObject({
+    "warning release-unknown": expect.stringContaining("e1:1"),
+  });
+});
+
+test("a release that loses writes is refused when it is found later", async () => {
+  await monitor.checkReleases();
+  etcd.answers[2] = { version: "3.5.2" };
+  await pass(MINUTE_MS);
+  expect(() => monitor.checkKnownReleases()).toThrow("can lose committed writes");
+});
+
+test("the releases are checked before serving, also if etcd was down at the start", async () => {
+  etcd.httpVersion = undefined;
+  etcd.answers.fill(failure(status.UNAVAILABLE, "connect ECONNREFUSED"));
+  await restart();
+  etcd.answers.fill({ version: "3.5.2" });
+  await expect(monitor.checkReleases()).rejects.toMatchObject({ code: "TSO_STORAGE" });
 });
 
 test("history that is kept for three hours of many commits means no auto-compaction", async () => {

@@ -2,13 +2,13 @@
 import { messageOf } from "../../base/errors.ts";
 import { NodeServiceDefinition } from "../../gen/tsoracle/node/v1/node.ts";
 import { TsoServiceDefinition } from "../../gen/tsoracle/v1/tso.ts";
+import type { Channel, ConnectOptions } from "../../grpc/channel.ts";
 import type { CallEnd } from "../../grpc/core/client-call.ts";
 import { Status } from "../../grpc/core/status.ts";
+import { createChannel } from "../../grpc/create-channel.ts";
 import { type MethodCodec, methodCodecs } from "../../grpc/method-codec.ts";
 import type { Endpoint } from "../../net/endpoint.ts";
 import { type ClientSecurity, type ClientTls, clientSecurity } from "../../net/tls.ts";
-import type { Channel, ConnectOptions } from "./channel.ts";
-import { createChannel } from "./create-channel.ts";
 import { findLeaderHint } from "./leader-hint.ts";
 import type { Cancel, Connected, Messages, Method, Reply, Transport } from "./transport.ts";
 
@@ -100,7 +100,8 @@ export class GrpcTransport implements Transport {
     if (known !== undefined) return known;
     if (this.#closed || !this.#makeRoom(endpoint)) return undefined;
     const { connectTimeoutMs, keepaliveMs, idleMs = IDLE_MS } = this.#options;
-    const channel = createChannel(endpoint, this.#security, {
+    const security = this.#security;
+    const channel = createChannel(endpoint, security && (() => security), {
       connectTimeoutMs,
       keepaliveMs,
       idleMs,

@@ -2,6 +2,7 @@
  * The client's network interface, which connects to a node and sends it one request.
  * `grpc-transport.ts` has the real implementation, and tests use a scripted one.
  */
+
 import type * as node from "../../gen/tsoracle/node/v1/node.ts";
 import type {
   ClaimSeqRequest,
@@ -29,6 +30,7 @@ import type {
   RenewLeaseRequest,
   RenewLeaseResponse,
 } from "../../gen/tsoracle/v1/tso.ts";
+import type { Connected } from "../../grpc/channel.ts";
 import type { Endpoint } from "../../net/endpoint.ts";
 import type { RetryReason } from "../metrics.ts";
 
@@ -123,14 +125,7 @@ export type LossReason = Exclude<RetryReason, "not_leader"> | "abandoned";
  */
 export type Cancel = (connection: "keep" | "drop") => void;
 
-/**
- * The result of connecting. "refused" means that the attempt failed. "silent" means that it timed
- * out or could not be started.
- */
-export type Connected =
-  | { readonly type: "ready" }
-  | { readonly type: "refused"; readonly details?: string | undefined }
-  | { readonly type: "silent"; readonly details: string };
+export type { Connected };
 
 export interface Transport {
   /**

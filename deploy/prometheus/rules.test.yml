@@ -359,6 +359,27 @@ tests:
         alertname: TsoracleDiskFullSoon
       - eval_time: 240m
         alertname: TsoracleDiskFullSoon
+  - name: TsoracleStoreUnavailable
+    interval: 1m
+    input_series:
+      - series: 'tsoracle_store_unavailable{job="tsoracle",instance="a:9551"}'
+        values: "0+0x3 1+0x5"
+    alert_rule_test:
+      - eval_time: 4m
+        alertname: TsoracleStoreUnavailable
+      - eval_time: 6m
+        alertname: TsoracleStoreUnavailable
+        exp_alerts:
+          - exp_labels:
+              severity: warning
+              job: tsoracle
+              instance: "a:9551"
+            exp_annotations:
+              summary: "a:9551 cannot use its store"
+              description: >-
+                The server neither serves nor can take over. `tsoracle status`, the status page and
+                tsoracle_store_error_info show the last error of etcd or PostgreSQL. The server resumes
+                automatically once the cause is fixed.
   - name: an etcd database that fills up
     interval: 1m
     input_series:
@@ -379,8 +400,8 @@ tests:
             exp_annotations:
               summary: "The store of tsoracle is failing or about to fail: quota"
               description: >-
-                No server can serve requests unless etcd accepts writes. `tsoracle status` and the status page
-                show the problem and the commands to fix it.
+                No server can serve requests unless the store accepts writes. `tsoracle status` and the status
+                page show the problem and the commands to fix it.
   - name: an outdated etcd version
     interval: 1m
     input_series:
@@ -411,6 +432,8 @@ tests:
         alertname: TsoracleDiskNearlyFull
       - eval_time: 14m
         alertname: TsoracleDiskFullSoon
+      - eval_time: 14m
+        alertname: TsoracleStoreUnavailable
       - eval_time: 14m
         alertname: TsoracleStoreFails
       - eval_time: 14m
@@ -443,8 +466,8 @@ tests:
             exp_annotations:
               summary: "The store of tsoracle needs attention: release"
               description: >-
-                Requests are still being served. `tsoracle status` and the status page show what to fix in etcd:
-                auto-compaction, its version, a member that is down, or the database quota.
+                Requests are still being served. `tsoracle status` and the status page show what to fix in etcd
+                or PostgreSQL, such as a setting, the version, or a member that is down.
   - name: a differing replica that only one scrape sees
     interval: 1m
     input_series:
@@ -680,6 +703,8 @@ tests:
         alertname: TsoracleDiskNearlyFull
       - eval_time: 30m
         alertname: TsoracleDiskFullSoon
+      - eval_time: 30m
+        alertname: TsoracleStoreUnavailable
       - eval_time: 30m
         alertname: TsoracleStoreFails
       - eval_time: 30m
@@ -921,6 +946,8 @@ tests:
       - eval_time: 1m
         alertname: TsoracleDiskFullSoon
       - eval_time: 1m
+        alertname: TsoracleStoreUnavailable
+      - eval_time: 1m
         alertname: TsoracleStoreFails
       - eval_time: 1m
         alertname: TsoracleStoreNeedsCare
@@ -967,6 +994,8 @@ tests:
       - eval_time: 3m
         alertname: TsoracleDiskFullSoon
       - eval_time: 3m
+        alertname: TsoracleStoreUnavailable
+      - eval_time: 3m
         alertname: TsoracleStoreFails
       - eval_time: 3m
         alertname: TsoracleStoreNeedsCare
@@ -1013,6 +1042,8 @@ tests:
       - eval_time: 10m
         alertname: TsoracleDiskFullSoon
       - eval_time: 10m
+        alertname: TsoracleStoreUnavailable
+      - eval_time: 10m
         alertname: TsoracleStoreFails
       - eval_time: 10m
         alertname: TsoracleStoreNeedsCare
@@ -1059,6 +1090,8 @@ tests:
       - eval_time: 16m
         alertname: TsoracleDiskFullSoon
       - eval_time: 16m
+        alertname: TsoracleStoreUnavailable
+      - eval_time: 16m
         alertname: TsoracleStoreFails
       - eval_time: 16m
         alertname: TsoracleStoreNeedsCare
@@ -1105,6 +1138,8 @@ tests:
       - eval_time: 17m
         alertname: TsoracleDiskFullSoon
       - eval_time: 17m
+        alertname: TsoracleStoreUnavailable
+      - eval_time: 17m
         alertname: TsoracleStoreFails
       - eval_time: 17m
         alertname: TsoracleStoreNeedsCare
@@ -1151,6 +1186,8 @@ tests:
       - eval_time: 21m
         alertname: TsoracleDiskFullSoon
       - eval_time: 21m
+        alertname: TsoracleStoreUnavailable
+      - eval_time: 21m
         alertname: TsoracleStoreFails
       - eval_time: 21m
         alertname: TsoracleStoreNeedsCare
@@ -1197,6 +1234,8 @@ tests:
       - eval_time: 22m
         alertname: TsoracleDiskFullSoon
       - eval_time: 22m
+        alertname: TsoracleStoreUnavailable
+      - eval_time: 22m
         alertname: TsoracleStoreFails
       - eval_time: 22m
         alertname: TsoracleStoreNeedsCare
@@ -1243,6 +1282,8 @@ tests:
       - eval_time: 26m
         alertname: TsoracleDiskFullSoon
       - eval_time: 26m
+        alertname: TsoracleStoreUnavailable
+      - eval_time: 26m
         alertname: TsoracleStoreFails
       - eval_time: 26m
         alertname: TsoracleStoreNeedsCare
@@ -1289,6 +1330,8 @@ tests:
       - eval_time: 27m
         alertname: TsoracleDiskFullSoon
       - eval_time: 27m
+        alertname: TsoracleStoreUnavailable
+      - eval_time: 27m
         alertname: TsoracleStoreFails
       - eval_time: 27m
         alertname: TsoracleStoreNeedsCare
@@ -1335,6 +1378,8 @@ tests:
       - eval_time: 30m
         alertname: TsoracleDiskFullSoon
       - eval_time: 30m
+        alertname: TsoracleStoreUnavailable
+      - eval_time: 30m
         alertname: TsoracleStoreFails
       - eval_time: 30m
         alertname: TsoracleStoreNeedsCare
@@ -1380,6 +1425,8 @@ tests:
         alertname: TsoracleDiskNearlyFull
       - eval_time: 40m
         alertname: TsoracleDiskFullSoon
+      - eval_time: 40m
+        alertname: TsoracleStoreUnavailable
       - eval_time: 40m
         alertname: TsoracleStoreFails
       - eval_time: 40m

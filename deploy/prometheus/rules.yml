@@ -136,6 +136,17 @@ groups:
           description: >-
             The prediction is based on the last 6 hours. The replicated log stops growing at the next
             snapshot, so check for other files on the volume first.
+      - alert: TsoracleStoreUnavailable
+        expr: "tsoracle_store_unavailable == 1"
+        for: 1m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }} cannot use its store"
+          description: >-
+            The server neither serves nor can take over. `tsoracle status`, the status page and
+            tsoracle_store_error_info show the last error of etcd or PostgreSQL. The server resumes
+            automatically once the cause is fixed.
       - alert: TsoracleStoreFails
         expr: "max by (cluster, namespace, job, about) (tsoracle_store_warning) == 2"
         for: 3m
@@ -144,8 +155,8 @@ groups:
         annotations:
           summary: "The store of {{ $labels.job }} is failing or about to fail: {{ $labels.about }}"
           description: >-
-            No server can serve requests unless etcd accepts writes. `tsoracle status` and the status page
-            show the problem and the commands to fix it.
+            No server can serve requests unless the store accepts writes. `tsoracle status` and the status
+            page show the problem and the commands to fix it.
       - alert: TsoracleStoreNeedsCare
         expr: "max by (cluster, namespace, job, about) (tsoracle_store_warning) == 1"
         for: 15m
@@ -154,8 +165,8 @@ groups:
         annotations:
           summary: "The store of {{ $labels.job }} needs attention: {{ $labels.about }}"
           description: >-
-            Requests are still being served. `tsoracle status` and the status page show what to fix in etcd:
-            auto-compaction, its version, a member that is down, or the database quota.
+            Requests are still being served. `tsoracle status` and the status page show what to fix in etcd
+            or PostgreSQL, such as a setting, the version, or a member that is down.
       - alert: TsoracleReplicasDiffer
         expr: >-
           max by (cluster, namespace, job, state_machine)

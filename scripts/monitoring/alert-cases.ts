@@ -171,6 +171,11 @@ export const ALERT_CASES: readonly AlertCase[] = [
     series: { [`tsoracle_disk_free_bytes{${A}}`]: "1000000000 900000000-200000x240" },
     quiet: { at: ["10m", "90m", "130m", "240m"], alerts: ["TsoracleDiskFullSoon"] },
   },
+  fires(
+    "TsoracleStoreUnavailable",
+    { [`tsoracle_store_unavailable{${A}}`]: "0+0x3 1+0x5" },
+    { quietAt: "4m", at: "6m" },
+  ),
   {
     title: "an etcd database that fills up",
     series: { [`tsoracle_store_warning{${A},about="quota"}`]: "1+0x20 2+0x10" },

@@ -165,13 +165,25 @@ export const ALERTS: readonly Alert[] = [
       "next snapshot, so check for other files on the volume first.",
   },
   {
+    name: "TsoracleStoreUnavailable",
+    severity: "warning",
+    for: "1m",
+    // TsoracleNotServing is the critical alert if this affects all servers.
+    query: "tsoracle_store_unavailable == 1",
+    summary: "{{ $labels.instance }} cannot use its store",
+    description:
+      "The server neither serves nor can take over. `tsoracle status`, the status page and " +
+      "tsoracle_store_error_info show the last error of etcd or PostgreSQL. The server resumes " +
+      "automatically once the cause is fixed.",
+  },
+  {
     name: "TsoracleStoreFails",
     severity: "critical",
     for: "3m",
     query: `max by (${CLUSTER}, about) (tsoracle_store_warning) == 2`,
     summary: "The store of {{ $labels.job }} is failing or about to fail: {{ $labels.about }}",
     description:
-      "No server can serve requests unless etcd accepts writes. `tsoracle status` and the " +
+      "No server can serve requests unless the store accepts writes. `tsoracle status` and the " +
       "status page show the problem and the commands to fix it.",
   },
   {
@@ -182,7 +194,7 @@ export const ALERTS: readonly Alert[] = [
     summary: "The store of {{ $labels.job }} needs attention: {{ $labels.about }}",
     description:
       "Requests are still being served. `tsoracle status` and the status page show what to fix " +
-      "in etcd: auto-compaction, its version, a member that is down, or the database quota.",
+      "in etcd or PostgreSQL, such as a setting, the version, or a member that is down.",
   },
   {
     name: "TsoracleReplicasDiffer",

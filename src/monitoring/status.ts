@@ -239,9 +239,11 @@ function storeMember(member: StoreMember): StoreMemberStatus {
   const { endpoint, problem, version, leads = false, sizeBytes, quotaBytes } = member;
   if (problem !== undefined) return { endpoint, leads, state: problem, isFine: false };
   const size =
-    sizeBytes === undefined || quotaBytes === undefined
+    sizeBytes === undefined
       ? "responding"
-      : `${formatCount(sizeBytes / 2 ** 20)} of ${formatSize(quotaBytes)}`;
+      : quotaBytes === undefined
+        ? formatSize(sizeBytes)
+        : `${formatCount(sizeBytes / 2 ** 20)} of ${formatSize(quotaBytes)}`;
   const state = version === undefined ? size : `${size}, release ${version}`;
   return { endpoint, leads, state, isFine: true };
 }

@@ -13,6 +13,7 @@ import {
   diagnoseOutage,
   HANGING_WRITE_MS,
   stoppedWarning,
+  storeWarning,
   type Warning,
   warning,
 } from "../server/rpc/diagnosis.ts";
@@ -72,8 +73,9 @@ export function findWarnings(inputs: WarningInputs): readonly Warning[] {
 
 /** Applies `diagnoseOutage` to this node's view of the cluster. */
 export function findOutage(readings: ServerReadings): Warning | undefined {
-  const { serving, role, log } = readings;
+  const { serving, role, log, storeError } = readings;
   if (serving) return undefined;
+  if (storeError !== undefined) return storeWarning("this server", storeError);
   if (log?.role === "stopped") return stoppedWarning(log.node);
   const isTakingOver = role === "leader";
   const name = knownLeader(readings)?.name ?? (isTakingOver ? "this node" : undefined);
@@ -86,7 +88,7 @@ export function findOutage(readings: ServerReadings): Warning | undefined {
 }
 
 function checkDisk({
-  server: { disk, log, oldestCommitMs },
+  server: { disk, log, oldestCommitMs, store },
   flushes,
 }: WarningInputs): readonly Warning[] {
   const found: Warning[] = [];
@@ -110,7 +112,9 @@ function checkDisk({
     found.push(
       warning(
         `a command has been waiting for ${formatElapsed(oldestCommitMs)} to become durable`,
-        "Check the connections between the nodes, and the flush times on the other nodes.",
+        store === undefined
+          ? "Check the connections between the nodes, and the flush times on the other nodes."
+          : "Check the load on the store, and this server's connection to it.",
       ),
     );
   const { count = 0, median = 0, p99 = 0 } = flushes ?? {};

@@ -146,9 +146,12 @@ export interface ConsensusDriver {
 /**
  * The result of a commit. `notApplied` gives the reason why the changes were not stored. A store
  * may return it only if it is certain that the state is unchanged and that the changes will never
- * be stored.
+ * be stored. `isTooLarge` means that the same changes would be rejected again because of their size.
  */
-export type Committed = "committed" | "fenced" | { readonly notApplied: string };
+export type Committed =
+  | "committed"
+  | "fenced"
+  | { readonly notApplied: string; readonly isTooLarge?: boolean | undefined };
 
 /**
  * Durable state protected by a fence, such as a file, a database row or a key in etcd.
@@ -174,9 +177,11 @@ export interface FencedStore {
    * contain absolute values, so a late commit would revert the state. If late commits are possible,
    * the store also needs a version number: every open and every commit increments it, and each
    * commit is conditional on the previous version.
+   * @param onProgress Call it after each part of the state, so that the driver can tell a large
+   * state from a store that hangs.
    * @throws OracleError TSO_FENCED if the fence is already higher.
    */
-  open(epoch: Epoch): Promise<Iterable<OracleChange>>;
+  open(epoch: Epoch, onProgress?: () => void): Promise<Iterable<OracleChange>>;
   /**
    * Makes the changes durable atomically, provided that the fence is still `epoch`. A call without
    * changes only checks the fence. The driver makes one call at a time.

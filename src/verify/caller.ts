@@ -124,7 +124,7 @@ export class Caller {
 
 /** Detects the hintless refusal that GetTs returns while no leader is known. */
 function isLeaderless(reply: Reply<unknown>): boolean {
-  return reply.type === "status" && reply.details === "not leader";
+  return reply.type === "status" && reply.details.startsWith("not leader");
 }
 
 function notSent(details: string): Reply<never> {

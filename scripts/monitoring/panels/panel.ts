@@ -40,9 +40,9 @@ export const RATE = "[$__rate_interval]";
 export const NODE = "{{instance}}";
 export const PEER = "{{instance}} to node {{peer}}";
 export const LOG_ONLY = "no replicated log";
-/** A server on etcd has no local disk. */
-export const DISK_ONLY = "state in etcd";
-export const STORE_ONLY = "state not in etcd";
+/** A server on etcd or PostgreSQL has no local disk. */
+export const DISK_ONLY = "state in an external store";
+export const STORE_ONLY = "no external store";
 
 /** @param by additional labels to group by, each followed by a comma. */
 export function quantile(q: number, series: string, by = ""): string {

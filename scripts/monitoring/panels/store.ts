@@ -1,16 +1,30 @@
-/** The dashboard row for servers that store their state in etcd. */
-import { type Row, STORE_ONLY } from "./panel.ts";
+/** The dashboard row for servers that store their state in etcd or PostgreSQL. */
+import { NODE, type Row, STORE_ONLY } from "./panel.ts";
 
 const MEMBER = "{{instance}}: {{member}}";
 
 export const store: Row = {
-  title: "Store (servers on etcd)",
+  title: "Store (servers on etcd or PostgreSQL)",
   panels: [
+    {
+      title: "Access to the store",
+      description:
+        "A server that cannot use its store does not serve. `tsoracle status` shows the store's " +
+        "last error.",
+      type: "states",
+      width: 24,
+      queries: [{ query: "tsoracle_store_unavailable", legend: NODE }],
+      states: [
+        { value: 0, text: "available", color: "green" },
+        { value: 1, text: "unavailable", color: "red" },
+      ],
+      without: STORE_ONLY,
+    },
     {
       title: "Member availability",
       description:
-        "Each server checks all etcd members once a minute. etcd needs a majority of its " +
-        "members.",
+        "Each server regularly checks all etcd members, or the PostgreSQL server. etcd needs a " +
+        "majority of its members.",
       type: "states",
       width: 8,
       queries: [{ query: "tsoracle_store_member_up", legend: MEMBER }],
@@ -24,7 +38,8 @@ export const store: Row = {
       title: "Database size",
       description:
         "Usage of the etcd quota. At 100%, etcd rejects all writes. The database keeps growing " +
-        "unless etcd runs with --auto-compaction-retention.",
+        "unless etcd runs with --auto-compaction-retention. PostgreSQL has no quota, so the " +
+        "panel is empty for it.",
       type: "lines",
       unit: "percentunit",
       width: 8,
@@ -41,8 +56,8 @@ export const store: Row = {
     {
       title: "Warnings",
       description:
-        "Warnings about etcd, by kind. `tsoracle status` shows the details and the recommended " +
-        "action.",
+        "Warnings about the store, by kind. `tsoracle status` shows the details and the " +
+        "recommended action.",
       type: "states",
       width: 8,
       queries: [

@@ -24,6 +24,7 @@ import {
   list,
   reaches,
   stoppedWarning,
+  storeWarning,
 } from "../../server/rpc/diagnosis.ts";
 import { qualifySummary } from "../../server/rpc/machine-diagnosis.ts";
 import type { NodeResponse } from "../remote/leader-calls.ts";
@@ -42,7 +43,7 @@ export interface ClusterReport {
   readonly findings: readonly string[];
   /** The nodes, in the order in which their endpoints were given. */
   readonly nodes: readonly NodeReport[];
-  /** Present if the servers keep their state in an external store, such as etcd. */
+  /** Present if the servers keep their state in an external store, such as etcd or PostgreSQL. */
   readonly store?: SeenStore | undefined;
 }
 
@@ -102,7 +103,11 @@ export function readCluster(responses: readonly NodeResponse[]): ClusterReport {
   const reported = findNewestLeader(responded);
   const leaderResponse =
     reported &&
-    responded.find((response) => isLeader(reported, response.endpoint, response.status.log?.node));
+    responded.find(({ endpoint, status }) =>
+      status.storeError === undefined
+        ? isLeader(reported, endpoint, status.log?.node)
+        : epochOf(status) === reported.epoch || endpoint === reported.endpoint,
+    );
   const leader =
     leaderResponse === undefined && isLeaderPartitioned(logs, reported) ? undefined : reported;
   const members =
@@ -113,6 +118,7 @@ export function readCluster(responses: readonly NodeResponse[]): ClusterReport {
   const outage = findOutage(cluster);
   const store = selectStore(cluster);
   const findings = [
+    ...describeStoreErrors(responded).filter((problem) => problem !== outage),
     ...collectFindings(cluster),
     ...(store?.warnings ?? [])
       .filter(({ severity }) => severity !== StoreWarning_Severity.SEVERITY_NOTE)
@@ -130,7 +136,10 @@ export function readCluster(responses: readonly NodeResponse[]): ClusterReport {
     return {
       response,
       node,
-      leads: leader !== undefined && isLeader(leader, response.endpoint, node),
+      leads:
+        leader !== undefined &&
+        leaderResponse?.status.storeError === undefined &&
+        isLeader(leader, response.endpoint, node),
       lag: node === undefined ? undefined : lagOf(cluster, node),
     };
   });
@@ -205,6 +214,12 @@ function findOutage(cluster: Cluster): string | undefined {
     leaderResponse === undefined &&
     unreachable.some(({ endpoint }) => endpoint === endpointOf(cluster, leader));
   if (isSilent) return `${describeService(cluster)}, but does not answer`;
+  // Standbys keep naming a leader that holds its lease but cannot write.
+  const storeError =
+    leader === undefined
+      ? responded.flatMap(({ status }) => status.storeError ?? [])[0]
+      : leaderResponse?.status.storeError;
+  if (storeError !== undefined) return describeStoreError(responded, storeError);
   return diagnoseOutage({
     leader: leader && {
       name: nameOfLeader(leader),
@@ -216,9 +231,20 @@ function findOutage(cluster: Cluster): string | undefined {
   })?.problem;
 }
 
+/** Returns one sentence for each distinct error of the store. */
+function describeStoreErrors(responded: readonly Responded[]): readonly string[] {
+  const errors = new Set(responded.flatMap(({ status }) => status.storeError ?? []));
+  return [...errors].map((error) => describeStoreError(responded, error));
+}
+
+function describeStoreError(responded: readonly Responded[], error: string): string {
+  const names = responded.filter(({ status }) => status.storeError === error).map(nameOf);
+  return storeWarning(list(names), error).problem;
+}
+
 /**
  * Describes each cluster that the nodes belong to. A serving server without a log counts as a
- * separate cluster.
+ * separate cluster, unless another may have replaced it on a shared store.
  */
 function describeClusters(responded: readonly Responded[]): readonly string[] {
   const members = new Map<string, string[]>();
@@ -226,18 +252,29 @@ function describeClusters(responded: readonly Responded[]): readonly string[] {
     const id = response.status.log?.clusterId;
     if (id !== undefined) members.set(id, [...(members.get(id) ?? []), nameOf(response)]);
   }
-  const alone = responded.filter(({ status }) => status.log === undefined && status.serving);
+  const serving = responded.filter(({ status }) => status.log === undefined && status.serving);
+  const alone = serving.filter(
+    ({ status }) => !serving.some((other) => mayHaveReplaced(other.status, status)),
+  );
   return [
     ...[...members].map(([id, names]) => `${list(names)} in ${id}`),
     ...alone.map(({ endpoint }) => `${endpoint} alone`),
   ];
 }
 
+/** A leader that is cut off from its store needs a few seconds to notice. */
+function mayHaveReplaced(newer: StatusResponse, older: StatusResponse): boolean {
+  const isSameKind = older.store !== undefined && older.store.kind === newer.store?.kind;
+  return isSameKind && (epochOf(newer) ?? 0n) > (epochOf(older) ?? 0n);
+}
+
 /** Summarises a cluster that is serving. */
 function describeService(cluster: Cluster): string {
   const { leader, leaderResponse, members, responded } = cluster;
-  if (leaderResponse === undefined)
-    return `${nameOfLeader(leader)} leads, according to ${list(responded.map(nameOf))}`;
+  if (leaderResponse === undefined) {
+    const informed = responded.filter(({ status }) => status.storeError === undefined);
+    return `${nameOfLeader(leader)} leads, according to ${list(informed.map(nameOf))}`;
+  }
   if (members.length === 0) {
     const waiting = responded.filter(({ status }) => isWaiting(status)).length;
     const others = waiting === 0 ? "" : `, ${waiting} ${waiting === 1 ? "waits" : "wait"}`;
@@ -309,7 +346,8 @@ function selfReportedProblems({ leader }: Cluster, response: Responded): readonl
     epoch !== undefined &&
     epoch < leader.epoch;
   const deposed = isDeposed ? [`${name} has been replaced as leader, but has not noticed yet`] : [];
-  if (log === undefined) return deposed;
+  if (log === undefined)
+    return deposed.map((problem) => `${problem}. If this persists, it uses a different store`);
   return [
     ...deposed,
     ...(log.role === LogStatus_Role.ROLE_STOPPED ? [stoppedWarning(log.node).problem] : []),

@@ -268,7 +268,8 @@ export class Call {
     const what = isForValues
       ? "the values may have been allocated"
       : `${this.#method} may have been applied`;
-    return new OracleError("TSO_OUTCOME_UNKNOWN", `${what}; ${uncertainty}`, { cause: error });
+    const message = this.#context.leaders.withStoreError(`${what}; ${uncertainty}`);
+    return new OracleError("TSO_OUTCOME_UNKNOWN", message, { cause: error });
   }
 
   /**

@@ -39,6 +39,8 @@ export class LeaderCache {
   /** The number of requests to the cached leader that were abandoned since its last response. */
   #abandoned = 0;
   #abandonedAt = Number.NEGATIVE_INFINITY;
+  /** The latest report of a node that cannot use its store, since a leader last responded. */
+  #storeProblem: { readonly endpoint: Endpoint; readonly error: string } | undefined;
 
   constructor(options: LeaderCacheOptions) {
     this.#options = options;
@@ -67,6 +69,7 @@ export class LeaderCache {
     const isNewEpoch = this.#epoch !== epoch;
     this.#epoch = epoch;
     this.#abandoned = 0;
+    this.#storeProblem = undefined;
     this.#set({ endpoint, epoch, confirmedAt: now });
     this.#options.onAnswer(isNewEpoch);
     return true;
@@ -92,6 +95,19 @@ export class LeaderCache {
     const knownEpoch = isBelieved ? entry.epoch : undefined;
     this.#set({ endpoint: hint.endpoint, epoch: hint.epoch ?? knownEpoch, confirmedAt: now });
     return true;
+  }
+
+  /** Records the store's error in a "not leader" response, or that the response has none. */
+  recordStoreError(endpoint: Endpoint, error: string | undefined): void {
+    if (error !== undefined) this.#storeProblem = { endpoint, error };
+    else if (this.#storeProblem?.endpoint === endpoint) this.#storeProblem = undefined;
+  }
+
+  /** Adds the store's error to a message, if a node has reported one to any call. */
+  withStoreError(message: string): string {
+    if (this.#storeProblem === undefined) return message;
+    const { endpoint, error } = this.#storeProblem;
+    return `${message}; ${endpoint} cannot use the store: ${error}`;
   }
 
   /** Clears the cache if it holds `endpoint`, which is unreachable or no longer the leader. */

@@ -77,6 +77,7 @@ export class Search {
       case "not-leader":
         this.#expectsLeader = true;
         leaders.forget(endpoint);
+        leaders.recordStoreError(endpoint, verdict.storeError);
         this.#followHint(verdict.hint, now);
         metrics.add("tsoracle_client_not_leader_total", 1);
         metrics.add("tsoracle_client_retries_total", 1, { reason: "not_leader" });
@@ -144,7 +145,7 @@ export class Search {
    * failure from a node, the absence of a leader, or the absence of any response.
    */
   timeoutError(allowedMs: number): OracleError {
-    const within = `within ${Math.round(allowedMs)} ms`;
+    const within = this.#context.leaders.withStoreError(`within ${Math.round(allowedMs)} ms`);
     if (this.#failure !== undefined)
       return new OracleError("TSO_SERVER_ERROR", `no answer ${within}; ${this.#failure}`);
     const reason = this.#loss === undefined ? "" : `; ${this.#loss}`;

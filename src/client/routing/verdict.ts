@@ -4,6 +4,7 @@
  */
 import type { Epoch } from "../../base/epoch.ts";
 import { type ErrorCode, OracleError } from "../../base/errors.ts";
+import { STORE_UNAVAILABLE } from "../../base/leader-hint.ts";
 import { Status, statusName } from "../../grpc/core/status.ts";
 import type { Endpoint } from "../../net/endpoint.ts";
 import type { AdminMessages, LossReason, Method, Reply } from "../connection/transport.ts";
@@ -42,9 +43,13 @@ export const REPEATS: Readonly<Record<Method, Repeats>> = {
 export type Verdict =
   /**
    * The node is not the leader and did nothing. `hint` is the leader-hint trailer, if there was
-   * one.
+   * one. `storeError` is present if the node cannot use its store.
    */
-  | { readonly type: "not-leader"; readonly hint: Uint8Array | undefined }
+  | {
+      readonly type: "not-leader";
+      readonly hint: Uint8Array | undefined;
+      readonly storeError?: string;
+    }
   /** The node responded as the leader of `epoch`, but a later epoch is known, so it was deposed. */
   | { readonly type: "stale"; readonly epoch: Epoch }
   /** There was no usable response. */
@@ -97,7 +102,7 @@ export function classifyFailure(
   }
   // Nodes send the trailer only with "not leader", which they answer before they do anything.
   if (reply.code === Status.FAILED_PRECONDITION && reply.hint !== undefined)
-    return { type: "not-leader", hint: reply.hint };
+    return notLeader(reply);
   const code = findDefiniteCode(method, reply.code, reply.details);
   // The CLI has no caller that could back off, so it retries until the overload is over.
   if (method in ADMIN_REPEATS && reply.code !== Status.UNAVAILABLE)
@@ -113,7 +118,7 @@ export function classifyFailure(
   switch (reply.code) {
     // Only reads reach this case, and their only precondition is that the node is the leader.
     case Status.FAILED_PRECONDITION:
-      return { type: "not-leader", hint: undefined };
+      return notLeader(reply);
     case Status.DEADLINE_EXCEEDED:
       return { type: "lost", reason: "deadline_exceeded", detail, mayBeApplied };
     case Status.UNAVAILABLE:
@@ -122,6 +127,12 @@ export function classifyFailure(
     default:
       return { type: "failed", reason: "transport", detail, mayBeApplied };
   }
+}
+
+function notLeader({ hint, details }: StatusReply): Verdict {
+  return details.startsWith(STORE_UNAVAILABLE)
+    ? { type: "not-leader", hint, storeError: details.slice(STORE_UNAVAILABLE.length) }
+    : { type: "not-leader", hint };
 }
 
 const WITHOUT_CLAIMS = "; this server does not support claims, and nothing was granted";

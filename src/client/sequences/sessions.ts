@@ -282,10 +282,14 @@ export class Sessions {
     opening: Promise<unknown>,
     { deadlineMs, givenMs = deadlineMs, signal }: CallLimits,
   ): Promise<void> {
-    const { timers, aborts } = this.#context;
+    const { timers, aborts, leaders } = this.#context;
     return new Promise((resolve, reject) => {
-      const late = new OracleError("TSO_DEADLINE", `no session within ${Math.ceil(givenMs)} ms`);
-      const stops = [timers.afterKeepingAlive(Math.max(1, deadlineMs), () => reject(late))];
+      const late = (): OracleError =>
+        new OracleError(
+          "TSO_DEADLINE",
+          leaders.withStoreError(`no session within ${Math.ceil(givenMs)} ms`),
+        );
+      const stops = [timers.afterKeepingAlive(Math.max(1, deadlineMs), () => reject(late()))];
       if (signal !== undefined) stops.push(aborts.on(signal, () => reject(signal.reason)));
       const done = (): void => {
         for (const stop of stops) stop();

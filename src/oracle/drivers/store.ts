@@ -2,6 +2,7 @@ import type { Epoch } from "../../base/epoch.ts";
 import { messageOf, OracleError } from "../../base/errors.ts";
 import type { NodeId } from "../../base/ids.ts";
 import type { DiskReadings } from "../../base/measures.ts";
+import { realTimers, type ServerTimers } from "../../timers.ts";
 import { warnOfUnknownOptions } from "../../unknown-options.ts";
 import type {
   ConfirmOptions,
@@ -17,6 +18,7 @@ import { OracleMachine, type Transaction } from "../rules/machine.ts";
 import { type OracleChange, OracleTables } from "../rules/state.ts";
 import type { StoreStatus } from "../store-status.ts";
 import { LeaderChecks } from "./leader-checks.ts";
+import { StoreHealth } from "./store-health.ts";
 
 /** The default maximum number of queued commands. */
 const QUEUE_MAX = 16_384;
@@ -36,10 +38,21 @@ export interface StoreDriverOptions {
  * Creates a driver on a `FencedStore`. It uses group commit: commands that arrive while a commit is
  * in flight are executed together and stored by the next commit, so many callers share one flush
  * without a timer. `view()` reflects a change only after its commit has returned.
+ *
+ * If calls to a store that is not `exclusive` keep failing or hang for 3 s, the driver reports the
+ * leadership as unknown, with the reason `store-unavailable`, until the store works again.
  */
 export function storeDriver(store: FencedStore, options: StoreDriverOptions = {}): ConsensusDriver {
   warnOfUnknownOptions("storeDriver", options, { queueMax: true });
-  return new StoreDriver(store, options.queueMax ?? QUEUE_MAX);
+  return new StoreDriver(store, options.queueMax ?? QUEUE_MAX, realTimers);
+}
+
+/** Like `storeDriver`, for simulations. */
+export function storeDriverOnTimers(
+  store: FencedStore,
+  timers: Pick<ServerTimers, "every">,
+): ConsensusDriver {
+  return new StoreDriver(store, QUEUE_MAX, timers);
 }
 
 /**
@@ -59,8 +72,8 @@ export class HandedOver implements Iterable<OracleChange> {
 }
 
 /**
- * A command, or a check that `epoch` still leads. Any successful commit that begins after a check
- * was queued confirms it.
+ * A command, a check that `epoch` still leads, or a probe of a failing store. Any successful commit
+ * that begins after a check was queued confirms it.
  */
 type Waiting =
   | {
@@ -68,7 +81,8 @@ type Waiting =
       readonly command: OracleCommand;
       settle(submitted: Submitted): void;
     }
-  | { readonly type: "check"; readonly epoch: Epoch; settle(leads: boolean): void };
+  | { readonly type: "check"; readonly epoch: Epoch; settle(leads: boolean): void }
+  | { readonly type: "probe"; settle(result: Submitted["type"]): void };
 
 class StoreDriver implements ConsensusDriver {
   readonly claims: boolean;
@@ -94,20 +108,29 @@ class StoreDriver implements ConsensusDriver {
   #proof: { readonly epoch: Epoch; readonly answer: Promise<boolean> } | undefined;
   /** Present if the store can confirm leadership concurrently with its commits. */
   readonly #leaderChecks: LeaderChecks | undefined;
+  /** Present if the store is shared. Opens, commits and confirms then pass through it. */
+  readonly #health: StoreHealth | undefined;
   #subscribed = false;
   #closing: Promise<void> | undefined;
   /** Set once the store has failed permanently. */
   #failure: Error | undefined;
-  /** Wakes the subscriber, which then finds the reason in `#failure` or its signal. */
+  /** Wakes the subscriber, which then finds the reason in `#failure`, `#health` or its signal. */
   #interrupt: (() => void) | undefined;
 
-  constructor(store: FencedStore, queueMax: number) {
+  constructor(store: FencedStore, queueMax: number, timers: Pick<ServerTimers, "every">) {
     this.#store = store;
     this.claims = store.claims === true;
     this.#queueMax = queueMax;
+    if (store.exclusive !== true)
+      this.#health = new StoreHealth({
+        store,
+        timers,
+        probe: () => this.#probe(),
+        onChange: () => this.#interrupt?.(),
+      });
     if (store.confirm !== undefined)
       this.#leaderChecks = new LeaderChecks(
-        async (epoch) => store.confirm?.(epoch),
+        async (epoch) => (this.#health ?? store).confirm?.(epoch),
         (epoch) => this.#proveByCommit(epoch),
       );
   }
@@ -128,15 +151,26 @@ class StoreDriver implements ConsensusDriver {
     const end = (): void => this.#interrupt?.();
     signal?.addEventListener("abort", end);
     try {
+      let next: Promise<IteratorResult<ServedLeadership>> | undefined;
+      let announced: ServedLeadership = { role: "unknown" };
+      let detail: string | undefined;
       for (;;) {
-        const event = await this.#nextEvent(events, signal);
-        if (event?.done !== false) return;
-        this.#epoch = event.value.role === "leader" ? event.value.epoch : undefined;
-        yield event.value;
+        next ??= events.next();
+        const event = await this.#nextEvent(next, signal, detail);
+        if (event === undefined ? signal?.aborted : event.done !== false) return;
+        if (event?.done === false) {
+          next = undefined;
+          announced = event.value;
+          this.#setEpoch(announced.role === "leader" ? announced.epoch : undefined);
+        }
+        detail = this.#health?.problem;
+        yield detail === undefined
+          ? announced
+          : { role: "unknown", reason: "store-unavailable", detail };
       }
     } finally {
       signal?.removeEventListener("abort", end);
-      this.#epoch = undefined;
+      this.#setEpoch(undefined);
       this.#subscribed = false;
       // `return` alone would wait for the next event, and the store would keep leading until then.
       leaving.abort();
@@ -146,20 +180,28 @@ class StoreDriver implements ConsensusDriver {
   }
 
   /**
-   * Returns the store's next event, or `undefined` once the subscriber has left.
+   * Returns the store's next event, or `undefined` once the subscriber has left or the store's
+   * problem is no longer `reported`.
    * @throws The store's fatal error.
    */
   async #nextEvent(
-    events: AsyncIterator<ServedLeadership>,
+    next: Promise<IteratorResult<ServedLeadership>>,
     signal: AbortSignal | undefined,
+    reported: string | undefined,
   ): Promise<IteratorResult<ServedLeadership> | undefined> {
     const interrupted = new Promise<undefined>((resolve) => {
       this.#interrupt = () => resolve(undefined);
       if (signal?.aborted === true || this.#failure !== undefined) resolve(undefined);
+      if (this.#health?.problem !== reported) resolve(undefined);
     });
-    const event = await Promise.race([events.next(), interrupted]);
+    const event = await Promise.race([next, interrupted]);
     if (this.#failure !== undefined) throw this.#failure;
     return event;
+  }
+
+  #setEpoch(epoch: Epoch | undefined): void {
+    this.#epoch = epoch;
+    this.#health?.setLeading(epoch !== undefined);
   }
 
   submit(command: OracleCommand): Promise<Submitted> {
@@ -199,6 +241,17 @@ class StoreDriver implements ConsensusDriver {
       };
     }
     return this.#proof.answer;
+  }
+
+  /** See `StoreHealthOptions.probe`. A store that answers "fenced" works. */
+  async #probe(): Promise<boolean> {
+    const epoch = this.#epoch;
+    if (epoch === undefined || this.#closing !== undefined) return false;
+    const result = await new Promise<Submitted["type"]>((settle) =>
+      this.#enqueue({ type: "probe", settle }),
+    );
+    if (result !== "applied") return result === "fenced";
+    return this.#leaderChecks === undefined || this.confirm(epoch);
   }
 
   view(): OracleView {
@@ -275,9 +328,17 @@ class StoreDriver implements ConsensusDriver {
     const batch: Waiting[] = [];
     const answers: (() => void)[] = [];
     const size = new BatchSize(transaction, this.#store.batchBytes);
+    let probeChanges: readonly OracleChange[] | undefined;
     for (const next of waiting) {
       if (size.isReached()) break;
+      // A probe has a separate commit, so that it does not fail because of a command.
+      if (next.type === "probe" && batch.length > 0) break;
       batch.push(next);
+      if (next.type === "probe") {
+        probeChanges = this.#health?.probeChanges(this.#published);
+        answers.push(() => next.settle("applied"));
+        break;
+      }
       if (next.type === "check") {
         answers.push(() => next.settle(next.epoch === epoch));
       } else {
@@ -291,8 +352,9 @@ class StoreDriver implements ConsensusDriver {
     // A batch without changes may be answered from memory only if no other process can have changed
     // the store.
     const isProven = this.#leaderChecks?.beginCommit(epoch);
-    const mustCommit = transaction.changes.length > 0 || this.#store.exclusive !== true;
-    const committed = mustCommit ? await this.#commit(transaction.changes, epoch) : "committed";
+    const changes = probeChanges ?? transaction.changes;
+    const mustCommit = changes.length > 0 || this.#store.exclusive !== true;
+    const committed = mustCommit ? await this.#commit(changes, epoch) : "committed";
     if (committed === "committed") {
       if (mustCommit) isProven?.();
       const publish = (): void => {
@@ -306,7 +368,7 @@ class StoreDriver implements ConsensusDriver {
       return;
     }
     transaction.abandon();
-    if (committed.type === "not-applied") return settleAll(batch, committed);
+    if (committed.type === "not-applied") return refuseBatch(batch, committed);
     this.#opened = undefined; // the contents of the store are unknown now
     settleAll(batch, committed);
     settleAll(
@@ -322,10 +384,14 @@ class StoreDriver implements ConsensusDriver {
     epoch: Epoch,
   ): Promise<"committed" | Exclude<Submitted, { type: "applied" }>> {
     try {
-      const committed = await this.#store.commit(changes, epoch);
+      const committed = await (this.#health ?? this.#store).commit(changes, epoch);
       if (committed === "committed") return committed;
       return typeof committed === "object"
-        ? { type: "not-applied", reason: "unavailable", detail: committed.notApplied }
+        ? {
+            type: "not-applied",
+            reason: committed.isTooLarge === true ? "too-large" : "unavailable",
+            detail: committed.notApplied,
+          }
         : { type: "fenced" };
     } catch (error) {
       this.#failIfFinal(error);
@@ -342,7 +408,7 @@ class StoreDriver implements ConsensusDriver {
     if (this.#opened?.epoch === epoch) return this.#opened.machine;
     this.#opened = undefined;
     try {
-      const state = await this.#store.open(epoch);
+      const state = await (this.#health ?? this.#store).open(epoch);
       const tables = tablesOf(state);
       const machine = new OracleMachine(tables);
       this.#opened = { epoch, machine };
@@ -391,13 +457,20 @@ class BatchSize {
 
 /** Estimates the number of bytes that a store writes for a change. */
 function bytesOf(change: OracleChange | undefined): number {
-  const text =
-    change?.type === "sequence"
-      ? 2 * change.key.length
-      : change?.type === "lease"
-        ? change.lease.holder.length
-        : 0;
-  return 100 + text;
+  const overhead = 100;
+  switch (change?.type) {
+    case "sequence":
+      return overhead + Math.max(2 * change.key.length, Buffer.byteLength(change.key));
+    case "lease":
+      return overhead + change.lease.holder.length;
+    case "claim":
+    case "claim-dropped":
+      return overhead + Buffer.byteLength(change.key) + Buffer.byteLength(change.name);
+    case "session-answer":
+      return overhead + (change.outcome.type === "refused" ? 0 : 10 * change.outcome.starts.length);
+    default:
+      return overhead;
+  }
 }
 
 function tablesOf(state: Iterable<OracleChange>): OracleTables {
@@ -424,9 +497,23 @@ function storageFailed(failure: Error): Submitted {
   return { type: "not-applied", reason: "unavailable", detail: failure.message };
 }
 
+/** Only the last command can have made a commit too large. The others may succeed if retried. */
+function refuseBatch(
+  batch: readonly Waiting[],
+  refusal: Extract<Submitted, { type: "not-applied" }>,
+): void {
+  const last = Math.max(
+    0,
+    batch.findLastIndex(({ type }) => type === "command"),
+  );
+  settleAll(batch.slice(0, last), { ...refusal, reason: "unavailable" });
+  settleAll(batch.slice(last), refusal);
+}
+
 function settleAll(waiting: readonly Waiting[], submitted: Submitted): void {
   for (const next of waiting) {
     if (next.type === "check") next.settle(false);
+    else if (next.type === "probe") next.settle(submitted.type);
     else next.settle(submitted);
   }
 }

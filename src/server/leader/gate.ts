@@ -9,7 +9,13 @@ import { failpoint, failpointsArmed } from "../../base/failpoints.ts";
 import { Watched } from "../../base/watched.ts";
 import type { ConfirmOptions, ServedLeadership } from "../../oracle/driver.ts";
 import type { ServerTimers } from "../../timers.ts";
-import { type Hint, notApplied, notLeader, type Refused } from "../shared/answer.ts";
+import {
+  type Hint,
+  notApplied,
+  notLeader,
+  type Refused,
+  storeUnavailable,
+} from "../shared/answer.ts";
 import { Counters, type Measures } from "../shared/measures.ts";
 import type { ServingOptions } from "../shared/options.ts";
 import { ClockLimit, createFatalError } from "./clock-limit.ts";
@@ -64,6 +70,7 @@ export class Gate {
   readonly #stopping = new AbortController();
   /** Whether the disks are too full for any node to serve. */
   #isDiskLow = false;
+  #storeError: string | undefined;
   #announced: AnnouncedLeadership | undefined;
   /** Set once the take-over of `#announced` has succeeded. */
   #leadership: ActiveLeadership | undefined;
@@ -123,6 +130,11 @@ export class Gate {
     return (this.now() ?? this.#lastTransitionAt) - this.#lastTransitionAt;
   }
 
+  /** The store's last error while this node cannot use its store, or else `undefined`. */
+  get storeError(): string | undefined {
+    return this.#storeError;
+  }
+
   /** What is known about the leader while this node is not serving. */
   get hint(): Hint {
     const { value } = this.#state;
@@ -173,7 +185,9 @@ export class Gate {
         "",
       );
     this.counters.notLeader += 1;
-    return notLeader(this.hint);
+    return this.#storeError === undefined
+      ? notLeader(this.hint)
+      : storeUnavailable(this.#storeError);
   }
 
   stop(): void {
@@ -216,8 +230,11 @@ export class Gate {
   /** Handles the latest event immediately, even if an earlier take-over is still in progress. */
   #onLeadership(event: ServedLeadership): void {
     if (event.role === "leader" && this.#announced?.epoch === event.epoch) return;
-    this.#measures.leadershipChanges += 1;
+    const earlierError = this.#storeError;
     this.#stopServing(event);
+    this.#logStoreError(earlierError);
+    if (earlierError !== undefined && this.#storeError !== undefined) return; // the same outage
+    this.#measures.leadershipChanges += 1;
     this.#options.logger.info({ event: "leadership", ...event }, "leadership");
     if (event.role !== "leader") return;
     void failpoint("server/elected");
@@ -230,12 +247,25 @@ export class Gate {
     void this.#takeOver(announced).catch((error: unknown) => this.#fail(asError(error)));
   }
 
+  #logStoreError(earlierError: string | undefined): void {
+    const { logger } = this.#options;
+    const error = this.#storeError;
+    if (error === earlierError) return;
+    if (error === undefined)
+      return logger.info({ event: "store-available" }, "the store can be used again");
+    logger.warn(
+      { event: "store-unavailable", error },
+      "this server cannot use its store, and does not serve until it can",
+    );
+  }
+
   /**
    * Closes the window first and publishes "not-serving" second, so that an observer of that state
    * never sees another grant.
    */
   #stopServing(event: ServedLeadership): void {
     const hasServed = this.#leadership !== undefined;
+    const ledEpoch = this.#storeError === undefined ? this.#announced?.epoch : this.hint.epoch;
     if (hasServed) void failpoint("server/deposed");
     this.#announced?.ended.abort();
     this.#announced = undefined;
@@ -243,7 +273,11 @@ export class Gate {
     this.#leadership = undefined;
     if (hasServed) void failpoint("server/window-closed");
     this.#isDiskLow = event.role === "unknown" && event.reason === "disk-low";
-    const hint: Hint = event.role === "follower" && event.leader !== undefined ? event.leader : {};
+    this.#storeError =
+      event.role === "unknown" && event.reason === "store-unavailable" ? event.detail : undefined;
+    let hint: Hint = event.role === "follower" && event.leader !== undefined ? event.leader : {};
+    // Standbys may still name this node. Its epoch tells `tsoracle status` that they mean this one.
+    if (this.#storeError !== undefined) hint = { epoch: ledEpoch };
     this.#publish({ type: "not-serving", role: event.role, hint });
     if (hasServed) void failpoint("server/not-serving");
   }

@@ -144,6 +144,11 @@ export class Serving {
     return this.#driver.storeStatus?.();
   }
 
+  /** The store's last error while this node cannot use its store, or else `undefined`. */
+  get storeError(): string | undefined {
+    return this.#gate.storeError;
+  }
+
   /** How much of the timestamp window is left, in ms. */
   get windowLeftMs(): number {
     const window = this.#gate.leadership?.window;

@@ -91,6 +91,14 @@ export function diagnoseOutage({
       );
 }
 
+/** @param name The server, or the servers, that report `storeError`. */
+export function storeWarning(name: string, storeError: string): Warning {
+  return urgent(
+    `${name} cannot use the store: ${storeError}`,
+    "Check the store, and the network and credentials with which this server reaches it. Serving resumes automatically once the cause is fixed.",
+  );
+}
+
 export function stoppedWarning(node: number): Warning {
   return urgent(
     `node ${node} has stopped`,

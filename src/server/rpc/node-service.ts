@@ -174,6 +174,7 @@ function buildStatus(serving: Serving, { version, startedAtMs }: NodeInfo): Stat
     maxSequences: view.limits?.maxKeys,
     waitingLimits: serving.waitingLimits,
     store: store && storeMessage(store),
+    storeError: serving.storeError,
     ...(claims?.settings && { claims: claims.count, maxClaims: claims.settings.maxClaims }),
   };
 }

@@ -1,11 +1,11 @@
 import type { Serving } from "../requests/serving.ts";
-import { HANGING_WRITE_MS, reaches } from "./diagnosis.ts";
+import { HANGING_WRITE_MS, reaches, storeWarning } from "./diagnosis.ts";
 import type { NodeHealth } from "./health.ts";
 import type { ServerReadings } from "./readings.ts";
 
 export type ReadinessReadings = Pick<
   ServerReadings,
-  "serving" | "role" | "epoch" | "leaderEndpoint" | "oldestCommitMs" | "disk" | "log"
+  "serving" | "role" | "epoch" | "leaderEndpoint" | "oldestCommitMs" | "disk" | "log" | "storeError"
 >;
 
 export interface Readiness {
@@ -16,7 +16,7 @@ export interface Readiness {
 
 /**
  * Decides whether clients can use this node. A node is ready if it is serving or knows the leader,
- * and its disk is working. Both `/readyz` and `grpc.health.v1` use this rule.
+ * and its disk or store is working. Both `/readyz` and `grpc.health.v1` use this rule.
  */
 export function readinessOf({
   serving,
@@ -26,7 +26,10 @@ export function readinessOf({
   oldestCommitMs,
   disk,
   log,
+  storeError,
 }: ReadinessReadings): Readiness {
+  if (storeError !== undefined)
+    return { isReady: false, reason: storeWarning("this server", storeError).problem };
   const writingMs = Math.max(oldestCommitMs, disk?.writingForMs ?? 0);
   if (writingMs > HANGING_WRITE_MS)
     return {
@@ -82,6 +85,7 @@ export function nodeHealth(serving: Serving): NodeHealth {
       oldestCommitMs: serving.oldestCommitMs,
       disk: serving.disk,
       log: serving.log,
+      storeError: serving.storeError,
     });
     return { isReady, isServing };
   } catch (error) {

@@ -59,8 +59,10 @@ export interface ServerReadings {
   readonly oldestCommitMs: number;
   readonly disk: DiskReadings | undefined;
   readonly log: LogStatus | undefined;
-  /** The status of an external store such as etcd, if the driver uses one. */
+  /** The status of an external store such as etcd or PostgreSQL, if the driver uses one. */
   readonly store?: StoreStatus | undefined;
+  /** The store's last error. Present only while this server cannot use its store. */
+  readonly storeError?: string | undefined;
   readonly lastFault: string | undefined;
   /** Describes the configured limits that are not yet in force, with the reason. */
   readonly waitingLimits: string | undefined;
@@ -146,6 +148,7 @@ export function readingsOf({
     disk: serving.disk,
     log,
     store: serving.store,
+    storeError: serving.storeError,
     lastFault: log?.lastFault ?? serving.lastFault,
     waitingLimits: serving.waitingLimits,
   };

@@ -1,7 +1,7 @@
 /** The result of an RPC: a value, or one of the gRPC statuses in `docs/reference/grpc.md`. */
 import { type Epoch, epochParts } from "../../base/epoch.ts";
 import { unreachable } from "../../base/invariant.ts";
-import { LEADER_HINT_TRAILER } from "../../base/leader-hint.ts";
+import { LEADER_HINT_TRAILER, STORE_UNAVAILABLE } from "../../base/leader-hint.ts";
 import { LeaderHint } from "../../gen/tsoracle/v1/tso.ts";
 import type { Field } from "../../grpc/core/service.ts";
 import { Status } from "../../grpc/core/status.ts";
@@ -75,6 +75,15 @@ export function notLeader(hint: Hint = {}): Refused {
       trailers: hintTrailers(hint),
     },
   };
+}
+
+/**
+ * Refuses as "not leader", because only this server may be cut off from the store, and clients try
+ * the other servers after that status. UNAVAILABLE would leave open whether anything was applied.
+ */
+export function storeUnavailable(storeError: string): Refused {
+  const { failure } = failed(Status.FAILED_PRECONDITION, `${STORE_UNAVAILABLE}${storeError}`);
+  return { ok: false, failure: { ...failure, trailers: hintTrailers({}) } };
 }
 
 /**
@@ -207,7 +216,7 @@ export function notApplied(
     case "disk-low":
       return failed(Status.RESOURCE_EXHAUSTED, `overloaded: the disk is nearly full: ${detail}`);
     case "too-large":
-      return failed(Status.RESOURCE_EXHAUSTED, `too large for the log: ${detail}`);
+      return failed(Status.RESOURCE_EXHAUSTED, `too large for the log or store: ${detail}`);
     case "aborted":
     case "channel-unknown":
     case "closed":

@@ -150,6 +150,12 @@ export class ManualTimers implements ServerTimers {
     });
   }
 
+  /** Pauses the process: timers that become due run only once, in the next `pass`. */
+  freeze(ms: number): void {
+    this.#now += ms;
+    for (const timer of this.#due) timer.at = Math.max(timer.at, this.#now);
+  }
+
   async pass(ms: number): Promise<void> {
     const until = this.#now + ms;
     for (;;) {

@@ -23,7 +23,7 @@ import {
 } from "../../../src/checkers/sequences.ts";
 import { Status } from "../../../src/grpc/core/status.ts";
 import type { ConsensusDriver } from "../../../src/oracle/driver.ts";
-import { storeDriver } from "../../../src/oracle/drivers/store.ts";
+import { storeDriverOnTimers } from "../../../src/oracle/drivers/store.ts";
 import { Serving } from "../../../src/server/requests/serving.ts";
 import type { Answer } from "../../../src/server/shared/answer.ts";
 import { resolveServerOptions } from "../../../src/server/shared/options.ts";
@@ -212,19 +212,22 @@ export class SharedWorld {
     const process = this.row.process();
     const clock = { now: START_MS };
     const timers = new ManualTimers();
-    const driver = storeDriver({
-      open: (epoch) => process.open(epoch),
-      commit: async (changes, epoch) => {
-        const answer = await process.commit(changes, epoch);
-        if (node.lateAnswers > 0) {
-          node.lateAnswers -= 1;
-          if ((await this.#stall()) !== "goes well") throw new Error("the answer was lost");
-        }
-        return answer;
+    const driver = storeDriverOnTimers(
+      {
+        open: (epoch) => process.open(epoch),
+        commit: async (changes, epoch) => {
+          const answer = await process.commit(changes, epoch);
+          if (node.lateAnswers > 0) {
+            node.lateAnswers -= 1;
+            if ((await this.#stall()) !== "goes well") throw new Error("the answer was lost");
+          }
+          return answer;
+        },
+        leadership: (options) => process.leadership(options),
+        close: () => process.close(),
       },
-      leadership: (options) => process.leadership(options),
-      close: () => process.close(),
-    });
+      timers,
+    );
     const options = {
       driver,
       clock: () => clock.now,

@@ -116,3 +116,56 @@ etcd, as 10.0.0.1:50551 sees it:
     expect(report).toMatchObject({ health: "down", store: { seenBy: "b:1" } });
   });
 });
+
+describe("servers that cannot use their store", () => {
+  const failing = (storeError: string): Partial<StatusResponse> => ({
+    role: StatusResponse_Role.ROLE_UNKNOWN,
+    epoch: undefined,
+    leaderEndpoint: undefined,
+    storeError,
+  });
+
+  test("if none can serve, the summary and the findings have each error once", () => {
+    const report = readCluster([
+      server("a:1", failing("refused")),
+      server("b:1", failing("refused")),
+      server("c:1", failing("wrong password")),
+    ]);
+    expect(report).toMatchObject({
+      summary: "down: a:1 and b:1 cannot use the store: refused",
+      findings: ["c:1 cannot use the store: wrong password"],
+    });
+  });
+
+  test.each(["a:1", "oracle-1:50551"])(
+    "a leader that cannot write is an outage, although a standby names it as %s",
+    (leaderEndpoint) => {
+      const report = readCluster([
+        server("a:1", { ...failing("full"), epoch: { hi: 0n, lo: 7n } }),
+        server("b:1", { leaderEndpoint }),
+      ]);
+      expect(report).toMatchObject({
+        summary: "down: a:1 cannot use the store: full",
+        nodes: [{ leads: false }, { leads: false }],
+      });
+    },
+  );
+
+  test("one that is cut off only degrades the service", () => {
+    expect(readCluster([server("a:1", failing("refused")), server("b:1", SERVES)])).toMatchObject({
+      summary: "degraded: b:1 serves",
+      findings: ["a:1 cannot use the store: refused"],
+    });
+    expect(readCluster([server("a:1", failing("refused")), server("b:1")]).summary).toBe(
+      "degraded: oracle-1:50551 leads, according to b:1",
+    );
+  });
+
+  test("a replaced leader that has not noticed yet is not a second cluster", () => {
+    const newer = { ...SERVES, epoch: { hi: 0n, lo: 8n } };
+    expect(readCluster([server("a:1", SERVES), server("b:1", newer)])).toMatchObject({
+      summary: "degraded: b:1 serves",
+      findings: [expect.stringContaining("a:1 has been replaced as leader")],
+    });
+  });
+});

@@ -66,6 +66,7 @@ test("each member has its series, and each kind of trouble; notes have none", ()
   const values = Object.fromEntries(STORE_SERIES.map(({ name, read }) => [name, read(readings)]));
   const of = (member: string, value: number) => ({ labels: { member }, value });
   expect(values).toEqual({
+    tsoracle_store_unavailable: 0,
     tsoracle_store_member_up: [of("e1:2379", 1), of("e2:2379", 0), of("e3:2379", 1)],
     tsoracle_store_database_bytes: [of("e1:2379", 300 * 2 ** 20)],
     tsoracle_store_quota_bytes: ETCD.members.map(({ endpoint }) => of(endpoint, 2 ** 31)),
@@ -76,6 +77,21 @@ test("each member has its series, and each kind of trouble; notes have none", ()
   });
   const without = { server: serverReadings(), process: processReadings() };
   for (const { read } of STORE_SERIES) expect(read(without)).toBeUndefined();
+});
+
+test("a server that cannot use its store gives the error to probes, the page and metrics", () => {
+  const server = serverReadings({ serving: false, role: "unknown", storeError: "disk full" });
+  const text = "this server cannot use the store: disk full";
+  for (const mustLead of [false, true])
+    expect(
+      readiness({ readings: server, fault: undefined, isStopping: false }, { mustLead }),
+    ).toEqual({ isHealthy: false, text });
+  expect(status(server)).toMatchObject({ health: "down", summary: text, leader: undefined });
+  const readings = { server, process: processReadings() };
+  expect(Object.fromEntries(STORE_SERIES.map(({ name, read }) => [name, read(readings)]))).toEqual({
+    tsoracle_store_unavailable: 1,
+    tsoracle_store_error_info: [{ labels: { store_error: "disk full" }, value: 1 }],
+  });
 });
 
 test("a server that waits is ready while it knows who serves", () => {

@@ -28,7 +28,7 @@ export interface StatusResponse {
   version: string;
   role: StatusResponse_Role;
   serving: boolean;
-  /** Absent while no leader is known. */
+  /** Absent while no leader is known. A leader that cannot use its store still reports its epoch. */
   epoch?: Epoch | undefined;
   leaderEndpoint?: string | undefined;
   highWaterMs: bigint;
@@ -67,7 +67,11 @@ export interface StatusResponse {
     | undefined;
   /** The number of stored claims, and the maximum. Absent before the first claim. */
   claims?: number | undefined;
-  maxClaims?: number | undefined;
+  maxClaims?:
+    | number
+    | undefined;
+  /** The store's last error. Present only while this server cannot use its store. */
+  storeError?: string | undefined;
 }
 
 export const StatusResponse_Role = {
@@ -90,7 +94,7 @@ export namespace StatusResponse_Role {
 
 /** The status of the store, as seen by this server. */
 export interface StoreStatus {
-  /** The type of store, such as "etcd". */
+  /** The type of store, such as "etcd" or "postgres". */
   kind: string;
   /** When the members were last checked, by this server's clock. */
   askedAtMs: bigint;
@@ -616,6 +620,7 @@ function createBaseStatusResponse(): StatusResponse {
     store: undefined,
     claims: undefined,
     maxClaims: undefined,
+    storeError: undefined,
   };
 }
 
@@ -689,6 +694,9 @@ export const StatusResponse: MessageFns<StatusResponse> = {
     }
     if (message.maxClaims !== undefined) {
       writer.uint32(152).uint32(message.maxClaims);
+    }
+    if (message.storeError !== undefined) {
+      writer.uint32(162).string(message.storeError);
     }
     return writer;
   },
@@ -856,6 +864,14 @@ export const StatusResponse: MessageFns<StatusResponse> = {
             }
 
             message.maxClaims = reader.uint32();
+            continue;
+          }
+          case 20: {
+            if (tag !== 162) {
+              break;
+            }
+
+            message.storeError = reader.string();
             continue;
           }
         }

@@ -151,7 +151,7 @@ async function audit(
     return undefined;
   };
   const head = row?.head;
-  const tables = await new Items().load(head, statements.readItems(row?.token), decode);
+  const tables = await new Items().load(head, statements.readItems(row?.token), { decode });
   if (head !== undefined) faults.push(...findStateFaults(tables, head));
   const exists = head !== undefined || holder.type === "rollback";
   return { exists, head, tables, faults: limitFaults(faults) };

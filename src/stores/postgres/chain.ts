@@ -52,7 +52,7 @@ export class Chain {
   }
 
   /** Changes the token, which rejects all writes in flight, and then reads the state. */
-  async open(): Promise<OracleTables> {
+  async open(onProgress?: () => void): Promise<OracleTables> {
     const { head, token } = await this.#inTurn(async () => {
       this.#items = undefined;
       let outcome = await this.#write(this.#advance());
@@ -64,8 +64,10 @@ export class Chain {
       this.#isInDoubt = false;
       return this.#place;
     });
+    onProgress?.();
     const items = new Items();
-    const tables = await items.load(head, (await this.#database.statements()).readItems(token));
+    const pages = (await this.#database.statements()).readItems(token);
+    const tables = await items.load(head, pages, { onProgress });
     this.#items = items;
     return tables;
   }

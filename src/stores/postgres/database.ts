@@ -62,6 +62,11 @@ export class Database {
     }
   }
 
+  /** The hosts and the database, without credentials. */
+  get description(): string {
+    return this.#connections.description;
+  }
+
   failOver(): void {
     this.#connections.failOver();
   }

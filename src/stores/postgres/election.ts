@@ -99,7 +99,7 @@ export class Election {
     // A step can take longer than the lease, after which another server may be leading.
     const silence = setInterval(() => {
       const last = this.#database.lastFailure ?? failure;
-      report(unavailable(last ?? `PostgreSQL has not responded for ${leaseMs} ms`));
+      report(unavailable(last ?? `PostgreSQL at ${this.#database.description} does not respond`));
     }, leaseMs);
     try {
       do {

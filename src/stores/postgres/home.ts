@@ -37,6 +37,8 @@ export async function buildHomeSql(
       parts.push("''");
     }
   }
+  // A database that was created from a template has the same table OIDs as the template.
+  parts.push("(select oid from pg_database where datname = current_database())");
   for (const table of [head, items]) parts.push(`${literal(table)}::regclass::oid`);
   return onPrimary(`concat_ws('/', ${parts.join(", ")})`);
 }
@@ -48,7 +50,8 @@ export function describeMove(
 ): string | undefined {
   if (home === undefined) return undefined;
   const [before, now] = [parseHome(home), parseHome(currentHome)];
-  if (before.cluster !== now.cluster) return "the state was copied from another database cluster";
+  if (before.cluster !== now.cluster || before.database !== now.database)
+    return "the state was copied from another database";
   if (before.head !== now.head || before.items !== now.items)
     return "the tables were recreated, as by restoring a dump";
   if (before.timeline === now.timeline || losslessFailover) return undefined;
@@ -62,9 +65,11 @@ export function hasReplacedItems(home: string, currentHome: string): boolean {
   return before.cluster === now.cluster && before.head === now.head && before.items !== now.items;
 }
 
-function parseHome(home: string): Record<"cluster" | "timeline" | "head" | "items", string> {
-  const [cluster = "", timeline = "", head = "", items = ""] = home.split("/");
-  return { cluster, timeline, head, items };
+type Home = Record<"cluster" | "timeline" | "database" | "head" | "items", string>;
+
+function parseHome(home: string): Home {
+  const [cluster = "", timeline = "", database = "", head = "", items = ""] = home.split("/");
+  return { cluster, timeline, database, head, items };
 }
 
 function onPrimary(sql: string): string {

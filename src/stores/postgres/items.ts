@@ -11,7 +11,13 @@ export const KEYS = new ItemKeys("");
 /** A leader's heartbeats must continue while it loads a large state. */
 const ITEMS_PER_TURN = 10_000;
 
-export interface Plan {
+interface LoadOptions {
+  /** May return `undefined` to skip an item. */
+  readonly decode?: (item: StoredItem) => OracleChange | undefined;
+  readonly onProgress?: (() => void) | undefined;
+}
+
+interface Plan {
   readonly inHead: readonly OracleChange[];
   readonly items: readonly ItemWrite[];
   /** Must be called if the commit takes effect. */
@@ -25,25 +31,29 @@ export interface Plan {
 export class Items {
   readonly #serials = new Map<number, Set<number>>();
 
-  /** Returns the state. `decode` may return `undefined` to skip an item. */
+  /** Returns the state. */
   async load(
     head: Head | undefined,
     pages: AsyncIterable<readonly StoredItem[]>,
-    decode = (item: StoredItem): OracleChange | undefined => KEYS.itemIn(item),
+    { decode = (item) => KEYS.itemIn(item), onProgress }: LoadOptions = {},
   ): Promise<OracleTables> {
     const found: { readonly made: number; readonly change: OracleChange }[] = [];
-    for await (const page of pages)
+    for await (const page of pages) {
       for (const item of page) {
         const change = decode(item);
         if (change !== undefined) found.push({ made: Number(item.made), change });
       }
+      onProgress?.();
+    }
     const tables = new OracleTables();
     for (const change of head?.changes ?? []) tables.change(change);
     // Creation order matters: claims expire in that order.
     for (const [at, { change }] of found.sort((a, b) => a.made - b.made).entries()) {
       tables.change(change);
       this.#note(change);
-      if ((at + 1) % ITEMS_PER_TURN === 0) await nextTurn();
+      if ((at + 1) % ITEMS_PER_TURN !== 0) continue;
+      onProgress?.();
+      await nextTurn();
     }
     return tables;
   }

@@ -100,11 +100,11 @@ class StoreOnPostgres implements PostgresStore {
     return untilAborted([this.#closing.signal, signal], (until) => this.#election.events(until));
   }
 
-  async open(epoch: Epoch): Promise<Iterable<OracleChange>> {
+  async open(epoch: Epoch, onProgress?: () => void): Promise<Iterable<OracleChange>> {
     const chain = this.#chainOf(epoch);
     if (chain === undefined)
       throw new OracleError("TSO_FENCED", `this server is not the leader in epoch ${epoch}`);
-    return new HandedOver(await chain.open());
+    return new HandedOver(await chain.open(onProgress));
   }
 
   async commit(changes: readonly OracleChange[], epoch: Epoch): Promise<Committed> {

@@ -3,8 +3,8 @@
 import { silentLogger } from "../../base/logger.ts";
 import type { OracleChange, OracleTables } from "../../oracle/rules/state.ts";
 import type { StoreStatus } from "../../oracle/store-status.ts";
-import type { StoreAdministration, StoreContents } from "../shared/administration.ts";
-import { Audit, type Contents } from "./audit.ts";
+import type { MergeOptions, StoreAdministration, StoreContents } from "../shared/administration.ts";
+import { Audit } from "./audit.ts";
 import { readPages } from "./contents.ts";
 import { EtcdError } from "./failures.ts";
 import { importInto } from "./importing.ts";
@@ -18,11 +18,6 @@ import { GrpcMember, METHODS } from "./wire.ts";
 const REQUEST_TIMEOUT_MS = 3_000;
 /** etcd may compact the revision during a read, in which case the read starts again. */
 const ATTEMPTS = 5;
-
-export interface ReadContents extends Contents {
-  /** The revision at which all of the contents were read. */
-  readonly revision: bigint;
-}
 
 export interface EtcdContents extends StoreContents {
   /** The revision at which all of the contents were read. */
@@ -44,59 +39,25 @@ export function openEtcd(access: EtcdAccess): EtcdAdministration {
     endpoints.map((endpoint) => new GrpcMember(endpoint, tls)),
     login,
   );
-  const oracle = new OracleInEtcd(members, new Keys(prefix));
-  return {
-    name: `etcd under ${prefix}`,
-    read: async () => {
-      const { leader, fence, head, ...rest } = await oracle.read();
-      return {
-        ...rest,
-        exists: fence !== undefined,
-        holder: holderOf(leader?.value),
-        head: head?.value,
-        epoch: fence?.value.reign,
-        headRevision: head?.revision,
-      };
-    },
-    status: () => oracle.status(),
-    merge: (imported, { digest, restoredAtMs }) => oracle.merge(imported, digest, restoredAtMs),
-    close: async () => members.close(),
-  };
+  return new OracleInEtcd(members, new Keys(prefix));
 }
 
-/** Connects to etcd, runs `work`, and closes the connections when it settles. */
-export async function withEtcd<T>(
-  access: EtcdAccess,
-  work: (oracle: OracleInEtcd) => Promise<T>,
-): Promise<T> {
-  const { endpoints, login, prefix, tls } = resolveAccess(access);
-  const members = new Members(
-    endpoints.map((endpoint) => new GrpcMember(endpoint, tls)),
-    login,
-  );
-  try {
-    return await work(new OracleInEtcd(members, new Keys(prefix)));
-  } finally {
-    members.close();
-  }
-}
-
-export class OracleInEtcd {
+/** Exported so that tests can supply custom members. */
+export class OracleInEtcd implements EtcdAdministration {
+  readonly name: string;
   readonly #members: Members;
   readonly #keys: Keys;
   readonly #monitor: MemberMonitor;
 
   constructor(members: Members, keys: Keys) {
+    this.name = `etcd under ${keys.all}`;
     this.#members = members;
     this.#keys = keys;
     this.#monitor = new MemberMonitor({ members, keys, logger: silentLogger });
   }
 
-  /**
-   * Reads and checks the entire state without modifying it. Safe to call while a server is running.
-   * @throws EtcdError
-   */
-  async read(): Promise<ReadContents> {
+  /** @throws EtcdError */
+  async read(): Promise<EtcdContents> {
     for (let attempt = 1; ; attempt++) {
       const revision = await this.#newestRevision();
       const audit = new Audit(this.#keys);
@@ -104,7 +65,16 @@ export class OracleInEtcd {
         const all = { prefix: this.#keys.all, revision };
         for await (const page of readPages(this.#members, this.#keys, all))
           for (const found of page) audit.add(found);
-        return { ...audit.finish(), revision };
+        const { leader, fence, head, ...checked } = audit.finish();
+        return {
+          ...checked,
+          exists: fence !== undefined,
+          holder: holderOf(leader?.value),
+          head: head?.value,
+          revision,
+          epoch: fence?.value.reign,
+          headRevision: head?.revision,
+        };
       } catch (error) {
         const isCompacted = error instanceof EtcdError && /has been compacted/.test(error.message);
         if (!isCompacted || attempt === ATTEMPTS) throw error;
@@ -112,21 +82,19 @@ export class OracleInEtcd {
     }
   }
 
-  /** Returns the status of the etcd members, with any warnings for operators. */
   async status(): Promise<StoreStatus | undefined> {
     await this.#monitor.poll();
     return this.#monitor.status;
   }
 
-  /** Imports a state. See `importInto`. */
-  async merge(
-    imported: OracleTables,
-    file: string,
-    restoredAtMs?: number,
-  ): Promise<readonly OracleChange[]> {
+  async merge(imported: OracleTables, options: MergeOptions): Promise<readonly OracleChange[]> {
     await this.#monitor.poll();
     await this.#monitor.checkReleases();
-    return importInto({ members: this.#members, keys: this.#keys }, imported, file, restoredAtMs);
+    return importInto({ members: this.#members, keys: this.#keys }, imported, options);
+  }
+
+  async close(): Promise<void> {
+    this.#members.close();
   }
 
   /**

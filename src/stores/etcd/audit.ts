@@ -9,13 +9,8 @@ import type { KeyValue } from "../../gen/etcdserverpb/rpc.ts";
 import { type OracleChange, OracleTables } from "../../oracle/rules/state.ts";
 import { findStateFaults, limitFaults } from "../shared/audit.ts";
 import { type Head, headCodec } from "../shared/head.ts";
+import { decodeKey, type Written } from "./history.ts";
 import { type Fence, fenceCodec, type Keys, type Leader, leaderCodec } from "./keys.ts";
-
-/** A value in etcd and the revision at which it was written. */
-export interface Written<T> {
-  readonly value: T;
-  readonly revision: bigint;
-}
 
 export interface Contents {
   /** The holder of the leader key: the active server or an import. */
@@ -33,21 +28,19 @@ export class Audit {
   readonly #items: Written<OracleChange>[] = [];
   /** The creation revision of each key, in the same order as `#items`. */
   readonly #made: bigint[] = [];
-  #leader: (Written<Leader> & { readonly lease: bigint }) | undefined;
+  #leader: Written<Leader> | undefined;
   #fence: Written<Fence> | undefined;
   #head: Written<Head> | undefined;
-  #newest: Written<string> = { value: "", revision: 0n };
+  #newest = { value: "", revision: 0n };
 
   constructor(keys: Keys) {
     this.#keys = keys;
   }
 
   add(found: KeyValue): void {
-    const { key, lease, createRevision } = found;
-    if (key.equals(this.#keys.leader)) {
-      const leader = this.#decode(leaderCodec, found);
-      this.#leader = leader && { ...leader, lease };
-    } else if (key.equals(this.#keys.fence)) this.#fence = this.#decode(fenceCodec, found);
+    const { key, createRevision } = found;
+    if (key.equals(this.#keys.leader)) this.#leader = this.#decode(leaderCodec, found);
+    else if (key.equals(this.#keys.fence)) this.#fence = this.#decode(fenceCodec, found);
     else if (key.equals(this.#keys.head)) this.#head = this.#decode(headCodec, found);
     else {
       if (found.modRevision > this.#newest.revision)
@@ -118,15 +111,12 @@ export class Audit {
     if (!isRising) this.#fault(`the epochs are out of order: ${epochs.join(", ")} (newest first)`);
   }
 
-  #decode<T>(
-    codec: Pick<Codec<T>, "decode">,
-    { key, value, modRevision }: KeyValue,
-  ): Written<T> | undefined {
+  #decode<T>(codec: Pick<Codec<T>, "decode">, found: KeyValue): Written<T> | undefined {
     try {
-      return { value: codec.decode(value), revision: modRevision };
+      return decodeKey(codec, found);
     } catch (error) {
       if (!(error instanceof OracleError)) throw error;
-      this.#fault(`${key} cannot be read: ${error.detail}`);
+      this.#fault(`${found.key} cannot be read: ${error.detail}`);
       return undefined;
     }
   }

@@ -3,44 +3,40 @@
  * copy of a request can therefore take effect, and a request whose response was lost is safe to
  * retry.
  */
-import type { Epoch } from "../../base/epoch.ts";
 import { OracleError } from "../../base/errors.ts";
-import type { KeyValue, RequestOp, TxnRequest, TxnResponse } from "../../gen/etcdserverpb/rpc.ts";
+import type { RequestOp, TxnRequest, TxnResponse } from "../../gen/etcdserverpb/rpc.ts";
 import type { Committed } from "../../oracle/driver.ts";
 import type { OracleChange } from "../../oracle/rules/state.ts";
 import { determineOutcome, type Head, headCodec, successor } from "../shared/head.ts";
 import { type Copy, SETTLE_MS, sendCopies, unsettled } from "../shared/resend.ts";
 import { buildWrites, type Writes } from "../shared/writes.ts";
 import type { HeldLeadership } from "./election.ts";
-import { EtcdError } from "./failures.ts";
-import { History } from "./history.ts";
+import { EtcdError, notApplied } from "./failures.ts";
+import { EtcdHistory, type Found, type Written } from "./history.ts";
 import type { Keys } from "./keys.ts";
 import type { Members } from "./members.ts";
-import {
-  get,
-  lastWrittenAt,
-  put,
-  readBy,
-  remove,
-  removeRange,
-  transaction,
-} from "./transactions.ts";
+import { lastWrittenAt, put, remove, removeRange, transaction } from "./transactions.ts";
 import { METHODS } from "./wire.ts";
 
 /** The timeout for one attempt of the write that begins an epoch, in ms. The write is retried. */
 const ATTEMPT_MS = 1_000;
 
-interface Place {
-  readonly head: Head;
-  /** The revision at which the head was written. */
-  readonly revision: bigint;
-}
+/** The keys as they were after a write of the head. */
+type Place = Found & { readonly head: Written<Head> };
 
 /** A commit that was sent, with the leadership and the head on which it is conditional. */
 interface Sent {
   readonly head: Head;
   readonly leadership: HeldLeadership;
-  readonly place: Place;
+  readonly before: Written<Head>;
+}
+
+export interface Begun {
+  readonly head: Head;
+  /** The revision at which to read the state. */
+  readonly revision: bigint;
+  /** Whether there was no state before. */
+  readonly isFirst: boolean;
 }
 
 export class Chain {
@@ -50,9 +46,9 @@ export class Chain {
   #place: Place | undefined;
   /** The number of the most recent commit attempt. */
   #number = 0;
-  readonly #history: History;
+  readonly #history: EtcdHistory;
 
-  constructor(members: Members, keys: Keys, history = new History(members, keys)) {
+  constructor(members: Members, keys: Keys, history = new EtcdHistory(members, keys)) {
     this.#members = members;
     this.#keys = keys;
     this.#history = history;
@@ -61,44 +57,32 @@ export class Chain {
   /**
    * Writes the head under this leadership. After that, no earlier commit that is still in flight
    * can take effect.
-   * @returns The head and the revision at which to read the state.
-   * @throws OracleError TSO_FENCED
+   * @param follow Derives the new head from the stored one.
+   * @throws OracleError TSO_FENCED, and see `EtcdHistory.check`.
    */
-  async begin(
-    leadership: HeldLeadership,
-  ): Promise<{ readonly revision: bigint; readonly head: Head }> {
+  async begin({ epoch, fence }: HeldLeadership, follow = successor): Promise<Begun> {
     const keys = this.#keys;
-    const reads = [get(keys.fence), get(keys.head)];
-    const read = await this.#members.callWithRetry(METHODS.txn, transaction([], reads, []), {
-      timeoutMs: SETTLE_MS,
-    });
-    let found = decodeHead(readBy(read, 1));
+    let found = await this.#history.read({ timeoutMs: SETTLE_MS });
+    const isFirst = found.head === undefined;
     const endsAt = performance.now() + SETTLE_MS;
     for (;;) {
-      const head = successor(found?.head, { reign: leadership.epoch, commit: this.#nextNumber() });
-      const request = transaction(
-        [
-          lastWrittenAt(keys.fence, leadership.fence),
-          lastWrittenAt(keys.head, found?.revision ?? 0n),
-        ],
-        [put(keys.head, headCodec.encode(head))],
-        reads,
-      );
+      const head = follow(found.head?.value, { reign: epoch, commit: this.#nextNumber() });
       const member = this.#members.preferred;
-      const before = this.#history.seen;
       try {
-        const answer = await this.#members.call(METHODS.txn, request, {
-          timeoutMs: ATTEMPT_MS,
-          member,
-        });
-        const revision = await this.#history.noteWrite(answer, before);
-        if (answer.succeeded) {
-          this.#place = { head, revision };
-          return { revision, head };
+        found = await this.#history.write(
+          [lastWrittenAt(keys.fence, fence), lastWrittenAt(keys.head, found.head?.revision ?? 0n)],
+          [put(keys.head, headCodec.encode(head))],
+          { timeoutMs: ATTEMPT_MS, member },
+        );
+        if (found.fence?.revision !== fence)
+          throw new OracleError(
+            "TSO_FENCED",
+            `another server has taken over since epoch ${epoch} began`,
+          );
+        if (found.head?.value.reign === epoch && found.head.value.commit === head.commit) {
+          this.#place = { ...found, head: found.head };
+          return { head, revision: found.head.revision, isFirst };
         }
-        // A read may be stale, but the response to a write is always current.
-        if (readBy(answer, 0)?.modRevision !== leadership.fence) throw fenced(leadership.epoch);
-        found = decodeHead(readBy(answer, 1));
       } catch (error) {
         const mayRetry = error instanceof EtcdError && error.fate === "lost";
         if (!mayRetry || performance.now() > endsAt) throw error;
@@ -110,26 +94,27 @@ export class Chain {
   /** Implements `FencedStore.commit`. `begin` must have succeeded under the same leadership. */
   async commit(changes: readonly OracleChange[], leadership: HeldLeadership): Promise<Committed> {
     const place = this.#place;
-    if (place === undefined || place.head.reign !== leadership.epoch) return "fenced";
-    const { head, writes } = this.#write(changes, place.head);
-    const keys = this.#keys;
+    if (place?.head.value.reign !== leadership.epoch) return "fenced";
+    const [keys, history, before] = [this.#keys, this.#history, place.head];
+    const writes = buildWrites(keys, changes, before.value.changes);
+    const head = { ...before.value, commit: this.#nextNumber(), changes: writes.inHead };
     const request = transaction(
-      [lastWrittenAt(keys.fence, leadership.fence), lastWrittenAt(keys.head, place.revision)],
-      [put(keys.head, headCodec.encode(head)), ...writes],
-      [get(keys.fence), get(keys.head)],
+      [lastWrittenAt(keys.fence, leadership.fence), lastWrittenAt(keys.head, before.revision)],
+      [put(keys.head, headCodec.encode(head)), ...toOperations(keys, writes)],
+      [...history.reads],
     );
-    const sent = { head, leadership, place };
-    const before = this.#history.seen;
+    const sent = { head, leadership, before };
+    const { seen } = history;
     let failure: EtcdError | undefined;
     for await (const reply of sendCopies((ms) => send(this.#members, request, ms))) {
       if (reply.type === "answer") {
         const { answer } = reply;
-        const revision = await this.#history.noteWrite(answer, before);
-        if (answer.succeeded) {
-          this.#place = { head, revision };
-          return "committed";
-        }
-        return this.#determineOutcome(sent, readBy(answer, 0), decodeHead(readBy(answer, 1)));
+        if (!answer.succeeded)
+          return this.#determineOutcome(sent, await history.check(answer, seen));
+        const revision = answer.header?.revision ?? 0n;
+        this.#place = { ...place, revision, head: { ...before, value: head, revision } };
+        history.remember(this.#place);
+        return "committed";
       }
       const settled = await this.#settle(sent, reply);
       if (settled !== undefined) return settled;
@@ -143,43 +128,38 @@ export class Chain {
     sent: Sent,
     { error, mayFollow }: { readonly error: MemberError; readonly mayFollow: boolean },
   ): Promise<Committed | undefined> {
-    const { fate, message, member } = error;
+    const { fate, member } = error;
     if (fate === "lost") return undefined;
-    if (fate === "refused") return mayFollow ? undefined : { notApplied: message };
+    if (fate === "refused") return mayFollow ? undefined : notApplied(error);
     // etcd applies the write that exceeds the quota and then returns an error. Read from the member
     // that responded, because another member may not have applied the write yet.
-    const keys = this.#keys;
-    const read = await this.#members
-      .call(METHODS.txn, transaction([], [get(keys.fence), get(keys.head)], []), {
-        timeoutMs: ATTEMPT_MS,
-        member,
-      })
-      .catch(() => undefined);
-    if (read === undefined) return undefined;
-    const found = decodeHead(readBy(read, 1));
-    if (found?.revision === sent.place.revision)
-      return mayFollow ? undefined : { notApplied: message };
-    return this.#determineOutcome(sent, readBy(read, 0), found);
+    const found = await this.#history
+      .read({ timeoutMs: ATTEMPT_MS, member })
+      .catch((failure: unknown) => {
+        if (!(failure instanceof EtcdError)) throw failure;
+      });
+    if (found === undefined) return undefined;
+    if (found.head?.revision === sent.before.revision)
+      return mayFollow ? undefined : notApplied(error);
+    return this.#determineOutcome(sent, found);
   }
 
   /**
    * Determines the outcome of the commit `sent`, which etcd rejected because the fence or the head
    * had changed. An earlier copy of the same commit may have caused that change.
    */
-  #determineOutcome(
-    { head, leadership, place }: Sent,
-    fence: KeyValue | undefined,
-    found: Place | undefined,
-  ): Committed {
-    const isFenced = fence?.modRevision !== leadership.fence;
-    const outcome = determineOutcome({ before: place.head, sent: head }, found?.head, isFenced);
+  async #determineOutcome({ head, leadership, before }: Sent, found: Found): Promise<Committed> {
+    const isFenced = found.fence?.revision !== leadership.fence;
+    const stored = found.head;
+    const outcome = determineOutcome({ before: before.value, sent: head }, stored?.value, isFenced);
+    if (outcome === "foreign")
+      return this.#history.reportRollback(
+        `${this.#keys.head} does not follow from the commits of epoch ${head.reign}`,
+      );
     // If this leadership has ended, no further commit may follow.
-    if (outcome === "committed") this.#place = found?.head.reign === head.reign ? found : undefined;
-    if (outcome !== "foreign") return outcome;
-    throw new OracleError(
-      "TSO_STORAGE",
-      `the state in etcd does not follow from this server's commits: something else writes to ${this.#keys.head}, or etcd was set back`,
-    );
+    if (outcome === "committed")
+      this.#place = stored?.value.reign === head.reign ? { ...found, head: stored } : undefined;
+    return outcome;
   }
 
   /** Numbers each attempt, so that one that failed but was stored is not mistaken for the next. */
@@ -187,24 +167,6 @@ export class Chain {
     this.#number += 1;
     return this.#number;
   }
-
-  /** Returns the next head, and the writes for all changes that are stored under separate keys. */
-  #write(
-    changes: readonly OracleChange[],
-    before: Head,
-  ): { readonly head: Head; readonly writes: readonly RequestOp[] } {
-    const writes = buildWrites(this.#keys, changes, before.changes);
-    const head = { ...before, commit: this.#nextNumber(), changes: writes.inHead };
-    return { head, writes: toOperations(this.#keys, writes) };
-  }
-}
-
-function fenced(epoch: Epoch): OracleError {
-  return new OracleError("TSO_FENCED", `another server has taken over since epoch ${epoch} began`);
-}
-
-function decodeHead(found: KeyValue | undefined): Place | undefined {
-  return found && { head: headCodec.decode(found.value), revision: found.modRevision };
 }
 
 function toOperations(keys: Keys, { items, dropped }: Writes): RequestOp[] {

@@ -5,15 +5,17 @@
  * it, and every commit and every leadership check compares it.
  */
 import { type Epoch, epoch } from "../../base/epoch.ts";
+import { OracleError } from "../../base/errors.ts";
 import type { Logger } from "../../base/logger.ts";
 import type { LeaseKeepAliveResponse } from "../../gen/etcdserverpb/rpc.ts";
 import type { ServedLeadership } from "../../oracle/driver.ts";
 import { pause, within } from "../../timers.ts";
+import { runElection, unavailable } from "../shared/election.ts";
 import { EtcdError } from "./failures.ts";
-import type { History } from "./history.ts";
-import { type Fence, fenceCodec, type Keys, type Leader, leaderCodec } from "./keys.ts";
+import { type EtcdHistory, type Found, raiseFence } from "./history.ts";
+import { holderOf, type Keys } from "./keys.ts";
 import type { Members } from "./members.ts";
-import { get, lastWrittenAt, missing, put, readBy, transaction } from "./transactions.ts";
+import { lastWrittenAt, missing } from "./transactions.ts";
 import { METHODS } from "./wire.ts";
 
 /** One period of leadership of this process. */
@@ -26,27 +28,25 @@ export interface HeldLeadership {
 export interface ElectionOptions {
   readonly members: Members;
   readonly keys: Keys;
-  readonly history: History;
+  readonly history: EtcdHistory;
   /** Identifies this process. */
   readonly instance: string;
   readonly endpoint: string;
   readonly leaseSeconds: number;
+  readonly create: boolean;
   readonly logger: Logger;
 }
 
 const REQUEST_TIMEOUT_MS = 5_000;
 /** The delay after a failed request to etcd, in ms. */
 const PAUSE_MS = 200;
-
-interface Found {
-  readonly leader: Leader | undefined;
-  readonly fence: Fence | undefined;
-  /** The revision of the fence, or 0 if there is no fence. */
-  readonly fenceAt: bigint;
-  /** The lease to which the leader key is attached. */
-  readonly lease: bigint | undefined;
-  readonly revision: bigint;
-}
+/**
+ * The maximum time between two reads, in ms. A standby can only miss the loss of commits that it
+ * has not seen. It does not watch the head, because etcd would then send it every commit.
+ */
+const POLL_MS = 500;
+/** A value of `Compare.result`. */
+const GREATER = 1;
 
 export class Election {
   readonly #options: ElectionOptions;
@@ -58,10 +58,12 @@ export class Election {
   #isResigned = false;
   /** Whether a caller was told that this process no longer leads. */
   #isDoubted = false;
-  /** Whether etcd is unreachable. Prevents repeated log messages. */
-  #isUnreachable = false;
-  /** Whether etcd rejected the last campaign. Prevents repeated log messages. */
-  #isRefused = false;
+  /** When the last step succeeded. */
+  #succeededAt = performance.now();
+  /** Whether the last step failed. Prevents repeated log messages. */
+  #isFailing = false;
+  /** The wait that follows the last step. */
+  #wait: ((waking: AbortSignal) => Promise<unknown>) | undefined;
   /** Interrupts the current wait, so that the election state is read again. */
   #wake = new AbortController();
 
@@ -96,157 +98,133 @@ export class Election {
     await this.#revokeLease();
   }
 
-  /** Yields the current leadership and then every change, until `signal` is aborted. */
-  async *events(signal: AbortSignal): AsyncGenerator<ServedLeadership, void, void> {
-    let reported: ServedLeadership | undefined;
-    try {
-      while (!signal.aborted) {
-        const event = await this.#next(signal, reported);
-        if (event === undefined || signal.aborted) continue;
-        reported = event;
-        yield event;
-      }
-    } finally {
-      this.#lease?.stop(); // this process no longer serves
-    }
-  }
-
-  /** Runs one step: waits, campaigns, or returns the leadership if it differs from `reported`. */
-  #next(
-    signal: AbortSignal,
-    reported: ServedLeadership | undefined,
-  ): Promise<ServedLeadership | undefined> {
-    this.#wake = new AbortController();
-    return within([signal, this.#wake.signal], async (waking) => {
-      try {
-        return await this.#step(waking, reported);
-      } catch (error) {
-        if (!(error instanceof EtcdError)) throw error; // the data in etcd cannot be decoded
-        if (!this.#isUnreachable)
-          this.#options.logger.warn(
-            { event: "etcd-unreachable", reason: error.message },
-            "cannot read the current leader from etcd; retrying",
-          );
-        this.#isUnreachable = true;
-        // A leader keeps its role: it cannot confirm any request during the outage, and etcd may be
-        // unreachable for the other servers too.
-        if (this.#leadership === undefined && reported?.role !== "unknown")
-          return { role: "unknown" };
-        await pause(PAUSE_MS, waking);
-        return undefined;
-      }
-    });
-  }
-
-  async #step(
-    waking: AbortSignal,
-    reported: ServedLeadership | undefined,
-  ): Promise<ServedLeadership | undefined> {
-    const found = await this.#read();
-    this.#isUnreachable = false;
-    const own = this.#findOwnLeadership(found);
-    this.#leadership = own;
-    const event = this.#eventOf(found, own);
-    const isNews = !isSame(event, reported) || this.#isDoubted;
-    this.#isDoubted = false;
-    if (own !== undefined) {
-      this.#isRefused = false;
-      this.#keep(found.lease);
-    } else if (found.leader?.instance === this.#options.instance) this.#dropLease();
-    // Acquire a lease in advance, so that the next campaign does not have to wait for one.
-    else this.#takeLease().catch(() => undefined);
-    if (found.leader !== undefined || this.#isResigned) {
-      if (isNews) return event;
-      await this.#change(found, waking);
-      return undefined;
-    }
-    const campaign = this.#campaign(found);
-    this.#campaigning = campaign;
-    const outcome = await campaign;
-    if (outcome !== "lost" && outcome !== "refused") return outcome;
-    if (isNews) return event;
-    // Back off, because a missing write permission or a full quota is unlikely to clear quickly.
-    if (outcome === "refused") await pause(this.#options.leaseSeconds * 1_000, waking);
-    return undefined;
-  }
-
-  #eventOf({ leader }: Found, own: HeldLeadership | undefined): ServedLeadership {
-    if (own !== undefined) return { role: "leader", epoch: own.epoch };
-    const isServer = leader !== undefined && leader.endpoint !== ""; // otherwise it is an import
-    if (!isServer || leader.instance === this.#options.instance) return { role: "unknown" };
-    return {
-      role: "follower",
-      leader: { epoch: epoch(leader.reign), endpoint: leader.endpoint },
-    };
-  }
-
-  async #read(): Promise<Found> {
-    const { members, keys, history } = this.#options;
-    const before = history.seen;
-    const answer = await members.callWithRetry(
-      METHODS.txn,
-      transaction([], [get(keys.leader), get(keys.fence)], []),
-      { timeoutMs: REQUEST_TIMEOUT_MS },
+  /** Yields the current leadership and then its changes, until `signal` is aborted. */
+  events(signal: AbortSignal): AsyncIterable<ServedLeadership> {
+    return runElection(
+      {
+        leaseMs: this.#options.leaseSeconds * 1_000,
+        step: () => this.#step(),
+        wait: () => within([signal, this.#wake.signal], async (waking) => this.#wait?.(waking)),
+        explainSilence: (failure) => failure ?? this.#lease?.problem,
+        end: () => this.#lease?.stop(), // this process no longer serves
+      },
+      signal,
     );
-    await history.noteRead(answer, before);
-    const [leader, fence] = [readBy(answer, 0), readBy(answer, 1)];
-    return {
-      leader: leader && leaderCodec.decode(leader.value),
-      fence: fence && fenceCodec.decode(fence.value),
-      fenceAt: fence?.modRevision ?? 0n,
-      lease: leader?.lease,
-      revision: answer.header?.revision ?? 0n,
-    };
   }
 
-  /** Returns the leadership that this process holds, even if its campaign's response was lost. */
-  #findOwnLeadership({ leader, fence, fenceAt }: Found): HeldLeadership | undefined {
-    const { instance } = this.#options;
-    const isOwn =
-      leader?.instance === instance &&
-      fence?.instance === instance &&
-      fence.reign === leader.reign &&
-      !this.#isResigned;
-    return isOwn ? { epoch: epoch(leader.reign), fence: fenceAt } : undefined;
+  /** @throws OracleError TSO_WRONG_FORMAT if a campaign would start from nothing, and must not. */
+  async read(): Promise<Found> {
+    const { history, keys, create } = this.#options;
+    const isMissing = ({ leader, head }: Found): boolean => !create && !leader && !head;
+    const read = await history.read();
+    const found = isMissing(read) ? await history.readCurrent() : read;
+    if (!isMissing(found)) return found;
+    throw new OracleError(
+      "TSO_WRONG_FORMAT",
+      `etcd contains no data under ${keys.all}: check the endpoints and the prefix, or import a backup`,
+    );
   }
 
-  /** The first server to write wins. If the response is lost, the next read reveals the winner. */
-  async #campaign({ fence, fenceAt }: Found): Promise<ServedLeadership | "lost" | "refused"> {
+  async #step(): Promise<ServedLeadership> {
+    const leaseMs = this.#options.leaseSeconds * 1_000;
+    this.#wake = new AbortController();
+    this.#wait = (waking) => pause(PAUSE_MS, waking);
+    try {
+      let found = await this.read();
+      if (found.leader === undefined && !this.#isResigned) {
+        const campaign = this.#campaign(found);
+        this.#campaigning = campaign;
+        const outcome = await campaign;
+        if (outcome instanceof EtcdError) {
+          // Back off, because a missing write permission or a full quota is unlikely to clear quickly.
+          this.#wait = (waking) => pause(leaseMs, waking);
+          this.#noteFailure(outcome);
+          return unavailable(outcome.message);
+        }
+        found = outcome;
+      }
+      [this.#succeededAt, this.#isFailing] = [performance.now(), false];
+      this.#wait = (waking) => this.#change(found, waking);
+      return this.#follow(found);
+    } catch (error) {
+      if (!(error instanceof EtcdError)) throw error;
+      this.#noteFailure(error);
+      // etcd may still renew the lease of a server that it denies everything else.
+      if (performance.now() - this.#succeededAt >= leaseMs) this.#lease?.stop();
+      throw error;
+    }
+  }
+
+  /** Takes the role that `found` gives this process, even if its campaign's response was lost. */
+  #follow({ leader, fence }: Found): ServedLeadership {
+    const { instance, history, keys } = this.#options;
+    const isDoubted = this.#isDoubted;
+    this.#isDoubted = false;
+    this.#leadership = undefined;
+    if (leader?.value.instance === instance) {
+      const { reign } = leader.value;
+      if (fence?.value.instance !== instance || fence.value.reign !== reign || this.#isResigned) {
+        if (!this.#isResigned) this.#dropLease(); // `resign` revokes it
+        return { role: "unknown" };
+      }
+      this.#leadership = { epoch: epoch(reign), fence: fence.revision };
+      this.#keep(leader.lease);
+      const problem = this.#lease?.problem;
+      if (problem !== undefined) return unavailable(problem);
+      if (!isDoubted) return { role: "leader", epoch: epoch(reign) };
+      this.#wait = undefined; // the next step announces the leadership again
+      return { role: "unknown" };
+    }
+    // Acquire a lease in advance, so that the next campaign does not have to wait for one.
+    if (!this.#isResigned) this.#takeLease().catch(() => undefined);
+    if (leader === undefined) return { role: "unknown" };
+    const holder = holderOf(leader.value);
+    if (holder.type === "rollback") return unavailable(history.describeMark(holder.reason));
+    if (holder.type !== "server")
+      return unavailable(`an import into ${keys.all} is in progress or was interrupted`);
+    const { endpoint } = holder;
+    return { role: "follower", leader: { epoch: epoch(leader.value.reign), endpoint } };
+  }
+
+  /**
+   * The first server to write wins. Returns the keys after the attempt, or the error with which etcd
+   * has refused it. If the response is lost, the next read reveals the winner.
+   */
+  async #campaign(found: Found): Promise<Found | EtcdError> {
     const { members, keys, history, instance, endpoint } = this.#options;
-    const reign = (fence?.reign ?? 0n) + 1n;
-    const before = history.seen;
+    const leader = { reign: (found.fence?.value.reign ?? 0n) + 1n, instance, endpoint };
     const member = members.preferred;
     try {
       const lease = await this.#takeLease();
-      if (this.#isResigned) return "lost";
-      const leader = leaderCodec.encode({ reign, instance, endpoint });
-      const request = transaction(
-        [missing(keys.leader), lastWrittenAt(keys.fence, fenceAt)],
-        [put(keys.leader, leader, lease), put(keys.fence, fenceCodec.encode({ reign, instance }))],
-        [],
-      );
-      const answer = await members.call(METHODS.txn, request, { timeoutMs: 1_000, member });
-      const revision = await history.noteWrite(answer, before);
-      if (!answer.succeeded || this.#isResigned) return "lost";
-      this.#leadership = { epoch: epoch(reign), fence: revision };
-      return { role: "leader", epoch: epoch(reign) };
+      if (this.#isResigned) return found;
+      // etcd may have been restored since the read. The head may be newer than the one that was
+      // seen, because a former leader can commit until the fence is raised.
+      const headAt = history.seen?.head?.revision ?? 0n;
+      const compare = [
+        missing(keys.leader),
+        lastWrittenAt(keys.fence, found.fence?.revision ?? 0n),
+        { ...lastWrittenAt(keys.head, headAt - 1n), result: GREATER },
+      ];
+      const route = { timeoutMs: 1_000, member };
+      return await history.write(compare, raiseFence(keys, leader, lease), route);
     } catch (error) {
       if (!(error instanceof EtcdError)) throw error;
       members.failOver(member);
-      if (error.fate === "lost") return "lost";
-      await this.#noteRefused(error);
-      return "refused";
+      if (error.isTransient) throw error;
+      await this.#revokeLease();
+      return error;
     }
   }
 
-  async #noteRefused({ message }: EtcdError): Promise<void> {
-    if (!this.#isRefused)
+  #noteFailure({ isTransient, message }: EtcdError): void {
+    if (!this.#isFailing)
       this.#options.logger.warn(
-        { event: "etcd-refuses", reason: message },
-        "etcd rejected the write that would make this server the leader; retrying",
+        { event: isTransient ? "etcd-unreachable" : "etcd-refuses", reason: message },
+        isTransient
+          ? "cannot read the current leader from etcd; retrying"
+          : "etcd rejected a request of the election; retrying",
       );
-    this.#isRefused = true;
-    await this.#revokeLease();
+    this.#isFailing = true;
   }
 
   #takeLease(): Promise<bigint> {
@@ -267,8 +245,8 @@ export class Election {
     return this.#takingLease;
   }
 
-  #keep(id: bigint | undefined): void {
-    if (id === undefined || (this.#lease?.id === id && !this.#lease.isStopped)) return;
+  #keep(id: bigint): void {
+    if (this.#lease?.id === id && !this.#lease.isStopped) return;
     this.#lease?.stop();
     const { members, leaseSeconds } = this.#options;
     const lease = new LeaseRenewer({
@@ -300,13 +278,9 @@ export class Election {
       .catch(() => undefined);
   }
 
-  /**
-   * Waits until the leader key may have changed since it was read, but at most for one lease
-   * duration. The timeout is needed because a stalled member keeps its watches open without sending
-   * events.
-   */
+  /** Waits until the leader key may have changed since it was read, or the next read is due. */
   async #change({ revision }: Found, signal: AbortSignal): Promise<void> {
-    const { members, keys, leaseSeconds } = this.#options;
+    const { members, keys } = this.#options;
     const isDone = await within(
       [signal],
       (until) =>
@@ -315,26 +289,13 @@ export class Election {
           { createRequest: { key: keys.leader, startRevision: revision + 1n } },
           { signal: until, onAnswer: ({ canceled, events }) => canceled || events.length > 0 },
         ),
-      leaseSeconds * 1_000,
+      POLL_MS,
     );
     if (!isDone) await pause(PAUSE_MS, signal);
   }
 }
 
-function isSame(a: ServedLeadership, b: ServedLeadership | undefined): boolean {
-  if (a.role === "leader" && b?.role === "leader") return a.epoch === b.epoch;
-  if (a.role !== b?.role) return false;
-  return (
-    a.role !== "follower" ||
-    b.role !== "follower" ||
-    (a.leader?.epoch === b.leader?.epoch && a.leader?.endpoint === b.leader?.endpoint)
-  );
-}
-
-/** The delay after a member fails to respond, in ms. */
-const RETRY_MS = 200;
-
-export interface LeaseRenewerOptions {
+interface LeaseRenewerOptions {
   readonly members: Members;
   readonly id: bigint;
   readonly seconds: number;
@@ -343,13 +304,23 @@ export interface LeaseRenewerOptions {
 }
 
 /** Renews an etcd lease in the background until it is stopped. */
-export class LeaseRenewer {
+class LeaseRenewer {
   readonly id: bigint;
+  readonly #seconds: number;
   readonly #stopping = new AbortController();
+  #renewedAt = performance.now();
 
   constructor(options: LeaseRenewerOptions) {
     this.id = options.id;
+    this.#seconds = options.seconds;
     void this.#keep(options);
+  }
+
+  /** Set if the lease may have expired, so that another server may be leading. */
+  get problem(): string | undefined {
+    return performance.now() - this.#renewedAt < this.#seconds * 1_000
+      ? undefined
+      : `etcd has not renewed this server's lease for ${this.#seconds} s`;
   }
 
   get isStopped(): boolean {
@@ -368,6 +339,7 @@ export class LeaseRenewer {
       let leftSeconds: bigint | undefined;
       const onAnswer = ({ ttl }: LeaseKeepAliveResponse): boolean => {
         leftSeconds = ttl;
+        this.#renewedAt = performance.now();
         return true;
       };
       await within(
@@ -377,7 +349,7 @@ export class LeaseRenewer {
       );
       if (leftSeconds === 0n) return signal.aborted ? undefined : onEnd();
       if (leftSeconds === undefined && !signal.aborted) members.failOver(member);
-      await pause(leftSeconds === undefined ? RETRY_MS : everyMs, signal);
+      await pause(leftSeconds === undefined ? PAUSE_MS : everyMs, signal);
     }
   }
 }

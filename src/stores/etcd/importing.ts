@@ -9,14 +9,16 @@ import { epoch, leadershipAfterLoss } from "../../base/epoch.ts";
 import { messageOf, OracleError } from "../../base/errors.ts";
 import { importChanges } from "../../oracle/rules/import.ts";
 import { type OracleChange, OracleTables } from "../../oracle/rules/state.ts";
+import type { MergeOptions } from "../shared/administration.ts";
+import { acceptedHead } from "../shared/head.ts";
 import { encodeItem } from "../shared/items.ts";
 import { Chain } from "./chain.ts";
 import { readState } from "./contents.ts";
 import type { HeldLeadership } from "./election.ts";
-import { EtcdError } from "./failures.ts";
-import { fenceCodec, type Keys, type Leader, leaderCodec, ROLLBACK_MARKER } from "./keys.ts";
+import { EtcdHistory, raiseFence } from "./history.ts";
+import { createMark, holderOf, type Keys, type Leader, leaderCodec } from "./keys.ts";
 import type { Members } from "./members.ts";
-import { get, lastWrittenAt, put, readBy, remove, transaction } from "./transactions.ts";
+import { lastWrittenAt, put, remove, transaction } from "./transactions.ts";
 import { METHODS } from "./wire.ts";
 
 /** The maximum size of one commit, in bytes. etcd accepts requests of up to 1.5 MiB. */
@@ -31,7 +33,7 @@ const OVERHEAD_BYTES = 64;
 
 /** How long servers wait if an import is interrupted before its first commit, in seconds. */
 const LEASE_SECONDS = 60n;
-const REQUEST_TIMEOUT_MS = 10_000;
+const ROUTE = { timeoutMs: 10_000 };
 
 interface Place {
   readonly members: Members;
@@ -44,25 +46,23 @@ interface Held extends HeldLeadership {
 }
 
 /**
- * @param file Identifies the imported data. After an interrupted import, only the same data may be
- * imported.
- * @param restoredAtMs The wall-clock time, if a backup is being restored. Epochs then continue
- * above those that were lost.
- * @returns The changes that were made, or an empty list if etcd already had all of the data.
- * @throws OracleError TSO_LOCKED if a server is running; TSO_INVALID_ARGUMENT if the two states
- * conflict (see `importChanges`); TSO_FENCED if another import started concurrently.
+ * Implements `StoreAdministration.merge`.
+ * @throws OracleError TSO_LOCKED; TSO_INVALID_ARGUMENT if the two states conflict (see
+ * `importChanges`); TSO_FENCED if another import started concurrently.
  */
 export async function importInto(
   place: Place,
   imported: OracleTables,
-  file: string,
-  restoredAtMs?: number,
+  options: MergeOptions,
 ): Promise<readonly OracleChange[]> {
-  const held = await hold(place, file, restoredAtMs);
+  const history = new EtcdHistory(place.members, place.keys);
+  const held = await hold(place, history, options);
   let isPartial = held.lease === 0n;
   try {
-    const chain = new Chain(place.members, place.keys);
-    const current = await openState(place, chain, held);
+    const chain = new Chain(place.members, place.keys, history);
+    const current = new OracleTables();
+    for (const change of await readState(place.members, place.keys, await chain.begin(held)))
+      current.change(change);
     // The imported fence is skipped, because on etcd epochs come from the election counter.
     const changes = importChanges(current, imported).filter(({ type }) => type !== "fence");
     const commits = splitIntoCommits(changes, current);
@@ -79,6 +79,8 @@ export async function importInto(
         );
       if (committed !== "committed") throw new Error(committed.notApplied);
     }
+    // This comes last, because servers that remember the lost commits no longer object after it.
+    if (options.restoredAtMs !== undefined) await chain.begin(held, acceptedHead);
     await release(place, held);
     return changes;
   } catch (error) {
@@ -95,87 +97,50 @@ export async function importInto(
 /** Acquires the leader key and raises the fence. */
 async function hold(
   { members, keys }: Place,
-  file: string,
-  restoredAtMs: number | undefined,
+  history: EtcdHistory,
+  { digest, restoredAtMs }: MergeOptions,
 ): Promise<Held> {
-  const read = await members.callWithRetry(
-    METHODS.txn,
-    transaction([], [get(keys.leader), get(keys.fence)], []),
-    { timeoutMs: REQUEST_TIMEOUT_MS },
-  );
-  const [leaderFound, fenceFound] = [readBy(read, 0), readBy(read, 1)];
-  const before = leaderFound && leaderCodec.decode(leaderFound.value);
-  if (before !== undefined) checkMayFollow(before, file, keys);
-  // The key of an interrupted import remains until the import is complete.
-  const isRepeated = leaderFound?.lease === 0n;
-  const lease = isRepeated
-    ? 0n
-    : (
-        await members.callWithRetry(
-          METHODS.leaseGrant,
-          { ttl: LEASE_SECONDS },
-          { timeoutMs: REQUEST_TIMEOUT_MS },
-        )
-      ).id;
-  const last = fenceFound === undefined ? 0n : fenceCodec.decode(fenceFound.value).reign;
+  const before = await history.readCurrent(ROUTE);
+  const holder = holderOf(before.leader?.value);
+  if (holder.type === "server")
+    throw locked(
+      `the server at ${holder.endpoint} is using ${keys.all}: first stop all servers that use this prefix, including standby servers`,
+    );
+  if (holder.type === "rollback" && restoredAtMs === undefined)
+    throw locked(history.describeMark(holder.reason));
+  if (holder.type === "import" && !before.leader?.value.instance.startsWith(`${digest} `))
+    throw locked(
+      `an import of another file is in progress or was interrupted: repeat that import first. To abandon it, at the risk of reissuing numbers from that file, run: etcdctl del ${keys.leader}`,
+    );
+  // The mark, and the key of an interrupted import, remain until this import is complete.
+  const lease =
+    before.leader?.lease === 0n
+      ? 0n
+      : (await members.callWithRetry(METHODS.leaseGrant, { ttl: LEASE_SECONDS }, ROUTE)).id;
+  const last = before.fence?.value.reign ?? 0n;
   const reign =
     restoredAtMs === undefined
       ? last + 1n
       : BigInt(leadershipAfterLoss(Number(last), restoredAtMs));
-  const leader = { reign, instance: `${file} ${randomUUID()}`, endpoint: "" };
-  const { instance } = leader;
-  await members
-    .call(
-      METHODS.txn,
-      transaction(
-        [
-          lastWrittenAt(keys.leader, leaderFound?.modRevision ?? 0n),
-          lastWrittenAt(keys.fence, fenceFound?.modRevision ?? 0n),
-        ],
-        [
-          put(keys.leader, leaderCodec.encode(leader), lease),
-          put(keys.fence, fenceCodec.encode({ reign, instance })),
-        ],
-        [],
-      ),
-      { timeoutMs: REQUEST_TIMEOUT_MS },
-    )
-    .catch((error: unknown) => {
-      // After any other error the write may have been applied, so the fence is read below.
-      if (!(error instanceof EtcdError) || error.fate === "refused") throw error;
-    });
-  const after = await members.callWithRetry(METHODS.txn, transaction([], [get(keys.fence)], []), {
-    timeoutMs: REQUEST_TIMEOUT_MS,
-  });
-  const fence = readBy(after, 0);
-  if (fence === undefined || fenceCodec.decode(fence.value).instance !== instance)
-    throw new OracleError("TSO_LOCKED", "a server or another import started at the same time");
-  return { epoch: epoch(reign), fence: fence.modRevision, leader, lease };
+  const leader =
+    holder.type === "rollback"
+      ? createMark(reign, holder.reason)
+      : { reign, instance: `${digest} ${randomUUID()}`, endpoint: "" };
+  const { fence } = await history.write(
+    [
+      lastWrittenAt(keys.leader, before.leader?.revision ?? 0n),
+      lastWrittenAt(keys.fence, before.fence?.revision ?? 0n),
+    ],
+    raiseFence(keys, leader, lease),
+    ROUTE,
+  );
+  if (fence?.value.instance !== leader.instance)
+    throw locked("a server or another import started at the same time");
+  return { epoch: epoch(reign), fence: fence.revision, leader, lease };
 }
 
-function checkMayFollow({ endpoint, instance }: Leader, file: string, keys: Keys): void {
-  if (endpoint !== "")
-    throw new OracleError(
-      "TSO_LOCKED",
-      `the server at ${endpoint} is using ${keys.all}: first stop all servers that use this prefix, including standby servers`,
-    );
-  if (instance.startsWith(ROLLBACK_MARKER)) return; // the lost data may be imported
-  if (!instance.startsWith(`${file} `))
-    throw new OracleError(
-      "TSO_LOCKED",
-      `an import of another file is in progress or was interrupted: repeat that import first. To abandon it, at the risk of reissuing numbers from that file, run: etcdctl del ${keys.leader}`,
-    );
-}
-
-async function openState(
-  { members, keys }: Place,
-  chain: Chain,
-  leadership: HeldLeadership,
-): Promise<OracleTables> {
-  const begun = await chain.begin(leadership);
-  const tables = new OracleTables();
-  for (const change of await readState(members, keys, begun)) tables.change(change);
-  return tables;
+function locked(message: string): OracleError {
+  return new OracleError("TSO_LOCKED", message);
 }
 
 /**
@@ -257,7 +222,7 @@ async function keep({ members, keys }: Place, { leader, fence }: Held): Promise<
       [put(keys.leader, leaderCodec.encode(leader))],
       [],
     ),
-    { timeoutMs: REQUEST_TIMEOUT_MS },
+    ROUTE,
   );
   if (!answer.succeeded)
     throw new OracleError("TSO_FENCED", "another import or a server started during this import");
@@ -266,9 +231,7 @@ async function keep({ members, keys }: Place, { leader, fence }: Held): Promise<
 /** Deletes the leader key, which allows servers to lead again. */
 async function release({ members, keys }: Place, { fence, lease }: Held): Promise<void> {
   const free = transaction([lastWrittenAt(keys.fence, fence)], [remove(keys.leader)], []);
-  await members.callWithRetry(METHODS.txn, free, { timeoutMs: REQUEST_TIMEOUT_MS });
+  await members.callWithRetry(METHODS.txn, free, ROUTE);
   if (lease !== 0n)
-    await members
-      .callWithRetry(METHODS.leaseRevoke, { id: lease }, { timeoutMs: REQUEST_TIMEOUT_MS })
-      .catch(() => undefined);
+    await members.callWithRetry(METHODS.leaseRevoke, { id: lease }, ROUTE).catch(() => undefined);
 }

@@ -1,4 +1,5 @@
 /** The layout and encoding of the oracle's keys in etcd. See `docs/operations/etcd.md`. */
+import { randomUUID } from "node:crypto";
 import { createCodec, record, text, u64 } from "../../base/encoding/shape.ts";
 import type { Holder } from "../shared/administration.ts";
 import { FOLDERS, ItemKeys } from "../shared/items.ts";
@@ -23,6 +24,11 @@ export interface Fence {
 
 /** The prefix of `instance` in a leader key that blocks all servers after an etcd rollback. */
 export const ROLLBACK_MARKER = "set-back";
+
+/** Returns the leader key that blocks all servers after a rollback. */
+export function createMark(reign: bigint, reason: string): Leader {
+  return { reign, instance: `${ROLLBACK_MARKER} ${randomUUID()} ${reason}`, endpoint: "" };
+}
 
 export function holderOf(leader: Leader | undefined): Holder {
   if (leader === undefined) return { type: "none" };

@@ -7,15 +7,17 @@
 import { randomUUID } from "node:crypto";
 import type { Epoch } from "../../base/epoch.ts";
 import { invalidOption, OracleError } from "../../base/errors.ts";
+import type { Logger } from "../../base/logger.ts";
 import type { Committed, FencedStore, ServedLeadership } from "../../oracle/driver.ts";
 import type { OracleChange } from "../../oracle/rules/state.ts";
 import type { StoreStatus } from "../../oracle/store-status.ts";
 import { warnOfUnknownOptions } from "../../unknown-options.ts";
+import { untilAborted } from "../shared/subscription.ts";
 import { Chain } from "./chain.ts";
 import { readState } from "./contents.ts";
 import { Election } from "./election.ts";
 import { EtcdError } from "./failures.ts";
-import { History } from "./history.ts";
+import { EtcdHistory } from "./history.ts";
 import { Keys } from "./keys.ts";
 import { MemberMonitor } from "./member-monitor.ts";
 import { Members } from "./members.ts";
@@ -31,9 +33,10 @@ const BATCH_BYTES = 128 * 1024;
 /** A `FencedStore` backed by etcd. Pass it to `storeDriver`. */
 export interface EtcdStore extends FencedStore {
   /**
-   * Verifies the credentials with one read. This call is optional. It does not fail if etcd is
-   * unreachable, because the store keeps retrying in that case.
-   * @throws OracleError TSO_INVALID_OPTION if etcd rejects the credentials or denies the read.
+   * Verifies the credentials, and that the data exists if `create` is false. This call is optional.
+   * It does not fail if etcd is unreachable, because the store keeps retrying in that case.
+   * @throws OracleError TSO_INVALID_OPTION if etcd rejects the credentials or denies the read;
+   * TSO_WRONG_FORMAT if the data is missing or cannot be read.
    */
   check(): Promise<void>;
   /**
@@ -82,13 +85,15 @@ export class StoreOnEtcd implements EtcdStore {
   readonly #election: Election;
   readonly #chain: Chain;
   readonly #monitor: MemberMonitor;
+  readonly #logger: Logger;
   readonly #closing = new AbortController();
   #committing: Promise<unknown> = Promise.resolve();
 
-  constructor(members: Members, { advertise, leaseSeconds, logger, prefix }: OwnOptions) {
+  constructor(members: Members, { advertise, create, leaseSeconds, logger, prefix }: OwnOptions) {
+    this.#logger = logger;
     this.#members = members;
     this.#keys = new Keys(prefix);
-    const history = new History(members, this.#keys);
+    const history = new EtcdHistory(members, this.#keys);
     this.#chain = new Chain(members, this.#keys, history);
     this.#monitor = new MemberMonitor({ members, keys: this.#keys, logger });
     this.#monitor.start();
@@ -99,37 +104,27 @@ export class StoreOnEtcd implements EtcdStore {
       instance: randomUUID(),
       endpoint: advertise,
       leaseSeconds,
+      create,
       logger,
     });
   }
 
   async check(): Promise<void> {
-    const request = rangeRequest(this.#keys.fence, { keysOnly: true });
     try {
-      await this.#members.callWithRetry(METHODS.range, request, { timeoutMs: READ_MS });
+      await this.#election.read();
     } catch (error) {
-      if (error instanceof EtcdError && error.fate === "refused" && !error.isTransient)
+      if (!(error instanceof EtcdError)) throw error;
+      if (error.fate === "refused" && !error.isTransient)
         throw invalidOption(error.message, { cause: error });
     }
   }
 
-  async *leadership({
+  leadership({
     signal,
   }: {
     readonly signal?: AbortSignal | undefined;
-  } = {}): AsyncGenerator<ServedLeadership, void, void> {
-    const leaving = new AbortController();
-    const leave = (): void => leaving.abort();
-    const signals = [this.#closing.signal, ...(signal === undefined ? [] : [signal])];
-    for (const each of signals)
-      if (each.aborted) leave();
-      else each.addEventListener("abort", leave);
-    try {
-      yield* this.#election.events(leaving.signal);
-    } finally {
-      for (const each of signals) each.removeEventListener("abort", leave);
-      leave();
-    }
+  } = {}): AsyncIterable<ServedLeadership> {
+    return untilAborted([this.#closing.signal, signal], (until) => this.#election.events(until));
   }
 
   async open(epoch: Epoch): Promise<Iterable<OracleChange>> {
@@ -142,10 +137,16 @@ export class StoreOnEtcd implements EtcdStore {
         this.#election.noteFenced(leadership);
       throw error;
     });
+    if (begun.isFirst)
+      this.#logger.info(
+        { event: "data-created", prefix: this.#keys.all.toString() },
+        "the prefix in etcd is empty: starting with new data",
+      );
     return readState(this.#members, this.#keys, begun);
   }
 
   async commit(changes: readonly OracleChange[], epoch: Epoch): Promise<Committed> {
+    this.#monitor.checkKnownReleases();
     const { leadership } = this.#election;
     if (leadership?.epoch !== epoch) return "fenced";
     const committing = this.#chain.commit(changes, leadership);
@@ -161,10 +162,8 @@ export class StoreOnEtcd implements EtcdStore {
     if (leadership?.epoch !== epoch) return false;
     if (!this.#monitor.hasLinearizableReads) return undefined;
     const request = rangeRequest(this.#keys.fence, { keysOnly: true });
-    const answer = await this.#members
-      .callWithRetry(METHODS.range, request, { timeoutMs: READ_MS, attemptMs: READ_MS / 2 })
-      .catch(() => undefined);
-    if (answer === undefined) return false;
+    const options = { timeoutMs: READ_MS, attemptMs: READ_MS / 2 };
+    const answer = await this.#members.callWithRetry(METHODS.range, request, options);
     const leads = answer.kvs[0]?.modRevision === leadership.fence;
     if (!leads) this.#election.noteFenced(leadership);
     return leads;

@@ -4,7 +4,7 @@ import { join } from "node:path";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
 import { createPrng } from "../../../src/base/prng.ts";
 import { OracleClient } from "../../../src/client/index.ts";
-import { withEtcd } from "../../../src/stores/etcd/administration.ts";
+import { openEtcd } from "../../../src/stores/etcd/administration.ts";
 import { put, transaction } from "../../../src/stores/etcd/transactions.ts";
 import { GrpcMember, METHODS } from "../../../src/stores/etcd/wire.ts";
 import { Claimants } from "../../support/client/claimants.ts";
@@ -34,7 +34,8 @@ test.skipIf(isMissing("etcd"))(
       );
       member.close();
       expect(String(failure)).toContain("database space exceeded");
-      const status = await withEtcd({ endpoints: etcd.endpoints }, (oracle) => oracle.status());
+      const store = openEtcd({ endpoints: etcd.endpoints });
+      const status = await store.status().finally(() => store.close());
       expect(status?.members).toMatchObject([{ endpoint, leads: true, alarms: ["NOSPACE"] }]);
       const full = status?.warnings.find(({ about }) => about === "full");
       expect(full).toMatchObject({

@@ -19,6 +19,7 @@ import type {
   WatchRequest,
 } from "../../../src/gen/etcdserverpb/rpc.ts";
 import { EtcdError } from "../../../src/stores/etcd/failures.ts";
+import { holderOf, leaderCodec } from "../../../src/stores/etcd/keys.ts";
 import type { Version } from "../../../src/stores/etcd/versions.ts";
 import {
   type CallOptions,
@@ -27,6 +28,7 @@ import {
   type Member,
   type Method,
 } from "../../../src/stores/etcd/wire.ts";
+import type { Holder } from "../../../src/stores/shared/administration.ts";
 
 /** How often each happens to a request, 0 to 1. */
 export interface Troubles {
@@ -40,6 +42,15 @@ export interface Troubles {
   readonly refused: number;
   /** "database space exceeded": carried out or not. */
   readonly full: number;
+  /** A transaction that only reads finds the state after the same member's last write. */
+  readonly stale?: number;
+}
+
+/** How a restored etcd differs from its snapshot. */
+export interface Restore {
+  /** As with `--bump-revision`, or after the writes of other applications. */
+  readonly isBumped?: boolean;
+  readonly isNewCluster?: boolean;
 }
 
 interface Stored extends KeyValue {
@@ -54,6 +65,7 @@ export class FakeEtcd {
   readonly #leases = new Map<bigint, { readonly ms: number; endsAt: number }>();
   readonly #watchers = new Set<() => void>();
   #revision = 1n;
+  #cluster = 1n;
   #nextLease = 1n;
 
   constructor(random: Prng, version: Version) {
@@ -71,20 +83,30 @@ export class FakeEtcd {
     return Number(this.#nextLease - 1n);
   }
 
-  /** A copy of everything, from which a later call of the result restores it. */
-  copy(): () => void {
-    const [keys, revision] = [new Map(this.#keys), this.#revision];
-    return () => {
+  /** Takes a snapshot, and returns a function that restores it. Its leases start again. */
+  copy(): (how?: Restore) => void {
+    const [keys, leases, revision] = [new Map(this.#keys), [...this.#leases], this.#revision];
+    return ({ isBumped = false, isNewCluster = false } = {}) => {
       this.#keys.clear();
       for (const [name, stored] of keys) this.#keys.set(name, stored);
-      this.#revision = revision;
+      this.#leases.clear();
+      for (const [id, { ms }] of leases)
+        this.#leases.set(id, { ms, endsAt: performance.now() + ms });
+      this.#revision = isBumped ? this.#revision + 1_000_000n : revision;
+      if (isNewCluster) this.#cluster += 1n;
     };
   }
 
-  remove(key: string): void {
+  /** Deletes all keys that start with `prefix`. */
+  remove(prefix: string): void {
     this.#revision += 1n;
-    this.#keys.delete(key);
+    for (const name of [...this.#keys.keys()]) if (name.startsWith(prefix)) this.#keys.delete(name);
     this.#tell();
+  }
+
+  holder(prefix: string): Holder {
+    const value = this.value(`${prefix}leader`);
+    return holderOf(value && leaderCodec.decode(value));
   }
 
   value(key: string): Buffer | undefined {
@@ -93,9 +115,24 @@ export class FakeEtcd {
   }
 
   #member(endpoint: string, isDeaf: () => boolean): Member {
+    let known: unknown;
+    let lastRead: unknown;
+    /** Answers a request, possibly with the result that the last read had after the last write. */
+    const answer = (path: string, request: unknown): unknown => {
+      const { stale = 0 } = this.troubles ?? {};
+      if (stale === 0 || path !== METHODS.txn.path) return this.#answer(path, request);
+      if (!isWrite(request)) {
+        lastRead = request;
+        if (known !== undefined && this.#random.chance(stale)) return known;
+      }
+      const found = this.#answer(path, request);
+      if (isWrite(request)) known = lastRead && this.#answer(path, lastRead);
+      return found;
+    };
     return {
       endpoint,
-      call: (method, request, options) => this.#call(endpoint, method, request, options),
+      call: (method, request, options) =>
+        this.#call({ endpoint, answer }, method, request, options),
       follow: async (method, request, options) => {
         while (isDeaf() && !options.signal.aborted) await pause(10);
         return this.#follow(method, request, options, isDeaf);
@@ -106,16 +143,16 @@ export class FakeEtcd {
   }
 
   async #call<Request, Answer>(
-    endpoint: string,
+    member: { readonly endpoint: string; answer(path: string, request: unknown): unknown },
     method: Method<Request, Answer>,
     request: Request,
     { timeoutMs }: CallOptions,
   ): Promise<Answer> {
     const fail = (code: number, details: string): never => {
-      throw new EtcdError(endpoint, { code, details });
+      throw new EtcdError(member.endpoint, { code, details });
     };
     if (method.path === METHODS.status.path) return fail(status.PERMISSION_DENIED, "no rights");
-    const run = (): Answer => this.#answer(method.path, request) as Answer;
+    const run = (): Answer => member.answer(method.path, request) as Answer;
     const { lost = 0, late = 0, gone = 0, refused = 0, full = 0 } = this.troubles ?? {};
     const deadline = "context deadline exceeded";
     await pause(this.#random.below(5));
@@ -201,7 +238,7 @@ export class FakeEtcd {
   }
 
   get #header() {
-    return { clusterId: 1n, memberId: 1n, revision: this.#revision };
+    return { clusterId: this.#cluster, memberId: 1n, revision: this.#revision };
   }
 
   #range({ key, rangeEnd, limit, keysOnly }: RangeRequest): RangeResponse {
@@ -221,14 +258,20 @@ export class FakeEtcd {
     const succeeded = compare.every((each) => this.#holds(each));
     const operations = succeeded ? success : failure;
     checkKeys(success);
-    if (operations.some(isWriteOperation)) this.#revision += 1n;
+    const changes = (each: RequestOp): boolean =>
+      each.requestDeleteRange === undefined
+        ? isWriteOperation(each)
+        : [...this.#keys.keys()].some(isIn(each.requestDeleteRange));
+    const isChanging = operations.some(changes);
+    if (isChanging) this.#revision += 1n;
     const responses = operations.map((operation) => this.#operate(operation));
-    if (operations.some(isWriteOperation)) this.#tell();
+    if (isChanging) this.#tell();
     return { header: this.#header, succeeded, responses };
   }
 
-  #holds({ key, target, createRevision, modRevision }: Compare): boolean {
+  #holds({ key, result, target, createRevision, modRevision = 0n }: Compare): boolean {
     const found = this.#keys.get(key.toString());
+    if (result === 1) return (found?.modRevision ?? 0n) > modRevision;
     return target === 1
       ? (found?.createRevision ?? 0n) === createRevision
       : (found?.modRevision ?? 0n) === modRevision;

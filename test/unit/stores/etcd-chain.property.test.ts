@@ -17,7 +17,7 @@ import { fenceCodec } from "../../../src/stores/etcd/keys.ts";
 import { Members } from "../../../src/stores/etcd/members.ts";
 import { StoreOnEtcd } from "../../../src/stores/etcd/store.ts";
 import type { Version } from "../../../src/stores/etcd/versions.ts";
-import { FakeEtcd, type Troubles } from "../../support/etcd/fake-etcd.ts";
+import { FakeEtcd, type Restore, type Troubles } from "../../support/etcd/fake-etcd.ts";
 import { isQuick, SEEDED } from "../../support/seeds.ts";
 
 const SEEDS = Number(process.env["SEEDS"] ?? (isQuick ? 1 : 8));
@@ -44,6 +44,8 @@ interface Run {
   readonly wronglyConfirmed: Epoch[];
   /** Requests whose copy was answered with other numbers. */
   readonly grantedTwice: ClaimRequest[];
+  /** The errors with which servers have stopped. */
+  readonly failures: unknown[];
   readonly stopping: AbortSignal;
 }
 
@@ -155,7 +157,12 @@ function note({ outcomes }: Run, name: string): void {
   outcomes.set(name, (outcomes.get(name) ?? 0) + 1);
 }
 
-async function simulate(seed: number, version: Version, troubles: Troubles): Promise<Run> {
+async function simulate(
+  seed: number,
+  version: Version,
+  troubles: Troubles,
+  prepare?: (etcd: FakeEtcd) => void,
+): Promise<Run> {
   const random = createPrng(seed);
   const etcd = new FakeEtcd(random, version);
   const stopping = new AbortController();
@@ -165,6 +172,7 @@ async function simulate(seed: number, version: Version, troubles: Troubles): Pro
     outcomes: new Map(),
     wronglyConfirmed: [],
     grantedTwice: [],
+    failures: [],
     stopping: stopping.signal,
   };
   const drivers: ConsensusDriver[] = [];
@@ -181,12 +189,13 @@ async function simulate(seed: number, version: Version, troubles: Troubles): Pro
     const store = new StoreOnEtcd(new Members(etcd.members(3, isDeaf), undefined), {
       advertise: `server-${server}:1`,
       leaseSeconds: 2,
+      create: true,
       logger: silentLogger,
       prefix: "/o/",
     });
     const driver = storeDriver(store);
     drivers.push(driver);
-    working.push(serve(run, driver));
+    working.push(serve(run, driver).catch((error: unknown) => void run.failures.push(error)));
     // several: those who come while a question is under way wait for the next one
     for (let asker = 0; asker < 5; asker++) working.push(confirm(run, driver, random.next));
     for (let caller = 0; caller < 4; caller++) working.push(call(run, driver, random.next));
@@ -194,6 +203,7 @@ async function simulate(seed: number, version: Version, troubles: Troubles): Pro
     if (server > 0) setTimeout(() => void store.resign(), RUN_MS * 0.4 * server);
   }
   etcd.troubles = troubles;
+  prepare?.(etcd);
   await vi.advanceTimersByTimeAsync(RUN_MS);
   etcd.troubles = undefined;
   stopping.abort();
@@ -206,23 +216,24 @@ async function simulate(seed: number, version: Version, troubles: Troubles): Pro
   return run;
 }
 
-const VERSIONS: readonly (readonly [string, Version])[] = [
-  ["with reads that prove who leads", [3, 6, 9]],
-  ["with writes that prove who leads", [3, 4, 23]],
+const VERSIONS: readonly (readonly [string, Version, Troubles])[] = [
+  ["with reads that prove who leads", [3, 6, 9], TROUBLES],
+  ["with writes that prove who leads, and stale reads", [3, 4, 23], { ...TROUBLES, stale: 0.2 }],
 ];
 
 test.each(VERSIONS)(
   `no number twice and none left out, %s`,
   { ...SEEDED, timeout: 300_000 },
-  async (_, version) => {
+  async (_, version, troubles) => {
     let granted = 0;
     let repeated = 0;
     for (let seed = FIRST; seed < FIRST + SEEDS; seed++) {
-      const run = await simulate(seed, version, TROUBLES);
+      const run = await simulate(seed, version, troubles);
       const { violations } = checkSequence({ requests: run.requests });
-      const { grantedTwice, wronglyConfirmed } = run;
-      expect({ seed, violations, grantedTwice, wronglyConfirmed }).toEqual({
+      const { failures, grantedTwice, wronglyConfirmed } = run;
+      expect({ seed, failures, violations, grantedTwice, wronglyConfirmed }).toEqual({
         seed,
+        failures: [],
         violations: [],
         grantedTwice: [],
         wronglyConfirmed: [],
@@ -234,6 +245,38 @@ test.each(VERSIONS)(
     expect(repeated).toBeGreaterThan(10 * SEEDS);
   },
 );
+
+const ROLLBACKS: readonly ((etcd: FakeEtcd, restore: (how: Restore) => void) => void)[] = [
+  (_, restore) => restore({}),
+  (_, restore) => restore({ isBumped: true }),
+  (etcd) => etcd.remove("/o/"),
+  (_, restore) => restore({ isBumped: true, isNewCluster: true }),
+];
+
+test("after a rollback, every server stops and no number is granted twice", {
+  ...SEEDED,
+  timeout: 300_000,
+}, async () => {
+  for (let seed = FIRST; seed < FIRST + SEEDS; seed++) {
+    const run = await simulate(seed, [3, 4, 23], { ...TROUBLES, stale: 0.2 }, (etcd) => {
+      // A rollback is noticed only by servers that have seen a later state, which takes a while.
+      const copyAtMs = 1_000 + createPrng(seed).below(5_000);
+      setTimeout(() => {
+        const restore = etcd.copy();
+        setTimeout(() => ROLLBACKS[seed % ROLLBACKS.length]?.(etcd, restore), 12_000);
+      }, copyAtMs);
+    });
+    const { violations } = checkSequence({ requests: run.requests });
+    const { failures, grantedTwice } = run;
+    expect({ seed, violations, grantedTwice, failures, ...run.etcd.holder("/o/") }).toMatchObject({
+      seed,
+      violations: [],
+      grantedTwice: [],
+      failures: Array(3).fill({ code: "TSO_STORAGE" }),
+      type: "rollback",
+    });
+  }
+});
 
 test("where only answers are lost, no outcome stays unknown", { timeout: 120_000 }, async () => {
   const run = await simulate(7, [3, 6, 9], { lost: 0.3, late: 0, gone: 0, refused: 0, full: 0 });

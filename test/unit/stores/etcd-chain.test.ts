@@ -84,14 +84,15 @@ async function chainWith(
 test("a commit that was refused, and yet stored, is not taken for the next one", async () => {
   const refusal = { code: status.INVALID_ARGUMENT, details: "refused, says somebody in between" };
   let calls = 0;
-  const { commit } = await chainWith(async (call) => {
+  const { commit, etcd } = await chainWith(async (call) => {
     calls += 1;
     const answer = await call();
     if (calls === 1) throw new EtcdError("e:1", refusal);
     return answer;
   });
   expect(await commit(4n)).toEqual({ notApplied: expect.stringContaining("refused") });
-  await expect(commit(100n)).rejects.toThrow("does not follow from this server's commits");
+  await expect(commit(100n)).rejects.toThrow("does not follow from the commits of epoch 1");
+  expect(etcd.holder("/o/").type).toBe("rollback");
 });
 
 test("a process that stood still for a minute asks again before it gives up", async () => {

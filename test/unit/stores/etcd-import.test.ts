@@ -58,7 +58,13 @@ function state(count: number, next: bigint): OracleTables {
 
 /** The last thing that a server on the same etcd hears about who leads. */
 function server(): { readonly hears: () => ServedLeadership | undefined } {
-  const own = { advertise: "s:1", leaseSeconds: 2, logger: silentLogger, prefix: "/o/" };
+  const own = {
+    advertise: "s:1",
+    leaseSeconds: 2,
+    create: true,
+    logger: silentLogger,
+    prefix: "/o/",
+  };
   const store = new StoreOnEtcd(new Members(etcd.members(1), undefined), own);
   let last: ServedLeadership | undefined;
   void (async () => {
@@ -69,18 +75,18 @@ function server(): { readonly hears: () => ServedLeadership | undefined } {
 }
 
 test("servers lead after an import, and none is taken while one serves", async () => {
-  await during(oracle().merge(state(10, 5n), "file"));
+  await during(oracle().merge(state(10, 5n), { digest: "file" }));
   const waiting = server();
   await vi.advanceTimersByTimeAsync(5_000);
   expect(waiting.hears()).toMatchObject({ role: "leader" });
-  await expect(during(oracle().merge(state(10, 5n), "file"))).rejects.toThrow(
+  await expect(during(oracle().merge(state(10, 5n), { digest: "file" }))).rejects.toThrow(
     /server at s:1 is using/,
   );
 });
 
 test("after a restored backup, servers lead under epochs that derive from the clock", async () => {
   const nowMs = Date.UTC(2030, 0, 1);
-  await during(oracle().merge(state(10, 5n), "file", nowMs));
+  await during(oracle().merge(state(10, 5n), { digest: "file", restoredAtMs: nowMs }));
   const waiting = server();
   await vi.advanceTimersByTimeAsync(5_000);
   expect(waiting.hears()).toEqual({ role: "leader", epoch: BigInt(nowMs * 1_000 + 1) });
@@ -88,12 +94,12 @@ test("after a restored backup, servers lead under epochs that derive from the cl
 });
 
 test("an import can be repeated, and raises what has granted more", async () => {
-  expect(await during(oracle().merge(state(10, 5n), "a"))).toHaveLength(13);
-  expect(await during(oracle().merge(state(10, 5n), "a"))).toEqual([]);
-  expect(await during(oracle().merge(state(3, 9n), "b"))).toHaveLength(3);
-  const { tables, faults, leader } = await during(oracle().read());
+  expect(await during(oracle().merge(state(10, 5n), { digest: "a" }))).toHaveLength(13);
+  expect(await during(oracle().merge(state(10, 5n), { digest: "a" }))).toEqual([]);
+  expect(await during(oracle().merge(state(3, 9n), { digest: "b" }))).toHaveLength(3);
+  const { tables, faults, holder } = await during(oracle().read());
   expect(faults).toEqual([]);
-  expect(leader).toBeUndefined();
+  expect(holder).toEqual({ type: "none" });
   expect([tables.sequence("key-2")?.next, tables.sequence("key-3")?.next]).toEqual([9n, 5n]);
 });
 
@@ -105,23 +111,30 @@ test("a large import that is cut off keeps servers from leading until it was rep
     ...member,
     call: (method, request, options) => {
       if (method.path === METHODS.txn.path) transactions += 1;
-      // three to hold the key, two to open, one to keep it for good, and the first commit
-      if (transactions <= 7) return member.call(method, request, options);
+      // two to hold the key, two to open, one to keep it for good, and the first commit
+      if (transactions <= 6) return member.call(method, request, options);
       const details = "the connection was lost";
       return Promise.reject(new EtcdError("e:1", { code: status.UNAVAILABLE, details }));
     },
   };
-  await expect(during(oracle([failing]).merge(imported, "a"))).rejects.toThrow(/repeat the import/);
+  await expect(during(oracle([failing]).merge(imported, { digest: "a" }))).rejects.toThrow(
+    /repeat the import/,
+  );
   const waiting = server();
   await vi.advanceTimersByTimeAsync(120_000);
-  expect(waiting.hears()).toEqual({ role: "unknown" });
+  expect(waiting.hears()).toMatchObject({
+    reason: "store-unavailable",
+    detail: expect.stringContaining("import"),
+  });
   const cut = await during(oracle().read());
   expect(cut.faults).toEqual([]);
   expect(cut.tables.sequenceCount).toBeGreaterThan(0);
   expect(cut.tables.sequenceCount).toBeLessThan(10_000);
 
-  await expect(during(oracle().merge(state(1, 2n), "b"))).rejects.toThrow(/another file/);
-  const changes = await during(oracle().merge(imported, "a"));
+  await expect(during(oracle().merge(state(1, 2n), { digest: "b" }))).rejects.toThrow(
+    /another file/,
+  );
+  const changes = await during(oracle().merge(imported, { digest: "a" }));
   expect(changes.length).toBe(10_000 - cut.tables.sequenceCount);
   await vi.advanceTimersByTimeAsync(5_000);
   expect(waiting.hears()).toMatchObject({ role: "leader" });
@@ -157,20 +170,22 @@ test("claims and sessions are imported, also where that is cut off", async () =>
     ...member,
     call: (method, request, options) => {
       if (method.path === METHODS.txn.path) transactions += 1;
-      if (transactions <= 7) return member.call(method, request, options);
+      if (transactions <= 6) return member.call(method, request, options);
       const details = "the connection was lost";
       return Promise.reject(new EtcdError("e:1", { code: status.UNAVAILABLE, details }));
     },
   };
-  await expect(during(oracle([failing]).merge(imported, "a"))).rejects.toThrow(/repeat the import/);
+  await expect(during(oracle([failing]).merge(imported, { digest: "a" }))).rejects.toThrow(
+    /repeat the import/,
+  );
   const cut = await during(oracle().read());
   expect(cut.faults).toEqual([]);
   expect(cut.tables.claims).toMatchObject({ settings, sessionsOpened: 100, answerCount: 100 });
   expect(cut.tables.claims.count).toBeGreaterThan(0);
   expect(cut.tables.claims.count).toBeLessThan(9_000);
 
-  await during(oracle().merge(imported, "a"));
-  expect(await during(oracle().merge(imported, "a"))).toEqual([]);
+  await during(oracle().merge(imported, { digest: "a" }));
+  expect(await during(oracle().merge(imported, { digest: "a" }))).toEqual([]);
   const { faults, tables } = await during(oracle().read());
   expect(faults).toEqual([]);
   expect(tables.claims).toMatchObject({ count: 9_000, sessionsOpened: 100, answerCount: 100 });
@@ -180,17 +195,17 @@ test("claims and sessions are imported, also where that is cut off", async () =>
 });
 
 test("sessions that need more than one transaction are left out, and no id is used again", async () => {
-  await during(oracle().merge(claimed(10, 9_000), "a"));
+  await during(oracle().merge(claimed(10, 9_000), { digest: "a" }));
   const { faults, tables } = await during(oracle().read());
   expect(faults).toEqual([]);
   expect(tables.claims).toMatchObject({ count: 10, sessionCount: 0, sessionsOpened: 9_000 });
 });
 
 test("claims keep their age where the imported clock is ahead", async () => {
-  await during(oracle().merge(claimed(10, 0), "a"));
+  await during(oracle().merge(claimed(10, 0), { digest: "a" }));
   const ahead = new OracleTables();
   ahead.change({ type: "clock", clock: 5_000 });
-  await during(oracle().merge(ahead, "b"));
+  await during(oracle().merge(ahead, { digest: "b" }));
   const { tables } = await during(oracle().read());
   expect(tables.clock).toBe(5_000);
   expect(tables.claims.claim("a", "order-1")).toMatchObject({ atMs: 4_900 });

@@ -35,6 +35,7 @@ test.each(["d69049c"])("of commit %s", async (commit) => {
   const store = new StoreOnEtcd(members, {
     advertise: "127.0.0.1:1",
     leaseSeconds: 2,
+    create: false,
     logger: silentLogger,
     prefix: "/tsoracle/",
   });

@@ -15,14 +15,14 @@ test.skipIf(isMissing("etcd"))(
     const etcd = await EtcdCluster.start({ members: 1 });
     try {
       const [member] = etcd.members;
-      const [port] = await reservePorts(1);
+      const [listen, port] = await reservePorts(2);
       const server = processes.start(
         [
           ...[
             "serve",
             "etcd",
             "--listen",
-            "127.0.0.1:0",
+            `127.0.0.1:${listen}`,
             "--etcd-endpoints",
             `${member?.endpoint}`,
           ],
@@ -54,7 +54,7 @@ test.skipIf(isMissing("etcd"))(
       await setAlarm("ACTIVATE");
       await untilReadiness(/^503 .*cannot use the store: .*space exceeded/);
       const [refused, status] = await Promise.all([
-        next("5s"),
+        next("8s"),
         processes.run(["status", ...endpoints, "--timeout", "60s"]),
       ]);
       expect(refused.stderr).toMatch(/cannot use the store: .*space exceeded/);

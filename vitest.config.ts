@@ -21,7 +21,8 @@ const ALONE = [
   ...["cluster/raised-limits", "cluster/replace-members"],
   ...["cluster/rolling-restart", "cluster/rolling-tls", "compat/rolling-update"],
   ...["serve/closing", "serve/failpoints", "serve/floods", "serve/kill", "serve/serve-file"],
-  ...["etcd/chaos", "log/kill", "log/snapshots", "monitoring/prometheus", "wire/client"],
+  ...["etcd/chaos", "postgres/chaos"],
+  ...["log/kill", "log/snapshots", "monitoring/prometheus", "wire/client"],
 ].map((name) => `test/process/${name}.test.ts`);
 
 /**

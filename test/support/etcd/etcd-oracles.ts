@@ -1,112 +1,22 @@
 /** Servers of `tsoracle serve etcd` in processes of their own, on one etcd cluster. */
-import { writeFileSync } from "node:fs";
-import { join } from "node:path";
-import type { ServedNodes } from "../processes/cluster-run.ts";
 import { reservePorts } from "../processes/ports.ts";
-import { type Ended, Processes, type Running } from "../processes/server-process.ts";
-import { Stubs } from "../processes/stubs.ts";
-import { until } from "../until.ts";
+import { StoreOracles } from "../stores/store-oracles.ts";
 import type { EtcdCluster } from "./etcd-cluster.ts";
 
-interface Oracle {
-  readonly address: string;
-  readonly args: readonly string[];
-  readonly processes: Running[];
-  mayEnd: boolean;
-}
-
-export class EtcdOracles implements ServedNodes {
+export class EtcdOracles extends StoreOracles {
   readonly etcd: EtcdCluster;
-  readonly #processes = new Processes();
-  readonly #oracles: readonly Oracle[];
 
-  private constructor(etcd: EtcdCluster, oracles: readonly Oracle[]) {
+  private constructor(etcd: EtcdCluster, ports: readonly number[], args: readonly string[]) {
+    super(ports, ["etcd", "--etcd-endpoints", etcd.endpoints.join(","), ...args]);
     this.etcd = etcd;
-    this.#oracles = oracles;
   }
 
   static async start(etcd: EtcdCluster, count: number, args: readonly string[] = []) {
-    const endpoints = etcd.endpoints.join(",");
-    const oracles = (await reservePorts(count)).map((port): Oracle => {
-      const address = `127.0.0.1:${port}`;
-      const own = ["serve", "etcd", "--listen", address, "--etcd-endpoints", endpoints];
-      return { address, args: [...own, ...args], processes: [], mayEnd: false };
-    });
-    const started = new EtcdOracles(etcd, oracles);
-    for (const index of oracles.keys()) started.restart(index);
-    return started;
+    return new EtcdOracles(etcd, await reservePorts(count), args);
   }
 
-  get endpoints(): readonly string[] {
-    return this.#oracles.map(({ address }) => address);
-  }
-
-  signal(index: number, signal: "SIGKILL" | "SIGTERM" | "SIGSTOP" | "SIGCONT"): void {
-    this.process(index).signal(signal);
-    if (signal === "SIGKILL" || signal === "SIGTERM") this.#at(index).mayEnd = true;
-  }
-
-  process(index: number): Running {
-    const running = this.#at(index).processes.at(-1);
-    if (running === undefined) throw new Error(`server ${index} was never started`);
-    return running;
-  }
-
-  ended(index: number): Promise<Ended> {
-    return this.process(index).ended;
-  }
-
-  restart(index: number): void {
-    const oracle = this.#at(index);
-    oracle.mayEnd = false;
-    oracle.processes.push(this.#processes.start(oracle.args));
-  }
-
-  /** The one that serves, if one does. @param except stands still, and would not answer */
-  async leader(except?: number): Promise<number | undefined> {
-    for (const index of this.#oracles.keys())
-      if (index !== except && (await this.#answers(index, true))) return index;
-    return undefined;
-  }
-
-  checkNodes(): void {
-    for (const [index, { mayEnd }] of this.#oracles.entries()) {
-      const { isOver, stderr } = this.process(index);
-      if (isOver && !mayEnd) throw new Error(`server ${index} has ended by itself:\n${stderr}`);
-    }
-  }
-
-  async allAnswer(): Promise<void> {
-    for (const index of this.#oracles.keys())
-      await until(`server ${index} answers`, async () => (await this.#answers(index)) || undefined);
-  }
-
-  saveLogs(folder: string): void {
-    for (const [index, { processes }] of this.#oracles.entries())
-      writeFileSync(
-        join(folder, `server-${index}.log`),
-        processes.map(({ stderr }) => stderr).join("\n"),
-      );
-  }
-
-  async end(): Promise<void> {
-    await this.#processes.end();
+  override async end(): Promise<void> {
+    await super.end();
     await this.etcd.close();
-  }
-
-  async #answers(index: number, mustServe = false): Promise<boolean> {
-    const stubs = new Stubs(this.#at(index).address);
-    try {
-      const answer = await stubs.ask(stubs.node, stubs.node.status, {});
-      return answer.ok && (!mustServe || answer.value.serving);
-    } finally {
-      stubs.close();
-    }
-  }
-
-  #at(index: number): Oracle {
-    const oracle = this.#oracles[index];
-    if (oracle === undefined) throw new Error(`there is no server ${index}`);
-    return oracle;
   }
 }

@@ -5,7 +5,7 @@ import { Workplace } from "./workplace.ts";
 
 export class PgBouncer {
   readonly port: number;
-  readonly #place = new Workplace();
+  readonly #place = new Workplace("KILL");
 
   private constructor(port: number) {
     this.port = port;

@@ -35,7 +35,8 @@ const TRUST = ["host all all 127.0.0.1/32 trust", "host replication all 127.0.0.
 
 export class PostgresServer {
   readonly port: number;
-  readonly #place = new Workplace();
+  /** SIGKILL would leave the server's children and its shared memory behind. */
+  readonly #place = new Workplace("QUIT");
   /** The data directory. */
   readonly directory = join(this.#place.path, "data");
   readonly #options: PostgresOptions;

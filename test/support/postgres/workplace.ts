@@ -1,22 +1,28 @@
 /** A temporary folder with one daemon in it. Neither outlives the test's process. */
-import { type ChildProcess, execFile, execFileSync, spawn } from "node:child_process";
+import {
+  type ChildProcess,
+  type ChildProcessByStdio,
+  execFile,
+  execFileSync,
+  spawn,
+} from "node:child_process";
 import { once } from "node:events";
 import { chownSync, mkdtempSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
+import type { Writable } from "node:stream";
 import { promisify } from "node:util";
 import { TOOLS_ENV } from "../tools.ts";
 import { until } from "../until.ts";
 
 /**
  * Reads the daemon's current pid, or an empty line when it has ended, until its input is closed.
- * The system closes it even if the test's process is killed. SIGQUIT makes PostgreSQL end its
- * children and release its shared memory, which SIGKILL would leave behind.
+ * The system closes it even if the test's process is killed.
  */
 const JANITOR = `
 while read -r line; do pid=$line; done
 if [ -n "$pid" ]; then
-  kill -QUIT "$pid"
+  kill -s "$2" "$pid"
   for _ in 1 2 3 4 5 6 7 8 9 10; do kill -0 "$pid" || break; sleep 1; done
 fi
 rm -rf "$1"`;
@@ -26,13 +32,17 @@ export class Workplace {
   /** What the daemon has written to its standard error, over all its starts. */
   log = "";
   readonly #user = findUnprivilegedUser();
-  readonly #janitor = spawn("sh", ["-c", JANITOR, "sh", this.path], {
-    detached: true,
-    stdio: ["pipe", "ignore", "ignore"],
-  });
+  readonly #lastSignal: NodeJS.Signals;
+  readonly #janitor: ChildProcessByStdio<Writable, null, null>;
   #daemon: ChildProcess | undefined;
 
-  constructor() {
+  /** @param lastSignal ends the daemon immediately, and leaves nothing of it behind */
+  constructor(lastSignal: "QUIT" | "KILL") {
+    this.#lastSignal = `SIG${lastSignal}`;
+    this.#janitor = spawn("sh", ["-c", JANITOR, "sh", this.path, lastSignal], {
+      detached: true,
+      stdio: ["pipe", "ignore", "ignore"],
+    });
     this.#own(this.path);
   }
 
@@ -87,7 +97,7 @@ export class Workplace {
   }
 
   async close(): Promise<void> {
-    await this.stop("SIGQUIT");
+    await this.stop(this.#lastSignal);
     if (this.#janitor.stdin.writableEnded) return;
     this.#janitor.stdin.end();
     await once(this.#janitor, "exit");

@@ -57,7 +57,7 @@ export class Database {
       this.lastFailure = messageOf(error);
       if (error instanceof OnReplica) this.failOver();
       if (before !== undefined && isMissingTable(error))
-        await this.history.reportRollback(error.message);
+        await this.history.reportRollback(`a table in ${this.names.schema} is missing`);
       throw error;
     }
   }

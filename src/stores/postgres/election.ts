@@ -4,13 +4,12 @@
  * Safety does not depend on this timing: taking over changes the token that every write compares.
  */
 import { randomUUID } from "node:crypto";
-import { isDeepStrictEqual } from "node:util";
 import { epoch } from "../../base/epoch.ts";
-import { messageOf, OracleError } from "../../base/errors.ts";
+import { OracleError } from "../../base/errors.ts";
 import type { Logger } from "../../base/logger.ts";
-import { Watched } from "../../base/watched.ts";
 import type { ServedLeadership } from "../../oracle/driver.ts";
 import { pause } from "../../timers.ts";
+import { runElection, unavailable } from "../shared/election.ts";
 import { type Head, successor } from "../shared/head.ts";
 import { adviseRecovery } from "../shared/history.ts";
 import { Chain } from "./chain.ts";
@@ -23,6 +22,7 @@ export const BEAT_MS = 250;
 const READ_MS = 2_000;
 
 export interface ElectionOptions {
+  readonly schema: string;
   readonly advertise: string;
   readonly leaseSeconds: number;
   readonly losslessFailover: boolean;
@@ -55,9 +55,24 @@ export class Election {
 
   /** Yields the current leadership and then its changes, until `signal` is aborted. */
   events(signal: AbortSignal): AsyncIterable<ServedLeadership> {
-    const state = new Watched<ServedLeadership>({ role: "unknown" });
-    this.#run(state, signal).catch((error: Error) => state.end(error));
-    return state.values(signal);
+    const database = this.#database;
+    return runElection(
+      {
+        leaseMs: this.#options.leaseSeconds * 1_000,
+        step: () => {
+          const step = this.#step();
+          // After an error, the wait restarts: the leader may have failed for the same reason.
+          this.#stepping = step.catch(() => (this.#lastSign = undefined));
+          return step;
+        },
+        wait: () => pause(BEAT_MS, signal),
+        explainSilence: (failure) =>
+          database.lastFailure ??
+          failure ??
+          `PostgreSQL at ${database.description} does not respond`,
+      },
+      signal,
+    );
   }
 
   async resign(): Promise<void> {
@@ -90,37 +105,6 @@ export class Election {
     return row;
   }
 
-  async #run(state: Watched<ServedLeadership>, signal: AbortSignal): Promise<void> {
-    const report = (event: ServedLeadership): void => {
-      if (!isDeepStrictEqual(event, state.value)) state.set(event);
-    };
-    const leaseMs = this.#options.leaseSeconds * 1_000;
-    let failure: string | undefined;
-    // A step can take longer than the lease, after which another server may be leading.
-    const silence = setInterval(() => {
-      const last = this.#database.lastFailure ?? failure;
-      report(unavailable(last ?? `PostgreSQL at ${this.#database.description} does not respond`));
-    }, leaseMs);
-    try {
-      do {
-        const step = this.#step();
-        this.#stepping = step.catch(() => undefined);
-        try {
-          report(await step);
-          failure = undefined;
-          silence.refresh();
-        } catch (error) {
-          if (error instanceof OracleError) throw error;
-          failure = messageOf(error);
-          this.#lastSign = undefined; // the leader may have been unable to write for the same reason
-          if (state.value.role === "unknown") report(unavailable(failure));
-        }
-      } while (await pause(BEAT_MS, signal));
-    } finally {
-      clearInterval(silence);
-    }
-  }
-
   async #step(): Promise<ServedLeadership> {
     const chain = this.#chain;
     if (chain?.isEnded === false) {
@@ -148,17 +132,14 @@ export class Election {
 
   async #campaign(row: HeadRow): Promise<ServedLeadership> {
     if (this.#isResigned) return { role: "unknown" };
-    const { advertise, checkSettings, logger } = this.#options;
+    const { advertise, checkSettings, logger, schema } = this.#options;
     await checkSettings();
     const next = { head: beginEpoch(row.head), token: randomUUID(), leader: advertise };
     this.#campaignToken = next.token;
     const place = await (await this.#database.statements()).takeOver(row, next);
     if (place === undefined) return { role: "unknown" };
     if (row.head === undefined)
-      logger.info(
-        { event: "data-created", schema: this.#database.names.schema },
-        "the schema is empty: starting with new data",
-      );
+      logger.info({ event: "data-created", schema }, "the schema is empty: starting with new data");
     return this.#lead(new Chain(this.#database, place));
   }
 
@@ -184,8 +165,4 @@ function blocked(reason: string): ServedLeadership {
   return unavailable(
     `PostgreSQL may have been rolled back: ${reason}. ${adviseRecovery(RECOVER_FLAGS)}`,
   );
-}
-
-function unavailable(detail: string): ServedLeadership {
-  return { role: "unknown", reason: "store-unavailable", detail };
 }

@@ -12,7 +12,7 @@ import { type ExportHead, exportBytes } from "../oracle/portable.ts";
 import type { OracleChange, OracleTables } from "../oracle/rules/state.ts";
 import { isLogDirectory } from "../paxos/storage/directory.ts";
 import { type ApplicationState, StateFileReader } from "./backup-file.ts";
-import type { GrantedSince, Restored } from "./plan.ts";
+import { type GrantedSince, type Restored, refuseUnlistedKeys } from "./plan.ts";
 import { raiseBackup } from "./raise-backup.ts";
 import { type Reporter, silentReporter } from "./reporter.ts";
 import { restoreApplication } from "./restore-application.ts";
@@ -70,17 +70,22 @@ export async function importState(
     ];
     return { changes, restored, machines: [...application.machines.keys()] };
   }
-  const target = await readTarget(location);
+  const { target, isBlocked } = await readTarget(location);
   const restoredAtMs = Date.now();
   const restored = raiseBackup(tables, target, since, restoredAtMs);
+  if (isBlocked) refuseUnlistedKeys(restored, since);
   const changes = await merge(location, tables, digest, restoredAtMs);
   return { changes, restored, needsNewClients: tables.fence === EPOCH_ZERO };
 }
 
 /** Reads the target's state before the import, without changing it. The state may be empty. */
-async function readTarget(location: StateLocation): Promise<OracleTables> {
-  if ("directory" in location) return readImportTarget(location);
-  return (await withStore(location.store, (store) => store.read())).tables;
+async function readTarget(
+  location: StateLocation,
+): Promise<{ readonly target: OracleTables; readonly isBlocked: boolean }> {
+  if ("directory" in location)
+    return { target: await readImportTarget(location), isBlocked: false };
+  const { tables, holder } = await withStore(location.store, (store) => store.read());
+  return { target: tables, isBlocked: holder.type === "rollback" };
 }
 
 interface Importable {

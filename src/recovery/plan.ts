@@ -26,6 +26,7 @@ export interface GrantedSince {
   readonly list?: NamedLines | undefined;
   readonly skip?: number;
   readonly allowSimilarKeys?: boolean;
+  readonly allowUnlistedKeys?: boolean;
   readonly above?: bigint;
   /** The maximum lease TTL of the lost servers, in ms. */
   readonly leaseTtlCeiling: number;
@@ -94,6 +95,23 @@ export function planRestore(state: OutdatedState, since: GrantedSince, nowMs: nu
   );
   const limits = limitsFor(state, sequences.created);
   return { ...sequences, limits, highWater, leaseTtlMs, leasesEnd };
+}
+
+/** The maximum number of keys that an error names. */
+const NAMED_MAX = 10;
+
+/**
+ * For a store whose servers may be waiting. They resume as soon as it is raised, so a warning would
+ * be too late.
+ * @throws ExitError with `EXIT.usage` if a stored sequence is neither listed nor skipped.
+ */
+export function refuseUnlistedKeys({ unlisted }: RestorePlan, since: GrantedSince): void {
+  const keys = unlisted.filter(({ isSkipped }) => !isSkipped).map(({ key }) => JSON.stringify(key));
+  if (keys.length === 0 || since.allowUnlistedKeys === true) return;
+  const named = keys.slice(0, NAMED_MAX).join(", ") + (keys.length > NAMED_MAX ? ", ..." : "");
+  throw usageError(
+    `${keys.length} of the stored sequences would not be raised, and could grant values again: ${named}. List them in --sequences FILE${since.skip === undefined ? ", or specify --skip N" : ""}. If they are not missing any values, specify --allow-unlisted-keys. Nothing was changed`,
+  );
 }
 
 function planSequences(

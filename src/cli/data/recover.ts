@@ -57,7 +57,6 @@ interface OfflineFlags extends PeerTlsFlags {
 
 interface RecoverFlags extends OfflineFlags, RestoreFlags, MachinesFlags {
   readonly nothingIsMissing?: boolean;
-  readonly allowUnlistedKeys?: boolean;
 }
 
 export function addRecover(program: Command): void {
@@ -70,10 +69,6 @@ export function addRecover(program: Command): void {
   addLocationOptions(command, "data directory of the stopped node");
   addMachinesOption(addRestoreOptions(addOfflineOptions(command)))
     .option("--nothing-is-missing", "confirm that the state contains everything that was issued")
-    .option(
-      "--allow-unlisted-keys",
-      "for a store: confirm that the sequences that are not in the list are missing no values",
-    )
     .action(async (flags: RecoverFlags) => {
       const location = await resolveExistingLocation(command);
       if ("store" in location)
@@ -88,11 +83,10 @@ export function addRecover(program: Command): void {
       let report: Report;
       if ("store" in location) {
         const { recoverStore } = await import("../../recovery/state/rollback.ts");
-        const allowUnlistedKeys = flags.allowUnlistedKeys === true;
         report = await recoverStore({
           location: location.store,
           since,
-          allowUnlistedKeys,
+          reporter: stderrReporter,
           onFound,
         });
       } else {

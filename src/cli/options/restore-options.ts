@@ -21,6 +21,10 @@ export function addRestoreOptions(command: Command): Command {
       "--allow-similar-keys",
       "accept new keys in the list that differ from stored keys only by case, padding, quotes, Unicode form or leading zeros",
     )
+    .option(
+      "--allow-unlisted-keys",
+      "after a rollback of etcd or PostgreSQL: accept that sequences which are not in the list keep their values",
+    )
     .addOption(
       new Option(
         "--skip <n>",

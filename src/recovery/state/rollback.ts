@@ -5,9 +5,10 @@
 import { EXIT, ExitError, usageError } from "../../base/exit-codes.ts";
 import { isoTime } from "../../format.ts";
 import type { StoreContents } from "../../stores/shared/administration.ts";
-import type { GrantedSince, Restored } from "../plan.ts";
+import { type GrantedSince, type Restored, refuseUnlistedKeys } from "../plan.ts";
 import { raiseBackup } from "../raise-backup.ts";
 import { buildRestoreReport, type Report } from "../report.ts";
+import type { Reporter } from "../reporter.ts";
 import { describeContents } from "./stopped-node.ts";
 import {
   describeHolder,
@@ -22,20 +23,17 @@ export interface RecoverStoreOptions {
   readonly location: StoreLocation;
   /** What the store is missing. If absent, nothing is changed. */
   readonly since: GrantedSince | undefined;
-  /** Whether a stored sequence may be neither listed nor skipped. */
-  readonly allowUnlistedKeys: boolean;
   /** Receives a report of the store's contents before anything is changed. */
   readonly onFound: (found: Report) => Promise<void>;
+  readonly reporter: Reporter;
 }
 
 /** The same for every run, so that any run completes an interrupted one. */
 const DIGEST = "recover";
-/** The maximum number of keys that an error names. */
-const NAMED_MAX = 10;
 
 /** @throws ExitError, without changing anything, if servers could then grant a value again. */
 export async function recoverStore(options: RecoverStoreOptions): Promise<Report> {
-  const { location, since, allowUnlistedKeys, onFound } = options;
+  const { location, since, onFound, reporter } = options;
   return withStore(location, async (store) => {
     const contents = await store.read();
     const { holder, tables } = contents;
@@ -53,8 +51,12 @@ export async function recoverStore(options: RecoverStoreOptions): Promise<Report
     if (since.list === undefined) checkComplete(location, contents);
     const restoredAtMs = Date.now();
     const restored = raiseBackup(tables, tables, since, restoredAtMs);
-    if (!allowUnlistedKeys) refuseUnlistedKeys(restored);
+    refuseUnlistedKeys(restored, since);
     await mergeIntoStore(store, tables, { digest: DIGEST, restoredAtMs });
+    if (!contents.exists)
+      reporter.note(
+        `warning: ${location.name} had no state. If the servers use another location, that one has not been recovered`,
+      );
     const { value, lines } = buildRecoveredReport(restored, since);
     return { value: { ...found.value, ...value }, lines };
   });
@@ -66,16 +68,6 @@ function checkComplete({ name }: StoreLocation, { tables, faults }: StoreContent
   if (!isEmpty && faults.length === 0) return;
   throw usageError(
     `the state in ${name} is ${isEmpty ? "missing" : "damaged"}, so sequences could restart at 0. Check that this is the location that the servers use. Then specify --sequences FILE with the next value of every sequence, or restore a backup with \`tsoracle import\`. Nothing was changed`,
-  );
-}
-
-/** A warning would be too late, because waiting servers resume as soon as the mark is cleared. */
-function refuseUnlistedKeys({ unlisted }: Restored): void {
-  const keys = unlisted.filter(({ isSkipped }) => !isSkipped).map(({ key }) => JSON.stringify(key));
-  if (keys.length === 0) return;
-  const named = keys.slice(0, NAMED_MAX).join(", ") + (keys.length > NAMED_MAX ? ", ..." : "");
-  throw usageError(
-    `the list lacks ${keys.length} of the stored sequences, which could grant values again: ${named}. Add them to the list, or specify --skip N. If they are not missing any values, specify --allow-unlisted-keys. Nothing was changed`,
   );
 }
 

@@ -164,6 +164,8 @@ for (const [kind, start] of [
         stderr: expect.stringContaining("tsoracle recover"),
       });
 
+      expectUsageError(await run("import", plain, "--skip", "100"), ['"invoices"', "--sequences"]);
+
       const recover = (text: string) => run("recover", "--json", "--sequences", writeList(text));
       expectUsageError(await recover("invoices\t12\n"), ['"orders"', "--allow-unlisted-keys"]);
       expectUsageError(await recover("Invoices\t12\norders\t2\n"), ["Invoices"]);
@@ -208,9 +210,11 @@ for (const [kind, start] of [
         expect(code, stderr).toBe(0);
         return stdout;
       };
-      expect(await recover("--sequences", writeList("a\t40\nb\t7\n"))).toMatch(
-        /if you use leases, wait until 2\d{3}-/,
-      );
+      expect(await run("recover", "--sequences", writeList("a\t40\nb\t7\n"))).toMatchObject({
+        code: 0,
+        stdout: expect.stringMatching(/if you use leases, wait until 2\d{3}-/),
+        stderr: expect.stringContaining("had no state"),
+      });
       await recover("--sequences", writeList("a\t42\n"), "--allow-unlisted-keys");
       await recover("--sequences", writeList("a\t1\nb\t1\n"));
       expect(await recover("--nothing-is-missing")).not.toContain("warning");

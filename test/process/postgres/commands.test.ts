@@ -134,7 +134,12 @@ describe.skipIf(isMissing("postgres"))("the commands for servers on PostgreSQL",
 
   test("a wrong password is refused at the start, and is not shown", async () => {
     const ended = await (await serve(["--postgres-url", urlWith("wrong-s3cret")])).ended;
-    expect(expectUsageError(ended, ["password", "oracle"])).not.toContain("s3cret");
+    expect(ended).toMatchObject({
+      code: 2,
+      stdout: "",
+      stderr: expect.stringMatching(/^error: .*password.*oracle/m),
+    });
+    expect(ended.stderr).not.toContain("s3cret");
   });
 
   test("the standby takes over with a rotated password", async () => {

@@ -54,7 +54,6 @@ async function start(faults: Faults = {}, { exclusive = false } = {}) {
   const running = serving.run();
   await settle();
   return {
-    row,
     process,
     timers,
     driver,
@@ -156,12 +155,15 @@ describe("a store that names this server as the leader", () => {
   });
 
   test("is not unavailable because it has fenced this server", async () => {
-    const { serving, row, faults, timers, events } = await start();
-    row.fence = 9n as Epoch;
+    const { serving, faults, timers, events, calls } = await start();
+    faults.commit = async () => "fenced";
     faults.confirm = async () => false;
     await serving.getTs(1);
     await timers.pass(10_000);
     expect([serving.state.type, events]).toEqual(["not-serving", []]);
+    calls.commits = 0;
+    await timers.pass(10_000);
+    expect(calls.commits, "the probes have ended").toBe(0);
   });
 
   test("needs more probes after a relapse", async () => {

@@ -16,6 +16,8 @@ const RANGES_MAX = 8;
 interface Part {
   readonly prefix: Buffer;
   readonly revision: bigint;
+  /** Called after each response. */
+  readonly onProgress?: (() => void) | undefined;
 }
 
 /**
@@ -25,12 +27,13 @@ interface Part {
 export async function* readPages(
   members: Members,
   { cuts }: Keys,
-  { prefix, revision }: Part,
+  { prefix, revision, onProgress }: Part,
 ): AsyncGenerator<readonly KeyValue[], void, void> {
   /** Returns one page, and the start of the next one if there are more keys. */
   const readPage = async (key: Buffer, rangeEnd: Buffer) => {
     const request = rangeRequest(key, { rangeEnd, limit: PAGE_KEYS, revision, serializable: true });
     const { kvs, more } = await members.callWithRetry(METHODS.range, request, PAGE_MS);
+    onProgress?.();
     const last = more ? kvs.at(-1) : undefined;
     return { kvs, next: last && Buffer.concat([last.key, Buffer.of(0)]) };
   };
@@ -61,10 +64,12 @@ export async function readState(
   members: Members,
   keys: Keys,
   { head, revision }: { readonly head: Head; readonly revision: bigint },
+  onProgress?: () => void,
 ): Promise<readonly OracleChange[]> {
+  onProgress?.();
   const { sequences, leases, claims, sessions } = keys;
   const items = [sequences, leases, claims, sessions].map((prefix) =>
-    readItems(members, keys, { prefix, revision }),
+    readItems(members, keys, { prefix, revision, onProgress }),
   );
   return [head.changes, ...(await Promise.all(items))].flat();
 }

@@ -10,11 +10,11 @@ import type { StatusResponse } from "../../gen/etcdserverpb/rpc.ts";
 import type { StoreMember, StoreStatus } from "../../oracle/store-status.ts";
 import { WarningLog } from "../shared/warning-log.ts";
 import { EtcdError } from "./failures.ts";
-import { type Keys, leaderCodec, ROLLBACK_MARKER } from "./keys.ts";
+import { holderOf, type Keys, leaderCodec } from "./keys.ts";
 import type { Members } from "./members.ts";
 import { rangeRequest } from "./transactions.ts";
 import { hasLinearizableReads, losesWrites, parseVersion, type Version } from "./versions.ts";
-import { collectWarnings, type HeldKey, type KeptHistory } from "./warnings.ts";
+import { collectWarnings, type Findings, type KeptHistory } from "./warnings.ts";
 import { METHODS } from "./wire.ts";
 
 const EVERY_MS = 60_000;
@@ -135,12 +135,11 @@ export class MemberMonitor {
     this.#versionsFetched ??= fetching;
     const members = await fetching;
     const answering = members.findIndex(({ problem }) => problem === undefined);
-    const leader = await this.#read(answering);
-    const revision = leader?.revision ?? 0n;
+    const { revision, holder } = await this.#read(answering);
     const history = await this.#keptHistory(answering, { atMs: nowMs, revision });
-    const heldKey = leader?.heldBy && { by: leader.heldBy, key: this.#keys.leader.toString() };
+    const leaderKey = this.#keys.leader.toString();
     if (this.#isClosed) return;
-    const warnings = collectWarnings({ members, revision, history, heldKey });
+    const warnings = collectWarnings({ members, revision, history, holder, leaderKey });
     this.#status = { kind: "etcd", askedAtMs: Date.now(), members, warnings };
     this.#warningLog.report(warnings, nowMs);
   }
@@ -174,22 +173,16 @@ export class MemberMonitor {
     );
   }
 
-  /** Reads the latest revision, and the holder of the leader key if it is not a server. */
-  async #read(
-    member: number,
-  ): Promise<
-    { readonly revision: bigint; readonly heldBy: HeldKey["by"] | undefined } | undefined
-  > {
-    if (member < 0) return undefined;
+  async #read(member: number): Promise<Pick<Findings, "revision" | "holder">> {
+    if (member < 0) return { revision: 0n, holder: undefined };
     const request = rangeRequest(this.#keys.leader, { serializable: true });
     const options = { timeoutMs: REQUEST_TIMEOUT_MS, member };
     try {
       const { header, kvs } = await this.#members.call(METHODS.range, request, options);
-      const leader = kvs[0] && leaderCodec.decode(kvs[0].value);
-      const by = leader?.instance.startsWith(ROLLBACK_MARKER) ? "set-back" : "import";
-      return { revision: header?.revision ?? 0n, heldBy: leader?.endpoint === "" ? by : undefined };
+      const holder = holderOf(kvs[0] && leaderCodec.decode(kvs[0].value));
+      return { revision: header?.revision ?? 0n, holder };
     } catch {
-      return undefined; // the election reads the same key and reports any error
+      return { revision: 0n, holder: undefined }; // the election reports errors with this key
     }
   }
 

@@ -127,7 +127,7 @@ export class StoreOnEtcd implements EtcdStore {
     return untilAborted([this.#closing.signal, signal], (until) => this.#election.events(until));
   }
 
-  async open(epoch: Epoch): Promise<Iterable<OracleChange>> {
+  async open(epoch: Epoch, onProgress?: () => void): Promise<Iterable<OracleChange>> {
     const { leadership } = this.#election;
     if (leadership?.epoch !== epoch)
       throw new OracleError("TSO_FENCED", `this server is not the leader in epoch ${epoch}`);
@@ -142,7 +142,7 @@ export class StoreOnEtcd implements EtcdStore {
         { event: "data-created", prefix: this.#keys.all.toString() },
         "the prefix in etcd is empty: starting with new data",
       );
-    return readState(this.#members, this.#keys, begun);
+    return readState(this.#members, this.#keys, begun, onProgress);
   }
 
   async commit(changes: readonly OracleChange[], epoch: Epoch): Promise<Committed> {

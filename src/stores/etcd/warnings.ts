@@ -4,6 +4,7 @@
  */
 import { formatSize } from "../../format.ts";
 import type { StoreMember, StoreWarning } from "../../oracle/store-status.ts";
+import type { Holder } from "../shared/administration.ts";
 import {
   hasLinearizableReads,
   hasReliableLeases,
@@ -18,14 +19,9 @@ export interface Findings {
   /** The newest revision. */
   readonly revision: bigint;
   readonly history: KeptHistory | undefined;
-  readonly heldKey: HeldKey | undefined;
-}
-
-/** The leader key, when it is held by something other than a server. */
-export interface HeldKey {
-  readonly by: "import" | "set-back";
-  /** The key in the form that etcdctl accepts. */
-  readonly key: string;
+  readonly holder: Holder | undefined;
+  /** The leader key, in the form that etcdctl accepts. */
+  readonly leaderKey: string;
 }
 
 /** History that auto-compaction would have deleted. */
@@ -46,7 +42,7 @@ const COMPACTION_FLAGS = "--auto-compaction-mode periodic --auto-compaction-rete
 /** Returns the warnings, most urgent first. */
 export function collectWarnings(found: Findings): readonly StoreWarning[] {
   const all = [
-    ...checkHeldKey(found),
+    ...checkHolder(found),
     ...checkAlarms(found),
     ...checkReachability(found),
     ...checkSize(found),
@@ -59,21 +55,21 @@ export function collectWarnings(found: Findings): readonly StoreWarning[] {
   );
 }
 
-function checkHeldKey({ heldKey }: Findings): readonly StoreWarning[] {
-  if (heldKey === undefined) return [];
-  const { by, key } = heldKey;
+function checkHolder({ holder, leaderKey }: Findings): readonly StoreWarning[] {
+  if (holder?.type !== "import" && holder?.type !== "rollback") return [];
   const what =
-    by === "import"
+    holder.type === "import"
       ? {
           about: "import",
           problem: "no server can lead: an import into etcd is in progress or was interrupted",
-          advice: `If \`tsoracle import\` is not running, repeat it with the same file. To abandon the import, at the risk of reissuing numbers from that file, run: etcdctl del ${key}`,
+          advice: `If \`tsoracle import\` is not running, repeat it with the same file. To abandon the import, at the risk of reissuing numbers from that file, run: etcdctl del ${leaderKey}`,
         }
       : {
           about: "set-back",
           problem:
             "no server can lead: etcd was rolled back and has lost numbers that were already granted",
-          advice: `Follow "Recover from an etcd rollback" in docs/operations/etcd.md. That procedure removes the blocking key. Only if you are certain that nothing was granted after the restored snapshot, remove the key directly: etcdctl del ${key}`,
+          advice:
+            "Follow docs/operations/store-rollback.md, and clear the mark with `tsoracle recover`.",
         };
   return [{ severity: "urgent", members: [], ...what }];
 }

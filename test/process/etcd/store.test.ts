@@ -164,6 +164,23 @@ describe.skipIf(isMissing("etcd", "etcdctl"))("a store on etcd", () => {
     expect(claims?.answer(200, 3)).toEqual(first.driver.view().claims?.answer(200, 3));
   });
 
+  test("a command that is too large for etcd fails permanently, and grants nothing", async () => {
+    const { driver, fixture } = open(await startEtcd({ members: 1 }));
+    const epoch = await fixture.takeOver();
+    const settings = { maxClaims: 100_000, retentionMs: 0, maxSessions: 0 };
+    await driver.submit({ type: "claim-settings", epoch, now: NOW, settings });
+    const blocks = Array.from({ length: 128 }, (_, at) => ({ key: `key ${at}`, count: 1 }));
+    const requests = Array.from(
+      { length: 64 },
+      (_, at) => ({ type: "claim", blocks, name: `${at}`.padEnd(200, "x") }) as const,
+    );
+    expect(await driver.submit({ type: "claim-blocks", epoch, now: NOW, requests })).toMatchObject({
+      type: "not-applied",
+      reason: "too-large",
+    });
+    expect(await fixture.grant("key 0", 1)).toEqual([0n]);
+  });
+
   test("a write by somebody else stops the server", async () => {
     const etcd = await startEtcd({ members: 1 });
     const [endpoint = ""] = etcd.endpoints;

@@ -1,5 +1,5 @@
 /** Reading a large state from etcd. */
-import { expect, test } from "vitest";
+import { expect, test, vi } from "vitest";
 import type { RangeRequest } from "../../../src/gen/etcdserverpb/rpc.ts";
 import { readPages } from "../../../src/stores/etcd/contents.ts";
 import { Keys } from "../../../src/stores/etcd/keys.ts";
@@ -44,8 +44,11 @@ test.each([
     close: () => undefined,
   };
   const read: string[] = [];
-  const pages = readPages(new Members([member], undefined), keys, { prefix, revision: 1n });
+  const onProgress = vi.fn();
+  const part = { prefix, revision: 1n, onProgress };
+  const pages = readPages(new Members([member], undefined), keys, part);
   for await (const page of pages) read.push(...page.map(({ key }) => String(key)));
   expect(read).toEqual(stored);
+  expect(onProgress.mock.calls.length).toBeGreaterThanOrEqual(trips);
   expect(trips).toBeLessThanOrEqual(tripsMax);
 });

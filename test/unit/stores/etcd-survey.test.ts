@@ -246,13 +246,13 @@ test("few commits count after a day, and none do not", async () => {
 });
 
 test.each([
-  ["import", "i"],
-  ["set-back", "set-back i"],
-])("what holds the leader's key is named: %s", async (about, instance) => {
+  ["import", "i", "etcdctl del /o/leader"],
+  ["set-back", "set-back i", "tsoracle recover"],
+])("what holds the leader's key is named: %s", async (about, instance, command) => {
   etcd.leader = Buffer.from(leaderCodec.encode({ reign: 1n, instance, endpoint: "" }));
   const [warning] = (await pass(MINUTE_MS)).warnings;
   expect(warning).toMatchObject({ severity: "urgent", about });
-  expect(warning?.advice).toContain("etcdctl del /o/leader");
+  expect(warning?.advice).toContain(command);
 });
 
 test("a server that ends has no warnings about the connections that it has closed", async () => {

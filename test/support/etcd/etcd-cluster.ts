@@ -2,7 +2,7 @@
 
 import { type ChildProcess, spawn } from "node:child_process";
 import { once } from "node:events";
-import { mkdtempSync, rmSync } from "node:fs";
+import { cpSync, mkdtempSync, rmSync } from "node:fs";
 import { connect } from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
@@ -95,6 +95,21 @@ export class EtcdCluster {
 
   get endpoints(): readonly string[] {
     return this.members.map(({ endpoint }) => endpoint);
+  }
+
+  /** Copies the members' files, as a disk snapshot does. Returns a function that restores them. */
+  async copy(): Promise<() => Promise<void>> {
+    const replace = async (from: string, to: string): Promise<void> => {
+      await Promise.all(this.members.map((member) => member.kill()));
+      for (const at of this.members.keys()) {
+        const target = join(this.#directory, `${to}${at}`);
+        rmSync(target, { recursive: true, force: true });
+        cpSync(join(this.#directory, `${from}${at}`), target, { recursive: true });
+      }
+      await Promise.all(this.members.map((member) => member.start()));
+    };
+    await replace("m", "copy");
+    return () => replace("copy", "m");
   }
 
   async close(): Promise<void> {

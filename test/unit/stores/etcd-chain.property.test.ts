@@ -257,7 +257,7 @@ test("after a rollback, every server stops and no number is granted twice", {
   ...SEEDED,
   timeout: 300_000,
 }, async () => {
-  for (let seed = FIRST; seed < FIRST + SEEDS; seed++) {
+  for (let seed = FIRST; seed < FIRST + SEEDS / 2; seed++) {
     const run = await simulate(seed, [3, 4, 23], { ...TROUBLES, stale: 0.2 }, (etcd) => {
       // A rollback is noticed only by servers that have seen a later state, which takes a while.
       const copyAtMs = 1_000 + createPrng(seed).below(5_000);

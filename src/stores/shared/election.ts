@@ -8,7 +8,7 @@ import { UnmarkedRollback } from "./history.ts";
 export interface ElectionSteps {
   readonly leaseMs: number;
   /**
-   * Determines who leads, and campaigns if nobody does.
+   * Determines who leads, and campaigns if no server does.
    * @throws OracleError, which ends the election. After any other error it continues.
    */
   step(): Promise<ServedLeadership>;

@@ -21,6 +21,11 @@ export function formatSize(bytes: number | bigint): string {
   return `${formatCount(Number(bytes) / 2 ** 20)} MiB`;
 }
 
+/** Like `formatSize`, but in KiB below 1 MiB. */
+export function formatSmallSize(bytes: number | bigint): string {
+  return bytes < 2 ** 20 ? `${formatCount(Number(bytes) / 2 ** 10)} KiB` : formatSize(bytes);
+}
+
 /** Formats a duration as `250 ms` or, from one second, with `digits` decimals: `3 s`, `3.2 s`. */
 export function formatElapsed(ms: number, digits = 0): string {
   return ms < 1_000 ? `${Math.round(ms)} ms` : `${(ms / 1_000).toFixed(digits)} s`;

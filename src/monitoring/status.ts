@@ -1,7 +1,7 @@
 /** Builds `/status.json`, one node's view of the cluster as the status page displays it. */
 
 import { DURATION_BOUNDS_S } from "../base/measures.ts";
-import { formatCount, formatSize } from "../format.ts";
+import { formatCount, formatSize, formatSmallSize } from "../format.ts";
 import type { StoreMember } from "../oracle/store-status.ts";
 import { IN_SYNC_ENTRIES, inSync, type Warning } from "../server/rpc/diagnosis.ts";
 import { describeMachine, qualifySummary } from "../server/rpc/machine-diagnosis.ts";
@@ -242,7 +242,7 @@ function storeMember(member: StoreMember): StoreMemberStatus {
     sizeBytes === undefined
       ? "responding"
       : quotaBytes === undefined
-        ? formatSize(sizeBytes)
+        ? formatSmallSize(sizeBytes)
         : `${formatCount(sizeBytes / 2 ** 20)} of ${formatSize(quotaBytes)}`;
   const state = version === undefined ? size : `${size}, release ${version}`;
   return { endpoint, leads, state, isFine: true };

@@ -1,5 +1,5 @@
 /** Formats a cluster's status as text and as JSON. */
-import { formatSize } from "../../format.ts";
+import { formatSize, formatSmallSize } from "../../format.ts";
 import {
   type Epoch,
   LogStatus_DiskRoom,
@@ -167,7 +167,7 @@ function formatStore({ kind, seenBy, members, warnings }: SeenStore): readonly s
 
 function formatDatabaseSize({ sizeBytes, quotaBytes, isQuotaAssumed }: StoreMember): string {
   if (sizeBytes === undefined) return "-";
-  if (quotaBytes === undefined) return formatSize(sizeBytes);
+  if (quotaBytes === undefined) return formatSmallSize(sizeBytes);
   return `${formatSize(sizeBytes)} of ${formatSize(quotaBytes)}${isQuotaAssumed ? ", if the quota is the default" : ""}`;
 }
 

@@ -89,6 +89,12 @@ etcd, as 10.0.0.1:50551 sees it:
     );
   });
 
+  test("a small database without a quota has its size in KiB", () => {
+    const members = [member("db:5432", { sizeBytes: 50n << 10n, quotaBytes: undefined })];
+    const report = readCluster([server("a:1", { ...SERVES, store: { ...ETCD, members } })]);
+    expect(reportLines(report).at(-1)).toMatch(/ 50 KiB$/);
+  });
+
   test("warnings are findings, notes are not, and JSON names their severity", () => {
     const warnings = (["SEVERITY_NOTE", "SEVERITY_URGENT"] as const).map((severity) => ({
       severity: StoreWarning_Severity[severity],

@@ -8,7 +8,7 @@
 import type { Epoch } from "../../base/epoch.ts";
 import { messageOf, OracleError } from "../../base/errors.ts";
 import type { ServerTimers } from "../../timers.ts";
-import type { Committed, FencedStore } from "../driver.ts";
+import type { Committed, FencedStore, ServedLeadership } from "../driver.ts";
 import type { OracleChange, OracleTables } from "../rules/state.ts";
 
 /** Time is counted in ticks, so a pause of this process counts as one tick, however long it is. */
@@ -25,9 +25,11 @@ const NOT_CONFIRMED = "the store does not confirm that this server leads";
 
 /**
  * A success disproves only failures of its own kind. A database can often update the row with the
- * fence and the high water although it cannot write a sequence.
+ * fence and the high water although it cannot write an item.
  */
-type Kind = "open" | "confirm" | "commit" | "sequence";
+type Kind = "open" | "confirm" | "commit" | "item";
+
+const ITEMS = new Set<OracleChange["type"]>(["sequence", "lease", "claim", "session"]);
 
 interface Call {
   readonly kind: Kind;
@@ -55,6 +57,7 @@ export class StoreHealth {
   #problem: string | undefined;
   /** The sequence in the latest commit that changed one. */
   #sequence: string | undefined;
+  #leads = false;
   #tick = 0;
   #stopTicking: (() => void) | undefined;
   #hungAt = Number.NEGATIVE_INFINITY;
@@ -68,20 +71,25 @@ export class StoreHealth {
     this.#options = options;
   }
 
-  /** The store's last error while it is unavailable, or else `undefined`. */
+  /** The store's last error while it names this node as the leader but is unavailable. */
   get problem(): string | undefined {
-    return this.#problem;
+    return this.#leads ? this.#problem : undefined;
   }
 
   /** Only a leader calls the store. For any other node, the store's election reports failures. */
-  setLeading(leads: boolean): void {
-    if (leads) {
+  onLeadership(announced: ServedLeadership): void {
+    this.#leads = announced.role === "leader";
+    if (this.#leads) {
       this.#stopTicking ??= this.#options.timers.every(TICK_MS, () => this.#onTick());
-      return;
+    } else if (announced.role === "unknown" && announced.reason === "store-unavailable") {
+      // The election can recover while writes still fail, so one prompt probe must follow.
+      this.#probes = { passed: 0, needed: 1 };
+      this.#ticksWithoutProbe = PROBE_TICKS;
+    } else {
+      this.#stopTicking?.();
+      this.#stopTicking = undefined;
+      this.#forgetFailures();
     }
-    this.#stopTicking?.();
-    this.#stopTicking = undefined;
-    this.#forgetFailures();
   }
 
   /**
@@ -107,7 +115,8 @@ export class StoreHealth {
   async commit(changes: readonly OracleChange[], epoch: Epoch): Promise<Committed> {
     const sequence = changes.find((change) => change.type === "sequence");
     this.#sequence = sequence?.key ?? this.#sequence;
-    const call = this.#begin(sequence ? "sequence" : changes.length > 0 ? "commit" : "confirm");
+    const hasItem = changes.some(({ type }) => ITEMS.has(type));
+    const call = this.#begin(hasItem ? "item" : changes.length > 0 ? "commit" : "confirm");
     try {
       const committed = await this.#options.store.commit(changes, epoch);
       if (typeof committed !== "object") this.#succeed(call);
@@ -175,7 +184,7 @@ export class StoreHealth {
       this.#hungAt = this.#tick;
       return this.#report(this.#lastError ?? NO_RESPONSE);
     }
-    if (!this.#isInDoubt() || this.#isProbing) return;
+    if (!this.#leads || !this.#isInDoubt() || this.#isProbing) return;
     this.#ticksWithoutProbe += 1;
     if (this.#ticksWithoutProbe >= PROBE_TICKS) void this.#probe();
   }
@@ -193,18 +202,18 @@ export class StoreHealth {
     if (this.#probes.passed < this.#probes.needed) return;
     this.#recoveredAt = this.#tick;
     this.#forgetFailures();
-    this.#options.onChange();
+    if (this.#leads) this.#options.onChange();
   }
 
   #report(problem: string): void {
     if (problem === this.#problem) return;
     if (this.#problem === undefined) {
-      const isRelapse = this.#tick - this.#recoveredAt < RELAPSE.ticks;
+      const isRelapse = this.#leads && this.#tick - this.#recoveredAt < RELAPSE.ticks;
       const needed = isRelapse ? Math.min(2 * this.#probes.needed, RELAPSE.probesMax) : 1;
       this.#probes = { passed: 0, needed };
     }
     this.#problem = problem;
-    this.#options.onChange();
+    if (this.#leads) this.#options.onChange();
   }
 
   #isInDoubt(): boolean {

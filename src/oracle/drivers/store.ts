@@ -161,7 +161,7 @@ class StoreDriver implements ConsensusDriver {
         if (event?.done === false) {
           next = undefined;
           announced = event.value;
-          this.#setEpoch(announced.role === "leader" ? announced.epoch : undefined);
+          this.#follow(announced);
         }
         detail = this.#health?.problem;
         yield detail === undefined
@@ -170,7 +170,7 @@ class StoreDriver implements ConsensusDriver {
       }
     } finally {
       signal?.removeEventListener("abort", end);
-      this.#setEpoch(undefined);
+      this.#follow({ role: "unknown" });
       this.#subscribed = false;
       // `return` alone would wait for the next event, and the store would keep leading until then.
       leaving.abort();
@@ -199,9 +199,9 @@ class StoreDriver implements ConsensusDriver {
     return event;
   }
 
-  #setEpoch(epoch: Epoch | undefined): void {
-    this.#epoch = epoch;
-    this.#health?.setLeading(epoch !== undefined);
+  #follow(announced: ServedLeadership): void {
+    this.#epoch = announced.role === "leader" ? announced.epoch : undefined;
+    this.#health?.onLeadership(announced);
   }
 
   submit(command: OracleCommand): Promise<Submitted> {

@@ -11,7 +11,7 @@ import { nodeHealth } from "../../../src/server/rpc/readiness.ts";
 import { resolveServerOptions } from "../../../src/server/shared/options.ts";
 import { deferred } from "../../support/deferred.ts";
 import { START_MS } from "../../support/oracle/served.ts";
-import { hintOf, ManualTimers, settle, value } from "../../support/oracle/serving.ts";
+import { hintOf, LEASE, ManualTimers, settle, value } from "../../support/oracle/serving.ts";
 import { SharedRow } from "../../support/oracle/shared-store.ts";
 
 const FULL = { notApplied: "database space exceeded" };
@@ -112,6 +112,36 @@ describe("a store that names this server as the leader", () => {
     value(await serving.getTs(1));
     await timers.pass(20_000);
     expect(events).toEqual([FULL.notApplied]);
+  });
+
+  test("is unavailable if it can write the high water, but no lease or sequence", async () => {
+    const { serving, faults, timers, next, events } = await start();
+    await next();
+    faults.commit = async (changes) =>
+      changes.some(({ type }) => type === "lease" || type === "sequence") ? FULL : undefined;
+    await serving.acquireLease(LEASE);
+    await timers.pass(10_000);
+    expect(events).toEqual([FULL.notApplied]);
+  });
+
+  test("stays unavailable if its election recovers while a write still fails", async () => {
+    const { process, faults, timers, next, events } = await start();
+    await next();
+    const answered = deferred<Committed>();
+    faults.commit = () => answered.promise;
+    void next();
+    await timers.pass(1_000);
+    process.watched.set({ role: "unknown", reason: "store-unavailable", detail: "silent" });
+    await timers.pass(5_000);
+    faults.commit = async (changes) => (has(changes, "a") ? FULL : undefined);
+    answered.resolve(FULL);
+    await settle();
+    process.lead(1n as Epoch);
+    await timers.pass(10_000);
+    expect(events).toEqual(["silent", FULL.notApplied]);
+    faults.commit = undefined;
+    await timers.pass(1_000);
+    expect(value(await next()).starts).toEqual([1n]);
   });
 
   test("stays available if it refuses only one request, however often", async () => {

@@ -3,6 +3,7 @@ import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { afterAll, describe, expect, test } from "vitest";
 import { expectUsageError, runInProcess } from "../support/in-process.ts";
+import { reservePort } from "../support/processes/ports.ts";
 import { type Ended, Processes } from "../support/processes/server-process.ts";
 
 const processes = new Processes();
@@ -174,9 +175,9 @@ test.each(["50551", "50551,50551,50552", "1,2,x", "0,1,2"])("cluster --ports %s"
 });
 
 describe("the location of the state", () => {
-  const url = "postgres://user:s3cret@127.0.0.1:1/db";
+  const url = "postgres://user:s3cret@ADDRESS/db";
   const pg = `--postgres-url ${url}`;
-  const etcd = "--etcd-endpoints 127.0.0.1:1";
+  const etcd = "--etcd-endpoints ADDRESS";
 
   test.each<readonly [line: string, named: readonly string[]]>([
     ["serve postgres", ["--postgres-url", "PGHOST"]],
@@ -186,16 +187,13 @@ describe("the location of the state", () => {
     [`serve postgres ${pg} --postgres-password-file none`, ["none", "ENOENT"]],
     ["serve postgres --print-schema --postgres-schema pg_x", ['"pg_x"']],
     [`serve postgres --postgres-uri=${url}`, ["--postgres-uri", "user:***@"]],
-    [`serve postgres --advertise postgres://127.0.0.1:1/db?password=s3cret`, ["password=***"]],
+    [`serve postgres --advertise postgres://ADDRESS/db?password=s3cret`, ["password=***"]],
     [`doctor --data-dir ${url}`, ["--data-dir", "user:***@"]],
     [`doctor ${pg} ${etcd}`, ["--etcd-endpoints", "--postgres-url"]],
     [`doctor ${pg} --etcd-prefix /a/`, ["--etcd-prefix", "--postgres-url"]],
     [`export file ${etcd} --postgres-schema a`, ["--postgres-schema", "--etcd-endpoints"]],
-    [`import file --endpoints 127.0.0.1:1 ${pg}`, ["--postgres-url", "--endpoints"]],
-    [
-      "seq list --endpoints 127.0.0.1:1 --postgres-schema a",
-      ["--postgres-schema", "--postgres-url"],
-    ],
+    [`import file --endpoints ADDRESS ${pg}`, ["--postgres-url", "--endpoints"]],
+    ["seq list --endpoints ADDRESS --postgres-schema a", ["--postgres-schema", "--postgres-url"]],
     ["recover", ["--data-dir", "--etcd-endpoints", "--postgres-url"]],
     [`recover --data-dir . ${pg}`, ["--data-dir", "--postgres-url"]],
     ["recover --data-dir . --etcd-prefix /a/", ["--etcd-prefix", "--data-dir"]],
@@ -205,9 +203,12 @@ describe("the location of the state", () => {
     [`recover ${etcd} --old-machines-are-off`, ["--old-machines-are-off", "etcd"]],
     [`recover ${pg} --skip 1 --nothing-is-missing`, ["--nothing-is-missing", "--skip"]],
   ])("%s", async (line, named) => {
-    const ended = await runInProcess(line.split(" "), {
+    // A command that is wrongly accepted must not reach a server on this machine.
+    const port = await reservePort();
+    const address = `127.0.0.1:${port}`;
+    const ended = await runInProcess(line.replaceAll("ADDRESS", address).split(" "), {
       cwd: processes.directory(),
-      env: { PGHOST: "", PGDATABASE: "" },
+      env: { PGHOST: "", PGDATABASE: "", PGPORT: `${port}`, TSORACLE_LISTEN: address },
     });
     expect(expectUsageError(ended, named)).not.toContain("s3cret");
   });

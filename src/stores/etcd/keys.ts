@@ -23,7 +23,7 @@ export interface Fence {
 }
 
 /** The prefix of `instance` in a leader key that blocks all servers after an etcd rollback. */
-export const ROLLBACK_MARKER = "set-back";
+const ROLLBACK_MARKER = "set-back";
 
 /** Returns the leader key that blocks all servers after a rollback. */
 export function createMark(reign: bigint, reason: string): Leader {

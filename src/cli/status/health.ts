@@ -244,7 +244,7 @@ function describeStoreError(responded: readonly Responded[], error: string): str
 
 /**
  * Describes each cluster that the nodes belong to. A serving server without a log counts as a
- * separate cluster, unless another may have replaced it on a shared store.
+ * separate cluster.
  */
 function describeClusters(responded: readonly Responded[]): readonly string[] {
   const members = new Map<string, string[]>();
@@ -252,20 +252,11 @@ function describeClusters(responded: readonly Responded[]): readonly string[] {
     const id = response.status.log?.clusterId;
     if (id !== undefined) members.set(id, [...(members.get(id) ?? []), nameOf(response)]);
   }
-  const serving = responded.filter(({ status }) => status.log === undefined && status.serving);
-  const alone = serving.filter(
-    ({ status }) => !serving.some((other) => mayHaveReplaced(other.status, status)),
-  );
+  const alone = responded.filter(({ status }) => status.log === undefined && status.serving);
   return [
     ...[...members].map(([id, names]) => `${list(names)} in ${id}`),
     ...alone.map(({ endpoint }) => `${endpoint} alone`),
   ];
-}
-
-/** A leader that is cut off from its store needs a few seconds to notice. */
-function mayHaveReplaced(newer: StatusResponse, older: StatusResponse): boolean {
-  const isSameKind = older.store !== undefined && older.store.kind === newer.store?.kind;
-  return isSameKind && (epochOf(newer) ?? 0n) > (epochOf(older) ?? 0n);
 }
 
 /** Summarises a cluster that is serving. */
@@ -346,8 +337,7 @@ function selfReportedProblems({ leader }: Cluster, response: Responded): readonl
     epoch !== undefined &&
     epoch < leader.epoch;
   const deposed = isDeposed ? [`${name} has been replaced as leader, but has not noticed yet`] : [];
-  if (log === undefined)
-    return deposed.map((problem) => `${problem}. If this persists, it uses a different store`);
+  if (log === undefined) return deposed;
   return [
     ...deposed,
     ...(log.role === LogStatus_Role.ROLE_STOPPED ? [stoppedWarning(log.node).problem] : []),

@@ -44,7 +44,8 @@ export async function* sendCopies<Answer, F extends Failure>(
   let pauseMs = PAUSE_MS.first;
   for (let leftMs = SETTLE_MS; leftMs > 0; ) {
     const began = performance.now();
-    const copy = send(leftMs);
+    // A copy that timed out immediately would hide the store's real error.
+    const copy = send(Math.max(leftMs, NEXT_COPY_MS));
     inFlight.add(copy);
     const next = await waitForReply(inFlight);
     if (next === undefined) copy.failOver();

@@ -167,11 +167,8 @@ describe("servers that cannot use their store", () => {
     );
   });
 
-  test("a replaced leader that has not noticed yet is not a second cluster", () => {
+  test("two that serve may use different stores and grant the same numbers", () => {
     const newer = { ...SERVES, epoch: { hi: 0n, lo: 8n } };
-    expect(readCluster([server("a:1", SERVES), server("b:1", newer)])).toMatchObject({
-      summary: "degraded: b:1 serves",
-      findings: [expect.stringContaining("a:1 has been replaced as leader")],
-    });
+    expect(readCluster([server("a:1", SERVES), server("b:1", newer)]).health).toBe("down");
   });
 });

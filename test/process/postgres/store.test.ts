@@ -186,7 +186,7 @@ describe.skipIf(isMissing("postgres"))("a store on PostgreSQL", () => {
     const first = await scene.serve(relay.url, { schema });
     await first.take(3);
     relay.cut();
-    expect(await until("the server reports it", () => first.problem)).toContain("PostgreSQL");
+    expect(await until("the server reports it", () => first.problem)).toMatch(/respon/);
     await until("it no longer claims to serve", () => !first.isServing || undefined);
 
     const second = await scene.serve(postgres.url, { schema });

@@ -3,7 +3,7 @@ import { once } from "node:events";
 import { type AddressInfo, connect, createServer, type Socket } from "node:net";
 import { type Host, urlOf } from "./postgres-server.ts";
 
-/** What happens to one request. Its connection carries no further requests. */
+/** What happens to one request. */
 export type Fault =
   /** The request is executed, and then the connection is closed instead of answered. */
   | { readonly type: "lose-answer" }
@@ -74,8 +74,9 @@ export class Relay {
       if (this.#isCut) return;
       if (fault === undefined) return void near.write(answer);
       this.executed += 1;
-      if (fault.type === "delay") near.write(answer);
-      far.destroy();
+      if (fault.type !== "delay" || near.destroyed) return void far.destroy();
+      fault = undefined;
+      near.write(answer);
     });
     near.on("close", () => {
       if (fault === undefined) far.end();

@@ -71,6 +71,7 @@ await main({
     }),
     encodeRequest("RenewLease", { lease_id: 2n ** 46n - 1n }),
     encodeRequest("InitSeq", { key: "key", first: U64_MAX }),
+    encodeRequest("AcquireExclusiveLease", { holder: Buffer.from("a"), ttl_ms: 1, wait_ms: 1 }),
     encodeRequest("ListSeqs", { page_size: 1_000, page_token: "key" }),
     encodeRequest("CopyState", { copy: U64_MAX, part: 3 }),
     // ClaimSeq: a dated claim, and a session request

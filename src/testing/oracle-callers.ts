@@ -6,7 +6,8 @@
 import type { Prng } from "../base/prng.ts";
 import type { Answered, RecordedLeaseGrant } from "../checkers/oracle.ts";
 import type { OracleView } from "../oracle/driver.ts";
-import type { GrantedLease, GrantedTimestamps, Serving } from "../server/requests/serving.ts";
+import type { GrantedLease } from "../server/requests/leases.ts";
+import type { GrantedTimestamps, Serving } from "../server/requests/serving.ts";
 import type { Answer } from "../server/shared/answer.ts";
 import { OracleHistory } from "./oracle-history.ts";
 

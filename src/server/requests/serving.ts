@@ -8,15 +8,13 @@ import { messageOf } from "../../base/errors.ts";
 import { invariant } from "../../base/invariant.ts";
 import type { DiskReadings } from "../../base/measures.ts";
 import { Status } from "../../grpc/core/status.ts";
-import type { OracleView, Submitted } from "../../oracle/driver.ts";
+import type { OracleView } from "../../oracle/driver.ts";
 import type { Grant } from "../../oracle/rules/allocator.ts";
 import type { BatchedRequest } from "../../oracle/rules/batches.ts";
 import type { GroupOutcome, SequenceGroup } from "../../oracle/rules/blocks.ts";
-import type { OracleCommand, OracleOutcome } from "../../oracle/rules/command.ts";
 import type { OracleLimits } from "../../oracle/rules/limits.ts";
 import { isSequenceKey, validateGroup } from "../../oracle/rules/sequence.ts";
-import type { Lease, SequenceState } from "../../oracle/rules/state.ts";
-import { PHYSICAL_MS_MAX } from "../../oracle/rules/timestamp.ts";
+import type { SequenceState } from "../../oracle/rules/state.ts";
 import type { StoreStatus } from "../../oracle/store-status.ts";
 import { realTimers, type ServerTimers } from "../../timers.ts";
 import { type ActiveLeadership, Gate, type ServingState } from "../leader/gate.ts";
@@ -24,12 +22,9 @@ import { LimitRaiser } from "../leader/limit-raiser.ts";
 import {
   type Answer,
   type Failure,
-  failed,
   type Hint,
-  isNotLeader,
   notApplied,
   ok,
-  type Refused,
   refusedBy,
 } from "../shared/answer.ts";
 import type { LogStatus } from "../shared/log-status.ts";
@@ -44,6 +39,14 @@ import type { ServingOptions } from "../shared/options.ts";
 import { Batcher, type BatchResult, PLAIN_REQUESTS } from "./batcher.ts";
 import { startClaimUpkeep } from "./claim-upkeep.ts";
 import { Claims } from "./claims.ts";
+import { Commands } from "./commands.ts";
+import {
+  type ExclusiveLease,
+  type ExclusiveLeaseRequest,
+  type GrantedLease,
+  type LeaseRequest,
+  Leases,
+} from "./leases.ts";
 import { PendingRequests } from "./pending-requests.ts";
 import { TimestampBatcher, type TimestampRequest } from "./timestamp-batcher.ts";
 import { startUpkeep } from "./upkeep.ts";
@@ -65,11 +68,8 @@ export interface GrantedTimestamps {
   readonly epoch: Epoch;
 }
 
-export interface GrantedLease {
-  /** The stored lease, whose times are by the lease clock. */
-  readonly lease: Lease;
-  /** The expiry by this node's wall clock, in ms since the Unix epoch, unless that clock jumps. */
-  readonly expiresAtMs: number;
+export interface ReadySequence {
+  readonly sequence: SequenceState;
   readonly epoch: Epoch;
 }
 
@@ -88,6 +88,8 @@ export class Serving {
   readonly #timestamps: TimestampBatcher;
   readonly #sequences: Batcher<BatchedRequest, GroupOutcome>;
   readonly #limitRaiser: LimitRaiser;
+  readonly #commands: Commands;
+  readonly #leases: Leases;
   /** Handles requests with a claim or a session. */
   readonly claims: Claims;
 
@@ -111,6 +113,15 @@ export class Serving {
       settings: options.claims,
       timers,
       logger: options.logger,
+    });
+    this.#commands = new Commands({ gate: this.#gate, driver, pending: this.#pending });
+    this.#leases = new Leases({
+      gate: this.#gate,
+      driver,
+      pending: this.#pending,
+      commands: this.#commands,
+      timers,
+      options,
     });
     this.#limitRaiser = new LimitRaiser({
       gate: this.#gate,
@@ -348,7 +359,8 @@ export class Serving {
     leadership: ActiveLeadership,
     result: BatchResult<GroupOutcome>,
   ): void {
-    if (result.type !== "answered") return request.failed(this.#notApplied(result, "").failure);
+    if (result.type !== "answered")
+      return request.failed(this.#commands.notApplied(result, "").failure);
     const [answer] = result.answers;
     invariant(answer !== undefined, "every request in a batch has an answer");
     if (answer.type === "refused") {
@@ -367,19 +379,43 @@ export class Serving {
     return isSequenceKey(key, this.#limits);
   }
 
-  async initSequence(
+  /** Sets the first value of a sequence that has granted nothing, even if the key exists. */
+  initSequence(key: string, first: bigint): Promise<Answer<ReadySequence>> {
+    return this.#commands.inTurn(`sequence ${key}`, (leadership) =>
+      this.#initSequence(leadership, key, first),
+    );
+  }
+
+  /**
+   * Creates a sequence unless the key exists. A restored sequence may have granted nothing yet, and
+   * `sequence-init` would lower it.
+   */
+  createSequence(key: string, first: bigint): Promise<Answer<ReadySequence>> {
+    const find = async (): Promise<Answer<ReadySequence> | undefined> => {
+      const read = await this.readView();
+      if (!read.ok) return read;
+      const sequence = read.value.view.sequence(key);
+      return sequence && ok({ sequence, epoch: read.value.epoch });
+    };
+    return this.#commands.inTurn(`sequence ${key}`, async (leadership) => {
+      const known = (await this.#commands.settle(leadership)) ?? (await find());
+      if (known !== undefined) return known;
+      const created = await this.#initSequence(leadership, key, first);
+      // A request for numbers may have created the key in the meantime.
+      const isRefused = !created.ok && created.failure.code === Status.FAILED_PRECONDITION;
+      return (isRefused && (await find())) || created;
+    });
+  }
+
+  async #initSequence(
+    { epoch }: ActiveLeadership,
     key: string,
     first: bigint,
-  ): Promise<Answer<{ readonly sequence: SequenceState; readonly epoch: Epoch }>> {
-    const { leadership } = this.#gate;
-    if (leadership === undefined) return this.#gate.refuse();
+  ): Promise<Answer<ReadySequence>> {
     if (!this.acceptsKey(key)) return refusedBy({ reason: "invalid-key" });
-    const answer = await this.#decide(
-      { type: "sequence-init", epoch: leadership.epoch, key, first },
-      "sequence-ready",
-      "",
-    );
-    return answer.ok ? ok({ sequence: answer.value.sequence, epoch: leadership.epoch }) : answer;
+    const command = { type: "sequence-init", epoch, key, first } as const;
+    const answer = await this.#commands.decide(command, "sequence-ready", "");
+    return answer.ok ? ok({ sequence: answer.value.sequence, epoch }) : answer;
   }
 
   /** Returns a view that includes every change completed before the call. */
@@ -391,109 +427,25 @@ export class Serving {
       : ok({ view: this.#driver.view(), epoch: leadership.epoch });
   }
 
-  async acquireLease(request: {
-    readonly holder: Uint8Array;
-    readonly holderEpoch: bigint;
-    readonly ttlMs: bigint;
-  }): Promise<Answer<GrantedLease>> {
-    const { leadership } = this.#gate;
-    if (leadership === undefined) return this.#gate.refuse();
-    const { holder, holderEpoch } = request;
-    const { leaseTtlFloorMs, leaseTtlCeilingMs } = this.#options;
-    const { maxHolderBytes: max } = this.#limits;
-    if (holder.length < 1 || holder.length > max)
-      return refusedBy({ reason: "invalid-holder", length: holder.length, max });
-    if (request.ttlMs < leaseTtlFloorMs || request.ttlMs > leaseTtlCeilingMs) {
-      return failed(
-        Status.INVALID_ARGUMENT,
-        `ttl_ms ${request.ttlMs} outside server bounds [${leaseTtlFloorMs}, ${leaseTtlCeilingMs}]`,
-      );
-    }
-    const ttlMs = Number(request.ttlMs);
-    return this.#lease(leadership, ttlMs, (now) => ({
-      type: "lease-acquire",
-      epoch: leadership.epoch,
-      now,
-      holder: new Uint8Array(holder), // copied, because it may be a view into a large buffer
-      holderEpoch,
-      ttlMs,
-    }));
+  acquireLease(request: LeaseRequest): Promise<Answer<GrantedLease>> {
+    return this.#leases.acquire(request);
   }
 
-  async renewLease(id: bigint): Promise<Answer<GrantedLease>> {
-    const { leadership } = this.#gate;
-    if (leadership === undefined) return this.#gate.refuse();
-    if (id > PHYSICAL_MS_MAX) return failed(Status.NOT_FOUND, `unknown lease id ${id}`);
-    const { ttlMs } = this.#driver.view().lease(Number(id)) ?? { ttlMs: 0 };
-    return this.#lease(leadership, ttlMs, (now) => ({
-      type: "lease-renew",
-      epoch: leadership.epoch,
-      now,
-      id: Number(id),
-    }));
+  acquireExclusiveLease(request: ExclusiveLeaseRequest): Promise<Answer<ExclusiveLease>> {
+    return this.#leases.acquireExclusive(request);
   }
 
-  async releaseLease(id: bigint): Promise<Answer<object>> {
-    const { leadership } = this.#gate;
-    if (leadership === undefined) return this.#gate.refuse();
-    // Lease IDs are physical ms, so this ID was never granted. Releasing it is not an error.
-    if (id > PHYSICAL_MS_MAX) return ok({});
-    if (this.#gate.clockToRecord() === undefined) return this.#gate.refuse();
-    const { epoch, leaseClock } = leadership;
-    return this.#decide(
-      { type: "lease-release", epoch, now: leaseClock.now(), id: Number(id) },
-      "released",
-      "persist leases: ",
-    );
+  renewLease(id: bigint): Promise<Answer<GrantedLease>> {
+    return this.#leases.renew(id);
   }
 
-  /**
-   * A lease's bound extends `ttlMs` beyond the lease clock in its command. Timestamps follow the
-   * wall clock, so if the lease clock is behind it, the high water is raised first.
-   */
-  async #lease(
-    leadership: ActiveLeadership,
-    ttlMs: number,
-    command: (now: number) => OracleCommand,
-  ): Promise<Answer<GrantedLease>> {
-    const { epoch, window, leaseClock } = leadership;
-    const now = this.#gate.clockToRecord();
-    if (now === undefined) return this.#gate.refuse();
-    const behindMs = leaseClock.behind(now);
-    if (behindMs > 0) {
-      const reached = await this.#pending.run(() => window.reach(now + ttlMs, now));
-      if ("type" in reached) return this.#notApplied(reached, "persist leases: ");
-      // Unlike the window, the gate may know the new leader.
-      if (!reached.ok) return isNotLeader(reached.failure) ? this.#gate.refuse() : reached;
-    }
-    const answer = await this.#decide(command(leaseClock.now()), "lease", "persist leases: ");
-    if (!answer.ok) return answer;
-    const { lease, highWater } = answer.value;
-    window.raise(highWater);
-    return ok({ lease, expiresAtMs: lease.expiresAtMs + behindMs, epoch });
+  releaseLease(id: bigint): Promise<Answer<object>> {
+    return this.#leases.release(id);
   }
 
-  /**
-   * Submits a command. Returns its outcome if that has the type `wanted`, or else an error status.
-   */
-  async #decide<Type extends OracleOutcome["type"]>(
-    command: OracleCommand,
-    wanted: Type,
-    prefix: string,
-  ): Promise<Answer<Extract<OracleOutcome, { type: Type }>>> {
-    const submitted = await this.#pending.run(() => this.#driver.submit(command));
-    if (submitted.type !== "applied") return this.#notApplied(submitted, prefix);
-    const { outcome } = submitted;
-    if (outcome.type === "refused") return refusedBy(outcome.refusal);
-    if (outcome.type !== wanted)
-      return failed(Status.INTERNAL, `the driver answered ${command.type} with ${outcome.type}`);
-    return ok(outcome as Extract<OracleOutcome, { type: Type }>);
-  }
-
-  /** Returns the refusal for a command that was not applied, or whose outcome is unknown. */
-  #notApplied(submitted: Exclude<Submitted, { type: "applied" }>, prefix: string): Refused {
-    const refused = notApplied(submitted, prefix);
-    if (isNotLeader(refused.failure)) this.counters.notLeader += 1;
-    return refused;
+  /** Returns the unexpired leases, in no particular order. */
+  async listLeases(): Promise<Answer<{ readonly leases: GrantedLease[]; readonly epoch: Epoch }>> {
+    const read = await this.readView();
+    return read.ok ? this.#leases.list() : read;
   }
 }

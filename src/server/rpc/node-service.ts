@@ -4,6 +4,8 @@ import { epochParts } from "../../base/epoch.ts";
 import {
   CopyStateRequest,
   CopyStateResponse,
+  CreateSeqRequest,
+  CreateSeqResponse,
   InitSeqRequest,
   InitSeqResponse,
   ListSeqsRequest,
@@ -19,10 +21,11 @@ import { realTimers } from "../../timers.ts";
 import { SequencePages } from "../listing/sequence-page.ts";
 import { type Captured, StateCopies } from "../listing/state-copies.ts";
 import { Throttle } from "../listing/throttle.ts";
-import type { Serving } from "../requests/serving.ts";
+import type { ReadySequence, Serving } from "../requests/serving.ts";
 import { type Answer, failed, ok, refusedBy } from "../shared/answer.ts";
 import { logMessage, storeMessage } from "../shared/log-status.ts";
 import { claimMethods, claimRequests } from "./claim-service.ts";
+import { leaseMethods, leaseRequests } from "./lease-service.ts";
 import { strictly } from "./request.ts";
 import { unary } from "./unary.ts";
 
@@ -40,10 +43,12 @@ const PAGES_WAITING_MAX = 64;
 export const nodeRequests = {
   Status: strictly(StatusRequest),
   InitSeq: strictly(InitSeqRequest),
+  CreateSeq: strictly(CreateSeqRequest),
   PeekSeq: strictly(PeekSeqRequest),
   ListSeqs: strictly(ListSeqsRequest),
   CopyState: strictly(CopyStateRequest),
   ...claimRequests,
+  ...leaseRequests,
 };
 
 export interface NodeInfo {
@@ -66,12 +71,13 @@ export function nodeMethods(serving: Serving, info: NodeInfo): readonly UnaryMet
       path: `${SERVICE}/InitSeq`,
       request: nodeRequests.InitSeq,
       response: InitSeqResponse,
-      answer: async ({ key, first }) => {
-        const result = await serving.initSequence(key, first);
-        if (!result.ok) return result;
-        const { sequence, epoch } = result.value;
-        return ok({ sequence: { key, ...sequence }, epoch: epochParts(epoch) });
-      },
+      answer: async ({ key, first }) => toSequence(key, await serving.initSequence(key, first)),
+    }),
+    unary(serving, {
+      path: `${SERVICE}/CreateSeq`,
+      request: nodeRequests.CreateSeq,
+      response: CreateSeqResponse,
+      answer: async ({ key, first }) => toSequence(key, await serving.createSequence(key, first)),
     }),
     unary(serving, {
       path: `${SERVICE}/PeekSeq`,
@@ -112,6 +118,7 @@ export function nodeMethods(serving: Serving, info: NodeInfo): readonly UnaryMet
       },
     }),
     ...claimMethods(serving),
+    ...leaseMethods(serving),
     unary(serving, {
       path: `${SERVICE}/CopyState`,
       request: nodeRequests.CopyState,
@@ -124,6 +131,12 @@ export function nodeMethods(serving: Serving, info: NodeInfo): readonly UnaryMet
         ),
     }),
   ];
+}
+
+function toSequence(key: string, answer: Answer<ReadySequence>): Answer<InitSeqResponse> {
+  if (!answer.ok) return answer;
+  const { sequence, epoch } = answer.value;
+  return ok({ sequence: { key, ...sequence }, epoch: epochParts(epoch) });
 }
 
 async function captureState(serving: Serving): Promise<Answer<Captured>> {

@@ -13,7 +13,7 @@ export const protobufFileName = "tsoracle/node/v1/node.proto";
 
 /**
  * Extensions specific to this implementation: node status, sequence administration, claims,
- * sessions and backups.
+ * sessions, exclusive leases and backups.
  */
 
 export interface Epoch {
@@ -338,6 +338,16 @@ export interface InitSeqResponse {
   epoch: Epoch | undefined;
 }
 
+export interface CreateSeqRequest {
+  key: string;
+  first: bigint;
+}
+
+export interface CreateSeqResponse {
+  sequence: Sequence | undefined;
+  epoch: Epoch | undefined;
+}
+
 export interface PeekSeqRequest {
   key: string;
 }
@@ -499,6 +509,54 @@ export interface Sequence {
   key: string;
   first: bigint;
   next: bigint;
+}
+
+export interface AcquireExclusiveLeaseRequest {
+  /** The name of the lease. */
+  holder: Buffer;
+  /** Identifies the caller. No two callers may use the same value: take a timestamp. */
+  holderEpoch: bigint;
+  ttlMs: bigint;
+  /**
+   * 0 to 1000. Delays a refusal until the other lease ends, for at most this time. The caller then
+   * asks again, so that the time to live of a granted lease never includes any waiting.
+   */
+  waitMs: number;
+}
+
+export interface AcquireExclusiveLeaseResponse {
+  /** The caller's lease if `granted`, or else the lease that was in the way. */
+  lease: Lease | undefined;
+  granted: boolean;
+  epoch: Epoch | undefined;
+}
+
+export interface ListLeasesRequest {
+  /** 1 to 1000. 0 selects the default of 100. */
+  pageSize: number;
+  /** Empty for the first page; otherwise the `next_page_token` of the previous page. */
+  pageToken: string;
+}
+
+export interface ListLeasesResponse {
+  leases: Lease[];
+  /** Empty on the last page. */
+  nextPageToken: string;
+  epoch: Epoch | undefined;
+}
+
+export interface Lease {
+  /** Later leases have higher IDs, so the ID is a fencing token. */
+  id: bigint;
+  holder: Buffer;
+  holderEpoch: bigint;
+  ttlMs: bigint;
+  /** In ms since 1970. */
+  tsUpperBound: bigint;
+  /** By the leader's wall clock, in ms since 1970. */
+  expiresAtMs: bigint;
+  /** Whether a higher holder epoch has taken over. The lease can then no longer be renewed. */
+  superseded: boolean;
 }
 
 function createBaseEpoch(): Epoch {
@@ -2135,6 +2193,123 @@ export const InitSeqResponse: MessageFns<InitSeqResponse> = {
   },
 };
 
+function createBaseCreateSeqRequest(): CreateSeqRequest {
+  return { key: "", first: 0n };
+}
+
+export const CreateSeqRequest: MessageFns<CreateSeqRequest> = {
+  encode(message: CreateSeqRequest, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.key !== "") {
+      writer.uint32(10).string(message.key);
+    }
+    if (message.first !== 0n) {
+      if (BigInt.asUintN(64, message.first) !== message.first) {
+        throw new globalThis.Error("value provided for field message.first of type uint64 too large");
+      }
+      writer.uint32(16).uint64(message.first);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): CreateSeqRequest {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseCreateSeqRequest();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.key = reader.string();
+            continue;
+          }
+          case 2: {
+            if (tag !== 16) {
+              break;
+            }
+
+            message.first = reader.uint64() as bigint;
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+};
+
+function createBaseCreateSeqResponse(): CreateSeqResponse {
+  return { sequence: undefined, epoch: undefined };
+}
+
+export const CreateSeqResponse: MessageFns<CreateSeqResponse> = {
+  encode(message: CreateSeqResponse, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.sequence !== undefined) {
+      Sequence.encode(message.sequence, writer.uint32(10).fork()).join();
+    }
+    if (message.epoch !== undefined) {
+      Epoch.encode(message.epoch, writer.uint32(18).fork()).join();
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): CreateSeqResponse {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseCreateSeqResponse();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.sequence = Sequence.decode(reader, reader.uint32());
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.epoch = Epoch.decode(reader, reader.uint32());
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+};
+
 function createBasePeekSeqRequest(): PeekSeqRequest {
   return { key: "" };
 }
@@ -3510,6 +3685,419 @@ export const Sequence: MessageFns<Sequence> = {
   },
 };
 
+function createBaseAcquireExclusiveLeaseRequest(): AcquireExclusiveLeaseRequest {
+  return { holder: Buffer.alloc(0), holderEpoch: 0n, ttlMs: 0n, waitMs: 0 };
+}
+
+export const AcquireExclusiveLeaseRequest: MessageFns<AcquireExclusiveLeaseRequest> = {
+  encode(message: AcquireExclusiveLeaseRequest, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.holder.length !== 0) {
+      writer.uint32(10).bytes(message.holder);
+    }
+    if (message.holderEpoch !== 0n) {
+      if (BigInt.asUintN(64, message.holderEpoch) !== message.holderEpoch) {
+        throw new globalThis.Error("value provided for field message.holderEpoch of type uint64 too large");
+      }
+      writer.uint32(16).uint64(message.holderEpoch);
+    }
+    if (message.ttlMs !== 0n) {
+      if (BigInt.asUintN(64, message.ttlMs) !== message.ttlMs) {
+        throw new globalThis.Error("value provided for field message.ttlMs of type uint64 too large");
+      }
+      writer.uint32(24).uint64(message.ttlMs);
+    }
+    if (message.waitMs !== 0) {
+      writer.uint32(32).uint32(message.waitMs);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): AcquireExclusiveLeaseRequest {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseAcquireExclusiveLeaseRequest();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.holder = Buffer.from(reader.bytes());
+            continue;
+          }
+          case 2: {
+            if (tag !== 16) {
+              break;
+            }
+
+            message.holderEpoch = reader.uint64() as bigint;
+            continue;
+          }
+          case 3: {
+            if (tag !== 24) {
+              break;
+            }
+
+            message.ttlMs = reader.uint64() as bigint;
+            continue;
+          }
+          case 4: {
+            if (tag !== 32) {
+              break;
+            }
+
+            message.waitMs = reader.uint32();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+};
+
+function createBaseAcquireExclusiveLeaseResponse(): AcquireExclusiveLeaseResponse {
+  return { lease: undefined, granted: false, epoch: undefined };
+}
+
+export const AcquireExclusiveLeaseResponse: MessageFns<AcquireExclusiveLeaseResponse> = {
+  encode(message: AcquireExclusiveLeaseResponse, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.lease !== undefined) {
+      Lease.encode(message.lease, writer.uint32(10).fork()).join();
+    }
+    if (message.granted !== false) {
+      writer.uint32(16).bool(message.granted);
+    }
+    if (message.epoch !== undefined) {
+      Epoch.encode(message.epoch, writer.uint32(26).fork()).join();
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): AcquireExclusiveLeaseResponse {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseAcquireExclusiveLeaseResponse();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.lease = Lease.decode(reader, reader.uint32());
+            continue;
+          }
+          case 2: {
+            if (tag !== 16) {
+              break;
+            }
+
+            message.granted = reader.bool();
+            continue;
+          }
+          case 3: {
+            if (tag !== 26) {
+              break;
+            }
+
+            message.epoch = Epoch.decode(reader, reader.uint32());
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+};
+
+function createBaseListLeasesRequest(): ListLeasesRequest {
+  return { pageSize: 0, pageToken: "" };
+}
+
+export const ListLeasesRequest: MessageFns<ListLeasesRequest> = {
+  encode(message: ListLeasesRequest, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.pageSize !== 0) {
+      writer.uint32(8).uint32(message.pageSize);
+    }
+    if (message.pageToken !== "") {
+      writer.uint32(18).string(message.pageToken);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): ListLeasesRequest {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseListLeasesRequest();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 8) {
+              break;
+            }
+
+            message.pageSize = reader.uint32();
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.pageToken = reader.string();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+};
+
+function createBaseListLeasesResponse(): ListLeasesResponse {
+  return { leases: [], nextPageToken: "", epoch: undefined };
+}
+
+export const ListLeasesResponse: MessageFns<ListLeasesResponse> = {
+  encode(message: ListLeasesResponse, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    for (const v of message.leases) {
+      Lease.encode(v!, writer.uint32(10).fork()).join();
+    }
+    if (message.nextPageToken !== "") {
+      writer.uint32(18).string(message.nextPageToken);
+    }
+    if (message.epoch !== undefined) {
+      Epoch.encode(message.epoch, writer.uint32(26).fork()).join();
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): ListLeasesResponse {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseListLeasesResponse();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.leases.push(Lease.decode(reader, reader.uint32()));
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.nextPageToken = reader.string();
+            continue;
+          }
+          case 3: {
+            if (tag !== 26) {
+              break;
+            }
+
+            message.epoch = Epoch.decode(reader, reader.uint32());
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+};
+
+function createBaseLease(): Lease {
+  return {
+    id: 0n,
+    holder: Buffer.alloc(0),
+    holderEpoch: 0n,
+    ttlMs: 0n,
+    tsUpperBound: 0n,
+    expiresAtMs: 0n,
+    superseded: false,
+  };
+}
+
+export const Lease: MessageFns<Lease> = {
+  encode(message: Lease, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.id !== 0n) {
+      if (BigInt.asUintN(64, message.id) !== message.id) {
+        throw new globalThis.Error("value provided for field message.id of type uint64 too large");
+      }
+      writer.uint32(8).uint64(message.id);
+    }
+    if (message.holder.length !== 0) {
+      writer.uint32(18).bytes(message.holder);
+    }
+    if (message.holderEpoch !== 0n) {
+      if (BigInt.asUintN(64, message.holderEpoch) !== message.holderEpoch) {
+        throw new globalThis.Error("value provided for field message.holderEpoch of type uint64 too large");
+      }
+      writer.uint32(24).uint64(message.holderEpoch);
+    }
+    if (message.ttlMs !== 0n) {
+      if (BigInt.asUintN(64, message.ttlMs) !== message.ttlMs) {
+        throw new globalThis.Error("value provided for field message.ttlMs of type uint64 too large");
+      }
+      writer.uint32(32).uint64(message.ttlMs);
+    }
+    if (message.tsUpperBound !== 0n) {
+      if (BigInt.asUintN(64, message.tsUpperBound) !== message.tsUpperBound) {
+        throw new globalThis.Error("value provided for field message.tsUpperBound of type uint64 too large");
+      }
+      writer.uint32(40).uint64(message.tsUpperBound);
+    }
+    if (message.expiresAtMs !== 0n) {
+      if (BigInt.asUintN(64, message.expiresAtMs) !== message.expiresAtMs) {
+        throw new globalThis.Error("value provided for field message.expiresAtMs of type uint64 too large");
+      }
+      writer.uint32(48).uint64(message.expiresAtMs);
+    }
+    if (message.superseded !== false) {
+      writer.uint32(56).bool(message.superseded);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): Lease {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseLease();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 8) {
+              break;
+            }
+
+            message.id = reader.uint64() as bigint;
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.holder = Buffer.from(reader.bytes());
+            continue;
+          }
+          case 3: {
+            if (tag !== 24) {
+              break;
+            }
+
+            message.holderEpoch = reader.uint64() as bigint;
+            continue;
+          }
+          case 4: {
+            if (tag !== 32) {
+              break;
+            }
+
+            message.ttlMs = reader.uint64() as bigint;
+            continue;
+          }
+          case 5: {
+            if (tag !== 40) {
+              break;
+            }
+
+            message.tsUpperBound = reader.uint64() as bigint;
+            continue;
+          }
+          case 6: {
+            if (tag !== 48) {
+              break;
+            }
+
+            message.expiresAtMs = reader.uint64() as bigint;
+            continue;
+          }
+          case 7: {
+            if (tag !== 56) {
+              break;
+            }
+
+            message.superseded = reader.bool();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+};
+
 export type NodeServiceDefinition = typeof NodeServiceDefinition;
 export const NodeServiceDefinition = {
   name: "NodeService",
@@ -3533,6 +4121,18 @@ export const NodeServiceDefinition = {
       requestType: InitSeqRequest as typeof InitSeqRequest,
       requestStream: false,
       responseType: InitSeqResponse as typeof InitSeqResponse,
+      responseStream: false,
+      options: {},
+    },
+    /**
+     * Creates a sequence with this first value, unless the key exists. Returns the sequence in either
+     * case, so the call is safe to retry.
+     */
+    createSeq: {
+      name: "CreateSeq",
+      requestType: CreateSeqRequest as typeof CreateSeqRequest,
+      requestStream: false,
+      responseType: CreateSeqResponse as typeof CreateSeqResponse,
       responseStream: false,
       options: {},
     },
@@ -3598,6 +4198,27 @@ export const NodeServiceDefinition = {
       requestType: ListClaimsRequest as typeof ListClaimsRequest,
       requestStream: false,
       responseType: ListClaimsResponse as typeof ListClaimsResponse,
+      responseStream: false,
+      options: {},
+    },
+    /**
+     * Acquires a lease only if no unexpired lease of this holder is stored, superseded ones included.
+     * It is renewed and released with tsoracle.v1. A repeated request returns its lease unchanged.
+     */
+    acquireExclusiveLease: {
+      name: "AcquireExclusiveLease",
+      requestType: AcquireExclusiveLeaseRequest as typeof AcquireExclusiveLeaseRequest,
+      requestStream: false,
+      responseType: AcquireExclusiveLeaseResponse as typeof AcquireExclusiveLeaseResponse,
+      responseStream: false,
+      options: {},
+    },
+    /** Lists the unexpired leases in pages, sorted by their IDs. */
+    listLeases: {
+      name: "ListLeases",
+      requestType: ListLeasesRequest as typeof ListLeasesRequest,
+      requestStream: false,
+      responseType: ListLeasesResponse as typeof ListLeasesResponse,
       responseStream: false,
       options: {},
     },

@@ -1,0 +1,98 @@
+/**
+ * Submits single commands. The leader checks some conditions itself, because a conditional command
+ * would need a new stored format. Such a check is valid only while no other command for the same
+ * sequence or lease is in flight.
+ */
+import { Status } from "../../grpc/core/status.ts";
+import type { ConsensusDriver, Submitted } from "../../oracle/driver.ts";
+import type { OracleCommand, OracleOutcome } from "../../oracle/rules/command.ts";
+import type { ActiveLeadership, Gate } from "../leader/gate.ts";
+import {
+  type Answer,
+  failed,
+  isNotLeader,
+  notApplied,
+  ok,
+  type Refused,
+  refusedBy,
+} from "../shared/answer.ts";
+import type { PendingRequests } from "./pending-requests.ts";
+
+export interface CommandsParts {
+  readonly gate: Gate;
+  readonly driver: ConsensusDriver;
+  readonly pending: PendingRequests;
+}
+
+export class Commands {
+  readonly #parts: CommandsParts;
+  /** For each subject that has a request in progress, the end of the last one in its queue. */
+  readonly #queues = new Map<string, Promise<unknown>>();
+  /** The number of commands whose outcome was unknown, and how many of those are settled. */
+  readonly #unknown = { count: 0, settled: 0 };
+
+  constructor(parts: CommandsParts) {
+    this.#parts = parts;
+  }
+
+  /** Runs `work` after all earlier work on `subject` has finished, if this node leads by then. */
+  inTurn<T>(
+    subject: string,
+    work: (leadership: ActiveLeadership) => Promise<Answer<T>>,
+  ): Promise<Answer<T>> {
+    const { gate, pending } = this.#parts;
+    const before = this.#queues.get(subject);
+    const overload = before && pending.overload();
+    if (overload !== undefined) return Promise.resolve(this.notApplied(overload, ""));
+    const run = async (): Promise<Answer<T>> =>
+      gate.leadership === undefined ? gate.refuse() : work(gate.leadership);
+    const answer = before === undefined ? run() : pending.run(() => before).then(run);
+    const leave = (): void => {
+      if (this.#queues.get(subject) === end) this.#queues.delete(subject);
+    };
+    const end = answer.then(leave, leave);
+    this.#queues.set(subject, end);
+    return answer;
+  }
+
+  /**
+   * Ensures that no earlier command with an unknown outcome can still take effect. Commands are
+   * applied in order, so any later one that is applied proves that.
+   * @returns A refusal if this could not be ensured.
+   */
+  async settle({ epoch, leaseClock }: ActiveLeadership): Promise<Refused | undefined> {
+    const { driver, pending } = this.#parts;
+    const { count, settled } = this.#unknown;
+    if (settled === count) return undefined;
+    const submitted = await pending.run(() =>
+      driver.submit({ type: "expire", epoch, now: leaseClock.now() }),
+    );
+    if (submitted.type !== "applied") return this.notApplied(submitted, "");
+    this.#unknown.settled = Math.max(this.#unknown.settled, count);
+    return undefined;
+  }
+
+  /** Submits a command. Returns its outcome if that has the type `wanted`, or else an error status. */
+  async decide<Type extends OracleOutcome["type"]>(
+    command: OracleCommand,
+    wanted: Type,
+    prefix: string,
+  ): Promise<Answer<Extract<OracleOutcome, { type: Type }>>> {
+    const { driver, pending } = this.#parts;
+    const submitted = await pending.run(() => driver.submit(command));
+    if (submitted.type === "unknown") this.#unknown.count += 1;
+    if (submitted.type !== "applied") return this.notApplied(submitted, prefix);
+    const { outcome } = submitted;
+    if (outcome.type === "refused") return refusedBy(outcome.refusal);
+    if (outcome.type !== wanted)
+      return failed(Status.INTERNAL, `the driver answered ${command.type} with ${outcome.type}`);
+    return ok(outcome as Extract<OracleOutcome, { type: Type }>);
+  }
+
+  /** Returns the refusal for a command that was not applied, or whose outcome is unknown. */
+  notApplied(submitted: Exclude<Submitted, { type: "applied" }>, prefix: string): Refused {
+    const refused = notApplied(submitted, prefix);
+    if (isNotLeader(refused.failure)) this.#parts.gate.counters.notLeader += 1;
+    return refused;
+  }
+}

@@ -1,0 +1,248 @@
+/**
+ * Answers requests for leases. The requests for one holder take turns, because an exclusive
+ * acquisition relies on the view, and a renewal in flight can revive a lease that looks expired.
+ */
+import type { Epoch } from "../../base/epoch.ts";
+import { Status } from "../../grpc/core/status.ts";
+import type { OracleCommand } from "../../oracle/rules/command.ts";
+import { isExpired } from "../../oracle/rules/lease.ts";
+import type { Lease } from "../../oracle/rules/state.ts";
+import { PHYSICAL_MS_MAX } from "../../oracle/rules/timestamp.ts";
+import type { ServerTimers } from "../../timers.ts";
+import type { ActiveLeadership } from "../leader/gate.ts";
+import { type Answer, failed, isNotLeader, ok, type Refused, refusedBy } from "../shared/answer.ts";
+import type { ServingOptions } from "../shared/options.ts";
+import type { Commands, CommandsParts } from "./commands.ts";
+
+/** The protocol fixes the start of the message for a lease that could not be stored. */
+const PREFIX = "persist leases: ";
+/** A waiting request must end well before the client's attempt times out. */
+const WAIT_MS_MAX = 1_000;
+const WAITERS_MAX = 10_000;
+
+export interface LeaseRequest {
+  readonly holder: Uint8Array;
+  readonly holderEpoch: bigint;
+  readonly ttlMs: bigint;
+}
+
+export interface ExclusiveLeaseRequest extends LeaseRequest {
+  /** How long a refusal is delayed while the other lease lasts, in ms. */
+  readonly waitMs: number;
+}
+
+export interface GrantedLease {
+  /** The stored lease, whose times are by the lease clock. */
+  readonly lease: Lease;
+  /** The expiry by this node's wall clock, in ms since the Unix epoch, unless that clock jumps. */
+  readonly expiresAtMs: number;
+  readonly epoch: Epoch;
+}
+
+/** The caller's lease if `granted`, or else the lease that was in the way. */
+export interface ExclusiveLease extends GrantedLease {
+  readonly granted: boolean;
+}
+
+interface LeasesParts extends CommandsParts {
+  readonly commands: Commands;
+  readonly timers: ServerTimers;
+  readonly options: ServingOptions;
+}
+
+export class Leases {
+  readonly #parts: LeasesParts;
+  /** The requests that wait, with the ID of the lease whose end they wait for. */
+  readonly #waiters = new Map<AbortController, number>();
+
+  constructor(parts: LeasesParts) {
+    this.#parts = parts;
+  }
+
+  acquire(request: LeaseRequest): Promise<Answer<GrantedLease>> {
+    return this.#inTurn(
+      request.holder,
+      async (leadership) => this.#validate(request) ?? this.#acquire(leadership, request),
+    );
+  }
+
+  async acquireExclusive(request: ExclusiveLeaseRequest): Promise<Answer<ExclusiveLease>> {
+    const { holder, waitMs } = request;
+    if (waitMs > WAIT_MS_MAX)
+      return failed(Status.INVALID_ARGUMENT, `wait_ms ${waitMs} outside [0, ${WAIT_MS_MAX}]`);
+    const answer = await this.#inTurn(holder, (leadership) =>
+      this.#tryAcquire(leadership, request),
+    );
+    if (!answer.ok || answer.value.granted) return answer;
+    // A deposed leader could refuse because of a lease that has been released since.
+    const { gate, pending, commands } = this.#parts;
+    const leadership = await pending.run(() => gate.confirmed());
+    if (leadership !== undefined && "type" in leadership)
+      return commands.notApplied(leadership, "");
+    if (leadership?.epoch !== answer.value.epoch) return gate.refuse();
+    return (await this.#waitForEnd(leadership, answer.value.lease.id, waitMs)) ?? answer;
+  }
+
+  async renew(id: bigint): Promise<Answer<GrantedLease>> {
+    return this.#inTurnOfLease(id, async (leadership, known) => {
+      if (id > PHYSICAL_MS_MAX) return failed(Status.NOT_FOUND, `unknown lease id ${id}`);
+      return this.#grant(leadership, known?.ttlMs ?? 0, (now) => ({
+        type: "lease-renew",
+        epoch: leadership.epoch,
+        now,
+        id: Number(id),
+      }));
+    });
+  }
+
+  release(id: bigint): Promise<Answer<object>> {
+    const { gate, commands } = this.#parts;
+    return this.#inTurnOfLease(id, async ({ epoch, leaseClock }) => {
+      // Lease IDs are physical ms, so this ID was never granted. Releasing it is not an error.
+      if (id > PHYSICAL_MS_MAX) return ok({});
+      if (gate.clockToRecord() === undefined) return gate.refuse();
+      const command = {
+        type: "lease-release",
+        epoch,
+        now: leaseClock.now(),
+        id: Number(id),
+      } as const;
+      const answer = await commands.decide(command, "released", PREFIX);
+      for (const [waiter, awaited] of this.#waiters) if (awaited === command.id) waiter.abort();
+      return answer;
+    });
+  }
+
+  /** Returns the unexpired leases in the view. The caller must have confirmed the leadership. */
+  list(): Answer<{ readonly leases: GrantedLease[]; readonly epoch: Epoch }> {
+    const { gate, driver } = this.#parts;
+    const { leadership } = gate;
+    if (leadership === undefined) return gate.refuse();
+    const clock = leadership.leaseClock.now();
+    const live = [...driver.view().leases()].filter((lease) => !isExpired({ clock }, lease));
+    return ok({ leases: live.map(this.#describer(leadership)), epoch: leadership.epoch });
+  }
+
+  async #tryAcquire(
+    leadership: ActiveLeadership,
+    request: LeaseRequest,
+  ): Promise<Answer<ExclusiveLease>> {
+    const { driver, commands } = this.#parts;
+    const refused = this.#validate(request) ?? (await commands.settle(leadership));
+    if (refused !== undefined) return refused;
+    const clock = leadership.leaseClock.now();
+    const live = [...driver.view().leases()].filter(
+      (lease) => Buffer.compare(lease.holder, request.holder) === 0 && !isExpired({ clock }, lease),
+    );
+    const isRepeated = live.some(
+      (lease) => lease.holderEpoch === request.holderEpoch && lease.supersededBy === undefined,
+    );
+    const other = live.find((lease) => lease.supersededBy === undefined) ?? live[0];
+    if (other !== undefined && !isRepeated)
+      return ok({ ...this.#describer(leadership)(other), granted: false });
+    const answer = await this.#acquire(leadership, request, clock);
+    return answer.ok ? ok({ ...answer.value, granted: true }) : answer;
+  }
+
+  /** Returns when the lease is released or would expire, or after `waitMs`. */
+  async #waitForEnd(
+    { leaseClock }: ActiveLeadership,
+    id: number,
+    waitMs: number,
+  ): Promise<Refused | undefined> {
+    const { driver, timers } = this.#parts;
+    const leftMs = Math.min(waitMs, (driver.view().lease(id)?.expiresAtMs ?? 0) - leaseClock.now());
+    if (leftMs <= 0) return undefined;
+    if (this.#waiters.size >= WAITERS_MAX)
+      return failed(
+        Status.RESOURCE_EXHAUSTED,
+        `overloaded: ${WAITERS_MAX} requests wait for a lease`,
+      );
+    const waiter = new AbortController();
+    this.#waiters.set(waiter, id);
+    await timers.wait(leftMs, waiter.signal);
+    this.#waiters.delete(waiter);
+    return undefined;
+  }
+
+  #validate({ holder, ttlMs }: LeaseRequest): Refused | undefined {
+    const { driver, options } = this.#parts;
+    const { leaseTtlFloorMs, leaseTtlCeilingMs } = options;
+    const { maxHolderBytes: max } = driver.view().limits ?? options.limits;
+    if (holder.length < 1 || holder.length > max)
+      return refusedBy({ reason: "invalid-holder", length: holder.length, max });
+    if (ttlMs >= leaseTtlFloorMs && ttlMs <= leaseTtlCeilingMs) return undefined;
+    return failed(
+      Status.INVALID_ARGUMENT,
+      `ttl_ms ${ttlMs} outside server bounds [${leaseTtlFloorMs}, ${leaseTtlCeilingMs}]`,
+    );
+  }
+
+  /** @param checkedAt The reading of the lease clock at which the other leases had expired. */
+  #acquire(
+    leadership: ActiveLeadership,
+    { holder, holderEpoch, ttlMs }: LeaseRequest,
+    checkedAt?: number,
+  ): Promise<Answer<GrantedLease>> {
+    return this.#grant(leadership, Number(ttlMs), (now) => ({
+      type: "lease-acquire",
+      epoch: leadership.epoch,
+      now: checkedAt ?? now,
+      holder: new Uint8Array(holder), // copied, because it may be a view into a large buffer
+      holderEpoch,
+      ttlMs: Number(ttlMs),
+    }));
+  }
+
+  /**
+   * A lease's bound extends `ttlMs` beyond the lease clock in its command. Timestamps follow the
+   * wall clock, so if the lease clock is behind it, the high water is raised first.
+   */
+  async #grant(
+    { epoch, window, leaseClock }: ActiveLeadership,
+    ttlMs: number,
+    command: (now: number) => OracleCommand,
+  ): Promise<Answer<GrantedLease>> {
+    const { gate, pending, commands } = this.#parts;
+    const now = gate.clockToRecord();
+    if (now === undefined) return gate.refuse();
+    const behindMs = leaseClock.behind(now);
+    if (behindMs > 0) {
+      const reached = await pending.run(() => window.reach(now + ttlMs, now));
+      if ("type" in reached) return commands.notApplied(reached, PREFIX);
+      // Unlike the window, the gate may know the new leader.
+      if (!reached.ok) return isNotLeader(reached.failure) ? gate.refuse() : reached;
+    }
+    const answer = await commands.decide(command(leaseClock.now()), "lease", PREFIX);
+    if (!answer.ok) return answer;
+    const { lease, highWater } = answer.value;
+    window.raise(highWater);
+    return ok({ lease, expiresAtMs: lease.expiresAtMs + behindMs, epoch });
+  }
+
+  #describer({ epoch, leaseClock }: ActiveLeadership): (lease: Lease) => GrantedLease {
+    const now = this.#parts.gate.now();
+    const behindMs = now === undefined ? 0 : leaseClock.behind(now);
+    return (lease) => ({ lease, expiresAtMs: lease.expiresAtMs + behindMs, epoch });
+  }
+
+  #inTurn<T>(
+    holder: Uint8Array,
+    work: (leadership: ActiveLeadership) => Promise<Answer<T>>,
+  ): Promise<Answer<T>> {
+    return this.#parts.commands.inTurn(`lease ${Buffer.from(holder).toString("latin1")}`, work);
+  }
+
+  /** A serving leader's view has every lease whose ID a caller can know, until it has ended. */
+  async #inTurnOfLease<T>(
+    id: bigint,
+    work: (leadership: ActiveLeadership, known: Lease | undefined) => Promise<Answer<T>>,
+  ): Promise<Answer<T>> {
+    const { gate, driver } = this.#parts;
+    const { leadership } = gate;
+    if (leadership === undefined) return gate.refuse();
+    const known = id > PHYSICAL_MS_MAX ? undefined : driver.view().lease(Number(id));
+    if (known === undefined) return work(leadership, undefined);
+    return this.#inTurn(known.holder, (current) => work(current, known));
+  }
+}

@@ -1,0 +1,87 @@
+/** The methods of `tsoracle.node.v1` for leases. */
+import { epochParts } from "../../base/epoch.ts";
+import {
+  AcquireExclusiveLeaseRequest,
+  AcquireExclusiveLeaseResponse,
+  type Lease,
+  ListLeasesRequest,
+  ListLeasesResponse,
+} from "../../gen/tsoracle/node/v1/node.ts";
+import type { UnaryMethod } from "../../grpc/core/service.ts";
+import { Status } from "../../grpc/core/status.ts";
+import { Throttle } from "../listing/throttle.ts";
+import type { GrantedLease } from "../requests/leases.ts";
+import type { Serving } from "../requests/serving.ts";
+import { type Answer, failed, ok } from "../shared/answer.ts";
+import { strictly } from "./request.ts";
+import { unary } from "./unary.ts";
+
+const SERVICE = "/tsoracle.node.v1.NodeService";
+const PAGE_DEFAULT = 100;
+const PAGE_MAX = 1_000;
+/** The queue is short because each page scans every lease. */
+const PAGES_WAITING_MAX = 16;
+
+/** The decoder for the requests of each method. */
+export const leaseRequests = {
+  AcquireExclusiveLease: strictly(AcquireExclusiveLeaseRequest),
+  ListLeases: strictly(ListLeasesRequest),
+};
+
+export function leaseMethods(serving: Serving): readonly UnaryMethod[] {
+  const throttle = new Throttle({ everyMs: 0, max: PAGES_WAITING_MAX });
+  return [
+    unary(serving, {
+      path: `${SERVICE}/AcquireExclusiveLease`,
+      request: leaseRequests.AcquireExclusiveLease,
+      response: AcquireExclusiveLeaseResponse,
+      answer: async (request) => {
+        const answer = await serving.acquireExclusiveLease(request);
+        if (!answer.ok) return answer;
+        const { granted, epoch } = answer.value;
+        return ok({ lease: leaseMessage(answer.value), granted, epoch: epochParts(epoch) });
+      },
+    }),
+    unary(serving, {
+      path: `${SERVICE}/ListLeases`,
+      request: leaseRequests.ListLeases,
+      response: ListLeasesResponse,
+      answer: async (request) =>
+        (await throttle.run(() => readPage(serving, request))) ??
+        failed(
+          Status.RESOURCE_EXHAUSTED,
+          `overloaded: ${throttle.max} requests for a page of leases wait already`,
+        ),
+    }),
+  ];
+}
+
+async function readPage(
+  serving: Serving,
+  { pageSize, pageToken }: ListLeasesRequest,
+): Promise<Answer<ListLeasesResponse>> {
+  if (pageSize > PAGE_MAX)
+    return failed(Status.INVALID_ARGUMENT, `page_size ${pageSize} outside [0, ${PAGE_MAX}]`);
+  if (!/^\d{0,16}$/.test(pageToken))
+    return failed(Status.INVALID_ARGUMENT, "page_token is not from a page of leases");
+  const answer = await serving.listLeases();
+  if (!answer.ok) return answer;
+  const found = answer.value.leases
+    .filter(({ lease }) => lease.id > Number(pageToken))
+    .sort((a, b) => a.lease.id - b.lease.id);
+  const leases = found.slice(0, pageSize === 0 ? PAGE_DEFAULT : pageSize).map(leaseMessage);
+  const nextPageToken = found.length > leases.length ? `${leases.at(-1)?.id}` : "";
+  return ok({ leases, nextPageToken, epoch: epochParts(answer.value.epoch) });
+}
+
+function leaseMessage({ lease, expiresAtMs }: GrantedLease): Lease {
+  return {
+    id: BigInt(lease.id),
+    holder: Buffer.from(lease.holder),
+    holderEpoch: lease.holderEpoch,
+    ttlMs: BigInt(lease.ttlMs),
+    tsUpperBound: BigInt(lease.bound),
+    expiresAtMs: BigInt(Math.max(0, expiresAtMs)),
+    superseded: lease.supersededBy !== undefined,
+  };
+}

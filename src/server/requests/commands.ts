@@ -39,11 +39,12 @@ export class Commands {
   inTurn<T>(
     subject: string,
     work: (leadership: ActiveLeadership) => Promise<Answer<T>>,
+    prefix = "",
   ): Promise<Answer<T>> {
     const { gate, pending } = this.#parts;
     const before = this.#queues.get(subject);
     const overload = before && pending.overload();
-    if (overload !== undefined) return Promise.resolve(this.notApplied(overload, ""));
+    if (overload !== undefined) return Promise.resolve(this.notApplied(overload, prefix));
     const run = async (): Promise<Answer<T>> =>
       gate.leadership === undefined ? gate.refuse() : work(gate.leadership);
     const answer = before === undefined ? run() : pending.run(() => before).then(run);

@@ -230,7 +230,11 @@ export class Leases {
     holder: Uint8Array,
     work: (leadership: ActiveLeadership) => Promise<Answer<T>>,
   ): Promise<Answer<T>> {
-    return this.#parts.commands.inTurn(`lease ${Buffer.from(holder).toString("latin1")}`, work);
+    return this.#parts.commands.inTurn(
+      `lease ${Buffer.from(holder).toString("latin1")}`,
+      work,
+      PREFIX,
+    );
   }
 
   /** A serving leader's view has every lease whose ID a caller can know, until it has ended. */

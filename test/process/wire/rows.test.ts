@@ -434,6 +434,50 @@ describeRows("InitSeq", { key: "a", first: 9n }, [
   },
 ]);
 
+describeRows("CreateSeq", { key: "a", first: 9n }, [
+  ...NOT_SERVING,
+  ...driverRows("sequence-init"),
+  { what: "refuses an empty key", request: { first: 5n }, answer: invalid("invalid sequence key") },
+  {
+    what: "refuses a key beyond the cap",
+    options: CAP_OF_ONE,
+    answer: exhausted(CAP_OF_ONE_REACHED),
+  },
+]);
+
+describeRows("AcquireExclusiveLease", { holder: Buffer.from("a"), ttl_ms: 10_000n }, [
+  ...NOT_SERVING,
+  {
+    what: "refuses to wait for long",
+    request: { holder: Buffer.from("a"), ttl_ms: 10_000n, wait_ms: 1_001 },
+    answer: invalid("wait_ms 1001 outside [0, 1000]"),
+  },
+  {
+    what: "refuses an empty holder",
+    request: { ttl_ms: 10_000n },
+    answer: invalid("lease holder must be 1..=128 bytes, got 0"),
+  },
+]);
+
+describeRows("ListLeases", {}, [
+  ...NOT_SERVING,
+  {
+    what: "is refused where leadership is not confirmed",
+    given: isNotConfirmed,
+    answer: notLeader(),
+  },
+  {
+    what: "refuses a large page",
+    request: { page_size: 1_001 },
+    answer: invalid("page_size 1001 outside [0, 1000]"),
+  },
+  {
+    what: "refuses a foreign token",
+    request: { page_token: "x" },
+    answer: invalid("page_token is not from a page of leases"),
+  },
+]);
+
 describeRows("PeekSeq", { key: WITNESS }, [
   ...NOT_SERVING,
   {

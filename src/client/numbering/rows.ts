@@ -1,0 +1,140 @@
+/** Validates the application's rows, and converts the values that database drivers return. */
+import { inspect } from "node:util";
+import { checkBlock, invalid } from "../arguments.ts";
+import { resolveClaim } from "../sequences/options.ts";
+
+/** The ID of a row. `7`, `7n` and `"7"` are the same ID, and have the claim `"7"`. */
+export type RowId = string | number | bigint;
+
+/** Identifies a row and its sequence. */
+export interface KeyedRow<Id extends RowId = RowId> {
+  /** Unique among all rows that use the sequence, in every database, and never reused. */
+  readonly id: Id;
+  /** The key of the sequence, as stored in the row. It must never change. */
+  readonly key: string;
+}
+
+/** A committed row that has no number yet. */
+export interface PendingRow<Id extends RowId = RowId> extends KeyedRow<Id> {
+  /**
+   * When the row was inserted: a `Date`, an ISO 8601 or SQL timestamp (UTC unless it has an
+   * offset), or seconds or ms since the Unix epoch. It is the `since` of the claim.
+   */
+  readonly createdAt: Date | string | number | bigint;
+}
+
+/** A row that a sweep could not number. It is still pending, so the next sweep tries it again. */
+export interface RowFailure<Id extends RowId = RowId> {
+  /** The row as `pending` returned it. */
+  readonly row: PendingRow<Id>;
+  /** The number that was granted for the row but not stored, if this sweep received one. */
+  readonly number: bigint | undefined;
+  /** An `OracleError`, or whatever `store` threw. */
+  readonly error: unknown;
+}
+
+export interface ValidRow<Id extends RowId> {
+  readonly row: PendingRow<Id>;
+  readonly claim: string;
+  readonly sinceMs: number;
+}
+
+/** One result of `pending`. */
+export interface Page<Id extends RowId> {
+  /** By claim, in the order of the result. */
+  readonly valid: ReadonlyMap<string, ValidRow<Id>>;
+  readonly rejected: readonly RowFailure<Id>[];
+  /** Whether there are no further pending rows. */
+  readonly isLast: boolean;
+}
+
+/** As ms, this is a time in 1973. As seconds, it is in the year 5138. */
+const SECONDS_BEFORE = 1e11;
+const TIMESTAMP =
+  /^(\d{4}-\d\d-\d\d)[T ](\d\d:\d\d(?::\d\d(?:\.\d+)?)?) ?(?:Z|([+-]\d\d):?(\d\d)?)?$/;
+
+/** @throws OracleError TSO_INVALID_ARGUMENT if `rows` is not an array. */
+export function readPage<Id extends RowId>(
+  rows: readonly PendingRow<Id>[],
+  limit: number,
+): Page<Id> {
+  if (!Array.isArray(rows))
+    throw invalid(`pending must return an array of rows, but returned ${show(rows)}`);
+  const valid = new Map<string, ValidRow<Id>>();
+  const rejected: RowFailure<Id>[] = [];
+  const counts = new Map<string, number>();
+  for (const row of rows) counts.set(nameOf(row), (counts.get(nameOf(row)) ?? 0) + 1);
+  for (const row of rows) {
+    try {
+      const claim = checkKeyedRow(row);
+      // Such rows would share a claim, and therefore a number.
+      if (counts.get(claim) !== 1)
+        throw invalid(`pending returned more than one row with the id ${show(row.id)}`);
+      valid.set(claim, { row, claim, sinceMs: readCreatedAt(row) });
+    } catch (error) {
+      rejected.push({ row, number: undefined, error });
+    }
+  }
+  return { valid, rejected, isLast: rows.length < limit };
+}
+
+/**
+ * Returns the row's claim.
+ * @throws OracleError TSO_INVALID_ARGUMENT if the ID or the key is missing or invalid.
+ */
+export function checkKeyedRow(row: KeyedRow): string {
+  const claim = claimOf(row);
+  if (typeof row.key !== "string") throw invalidField(row, "key", "a string");
+  checkBlock({ key: row.key, count: 1 });
+  return claim;
+}
+
+/** @throws OracleError TSO_INVALID_ARGUMENT if the ID is missing or invalid. */
+export function claimOf(row: { readonly id: RowId }): string {
+  const claim = nameOf(row);
+  if (claim === "") throw invalidField(row, "id", "a non-empty string, a safe integer or a bigint");
+  return resolveClaim({ claim }).claim;
+}
+
+/** Returns the ID as a string, or an empty string if the row has no usable ID. */
+export function nameOf(row: { readonly id: RowId } | undefined): string {
+  const id = row?.id;
+  // An unsafe integer may have been rounded to the ID of another row.
+  const isUsable = typeof id === "string" || typeof id === "bigint" || Number.isSafeInteger(id);
+  return isUsable ? String(id) : "";
+}
+
+function readCreatedAt(row: PendingRow): number {
+  const ms = Math.floor(toMs(row.createdAt));
+  if (Number.isSafeInteger(ms) && ms >= 0) return ms;
+  throw invalidField(
+    row,
+    "createdAt",
+    "a Date, an ISO 8601 or SQL timestamp, or seconds or ms since 1970",
+  );
+}
+
+function toMs(value: unknown): number {
+  if (value instanceof Date) return value.getTime();
+  if (!["string", "number", "bigint"].includes(typeof value)) return Number.NaN;
+  const text = String(value);
+  if (/^\d+(\.\d+)?$/.test(text))
+    return Number(text) < SECONDS_BEFORE ? Number(text) * 1000 : Number(text);
+  // Date.parse alone would read a time without an offset in the time zone of this process.
+  const [, day, time, hours = "+00", minutes = "00"] = TIMESTAMP.exec(text) ?? [];
+  return day === undefined ? Number.NaN : Date.parse(`${day}T${time}${hours}:${minutes}`);
+}
+
+/** The message has the names of the row's fields, but not their values, which may be private. */
+export function invalidField(row: unknown, field: string, expected: string): Error {
+  if (typeof row !== "object" || row === null)
+    return invalid(`a row must be an object with the field ${field}, but is ${show(row)}`);
+  const fields = Object.keys(row).slice(0, 20).join(", ");
+  return invalid(
+    `the ${field} of a row is ${show(Reflect.get(row, field))}, but must be ${expected}; the row has the fields [${fields}]`,
+  );
+}
+
+export function show(value: unknown): string {
+  return inspect(value, { depth: -1, maxStringLength: 60 });
+}

@@ -1,0 +1,104 @@
+/** One pass over the pending rows. */
+import { type ErrorCode, OracleError } from "../../base/errors.ts";
+import { invalid } from "../arguments.ts";
+import type { RowFailure, RowId, ValidRow } from "./rows.ts";
+import { PAGE_ROWS, type Table } from "./table.ts";
+
+/** The result of `Numbering.sweep`. */
+export interface SweepReport<Id extends RowId = RowId> {
+  /** The number of rows that received a number. Another process may count the same rows. */
+  readonly numbered: number;
+  /** The rows that could not be numbered. */
+  readonly failed: readonly RowFailure<Id>[];
+}
+
+/** Fewer than the ten connections of a typical pool, which the application also needs. */
+const CONCURRENT_ROWS = 8;
+/** These errors are not caused by a row, and each further row would wait for its own deadline. */
+const OUTAGES: readonly ErrorCode[] = [
+  "TSO_NO_LEADER",
+  "TSO_DEADLINE",
+  "TSO_OUTCOME_UNKNOWN",
+  "TSO_CLOSED",
+];
+
+export class Sweep<Id extends RowId> {
+  readonly #table: Table<Id>;
+  readonly #take: (row: ValidRow<Id>) => Promise<bigint>;
+  readonly #signal: AbortSignal | undefined;
+  /** By claim. These rows are not tried again. */
+  readonly #failed = new Map<string, RowFailure<Id>>();
+  /** The numbers that were stored since the last read, by claim. */
+  readonly #stored = new Map<string, bigint>();
+  /** The invalid rows of the last read. They may have no ID by which to remember them. */
+  #rejected: readonly RowFailure<Id>[] = [];
+  #numbered = 0;
+  #outage: OracleError | undefined;
+
+  constructor(
+    table: Table<Id>,
+    take: (row: ValidRow<Id>) => Promise<bigint>,
+    signal: AbortSignal | undefined,
+  ) {
+    this.#table = table;
+    this.#take = take;
+    this.#signal = signal;
+  }
+
+  /** What the sweep has done so far. */
+  get report(): SweepReport<Id> {
+    return { numbered: this.#numbered, failed: [...this.#rejected, ...this.#failed.values()] };
+  }
+
+  async run(): Promise<void> {
+    for (let isLast = false; !isLast || this.#stored.size > 0; ) {
+      this.#signal?.throwIfAborted();
+      // Failed rows stay at the front, so the limit grows past them. Doubling keeps the total
+      // number of rows that are read linear.
+      const skipped = this.#failed.size + this.#rejected.length;
+      const page = await this.#table.read(PAGE_ROWS + 2 * skipped);
+      this.#rejected = page.rejected;
+      this.#checkStored(page.valid);
+      if (isLast) return; // Rows that have arrived since are left to the next sweep.
+      isLast = page.isLast;
+      const rows = [...page.valid.values()]
+        .filter(({ claim }) => !this.#failed.has(claim))
+        .values();
+      await Promise.all(Array.from({ length: CONCURRENT_ROWS }, () => this.#work(rows)));
+      if (this.#outage !== undefined) throw this.#outage;
+    }
+    this.#signal?.throwIfAborted();
+  }
+
+  /** All workers share the iterator. */
+  async #work(rows: Iterable<ValidRow<Id>>): Promise<void> {
+    for (const valid of rows) {
+      if (this.#outage !== undefined || this.#signal?.aborted === true) return;
+      const { row, claim } = valid;
+      let number: bigint | undefined;
+      try {
+        number = await this.#take(valid);
+        await this.#table.store(row.id, number);
+        this.#stored.set(claim, number);
+        this.#numbered += 1;
+      } catch (error) {
+        if (number === undefined && error instanceof OracleError && OUTAGES.includes(error.code))
+          this.#outage = error;
+        else this.#failed.set(claim, { row, number, error });
+      }
+    }
+  }
+
+  #checkStored(pending: ReadonlyMap<string, ValidRow<Id>>): void {
+    for (const [claim, number] of this.#stored) {
+      const row = pending.get(claim)?.row;
+      if (row === undefined) continue;
+      const error = invalid(
+        `store returned for number ${number}, but the row is still pending; check that store returns its promise, updates this row and commits, and that pending reads from the primary`,
+      );
+      this.#failed.set(claim, { row, number, error });
+      this.#numbered -= 1;
+    }
+    this.#stored.clear();
+  }
+}

@@ -3,10 +3,11 @@ import { messageOf, type OracleError } from "../base/errors.ts";
 import type { NodeId } from "../base/ids.ts";
 import { unreachable } from "../base/invariant.ts";
 import type { Logger } from "../base/logger.ts";
+import { VERSION } from "../base/version.ts";
 import { OracleClient } from "../client/oracle-client.ts";
 import type { PaxosNode } from "../paxos/node/node.ts";
 import type { Serving } from "../server/requests/serving.ts";
-import { claimMethods } from "../server/rpc/claim-service.ts";
+import { nodeMethods } from "../server/rpc/node-service.ts";
 import { tsoMethods } from "../server/rpc/tso-service.ts";
 import type { Timers } from "../timers.ts";
 import { HostedMachine } from "./hosted-machine.ts";
@@ -60,7 +61,10 @@ export class Application {
     this.reads = new Reads(log, timers);
     this.#link = new OracleLink({
       nonce,
-      methods: [...tsoMethods(serving), ...claimMethods(serving)],
+      methods: [
+        ...tsoMethods(serving),
+        ...nodeMethods(serving, { version: VERSION, startedAtMs: Date.now() }),
+      ],
       timers,
       send: (request) => members.sendToLeader(request),
     });

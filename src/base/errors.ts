@@ -31,6 +31,9 @@ export const ERROR_OUTCOMES = {
   TSO_COMMAND_REFUSED: "not-applied",
   TSO_COMMAND_FAILED: "not-applied",
   TSO_NOT_ACTIVE: "not-applied",
+  TSO_LEASE_HELD: "not-applied",
+  TSO_SEQUENCE_IN_USE: "not-applied",
+  TSO_SEQUENCE_WENT_BACK: "unknown",
 } as const satisfies Readonly<Record<string, Outcome>>;
 
 /** An error code: one of the keys of `ERROR_OUTCOMES`. */

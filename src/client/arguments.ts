@@ -19,6 +19,12 @@ const KEY_BYTES = DEFAULT_LIMITS.maxKeyBytes;
 
 /** @throws OracleError TSO_INVALID_ARGUMENT if an argument is invalid or out of range. */
 export function checkBlock({ key, count }: BlockRequest): void {
+  checkKey(key);
+  integerArgument("count", count, LIMIT_RANGES.maxCount);
+}
+
+/** @throws OracleError TSO_INVALID_ARGUMENT if the key's type, encoding or length is invalid. */
+export function checkKey(key: string): void {
   if (typeof key !== "string") throw invalid(`key ${key} must be a string`);
   const max = LIMIT_RANGES.maxKeyBytes.through;
   // UTF-8 needs at least one byte per code unit, so a huge key is rejected without encoding it.
@@ -28,7 +34,6 @@ export function checkBlock({ key, count }: BlockRequest): void {
       `key ${quoteTruncated(key)} is ${bytes} bytes long, but must be 1 to ${max} bytes; by default, servers accept at most ${KEY_BYTES}`,
     );
   checkWellFormed("key", key);
-  integerArgument("count", count, LIMIT_RANGES.maxCount);
 }
 
 /** @throws OracleError TSO_INVALID_ARGUMENT if an argument is invalid or out of range. */
@@ -65,14 +70,21 @@ export function encodeHolder(holder: string | Uint8Array): Uint8Array {
  * @throws OracleError TSO_INVALID_ARGUMENT if it is not an unsigned 64-bit bigint.
  */
 export function u64Argument(name: string, value: bigint): bigint {
-  if (typeof value !== "bigint" || value < 0n || value > U64_MAX)
-    throw invalid(`${name} ${value} must be a bigint from 0 to 2^64-1`);
+  if (typeof value !== "bigint" || value < 0n || value > U64_MAX) {
+    const hint = Number.isSafeInteger(value) && value >= 0 ? `: write ${value}n` : "";
+    throw invalid(`${name} ${value} must be a bigint from 0 to 2^64-1${hint}`);
+  }
   return value;
 }
 
-/** Formats a block request for an error message. The key is truncated to 40 characters. */
+/** Formats a block request for an error message. */
 export function formatBlock({ key, count }: BlockRequest): string {
-  return `${count} of ${quoteTruncated(key)} (${formatKeySize(key)})`;
+  return `${count} of ${formatKey(key)}`;
+}
+
+/** Formats a key, truncated to 40 characters, and its size for an error message. */
+export function formatKey(key: string): string {
+  return `${quoteTruncated(key)} (${formatKeySize(key)})`;
 }
 
 /**

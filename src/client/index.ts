@@ -30,6 +30,7 @@ export { type ErrorCode, OracleError, type Outcome } from "../base/errors.ts";
 export type { LogFields, Logger } from "../base/logger.ts";
 export type { Endpoint } from "../net/endpoint.ts";
 export type { Timestamp } from "../oracle/rules/timestamp.ts";
+export type { ListClaimsOptions } from "./catalogue.ts";
 export type { CallOptions } from "./limits.ts";
 export type {
   ClientCounter,
@@ -41,8 +42,11 @@ export type {
 export type { ClientOptions, ClientTls } from "./options.ts";
 export { type AcquireLeaseOptions, OracleClient } from "./oracle-client.ts";
 export type {
+  ClaimInfo,
   LeaseGrant,
+  LeaseInfo,
   SequenceBlock,
+  SequenceInfo,
   TimeBound,
   /** @deprecated Use `TimeBound`. */
   TimeBound as Bound,

@@ -8,10 +8,19 @@ import { realTimers } from "../timers.ts";
 import { warnOfUnknownOptions } from "../unknown-options.ts";
 import { readBound, readLease } from "./answers.ts";
 import { encodeHolder, u64Argument } from "./arguments.ts";
+import { Catalogue, type ListClaimsOptions } from "./catalogue.ts";
 import { GrpcTransport } from "./connection/grpc-transport.ts";
 import { CALL_OPTIONS, type CallLimits, type CallOptions, callLimits } from "./limits.ts";
 import { type ClientOptions, type ResolvedOptions, resolveClientOptions } from "./options.ts";
-import type { LeaseGrant, SequenceBlock, TimeBound, TimestampRange } from "./results.ts";
+import type {
+  ClaimInfo,
+  LeaseGrant,
+  LeaseInfo,
+  SequenceBlock,
+  SequenceInfo,
+  TimeBound,
+  TimestampRange,
+} from "./results.ts";
 import { Calls } from "./routing/calls.ts";
 import type { Leader } from "./routing/leader-cache.ts";
 import { type ClientWorld, createRetryContext, type RetryContext } from "./routing/retry.ts";
@@ -55,6 +64,7 @@ export class OracleClient implements AsyncDisposable {
   readonly #timestamps: TimestampQueue;
   readonly #calls: Calls;
   readonly #sequences: Sequences;
+  readonly #catalogue: Catalogue;
   readonly #defaults: CallLimits;
   #closed: OracleError | undefined;
 
@@ -68,6 +78,7 @@ export class OracleClient implements AsyncDisposable {
     });
     this.#timestamps = new TimestampQueue(this.#retry, { queueMax, deadlineMs });
     this.#calls = new Calls(this.#retry, callsMax);
+    this.#catalogue = new Catalogue(this.#calls, this.#defaults);
     this.#sequences = new Sequences({
       context: this.#retry,
       calls: this.#calls,
@@ -206,6 +217,50 @@ export class OracleClient implements AsyncDisposable {
   }
 
   /**
+   * Sets the first value of a sequence that has not allocated any values, and returns the sequence.
+   * This replaces an earlier first value, including one that a restore has set, so it is meant for
+   * migrations and repairs. To start new sequences at 1, pass `first` to `getSeq` instead.
+   *
+   * @param first 0 to 2^64-1.
+   * @throws OracleError TSO_SEQUENCE_IN_USE if the sequence has allocated values, or
+   * TSO_OUTCOME_UNKNOWN if the value may have been set, which `peekSeq` shows. Other errors are the
+   * same as for `peekSeq`, or TSO_LIMIT_REACHED if there are too many sequences.
+   */
+  initSeq(key: string, first: bigint, options?: CallOptions): Promise<SequenceInfo> {
+    return this.#catalogue.initSeq(key, first, options);
+  }
+
+  /**
+   * Returns a sequence's first and next value without allocating anything, or `undefined` if the
+   * key does not exist. Another caller may allocate `next` at any time.
+   *
+   * @throws OracleError TSO_NO_LEADER, TSO_DEADLINE, TSO_INVALID_ARGUMENT, TSO_OVERLOADED or
+   * TSO_CLOSED, or TSO_SERVER_ERROR, for example if the server does not support the call.
+   */
+  peekSeq(key: string, options?: CallOptions): Promise<SequenceInfo | undefined> {
+    return this.#catalogue.peekSeq(key, options);
+  }
+
+  /**
+   * Lists the sequences, sorted by the UTF-8 bytes of their keys. The list is read in pages as you
+   * iterate, and `deadlineMs` applies to each page. It is not a snapshot, but every item that
+   * exists throughout the iteration appears exactly once.
+   * @throws the same errors as `peekSeq`, during iteration.
+   */
+  listSeqs(options?: CallOptions): AsyncIterable<SequenceInfo> {
+    return this.#catalogue.listSeqs(options);
+  }
+
+  /**
+   * Lists the stored claims of a sequence, sorted by their UTF-8 bytes, or only the claim that
+   * received `options.number`. The list is read in pages, like that of `listSeqs`.
+   * @throws the same errors as `peekSeq`, during iteration.
+   */
+  listClaims(key: string, options?: ListClaimsOptions): AsyncIterable<ClaimInfo> {
+    return this.#catalogue.listClaims(key, options);
+  }
+
+  /**
    * Acquires a lease for `holder`. If the holder already has a lease with the same `holderEpoch`,
    * that lease is returned. Use `withLease` to renew and release the lease automatically.
    *
@@ -269,8 +324,9 @@ export class OracleClient implements AsyncDisposable {
 
   /**
    * Returns the lowest `upperBoundMs` of all live leases or, if there are none, the end of the
-   * servers' durable window. The value never decreases. Lease holders and callers of `getTs` may
-   * still stamp records below it, so it does not prove that all such records have been written.
+   * servers' durable window. The value never decreases. It is usually in the future, and `getTs`
+   * still returns timestamps below it, so it is neither a snapshot timestamp nor a limit for garbage
+   * collection.
    * @throws the same errors as `getTs`.
    */
   async getSafeFrontier(options?: CallOptions): Promise<TimeBound> {
@@ -284,7 +340,7 @@ export class OracleClient implements AsyncDisposable {
 
   /**
    * Returns a lower bound for future timestamps. Every timestamp granted after the response has a
-   * higher physical part.
+   * higher physical part. Writes that already have a lower timestamp may still be in flight.
    * @throws the same errors as `getTs`.
    */
   async getCurrentMaxSafe(options?: CallOptions): Promise<TimeBound> {
@@ -299,10 +355,16 @@ export class OracleClient implements AsyncDisposable {
   /**
    * Acquires the lease for `holder`, runs `fn` while renewing the lease, and then releases it.
    * Returns the result of `fn`. The lease passed to `fn` has a signal that is aborted before the
-   * lease can be lost, and `fn` must stop stamping records at that point. `deadlineMs` applies to
-   * acquiring the lease, not to `fn`.
+   * lease can expire, and `fn` must stop at that point. `deadlineMs` applies to acquiring the
+   * lease, not to `fn`.
+   *
+   * **Set `ifHeld` to `"wait"` or `"fail"` for mutual exclusion.** By default, the call takes the
+   * lease over from its current holder, and both run until that holder notices. `HeldLease.token`
+   * lists the cases in which holders can overlap.
    *
    * @throws any error that `fn` throws.
+   * @throws OracleError TSO_LEASE_HELD if another caller has the lease: immediately with `"fail"`,
+   * or after `deadlineMs` with `"wait"`.
    * @throws OracleError TSO_LEASE_LOST if the lease was lost before `fn` finished, even if `fn`
    * returned a value. Other errors are the same as for `acquireLease`.
    */
@@ -313,8 +375,19 @@ export class OracleClient implements AsyncDisposable {
   ): Promise<T> {
     const { timers } = this.#world;
     const { aborts } = this.#retry;
-    const { logger } = this.#options;
-    return holdLease({ client: this, timers, logger, aborts }, holder, options, fn);
+    const { logger, attemptTimeoutMs } = this.#options;
+    const [calls, defaults] = [this.#calls, this.#defaults];
+    const context = { client: this, timers, logger, aborts, calls, defaults, attemptTimeoutMs };
+    return holdLease(context, holder, options, fn);
+  }
+
+  /**
+   * Lists the unexpired leases in the order of their IDs, including superseded ones. The list is
+   * read in pages, like that of `listSeqs`.
+   * @throws the same errors as `peekSeq`, during iteration.
+   */
+  listLeases(options?: CallOptions): AsyncIterable<LeaseInfo> {
+    return this.#catalogue.listLeases(options);
   }
 
   /**

@@ -29,10 +29,44 @@ export interface TimeBound {
 /** A lease as the server recorded it. */
 export interface LeaseGrant {
   readonly id: bigint;
-  /** The holder may stamp records up to this time, in ms since the Unix epoch. */
+  /**
+   * A durable limit, in ms since the Unix epoch: after a restart or a leader change, all timestamps
+   * are above it. It is in the future, so do not use it as the time of a record; use `getTs`.
+   */
   readonly upperBoundMs: number;
   /** When the lease expires unless renewed, by the servers' clock, in ms since the Unix epoch. */
   readonly expiresAtMs: number;
   /** The epoch of the leader that responded. */
   readonly epoch: Epoch;
+}
+
+/** A stored sequence. It has allocated every value in `[first, next)` exactly once. */
+export interface SequenceInfo {
+  readonly key: string;
+  readonly first: bigint;
+  readonly next: bigint;
+}
+
+/** A stored claim, and the values that it received: `[first, first + count)`. */
+export interface ClaimInfo {
+  readonly claim: string;
+  readonly first: bigint;
+  readonly count: number;
+}
+
+/** A stored lease that has not expired. */
+export interface LeaseInfo {
+  readonly id: bigint;
+  /** The holder, decoded as UTF-8. Invalid bytes become U+FFFD. */
+  readonly holder: string;
+  readonly holderBytes: Uint8Array;
+  readonly holderEpoch: bigint;
+  /** How long the lease lasts after each renewal, in ms. */
+  readonly ttlMs: number;
+  /** See `LeaseGrant.upperBoundMs`. */
+  readonly upperBoundMs: number;
+  /** When the lease expires unless renewed, by the leader's clock, in ms since the Unix epoch. */
+  readonly expiresAtMs: number;
+  /** Whether a higher holder epoch has taken over, so that the lease cannot be renewed. */
+  readonly isSuperseded: boolean;
 }

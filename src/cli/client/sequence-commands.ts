@@ -1,12 +1,10 @@
-/**
- * The `seq` commands. `next` uses `OracleClient`. The other operations are not part of its API, so
- * those commands call the leader directly.
- */
+/** The `seq` commands. */
 import { type Command, Option } from "commander";
 import { epochParts } from "../../base/epoch.ts";
 import { messageOf, OracleError } from "../../base/errors.ts";
 import { EXIT, ExitError, usageError } from "../../base/exit-codes.ts";
 import { formatKeySize } from "../../client/arguments.ts";
+import { claimPages, sequencePages } from "../../client/pages.ts";
 import type { Sequence } from "../../gen/tsoracle/node/v1/node.ts";
 import { claimLine, incompleteLine, sequenceLine } from "../../recovery/lists/lines.ts";
 import { EARLIEST_MS } from "../../recovery/times.ts";
@@ -21,7 +19,7 @@ import { generateValues, parseTime, parseU64, parseWhole } from "../options/valu
 import { addConnectionOptions, type ConnectionFlags, withClient } from "../remote/connection.ts";
 import { checkListedKeys, checkNames } from "../remote/garbled-names.ts";
 import { withLeader } from "../remote/leader-calls.ts";
-import { initSequences, listClaims, listSequences } from "../remote/sequences.ts";
+import { initSequences } from "../remote/sequences.ts";
 
 const NEXT_HELP = `
 After exit code 4 (unknown outcome), the values may have been allocated. Read
@@ -107,11 +105,16 @@ export function addSequences(program: Command): void {
     )
     .action(async (name: string, flags: ConnectionFlags & { readonly number?: bigint }) => {
       await withLeader(flags, (calls) =>
-        printList(flags, "claims", listClaims(calls, { key: name, number: flags.number }), {
-          lineOf: ({ claim, first, count }, isFirst) =>
-            claimLine(claim, first, first + BigInt(count), isFirst),
-          incompleteLine,
-        }),
+        printList(
+          flags,
+          "claims",
+          claimPages(calls.readPage, { key: name, number: flags.number }),
+          {
+            lineOf: ({ claim, first, count }, isFirst) =>
+              claimLine(claim, first, first + BigInt(count), isFirst),
+            incompleteLine,
+          },
+        ),
       );
     });
   addInit(seq);
@@ -235,7 +238,7 @@ function addList(seq: Command): void {
         });
       if ((dataDir ?? etcdEndpoints ?? postgresUrl) === undefined) {
         refuseFlags(command, /^--postgres-/, "a server: add --postgres-url");
-        return withLeader(flags, (calls) => printPages(listSequences(calls, flags)));
+        return withLeader(flags, (calls) => printPages(sequencePages(calls.readPage, flags)));
       }
       const { listStoredSequences } = await import("../../recovery/state/location.ts");
       const location = await resolveExistingLocation(command);

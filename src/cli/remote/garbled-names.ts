@@ -3,12 +3,12 @@
  * differ only in an accented letter therefore arrive as the same name, and two orders would get the
  * same number. The commands refuse to create such names, but stored ones remain usable.
  */
+import { claimPages } from "../../client/pages.ts";
 import { Status } from "../../grpc/core/status.ts";
 import { GARBLED, garbledError, isGarbled } from "../../recovery/lists/keys.ts";
 import type { NamedLines } from "../../recovery/lists/lines.ts";
 import type { ConnectionFlags } from "./connection.ts";
 import { type LeaderCalls, withLeader } from "./leader-calls.ts";
-import { listClaims } from "./sequences.ts";
 
 /**
  * Checks the arguments of a command that may create a sequence or a claim. Calls the server only if
@@ -50,7 +50,7 @@ async function isNewKey(calls: LeaderCalls, key: string): Promise<boolean> {
 async function isNewClaim(calls: LeaderCalls, key: string, claim: string): Promise<boolean> {
   // Claims are listed in order, so all claims with this prefix directly follow the prefix.
   const prefix = [...claim].slice(0, -1).join("");
-  for await (const page of listClaims(calls, { key, after: prefix }))
+  for await (const page of claimPages(calls.readPage, { key, after: prefix }))
     for (const stored of page) {
       if (stored.claim === claim) return false;
       if (!stored.claim.startsWith(prefix)) return true;

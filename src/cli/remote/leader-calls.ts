@@ -1,6 +1,6 @@
 /**
- * Calls the administrative methods of `tsoracle.node.v1`, which `OracleClient` does not expose,
- * using the client's leader discovery and retry logic.
+ * Calls the administrative methods of `tsoracle.node.v1` with the client's leader discovery and
+ * retry logic. Unlike `OracleClient`, it returns statuses, and gives a slow page the whole timeout.
  */
 
 import { Aborts } from "../../base/aborts.ts";
@@ -16,13 +16,14 @@ import type {
 } from "../../client/connection/transport.ts";
 import { NO_METRICS } from "../../client/metrics.ts";
 import { type ResolvedOptions, resolveClientOptions } from "../../client/options.ts";
+import type { ReadPage } from "../../client/pages.ts";
 import { attempt } from "../../client/routing/attempt.ts";
 import { Calls } from "../../client/routing/calls.ts";
 import { createRetryContext } from "../../client/routing/retry.ts";
 import { AdminRefusal, REPEATS } from "../../client/routing/verdict.ts";
 import { DAY_MS } from "../../format.ts";
 import type { StatusResponse } from "../../gen/tsoracle/node/v1/node.ts";
-import { Status, statusName } from "../../grpc/core/status.ts";
+import { statusName } from "../../grpc/core/status.ts";
 import type { ClientTls } from "../../net/tls.ts";
 import { realTimers } from "../../timers.ts";
 import { exitCodeOfStatus } from "../io/exit-codes.ts";
@@ -97,20 +98,10 @@ export class LeaderCalls {
     throw new ExitError(exitCode, `${result.detail}${outcomeHint(exitCode)}`);
   }
 
-  async #run<M extends AdminMethod>(
-    method: M,
-    request: Messages[M]["request"],
-  ): Promise<Messages[M]["response"] | AdminRefusal> {
-    const result = await this.#search(method, request);
-    if (!(result instanceof AdminRefusal) || result.reply.code !== Status.UNIMPLEMENTED)
-      return result;
-    // During a rolling upgrade, a follower may lack a method that the leader has. Find the leader
-    // with PeekSeq, which every release has and only the leader serves.
-    await this.#search("peekSeq", { key: "tsoracle" });
-    return this.#search(method, request);
-  }
+  /** Requests a page for the lists of `client/pages.ts`. */
+  readonly readPage: ReadPage = (method, request) => this.value(method, request);
 
-  async #search<M extends AdminMethod>(
+  async #run<M extends AdminMethod>(
     method: M,
     request: Messages[M]["request"],
   ): Promise<Messages[M]["response"] | AdminRefusal> {

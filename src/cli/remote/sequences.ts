@@ -1,16 +1,15 @@
-/** Bulk operations on a running server: initialising and listing sequences, and listing claims. */
+/** Sets the first values of many sequences on a running server. */
 
 import { messageOf } from "../../base/errors.ts";
 import { EXIT, ExitError, usageError } from "../../base/exit-codes.ts";
 import { formatKeySize } from "../../client/arguments.ts";
-import type { Claim, Sequence } from "../../gen/tsoracle/node/v1/node.ts";
+import { sequencePages } from "../../client/pages.ts";
+import type { Sequence } from "../../gen/tsoracle/node/v1/node.ts";
 import { Status, statusName } from "../../grpc/core/status.ts";
 import type { SequenceLine } from "../../recovery/lists/lines.ts";
 import { Progress } from "../io/progress.ts";
 import type { LeaderCalls } from "./leader-calls.ts";
 
-/** The number of sequences or claims per request, which is the server's maximum. */
-const PAGE = 1_000;
 /** The maximum number of calls in flight. */
 const PARALLEL = 256;
 /** The maximum number of rejected lines that an error lists. */
@@ -127,7 +126,7 @@ async function listStates(
 ): Promise<ReadonlyMap<string, Sequence>> {
   const keys = new Set(lines.map(({ key }) => key));
   const known = new Map<string, Sequence>();
-  for await (const page of listSequences(calls))
+  for await (const page of sequencePages(calls.readPage))
     for (const sequence of page) if (keys.has(sequence.key)) known.set(sequence.key, sequence);
   // Servers limit the key length. If the longest key is accepted, all keys are.
   const longest = lines.reduce((a, b) => (byteLength(b.key) > byteLength(a.key) ? b : a));
@@ -165,48 +164,4 @@ async function runConcurrently(
   await Promise.all(workers);
   progress.end();
   if (failure !== undefined) throw failure.error;
-}
-
-export interface ListOptions {
-  /** Lists only the keys after this one. */
-  readonly after?: string | undefined;
-  readonly limit?: number | undefined;
-}
-
-/** Lists the sequences in key order. Each page is requested after the previous one is consumed. */
-export async function* listSequences(
-  calls: LeaderCalls,
-  { after = "", limit = Number.POSITIVE_INFINITY }: ListOptions = {},
-): AsyncIterable<readonly Sequence[]> {
-  let pageToken = after;
-  for (let left = limit; left > 0; ) {
-    const request = { pageSize: Math.min(left, PAGE), pageToken };
-    const { sequences, nextPageToken } = await calls.value("listSeqs", request);
-    yield sequences;
-    left -= sequences.length;
-    pageToken = nextPageToken;
-    if (pageToken === "") return;
-  }
-}
-
-interface ClaimQuery {
-  readonly key: string;
-  /** Lists only the claim that received this value. */
-  readonly number?: bigint | undefined;
-  /** Lists only the claims after this one. */
-  readonly after?: string;
-}
-
-/** Lists the claims of a sequence in name order. */
-export async function* listClaims(
-  calls: LeaderCalls,
-  { key, number, after = "" }: ClaimQuery,
-): AsyncIterable<readonly Claim[]> {
-  let pageToken = after;
-  do {
-    const request = { key, number, pageSize: PAGE, pageToken };
-    const { claims, nextPageToken } = await calls.value("listClaims", request);
-    yield claims;
-    pageToken = nextPageToken;
-  } while (pageToken !== "");
 }

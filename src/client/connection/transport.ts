@@ -39,12 +39,13 @@ interface Exchange<Request, Response> {
   readonly response: Response;
 }
 
-/** The methods of `tsoracle.node.v1` that only the `tsoracle` command calls. */
+/** The methods of `tsoracle.node.v1` that inspect or administer the state. */
 export interface AdminMessages {
   readonly status: Exchange<node.StatusRequest, node.StatusResponse>;
   readonly peekSeq: Exchange<node.PeekSeqRequest, node.PeekSeqResponse>;
   readonly listSeqs: Exchange<node.ListSeqsRequest, node.ListSeqsResponse>;
   readonly listClaims: Exchange<node.ListClaimsRequest, node.ListClaimsResponse>;
+  readonly listLeases: Exchange<node.ListLeasesRequest, node.ListLeasesResponse>;
   readonly copyState: Exchange<node.CopyStateRequest, node.CopyStateResponse>;
   readonly initSeq: Exchange<node.InitSeqRequest, node.InitSeqResponse>;
   /** InitSeq with retries, for a caller that reads the sequence after a refusal. */
@@ -63,7 +64,12 @@ export interface Messages extends AdminMessages {
     readonly request: GetSeqBatchRequest;
     readonly response: GetSeqBatchResponse;
   };
-  /** This method and the next two belong to `tsoracle.node.v1`. */
+  /** This method and the next four belong to `tsoracle.node.v1`. */
+  readonly createSeq: Exchange<node.CreateSeqRequest, node.CreateSeqResponse>;
+  readonly acquireExclusiveLease: Exchange<
+    node.AcquireExclusiveLeaseRequest,
+    node.AcquireExclusiveLeaseResponse
+  >;
   readonly claimSeq: { readonly request: ClaimSeqRequest; readonly response: ClaimSeqResponse };
   readonly openSession: {
     readonly request: OpenSessionRequest;

@@ -4,14 +4,22 @@
  */
 
 import { OracleError } from "../../base/errors.ts";
+import { Status } from "../../grpc/core/status.ts";
 import type { Endpoint } from "../../net/endpoint.ts";
 import type { Reading } from "../answers.ts";
 import type { Messages, Method, Reply } from "../connection/transport.ts";
-import type { CallLimits } from "../limits.ts";
+import { type CallLimits, limitsLeft } from "../limits.ts";
 import { type Attempt, attempt } from "./attempt.ts";
 import { nextPass, type RetryContext, recordAbandoned } from "./retry.ts";
 import type { Search } from "./search.ts";
-import { classifyFailure, isFromLeader, REPEATS, type Verdict } from "./verdict.ts";
+import {
+  AdminRefusal,
+  classifyFailure,
+  isFromLeader,
+  isRefusedWith,
+  REPEATS,
+  type Verdict,
+} from "./verdict.ts";
 
 export class Calls {
   readonly #context: RetryContext;
@@ -72,8 +80,18 @@ export class Calls {
     read: (response: Messages[M]["response"], mayBeDone: boolean) => Reading<T>,
     describe?: () => string,
   ): Promise<T> {
+    const { timers } = this.#context;
+    const endsAt = timers.now() + limits.deadlineMs;
     try {
-      return await this.start(method, () => request, limits, read).result;
+      return await this.start(method, () => request, limits, read).result.catch(
+        async (error: unknown) => {
+          // During a rolling upgrade, a follower may lack a method that the leader has.
+          if (method === "peekSeq" || !isRefusedWith(error, Status.UNIMPLEMENTED)) throw error;
+          await this.#findLeader(limitsLeft(limits, endsAt - timers.now()));
+          return this.start(method, () => request, limitsLeft(limits, endsAt - timers.now()), read)
+            .result;
+        },
+      );
     } catch (error) {
       if (
         describe === undefined ||
@@ -110,6 +128,14 @@ export class Calls {
   close(error: OracleError): void {
     this.#closed = error;
     for (const call of this.#running) call.stop(() => error, "the client was closed", "keep");
+  }
+
+  /** Caches the leader by calling PeekSeq, which every release has and only the leader serves. */
+  async #findLeader(limits: CallLimits): Promise<void> {
+    const ignore = () => ({ type: "value", value: undefined, epoch: undefined }) as const;
+    await this.run("peekSeq", { key: "tsoracle" }, limits, ignore).catch((error: unknown) => {
+      if (!(error instanceof AdminRefusal)) throw error;
+    });
   }
 }
 

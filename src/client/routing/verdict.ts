@@ -20,6 +20,7 @@ const ADMIN_REPEATS: Readonly<Record<keyof AdminMessages, Repeats>> = {
   peekSeq: "read",
   listSeqs: "read",
   listClaims: "read",
+  listLeases: "read",
   copyState: "read",
   initSeq: "once", // a second attempt is refused if the sequence was used after the first
   ensureSeq: "repeatable",
@@ -32,10 +33,12 @@ export const REPEATS: Readonly<Record<Method, Repeats>> = {
   getSafeFrontier: "read",
   getSeq: "once",
   getSeqBatch: "once",
+  createSeq: "read", // it allocates no values, and never changes an existing sequence
   claimSeq: "repeatable", // a retry returns the blocks of the earlier request
   openSession: "read", // an unused session expires automatically
   closeSession: "repeatable",
   acquireLease: "repeatable", // a retry returns the existing lease for that holder epoch
+  acquireExclusiveLease: "repeatable", // likewise
   renewLease: "repeatable",
   releaseLease: "repeatable",
 };
@@ -71,14 +74,46 @@ export type Verdict =
 
 type StatusReply = Extract<Reply<unknown>, { type: "status" }>;
 
-/** A final status for a method of `AdminMessages`. The caller decides what it means. */
-export class AdminRefusal extends OracleError {
-  readonly reply: StatusReply;
+/** What a server lacks if it answers one of these methods with UNIMPLEMENTED. */
+const REQUIRED_SUPPORT: Readonly<Partial<Record<Method, string>>> = {
+  peekSeq: "reading a sequence",
+  initSeq: "setting a first value",
+  createSeq: "the option first",
+  listSeqs: "listing sequences",
+  listClaims: "listing claims",
+  listLeases: "listing leases",
+  acquireExclusiveLease: "exclusive leases",
+};
 
-  constructor(endpoint: Endpoint, reply: StatusReply) {
-    super("TSO_SERVER_ERROR", `${endpoint}: ${reply.details} (${statusName(reply.code)})`);
-    this.reply = reply;
+/**
+ * A final status for a method of `AdminMessages` or `REQUIRED_SUPPORT`. It keeps the reply, because
+ * some callers expect a particular status.
+ */
+export class AdminRefusal extends OracleError {
+  readonly #reply: StatusReply;
+
+  constructor(method: Method, endpoint: Endpoint, reply: StatusReply) {
+    const lacking = reply.code === Status.UNIMPLEMENTED ? REQUIRED_SUPPORT[method] : undefined;
+    const advice =
+      lacking === undefined
+        ? ""
+        : `; this server does not support ${lacking}, which requires a current release of tsoracle for Node`;
+    super(
+      findDefiniteCode(method, reply.code, reply.details) ??
+        (REPEATS[method] === "read" ? "TSO_SERVER_ERROR" : "TSO_OUTCOME_UNKNOWN"),
+      `${endpoint}: ${reply.details} (${statusName(reply.code)})${advice}`,
+    );
+    this.#reply = reply;
   }
+
+  get reply(): StatusReply {
+    return this.#reply;
+  }
+}
+
+/** Whether `error` is an `AdminRefusal` with this status. */
+export function isRefusedWith(error: unknown, status: number): boolean {
+  return error instanceof AdminRefusal && error.reply.code === status;
 }
 
 /**
@@ -103,12 +138,14 @@ export function classifyFailure(
   // Nodes send the trailer only with "not leader", which they answer before they do anything.
   if (reply.code === Status.FAILED_PRECONDITION && reply.hint !== undefined)
     return notLeader(reply);
+  if (reply.code === Status.UNIMPLEMENTED && REQUIRED_SUPPORT[method] !== undefined)
+    return { type: "final", error: new AdminRefusal(method, endpoint, reply) };
   const code = findDefiniteCode(method, reply.code, reply.details);
-  // The CLI has no caller that could back off, so it retries until the overload is over.
+  // Servers queue few of these requests, so they are retried until the overload is over.
   if (method in ADMIN_REPEATS && reply.code !== Status.UNAVAILABLE)
     return code === "TSO_OVERLOADED"
       ? { type: "lost", reason: "transport", detail: reply.details, mayBeApplied: false }
-      : { type: "final", error: new AdminRefusal(endpoint, reply) };
+      : { type: "final", error: new AdminRefusal(method, endpoint, reply) };
   if (code !== undefined) {
     const hint = reply.code === Status.UNIMPLEMENTED && method === "claimSeq" ? WITHOUT_CLAIMS : "";
     return { type: "final", error: new OracleError(code, `${endpoint}: ${reply.details}${hint}`) };
@@ -175,6 +212,7 @@ const TRANSIENT_STATUSES: ReadonlySet<number> = new Set([
 const PRECONDITION: Readonly<Partial<Record<Method, ErrorCode>>> = {
   getSeq: "TSO_LIMIT_REACHED",
   getSeqBatch: "TSO_LIMIT_REACHED",
+  initSeq: "TSO_SEQUENCE_IN_USE",
   acquireLease: "TSO_FENCED",
   renewLease: "TSO_LEASE_LOST",
   releaseLease: "TSO_LEASE_LOST",

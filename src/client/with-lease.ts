@@ -3,18 +3,36 @@
  * before the lease can be lost, and releases the lease afterwards.
  */
 
-import type { Aborts } from "../base/aborts.ts";
 import { messageOf, OracleError } from "../base/errors.ts";
-import type { Logger } from "../base/logger.ts";
 import { integerArgument } from "../base/options.ts";
-import type { Timestamp } from "../oracle/rules/timestamp.ts";
-import type { ClientTimers } from "../timers.ts";
 import { warnOfUnknownOptions } from "../unknown-options.ts";
+import { acquireExclusively, type ExclusiveContext, RELEASE_MS } from "./exclusive-lease.ts";
+import {
+  elapsedMs,
+  type Granted,
+  type HeldGrant,
+  type Moment,
+  RENEW_AFTER,
+  readClocks,
+} from "./lease-time.ts";
 import { CALL_OPTIONS, type CallOptions } from "./limits.ts";
 import { HOUR_MS } from "./options.ts";
 
 /** Options for `OracleClient.withLease`. */
 export interface WithLeaseOptions extends CallOptions {
+  /**
+   * What to do if another caller has the lease.
+   *
+   * - `"wait"` waits until the lease is released or expires. Only `signal`, or a `deadlineMs` that
+   *   is passed to this call, ends the wait. It continues through outages, and does not count
+   *   against `ttlMs`.
+   * - `"fail"` throws TSO_LEASE_HELD.
+   * - `"take-over"` supersedes the other lease immediately. **Its holder keeps running** until its
+   *   next renewal is rejected.
+   *
+   * @defaultValue "take-over"
+   */
+  readonly ifHeld?: "wait" | "fail" | "take-over" | undefined;
   /**
    * How long the lease lasts without a renewal, in ms (1000 to 86400000). By default, servers
    * accept 5000 to 300000.
@@ -33,59 +51,58 @@ export interface WithLeaseOptions extends CallOptions {
 export interface HeldLease {
   readonly id: bigint;
   /**
-   * The holder may stamp records up to this time, in ms since the Unix epoch. Renewals raise it.
+   * A fencing token, equal to `id`. Each holder has a greater token than all earlier holders. Pass
+   * it with every write, and let your storage reject a token that is below one that it has seen.
+   *
+   * Callers that use `ifHeld: "wait"` or `"fail"` exclude each other, but the token is still needed,
+   * because holders can overlap in these cases:
+   *
+   * - A process pauses, or its write is delayed, after `assertHeld()` has passed.
+   * - Another caller uses `"take-over"` or `acquireLease` with the same name.
+   * - Another caller passes this lease's ID to `releaseLease`.
+   * - The servers are restored from a backup that lacks the lease. Tokens then keep rising only if
+   *   the servers' clock is past every earlier token, which is a time in ms since the Unix epoch.
+   */
+  readonly token: bigint;
+  /**
+   * A durable limit, in ms since the Unix epoch: after a restart or a leader change, all timestamps
+   * are above it. Renewals raise it. It is in the future, so do not use it as the time of a record;
+   * use `getTs`.
    */
   readonly upperBoundMs: number;
   /**
-   * Aborted with an `OracleError` TSO_LEASE_LOST before the lease can be lost. If the caller's
-   * signal is aborted, this one is aborted with the same reason.
+   * Aborted with an `OracleError` TSO_LEASE_LOST before the lease can expire, or when a renewal is
+   * rejected. With `ifHeld: "wait"` or `"fail"`, it is also aborted once the function has finished,
+   * before the lease is released. If the caller's signal is aborted, this one is aborted with the
+   * same reason.
    */
   readonly signal: AbortSignal;
   /**
-   * Throws if the lease has expired or is known to be lost. Call it immediately before a write that
-   * relies on the lease: after a process pause, `signal` may be aborted late, but this method
-   * checks the clock. It is not a lock, because a takeover is noticed only at the next renewal.
+   * Throws if the lease may have expired or is known to be lost, or if the function has finished.
+   * Call it immediately before a write that relies on the lease: after a process pause, `signal`
+   * may be aborted late, but this method checks the clock. It does not contact the server, so it
+   * cannot detect the cases that are listed for `token`.
    * @throws OracleError TSO_LEASE_LOST
    */
   assertHeld(): void;
 }
 
-interface Granted {
-  readonly id: bigint;
-  readonly upperBoundMs: number;
-}
-
-/** The part of `OracleClient` that is used here. */
-interface LeaseClient {
-  getTs(options?: CallOptions): Promise<Timestamp>;
-  acquireLease(
-    holder: string | Uint8Array,
-    options: CallOptions & { readonly ttlMs: number; readonly holderEpoch: bigint },
-  ): Promise<Granted>;
-  renewLease(id: bigint, options?: CallOptions): Promise<Granted>;
-  releaseLease(id: bigint, options?: CallOptions): Promise<void>;
-}
-
-export interface LeaseContext {
-  readonly client: LeaseClient;
-  readonly timers: ClientTimers;
-  readonly logger: Logger;
-  readonly aborts: Aborts;
+export interface LeaseContext extends ExclusiveContext {
+  readonly client: ExclusiveContext["client"] & {
+    acquireLease(
+      holder: string | Uint8Array,
+      options: CallOptions & { readonly ttlMs: number; readonly holderEpoch: bigint },
+    ): Promise<Granted>;
+  };
 }
 
 const DAY_MS = 86_400_000;
-
-/** The fraction of `ttlMs` after which a lease is renewed. */
-const RENEW_AFTER = 1 / 3;
 
 /** Interval between clock checks, in ms. They detect a lost lease after a machine is suspended. */
 const CHECK_MS = 1_000;
 
 /** Delay before a failed renewal is retried, in ms. */
 const RETRY_MS = 200;
-
-/** Deadline for the release, in ms. It is short because the lease expires anyway. */
-const RELEASE_MS = 2_000;
 
 export async function holdLease<T>(
   context: LeaseContext,
@@ -95,26 +112,29 @@ export async function holdLease<T>(
 ): Promise<T> {
   warnOfUnknownOptions("withLease", options, {
     ...CALL_OPTIONS,
+    ifHeld: true,
     ttlMs: true,
     safetyMarginMs: true,
   });
-  const { ttlMs = 10_000, safetyMarginMs, deadlineMs, signal } = options;
+  const { ifHeld = "take-over", ttlMs = 10_000, safetyMarginMs, deadlineMs, signal } = options;
   const limits = { deadlineMs, signal };
   integerArgument("ttlMs", ttlMs, { from: 1_000, through: DAY_MS });
   const marginMs = integerArgument("safetyMarginMs", safetyMarginMs ?? Math.floor(ttlMs / 5), {
     from: 1,
     through: Math.floor(ttlMs / 2),
   });
-  const { client, timers, logger } = context;
-  // The holder epoch is a timestamp, so it is higher than that of every earlier run. This run
-  // therefore gets a new lease with this `ttlMs`, and supersedes earlier runs of the same holder.
-  const holderEpoch = await client.getTs(limits);
-  const began = readClocks(timers);
-  const granted = await client.acquireLease(holder, { ...limits, ttlMs, holderEpoch });
+  if (ifHeld !== "wait" && ifHeld !== "fail" && ifHeld !== "take-over")
+    throw new OracleError(
+      "TSO_INVALID_ARGUMENT",
+      `ifHeld ${typeof ifHeld === "string" ? JSON.stringify(ifHeld) : String(ifHeld)} must be "wait", "fail" or "take-over"`,
+    );
+  const { client, logger } = context;
+  const granted = await (ifHeld === "take-over"
+    ? takeOver(context, holder, ttlMs, limits)
+    : acquireExclusively(context, { ...limits, holder, ifHeld, ttlMs }));
   const keeper = new LeaseKeeper(context, granted, {
     heldMs: ttlMs - marginMs,
     renewAfterMs: ttlMs * RENEW_AFTER,
-    began,
     signal: limits.signal,
   });
   try {
@@ -127,7 +147,8 @@ export async function holdLease<T>(
     keeper.throwIfLost(error);
     throw error;
   } finally {
-    await keeper.end();
+    // A caller that takes over may still be using the signal, for example for a returned stream.
+    await keeper.end({ abortsSignal: ifHeld !== "take-over" });
     await client.releaseLease(granted.id, { deadlineMs: RELEASE_MS }).catch((error: unknown) => {
       logger.debug(
         { lease: `${granted.id}`, error: messageOf(error) },
@@ -138,16 +159,18 @@ export async function holdLease<T>(
 }
 
 /**
- * Readings of both clocks. The monotonic clock can stop while the machine is suspended, and the
- * wall clock can be set back.
+ * The holder epoch is a timestamp, so it is higher than that of every earlier run. This run
+ * therefore gets a new lease with this `ttlMs`, and supersedes earlier runs of the same holder.
  */
-interface Moment {
-  readonly steadyMs: number;
-  readonly wallMs: number;
-}
-
-function readClocks(timers: ClientTimers): Moment {
-  return { steadyMs: timers.now(), wallMs: timers.wall() };
+async function takeOver(
+  { client, timers }: LeaseContext,
+  holder: string | Uint8Array,
+  ttlMs: number,
+  limits: CallOptions,
+): Promise<HeldGrant> {
+  const holderEpoch = await client.getTs(limits);
+  const began = readClocks(timers);
+  return { ...(await client.acquireLease(holder, { ...limits, ttlMs, holderEpoch })), began };
 }
 
 /** Renews one lease and tracks its expiry. */
@@ -174,11 +197,10 @@ class LeaseKeeper {
 
   constructor(
     context: LeaseContext,
-    { id, upperBoundMs }: Granted,
+    { id, upperBoundMs, began }: HeldGrant,
     times: {
       readonly heldMs: number;
       readonly renewAfterMs: number;
-      readonly began: Moment;
       readonly signal: AbortSignal | undefined;
     },
   ) {
@@ -187,10 +209,11 @@ class LeaseKeeper {
     this.#upperBoundMs = upperBoundMs;
     this.#heldMs = times.heldMs;
     this.#renewAfterMs = times.renewAfterMs;
-    this.#renewed = times.began;
+    this.#renewed = began;
     const keeper = this;
     this.lease = {
       id,
+      token: id,
       get upperBoundMs() {
         return keeper.#upperBoundMs;
       },
@@ -214,7 +237,13 @@ class LeaseKeeper {
       : new OracleError("TSO_LEASE_LOST", this.#lost.detail, { cause });
   }
 
-  async end(): Promise<void> {
+  /** After this call, `assertHeld` throws, so the lease can be released. */
+  async end({ abortsSignal }: { readonly abortsSignal: boolean }): Promise<void> {
+    this.#lost ??= new OracleError(
+      "TSO_LEASE_LOST",
+      `lease ${this.#id} was released because its function had finished`,
+    );
+    if (abortsSignal) this.#controller.abort(this.#lost);
     this.#ended.abort();
     this.#stopChecking?.();
     this.#stopListening();
@@ -231,10 +260,7 @@ class LeaseKeeper {
   }
 
   #leftMs(): number {
-    const { steadyMs, wallMs } = readClocks(this.#context.timers);
-    return (
-      this.#heldMs - Math.max(steadyMs - this.#renewed.steadyMs, wallMs - this.#renewed.wallMs)
-    );
+    return this.#heldMs - elapsedMs(this.#context.timers, this.#renewed);
   }
 
   /** Checks the clocks now, and periodically until the lease ends. */

@@ -4,9 +4,13 @@ import { Aborts } from "../../../src/base/aborts.ts";
 import { OracleError } from "../../../src/base/errors.ts";
 import { silentLogger } from "../../../src/base/logger.ts";
 import { createPrng } from "../../../src/base/prng.ts";
+import { resolveClientOptions } from "../../../src/client/options.ts";
+import { Calls } from "../../../src/client/routing/calls.ts";
+import { createRetryContext } from "../../../src/client/routing/retry.ts";
 import {
   type HeldLease,
   holdLease,
+  type LeaseContext,
   type WithLeaseOptions,
 } from "../../../src/client/with-lease.ts";
 import { timestamp } from "../../../src/oracle/rules/timestamp.ts";
@@ -67,13 +71,19 @@ function leased(script: readonly { readonly answer: Answer; readonly takesMs: nu
     },
   };
   const hold = <T>(fn: (lease: HeldLease) => Promise<T> | T, options: WithLeaseOptions = {}) =>
-    holdLease(
-      { client, timers: world.timers, logger: silentLogger, aborts: new Aborts() },
-      "h",
-      { ttlMs: TTL_MS, ...options },
-      fn,
-    );
+    holdLease(createContext(world, client), "h", { ttlMs: TTL_MS, ...options }, fn);
   return { world, events, holderEpochs, hold, isHeldByServer: () => world.now < expiresAt };
+}
+
+function createContext(world: ScriptedWorld, client: LeaseContext["client"]): LeaseContext {
+  const options = resolveClientOptions("node:1", {});
+  const retry = createRetryContext(options, world, new Aborts(), () => undefined);
+  return {
+    ...{ client, timers: world.timers, logger: silentLogger, aborts: retry.aborts },
+    calls: new Calls(retry, options.callsMax),
+    defaults: { deadlineMs: options.deadlineMs, signal: undefined },
+    attemptTimeoutMs: options.attemptTimeoutMs,
+  };
 }
 
 /** Settles as `promise` does, unless `signal` is aborted first. */
@@ -217,12 +227,7 @@ function asleep(
     releaseLease: async () => undefined,
   };
   const hold = <T>(fn: (lease: HeldLease) => Promise<T> | T, options: WithLeaseOptions = {}) =>
-    holdLease(
-      { client, timers, logger: silentLogger, aborts: new Aborts() },
-      "h",
-      { ttlMs: TTL_MS, ...options },
-      fn,
-    );
+    holdLease({ ...createContext(world, client), timers }, "h", { ttlMs: TTL_MS, ...options }, fn);
   return { world, hold };
 }
 

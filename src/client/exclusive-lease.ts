@@ -1,0 +1,350 @@
+/** Acquires a lease without superseding its holder, and optionally waits until it is free. */
+
+import type { Aborts } from "../base/aborts.ts";
+import { type ErrorCode, messageOf, OracleError } from "../base/errors.ts";
+import type { Logger } from "../base/logger.ts";
+import type { AcquireExclusiveLeaseResponse } from "../gen/tsoracle/node/v1/node.ts";
+import type { Timestamp } from "../oracle/rules/timestamp.ts";
+import { type ClientTimers, waitWith } from "../timers.ts";
+import { type Reading, readLease } from "./answers.ts";
+import { encodeHolder } from "./arguments.ts";
+import { elapsedMs, type Granted, type HeldGrant, RENEW_AFTER, readClocks } from "./lease-time.ts";
+import { type CallLimits, type CallOptions, callLimits } from "./limits.ts";
+import type { Calls } from "./routing/calls.ts";
+
+export interface ExclusiveContext {
+  readonly client: {
+    getTs(options?: CallOptions): Promise<Timestamp>;
+    renewLease(id: bigint, options?: CallOptions): Promise<Granted>;
+    releaseLease(id: bigint, options?: CallOptions): Promise<void>;
+  };
+  readonly calls: Calls;
+  readonly defaults: CallLimits;
+  readonly attemptTimeoutMs: number;
+  readonly timers: ClientTimers;
+  readonly logger: Logger;
+  readonly aborts: Aborts;
+}
+
+export interface ExclusiveRequest extends CallOptions {
+  readonly holder: string | Uint8Array;
+  readonly ifHeld: "wait" | "fail";
+  readonly ttlMs: number;
+}
+
+/** Deadline for a release, in ms. It is short because the lease expires anyway. */
+export const RELEASE_MS = 2_000;
+
+/** The longest time for which a server delays a refusal, in ms. */
+const WAIT_MS = 1_000;
+
+/** Deadline of each call of a waiter, in ms. An outage is logged at this interval. */
+const ROUND_MS = 30_000;
+
+/** Delay before a failed call is repeated, in ms. */
+const RETRY_MS = 200;
+
+/** How long the cleanup may delay an error, in ms. A call settles within 250 ms of its deadline. */
+const LATE_MS = 100;
+
+const WAITERS_MAX = 10_000;
+
+/**
+ * The most requests of one client that wait on the server. Each occupies a stream of the connection
+ * that all calls share, so waiters for further names poll instead.
+ */
+const DELAYED_MAX = 32;
+
+/** The waiters of one client. */
+interface Waiters {
+  count: number;
+  /** The number of requests in flight that the server may delay. */
+  delayed: number;
+  readonly queues: Map<string, Queue>;
+}
+
+/** The waiters for one name. Only the first sends requests. */
+interface Queue {
+  /** Functions that wake the waiters, in order of arrival. */
+  readonly wakers: Set<() => void>;
+  /** Why the lease has not been acquired yet. A waiter fails with this error at its deadline. */
+  obstacle: OracleError | undefined;
+}
+
+const WAITERS = new WeakMap<Calls, Waiters>();
+
+/**
+ * Returns a lease that was acquired or renewed so recently that its renewal is not due yet.
+ * @throws OracleError TSO_LEASE_HELD, or the error of a call.
+ * @throws the signal's reason if the signal is aborted.
+ */
+export function acquireExclusively(
+  context: ExclusiveContext,
+  request: ExclusiveRequest,
+): Promise<HeldGrant> {
+  const waiters = WAITERS.get(context.calls) ?? { count: 0, delayed: 0, queues: new Map() };
+  WAITERS.set(context.calls, waiters);
+  const acquisition = new Acquisition(context, request, waiters);
+  return request.ifHeld === "wait"
+    ? acquisition.runInTurn()
+    : context.calls.admit(() => acquisition.run());
+}
+
+interface Answer extends Granted {
+  readonly granted: boolean;
+}
+
+class Acquisition {
+  readonly #context: ExclusiveContext;
+  readonly #request: ExclusiveRequest;
+  readonly #waiters: Waiters;
+  readonly #holder: Buffer;
+  readonly #deadlineMs: number;
+  readonly #expiresAt: number;
+  #queue: Queue = { wakers: new Set(), obstacle: undefined };
+  /** Identifies this caller. It is kept after a failure, so that a lost grant is returned again. */
+  #holderEpoch: bigint | undefined;
+  /** The ID of the lease that this caller has been granted, or "unknown" after a lost response. */
+  #taken: bigint | "unknown" | undefined;
+
+  constructor(context: ExclusiveContext, request: ExclusiveRequest, waiters: Waiters) {
+    this.#context = context;
+    this.#request = request;
+    this.#waiters = waiters;
+    this.#holder = Buffer.from(encodeHolder(request.holder));
+    const { deadlineMs } = callLimits(request, context.defaults);
+    const isEndless = request.ifHeld === "wait" && request.deadlineMs === undefined;
+    this.#deadlineMs = isEndless ? Number.POSITIVE_INFINITY : deadlineMs;
+    this.#expiresAt = context.timers.now() + this.#deadlineMs;
+  }
+
+  /** Runs after the client's earlier waiters for this name have acquired the lease or failed. */
+  async runInTurn(): Promise<HeldGrant> {
+    const waiters = this.#waiters;
+    if (waiters.count >= WAITERS_MAX)
+      throw new OracleError(
+        "TSO_OVERLOADED",
+        `${WAITERS_MAX} calls of this client are already waiting for a lease; reduce concurrency`,
+      );
+    const name = this.#holder.toString("latin1");
+    this.#queue = waiters.queues.get(name) ?? this.#queue;
+    waiters.queues.set(name, this.#queue);
+    const { wakers } = this.#queue;
+    const turn = new AbortController();
+    const wake = (): void => turn.abort();
+    wakers.add(wake);
+    waiters.count += 1;
+    try {
+      while (wakers.values().next().value !== wake) await this.#pause(ROUND_MS, turn);
+      return await this.run();
+    } finally {
+      waiters.count -= 1;
+      wakers.delete(wake);
+      if (wakers.size === 0) waiters.queues.delete(name);
+      else wakers.values().next().value?.();
+    }
+  }
+
+  async run(): Promise<HeldGrant> {
+    const { ifHeld, signal } = this.#request;
+    try {
+      for (;;) {
+        try {
+          const grant = await this.#acquire();
+          if (grant !== undefined) return grant;
+        } catch (error) {
+          if (ifHeld === "fail" || !this.#isTransient(error)) throw error;
+          this.#onFailure(error);
+        }
+        await this.#pause(RETRY_MS);
+      }
+    } catch (error) {
+      // A caller that aborts is likely to close the client next, which would end the cleanup.
+      const isAborted = signal?.aborted === true;
+      await this.#cleanUp(isAborted ? RELEASE_MS : LATE_MS);
+      throw isAborted ? signal.reason : error;
+    }
+  }
+
+  /** Returns `undefined` if the lease was granted too slowly to be of use. */
+  async #acquire(): Promise<HeldGrant | undefined> {
+    const { client, timers } = this.#context;
+    const { ttlMs } = this.#request;
+    const isFirst = this.#holderEpoch === undefined;
+    this.#holderEpoch ??= await client.getTs(this.#limits());
+    const began = readClocks(timers);
+    const { id, upperBoundMs, hasWaited } = await this.#askUntilGranted(this.#holderEpoch);
+    this.#queue.obstacle = this.#heldError(id);
+    // A grant may repeat the result of any earlier request, even one that was overtaken in the
+    // network. Only a renewal then shows how long the lease lasts.
+    if (isFirst && !hasWaited && elapsedMs(timers, began) < ttlMs * RENEW_AFTER)
+      return { id, upperBoundMs, began };
+    const renewalBegan = readClocks(timers);
+    try {
+      const renewed = await client.renewLease(id, this.#limits());
+      if (elapsedMs(timers, renewalBegan) < ttlMs * RENEW_AFTER)
+        return { id, upperBoundMs: renewed.upperBoundMs, began: renewalBegan };
+    } catch (error) {
+      if (!(error instanceof OracleError) || error.code !== "TSO_LEASE_LOST") throw error;
+    }
+    this.#queue.obstacle = new OracleError(
+      "TSO_DEADLINE",
+      `lease ${id} was not granted and renewed within a third of ttlMs ${ttlMs}`,
+    );
+    // A release that arrives late must not end a lease that a repeated request has returned.
+    this.#holderEpoch = undefined;
+    await client.releaseLease(id, this.#limits());
+    this.#taken = undefined;
+    return undefined;
+  }
+
+  async #askUntilGranted(holderEpoch: bigint): Promise<Granted & { readonly hasWaited: boolean }> {
+    const { timers, attemptTimeoutMs } = this.#context;
+    const waiters = this.#waiters;
+    const isWaiting = this.#request.ifHeld === "wait";
+    let promptId: bigint | undefined;
+    for (let hasWaited = false; ; hasWaited = true) {
+      const limits = this.#limits();
+      const longestMs = Math.min(WAIT_MS, attemptTimeoutMs / 2, limits.deadlineMs / 2);
+      const waitMs = isWaiting && waiters.delayed < DELAYED_MAX ? Math.floor(longestMs) : 0;
+      const sentAt = timers.now();
+      const answer = await this.#ask(holderEpoch, waitMs, limits);
+      if (answer.granted) return { ...answer, hasWaited };
+      this.#queue.obstacle = this.#heldError(answer.id);
+      if (!isWaiting) throw this.#queue.obstacle;
+      // A prompt refusal means that the lease has just ended, unless it happens twice.
+      const isPrompt = timers.now() - sentAt < waitMs / 2;
+      if (waitMs === 0) await this.#pause(WAIT_MS);
+      else if (isPrompt && answer.id === promptId) await this.#pause(RETRY_MS);
+      promptId = isPrompt ? answer.id : undefined;
+    }
+  }
+
+  async #ask(holderEpoch: bigint, waitMs: number, limits: CallLimits): Promise<Answer> {
+    const { calls, aborts } = this.#context;
+    const { deadlineMs, signal } = limits;
+    const request = {
+      holder: this.#holder,
+      holderEpoch,
+      ttlMs: BigInt(this.#request.ttlMs),
+      waitMs,
+    };
+    const { call, result } = calls.start(
+      "acquireExclusiveLease",
+      () => request,
+      { deadlineMs, signal: undefined },
+      readAnswer,
+    );
+    // The call does not get the signal, because it would count the missing response against the
+    // node, and several aborted waiters would close a healthy connection.
+    const forget =
+      signal &&
+      aborts.on(signal, () => call.stop(() => signal.reason, "aborted by the caller", "keep"));
+    const delayed = waitMs > 0 ? 1 : 0;
+    this.#waiters.delayed += delayed;
+    try {
+      const answer = await result;
+      this.#taken = answer.granted ? answer.id : undefined;
+      return answer;
+    } catch (error) {
+      if (error instanceof OracleError && error.outcome === "unknown") this.#taken = "unknown";
+      throw error;
+    } finally {
+      this.#waiters.delayed -= delayed;
+      forget?.();
+    }
+  }
+
+  /** Releases the lease that this caller may have, and waits up to `patienceMs` for that. */
+  async #cleanUp(patienceMs: number): Promise<void> {
+    const { client, timers, logger } = this.#context;
+    const limits = { deadlineMs: RELEASE_MS, signal: undefined };
+    const release = async (): Promise<void> => {
+      if (this.#taken === "unknown" && this.#holderEpoch !== undefined)
+        await this.#ask(this.#holderEpoch, 0, limits);
+      if (typeof this.#taken === "bigint") await client.releaseLease(this.#taken, limits);
+    };
+    const done = new AbortController();
+    void release()
+      .catch((error: unknown) =>
+        logger.debug(
+          { error: messageOf(error) },
+          "failed to release a lease that may have been granted; it will expire after its TTL",
+        ),
+      )
+      .finally(() => done.abort());
+    await waitWith((ms, run) => timers.afterKeepingAlive(ms, run), patienceMs, done.signal);
+  }
+
+  /** Whether a waiter outlasts this error. */
+  #isTransient(error: unknown): error is OracleError {
+    if (!(error instanceof OracleError) || this.#request.signal?.aborted === true) return false;
+    // A failed write has an unknown outcome, so for it this code means that the method is missing.
+    if (error.code === "TSO_SERVER_ERROR") return this.#holderEpoch === undefined;
+    return TRANSIENT_CODES.has(error.code);
+  }
+
+  #onFailure(error: OracleError): void {
+    // The caller's deadline can interrupt a healthy request, which says nothing about the servers.
+    if (this.#leftMs() < 1) this.#queue.obstacle ??= error;
+    else {
+      this.#queue.obstacle = error;
+      this.#context.logger.warn(
+        { holder: this.#holder.toString(), error: error.message },
+        "failed to request a lease; still waiting",
+      );
+    }
+  }
+
+  /** Waits for `ms`, or until `turn` is aborted. Throws if the caller has stopped waiting. */
+  async #pause(ms: number, turn?: AbortController): Promise<void> {
+    const { timers, aborts } = this.#context;
+    const { deadlineMs, signal } = this.#limits();
+    const end = new AbortController();
+    const forgets = [signal, turn?.signal].map(
+      (each) => each && aborts.on(each, () => end.abort()),
+    );
+    const pauseMs = Math.min(ms, deadlineMs);
+    await waitWith((after, run) => timers.afterKeepingAlive(after, run), pauseMs, end.signal);
+    for (const forget of forgets) forget?.();
+  }
+
+  /** Returns the limits of the next call. Throws if the caller has stopped waiting. */
+  #limits(): CallLimits {
+    const { ifHeld, signal } = this.#request;
+    signal?.throwIfAborted();
+    const leftMs = Math.ceil(this.#leftMs());
+    if (leftMs < 1)
+      throw (
+        this.#queue.obstacle ??
+        new OracleError("TSO_DEADLINE", `no answer within ${this.#deadlineMs} ms`)
+      );
+    return {
+      deadlineMs: Math.min(leftMs, ifHeld === "wait" ? ROUND_MS : this.#deadlineMs),
+      signal,
+    };
+  }
+
+  #leftMs(): number {
+    return this.#expiresAt - this.#context.timers.now();
+  }
+
+  #heldError(id: bigint): OracleError {
+    const name = JSON.stringify(this.#holder.toString());
+    return new OracleError("TSO_LEASE_HELD", `the lease ${name} is held with token ${id}`);
+  }
+}
+
+const TRANSIENT_CODES: ReadonlySet<ErrorCode> = new Set([
+  "TSO_NO_LEADER",
+  "TSO_DEADLINE",
+  "TSO_OUTCOME_UNKNOWN",
+  "TSO_OVERLOADED",
+]);
+
+function readAnswer({ lease, granted, epoch }: AcquireExclusiveLeaseResponse): Reading<Answer> {
+  if (lease === undefined)
+    return { type: "malformed", detail: "returned a response without a lease" };
+  const reading = readLease(lease.id, { ...lease, epoch });
+  return reading.type === "value" ? { ...reading, value: { ...reading.value, granted } } : reading;
+}

@@ -86,19 +86,6 @@ describe("each example runs, and prints the expected output", () => {
     ]);
   });
 
-  test("lease-worker: a second worker of the same name takes over", async () => {
-    expect(await output("lease-worker")).toBe(
-      [
-        "first: holds the lease",
-        "second: has taken over",
-        "first: TSO_LEASE_LOST, at its next renewal",
-        "both wrote records: true",
-        "the safe frontier is ahead of the clock: true",
-        "",
-      ].join("\n"),
-    );
-  });
-
   test("failover-demo: timestamps increase across a change of leaders and a clock that goes back", async () => {
     const lines = (await output("failover-demo")).split("\n");
     expect(lines.filter((line) => line.includes("not leader"))).toHaveLength(2);

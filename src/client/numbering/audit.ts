@@ -63,7 +63,7 @@ interface Granted {
 /** The calls of `OracleClient` that an audit makes. */
 export interface AuditClient {
   peekSeq(key: string): Promise<Granted | undefined>;
-  listClaims(key: string): AsyncIterable<{ readonly claim: string; readonly start: bigint }>;
+  listClaims(key: string): AsyncIterable<{ readonly claim: string; readonly first: bigint }>;
 }
 
 interface Row {
@@ -92,7 +92,7 @@ export async function auditSequence(
   const rows = await readRows(read);
   const after = (await client.peekSeq(key)) ?? NOTHING;
   const claims = new Map<string, bigint>();
-  for await (const { claim, start } of client.listClaims(key)) claims.set(claim, start);
+  for await (const { claim, first } of client.listClaims(key)) claims.set(claim, first);
 
   const claimed = new Set(claims.values());
   const { problems, ...found } = checkRows(rows, claims, (n) => n >= after.next || claimed.has(n));

@@ -4,7 +4,7 @@
  * only the client should import `tsoracle/client`, which loads less code.
  *
  * @example
- * Start a server that stores its state in a directory, and allocate an invoice number from it.
+ * Start a server that stores its state in a directory, and allocate a ticket number from it.
  *
  * ```ts
  * import { fileDriver, OracleClient, OracleServer } from "tsoracle";
@@ -13,8 +13,8 @@
  * const server = await OracleServer.start({ driver, listen: "127.0.0.1:50561" });
  *
  * const client = OracleClient.connect("127.0.0.1:50561");
- * const { start } = await client.getSeq("invoices", 1, { claim: "order-1042" });
- * console.log(`order-1042 has invoice number ${start}`);
+ * const { start } = await client.getSeq("tickets", 1, { claim: "order-1042" });
+ * console.log(`order-1042 has ticket number ${start}`);
  *
  * await client.close();
  * await server.close();
@@ -29,7 +29,13 @@ export { SnapshotMap } from "./base/collections/snapshot-map.ts";
 export type { Pieces } from "./base/encoding/pieces.ts";
 export type { Codec } from "./base/encoding/shape.ts";
 export { type Epoch, epoch, epochFromParts, epochParts } from "./base/epoch.ts";
-export { ERROR_OUTCOMES, type ErrorCode, OracleError, type Outcome } from "./base/errors.ts";
+export {
+  type AllocatedBlock,
+  ERROR_OUTCOMES,
+  type ErrorCode,
+  OracleError,
+  type Outcome,
+} from "./base/errors.ts";
 export type { Brand, NodeId, Slot } from "./base/ids.ts";
 export type { Details } from "./base/invariant.ts";
 export { InvariantViolation } from "./base/invariant.ts";
@@ -46,6 +52,10 @@ export {
 } from "./channels/channel.ts";
 export {
   type AcquireLeaseOptions,
+  type AuditProblem,
+  type AuditReport,
+  type AuditRow,
+  type AuditRows,
   type CallOptions,
   type ClaimInfo,
   type ClaimOptions,
@@ -55,16 +65,27 @@ export {
   type ClientMetrics,
   type ClientOptions,
   type ClientTls,
+  type GetSeqOptions,
   type HeldLease,
+  type KeyedRow,
   type Leader,
   type LeaseGrant,
   type LeaseInfo,
   type ListClaimsOptions,
+  type Numbering,
+  type NumberingCallbacks,
+  type NumberingOptions,
   OracleClient,
+  type PendingRow,
   type RetryReason,
+  type RowFailure,
+  type RowId,
   type SequenceBlock,
   type SequenceInfo,
   type SequenceOptions,
+  type SequenceRequest,
+  type Sweeper,
+  type SweepReport,
   type TimeBound,
   type TimestampRange,
   Timestamps,

@@ -39,6 +39,13 @@ export const ERROR_OUTCOMES = {
 /** An error code: one of the keys of `ERROR_OUTCOMES`. */
 export type ErrorCode = keyof typeof ERROR_OUTCOMES;
 
+/** The values `[start, start + count)` of the sequence `key`. */
+export interface AllocatedBlock {
+  readonly key: string;
+  readonly start: bigint;
+  readonly count: number;
+}
+
 /**
  * An expected failure. Programs should check `code`. The message is intended for humans and may
  * change in any release.
@@ -58,16 +65,25 @@ export class OracleError extends Error {
    * so its absence does not imply that nothing was allocated. Check `code` instead.
    */
   declare readonly claim?: string;
+  /**
+   * With TSO_SEQUENCE_WENT_BACK, the blocks that the server allocated to the call, in request order.
+   * Their values may be duplicates. It is absent if the call sent no request.
+   */
+  declare readonly blocks?: readonly AllocatedBlock[];
 
   constructor(
     code: ErrorCode,
     detail: string,
-    options?: ErrorOptions & { readonly claim?: string | undefined },
+    options?: ErrorOptions & {
+      readonly claim?: string | undefined;
+      readonly blocks?: readonly AllocatedBlock[] | undefined;
+    },
   ) {
     super(`${code}: ${detail}`, options);
     this.code = code;
     this.detail = detail;
     if (options?.claim !== undefined) this.claim = options.claim;
+    if (options?.blocks !== undefined) this.blocks = options.blocks;
   }
 
   /** Whether the request may have taken effect. */

@@ -4,7 +4,7 @@
  * timestamps to and from dates and strings.
  *
  * @example
- * Get a timestamp and an invoice number. The claim is an idempotency key, so repeating the call
+ * Get a timestamp and a ticket number. The claim is an idempotency key, so repeating the call
  * returns the same number.
  *
  * ```ts
@@ -15,8 +15,8 @@
  *   const ts = await client.getTs();
  *   console.log(`timestamp ${ts} is from ${Timestamps.toDate(ts).toISOString()}`);
  *
- *   const { start } = await client.getSeq("invoices", 1, { claim: "order-1042" });
- *   console.log(`order-1042 has invoice number ${start}`);
+ *   const { start } = await client.getSeq("tickets", 1, { claim: "order-1042" });
+ *   console.log(`order-1042 has ticket number ${start}`);
  * } finally {
  *   await client.close();
  * }
@@ -26,7 +26,7 @@
  */
 
 export type { Epoch } from "../base/epoch.ts";
-export { type ErrorCode, OracleError, type Outcome } from "../base/errors.ts";
+export { type AllocatedBlock, type ErrorCode, OracleError, type Outcome } from "../base/errors.ts";
 export type { LogFields, Logger } from "../base/logger.ts";
 export type { Endpoint } from "../net/endpoint.ts";
 export type { Timestamp } from "../oracle/rules/timestamp.ts";
@@ -39,6 +39,11 @@ export type {
   ClientMetrics,
   RetryReason,
 } from "./metrics.ts";
+export type { AuditProblem, AuditReport, AuditRow, AuditRows } from "./numbering/audit.ts";
+export type { Numbering, NumberingOptions, Sweeper } from "./numbering/numbering.ts";
+export type { KeyedRow, PendingRow, RowFailure, RowId } from "./numbering/rows.ts";
+export type { SweepReport } from "./numbering/sweep.ts";
+export type { NumberingCallbacks } from "./numbering/table.ts";
 export type { ClientOptions, ClientTls } from "./options.ts";
 export { type AcquireLeaseOptions, OracleClient } from "./oracle-client.ts";
 export type {
@@ -53,6 +58,11 @@ export type {
   TimestampRange,
 } from "./results.ts";
 export type { Leader } from "./routing/leader-cache.ts";
-export type { ClaimOptions, SequenceOptions } from "./sequences/options.ts";
+export type {
+  ClaimOptions,
+  GetSeqOptions,
+  SequenceOptions,
+  SequenceRequest,
+} from "./sequences/options.ts";
 export * as Timestamps from "./timestamps.ts";
 export type { HeldLease, WithLeaseOptions } from "./with-lease.ts";

@@ -1,3 +1,4 @@
+import { invalidOption } from "../base/errors.ts";
 import { type Logger, silentLogger } from "../base/logger.ts";
 import { integerOption } from "../base/options.ts";
 import { type Endpoint, resolveEndpoints } from "../net/endpoint.ts";
@@ -66,6 +67,13 @@ export interface ClientOptions {
    */
   readonly keepaliveMs?: number | undefined;
   /**
+   * Whether to fail with TSO_SEQUENCE_WENT_BACK if a sequence goes backwards, as it can after a
+   * restore. The client remembers at most 10,000 recently used keys. Turn the check off only if
+   * values may be reused, for example in tests that reset their server.
+   * @defaultValue true
+   */
+  readonly checkSequences?: boolean | undefined;
+  /**
    * Enables TLS on all connections. `true` trusts the system's CAs, as does an endpoint that starts
    * with `https://`. Leader hints cannot disable TLS.
    */
@@ -86,6 +94,7 @@ export interface ResolvedOptions {
   readonly queueMax: number;
   readonly callsMax: number;
   readonly keepaliveMs: number;
+  readonly checkSequences: boolean;
   readonly metrics: ClientMetrics;
   readonly logger: Logger;
 }
@@ -110,6 +119,7 @@ export function resolveClientOptions(
     queueMax: true,
     callsMax: true,
     keepaliveMs: true,
+    checkSequences: true,
     tls: true,
     metrics: true,
     logger: true,
@@ -123,6 +133,11 @@ export function resolveClientOptions(
     from: 1,
     through: MINUTE_MS,
   });
+  const { checkSequences = true } = options;
+  if (typeof checkSequences !== "boolean")
+    throw invalidOption(
+      `checkSequences ${JSON.stringify(String(checkSequences))} must be true or false`,
+    );
   const logger = guardedLogger(options.logger ?? silentLogger);
   return {
     endpoints: resolved.endpoints,
@@ -155,6 +170,7 @@ export function resolveClientOptions(
       from: 1_000,
       through: HOUR_MS,
     }),
+    checkSequences,
     metrics: guardedMetrics(options.metrics, logger),
     logger,
   };

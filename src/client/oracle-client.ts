@@ -11,6 +11,8 @@ import { encodeHolder, u64Argument } from "./arguments.ts";
 import { Catalogue, type ListClaimsOptions } from "./catalogue.ts";
 import { GrpcTransport } from "./connection/grpc-transport.ts";
 import { CALL_OPTIONS, type CallLimits, type CallOptions, callLimits } from "./limits.ts";
+import { createNumbering, type Numbering, type NumberingOptions } from "./numbering/numbering.ts";
+import type { RowId } from "./numbering/rows.ts";
 import { type ClientOptions, type ResolvedOptions, resolveClientOptions } from "./options.ts";
 import type {
   ClaimInfo,
@@ -24,7 +26,7 @@ import type {
 import { Calls } from "./routing/calls.ts";
 import type { Leader } from "./routing/leader-cache.ts";
 import { type ClientWorld, createRetryContext, type RetryContext } from "./routing/retry.ts";
-import type { SequenceOptions } from "./sequences/options.ts";
+import type { GetSeqOptions, SequenceOptions, SequenceRequest } from "./sequences/options.ts";
 import { Sequences } from "./sequences/sequences.ts";
 import { captureSettlers, latestReject, latestResolve } from "./settlers.ts";
 import { TimestampQueue } from "./timestamp-queue.ts";
@@ -84,6 +86,7 @@ export class OracleClient implements AsyncDisposable {
       calls: this.#calls,
       random: world.random,
       defaults: this.#defaults,
+      checkSequences: options.checkSequences,
     });
   }
 
@@ -182,7 +185,8 @@ export class OracleClient implements AsyncDisposable {
   }
 
   /**
-   * Allocates the next `count` values of the sequence `key`.
+   * Allocates the next `count` values of the sequence `key`. A new sequence starts at
+   * `options.first`, or at 0.
    *
    * A `claim` is an idempotency key. Every call with the same claim returns the same values, from
    * any process, so the call can be retried after any error. Without a claim, the client retries
@@ -199,8 +203,10 @@ export class OracleClient implements AsyncDisposable {
    * TSO_OVERLOADED, TSO_SERVER_ERROR or TSO_CLOSED. With these codes, the call allocated no values.
    * @throws OracleError TSO_CLAIM_DIFFERS if the claim was already used for different values of
    * this sequence, or TSO_CLAIM_FORGOTTEN if it is so old that the servers may have discarded it.
+   * @throws OracleError TSO_SEQUENCE_WENT_BACK if the server has allocated values of this sequence
+   * below those that this client had received. Every later call for the key fails too.
    */
-  getSeq(key: string, count = 1, options?: SequenceOptions): Promise<SequenceBlock> {
+  getSeq(key: string, count = 1, options?: GetSeqOptions): Promise<SequenceBlock> {
     return this.#sequences.next(key, count, options);
   }
 
@@ -210,10 +216,23 @@ export class OracleClient implements AsyncDisposable {
    * @throws the same errors as `getSeq`.
    */
   getSeqBatch(
-    requests: readonly { readonly key: string; readonly count: number }[],
+    requests: readonly SequenceRequest[],
     options?: SequenceOptions,
   ): Promise<SequenceBlock[]> {
     return this.#sequences.batch(requests, options);
+  }
+
+  /**
+   * Returns an object that gives gapless numbers to rows in your database. Commit a row without a
+   * number and then call `assign`. Also run `sweepEvery`, which finishes the rows of calls that
+   * failed and of processes that died.
+   *
+   * @throws OracleError TSO_INVALID_OPTION if a callback is missing, or TSO_INVALID_ARGUMENT if
+   * `first` is invalid.
+   */
+  numbering<Id extends RowId = RowId>(options: NumberingOptions<Id>): Numbering<Id> {
+    const { deadlineMs } = this.#defaults;
+    return createNumbering({ client: this, timers: this.#world.timers, deadlineMs }, options);
   }
 
   /**

@@ -2,7 +2,7 @@
 
 import { type Command, Option } from "commander";
 import { EPOCH_ZERO, type Epoch, epochParts } from "../../base/epoch.ts";
-import type { LeaseGrant } from "../../client/index.ts";
+import type { LeaseGrant, LeaseInfo } from "../../client/index.ts";
 import { DATE_MS_MAX } from "../../format.ts";
 import {
   GRANT_COUNT_MAX,
@@ -17,7 +17,8 @@ import { warnIfGarbled } from "../remote/garbled-names.ts";
 
 const FRONTIER_HELP = `
 The safe frontier is the lowest of the upper bounds of all live leases and of
-the timestamp window. It never decreases.`;
+the timestamp window. It never decreases. It is usually in the future, so it is
+not a time at which to read a snapshot.`;
 
 export function addTimestamps(program: Command): void {
   addConnectionOptions(program.command("ts"))
@@ -59,9 +60,7 @@ export function addTimestamps(program: Command): void {
 }
 
 export function addLeases(program: Command): void {
-  const lease = program
-    .command("lease")
-    .description("manage leases, which let a holder assign its own timestamps up to a bound");
+  const lease = program.command("lease").description("acquire, renew, release and list leases");
   const id = ["<id>", "ID of the lease", parseU64] as const;
   addConnectionOptions(lease.command("acquire"))
     .description("acquire a lease, or return the holder's existing lease")
@@ -118,6 +117,33 @@ export function addLeases(program: Command): void {
         await print(flags, { released: leaseId }, [`released ${leaseId}`]);
       });
     });
+  addConnectionOptions(lease.command("list"))
+    .description("list the unexpired leases: ID, holder, holder epoch, expiry, state")
+    .action(async (flags: ConnectionFlags) => {
+      await withClient(flags, async (client) => {
+        const leases: LeaseInfo[] = [];
+        for await (const each of client.listLeases()) leases.push(each);
+        await print(flags, { leases: leases.map(toListedFields) }, leases.map(formatLease));
+      });
+    });
+}
+
+/** The holder is quoted, because it may contain tabs, line breaks or control characters. */
+function formatLease({ id, holder, holderEpoch, expiresAtMs, isSuperseded }: LeaseInfo): string {
+  const state = isSuperseded ? "superseded" : "held";
+  return [id, JSON.stringify(holder), holderEpoch, expiresAtMs, state].join("\t");
+}
+
+function toListedFields(lease: LeaseInfo): object {
+  return {
+    leaseId: lease.id,
+    holder: lease.holder,
+    holderEpoch: lease.holderEpoch,
+    ttlMs: BigInt(lease.ttlMs),
+    tsUpperBound: BigInt(lease.upperBoundMs),
+    expiresAtMs: BigInt(lease.expiresAtMs),
+    superseded: lease.isSuperseded,
+  };
 }
 
 function formatBounds({ upperBoundMs, expiresAtMs }: LeaseGrant): readonly string[] {

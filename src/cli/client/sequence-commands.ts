@@ -65,17 +65,18 @@ export function addSequences(program: Command): void {
         "a time before the claim was first used, such as when the order was created (2026-12-24T12:00Z); needed if the server expires claims (--claim-retention)",
       ).argParser(parseTime),
     )
+    .addOption(
+      new Option("--first <n>", "first value, if the sequence does not exist yet").argParser(
+        parseU64,
+      ),
+    )
     .action(async (name: string, flags: NextFlags) => {
-      const { claim, since } = flags;
+      const { claim, since, first } = flags;
       if (since !== undefined && since.getTime() < EARLIEST_MS) warnOfEarlyTime(since);
       await checkNames(flags, name, claim);
       await withClient(flags, async (client) => {
         const { key, start, count, epoch } = await client
-          .getSeq(
-            name,
-            flags.count,
-            claim === undefined && since === undefined ? undefined : { claim, since },
-          )
+          .getSeq(name, flags.count, { since, first, ...(claim !== undefined && { claim }) })
           .catch((error: unknown) => {
             throw addRetryAdvice(error);
           });
@@ -125,6 +126,7 @@ interface NextFlags extends ConnectionFlags {
   readonly count: number;
   readonly claim?: string;
   readonly since?: Date;
+  readonly first?: bigint;
 }
 
 function warnOfEarlyTime(since: Date): void {

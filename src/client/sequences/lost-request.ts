@@ -3,7 +3,7 @@
  * a sequence request that got no response. It identifies the request and the caller's share of it.
  */
 import { encodeUtf8 } from "../../base/encoding/bytes.ts";
-import { OracleError } from "../../base/errors.ts";
+import { type AllocatedBlock, OracleError } from "../../base/errors.ts";
 import type { BlockRequest } from "../arguments.ts";
 
 export interface LostRequest {
@@ -67,11 +67,21 @@ export function withClaim(error: unknown, lost: LostRequest): unknown {
   return new OracleError(error.code, error.detail, { cause: error.cause, claim: textOf(lost) });
 }
 
-/** Narrows the claim of `error` to one caller's share of a shared block. */
+/** Narrows the claim or the block of `error` to one caller's share of a shared block. */
 export function narrowErrorToPart(error: unknown, part: ValuesPart): unknown {
-  if (!(error instanceof OracleError) || error.claim === undefined) return error;
+  if (!(error instanceof OracleError)) return error;
+  const { code, detail, blocks } = error;
+  if (blocks !== undefined)
+    return new OracleError(code, detail, { blocks: narrowBlocksToPart(blocks, part) });
   const lost = readLostRequest(error.claim);
   return lost === undefined ? error : withClaim(error, { ...lost, part });
+}
+
+export function narrowBlocksToPart<T extends AllocatedBlock>(
+  blocks: readonly T[],
+  { skip, count }: ValuesPart,
+): T[] {
+  return blocks.map((block) => ({ ...block, start: block.start + BigInt(skip), count }));
 }
 
 /** Returns the blocks that the caller originally requested. */

@@ -32,17 +32,42 @@ export interface ClaimOptions {
 /** Options of `getSeq` and `getSeqBatch`. */
 export interface SequenceOptions extends CallOptions, ClaimOptions {}
 
-const OPTIONS: OptionNames<SequenceOptions> = { ...CALL_OPTIONS, claim: true, since: true };
-const REQUEST_FIELDS: OptionNames<BlockRequest> = { key: true, count: true };
+/** Options of `getSeq`. */
+export interface GetSeqOptions extends SequenceOptions {
+  /**
+   * The value at which the sequence starts if the key does not exist, 0 to 2^64-1. It never changes
+   * an existing sequence, so pass it with every call: a call without it starts a new sequence at 0.
+   * If callers pass different values, the one that reaches the leader first decides. It costs one
+   * additional request per key and client.
+   * @defaultValue 0
+   */
+  readonly first?: bigint | undefined;
+}
+
+/** The request for one sequence in `getSeqBatch`. */
+export interface SequenceRequest {
+  readonly key: string;
+  readonly count: number;
+  /** See `GetSeqOptions.first`. */
+  readonly first?: bigint | undefined;
+}
+
+const OPTIONS: OptionNames<GetSeqOptions> = {
+  ...CALL_OPTIONS,
+  claim: true,
+  since: true,
+  first: true,
+};
+const REQUEST_FIELDS: OptionNames<SequenceRequest> = { key: true, count: true, first: true };
 const USAGE = {
   getSeq: "getSeq(key, count, { claim })",
   getSeqBatch: "getSeqBatch(requests, { claim })",
 } as const;
 
-/** @throws OracleError TSO_INVALID_ARGUMENT if `options` contains a claim that would be ignored. */
+/** @throws OracleError TSO_INVALID_ARGUMENT if a claim or `first` in `options` would be ignored. */
 export function checkSequenceOptions(
   method: keyof typeof USAGE,
-  options: SequenceOptions | undefined,
+  options: GetSeqOptions | undefined,
 ): void {
   if (["string", "number", "bigint"].includes(typeof options)) {
     const shown = JSON.stringify(String(options).slice(0, 40));
@@ -53,6 +78,8 @@ export function checkSequenceOptions(
     const name = findClaimField(options, OPTIONS, undefined);
     if (name !== undefined) throw lostClaim(method, `${name} is not an option`);
   }
+  if (method === "getSeqBatch" && options.first !== undefined)
+    throw invalid("first belongs to each request: write getSeqBatch([{ key, count, first }])");
   warnOfUndefinedClaim(method, options);
   warnOfUnknownOptions(method, options, OPTIONS);
 }

@@ -12,6 +12,7 @@ import type { CallLimits } from "../limits.ts";
 import type { SequenceBlock } from "../results.ts";
 import type { Call, Calls } from "../routing/calls.ts";
 import type { RetryContext } from "../routing/retry.ts";
+import type { KnownSequences } from "./known-sequences.ts";
 import { Refused } from "./refused.ts";
 import type { SharingCaller } from "./shared-blocks.ts";
 
@@ -20,6 +21,8 @@ export type SequenceAnswer = SequenceBlock[] | Refused;
 interface Waiting {
   readonly request: ClaimedBlocks;
   readonly limits: CallLimits;
+  /** The result of `KnownSequences.begin`. */
+  readonly ends: readonly bigint[];
   readonly resolve: (answer: SequenceAnswer) => void;
   readonly reject: (reason: unknown) => void;
 }
@@ -27,6 +30,7 @@ interface Waiting {
 export interface SequenceQueueParts {
   readonly context: RetryContext;
   readonly calls: Calls;
+  readonly known: KnownSequences;
   /** Creates the requests for callers that can share a block. Requests in a session use `send`. */
   readonly takeShared: (key: string, callers: readonly SharingCaller[]) => void;
 }
@@ -53,12 +57,13 @@ export class SequenceQueue {
 
   /**
    * Queues a request with a claim or a session.
-   * @throws OracleError TSO_OUTCOME_UNKNOWN if it may have been granted; any other error, and the
-   * signal's reason, mean that it was not.
+   * @throws OracleError TSO_OUTCOME_UNKNOWN if it may have been granted, or TSO_SEQUENCE_WENT_BACK.
+   * Any other error, and the signal's reason, mean that it was not granted.
    */
   send(request: ClaimedBlocks, limits: CallLimits): Promise<SequenceAnswer> {
     return new Promise((resolve, reject) => {
-      this.#waiting.push({ request, limits, resolve, reject });
+      const ends = this.#parts.known.begin(request.blocks);
+      this.#waiting.push({ request, limits, ends, resolve, reject });
       this.#schedule();
     });
   }
@@ -86,6 +91,7 @@ export class SequenceQueue {
     const longest = batch.reduce((a, b) => (b.limits.deadlineMs > a.limits.deadlineMs ? b : a));
     const limits = { ...longest.limits, signal: undefined };
     let sent: readonly Waiting[] = [];
+    let received: ClaimSeqResponse | undefined;
     let stops: readonly (() => void)[] = [];
     try {
       const { call, result } = this.#parts.calls.start(
@@ -95,15 +101,29 @@ export class SequenceQueue {
           return { requests: sent.map(({ request }) => request) };
         },
         limits,
-        (response, isUncertain) => readAnswers(sent, response, isUncertain),
+        (response, isUncertain) => {
+          received = response;
+          return readAnswers(sent, response, isUncertain);
+        },
       );
       stops = this.#watchLimits(remaining, call, limits.deadlineMs);
-      for (const [index, answer] of (await result).entries()) sent[index]?.resolve(answer);
+      for (const [index, answer] of (await result).entries())
+        this.#settle(sent[index], answer, received?.answers[index]?.wasKnown === true);
     } catch (error) {
       for (const { reject } of remaining) reject(error);
     } finally {
       for (const stop of stops) stop();
     }
+  }
+
+  #settle(waiting: Waiting | undefined, answer: SequenceAnswer, wasKnown: boolean): void {
+    if (waiting === undefined) return;
+    const error =
+      answer instanceof Refused
+        ? undefined
+        : this.#parts.known.accept(answer, waiting.ends, wasKnown);
+    if (error === undefined) waiting.resolve(answer);
+    else waiting.reject(error);
   }
 
   /**

@@ -9,17 +9,22 @@ import {
   checkBlock,
   formatBatch,
   formatBlock,
+  u64Argument,
 } from "../arguments.ts";
 import { type CallLimits, callLimits, limitsLeft } from "../limits.ts";
 import type { SequenceBlock } from "../results.ts";
 import type { Calls } from "../routing/calls.ts";
 import type { RetryContext } from "../routing/retry.ts";
+import { FirstValues } from "./first-values.ts";
+import { KnownSequences } from "./known-sequences.ts";
 import { readLostRequest } from "./lost-request.ts";
 import {
   checkBatchFields,
   checkSequenceOptions,
+  type GetSeqOptions,
   resolveClaim,
   type SequenceOptions,
+  type SequenceRequest,
 } from "./options.ts";
 import { SequenceQueue } from "./queue.ts";
 import { Refused } from "./refused.ts";
@@ -33,6 +38,7 @@ export interface SequencesParts {
   readonly random: () => number;
   /** The limits of calls without options. */
   readonly defaults: CallLimits;
+  readonly checkSequences: boolean;
 }
 
 /** Implements `OracleClient.getSeq` and `OracleClient.getSeqBatch`. */
@@ -40,13 +46,17 @@ export class Sequences {
   readonly #context: RetryContext;
   readonly #calls: Calls;
   readonly #defaults: CallLimits;
+  readonly #known: KnownSequences;
+  readonly #firsts: FirstValues;
   readonly #queue: SequenceQueue;
   readonly #sessions: Sessions;
 
-  constructor({ context, calls, random, defaults }: SequencesParts) {
+  constructor({ context, calls, random, defaults, checkSequences }: SequencesParts) {
     this.#context = context;
     this.#calls = calls;
     this.#defaults = defaults;
+    this.#known = new KnownSequences(checkSequences, context.logger);
+    this.#firsts = new FirstValues(context, calls, this.#known);
     const shared = new SharedBlocks({
       timers: context.timers,
       deadlineMs: defaults.deadlineMs,
@@ -55,24 +65,30 @@ export class Sequences {
     this.#queue = new SequenceQueue({
       context,
       calls,
+      known: this.#known,
       takeShared: (key, callers) => shared.take(key, callers),
     });
     this.#sessions = new Sessions(context, calls, this.#queue, random);
   }
 
-  async next(key: string, count: number, options?: SequenceOptions): Promise<SequenceBlock> {
+  async next(key: string, count: number, options?: GetSeqOptions): Promise<SequenceBlock> {
     const block = { key, count };
     checkSequenceOptions("getSeq", options);
     checkBlock(block);
+    const first = options?.first;
     const limits = callLimits(options, this.#defaults);
-    if (hasClaim(options)) return onlyBlock(await this.#takeClaimed([block], options, limits));
-    return this.#calls.admit(() =>
-      limits === this.#defaults ? this.#queue.share(key, count) : this.#takeBlock(block, limits),
+    const requests = [{ key, count, first }];
+    const hasLimits = options?.deadlineMs !== undefined || options?.signal !== undefined;
+    const mayShare = options === undefined || (first !== undefined && !hasLimits);
+    if (hasClaim(options))
+      return onlyBlock(await this.#run(requests, limits, this.#claimer([block], options)));
+    return this.#run(requests, limits, (left) =>
+      mayShare && left === limits ? this.#queue.share(key, count) : this.#takeBlock(block, left),
     );
   }
 
   async batch(
-    requests: readonly BlockRequest[],
+    requests: readonly SequenceRequest[],
     options?: SequenceOptions,
   ): Promise<SequenceBlock[]> {
     checkBatch(requests);
@@ -80,41 +96,61 @@ export class Sequences {
     checkBatchFields(requests, options?.claim);
     const entries = requests.map(({ key, count }) => ({ key, count }));
     const limits = callLimits(options, this.#defaults);
-    if (hasClaim(options)) return this.#takeClaimed(entries, options, limits);
+    if (hasClaim(options)) return this.#run(requests, limits, this.#claimer(entries, options));
     const shown = (): string => formatBatch(entries);
-    return this.#calls.admit(() =>
-      this.#take(entries, limits, shown, (left) =>
-        this.#calls.run(
-          "getSeqBatch",
-          { entries },
-          left,
-          (answer) => readBatch(entries, answer),
-          shown,
-        ),
-      ),
-    );
+    const once = (left: CallLimits): Promise<SequenceBlock[]> =>
+      this.#calls.run(
+        "getSeqBatch",
+        { entries },
+        left,
+        (answer) => readBatch(entries, answer),
+        shown,
+      );
+    return this.#run(requests, limits, (left) => this.#take(entries, left, shown, once));
   }
 
   close(): Promise<void> {
     return this.#sessions.close();
   }
 
-  #takeClaimed(
+  /** Admits a call, creates its sequences if necessary, and then allocates with `take`. */
+  #run<T>(
+    requests: readonly SequenceRequest[],
+    limits: CallLimits,
+    take: (left: CallLimits) => Promise<T>,
+  ): Promise<T> {
+    for (const { first } of requests) if (first !== undefined) u64Argument("first", first);
+    this.#known.checkRunning(requests);
+    const isReady = requests.every((request) => this.#firsts.isReady(request));
+    const result = this.#calls.admit(() =>
+      isReady ? take(limits) : this.#firsts.prepare(requests, limits).then(take),
+    );
+    if (requests.every(({ first }) => first === undefined)) return result;
+    const keys = requests.map(({ key }) => key);
+    return result.catch((error: unknown) => {
+      // The failure may be an outage that ends in a restore without these sequences.
+      for (const key of keys) this.#known.forgetUnchecked(key);
+      throw error;
+    });
+  }
+
+  /**
+   * Returns the function that allocates `blocks` with the claim in `options`.
+   * @throws OracleError TSO_INVALID_ARGUMENT if the claim is invalid.
+   */
+  #claimer(
     blocks: BlockRequest[],
     options: SequenceOptions,
-    limits: CallLimits,
-  ): Promise<SequenceBlock[]> {
+  ): (limits: CallLimits) => Promise<SequenceBlock[]> {
     const lost = readLostRequest(options.claim);
     if (lost !== undefined)
-      return this.#calls.admit(() =>
-        this.#sessions.resendLost(lost, blocks, limits, () => formatBatch(blocks)),
-      );
+      return (limits) => this.#sessions.resendLost(lost, blocks, limits, () => formatBatch(blocks));
     const { claim, sinceMs } = resolveClaim(options);
-    return this.#calls.admit(async () => {
+    return async (limits) => {
       const answer = await this.#queue.send({ blocks, claim, sinceMs, session: undefined }, limits);
       if (answer instanceof Refused) throw answer.claimError(claim);
       return answer;
-    });
+    };
   }
 
   async #takeBlock(request: BlockRequest, limits: CallLimits): Promise<SequenceBlock> {
@@ -142,7 +178,12 @@ export class Sequences {
     const { timers } = this.#context;
     const endsAt = timers.now() + limits.deadlineMs;
     const taken = await this.#sessions.take(blocks, limits, shown);
-    return taken ?? once(limitsLeft(limits, endsAt - timers.now()));
+    if (taken !== undefined) return taken;
+    const ends = this.#known.begin(blocks);
+    const granted = await once(limitsLeft(limits, endsAt - timers.now()));
+    const error = this.#known.accept(granted, ends, false);
+    if (error !== undefined) throw error;
+    return granted;
   }
 }
 

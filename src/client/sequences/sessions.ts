@@ -13,9 +13,16 @@ import type { SequenceBlock } from "../results.ts";
 import { attempt } from "../routing/attempt.ts";
 import type { Calls } from "../routing/calls.ts";
 import type { RetryContext } from "../routing/retry.ts";
-import { type LostRequest, wantedBlocks, withClaim } from "./lost-request.ts";
+import {
+  type LostRequest,
+  narrowBlocksToPart,
+  narrowErrorToPart,
+  wantedBlocks,
+  withClaim,
+} from "./lost-request.ts";
 import type { SequenceAnswer, SequenceQueue } from "./queue.ts";
 import { Refused } from "./refused.ts";
+import { waitFor } from "./wait-for.ts";
 
 /**
  * A session is replaced this many ms after its last answered request. Servers keep it for two hours
@@ -166,7 +173,10 @@ export class Sessions {
       throw new OracleError("TSO_CLAIM_DIFFERS", `this claim is for ${own.join(", ")}`);
     }
     checkBatch(lost.blocks); // an unencodable request would fail its entire batch
-    const result = await this.#send(lost, 0, limits);
+    const { part } = lost;
+    const result = await this.#send(lost, 0, limits).catch((error: unknown) => {
+      throw part === undefined ? error : narrowErrorToPart(error, part);
+    });
     if (result instanceof Refused)
       throw result.isOfSession
         ? new OracleError(
@@ -174,13 +184,7 @@ export class Sessions {
             `the claim of this error has expired or was evicted, and its values may have been allocated: ${result.message}`,
           )
         : result.sessionError(shown);
-    const { part } = lost;
-    if (part === undefined) return result;
-    return result.map((block) => ({
-      ...block,
-      start: block.start + BigInt(part.skip),
-      count: part.count,
-    }));
+    return part === undefined ? result : narrowBlocksToPart(result, part);
   }
 
   /** Closes the session if none of its answers is still needed. Waits at most `CLOSE_MS`. */
@@ -249,7 +253,7 @@ export class Sessions {
         this.#opening = opening;
         return await opening; // resumes ahead of the waiting callers, preserving call order
       }
-      await this.#waitFor(this.#opening, left);
+      await waitFor(this.#context, this.#opening, "session", left);
     }
   }
 
@@ -273,30 +277,6 @@ export class Sessions {
       this.#warnWithoutSession(error.detail);
       return undefined;
     }
-  }
-
-  /**
-   * Waits until `opening` settles. Rejects only if the deadline passes or the signal is aborted.
-   */
-  #waitFor(
-    opening: Promise<unknown>,
-    { deadlineMs, givenMs = deadlineMs, signal }: CallLimits,
-  ): Promise<void> {
-    const { timers, aborts, leaders } = this.#context;
-    return new Promise((resolve, reject) => {
-      const late = (): OracleError =>
-        new OracleError(
-          "TSO_DEADLINE",
-          leaders.withStoreError(`no session within ${Math.ceil(givenMs)} ms`),
-        );
-      const stops = [timers.afterKeepingAlive(Math.max(1, deadlineMs), () => reject(late()))];
-      if (signal !== undefined) stops.push(aborts.on(signal, () => reject(signal.reason)));
-      const done = (): void => {
-        for (const stop of stops) stop();
-        resolve();
-      };
-      opening.then(done, done);
-    });
   }
 
   async #sendInSession(

@@ -26,7 +26,9 @@ function createWorld(options = {}) {
     return world.at(world.now + 1, () => done({ type: "answer", value }));
   };
   world.transport.send = send;
-  return { world, requests, client: OracleClient.inWorld(["a:1"], options, world) };
+  // Every block of this node starts at 7.
+  const client = OracleClient.inWorld(["a:1"], { checkSequences: false, ...options }, world);
+  return { world, requests, client };
 }
 
 test("calls of one turn share as few requests as a log can take", async () => {

@@ -4,6 +4,7 @@ import type { Aborts } from "../base/aborts.ts";
 import { type ErrorCode, messageOf, OracleError } from "../base/errors.ts";
 import type { Logger } from "../base/logger.ts";
 import type { AcquireExclusiveLeaseResponse } from "../gen/tsoracle/node/v1/node.ts";
+import { Status } from "../grpc/core/status.ts";
 import type { Timestamp } from "../oracle/rules/timestamp.ts";
 import { type ClientTimers, waitWith } from "../timers.ts";
 import { type Reading, readLease } from "./answers.ts";
@@ -11,6 +12,7 @@ import { encodeHolder } from "./arguments.ts";
 import { elapsedMs, type Granted, type HeldGrant, RENEW_AFTER, readClocks } from "./lease-time.ts";
 import { type CallLimits, type CallOptions, callLimits } from "./limits.ts";
 import type { Calls } from "./routing/calls.ts";
+import { isRefusedWith } from "./routing/verdict.ts";
 
 export interface ExclusiveContext {
   readonly client: {
@@ -243,7 +245,11 @@ class Acquisition {
     const delayed = waitMs > 0 ? 1 : 0;
     this.#waiters.delayed += delayed;
     try {
-      const answer = await result;
+      const answer = await result.catch((error: unknown) => {
+        // During a rolling upgrade, a follower may lack the method. `run` looks for the leader.
+        if (!isRefusedWith(error, Status.UNIMPLEMENTED)) throw error;
+        return calls.run("acquireExclusiveLease", request, this.#limits(), readAnswer);
+      });
       this.#taken = answer.granted ? answer.id : undefined;
       return answer;
     } catch (error) {
@@ -279,9 +285,7 @@ class Acquisition {
   /** Whether a waiter outlasts this error. */
   #isTransient(error: unknown): error is OracleError {
     if (!(error instanceof OracleError) || this.#request.signal?.aborted === true) return false;
-    // A failed write has an unknown outcome, so for it this code means that the method is missing.
-    if (error.code === "TSO_SERVER_ERROR") return this.#holderEpoch === undefined;
-    return TRANSIENT_CODES.has(error.code);
+    return TRANSIENT_CODES.has(error.code) && !isRefusedWith(error, Status.UNIMPLEMENTED);
   }
 
   #onFailure(error: OracleError): void {
@@ -340,6 +344,7 @@ const TRANSIENT_CODES: ReadonlySet<ErrorCode> = new Set([
   "TSO_DEADLINE",
   "TSO_OUTCOME_UNKNOWN",
   "TSO_OVERLOADED",
+  "TSO_SERVER_ERROR",
 ]);
 
 function readAnswer({ lease, granted, epoch }: AcquireExclusiveLeaseResponse): Reading<Answer> {

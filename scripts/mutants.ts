@@ -28,6 +28,7 @@ import { parseArgs } from "node:util";
 import { APP_MUTANTS } from "../test/mutants/app.ts";
 import { ENVELOPE_MUTANTS } from "../test/mutants/envelope.ts";
 import { FAILOVER_MUTANTS } from "../test/mutants/failover.ts";
+import { LEASE_MUTANTS } from "../test/mutants/leases.ts";
 import { MEMBER_MUTANTS } from "../test/mutants/members.ts";
 import { ASSERTION, type Edit, type Mutant } from "../test/mutants/mutant.ts";
 import { NODE_MUTANTS } from "../test/mutants/node.ts";
@@ -82,6 +83,7 @@ try {
     ...ENVELOPE_MUTANTS,
     ...STACK_MUTANTS,
     ...FAILOVER_MUTANTS,
+    ...LEASE_MUTANTS,
     ...APP_MUTANTS,
   ].filter(({ name }) => name.includes(values.only))) {
     console.log(mutant.name);

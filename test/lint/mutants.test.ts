@@ -3,6 +3,7 @@ import { describe, expect, test } from "vitest";
 import { APP_MUTANTS } from "../mutants/app.ts";
 import { ENVELOPE_MUTANTS } from "../mutants/envelope.ts";
 import { FAILOVER_MUTANTS } from "../mutants/failover.ts";
+import { LEASE_MUTANTS } from "../mutants/leases.ts";
 import { MEMBER_MUTANTS } from "../mutants/members.ts";
 import { NODE_MUTANTS } from "../mutants/node.ts";
 import { ORACLE_MUTANTS } from "../mutants/oracle.ts";
@@ -18,6 +19,7 @@ describe("each mutant changes a text that stands in its file exactly once", () =
     ...ENVELOPE_MUTANTS,
     ...STACK_MUTANTS,
     ...FAILOVER_MUTANTS,
+    ...LEASE_MUTANTS,
     ...APP_MUTANTS,
   ])("$name", ({ edits }) => {
     for (const { file, find, replace } of edits) {

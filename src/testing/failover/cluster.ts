@@ -6,6 +6,7 @@
 import { invalidOption } from "../../base/errors.ts";
 import { envelope } from "../../envelope/envelope.ts";
 import type { StateMachine } from "../../log.ts";
+import type { ConsensusDriver } from "../../oracle/driver.ts";
 import type { PaxosNodeOptions } from "../../paxos/node/options.ts";
 import { Serving } from "../../server/requests/serving.ts";
 import {
@@ -92,7 +93,12 @@ export class FailoverCluster<
 
   /** The number of leases that the leader has stored. */
   get leaseCount(): number {
-    return this.started.get(this.leader ?? 0)?.driver.view().leaseCount ?? 0;
+    return this.view?.leaseCount ?? 0;
+  }
+
+  /** The stored state of the serving node, if there is one. @internal */
+  get view(): ReturnType<ConsensusDriver["view"]> | undefined {
+    return this.started.get(this.leader ?? 0)?.driver.view();
   }
 
   /** @internal */

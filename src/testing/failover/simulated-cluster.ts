@@ -15,6 +15,7 @@ import { MemoryNetwork } from "../../paxos/transport/memory.ts";
 import type { OpenTransport } from "../../paxos/transport/transport.ts";
 import type { Serving } from "../../server/requests/serving.ts";
 import { claimMethods } from "../../server/rpc/claim-service.ts";
+import { leaseMethods } from "../../server/rpc/lease-service.ts";
 import { tsoMethods } from "../../server/rpc/tso-service.ts";
 import type { PeerTimers } from "../../timers.ts";
 import { FailurePlan, parseFailures, type ScheduledFailure } from "../failpoints/schedule.ts";
@@ -192,19 +193,17 @@ export abstract class SimulatedCluster<Node> {
 
   /** Connects a client to the nodes `ids`. Its deadlines are in virtual time. */
   client(options: ClientOptions = {}, ids: readonly number[] = this.ids): OracleClient {
-    const wire = new ClientWire({
-      timers: this.#timers,
-      at: (endpoint) => this.#listeningAt(endpoint),
-      delayMs: () => 0.1 + this.#prng.next(),
-    });
-    const world = {
-      transport: wire,
-      timers: extendTimers(this.#timers),
-      random: () => this.#prng.next(),
-    };
-    const client = OracleClient.inWorld(ids.map(endpointOf), options, world);
-    this.#clients.push(client);
-    return client;
+    return this.#connect(options, ids, this.#timers);
+  }
+
+  /** Connects a client in a separate process, which `sleep` suspends. @internal */
+  suspendableClient(options: ClientOptions = {}): {
+    readonly client: OracleClient;
+    readonly sleep: (ms: number) => void;
+  } {
+    const process = new VirtualProcess((site) => this.#clientProcess.visit(site));
+    const client = this.#connect(options, this.ids, process.timers(this.#timers));
+    return { client, sleep: (ms) => this.#sleep(process, ms) };
   }
 
   /**
@@ -367,6 +366,22 @@ export abstract class SimulatedCluster<Node> {
     await this.end();
   }
 
+  #connect(options: ClientOptions, ids: readonly number[], timers: PeerTimers): OracleClient {
+    const wire = new ClientWire({
+      timers,
+      at: (endpoint) => this.#listeningAt(endpoint),
+      delayMs: () => 0.1 + this.#prng.next(),
+    });
+    const world = {
+      transport: wire,
+      timers: extendTimers(timers),
+      random: () => this.#prng.next(),
+    };
+    const client = OracleClient.inWorld(ids.map(endpointOf), options, world);
+    this.#clients.push(client);
+    return client;
+  }
+
   async #open(id: number, process: VirtualProcess): Promise<void> {
     const disk = this.#disks.get(id) ?? new FaultyDisk();
     this.#disks.set(id, disk);
@@ -383,7 +398,7 @@ export abstract class SimulatedCluster<Node> {
       onEnd: (act) => process.onEnd(act),
     });
     if (process.isOver) return;
-    const all = [...tsoMethods(started.serving), ...claimMethods(started.serving)];
+    const all = [tsoMethods, claimMethods, leaseMethods].flatMap((of) => of(started.serving));
     const methods = new Map(all.map((method) => [method.path, method]));
     this.#running.set(id, { ...started, process, methods });
   }

@@ -1,0 +1,46 @@
+/** Deliberate bugs in exclusive leases, on the leader and in the client. */
+import type { Mutant } from "./mutant.ts";
+
+const COMPETITION = ["test/sim/lease-competition.test.ts"] as const;
+const SERVER = "src/server/requests/leases.ts";
+
+export const LEASE_MUTANTS: readonly Mutant[] = [
+  {
+    name: "exclusive lease: superseded leases are ignored",
+    edits: [{ file: SERVER, find: " ?? live[0];", replace: ";" }],
+    tests: COMPETITION,
+  },
+  {
+    name: "exclusive lease: renewals are not queued",
+    edits: [
+      {
+        file: SERVER,
+        find: "if (known === undefined) return work(leadership, undefined);",
+        replace: "return work(leadership, known);",
+      },
+    ],
+    tests: COMPETITION,
+  },
+  {
+    name: "exclusive lease: assertHeld passes after the release",
+    edits: [
+      {
+        file: "src/client/with-lease.ts",
+        find: "this.#lost ??= new OracleError(",
+        replace: "void new OracleError(",
+      },
+    ],
+    tests: COMPETITION,
+  },
+  {
+    name: "exclusive lease: a repeated grant is treated as new",
+    edits: [
+      {
+        file: "src/client/exclusive-lease.ts",
+        find: "const renewed = await client.renewLease(id, this.#limits());",
+        replace: "const renewed = { upperBoundMs };",
+      },
+    ],
+    tests: COMPETITION,
+  },
+];

@@ -1,0 +1,18 @@
+import { describe, expect, test } from "vitest";
+import { simulateLeases } from "../support/client/lease-simulation.ts";
+import { SEEDED, seedsUpTo } from "../support/seeds.ts";
+
+describe.each([
+  ["log", 5],
+  ["file", 20],
+] as const)("with a %s", (keeps, seeds) => {
+  test.for(seedsUpTo(seeds))(
+    "exclusive holders never overlap, and tokens rise: seed %i",
+    SEEDED,
+    async (seed) => {
+      const { violations, outcomes } = await simulateLeases(seed, keeps);
+      expect(violations).toEqual([]);
+      expect(outcomes).toContain("returned");
+    },
+  );
+});

@@ -9,7 +9,7 @@ import { warnOfUnknownOptions } from "../../unknown-options.ts";
 import { invalid, u64Argument } from "../arguments.ts";
 import { HOUR_MS } from "../options.ts";
 import type { SequenceBlock } from "../results.ts";
-import type { ClaimOptions } from "../sequences/options.ts";
+import type { GetSeqOptions } from "../sequences/options.ts";
 import { type AuditClient, type AuditReport, type AuditRows, auditSequence } from "./audit.ts";
 import {
   checkKeyedRow,
@@ -82,11 +82,7 @@ export interface Sweeper extends AsyncDisposable {
 
 /** The calls of `OracleClient` that numbering makes. */
 interface NumberingClient extends AuditClient {
-  getSeq(
-    key: string,
-    count: number,
-    options: ClaimOptions & { readonly first?: bigint | undefined },
-  ): Promise<SequenceBlock>;
+  getSeq(key: string, count: number, options: GetSeqOptions): Promise<SequenceBlock>;
   leaderChanges(signal: AbortSignal): AsyncIterable<unknown>;
 }
 
@@ -96,6 +92,9 @@ export interface NumberingContext {
   /** The time limit for each callback. */
   readonly deadlineMs: number;
 }
+
+/** The latest time that a `Date` can represent. No server's clock can reach it. */
+const END_OF_TIME_MS = 8.64e15;
 
 /** Implements `OracleClient.numbering`. */
 export function createNumbering<Id extends RowId>(
@@ -158,7 +157,8 @@ export function createNumbering<Id extends RowId>(
           await sweep({ signal });
         } catch (cause) {
           const isClosed = cause instanceof OracleError && cause.code === "TSO_CLOSED";
-          if (cause !== signal.reason && !isClosed)
+          const isStopped = signal.aborted && cause === signal.reason;
+          if (!isStopped && !isClosed)
             report(new Error(`the sweep failed: ${messageOf(cause)}`, { cause }), []);
         }
       }),
@@ -182,9 +182,6 @@ async function findClaim(
     throw error;
   }
 }
-
-/** The latest time that a `Date` can represent. No server's clock can reach it. */
-const END_OF_TIME_MS = 8.64e15;
 
 function startSweeper(
   { client, timers }: NumberingContext,

@@ -1,0 +1,74 @@
+/**
+ * Places orders until there are none left, and kills itself during some of them. Nobody retries an
+ * order. Arguments: the recipe, the oracle, the database, the number of orders, and a seed.
+ */
+import pg from "pg";
+import { createPrng } from "../../../../src/base/prng.ts";
+import { OracleClient } from "../../../../src/client/index.ts";
+
+const [recipe, endpoint = "", connectionString, orders, seed] = process.argv.slice(2);
+const CALLERS = 16;
+/** One order in each run of this many is fatal. */
+const ORDERS_PER_KILL = 100;
+const CHECK_VIOLATION = "23514";
+
+const client = OracleClient.connect(endpoint, { deadlineMs: 60_000 });
+const db = new pg.Pool({ connectionString });
+const die = (): void => void process.kill(process.pid, "SIGKILL");
+/** The order whose number this process takes, but does not live to store. */
+let fatalId: string | undefined;
+
+const numbers = client.numbering<string>({
+  first: 1n,
+  pending: async (limit) => {
+    const text = `select id, key, created_at as "createdAt" from invoices
+      where number is null order by created_at limit $1`;
+    return (await db.query(text, [limit])).rows;
+  },
+  store: (id, number) => {
+    if (id === fatalId) die();
+    return db.query("update invoices set number = $2 where id = $1 and number is null", [
+      id,
+      number,
+    ]);
+  },
+});
+
+async function place(order: number): Promise<void> {
+  const prng = createPrng(Number(seed) + Math.floor(order / ORDERS_PER_KILL));
+  const isFatal = order % ORDERS_PER_KILL === 1 + prng.below(ORDERS_PER_KILL - 1);
+  const row = { id: `order-${order}`, key: `tenant-${order % 3}` };
+  const cents = order % 100 === 0 ? -1 : 1200;
+  const insert = (number: bigint | null): Promise<unknown> =>
+    db.query("insert into invoices values ($1, $2, $3, $4)", [row.id, row.key, cents, number]);
+  if (recipe === "naive") {
+    const { start } = await client.getSeq(row.key, 1, { claim: row.id, first: 1n });
+    if (isFatal) die();
+    await insert(start);
+    return;
+  }
+  if (isFatal) fatalId = row.id;
+  await insert(null);
+  if (isFatal && prng.chance(0.5)) die();
+  await numbers.assign(row);
+  if (isFatal) die(); // A sweeper in the other process was faster.
+}
+
+async function call(): Promise<void> {
+  for (;;) {
+    const order = Number((await db.query("select nextval('orders')")).rows[0].nextval);
+    if (order > Number(orders)) return;
+    try {
+      await place(order);
+    } catch (error) {
+      if (!(error instanceof pg.DatabaseError && error.code === CHECK_VIOLATION)) throw error;
+      process.stdout.write("rejected\n");
+    }
+  }
+}
+
+const sweeper = numbers.sweepEvery(100);
+await Promise.all(Array.from({ length: CALLERS }, call));
+await sweeper.stop();
+await numbers.sweep();
+await Promise.all([client.close(), db.end()]);

@@ -80,7 +80,8 @@ async function demonstrate(): Promise<void> {
 
   const events: string[] = [];
   async function until(event: RegExp): Promise<void> {
-    while (!events.some((each) => event.test(each))) await setTimeout(10);
+    const signal = AbortSignal.timeout(60_000);
+    while (!events.some((each) => event.test(each))) await setTimeout(10, undefined, { signal });
   }
   function start(name: string) {
     const worker = fork(fileURLToPath(import.meta.url), [name, server.address ?? "", url]);

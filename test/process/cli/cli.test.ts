@@ -31,6 +31,8 @@ const { version } = JSON.parse(
 /** Runs a verb against that server. */
 const ask = (...args: readonly string[]): Promise<Ended> =>
   processes.run([...args, "--endpoints", server.address]);
+const askHere = (...args: readonly string[]): Promise<Ended> =>
+  runInProcess([...args, "--endpoints", server.address, "--timeout", "60s"]);
 const run = (args: readonly string[], options?: StartOptions): Promise<Ended> =>
   processes.run(args, options);
 
@@ -190,6 +192,27 @@ describe.concurrent("verbs", () => {
         sequences: [{ key: "list/ä", first: "7", next: "7" }],
       },
     );
+  });
+
+  test("seq next --first applies only to a new sequence", async () => {
+    const next = (first: string) => linesOf(askHere("seq", "next", "from 1", "--first", first));
+    expect([await next("1"), await next("50")]).toEqual([["1"], ["2"]]);
+  });
+
+  test("lease list: ID, quoted holder, holder epoch, expiry, state", async () => {
+    const holder = "two\tcolumns";
+    for (const epoch of ["1", "2"])
+      await linesOf(askHere("lease", "acquire", holder, "--ttl", "5m", "--holder-epoch", epoch));
+    const lines = await linesOf(askHere("lease", "list"));
+    expect(lines.filter((line) => line.includes("columns"))).toEqual([
+      expect.stringMatching(/^\d{13}\t"two\\tcolumns"\t1\t\d{13}\tsuperseded$/),
+      expect.stringMatching(/^\d{13}\t"two\\tcolumns"\t2\t\d{13}\theld$/),
+    ]);
+    expect(await jsonOf(askHere("lease", "list", "--json"))).toEqual({
+      leases: expect.arrayContaining([
+        expect.objectContaining({ holder, holderEpoch: "2", ttlMs: "300000", superseded: false }),
+      ]),
+    });
   });
 
   test("lease: acquire, find it held, renew, release", async () => {

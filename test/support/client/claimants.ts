@@ -6,6 +6,9 @@ import { setTimeout as delay } from "node:timers/promises";
 import type { Prng } from "../../../src/base/prng.ts";
 import { OracleClient, OracleError } from "../../../src/client/index.ts";
 
+/** The test must see every block, including one that the client would refuse. */
+const CLIENT_OPTIONS = { deadlineMs: 1_000, checkSequences: false };
+
 export interface ClaimantOptions {
   readonly endpoints: () => readonly string[] | string;
   readonly key: string;
@@ -69,7 +72,7 @@ export class Claimants {
     const name = nameOf(earlier);
     for (;;) {
       // a new client now and then, as after a restart of its process
-      const client = OracleClient.connect(this.#options.endpoints(), { deadlineMs: 1_000 });
+      const client = OracleClient.connect(this.#options.endpoints(), CLIENT_OPTIONS);
       try {
         for (let calls = 0; calls < 20; calls++) {
           const { start } = await client.getSeq(this.#options.key, 1, { claim: name });
@@ -92,7 +95,7 @@ export class Claimants {
     let names = Array.from({ length: 8 + random.below(24) }, () => nameOf(++this.#names));
     const since = random.chance(0.5) ? Date.now() - 60_000 : undefined;
     while (names.length > 0) {
-      const client = OracleClient.connect(endpoints(), { deadlineMs: 1_000 });
+      const client = OracleClient.connect(endpoints(), CLIENT_OPTIONS);
       const calls = names.map((claim) => client.getSeq(key, 1, { claim, since }));
       const ended = await Promise.allSettled(calls);
       await client.close();
@@ -114,7 +117,7 @@ export class Claimants {
     const { endpoints, key, random } = this.#options;
     let claim: string | undefined;
     do {
-      const client = OracleClient.connect(endpoints(), { deadlineMs: 1_000 });
+      const client = OracleClient.connect(endpoints(), CLIENT_OPTIONS);
       try {
         for (let calls = 1 + random.below(5); calls > 0; calls--) {
           const { start } = await client.getSeq(key, 1, { claim });

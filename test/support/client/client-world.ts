@@ -110,7 +110,7 @@ export class ScriptedWorld implements ClientWorld {
   onTimestamps: (count: number) => void = () => undefined;
   readonly #keepsSessions: boolean;
   #sessions = 0;
-  /** By session and serial. */
+  /** By session and serial, or by claim. */
   readonly #answers = new Map<string, { key: string; start: bigint; count: number }[]>();
   readonly #events = new Agenda();
   #order = 0;
@@ -208,6 +208,13 @@ export class ScriptedWorld implements ClientWorld {
   forgetSessions(): void {
     this.#sessions = 0;
     this.#answers.clear();
+  }
+
+  /** Moves a sequence back, as a restore can. Returns its next value. */
+  rewind(key: string, by: bigint): bigint {
+    const next = (this.#counters.get(key) ?? by) - by;
+    this.#counters.set(key, next);
+    return next;
   }
 
   /** As if the cluster had been set up again. */
@@ -379,6 +386,12 @@ export class ScriptedWorld implements ClientWorld {
         const { entries } = request as Messages["getSeqBatch"]["request"];
         return { grants: this.#grant(entries[0]?.key ?? "", entries), epoch };
       }
+      case "peekSeq":
+      case "createSeq": {
+        const { key, first = 0n } = request as Messages["createSeq"]["request"];
+        if (method === "createSeq" && !this.#counters.has(key)) this.#counters.set(key, first);
+        return { sequence: { key, first, next: this.#counters.get(key) ?? first }, epoch };
+      }
       case "openSession":
         this.#sessions += 1;
         return { id: BigInt(this.#sessions), epoch };
@@ -386,14 +399,13 @@ export class ScriptedWorld implements ClientWorld {
         return { epoch };
       case "claimSeq": {
         const { requests } = request as Messages["claimSeq"]["request"];
-        const answers = requests.map(({ blocks, session }) => {
-          if (session === undefined) throw new TypeError("these nodes keep no claims");
-          const { id: of, serial, done } = session;
+        const answers = requests.map(({ blocks, claim, session }) => {
+          const { id: of, serial, done = 0n } = session ?? {};
           for (const name of this.#answers.keys()) {
             const [other, earlier = 0] = name.split("/").map(Number);
             if (other === Number(of) && earlier <= done) this.#answers.delete(name);
           }
-          const id = `${of}/${serial}`;
+          const id = session === undefined ? `claim ${claim}` : `${of}/${serial}`;
           const known = this.#answers.get(id);
           const granted = known ?? this.#grant(blocks[0]?.key ?? "", blocks);
           this.#answers.set(id, granted);

@@ -78,7 +78,8 @@ export class ClusterRun<Nodes extends ServedNodes = OracleCluster> {
       knowsAll: load.knowsAll,
       seed,
     });
-    this.#client = OracleClient.connect(endpoints);
+    // The checkers must see every block, including one that the client would refuse.
+    this.#client = OracleClient.connect(endpoints, { checkSequences: false });
   }
 
   /** Returns when clients are served. */

@@ -325,7 +325,8 @@ function outcomeOf(error: unknown): CallOutcome {
 }
 
 async function run(options: ClientProcessOptions): Promise<void> {
-  const client = OracleClient.connect(options.endpoints);
+  // The checkers must see every block, including one that the client would refuse.
+  const client = OracleClient.connect(options.endpoints, { checkSequences: false });
   let seen = new Seen();
   const tell = (): Promise<void> => {
     const news = seen;

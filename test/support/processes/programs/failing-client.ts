@@ -82,7 +82,8 @@ async function run({
     seed,
     onFailure: ({ site }) => tell("happened", { reached: armed.reached.get(site) }),
   });
-  const client = OracleClient.connect(endpoints);
+  // The checkers must see every block, including one that the client would refuse.
+  const client = OracleClient.connect(endpoints, { checkSequences: false });
   const call = async (caller: number): Promise<void> => {
     const random = createPrng(seed + caller);
     while (!isOver) {

@@ -71,7 +71,10 @@ function createOutput(fd: number): Output {
  * is used unchanged.
  */
 function openNonBlocking(fd: number): number {
-  const isPipe = fstatSync(fd).isFIFO();
+  // After a plain stat of a pipe or socket, Node's realpathSync stops resolving links, and linked
+  // dependencies fail to load. A bigint stat uses another buffer.
+  const stats = fstatSync(fd, { bigint: true });
+  const isPipe = stats.isFIFO();
   const isTerminal = isatty(fd);
   if (isPipe || isTerminal) {
     try {
@@ -88,7 +91,7 @@ function openNonBlocking(fd: number): number {
     }
   }
   // Node makes a pipe or socket non-blocking when its stream is first accessed.
-  if (isPipe || fstatSync(fd).isSocket()) void (fd === STDOUT ? process.stdout : process.stderr);
+  if (isPipe || stats.isSocket()) void (fd === STDOUT ? process.stdout : process.stderr);
   return fd;
 }
 

@@ -101,7 +101,7 @@ export class AdminRefusal extends OracleError {
     super(
       findDefiniteCode(method, reply.code, reply.details) ??
         (REPEATS[method] === "read" ? "TSO_SERVER_ERROR" : "TSO_OUTCOME_UNKNOWN"),
-      `${endpoint}: ${reply.details} (${statusName(reply.code)})${advice}`,
+      `${endpoint}: ${formatStatus(reply)}${advice}`,
     );
     this.#reply = reply;
   }
@@ -148,9 +148,10 @@ export function classifyFailure(
       : { type: "final", error: new AdminRefusal(method, endpoint, reply) };
   if (code !== undefined) {
     const hint = reply.code === Status.UNIMPLEMENTED && method === "claimSeq" ? WITHOUT_CLAIMS : "";
-    return { type: "final", error: new OracleError(code, `${endpoint}: ${reply.details}${hint}`) };
+    const details = reply.details || statusName(reply.code);
+    return { type: "final", error: new OracleError(code, `${endpoint}: ${details}${hint}`) };
   }
-  const detail = `${reply.details} (${statusName(reply.code)})`;
+  const detail = formatStatus(reply);
   const mayBeApplied = !isRead;
   switch (reply.code) {
     // Only reads reach this case, and their only precondition is that the node is the leader.
@@ -164,6 +165,11 @@ export function classifyFailure(
     default:
       return { type: "failed", reason: "transport", detail, mayBeApplied };
   }
+}
+
+/** Rust tsoracle sends UNIMPLEMENTED without details. */
+function formatStatus({ code, details }: StatusReply): string {
+  return details === "" ? statusName(code) : `${details} (${statusName(code)})`;
 }
 
 function notLeader({ hint, details }: StatusReply): Verdict {

@@ -15,6 +15,7 @@ const SUITES = new Map([
   ["sessions", "getSeq with and without client sessions"],
   ["claims", "getSeq with and without claims"],
   ["claims-at-rest", "how a million stored claims affect other callers"],
+  ["lease-handover", "how long a waiter takes to start after a lease is released"],
   ["keys", "time and memory with up to a million sequences"],
   ["log", "the replicated log, compared with etcd"],
   ["app", "commands of `startNode`, compared with etcd, and the delay caused by a snapshot"],

@@ -1,22 +1,26 @@
-/** The package of the build that commit 4bad028 has released, to run beside the present build. */
+/**
+ * The packages of earlier releases, to run alongside the present build. That of 417c71f9 contains
+ * only what the command needs: no sources, types, comments or `dist/testing`.
+ */
 
 import { existsSync, mkdirSync, readFileSync, symlinkSync } from "node:fs";
 import { dirname, join } from "node:path";
 import { fileURLToPath } from "node:url";
 import { unpack } from "../disk/unpack.ts";
 
-const PACKAGE = fileURLToPath(
-  new URL("../../fixtures/released/4bad028/tsoracle.tgz", import.meta.url),
-);
+const RELEASES = fileURLToPath(new URL("../../fixtures/released", import.meta.url));
 const INSTALLED = fileURLToPath(new URL("../../../node_modules", import.meta.url));
 
 /**
- * Unpacks it into an empty directory, with links to its dependencies. Returns its command.
+ * Unpacks a release into an empty directory, with links to its dependencies. Returns its command.
  *
  * @throws Error where one of them is not installed in the version that the build pins.
  */
-export function unpackReleasedBuild(directory: string): string {
-  unpack(PACKAGE, directory);
+export function unpackReleasedBuild(
+  directory: string,
+  release: "4bad028" | "417c71f9" = "4bad028",
+): string {
+  unpack(join(RELEASES, release, "tsoracle.tgz"), directory);
   const root = join(directory, "package");
   const { dependencies }: { readonly dependencies: Readonly<Record<string, string>> } = JSON.parse(
     readFileSync(join(root, "package.json"), "utf8"),

@@ -1,10 +1,11 @@
-import { setTimeout as delay } from "node:timers/promises";
+import type { ServerTimers } from "../../timers.ts";
 
 export interface ThrottleOptions {
   /** Minimum interval between the starts of two tasks, in ms. */
   readonly everyMs: number;
   /** Maximum number of waiting tasks. */
   readonly max: number;
+  readonly timers: Pick<ServerTimers, "wait" | "soon">;
 }
 
 /**
@@ -13,14 +14,18 @@ export interface ThrottleOptions {
  */
 export class Throttle {
   readonly max: number;
-  readonly #everyMs: number;
+  readonly #pause: () => Promise<void>;
   /** The number of waiting tasks, plus the running one. */
   #unfinished = 0;
   #last: Promise<unknown> = Promise.resolve();
 
-  constructor({ everyMs, max }: ThrottleOptions) {
+  constructor({ everyMs, max, timers }: ThrottleOptions) {
     this.max = max;
-    this.#everyMs = everyMs;
+    // Even without an interval, other requests get a turn between two tasks.
+    this.#pause = () =>
+      everyMs === 0
+        ? new Promise((resolve) => timers.soon(resolve))
+        : timers.wait(everyMs, new AbortController().signal);
   }
 
   /** Runs `work` after all earlier tasks. Returns `undefined` immediately if the queue is full. */
@@ -28,7 +33,7 @@ export class Throttle {
     if (this.#unfinished > this.max) return undefined;
     this.#unfinished += 1;
     const result = this.#last.then(work);
-    const pause = this.#last.then(() => delay(this.#everyMs, undefined, { ref: false }));
+    const pause = this.#last.then(this.#pause);
     this.#last = Promise.allSettled([result, pause]);
     try {
       return await result;

@@ -82,7 +82,7 @@ export class Serving {
   readonly measures = new Measures();
   readonly #options: ServingOptions;
   readonly #driver: MeasuredDriver;
-  readonly #timers: ServerTimers;
+  readonly timers: ServerTimers;
   readonly #gate: Gate;
   readonly #pending: PendingRequests;
   readonly #timestamps: TimestampBatcher;
@@ -97,7 +97,7 @@ export class Serving {
     const driver = measuredDriver(options.driver, this.measures, timers);
     this.#options = options;
     this.#driver = driver;
-    this.#timers = timers;
+    this.timers = timers;
     this.#gate = new Gate({ ...options, driver }, timers, this.measures);
     this.#pending = new PendingRequests(options.pendingMax);
     this.#timestamps = new TimestampBatcher({
@@ -221,7 +221,7 @@ export class Serving {
     const stopUpkeep = startUpkeep({
       gate: this.#gate,
       driver: this.#driver,
-      timers: this.#timers,
+      timers: this.timers,
       claims: this.claims,
       windowAheadMs: this.#options.windowAheadMs,
     });
@@ -229,7 +229,7 @@ export class Serving {
     const stopTidying = startClaimUpkeep({
       gate: this.#gate,
       driver: this.#driver,
-      timers: this.#timers,
+      timers: this.timers,
       claims: this.claims,
       logger: this.#options.logger,
     });

@@ -12,7 +12,6 @@ import {
 } from "../../gen/tsoracle/node/v1/node.ts";
 import type { UnaryMethod } from "../../grpc/core/service.ts";
 import { Status } from "../../grpc/core/status.ts";
-import { realTimers } from "../../timers.ts";
 import { ClaimPages } from "../listing/claim-pages.ts";
 import { Throttle } from "../listing/throttle.ts";
 import type { Serving } from "../requests/serving.ts";
@@ -36,8 +35,8 @@ export const claimRequests = {
 };
 
 export function claimMethods(serving: Serving): readonly UnaryMethod[] {
-  const throttle = new Throttle({ everyMs: 0, max: PAGES_WAITING_MAX });
-  const pages = new ClaimPages(realTimers);
+  const throttle = new Throttle({ everyMs: 0, max: PAGES_WAITING_MAX, timers: serving.timers });
+  const pages = new ClaimPages(serving.timers);
   return [
     unary(serving, {
       path: `${SERVICE}/ClaimSeq`,

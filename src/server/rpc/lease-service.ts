@@ -29,7 +29,7 @@ export const leaseRequests = {
 };
 
 export function leaseMethods(serving: Serving): readonly UnaryMethod[] {
-  const throttle = new Throttle({ everyMs: 0, max: PAGES_WAITING_MAX });
+  const throttle = new Throttle({ everyMs: 0, max: PAGES_WAITING_MAX, timers: serving.timers });
   return [
     unary(serving, {
       path: `${SERVICE}/AcquireExclusiveLease`,

@@ -17,7 +17,6 @@ import {
 } from "../../gen/tsoracle/node/v1/node.ts";
 import type { UnaryMethod } from "../../grpc/core/service.ts";
 import { Status } from "../../grpc/core/status.ts";
-import { realTimers } from "../../timers.ts";
 import { SequencePages } from "../listing/sequence-page.ts";
 import { type Captured, StateCopies } from "../listing/state-copies.ts";
 import { Throttle } from "../listing/throttle.ts";
@@ -57,9 +56,13 @@ export interface NodeInfo {
 }
 
 export function nodeMethods(serving: Serving, info: NodeInfo): readonly UnaryMethod[] {
-  const throttle = new Throttle({ everyMs: PAGE_EVERY_MS, max: PAGES_WAITING_MAX });
+  const throttle = new Throttle({
+    everyMs: PAGE_EVERY_MS,
+    max: PAGES_WAITING_MAX,
+    timers: serving.timers,
+  });
   const pages = new SequencePages();
-  const copies = new StateCopies(realTimers, () => captureState(serving));
+  const copies = new StateCopies(serving.timers, () => captureState(serving));
   return [
     unary(serving, {
       path: `${SERVICE}/Status`,

@@ -1404,7 +1404,10 @@ export const TsoServiceDefinition = {
       responseStream: false,
       options: {},
     },
-    /** Acquires the right to stamp records with times up to ts_upper_bound, until the lease expires. */
+    /**
+     * Acquires a lease. Its ts_upper_bound is a durable limit in the future, and not a time for
+     * records: use GetTs for those.
+     */
     acquireLease: {
       name: "AcquireLease",
       requestType: AcquireLeaseRequest as typeof AcquireLeaseRequest,

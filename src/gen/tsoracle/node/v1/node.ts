@@ -519,7 +519,7 @@ export interface AcquireExclusiveLeaseRequest {
   ttlMs: bigint;
   /**
    * 0 to 1000. Delays a refusal until the other lease ends, for at most this time. The caller then
-   * asks again, so that the time to live of a granted lease never includes any waiting.
+   * retries, so that the time to live of a granted lease never includes any waiting.
    */
   waitMs: number;
 }

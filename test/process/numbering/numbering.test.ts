@@ -254,14 +254,17 @@ describe("sweepEvery", () => {
   });
 
   test("leaves no timer behind when the client is closed", async () => {
-    vi.useFakeTimers({ toFake: ["setTimeout", "clearTimeout"] });
-    const client = oracle.connect();
-    numbering({}, client).sweepEvery(HOUR_MS);
-    await vi.advanceTimersByTimeAsync(1);
-    expect(vi.getTimerCount()).toBe(1);
+    const running = new Set<number>();
+    const afterKeepingAlive = (ms: number): (() => void) => {
+      running.add(ms);
+      return () => running.delete(ms);
+    };
+    const { client } = oracle;
+    const context = { client, timers: { ...realTimers, afterKeepingAlive }, deadlineMs: 1_000 };
+    createNumbering(context, { pending: table.pending, store: table.store }).sweepEvery(HOUR_MS);
+    await until("it waits for the next sweep", () => running.has(HOUR_MS) || undefined);
     await client.close();
-    await vi.advanceTimersByTimeAsync(1);
-    expect(vi.getTimerCount()).toBe(0);
+    await expect.poll(() => [...running]).toEqual([]);
   });
 });
 

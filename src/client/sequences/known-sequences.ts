@@ -78,8 +78,9 @@ export class KnownSequences {
     wasKnown: boolean,
   ): OracleError | undefined {
     if (!this.#isChecking) return undefined;
-    for (const [index, block] of blocks.entries()) {
-      const end = ends[index] ?? 0n;
+    let index = 0;
+    for (const block of blocks) {
+      const end = ends[index++] ?? 0n;
       if (block.start < end && !wasKnown) this.#stop(block, end);
       else this.#record(block);
     }

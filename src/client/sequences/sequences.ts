@@ -119,13 +119,19 @@ export class Sequences {
     limits: CallLimits,
     take: (left: CallLimits) => Promise<T>,
   ): Promise<T> {
-    for (const { first } of requests) if (first !== undefined) u64Argument("first", first);
+    let isReady = true;
+    let hasFirst = false;
+    for (const request of requests) {
+      isReady &&= this.#firsts.isReady(request);
+      if (request.first === undefined) continue;
+      u64Argument("first", request.first);
+      hasFirst = true;
+    }
     this.#known.checkRunning(requests);
-    const isReady = requests.every((request) => this.#firsts.isReady(request));
     const result = this.#calls.admit(() =>
       isReady ? take(limits) : this.#firsts.prepare(requests, limits).then(take),
     );
-    if (requests.every(({ first }) => first === undefined)) return result;
+    if (!hasFirst) return result;
     const keys = requests.map(({ key }) => key);
     return result.catch((error: unknown) => {
       // The failure may be an outage that ends in a restore without these sequences.

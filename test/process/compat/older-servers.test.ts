@@ -121,7 +121,7 @@ describe("release 417c71f9", () => {
     // A follower that lacks a method does not redirect its callers.
     for (const call of Object.values(NEWER_CALLS))
       await call(await connect(cluster.olderEndpoints));
-  });
+  }, 240_000); // up to five restarts, each of which waits until all nodes are in step
 });
 
 /** A call that was retried until its deadline would have another code. */

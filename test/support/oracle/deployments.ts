@@ -32,7 +32,7 @@ import { until } from "../until.ts";
 /** Only a hang takes as long, in ms. */
 export const PATIENCE_MS = 60_000;
 
-export type Clients = readonly [OracleClient, OracleClient];
+type Clients = readonly [OracleClient, OracleClient];
 type NextValues = Readonly<Record<string, bigint>>;
 
 export interface Deployment {
@@ -65,7 +65,7 @@ export class Resources {
 }
 
 /** Starts a deployment in an empty directory. `resources` ends it. */
-export type Deploy = (resources: Resources, directory: string) => Promise<Deployment>;
+type Deploy = (resources: Resources, directory: string) => Promise<Deployment>;
 
 export const onMemory: Deploy = async (resources, directory) => {
   const servers = await resources.add(new Resources());

@@ -115,7 +115,7 @@ export function checkWellFormed(name: string, text: string): void {
     );
 }
 
-function quoteTruncated(text: string): string {
+export function quoteTruncated(text: string): string {
   return JSON.stringify(text.slice(0, 40));
 }
 

@@ -69,7 +69,9 @@ export interface ClientOptions {
   /**
    * Whether to fail with TSO_SEQUENCE_WENT_BACK if a sequence goes backwards, as it can after a
    * restore. The client remembers at most 10,000 recently used keys. Turn the check off only if
-   * values may be reused, for example in tests that reset their server.
+   * values may be reused, for example in tests that reset their server. Without it, nothing reports
+   * that a reset has removed a sequence that this client created with `first`, and that sequence
+   * starts again at 0.
    * @defaultValue true
    */
   readonly checkSequences?: boolean | undefined;

@@ -4,7 +4,7 @@
  * because it would otherwise overtake the creation and start the sequence at 0.
  */
 import { OracleError } from "../../base/errors.ts";
-import { formatKey } from "../arguments.ts";
+import { formatKey, quoteTruncated } from "../arguments.ts";
 import { readSequence } from "../catalogue.ts";
 import { type CallLimits, limitsLeft } from "../limits.ts";
 import type { Calls } from "../routing/calls.ts";
@@ -86,7 +86,7 @@ function explain(error: unknown, key: string): unknown {
   if (!(error instanceof OracleError)) return error;
   return new OracleError(
     error.code,
-    `no values were allocated, because sequence ${JSON.stringify(key)} could not be created with its first value: ${error.detail}`,
+    `no values were allocated, because sequence ${quoteTruncated(key)} could not be created with its first value: ${error.detail}`,
     { cause: error },
   );
 }

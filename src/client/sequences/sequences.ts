@@ -9,6 +9,7 @@ import {
   checkBlock,
   formatBatch,
   formatBlock,
+  invalid,
   u64Argument,
 } from "../arguments.ts";
 import { type CallLimits, callLimits, limitsLeft } from "../limits.ts";
@@ -74,6 +75,8 @@ export class Sequences {
   async next(key: string, count: number, options?: GetSeqOptions): Promise<SequenceBlock> {
     const block = { key, count };
     checkSequenceOptions("getSeq", options);
+    if (typeof count === "object" && count !== null)
+      throw invalid("count must be a number, not an object: write getSeq(key, 1, options)");
     checkBlock(block);
     const first = options?.first;
     const limits = callLimits(options, this.#defaults);

@@ -114,6 +114,7 @@ test("a follower without CreateSeq does not hide a leader that has it", async ()
 
 test.each<[string, (client: OracleClient) => Promise<unknown>]>([
   ["write 1n", (client) => client.getSeq("k", 1, { first: 1 as never })],
+  ["getSeq(key, 1, options)", (client) => client.getSeq("k", FIRST as never)],
   ["first -1", (client) => client.getSeq("k", 1, { first: -1n })],
   ["2^64-1", (client) => client.getSeqBatch([{ key: "k", count: 1, first: 2n ** 64n }])],
   ["each request", (client) => client.getSeqBatch([{ key: "k", count: 1 }], FIRST as never)],

@@ -67,8 +67,9 @@ export async function simulateFailover(
   try {
     // Each node also has a dedicated client, which may therefore call a deposed leader.
     const clients = [
-      cluster.client(),
-      ...cluster.ids.map((id) => cluster.client({}, [id])),
+      // The checkers must see every block, including one that a client would refuse.
+      cluster.client({ checkSequences: false }),
+      ...cluster.ids.map((id) => cluster.client({ checkSequences: false }, [id])),
     ] as const;
     const callers = new ClientCallers(
       clients,

@@ -110,6 +110,11 @@ export async function holdLease<T>(
   options: WithLeaseOptions,
   fn: (lease: HeldLease) => Promise<T> | T,
 ): Promise<T> {
+  if (typeof fn !== "function")
+    throw new OracleError(
+      "TSO_INVALID_ARGUMENT",
+      `the third argument is ${typeof fn}, but must be a function: call withLease(holder, options, fn)`,
+    );
   warnOfUnknownOptions("withLease", options, {
     ...CALL_OPTIONS,
     ifHeld: true,
@@ -197,7 +202,7 @@ class LeaseKeeper {
 
   constructor(
     context: LeaseContext,
-    { id, upperBoundMs, began }: HeldGrant,
+    { id, upperBoundMs, began: acquired }: HeldGrant,
     times: {
       readonly heldMs: number;
       readonly renewAfterMs: number;
@@ -209,7 +214,7 @@ class LeaseKeeper {
     this.#upperBoundMs = upperBoundMs;
     this.#heldMs = times.heldMs;
     this.#renewAfterMs = times.renewAfterMs;
-    this.#renewed = began;
+    this.#renewed = acquired;
     const keeper = this;
     this.lease = {
       id,

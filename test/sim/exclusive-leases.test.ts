@@ -169,6 +169,15 @@ describe("on one server", () => {
     expect(await Promise.all(all)).toEqual(names);
   });
 
+  test("a call without options does not take the lease over", async () => {
+    await hold(a);
+    const call = Reflect.apply(b.withLease, b, ["job", () => undefined]);
+    await expect(call).rejects.toMatchObject({ code: "TSO_INVALID_ARGUMENT" });
+    expect([...(cluster.view?.leases() ?? [])].map((lease) => lease.supersededBy)).toEqual([
+      undefined,
+    ]);
+  });
+
   test("invalid options fail immediately, even for a waiter", async () => {
     const misspelt: WithLeaseOptions = JSON.parse('{ "ifHeld": "takeover" }');
     await expect(hold(a, misspelt)).rejects.toThrow('TSO_INVALID_ARGUMENT: ifHeld "takeover"');

@@ -34,6 +34,8 @@ export const ERROR_OUTCOMES = {
   TSO_LEASE_HELD: "not-applied",
   TSO_SEQUENCE_IN_USE: "not-applied",
   TSO_SEQUENCE_WENT_BACK: "unknown",
+  TSO_UNAUTHENTICATED: "not-applied",
+  TSO_DENIED: "not-applied",
 } as const satisfies Readonly<Record<string, Outcome>>;
 
 /** An error code: one of the keys of `ERROR_OUTCOMES`. */

@@ -123,8 +123,11 @@ export class MonitoringPort {
       case "/health":
         return textAnswer(200, "OK");
       case "/livez":
+      case "/healthz":
         return healthAnswer(liveness(this.#state));
       case "/readyz":
+      case "/readyz/":
+      case "/ready":
         return healthAnswer(
           readiness(this.#state, { mustLead: new URLSearchParams(query).has("leader") }),
         );

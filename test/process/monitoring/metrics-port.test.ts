@@ -102,7 +102,9 @@ describe("a single node", () => {
     running.signal("SIGTERM");
     await running.logged("shutdown");
     expect(await ask(address, "/livez")).toMatch(/^200 /);
-    expect(await ask(address, "/readyz")).toBe("503 this node is shutting down\n");
+    expect(await ask(address, "/healthz")).toBe(await ask(address, "/livez"));
+    for (const path of ["/readyz", "/readyz/", "/ready"])
+      expect(await ask(address, path)).toBe("503 this node is shutting down\n");
     await caller.kill();
     await running.kill();
   });

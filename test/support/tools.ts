@@ -26,6 +26,7 @@ export const TOOLS_ENV = {
 /** For each tool, a command that ends with 0 if it is installed. */
 const PROBES = {
   chromium: [CHROMIUM, "--version"],
+  curl: ["curl", "--version"],
   etcd: [ETCD, "--version"],
   etcdctl: ["etcdctl", "--help"],
   helm: ["helm", "version"],

@@ -7,23 +7,32 @@ import {
   type TLSSocket,
   type Server as TlsServer,
 } from "node:tls";
+import { type Logger, silentLogger } from "../base/logger.ts";
+import { findFlaw, loadRenewal } from "../net/certificates.ts";
+import { forgetCertificates, recordCertificates } from "../net/expiry.ts";
+import {
+  createHandshakeLog,
+  createSecureServer,
+  type ListenerTls,
+  type OnHandshakeFailure,
+  renewSecureServer,
+  SERVER_USE,
+  setOfListener,
+  TLS_HANDSHAKE,
+  UNEXPECTED_TLS,
+} from "../net/tls-listener.ts";
 import { ReceiveBudget } from "./core/message-reader.ts";
 import type { ServerContext } from "./core/server-call.ts";
 import type { Method } from "./core/service.ts";
 import { ServerSocket } from "./server-socket.ts";
-
-export interface ListenerTls {
-  readonly cert: Buffer;
-  readonly key: Buffer;
-  /** If set, only clients with a certificate from this CA are accepted. */
-  readonly clientCa?: Buffer | undefined;
-}
 
 export interface ListenerOptions {
   readonly host: string;
   /** 0 picks a free port. */
   readonly port: number;
   readonly tls: ListenerTls | undefined;
+  /** Receives failed handshakes, and a warning if clients will reject `tls`. */
+  readonly logger?: Logger | undefined;
   readonly methods: readonly Method[];
   /** Maximum size of a request message, in bytes. */
   readonly messageMax: number;
@@ -71,20 +80,30 @@ export class Listener {
   #isClosing = false;
   #onEmpty: (() => void) | undefined;
 
-  private constructor(server: Server | TlsServer, options: ListenerOptions) {
+  private constructor(
+    server: Server | TlsServer,
+    options: ListenerOptions,
+    onFailure: OnHandshakeFailure,
+  ) {
     this.#server = server;
     this.#options = options;
     this.#methods = new Map(options.methods.map((method) => [method.path, method]));
     this.port = (server.address() as AddressInfo).port;
     server.on("connection", (socket: Socket) => this.#onSocket(socket));
     if (options.tls === undefined)
-      server.on("connection", (socket: Socket) => this.#onReady(socket));
-    else
-      server
-        .on("tlsClientError", destroyIfSlow)
-        .on("secureConnection", (socket: TLSSocket) =>
-          this.#onReady(socket, socket.alpnProtocol === "h2"),
-        );
+      server.on("connection", (socket: Socket) => {
+        socket.once("data", ([first]: Uint8Array) => {
+          if (first === TLS_HANDSHAKE)
+            onFailure(socket.remoteAddress ?? "an unknown address", UNEXPECTED_TLS);
+        });
+        this.#onReady(socket);
+      });
+    else {
+      server.on("secureConnection", (socket: TLSSocket) =>
+        this.#onReady(socket, socket.alpnProtocol === "h2"),
+      );
+      recordCertificates(this, "server", setOfListener(options.tls));
+    }
     this.#ticks = setInterval(() => {
       for (const connection of this.#connections) connection.tick();
     }, options.tickMs ?? TICK_MS).unref();
@@ -94,12 +113,19 @@ export class Listener {
    * @throws the system's error if it cannot listen on the address, or an error of the TLS layer.
    */
   static async listen(options: ListenerOptions): Promise<Listener> {
-    const { host, port, tls, tickMs = TICK_MS } = options;
-    const handshakeTimeout = HANDSHAKE_TICKS * tickMs;
+    const { host, port, tls, tickMs = TICK_MS, logger = silentLogger } = options;
+    const handshakeTimeoutMs = HANDSHAKE_TICKS * tickMs;
+    const onFailure = createHandshakeLog(logger, "client");
+    const flaw = tls && findFlaw(setOfListener(tls), SERVER_USE);
+    if (flaw !== undefined) logger.warn({ event: "certificate-unusable" }, flaw);
     const server =
       tls === undefined
         ? createServer({ noDelay: true })
-        : createTlsServer({ ...contextOf(tls), ...policyOf(tls), handshakeTimeout, noDelay: true });
+        : createSecureServer(createTlsServer, tls, {
+            protocol: "h2",
+            handshakeTimeoutMs,
+            onFailure,
+          });
     await new Promise<void>((resolve, reject) => {
       server.once("error", reject);
       server.listen({ host, port, backlog: BACKLOG }, () => {
@@ -108,7 +134,7 @@ export class Listener {
       });
     });
     server.on("error", () => undefined); // one connection could not be accepted; later ones can
-    return new Listener(server, options);
+    return new Listener(server, options, onFailure);
   }
 
   /** The number of open connections. */
@@ -127,10 +153,13 @@ export class Listener {
 
   /**
    * Uses `tls` for new connections. Open connections keep their certificate.
-   * @throws if the certificate or key cannot be used; the earlier ones stay in use
+   * @throws OracleError TSO_INVALID_OPTION if no client could use it; the earlier one stays in use
    */
   renew(tls: ListenerTls): void {
-    if ("setSecureContext" in this.#server) this.#server.setSecureContext(contextOf(tls));
+    if (!("setSecureContext" in this.#server)) return;
+    loadRenewal(setOfListener(tls), SERVER_USE);
+    renewSecureServer(this.#server, tls);
+    if (!this.#isClosing) recordCertificates(this, "server", setOfListener(tls));
   }
 
   /**
@@ -139,6 +168,7 @@ export class Listener {
    */
   async close(graceMs: number): Promise<void> {
     this.#isClosing = true;
+    forgetCertificates(this);
     this.#server.close();
     const isEmpty = new Promise<void>((resolve) => {
       this.#onEmpty = resolve;
@@ -195,28 +225,4 @@ export class Listener {
     if (!isHttp2) connection.refuse("over TLS, a client must ask for HTTP/2 by ALPN: h2");
     else if (this.#isClosing) connection.drain(); // it was in its handshake when `close` was called
   }
-}
-
-/** After a handshake timeout Node leaves the socket open. */
-function destroyIfSlow(error: Error & { readonly code?: string }, socket: TLSSocket): void {
-  if (error.code === "ERR_TLS_HANDSHAKE_TIMEOUT") socket.destroy();
-}
-
-/** The options that `renew` can change. */
-function contextOf({ cert, key, clientCa }: ListenerTls): {
-  readonly cert: Buffer;
-  readonly key: Buffer;
-  readonly ca: Buffer | undefined;
-} {
-  return { cert, key, ca: clientCa };
-}
-
-function policyOf({ clientCa }: ListenerTls): object {
-  const needsClientCert = clientCa !== undefined;
-  return {
-    ALPNProtocols: ["h2"],
-    minVersion: "TLSv1.2",
-    requestCert: needsClientCert,
-    rejectUnauthorized: needsClientCert,
-  };
 }

@@ -56,7 +56,7 @@ export function dial(
     if (proxy === undefined) fail(reason);
     else fail(remote === "proxy" ? `${proxyName}: ${reason}` : `${reason}, through ${proxyName}`);
   };
-  const onError = (error: Error): void => failWith(reasonOf(error));
+  const onError = (error: Error): void => failWith(reasonOf(error, tls?.use));
   const onClose = (): void => failWith("it closed the connection");
   const watch = (next: Socket): Socket => next.on("error", onError).on("close", onClose);
   /**

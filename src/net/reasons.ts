@@ -1,6 +1,7 @@
 /** Describes a connection failure in readable form, with the system's error code. */
 
 const UNTRUSTED = "its certificate is not signed by a trusted CA";
+const NO_TLS = "it does not speak TLS";
 const NO_HTTP2 = "it does not speak HTTP/2 over TLS";
 
 const WORDS: Readonly<Record<string, string>> = {
@@ -27,16 +28,65 @@ const WORDS: Readonly<Record<string, string>> = {
   INVALID_PURPOSE: "its certificate is not valid for this purpose: check its extended key usage",
   CERT_NOT_YET_VALID: "its certificate is not valid yet",
 
-  ERR_SSL_WRONG_VERSION_NUMBER: "it does not speak TLS",
-  ERR_SSL_PACKET_LENGTH_TOO_LONG: "it does not speak TLS",
+  ERR_SSL_WRONG_VERSION_NUMBER: NO_TLS,
+  ERR_SSL_PACKET_LENGTH_TOO_LONG: NO_TLS,
   ERR_SSL_TLSV1_ALERT_NO_APPLICATION_PROTOCOL: NO_HTTP2,
 };
 
 /** The reason for a server that selected no protocol in the TLS handshake. */
 export const NO_PROTOCOL = `${NO_HTTP2}: it chose no protocol (ALPN)`;
 
-/** Describes a socket error. "It" in the result refers to the remote end of the connection. */
-export function reasonOf(error: Error): string {
+/** The options that advice refers to. */
+export interface Remedies {
+  /** The option with the CAs against which the other end's certificate is verified. */
+  readonly ca: string;
+  /** The extended key usage that this certificate needs. */
+  readonly usage?: string;
+  /** The option with this end's certificate. */
+  readonly cert?: string;
+  /** What to do about a certificate for another name. */
+  readonly forName?: string;
+  /** What to do about a server without TLS. */
+  readonly forPlain?: string;
+}
+
+/**
+ * Describes a socket error. "It" in the result refers to the remote end of the connection. With
+ * `remedies`, the description of a TLS error ends in advice.
+ */
+export function reasonOf(error: Error, remedies?: Remedies): string {
+  const advice = remedies && advise(readStringProperty(error, "code"), remedies);
+  return advice === undefined ? describe(error) : `${describe(error)}: ${advice}`;
+}
+
+/** Like `reasonOf`, for the `authorizationError` of a TLS socket. */
+export function reasonOfCode(code: string, remedies: Remedies): string {
+  return reasonOf(Object.assign(new Error(code), { code }), remedies);
+}
+
+function advise(
+  code: string,
+  { ca, usage, cert, forName, forPlain }: Remedies,
+): string | undefined {
+  if (WORDS[code] === UNTRUSTED)
+    return `add its CA to ${ca}, or append the intermediate CAs to its certificate`;
+  if (WORDS[code] === NO_TLS) return forPlain;
+  switch (code) {
+    case "CERT_HAS_EXPIRED":
+    case "CERT_NOT_YET_VALID":
+      return `check the dates of its chain and of ${ca}, and this machine's clock`;
+    case "INVALID_PURPOSE":
+      return usage && `it needs ${usage}`;
+    case "ERR_TLS_CERT_ALTNAME_INVALID":
+      return forName;
+    case "ERR_SSL_TLSV13_ALERT_CERTIFICATE_REQUIRED":
+      return cert && `set ${cert} and its key`;
+    default:
+      return undefined;
+  }
+}
+
+function describe(error: Error): string {
   // A host name can have several addresses, and each attempted address has an error.
   if (error instanceof AggregateError)
     return error.errors

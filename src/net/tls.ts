@@ -1,10 +1,11 @@
 /** Client-side TLS settings. */
 
-import { X509Certificate } from "node:crypto";
 import { isIP } from "node:net";
-import { createSecureContext, type SecureContext } from "node:tls";
+import type { SecureContext } from "node:tls";
 import { invalidOption, messageOf } from "../base/errors.ts";
+import { findFlaw, loadTls, type TlsSet, type TlsUse } from "./certificates.ts";
 import { bareHost } from "./host.ts";
+import { type Remedies, reasonOf } from "./reasons.ts";
 
 export interface ClientTls {
   /** PEM certificates of the CAs to trust. @defaultValue the system's CAs */
@@ -24,10 +25,36 @@ export interface ClientTls {
 export interface ClientSecurity {
   readonly context: SecureContext;
   readonly serverName: string | undefined;
+  readonly set: TlsSet;
+  readonly use: TlsUse & Remedies;
 }
 
+export const CLIENT_USE: TlsUse & Remedies = {
+  role: "client",
+  cert: "tls.cert (--client-tls-cert)",
+  key: "tls.key (--client-tls-key)",
+  ca: "tls.ca (--client-tls-ca)",
+  usage: "serverAuth",
+  forName:
+    "connect to one of its names, set tls.serverName, or add this name to the server's --tls-cert",
+  forPlain: "connect without tls (--client-tls-ca, https://), or start the server with --tls-cert",
+};
+
+export const ETCD_USE: TlsUse & Remedies = {
+  role: "client",
+  cert: "tls.cert (--etcd-cert)",
+  key: "tls.key (--etcd-key)",
+  ca: "tls.ca (--etcd-ca)",
+  usage: "serverAuth",
+  forName: "use one of its names in endpoints (--etcd-endpoints), or set tls.serverName",
+  forPlain: "connect without tls (--etcd-ca, https://), or enable TLS in etcd",
+};
+
 /** @throws OracleError TSO_INVALID_OPTION if the PEM data or the server name is invalid. */
-export function clientSecurity({ ca, cert, key, serverName }: ClientTls): ClientSecurity {
+export function clientSecurity(
+  { ca, cert, key, serverName }: ClientTls,
+  use = CLIENT_USE,
+): ClientSecurity {
   if ((cert === undefined) !== (key === undefined))
     throw invalidOption("tls.cert and tls.key must be set together");
   if (serverName !== undefined && isIP(serverName) === 0 && !/^[^\s:/[\]]+$/.test(serverName)) {
@@ -35,24 +62,33 @@ export function clientSecurity({ ca, cert, key, serverName }: ClientTls): Client
       `tls.serverName ${JSON.stringify(serverName)} must be a host name or an IP address, without a port`,
     );
   }
-  const pem = (text: Uint8Array | string | undefined): Buffer | undefined =>
-    text === undefined ? undefined : Buffer.from(text);
+  const set = { ca, cert, key };
   try {
-    // `createSecureContext` accepts data without a certificate, and then trusts no server.
-    if (ca !== undefined) new X509Certificate(ca);
-    return {
-      context: createSecureContext({
-        ca: pem(ca),
-        cert: pem(cert),
-        key: pem(key),
-        minVersion: "TLSv1.2",
-      }),
-      serverName,
-    };
+    return { context: loadTls(set, use), serverName, set, use };
   } catch (error) {
-    // OpenSSL throws if the data is not PEM or the key does not match the certificate.
     throw invalidOption(`tls: ${messageOf(error)}`, { cause: error });
   }
+}
+
+/**
+ * Explains why a server ended a connection before it had sent anything. A server does not say why
+ * it rejects a client certificate, or a client without TLS, so the cause is inferred here.
+ * @param error the socket's error, or `undefined` if it just closed
+ */
+export function explainEarlyClose(
+  security: ClientSecurity | undefined,
+  error: Error | undefined,
+): string {
+  const reason =
+    error === undefined ? "the server closed the connection" : reasonOf(error, security?.use);
+  if (error !== undefined && !/\((ECONNRESET|EPIPE|ERR_SSL_\w*ALERT\w*)\)/.test(reason))
+    return reason;
+  if (security === undefined)
+    return `${reason}; if it uses TLS, set tls.ca (--client-tls-ca, or --etcd-ca for etcd)`;
+  const { set, use } = security;
+  if (set.cert === undefined) return reason;
+  const flaw = findFlaw({ cert: set.cert, key: set.key }, use);
+  return `${reason}; ${flaw ?? `it may not trust the CA of ${use.cert}: see the server's log`}`;
 }
 
 export interface ServerNames {

@@ -25,7 +25,8 @@ import type {
   UnaryMethod,
 } from "../../../src/grpc/core/service.ts";
 import { Status } from "../../../src/grpc/core/status.ts";
-import { Listener, type ListenerTls } from "../../../src/grpc/listener.ts";
+import { Listener } from "../../../src/grpc/listener.ts";
+import type { ListenerTls } from "../../../src/net/tls-listener.ts";
 import { deferred } from "../../support/deferred.ts";
 import {
   asBuffer,

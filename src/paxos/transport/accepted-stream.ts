@@ -32,6 +32,8 @@ export interface AcceptOwner {
    * not.
    */
   impostorFault(claim: PeerIdentity, stream: PeerStream): string | undefined;
+  /** Returns the reason why the certificate on `stream` may not connect as a node, if any. */
+  accessFault(stream: PeerStream): string | undefined;
   /** Called before the welcome is sent. */
   onAccepted(stream: AcceptedStream, hello: HelloFrame): void;
   /** @param bytes one complete message. */
@@ -167,13 +169,17 @@ export class AcceptedStream implements StreamHandler {
 
   #onHello(hello: HelloFrame): void {
     const { admission } = this.#context;
-    if (this.#isVerified(hello.claim)) admission.noteLineage(hello.claim);
+    const denied = this.#owner.accessFault(this.#stream);
+    if (denied === undefined && this.#isVerified(hello.claim)) admission.noteLineage(hello.claim);
     // Check this first, because the ids and addresses of two clusters need not match.
     const relative = admission.refusalOfRelative(hello.claim);
     if (relative !== undefined) return this.refuse(relative, hello);
     // This must precede `refusalOfHello`, which records the process as the newest on its disk.
     if (this.refuseImpostor(hello)) return;
-    const refusal = admission.refusalOfHello(hello);
+    const refusal =
+      denied === undefined
+        ? admission.refusalOfHello(hello)
+        : admission.refusalOfImpostor(hello.claim, denied);
     if (refusal !== undefined) return this.refuse(refusal, hello);
     this.#cancelTimer();
     this.#cancelTimer = ignore;

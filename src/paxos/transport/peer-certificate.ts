@@ -7,6 +7,7 @@ import { X509Certificate } from "node:crypto";
 import {
   checkServerIdentity,
   createSecureContext,
+  type PeerCertificate,
   type SecureContext,
   type SecureContextOptions,
   type TLSSocket,
@@ -60,7 +61,7 @@ export function checkIssuer(socket: TLSSocket): string | undefined {
 /**
  * Returns why the other end's certificate is not valid for `host`, or `undefined` if it is valid.
  */
-export function checkHostName(socket: TLSSocket, host: string): string | undefined {
-  const fault = checkServerIdentity(host, socket.getPeerCertificate());
+export function checkHostName(certificate: PeerCertificate, host: string): string | undefined {
+  const fault = checkServerIdentity(host, certificate);
   return fault === undefined ? undefined : reasonOf(fault);
 }

@@ -292,9 +292,14 @@ export class StreamTransport implements PeerTransport, LaneOwner, AcceptOwner {
     return address === undefined ? "it is not in the list of peers" : certificateFault(address);
   }
 
+  accessFault({ certificateFault, certificate }: PeerStream): string | undefined {
+    if (certificateFault === undefined || certificate === undefined) return undefined;
+    return this.#receiver.onHello?.(certificateFault, certificate);
+  }
+
   async onQuestion(
     question: Uint8Array,
-    { certificateFault = () => undefined }: PeerStream,
+    { certificateFault = () => undefined, certificate }: PeerStream,
   ): Promise<Uint8Array | Refusal> {
     const { onQuestion } = this.#receiver;
     if (onQuestion === undefined)
@@ -306,7 +311,7 @@ export class StreamTransport implements PeerTransport, LaneOwner, AcceptOwner {
       };
     this.#questions += 1;
     try {
-      return await onQuestion.call(this.#receiver, question, certificateFault);
+      return await onQuestion.call(this.#receiver, question, certificateFault, certificate);
     } catch (error) {
       return { fault: "malformed", detail: messageOf(error) };
     } finally {

@@ -129,11 +129,22 @@ export interface TransportReceiver {
    * such requests are refused.
    * @param certificateFault returns the reason why the sender's certificate is not valid for an
    * address, or `undefined` if it is valid or the connection has no TLS
+   * @param certificate the sender's verified certificate in DER format, if it has one
    */
   onQuestion?(
     question: Uint8Array,
     certificateFault: (address: string) => string | undefined,
+    certificate?: Uint8Array | undefined,
   ): Promise<Uint8Array>;
+  /**
+   * Called when a process with a verified certificate connects as a node. The parameters are the
+   * same as in `onQuestion`.
+   * @returns the reason for refusing the process, or `undefined` to continue with the other checks
+   */
+  onHello?(
+    certificateFault: (address: string) => string | undefined,
+    certificate: Uint8Array,
+  ): string | undefined;
 }
 
 /** The connections to one peer. */

@@ -42,6 +42,8 @@ export interface PeerStream {
    * `undefined` if it is valid. Absent without TLS.
    */
   readonly certificateFault?: ((address: string) => string | undefined) | undefined;
+  /** The verified certificate of the process that opened this stream, in DER format. */
+  readonly certificate?: Uint8Array | undefined;
   /** Whether this node has TLS but the other end of this stream has not authenticated with it. */
   readonly isUnverified?: boolean | undefined;
 }

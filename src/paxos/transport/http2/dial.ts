@@ -130,7 +130,7 @@ export class Http2Dial implements PeerStream {
       isOver = true;
       const fault =
         checkIssuer(secured) ??
-        checkHostName(secured, bareHost(this.#host)) ??
+        checkHostName(secured.getPeerCertificate(), bareHost(this.#host)) ??
         (secured.alpnProtocol === "h2" ? undefined : NO_PROTOCOL);
       if (fault === undefined) return this.#open(secured, security);
       refuseServer(secured, fault);

@@ -5,6 +5,7 @@
 import type { Server, Socket } from "node:net";
 import {
   createServer as createTlsServer,
+  type PeerCertificate,
   type SecureContextOptions,
   type TLSSocket,
   type Server as TlsServer,
@@ -143,13 +144,15 @@ export class Http2Listener {
   #serve(socket: Socket, secured: TLSSocket | undefined): void {
     const { settings, accept, onRefused } = this.#options;
     const hasTls = this.#tls !== undefined;
+    // Read it now, because a socket that has closed no longer has its certificate.
+    const certificate = secured?.getPeerCertificate();
     const streams = new Set<AcceptedCall>();
     const host = hostOf(socket);
     const { http } = this.#connection({
       open: (stream) => {
         clearTimeout(timer);
         for (const each of streams) if (each.hasEnded) streams.delete(each);
-        const call = new AcceptedCall(stream, driver, { secured, hasTls }, accept);
+        const call = new AcceptedCall(stream, driver, { certificate, hasTls }, accept);
         streams.add(call);
         return call;
       },
@@ -221,6 +224,7 @@ export class AcceptedCall implements PeerStream, ServerStreamEvents {
   readonly #stream: ServerStream;
   readonly #socket: PeerSocket;
   readonly certificateFault: PeerStream["certificateFault"];
+  readonly certificate: PeerStream["certificate"];
   readonly isUnverified: boolean;
   readonly #handler: StreamHandler;
   hasEnded = false;
@@ -228,17 +232,20 @@ export class AcceptedCall implements PeerStream, ServerStreamEvents {
   constructor(
     stream: ServerStream,
     socket: PeerSocket,
-    { secured, hasTls }: { readonly secured: TLSSocket | undefined; readonly hasTls: boolean },
+    {
+      certificate,
+      hasTls,
+    }: { readonly certificate: PeerCertificate | undefined; readonly hasTls: boolean },
     accept: Accept,
   ) {
     this.#stream = stream;
     this.#socket = socket;
-    this.isUnverified = hasTls && secured === undefined;
-    if (secured !== undefined)
-      this.certificateFault = (address) => {
-        if (secured.destroyed) return undefined; // the connection is already closing
-        return checkHostName(secured, bareHost(address.slice(0, address.lastIndexOf(":"))));
-      };
+    this.isUnverified = hasTls && certificate === undefined;
+    if (certificate !== undefined) {
+      this.certificate = certificate.raw;
+      this.certificateFault = (address) =>
+        checkHostName(certificate, bareHost(address.slice(0, address.lastIndexOf(":"))));
+    }
     this.#handler = accept(this);
   }
 

@@ -95,7 +95,15 @@ export async function openParts(
     const { advertise: _, ...oracle } = options.oracle ?? {};
     const logStatus = (): LogStatus => readStatus(log, application);
     const server = await OracleServer.inWorld(
-      { heartbeatMs: 0, ...oracle, driver, logger, logStatus, readBackup: () => readBackup(log) },
+      {
+        heartbeatMs: 0,
+        ...oracle,
+        access: options.access,
+        driver,
+        logger,
+        logStatus,
+        readBackup: () => readBackup(log),
+      },
       world.timers === realTimers ? undefined : timers,
     );
     monitoring?.watch(server);

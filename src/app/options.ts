@@ -10,6 +10,7 @@ import { type PeerList, resolvePeerList } from "../paxos/forming/member-list.ts"
 import type { JoinOptions, PaxosNodeOptions } from "../paxos/node/options.ts";
 import { isLoopback, isUnspecified } from "../paxos/transport/address-kinds.ts";
 import type { PeerTls } from "../paxos/transport/peer-certificate.ts";
+import { type AccessFile, AccessRules } from "../server/access/rules.ts";
 import type { ListenOptions } from "../server/server.ts";
 import type { OracleServerOptions } from "../server/shared/options.ts";
 import type { OptionNames } from "../unknown-options.ts";
@@ -20,7 +21,7 @@ export type Machines = Readonly<Record<string, Machine | StateMachine>>;
 
 /** The oracle's limits and, with `listen`, its gRPC port. */
 export interface AppOracleOptions
-  extends Omit<OracleServerOptions, "driver" | "logger" | "logStatus" | "readBackup">,
+  extends Omit<OracleServerOptions, "access" | "driver" | "logger" | "logStatus" | "readBackup">,
     ListenOptions {
   /** The HOST:PORT at which clients reach this node's gRPC port. @defaultValue `listen` */
   readonly advertise?: string | undefined;
@@ -62,6 +63,12 @@ export interface NodeOptions<M extends Machines = Machines> {
   readonly allowInsecurePeer?: boolean | undefined;
   /** Options of the oracle. `node.oracle` works without them, and needs no port. */
   readonly oracle?: AppOracleOptions | undefined;
+  /**
+   * The users of the oracle's ports, and their rights. `node.oracle` and `node.machines` are not
+   * restricted.
+   * @defaultValue every caller may do everything
+   */
+  readonly access?: AccessFile | AccessRules | undefined;
   /** Opens an HTTP port with metrics, health checks and the status page. */
   readonly monitoring?: PortOptions | undefined;
   /** The time limit of a call or a read, in ms (1 to 3600000). @defaultValue 10000 */
@@ -73,6 +80,7 @@ export interface NodeOptions<M extends Machines = Machines> {
 }
 
 export interface ResolvedOptions extends NodeOptions {
+  readonly access: AccessRules | undefined;
   readonly deadlineMs: number;
   readonly logger: Logger;
   /** The address at which peers reach this node, or undefined if it runs alone. */
@@ -92,6 +100,7 @@ const NAMES: OptionNames<NodeOptions> = {
   peerTls: true,
   allowInsecurePeer: true,
   oracle: true,
+  access: true,
   monitoring: true,
   deadlineMs: true,
   core: true,
@@ -119,9 +128,14 @@ export function resolveOptions(options: NodeOptions): ResolvedOptions {
     throw invalidOption(
       `core.maxEntryBytes ${core?.maxEntryBytes} must be at least ${ENTRY_BYTES_MIN}`,
     );
+  if (Object.hasOwn(options.oracle ?? {}, "access"))
+    throw invalidOption(
+      "access is an option of startNode, not of its oracle: move it up one level",
+    );
   const address = resolveAddress(options);
   return {
     ...options,
+    access: options.access === undefined ? undefined : AccessRules.from(options.access),
     deadlineMs: integerOption("deadlineMs", deadlineMs, { from: 1, through: HOUR_MS }),
     logger,
     address,

@@ -9,7 +9,7 @@ import type {
   Reply,
   Transport,
 } from "../client/connection/transport.ts";
-import type { Field, UnaryMethod } from "../grpc/core/service.ts";
+import { type Field, TRUSTED_CALLER, type UnaryMethod } from "../grpc/core/service.ts";
 import { Status } from "../grpc/core/status.ts";
 import type { Endpoint } from "../net/endpoint.ts";
 import type { PeerTimers } from "../timers.ts";
@@ -112,6 +112,7 @@ export class OracleLink implements Transport {
     const method = this.#methods.get(path);
     if (method === undefined) return end(Status.UNIMPLEMENTED, "unknown method", NO_MESSAGE);
     method.handle(message, {
+      caller: TRUSTED_CALLER,
       isAwaited: true,
       reply: (bytes, trailers) => end(Status.OK, "", new Uint8Array(bytes), trailers),
       fail: (status, details, trailers) => end(status, details, NO_MESSAGE, trailers),

@@ -5,6 +5,7 @@
 import type { Socket } from "node:net";
 import { ErrorCode } from "../http2/codes.ts";
 import { ServerConnection, type ServerConnectionOptions } from "./core/server-connection.ts";
+import { readRemote } from "./remote.ts";
 
 /** How long the input of one connection may be processed in one turn of the event loop, ms. */
 const TURN_MS = 0.1;
@@ -65,9 +66,13 @@ export class ServerSocket {
   #fragments = 0;
   #isClosing = false;
 
-  constructor(socket: Socket, options: Omit<ServerConnectionOptions, "onOutput">) {
+  constructor(socket: Socket, options: Omit<ServerConnectionOptions, "onOutput" | "remote">) {
     this.#socket = socket;
-    this.#connection = new ServerConnection({ ...options, onOutput: () => this.#schedule() });
+    this.#connection = new ServerConnection({
+      ...options,
+      remote: readRemote(socket),
+      onOutput: () => this.#schedule(),
+    });
     socket.setNoDelay(true);
     socket.on("data", (bytes: Uint8Array) => this.#onData(bytes));
     socket.on("drain", () => this.#onDrain());

@@ -34,6 +34,16 @@ export type { DiskReadings, Histogram, LogReadings, RecentValues } from "../base
 export type { ConsensusDriver, ServedLeadership } from "../oracle/driver.ts";
 export type { GivenLimits } from "../oracle/rules/limits.ts";
 export type { StoreStatus } from "../oracle/store-status.ts";
+export type { AccessRefusals } from "./access/control.ts";
+export {
+  type AccessFile,
+  type AccessRules,
+  type AccessUser,
+  type CertificateNames,
+  type CreatedToken,
+  createToken,
+  parseAccess,
+} from "./access/rules.ts";
 export type { ServingState } from "./leader/gate.ts";
 export type { ClaimReadings, RequestCounts, ServerReadings } from "./rpc/readings.ts";
 export { type CloseOptions, type ListenOptions, OracleServer, type TlsOptions } from "./server.ts";

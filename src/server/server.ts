@@ -4,13 +4,15 @@ import type { Server } from "@grpc/grpc-js";
 import { invalidOption, messageOf } from "../base/errors.ts";
 import { integerOption } from "../base/options.ts";
 import { VERSION } from "../base/version.ts";
-import type { Method } from "../grpc/core/service.ts";
 import { Listener } from "../grpc/listener.ts";
 import { descriptorRoom } from "../net/descriptors.ts";
 import { bareHost, hostPort } from "../net/host.ts";
+import { isLoopbackHost } from "../net/loopback.ts";
 import { LIMIT_RANGES } from "../oracle/rules/limits.ts";
 import { createClockTimers, realTimers, type ServerTimers } from "../timers.ts";
 import { warnOfUnknownOptions } from "../unknown-options.ts";
+import { openToAll, type RuledMethod } from "./access/method-rules.ts";
+import { type AccessFile, AccessRules } from "./access/rules.ts";
 import type { ServingState } from "./leader/gate.ts";
 import { Serving } from "./requests/serving.ts";
 import { mountOnGrpcJs } from "./rpc/grpc-js.ts";
@@ -93,6 +95,8 @@ export class OracleServer {
    * the server stopped because of a failure.
    */
   readonly done: Promise<void>;
+  /** The methods on the gRPC port. @internal */
+  readonly methods: readonly RuledMethod[];
   readonly #serving: Serving;
   readonly #listener: Listener | undefined;
   readonly #health: HealthStates | undefined;
@@ -108,6 +112,7 @@ export class OracleServer {
     own: OwnPort | undefined,
   ) {
     this.#serving = serving;
+    this.methods = own?.methods ?? [];
     this.#listener = own?.listener;
     this.#health = own?.health;
     this.#reflection = own?.reflection;
@@ -155,20 +160,31 @@ export class OracleServer {
     if (host === "") throw invalidOption(`listen "${options.listen}" is not HOST:PORT`);
     const health = new HealthStates(() => nodeHealth(serving), realTimers);
     const reflection = (options.reflection ?? true) ? new Reflection() : undefined;
+    const methods = [
+      ...tsoMethods(serving),
+      ...nodeMethods(serving, { version: VERSION, startedAtMs }),
+      ...openToAll(
+        metered([...healthMethods(health), ...(reflection?.methods ?? [])], serving.measures),
+      ),
+    ];
     const listener = await listen({
       host: bareHost(host),
       port: Number(port),
       tls: options.tls,
       options: resolved,
       measures: serving.measures,
-      methods: [
-        ...tsoMethods(serving),
-        ...nodeMethods(serving, { version: VERSION, startedAtMs }),
-        ...metered([...healthMethods(health), ...(reflection?.methods ?? [])], serving.measures),
-      ],
+      methods,
     });
+    if (options.tls !== undefined) serving.access.setOwnCertificate(options.tls.cert);
+    const isOpen = resolved.access === undefined && options.tls?.clientCa === undefined;
+    if (isOpen && !isLoopbackHost(bareHost(host)))
+      resolved.logger.warn(
+        { event: "no-authentication", address: `${host}:${listener.port}` },
+        "anyone who can reach this address can take numbers, release leases and copy the state; restrict it with --access or --tls-client-ca",
+      );
     return new OracleServer(serving, resolved, startedAtMs, {
       listener,
+      methods,
       health,
       reflection,
       address: `${host}:${listener.port}`,
@@ -195,12 +211,28 @@ export class OracleServer {
       );
     checkTls(tls);
     this.#listener.renew(tls);
+    this.#serving.access.setOwnCertificate(tls.cert);
+  }
+
+  /**
+   * Replaces the access rules. They apply to every later call, including calls on open connections.
+   * @throws OracleError TSO_INVALID_OPTION if the rules are invalid. The previous ones then stay in
+   * force.
+   */
+  setAccess(rules: AccessFile | AccessRules): void {
+    this.#serving.access.setRules(AccessRules.from(rules));
+  }
+
+  /** The access rules in force, or `undefined` if every caller may do everything. */
+  get access(): AccessRules | undefined {
+    return this.#serving.access.rules;
   }
 
   /**
    * Adds the services of `tsoracle.v1` and `tsoracle.node.v1` to your own grpc-js server. You
    * remain responsible for shutting that server down, because `close()` stops only the oracle.
    * Health checks and reflection are not added, because they describe all services on a port.
+   * The access rules apply to these services too, after your interceptors.
    */
   attach(server: Server): void {
     mountOnGrpcJs(server, tsoMethods(this.#serving));
@@ -286,6 +318,7 @@ export class OracleServer {
 interface OwnPort {
   readonly listener: Listener;
   readonly address: string;
+  readonly methods: readonly RuledMethod[];
   readonly health: HealthStates;
   readonly reflection: Reflection | undefined;
 }
@@ -295,7 +328,7 @@ interface ListenParts {
   readonly port: number;
   readonly tls: TlsOptions | undefined;
   readonly options: ServingOptions;
-  readonly methods: readonly Method[];
+  readonly methods: readonly RuledMethod[];
   readonly measures: Measures;
 }
 

@@ -4,7 +4,13 @@
 import type { HeaderList } from "../../http2/hpack/decoder.ts";
 import { ACCEPTED_ENCODINGS, type Decompress, decompressorOf } from "./compression.ts";
 import { needsFiller } from "./filler.ts";
-import type { Field, Method } from "./service.ts";
+import {
+  ANONYMOUS_CALLER,
+  type Caller,
+  type Field,
+  FORWARDED_USER_HEADER,
+  type Method,
+} from "./service.ts";
 import { Status } from "./status.ts";
 
 /**
@@ -20,6 +26,7 @@ export interface Refusal {
 
 export interface RequestHead {
   readonly fields: readonly Field[];
+  readonly caller: Caller;
   readonly method: Method | undefined;
   readonly refusal: Refusal | undefined;
   readonly encoding: string;
@@ -31,6 +38,7 @@ export interface RequestHead {
 /** For trailers of a request, which gRPC does not use. */
 const TRAILERS: RequestHead = {
   fields: [],
+  caller: ANONYMOUS_CALLER,
   method: undefined,
   refusal: undefined,
   encoding: "identity",
@@ -38,9 +46,11 @@ const TRAILERS: RequestHead = {
   needsFiller: false,
 };
 
+/** @param previous The caller of the previous request on this connection. */
 export function readRequestHead(
   { fields, isTooLarge }: HeaderList,
   methods: ReadonlyMap<string, Method>,
+  previous: Caller,
 ): RequestHead {
   if (fields[0]?.[0].startsWith(":") !== true) return TRAILERS;
   const get = (name: string): string | undefined => fields.find((field) => field[0] === name)?.[1];
@@ -57,12 +67,29 @@ export function readRequestHead(
     : refusalOf(get, path, method);
   return {
     fields,
+    caller: readCaller(fields, previous),
     method,
     refusal,
     encoding,
     decompress,
     needsFiller: needsFiller(get("user-agent") ?? ""),
   };
+}
+
+function readCaller(fields: readonly Field[], previous: Caller): Caller {
+  const authorization = joinValues(fields, "authorization");
+  const forwardedUser = joinValues(fields, FORWARDED_USER_HEADER);
+  return authorization === previous.authorization && forwardedUser === previous.forwardedUser
+    ? previous
+    : { ...previous, authorization, forwardedUser };
+}
+
+/** Joins repeated credentials, which makes them invalid. A proxy may have checked only one. */
+function joinValues(fields: readonly Field[], name: string): string | undefined {
+  let joined: string | undefined;
+  for (const field of fields)
+    if (field[0] === name) joined = joined === undefined ? field[1] : `${joined}, ${field[1]}`;
+  return joined;
 }
 
 function refusalOf(

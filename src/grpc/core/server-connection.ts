@@ -10,11 +10,13 @@ import { type RequestHead, readRequestHead } from "./request-head.ts";
 import type { ServerCall, ServerContext, ServerHttp } from "./server-call.ts";
 import { ServerStreamCall } from "./server-stream.ts";
 import { ServerUnary } from "./server-unary.ts";
-import type { Method } from "./service.ts";
+import { ANONYMOUS_CALLER, type Caller, type Method, type Remote } from "./service.ts";
 import { Status } from "./status.ts";
 
 export interface ServerConnectionOptions extends Omit<ServerContext, "http" | "streaming"> {
   readonly methods: ReadonlyMap<string, Method>;
+  /** @defaultValue nothing is known about the client */
+  readonly remote?: Remote | undefined;
   /** Maximum number of concurrent calls on this connection. */
   readonly callsMax: number;
   /** How many of those may be streaming calls, whose duration the client controls. */
@@ -38,12 +40,18 @@ export class ServerConnection {
   constructor(options: ServerConnectionOptions) {
     const { methods, callsMax: streamsMax, messageMax, budget, onOutput, onCallRefused } = options;
     const { allowance = ALLOWANCE } = options;
+    let caller: Caller = options.remote ?? ANONYMOUS_CALLER;
     this.http = new Connection<RequestHead, ServerCall>(
       {
         ...allowance,
         role: "server",
         streamsMax,
-        interpret: (list) => readRequestHead(list, methods),
+        interpret: (list) => {
+          const head = readRequestHead(list, methods, caller);
+          // Trailers have no fields here, and no caller.
+          if (head.fields.length > 0) caller = head.caller;
+          return head;
+        },
       },
       {
         onBlock: (stream, block, isEnd) => this.#onBlock(stream, block, isEnd),

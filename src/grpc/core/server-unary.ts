@@ -5,7 +5,7 @@ import { OK_TRAILERS, RESPONSE_HEAD, sendMessage, statusOnly, trailersOf } from 
 import { lengthAt, MessageReader, OVERLOADED, PREFIX_BYTES } from "./message-reader.ts";
 import { ACCEPT_ENCODING, type RequestHead } from "./request-head.ts";
 import type { ServerCall, ServerContext } from "./server-call.ts";
-import type { Field, UnaryCall, UnaryMethod } from "./service.ts";
+import type { Caller, Field, UnaryCall, UnaryMethod } from "./service.ts";
 import { Status } from "./status.ts";
 
 /** Seconds within which a request must arrive completely. */
@@ -45,6 +45,10 @@ export class ServerUnary implements ServerCall, UnaryCall {
     // A refusal with status 200 answers a valid gRPC request, whose client may wait for it before
     // ending the request. Any other refusal is sent when the request has ended.
     if (head.refusal?.httpStatus === 200) this.#refuseHead();
+  }
+
+  get caller(): Caller {
+    return this.#head.caller;
   }
 
   get isAwaited(): boolean {

@@ -3,9 +3,11 @@
  * serve other requests in between.
  */
 
+import { compareUtf8 } from "../../base/encoding/bytes.ts";
 import { type Epoch, epochParts } from "../../base/epoch.ts";
 import { ListSeqsResponse, type Sequence } from "../../gen/tsoracle/node/v1/node.ts";
 import type { OracleView } from "../../oracle/driver.ts";
+import { hasPrefix } from "../access/user.ts";
 import { encode } from "../rpc/unary.ts";
 import { TimeSlice } from "../shared/time-slice.ts";
 import { Smallest, SortedStrings } from "./sorted-strings.ts";
@@ -17,6 +19,8 @@ export interface PageRequest {
    */
   readonly after: string;
   readonly size: number;
+  /** If set, only keys with one of these prefixes are listed, or used as a cursor. */
+  readonly prefixes?: readonly string[] | undefined;
 }
 
 /** The number of sequences encoded, and of keys scanned, between clock checks. */
@@ -35,7 +39,7 @@ export class SequencePages {
    */
   async read(
     { view, epoch }: { readonly view: OracleView; readonly epoch: Epoch },
-    { after, size }: PageRequest,
+    { after, size, prefixes }: PageRequest,
   ): Promise<Uint8Array> {
     const order = this.#orders.get(view) ?? new SequenceIndex();
     this.#orders.set(view, order);
@@ -43,12 +47,12 @@ export class SequencePages {
     const update = (): Promise<void> => order.update(view, new TimeSlice().pause);
     // Sorting a million keys takes seconds. Until the index is ready, pages are found by scanning.
     if (view.sequenceCount - order.size > NEW_KEYS_MAX) {
-      const keys = await scanForPage(view, after, size + 1, pause);
+      const keys = await scanForPage(view, { after, size: size + 1, prefixes }, pause);
       void update();
       return encodePage({ view, epoch }, keys, size, pause);
     }
     await update();
-    return encodePage({ view, epoch }, order.above(after, size + 1), size, pause);
+    return encodePage({ view, epoch }, order.above(after, size + 1, prefixes), size, pause);
   }
 }
 
@@ -74,19 +78,18 @@ async function encodePage(
   return Buffer.concat(parts);
 }
 
-/** Returns the `count` smallest keys above `after`, in one pass over all keys. */
+/** Returns the `size` smallest matching keys above `after`, in one pass over all keys. */
 async function scanForPage(
   view: OracleView,
-  after: string,
-  count: number,
+  { after, size, prefixes = [""] }: PageRequest,
   pause: Pause,
 ): Promise<readonly string[]> {
-  const found = new Smallest<string>(after, count);
+  const found = new Smallest<string>(after, size);
   let scanned = 0;
   for (const [key] of view.sequences()) {
     scanned += 1;
     if (scanned % KEYS_PER_CHECK === 0) await pause();
-    found.offer(key, key);
+    if (hasPrefix(key, prefixes)) found.offer(key, key);
   }
   return found.items;
 }
@@ -118,9 +121,15 @@ export class SequenceIndex {
     await this.#updating;
   }
 
-  /** Returns the `count` smallest keys above `after`, in ascending order. */
-  above(after: string, count: number): readonly string[] {
-    return this.#keys.above(after, count);
+  /** Returns the `count` smallest keys above `after` that have a prefix, in ascending order. */
+  above(after: string, count: number, prefixes: readonly string[] = [""]): readonly string[] {
+    const found: string[] = [];
+    for (const prefix of prefixes.toSorted(compareUtf8)) {
+      if (found.length === count) break;
+      // Prefixes may overlap, so each one continues after the last key found.
+      found.push(...this.#keys.above(found.at(-1) ?? after, count - found.length, prefix));
+    }
+    return found;
   }
 
   async #addNew(view: OracleView, pause: () => Promise<void>): Promise<void> {

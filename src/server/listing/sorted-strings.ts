@@ -30,12 +30,17 @@ export class SortedStrings {
     this.#runs.splice(at + 1, 0, { from: upper[0] ?? "", strings: upper, isSorted: true });
   }
 
-  /** Returns the `count` smallest strings above `after`, in ascending order. */
-  above(after: string, count: number): readonly string[] {
+  /** Returns the `count` smallest strings above `after` that have `prefix`, in ascending order. */
+  above(after: string, count: number, prefix = ""): readonly string[] {
     const found: string[] = [];
-    for (let at = this.#findRun(after); at < this.#runs.length && found.length < count; at++)
-      found.push(...this.#sorted(at).filter((text) => compareUtf8(text, after) > 0));
-    return found.slice(0, count);
+    const from = compareUtf8(prefix, after) > 0 ? prefix : after;
+    for (let at = this.#findRun(from); at < this.#runs.length; at++)
+      for (const text of this.#sorted(at)) {
+        if (text === after || compareUtf8(text, from) < 0) continue;
+        if (found.length === count || !text.startsWith(prefix)) return found;
+        found.push(text);
+      }
+    return found;
   }
 
   /** The index of the run to which `text` belongs. */

@@ -17,6 +17,8 @@ import { isSequenceKey, validateGroup } from "../../oracle/rules/sequence.ts";
 import type { SequenceState } from "../../oracle/rules/state.ts";
 import type { StoreStatus } from "../../oracle/store-status.ts";
 import { realTimers, type ServerTimers } from "../../timers.ts";
+import { AccessControl } from "../access/control.ts";
+import { SessionOwners } from "../access/session-owners.ts";
 import { type ActiveLeadership, Gate, type ServingState } from "../leader/gate.ts";
 import { LimitRaiser } from "../leader/limit-raiser.ts";
 import {
@@ -92,12 +94,16 @@ export class Serving {
   readonly #leases: Leases;
   /** Handles requests with a claim or a session. */
   readonly claims: Claims;
+  readonly access: AccessControl;
+  /** Used only if there are access rules. */
+  readonly sessionOwners: SessionOwners = new SessionOwners(this);
 
   constructor(options: ServingOptions, timers: ServerTimers = realTimers) {
     const driver = measuredDriver(options.driver, this.measures, timers);
     this.#options = options;
     this.#driver = driver;
     this.timers = timers;
+    this.access = new AccessControl(options, timers);
     this.#gate = new Gate({ ...options, driver }, timers, this.measures);
     this.#pending = new PendingRequests(options.pendingMax);
     this.#timestamps = new TimestampBatcher({

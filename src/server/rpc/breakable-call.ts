@@ -1,10 +1,11 @@
 /** Failpoints that drop a request or its answer, around every method of `TsoService`. */
 import { failpointsArmed, isDropped } from "../../base/failpoints.ts";
-import type { UnaryCall, UnaryMethod } from "../../grpc/core/service.ts";
+import type { Caller, UnaryCall } from "../../grpc/core/service.ts";
+import type { RuledUnaryMethod } from "../access/method-rules.ts";
 
-export function withFailpoints(method: UnaryMethod): UnaryMethod {
+export function withFailpoints(method: RuledUnaryMethod): RuledUnaryMethod {
   return {
-    path: method.path,
+    ...method,
     handle: (request, call) => {
       if (!failpointsArmed()) return method.handle(request, call);
       if (!isDropped("server/request")) method.handle(request, new BreakableCall(call));
@@ -17,6 +18,10 @@ class BreakableCall implements UnaryCall {
 
   constructor(call: UnaryCall) {
     this.#call = call;
+  }
+
+  get caller(): Caller {
+    return this.#call.caller;
   }
 
   get isAwaited(): boolean {

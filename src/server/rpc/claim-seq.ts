@@ -1,6 +1,6 @@
 /** `ClaimSeq`, the method that this package's client uses for sequence requests. */
 import { epochParts } from "../../base/epoch.ts";
-import { unreachable } from "../../base/invariant.ts";
+import { invariant, unreachable } from "../../base/invariant.ts";
 import type {
   ClaimedAnswer,
   ClaimedBlocks,
@@ -14,21 +14,72 @@ import type {
   ClaimRefusal,
   ClaimRequest,
 } from "../../oracle/rules/claims/commands.ts";
-import type { Claims } from "../requests/claims.ts";
+import { forbidsTaking } from "../access/method-rules.ts";
+import type { Serving } from "../requests/serving.ts";
 import { type Answer, type Failure, failed, ok, refusedBy } from "../shared/answer.ts";
+import type { Admitted } from "./unary.ts";
 
 /** The highest session ID or serial that can be stored. */
 const NUMBER_MAX = BigInt(Number.MAX_SAFE_INTEGER);
 
 export async function answerClaimSeq(
-  claims: Claims,
+  serving: Serving,
   request: ClaimSeqRequest,
+  admitted: Admitted,
 ): Promise<Answer<ClaimSeqResponse>> {
   const problem = validateRequest(request);
   if (problem !== undefined) return failed(Status.INVALID_ARGUMENT, problem);
-  const taken = await claims.take(request.requests.map(toClaimRequest));
+  const requests = request.requests.map(toClaimRequest);
+  if (serving.access.rules !== undefined) return answerUnderRules(serving, requests, admitted);
+  const taken = await serving.claims.take(requests);
   if (!taken.ok) return taken;
   return ok({ answers: taken.value.answers.map(toMessage), epoch: epochParts(taken.value.epoch) });
+}
+
+/** Refuses each forbidden request separately, and submits the others. */
+async function answerUnderRules(
+  serving: Serving,
+  requests: readonly ClaimRequest[],
+  { user, deny }: Admitted,
+): Promise<Answer<ClaimSeqResponse>> {
+  const { claims, sessionOwners } = serving;
+  const denials = requests.map(({ blocks }) => {
+    const forbidden = forbidsTaking(user, blocks);
+    return forbidden === undefined ? undefined : deny(forbidden);
+  });
+  let allowed = requests.filter((_, index) => denials[index] === undefined);
+  if (allowed.length === 0) {
+    // A response would need the epoch, which only the leader knows.
+    const reasons = new Set(denials.map((denial) => denial?.failure.details));
+    return failed(Status.PERMISSION_DENIED, [...reasons].join("; "));
+  }
+  const findForeign = (request: ClaimRequest): number[] =>
+    request.type === "session" && !sessionOwners.isOwner(user, request.id) ? [request.id] : [];
+  const unbound = allowed.flatMap(findForeign);
+  const adopted = unbound.length === 0 ? undefined : await sessionOwners.adopt(user, unbound);
+  if (adopted?.ok === false) return adopted;
+  const refusals = requests.map((request, index) => {
+    const denial = denials[index];
+    if (denial !== undefined) return toRefusal(denial.failure);
+    // To this user the session does not exist, so its client opens a new one.
+    const [id] = findForeign(request);
+    if (id === undefined) return undefined;
+    return toMessage({ type: "claim-refused", refusal: { reason: "unknown-session", id } });
+  });
+  allowed = requests.filter((_, index) => refusals[index] === undefined);
+  const taken =
+    adopted !== undefined && allowed.length === 0
+      ? ok({ answers: [], epoch: adopted.value.epoch })
+      : await claims.take(allowed);
+  if (!taken.ok) return taken;
+  let next = 0;
+  const answers = refusals.map((refusal) => {
+    if (refusal !== undefined) return refusal;
+    const answer = taken.value.answers[next++];
+    invariant(answer !== undefined, "every submitted request has an answer");
+    return toMessage(answer);
+  });
+  return ok({ answers, epoch: epochParts(taken.value.epoch) });
 }
 
 function validateRequest({ requests }: ClaimSeqRequest): string | undefined {
@@ -64,10 +115,14 @@ function toClaimRequest({ blocks, claim: name, sinceMs, session }: ClaimedBlocks
 function toMessage(answer: ClaimAnswer): ClaimedAnswer {
   if (answer.type === "granted")
     return { starts: [...answer.starts], wasKnown: answer.isRepeated, refusal: undefined };
-  const { code, details: message }: Failure =
+  return toRefusal(
     answer.type === "refused"
       ? refusedBy(answer.refusal).failure
-      : failed(...toStatus(answer.refusal)).failure;
+      : failed(...toStatus(answer.refusal)).failure,
+  );
+}
+
+function toRefusal({ code, details: message }: Failure): ClaimedAnswer {
   return { starts: [], wasKnown: false, refusal: { code, message } };
 }
 

@@ -10,8 +10,8 @@ import {
   OpenSessionRequest,
   OpenSessionResponse,
 } from "../../gen/tsoracle/node/v1/node.ts";
-import type { UnaryMethod } from "../../grpc/core/service.ts";
 import { Status } from "../../grpc/core/status.ts";
+import { READ_KEY, type RuledUnaryMethod } from "../access/method-rules.ts";
 import { ClaimPages } from "../listing/claim-pages.ts";
 import { Throttle } from "../listing/throttle.ts";
 import type { Serving } from "../requests/serving.ts";
@@ -34,22 +34,27 @@ export const claimRequests = {
   ListClaims: strictly(ListClaimsRequest),
 };
 
-export function claimMethods(serving: Serving): readonly UnaryMethod[] {
+export function claimMethods(serving: Serving): readonly RuledUnaryMethod[] {
   const throttle = new Throttle({ everyMs: 0, max: PAGES_WAITING_MAX, timers: serving.timers });
   const pages = new ClaimPages(serving.timers);
   return [
     unary(serving, {
       path: `${SERVICE}/ClaimSeq`,
+      rule: { name: "take" },
       request: claimRequests.ClaimSeq,
       response: ClaimSeqResponse,
-      answer: (request) => answerClaimSeq(serving.claims, request),
+      answer: (request, admitted) => answerClaimSeq(serving, request, admitted),
     }),
     unary(serving, {
       path: `${SERVICE}/OpenSession`,
+      rule: { name: "take" },
       request: claimRequests.OpenSession,
       response: OpenSessionResponse,
-      answer: async () => {
-        const answer = await serving.claims.openSession();
+      answer: async (_, { user }) => {
+        const opening = serving.claims.openSession();
+        const answer = await (serving.access.rules === undefined
+          ? opening
+          : serving.sessionOwners.bindNew(user, opening));
         if (!answer.ok) return answer;
         const { id, epoch } = answer.value;
         return ok({ id: BigInt(id), epoch: epochParts(epoch) });
@@ -57,15 +62,23 @@ export function claimMethods(serving: Serving): readonly UnaryMethod[] {
     }),
     unary(serving, {
       path: `${SERVICE}/CloseSession`,
+      rule: { name: "take" },
       request: claimRequests.CloseSession,
       response: CloseSessionResponse,
-      answer: async ({ id }) => {
+      answer: async ({ id }, { user }) => {
+        const { access, sessionOwners } = serving;
+        // Closing does not bind a session. One that has no owner here is left to expire.
+        if (access.rules !== undefined && !sessionOwners.isOwner(user, Number(id))) {
+          const read = await serving.readView();
+          return read.ok ? ok({ epoch: epochParts(read.value.epoch) }) : read;
+        }
         const answer = await serving.claims.closeSession(Number(id));
         return answer.ok ? ok({ epoch: epochParts(answer.value.epoch) }) : answer;
       },
     }),
     unary(serving, {
       path: `${SERVICE}/ListClaims`,
+      rule: READ_KEY,
       request: claimRequests.ListClaims,
       response: ListClaimsResponse,
       answer: async ({ key, number, pageSize, pageToken }) => {

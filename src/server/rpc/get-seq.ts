@@ -1,7 +1,9 @@
 /** GetSeq, the second most frequent call. The usual form of its request is decoded by hand. */
 import { epochParts } from "../../base/epoch.ts";
 import { GetSeqRequest, GetSeqResponse } from "../../gen/tsoracle/v1/tso.ts";
-import type { UnaryCall, UnaryMethod } from "../../grpc/core/service.ts";
+import type { UnaryCall } from "../../grpc/core/service.ts";
+import { forbidsTaking, type RuledUnaryMethod } from "../access/method-rules.ts";
+import { User } from "../access/user.ts";
 import type { ActiveLeadership } from "../leader/gate.ts";
 import type { BlocksRequest, Serving } from "../requests/serving.ts";
 import { type Failure, invalid } from "../shared/answer.ts";
@@ -11,16 +13,22 @@ import { encode } from "./unary.ts";
 
 const TAG = { key: 0x0a, count: 0x10 };
 
-export function getSeqMethod(path: string, serving: Serving): UnaryMethod {
+export function getSeqMethod(path: string, serving: Serving): RuledUnaryMethod {
   const meter = serving.measures.meterOf(path);
   return {
     path,
+    rule: "take",
     handle: (bytes, call) => {
       serving.counters.requests += 1;
+      const user = serving.access.admit(call, meter.method, "take");
+      if (!(user instanceof User)) return meter.fail(call, user.failure);
       const received = readGetSeq(bytes);
       if (received.type === "malformed") return meter.fail(call, invalid(received.reason));
       meter.requests += 1;
-      serving.takeBlocks(new GetSeqCall(received.request, call, meter));
+      const request = new GetSeqCall(received.request, call, meter);
+      const forbidden = forbidsTaking(user, request.group);
+      if (forbidden === undefined) serving.takeBlocks(request);
+      else request.failed(serving.access.deny(call, meter.method, user, forbidden).failure);
     },
   };
 }

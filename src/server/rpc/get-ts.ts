@@ -4,8 +4,10 @@
  */
 import { epochParts } from "../../base/epoch.ts";
 import { GetTsRequest, GetTsResponse } from "../../gen/tsoracle/v1/tso.ts";
-import type { UnaryCall, UnaryMethod } from "../../grpc/core/service.ts";
+import type { UnaryCall } from "../../grpc/core/service.ts";
 import type { Grant } from "../../oracle/rules/allocator.ts";
+import type { RuledUnaryMethod } from "../access/method-rules.ts";
+import { User } from "../access/user.ts";
 import type { ActiveLeadership } from "../leader/gate.ts";
 import type { Serving } from "../requests/serving.ts";
 import type { TimestampRequest } from "../requests/timestamp-batcher.ts";
@@ -18,13 +20,16 @@ const TAG = { count: 0x08, physicalMs: 0x08, logicalStart: 0x10, grantedCount: 0
 /** Five tags, plus at most 7, 3, 3, 10 and 10 bytes for their varints. */
 const ANSWER_BYTES_MAX = 38;
 
-export function getTsMethod(path: string, serving: Serving): UnaryMethod {
+export function getTsMethod(path: string, serving: Serving): RuledUnaryMethod {
   const meter = serving.measures.meterOf(path);
   const method = { meter, writer: new AnswerWriter() };
   return {
     path,
+    rule: "timestamps",
     handle: (bytes, call) => {
       serving.counters.requests += 1;
+      const user = serving.access.admit(call, meter.method, "timestamps");
+      if (!(user instanceof User)) return meter.fail(call, user.failure);
       const received = readGetTs(bytes);
       if (received.type === "malformed") return meter.fail(call, invalid(received.reason));
       const { count } = received.request;

@@ -7,8 +7,17 @@ import {
   type sendUnaryData,
   type UntypedServiceImplementation,
 } from "@grpc/grpc-js";
-import type { Field, UnaryCall, UnaryMethod } from "../../grpc/core/service.ts";
+import {
+  type Caller,
+  type Field,
+  FORWARDED_USER_HEADER,
+  type UnaryCall,
+  type UnaryMethod,
+} from "../../grpc/core/service.ts";
 import type { Status } from "../../grpc/core/status.ts";
+import { readCertificate } from "../../grpc/remote.ts";
+import { bareHost } from "../../net/host.ts";
+import { isLoopbackHost } from "../../net/loopback.ts";
 
 /** @throws Error if `server` already has one of the methods. */
 export function mountOnGrpcJs(server: Server, methods: readonly UnaryMethod[]): void {
@@ -56,10 +65,17 @@ function unchanged(bytes: Buffer): Buffer {
 class GrpcJsCall implements UnaryCall {
   readonly #call: ServerUnaryCall<Buffer, Buffer>;
   #send: sendUnaryData<Buffer> | undefined;
+  #caller: Caller | undefined;
 
   constructor(call: ServerUnaryCall<Buffer, Buffer>, send: sendUnaryData<Buffer>) {
     this.#call = call;
     this.#send = send;
+  }
+
+  /** Read on demand, because only a server with access rules needs it. */
+  get caller(): Caller {
+    this.#caller ??= readCaller(this.#call);
+    return this.#caller;
   }
 
   get isAwaited(): boolean {
@@ -83,6 +99,24 @@ class GrpcJsCall implements UnaryCall {
     this.#send = undefined;
     return send;
   }
+}
+
+function readCaller(call: ServerUnaryCall<Buffer, Buffer>): Caller {
+  const read = (name: string): string | undefined => {
+    const values = call.metadata.get(name);
+    return values.length === 0 ? undefined : values.join(", ");
+  };
+  // Older releases of grpc-js lack this method. Their connections count as unencrypted.
+  const context = call.getAuthContext?.();
+  const address = bareHost(call.getPeer().replace(/:\d+$/, ""));
+  return {
+    authorization: read("authorization"),
+    forwardedUser: read(FORWARDED_USER_HEADER),
+    // grpc-js asks for a client certificate only if it also verifies it.
+    certificate: readCertificate(context?.sslPeerCertificate),
+    address,
+    isPrivate: context?.transportSecurityType === "ssl" || isLoopbackHost(address),
+  };
 }
 
 function toMetadata(trailers: readonly Field[] = []): Metadata {

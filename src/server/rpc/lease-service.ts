@@ -7,8 +7,9 @@ import {
   ListLeasesRequest,
   ListLeasesResponse,
 } from "../../gen/tsoracle/node/v1/node.ts";
-import type { UnaryMethod } from "../../grpc/core/service.ts";
 import { Status } from "../../grpc/core/status.ts";
+import { HOLD_LEASE, type RuledUnaryMethod } from "../access/method-rules.ts";
+import type { User } from "../access/user.ts";
 import { Throttle } from "../listing/throttle.ts";
 import type { GrantedLease } from "../requests/leases.ts";
 import type { Serving } from "../requests/serving.ts";
@@ -28,11 +29,12 @@ export const leaseRequests = {
   ListLeases: strictly(ListLeasesRequest),
 };
 
-export function leaseMethods(serving: Serving): readonly UnaryMethod[] {
+export function leaseMethods(serving: Serving): readonly RuledUnaryMethod[] {
   const throttle = new Throttle({ everyMs: 0, max: PAGES_WAITING_MAX, timers: serving.timers });
   return [
     unary(serving, {
       path: `${SERVICE}/AcquireExclusiveLease`,
+      rule: HOLD_LEASE,
       request: leaseRequests.AcquireExclusiveLease,
       response: AcquireExclusiveLeaseResponse,
       answer: async (request) => {
@@ -44,10 +46,11 @@ export function leaseMethods(serving: Serving): readonly UnaryMethod[] {
     }),
     unary(serving, {
       path: `${SERVICE}/ListLeases`,
+      rule: { name: "list-leases" },
       request: leaseRequests.ListLeases,
       response: ListLeasesResponse,
-      answer: async (request) =>
-        (await throttle.run(() => readPage(serving, request))) ??
+      answer: async (request, { user }) =>
+        (await throttle.run(() => readPage(serving, user, request))) ??
         failed(
           Status.RESOURCE_EXHAUSTED,
           `overloaded: ${throttle.max} requests for a page of leases wait already`,
@@ -58,6 +61,7 @@ export function leaseMethods(serving: Serving): readonly UnaryMethod[] {
 
 async function readPage(
   serving: Serving,
+  user: User,
   { pageSize, pageToken }: ListLeasesRequest,
 ): Promise<Answer<ListLeasesResponse>> {
   if (pageSize > PAGE_MAX)
@@ -68,6 +72,7 @@ async function readPage(
   if (!answer.ok) return answer;
   const found = answer.value.leases
     .filter(({ lease }) => lease.id > Number(pageToken))
+    .filter(({ lease }) => user.rights.admin || user.mayHold(lease.holder))
     .sort((a, b) => a.lease.id - b.lease.id);
   const leases = found.slice(0, pageSize === 0 ? PAGE_DEFAULT : pageSize).map(leaseMessage);
   const nextPageToken = found.length > leases.length ? `${leases.at(-1)?.id}` : "";

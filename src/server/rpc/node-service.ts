@@ -15,8 +15,14 @@ import {
   StatusResponse,
   StatusResponse_Role,
 } from "../../gen/tsoracle/node/v1/node.ts";
-import type { UnaryMethod } from "../../grpc/core/service.ts";
 import { Status } from "../../grpc/core/status.ts";
+import {
+  ADMIN,
+  ANY_USER,
+  CREATE_KEY,
+  READ_KEY,
+  type RuledUnaryMethod,
+} from "../access/method-rules.ts";
 import { SequencePages } from "../listing/sequence-page.ts";
 import { type Captured, StateCopies } from "../listing/state-copies.ts";
 import { Throttle } from "../listing/throttle.ts";
@@ -55,7 +61,7 @@ export interface NodeInfo {
   readonly startedAtMs: number;
 }
 
-export function nodeMethods(serving: Serving, info: NodeInfo): readonly UnaryMethod[] {
+export function nodeMethods(serving: Serving, info: NodeInfo): readonly RuledUnaryMethod[] {
   const throttle = new Throttle({
     everyMs: PAGE_EVERY_MS,
     max: PAGES_WAITING_MAX,
@@ -66,24 +72,28 @@ export function nodeMethods(serving: Serving, info: NodeInfo): readonly UnaryMet
   return [
     unary(serving, {
       path: `${SERVICE}/Status`,
+      rule: ANY_USER,
       request: nodeRequests.Status,
       response: StatusResponse,
       answer: async () => ok(buildStatus(serving, info)),
     }),
     unary(serving, {
       path: `${SERVICE}/InitSeq`,
+      rule: ADMIN,
       request: nodeRequests.InitSeq,
       response: InitSeqResponse,
       answer: async ({ key, first }) => toSequence(key, await serving.initSequence(key, first)),
     }),
     unary(serving, {
       path: `${SERVICE}/CreateSeq`,
+      rule: CREATE_KEY,
       request: nodeRequests.CreateSeq,
       response: CreateSeqResponse,
       answer: async ({ key, first }) => toSequence(key, await serving.createSequence(key, first)),
     }),
     unary(serving, {
       path: `${SERVICE}/PeekSeq`,
+      rule: READ_KEY,
       request: nodeRequests.PeekSeq,
       response: PeekSeqResponse,
       answer: async ({ key }) => {
@@ -98,9 +108,10 @@ export function nodeMethods(serving: Serving, info: NodeInfo): readonly UnaryMet
     }),
     unary(serving, {
       path: `${SERVICE}/ListSeqs`,
+      rule: { name: "read" },
       request: nodeRequests.ListSeqs,
       response: alreadyEncoded,
-      answer: async ({ pageSize, pageToken }) => {
+      answer: async ({ pageSize, pageToken }, { user }) => {
         if (pageSize > PAGE_MAX)
           return failed(
             Status.INVALID_ARGUMENT,
@@ -110,7 +121,9 @@ export function nodeMethods(serving: Serving, info: NodeInfo): readonly UnaryMet
         const page = await throttle.run(async () => {
           const result = await serving.readView();
           return result.ok
-            ? ok(await pages.read(result.value, { after: pageToken, size }))
+            ? ok(
+                await pages.read(result.value, { after: pageToken, size, prefixes: user.readable }),
+              )
             : result;
         });
         if (page !== undefined) return page;
@@ -124,6 +137,7 @@ export function nodeMethods(serving: Serving, info: NodeInfo): readonly UnaryMet
     ...leaseMethods(serving),
     unary(serving, {
       path: `${SERVICE}/CopyState`,
+      rule: ADMIN,
       request: nodeRequests.CopyState,
       response: CopyStateResponse,
       answer: async (request) =>

@@ -17,14 +17,16 @@ import {
   RenewLeaseRequest,
   RenewLeaseResponse,
 } from "../../gen/tsoracle/v1/tso.ts";
-import type { UnaryMethod } from "../../grpc/core/service.ts";
+import { Status } from "../../grpc/core/status.ts";
+import { ANY_USER, HOLD_LEASE, type RuledUnaryMethod, TAKE_ALL } from "../access/method-rules.ts";
+import { UNRESTRICTED } from "../access/user.ts";
 import type { Serving } from "../requests/serving.ts";
-import { ok, okWithHint } from "../shared/answer.ts";
+import { type Answer, failed, ok, okWithHint } from "../shared/answer.ts";
 import { withFailpoints } from "./breakable-call.ts";
 import { getSeqMethod, readGetSeq } from "./get-seq.ts";
 import { getTsMethod, readGetTs } from "./get-ts.ts";
 import { strictly } from "./request.ts";
-import { unary } from "./unary.ts";
+import { type Admitted, unary } from "./unary.ts";
 
 const SERVICE = "/tsoracle.v1.TsoService";
 
@@ -40,15 +42,16 @@ export const tsoRequests = {
   GetSafeFrontier: strictly(GetSafeFrontierRequest),
 };
 
-export function tsoMethods(serving: Serving): readonly UnaryMethod[] {
+export function tsoMethods(serving: Serving): readonly RuledUnaryMethod[] {
   return createMethods(serving).map(withFailpoints);
 }
 
-function createMethods(serving: Serving): readonly UnaryMethod[] {
+function createMethods(serving: Serving): readonly RuledUnaryMethod[] {
   return [
     getTsMethod(`${SERVICE}/GetTs`, serving),
     unary(serving, {
       path: `${SERVICE}/GetCurrentMaxSafe`,
+      rule: ANY_USER,
       request: tsoRequests.GetCurrentMaxSafe,
       response: GetCurrentMaxSafeResponse,
       answer: async () => {
@@ -62,6 +65,7 @@ function createMethods(serving: Serving): readonly UnaryMethod[] {
     getSeqMethod(`${SERVICE}/GetSeq`, serving),
     unary(serving, {
       path: `${SERVICE}/GetSeqBatch`,
+      rule: TAKE_ALL,
       request: tsoRequests.GetSeqBatch,
       response: GetSeqBatchResponse,
       answer: async ({ entries }) => {
@@ -81,6 +85,7 @@ function createMethods(serving: Serving): readonly UnaryMethod[] {
     }),
     unary(serving, {
       path: `${SERVICE}/AcquireLease`,
+      rule: HOLD_LEASE,
       request: tsoRequests.AcquireLease,
       response: AcquireLeaseResponse,
       answer: async ({ holder, holderEpoch, ttlMs }) => {
@@ -97,9 +102,14 @@ function createMethods(serving: Serving): readonly UnaryMethod[] {
     }),
     unary(serving, {
       path: `${SERVICE}/RenewLease`,
+      rule: { name: "leases" },
       request: tsoRequests.RenewLease,
       response: RenewLeaseResponse,
-      answer: async ({ leaseId }) => {
+      answer: async ({ leaseId }, admitted) => {
+        const found =
+          admitted.user === UNRESTRICTED ? FOUND : await findLease(serving, leaseId, admitted);
+        if (!found.ok) return found;
+        if (!found.value) return failed(Status.NOT_FOUND, `unknown lease id ${leaseId}`);
         const answer = await serving.renewLease(leaseId);
         if (!answer.ok) return answer;
         const { lease, expiresAtMs, epoch } = answer.value;
@@ -112,15 +122,19 @@ function createMethods(serving: Serving): readonly UnaryMethod[] {
     }),
     unary(serving, {
       path: `${SERVICE}/ReleaseLease`,
+      rule: { name: "leases" },
       request: tsoRequests.ReleaseLease,
       response: ReleaseLeaseResponse,
-      answer: async ({ leaseId }) => {
-        const answer = await serving.releaseLease(leaseId);
+      answer: async ({ leaseId }, admitted) => {
+        const found =
+          admitted.user === UNRESTRICTED ? FOUND : await findLease(serving, leaseId, admitted);
+        const answer = found.ok && found.value ? await serving.releaseLease(leaseId) : found;
         return answer.ok ? ok({}) : answer;
       },
     }),
     unary(serving, {
       path: `${SERVICE}/GetSafeFrontier`,
+      rule: ANY_USER,
       request: tsoRequests.GetSafeFrontier,
       response: GetSafeFrontierResponse,
       answer: async () => {
@@ -132,4 +146,26 @@ function createMethods(serving: Serving): readonly UnaryMethod[] {
       },
     }),
   ];
+}
+
+const FOUND = ok(true);
+
+/**
+ * Returns whether a lease exists, or a refusal if the user may not hold it. An ID never changes its
+ * holder, so any view that has the lease will do. If a current view lacks it, no command may be
+ * submitted: IDs are predictable, and another user's lease could get this one in the meantime.
+ */
+async function findLease(
+  serving: Serving,
+  id: bigint,
+  { user, deny }: Admitted,
+): Promise<Answer<boolean>> {
+  let lease = serving.view.lease(Number(id));
+  if (lease === undefined) {
+    const read = await serving.readView();
+    if (!read.ok) return read;
+    lease = read.value.view.lease(Number(id));
+  }
+  if (lease === undefined) return ok(false);
+  return user.mayHold(lease.holder) ? FOUND : deny(`renew or release lease ${id}`);
 }

@@ -2,8 +2,10 @@
 import { BinaryWriter } from "@bufbuild/protobuf/wire";
 import type { UnaryMethod } from "../../grpc/core/service.ts";
 import { Status } from "../../grpc/core/status.ts";
+import type { Rule, RuledUnaryMethod } from "../access/method-rules.ts";
+import { User } from "../access/user.ts";
 import type { Serving } from "../requests/serving.ts";
-import { type Answer, invalid } from "../shared/answer.ts";
+import { type Answer, invalid, type Refused } from "../shared/answer.ts";
 import type { ReadRequest } from "./request.ts";
 
 interface Encoder<T> {
@@ -12,9 +14,17 @@ interface Encoder<T> {
 
 export interface UnaryOptions<Request, Response> {
   readonly path: string;
+  readonly rule: Rule<NoInfer<Request>>;
   readonly request: ReadRequest<Request>;
   readonly response: Encoder<Response>;
-  readonly answer: (request: Request) => Promise<Answer<Response>>;
+  readonly answer: (request: Request, admitted: Admitted) => Promise<Answer<Response>>;
+}
+
+/** The user of a call that has passed its method's rule, for checks that depend on the state. */
+export interface Admitted {
+  readonly user: User;
+  /** Counts and logs that the user may not do `what`. */
+  deny(what: string): Refused;
 }
 
 /**
@@ -23,17 +33,23 @@ export interface UnaryOptions<Request, Response> {
  */
 export function unary<Request, Response>(
   serving: Serving,
-  { path, request, response, answer }: UnaryOptions<Request, Response>,
-): UnaryMethod {
+  { path, rule, request, response, answer }: UnaryOptions<Request, Response>,
+): RuledUnaryMethod {
   const meter = serving.measures.meterOf(path);
   return {
     path,
+    rule: rule.name,
     handle: (bytes, call) => {
       serving.counters.requests += 1;
+      const user = serving.access.admit(call, meter.method, rule.name);
+      if (!(user instanceof User)) return meter.fail(call, user.failure);
       const received = request(bytes);
       if (received.type === "malformed") return meter.fail(call, invalid(received.reason));
       meter.requests += 1;
-      answer(received.request)
+      const deny = (what: string): Refused => serving.access.deny(call, meter.method, user, what);
+      const forbidden = rule.forbids?.(user, received.request);
+      if (forbidden !== undefined) return meter.fail(call, deny(forbidden).failure);
+      answer(received.request, { user, deny })
         .then((answered) => {
           if (answered.ok) meter.reply(call, encode(response, answered.value), answered.trailers);
           else meter.fail(call, answered.failure);
@@ -47,7 +63,7 @@ export function unary<Request, Response>(
 }
 
 interface ImmediateOptions<Request, Response>
-  extends Omit<UnaryOptions<Request, Response>, "answer"> {
+  extends Omit<UnaryOptions<Request, Response>, "answer" | "rule"> {
   readonly answer: (request: Request) => Answer<Response>;
 }
 

@@ -150,6 +150,7 @@ function meteredUnary(method: UnaryMethod, meter: MethodMeter): UnaryMethod {
     path: method.path,
     handle: (request, call) =>
       method.handle(request, {
+        caller: call.caller,
         get isAwaited() {
           return call.isAwaited;
         },

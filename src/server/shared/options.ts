@@ -1,3 +1,5 @@
+import { kindOf } from "../../base/encoding/bytes.ts";
+import { invalidOption } from "../../base/errors.ts";
 import { type Logger, silentLogger } from "../../base/logger.ts";
 import { integerOption, requireMethods } from "../../base/options.ts";
 import { DAY_MS, HOUR_MS } from "../../format.ts";
@@ -12,6 +14,7 @@ import {
 } from "../../oracle/rules/limits.ts";
 import { PHYSICAL_MS_MAX } from "../../oracle/rules/timestamp.ts";
 import { type OptionNames, warnOfUnknownOptions } from "../../unknown-options.ts";
+import { type AccessFile, AccessRules } from "../access/rules.ts";
 import type { LogStatus } from "./log-status.ts";
 
 /** Options for `OracleServer.start`. `ListenOptions` has the options for its port. */
@@ -56,6 +59,18 @@ export interface OracleServerOptions {
    * ignored with a warning.
    */
   readonly limits?: GivenLimits | undefined;
+  /**
+   * The users and their rights, as the content of an access file or as the result of `parseAccess`.
+   * The rules apply to the server's own ports and to `attach`.
+   * @defaultValue every caller may do everything
+   */
+  readonly access?: AccessFile | AccessRules | undefined;
+  /**
+   * Whether to accept tokens on unencrypted connections from other machines, for use behind a proxy
+   * that ends TLS.
+   * @defaultValue false
+   */
+  readonly allowTokensWithoutTls?: boolean | undefined;
   /** Limits and retention for claims (idempotency keys) and client sessions. */
   readonly claims?: ServerClaimOptions | undefined;
   /**
@@ -110,7 +125,7 @@ export interface ServerClaimOptions {
 }
 
 export type ServingOptions = {
-  readonly [Name in keyof Omit<OracleServerOptions, "claims" | "readBackup">]-?: Exclude<
+  readonly [Name in keyof Omit<OracleServerOptions, "access" | "claims" | "readBackup">]-?: Exclude<
     OracleServerOptions[Name],
     undefined
   >;
@@ -119,6 +134,7 @@ export type ServingOptions = {
   readonly limits: OracleLimits;
   readonly givenLimits: GivenLimits;
   readonly claims: ClaimSettings;
+  readonly access?: AccessRules | undefined;
   readonly readBackup?: (() => AsyncIterable<Uint8Array>) | undefined;
 };
 
@@ -132,6 +148,8 @@ export const SERVER_OPTIONS: OptionNames<OracleServerOptions> = {
   leaseTtlCeilingMs: true,
   limits: true,
   claims: true,
+  access: true,
+  allowTokensWithoutTls: true,
   pendingMax: true,
   heartbeatMs: true,
   clock: true,
@@ -154,6 +172,12 @@ export function resolveServerOptions(options: OracleServerOptions): ServingOptio
     maxSessions: true,
   });
   warnOfUnknownOptions("limits", options.limits, DEFAULT_LIMITS);
+  const { access, allowTokensWithoutTls = false } = options;
+  // The string "false" from an environment variable would otherwise count as true.
+  if (typeof allowTokensWithoutTls !== "boolean")
+    throw invalidOption(
+      `allowTokensWithoutTls is ${kindOf(allowTokensWithoutTls)}, but must be true or false`,
+    );
   const clock = toIntegerClock(options.clock ?? Date.now);
   clock(); // reject a faulty clock now, not at the first request
   const leaseTtlCeilingMs = integerOption(
@@ -187,6 +211,8 @@ export function resolveServerOptions(options: OracleServerOptions): ServingOptio
     limits: resolveLimits(options.limits),
     givenLimits: options.limits ?? {},
     claims: claimSettings(options.claims),
+    access: access === undefined ? undefined : AccessRules.from(access),
+    allowTokensWithoutTls,
     pendingMax: integerOption("pendingMax", options.pendingMax ?? 16_384, {
       from: 1,
       through: 1_000_000,

@@ -14,7 +14,12 @@ import type {
   Transport,
 } from "../../client/connection/transport.ts";
 import type { CallEnd } from "../../grpc/core/client-call.ts";
-import type { Field, UnaryCall, UnaryMethod } from "../../grpc/core/service.ts";
+import {
+  ANONYMOUS_CALLER,
+  type Field,
+  type UnaryCall,
+  type UnaryMethod,
+} from "../../grpc/core/service.ts";
 import { Status } from "../../grpc/core/status.ts";
 import type { Endpoint } from "../../net/endpoint.ts";
 import type { PeerTimers } from "../../timers.ts";
@@ -98,6 +103,7 @@ export class ClientWire implements Transport {
 }
 
 class WireCall implements UnaryCall {
+  readonly caller = ANONYMOUS_CALLER;
   isAwaited = true;
   readonly #onEnd: (end: CallEnd, message: Uint8Array | undefined) => void;
   #isOver = false;

@@ -1,5 +1,10 @@
 /** A call without a network: what its method answered. */
-import type { Field, UnaryMethod } from "../../../src/grpc/core/service.ts";
+import {
+  ANONYMOUS_CALLER,
+  type Caller,
+  type Field,
+  type UnaryMethod,
+} from "../../../src/grpc/core/service.ts";
 import type { Status } from "../../../src/grpc/core/status.ts";
 
 export interface CallAnswer {
@@ -17,12 +22,14 @@ export function callMethod(
   methods: readonly UnaryMethod[],
   name: string,
   request: Uint8Array,
+  caller: Caller = ANONYMOUS_CALLER,
 ): Promise<CallAnswer> {
   const method = methods.find(({ path }) => path.endsWith(`/${name}`));
   if (method === undefined) throw new Error(`there is no method ${name}`);
   return new Promise((resolve) => {
     const octets = new Uint8Array(request);
     method.handle(octets, {
+      caller,
       isAwaited: true,
       reply: (message, trailers = []) =>
         resolve({ code: 0, details: "", message: new Uint8Array(message), trailers }),

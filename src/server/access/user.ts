@@ -1,0 +1,85 @@
+/** A user of the access rules, and the rights that each kind of method requires. */
+import { encodeUtf8 } from "../../base/encoding/bytes.ts";
+
+/** The rights as they are listed in the rules, without those that they imply. */
+export interface Rights {
+  readonly timestamps: boolean;
+  readonly take: readonly string[];
+  readonly read: readonly string[];
+  readonly leases: readonly string[];
+  readonly admin: boolean;
+  readonly forward: boolean;
+}
+
+/** What a method requires. `open` needs no credentials, and `user` needs no particular right. */
+export type RuleName =
+  | "open"
+  | "user"
+  | "timestamps"
+  | "take"
+  | "create"
+  | "read"
+  | "leases"
+  | "list-leases"
+  | "admin";
+
+export class User {
+  readonly name: string;
+  readonly rights: Rights;
+  /** The prefixes of the keys that this user may read. */
+  readonly readable: readonly string[];
+  /** The rules that this user meets for at least one key or holder. */
+  readonly meets: Readonly<Record<RuleName, boolean>>;
+  readonly #holders: readonly Uint8Array[];
+
+  constructor(name: string, rights: Rights) {
+    const { timestamps, take, read, leases, admin } = rights;
+    this.name = name;
+    this.rights = rights;
+    this.readable = admin ? [""] : [...take, ...read];
+    this.#holders = leases.map(encodeUtf8);
+    this.meets = {
+      open: true,
+      user: true,
+      // The client uses a timestamp as the holder epoch of a lease.
+      timestamps: timestamps || leases.length > 0,
+      take: take.length > 0,
+      create: admin || take.length > 0,
+      read: this.readable.length > 0,
+      leases: leases.length > 0,
+      "list-leases": admin || leases.length > 0,
+      admin,
+    };
+  }
+
+  mayTake(key: string): boolean {
+    return hasPrefix(key, this.rights.take);
+  }
+
+  mayRead(key: string): boolean {
+    return hasPrefix(key, this.readable);
+  }
+
+  mayHold(holder: Uint8Array): boolean {
+    return this.#holders.some((prefix) => prefix.every((byte, at) => holder[at] === byte));
+  }
+}
+
+/** Keys and prefixes are well-formed, so this is equivalent to comparing their UTF-8 bytes. */
+export function hasPrefix(key: string, prefixes: readonly string[]): boolean {
+  for (const prefix of prefixes) if (key.startsWith(prefix)) return true;
+  return false;
+}
+
+/**
+ * Stands for every caller of a server without rules, and for calls from inside an application's
+ * cluster. No user in the rules can have this name.
+ */
+export const UNRESTRICTED: User = new User("(unrestricted)", {
+  timestamps: true,
+  take: [""],
+  read: [""],
+  leases: [""],
+  admin: true,
+  forward: false,
+});

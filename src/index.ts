@@ -116,6 +116,7 @@ export type {
   UnknownReason,
 } from "./log.ts";
 export type { Endpoint } from "./net/endpoint.ts";
+export type { CertificateExpiry } from "./net/expiry.ts";
 export {
   blockStarts,
   describeRefusal,
@@ -301,6 +302,16 @@ export type {
   PeerTransport,
   TransportReceiver,
 } from "./paxos/transport/transport.ts";
+export type { AccessRefusals } from "./server/access/control.ts";
+export {
+  type AccessFile,
+  type AccessRules,
+  type AccessUser,
+  type CertificateNames,
+  type CreatedToken,
+  createToken,
+  parseAccess,
+} from "./server/access/rules.ts";
 export type { ServingState } from "./server/leader/gate.ts";
 export type { ClaimReadings, RequestCounts, ServerReadings } from "./server/rpc/readings.ts";
 export type { CloseOptions, ListenOptions, TlsOptions } from "./server/server.ts";

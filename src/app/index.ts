@@ -41,6 +41,7 @@ export type { PaxosNode } from "../paxos/node/node.ts";
 export type { JoinOptions, PaxosNodeOptions } from "../paxos/node/options.ts";
 export type { NodeStatus } from "../paxos/node/status.ts";
 export type { PeerTls } from "../paxos/transport/peer-certificate.ts";
+export type { AccessFile, AccessRules, AccessUser } from "../server/access/rules.ts";
 export type { ListenOptions, OracleServer } from "../server/server.ts";
 export type { OracleServerOptions } from "../server/shared/options.ts";
 export {

@@ -31,6 +31,7 @@ export type { Epoch } from "../base/epoch.ts";
 export { OracleError } from "../base/errors.ts";
 export type { Logger } from "../base/logger.ts";
 export type { DiskReadings, Histogram, LogReadings, RecentValues } from "../base/measures.ts";
+export type { CertificateExpiry } from "../net/expiry.ts";
 export type { ConsensusDriver, ServedLeadership } from "../oracle/driver.ts";
 export type { GivenLimits } from "../oracle/rules/limits.ts";
 export type { StoreStatus } from "../oracle/store-status.ts";

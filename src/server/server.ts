@@ -1,13 +1,13 @@
-import { X509Certificate } from "node:crypto";
-import { createSecureContext } from "node:tls";
 import type { Server } from "@grpc/grpc-js";
 import { invalidOption, messageOf } from "../base/errors.ts";
 import { integerOption } from "../base/options.ts";
 import { VERSION } from "../base/version.ts";
 import { Listener } from "../grpc/listener.ts";
+import { loadTls } from "../net/certificates.ts";
 import { descriptorRoom } from "../net/descriptors.ts";
 import { bareHost, hostPort } from "../net/host.ts";
 import { isLoopbackHost } from "../net/loopback.ts";
+import { SERVER_USE, setOfListener } from "../net/tls-listener.ts";
 import { LIMIT_RANGES } from "../oracle/rules/limits.ts";
 import { createClockTimers, realTimers, type ServerTimers } from "../timers.ts";
 import { warnOfUnknownOptions } from "../unknown-options.ts";
@@ -194,8 +194,9 @@ export class OracleServer {
   /**
    * Replaces the certificate for new connections. Open connections are not affected. The server
    * must have been started with `tls`.
-   * @throws OracleError TSO_INVALID_OPTION if the certificate or key is invalid, or if the call
-   * would add or remove `clientCa`. The previous certificate then stays in use.
+   * @throws OracleError TSO_INVALID_OPTION if no client could use the certificate, for example
+   * because it has expired or is not valid yet, or if the call would add or remove `clientCa`. The
+   * previous certificate then stays in use.
    */
   renewTls(tls: TlsOptions): void {
     if (this.#listener?.isSecure !== true)
@@ -355,6 +356,7 @@ async function listen({
       methods,
       messageMax: REQUEST_BYTES_MAX,
       connectionsMax,
+      logger,
       onCallRefused: measures.countRefused,
       onRefused: (count) => {
         if (count === 1 || count % 1_000 === 0)
@@ -374,14 +376,5 @@ async function listen({
 /** @throws OracleError TSO_INVALID_OPTION */
 function checkTls(tls: TlsOptions): void {
   warnOfUnknownOptions("tls", tls, { cert: true, key: true, clientCa: true });
-  const { cert, key, clientCa } = tls;
-  try {
-    // `createSecureContext` ignores a CA that it cannot parse, and would then reject every client.
-    if (clientCa !== undefined) new X509Certificate(clientCa);
-    createSecureContext({ cert, key, ca: clientCa });
-  } catch (error) {
-    throw invalidOption(`the TLS certificate or key cannot be used: ${messageOf(error)}`, {
-      cause: error,
-    });
-  }
+  loadTls(setOfListener(tls), SERVER_USE);
 }

@@ -108,6 +108,16 @@ export class OracleError extends Error {
   }
 }
 
+/** Whether the server did not know the caller, or the caller lacks a right. */
+export function isAccessError(error: unknown): error is OracleError & {
+  readonly code: "TSO_UNAUTHENTICATED" | "TSO_DENIED";
+} {
+  return (
+    error instanceof OracleError &&
+    (error.code === "TSO_UNAUTHENTICATED" || error.code === "TSO_DENIED")
+  );
+}
+
 /** Returns the message of any thrown value. */
 export function messageOf(error: unknown): string {
   return error instanceof Error ? error.message : String(error);

@@ -10,7 +10,7 @@ import { resolveEndpoints } from "../net/endpoint.ts";
 import { exitCodeOfCall } from "./io/exit-codes.ts";
 import { print } from "./io/print.ts";
 import { formatDuration, parseDurationBetween, parseWhole } from "./options/values.ts";
-import { addConnectionOptions, type ConnectionFlags, readClientTls } from "./remote/connection.ts";
+import { addConnectionOptions, type ConnectionFlags, readCredentials, tokenHint } from "./remote/connection.ts";
 import { fetchStatus } from "./remote/leader-calls.ts";
 
 const HELP = `
@@ -73,11 +73,12 @@ async function run(flags: VerifyFlags): Promise<void> {
     throw usageError(
       `--duration ${formatDuration(duration)} with --rate ${rate} makes ${calls} calls, but at most ${CALLS_MAX} can be checked: lower one of them`,
     );
-  const tls = await readClientTls(flags);
+  const credentials = await readCredentials(flags);
+  const { tls, token } = credentials;
   const [first = "", ...others] = resolveEndpoints(flags.endpoints, tls !== undefined).endpoints;
   const endpoints = [first, ...others] as const;
   const statuses = await Promise.all(
-    endpoints.map((each) => fetchStatus(each, tls, Math.min(STATUS_MS, flags.timeout))),
+    endpoints.map((each) => fetchStatus(each, { ...credentials, endpoints }, Math.min(STATUS_MS, flags.timeout))),
   );
   process.stderr.write(formatNotice(flags, endpoints.length));
 
@@ -92,6 +93,7 @@ async function run(flags: VerifyFlags): Promise<void> {
     const { findings, calls: made } = await verify({
       endpoints,
       tls,
+      token,
       timeoutMs: flags.timeout,
       callsPerSecond: rate,
       leases: flags.leases,
@@ -119,7 +121,7 @@ async function run(flags: VerifyFlags): Promise<void> {
       throw new ExitError(EXIT.notApplied, `could not be checked: ${unchecked.join(", ")}`);
   } catch (error) {
     throw error instanceof OracleError
-      ? new ExitError(exitCodeOfCall(error), error.message)
+      ? new ExitError(exitCodeOfCall(error), `${error.message}${tokenHint(error.code)}`)
       : error;
   } finally {
     for (const signal of ["SIGINT", "SIGTERM"] as const) process.off(signal, interrupt);

@@ -1,7 +1,7 @@
 /** Acquires a lease without superseding its holder, and optionally waits until it is free. */
 
 import type { Aborts } from "../base/aborts.ts";
-import { type ErrorCode, messageOf, OracleError } from "../base/errors.ts";
+import { type ErrorCode, isAccessError, messageOf, OracleError } from "../base/errors.ts";
 import type { Logger } from "../base/logger.ts";
 import type { AcquireExclusiveLeaseResponse } from "../gen/tsoracle/node/v1/node.ts";
 import { Status } from "../grpc/core/status.ts";
@@ -164,7 +164,13 @@ class Acquisition {
       // A caller that aborts is likely to close the client next, which would end the cleanup.
       const isAborted = signal?.aborted === true;
       await this.#cleanUp(isAborted ? RELEASE_MS : LATE_MS);
-      throw isAborted ? signal.reason : error;
+      if (isAborted) throw signal.reason;
+      if (this.#taken !== "unknown" || !isAccessError(error)) throw error;
+      throw new OracleError(
+        "TSO_OUTCOME_UNKNOWN",
+        `the lease may have been granted, and the retry was refused: ${error.detail}`,
+        { cause: error },
+      );
     }
   }
 

@@ -3,6 +3,7 @@ import { type Logger, silentLogger } from "../base/logger.ts";
 import { integerOption } from "../base/options.ts";
 import { type Endpoint, resolveEndpoints } from "../net/endpoint.ts";
 import { warnOfUnknownOptions } from "../unknown-options.ts";
+import { parseToken, requireLoopback, type TokenSource } from "./connection/token.ts";
 import { type ClientMetrics, guardedLogger, guardedMetrics } from "./metrics.ts";
 
 /** TLS settings for connections to the servers. */
@@ -80,6 +81,21 @@ export interface ClientOptions {
    * with `https://`. Leader hints cannot disable TLS.
    */
   readonly tls?: ClientTls | boolean | undefined;
+  /**
+   * The bearer token for servers that have access rules. To rotate it, pass a function that returns
+   * the current token. That function is called for every request, so it must be quick, and it must
+   * not be async. If it throws, the call fails with TSO_UNAUTHENTICATED.
+   *
+   * The token is sent only over TLS or to a loopback address, and never appears in errors or logs.
+   */
+  readonly token?: string | (() => string) | undefined;
+  /**
+   * Allows the token to be sent to the configured endpoints without TLS, for example because a
+   * service mesh encrypts the traffic. It does not apply to other addresses from leader hints, so
+   * list every node in the endpoints.
+   * @defaultValue false
+   */
+  readonly allowTokensWithoutTls?: boolean | undefined;
   /** Receives the client's metrics. */
   readonly metrics?: ClientMetrics | undefined;
   /** Receives the client's log messages. By default, nothing is logged. */
@@ -89,6 +105,7 @@ export interface ClientOptions {
 export interface ResolvedOptions {
   readonly endpoints: readonly Endpoint[];
   readonly tls: ClientTls | undefined;
+  readonly token: TokenSource | undefined;
   readonly deadlineMs: number;
   readonly attemptTimeoutMs: number;
   readonly backoff: { readonly baseMs: number; readonly maxMs: number };
@@ -123,6 +140,8 @@ export function resolveClientOptions(
     keepaliveMs: true,
     checkSequences: true,
     tls: true,
+    token: true,
+    allowTokensWithoutTls: true,
     metrics: true,
     logger: true,
   });
@@ -135,15 +154,20 @@ export function resolveClientOptions(
     from: 1,
     through: MINUTE_MS,
   });
-  const { checkSequences = true } = options;
-  if (typeof checkSequences !== "boolean")
-    throw invalidOption(
-      `checkSequences ${JSON.stringify(String(checkSequences))} must be true or false`,
+  const { checkSequences = true, allowTokensWithoutTls = false, token } = options;
+  for (const [name, value] of Object.entries({ checkSequences, allowTokensWithoutTls }))
+    if (typeof value !== "boolean")
+      throw invalidOption(`${name} ${JSON.stringify(String(value))} must be true or false`);
+  if (token !== undefined && !resolved.secure && !allowTokensWithoutTls)
+    requireLoopback(
+      resolved.endpoints,
+      "set tls, or allowTokensWithoutTls if a proxy encrypts the connection",
     );
   const logger = guardedLogger(options.logger ?? silentLogger);
   return {
     endpoints: resolved.endpoints,
     tls: resolved.secure ? (typeof options.tls === "object" ? options.tls : {}) : undefined,
+    token: token === undefined || typeof token === "function" ? token : parseToken("token", token),
     deadlineMs: integerOption("deadlineMs", options.deadlineMs ?? 10_000, {
       from: 1,
       through: HOUR_MS,

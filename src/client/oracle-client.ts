@@ -56,6 +56,8 @@ export interface AcquireLeaseOptions extends CallOptions {
  * whose `outcome` indicates whether the request may still be applied. An aborted call rejects with
  * the signal's reason, or with TSO_OUTCOME_UNKNOWN if the request may have been applied.
  *
+ * If the servers have access rules, any call can fail with TSO_UNAUTHENTICATED or TSO_DENIED.
+ *
  * Create one client and share it, because concurrent timestamp calls are batched into one request.
  */
 export class OracleClient implements AsyncDisposable {
@@ -101,6 +103,7 @@ export class OracleClient implements AsyncDisposable {
     const resolved = resolveClientOptions(endpoints, options);
     const transport = new GrpcTransport({
       tls: resolved.tls,
+      token: resolved.token,
       configured: resolved.endpoints,
       connectTimeoutMs: resolved.attemptTimeoutMs,
       keepaliveMs: resolved.keepaliveMs,

@@ -3,7 +3,7 @@
  * before the lease can be lost, and releases the lease afterwards.
  */
 
-import { messageOf, OracleError } from "../base/errors.ts";
+import { isAccessError, messageOf, OracleError } from "../base/errors.ts";
 import { integerArgument } from "../base/options.ts";
 import { warnOfUnknownOptions } from "../unknown-options.ts";
 import { acquireExclusively, type ExclusiveContext, RELEASE_MS } from "./exclusive-lease.ts";
@@ -331,9 +331,11 @@ class LeaseKeeper {
   }
 }
 
-/** Whether a retry would fail too, because the lease has ended or the client is closed. */
-function isFinal({ code }: OracleError): boolean {
+/** Whether a retry would fail too: the lease has ended, or the client is closed or refused. */
+function isFinal(error: OracleError): boolean {
+  const { code } = error;
   return (
+    isAccessError(error) ||
     code === "TSO_LEASE_LOST" ||
     code === "TSO_FENCED" ||
     code === "TSO_CLOSED" ||

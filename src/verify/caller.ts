@@ -11,6 +11,7 @@ export interface CallerOptions {
   readonly name: string;
   readonly endpoints: readonly Endpoint[];
   readonly tls: ClientTls | undefined;
+  readonly token: string | undefined;
   /** Timeout for connecting, and again for the response, in ms. */
   readonly timeoutMs: number;
   readonly record: (call: Call) => void;
@@ -26,10 +27,11 @@ export class Caller {
   #leader: Endpoint;
 
   constructor(options: CallerOptions) {
-    const { endpoints, tls, timeoutMs } = options;
+    const { endpoints, tls, token, timeoutMs } = options;
     this.#options = options;
     this.#transport = new GrpcTransport({
       tls,
+      token,
       configured: endpoints,
       connectTimeoutMs: timeoutMs,
       keepaliveMs: KEEPALIVE_MS,

@@ -10,6 +10,7 @@ export interface LoadPlan {
   readonly process: number;
   readonly endpoints: readonly [Endpoint, ...Endpoint[]];
   readonly tls: ClientTls | undefined;
+  readonly token: string | undefined;
   readonly timeoutMs: number;
   readonly callers: number;
   /** The combined rate of all callers in this process. */
@@ -24,11 +25,11 @@ export async function runLoad(
   record: (call: Call) => void,
   signal: AbortSignal,
 ): Promise<void> {
-  const { process, endpoints, tls, timeoutMs } = plan;
+  const { process, endpoints, tls, token, timeoutMs } = plan;
   const names = Array.from({ length: plan.callers }, (_, index) => `${process}.${index + 1}`);
   await Promise.all(
     names.map(async (name) => {
-      const caller = new Caller({ name, endpoints, tls, timeoutMs, record });
+      const caller = new Caller({ name, endpoints, tls, token, timeoutMs, record });
       for (let at = performance.now(); ; ) {
         // A caller does not catch up after a call that took longer than its interval.
         const intervalMs = (2_000 * Math.random() * plan.callers) / plan.callsPerSecond;

@@ -7,7 +7,8 @@ import type { Caller } from "./caller.ts";
 import { createBatch } from "./load.ts";
 import { BATCH_KEYS, SINGLE_KEYS } from "./rules/history.ts";
 
-const TOO_LONG = "x".repeat(129);
+/** It has the prefix of the other names, so that access rules for that prefix admit it. */
+const TOO_LONG = "tsoracle-verify/".padEnd(129, "x");
 /** Smaller than any run's block size, so that wrongly allocated values leave a detectable gap. */
 const FEW = 3;
 
@@ -88,7 +89,7 @@ export class LeaseProbe {
    */
   async run(): Promise<void> {
     if (performance.now() < this.#next) return;
-    const ttlMs = await this.#shortestTtl();
+    const ttlMs = await this.findShortestTtl();
     if (ttlMs === undefined) return; // there is no leader, or leases are not supported
     this.#next = performance.now() + 2 * Number(ttlMs);
     this.#leases += 1;
@@ -124,7 +125,7 @@ export class LeaseProbe {
   }
 
   /** Finds the shortest TTL by requesting a TTL of 0. The refusal contains the server's bounds. */
-  async #shortestTtl(): Promise<bigint | undefined> {
+  async findShortestTtl(): Promise<bigint | undefined> {
     if (this.#ttlMs !== undefined) return this.#ttlMs;
     const holder = Buffer.from(this.#run);
     const reply = await this.#caller.callLeader("acquireLease", {

@@ -1,6 +1,7 @@
 /** Runs `tsoracle verify`: generates load, runs the probes alongside it, and checks the history. */
 
 import { OracleError } from "../base/errors.ts";
+import { ACCESS_CODES } from "../client/routing/verdict.ts";
 import { Status } from "../grpc/core/status.ts";
 import type { Endpoint } from "../net/endpoint.ts";
 import type { ClientTls } from "../net/tls.ts";
@@ -16,6 +17,7 @@ import { type Call, type Finding, RUNS_KEY } from "./rules/history.ts";
 export interface VerifyOptions {
   readonly endpoints: readonly [Endpoint, ...Endpoint[]];
   readonly tls: ClientTls | undefined;
+  readonly token: string | undefined;
   /** Timeout for connecting, and again for the response, in ms. */
   readonly timeoutMs: number;
   readonly callsPerSecond: number;
@@ -47,14 +49,15 @@ const BLOCK_LEAST = 4_096;
 
 /**
  * Runs until the duration has elapsed or `signal` is aborted.
- * @throws OracleError TSO_NO_LEADER if no node responds.
+ * @throws OracleError TSO_NO_LEADER if no node responds, or TSO_UNAUTHENTICATED or TSO_DENIED if the
+ * caller lacks a right that the run needs.
  * @throws Error if a load-generating process fails.
  */
 export async function verify(options: VerifyOptions): Promise<Verified> {
-  const { endpoints, tls, timeoutMs, durationMs, signal } = options;
+  const { endpoints, tls, token, timeoutMs, durationMs, signal } = options;
   const calls: Call[] = [];
   const record = (call: Call): void => void calls.push(call);
-  const caller = new Caller({ name: "0.0", endpoints, tls, timeoutMs, record });
+  const caller = new Caller({ name: "0.0", endpoints, tls, token, timeoutMs, record });
   const over = new AbortController();
   const end = (): void => over.abort();
   signal.addEventListener("abort", end);
@@ -68,6 +71,9 @@ export async function verify(options: VerifyOptions): Promise<Verified> {
     if (signal.aborted) end();
     await findLeader(caller, timeoutMs, over.signal);
     const blocks = await drawBlocks(caller);
+    const lease = new LeaseProbe(caller, over.signal);
+    if (options.leases) await lease.findShortestTtl();
+    requireRights(calls);
     load = new LoadProcesses(createPlans(options, blocks), (more) => more.forEach(record));
     load.ended.then(end, end); // `stop` reports any failure
     load.started.then(() => {
@@ -75,7 +81,7 @@ export async function verify(options: VerifyOptions): Promise<Verified> {
     }, end);
     const findings = (isPartial: boolean): readonly Finding[] =>
       checkHistory({ ...options, calls, blocks, isPartial });
-    await probe(caller, options, blocks.own, over.signal, () =>
+    await probe(caller, lease, options, blocks.own, over.signal, () =>
       options.onProgress(findings(true), calls.length),
     );
     await load.stop();
@@ -89,11 +95,12 @@ export async function verify(options: VerifyOptions): Promise<Verified> {
 }
 
 function createPlans(options: VerifyOptions, blocks: BlockSizes): readonly LoadPlan[] {
-  const { endpoints, tls, timeoutMs, callsPerSecond } = options;
+  const { endpoints, tls, token, timeoutMs, callsPerSecond } = options;
   return Array.from({ length: PROCESSES }, (_, index) => ({
     process: index + 1,
     endpoints,
     tls,
+    token,
     timeoutMs,
     callers: CALLERS,
     callsPerSecond: callsPerSecond / PROCESSES,
@@ -104,12 +111,12 @@ function createPlans(options: VerifyOptions, blocks: BlockSizes): readonly LoadP
 /** Repeats all probes until aborted. Calls `onRound` after rounds 2, 3, 5, 9 and so on. */
 async function probe(
   caller: Caller,
+  lease: LeaseProbe,
   { endpoints, leases }: VerifyOptions,
   blockSize: number,
   signal: AbortSignal,
   onRound: () => void,
 ): Promise<void> {
-  const lease = new LeaseProbe(caller, signal);
   let nextShown = 1;
   for (let round = 0; !signal.aborted; round++) {
     await Promise.all(endpoints.map((endpoint) => probeNode(caller, endpoint)));
@@ -133,6 +140,19 @@ function requireTsoracleServer(calls: readonly Call[]): void {
     return isStranger ? [`${endpoint} does not offer tsoracle.v1: ${reply.details}`] : [];
   });
   if (problems.length === calls.length) throw new OracleError("TSO_NO_LEADER", problems.join("; "));
+}
+
+/** @throws OracleError TSO_UNAUTHENTICATED or TSO_DENIED if a node has refused the caller. */
+function requireRights(calls: readonly Call[]): void {
+  for (const { endpoint, reply } of calls) {
+    if (reply.type !== "status") continue;
+    const code = ACCESS_CODES[reply.code];
+    if (code !== undefined)
+      throw new OracleError(
+        code,
+        `${endpoint}: ${reply.details}; verify needs the right "timestamps", and "take" and "leases" for the prefix "tsoracle-verify/"`,
+      );
+  }
 }
 
 /** Waits up to `timeoutMs` for a leader. Without one, the run reports guarantees as unchecked. */

@@ -104,7 +104,7 @@ async function run(
   const live = new ProgressLine(load);
   try {
     const calling = Promise.all(Array.from({ length: callers }, () => load.keepCalling(call)));
-    // `calling` settles first only if a call was rejected as invalid.
+    // `calling` settles first only if a call was rejected as invalid or not permitted.
     await Promise.race([calling, phases()]);
     load.end();
     await calling;

@@ -1,7 +1,7 @@
 /** The load generator of `tsoracle bench`. */
 import { createHistogram, type RecordableHistogram } from "node:perf_hooks";
 import { setTimeout as delay } from "node:timers/promises";
-import { messageOf, OracleError } from "../../base/errors.ts";
+import { isAccessError, messageOf, OracleError } from "../../base/errors.ts";
 import type { OracleClient } from "../../client/index.ts";
 import type { ConnectionFlags } from "../remote/connection.ts";
 
@@ -71,7 +71,8 @@ export class Load {
 
   /**
    * Runs one caller: it repeats `call` until the run ends.
-   * @throws OracleError TSO_INVALID_ARGUMENT: every further call would be refused as well.
+   * @throws OracleError TSO_INVALID_ARGUMENT, TSO_UNAUTHENTICATED or TSO_DENIED: every further call
+   * would be refused as well.
    */
   async keepCalling(call: () => Promise<unknown>): Promise<void> {
     for (let calledAt = performance.now(); this.#phase !== "ending"; ) {
@@ -96,7 +97,7 @@ export class Load {
   }
 
   #onFailure(error: unknown): void {
-    if (!(error instanceof OracleError) || error.code === "TSO_INVALID_ARGUMENT") throw error;
+    if (!(error instanceof OracleError) || error.code === "TSO_INVALID_ARGUMENT" || isAccessError(error)) throw error;
     this.errors.set(error.code, (this.errors.get(error.code) ?? 0) + 1);
     this.lastFailure = `: ${messageOf(error)}`;
   }

@@ -143,6 +143,8 @@ function formatCommand(flags: BenchFlags): string {
     clientTlsCa,
     clientTlsCert,
     clientTlsKey,
+    tokenFile,
+    allowTokensWithoutTls,
     json,
   } = flags;
   const words: readonly (readonly [name: string, value: string | number | undefined])[] = [
@@ -157,11 +159,12 @@ function formatCommand(flags: BenchFlags): string {
     ["client-tls-ca", clientTlsCa],
     ["client-tls-cert", clientTlsCert],
     ["client-tls-key", clientTlsKey],
+    ["token-file", tokenFile],
   ];
   const given = words.flatMap(([name, value]) =>
     value === undefined ? [] : [`--${name} ${quoteForShell(String(value))}`],
   );
-  return ["tsoracle bench", ...given, ...(json === true ? ["--json"] : [])].join(" ");
+  return ["tsoracle bench", ...given, ...(allowTokensWithoutTls === true ? ["--allow-tokens-without-tls"] : []), ...(json === true ? ["--json"] : [])].join(" ");
 }
 
 /** Formats the human-readable report. */

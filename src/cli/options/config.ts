@@ -27,6 +27,9 @@ const SERVICE_VARIABLE = /_(?:SERVICE_HOST|SERVICE_PORT(?:_.+)?|PORT(?:_\d+_.+)?
 export const FAILPOINTS = "TSORACLE_FAILPOINTS";
 export const FAILPOINTS_SEED = "TSORACLE_FAILPOINTS_SEED";
 
+/** The bearer token of the client commands. */
+export const TOKEN = "TSORACLE_TOKEN";
+
 /** Flags that a configuration file cannot set. */
 const NOT_IN_FILE: readonly (string | undefined)[] = [
   "--config",
@@ -117,6 +120,7 @@ export function unknownVariables(program: Command, names: readonly string[]): re
   const known = new Set([
     FAILPOINTS,
     FAILPOINTS_SEED,
+    TOKEN,
     ...options.flatMap((each) => each.envVar ?? []),
   ]);
   return names

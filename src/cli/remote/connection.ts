@@ -1,11 +1,14 @@
 /** The connection options of the client commands, and the client that is built from them. */
 import { type Command, Option } from "commander";
-import { OracleError } from "../../base/errors.ts";
+import { type ErrorCode, isAccessError, OracleError } from "../../base/errors.ts";
 import { EXIT, type ExitCode, ExitError, usageError } from "../../base/exit-codes.ts";
+import { parseToken, requireLoopback, TOKEN_LENGTH_MAX } from "../../client/connection/token.ts";
 import { type ClientOptions, OracleClient } from "../../client/index.ts";
 import { clientSecurity } from "../../net/tls.ts";
+import { decodeText } from "../../recovery/lists/text-encoding.ts";
 import { exitCodeOfCall } from "../io/exit-codes.ts";
-import { option } from "../options/config.ts";
+import { readInput } from "../io/input-files.ts";
+import { option, readSwitches, TOKEN } from "../options/config.ts";
 import { checkPair, readPem } from "../options/tls.ts";
 import { parseAddress, parseDurationBetween } from "../options/values.ts";
 
@@ -18,6 +21,10 @@ export interface ConnectionFlags {
   readonly clientTlsCa?: string;
   readonly clientTlsCert?: string;
   readonly clientTlsKey?: string;
+  readonly tokenFile?: string;
+  /** From `--token-file` or the environment. It has no flag, because other users can see those. */
+  readonly token?: string;
+  readonly allowTokensWithoutTls?: boolean;
   readonly json?: boolean;
 }
 
@@ -56,8 +63,31 @@ export function addConnectionOptions(
     )
     .addOption(option("--client-tls-cert <file>", "PEM client certificate, for mutual TLS"))
     .addOption(option("--client-tls-key <file>", "PEM private key for --client-tls-cert"))
+    .addOption(
+      option("--token-file <file>", `file with the bearer token; overrides the token in ${TOKEN}`),
+    )
+    .addOption(
+      option(
+        "--allow-tokens-without-tls",
+        "send the token to endpoints other than loopback without TLS, if a proxy encrypts the traffic",
+      ),
+    )
     .option("--json", "print JSON; 64-bit numbers are strings")
-    .hook("preAction", (_, command) => resolveSchemes(command));
+    .hook("preAction", async (_, command) => {
+      readSwitches(command);
+      resolveSchemes(command);
+      command.setOptionValue("token", await readToken(command.opts<ConnectionFlags>()));
+    });
+}
+
+/** Called only once, because the file may be a pipe. An empty variable counts as unset. */
+async function readToken({ tokenFile }: ConnectionFlags): Promise<string | undefined> {
+  if (tokenFile !== undefined) {
+    const contents = await readInput(tokenFile, 2 * TOKEN_LENGTH_MAX);
+    return parseToken(`the content of --token-file ${tokenFile}`, decodeText(tokenFile, contents));
+  }
+  const text = process.env[TOKEN] ?? "";
+  return text === "" ? undefined : parseToken(TOKEN, text);
 }
 
 /** Strips the schemes that `parseEndpoints` kept, and sets the `tls` option from them. */
@@ -98,9 +128,8 @@ export async function withClient<T>(
   use: (client: OracleClient) => Promise<T>,
   options: Pick<ClientOptions, "callsMax"> = {},
 ): Promise<T> {
-  const { endpoints, timeout } = flags;
-  const tls = await readClientTls(flags);
-  const client = OracleClient.connect(endpoints, { deadlineMs: timeout, tls, ...options });
+  const { endpoints, ...credentials } = await readCredentials(flags);
+  const client = OracleClient.connect(endpoints, { deadlineMs: flags.timeout, ...credentials, ...options });
   try {
     return await use(client);
   } catch (error) {
@@ -114,7 +143,41 @@ export function errorOfCall(error: OracleError, endpoints: readonly string[]): E
   const exitCode = exitCodeOfCall(error);
   const isNamed = endpoints.some((endpoint) => error.message.includes(endpoint.toLowerCase()));
   const where = isNamed ? "" : ` (endpoint ${endpoints.join(", ")})`;
-  return new ExitError(exitCode, `${error.message}${where}${outcomeHint(exitCode)}`);
+  if (isAccessError(error)) return new CallerRefused(`${error.message}${where}${tokenHint(error.code)}`);
+  const refusal = isAccessError(error.cause) ? `. The retry was refused: ${error.cause.message}` : "";
+  return new ExitError(exitCode, `${error.message}${where}${outcomeHint(exitCode)}${refusal}`);
+}
+
+/** The server did not know the caller, or the caller lacks a right. */
+export class CallerRefused extends ExitError {
+  constructor(message: string) {
+    super(EXIT.notApplied, message);
+  }
+}
+
+export function tokenHint(code: ErrorCode): string {
+  return code === "TSO_UNAUTHENTICATED" ? ` (set the token with --token-file or ${TOKEN})` : "";
+}
+
+/** How a command identifies itself and verifies the servers. */
+export interface Credentials {
+  /** The endpoints that the user gave. Any other address receives the token only over TLS. */
+  readonly endpoints: readonly string[];
+  readonly tls: TlsFiles | undefined;
+  readonly token: string | undefined;
+  readonly allowTokensWithoutTls: boolean;
+}
+
+/** @throws ExitError or OracleError if the options or files are invalid. */
+export async function readCredentials(flags: ConnectionFlags): Promise<Credentials> {
+  const { endpoints, token, allowTokensWithoutTls = false } = flags;
+  const tls = await readClientTls(flags);
+  if (token !== undefined && tls === undefined && !allowTokensWithoutTls)
+    requireLoopback(
+      endpoints,
+      "use --client-tls-ca or https://, or --allow-tokens-without-tls if a proxy encrypts the connection",
+    );
+  return { endpoints, tls, token, allowTokensWithoutTls };
 }
 
 interface TlsFiles {

@@ -4,7 +4,7 @@
  */
 
 import { Aborts } from "../../base/aborts.ts";
-import { OracleError } from "../../base/errors.ts";
+import { isAccessError, OracleError } from "../../base/errors.ts";
 import { EXIT, ExitError } from "../../base/exit-codes.ts";
 import { GrpcTransport } from "../../client/connection/grpc-transport.ts";
 import type {
@@ -20,7 +20,7 @@ import type { ReadPage } from "../../client/pages.ts";
 import { attempt } from "../../client/routing/attempt.ts";
 import { Calls } from "../../client/routing/calls.ts";
 import { createRetryContext } from "../../client/routing/retry.ts";
-import { AdminRefusal, REPEATS } from "../../client/routing/verdict.ts";
+import { ACCESS_CODES, AdminRefusal, REPEATS } from "../../client/routing/verdict.ts";
 import { DAY_MS } from "../../format.ts";
 import type { StatusResponse } from "../../gen/tsoracle/node/v1/node.ts";
 import { statusName } from "../../grpc/core/status.ts";
@@ -28,7 +28,7 @@ import type { ClientTls } from "../../net/tls.ts";
 import { realTimers } from "../../timers.ts";
 import { exitCodeOfStatus } from "../io/exit-codes.ts";
 import { formatDuration } from "../options/values.ts";
-import { type ConnectionFlags, errorOfCall, outcomeHint, readClientTls } from "./connection.ts";
+import { type ConnectionFlags, type Credentials, errorOfCall, outcomeHint, readCredentials, tokenHint } from "./connection.ts";
 
 type AdminMethod = keyof AdminMessages;
 
@@ -40,7 +40,8 @@ export async function withLeader<T>(
   flags: ConnectionFlags,
   use: (calls: LeaderCalls) => Promise<T>,
 ): Promise<T> {
-  const options = resolveClientOptions(flags.endpoints, { tls: await readClientTls(flags) });
+  const { endpoints, ...credentials } = await readCredentials(flags);
+  const options = resolveClientOptions(endpoints, credentials);
   const [first = "", ...others] = options.endpoints;
   const isAlone = others.length === 0;
   const transport = openTransport(options, isAlone ? flags.timeout : options.attemptTimeoutMs);
@@ -75,8 +76,8 @@ export class LeaderCalls {
   }
 
   /**
-   * Returns the response, or a non-retryable status. `--timeout` limits each call, including its
-   * retries.
+   * Returns the response, or a non-retryable status other than a refusal of the caller. `--timeout`
+   * limits each call, including its retries.
    * @throws ExitError with `EXIT.unknown` if a change may have been made, else `EXIT.notApplied`.
    */
   async call<M extends AdminMethod>(
@@ -116,7 +117,7 @@ export class LeaderCalls {
       if (!(error instanceof OracleError)) throw error;
       // If an earlier `ensureSeq` attempt was lost, the refusal is wrapped in an unknown outcome.
       const refusal = [error, error.cause].find((each) => each instanceof AdminRefusal);
-      if (refusal === undefined) throw errorOfCall(error, this.#flags.endpoints);
+      if (refusal === undefined || isAccessError(refusal)) throw errorOfCall(error, this.#flags.endpoints);
       return refusal;
     }
   }
@@ -125,7 +126,9 @@ export class LeaderCalls {
 /** A node's status, or the reason why it could not be fetched. */
 export type NodeResponse =
   | { readonly type: "responded"; readonly endpoint: string; readonly status: StatusResponse }
-  | { readonly type: "unreachable"; readonly endpoint: string; readonly problem: string };
+  | { readonly type: "unreachable"; readonly endpoint: string; readonly problem: string;
+  /** Whether the node responded, but refused the caller. */
+  readonly isRefused?: boolean };
 
 /**
  * Requests the status of one node, without retries. Returns immediately if the node refuses the
@@ -133,12 +136,12 @@ export type NodeResponse =
  */
 export async function fetchStatus(
   endpoint: string,
-  tls: ClientTls | undefined,
+  credentials: Credentials | ClientTls | undefined,
   timeoutMs: number,
   signal?: AbortSignal,
 ): Promise<NodeResponse> {
   // A single timer covers both connecting and waiting for the response.
-  const transport = openTransport({ endpoints: [endpoint], tls }, DAY_MS);
+  const transport = openTransport(credentials !== undefined && "endpoints" in credentials ? credentials : { endpoints: [endpoint], tls: credentials, token: undefined }, DAY_MS);
   const context = { transport, timers: realTimers, metrics: NO_METRICS, timeoutMs: DAY_MS };
   const asking = attempt(context, endpoint, "status", () => ({}), realTimers.now() + timeoutMs);
   const giveUp = (): void => asking.abandon("the timeout expired", "drop");
@@ -148,16 +151,21 @@ export async function fetchStatus(
   signal?.removeEventListener("abort", giveUp);
   clearTimeout(timer);
   transport.close();
-  return reply.type === "answer"
-    ? { type: "responded", endpoint, status: reply.value }
-    : { type: "unreachable", endpoint, problem: describeFailure(reply, timeoutMs) };
+  if (reply.type === "answer") return { type: "responded", endpoint, status: reply.value };
+  const isRefused = reply.type === "status" && reply.code in ACCESS_CODES;
+  return { type: "unreachable", endpoint, problem: describeFailure(reply, timeoutMs), isRefused };
 }
 
 function describeFailure(
   reply: Exclude<Reply<unknown>, { type: "answer" }>,
   timeoutMs: number,
 ): string {
-  if (reply.type === "status") return `${reply.details} (${statusName(reply.code)})`;
+  if (reply.type === "status") {
+    const code = ACCESS_CODES[reply.code];
+    return code === undefined
+      ? `${reply.details} (${statusName(reply.code)})`
+      : `${code}: ${reply.details}${tokenHint(code)}`;
+  }
   if (reply.reason === "abandoned")
     return `no ${reply.sent ? "answer" : "connection"} within ${formatDuration(timeoutMs)}`;
   return reply.details.replace(/^No connection established: /, "");
@@ -165,10 +173,10 @@ function describeFailure(
 
 /** Keepalive pings are disabled, so that a busy server is not dropped for a late ping response. */
 function openTransport(
-  { endpoints, tls }: Pick<ResolvedOptions, "endpoints" | "tls">,
+  { endpoints, tls, token }: Pick<ResolvedOptions, "endpoints" | "tls" | "token">,
   connectTimeoutMs: number,
 ): Transport {
-  return new GrpcTransport({ tls, configured: endpoints, connectTimeoutMs, keepaliveMs: DAY_MS });
+  return new GrpcTransport({ tls, token, configured: endpoints, connectTimeoutMs, keepaliveMs: DAY_MS });
 }
 
 function connect(transport: Transport, endpoint: string): Promise<Connected> {

@@ -8,6 +8,7 @@ import type { Sequence } from "../../gen/tsoracle/node/v1/node.ts";
 import { Status, statusName } from "../../grpc/core/status.ts";
 import type { SequenceLine } from "../../recovery/lists/lines.ts";
 import { Progress } from "../io/progress.ts";
+import { CallerRefused } from "./connection.ts";
 import type { LeaderCalls } from "./leader-calls.ts";
 
 /** The maximum number of calls in flight. */
@@ -35,9 +36,15 @@ export async function initSequences(
 ): Promise<BatchResult> {
   const open = await validateLines(calls, name, lines);
   let set = 0;
+  /** The number of calls that were made and not refused for lack of a right. */
+  let admitted = 0;
   try {
     await runConcurrently("setting", open, async ({ line, key, next }) => {
-      const reply = await calls.call("ensureSeq", { key, first: next });
+      admitted += 1;
+      const reply = await calls.call("ensureSeq", { key, first: next }).catch((error: unknown) => {
+        if (error instanceof CallerRefused) admitted -= 1;
+        throw error;
+      });
       if (reply.type === "status") {
         // An attempt whose response was lost may have set the sequence, and a client may have used
         // it since.
@@ -48,6 +55,7 @@ export async function initSequences(
       set += 1;
     });
   } catch (error) {
+    if (admitted === 0) throw error;
     throw new ExitError(
       EXIT.unknown,
       `${messageOf(error)}. At least ${set} of ${open.length} sequences were set: run the same command again to resume`,

@@ -1,19 +1,23 @@
 /** The network transport. It keeps one channel per endpoint until the client is closed. */
-import { messageOf } from "../../base/errors.ts";
+import { messageOf, OracleError } from "../../base/errors.ts";
 import { NodeServiceDefinition } from "../../gen/tsoracle/node/v1/node.ts";
 import { TsoServiceDefinition } from "../../gen/tsoracle/v1/tso.ts";
 import type { Channel, ConnectOptions } from "../../grpc/channel.ts";
 import type { CallEnd } from "../../grpc/core/client-call.ts";
+import type { Field } from "../../grpc/core/service.ts";
 import { Status } from "../../grpc/core/status.ts";
 import { createChannel } from "../../grpc/create-channel.ts";
 import { type MethodCodec, methodCodecs } from "../../grpc/method-codec.ts";
 import type { Endpoint } from "../../net/endpoint.ts";
 import { type ClientSecurity, type ClientTls, clientSecurity } from "../../net/tls.ts";
 import { findLeaderHint } from "./leader-hint.ts";
+import { createTokenHeaders, mayFollowHint, type TokenSource } from "./token.ts";
 import type { Cancel, Connected, Messages, Method, Reply, Transport } from "./transport.ts";
 
 export interface GrpcTransportOptions {
   readonly tls: ClientTls | undefined;
+  /** Sent with every request. The caller must have checked that `configured` may receive it. */
+  readonly token?: TokenSource | undefined;
   /** The configured endpoints. Channels to other endpoints are limited to `HINTED_CHANNELS_MAX`. */
   readonly configured: readonly Endpoint[];
   /** Connect timeout, in ms. */
@@ -32,6 +36,7 @@ export class GrpcTransport implements Transport {
   readonly #options: GrpcTransportOptions;
   readonly #security: ClientSecurity | undefined;
   readonly #configured: ReadonlySet<Endpoint>;
+  readonly #tokenHeaders: (() => readonly Field[]) | undefined;
   /** In order of creation. */
   readonly #channels = new Map<Endpoint, Channel>();
   #closed = false;
@@ -41,6 +46,8 @@ export class GrpcTransport implements Transport {
     this.#options = options;
     this.#security = options.tls === undefined ? undefined : clientSecurity(options.tls);
     this.#configured = new Set(options.configured);
+    this.#tokenHeaders =
+      options.token === undefined ? undefined : createTokenHeaders(options.token);
   }
 
   isReady(endpoint: Endpoint, options?: ConnectOptions): boolean {
@@ -49,10 +56,7 @@ export class GrpcTransport implements Transport {
 
   connect(endpoint: Endpoint, done: (result: Connected) => void, options?: ConnectOptions): Cancel {
     const channel = this.#channel(endpoint);
-    if (channel === undefined) {
-      const refusing = setImmediate(() => done({ type: "silent", details: this.#noRoom }));
-      return () => clearImmediate(refusing);
-    }
+    if (typeof channel === "string") return answerSoon(done, { type: "silent", details: channel });
     const stop = channel.connect(done, options);
     return (connection) => {
       stop();
@@ -67,15 +71,19 @@ export class GrpcTransport implements Transport {
     done: (reply: Reply<Messages[M]["response"]>) => void,
   ): Cancel {
     const channel = this.#channel(endpoint);
-    if (channel === undefined) {
-      const refusing = setImmediate(() =>
-        done({ type: "lost", sent: false, reason: "connect_failure", details: this.#noRoom }),
-      );
-      return () => clearImmediate(refusing);
+    if (typeof channel === "string")
+      return answerSoon(done, { type: "lost", sent: false, reason: "connect_failure", details: channel });
+    let headers: readonly Field[] | undefined;
+    try {
+      headers = this.#tokenHeaders?.();
+    } catch (error) {
+      if (!(error instanceof OracleError)) throw error;
+      const details = `the request was not sent: ${error.detail}`;
+      return answerSoon(done, { type: "status", code: Status.UNAUTHENTICATED, details, hint: undefined });
     }
     const { path, encodeRequest, decodeResponse } = codecOf(method);
     const cancel = channel.call(path, encodeRequest(request), (end, message) =>
-      done(replyOf(end, message, decodeResponse)),
+      done(replyOf(end, message, decodeResponse)), headers,
     );
     return (connection) => {
       cancel();
@@ -89,16 +97,15 @@ export class GrpcTransport implements Transport {
     this.#channels.clear();
   }
 
-  get #noRoom(): string {
-    return this.#closed
-      ? "the client is closed"
-      : `${HINTED_CHANNELS_MAX} connections to endpoints from leader hints are already being opened`;
-  }
-
-  #channel(endpoint: Endpoint): Channel | undefined {
+  /** Returns the channel to `endpoint`, or the reason why there cannot be one. */
+  #channel(endpoint: Endpoint): Channel | string {
     const known = this.#channels.get(endpoint);
     if (known !== undefined) return known;
-    if (this.#closed || !this.#makeRoom(endpoint)) return undefined;
+    if (this.#closed) return "the client is closed";
+    if (this.#wouldExposeToken(endpoint))
+      return "a token is sent to an address from a leader hint only over verified TLS; enable TLS, or add this address to the endpoints";
+    if (!this.#makeRoom(endpoint))
+      return `${HINTED_CHANNELS_MAX} connections to endpoints from leader hints are already being opened`;
     const { connectTimeoutMs, keepaliveMs, idleMs = IDLE_MS } = this.#options;
     const security = this.#security;
     const channel = createChannel(endpoint, security && (() => security), {
@@ -108,6 +115,11 @@ export class GrpcTransport implements Transport {
     });
     this.#channels.set(endpoint, channel);
     return channel;
+  }
+
+  #wouldExposeToken(endpoint: Endpoint): boolean {
+    if (this.#tokenHeaders === undefined || this.#configured.has(endpoint)) return false;
+    return !mayFollowHint(endpoint, this.#security !== undefined);
   }
 
   /**
@@ -132,6 +144,11 @@ export class GrpcTransport implements Transport {
     this.#channels.delete(endpoint);
     channel.close();
   }
+}
+
+function answerSoon<T>(done: (result: T) => void, result: NoInfer<T>): Cancel {
+  const answering = setImmediate(done, result);
+  return () => clearImmediate(answering);
 }
 
 type Codec<M extends Method> = MethodCodec<Messages[M]["request"], Messages[M]["response"]>;

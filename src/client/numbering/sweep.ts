@@ -14,12 +14,16 @@ export interface SweepReport<Id extends RowId = RowId> {
 
 /** Fewer than the ten connections of a typical pool, which the application also needs. */
 const CONCURRENT_ROWS = 8;
-/** These errors are not caused by a row, and each further row would wait for its own deadline. */
+/**
+ * These errors are not caused by a row, and each further row would fail too, often only at its own
+ * deadline. TSO_DENIED is not one of them, because it depends on the row's key.
+ */
 const OUTAGES: readonly ErrorCode[] = [
   "TSO_NO_LEADER",
   "TSO_DEADLINE",
   "TSO_OUTCOME_UNKNOWN",
   "TSO_CLOSED",
+  "TSO_UNAUTHENTICATED",
 ];
 
 export class Sweep<Id extends RowId> {

@@ -184,6 +184,8 @@ const WITHOUT_CLAIMS = "; this server does not support claims, and nothing was g
  * Returns the error code if the status proves that the request had no effect, or else `undefined`.
  */
 function findDefiniteCode(method: Method, code: number, details: string): ErrorCode | undefined {
+  // A proxy that admits only `tsoracle.v1` denies `openSession`, and calls then do without sessions.
+  if (method === "openSession" && code === Status.UNAUTHENTICATED) return "TSO_UNAUTHENTICATED";
   if (method === "openSession" && !TRANSIENT_STATUSES.has(code)) return "TSO_SERVER_ERROR";
   switch (code) {
     case Status.INVALID_ARGUMENT:
@@ -199,9 +201,15 @@ function findDefiniteCode(method: Method, code: number, details: string): ErrorC
     case Status.OUT_OF_RANGE:
       return REPEATS[method] === "read" ? "TSO_LIMIT_REACHED" : undefined;
     default:
-      return undefined;
+      return ACCESS_CODES[code];
   }
 }
+
+/** The error codes for the statuses with which a server refuses a caller. */
+export const ACCESS_CODES: Readonly<Record<number, ErrorCode>> = {
+  [Status.UNAUTHENTICATED]: "TSO_UNAUTHENTICATED",
+  [Status.PERMISSION_DENIED]: "TSO_DENIED",
+};
 
 /**
  * Statuses of `openSession` that may be transient. Any other status means that sessions are

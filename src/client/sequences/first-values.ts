@@ -80,6 +80,8 @@ const REFUSALS: ReadonlySet<string> = new Set([
   "TSO_LIMIT_REACHED",
   "TSO_OVERLOADED",
   "TSO_SERVER_ERROR",
+  "TSO_UNAUTHENTICATED",
+  "TSO_DENIED",
 ]);
 
 function explain(error: unknown, key: string): unknown {

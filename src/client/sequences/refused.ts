@@ -1,9 +1,11 @@
 /** The refusal of one request in a `ClaimSeq` call, and its conversion to an error. */
 import { type ErrorCode, OracleError } from "../../base/errors.ts";
 import { Status } from "../../grpc/core/status.ts";
+import { ACCESS_CODES } from "../routing/verdict.ts";
 
 /** Error codes by refusal status. Any other status maps to TSO_SERVER_ERROR. */
 const CODES: Readonly<Record<number, ErrorCode>> = {
+  ...ACCESS_CODES,
   [Status.INVALID_ARGUMENT]: "TSO_INVALID_ARGUMENT",
   [Status.ALREADY_EXISTS]: "TSO_CLAIM_DIFFERS",
   [Status.OUT_OF_RANGE]: "TSO_CLAIM_FORGOTTEN",
@@ -37,11 +39,24 @@ export class Refused {
     return this.#status === Status.RESOURCE_EXHAUSTED && this.message.startsWith("overloaded");
   }
 
+  /**
+   * Returns TSO_OUTCOME_UNKNOWN if the caller was refused on a retry. The server has not looked for
+   * an earlier grant, which it may have made under other access rules.
+   */
+  findUnknownOutcome(): OracleError | undefined {
+    if (!this.isUncertain || !(this.#status in ACCESS_CODES)) return undefined;
+    return new OracleError(
+      "TSO_OUTCOME_UNKNOWN",
+      `the values may have been allocated, and the retry was refused: ${this.message}`,
+      { cause: new OracleError(this.#code, this.message) },
+    );
+  }
+
   /** Returns the error for a request with this claim. */
   claimError(claim: string): OracleError {
-    return new OracleError(
-      this.#code,
-      `claim ${JSON.stringify(claim.slice(0, 40))}: ${this.message}`,
+    return (
+      this.findUnknownOutcome() ??
+      new OracleError(this.#code, `claim ${JSON.stringify(claim.slice(0, 40))}: ${this.message}`)
     );
   }
 

@@ -320,6 +320,8 @@ export class Sessions {
       // This refusal is not stored, so an earlier attempt may still be granted.
       if (result instanceof Refused && result.isUncertain && result.isOverload)
         throw new OracleError("TSO_OUTCOME_UNKNOWN", result.message);
+      const unknown = result instanceof Refused ? result.findUnknownOutcome() : undefined;
+      if (unknown !== undefined) throw unknown;
       return result;
     } catch (error) {
       throw withClaim(error, lost);

@@ -19,6 +19,7 @@ import { addTakeover } from "./migrate/takeover.ts";
 import { addDirectoryAlias, serviceHint, suggestion, unknownVariables } from "./options/config.ts";
 import { addInit, addServe } from "./serve/serve.ts";
 import { addStatus } from "./status/status.ts";
+import { addToken } from "./token.ts";
 import { addVerify } from "./verify.ts";
 
 const HELP = `
@@ -42,7 +43,7 @@ const GROUPS: readonly (readonly [
 ])[] = [
   ["Run a server:", [addServe, addCluster]],
   ["Use a server:", [addTimestamps, addSequences, addLeases, addFrontier]],
-  ["Operate a deployment:", [addStatus, addAdmin, addVerify, addBench]],
+  ["Operate a deployment:", [addStatus, addAdmin, addToken, addVerify, addBench]],
   ["Back up, restore and check data:", [addBackup, addExport, addImport, addDoctor, addSnapshots]],
   ["Recover and migrate:", [addRecover, addSetAddresses, addTakeover, addInit]],
 ];
@@ -107,11 +108,12 @@ function checkCommand(program: Command, word: string | undefined): void {
   throw usageError(`unknown command "${word}"${suggestion(word, known)}`);
 }
 
-/** An error may quote a database URL that was given in the wrong place. */
+/** An error may quote a database URL or a token that was given in the wrong place. */
 function hidePasswords(text: string): string {
   return text
     .replace(/(postgres(?:ql)?:\/+[^\s:/]*:)\S*@/gi, "$1***@")
-    .replace(/(password=)[^\s&]+/gi, "$1***");
+    .replace(/(password=)[^\s&]+/gi, "$1***")
+    .replace(/\btso_[\w-]{43}/g, "tso_***");
 }
 
 function withSubcommands(command: Command): readonly Command[] {

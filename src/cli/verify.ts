@@ -10,7 +10,12 @@ import { resolveEndpoints } from "../net/endpoint.ts";
 import { exitCodeOfCall } from "./io/exit-codes.ts";
 import { print } from "./io/print.ts";
 import { formatDuration, parseDurationBetween, parseWhole } from "./options/values.ts";
-import { addConnectionOptions, type ConnectionFlags, readCredentials, tokenHint } from "./remote/connection.ts";
+import {
+  addConnectionOptions,
+  type ConnectionFlags,
+  readCredentials,
+  tokenHint,
+} from "./remote/connection.ts";
 import { fetchStatus } from "./remote/leader-calls.ts";
 
 const HELP = `
@@ -78,7 +83,9 @@ async function run(flags: VerifyFlags): Promise<void> {
   const [first = "", ...others] = resolveEndpoints(flags.endpoints, tls !== undefined).endpoints;
   const endpoints = [first, ...others] as const;
   const statuses = await Promise.all(
-    endpoints.map((each) => fetchStatus(each, { ...credentials, endpoints }, Math.min(STATUS_MS, flags.timeout))),
+    endpoints.map((each) =>
+      fetchStatus(each, { ...credentials, endpoints }, Math.min(STATUS_MS, flags.timeout)),
+    ),
   );
   process.stderr.write(formatNotice(flags, endpoints.length));
 

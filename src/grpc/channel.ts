@@ -299,6 +299,7 @@ export class Channel {
         keepaliveMs: this.#keepaliveMs,
         keepaliveTimeoutMs: KEEPALIVE_TIMEOUT_MS,
         idleMs: this.#context.idleMs,
+        tls: route.tls,
         onReady: () => {
           this.#cancelDial = undefined;
           if (!isDropped("client/opened")) return onReady(socket);

@@ -4,6 +4,7 @@
  */
 import type { Socket } from "node:net";
 import { reasonOf } from "../net/reasons.ts";
+import { type ClientSecurity, explainEarlyClose } from "../net/tls.ts";
 import { ClientConnection } from "./core/client-connection.ts";
 import type { ClientStream, ClientStreamEvents } from "./core/client-stream.ts";
 import type { OnAnswer } from "./core/client-unary.ts";
@@ -17,6 +18,8 @@ export interface ClientSocketOptions {
   readonly keepaliveTimeoutMs: number;
   /** The connection is closed after this time without a call, ms. */
   readonly idleMs: number;
+  /** The connection's TLS settings, to explain why a server refuses it. */
+  readonly tls?: ClientSecurity | undefined;
   /** Called when the connection is ready for calls. */
   readonly onReady: () => void;
   /**
@@ -71,9 +74,15 @@ export class ClientSocket {
     });
     socket.unref();
     socket.on("data", (bytes: Uint8Array) => this.#onData(bytes));
-    socket.on("error", (error) => this.#lose(reasonOf(error)));
+    socket.on("error", (error) =>
+      this.#lose(socket.bytesRead === 0 ? explainEarlyClose(options.tls, error) : reasonOf(error)),
+    );
     socket.on("close", () => {
-      this.#lose("the server closed the connection");
+      this.#lose(
+        socket.bytesRead === 0 && !this.#isGone
+          ? explainEarlyClose(options.tls, undefined)
+          : "the server closed the connection",
+      );
       options.onClosed();
     });
     this.#ticks = setInterval(() => this.#tick(), TICK_MS).unref();

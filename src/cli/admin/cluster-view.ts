@@ -6,7 +6,7 @@ import {
   LogStatus_Role,
   type StatusResponse,
 } from "../../gen/tsoracle/node/v1/node.ts";
-import { type ConnectionFlags, readClientTls } from "../remote/connection.ts";
+import { CallerRefused, type ConnectionFlags, readCredentials } from "../remote/connection.ts";
 import { fetchStatus, type NodeResponse } from "../remote/leader-calls.ts";
 import { type NodeMachines, selectMachines } from "../status/machines.ts";
 
@@ -44,10 +44,10 @@ const LEADER_WAIT_MS = 1_000;
  * @throws ExitError if no node responds, or the nodes belong to no cluster
  */
 export async function viewCluster(flags: ConnectionFlags): Promise<ClusterView> {
-  const tls = await readClientTls(flags);
+  const credentials = await readCredentials(flags);
   const done = new AbortController();
   const query = (endpoint: string, timeoutMs = flags.timeout): Promise<NodeResponse> =>
-    fetchStatus(endpoint, tls, timeoutMs, done.signal);
+    fetchStatus(endpoint, credentials, timeoutMs, done.signal);
   const responses: NodeResponse[] = [];
   const requests = [...new Set(flags.endpoints)].map(async (endpoint) => {
     const response = await query(endpoint);
@@ -143,6 +143,10 @@ function noResponseError(responses: readonly NodeResponse[]): ExitError {
   const problems = responses.flatMap((each) =>
     each.type === "unreachable" ? `${each.endpoint}: ${each.problem}` : [],
   );
+  if (responses.some((each) => each.type === "unreachable" && each.isRefused === true))
+    return new CallerRefused(
+      `cannot read the members from the client port: ${problems.join("; ")}`,
+    );
   // UNIMPLEMENTED suggests the --admin-listen port, which Rust tsoracle's admin commands use.
   const isOtherPort = problems.some((each) => each.includes("(UNIMPLEMENTED)"));
   const hint = isOtherPort

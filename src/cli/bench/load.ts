@@ -97,7 +97,12 @@ export class Load {
   }
 
   #onFailure(error: unknown): void {
-    if (!(error instanceof OracleError) || error.code === "TSO_INVALID_ARGUMENT" || isAccessError(error)) throw error;
+    if (
+      !(error instanceof OracleError) ||
+      error.code === "TSO_INVALID_ARGUMENT" ||
+      isAccessError(error)
+    )
+      throw error;
     this.errors.set(error.code, (this.errors.get(error.code) ?? 0) + 1);
     this.lastFailure = `: ${messageOf(error)}`;
   }

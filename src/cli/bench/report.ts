@@ -164,7 +164,12 @@ function formatCommand(flags: BenchFlags): string {
   const given = words.flatMap(([name, value]) =>
     value === undefined ? [] : [`--${name} ${quoteForShell(String(value))}`],
   );
-  return ["tsoracle bench", ...given, ...(allowTokensWithoutTls === true ? ["--allow-tokens-without-tls"] : []), ...(json === true ? ["--json"] : [])].join(" ");
+  return [
+    "tsoracle bench",
+    ...given,
+    ...(allowTokensWithoutTls === true ? ["--allow-tokens-without-tls"] : []),
+    ...(json === true ? ["--json"] : []),
+  ].join(" ");
 }
 
 /** Formats the human-readable report. */

@@ -4,12 +4,12 @@ import { type ErrorCode, isAccessError, OracleError } from "../../base/errors.ts
 import { EXIT, type ExitCode, ExitError, usageError } from "../../base/exit-codes.ts";
 import { parseToken, requireLoopback, TOKEN_LENGTH_MAX } from "../../client/connection/token.ts";
 import { type ClientOptions, OracleClient } from "../../client/index.ts";
-import { clientSecurity } from "../../net/tls.ts";
+import { loadTls } from "../../net/certificates.ts";
 import { decodeText } from "../../recovery/lists/text-encoding.ts";
 import { exitCodeOfCall } from "../io/exit-codes.ts";
 import { readInput } from "../io/input-files.ts";
 import { option, readSwitches, TOKEN } from "../options/config.ts";
-import { checkPair, readPem } from "../options/tls.ts";
+import { readPem } from "../options/tls.ts";
 import { parseAddress, parseDurationBetween } from "../options/values.ts";
 
 export interface ConnectionFlags {
@@ -129,7 +129,11 @@ export async function withClient<T>(
   options: Pick<ClientOptions, "callsMax"> = {},
 ): Promise<T> {
   const { endpoints, ...credentials } = await readCredentials(flags);
-  const client = OracleClient.connect(endpoints, { deadlineMs: flags.timeout, ...credentials, ...options });
+  const client = OracleClient.connect(endpoints, {
+    deadlineMs: flags.timeout,
+    ...credentials,
+    ...options,
+  });
   try {
     return await use(client);
   } catch (error) {
@@ -143,8 +147,11 @@ export function errorOfCall(error: OracleError, endpoints: readonly string[]): E
   const exitCode = exitCodeOfCall(error);
   const isNamed = endpoints.some((endpoint) => error.message.includes(endpoint.toLowerCase()));
   const where = isNamed ? "" : ` (endpoint ${endpoints.join(", ")})`;
-  if (isAccessError(error)) return new CallerRefused(`${error.message}${where}${tokenHint(error.code)}`);
-  const refusal = isAccessError(error.cause) ? `. The retry was refused: ${error.cause.message}` : "";
+  if (isAccessError(error))
+    return new CallerRefused(`${error.message}${where}${tokenHint(error.code)}`);
+  const refusal = isAccessError(error.cause)
+    ? `. The retry was refused: ${error.cause.message}`
+    : "";
   return new ExitError(exitCode, `${error.message}${where}${outcomeHint(exitCode)}${refusal}`);
 }
 
@@ -216,12 +223,16 @@ export async function readClientTls({
     read("--client-tls-key", clientTlsKey),
     read("--client-tls-cert", clientTlsCert),
   ]);
-  if (key !== undefined && cert !== undefined)
-    checkPair(`--client-tls-cert ${clientTlsCert}, --client-tls-key ${clientTlsKey}`, {
-      cert,
-      key,
-    });
-  clientSecurity({ ca, cert, key }); // Fail now instead of on every connection attempt.
+  // Fail now instead of on every connection attempt.
+  loadTls(
+    { ca, cert, key },
+    {
+      role: "client",
+      ca: `--client-tls-ca ${clientTlsCa}`,
+      cert: `--client-tls-cert ${clientTlsCert}`,
+      key: `--client-tls-key ${clientTlsKey}`,
+    },
+  );
   return { ca, cert, key };
 }
 

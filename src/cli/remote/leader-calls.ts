@@ -28,7 +28,14 @@ import type { ClientTls } from "../../net/tls.ts";
 import { realTimers } from "../../timers.ts";
 import { exitCodeOfStatus } from "../io/exit-codes.ts";
 import { formatDuration } from "../options/values.ts";
-import { type ConnectionFlags, type Credentials, errorOfCall, outcomeHint, readCredentials, tokenHint } from "./connection.ts";
+import {
+  type ConnectionFlags,
+  type Credentials,
+  errorOfCall,
+  outcomeHint,
+  readCredentials,
+  tokenHint,
+} from "./connection.ts";
 
 type AdminMethod = keyof AdminMessages;
 
@@ -117,7 +124,8 @@ export class LeaderCalls {
       if (!(error instanceof OracleError)) throw error;
       // If an earlier `ensureSeq` attempt was lost, the refusal is wrapped in an unknown outcome.
       const refusal = [error, error.cause].find((each) => each instanceof AdminRefusal);
-      if (refusal === undefined || isAccessError(refusal)) throw errorOfCall(error, this.#flags.endpoints);
+      if (refusal === undefined || isAccessError(refusal))
+        throw errorOfCall(error, this.#flags.endpoints);
       return refusal;
     }
   }
@@ -126,9 +134,13 @@ export class LeaderCalls {
 /** A node's status, or the reason why it could not be fetched. */
 export type NodeResponse =
   | { readonly type: "responded"; readonly endpoint: string; readonly status: StatusResponse }
-  | { readonly type: "unreachable"; readonly endpoint: string; readonly problem: string;
-  /** Whether the node responded, but refused the caller. */
-  readonly isRefused?: boolean };
+  | {
+      readonly type: "unreachable";
+      readonly endpoint: string;
+      readonly problem: string;
+      /** Whether the node responded, but refused the caller. */
+      readonly isRefused?: boolean;
+    };
 
 /**
  * Requests the status of one node, without retries. Returns immediately if the node refuses the
@@ -141,7 +153,12 @@ export async function fetchStatus(
   signal?: AbortSignal,
 ): Promise<NodeResponse> {
   // A single timer covers both connecting and waiting for the response.
-  const transport = openTransport(credentials !== undefined && "endpoints" in credentials ? credentials : { endpoints: [endpoint], tls: credentials, token: undefined }, DAY_MS);
+  const transport = openTransport(
+    credentials !== undefined && "endpoints" in credentials
+      ? credentials
+      : { endpoints: [endpoint], tls: credentials, token: undefined },
+    DAY_MS,
+  );
   const context = { transport, timers: realTimers, metrics: NO_METRICS, timeoutMs: DAY_MS };
   const asking = attempt(context, endpoint, "status", () => ({}), realTimers.now() + timeoutMs);
   const giveUp = (): void => asking.abandon("the timeout expired", "drop");
@@ -176,7 +193,13 @@ function openTransport(
   { endpoints, tls, token }: Pick<ResolvedOptions, "endpoints" | "tls" | "token">,
   connectTimeoutMs: number,
 ): Transport {
-  return new GrpcTransport({ tls, token, configured: endpoints, connectTimeoutMs, keepaliveMs: DAY_MS });
+  return new GrpcTransport({
+    tls,
+    token,
+    configured: endpoints,
+    connectTimeoutMs,
+    keepaliveMs: DAY_MS,
+  });
 }
 
 function connect(transport: Transport, endpoint: string): Promise<Connected> {

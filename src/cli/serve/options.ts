@@ -17,6 +17,9 @@ import type { FailpointFlags } from "./failpoints.ts";
 export interface ServeFlags extends ClockFlags, ServerTlsFlags, FailpointFlags {
   readonly config?: string;
   readonly listen: string;
+  readonly httpListen?: string;
+  readonly access?: string;
+  readonly allowTokensWithoutTls?: boolean;
   readonly windowAhead: number;
   readonly failoverAdvance: number;
   readonly leaseTtlFloor: number;
@@ -67,6 +70,12 @@ export function addServeOptions(command: Command, listen: Option): Command {
       ),
     )
     .addOption(listen.argParser(parseAddress))
+    .addOption(
+      option(
+        "--http-listen <host:port>",
+        "address for the HTTP API, which uses the same TLS options and access rules (default: off)",
+      ).argParser(parseAddress),
+    )
     .addOption(
       duration(
         "--window-ahead <time>",
@@ -140,7 +149,19 @@ export function addServeOptions(command: Command, listen: Option): Command {
     .addOption(
       option(
         "--tls-client-ca <file>",
-        "PEM CA certificates; clients must present a certificate signed by one of them",
+        "PEM CA certificates; clients must present a certificate signed by one of them. Separate several files with commas",
+      ),
+    )
+    .addOption(
+      option(
+        "--access <file>",
+        "JSON file with users and their rights, reloaded when it changes; without it, every caller may do everything",
+      ),
+    )
+    .addOption(
+      option(
+        "--allow-tokens-without-tls",
+        "accept tokens from other machines without TLS, if a proxy encrypts the traffic",
       ),
     )
     .addOption(

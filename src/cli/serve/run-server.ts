@@ -6,6 +6,7 @@ import { EXIT, ExitError } from "../../base/exit-codes.ts";
 import type { Logger } from "../../base/logger.ts";
 import type { MonitoringPort } from "../../monitoring/port.ts";
 import type { ConsensusDriver } from "../../oracle/driver.ts";
+import type { AccessRules } from "../../server/access/rules.ts";
 import { OracleServer, type TlsOptions } from "../../server/server.ts";
 import type { LogStatus } from "../../server/shared/log-status.ts";
 import { exitCodeOf } from "../io/exit-codes.ts";
@@ -14,6 +15,7 @@ import { exitBy, exitWhenFinished, onReloadSignal, onStopSignals } from "../io/s
 import { droppedLogLines, printLine } from "../io/standard-streams.ts";
 import { reloadCertificates } from "../options/renewal.ts";
 import { readTls, reloadTlsOnChange } from "../options/tls.ts";
+import { type WatchedAccess, watchAccessFile } from "./access-file.ts";
 import { enableFailpoints } from "./failpoints.ts";
 import { tuneHeapGrowth } from "./heap.ts";
 import { METRICS_LISTEN_DEFAULT, type ServeFlags } from "./options.ts";
@@ -36,6 +38,7 @@ export interface Backend {
 interface Setup {
   readonly flags: ServeFlags;
   readonly tls: TlsOptions | undefined;
+  readonly access: WatchedAccess | undefined;
   readonly monitoring: Monitoring | undefined;
   readonly logger: Logger;
   readonly limit: ShutdownLimit;
@@ -43,25 +46,28 @@ interface Setup {
 
 /**
  * Returns after SIGINT, SIGTERM or the closing of the terminal, once everything is closed.
+ * @param openBackend Its `access` returns the rules in force, or `undefined` without `--access`.
  * @throws the failure that stopped the server, once everything is closed.
  */
 export async function runServer(
   flags: ServeFlags,
-  openBackend: (logger: Logger) => Promise<Backend>,
+  openBackend: (logger: Logger, access: () => AccessRules | undefined) => Promise<Backend>,
 ): Promise<void> {
   tuneHeapGrowth();
   exitWhenFinished();
   const logger = createLogger(flags.log.level, flags.log.ignored);
   onReloadSignal(() => void reloadCertificates(logger));
   const tls = await readTls(flags);
+  const access =
+    flags.access === undefined ? undefined : await watchAccessFile(flags.access, logger);
   const monitoring = await openMonitoring(flags, logger);
   try {
     const disarm = await enableFailpoints(flags, logger);
     try {
-      const backend = await openBackend(logger);
+      const backend = await openBackend(logger, () => access?.rules());
       const limit = createShutdownLimit(flags.shutdownGrace + BEYOND_GRACE_MS, logger);
       try {
-        await serve(backend, { flags, tls, monitoring, logger, limit });
+        await serve(backend, { flags, tls, access, monitoring, logger, limit });
       } finally {
         limit.start();
         await backend.close().finally(limit.clear);
@@ -70,18 +76,21 @@ export async function runServer(
       disarm();
     }
   } finally {
+    access?.stop();
     monitoring?.close();
   }
 }
 
 async function serve(backend: Backend, setup: Setup): Promise<void> {
-  const { flags, tls, monitoring, logger } = setup;
+  const { flags, tls, access, monitoring, logger } = setup;
   const server = await OracleServer.start({
     driver: backend.driver,
     logStatus: backend.logStatus,
     listen: flags.listen,
     reflection: flags.reflection,
     tls,
+    access: access?.rules(),
+    allowTokensWithoutTls: flags.allowTokensWithoutTls,
     windowAheadMs: flags.windowAhead,
     failoverAdvanceMs: flags.failoverAdvance,
     maxClockJumpMs: flags.maxClockJump,
@@ -102,6 +111,7 @@ async function serve(backend: Backend, setup: Setup): Promise<void> {
     heartbeatMs: flags.heartbeatInterval,
     logger,
   });
+  access?.applyTo(server);
   monitoring?.watch(server);
   const stopReloading =
     tls === undefined ? undefined : reloadTlsOnChange(flags, tls, server, logger);

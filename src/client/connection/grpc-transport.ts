@@ -72,18 +72,31 @@ export class GrpcTransport implements Transport {
   ): Cancel {
     const channel = this.#channel(endpoint);
     if (typeof channel === "string")
-      return answerSoon(done, { type: "lost", sent: false, reason: "connect_failure", details: channel });
+      return answerSoon(done, {
+        type: "lost",
+        sent: false,
+        reason: "connect_failure",
+        details: channel,
+      });
     let headers: readonly Field[] | undefined;
     try {
       headers = this.#tokenHeaders?.();
     } catch (error) {
       if (!(error instanceof OracleError)) throw error;
       const details = `the request was not sent: ${error.detail}`;
-      return answerSoon(done, { type: "status", code: Status.UNAUTHENTICATED, details, hint: undefined });
+      return answerSoon(done, {
+        type: "status",
+        code: Status.UNAUTHENTICATED,
+        details,
+        hint: undefined,
+      });
     }
     const { path, encodeRequest, decodeResponse } = codecOf(method);
-    const cancel = channel.call(path, encodeRequest(request), (end, message) =>
-      done(replyOf(end, message, decodeResponse)), headers,
+    const cancel = channel.call(
+      path,
+      encodeRequest(request),
+      (end, message) => done(replyOf(end, message, decodeResponse)),
+      headers,
     );
     return (connection) => {
       cancel();

@@ -2,7 +2,8 @@
 import { invalidOption } from "../../base/errors.ts";
 import type { Field } from "../../grpc/core/service.ts";
 import type { Endpoint } from "../../net/endpoint.ts";
-import { isLoopback } from "../../net/loopback.ts";
+import { bareHost } from "../../net/host.ts";
+import { isLoopbackHost } from "../../net/loopback.ts";
 
 /** A token, or a function that returns the current one. */
 export type TokenSource = string | (() => string);
@@ -70,6 +71,10 @@ export function createTokenHeaders(source: TokenSource): () => readonly Field[] 
     }
     return headers;
   };
+}
+
+function isLoopback(endpoint: Endpoint): boolean {
+  return isLoopbackHost(bareHost(endpoint.slice(0, endpoint.lastIndexOf(":"))));
 }
 
 function callSource(source: () => unknown): unknown {

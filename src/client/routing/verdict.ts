@@ -184,9 +184,11 @@ const WITHOUT_CLAIMS = "; this server does not support claims, and nothing was g
  * Returns the error code if the status proves that the request had no effect, or else `undefined`.
  */
 function findDefiniteCode(method: Method, code: number, details: string): ErrorCode | undefined {
-  // A proxy that admits only `tsoracle.v1` denies `openSession`, and calls then do without sessions.
-  if (method === "openSession" && code === Status.UNAUTHENTICATED) return "TSO_UNAUTHENTICATED";
-  if (method === "openSession" && !TRANSIENT_STATUSES.has(code)) return "TSO_SERVER_ERROR";
+  if (method === "openSession" && !TRANSIENT_STATUSES.has(code)) {
+    // A server's denial names the user. One from a proxy may concern only the method.
+    const isOfCaller = code === Status.UNAUTHENTICATED || details.startsWith('user "');
+    return (isOfCaller ? ACCESS_CODES[code] : undefined) ?? "TSO_SERVER_ERROR";
+  }
   switch (code) {
     case Status.INVALID_ARGUMENT:
       return "TSO_INVALID_ARGUMENT";

@@ -460,7 +460,10 @@ test.each(["getTs", "acquireLease", "getSafeFrontier"] as const)(
       mayBeApplied,
     });
     expect(answered(status.INTERNAL)).toMatchObject({ type: "failed", mayBeApplied });
-    expect(answered(status.PERMISSION_DENIED)).toMatchObject({ type: "final", error: { code: "TSO_DENIED" } });
+    expect(answered(status.PERMISSION_DENIED)).toMatchObject({
+      type: "final",
+      error: { code: "TSO_DENIED" },
+    });
   },
 );
 

@@ -23,7 +23,7 @@ import { nodeHealth } from "./rpc/readiness.ts";
 import { readingsOf, type ServerReadings } from "./rpc/readings.ts";
 import { Reflection } from "./rpc/reflection-service.ts";
 import { tsoMethods } from "./rpc/tso-service.ts";
-import { type Measures, metered } from "./shared/measures.ts";
+import { metered } from "./shared/measures.ts";
 import {
   type OracleServerOptions,
   resolveServerOptions,
@@ -31,13 +31,19 @@ import {
   type ServingOptions,
 } from "./shared/options.ts";
 
-/** The options of `OracleServer.start` that configure its gRPC port. */
+/** The options of `OracleServer.start` that configure its ports. */
 export interface ListenOptions {
   /**
    * The address to listen on, as HOST:PORT. With port 0, the system chooses a port. If it is
    * omitted, the server does not listen, and you can `attach` its services to your own gRPC server.
    */
   readonly listen?: string | undefined;
+  /**
+   * The address of the HTTP API, as HOST:PORT. It uses the same `tls` and access rules as the gRPC
+   * port, and requires `listen`.
+   * @defaultValue no HTTP API
+   */
+  readonly httpListen?: string | undefined;
   /** Enables TLS. By default, connections are not encrypted. */
   readonly tls?: TlsOptions | undefined;
   /**
@@ -75,6 +81,8 @@ const REQUEST_BYTES_MAX =
   LIMIT_RANGES.maxBatchKeys.through * (LIMIT_RANGES.maxKeyBytes.through + 32);
 
 const CONNECTIONS_MAX = 100_000;
+/** The HTTP port also gets at most half of the file descriptors. */
+const HTTP_CONNECTIONS_MAX = 10_000;
 /** File descriptors reserved for the disk and for everything else that the process opens. */
 const DESCRIPTORS_RESERVED = 128;
 
@@ -90,6 +98,8 @@ export class OracleServer {
    * does not listen.
    */
   readonly address: string | undefined;
+  /** The address of the HTTP API, with the actual port, or `undefined` without `httpListen`. */
+  readonly httpAddress: string | undefined;
   /**
    * Settles when the server has stopped. It resolves after `close()`, and rejects with the cause if
    * the server stopped because of a failure.
@@ -99,6 +109,7 @@ export class OracleServer {
   readonly methods: readonly RuledMethod[];
   readonly #serving: Serving;
   readonly #listener: Listener | undefined;
+  readonly #http: HttpPort | undefined;
   readonly #health: HealthStates | undefined;
   readonly #reflection: Reflection | undefined;
   readonly #startedAtMs: number;
@@ -118,6 +129,8 @@ export class OracleServer {
     this.#reflection = own?.reflection;
     void own?.health.follow(serving.states());
     this.address = own?.address;
+    this.#http = own?.http?.opened;
+    this.httpAddress = own?.http?.address;
     this.#startedAtMs = startedAtMs;
     if (options.heartbeatMs > 0)
       this.#heartbeat = setInterval(() => this.#logHeartbeat(options), options.heartbeatMs).unref();
@@ -145,6 +158,7 @@ export class OracleServer {
     warnOfUnknownOptions("OracleServer.start", options, {
       ...SERVER_OPTIONS,
       listen: true,
+      httpListen: true,
       tls: true,
       reflection: true,
     });
@@ -154,10 +168,20 @@ export class OracleServer {
       timers ?? (options.clock === undefined ? realTimers : createClockTimers(resolved.clock)),
     );
     const startedAtMs = Date.now();
-    if (options.listen === undefined)
+    const { tls, httpListen } = options;
+    if (options.listen === undefined) {
+      if (httpListen !== undefined)
+        throw invalidOption(
+          "httpListen requires listen, because other nodes forward HTTP requests to the gRPC port",
+        );
       return new OracleServer(serving, resolved, startedAtMs, undefined);
-    const [, host = "", port = ""] = /^(\S+):(\d{1,5})$/.exec(options.listen) ?? [];
-    if (host === "") throw invalidOption(`listen "${options.listen}" is not HOST:PORT`);
+    }
+    const grpcAt = parseListen("listen", options.listen);
+    const httpAt = httpListen === undefined ? undefined : parseListen("httpListen", httpListen);
+    if (tls !== undefined) {
+      checkTls(tls);
+      serving.access.setOwnCertificate(tls.cert);
+    }
     const health = new HealthStates(() => nodeHealth(serving), realTimers);
     const reflection = (options.reflection ?? true) ? new Reflection() : undefined;
     const methods = [
@@ -167,28 +191,28 @@ export class OracleServer {
         metered([...healthMethods(health), ...(reflection?.methods ?? [])], serving.measures),
       ),
     ];
-    const listener = await listen({
-      host: bareHost(host),
-      port: Number(port),
-      tls: options.tls,
-      options: resolved,
-      measures: serving.measures,
-      methods,
-    });
-    if (options.tls !== undefined) serving.access.setOwnCertificate(options.tls.cert);
-    const isOpen = resolved.access === undefined && options.tls?.clientCa === undefined;
-    if (isOpen && !isLoopbackHost(bareHost(host)))
-      resolved.logger.warn(
-        { event: "no-authentication", address: `${host}:${listener.port}` },
-        "anyone who can reach this address can take numbers, release leases and copy the state; restrict it with --access or --tls-client-ca",
-      );
-    return new OracleServer(serving, resolved, startedAtMs, {
-      listener,
-      methods,
-      health,
-      reflection,
-      address: `${host}:${listener.port}`,
-    });
+    const room = findConnectionRoom();
+    const httpMax = httpAt === undefined ? 0 : Math.min(HTTP_CONNECTIONS_MAX, Math.ceil(room / 2));
+    const parts = { tls, options: resolved, serving, methods };
+    const connectionsMax = Math.max(1, Math.min(CONNECTIONS_MAX, room - httpMax));
+    const http =
+      httpAt && (await openPort(httpAt, { ...parts, connectionsMax: httpMax }, listenForHttp));
+    try {
+      const { opened, address } = await openPort(grpcAt, { ...parts, connectionsMax }, listen);
+      const isOpen = resolved.access === undefined && tls?.clientCa === undefined;
+      const isExposed = (at: Address | undefined) => at && !isLoopbackHost(bareHost(at.host));
+      const exposed = isExposed(grpcAt) ? address : isExposed(httpAt) ? http?.address : undefined;
+      if (isOpen && exposed !== undefined)
+        resolved.logger.warn(
+          { event: "no-authentication", address: exposed },
+          "anyone who can reach this address can take numbers, release leases and copy the state; restrict it with --access or --tls-client-ca",
+        );
+      const own = { listener: opened, address, http, methods, health, reflection };
+      return new OracleServer(serving, resolved, startedAtMs, own);
+    } catch (error) {
+      await http?.opened.close(0);
+      throw error;
+    }
   }
 
   /**
@@ -212,6 +236,7 @@ export class OracleServer {
       );
     checkTls(tls);
     this.#listener.renew(tls);
+    this.#http?.renew(tls);
     this.#serving.access.setOwnCertificate(tls.cert);
   }
 
@@ -286,7 +311,7 @@ export class OracleServer {
     this.#closing ??= (async () => {
       this.#health?.close();
       this.#reflection?.close();
-      await this.#listener?.close(graceMs);
+      await Promise.all([this.#listener?.close(graceMs), this.#http?.close(graceMs)]);
       this.#serving.stop();
       await this.done.catch(() => undefined);
     })();
@@ -319,58 +344,90 @@ export class OracleServer {
 interface OwnPort {
   readonly listener: Listener;
   readonly address: string;
+  readonly http: { readonly opened: HttpPort; readonly address: string } | undefined;
   readonly methods: readonly RuledMethod[];
   readonly health: HealthStates;
   readonly reflection: Reflection | undefined;
 }
 
-interface ListenParts {
+/** The HTTP API is loaded only if it is used. */
+type HttpPort = import("../http/port.ts").HttpPort;
+
+interface Address {
+  /** An IPv6 address has brackets only if the option had them. */
   readonly host: string;
   readonly port: number;
-  readonly tls: TlsOptions | undefined;
-  readonly options: ServingOptions;
-  readonly methods: readonly RuledMethod[];
-  readonly measures: Measures;
 }
 
-async function listen({
-  host,
-  port,
-  tls,
-  options,
-  methods,
-  measures,
-}: ListenParts): Promise<Listener> {
-  const { logger } = options;
-  if (tls !== undefined) checkTls(tls);
+interface ListenParts {
+  readonly tls: TlsOptions | undefined;
+  readonly options: ServingOptions;
+  readonly serving: Serving;
+  readonly methods: readonly RuledMethod[];
+  readonly connectionsMax: number;
+}
+
+function parseListen(option: string, text: string): Address {
+  const [, host = "", port = ""] = /^(\S+):(\d{1,5})$/.exec(text) ?? [];
+  if (host === "") throw invalidOption(`${option} "${text}" is not HOST:PORT`);
+  return { host, port: Number(port) };
+}
+
+/** Returns how many connections the file descriptors allow, on all ports together. */
+function findConnectionRoom(): number {
   const room = descriptorRoom();
-  const connectionsMax =
-    room === undefined
-      ? CONNECTIONS_MAX
-      : Math.max(1, Math.min(CONNECTIONS_MAX, room.limit - room.open - DESCRIPTORS_RESERVED));
-  try {
-    return await Listener.listen({
-      host,
-      port,
-      tls,
-      methods,
-      messageMax: REQUEST_BYTES_MAX,
-      connectionsMax,
-      logger,
-      onCallRefused: measures.countRefused,
-      onRefused: (count) => {
-        if (count === 1 || count % 1_000 === 0)
-          logger.warn(
-            { event: "connection-refused", connectionsMax, count },
-            "refused a connection because the connection limit was reached",
-          );
-      },
-    });
-  } catch (error) {
+  if (room === undefined) return Number.POSITIVE_INFINITY;
+  return Math.max(1, room.limit - room.open - DESCRIPTORS_RESERVED);
+}
+
+/** @throws OracleError TSO_INVALID_OPTION if `open` fails. */
+async function openPort<Port extends { readonly port: number }>(
+  { host, port }: Address,
+  parts: ListenParts,
+  open: (at: Address, parts: ListenParts) => Promise<Port>,
+): Promise<{ readonly opened: Port; readonly address: string }> {
+  const opened = await open({ host: bareHost(host), port }, parts).catch((error: unknown) => {
     throw invalidOption(`cannot listen on ${hostPort({ host, port })}: ${messageOf(error)}`, {
       cause: error,
     });
-  }
+  });
+  return { opened, address: `${host}:${opened.port}` };
+}
+
+function listen(at: Address, parts: ListenParts): Promise<Listener> {
+  const { tls, options, serving, methods, connectionsMax } = parts;
+  const { logger } = options;
+  return Listener.listen({
+    ...at,
+    tls,
+    methods,
+    messageMax: REQUEST_BYTES_MAX,
+    connectionsMax,
+    logger,
+    onCallRefused: serving.measures.countRefused,
+    onRefused: (count) => {
+      if (count === 1 || count % 1_000 === 0)
+        logger.warn(
+          { event: "connection-refused", connectionsMax, count },
+          "refused a connection because the connection limit was reached",
+        );
+    },
+  });
+}
+
+async function listenForHttp(at: Address, parts: ListenParts): Promise<HttpPort> {
+  const { tls, options, serving, methods, connectionsMax } = parts;
+  const { HttpPort } = await import("../http/port.ts");
+  return HttpPort.listen({
+    ...at,
+    tls,
+    methods: methods.filter((method) => "handle" in method),
+    connectionsMax,
+    logger: options.logger,
+    allowTokensWithoutTls: options.allowTokensWithoutTls,
+    nameOf: (caller) => serving.access.nameOf(caller),
+    reportBug: (error) => serving.reportBug(error),
+  });
 }
 
 /** @throws OracleError TSO_INVALID_OPTION */

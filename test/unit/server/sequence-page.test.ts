@@ -16,10 +16,11 @@ async function listed(
   view: OracleTables,
   size: number,
   between: () => void = () => undefined,
+  prefixes?: readonly string[],
 ): Promise<readonly string[]> {
   const keys: string[] = [];
   for (let after = ""; ; between()) {
-    const page = await pages.read({ view, epoch: epoch(1n) }, { after, size });
+    const page = await pages.read({ view, epoch: epoch(1n) }, { after, size, prefixes });
     const { sequences, nextPageToken } = ListSeqsResponse.decode(page);
     expect(sequences.length).toBeLessThanOrEqual(size);
     keys.push(...sequences.map(({ key }) => key));
@@ -56,6 +57,34 @@ property(
   ),
   { runs: 30 },
 );
+
+property(
+  "with prefixes, which may overlap, the pages have exactly the keys that match",
+  fc.asyncProperty(
+    keysOf(1_500),
+    fc.array(fc.string({ unit: characters, maxLength: 3 }), { maxLength: 5 }),
+    fc.integer({ min: 1, max: 100 }),
+    async (keys, prefixes, size) => {
+      const tables = new OracleTables();
+      add(tables, keys);
+      expect(await listed(new SequencePages(), tables, size, undefined, prefixes)).toEqual(
+        byBytes(keys.filter((key) => prefixes.some((prefix) => key.startsWith(prefix)))),
+      );
+    },
+  ),
+  { runs: 50 },
+);
+
+test("prefixes also apply before the keys are sorted", async () => {
+  const tables = new OracleTables();
+  add(
+    tables,
+    Array.from({ length: 10_100 }, (_, index) => `${index}`),
+  );
+  expect(await listed(new SequencePages(), tables, 5, undefined, ["777"])).toEqual(
+    Array.from({ length: 11 }, (_, index) => `777${index === 0 ? "" : index - 1}`),
+  );
+});
 
 test("a view that was replaced is listed anew", async () => {
   const pages = new SequencePages();

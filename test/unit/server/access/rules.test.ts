@@ -1,0 +1,103 @@
+import fc from "fast-check";
+import { expect, test } from "vitest";
+import { OracleError } from "../../../../src/base/errors.ts";
+import { readCertificate } from "../../../../src/grpc/remote.ts";
+import { parseJson } from "../../../../src/server/access/json.ts";
+import { createToken, parseAccess } from "../../../../src/server/access/rules.ts";
+import { property } from "../../../support/property.ts";
+
+const { token, hash } = createToken();
+
+function problemOf(text: string | Uint8Array): string {
+  try {
+    parseAccess(text);
+  } catch (error) {
+    if (error instanceof OracleError && error.code === "TSO_INVALID_OPTION") return error.message;
+    throw error;
+  }
+  return "accepted";
+}
+
+test.each([
+  ["", "line 1, column 1"],
+  ["[]", "a list"],
+  ["null", "null"],
+  ['{"a": {},\n}', "line 2, column 1"],
+  ["{} {}", "line 1, column 4"],
+  [`{"a": {"tokens": [${token}]}}`, "line 1, column 19"],
+  ["[".repeat(10_000), "nested"],
+  ['{"a": {},\n "\\u0061": {}}', "line 2, column 2: this user is listed twice"],
+  ['{"a": {"take": [], "take": [""]}}', "this field is listed twice"],
+  ['{"__proto__": {"admin": true}}', '"__proto__"'],
+  ['{"a": {"__proto__": {"admin": true}}}', 'unknown field "__proto__"'],
+  ['{"": {}}', "1 to 64"],
+  [`{"${token}": {}}`, "user number 1"],
+  [`{"a": "${token}"}`, "a string"],
+  [`{"a": {"${token}": true}}`, "unknown field number 1"],
+  ['{"a": {"token": []}}', 'user "a": unknown field "token"'],
+  [`{"a": {"tokens": ["${token}"]}}`, "tokens[0] must be the hash"],
+  [`{"a": {"tokens": "${token}"}}`, "tokens must be a list"],
+  [
+    `{"a": {"tokens": ["${hash}"]}, "b": {"tokens": ["${hash.toUpperCase()}"]}}`,
+    'user "b": tokens[0] is already listed for user "a"',
+  ],
+  ['{"a": {"certificates": ["x.y"]}, "b": {"certificates": ["X.y"]}}', "already listed"],
+  ['{"a": {"certificates": [""]}}', "certificates[0]"],
+  ['{"a": {"certificates": ["DNS:x.y"]}}', "certificates[0]"],
+  [`{"a": {"certificates": ["${token}"]}}`, "certificates[0]"],
+  ['{"a": {"admin": "false"}}', "admin must be true or false"],
+  ['{"a": {"admin": null}}', "admin must be true or false"],
+  ['{"a": {"take": true}}', '[""]'],
+  ['{"a": {"read": ["shop/*"]}}', '[""]'],
+  ['{"a": {"take": ["x", 1]}}', "take[1]"],
+  ['{"a": {"take": ["\\ud83d"]}}', "take[0]"],
+  ['{"a": {"timestamps": false, "leases": ["x"]}}', "leases include timestamps"],
+])("a mistake is reported with its place, and without the token (%#)", (text, expected) => {
+  expect(problemOf(text)).toContain(expected);
+  expect(problemOf(text)).not.toContain(token.slice(4, 10));
+});
+
+test("a byte order mark is accepted in UTF-8, and UTF-16 is rejected", () => {
+  const text = `\ufeff{"constructor": {"tokens": ["${hash}"]}}`;
+  for (const file of [text, Buffer.from(text)])
+    expect(parseAccess(file).findByToken(token)?.name).toBe("constructor");
+  expect(parseAccess(text).findByName("toString")).toBeUndefined();
+  expect(problemOf(Buffer.from(text, "utf16le"))).toContain("UTF-8");
+});
+
+property(
+  "the reader of JSON agrees with JSON.parse",
+  fc.property(fc.jsonValue({ maxDepth: 3, stringUnit: "binary" }), fc.nat(2), (value, indent) => {
+    const text = JSON.stringify(value, undefined, indent);
+    expect(JSON.stringify(parseJson(text))).toBe(JSON.stringify(JSON.parse(text)));
+  }),
+);
+
+test.each([
+  ["DNS:OPS.internal", "x", true],
+  ["IP Address:127.0.0.1, URI:spiffe://org/ops", "x", true],
+  ["IP Address:127.0.0.1", "ops.internal", true],
+  ["DNS:other", "ops.internal", false],
+  ["DNS:ops.internal, DNS:shop.internal", "x", false],
+  ["DNS:*.internal", "x", false],
+  ["DNS:spiffe://org/ops", "x", false],
+  ["email:ops.internal", "x", false],
+  ['URI:"a:b\\u002c DNS:ops.internal"', "x", false],
+  ['DirName:"CN=a, DNS:ops.internal, O=b"', "x", false],
+])(
+  "the certificate with %s and common name %s is an administrator's: %s",
+  (subjectaltname, CN, isAdmin) => {
+    const rules = parseAccess(
+      JSON.stringify({
+        ops: { certificates: ["ops.internal", "spiffe://org/ops"], admin: true },
+        shop: { certificates: ["shop.internal"] },
+      }),
+    );
+    const certificate = readCertificate({
+      fingerprint256: "00",
+      subjectaltname,
+      subject: { CN } as never,
+    });
+    expect(certificate && rules.isAdmin(certificate)).toBe(isAdmin);
+  },
+);

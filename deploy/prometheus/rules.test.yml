@@ -455,6 +455,10 @@ tests:
       - eval_time: 14m
         alertname: TsoracleRestartsOften
       - eval_time: 14m
+        alertname: TsoracleCertificateExpiresSoon
+      - eval_time: 14m
+        alertname: TsoracleCertificateExpired
+      - eval_time: 14m
         alertname: TsoracleLogLinesDropped
       - eval_time: 16m
         alertname: TsoracleStoreNeedsCare
@@ -726,6 +730,10 @@ tests:
       - eval_time: 30m
         alertname: TsoracleRestartsOften
       - eval_time: 30m
+        alertname: TsoracleCertificateExpiresSoon
+      - eval_time: 30m
+        alertname: TsoracleCertificateExpired
+      - eval_time: 30m
         alertname: TsoracleLogLinesDropped
   - name: TsoracleEventLoopSlow
     interval: 1m
@@ -748,6 +756,214 @@ tests:
               description: >-
                 The process is not getting enough CPU time, which can cause unnecessary elections. Check the CPU
                 limit of the container and other programs on the machine.
+  - name: TsoracleCertificateExpiresSoon
+    interval: 1m
+    input_series:
+      - series: 'tsoracle_certificate_expiry_timestamp_seconds{job="tsoracle",instance="a:9551",use="peer-ca"}'
+        values: "1210200+0x20"
+      - series: 'tsoracle_certificate_lifetime_seconds{job="tsoracle",instance="a:9551",use="peer-ca"}'
+        values: "31536000+0x20"
+    alert_rule_test:
+      - eval_time: 14m
+        alertname: TsoracleCertificateExpiresSoon
+      - eval_time: 20m
+        alertname: TsoracleCertificateExpiresSoon
+        exp_alerts:
+          - exp_labels:
+              severity: warning
+              job: tsoracle
+              instance: "a:9551"
+              use: peer-ca
+            exp_annotations:
+              summary: "The peer-ca certificate of a:9551 expires in 13d 23h 50m 0s"
+              description: >-
+                New connections will fail once it has expired. `tsoracle status` names the certificate and its
+                option. If it has been renewed already, the node's log says why it refuses the new files.
+  - name: a certificate for one hour that is renewed in time
+    interval: 1m
+    input_series:
+      - series: 'tsoracle_certificate_expiry_timestamp_seconds{job="tsoracle",instance="a:9551",use="server"}'
+        values: "3600+0x39 6000+0x30"
+      - series: 'tsoracle_certificate_lifetime_seconds{job="tsoracle",instance="a:9551",use="server"}'
+        values: "3600+0x70"
+    alert_rule_test:
+      - eval_time: 10m
+        alertname: TsoracleNotServing
+      - eval_time: 10m
+        alertname: TsoracleNodeDown
+      - eval_time: 10m
+        alertname: TsoraclePeerNotConnected
+      - eval_time: 10m
+        alertname: TsoraclePeerLags
+      - eval_time: 10m
+        alertname: TsoracleLeaderChangesOften
+      - eval_time: 10m
+        alertname: TsoracleCallsFail
+      - eval_time: 10m
+        alertname: TsoracleWindowWaits
+      - eval_time: 10m
+        alertname: TsoracleFlushesSlow
+      - eval_time: 10m
+        alertname: TsoracleWriteHangs
+      - eval_time: 10m
+        alertname: TsoracleFollowerWriteHangs
+      - eval_time: 10m
+        alertname: TsoracleDiskNearlyFull
+      - eval_time: 10m
+        alertname: TsoracleDiskFullSoon
+      - eval_time: 10m
+        alertname: TsoracleStoreUnavailable
+      - eval_time: 10m
+        alertname: TsoracleStoreFails
+      - eval_time: 10m
+        alertname: TsoracleStoreNeedsCare
+      - eval_time: 10m
+        alertname: TsoracleReplicasDiffer
+      - eval_time: 10m
+        alertname: TsoracleMigrationFails
+      - eval_time: 10m
+        alertname: TsoracleSequencesNearLimit
+      - eval_time: 10m
+        alertname: TsoracleClaimsNearLimit
+      - eval_time: 10m
+        alertname: TsoracleSessionsNearLimit
+      - eval_time: 10m
+        alertname: TsoracleFileDescriptorsNearLimit
+      - eval_time: 10m
+        alertname: TsoracleEventLoopSlow
+      - eval_time: 10m
+        alertname: TsoracleRestartsOften
+      - eval_time: 10m
+        alertname: TsoracleCertificateExpiresSoon
+      - eval_time: 10m
+        alertname: TsoracleCertificateExpired
+      - eval_time: 10m
+        alertname: TsoracleLogLinesDropped
+      - eval_time: 39m
+        alertname: TsoracleNotServing
+      - eval_time: 39m
+        alertname: TsoracleNodeDown
+      - eval_time: 39m
+        alertname: TsoraclePeerNotConnected
+      - eval_time: 39m
+        alertname: TsoraclePeerLags
+      - eval_time: 39m
+        alertname: TsoracleLeaderChangesOften
+      - eval_time: 39m
+        alertname: TsoracleCallsFail
+      - eval_time: 39m
+        alertname: TsoracleWindowWaits
+      - eval_time: 39m
+        alertname: TsoracleFlushesSlow
+      - eval_time: 39m
+        alertname: TsoracleWriteHangs
+      - eval_time: 39m
+        alertname: TsoracleFollowerWriteHangs
+      - eval_time: 39m
+        alertname: TsoracleDiskNearlyFull
+      - eval_time: 39m
+        alertname: TsoracleDiskFullSoon
+      - eval_time: 39m
+        alertname: TsoracleStoreUnavailable
+      - eval_time: 39m
+        alertname: TsoracleStoreFails
+      - eval_time: 39m
+        alertname: TsoracleStoreNeedsCare
+      - eval_time: 39m
+        alertname: TsoracleReplicasDiffer
+      - eval_time: 39m
+        alertname: TsoracleMigrationFails
+      - eval_time: 39m
+        alertname: TsoracleSequencesNearLimit
+      - eval_time: 39m
+        alertname: TsoracleClaimsNearLimit
+      - eval_time: 39m
+        alertname: TsoracleSessionsNearLimit
+      - eval_time: 39m
+        alertname: TsoracleFileDescriptorsNearLimit
+      - eval_time: 39m
+        alertname: TsoracleEventLoopSlow
+      - eval_time: 39m
+        alertname: TsoracleRestartsOften
+      - eval_time: 39m
+        alertname: TsoracleCertificateExpiresSoon
+      - eval_time: 39m
+        alertname: TsoracleCertificateExpired
+      - eval_time: 39m
+        alertname: TsoracleLogLinesDropped
+      - eval_time: 70m
+        alertname: TsoracleNotServing
+      - eval_time: 70m
+        alertname: TsoracleNodeDown
+      - eval_time: 70m
+        alertname: TsoraclePeerNotConnected
+      - eval_time: 70m
+        alertname: TsoraclePeerLags
+      - eval_time: 70m
+        alertname: TsoracleLeaderChangesOften
+      - eval_time: 70m
+        alertname: TsoracleCallsFail
+      - eval_time: 70m
+        alertname: TsoracleWindowWaits
+      - eval_time: 70m
+        alertname: TsoracleFlushesSlow
+      - eval_time: 70m
+        alertname: TsoracleWriteHangs
+      - eval_time: 70m
+        alertname: TsoracleFollowerWriteHangs
+      - eval_time: 70m
+        alertname: TsoracleDiskNearlyFull
+      - eval_time: 70m
+        alertname: TsoracleDiskFullSoon
+      - eval_time: 70m
+        alertname: TsoracleStoreUnavailable
+      - eval_time: 70m
+        alertname: TsoracleStoreFails
+      - eval_time: 70m
+        alertname: TsoracleStoreNeedsCare
+      - eval_time: 70m
+        alertname: TsoracleReplicasDiffer
+      - eval_time: 70m
+        alertname: TsoracleMigrationFails
+      - eval_time: 70m
+        alertname: TsoracleSequencesNearLimit
+      - eval_time: 70m
+        alertname: TsoracleClaimsNearLimit
+      - eval_time: 70m
+        alertname: TsoracleSessionsNearLimit
+      - eval_time: 70m
+        alertname: TsoracleFileDescriptorsNearLimit
+      - eval_time: 70m
+        alertname: TsoracleEventLoopSlow
+      - eval_time: 70m
+        alertname: TsoracleRestartsOften
+      - eval_time: 70m
+        alertname: TsoracleCertificateExpiresSoon
+      - eval_time: 70m
+        alertname: TsoracleCertificateExpired
+      - eval_time: 70m
+        alertname: TsoracleLogLinesDropped
+  - name: TsoracleCertificateExpired
+    interval: 1m
+    input_series:
+      - series: 'tsoracle_certificate_expiry_timestamp_seconds{job="tsoracle",instance="a:9551",use="server"}'
+        values: "300+0x10"
+    alert_rule_test:
+      - eval_time: 4m
+        alertname: TsoracleCertificateExpired
+      - eval_time: 7m
+        alertname: TsoracleCertificateExpired
+        exp_alerts:
+          - exp_labels:
+              severity: critical
+              job: tsoracle
+              instance: "a:9551"
+              use: server
+            exp_annotations:
+              summary: "The server certificate of a:9551 has expired"
+              description: >-
+                Open connections continue, but new ones that depend on the certificate fail. Renew it, or remove
+                it from its file if it is no longer needed. `tsoracle status` or the status page names it.
   - name: TsoracleRestartsOften
     interval: 1m
     input_series:
@@ -968,6 +1184,10 @@ tests:
       - eval_time: 1m
         alertname: TsoracleRestartsOften
       - eval_time: 1m
+        alertname: TsoracleCertificateExpiresSoon
+      - eval_time: 1m
+        alertname: TsoracleCertificateExpired
+      - eval_time: 1m
         alertname: TsoracleLogLinesDropped
       - eval_time: 3m
         alertname: TsoracleNotServing
@@ -1016,6 +1236,10 @@ tests:
       - eval_time: 3m
         alertname: TsoracleRestartsOften
       - eval_time: 3m
+        alertname: TsoracleCertificateExpiresSoon
+      - eval_time: 3m
+        alertname: TsoracleCertificateExpired
+      - eval_time: 3m
         alertname: TsoracleLogLinesDropped
       - eval_time: 10m
         alertname: TsoracleNotServing
@@ -1064,6 +1288,10 @@ tests:
       - eval_time: 10m
         alertname: TsoracleRestartsOften
       - eval_time: 10m
+        alertname: TsoracleCertificateExpiresSoon
+      - eval_time: 10m
+        alertname: TsoracleCertificateExpired
+      - eval_time: 10m
         alertname: TsoracleLogLinesDropped
       - eval_time: 16m
         alertname: TsoracleNotServing
@@ -1112,6 +1340,10 @@ tests:
       - eval_time: 16m
         alertname: TsoracleRestartsOften
       - eval_time: 16m
+        alertname: TsoracleCertificateExpiresSoon
+      - eval_time: 16m
+        alertname: TsoracleCertificateExpired
+      - eval_time: 16m
         alertname: TsoracleLogLinesDropped
       - eval_time: 17m
         alertname: TsoracleNotServing
@@ -1160,6 +1392,10 @@ tests:
       - eval_time: 17m
         alertname: TsoracleRestartsOften
       - eval_time: 17m
+        alertname: TsoracleCertificateExpiresSoon
+      - eval_time: 17m
+        alertname: TsoracleCertificateExpired
+      - eval_time: 17m
         alertname: TsoracleLogLinesDropped
       - eval_time: 21m
         alertname: TsoracleNotServing
@@ -1208,6 +1444,10 @@ tests:
       - eval_time: 21m
         alertname: TsoracleRestartsOften
       - eval_time: 21m
+        alertname: TsoracleCertificateExpiresSoon
+      - eval_time: 21m
+        alertname: TsoracleCertificateExpired
+      - eval_time: 21m
         alertname: TsoracleLogLinesDropped
       - eval_time: 22m
         alertname: TsoracleNotServing
@@ -1256,6 +1496,10 @@ tests:
       - eval_time: 22m
         alertname: TsoracleRestartsOften
       - eval_time: 22m
+        alertname: TsoracleCertificateExpiresSoon
+      - eval_time: 22m
+        alertname: TsoracleCertificateExpired
+      - eval_time: 22m
         alertname: TsoracleLogLinesDropped
       - eval_time: 26m
         alertname: TsoracleNotServing
@@ -1304,6 +1548,10 @@ tests:
       - eval_time: 26m
         alertname: TsoracleRestartsOften
       - eval_time: 26m
+        alertname: TsoracleCertificateExpiresSoon
+      - eval_time: 26m
+        alertname: TsoracleCertificateExpired
+      - eval_time: 26m
         alertname: TsoracleLogLinesDropped
       - eval_time: 27m
         alertname: TsoracleNotServing
@@ -1352,6 +1600,10 @@ tests:
       - eval_time: 27m
         alertname: TsoracleRestartsOften
       - eval_time: 27m
+        alertname: TsoracleCertificateExpiresSoon
+      - eval_time: 27m
+        alertname: TsoracleCertificateExpired
+      - eval_time: 27m
         alertname: TsoracleLogLinesDropped
       - eval_time: 30m
         alertname: TsoracleNotServing
@@ -1400,6 +1652,10 @@ tests:
       - eval_time: 30m
         alertname: TsoracleRestartsOften
       - eval_time: 30m
+        alertname: TsoracleCertificateExpiresSoon
+      - eval_time: 30m
+        alertname: TsoracleCertificateExpired
+      - eval_time: 30m
         alertname: TsoracleLogLinesDropped
       - eval_time: 40m
         alertname: TsoracleNotServing
@@ -1447,5 +1703,9 @@ tests:
         alertname: TsoracleEventLoopSlow
       - eval_time: 40m
         alertname: TsoracleRestartsOften
+      - eval_time: 40m
+        alertname: TsoracleCertificateExpiresSoon
+      - eval_time: 40m
+        alertname: TsoracleCertificateExpired
       - eval_time: 40m
         alertname: TsoracleLogLinesDropped

@@ -257,6 +257,30 @@ groups:
             Check the log before each restart. A node that exits because of a failure logs the reason. If
             there is none, the process was killed, for example by the OOM killer or after a failed liveness
             probe.
+      - alert: TsoracleCertificateExpiresSoon
+        expr: >-
+          tsoracle_certificate_expiry_timestamp_seconds - time() > 0 < 14 * 86400 < 0.2 *
+          tsoracle_certificate_lifetime_seconds
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: >-
+            The {{ $labels.use }} certificate of {{ $labels.instance }} expires in {{ $value |
+            humanizeDuration }}
+          description: >-
+            New connections will fail once it has expired. `tsoracle status` names the certificate and its
+            option. If it has been renewed already, the node's log says why it refuses the new files.
+      - alert: TsoracleCertificateExpired
+        expr: "tsoracle_certificate_expiry_timestamp_seconds - time() <= 0"
+        for: 1m
+        labels:
+          severity: critical
+        annotations:
+          summary: "The {{ $labels.use }} certificate of {{ $labels.instance }} has expired"
+          description: >-
+            Open connections continue, but new ones that depend on the certificate fail. Renew it, or remove
+            it from its file if it is no longer needed. `tsoracle status` or the status page names it.
       - alert: TsoracleLogLinesDropped
         expr: "increase(tsoracle_log_lines_dropped_total[10m]) > 0"
         for: 5m

@@ -270,6 +270,28 @@ export const ALERT_CASES: readonly AlertCase[] = [
     { quietAt: "13m", at: "15m", labels: { quantile: "0.99" }, value: "500ms" },
   ),
   fires(
+    "TsoracleCertificateExpiresSoon",
+    {
+      // It has 14 days left after 10 minutes.
+      [`tsoracle_certificate_expiry_timestamp_seconds{${A},use="peer-ca"}`]: "1210200+0x20",
+      [`tsoracle_certificate_lifetime_seconds{${A},use="peer-ca"}`]: "31536000+0x20",
+    },
+    { quietAt: "14m", at: "20m", labels: { use: "peer-ca" }, value: "13d 23h 50m 0s" },
+  ),
+  {
+    title: "a certificate for one hour that is renewed in time",
+    series: {
+      [`tsoracle_certificate_expiry_timestamp_seconds{${A},use="server"}`]: "3600+0x39 6000+0x30",
+      [`tsoracle_certificate_lifetime_seconds{${A},use="server"}`]: "3600+0x70",
+    },
+    quiet: { at: ["10m", "39m", "70m"] },
+  },
+  fires(
+    "TsoracleCertificateExpired",
+    { [`tsoracle_certificate_expiry_timestamp_seconds{${A},use="server"}`]: "300+0x10" },
+    { quietAt: "4m", at: "7m", labels: { use: "server" } },
+  ),
+  fires(
     "TsoracleRestartsOften",
     {
       [`process_start_time_seconds{${A}}`]:

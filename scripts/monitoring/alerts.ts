@@ -6,6 +6,8 @@
  * exists for all targets, so the rules select it by a job name that contains "tsoracle".
  */
 
+import { EXPIRY_WARNING } from "../../src/server/rpc/diagnosis.ts";
+
 export interface Alert {
   readonly name: string;
   readonly severity: "critical" | "warning";
@@ -20,6 +22,7 @@ export interface Alert {
 
 const UP = 'up{job=~".*tsoracle.*"}';
 const HUNG = "tsoracle_write_in_progress_seconds > 10";
+const CERTIFICATE_LEFT = "tsoracle_certificate_expiry_timestamp_seconds - time()";
 const CLUSTER = "cluster, namespace, job";
 /** Statuses that indicate a server failure or overload. Redirects to the leader are excluded. */
 export const FAILURES = "DEADLINE_EXCEEDED|INTERNAL|RESOURCE_EXHAUSTED|UNAVAILABLE|UNKNOWN";
@@ -291,6 +294,28 @@ export const ALERTS: readonly Alert[] = [
       "Check the log before each restart. A node that exits because of a failure logs the " +
       "reason. If there is none, the process was killed, for example by the OOM killer or after " +
       "a failed liveness probe.",
+  },
+  {
+    name: "TsoracleCertificateExpiresSoon",
+    severity: "warning",
+    for: "5m",
+    query:
+      `${CERTIFICATE_LEFT} > 0 < ${EXPIRY_WARNING.days} * 86400` +
+      ` < ${EXPIRY_WARNING.share} * tsoracle_certificate_lifetime_seconds`,
+    summary: "The {{ $labels.use }} certificate of {{ $labels.instance }} expires in {{ $value | humanizeDuration }}",
+    description:
+      "New connections will fail once it has expired. `tsoracle status` names the certificate and " +
+      "its option. If it has been renewed already, the node's log says why it refuses the new files.",
+  },
+  {
+    name: "TsoracleCertificateExpired",
+    severity: "critical",
+    for: "1m",
+    query: `${CERTIFICATE_LEFT} <= 0`,
+    summary: "The {{ $labels.use }} certificate of {{ $labels.instance }} has expired",
+    description:
+      "Open connections continue, but new ones that depend on the certificate fail. Renew it, or " +
+      "remove it from its file if it is no longer needed. `tsoracle status` or the status page names it.",
   },
   {
     name: "TsoracleLogLinesDropped",

@@ -95,6 +95,8 @@ interface Details {
   readonly residentBytes: number | undefined;
   readonly openDescriptors: number | undefined;
   readonly maxDescriptors: number | undefined;
+  /** The certificate that expires first. */
+  readonly certificate?: { readonly use: string; readonly expiresAtMs: number } | undefined;
 }
 
 export interface StatusParts {
@@ -160,6 +162,7 @@ export function statusOf({ server, process, history, nowMs }: StatusParts): Stat
       residentBytes: process.residentBytes,
       openDescriptors: process.openDescriptors,
       maxDescriptors: process.maxDescriptors,
+      certificate: server.certificates?.[0],
     },
   };
 }

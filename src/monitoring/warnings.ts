@@ -6,6 +6,7 @@
 import { formatCount, formatElapsed } from "../format.ts";
 import { NEARLY_FULL } from "../oracle/rules/limits.ts";
 import {
+  checkCertificate,
   checkClaims,
   checkDiskRoom,
   checkLag,
@@ -63,6 +64,7 @@ export function findWarnings(inputs: WarningInputs): readonly Warning[] {
     ...checkPeers(inputs),
     ...checkState(inputs),
     ...checkClaimTables(inputs),
+    ...(inputs.server.certificates ?? []).flatMap((each) => checkCertificate(each, inputs.nowMs)),
     ...checkProcess(inputs),
     ...checkFaults(inputs),
   ];

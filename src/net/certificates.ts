@@ -176,7 +176,8 @@ function findMismatch(
   return `${use.key} is not the key of ${use.cert}${types}: use the key for which the certificate was issued`;
 }
 
-function findMissingUsage(leaf: X509Certificate, use: TlsUse): string | undefined {
+/** Returns why the extended key usages of `leaf` do not permit its role, or `undefined`. */
+export function findMissingUsage(leaf: X509Certificate, use: TlsUse): string | undefined {
   const usages: readonly string[] | undefined = leaf.keyUsage;
   const needed = USAGES[use.role];
   if (usages === undefined || needed.every((each) => usages.includes(USAGE_IDS[each])))

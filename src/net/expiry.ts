@@ -1,5 +1,6 @@
 /** The expiry dates of the certificates that this process is using. */
 
+import type { X509Certificate } from "node:crypto";
 import { formatName, type Pem, readCertificates, type TlsSet } from "./certificates.ts";
 
 /** The certificate that expires first among those that a process uses for one purpose. */
@@ -18,16 +19,42 @@ export interface CertificateExpiry {
 
 type Connection = "server" | "peer" | "etcd" | "postgres";
 
+/** How often `followCertificates` reads its set, in ms. */
+const FOLLOW_MS = 10_000;
+
 const inUse = new Map<object, readonly CertificateExpiry[]>();
 
 /** Records that `owner` uses `set` in place of its previous one, until `forgetCertificates`. */
 export function recordCertificates(owner: object, connection: Connection, set: TlsSet): void {
   const caUse = connection === "server" ? "client-ca" : `${connection}-ca`;
-  inUse.set(owner, [...readExpiries(connection, set.cert), ...readExpiries(caUse, set.ca)]);
+  const found = [readExpiry(connection, set.cert), readExpiry(caUse, set.ca)];
+  inUse.set(owner, found.filter((each) => each !== undefined));
 }
 
 export function forgetCertificates(owner: object): void {
   inUse.delete(owner);
+}
+
+/**
+ * Records a set that is read anew for each connection, so that a renewal is noticed while the old
+ * connection is still open. Returns a function that forgets it.
+ */
+export function followCertificates(
+  connection: Connection,
+  read: () => Promise<TlsSet>,
+): () => void {
+  const update = (): void =>
+    void read().then(
+      (set) => inUse.has(timer) && recordCertificates(timer, connection, set),
+      () => undefined, // the next connection reports the error
+    );
+  const timer = setInterval(update, FOLLOW_MS).unref();
+  inUse.set(timer, []);
+  update();
+  return () => {
+    clearInterval(timer);
+    forgetCertificates(timer);
+  };
 }
 
 /** Returns one entry for each use, the earliest first. */
@@ -36,15 +63,18 @@ export function listExpiries(): readonly CertificateExpiry[] {
   return all.filter((each, at) => all.findIndex(({ use }) => use === each.use) === at);
 }
 
-/** Returns the certificate in `pem` that expires first, or nothing if there is none. */
-export function readExpiries(use: string, pem: Pem | undefined): readonly CertificateExpiry[] {
-  return readCertificates(pem ?? "")
-    .map(({ subject, validFrom, validTo }) => ({
+export function findFirstToExpire(pem: Pem): X509Certificate | undefined {
+  return readCertificates(pem).toSorted((a, b) => Date.parse(a.validTo) - Date.parse(b.validTo))[0];
+}
+
+function readExpiry(use: string, pem: Pem = ""): CertificateExpiry | undefined {
+  const first = findFirstToExpire(pem);
+  return (
+    first && {
       use,
-      subject: formatName(subject),
-      validFromMs: Date.parse(validFrom),
-      expiresAtMs: Date.parse(validTo),
-    }))
-    .sort((a, b) => a.expiresAtMs - b.expiresAtMs)
-    .slice(0, 1);
+      subject: formatName(first.subject),
+      validFromMs: Date.parse(first.validFrom),
+      expiresAtMs: Date.parse(first.validTo),
+    }
+  );
 }

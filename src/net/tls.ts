@@ -2,7 +2,7 @@
 
 import { isIP } from "node:net";
 import type { SecureContext } from "node:tls";
-import { invalidOption, messageOf } from "../base/errors.ts";
+import { invalidOption } from "../base/errors.ts";
 import { findFlaw, loadTls, type TlsSet, type TlsUse } from "./certificates.ts";
 import { bareHost } from "./host.ts";
 import { type Remedies, reasonOf } from "./reasons.ts";
@@ -63,11 +63,7 @@ export function clientSecurity(
     );
   }
   const set = { ca, cert, key };
-  try {
-    return { context: loadTls(set, use), serverName, set, use };
-  } catch (error) {
-    throw invalidOption(`tls: ${messageOf(error)}`, { cause: error });
-  }
+  return { context: loadTls(set, use), serverName, set, use };
 }
 
 /**

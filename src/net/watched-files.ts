@@ -10,8 +10,8 @@ export interface WatchedFilesOptions {
   readonly everyMs: number;
   /**
    * Called when any file has changed. `contentsOf` returns the contents of a watched path. If
-   * `onChange` throws, `onProblem` receives the reason, and `onChange` is called again after the
-   * next change, because a certificate may be replaced shortly before its key.
+   * `onChange` throws, `onProblem` receives the reason, and `onChange` is called again at every
+   * check, because a certificate may become valid later.
    */
   readonly onChange: (contentsOf: (path: string) => Uint8Array) => void;
   /**
@@ -87,7 +87,7 @@ export class WatchedFiles {
     }
     if (this.#stopped) return { type };
     if (problem === undefined) {
-      if (!isSame(found, this.#known)) {
+      if (this.#refusal !== undefined || !isSame(found, this.#known)) {
         this.#apply(found);
         type = "changed";
       }

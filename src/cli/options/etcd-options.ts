@@ -3,12 +3,13 @@
 import type { Command, Option } from "commander";
 import { usageError } from "../../base/exit-codes.ts";
 import type { Logger } from "../../base/logger.ts";
-import { type ClientTls, clientSecurity } from "../../net/tls.ts";
+import { loadRenewal, loadTls } from "../../net/certificates.ts";
+import type { ClientTls } from "../../net/tls.ts";
 import type { EtcdAccess } from "../../stores/etcd/options.ts";
 import { option } from "./config.ts";
 import { readPasswordFile } from "./password-file.ts";
 import { watchRenewals } from "./renewal.ts";
-import { readPem } from "./tls.ts";
+import { describeFiles, readPem } from "./tls.ts";
 
 export interface EtcdLocation extends EtcdAccess {
   readonly prefix: string;
@@ -114,9 +115,10 @@ async function readTlsFiles({ etcdCa, etcdCert, etcdKey }: EtcdFlags): Promise<F
 function tlsOf(
   { etcdCa, etcdCert, etcdKey }: EtcdFlags,
   contentsOf: (path: string) => Uint8Array | undefined,
+  check = loadTls,
 ): ClientTls {
   const [ca, cert, key] = [etcdCa, etcdCert, etcdKey].map((path) => path && contentsOf(path));
-  clientSecurity({ ca, cert, key });
+  check({ ca, cert, key }, describeFiles("client", "--etcd", { ca: etcdCa, cert: etcdCert, key: etcdKey }));
   return { ca, cert, key };
 }
 
@@ -126,7 +128,7 @@ function watchTls(flags: EtcdFlags, files: Files, logger: Logger): () => ClientT
     files,
     cert: flags.etcdCert,
     use: (contentsOf) => {
-      tls = tlsOf(flags, contentsOf);
+      tls = tlsOf(flags, contentsOf, loadRenewal);
     },
     logger,
     event: "etcd-tls",

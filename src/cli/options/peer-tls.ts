@@ -4,14 +4,12 @@ import { isIP } from "node:net";
 import { messageOf } from "../../base/errors.ts";
 import { usageError } from "../../base/exit-codes.ts";
 import type { Logger } from "../../base/logger.ts";
+import { findMissingUsage, loadTls } from "../../net/certificates.ts";
 import { serverNames } from "../../net/tls.ts";
 import type { GrpcTransport } from "../../paxos/transport/grpc.ts";
-import { type PeerTls, peerContext } from "../../paxos/transport/peer-certificate.ts";
+import { type PeerTls } from "../../paxos/transport/peer-certificate.ts";
 import { watchRenewals } from "./renewal.ts";
-import { type PeerTlsFlags, readPem } from "./tls.ts";
-
-/** The extended key usages serverAuth and clientAuth. */
-const USAGES = ["1.3.6.1.5.5.7.3.1", "1.3.6.1.5.5.7.3.2"];
+import { describeFiles, type PeerTlsFlags, readPem } from "./tls.ts";
 
 /** The certificate in use, and the paths of its files. */
 export interface PeerTlsFiles {
@@ -95,20 +93,19 @@ export function reloadPeerTlsOnChange(
   });
 }
 
-/** Returns a locally detectable reason why every peer would reject the certificate, if any. */
-function findProblem({ paths: { cert, key, ca }, tls, host }: PeerTlsFiles): string | undefined {
+/** Returns why every peer would reject a node with this certificate, whatever the time. */
+function findProblem({ paths, tls, host }: PeerTlsFiles): string | undefined {
+  const use = describeFiles("peer", "--peer-tls", paths);
   try {
-    peerContext(tls);
+    loadTls(tls, use);
   } catch (error) {
-    return `--peer-tls-cert ${cert}, --peer-tls-key ${key}, --peer-tls-ca ${ca}: ${messageOf(error)}`;
+    return messageOf(error);
   }
   if (host === undefined) return undefined;
   const certificate = new X509Certificate(tls.cert);
   const { checked } = serverNames(host, undefined);
   const name = isIP(checked) === 0 ? certificate.checkHost(checked) : certificate.checkIP(checked);
   if (name === undefined)
-    return `--peer-tls-cert ${cert} is a certificate for ${certificate.subjectAltName ?? "no name"}, but must be valid for ${checked}, the host of this node's peer address`;
-  const usages: readonly string[] | undefined = certificate.keyUsage;
-  if (usages === undefined || USAGES.every((usage) => usages.includes(usage))) return undefined;
-  return `--peer-tls-cert ${cert} must have both serverAuth and clientAuth among its extended key usages`;
+    return `${use.cert} is a certificate for ${certificate.subjectAltName ?? "no name"}, but must be valid for ${checked}, the host of this node's peer address`;
+  return findMissingUsage(certificate, use);
 }

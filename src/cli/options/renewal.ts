@@ -1,15 +1,16 @@
 /** Reloads renewed certificates and passwords while a server runs, and warns before a certificate expires. */
 
-import { X509Certificate } from "node:crypto";
 import type { Logger } from "../../base/logger.ts";
 import { DAY_MS } from "../../format.ts";
+import { findFirstToExpire } from "../../net/expiry.ts";
 import { WatchedFiles, type WatchedFilesOptions } from "../../net/watched-files.ts";
 
 /** How often the files are checked for changes, in ms. */
 const CHECK_MS = 10_000;
+const WARNING_DAYS = 7;
 
 export interface Renewal extends Pick<WatchedFilesOptions, "files"> {
-  /** The path of the certificate, if one of `files` is a certificate that must not expire. */
+  /** The path of the certificate, if one of `files` is a certificate. */
   readonly cert?: string | undefined;
   /** Uses the changed files for new connections. Throws if they cannot be used. */
   readonly use: WatchedFilesOptions["onChange"];
@@ -52,18 +53,13 @@ export async function reloadCertificates(logger: Logger): Promise<void> {
 export function watchRenewals(renewal: Renewal): () => void {
   const { files, cert, use, logger, event, option, renewed, refused } = renewal;
   const [path = ""] = cert === undefined ? files.keys() : [cert];
-  const findExpiry = (contents: Uint8Array, days?: number): string | undefined =>
-    cert === undefined ? undefined : expiryWarning(cert, contents, Date.now(), days);
-  let current = files.get(path) ?? new Uint8Array();
+  let current = files;
   const watched = new WatchedFiles({
     files,
     everyMs: CHECK_MS,
     onChange: (contentsOf) => {
-      const next = contentsOf(path);
-      const expired = findExpiry(next, 0);
-      if (expired !== undefined) throw new Error(expired);
       use(contentsOf);
-      current = next;
+      current = new Map([...files.keys()].map((each) => [each, contentsOf(each)]));
       logger.info({ event: `${event}-renewed`, [option]: path }, renewed);
     },
     onProblem: (details) => logger.warn({ event: `${event}-renewal-failed`, details }, refused),
@@ -71,8 +67,10 @@ export function watchRenewals(renewal: Renewal): () => void {
   const used = { path, files: watched };
   inUse.add(used);
   const warnOfExpiry = (): void => {
-    const warning = findExpiry(current);
-    if (warning !== undefined) logger.warn({ event: "certificate-expires", path }, warning);
+    for (const [path, contents] of current) {
+      const warning = expiryWarning(path, contents, Date.now());
+      if (warning !== undefined) logger.warn({ event: "certificate-expires", path }, warning);
+    }
   };
   warnOfExpiry();
   const timer = setInterval(warnOfExpiry, DAY_MS).unref();
@@ -83,16 +81,12 @@ export function watchRenewals(renewal: Renewal): () => void {
   };
 }
 
-/** Returns `undefined` if the certificate is valid for more than `days` days. */
-export function expiryWarning(
-  path: string,
-  cert: Uint8Array,
-  nowMs: number,
-  days = 7,
-): string | undefined {
-  const { validTo } = new X509Certificate(cert);
+/** Returns `undefined` unless a certificate in `contents` expires within `WARNING_DAYS`. */
+export function expiryWarning(path: string, contents: Uint8Array, nowMs: number): string | undefined {
+  const validTo = findFirstToExpire(contents)?.validTo;
+  if (validTo === undefined) return undefined;
   const left = (Date.parse(validTo) - nowMs) / DAY_MS;
-  if (left > days) return undefined;
+  if (left > WARNING_DAYS) return undefined;
   if (left <= 0) return `${path} has expired: ${validTo}`;
   const whole = Math.floor(left);
   return `${path} expires in ${whole} day${whole === 1 ? "" : "s"}: ${validTo}`;

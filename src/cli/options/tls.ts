@@ -1,11 +1,14 @@
 /** The TLS options, and the reading of the `--tls-*` and `--client-tls-*` PEM files. */
 
+import { existsSync } from "node:fs";
 import { readFile } from "node:fs/promises";
 import { createSecureContext } from "node:tls";
 import type { Command } from "commander";
 import { messageOf } from "../../base/errors.ts";
 import { usageError } from "../../base/exit-codes.ts";
 import type { Logger } from "../../base/logger.ts";
+import { loadRenewal, loadTls, type TlsUse } from "../../net/certificates.ts";
+import { setOfListener } from "../../net/tls-listener.ts";
 import type { OracleServer, TlsOptions } from "../../server/server.ts";
 import { option } from "./config.ts";
 import { watchRenewals } from "./renewal.ts";
@@ -15,6 +18,15 @@ export interface ServerTlsFlags {
   readonly tlsKey?: string;
   readonly tlsClientCa?: string;
 }
+
+interface ServerTlsPaths {
+  readonly cert: string;
+  readonly key: string;
+  readonly clientCas: readonly string[];
+}
+
+/** The contents of the files from which `readTls` made each result, by path. */
+const sources = new WeakMap<TlsOptions, ReadonlyMap<string, Uint8Array>>();
 
 export interface PeerTlsFlags {
   readonly peerTlsCert?: string;
@@ -47,42 +59,66 @@ export async function readTls({
   }
   if (tlsCert === undefined || tlsKey === undefined)
     throw usageError("--tls-cert and --tls-key must be used together");
-  const [cert, key, clientCa] = await Promise.all([
-    readPem("--tls-cert", tlsCert),
-    readPem("--tls-key", tlsKey),
-    tlsClientCa === undefined ? undefined : readPem("--tls-client-ca", tlsClientCa),
+  const files = new Map<string, Uint8Array>([
+    [tlsCert, await readPem("--tls-cert", tlsCert)],
+    [tlsKey, await readPem("--tls-key", tlsKey)],
   ]);
-  checkPair(`--tls-cert ${tlsCert}, --tls-key ${tlsKey}`, { cert, key });
-  return { cert, key, clientCa };
+  const clientCas = splitPaths(tlsClientCa);
+  for (const path of clientCas) files.set(path, await readPem("--tls-client-ca", path));
+  const paths = { cert: tlsCert, key: tlsKey, clientCas };
+  const tls = combineFiles(paths, (path) => files.get(path), loadTls);
+  sources.set(tls, files);
+  return tls;
+}
+
+/** A value that names an existing file is one path, even if it contains a comma. */
+function splitPaths(value: string | undefined): readonly string[] {
+  if (value === undefined) return [];
+  return existsSync(value) ? [value] : value.split(",");
+}
+
+/** @throws OracleError TSO_INVALID_OPTION that identifies the flag and the file. */
+function combineFiles(
+  { cert, key, clientCas }: ServerTlsPaths,
+  contentsOf: (path: string) => Uint8Array | undefined,
+  check: typeof loadTls,
+): TlsOptions {
+  const read = (path: string): Buffer => Buffer.from(contentsOf(path) ?? []);
+  const use = describeFiles("server", "--tls", { cert, key });
+  // A file without a certificate would go unnoticed among the others.
+  for (const path of clientCas) loadTls({ ca: read(path) }, { ...use, ca: `--tls-client-ca ${path}` });
+  const cas = clientCas.flatMap((path) => [read(path), Buffer.from("\n")]);
+  const tls = { cert: read(cert), key: read(key), clientCa: cas.length === 0 ? undefined : Buffer.concat(cas) };
+  check(setOfListener(tls), { ...use, ca: `--tls-client-ca ${clientCas.join(",")}` });
+  return tls;
+}
+
+/** Names the parts of a set by their flags, which start with `prefix`, and their paths. */
+export function describeFiles(
+  role: TlsUse["role"],
+  prefix: string,
+  { cert, key, ca }: { readonly [part in "cert" | "key" | "ca"]?: string | undefined },
+): TlsUse {
+  return { role, cert: `${prefix}-cert ${cert}`, key: `${prefix}-key ${key}`, ca: `${prefix}-ca ${ca}` };
 }
 
 /**
  * Watches the TLS files. When they change, `server` uses them for new connections, without a
- * restart. Also warns before the certificate expires. Returns a function that stops both.
+ * restart. Also warns before a certificate expires. Returns a function that stops both.
  */
 export function reloadTlsOnChange(
   { tlsCert, tlsKey, tlsClientCa }: ServerTlsFlags,
   tls: TlsOptions,
-  server: OracleServer,
+  server: Pick<OracleServer, "renewTls">,
   logger: Logger,
 ): () => void {
-  if (tlsCert === undefined || tlsKey === undefined) return () => undefined;
-  const files = new Map<string, Uint8Array>([
-    [tlsCert, tls.cert],
-    [tlsKey, tls.key],
-  ]);
-  if (tlsClientCa !== undefined && tls.clientCa !== undefined) files.set(tlsClientCa, tls.clientCa);
+  const files = sources.get(tls);
+  if (files === undefined || tlsCert === undefined || tlsKey === undefined) return () => undefined;
+  const paths = { cert: tlsCert, key: tlsKey, clientCas: splitPaths(tlsClientCa) };
   return watchRenewals({
     files,
-    cert: tlsCert,
-    use: (contentsOf) => {
-      const read = (path: string): Buffer => Buffer.from(contentsOf(path));
-      server.renewTls({
-        cert: read(tlsCert),
-        key: read(tlsKey),
-        clientCa: tlsClientCa === undefined ? undefined : read(tlsClientCa),
-      });
-    },
+    cert: paths.cert,
+    use: (contentsOf) => server.renewTls(combineFiles(paths, contentsOf, loadRenewal)),
     logger,
     event: "tls",
     option: "tlsCert",

@@ -322,8 +322,18 @@ function collectFindings(cluster: Cluster): readonly string[] {
   return [
     ...responded.flatMap((response) => selfReportedProblems(cluster, response)),
     ...[...nodes].sort((a, b) => a - b).flatMap((node) => problemsSeenByPeers(cluster, node)),
+    ...describeCertificates(responded),
     ...full.map(({ problem, advice }) => `${problem}. ${advice}`),
   ];
+}
+
+/** Nodes often share a certificate, so each problem is reported once. */
+function describeCertificates(responded: readonly Responded[]): readonly string[] {
+  const names = new Map<string, readonly string[]>();
+  for (const response of responded)
+    for (const { problem } of response.status.certificates)
+      if (problem !== undefined) names.set(problem, [...(names.get(problem) ?? []), nameOf(response)]);
+  return [...names].map(([problem, nodes]) => `${list(nodes)}: ${problem}`);
 }
 
 /** Returns the problems that a node reports about itself. */

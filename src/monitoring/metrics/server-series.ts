@@ -58,6 +58,22 @@ export const SERVER_SERIES: readonly Series[] = [
     read: ({ server }) => server.connectionsRefused,
   },
   {
+    name: "tsoracle_certificate_expiry_timestamp_seconds",
+    type: "gauge",
+    help: "Earliest expiry among the certificates for one use, such as server or peer-ca, in seconds since the Unix epoch.",
+    labels: ["use"],
+    read: ({ server }) =>
+      server.certificates?.map(({ use, expiresAtMs }) => ({ labels: { use }, value: expiresAtMs / 1000 })),
+  },
+  {
+    name: "tsoracle_certificate_lifetime_seconds",
+    type: "gauge",
+    help: "Total validity period of the certificate that expires first, in seconds.",
+    labels: ["use"],
+    read: ({ server }) =>
+      server.certificates?.map(({ use, validFromMs, expiresAtMs }) => ({ labels: { use }, value: (expiresAtMs - validFromMs) / 1000 })),
+  },
+  {
     name: "tsoracle_window_remaining_seconds",
     type: "gauge",
     help: "Time left in the timestamp window, in seconds; 0 if this node is not serving.",

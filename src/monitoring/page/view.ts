@@ -233,7 +233,7 @@ export class View {
       value === undefined ? undefined : this.#texts.bytes(value);
     const of = (value: number, most: number | undefined): string =>
       most === undefined ? count(value) : `${count(value)} of ${count(most)}`;
-    const { freeBytes, residentBytes, openDescriptors, maxDescriptors } = details;
+    const { freeBytes, residentBytes, openDescriptors, maxDescriptors, certificate } = details;
     const rows: readonly (readonly [label: string, value: string | undefined])[] = [
       ["Version", version],
       ["Running for", this.#texts.elapsed(nowMs - startedAtMs)],
@@ -246,6 +246,10 @@ export class View {
       [
         "Open files",
         openDescriptors === undefined ? undefined : of(openDescriptors, maxDescriptors),
+      ],
+      [
+        "First certificate expiry",
+        certificate && `${new Date(certificate.expiresAtMs).toISOString().slice(0, 10)} (${certificate.use})`,
       ],
     ];
     this.#elements.fill("details", rows, () =>

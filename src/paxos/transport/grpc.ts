@@ -2,12 +2,14 @@
 
 import type { ChannelCredentials, ServerCredentials } from "@grpc/grpc-js";
 import { invalidOption } from "../../base/errors.ts";
+import { contextOptions, findFlaw, loadRenewal } from "../../net/certificates.ts";
+import { forgetCertificates, recordCertificates } from "../../net/expiry.ts";
 import { warnOfUnknownOptions } from "../../unknown-options.ts";
 import { Http2Dial } from "./http2/dial.ts";
 import { Http2Listener } from "./http2/listener.ts";
 import { type PeerTransportOptions, resolvePeerTransportOptions } from "./options.ts";
 import { isPortOpen } from "./outside.ts";
-import { type PeerTls, peerContext, peerContextOptions } from "./peer-certificate.ts";
+import { type PeerTls, peerContext, PEER_USE } from "./peer-certificate.ts";
 import { openPort } from "./port.ts";
 import { StreamTransport } from "./stream-transport.ts";
 import type { OpenTransport } from "./transport.ts";
@@ -43,8 +45,8 @@ export interface GrpcPeerOptions extends PeerTransportOptions {
 export interface GrpcTransport extends OpenTransport {
   /**
    * Replaces the certificate for new connections. Open connections are not affected.
-   * @throws OracleError TSO_INVALID_OPTION if the certificate cannot be used, or the transport has
-   * no `tls`. The previous certificate then stays in use.
+   * @throws OracleError TSO_INVALID_OPTION if peers would reject the certificate, for example
+   * because it has expired, or if the transport has no `tls`. The previous one then stays in use.
    */
   renewTls(tls: PeerTls): void;
 }
@@ -67,7 +69,7 @@ export function grpcTransport({
   if (credentials !== undefined && tls !== undefined)
     throw invalidOption("tls and credentials are mutually exclusive: set only one of them");
   if (isOptional && tls === undefined) throw invalidOption("tlsOptional needs tls");
-  let security = tls && { context: peerContext(tls), options: peerContextOptions(tls), isOptional };
+  let security = tls && { context: peerContext(tls), tls, isOptional };
   const listeners = new Set<Http2Listener>();
 
   const open: OpenTransport = async (claim, receiver) => {
@@ -89,27 +91,37 @@ export function grpcTransport({
         isOpen: isPortOpen,
         close: () => {
           listeners.delete(listener);
+          forgetCertificates(listener);
           listener.close();
         },
       },
     });
     const listener = new Http2Listener(server, {
       settings,
-      security: security && { ...security.options, isOptional },
+      security: security && { ...contextOptions(security.tls), isOptional },
       accept: transport.accept,
       onUnidentified: (host, reason) =>
         transport.notice(`refused a connection from ${host}: ${reason}`),
       onRefused: (host, reason) => transport.notice(`${host} refused this node: ${reason}`),
     });
     listeners.add(listener);
+    if (security !== undefined) {
+      recordCertificates(listener, "peer", security.tls);
+      const flaw = findFlaw(security.tls, PEER_USE);
+      if (flaw !== undefined) transport.notice(flaw);
+    }
     return transport;
   };
   const renewTls = (renewed: PeerTls): void => {
     if (security === undefined)
       throw invalidOption("renewTls requires a transport that was created with tls");
-    const options = peerContextOptions(renewed);
-    security = { context: peerContext(renewed), options, isOptional };
-    for (const listener of listeners) listener.renew(options);
+    const context = peerContext(renewed);
+    loadRenewal(renewed, PEER_USE, security.tls);
+    security = { context, tls: renewed, isOptional };
+    for (const listener of listeners) {
+      listener.renew(contextOptions(renewed));
+      recordCertificates(listener, "peer", renewed);
+    }
   };
   if (credentials === undefined) return Object.assign(open, { renewTls });
   const openGrpcJs: OpenTransport = async (claim, receiver) => {

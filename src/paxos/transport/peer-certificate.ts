@@ -3,17 +3,15 @@
  * that this node dials, and to the peers that dial this node.
  */
 
-import { X509Certificate } from "node:crypto";
 import {
   checkServerIdentity,
-  createSecureContext,
   type PeerCertificate,
   type SecureContext,
-  type SecureContextOptions,
   type TLSSocket,
 } from "node:tls";
-import { invalidOption, messageOf } from "../../base/errors.ts";
-import { reasonOf } from "../../net/reasons.ts";
+import { invalidOption } from "../../base/errors.ts";
+import { loadTls, type TlsUse } from "../../net/certificates.ts";
+import { type Remedies, reasonOf, reasonOfCode } from "../../net/reasons.ts";
 
 /** The TLS certificate, key and CAs for peer connections, in PEM format. */
 export interface PeerTls {
@@ -25,24 +23,21 @@ export interface PeerTls {
   readonly ca: Uint8Array | string;
 }
 
-export function peerContextOptions({ cert, key, ca }: PeerTls): SecureContextOptions {
-  return {
-    cert: Buffer.from(cert),
-    key: Buffer.from(key),
-    ca: Buffer.from(ca),
-    minVersion: "TLSv1.2",
-  };
-}
+export const PEER_USE: TlsUse & Remedies = {
+  role: "peer",
+  cert: "tls.cert (--peer-tls-cert)",
+  key: "tls.key (--peer-tls-key)",
+  ca: "tls.ca (--peer-tls-ca)",
+  usage: "both serverAuth and clientAuth",
+  forName: "its --peer-tls-cert must include the host of its peer address",
+  forPlain: "give every node the --peer-tls-* options, and --peer-tls-optional during the change",
+};
 
 /** @throws OracleError TSO_INVALID_OPTION if the PEM data cannot be used. */
 export function peerContext(tls: PeerTls): SecureContext {
-  try {
-    // `createSecureContext` accepts a `ca` that contains no certificate, and then trusts no peer.
-    new X509Certificate(tls.ca);
-    return createSecureContext(peerContextOptions(tls));
-  } catch (error) {
-    throw invalidOption(`tls: ${messageOf(error)}`, { cause: error });
-  }
+  for (const part of ["cert", "key", "ca"] as const)
+    if (tls[part] === undefined) throw invalidOption(`${PEER_USE[part]} is missing`);
+  return loadTls(tls, PEER_USE);
 }
 
 /**
@@ -50,12 +45,11 @@ export function peerContext(tls: PeerTls): SecureContext {
  */
 export function checkIssuer(socket: TLSSocket): string | undefined {
   // Check this first, because Node treats a resumed session without a certificate as authorized.
-  if (socket.getPeerCertificate()?.raw === undefined) return "it showed no certificate";
+  if (socket.getPeerCertificate()?.raw === undefined) return `it showed no certificate: it needs ${PEER_USE.cert}`;
   // A resumed session reuses the result of an earlier handshake. Nodes never resume sessions.
   if (socket.isSessionReused()) return "it has resumed an earlier session";
   if (socket.authorized) return undefined;
-  const code = String(socket.authorizationError);
-  return reasonOf(Object.assign(new Error(code), { code }));
+  return reasonOfCode(String(socket.authorizationError), PEER_USE);
 }
 
 /**
@@ -63,5 +57,5 @@ export function checkIssuer(socket: TLSSocket): string | undefined {
  */
 export function checkHostName(certificate: PeerCertificate, host: string): string | undefined {
   const fault = checkServerIdentity(host, certificate);
-  return fault === undefined ? undefined : reasonOf(fault);
+  return fault === undefined ? undefined : reasonOf(fault, PEER_USE);
 }

@@ -4,7 +4,8 @@
  * apply them to one node. This module is pure.
  */
 
-import { formatCount } from "../../format.ts";
+import { DAY_MS, formatCount } from "../../format.ts";
+import type { CertificateExpiry } from "../../net/expiry.ts";
 import { NEARLY_FULL } from "../../oracle/rules/limits.ts";
 import type { LogStatus } from "../shared/log-status.ts";
 
@@ -31,6 +32,12 @@ interface Links {
 export const IN_SYNC_ENTRIES = 1_000;
 /** A node is not ready while a write has been in progress for longer than this many ms. */
 export const HANGING_WRITE_MS = 10_000;
+
+/**
+ * A certificate needs attention once it has less than `days` and less than `share` of its lifetime
+ * left. The share keeps short-lived certificates quiet while they are renewed automatically.
+ */
+export const EXPIRY_WARNING = { days: 14, share: 0.2 };
 
 export const NOT_FORMED = "the cluster has not formed yet";
 
@@ -182,6 +189,33 @@ export function checkClaims(claims: number, maxClaims: number): readonly Warning
     ),
   ];
 }
+
+export function checkCertificate(
+  { use, subject, validFromMs, expiresAtMs }: CertificateExpiry,
+  nowMs: number,
+): readonly Warning[] {
+  const { days, share } = EXPIRY_WARNING;
+  const leftMs = expiresAtMs - nowMs;
+  if (leftMs > 0 && leftMs >= Math.min(days * DAY_MS, share * (expiresAtMs - validFromMs))) return [];
+  const date = new Date(expiresAtMs).toISOString().replace(".000", "");
+  return [
+    (leftMs > 0 ? warning : urgent)(
+      `the ${use} certificate ${subject} ${leftMs > 0 ? "expires" : "expired"} at ${date}`,
+      `Renew it in ${CERTIFICATE_OPTIONS[use] ?? "its file"}, or remove it if it is no longer needed. New connections that depend on it fail once it has expired.`,
+    ),
+  ];
+}
+
+const CERTIFICATE_OPTIONS: Readonly<Record<string, string>> = {
+  server: "--tls-cert",
+  "client-ca": "--tls-client-ca",
+  peer: "--peer-tls-cert",
+  "peer-ca": "--peer-tls-ca",
+  etcd: "--etcd-cert",
+  "etcd-ca": "--etcd-ca",
+  postgres: "sslcert",
+  "postgres-ca": "sslrootcert",
+};
 
 /** @param problem The transport's description of why there is no connection. */
 export function formatUnreachable(

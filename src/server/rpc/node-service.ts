@@ -23,6 +23,7 @@ import {
   READ_KEY,
   type RuledUnaryMethod,
 } from "../access/method-rules.ts";
+import { listExpiries } from "../../net/expiry.ts";
 import { SequencePages } from "../listing/sequence-page.ts";
 import { type Captured, StateCopies } from "../listing/state-copies.ts";
 import { Throttle } from "../listing/throttle.ts";
@@ -30,6 +31,7 @@ import type { ReadySequence, Serving } from "../requests/serving.ts";
 import { type Answer, failed, ok, refusedBy } from "../shared/answer.ts";
 import { logMessage, storeMessage } from "../shared/log-status.ts";
 import { claimMethods, claimRequests } from "./claim-service.ts";
+import { checkCertificate } from "./diagnosis.ts";
 import { leaseMethods, leaseRequests } from "./lease-service.ts";
 import { strictly } from "./request.ts";
 import { unary } from "./unary.ts";
@@ -205,6 +207,12 @@ function buildStatus(serving: Serving, { version, startedAtMs }: NodeInfo): Stat
     waitingLimits: serving.waitingLimits,
     store: store && storeMessage(store),
     storeError: serving.storeError,
+    certificates: listExpiries().map((each) => ({
+      use: each.use,
+      subject: each.subject,
+      expiresAtMs: BigInt(each.expiresAtMs),
+      problem: checkCertificate(each, Date.now()).map(({ problem, advice }) => `${problem}. ${advice}`)[0],
+    })),
     ...(claims?.settings && { claims: claims.count, maxClaims: claims.settings.maxClaims }),
   };
 }

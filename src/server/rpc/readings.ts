@@ -3,6 +3,7 @@
 import type { Epoch } from "../../base/epoch.ts";
 import type { DiskReadings, Histogram, RecentValues } from "../../base/measures.ts";
 import type { Listener } from "../../grpc/listener.ts";
+import { type CertificateExpiry, listExpiries } from "../../net/expiry.ts";
 import { ANSWERS_MAX } from "../../oracle/rules/claims/rules.ts";
 import type { StoreStatus } from "../../oracle/store-status.ts";
 import type { Serving } from "../requests/serving.ts";
@@ -66,6 +67,8 @@ export interface ServerReadings {
   readonly lastFault: string | undefined;
   /** Describes the configured limits that are not yet in force, with the reason. */
   readonly waitingLimits: string | undefined;
+  /** The certificates that this process uses, the earliest expiry first. */
+  readonly certificates?: readonly CertificateExpiry[] | undefined;
 }
 
 /** The usage and limits of the tables of claims, sessions and stored session answers. */
@@ -151,6 +154,7 @@ export function readingsOf({
     storeError: serving.storeError,
     lastFault: log?.lastFault ?? serving.lastFault,
     waitingLimits: serving.waitingLimits,
+    certificates: listExpiries(),
   };
 }
 

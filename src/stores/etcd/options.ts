@@ -4,7 +4,7 @@ import { invalidOption } from "../../base/errors.ts";
 import { type Logger, silentLogger } from "../../base/logger.ts";
 import { integerOption } from "../../base/options.ts";
 import { resolveEndpoints } from "../../net/endpoint.ts";
-import { type ClientSecurity, type ClientTls, clientSecurity } from "../../net/tls.ts";
+import { type ClientSecurity, type ClientTls, clientSecurity, ETCD_USE } from "../../net/tls.ts";
 import { advertised } from "../shared/advertise.ts";
 import type { Login } from "./members.ts";
 
@@ -90,7 +90,7 @@ export function resolveAccess(options: EtcdAccess): ResolvedAccess {
   const { prefix = "/tsoracle/", user, password, tls = {} } = options;
   const { endpoints, secure } = resolveEndpoints(options.endpoints, options.tls !== undefined);
   // Invalid settings are rejected now, even if a function can replace them later.
-  const first = secure ? clientSecurity(typeof tls === "function" ? tls() : tls) : undefined;
+  const first = secure ? clientSecurity(typeof tls === "function" ? tls() : tls, ETCD_USE) : undefined;
   if (prefix === "" || prefix.length > PREFIX_MAX)
     throw invalidOption(`prefix ${JSON.stringify(prefix)} must have 1 to ${PREFIX_MAX} characters`);
   if ((user === undefined) !== (password === undefined))
@@ -99,6 +99,6 @@ export function resolveAccess(options: EtcdAccess): ResolvedAccess {
     endpoints,
     login: user === undefined || password === undefined ? undefined : { name: user, password },
     prefix: prefix.endsWith("/") ? prefix : `${prefix}/`,
-    tls: first && (() => (typeof tls === "function" ? clientSecurity(tls()) : first)),
+    tls: first && (() => (typeof tls === "function" ? clientSecurity(tls(), ETCD_USE) : first)),
   };
 }

@@ -7,6 +7,8 @@
 import { randomUUID } from "node:crypto";
 import type { Epoch } from "../../base/epoch.ts";
 import { invalidOption, OracleError } from "../../base/errors.ts";
+import { findFlaw } from "../../net/certificates.ts";
+import { followCertificates } from "../../net/expiry.ts";
 import type { Logger } from "../../base/logger.ts";
 import type { Committed, FencedStore, ServedLeadership } from "../../oracle/driver.ts";
 import type { OracleChange } from "../../oracle/rules/state.ts";
@@ -71,7 +73,7 @@ export function etcdStore(options: EtcdStoreOptions): EtcdStore {
   warnOfUnknownOptions("tls", options.tls, { ca: true, cert: true, key: true, serverName: true });
   const { endpoints, login, tls, ...own } = resolveOptions(options);
   const members = endpoints.map((endpoint) => new GrpcMember(endpoint, tls));
-  return new StoreOnEtcd(new Members(members, login), own);
+  return new StoreOnEtcd(new Members(members, login), own, tls);
 }
 
 export type OwnOptions = Omit<ResolvedOptions, "endpoints" | "login" | "tls">;
@@ -89,7 +91,14 @@ export class StoreOnEtcd implements EtcdStore {
   readonly #closing = new AbortController();
   #committing: Promise<unknown> = Promise.resolve();
 
-  constructor(members: Members, { advertise, create, leaseSeconds, logger, prefix }: OwnOptions) {
+  constructor(members: Members, { advertise, create, leaseSeconds, logger, prefix }: OwnOptions, tls?: ResolvedOptions["tls"]) {
+    if (tls !== undefined) {
+      const { set, use } = tls();
+      const flaw = findFlaw(set, use);
+      if (flaw !== undefined) logger.warn({ event: "certificate-unusable" }, `etcd: ${flaw}`);
+      const forget = followCertificates("etcd", async () => tls().set);
+      this.#closing.signal.addEventListener("abort", forget);
+    }
     this.#logger = logger;
     this.#members = members;
     this.#keys = new Keys(prefix);

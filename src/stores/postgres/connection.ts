@@ -3,7 +3,8 @@
 import { Socket } from "node:net";
 import type { Client, QueryResult } from "pg";
 import { invalidOption } from "../../base/errors.ts";
-import { readPassword, readTlsOptions } from "./credentials.ts";
+import { followCertificates } from "../../net/expiry.ts";
+import { readPassword, readTlsFiles, readTlsOptions } from "./credentials.ts";
 import { classify, PostgresError, unavailable } from "./failures.ts";
 import type { PostgresAccess } from "./options.ts";
 import type { Host, Target } from "./target.ts";
@@ -44,6 +45,7 @@ export class Connection {
   /** Rejects the operation in progress. */
   #reject: ((error: unknown) => void) | undefined;
   #warning: string | undefined;
+  #forgetCertificates: (() => void) | undefined;
   #isClosed = false;
 
   constructor(host: Host, onClosed: (connection: Connection) => void) {
@@ -123,6 +125,7 @@ export class Connection {
   destroy(problem = "the connection was closed"): void {
     if (this.#isClosed) return;
     this.#isClosed = true;
+    this.#forgetCertificates?.();
     this.#socket?.destroy();
     this.#reject?.(unavailable(this.host.endpoint, problem, "lost"));
     this.#onClosed(this);
@@ -195,5 +198,7 @@ export class Connection {
     await client.connect();
     if (mustBind && !binding.isProved) throw new Error(UNBOUND);
     this.#client = client;
+    if (isEncrypted && !this.#isClosed)
+      this.#forgetCertificates = followCertificates("postgres", () => readTlsFiles(target));
   }
 }

@@ -46,10 +46,26 @@ async function searchPasswordFile(
 }
 
 /** Rejects if a file is missing or invalid. */
-export async function readTlsOptions(
-  { files, verify, settings }: Target,
-  { host }: Host,
-): Promise<ConnectionOptions> {
+export async function readTlsOptions(target: Target, { host }: Host): Promise<ConnectionOptions> {
+  const { verify, settings } = target;
+  const files = await readTlsFiles(target);
+  return {
+    host,
+    secureContext: createSecureContext({
+      ...files,
+      passphrase: settings.sslpassword,
+      // The revocation of an intermediate CA can only be checked against its root.
+      allowPartialTrustChain: files.ca !== undefined && files.crl === undefined,
+    }),
+    rejectUnauthorized: verify !== "nothing",
+    ...(verify === "ca" && { checkServerIdentity: () => undefined }),
+  };
+}
+
+/** Rejects if a file is missing or is not PEM. */
+export async function readTlsFiles({
+  files,
+}: Target): Promise<Record<"ca" | "cert" | "key" | "crl", string | undefined>> {
   const [ca, cert, key, crl] = await Promise.all(
     [files.ca, files.cert, files.key, files.crl].map(async (path) => {
       const pem = path === undefined ? undefined : await readFile(path, "utf8");
@@ -58,10 +74,5 @@ export async function readTlsOptions(
       return pem;
     }),
   );
-  return {
-    host,
-    secureContext: createSecureContext({ ca, cert, key, crl, passphrase: settings.sslpassword }),
-    rejectUnauthorized: verify !== "nothing",
-    ...(verify === "ca" && { checkServerIdentity: () => undefined }),
-  };
+  return { ca, cert, key, crl };
 }

@@ -233,7 +233,7 @@ describe("another certificate", () => {
     const one = await opened(1, { tls: tlsOf("node") });
     const pair = { ...tlsOf("node"), key: fixture("renewed.key") };
     for (const tls of [pair, { ...tlsOf("node"), cert: "no PEM" }, { ...tlsOf("node"), ca: "" }])
-      expect(() => one.options.renewTls(tls)).toThrow(/^TSO_INVALID_OPTION: tls: /);
+      expect(() => one.options.renewTls(tls)).toThrow(/^TSO_INVALID_OPTION: tls\.(key|cert|ca) /);
     const two = await opened(2, { tls: tlsOf("node") });
     connect(one, two);
     await whole(one, two);
@@ -241,7 +241,7 @@ describe("another certificate", () => {
 
   test.each<[string, Partial<GrpcPeerOptions>]>([
     ["tlsOptional needs tls", { tlsOptional: true }],
-    ["tls: ", { tls: { ...tlsOf("node"), key: fixture("renewed.key") } }],
+    ["tls.key ", { tls: { ...tlsOf("node"), key: fixture("renewed.key") } }],
   ])("%s", (message, options) => {
     expect(() => grpcTransport({ listen: "127.0.0.1:0", ...options })).toThrow(
       `TSO_INVALID_OPTION: ${message}`,

@@ -48,7 +48,7 @@ describe("without a terminal", () => {
     server.signal("SIGHUP");
     const [first] = await reloads(server, 1);
     expect(first).toMatchObject({ level: "info", renewed: [], unchanged: [tls.cert] });
-    tls.use("stranger");
+    tls.use("nodes/renewed");
     server.signal("SIGHUP");
     const [, second] = await reloads(server, 2);
     expect(second).toMatchObject({ level: "info", renewed: [tls.cert], unchanged: [] });
@@ -72,7 +72,7 @@ describe("without a terminal", () => {
       ...[...tls.args, ...peerTls.args, "--peer-tls-ca", peerTls.ca],
     ]);
     await node.serving();
-    tls.use("stranger");
+    tls.use("nodes/renewed");
     node.signal("SIGHUP");
     const [line] = await reloads(node, 1);
     expect(line).toMatchObject({ renewed: [tls.cert], unchanged: [peerTls.cert] });

@@ -460,12 +460,12 @@ describe.concurrent("TLS", () => {
     copyFileSync(key("server"), secret);
     const server = await start(["--tls-cert", cert, "--tls-key", secret]);
     expect(await shown(server)).toBe("server");
-    put("stranger");
+    put("nodes/renewed");
     await server.logged("tls-renewal-failed");
     expect(await shown(server)).toBe("server");
-    copyFileSync(key("stranger"), secret);
+    copyFileSync(key("nodes/renewed"), secret);
     await server.logged("tls-renewed");
-    expect(await shown(server)).toBe("stranger");
+    expect(await shown(server)).toBe("renewed");
     await server.stop();
   });
 

@@ -231,7 +231,7 @@ describe("an encrypted connection", () => {
       "another authority",
       {},
       { ca: pem("stranger.pem") },
-      /^its certificate is not signed by a trusted CA \([A-Z_]+\)$/,
+      /^its certificate is not signed by a trusted CA \([A-Z_]+\): add its CA to tls\.ca /,
     ],
     [
       "an authority that the system does not know",
@@ -272,7 +272,7 @@ describe("an encrypted connection", () => {
   test("is not made with a server that does not speak TLS, or closes", async () => {
     const plain = await tcp((socket) => socket.write("HTTP/1.1 400 Bad Request\r\n\r\n"));
     expect(await failure(plain, { secured: trusting })).toBe(
-      "it does not speak TLS (ERR_SSL_WRONG_VERSION_NUMBER)",
+      "it does not speak TLS (ERR_SSL_WRONG_VERSION_NUMBER): connect without tls (--client-tls-ca, https://), or start the server with --tls-cert",
     );
     const closing = await tcp((socket) => socket.end());
     expect(await failure(closing, { secured: trusting })).toBe(

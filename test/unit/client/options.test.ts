@@ -113,8 +113,8 @@ test.each(wrong.map((options) => [JSON.stringify(options), options] as const))(
 test.each([
   [{ cert: "x" }, "tls.cert and tls.key must be set together"],
   [{ key: "x" }, "tls.cert and tls.key must be set together"],
-  [{ ca: "no PEM at all" }, "tls: "],
-  [{ ca: "no PEM at all", cert: "x", key: "y" }, "tls: "],
+  [{ ca: "no PEM at all" }, "tls.ca "],
+  [{ ca: "no PEM at all", cert: "x", key: "y" }, "tls.cert "],
 ])("tls %j is refused", (tls, message) => {
   expect(() => OracleClient.connect("a:1", { tls })).toThrow(message);
 });

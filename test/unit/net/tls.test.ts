@@ -30,13 +30,13 @@ describe("a client's TLS options", () => {
       { key: pem("client.key") },
       /tls\.cert and tls\.key must be set together/,
     ],
-    ["an authority that is no PEM", { ca: "nonsense" }, /tls: .*PEM/],
-    ["an authority of nothing", { ca: "" }, /tls: /],
-    ["a certificate that is no PEM", { cert: "nonsense", key: pem("client.key") }, /tls: .*PEM/],
+    ["an authority that is no PEM", { ca: "nonsense" }, /tls\.ca .*PEM/],
+    ["an authority of nothing", { ca: "" }, /tls\.ca /],
+    ["a certificate that is no PEM", { cert: "nonsense", key: pem("client.key") }, /tls\.cert .*PEM/],
     [
       "another certificate's key",
       { cert: pem("client.pem"), key: pem("server.key") },
-      /tls: .*key values mismatch/,
+      /tls\.key .* is not the key of tls\.cert/,
     ],
     [
       "a name with a port",

@@ -15,7 +15,7 @@ import { NO_PROTOCOL, reasonOf } from "../../../net/reasons.ts";
 import { serverNames } from "../../../net/tls.ts";
 import { FRAME_BYTES_MAX } from "../frames.ts";
 import type { PeerTransportSettings } from "../options.ts";
-import { checkHostName, checkIssuer } from "../peer-certificate.ts";
+import { checkHostName, checkIssuer, PEER_USE } from "../peer-certificate.ts";
 import type { PeerStream, StreamEnd, StreamHandler } from "../wire.ts";
 import { ALLOWANCE, CONNECT_PATH, FrameRoom, sendAndClose } from "./common.ts";
 import { PeerSocket } from "./peer-socket.ts";
@@ -124,7 +124,7 @@ export class Http2Dial implements PeerStream {
       this.#fail(reason, security);
     };
     this.#cancel = () => secured.destroy();
-    secured.on("error", (error) => fail(reasonOf(error)));
+    secured.on("error", (error) => fail(reasonOf(error, PEER_USE)));
     secured.on("close", () => fail("it closed the connection"));
     secured.once("secureConnect", () => {
       isOver = true;

@@ -17,9 +17,10 @@ import { Status } from "../../../grpc/core/status.ts";
 import { ErrorCode } from "../../../http2/codes.ts";
 import { bareHost } from "../../../net/host.ts";
 import { reasonOf } from "../../../net/reasons.ts";
+import { setServerContext, TLS_HANDSHAKE } from "../../../net/tls-listener.ts";
 import { FRAME_BYTES_MAX } from "../frames.ts";
 import type { PeerTransportSettings } from "../options.ts";
-import { checkHostName, checkIssuer } from "../peer-certificate.ts";
+import { checkHostName, checkIssuer, PEER_USE } from "../peer-certificate.ts";
 import type { Accept, PeerStream, StreamHandler } from "../wire.ts";
 import { ALLOWANCE, CONNECT_PATH, FrameRoom, sendAndClose } from "./common.ts";
 import { PeerSocket } from "./peer-socket.ts";
@@ -39,8 +40,6 @@ export interface Http2ListenerOptions {
   readonly onRefused: (host: string, reason: string) => void;
 }
 
-/** The first byte of a TLS connection. */
-const TLS_HANDSHAKE = 0x16;
 /**
  * The number of streams that a peer may open on one connection. Nodes open only one; the rest is
  * headroom for a client that opens a new stream before the previous one has ended.
@@ -59,13 +58,14 @@ export class Http2Listener {
   constructor(server: Server, options: Http2ListenerOptions) {
     this.#server = server;
     this.#options = options;
-    this.#tls = options.security && this.#tlsServer(options.security);
+    this.#tls = options.security && this.#tlsServer();
+    if (options.security !== undefined) this.renew(options.security);
     server.on("connection", (socket) => this.#onSocket(socket));
   }
 
   /** Replaces the certificate for new connections. */
   renew(context: SecureContextOptions): void {
-    this.#tls?.setSecureContext(context);
+    if (this.#tls !== undefined) setServerContext(this.#tls, context);
   }
 
   close(): void {
@@ -74,9 +74,8 @@ export class Http2Listener {
   }
 
   /** This server never listens. `#onSocket` passes it the connections that begin with TLS. */
-  #tlsServer({ isOptional: _, ...context }: ListenSecurity): TlsServer {
+  #tlsServer(): TlsServer {
     return createTlsServer({
-      ...context,
       ALPNProtocols: ["h2"],
       requestCert: true,
       rejectUnauthorized: false, // `#onSecure` checks it, and sends the reason to the other end
@@ -117,9 +116,9 @@ export class Http2Listener {
       return;
     }
     const reason = isTls
-      ? "it speaks TLS, and this node has no certificate"
+      ? `it speaks TLS, and this node has no certificate: ${PEER_USE.forPlain}`
       : security?.isOptional === false
-        ? "it does not speak TLS"
+        ? `it does not speak TLS: it needs ${PEER_USE.cert}, with its key and CA`
         : undefined;
     if (reason === undefined) return this.#serve(socket, undefined);
     onUnidentified(hostOf(socket), reason);

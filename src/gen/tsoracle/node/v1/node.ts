@@ -71,7 +71,11 @@ export interface StatusResponse {
     | number
     | undefined;
   /** The store's last error. Present only while this server cannot use its store. */
-  storeError?: string | undefined;
+  storeError?:
+    | string
+    | undefined;
+  /** For each use, the certificate in this process that expires first. The earliest comes first. */
+  certificates: CertificateExpiry[];
 }
 
 export const StatusResponse_Role = {
@@ -90,6 +94,18 @@ export namespace StatusResponse_Role {
   export type ROLE_FOLLOWER = typeof StatusResponse_Role.ROLE_FOLLOWER;
   export type ROLE_UNKNOWN = typeof StatusResponse_Role.ROLE_UNKNOWN;
   export type UNRECOGNIZED = typeof StatusResponse_Role.UNRECOGNIZED;
+}
+
+export interface CertificateExpiry {
+  /** What the certificate is used for, such as "server" or "peer-ca". */
+  use: string;
+  subject: string;
+  expiresAtMs: bigint;
+  /**
+   * What is wrong and what to do. Present if the certificate has expired or is about to, by this
+   * server's clock.
+   */
+  problem?: string | undefined;
 }
 
 /** The status of the store, as seen by this server. */
@@ -679,6 +695,7 @@ function createBaseStatusResponse(): StatusResponse {
     claims: undefined,
     maxClaims: undefined,
     storeError: undefined,
+    certificates: [],
   };
 }
 
@@ -755,6 +772,9 @@ export const StatusResponse: MessageFns<StatusResponse> = {
     }
     if (message.storeError !== undefined) {
       writer.uint32(162).string(message.storeError);
+    }
+    for (const v of message.certificates) {
+      CertificateExpiry.encode(v!, writer.uint32(170).fork()).join();
     }
     return writer;
   },
@@ -930,6 +950,96 @@ export const StatusResponse: MessageFns<StatusResponse> = {
             }
 
             message.storeError = reader.string();
+            continue;
+          }
+          case 21: {
+            if (tag !== 170) {
+              break;
+            }
+
+            message.certificates.push(CertificateExpiry.decode(reader, reader.uint32()));
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+};
+
+function createBaseCertificateExpiry(): CertificateExpiry {
+  return { use: "", subject: "", expiresAtMs: 0n, problem: undefined };
+}
+
+export const CertificateExpiry: MessageFns<CertificateExpiry> = {
+  encode(message: CertificateExpiry, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.use !== "") {
+      writer.uint32(10).string(message.use);
+    }
+    if (message.subject !== "") {
+      writer.uint32(18).string(message.subject);
+    }
+    if (message.expiresAtMs !== 0n) {
+      if (BigInt.asIntN(64, message.expiresAtMs) !== message.expiresAtMs) {
+        throw new globalThis.Error("value provided for field message.expiresAtMs of type int64 too large");
+      }
+      writer.uint32(24).int64(message.expiresAtMs);
+    }
+    if (message.problem !== undefined) {
+      writer.uint32(34).string(message.problem);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): CertificateExpiry {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseCertificateExpiry();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.use = reader.string();
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.subject = reader.string();
+            continue;
+          }
+          case 3: {
+            if (tag !== 24) {
+              break;
+            }
+
+            message.expiresAtMs = reader.int64() as bigint;
+            continue;
+          }
+          case 4: {
+            if (tag !== 34) {
+              break;
+            }
+
+            message.problem = reader.string();
             continue;
           }
         }

@@ -459,6 +459,8 @@ tests:
       - eval_time: 14m
         alertname: TsoracleCertificateExpired
       - eval_time: 14m
+        alertname: TsoracleReloadFails
+      - eval_time: 14m
         alertname: TsoracleLogLinesDropped
       - eval_time: 16m
         alertname: TsoracleStoreNeedsCare
@@ -734,6 +736,8 @@ tests:
       - eval_time: 30m
         alertname: TsoracleCertificateExpired
       - eval_time: 30m
+        alertname: TsoracleReloadFails
+      - eval_time: 30m
         alertname: TsoracleLogLinesDropped
   - name: TsoracleEventLoopSlow
     interval: 1m
@@ -838,6 +842,8 @@ tests:
       - eval_time: 10m
         alertname: TsoracleCertificateExpired
       - eval_time: 10m
+        alertname: TsoracleReloadFails
+      - eval_time: 10m
         alertname: TsoracleLogLinesDropped
       - eval_time: 39m
         alertname: TsoracleNotServing
@@ -890,6 +896,8 @@ tests:
       - eval_time: 39m
         alertname: TsoracleCertificateExpired
       - eval_time: 39m
+        alertname: TsoracleReloadFails
+      - eval_time: 39m
         alertname: TsoracleLogLinesDropped
       - eval_time: 70m
         alertname: TsoracleNotServing
@@ -941,6 +949,8 @@ tests:
         alertname: TsoracleCertificateExpiresSoon
       - eval_time: 70m
         alertname: TsoracleCertificateExpired
+      - eval_time: 70m
+        alertname: TsoracleReloadFails
       - eval_time: 70m
         alertname: TsoracleLogLinesDropped
   - name: TsoracleCertificateExpired
@@ -964,6 +974,27 @@ tests:
               description: >-
                 Open connections continue, but new ones that depend on the certificate fail. Renew it, or remove
                 it from its file if it is no longer needed. `tsoracle status` or the status page names it.
+  - name: TsoracleReloadFails
+    interval: 1m
+    input_series:
+      - series: 'tsoracle_reload_failed{job="tsoracle",instance="a:9551",files="access"}'
+        values: "0+0x3 1+0x10"
+    alert_rule_test:
+      - eval_time: 8m
+        alertname: TsoracleReloadFails
+      - eval_time: 10m
+        alertname: TsoracleReloadFails
+        exp_alerts:
+          - exp_labels:
+              severity: warning
+              job: tsoracle
+              instance: "a:9551"
+              files: access
+            exp_annotations:
+              summary: "a:9551 refuses its changed access files"
+              description: >-
+                The previous certificates, password or access rules stay in use, so a revoked token still works.
+                The log has the reason. Correct the files before the node restarts.
   - name: TsoracleRestartsOften
     interval: 1m
     input_series:
@@ -1188,6 +1219,8 @@ tests:
       - eval_time: 1m
         alertname: TsoracleCertificateExpired
       - eval_time: 1m
+        alertname: TsoracleReloadFails
+      - eval_time: 1m
         alertname: TsoracleLogLinesDropped
       - eval_time: 3m
         alertname: TsoracleNotServing
@@ -1240,6 +1273,8 @@ tests:
       - eval_time: 3m
         alertname: TsoracleCertificateExpired
       - eval_time: 3m
+        alertname: TsoracleReloadFails
+      - eval_time: 3m
         alertname: TsoracleLogLinesDropped
       - eval_time: 10m
         alertname: TsoracleNotServing
@@ -1292,6 +1327,8 @@ tests:
       - eval_time: 10m
         alertname: TsoracleCertificateExpired
       - eval_time: 10m
+        alertname: TsoracleReloadFails
+      - eval_time: 10m
         alertname: TsoracleLogLinesDropped
       - eval_time: 16m
         alertname: TsoracleNotServing
@@ -1344,6 +1381,8 @@ tests:
       - eval_time: 16m
         alertname: TsoracleCertificateExpired
       - eval_time: 16m
+        alertname: TsoracleReloadFails
+      - eval_time: 16m
         alertname: TsoracleLogLinesDropped
       - eval_time: 17m
         alertname: TsoracleNotServing
@@ -1396,6 +1435,8 @@ tests:
       - eval_time: 17m
         alertname: TsoracleCertificateExpired
       - eval_time: 17m
+        alertname: TsoracleReloadFails
+      - eval_time: 17m
         alertname: TsoracleLogLinesDropped
       - eval_time: 21m
         alertname: TsoracleNotServing
@@ -1448,6 +1489,8 @@ tests:
       - eval_time: 21m
         alertname: TsoracleCertificateExpired
       - eval_time: 21m
+        alertname: TsoracleReloadFails
+      - eval_time: 21m
         alertname: TsoracleLogLinesDropped
       - eval_time: 22m
         alertname: TsoracleNotServing
@@ -1500,6 +1543,8 @@ tests:
       - eval_time: 22m
         alertname: TsoracleCertificateExpired
       - eval_time: 22m
+        alertname: TsoracleReloadFails
+      - eval_time: 22m
         alertname: TsoracleLogLinesDropped
       - eval_time: 26m
         alertname: TsoracleNotServing
@@ -1552,6 +1597,8 @@ tests:
       - eval_time: 26m
         alertname: TsoracleCertificateExpired
       - eval_time: 26m
+        alertname: TsoracleReloadFails
+      - eval_time: 26m
         alertname: TsoracleLogLinesDropped
       - eval_time: 27m
         alertname: TsoracleNotServing
@@ -1604,6 +1651,8 @@ tests:
       - eval_time: 27m
         alertname: TsoracleCertificateExpired
       - eval_time: 27m
+        alertname: TsoracleReloadFails
+      - eval_time: 27m
         alertname: TsoracleLogLinesDropped
       - eval_time: 30m
         alertname: TsoracleNotServing
@@ -1656,6 +1705,8 @@ tests:
       - eval_time: 30m
         alertname: TsoracleCertificateExpired
       - eval_time: 30m
+        alertname: TsoracleReloadFails
+      - eval_time: 30m
         alertname: TsoracleLogLinesDropped
       - eval_time: 40m
         alertname: TsoracleNotServing
@@ -1707,5 +1758,7 @@ tests:
         alertname: TsoracleCertificateExpiresSoon
       - eval_time: 40m
         alertname: TsoracleCertificateExpired
+      - eval_time: 40m
+        alertname: TsoracleReloadFails
       - eval_time: 40m
         alertname: TsoracleLogLinesDropped

@@ -281,6 +281,16 @@ groups:
           description: >-
             Open connections continue, but new ones that depend on the certificate fail. Renew it, or remove
             it from its file if it is no longer needed. `tsoracle status` or the status page names it.
+      - alert: TsoracleReloadFails
+        expr: "tsoracle_reload_failed == 1"
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }} refuses its changed {{ $labels.files }} files"
+          description: >-
+            The previous certificates, password or access rules stay in use, so a revoked token still works.
+            The log has the reason. Correct the files before the node restarts.
       - alert: TsoracleLogLinesDropped
         expr: "increase(tsoracle_log_lines_dropped_total[10m]) > 0"
         for: 5m

@@ -292,6 +292,11 @@ export const ALERT_CASES: readonly AlertCase[] = [
     { quietAt: "4m", at: "7m", labels: { use: "server" } },
   ),
   fires(
+    "TsoracleReloadFails",
+    { [`tsoracle_reload_failed{${A},files="access"}`]: "0+0x3 1+0x10" },
+    { quietAt: "8m", at: "10m", labels: { files: "access" } },
+  ),
+  fires(
     "TsoracleRestartsOften",
     {
       [`process_start_time_seconds{${A}}`]:

@@ -302,7 +302,8 @@ export const ALERTS: readonly Alert[] = [
     query:
       `${CERTIFICATE_LEFT} > 0 < ${EXPIRY_WARNING.days} * 86400` +
       ` < ${EXPIRY_WARNING.share} * tsoracle_certificate_lifetime_seconds`,
-    summary: "The {{ $labels.use }} certificate of {{ $labels.instance }} expires in {{ $value | humanizeDuration }}",
+    summary:
+      "The {{ $labels.use }} certificate of {{ $labels.instance }} expires in {{ $value | humanizeDuration }}",
     description:
       "New connections will fail once it has expired. `tsoracle status` names the certificate and " +
       "its option. If it has been renewed already, the node's log says why it refuses the new files.",
@@ -316,6 +317,16 @@ export const ALERTS: readonly Alert[] = [
     description:
       "Open connections continue, but new ones that depend on the certificate fail. Renew it, or " +
       "remove it from its file if it is no longer needed. `tsoracle status` or the status page names it.",
+  },
+  {
+    name: "TsoracleReloadFails",
+    severity: "warning",
+    for: "5m",
+    query: "tsoracle_reload_failed == 1",
+    summary: "{{ $labels.instance }} refuses its changed {{ $labels.files }} files",
+    description:
+      "The previous certificates, password or access rules stay in use, so a revoked token still " +
+      "works. The log has the reason. Correct the files before the node restarts.",
   },
   {
     name: "TsoracleLogLinesDropped",

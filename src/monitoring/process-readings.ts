@@ -1,6 +1,7 @@
 /** Readings about the process itself. */
 import { monitorEventLoopDelay } from "node:perf_hooks";
 import { DescriptorWatch } from "../net/descriptors.ts";
+import { listReloads } from "../net/watched-files.ts";
 
 /** The resource usage of the server's process. */
 export interface ProcessReadings {
@@ -18,6 +19,8 @@ export interface ProcessReadings {
   readonly eventLoopDelay: { readonly p50: number; readonly p99: number; readonly max: number };
   /** The number of log lines dropped because the reader of the output was too slow. */
   readonly logLinesDropped: number;
+  /** The files that the process reloads when they change, and whether it is refusing a change. */
+  readonly reloads?: readonly { readonly name: string; readonly hasFailed: boolean }[] | undefined;
 }
 
 /** The sampling interval for the event loop delay, in ms. */
@@ -66,6 +69,7 @@ export class ProcessWatch {
       maxDescriptors: descriptors?.limit,
       eventLoopDelay,
       logLinesDropped: this.#logLinesDropped(),
+      reloads: listReloads(),
     };
   }
 

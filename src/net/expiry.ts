@@ -28,7 +28,10 @@ const inUse = new Map<object, readonly CertificateExpiry[]>();
 export function recordCertificates(owner: object, connection: Connection, set: TlsSet): void {
   const caUse = connection === "server" ? "client-ca" : `${connection}-ca`;
   const found = [readExpiry(connection, set.cert), readExpiry(caUse, set.ca)];
-  inUse.set(owner, found.filter((each) => each !== undefined));
+  inUse.set(
+    owner,
+    found.filter((each) => each !== undefined),
+  );
 }
 
 export function forgetCertificates(owner: object): void {

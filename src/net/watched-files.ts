@@ -4,6 +4,8 @@ import { messageOf } from "../base/errors.ts";
 import { invariant } from "../base/invariant.ts";
 
 export interface WatchedFilesOptions {
+  /** What the files are, such as "tls". Files with a name appear in `listReloads`. */
+  readonly name?: string | undefined;
   /** The paths to watch, each with the contents currently in use. */
   readonly files: ReadonlyMap<string, Uint8Array>;
   /** Time between two checks, in ms. */
@@ -26,6 +28,13 @@ export type FilesCheck =
   | { readonly type: "unchanged" | "changed" }
   | { readonly type: "problem"; readonly details: string };
 
+/** For each named watch of this process, whether its files are currently refused. */
+const reloads = new Map<WatchedFiles, { readonly name: string; readonly hasFailed: boolean }>();
+
+export function listReloads(): readonly { readonly name: string; readonly hasFailed: boolean }[] {
+  return [...reloads.values()];
+}
+
 /**
  * Polls a few small files. It compares contents, so it detects a file that is overwritten, renamed
  * into place, or replaced through a symbolic link. It does not keep the process alive.
@@ -45,6 +54,7 @@ export class WatchedFiles {
   constructor(options: WatchedFilesOptions) {
     this.#options = options;
     this.#known = options.files;
+    this.#publish();
     this.#scheduleCheck();
   }
 
@@ -65,7 +75,13 @@ export class WatchedFiles {
   /** No callback is called after this. Safe to call twice. */
   stop(): void {
     this.#stopped = true;
+    reloads.delete(this);
     clearTimeout(this.#timer);
+  }
+
+  #publish(): void {
+    const { name } = this.#options;
+    if (name !== undefined) reloads.set(this, { name, hasFailed: this.#problem !== undefined });
   }
 
   #scheduleCheck(): void {
@@ -95,6 +111,7 @@ export class WatchedFiles {
     }
     const isNew = problem !== this.#problem;
     this.#problem = problem;
+    this.#publish();
     if (problem === undefined) return { type };
     if (isNew) this.#options.onProblem(problem);
     return { type: "problem", details: problem };

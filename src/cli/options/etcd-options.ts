@@ -118,7 +118,10 @@ function tlsOf(
   check = loadTls,
 ): ClientTls {
   const [ca, cert, key] = [etcdCa, etcdCert, etcdKey].map((path) => path && contentsOf(path));
-  check({ ca, cert, key }, describeFiles("client", "--etcd", { ca: etcdCa, cert: etcdCert, key: etcdKey }));
+  check(
+    { ca, cert, key },
+    describeFiles("client", "--etcd", { ca: etcdCa, cert: etcdCert, key: etcdKey }),
+  );
   return { ca, cert, key };
 }
 

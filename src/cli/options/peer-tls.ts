@@ -7,7 +7,7 @@ import type { Logger } from "../../base/logger.ts";
 import { findMissingUsage, loadTls } from "../../net/certificates.ts";
 import { serverNames } from "../../net/tls.ts";
 import type { GrpcTransport } from "../../paxos/transport/grpc.ts";
-import { type PeerTls } from "../../paxos/transport/peer-certificate.ts";
+import type { PeerTls } from "../../paxos/transport/peer-certificate.ts";
 import { watchRenewals } from "./renewal.ts";
 import { describeFiles, type PeerTlsFlags, readPem } from "./tls.ts";
 

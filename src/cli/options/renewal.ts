@@ -55,6 +55,7 @@ export function watchRenewals(renewal: Renewal): () => void {
   const [path = ""] = cert === undefined ? files.keys() : [cert];
   let current = files;
   const watched = new WatchedFiles({
+    name: event,
     files,
     everyMs: CHECK_MS,
     onChange: (contentsOf) => {
@@ -82,7 +83,11 @@ export function watchRenewals(renewal: Renewal): () => void {
 }
 
 /** Returns `undefined` unless a certificate in `contents` expires within `WARNING_DAYS`. */
-export function expiryWarning(path: string, contents: Uint8Array, nowMs: number): string | undefined {
+export function expiryWarning(
+  path: string,
+  contents: Uint8Array,
+  nowMs: number,
+): string | undefined {
   const validTo = findFirstToExpire(contents)?.validTo;
   if (validTo === undefined) return undefined;
   const left = (Date.parse(validTo) - nowMs) / DAY_MS;

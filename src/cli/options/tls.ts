@@ -2,7 +2,6 @@
 
 import { existsSync } from "node:fs";
 import { readFile } from "node:fs/promises";
-import { createSecureContext } from "node:tls";
 import type { Command } from "commander";
 import { messageOf } from "../../base/errors.ts";
 import { usageError } from "../../base/exit-codes.ts";
@@ -86,9 +85,14 @@ function combineFiles(
   const read = (path: string): Buffer => Buffer.from(contentsOf(path) ?? []);
   const use = describeFiles("server", "--tls", { cert, key });
   // A file without a certificate would go unnoticed among the others.
-  for (const path of clientCas) loadTls({ ca: read(path) }, { ...use, ca: `--tls-client-ca ${path}` });
+  for (const path of clientCas)
+    loadTls({ ca: read(path) }, { ...use, ca: `--tls-client-ca ${path}` });
   const cas = clientCas.flatMap((path) => [read(path), Buffer.from("\n")]);
-  const tls = { cert: read(cert), key: read(key), clientCa: cas.length === 0 ? undefined : Buffer.concat(cas) };
+  const tls = {
+    cert: read(cert),
+    key: read(key),
+    clientCa: cas.length === 0 ? undefined : Buffer.concat(cas),
+  };
   check(setOfListener(tls), { ...use, ca: `--tls-client-ca ${clientCas.join(",")}` });
   return tls;
 }
@@ -99,7 +103,12 @@ export function describeFiles(
   prefix: string,
   { cert, key, ca }: { readonly [part in "cert" | "key" | "ca"]?: string | undefined },
 ): TlsUse {
-  return { role, cert: `${prefix}-cert ${cert}`, key: `${prefix}-key ${key}`, ca: `${prefix}-ca ${ca}` };
+  return {
+    role,
+    cert: `${prefix}-cert ${cert}`,
+    key: `${prefix}-key ${key}`,
+    ca: `${prefix}-ca ${ca}`,
+  };
 }
 
 /**
@@ -126,18 +135,6 @@ export function reloadTlsOnChange(
     refused:
       "the TLS files have changed but cannot be used; the server keeps using the previous files",
   });
-}
-
-/** @throws ExitError that quotes `files` if the certificate and the key do not match. */
-export function checkPair(
-  files: string,
-  { cert, key }: { readonly cert: Buffer; readonly key: Buffer },
-): void {
-  try {
-    createSecureContext({ cert, key });
-  } catch (error) {
-    throw usageError(`TSO_INVALID_OPTION: ${files}: ${messageOf(error)}`);
-  }
 }
 
 export async function readPem(flag: string, path: string): Promise<Buffer> {

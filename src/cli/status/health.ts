@@ -332,7 +332,8 @@ function describeCertificates(responded: readonly Responded[]): readonly string[
   const names = new Map<string, readonly string[]>();
   for (const response of responded)
     for (const { problem } of response.status.certificates)
-      if (problem !== undefined) names.set(problem, [...(names.get(problem) ?? []), nameOf(response)]);
+      if (problem !== undefined)
+        names.set(problem, [...(names.get(problem) ?? []), nameOf(response)]);
   return [...names].map(([problem, nodes]) => `${list(nodes)}: ${problem}`);
 }
 

@@ -3,7 +3,11 @@ import { setTimeout as delay } from "node:timers/promises";
 import { type Command, Option } from "commander";
 import { EXIT, ExitError } from "../../base/exit-codes.ts";
 import { print, printEach } from "../io/print.ts";
-import { addConnectionOptions, type ConnectionFlags, readClientTls } from "../remote/connection.ts";
+import {
+  addConnectionOptions,
+  type ConnectionFlags,
+  readCredentials,
+} from "../remote/connection.ts";
 import { fetchStatus } from "../remote/leader-calls.ts";
 import { type ClusterReport, readCluster } from "./health.ts";
 import { reportDocument, reportLines } from "./report.ts";
@@ -44,6 +48,12 @@ export function addStatus(program: Command): void {
       const unreachable = report.nodes.flatMap(({ response }) =>
         response.type === "unreachable" ? [response.endpoint] : [],
       );
+      for (const { response } of report.nodes)
+        if (response.type === "unreachable" && response.isRefused === true)
+          throw new ExitError(
+            EXIT.failed,
+            `${response.endpoint} refused the request: ${response.problem}`,
+          );
       if (unreachable.length > 0)
         throw new ExitError(EXIT.failed, `no response from ${unreachable.join(", ")}`);
       if (report.health === "down")
@@ -69,9 +79,9 @@ async function* watch(
 }
 
 async function readStatus(flags: ConnectionFlags, timeoutMs: number): Promise<ClusterReport> {
-  const tls = await readClientTls(flags);
+  const credentials = await readCredentials(flags);
   const endpoints = [...new Set(flags.endpoints)];
   return readCluster(
-    await Promise.all(endpoints.map((endpoint) => fetchStatus(endpoint, tls, timeoutMs))),
+    await Promise.all(endpoints.map((endpoint) => fetchStatus(endpoint, credentials, timeoutMs))),
   );
 }

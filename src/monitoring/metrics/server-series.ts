@@ -58,12 +58,37 @@ export const SERVER_SERIES: readonly Series[] = [
     read: ({ server }) => server.connectionsRefused,
   },
   {
+    name: "tsoracle_access_refusals_total",
+    type: "counter",
+    help: "Calls refused by the access rules, as unauthenticated (without a user) or denied.",
+    labels: ["user", "reason"],
+    read: ({ server }) =>
+      server.accessRefusals?.map(({ user, reason, count }) => ({
+        labels: { user, reason },
+        value: count,
+      })),
+  },
+  {
+    name: "tsoracle_reload_failed",
+    type: "gauge",
+    help: "1 while changed files (such as access, tls or peer-tls) are refused and their previous contents stay in use, otherwise 0.",
+    labels: ["files"],
+    read: ({ process }) =>
+      process.reloads?.map(({ name, hasFailed }) => ({
+        labels: { files: name },
+        value: hasFailed ? 1 : 0,
+      })),
+  },
+  {
     name: "tsoracle_certificate_expiry_timestamp_seconds",
     type: "gauge",
     help: "Earliest expiry among the certificates for one use, such as server or peer-ca, in seconds since the Unix epoch.",
     labels: ["use"],
     read: ({ server }) =>
-      server.certificates?.map(({ use, expiresAtMs }) => ({ labels: { use }, value: expiresAtMs / 1000 })),
+      server.certificates?.map(({ use, expiresAtMs }) => ({
+        labels: { use },
+        value: expiresAtMs / 1000,
+      })),
   },
   {
     name: "tsoracle_certificate_lifetime_seconds",
@@ -71,7 +96,10 @@ export const SERVER_SERIES: readonly Series[] = [
     help: "Total validity period of the certificate that expires first, in seconds.",
     labels: ["use"],
     read: ({ server }) =>
-      server.certificates?.map(({ use, validFromMs, expiresAtMs }) => ({ labels: { use }, value: (expiresAtMs - validFromMs) / 1000 })),
+      server.certificates?.map(({ use, validFromMs, expiresAtMs }) => ({
+        labels: { use },
+        value: (expiresAtMs - validFromMs) / 1000,
+      })),
   },
   {
     name: "tsoracle_window_remaining_seconds",

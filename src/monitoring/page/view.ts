@@ -249,7 +249,8 @@ export class View {
       ],
       [
         "First certificate expiry",
-        certificate && `${new Date(certificate.expiresAtMs).toISOString().slice(0, 10)} (${certificate.use})`,
+        certificate &&
+          `${new Date(certificate.expiresAtMs).toISOString().slice(0, 10)} (${certificate.use})`,
       ],
     ];
     this.#elements.fill("details", rows, () =>

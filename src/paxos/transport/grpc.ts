@@ -9,7 +9,7 @@ import { Http2Dial } from "./http2/dial.ts";
 import { Http2Listener } from "./http2/listener.ts";
 import { type PeerTransportOptions, resolvePeerTransportOptions } from "./options.ts";
 import { isPortOpen } from "./outside.ts";
-import { type PeerTls, peerContext, PEER_USE } from "./peer-certificate.ts";
+import { PEER_USE, type PeerTls, peerContext } from "./peer-certificate.ts";
 import { openPort } from "./port.ts";
 import { StreamTransport } from "./stream-transport.ts";
 import type { OpenTransport } from "./transport.ts";

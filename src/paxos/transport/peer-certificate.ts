@@ -45,7 +45,8 @@ export function peerContext(tls: PeerTls): SecureContext {
  */
 export function checkIssuer(socket: TLSSocket): string | undefined {
   // Check this first, because Node treats a resumed session without a certificate as authorized.
-  if (socket.getPeerCertificate()?.raw === undefined) return `it showed no certificate: it needs ${PEER_USE.cert}`;
+  if (socket.getPeerCertificate()?.raw === undefined)
+    return `it showed no certificate: it needs ${PEER_USE.cert}`;
   // A resumed session reuses the result of an earlier handshake. Nodes never resume sessions.
   if (socket.isSessionReused()) return "it has resumed an earlier session";
   if (socket.authorized) return undefined;

@@ -196,7 +196,8 @@ export function checkCertificate(
 ): readonly Warning[] {
   const { days, share } = EXPIRY_WARNING;
   const leftMs = expiresAtMs - nowMs;
-  if (leftMs > 0 && leftMs >= Math.min(days * DAY_MS, share * (expiresAtMs - validFromMs))) return [];
+  if (leftMs > 0 && leftMs >= Math.min(days * DAY_MS, share * (expiresAtMs - validFromMs)))
+    return [];
   const date = new Date(expiresAtMs).toISOString().replace(".000", "");
   return [
     (leftMs > 0 ? warning : urgent)(

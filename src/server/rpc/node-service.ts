@@ -16,6 +16,7 @@ import {
   StatusResponse_Role,
 } from "../../gen/tsoracle/node/v1/node.ts";
 import { Status } from "../../grpc/core/status.ts";
+import { listExpiries } from "../../net/expiry.ts";
 import {
   ADMIN,
   ANY_USER,
@@ -23,7 +24,6 @@ import {
   READ_KEY,
   type RuledUnaryMethod,
 } from "../access/method-rules.ts";
-import { listExpiries } from "../../net/expiry.ts";
 import { SequencePages } from "../listing/sequence-page.ts";
 import { type Captured, StateCopies } from "../listing/state-copies.ts";
 import { Throttle } from "../listing/throttle.ts";
@@ -211,7 +211,9 @@ function buildStatus(serving: Serving, { version, startedAtMs }: NodeInfo): Stat
       use: each.use,
       subject: each.subject,
       expiresAtMs: BigInt(each.expiresAtMs),
-      problem: checkCertificate(each, Date.now()).map(({ problem, advice }) => `${problem}. ${advice}`)[0],
+      problem: checkCertificate(each, Date.now()).map(
+        ({ problem, advice }) => `${problem}. ${advice}`,
+      )[0],
     })),
     ...(claims?.settings && { claims: claims.count, maxClaims: claims.settings.maxClaims }),
   };

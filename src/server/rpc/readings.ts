@@ -6,6 +6,7 @@ import type { Listener } from "../../grpc/listener.ts";
 import { type CertificateExpiry, listExpiries } from "../../net/expiry.ts";
 import { ANSWERS_MAX } from "../../oracle/rules/claims/rules.ts";
 import type { StoreStatus } from "../../oracle/store-status.ts";
+import type { AccessRefusals } from "../access/control.ts";
 import type { Serving } from "../requests/serving.ts";
 import type { LogStatus } from "../shared/log-status.ts";
 import type { CallCount, Counters, ExtensionsIgnored, Measures } from "../shared/measures.ts";
@@ -67,6 +68,8 @@ export interface ServerReadings {
   readonly lastFault: string | undefined;
   /** Describes the configured limits that are not yet in force, with the reason. */
   readonly waitingLimits: string | undefined;
+  /** The calls that the access rules have refused. */
+  readonly accessRefusals?: readonly AccessRefusals[] | undefined;
   /** The certificates that this process uses, the earliest expiry first. */
   readonly certificates?: readonly CertificateExpiry[] | undefined;
 }
@@ -154,6 +157,7 @@ export function readingsOf({
     storeError: serving.storeError,
     lastFault: log?.lastFault ?? serving.lastFault,
     waitingLimits: serving.waitingLimits,
+    accessRefusals: serving.access.refusals,
     certificates: listExpiries(),
   };
 }

@@ -90,7 +90,9 @@ export function resolveAccess(options: EtcdAccess): ResolvedAccess {
   const { prefix = "/tsoracle/", user, password, tls = {} } = options;
   const { endpoints, secure } = resolveEndpoints(options.endpoints, options.tls !== undefined);
   // Invalid settings are rejected now, even if a function can replace them later.
-  const first = secure ? clientSecurity(typeof tls === "function" ? tls() : tls, ETCD_USE) : undefined;
+  const first = secure
+    ? clientSecurity(typeof tls === "function" ? tls() : tls, ETCD_USE)
+    : undefined;
   if (prefix === "" || prefix.length > PREFIX_MAX)
     throw invalidOption(`prefix ${JSON.stringify(prefix)} must have 1 to ${PREFIX_MAX} characters`);
   if ((user === undefined) !== (password === undefined))

@@ -7,9 +7,9 @@
 import { randomUUID } from "node:crypto";
 import type { Epoch } from "../../base/epoch.ts";
 import { invalidOption, OracleError } from "../../base/errors.ts";
+import type { Logger } from "../../base/logger.ts";
 import { findFlaw } from "../../net/certificates.ts";
 import { followCertificates } from "../../net/expiry.ts";
-import type { Logger } from "../../base/logger.ts";
 import type { Committed, FencedStore, ServedLeadership } from "../../oracle/driver.ts";
 import type { OracleChange } from "../../oracle/rules/state.ts";
 import type { StoreStatus } from "../../oracle/store-status.ts";
@@ -91,7 +91,11 @@ export class StoreOnEtcd implements EtcdStore {
   readonly #closing = new AbortController();
   #committing: Promise<unknown> = Promise.resolve();
 
-  constructor(members: Members, { advertise, create, leaseSeconds, logger, prefix }: OwnOptions, tls?: ResolvedOptions["tls"]) {
+  constructor(
+    members: Members,
+    { advertise, create, leaseSeconds, logger, prefix }: OwnOptions,
+    tls?: ResolvedOptions["tls"],
+  ) {
     if (tls !== undefined) {
       const { set, use } = tls();
       const flaw = findFlaw(set, use);

@@ -89,10 +89,20 @@ test("peers trust an intermediate CA, refuse a renewal from another, and report 
     const foreign = pair(issue("foreign", { by: stranger }));
     expect(() => open.renewTls({ ...tls, ...foreign })).toThrow(/--peer-tls-ca/);
     open.renewTls(tls);
-    const peers = new Map([[claimOf(1).node, one.address], [claimOf(2).node, two.address]]);
+    const peers = new Map([
+      [claimOf(1).node, one.address],
+      [claimOf(2).node, two.address],
+    ]);
     for (const each of [one, two]) each.setPeers(peers);
-    await until("both are connected", () => [one, two].every((each) => each.links()[0]?.open.length === 3) || undefined);
-    expect(listExpiries().map(({ use }) => use).sort()).toEqual(["peer", "peer-ca"]);
+    await until(
+      "both are connected",
+      () => [one, two].every((each) => each.links()[0]?.open.length === 3) || undefined,
+    );
+    expect(
+      listExpiries()
+        .map(({ use }) => use)
+        .sort(),
+    ).toEqual(["peer", "peer-ca"]);
   } finally {
     await Promise.all([one.close(), two.close()]);
   }
@@ -100,14 +110,62 @@ test("peers trust an intermediate CA, refuse a renewal from another, and report 
 });
 
 test.each<[string, TlsOptions | undefined, ClientTls | undefined, RegExp, RegExp]>([
-  ["an expired client certificate", MUTUAL, { ...TRUST, ...pair(issue("a", { by: root, days: [-9, -1] })) }, /--client-tls-cert.*has expired/, /has expired.*--tls-client-ca/],
-  ["no client certificate", MUTUAL, TRUST, /certificate required.*--client-tls-cert/, /no certificate.*--tls-client-ca/],
-  ["no clientAuth", MUTUAL, { ...TRUST, ...pair(issue("a", { by: root, usage: "serverAuth" })) }, /--client-tls-cert.*clientAuth/, /needs clientAuth/],
-  ["a client of an unknown CA", MUTUAL, { ...TRUST, ...pair(issue("a", { by: stranger })) }, /not trust the CA of .*--client-tls-cert/, /trusted CA.*--tls-client-ca/],
-  ["a client without TLS", node, undefined, /TLS.*--client-tls-ca/, /does not speak TLS.*--tls-cert/],
-  ["a server without TLS", undefined, TRUST, /does not speak TLS.*--tls-cert/, /speaks TLS.*--tls-cert/],
-  ["a server of an unknown CA", node, { ca: stranger.cert }, /trusted CA.*--client-tls-ca/, /not trust the CA of .*--tls-cert/],
-  ["a wrong host name", pair(issue("a", { by: root, host: "a.example" })), TRUST, /another name.*--tls-cert/, /--tls-cert.*host name/],
+  [
+    "an expired client certificate",
+    MUTUAL,
+    { ...TRUST, ...pair(issue("a", { by: root, days: [-9, -1] })) },
+    /--client-tls-cert.*has expired/,
+    /has expired.*--tls-client-ca/,
+  ],
+  [
+    "no client certificate",
+    MUTUAL,
+    TRUST,
+    /certificate required.*--client-tls-cert/,
+    /no certificate.*--tls-client-ca/,
+  ],
+  [
+    "no clientAuth",
+    MUTUAL,
+    { ...TRUST, ...pair(issue("a", { by: root, usage: "serverAuth" })) },
+    /--client-tls-cert.*clientAuth/,
+    /needs clientAuth/,
+  ],
+  [
+    "a client of an unknown CA",
+    MUTUAL,
+    { ...TRUST, ...pair(issue("a", { by: stranger })) },
+    /not trust the CA of .*--client-tls-cert/,
+    /trusted CA.*--tls-client-ca/,
+  ],
+  [
+    "a client without TLS",
+    node,
+    undefined,
+    /TLS.*--client-tls-ca/,
+    /does not speak TLS.*--tls-cert/,
+  ],
+  [
+    "a server without TLS",
+    undefined,
+    TRUST,
+    /does not speak TLS.*--tls-cert/,
+    /speaks TLS.*--tls-cert/,
+  ],
+  [
+    "a server of an unknown CA",
+    node,
+    { ca: stranger.cert },
+    /trusted CA.*--client-tls-ca/,
+    /not trust the CA of .*--tls-cert/,
+  ],
+  [
+    "a wrong host name",
+    pair(issue("a", { by: root, host: "a.example" })),
+    TRUST,
+    /another name.*--tls-cert/,
+    /--tls-cert.*host name/,
+  ],
 ])("%s is explained on both sides", async (_, serverTls, clientTls, atClient, atServer) => {
   const { address, logged } = await start(serverTls);
   expect.soft(await attempt(address, clientTls)).toMatch(atClient);
@@ -147,13 +205,20 @@ test("a renewal that is not valid yet is refused, and used once it is valid", as
   write("key", next.key);
   await reloadCertificates(logger);
   await logged("tls-renewal-failed");
+  const registry = new Registry();
+  onTestFinished(registerMetrics({ server, registry }));
+  expect(await registry.metrics()).toContain('tsoracle_reload_failed{files="tls"} 1');
   for (const client of [node, pair(issue("a", { by: stranger }))])
     expect(await attempt(address, { ...TRUST, ...client })).toBe("ready");
 
   vi.useFakeTimers({ toFake: ["Date"], now: Date.now() + 1.5 * 86_400_000 });
   await reloadCertificates(logger).finally(() => vi.useRealTimers());
   await logged("tls-renewed");
-  expect(server.readings().certificates?.[0]).toMatchObject({ use: "server", subject: '"CN=next"' });
+  expect(await registry.metrics()).toContain('tsoracle_reload_failed{files="tls"} 0');
+  expect(server.readings().certificates?.[0]).toMatchObject({
+    use: "server",
+    subject: '"CN=next"',
+  });
   // The TLS library has kept the real time.
   expect(await attempt(address, { ...TRUST, ...node })).toContain("not valid yet");
 });
@@ -165,12 +230,21 @@ test("a CA that expires soon is a metric, a finding of status and a warning on t
 
   const registry = new Registry();
   onTestFinished(registerMetrics({ server, registry }));
-  const [, seconds] = /_expiry_timestamp_seconds\{use="client-ca"\} (\d+)/.exec(await registry.metrics()) ?? [];
+  const [, seconds] =
+    /_expiry_timestamp_seconds\{use="client-ca"\} (\d+)/.exec(await registry.metrics()) ?? [];
   expect((Number(seconds) - Date.now() / 1000) / 86_400).toBeCloseTo(3, 1);
 
   const write = createFiles();
   const { stdout } = await runInProcess([
-    ...["status", "--endpoints", address, "--timeout", "60s", "--client-tls-ca", write("ca", root.cert)],
+    ...[
+      "status",
+      "--endpoints",
+      address,
+      "--timeout",
+      "60s",
+      "--client-tls-ca",
+      write("ca", root.cert),
+    ],
     ...["--client-tls-cert", write("cert", node.cert), "--client-tls-key", write("key", node.key)],
   ]);
   expect(stdout).toMatch(/^degraded.*"CN=ending" expires.*--tls-client-ca/s);
@@ -178,7 +252,9 @@ test("a CA that expires soon is a metric, a finding of status and a warning on t
   const port = await serveMonitoring({ server, listen: "127.0.0.1:0" });
   onTestFinished(() => port.close());
   expect(await (await fetch(`http://${port.address}/status.json`)).json()).toMatchObject({
-    warnings: expect.arrayContaining([expect.objectContaining({ problem: expect.stringContaining("CN=ending") })]),
+    warnings: expect.arrayContaining([
+      expect.objectContaining({ problem: expect.stringContaining("CN=ending") }),
+    ]),
     details: { certificate: { use: "client-ca" } },
   });
 });
@@ -188,7 +264,11 @@ test("the certificates for etcd are reported while the store is open", async () 
   const store = etcdStore({ endpoints: [address], advertise: address, tls: { ...node, ...TRUST } });
   try {
     await until("they are recorded", () => listExpiries()[0]);
-    expect(listExpiries().map(({ use }) => use).sort()).toEqual(["etcd", "etcd-ca"]);
+    expect(
+      listExpiries()
+        .map(({ use }) => use)
+        .sort(),
+    ).toEqual(["etcd", "etcd-ca"]);
   } finally {
     await store.close();
   }

@@ -1,5 +1,11 @@
 /** Issues X.509 certificates with any dates, issuer and usage, without an external tool. */
-import { generateKeyPairSync, type KeyObject, randomBytes, sign, X509Certificate } from "node:crypto";
+import {
+  generateKeyPairSync,
+  type KeyObject,
+  randomBytes,
+  sign,
+  X509Certificate,
+} from "node:crypto";
 
 export interface Issued {
   readonly name: string;
@@ -65,14 +71,16 @@ export function pair(leaf: Issued, ...chain: readonly Issued[]): { cert: Buffer;
 function der(tag: number, ...parts: readonly Buffer[]): Buffer {
   const contents = Buffer.concat(parts);
   const { length } = contents;
-  const size = length < 128 ? [length] : length < 256 ? [0x81, length] : [0x82, length >> 8, length];
+  const size =
+    length < 128 ? [length] : length < 256 ? [0x81, length] : [0x82, length >> 8, length];
   return Buffer.concat([Buffer.from([tag, ...size]), contents]);
 }
 
 const hex = (text: string): Buffer => Buffer.from(text, "hex");
 const sequence = (...parts: readonly Buffer[]): Buffer => der(0x30, ...parts);
 const oid = (id: string): Buffer => der(0x06, hex(id));
-const extension = (id: string, value: Buffer): Buffer => sequence(oid(id), der(0x04, sequence(value)));
+const extension = (id: string, value: Buffer): Buffer =>
+  sequence(oid(id), der(0x04, sequence(value)));
 const commonName = (name: string): Buffer =>
   sequence(der(0x31, sequence(oid("550403"), der(0x0c, Buffer.from(name)))));
 

@@ -1,7 +1,13 @@
 import { X509Certificate } from "node:crypto";
 import { describe, expect, test } from "vitest";
 import { silentLogger } from "../../../src/base/logger.ts";
-import { findFlaw, loadRenewal, loadTls, type TlsSet, type TlsUse } from "../../../src/net/certificates.ts";
+import {
+  findFlaw,
+  loadRenewal,
+  loadTls,
+  type TlsSet,
+  type TlsUse,
+} from "../../../src/net/certificates.ts";
 import { createHandshakeLog } from "../../../src/net/tls-listener.ts";
 import { checkCertificate } from "../../../src/server/rpc/diagnosis.ts";
 import { bundle, issue, pair } from "../../support/wire/certificates.ts";
@@ -28,22 +34,56 @@ test.each<[string, TlsSet, RegExp]>([
   ["a key of another type", { cert: rsa.cert }, /KEY is not the key of CERT .*ec, not rsa/],
   ["a CA in DER", { ca: new X509Certificate(root.cert).raw }, /CA is in DER/],
   ["a certificate in DER", { cert: new X509Certificate(leaf.cert).raw }, /CERT is in DER/],
-  ["a key in DER", { key: leaf.privateKey.export({ type: "pkcs8", format: "der" }) }, /KEY is in DER/],
+  [
+    "a key in DER",
+    { key: leaf.privateKey.export({ type: "pkcs8", format: "der" }) },
+    /KEY is in DER/,
+  ],
   ["a truncated certificate", { cert: leaf.cert.subarray(0, 200) }, /CERT contains no certificate/],
 ])("%s is an error", (_, change, message) => {
   expect(() => loadTls({ ...good, ...change }, SERVER)).toThrow(message);
 });
 
 test.each<[string, TlsSet, TlsUse, RegExp]>([
-  ["a future certificate", pair(issue("a", { by: root, days: [1, 9] })), SERVER, /CERT: .*not valid yet/],
-  ["an expired certificate", pair(issue("a", { by: root, days: [-9, -1] })), SERVER, /CERT: .*expired/],
+  [
+    "a future certificate",
+    pair(issue("a", { by: root, days: [1, 9] })),
+    SERVER,
+    /CERT: .*not valid yet/,
+  ],
+  [
+    "an expired certificate",
+    pair(issue("a", { by: root, days: [-9, -1] })),
+    SERVER,
+    /CERT: .*expired/,
+  ],
   ["an expired intermediate", pair(issue("a", { by: old }), old), SERVER, /"CN=old" has expired/],
   ["only expired CAs", { ca: old.cert }, SERVER, /CA contains no valid CA/],
-  ["a client's certificate", pair(issue("a", { by: root, usage: "clientAuth" })), SERVER, /serverAuth/],
-  ["a peer without clientAuth", pair(issue("a", { by: root, usage: "serverAuth" })), PEER, /clientAuth/],
+  [
+    "a client's certificate",
+    pair(issue("a", { by: root, usage: "clientAuth" })),
+    SERVER,
+    /serverAuth/,
+  ],
+  [
+    "a peer without clientAuth",
+    pair(issue("a", { by: root, usage: "serverAuth" })),
+    PEER,
+    /clientAuth/,
+  ],
   ["a peer without its intermediate", pair(leaf), PEER, /"CN=middle", which does not lead to/],
-  ["a peer of a CA with the same name", { ca: issue("root", { isCa: true }).cert }, PEER, /does not lead/],
-  ["a client's key of another type", { cert: rsa.cert }, { ...SERVER, role: "client" }, /not the key/],
+  [
+    "a peer of a CA with the same name",
+    { ca: issue("root", { isCa: true }).cert },
+    PEER,
+    /does not lead/,
+  ],
+  [
+    "a client's key of another type",
+    { cert: rsa.cert },
+    { ...SERVER, role: "client" },
+    /not the key/,
+  ],
 ])("%s loads at the start, but is refused as a renewal", (_, change, use, message) => {
   const set = { ...good, ...change };
   loadTls(set, use);
@@ -85,7 +125,10 @@ describe("failed handshakes", () => {
   test("are logged once a minute for each of a bounded number of reasons", () => {
     const omitted: unknown[] = [];
     let nowMs = 0;
-    const logger = { ...silentLogger, warn: (fields: Record<string, unknown>) => omitted.push(fields["omitted"]) };
+    const logger = {
+      ...silentLogger,
+      warn: (fields: Record<string, unknown>) => omitted.push(fields["omitted"]),
+    };
     const log = createHandshakeLog(logger, "client", () => nowMs);
     for (let at = 0; at < 100; at += 1) log(`10.0.0.${at}`, "the same");
     expect(omitted).toEqual([0]);

@@ -32,7 +32,11 @@ describe("a client's TLS options", () => {
     ],
     ["an authority that is no PEM", { ca: "nonsense" }, /tls\.ca .*PEM/],
     ["an authority of nothing", { ca: "" }, /tls\.ca /],
-    ["a certificate that is no PEM", { cert: "nonsense", key: pem("client.key") }, /tls\.cert .*PEM/],
+    [
+      "a certificate that is no PEM",
+      { cert: "nonsense", key: pem("client.key") },
+      /tls\.cert .*PEM/,
+    ],
     [
       "another certificate's key",
       { cert: pem("client.pem"), key: pem("server.key") },

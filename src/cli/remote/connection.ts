@@ -197,7 +197,7 @@ interface TlsFiles {
  * Reads and validates the TLS files. Returns `undefined` if TLS is not enabled.
  * @throws ExitError or OracleError if the options or files are invalid.
  */
-export async function readClientTls({
+async function readClientTls({
   tls = false,
   clientTlsCa,
   clientTlsCert,

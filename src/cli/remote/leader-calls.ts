@@ -24,7 +24,6 @@ import { ACCESS_CODES, AdminRefusal, REPEATS } from "../../client/routing/verdic
 import { DAY_MS } from "../../format.ts";
 import type { StatusResponse } from "../../gen/tsoracle/node/v1/node.ts";
 import { statusName } from "../../grpc/core/status.ts";
-import type { ClientTls } from "../../net/tls.ts";
 import { realTimers } from "../../timers.ts";
 import { exitCodeOfStatus } from "../io/exit-codes.ts";
 import { formatDuration } from "../options/values.ts";
@@ -148,15 +147,13 @@ export type NodeResponse =
  */
 export async function fetchStatus(
   endpoint: string,
-  credentials: Credentials | ClientTls | undefined,
+  credentials: Credentials | undefined,
   timeoutMs: number,
   signal?: AbortSignal,
 ): Promise<NodeResponse> {
   // A single timer covers both connecting and waiting for the response.
   const transport = openTransport(
-    credentials !== undefined && "endpoints" in credentials
-      ? credentials
-      : { endpoints: [endpoint], tls: credentials, token: undefined },
+    credentials ?? { endpoints: [endpoint], tls: undefined, token: undefined },
     DAY_MS,
   );
   const context = { transport, timers: realTimers, metrics: NO_METRICS, timeoutMs: DAY_MS };

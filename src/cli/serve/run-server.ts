@@ -87,6 +87,7 @@ async function serve(backend: Backend, setup: Setup): Promise<void> {
     driver: backend.driver,
     logStatus: backend.logStatus,
     listen: flags.listen,
+    httpListen: flags.httpListen,
     reflection: flags.reflection,
     tls,
     access: access?.rules(),
@@ -113,6 +114,12 @@ async function serve(backend: Backend, setup: Setup): Promise<void> {
   });
   access?.applyTo(server);
   monitoring?.watch(server);
+  const { httpAddress } = server;
+  if (httpAddress !== undefined)
+    logger.info(
+      { event: "http", address: httpAddress },
+      `HTTP API on ${tls === undefined ? "http" : "https"}://${httpAddress}/`,
+    );
   const stopReloading =
     tls === undefined ? undefined : reloadTlsOnChange(flags, tls, server, logger);
   await runUntilEnd(server, backend, setup);

@@ -26,7 +26,15 @@ function write(name: string, text: string): string {
 
 function start(access: string): Running {
   const args = ["--listen", "127.0.0.1:0", "--state-dir", processes.directory()];
-  return processes.start([...args, "--access", access, "--log", "debug"]);
+  return processes.start([
+    ...args,
+    "--http-listen",
+    "127.0.0.1:0",
+    "--access",
+    access,
+    "--log",
+    "debug",
+  ]);
 }
 
 let server: Running;
@@ -94,7 +102,10 @@ test("verify checks its rights first, and passes the token to its processes", as
 
 test("--token-file overrides the variable, and no mistake prints the token", async () => {
   write("operator.token", `\ufeff${operator.token}\r\n`);
-  expect(await run("ts --token-file operator.token", stranger.token)).toMatchObject({ code: 0, stderr: "" });
+  expect(await run("ts --token-file operator.token", stranger.token)).toMatchObject({
+    code: 0,
+    stderr: "",
+  });
   write("both.token", `token ${operator.token}\nhash ${operator.hash}\n`);
   expectUsageError(await run("ts --token-file both.token", ""), ["--token-file both.token"]);
   expectUsageError(await run(`ts --token-file ${operator.token}`, ""), ["tso_***"]);
@@ -102,12 +113,23 @@ test("--token-file overrides the variable, and no mistake prints the token", asy
   expectUsageError(await run("ts", operator.hash), ["TSORACLE_TOKEN", "hash"]);
 });
 
-test.each(["ts", "status", "seq list"])("%s sends a token without TLS only if told to", async (line) => {
-  // 127.1 reaches the test's server, but the command takes it for a host name.
-  const named = address.replace("127.0.0.1", "127.1");
-  const flag = "--allow-tokens-without-tls";
-  expectUsageError(await run(line, operator.token, named), [named, flag]);
-  expect(await run(`${line} ${flag}`, operator.token, named)).toMatchObject({ code: 0 });
+test.each(["ts", "status", "seq list"])(
+  "%s sends a token without TLS only if told to",
+  async (line) => {
+    // 127.1 reaches the test's server, but the command takes it for a host name.
+    const named = address.replace("127.0.0.1", "127.1");
+    const flag = "--allow-tokens-without-tls";
+    expectUsageError(await run(line, operator.token, named), [named, flag]);
+    expect(await run(`${line} ${flag}`, operator.token, named)).toMatchObject({ code: 0 });
+  },
+);
+
+test("--http-listen serves the HTTP API under the same rules", async () => {
+  const url = `http://${(await server.logged("http"))["address"]}/v1/timestamps`;
+  const post = async (token: string) =>
+    (await fetch(url, { method: "POST", headers: { authorization: `Bearer ${token}` } })).status;
+  const statuses = await Promise.all([stranger, reader, operator].map(({ token }) => post(token)));
+  expect(statuses).toEqual([401, 403, 200]);
 });
 
 test("the log names refused users, and has no token even at the debug level", async () => {
@@ -115,7 +137,9 @@ test("the log names refused users, and has no token even at the debug level", as
   await run("ts", reader.token);
   await run("ts", operator.token);
   const { stdout, stderr } = await server.stop();
-  expect(logLines(stderr)).toContainEqual(expect.objectContaining({ event: "access-denied", user: "reader" }));
+  expect(logLines(stderr)).toContainEqual(
+    expect.objectContaining({ event: "access-denied", user: "reader" }),
+  );
   for (const { token } of [operator, reader, stranger])
     expect(stdout + stderr).not.toContain(token.slice(4));
 });
@@ -155,7 +179,9 @@ test("token create prints a new token and its hash, or writes the token to a new
   const hashOf = (token: string) => `sha256:${createHash("sha256").update(token).digest("hex")}`;
   const { token, hash } = JSON.parse((await runInProcess(["token", "create", "--json"])).stdout);
   expect(hash).toBe(hashOf(token));
-  expect((await runInProcess(["token", "create"])).stdout).toMatch(/^token +tso_\S+\nhash +sha256:/);
+  expect((await runInProcess(["token", "create"])).stdout).toMatch(
+    /^token +tso_\S+\nhash +sha256:/,
+  );
   const path = join(directory, "new.token");
   const { stdout } = await runInProcess(["token", "create", "--out", path]);
   expectUsageError(await runInProcess(["token", "create", "--out", path]), [path, "exists"]);

@@ -9,7 +9,12 @@ import { createToken } from "../../../src/server/access/rules.ts";
 import { InvoiceTable } from "../../support/client/invoice-table.ts";
 import { addressOf, type Served, serve } from "../../support/oracle/served.ts";
 
-const [shop, rotated, nobody, stranger] = [createToken(), createToken(), createToken(), createToken()];
+const [shop, rotated, nobody, stranger] = [
+  createToken(),
+  createToken(),
+  createToken(),
+  createToken(),
+];
 const RIGHTS = { timestamps: true, take: ["shop/"], leases: ["shop-"] };
 
 let served: Served;
@@ -30,7 +35,11 @@ afterEach(async () => {
 function connect(token: ClientOptions["token"]): OracleClient {
   const log = (fields: LogFields, message: string) => void logged.push({ ...fields, message });
   const logger = { debug: log, info: log, warn: log, error: log };
-  const client = OracleClient.connect(addressOf(served.server), { token, logger, deadlineMs: 60_000 });
+  const client = OracleClient.connect(addressOf(served.server), {
+    token,
+    logger,
+    deadlineMs: 60_000,
+  });
   clients.push(client);
   return client;
 }
@@ -102,16 +111,23 @@ test.each([
   const error = await connect(token as () => string)
     .getSeq("shop/a")
     .catch((thrown) => thrown);
-  expect([error.code, error.detail]).toEqual(["TSO_UNAUTHENTICATED", expect.stringContaining(reason)]);
+  expect([error.code, error.detail]).toEqual([
+    "TSO_UNAUTHENTICATED",
+    expect.stringContaining(reason),
+  ]);
   expect(inspectAll(error)).not.toContain("tso_");
 });
 
 test("a refused renewal ends the lease, with the refusal as the cause", async () => {
-  const holding = connect(shop.token).withLease("shop-a", { ttlMs: 9_000, safetyMarginMs: 1 }, async ({ signal }) => {
-    served.server.setAccess({});
-    await once(signal, "abort");
-    throw signal.reason;
-  });
+  const holding = connect(shop.token).withLease(
+    "shop-a",
+    { ttlMs: 9_000, safetyMarginMs: 1 },
+    async ({ signal }) => {
+      served.server.setAccess({});
+      await once(signal, "abort");
+      throw signal.reason;
+    },
+  );
   await expect(holding).rejects.toMatchObject({
     code: "TSO_LEASE_LOST",
     cause: { code: "TSO_UNAUTHENTICATED" },

@@ -2,8 +2,8 @@
 import { inspect } from "node:util";
 import { afterEach, expect, test, vi } from "vitest";
 import { mayFollowHint } from "../../../src/client/connection/token.ts";
-import { OracleClient } from "../../../src/client/oracle-client.ts";
 import { type ClientOptions, resolveClientOptions } from "../../../src/client/options.ts";
+import { OracleClient } from "../../../src/client/oracle-client.ts";
 import { Status } from "../../../src/grpc/core/status.ts";
 import { ScriptedWorld } from "../../support/client/client-world.ts";
 

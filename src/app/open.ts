@@ -9,6 +9,7 @@ import type { MonitoringPort } from "../monitoring/port.ts";
 import type { ConsensusDriver } from "../oracle/driver.ts";
 import { logDriver } from "../oracle/drivers/log.ts";
 import { OracleMachine } from "../oracle/rules/machine.ts";
+import { warnOfUnprotectedPeers } from "../paxos/joining/peer-access.ts";
 import { ALONE, membersOn } from "../paxos/node/member-addresses.ts";
 import { PaxosNode } from "../paxos/node/node.ts";
 import type { PaxosNodeOptions } from "../paxos/node/options.ts";
@@ -79,11 +80,13 @@ export async function openParts(
     release: encodeRelease(defined),
     onMessage: (from: NodeId, bytes: Uint8Array) => application?.onMessage(from, bytes),
   };
+  let server: OracleServer | undefined;
+  const access = () => server?.access ?? options.access;
   const opened: { close(): unknown }[] = [];
   try {
     const monitoring = await openMonitoring(options);
     if (monitoring !== undefined) opened.push(monitoring);
-    const log = await openLog(options, world, { machine, host });
+    const log = await openLog(options, world, { machine, host, access });
     opened.push(log);
     const endpointOf = (node: NodeId) => log.endpointOf(node);
     const driver = logDriver({
@@ -94,7 +97,7 @@ export async function openParts(
     opened.push(driver);
     const { advertise: _, ...oracle } = options.oracle ?? {};
     const logStatus = (): LogStatus => readStatus(log, application);
-    const server = await OracleServer.inWorld(
+    server = await OracleServer.inWorld(
       {
         heartbeatMs: 0,
         ...oracle,
@@ -138,7 +141,7 @@ async function openMonitoring({
 async function openLog(
   options: ResolvedOptions,
   world: World,
-  parts: Pick<PaxosNodeOptions, "machine" | "host">,
+  parts: Pick<PaxosNodeOptions, "machine" | "host" | "access">,
 ): Promise<PaxosNode> {
   const { directory, address, join, init, core, endpoint, logger } = options;
   const isAlone = address === undefined;
@@ -185,6 +188,8 @@ function createTransport(storage: LogStorage, options: ResolvedOptions): OpenTra
   const stored = members.length > 1 ? members.find(({ id }) => id === storage.node) : undefined;
   const listen = options.peerListen ?? stored?.address ?? options.address;
   checkPeerPort(listen, options);
+  if (options.access !== undefined && options.peerTls === undefined)
+    warnOfUnprotectedPeers(options.logger, "set peerTls");
   return grpcTransport({ listen, tls: options.peerTls });
 }
 

@@ -9,6 +9,7 @@ import { nodeDisk } from "../../disk/node-disk.ts";
 import { envelope } from "../../envelope/envelope.ts";
 import { logDriver } from "../../oracle/drivers/log.ts";
 import { OracleMachine } from "../../oracle/rules/machine.ts";
+import { warnOfUnprotectedPeers } from "../../paxos/joining/peer-access.ts";
 import { handOver } from "../../paxos/node/hand-over.ts";
 import { membersOn } from "../../paxos/node/member-addresses.ts";
 import { PaxosNode } from "../../paxos/node/node.ts";
@@ -17,6 +18,7 @@ import type { LogStorage } from "../../paxos/storage/log-storage.ts";
 import { openRocksdb } from "../../paxos/storage/rocksdb.ts";
 import { openWal } from "../../paxos/storage/wal.ts";
 import { grpcTransport } from "../../paxos/transport/grpc.ts";
+import type { AccessRules } from "../../server/access/rules.ts";
 import type { LogStatus } from "../../server/shared/log-status.ts";
 import { exitCodeOf } from "../io/exit-codes.ts";
 import { addressOf, checkPeerListen, hostOf } from "../options/node-addresses.ts";
@@ -31,19 +33,24 @@ const ENGINES = { wal: openWal, rocksdb: openRocksdb } as const;
 /** Returns after SIGINT or SIGTERM, once everything is closed. */
 export async function runNode(flags: ServePaxosFlags): Promise<void> {
   const membership = resolveMembership(flags);
-  await runServer({ ...flags, listen: membership.listen }, (logger) =>
-    withAdminPort(flags, logger, () => openNode(flags, membership, logger)),
+  await runServer({ ...flags, listen: membership.listen }, (logger, access) =>
+    withAdminPort(flags, logger, () => openNode(flags, membership, { logger, access })),
   );
 }
 
 async function openNode(
   flags: ServePaxosFlags,
   membership: Membership,
-  logger: Logger,
+  { logger, access }: { readonly logger: Logger; readonly access: () => AccessRules | undefined },
 ): Promise<Backend> {
   const { peers, endpoints, endpoint, join, dataDir } = membership;
   const machine = new OracleMachine();
   const { storage, peerListen, tls } = await openStorage(flags, membership, logger);
+  if (access() !== undefined && (tls === undefined || flags.peerTlsOptional === true))
+    warnOfUnprotectedPeers(
+      logger,
+      "use --peer-tls-cert, --peer-tls-key and --peer-tls-ca, without --peer-tls-optional",
+    );
   const transport = grpcTransport({
     listen: peerListen,
     tls: tls?.tls,
@@ -59,6 +66,7 @@ async function openNode(
     init: flags.init,
     core: { tickMs: flags.tickInterval },
     dumpDirectory: dataDir,
+    access,
     logger,
   }).catch((error: unknown) => {
     if (flags.peerListen !== undefined || !hasMoved(error)) throw error;

@@ -8,6 +8,7 @@ import type { ChangeRefusal } from "../core/model/effects.ts";
 import type { Charter } from "../forming/charter.ts";
 import { FORMATS } from "../transport/transport.ts";
 import { type Answer, answerCodec, type JoinQuestion, questionCodec } from "./messages.ts";
+import type { RestrictedOperation } from "./peer-access.ts";
 
 /** The result of `PaxosNode.changeMembers`. */
 export type ChangeOutcome =
@@ -52,6 +53,8 @@ export interface AnsweringNode {
   readonly member: AnsweringMember | undefined;
   /** Gives a joining node the members to contact. @returns whether the node is waiting to join */
   invite(members: readonly string[]): boolean;
+  /** Returns why the sender of the request may not perform this operation, if it may not. */
+  refusalOf(operation: RestrictedOperation): string | undefined;
 }
 
 /** @throws OracleError TSO_WRONG_FORMAT for a request that this release does not support */
@@ -64,12 +67,14 @@ export async function answerQuestion(
 }
 
 async function answerTo(
-  { clusterId, member, invite }: AnsweringNode,
+  { clusterId, member, invite, refusalOf }: AnsweringNode,
   bytes: Uint8Array,
   certificateFault: CertificateFault,
 ): Promise<Answer> {
   const question = questionCodec.decode(bytes);
   if (question.type === "invite") {
+    const refusal = member === undefined ? refusalOf("invite") : undefined;
+    if (refusal !== undefined) return final(refusal);
     if (member === undefined && invite(question.members)) return { type: "invited" };
     return final(
       clusterId === undefined
@@ -80,9 +85,12 @@ async function answerTo(
   if (clusterId === undefined) return again("this node does not belong to a cluster yet");
   if (question.type === "member") return { type: "member", clusterId };
   if (member === undefined) return again("this node is starting, catching up, or was removed");
-  return question.type === "join"
-    ? answerJoin(member, question, certificateFault)
-    : (elsewhere(member) ?? change(member, question.change));
+  if (question.type === "join") return answerJoin(member, question, certificateFault);
+  // A follower only redirects, so the leader always sees the sender's own certificate.
+  const other = elsewhere(member);
+  if (other !== undefined) return other;
+  const refusal = refusalOf("change");
+  return refusal === undefined ? change(member, question.change) : final(refusal);
 }
 
 /**
@@ -195,7 +203,7 @@ async function change(member: AnsweringMember, wanted: MemberChange): Promise<An
       if (outcome.reason === "unchanged" || (outcome.reason === "unknown-member" && wasMember))
         return { type: "changed", configuration };
       if (outcome.reason === "wrong-address") return final(outcome.detail);
-      if (outcome.reason !== "leader") return refusalOf(wanted, outcome.reason);
+      if (outcome.reason !== "leader") return explainRefusal(wanted, outcome.reason);
       // A leader cannot remove or demote itself, so its successor must make the change.
       return (await member.handOver())
         ? again("this node led, and has handed over")
@@ -205,7 +213,7 @@ async function change(member: AnsweringMember, wanted: MemberChange): Promise<An
   }
 }
 
-function refusalOf(
+function explainRefusal(
   wanted: MemberChange,
   reason: Exclude<ChangeRefusal, "leader" | "unchanged"> | "closed",
 ): Answer {

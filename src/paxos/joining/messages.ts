@@ -1,7 +1,6 @@
 /**
- * The requests that a non-member process sends to a node, and their responses. Anyone who can send
- * these requests can change the membership, so the peer port must be protected as described in
- * `docs/operations/security.md`.
+ * The requests that a non-member process sends to a node, and their responses. `peer-access.ts`
+ * decides who may send those that change the membership.
  */
 
 import {
@@ -78,15 +77,16 @@ const ADDRESSES_MAX = 64;
 
 const ofMember = record<{ readonly id: NodeId }>({ id: nodeIdShape });
 /** The type numbers are part of the wire format and must never change. */
-const change = union<MemberChange, "type">("type", {
+const changes = {
   "add-learner": [1, record({ storageId: randomId, address: addressShape })],
   promote: [2, ofMember],
   demote: [3, ofMember],
   remove: [4, ofMember],
   "set-address": [5, record({ id: nodeIdShape, address: addressShape })],
-});
+} as const;
+const change = union<MemberChange, "type">("type", changes);
 
-const question = union<Question, "type">("type", {
+const questions = {
   join: [
     1,
     record({
@@ -100,7 +100,11 @@ const question = union<Question, "type">("type", {
   member: [2, empty],
   change: [3, record({ change })],
   invite: [4, record({ members: list(addressShape, ADDRESSES_MAX) })],
-});
+} as const;
+const question = union<Question, "type">("type", questions);
+
+/** The types of all requests and changes, each of which needs an access rule. */
+export const OPERATIONS: readonly string[] = Object.keys({ ...questions, ...changes });
 
 const answer = union<Answer, "type">("type", {
   joined: [

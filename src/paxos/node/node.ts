@@ -24,6 +24,7 @@ import { answerForming } from "../forming/forming.ts";
 import { formatPeerList } from "../forming/member-list.ts";
 import type { FormingMessage } from "../forming/messages.ts";
 import { type AnsweringMember, answerQuestion, type ChangeOutcome } from "../joining/admission.ts";
+import { PeerAccess, type Sender } from "../joining/peer-access.ts";
 import type { LogStorage } from "../storage/log-storage.ts";
 import {
   FORMATS,
@@ -98,6 +99,9 @@ export class PaxosNode implements ReplicatedLog {
   readonly #claim: PeerIdentity;
   readonly #channels: MemberChannels;
   readonly #lineage: LineageKeeper;
+  readonly #access: PeerAccess;
+  /** The members' addresses, or the addresses in the options until the members are known. */
+  #knownAddresses: readonly string[];
   #transport: PeerTransport | undefined;
   /** Set until the disk belongs to a cluster. */
   #bootstrap: Bootstrap | undefined;
@@ -123,6 +127,9 @@ export class PaxosNode implements ReplicatedLog {
     this.#claim = createIdentity(options);
     this.#channels = new MemberChannels(this.#claim, options.logger);
     this.#lineage = new LineageKeeper(options);
+    const { access: rules, logger, timers } = options;
+    this.#access = new PeerAccess({ rules, logger, now: () => timers.now() });
+    this.#knownAddresses = listAddresses(options);
     const { promise, resolve, reject } = withResolvers<void>();
     this.#settleDone = { resolve, reject };
     this.done = promise;
@@ -452,17 +459,27 @@ export class PaxosNode implements ReplicatedLog {
       onNotice: (detail) => this.#options.logger.warn({ event: "peer-notice" }, detail),
       onSuperseded: (successor) => this.#onSuperseded(successor),
       onPredecessors: (clusterId, predecessors) => this.#lineage.store(clusterId, predecessors),
-      onQuestion: (question, certificateFault) =>
-        answerQuestion(
-          {
-            clusterId: clusterIdOf(this.#options.storage),
-            member: this.#answeringMember(),
-            invite: (members) => this.#bootstrap?.invite(members) ?? false,
-          },
-          question,
-          certificateFault,
-        ),
+      onQuestion: (question, certificateFault, certificate) =>
+        this.#onQuestion(question, { certificateFault, certificate }),
+      onHello: (certificateFault, certificate) =>
+        this.#access.refusalOfHello({ certificateFault, certificate }, this.#knownAddresses),
     };
+  }
+
+  #onQuestion(question: Uint8Array, sender: Sender): Promise<Uint8Array> {
+    const member = this.#answeringMember();
+    const voters = member?.configuration.members.filter(({ role }) => role === "voter");
+    const trusted = voters?.map(({ address }) => address) ?? this.#knownAddresses;
+    return answerQuestion(
+      {
+        clusterId: clusterIdOf(this.#options.storage),
+        member,
+        invite: (members) => this.#bootstrap?.invite(members) ?? false,
+        refusalOf: (operation) => this.#access.refusalOf(operation, sender, trusted),
+      },
+      question,
+      sender.certificateFault,
+    );
   }
 
   /**
@@ -569,6 +586,7 @@ export class PaxosNode implements ReplicatedLog {
     const newest = isIntroduced && introduction !== undefined ? introduction : configuration;
     if (!isIntroduced) this.#noteRemoval(configuration);
     const members = membersOf(newest, this.#options.storage.newAddresses);
+    this.#knownAddresses = members.map(({ address }) => address);
     this.#transport?.setPeers(new Map(members.map(({ id, address }) => [id, address])));
   }
 
@@ -702,6 +720,11 @@ function createIdentity({
     endpoint,
     ...(host && { release: host.release }),
   };
+}
+
+function listAddresses({ peers, join }: ResolvedNodeOptions): readonly string[] {
+  const own = join?.address === undefined ? [] : [join.address];
+  return [...peers.map(({ address }) => address), ...(join?.through ?? []), ...own];
 }
 
 function clusterIdOf({ founding }: LogStorage): string | undefined {

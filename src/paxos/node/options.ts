@@ -14,6 +14,7 @@ import { ADDRESS_LENGTH_MAX } from "../core/model/configuration.ts";
 import { type CoreOptions, resolveCoreOptions } from "../core/model/options.ts";
 import { isAddress, type PeerList, resolvePeerList } from "../forming/member-list.ts";
 import type { ListedNode } from "../forming/messages.ts";
+import type { PeerAccessRules } from "../joining/peer-access.ts";
 import type { LogStorage } from "../storage/log-storage.ts";
 import {
   areChannelNames,
@@ -97,6 +98,12 @@ export interface PaxosNodeOptions {
   readonly host?:
     | { readonly release: Uint8Array; onMessage(from: NodeId, bytes: Uint8Array): void }
     | undefined;
+  /**
+   * Returns the access rules in force, if there are any. With rules, a certificate from the peer CA
+   * is not enough to change the members or to connect as a node (rule M11).
+   * @internal
+   */
+  readonly access?: (() => PeerAccessRules | undefined) | undefined;
 }
 
 /** Options for joining a running cluster. */
@@ -137,6 +144,7 @@ export interface ResolvedNodeOptions {
   readonly dumpDirectory: string | undefined;
   readonly diskRoom: DiskRoomLimits;
   readonly host: PaxosNodeOptions["host"];
+  readonly access: () => PeerAccessRules | undefined;
 }
 
 const NAMES: Readonly<Record<keyof PaxosNodeOptions, true>> = {
@@ -154,6 +162,7 @@ const NAMES: Readonly<Record<keyof PaxosNodeOptions, true>> = {
   timers: true,
   random: true,
   host: true,
+  access: true,
 };
 
 /**
@@ -211,6 +220,7 @@ export function resolveNodeOptions(options: PaxosNodeOptions): ResolvedNodeOptio
     timers,
     peers,
     host: options.host,
+    access: options.access ?? (() => undefined),
     join: options.join && resolveJoin(options.join, peers, storage),
     endpoint: options.endpoint && addressOption("endpoint", options.endpoint),
     core: resolveCoreOptions(options.core),

@@ -43,6 +43,7 @@ async function join(address: string) {
     {
       clusterId: idOf(7),
       invite: () => false,
+      refusalOf: () => undefined,
       member: {
         charter: { clusterId: idOf(7), founders: [{ ...member(1, "voter") }] },
         get configuration() {

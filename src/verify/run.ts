@@ -68,12 +68,13 @@ export async function verify(options: VerifyOptions): Promise<Verified> {
       endpoints.map((endpoint) => caller.callNode(endpoint, "getTs", { count: 1 })),
     );
     requireTsoracleServer(calls);
+    requireRights(calls);
     if (signal.aborted) end();
     await findLeader(caller, timeoutMs, over.signal);
     const blocks = await drawBlocks(caller);
     const lease = new LeaseProbe(caller, over.signal);
     if (options.leases) await lease.findShortestTtl();
-    requireRights(calls);
+    requireRights(calls); // now also for sequences and leases
     load = new LoadProcesses(createPlans(options, blocks), (more) => more.forEach(record));
     load.ended.then(end, end); // `stop` reports any failure
     load.started.then(() => {

@@ -64,7 +64,7 @@ test.each([
   "lease list",
   "backup all.backup",
   "bench --duration 2s --warmup 0s --callers 1",
-  "takeover --from ADDRESS --keys keys.txt --receipt receipt",
+  "takeover --from ADDRESS --keys keys.txt --receipt receipt --callers-are-stopped",
 ])("%s tells an unknown caller from one without the right", async (line) => {
   for (const [token, text] of [
     ["", /TSO_UNAUTHENTICATED.*--token-file/],

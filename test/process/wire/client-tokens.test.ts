@@ -89,7 +89,8 @@ test("a denied key fails alone among the calls of one request, and takes nothing
   ]);
   const denied = { reason: { code: "TSO_DENIED" } };
   expect(results).toMatchObject([denied, { value: { start: 1n } }, denied]);
-  expect(served.driver.view.sequence("blog/a")).toBeUndefined();
+  served.server.setAccess({ shop: { tokens: [shop.hash], read: [""] } });
+  expect(await client.peekSeq("blog/a")).toBeUndefined();
 });
 
 test("a token function rotates the token on an open connection", async () => {

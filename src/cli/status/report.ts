@@ -23,7 +23,7 @@ export function reportDocument({ health, summary, findings, nodes }: ClusterRepo
 function nodeDocument({ response, node, leads, lag }: NodeReport): object {
   const { endpoint } = response;
   if (response.type === "unreachable") return { endpoint, node, problem: response.problem };
-  const { role, log, store, ...status } = response.status;
+  const { role, log, store, certificates, ...status } = response.status;
   return {
     endpoint,
     node,
@@ -31,6 +31,7 @@ function nodeDocument({ response, node, leads, lag }: NodeReport): object {
     leads,
     lag,
     ...status,
+    certificates: certificates.length === 0 ? undefined : certificates,
     log: log && logDocument(log),
     store: store && storeDocument(store),
   };

@@ -48,6 +48,7 @@ function node(id: number, { leader, round = 1, cut = {}, log, ...said }: Said = 
     sequences: 0,
     leases: 0,
     uptimeSeconds: 7_300,
+    certificates: [],
     lastFault: "",
     store: undefined,
     ...said,

@@ -42,6 +42,7 @@ function server(endpoint: string, more: Partial<StatusResponse> = {}): NodeRespo
     sequences: 0,
     leases: 0,
     uptimeSeconds: 10,
+    certificates: [],
     lastFault: "",
     log: undefined,
     maxSequences: undefined,

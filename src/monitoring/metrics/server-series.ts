@@ -58,6 +58,15 @@ export const SERVER_SERIES: readonly Series[] = [
     read: ({ server }) => server.connectionsRefused,
   },
   {
+    name: "tsoracle_http_requests_total",
+    type: "counter",
+    help: "Answered requests of the HTTP API, by HTTP status.",
+    labels: ["code"],
+    read: ({ server: { httpResponses } }) =>
+      httpResponses &&
+      [...httpResponses].map(([code, value]) => ({ labels: { code: `${code}` }, value })),
+  },
+  {
     name: "tsoracle_access_refusals_total",
     type: "counter",
     help: "Calls refused by the access rules, as unauthenticated (without a user) or denied.",

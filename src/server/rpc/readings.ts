@@ -68,6 +68,8 @@ export interface ServerReadings {
   readonly lastFault: string | undefined;
   /** Describes the configured limits that are not yet in force, with the reason. */
   readonly waitingLimits: string | undefined;
+  /** The number of responses of the HTTP API, by status. Absent without `httpListen`. */
+  readonly httpResponses?: ReadonlyMap<number, number> | undefined;
   /** The calls that the access rules have refused. */
   readonly accessRefusals?: readonly AccessRefusals[] | undefined;
   /** The certificates that this process uses, the earliest expiry first. */
@@ -104,6 +106,7 @@ export interface ReadingsParts {
   readonly serving: Serving;
   /** Absent if the server does not listen. */
   readonly listener?: Pick<Listener, "connections" | "refusedTotal"> | undefined;
+  readonly httpResponses?: ServerReadings["httpResponses"];
   readonly version: string;
   readonly startedAtMs: number;
 }
@@ -111,6 +114,7 @@ export interface ReadingsParts {
 export function readingsOf({
   serving,
   listener,
+  httpResponses,
   version,
   startedAtMs,
 }: ReadingsParts): ServerReadings {
@@ -157,6 +161,7 @@ export function readingsOf({
     storeError: serving.storeError,
     lastFault: log?.lastFault ?? serving.lastFault,
     waitingLimits: serving.waitingLimits,
+    httpResponses,
     accessRefusals: serving.access.refusals,
     certificates: listExpiries(),
   };

@@ -1,6 +1,7 @@
 /** Certificates on real connections: trust anchors, renewals, explanations and expiry. */
 import { once } from "node:events";
 import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
+import { request } from "node:https";
 import { connect } from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
@@ -36,7 +37,7 @@ async function start(tls: TlsOptions | undefined) {
   const record: Logger["warn"] = ({ event }, message) => void lines.push(`${event}: ${message}`);
   const logger = { ...silentLogger, info: record, warn: record };
   const driver = memoryDriver();
-  const server = await OracleServer.start({ driver, listen: "127.0.0.1:0", tls, logger });
+  const server = await OracleServer.start({ driver, listen: "127.0.0.1:0", httpListen: "127.0.0.1:0", tls, logger });
   onTestFinished(async () => {
     await server.close({ graceMs: 0 });
     await driver.close();
@@ -77,6 +78,20 @@ test("an intermediate CA is a trust anchor for its own certificates only, also a
     expect(await attempt(address, { ...node, ca: sibling.cert })).toContain("trusted CA");
     server.renewTls(tls);
   }
+});
+
+test("the HTTP port trusts an intermediate CA, and explains a refused certificate", async () => {
+  const { server, logged } = await start({ ...node, clientCa: middle.cert });
+  const ask = (client: { cert: Buffer; key: Buffer }): Promise<string> =>
+    new Promise((resolve) =>
+      request(`https://${server.httpAddress}/v1/frontier`, { ...TRUST, ...client, agent: false })
+        .on("response", (response) => response.resume().on("end", () => resolve("answered")))
+        .on("error", () => resolve("refused"))
+        .end(),
+    );
+  expect(await ask(node)).toBe("answered");
+  expect(await ask(pair(issue("a", { by: middle, days: [-9, -1] })))).toBe("refused");
+  expect(await logged("tls-handshake-failed")).toMatch(/127\.0\.0\.1.*has expired/);
 });
 
 test("peers trust an intermediate CA, refuse a renewal from another, and report their expiry", async () => {

@@ -14,7 +14,7 @@ import { type Answers, type OldBound, Receipt } from "../../recovery/rust/takeov
 import { inputName, readInput } from "../io/input-files.ts";
 import { print } from "../io/print.ts";
 import { Progress } from "../io/progress.ts";
-import { type ConnectionFlags, withClient } from "../remote/connection.ts";
+import { type ConnectionFlags, tokenHint, withClient } from "../remote/connection.ts";
 
 /** The maximum number of attempts per sequence when responses are lost. */
 const ATTEMPTS = 3;
@@ -133,7 +133,7 @@ async function allocateNumber(
         const isRefused = error.code === "TSO_LIMIT_REACHED" || error.code === "TSO_SERVER_ERROR";
         throw new ExitError(
           EXIT.notApplied,
-          `sequence ${name}: ${error.message}. The responses so far are saved in the receipt: run the command again to resume${isRefused ? ". If the cluster has no such sequence, remove it from the list; if it has no sequences at all, use --no-sequences" : ""}`,
+          `sequence ${name}: ${error.message}${tokenHint(error.code)}. The responses so far are saved in the receipt: run the command again to resume${isRefused ? ". If the cluster has no such sequence, remove it from the list; if it has no sequences at all, use --no-sequences" : ""}`,
         );
       }
       if (attempt === ATTEMPTS)

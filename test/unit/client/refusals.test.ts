@@ -1,6 +1,7 @@
 /** Tokens as options, and refusals of the caller that follow an attempt whose answer was lost. */
 import { inspect } from "node:util";
 import { afterEach, expect, test, vi } from "vitest";
+import { OracleError } from "../../../src/base/errors.ts";
 import { mayFollowHint } from "../../../src/client/connection/token.ts";
 import { type ClientOptions, resolveClientOptions } from "../../../src/client/options.ts";
 import { OracleClient } from "../../../src/client/oracle-client.ts";
@@ -96,7 +97,7 @@ test.each([
     });
     const { result } = await run(method, [LOST, denial], use);
     expect(result).toMatchObject({ code: "TSO_OUTCOME_UNKNOWN", cause: { code: "TSO_DENIED" } });
-    expect(result.claim !== undefined).toBe(use === inSession);
+    expect(result instanceof OracleError && result.claim !== undefined).toBe(use === inSession);
   },
 );
 

@@ -371,6 +371,8 @@ test.each(codes.map((code) => [status[code], code] as const))(
       RESOURCE_EXHAUSTED: "TSO_LIMIT_REACHED",
       UNIMPLEMENTED: "TSO_SERVER_ERROR",
       FAILED_PRECONDITION: "TSO_LIMIT_REACHED",
+      UNAUTHENTICATED: "TSO_UNAUTHENTICATED",
+      PERMISSION_DENIED: "TSO_DENIED",
     };
     for (const method of ["getSeq", "getSeqBatch"] as const) {
       const verdict = classifyFailure(method, A, {

@@ -28,6 +28,11 @@ export interface CallParts {
   /** By path. */
   readonly methods: ReadonlyMap<string, UnaryMethod>;
   readonly forwarder: Forwarder;
+  /** Returns the status with which the access rules refuse `caller` the numbers of `key`, if any. */
+  readonly refuseTaking: (
+    caller: Caller,
+    key: string,
+  ) => { readonly code: number; readonly details: string } | undefined;
 }
 
 /** An attempt that had no effect, because it did not reach the leader. */
@@ -68,6 +73,13 @@ export class Calls implements Oracle {
         throw new Problem("TSO_NO_LEADER", missed.reason);
       await new Promise((resolve) => setTimeout(resolve, pauseMs));
     }
+  }
+
+  checkTaking(key: string): void {
+    const refusal = this.#parts.refuseTaking(this.#caller, key);
+    if (refusal === undefined) return;
+    const code = refusal.code === Status.UNAUTHENTICATED ? "TSO_UNAUTHENTICATED" : "TSO_DENIED";
+    throw new Problem(code, refusal.details);
   }
 
   /** @param leader `undefined` for this node. */

@@ -1,9 +1,11 @@
 /** Sends a call to the leader's gRPC port, on behalf of an HTTP caller. */
-import { rootCertificates } from "node:tls";
+import { createSecureContext, rootCertificates } from "node:tls";
 import type { Channel } from "../grpc/channel.ts";
+import type { CallEnd } from "../grpc/core/client-call.ts";
 import type { OnAnswer } from "../grpc/core/client-unary.ts";
 import { type Caller, type Field, FORWARDED_USER_HEADER } from "../grpc/core/service.ts";
 import { createChannel } from "../grpc/create-channel.ts";
+import { contextOptions } from "../net/certificates.ts";
 import type { Endpoint } from "../net/endpoint.ts";
 import { bareHost } from "../net/host.ts";
 import { isLoopbackHost } from "../net/loopback.ts";
@@ -18,7 +20,7 @@ export interface ForwarderOptions {
   readonly nameOf: (caller: Caller) => string | undefined;
 }
 
-const LIMITS = { connectTimeoutMs: 2_000, keepaliveMs: 30_000, idleMs: 600_000 };
+const LIMITS = { connectTimeoutMs: 3_000, keepaliveMs: 30_000, idleMs: 600_000 };
 /** A connection on which the leader has been silent for this many ms gets no further calls. */
 const UNANSWERED_MS = 5_000;
 const FORWARDABLE = /^[ -~]{1,4096}$/;
@@ -60,7 +62,8 @@ export class Forwarder {
     onAnswer: OnAnswer,
   ): () => void {
     const credential = this.#chooseCredential(endpoint, caller);
-    return this.#channelTo(endpoint).call(path, message, onAnswer, [credential]);
+    const advised: OnAnswer = (end, answer) => onAnswer(addAdvice(end), answer);
+    return this.#channelTo(endpoint).call(path, message, advised, [credential]);
   }
 
   /** Reconnects, because the leader recognises only its current and previous certificate. */
@@ -104,7 +107,14 @@ export class Forwarder {
   }
 }
 
+function addAdvice(end: CallEnd): CallEnd {
+  if (end.type !== "lost" || !end.reason.includes("may not trust")) return end;
+  return { ...end, reason: `${end.reason}, and add that CA to the leader's ${SERVER_USE.ca}` };
+}
+
 function createSecurity({ cert, key, clientCa = "" }: ListenerTls): ClientSecurity {
   const ca = [cert, clientCa, ...rootCertificates].map((pem) => Buffer.from(pem)).join("\n");
-  return clientSecurity({ ca, cert, key }, FORWARDING_USE);
+  // Checking all of the system's CAs as well would block the event loop for too long.
+  const context = createSecureContext(contextOptions({ ca, cert, key }));
+  return { ...clientSecurity({ cert, key }, FORWARDING_USE), context };
 }

@@ -12,6 +12,8 @@ const UNSTABLE_SEGMENT = /(^|\/)(\.|%2e){0,2}(\/|$)/i;
 const QUOTED = /^"((?:[ !#-[\]-~]|\\["\\])*)"$/;
 /** Printable ASCII without quotes and commas. Proxies join repeated headers with commas. */
 const BARE = /^[ !#-+\--~]*$/;
+/** What common languages produce for a missing value or an object. Every record would share it. */
+const PLACEHOLDER = /^(undefined|null|NaN|None|nil|<nil>|Array|\[object \w+\])$/;
 const LEASE_ID = u64("");
 
 export function readKey(encoded: string): string {
@@ -54,6 +56,10 @@ export function readClaim(headers: readonly string[], inBody: string | undefined
 }
 
 function readHeader(value: string): string {
+  if (PLACEHOLDER.test(value))
+    throw invalid(
+      `Idempotency-Key ${value} looks like a missing or unconverted value, which would give every record the same number; if it is intended, write it in double quotes`,
+    );
   if (BARE.test(value)) return value;
   const quoted = QUOTED.exec(value)?.[1];
   if (quoted !== undefined) return quoted.replace(/\\(.)/g, "$1");

@@ -27,7 +27,7 @@ import { Forwarder, type ForwarderOptions } from "./forwarder.ts";
 import { invalid, PROBLEM_TYPE, Problem } from "./problem.ts";
 import { findRoute } from "./routes.ts";
 
-export interface HttpPortOptions extends ForwarderOptions {
+export interface HttpPortOptions extends ForwarderOptions, Pick<CallParts, "refuseTaking"> {
   readonly host: string;
   /** 0 picks a free port. */
   readonly port: number;
@@ -69,10 +69,10 @@ export class HttpPort {
   #onDrained: (() => void) | undefined;
 
   private constructor(options: HttpPortOptions) {
-    const { tls, logger, methods, connectionsMax, receiveMs = 10_000 } = options;
+    const { tls, logger, methods, refuseTaking, connectionsMax, receiveMs = 10_000 } = options;
     this.#options = options;
     const byPath = new Map(methods.map((method) => [method.path, method]));
-    this.#parts = { methods: byPath, forwarder: new Forwarder(options) };
+    this.#parts = { methods: byPath, forwarder: new Forwarder(options), refuseTaking };
     const onFailure = createHandshakeLog(logger, "http");
     this.#onHandshakeFailure = onFailure;
     const http: ServerOptions = {
@@ -152,6 +152,11 @@ export class HttpPort {
     const connection = this.#connections.get(request.socket) ?? this.#register(request.socket);
     connection.unanswered += 1;
     connection.latest = request;
+    if (connection.unanswered > PIPELINED_MAX) {
+      const detail = `this connection already has ${PIPELINED_MAX} unanswered requests`;
+      this.#respond(connection, response, new Problem("TSO_OVERLOADED", detail));
+      return;
+    }
     const chunks: Buffer[] = [];
     let bytes = 0;
     request.on("data", (chunk: Buffer) => {
@@ -192,11 +197,6 @@ export class HttpPort {
       throw invalid(
         "requests with an Origin header are refused: web pages must not call this API",
         403,
-      );
-    if (connection.unanswered > PIPELINED_MAX)
-      throw new Problem(
-        "TSO_OVERLOADED",
-        `this connection has more than ${PIPELINED_MAX} unanswered requests`,
       );
     const [route, parameter] = findRoute(method, url);
     if (authorization !== connection.caller.authorization)

@@ -28,6 +28,8 @@ import { invalid, Problem, quote } from "./problem.ts";
 /** Calls the gRPC methods `M` on the leader, with the rights of the HTTP caller. */
 export interface Oracle<M extends Method = Method> {
   call<N extends M>(method: N, request: Messages[N]["request"]): Promise<Messages[N]["response"]>;
+  /** @throws Problem if `claimSeq` would refuse the caller for this key. */
+  checkTaking(key: string): void;
 }
 
 interface Context<M extends Method = Method> {
@@ -107,7 +109,11 @@ export const ROUTES: readonly Route[] = [
         since === undefined
           ? undefined
           : BigInt(typeof since === "string" ? Date.parse(since) : since);
-      if (first !== undefined) await oracle.call("createSeq", { key, first: BigInt(first) });
+      if (first !== undefined) {
+        // An administrator may create the sequence, but a denied request must change nothing.
+        oracle.checkTaking(key);
+        await oracle.call("createSeq", { key, first: BigInt(first) });
+      }
       const requests = [{ blocks: [{ key, count }], claim, sinceMs, session: undefined }];
       const { answers, epoch } = await oracle.call("claimSeq", { requests });
       const { starts: [start] = [], wasKnown: known = false, refusal } = answers[0] ?? {};
@@ -256,7 +262,11 @@ export function findRoute(method: string, url: string): readonly [Route, string]
     const match = each.pattern.exec(url);
     if (match === null) continue;
     if (each.method === method) return [each, match[1] ?? ""];
-    const detail = `${each.path} takes ${each.method}, not ${method}; see /v1/openapi.json`;
+    const advice =
+      each.id === "readSequence"
+        ? "to allocate numbers, use POST /v1/sequences/{key}/next"
+        : "see /v1/openapi.json";
+    const detail = `${each.path} takes ${each.method}, not ${method}; ${advice}`;
     throw new Problem("TSO_INVALID_ARGUMENT", detail, 405, { allow: each.method });
   }
   throw invalid(`unknown path ${quote(url)}; see /v1/openapi.json`, 404);

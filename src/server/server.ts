@@ -11,7 +11,7 @@ import { SERVER_USE, setOfListener } from "../net/tls-listener.ts";
 import { LIMIT_RANGES } from "../oracle/rules/limits.ts";
 import { createClockTimers, realTimers, type ServerTimers } from "../timers.ts";
 import { warnOfUnknownOptions } from "../unknown-options.ts";
-import { openToAll, type RuledMethod } from "./access/method-rules.ts";
+import { forbidsTaking, openToAll, type RuledMethod } from "./access/method-rules.ts";
 import { type AccessFile, AccessRules } from "./access/rules.ts";
 import type { ServingState } from "./leader/gate.ts";
 import { Serving } from "./requests/serving.ts";
@@ -426,6 +426,13 @@ async function listenForHttp(at: Address, parts: ListenParts): Promise<HttpPort>
     logger: options.logger,
     allowTokensWithoutTls: options.allowTokensWithoutTls,
     nameOf: (caller) => serving.access.nameOf(caller),
+    refuseTaking: (caller, key) => {
+      const user = serving.access.admit({ caller }, "ClaimSeq", "take");
+      if ("failure" in user) return user.failure;
+      const forbidden = forbidsTaking(user, [{ key }]);
+      if (forbidden === undefined) return undefined;
+      return serving.access.deny({ caller }, "ClaimSeq", user, forbidden).failure;
+    },
     reportBug: (error) => serving.reportBug(error),
   });
 }

@@ -1,0 +1,135 @@
+/** The bounds of the HTTP port, and how it closes. */
+import { once } from "node:events";
+import { connect } from "node:net";
+import { expect, onTestFinished, test } from "vitest";
+import { type LogFields, silentLogger } from "../../../src/base/logger.ts";
+import { HttpPort, type HttpPortOptions } from "../../../src/http/port.ts";
+import { deferred } from "../../support/deferred.ts";
+import { type Api, claimed, problem, startApi } from "../../support/http-api.ts";
+
+const NEXT = "POST /v1/sequences/invoices/next";
+const rawNext = (claim: number) =>
+  `${NEXT} HTTP/1.1\r\nhost: a\r\nidempotency-key: raw-${claim}\r\n\r\n`;
+
+/** Sends `bytes`, and collects what arrives until the server closes the connection. */
+async function open(address: string | undefined, bytes: string) {
+  const socket = connect(Number(address?.split(":")[1]), "127.0.0.1");
+  onTestFinished(() => void socket.destroy());
+  let text = "";
+  socket.on("data", (chunk) => {
+    text += chunk;
+  });
+  socket.on("error", () => undefined); // a reset also closes it
+  const closed = new Promise<string>((resolve) => socket.on("close", () => resolve(text)));
+  await once(socket, "connect");
+  socket.write(bytes);
+  const statuses = () => [...text.matchAll(/HTTP\/1\.1 (\d+)/g)].map(([, code]) => Number(code));
+  return { socket, closed, statuses };
+}
+
+async function openPort(options: Partial<HttpPortOptions>): Promise<string> {
+  const port = await HttpPort.listen({
+    ...{ host: "127.0.0.1", port: 0, tls: undefined, methods: [], connectionsMax: 100 },
+    ...{ logger: silentLogger, allowTokensWithoutTls: false },
+    ...{ nameOf: () => undefined, refuseTaking: () => undefined, reportBug: String, ...options },
+  });
+  onTestFinished(() => port.close(0));
+  return `127.0.0.1:${port.port}`;
+}
+
+/** Delays the next commit until the returned function is called. */
+async function stall({ driver, send }: Api): Promise<() => void> {
+  await send(NEXT, claimed("first"));
+  const commit = deferred<"committed">();
+  driver.script(commit.promise);
+  onTestFinished(() => commit.resolve("committed"));
+  return () => commit.resolve("committed");
+}
+
+const requestsOf = ({ server }: Api) => expect.poll(() => server.serving.counters.requests);
+
+test("bodies and headers are bounded", async () => {
+  const { send } = await startApi();
+  const post = (bytes: number) => send("POST /v1/timestamps", { body: "{}".padEnd(bytes) });
+  expect((await post(16_384)).status).toBe(200);
+  expect(await post(16_385)).toMatchObject(problem(413, "TSO_INVALID_ARGUMENT", "16384"));
+  expect(await send(NEXT, claimed("a".repeat(17_000)))).toMatchObject(
+    problem(431, "TSO_INVALID_ARGUMENT", "16384"),
+  );
+});
+
+test("a second claim is noticed behind thousands of headers", async () => {
+  const { server } = await startApi();
+  const rest = `\r\n${"a:\r\n".repeat(2_100)}idempotency-key: b\r\nconnection: close\r\n\r\n`;
+  const { closed } = await open(server.httpAddress, rawNext(1).replace("\r\n\r\n", rest));
+  expect(await closed).toContain("several claims");
+});
+
+test("a client that stops sending is disconnected", async () => {
+  const address = await openPort({ receiveMs: 200 });
+  const head = "POST /v1/timestamps HTTP/1.1\r\nhost: a\r\n";
+  for (const bytes of ["", head, `${head}content-length: 2\r\n\r\n{`])
+    expect(await (await open(address, bytes)).closed).toMatch(/^HTTP\/1\.1 408 .*not-applied/s);
+});
+
+test("connections are bounded, and a refusal is logged", async () => {
+  const logged: LogFields[] = [];
+  const logger = { ...silentLogger, warn: (fields: LogFields) => void logged.push(fields) };
+  const address = await openPort({ connectionsMax: 1, logger });
+  const request = "GET /v1/openapi.json HTTP/1.1\r\nhost: a\r\n\r\n";
+  await expect.poll((await open(address, request)).statuses).toEqual([200]);
+  expect(await (await open(address, request)).closed).toBe("");
+  expect(logged).toMatchObject([{ event: "connection-refused", connectionsMax: 1 }]);
+});
+
+test("pipelined requests are bounded, and the excess allocates nothing", async () => {
+  const api = await startApi();
+  const resume = await stall(api);
+  const requests = Array.from({ length: 66 }, (_, claim) => rawNext(claim));
+  const { statuses } = await open(api.server.httpAddress, requests.join(""));
+  await requestsOf(api).toBe(65);
+  resume();
+  await expect.poll(statuses).toEqual([...Array(64).fill(200), 503, 503]);
+  expect((await api.send("GET /v1/sequences/invoices")).body.next).toBe("65");
+});
+
+test("a request in progress is not reported as refused because of the bytes after it", async () => {
+  const api = await startApi();
+  await stall(api);
+  const { socket, closed } = await open(api.server.httpAddress, rawNext(1));
+  await requestsOf(api).toBe(2);
+  socket.write("not a request\r\n\r\n");
+  expect(await closed).toBe("");
+});
+
+test("a request that the leader does not answer ends with an unknown outcome", async () => {
+  const api = await startApi();
+  await stall(api);
+  expect(await api.send(NEXT, claimed("a"))).toMatchObject(
+    problem(503, "TSO_OUTCOME_UNKNOWN", "10000 ms", "unknown"),
+  );
+});
+
+test("closing waits for a request in progress, but not for an idle connection", async () => {
+  const api = await startApi();
+  const resume = await stall(api);
+  const idle = await open(api.server.httpAddress, "");
+  const busy = await open(api.server.httpAddress, rawNext(1));
+  await requestsOf(api).toBe(2);
+  const closing = api.server.close({ graceMs: 3_600_000 });
+  resume();
+  expect(await busy.closed).toMatch(/^HTTP\/1\.1 200 .*connection: close.*"start":"1"/is);
+  await closing;
+  expect(await idle.closed).toBe("");
+});
+
+test("closing ends a request after the grace period", async () => {
+  const api = await startApi();
+  const resume = await stall(api);
+  const busy = await open(api.server.httpAddress, rawNext(1));
+  await requestsOf(api).toBe(2);
+  const closing = api.server.close({ graceMs: 50 });
+  expect(await busy.closed).toBe("");
+  resume();
+  await closing;
+});

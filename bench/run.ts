@@ -13,6 +13,8 @@ const SUITES = new Map([
   ["postgres", "`tsoracle serve postgres`, compared with a counter row in the same database"],
   ["etcd", "`tsoracle serve etcd`, compared with the other drivers"],
   ["sessions", "getSeq with and without client sessions"],
+  ["access", "GetTs with and without access rules"],
+  ["http", "timestamps over HTTP, compared with a bare node:http server"],
   ["claims", "getSeq with and without claims"],
   ["claims-at-rest", "how a million stored claims affect other callers"],
   ["lease-handover", "how long a waiter takes to start after a lease is released"],

@@ -10,14 +10,18 @@ import { join } from "node:path";
 import { pathToFileURL } from "node:url";
 import type * as Client from "tsoracle/client";
 import { AwaitingCaller } from "./awaiting-caller.ts";
+import { http1Caller } from "./http1-caller.ts";
 import { http2Caller } from "./http2-caller.ts";
 import { ETCD_PUT } from "./puts.ts";
 import { type Caller, type Load, runCaller } from "./sides.ts";
+import { TOKEN } from "./token.ts";
 
 /** The number of clients, each with its own connection. */
 const CLIENTS = 8;
 /** The number of claims that a benchmark server keeps. */
 const CLAIMS_MAX = 10_000_000;
+/** A request for one timestamp. */
+const GET_TS = { path: "/tsoracle.v1.TsoService/GetTs", request: Buffer.of(0x08, 1) };
 
 const [side = "", address = "", checkout] = process.argv.slice(2);
 const { OracleClient }: typeof Client = await import(
@@ -62,6 +66,12 @@ function callerOf(name: string): Caller {
         () => client.close(),
       );
     }
+    case "http":
+      return http1Caller(address, "/v1/timestamps", '{"count":1}');
+    case "get-ts":
+      return http2Caller(address, GET_TS);
+    case "get-ts-token":
+      return http2Caller(address, GET_TS, [["authorization", `Bearer ${TOKEN}`]]);
     case "etcd-put":
       return http2Caller(address, ETCD_PUT);
     case "client":

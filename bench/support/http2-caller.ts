@@ -12,12 +12,17 @@ import type { Method } from "./raw-caller.ts";
 const NEVER_MS = 2 ** 31;
 
 /** Each call resolves with the number of calls completed so far. */
-export function http2Caller(address: string, { path, request }: Method): AwaitingCaller {
+export function http2Caller(
+  address: string,
+  { path, request }: Method,
+  metadata: readonly (readonly [string, string])[] = [],
+): AwaitingCaller {
   const head = requestBlock({
     isSecure: false,
     authority: address,
     path,
     userAgent: "tsoracle-bench",
+    metadata,
   });
   const connected = connect(address);
   let calls = 0n;

@@ -1,6 +1,7 @@
 import { type ConsensusDriver, type Disk, fileDriver, memoryDriver, nodeDisk } from "tsoracle";
 import { OracleServer } from "tsoracle/server";
 import { answerWithCounters } from "./counters.ts";
+import { ACCESS } from "./token.ts";
 
 interface Counted {
   readonly driver: ConsensusDriver;
@@ -11,13 +12,19 @@ const [kind, directory = "", option] = process.argv.slice(2);
 const { driver, flushes } = kind === "memory" ? onMemory() : await onFile();
 const MANY = { max: 10_000_000 };
 const claims = option === "once" ? { ...MANY, maxSessions: 0 } : MANY;
-const server = await OracleServer.start({ driver, claims, listen: "127.0.0.1:0" });
+const server = await OracleServer.start({
+  driver,
+  claims,
+  listen: "127.0.0.1:0",
+  access: option === "access" ? ACCESS : undefined,
+  httpListen: option === "http" ? "127.0.0.1:0" : undefined,
+});
 
 answerWithCounters(flushes);
 
 for await (const state of server.states()) {
   if (state.type !== "serving") continue;
-  process.send?.({ address: server.address });
+  process.send?.({ address: server.httpAddress ?? server.address });
   break;
 }
 

@@ -1,0 +1,61 @@
+/**
+ * A minimal HTTP/1.1 client, with one kept-alive connection for each caller. The client of
+ * `node:http` costs more than a server does, and would hide the difference between two servers.
+ */
+import { connect, type Socket } from "node:net";
+import { AwaitingCaller } from "./awaiting-caller.ts";
+
+/** Each call posts `body`, and resolves with the number of calls completed so far. */
+export function http1Caller(address: string, path: string, body: string): AwaitingCaller {
+  const request = Buffer.from(
+    `POST ${path} HTTP/1.1\r\nhost: ${address}\r\ncontent-type: application/json\r\n` +
+      `content-length: ${Buffer.byteLength(body)}\r\n\r\n${body}`,
+  );
+  const idle: Connection[] = [];
+  let calls = 0n;
+  const ask = async (): Promise<bigint> => {
+    let connection = idle.pop();
+    while (connection?.socket.destroyed) connection = idle.pop();
+    connection ??= new Connection(address);
+    await connection.send(request);
+    idle.push(connection);
+    return ++calls;
+  };
+  return new AwaitingCaller(ask, async () => {
+    for (const { socket } of idle) socket.destroy();
+  });
+}
+
+class Connection {
+  readonly socket: Socket;
+  #received = "";
+  #call: { resolve(): void; reject(error: Error): void } | undefined;
+
+  constructor(address: string) {
+    const { hostname: host, port } = new URL(`http://${address}`);
+    this.socket = connect({ host, port: Number(port), noDelay: true });
+    this.socket.on("data", (bytes) => this.#onData(bytes));
+    this.socket.on("error", (error) => this.#call?.reject(error));
+    this.socket.on("close", () => this.#call?.reject(new Error(`${address} has disconnected`)));
+  }
+
+  /** Rejects unless the response has status 200. */
+  send(request: Uint8Array): Promise<void> {
+    return new Promise((resolve, reject) => {
+      this.#call = { resolve, reject };
+      this.socket.write(request);
+    });
+  }
+
+  #onData(bytes: Buffer): void {
+    this.#received += bytes.toString("latin1");
+    const response = this.#received;
+    const headEnd = response.indexOf("\r\n\r\n");
+    if (headEnd < 0) return;
+    const length = Number(/^content-length: (\d+)/im.exec(response)?.[1]);
+    if (response.length < headEnd + 4 + length) return;
+    this.#received = "";
+    if (response.startsWith("HTTP/1.1 200 ") && length >= 0) this.#call?.resolve();
+    else this.#call?.reject(new Error(response));
+  }
+}

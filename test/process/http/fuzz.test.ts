@@ -1,0 +1,15 @@
+/** Runs two fuzz targets briefly, with a fixed seed. `npm run nightly` runs them at length. */
+import { execFile } from "node:child_process";
+import { promisify } from "node:util";
+import { expect, test } from "vitest";
+import { ROOT } from "../../support/manual.ts";
+
+test.each([
+  ["http", 600],
+  ["access", 10_000],
+])("the fuzz target %s passes %i inputs", async (name, executions) => {
+  const args = ["--import", "tsx", `fuzz/${name}.ts`, "--seed=1", `--executions=${executions}`];
+  const run = promisify(execFile)(process.execPath, args, { cwd: ROOT });
+  const { stdout } = await run.catch((error) => expect.fail(`${error.stdout}${error.stderr}`));
+  expect(stdout).toContain(`${name}: ${executions} executions`);
+});

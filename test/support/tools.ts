@@ -22,6 +22,12 @@ export const TOOLS_ENV = {
     delimiter,
   ),
 };
+/** An environment in which curl uses neither a proxy nor the user's configuration file. */
+export const CURL_ENV = {
+  PATH: process.env["PATH"],
+  CURL_HOME: "/nonexistent",
+  HOME: "/nonexistent",
+};
 
 /** For each tool, a command that ends with 0 if it is installed. */
 const PROBES = {

@@ -61,7 +61,17 @@ if [ -n "$tls" ]; then
   # Without this check a Secret that is not mounted would turn encryption off.
   [ -r "$tls/tls.crt" ] || fail "TLS_DIR is $tls, but $tls/tls.crt cannot be read"
   set -- --tls-cert "$tls/tls.crt" --tls-key "$tls/tls.key" "$@"
-  [ "${CLIENT_MTLS:-false}" != true ] || set -- --tls-client-ca "$tls/ca.crt" "$@"
+fi
+client_ca="${CLIENT_CA_FILE:-}"
+if [ -n "$tls" ] && [ "${CLIENT_MTLS:-false}" = true ]; then
+  # The nodes' CA stays trusted, because commands in the container and forwarded HTTP requests
+  # present the node's certificate.
+  if [ -z "$client_ca" ] || [ -e "$tls/ca.crt" ]; then
+    client_ca="${client_ca:+$client_ca,}$tls/ca.crt"
+  fi
+  set -- --tls-client-ca "$client_ca" "$@"
+elif [ -n "$client_ca" ]; then
+  fail "CLIENT_CA_FILE is set, but no client would be checked: also set TLS_DIR and CLIENT_MTLS=true"
 fi
 
 case "$driver" in

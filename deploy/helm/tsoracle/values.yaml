@@ -22,6 +22,8 @@ ports:
   client: 50551
   peer: 51001
   metrics: 9551 # +
+  # + The HTTP API, which has the same TLS settings and access rules as the client port. 0 disables it.
+  http: 0
   # The read-only port for Rust tsoracle's tools. It listens on each pod's loopback interface, so
   # use `kubectl port-forward`. 0 disables it.
   admin: 0
@@ -31,17 +33,23 @@ tls:
   # A Secret with tls.crt, tls.key and ca.crt, such as one from cert-manager. The certificate must
   # be valid for *.RELEASE-peer.NAMESPACE.svc.cluster.local. Renewals do not need a restart.
   secretName: ""
-  # Requires client certificates from the CA in ca.crt. Ignored unless tls.enabled is true. The peer
-  # port accepts these certificates too: see docs/operations/security.md.
+  # Requires client certificates. Ignored unless tls.enabled is true.
   clientMtls: false
+  # + A Secret whose ca.crt is the CA for client certificates. By default, clients use the nodes' CA,
+  # so the peer port accepts their certificates too: see docs/operations/security.md.
+  clientCaSecretName: ""
   # Allows a cluster without TLS. Anyone who can reach the peer port can then impersonate a node.
   allowInsecurePeer: false
+
+access:
+  # + A Secret with the access rules in access.json. Changes do not need a restart.
+  secretName: ""
 
 networkPolicy:
   # Restricts the peer port to this release's pods, and the other ports as configured below.
   enabled: true
-  # + Sources that may reach the client port, in the format of `ingress.from`. An empty list allows
-  # all sources.
+  # + Sources that may reach the client port and the HTTP API, in the format of `ingress.from`. An
+  # empty list allows all sources.
   clientsFrom: []
   # + Sources that may reach the metrics port. The default allows all pods in all namespaces.
   metricsFrom:

@@ -1,5 +1,7 @@
 replicas: 3
-tls: { enabled: true, secretName: tsoracle-tls, clientMtls: true }
+tls: { enabled: true, secretName: tsoracle-tls, clientMtls: true, clientCaSecretName: clients }
+access: { secretName: tsoracle-access }
+ports: { http: 8551 }
 image: { pullSecrets: [{ name: registry }] }
 networkPolicy:
   clientsFrom: [{ namespaceSelector: { matchLabels: { team: payments } } }]

@@ -27,6 +27,11 @@ describe.skipIf(isMissing("helm"))("the chart", () => {
   test.each([
     ["a cluster without TLS", [], "set tls.enabled and tls.secretName"],
     ["TLS without a Secret", ["--set", "tls.enabled=true"], "tls.enabled needs tls.secretName"],
+    [
+      "a CA for clients that nothing would check",
+      [...tls, "--set", "tls.clientCaSecretName=clients"],
+      "tls.clientCaSecretName needs tls.enabled and tls.clientMtls",
+    ],
     ["four nodes", [...tls, "--set", "replicas=4"], "replicas is 4, but must be 1, 3, 5 or 7"],
     ["an unknown driver", ["--set", "driver=etcd"], 'driver is "etcd"'],
     [
@@ -60,6 +65,20 @@ describe.skipIf(isMissing("helm"))("the chart", () => {
     expect((await renderUpgrade(single, ...tls, "--set", "replicas=1")).text).toContain(
       "replicas: 1",
     );
+  });
+
+  test("mounts the clients' CA and the access rules, and exposes the HTTP API", () => {
+    const { text } = render("--values", "deploy/helm/values/everything.yaml");
+    for (const part of [
+      "mountPath: /etc/tsoracle/client-ca",
+      "secretName: clients",
+      "mountPath: /etc/tsoracle/access",
+      "secretName: tsoracle-access",
+      'value: "0.0.0.0:8551"',
+      "targetPort: http",
+      "- port: http",
+    ])
+      expect(text).toContain(part);
   });
 
   test("brings the alert rules and the dashboard", () => {

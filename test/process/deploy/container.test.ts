@@ -7,6 +7,7 @@ import { delimiter, join } from "node:path";
 import { createInterface } from "node:readline";
 import { afterEach, beforeEach, describe, expect, test } from "vitest";
 import { OracleClient } from "../../../src/client/index.ts";
+import { createToken } from "../../../src/server/access/rules.ts";
 import { ENTRYPOINT, commandLine as runEntrypoint } from "../../support/processes/pods.ts";
 import { reservePorts } from "../../support/processes/ports.ts";
 import { COMMAND } from "../../support/processes/server-process.ts";
@@ -75,6 +76,27 @@ describe("a container", () => {
     expect(await once(child, "exit")).toEqual([0, null]);
   });
 
+  test("passes TSORACLE_ACCESS and TSORACLE_HTTP_LISTEN to the server", async () => {
+    const [port = 0] = await reservePorts(1);
+    const { token, hash } = createToken();
+    const access = join(directory, "access.json");
+    writeFileSync(access, JSON.stringify({ app: { tokens: [hash], timestamps: true } }));
+    const listen = `127.0.0.1:${port}`;
+    await serve(
+      {
+        TSORACLE_ACCESS: access,
+        TSORACLE_HTTP_LISTEN: listen,
+        NO_METRICS: "true",
+        LOG_LEVEL: "off",
+      },
+      ["--listen", "127.0.0.1:0"],
+    );
+    const post = async (headers: Record<string, string>): Promise<number> =>
+      (await fetch(`http://${listen}/v1/timestamps`, { method: "POST", headers })).status;
+    expect(await post({})).toBe(401);
+    expect(await post({ authorization: `Bearer ${token}` })).toBe(200);
+  });
+
   test("serves a node of a cluster of one", async () => {
     const [client = 0, peer = 0] = await reservePorts(2);
     const { child, address } = await serve(
@@ -137,6 +159,26 @@ describe("the entrypoint", () => {
     mkdirSync(join(data, "node"));
     rmSync(oldFile);
     expect(commandLine(alone).args).toEqual(args);
+  });
+
+  test("trusts a separate CA for clients on the client port only", () => {
+    writeFileSync(join(directory, "tls.crt"), "");
+    const nodeCa = join(directory, "ca.crt");
+    const variables = {
+      TLS_DIR: directory,
+      CLIENT_CA_FILE: "/clients/ca.crt",
+      CLIENT_MTLS: "true",
+    };
+    expect(optionIn("--tls-client-ca", commandLine(variables).args)).toBe("/clients/ca.crt");
+    writeFileSync(nodeCa, "");
+    const { args } = commandLine({ ...POD, DRIVER: "paxos", ...variables });
+    expect(optionIn("--tls-client-ca", args)).toBe(`/clients/ca.crt,${nodeCa}`);
+    expect(optionIn("--peer-tls-ca", args)).toBe(nodeCa);
+    for (const missing of [{ CLIENT_MTLS: "" }, { TLS_DIR: "" }])
+      expect(commandLine({ ...variables, ...missing })).toMatchObject({
+        status: 2,
+        stderr: expect.stringContaining("CLIENT_CA_FILE"),
+      });
   });
 
   test("uses one set of certificates for clients and nodes", () => {

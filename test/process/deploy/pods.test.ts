@@ -1,6 +1,7 @@
 /** The pods of the Helm chart: one command line for each start, whatever the volume has. */
 
 import { afterEach, beforeEach, describe, expect, test } from "vitest";
+import { pathsOf } from "../../support/member-certificates.ts";
 import { Pods } from "../../support/processes/pods.ts";
 import { logLines, type Running } from "../../support/processes/server-process.ts";
 import { isMissing } from "../../support/tools.ts";
@@ -65,6 +66,23 @@ describe.skipIf(isMissing("helm"))("pods of the chart", () => {
     pods.start(1, 3);
     await ready(1);
     expect(await run(3, "seq", "next", "orders")).toBe("1\n");
+  });
+
+  test("with a separate CA for clients and access rules, probes and commands in a pod work", async () => {
+    const { cert, key, ca } = pathsOf("shop");
+    pods.restrictClients(ca, {
+      nodes: { certificates: ["localhost"], admin: true },
+      shop: { certificates: ["shop.example"], take: ["orders"] },
+    });
+    pods.start(0, 1);
+    await ready(0);
+    await run(1, "status");
+    await run(1, "admin", "promote", "1");
+    const shop = ["--client-tls-cert", cert, "--client-tls-key", key];
+    expect(await run(1, "seq", "next", "orders", ...shop)).toBe("0\n");
+    expect((await pods.exec(1, "seq", "next", "invoices", ...shop)).stderr).toContain("TSO_DENIED");
+    const onPeerPort = ["--peer-tls-cert", cert, "--peer-tls-key", key, "--timeout", "2s"];
+    expect((await pods.exec(1, "admin", "promote", "1", ...onPeerPort)).code).toBe(3);
   });
 
   test("further ones join, vote once they are promoted, and leave before they are stopped", async () => {

@@ -49,6 +49,8 @@ export class Pods {
   /** The newest of each pod. */
   readonly #containers = new Map<number, Running>();
   readonly #ports: readonly number[];
+  /** Further values of the chart, each with a leading comma. */
+  #values = "";
 
   private constructor(ports: readonly number[]) {
     this.#ports = ports;
@@ -65,6 +67,13 @@ export class Pods {
     return new Pods(await reservePorts(PODS_MAX * Object.keys(PORTS).length));
   }
 
+  /** Requires client certificates from a separate CA, and enables access rules. */
+  restrictClients(ca: string, access: object): void {
+    copyFileSync(ca, join(this.#tls, "client-ca.crt"));
+    writeFileSync(join(this.#tls, "access.json"), JSON.stringify(access));
+    this.#values = ",tls.clientMtls=true,tls.clientCaSecretName=clients,access.secretName=access";
+  }
+
   /** Starts the container of a pod, as the chart with these values has it. */
   start(pod: number, replicas: number, driver = "paxos"): Running {
     const volume = this.#volumes.get(pod) ?? join(this.#processes.directory(), "data");
@@ -77,7 +86,9 @@ export class Pods {
     });
     if (status !== 0) throw new Error(stderr);
     const own = args.map((each) => this.#onLoopback(each, pod));
-    const container = this.#processes.start(own, { env: { TSORACLE_NO_METRICS: "false" } });
+    const { TSORACLE_ACCESS } = this.#variables(replicas, driver);
+    const env = { TSORACLE_NO_METRICS: "false", ...(TSORACLE_ACCESS && { TSORACLE_ACCESS }) };
+    const container = this.#processes.start(own, { env });
     this.#containers.set(pod, container);
     return container;
   }
@@ -107,12 +118,16 @@ export class Pods {
   }
 
   #variables(replicas: number, driver = "paxos"): Readonly<Record<string, string>> {
-    const values = `driver=${driver},replicas=${replicas},tls.enabled=true,tls.secretName=oracle-tls`;
+    const values = `driver=${driver},replicas=${replicas},tls.enabled=true,tls.secretName=oracle-tls${this.#values}`;
     const known = this.#rendered.get(values);
     if (known !== undefined) return known;
     const { text, error } = render("--set", values);
     if (text === "") throw new Error(error);
-    const variables = variablesIn(text.replaceAll("/etc/tsoracle/tls", this.#tls));
+    const variables = variablesIn(
+      text
+        .replaceAll("/etc/tsoracle/client-ca/ca.crt", join(this.#tls, "client-ca.crt"))
+        .replaceAll(/\/etc\/tsoracle\/(tls|access)/g, this.#tls),
+    );
     this.#rendered.set(values, variables);
     return variables;
   }

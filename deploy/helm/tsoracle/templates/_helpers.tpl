@@ -39,6 +39,9 @@ app.kubernetes.io/managed-by: {{ .Release.Service }}
 {{- if and .Values.tls.enabled (not .Values.tls.secretName) -}}
 {{- fail "tls.enabled needs tls.secretName: a Secret with tls.crt, tls.key and ca.crt" -}}
 {{- end -}}
+{{- if and .Values.tls.clientCaSecretName (not (and .Values.tls.enabled .Values.tls.clientMtls)) -}}
+{{- fail "tls.clientCaSecretName needs tls.enabled and tls.clientMtls: without them, no client certificate is checked" -}}
+{{- end -}}
 {{- if not (or (eq .Values.driver "file") .Values.tls.enabled .Values.tls.allowInsecurePeer) -}}
 {{- fail "set tls.enabled and tls.secretName. Without TLS, anyone who can reach the peer port can impersonate a node. To accept that risk, set tls.allowInsecurePeer" -}}
 {{- end -}}

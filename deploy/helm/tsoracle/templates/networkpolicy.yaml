@@ -13,6 +13,9 @@ spec:
   ingress:
     - ports:
         - port: tso
+        {{- if .Values.ports.http }}
+        - port: http
+        {{- end }}
       {{- with .Values.networkPolicy.clientsFrom }}
       from:
         {{- toYaml . | nindent 8 }}

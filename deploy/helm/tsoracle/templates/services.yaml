@@ -17,6 +17,11 @@ spec:
     - name: client
       port: {{ .Values.ports.client }}
       targetPort: tso
+    {{- with .Values.ports.http }}
+    - name: api
+      port: {{ . }}
+      targetPort: http
+    {{- end }}
 ---
 # The headless Service that gives each pod a stable DNS name.
 apiVersion: v1

@@ -1,6 +1,8 @@
 {{- include "tsoracle.check" . -}}
 {{- $isCluster := ne .Values.driver "file" -}}
 {{- $tls := "/etc/tsoracle/tls" -}}
+{{- /* `helm upgrade --reuse-values` omits values that the installed chart did not have. */ -}}
+{{- $access := (.Values.access).secretName -}}
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
@@ -97,6 +99,14 @@ spec:
               value: {{ .Values.server.logLevel | quote }}
             - name: TSORACLE_SHUTDOWN_GRACE
               value: {{ .Values.server.shutdownGrace | quote }}
+            {{- with .Values.ports.http }}
+            - name: TSORACLE_HTTP_LISTEN
+              value: "0.0.0.0:{{ . }}"
+            {{- end }}
+            {{- if $access }}
+            - name: TSORACLE_ACCESS
+              value: /etc/tsoracle/access/access.json
+            {{- end }}
             {{- if $isCluster }}
             - name: PEER_PORT
               value: {{ .Values.ports.peer | quote }}
@@ -129,6 +139,10 @@ spec:
               value: {{ $tls }}
             - name: CLIENT_MTLS
               value: {{ .Values.tls.clientMtls | quote }}
+            {{- if .Values.tls.clientCaSecretName }}
+            - name: CLIENT_CA_FILE
+              value: /etc/tsoracle/client-ca/ca.crt
+            {{- end }}
             - name: TSORACLE_CLIENT_TLS_CA
               value: {{ $tls }}/ca.crt
             {{- if .Values.tls.clientMtls }}
@@ -159,6 +173,10 @@ spec:
             {{- if $isCluster }}
             - name: peer
               containerPort: {{ .Values.ports.peer }}
+            {{- end }}
+            {{- with .Values.ports.http }}
+            - name: http
+              containerPort: {{ . }}
             {{- end }}
             - name: metrics
               containerPort: {{ .Values.ports.metrics }}
@@ -195,12 +213,39 @@ spec:
               mountPath: {{ $tls }}
               readOnly: true
             {{- end }}
-      {{- if .Values.tls.enabled }}
+            {{- if .Values.tls.clientCaSecretName }}
+            - name: client-ca
+              mountPath: /etc/tsoracle/client-ca
+              readOnly: true
+            {{- end }}
+            {{- if $access }}
+            - name: access
+              mountPath: /etc/tsoracle/access
+              readOnly: true
+            {{- end }}
+      {{- if or .Values.tls.enabled $access }}
       volumes:
+        {{- if .Values.tls.enabled }}
         - name: tls
           secret:
             secretName: {{ .Values.tls.secretName }}
             defaultMode: 0440
+        {{- end }}
+        {{- with .Values.tls.clientCaSecretName }}
+        - name: client-ca
+          secret:
+            secretName: {{ . }}
+            # The Secret may also contain the CA's private key.
+            items: [{ key: ca.crt, path: ca.crt }]
+            defaultMode: 0440
+        {{- end }}
+        {{- with $access }}
+        - name: access
+          secret:
+            secretName: {{ . }}
+            items: [{ key: access.json, path: access.json }]
+            defaultMode: 0440
+        {{- end }}
       {{- end }}
   volumeClaimTemplates:
     - metadata:

@@ -55,7 +55,7 @@ export function loadTls(set: TlsSet, use: TlsUse): SecureContext {
   const { cert, key, ca } = set;
   const chain = cert === undefined ? undefined : requireCertificates(cert, use.cert);
   const privateKey = key === undefined ? undefined : requireKey(key, use.key);
-  // Node accepts a `ca` without a certificate, and then trusts nobody.
+  // Node accepts a `ca` without a certificate, and then trusts no CA.
   if (ca !== undefined) requireCertificates(ca, use.ca);
   const mismatch = chain && privateKey && findMismatch(chain, privateKey, use);
   // Node accepts a key of another type, and then presents no certificate. A client can do without.

@@ -37,7 +37,13 @@ async function start(tls: TlsOptions | undefined) {
   const record: Logger["warn"] = ({ event }, message) => void lines.push(`${event}: ${message}`);
   const logger = { ...silentLogger, info: record, warn: record };
   const driver = memoryDriver();
-  const server = await OracleServer.start({ driver, listen: "127.0.0.1:0", httpListen: "127.0.0.1:0", tls, logger });
+  const server = await OracleServer.start({
+    driver,
+    listen: "127.0.0.1:0",
+    httpListen: "127.0.0.1:0",
+    tls,
+    logger,
+  });
   onTestFinished(async () => {
     await server.close({ graceMs: 0 });
     await driver.close();

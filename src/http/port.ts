@@ -57,6 +57,8 @@ interface Connection {
 }
 
 export class HttpPort {
+  /** The number of responses, by status. */
+  readonly responses = new Map<number, number>();
   readonly #options: HttpPortOptions;
   readonly #server: Server | HttpsServer;
   readonly #parts: CallParts;
@@ -216,6 +218,7 @@ export class HttpPort {
       response.shouldKeepAlive = false;
     const body = answer === undefined ? "" : `${JSON.stringify(answer)}\n`;
     const status = answer instanceof Problem ? answer.status : answer === undefined ? 204 : 200;
+    this.#count(status);
     response.writeHead(status, createHeaders(answer, body)).end(body, () => {
       connection.unanswered -= 1;
       this.#checkDrained();
@@ -232,6 +235,7 @@ export class HttpPort {
       this.#onHandshakeFailure(Reflect.get(socket, "remoteAddress") ?? "", UNEXPECTED_TLS);
     const problem = explainClientError(code);
     if (problem !== undefined && socket.writable && !isAmbiguous) {
+      this.#count(problem.status);
       const body = `${JSON.stringify(problem)}\n`;
       const headers = Object.entries({ ...createHeaders(problem, body), connection: "close" });
       const lines = headers.map(([name, value]) => `${name}: ${value}\r\n`).join("");
@@ -240,6 +244,10 @@ export class HttpPort {
       );
     }
     socket.destroy();
+  }
+
+  #count(status: number): void {
+    this.responses.set(status, (this.responses.get(status) ?? 0) + 1);
   }
 
   #onRefused(): void {

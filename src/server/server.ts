@@ -292,6 +292,7 @@ export class OracleServer {
     return readingsOf({
       serving: this.#serving,
       listener: this.#listener,
+      httpResponses: this.#http?.responses,
       version: VERSION,
       startedAtMs: this.#startedAtMs,
     });

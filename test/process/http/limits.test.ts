@@ -48,14 +48,16 @@ async function stall({ driver, send }: Api): Promise<() => void> {
 
 const requestsOf = ({ server }: Api) => expect.poll(() => server.serving.counters.requests);
 
-test("bodies and headers are bounded", async () => {
-  const { send } = await startApi();
+test("bodies and headers are bounded, and responses are counted", async () => {
+  const { send, server } = await startApi();
   const post = (bytes: number) => send("POST /v1/timestamps", { body: "{}".padEnd(bytes) });
   expect((await post(16_384)).status).toBe(200);
   expect(await post(16_385)).toMatchObject(problem(413, "TSO_INVALID_ARGUMENT", "16384"));
   expect(await send(NEXT, claimed("a".repeat(17_000)))).toMatchObject(
     problem(431, "TSO_INVALID_ARGUMENT", "16384"),
   );
+  const counts = Object.fromEntries(server.readings().httpResponses ?? []);
+  expect(counts).toEqual({ 200: 1, 413: 1, 431: 1 });
 });
 
 test("a second claim is noticed behind thousands of headers", async () => {

@@ -254,6 +254,8 @@ describe("a sequence's outcome, where the node answers", () => {
     RESOURCE_EXHAUSTED: "TSO_LIMIT_REACHED",
     UNIMPLEMENTED: "TSO_SERVER_ERROR",
     FAILED_PRECONDITION: "TSO_LIMIT_REACHED",
+    UNAUTHENTICATED: "TSO_UNAUTHENTICATED",
+    PERMISSION_DENIED: "TSO_DENIED",
   };
   const codes = Object.entries(status).filter(
     (entry): entry is [string, status] => typeof entry[1] === "number" && entry[1] !== status.OK,

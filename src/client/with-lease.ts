@@ -21,7 +21,7 @@ import { HOUR_MS } from "./options.ts";
 /** Options for `OracleClient.withLease`. */
 export interface WithLeaseOptions extends CallOptions {
   /**
-   * What to do if another caller has the lease.
+   * The behaviour if another caller has the lease.
    *
    * - `"wait"` waits until the lease is released or expires. Only `signal`, or a `deadlineMs` that
    *   is passed to this call, ends the wait. It continues through outages, and does not count

@@ -12,7 +12,7 @@ const UNSTABLE_SEGMENT = /(^|\/)(\.|%2e){0,2}(\/|$)/i;
 const QUOTED = /^"((?:[ !#-[\]-~]|\\["\\])*)"$/;
 /** Printable ASCII without quotes and commas. Proxies join repeated headers with commas. */
 const BARE = /^[ !#-+\--~]*$/;
-/** What common languages produce for a missing value or an object. Every record would share it. */
+/** The strings that common languages make of missing values and objects. Records would share them. */
 const PLACEHOLDER = /^(undefined|null|NaN|None|nil|<nil>|Array|\[object \w+\])$/;
 const LEASE_ID = u64("");
 

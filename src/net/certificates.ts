@@ -17,7 +17,7 @@ export interface TlsSet {
   readonly ca?: Pem | undefined;
 }
 
-/** What a set is used for, and how messages refer to its parts. */
+/** The purpose of a set, and the names of its parts in messages. */
 export interface TlsUse {
   /** A peer is both a server and a client, and its own CA must accept it. */
   readonly role: "server" | "client" | "peer";

@@ -44,9 +44,9 @@ export interface Remedies {
   readonly usage?: string;
   /** The option with this end's certificate. */
   readonly cert?: string;
-  /** What to do about a certificate for another name. */
+  /** The remedy for a certificate with another name. */
   readonly forName?: string;
-  /** What to do about a server without TLS. */
+  /** The remedy for a server without TLS. */
   readonly forPlain?: string;
 }
 

@@ -4,7 +4,7 @@ import { messageOf } from "../base/errors.ts";
 import { invariant } from "../base/invariant.ts";
 
 export interface WatchedFilesOptions {
-  /** What the files are, such as "tls". Files with a name appear in `listReloads`. */
+  /** A name for the files, such as "tls". Files with a name appear in `listReloads`. */
   readonly name?: string | undefined;
   /** The paths to watch, each with the contents currently in use. */
   readonly files: ReadonlyMap<string, Uint8Array>;

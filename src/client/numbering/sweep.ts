@@ -49,7 +49,7 @@ export class Sweep<Id extends RowId> {
     this.#signal = signal;
   }
 
-  /** What the sweep has done so far. */
+  /** The results so far. */
   get report(): SweepReport<Id> {
     return { numbered: this.#numbered, failed: [...this.#rejected, ...this.#failed.values()] };
   }

@@ -74,7 +74,7 @@ export type Verdict =
 
 type StatusReply = Extract<Reply<unknown>, { type: "status" }>;
 
-/** What a server lacks if it answers one of these methods with UNIMPLEMENTED. */
+/** The feature that a server lacks if it answers one of these methods with UNIMPLEMENTED. */
 const REQUIRED_SUPPORT: Readonly<Partial<Record<Method, string>>> = {
   peekSeq: "reading a sequence",
   initSeq: "setting a first value",

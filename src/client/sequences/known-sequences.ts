@@ -1,5 +1,5 @@
 /**
- * What a client remembers about its recently used sequences: that they exist, and how far they have
+ * Remembers a client's recently used sequences: that they exist, and how far they have
  * come. This reveals a sequence that goes backwards, as it can after a restore.
  *
  * A block is compared with the end that was known before its request was sent. The servers allocate

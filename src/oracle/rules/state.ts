@@ -12,7 +12,7 @@ export interface SequenceState {
   readonly next: bigint;
 }
 
-/** Allows `holder` to stamp records with times up to `bound`, until `expiresAtMs`. */
+/** A lease of `holder` until `expiresAtMs`. It holds the safe frontier at or below `bound`. */
 export interface Lease {
   /**
    * The bound at which the lease was acquired. Each new lease raises the high water, so IDs are

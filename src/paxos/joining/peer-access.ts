@@ -5,7 +5,7 @@
 import type { Logger } from "../../base/logger.ts";
 import { describeCertificate, type PeerNames, readPeerNames } from "../transport/peer-names.ts";
 
-/** What the peer port needs from the access rules. */
+/** The part of the access rules that the peer port uses. */
 export interface PeerAccessRules {
   /** Whether this verified certificate belongs to a user with the `admin` right. */
   isAdmin(certificate: PeerNames): boolean;

@@ -21,7 +21,7 @@ import {
 
 export interface RecoverStoreOptions {
   readonly location: StoreLocation;
-  /** What the store is missing. If absent, nothing is changed. */
+  /** The grants that the store has lost. If absent, nothing is changed. */
   readonly since: GrantedSince | undefined;
   /** Receives a report of the store's contents before anything is changed. */
   readonly onFound: (found: Report) => Promise<void>;

@@ -11,7 +11,7 @@ export interface Rights {
   readonly forward: boolean;
 }
 
-/** What a method requires. `open` needs no credentials, and `user` needs no particular right. */
+/** A method's requirement. `open` needs no credentials, and `user` needs no particular right. */
 export type RuleName =
   | "open"
   | "user"

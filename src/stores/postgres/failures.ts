@@ -1,4 +1,4 @@
-/** What a failure means for the statement, and for later attempts. */
+/** The consequences of a failure for the statement and for later attempts. */
 
 import { messageOf } from "../../base/errors.ts";
 

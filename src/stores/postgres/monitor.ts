@@ -39,7 +39,7 @@ const SETTINGS = `select split_part(current_setting('server_version'), ' ', 1) a
 
 interface Usage {
   readonly sizeBytes: string | null;
-  /** What holds the oldest snapshot, its transaction ID, and the number of later transactions. */
+  /** The holder of the oldest snapshot, its transaction ID, and the number of later transactions. */
   readonly holder: string | null;
   readonly xid: string | null;
   readonly age: number | null;

@@ -21,7 +21,7 @@ export interface HeadRow {
   readonly blocked: string | undefined;
 }
 
-/** What a writer knows about the row after its last write. */
+/** The row as of a writer's last write. */
 export interface Place {
   readonly head: Head;
   readonly token: string;

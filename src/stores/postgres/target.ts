@@ -27,7 +27,7 @@ export interface Target {
   readonly passwordFile: string;
   /** The time allowed for connecting to one host, in ms. */
   readonly connectTimeoutMs: number;
-  /** What to check of the server's certificate. */
+  /** The checks to apply to the server's certificate. */
   readonly verify: "nothing" | "ca" | "full";
   /** The paths of the PEM files. Without `ca`, Node's trusted CAs apply. */
   readonly files: Readonly<Record<"ca" | "cert" | "key" | "crl", string | undefined>>;

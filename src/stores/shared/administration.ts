@@ -1,4 +1,4 @@
-/** What commands that work without a server need from a store. */
+/** The interface of a store for commands that work without a server. */
 import type { OracleChange, OracleTables } from "../../oracle/rules/state.ts";
 import type { StoreStatus } from "../../oracle/store-status.ts";
 import type { Head } from "./head.ts";

@@ -97,12 +97,12 @@ export namespace StatusResponse_Role {
 }
 
 export interface CertificateExpiry {
-  /** What the certificate is used for, such as "server" or "peer-ca". */
+  /** The purpose of the certificate, such as "server" or "peer-ca". */
   use: string;
   subject: string;
   expiresAtMs: bigint;
   /**
-   * What is wrong and what to do. Present if the certificate has expired or is about to, by this
+   * The problem and its remedy. Present if the certificate has expired or is about to, by this
    * server's clock.
    */
   problem?: string | undefined;

@@ -143,7 +143,7 @@ async function openLog(
   world: World,
   parts: Pick<PaxosNodeOptions, "machine" | "host" | "access">,
 ): Promise<PaxosNode> {
-  const { directory, address, join, init, core, endpoint, logger } = options;
+  const { directory, address, join, init, electionTimeoutMs, core, endpoint, logger } = options;
   const isAlone = address === undefined;
   if (!isAlone && world.transport === undefined)
     checkPeerPort(options.peerListen ?? address, options);
@@ -160,7 +160,7 @@ async function openLog(
   }
   const members = membersOn(storage);
   return PaxosNode.start({
-    ...{ ...parts, storage, transport, join, init, core, endpoint, logger },
+    ...{ ...parts, storage, transport, join, init, electionTimeoutMs, core, endpoint, logger },
     ...{ timers: world.timers, random: world.random, diskRoom: world.diskRoom },
     // A sole member moves to its new address by a change of the configuration, once it leads.
     peers:

@@ -7,7 +7,7 @@ import { HOUR_MS } from "../format.ts";
 import type { StateMachine } from "../log.ts";
 import type { PortOptions } from "../monitoring/port.ts";
 import { type PeerList, resolvePeerList } from "../paxos/forming/member-list.ts";
-import type { JoinOptions, PaxosNodeOptions } from "../paxos/node/options.ts";
+import { type JoinOptions, type PaxosNodeOptions, resolveCore } from "../paxos/node/options.ts";
 import { isLoopback, isUnspecified } from "../paxos/transport/address-kinds.ts";
 import type { PeerTls } from "../paxos/transport/peer-certificate.ts";
 import { type AccessFile, AccessRules } from "../server/access/rules.ts";
@@ -73,6 +73,12 @@ export interface NodeOptions<M extends Machines = Machines> {
   readonly monitoring?: PortOptions | undefined;
   /** The time limit of a call or a read, in ms (1 to 3600000). @defaultValue 10000 */
   readonly deadlineMs?: number | undefined;
+  /**
+   * The election timeout in milliseconds (100 to 60000), from which the log's other timeouts are
+   * derived. Nodes may have different values.
+   * @defaultValue 1000
+   */
+  readonly electionTimeoutMs?: number | undefined;
   /** Timeouts and limits of the log. Use the same values on every node. */
   readonly core?: PaxosNodeOptions["core"];
   /** Receives log messages. @defaultValue warnings and errors are written to standard error */
@@ -103,6 +109,7 @@ const NAMES: OptionNames<NodeOptions> = {
   access: true,
   monitoring: true,
   deadlineMs: true,
+  electionTimeoutMs: true,
   core: true,
   logger: true,
 };
@@ -132,6 +139,7 @@ export function resolveOptions(options: NodeOptions): ResolvedOptions {
     throw invalidOption(
       "access is an option of startNode, not of its oracle: move it up one level",
     );
+  resolveCore(options); // Invalid timeouts must not create a directory.
   const address = resolveAddress(options);
   return {
     ...options,

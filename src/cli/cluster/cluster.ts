@@ -2,13 +2,14 @@
  * `tsoracle cluster`: three nodes on this machine, each in its own process, to try out a cluster.
  */
 import { type Command, InvalidArgumentError } from "commander";
-import { acceptClockJump, type ClockFlags, maxClockJump } from "../options/clock-options.ts";
+import { acceptClockJump, maxClockJump } from "../options/clock-options.ts";
 import { option } from "../options/config.ts";
+import { electionTimeout } from "../options/election-timeout.ts";
 import { parseWhole } from "../options/values.ts";
 import { planCluster } from "./plan.ts";
-import { runCluster } from "./run.ts";
+import { type NodeFlags, runCluster } from "./run.ts";
 
-interface ClusterFlags extends ClockFlags {
+interface ClusterFlags extends NodeFlags {
   readonly dataDir: string;
   readonly ports?: readonly number[];
 }
@@ -33,10 +34,11 @@ export function addCluster(program: Command): void {
         // Ignore commander's second argument, the previous value, so that the last flag wins.
         .argParser((text) => parsePorts(text)),
     )
+    .addOption(electionTimeout())
     .addOption(maxClockJump())
     .addOption(acceptClockJump())
-    .action(async ({ dataDir, ports, ...clock }: ClusterFlags) =>
-      runCluster(await planCluster(dataDir, ports), clock),
+    .action(async ({ dataDir, ports, ...flags }: ClusterFlags) =>
+      runCluster(await planCluster(dataDir, ports), flags),
     );
 }
 

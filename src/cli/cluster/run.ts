@@ -12,6 +12,7 @@ import { pause } from "../../timers.ts";
 import { onReloadSignal, onStopSignals } from "../io/signals.ts";
 import { printLine } from "../io/standard-streams.ts";
 import { type ClockFlags, clockArguments } from "../options/clock-options.ts";
+import { formatDuration } from "../options/values.ts";
 import type { ClusterPlan } from "./plan.ts";
 
 const COMMAND = fileURLToPath(new URL("../../../bin/tsoracle.js", import.meta.url));
@@ -28,12 +29,17 @@ const RESTART_DELAY_MS = 5_000;
 const EXIT_WITH_PARENT =
   'data:text/javascript,process.on("disconnect",()=>process.kill(process.pid,"SIGTERM"));process.channel.unref()';
 
+/** The flags that are forwarded to each node. */
+export interface NodeFlags extends ClockFlags {
+  readonly electionTimeout?: number;
+}
+
 /**
  * Returns when a signal has stopped all nodes.
  * @throws ExitError if two nodes have failed, because the third has no quorum.
  */
-export async function runCluster(plan: ClusterPlan, clock: ClockFlags): Promise<void> {
-  const cluster = new Cluster(plan, clock);
+export async function runCluster(plan: ClusterPlan, flags: NodeFlags): Promise<void> {
+  const cluster = new Cluster(plan, flags);
   const stop = (signal: NodeJS.Signals): void => {
     printLine(`${signal}: stopping; a second signal kills all nodes`);
     cluster.stop();
@@ -46,16 +52,16 @@ export async function runCluster(plan: ClusterPlan, clock: ClockFlags): Promise<
 
 class Cluster {
   readonly #plan: ClusterPlan;
-  readonly #clock: ClockFlags;
+  readonly #flags: NodeFlags;
   readonly #nodes = new Map<number, ChildProcess>();
   readonly #stopping = new AbortController();
   /** The failure reason of each failed node. */
   readonly #faults: string[] = [];
   #hasLed = false;
 
-  constructor(plan: ClusterPlan, clock: ClockFlags) {
+  constructor(plan: ClusterPlan, flags: NodeFlags) {
     this.#plan = plan;
-    this.#clock = clock;
+    this.#flags = flags;
   }
 
   async run(): Promise<void> {
@@ -108,7 +114,7 @@ class Cluster {
 
   /** `--accept-clock-jump` is passed only at the node's first start. */
   #start(id: number, isFirst: boolean): ChildProcess {
-    const { maxClockJump } = this.#clock;
+    const { maxClockJump, electionTimeout } = this.#flags;
     const { directory, clients, peers } = this.#plan;
     const formatList = (ports: readonly number[]): string =>
       ports.map((port, index) => `${index + 1}=127.0.0.1:${port}`).join(",");
@@ -123,8 +129,10 @@ class Cluster {
       join(directory, `${id}`),
       "--metrics-listen",
       this.#metricsAddress(id),
-      ...clockArguments(isFirst ? this.#clock : { maxClockJump }),
+      ...clockArguments(isFirst ? this.#flags : { maxClockJump }),
     ];
+    if (electionTimeout !== undefined)
+      args.push("--election-timeout", formatDuration(electionTimeout));
     const log = openSync(this.#logPath(id), "a");
     const node = spawn(
       process.execPath,

@@ -64,6 +64,7 @@ async function openNode(
     join,
     endpoint,
     init: flags.init,
+    electionTimeoutMs: flags.electionTimeout,
     core: { tickMs: flags.tickInterval },
     dumpDirectory: dataDir,
     access,

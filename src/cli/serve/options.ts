@@ -52,7 +52,8 @@ export interface ServePaxosFlags extends Omit<ServeFlags, "listen">, PeerTlsFlag
   readonly join?: string;
   readonly advertise?: string;
   readonly peerAdvertise?: string;
-  readonly tickInterval: number;
+  readonly electionTimeout?: number;
+  readonly tickInterval?: number;
   readonly storage: Exclude<StorageEngine, "memory">;
   readonly allowInsecurePeer?: boolean;
 }

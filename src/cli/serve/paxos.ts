@@ -1,9 +1,16 @@
 /** `tsoracle serve paxos`: runs one node of a cluster whose state is in a replicated log. */
 import { type Command, Option } from "commander";
+import { usageError } from "../../base/exit-codes.ts";
 import { FOUNDER_ID_MAX } from "../../base/ids.ts";
 import { option } from "../options/config.ts";
+import { electionTimeout } from "../options/election-timeout.ts";
 import { addPeerTlsOptions } from "../options/tls.ts";
-import { parseAddress, parseDurationBetween, parseWhole } from "../options/values.ts";
+import {
+  formatDuration,
+  parseAddress,
+  parseDurationBetween,
+  parseWhole,
+} from "../options/values.ts";
 import { addServeOptions, readServeFlags, type ServePaxosFlags } from "./options.ts";
 
 export function addServePaxos(serveCommand: Command): void {
@@ -58,13 +65,12 @@ export function addServePaxos(serveCommand: Command): void {
         "address for the tsoracle.admin.v1 service, which tools for Rust tsoracle use. It is read-only, but has no TLS or authentication: restrict access to administrators",
       ).argParser(parseAddress),
     )
+    .addOption(electionTimeout())
     .addOption(
       option(
         "--tick-interval <time>",
-        "time unit of the Paxos timeouts; must be the same on all nodes. An election starts after 100 to 200 ticks without a message from the leader",
-      )
-        .argParser(parseDurationBetween("1ms", "1s"))
-        .default(10, "10ms"),
+        "time unit of the Paxos timeouts, of which the election timeout is 100; prefer --election-timeout (default: 10ms)",
+      ).argParser(parseDurationBetween("1ms", "1s")),
     )
     .addOption(
       option(
@@ -105,6 +111,10 @@ export function addServePaxos(serveCommand: Command): void {
   );
   addServeOptions(command, listen).action(async (_: unknown, command: Command) => {
     const flags = await readServeFlags<ServePaxosFlags>(command);
+    if (flags.electionTimeout !== undefined && flags.tickInterval !== undefined)
+      throw usageError(
+        `--election-timeout ${formatDuration(flags.electionTimeout)} and --tick-interval ${formatDuration(flags.tickInterval)} both set the election timeout: remove --tick-interval`,
+      );
     const { runNode } = await import("./cluster-node.ts");
     await runNode(flags);
   });

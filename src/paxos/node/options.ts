@@ -23,6 +23,7 @@ import {
   type OpenTransport,
 } from "../transport/transport.ts";
 import { type DiskRoomLimits, type DiskRoomOptions, resolveDiskRoom } from "./disk-room.ts";
+import { deriveTimeouts } from "./timeouts.ts";
 
 /** Options of `PaxosNode.start`. */
 export interface PaxosNodeOptions {
@@ -66,6 +67,14 @@ export interface PaxosNodeOptions {
    * @defaultValue false, so that a node whose disk was lost does not start as an empty cluster
    */
   readonly init?: boolean | undefined;
+  /**
+   * The election timeout in milliseconds, from 100 to 60000. A follower campaigns after one to two
+   * times this long without a leader. The other timeouts of the protocol and of `grpcTransport` are
+   * derived from it, unless they are set explicitly. Nodes may have different values. It cannot be
+   * combined with `core.tickMs` or `core.electionTicks`.
+   * @defaultValue 1000
+   */
+  readonly electionTimeoutMs?: number | undefined;
   /**
    * Timeouts and limits of the protocol; timeouts are in ticks of `tickMs`. Use the same values on
    * every node of a cluster.
@@ -155,6 +164,7 @@ const NAMES: Readonly<Record<keyof PaxosNodeOptions, true>> = {
   join: true,
   endpoint: true,
   init: true,
+  electionTimeoutMs: true,
   core: true,
   diskRoom: true,
   logger: true,
@@ -223,10 +233,28 @@ export function resolveNodeOptions(options: PaxosNodeOptions): ResolvedNodeOptio
     access: options.access ?? (() => undefined),
     join: options.join && resolveJoin(options.join, peers, storage),
     endpoint: options.endpoint && addressOption("endpoint", options.endpoint),
-    core: resolveCoreOptions(options.core),
+    core: resolveCore(options),
     diskRoom: resolveDiskRoom(options.diskRoom, storage.reserveBytes),
     random: random ?? createPrng(randomInt(2 ** 32)),
   };
+}
+
+/** @throws OracleError TSO_INVALID_OPTION */
+export function resolveCore({
+  electionTimeoutMs,
+  core = {},
+}: Pick<PaxosNodeOptions, "electionTimeoutMs" | "core">): CoreOptions {
+  for (const name of ["tickMs", "electionTicks"] as const) {
+    if (electionTimeoutMs !== undefined && core[name] !== undefined)
+      throw invalidOption(
+        `electionTimeoutMs ${electionTimeoutMs} and core.${name} ${core[name]} both set the election timeout: remove core.${name}`,
+      );
+  }
+  const explicit = Object.entries(core).filter(([, value]) => value !== undefined);
+  return resolveCoreOptions({
+    ...deriveTimeouts(electionTimeoutMs).core,
+    ...Object.fromEntries(explicit),
+  });
 }
 
 /** Returns the id that the peer list must contain. A node that has joined need not be listed. */

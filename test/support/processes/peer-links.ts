@@ -6,7 +6,8 @@
 import { once } from "node:events";
 import { connect, createServer, type Server, type Socket } from "node:net";
 import { setTimeout as delay } from "node:timers/promises";
-import { decodeRequest } from "../../../src/paxos/transport/frames.ts";
+import { decodeRequest, type HelloFrame } from "../../../src/paxos/transport/frames.ts";
+import type { Lane } from "../../../src/paxos/transport/transport.ts";
 import { type Deferred, deferred } from "../deferred.ts";
 import { reservePort } from "./ports.ts";
 
@@ -20,6 +21,9 @@ interface Connection {
   /** Until it is known, what was said goes no further. */
   from: number | undefined;
   readonly to: number;
+  lane?: Lane | undefined;
+  /** Set while this connection is blackholed. */
+  stalled?: Deferred<void> | undefined;
   /** The node that was dialled does not hear of its end. */
   isHalfOpen: boolean;
   readonly near: Socket;
@@ -31,6 +35,7 @@ export class PeerLinks {
   readonly #connections = new Set<Connection>();
   /** Those that nothing gets through, and what waits for the end of that. */
   readonly #held = new Map<string, Deferred<void>>();
+  readonly #stalledLanes = new Set<string>();
   readonly #delays = new Map<string, number>();
   readonly #from: number | undefined;
 
@@ -79,6 +84,16 @@ export class PeerLinks {
     if (!this.#held.has(nameOf(link))) this.#held.set(nameOf(link), deferred());
   }
 
+  /**
+   * Blackholes the open connections of one lane that node `from` has dialled, until `heal`. With
+   * `isLasting`, those that it dials later are blackholed too.
+   */
+  stall(from: number, lane: Lane, { isLasting = false } = {}): void {
+    if (isLasting) this.#stalledLanes.add(`${from} ${lane}`);
+    for (const connection of this.#connections)
+      if (connection.from === from && connection.lane === lane) connection.stalled ??= deferred();
+  }
+
   /** Whatever comes takes so much longer. */
   delay(link: Link, ms: number): void {
     this.#delays.set(nameOf(link), ms);
@@ -109,6 +124,11 @@ export class PeerLinks {
   heal(): void {
     for (const { resolve } of this.#held.values()) resolve();
     this.#held.clear();
+    this.#stalledLanes.clear();
+    for (const connection of this.#connections) {
+      connection.stalled?.resolve();
+      connection.stalled = undefined;
+    }
     this.#delays.clear();
   }
 
@@ -130,7 +150,12 @@ export class PeerLinks {
     for (const socket of [near, far]) socket.setNoDelay().on("error", () => undefined);
     const opening = new Opening();
     const identify = (bytes: Buffer): void => {
-      connection.from ??= opening.read(bytes);
+      const hello = connection.from === undefined ? opening.read(bytes) : undefined;
+      if (hello === undefined) return;
+      connection.from = hello.claim.node;
+      connection.lane = hello.lane;
+      if (this.#stalledLanes.has(`${connection.from} ${hello.lane}`))
+        connection.stalled = deferred();
     };
     void Promise.all([
       this.#pass(near, far, connection, identify),
@@ -158,7 +183,8 @@ export class PeerLinks {
   }
 
   /** Returns when what goes from one node to the other gets through. */
-  async #passage({ from, to }: Connection): Promise<void> {
+  async #passage({ from, to, stalled }: Connection): Promise<void> {
+    if (stalled !== undefined) await stalled.promise;
     if (from === undefined) return; // the greeting of the two ends: it says nothing
     const name = nameOf({ from, to });
     const ms = this.#delays.get(name);
@@ -183,8 +209,8 @@ const MESSAGE_HEAD_BYTES = 5;
 class Opening {
   #bytes = Buffer.alloc(0);
 
-  /** Takes what comes next; returns who says hello, once it is there. */
-  read(bytes: Buffer): number | undefined {
+  /** Takes what comes next; returns the hello, once it is there. */
+  read(bytes: Buffer): HelloFrame | undefined {
     this.#bytes = Buffer.concat([this.#bytes, bytes]);
     for (let at = PREFACE_BYTES; at + FRAME_HEAD_BYTES <= this.#bytes.length; ) {
       const end = at + FRAME_HEAD_BYTES + this.#bytes.readUIntBE(at, 3);
@@ -194,7 +220,7 @@ class Opening {
           this.#bytes.subarray(at + FRAME_HEAD_BYTES + MESSAGE_HEAD_BYTES, end),
         );
         if (frame?.type !== "hello") throw new TypeError("a peer says hello first");
-        return frame.claim.node;
+        return frame;
       }
       at = end;
     }

@@ -43,7 +43,7 @@ const SCENARIOS = ["test/sim/scenarios.test.ts"];
 /** A mutant may cause an endless loop. A run that is stopped for it has not found the mutant. */
 const TIMEOUT_MS = 15 * 60_000;
 /** Excludes the limit of a simulated cluster's `until`, which is in virtual time. */
-const REAL_TIMEOUT = /timed out(?! after \d+ s waiting until)/;
+const REAL_TIMEOUT = /timed out(?! after \d+ s waiting until)|Property interrupted/;
 /** What a copy of the repository needs to run the tests and the simulations. */
 const COPIED = [
   "src",

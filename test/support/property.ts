@@ -3,6 +3,8 @@ import { test } from "vitest";
 import { isQuick, SEEDED } from "./seeds.ts";
 
 const [only = "", seed = "", path = ""] = (process.env["REPLAY"] ?? "").split("|");
+/** The time that an interrupted property has to finish its current case and report, in ms. */
+const REPORT_MS = 30_000;
 
 /**
  * A test named `name` that checks a property on 100 random cases, or on `runs` where each takes
@@ -18,12 +20,19 @@ export function property<Ts>(
   const numRuns = Number(
     process.env["RUNS"] ?? (isQuick ? Math.min(25, Math.ceil(runs / 4)) : runs),
   );
-  // More runs take longer, and hang no more than the usual number: the runner's limit grows with
-  // them.
-  const timeout = timeoutMs * Math.max(1, numRuns / runs);
-  test.skipIf(only !== "" && only !== name)(name, { ...SEEDED, timeout }, async ({ task }) => {
+  // The time limit only catches hangs, so it grows with the number of runs.
+  const limitMs = timeoutMs * Math.max(1, numRuns / runs);
+  const options = { ...SEEDED, timeout: limitMs + REPORT_MS };
+  test.skipIf(only !== "" && only !== name)(name, options, async ({ task }) => {
     const replay = only === "" ? {} : { seed: Number(seed), path, endOnFailure: true };
-    const r = await fc.check(check, { numRuns, ...(isQuick ? { seed: 1 } : {}), ...replay });
+    // The runner's timeout would report neither the seed nor a failure that is still being shrunk.
+    const plugins = [fc.interruptAfterTimeLimit(limitMs, { failOnInterrupt: true })];
+    const r = await fc.check(check, {
+      numRuns,
+      plugins,
+      ...(isQuick ? { seed: 1 } : {}),
+      ...replay,
+    });
     if (r.failed) {
       const message = `${fc.defaultReportMessage(r)}\nagain: REPLAY='${name}|${r.seed}|${r.counterexamplePath ?? ""}' npx vitest run ${task.file.name}`;
       throw new Error(message, { cause: r.errorInstance });

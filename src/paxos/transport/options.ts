@@ -31,6 +31,11 @@ const DEFAULTS = {
    * this many milliseconds. The peer is not considered dead in this case.
    */
   silenceMs: 3_000,
+  /**
+   * A lane is redialled if the peer is evidently running, but acknowledges nothing on that lane for
+   * this many milliseconds (rule F7). A large frame is given more time.
+   */
+  stallMs: 500,
   /** The interval between HTTP/2 pings on an idle connection, in milliseconds. */
   keepaliveMs: 10_000,
   /** The timeout of a ping, in milliseconds. It is longer than a typical process pause. */
@@ -88,6 +93,7 @@ export function resolvePeerTransportOptions(
     "reconnectMaxMs",
     "probeMs",
     "silenceMs",
+    "stallMs",
     "keepaliveMs",
     "keepaliveTimeoutMs",
   ] as const) {

@@ -35,4 +35,8 @@ WORKDIR /data
 VOLUME /data
 EXPOSE 50551 51001 9551
 ENV NODE_ENV=production
+# The command line of process 1 has the container's arguments, which may select other addresses. The
+# start period allows for reading a large state from a slow disk.
+HEALTHCHECK --interval=10s --timeout=5s --start-period=10m \
+    CMD xargs -0 -a /proc/1/cmdline entrypoint.sh health-check || exit 1
 ENTRYPOINT ["/usr/bin/tini", "--", "entrypoint.sh"]

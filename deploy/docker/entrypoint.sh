@@ -1,17 +1,17 @@
 #!/bin/sh
-# Builds a `tsoracle serve` command from the container's environment variables, which have the same
-# names as in the Rust tsoracle image (see docs/operations/docker.md). Arguments that start with a
-# dash are appended to that command. Other arguments run as a separate command, as in
-# `docker run IMAGE status`.
+# Builds a `tsoracle serve` command for the container (see docs/operations/docker.md). An option comes
+# from the first of: the container's arguments, its TSORACLE_ variable, the configuration file, and
+# the image's variables, which have the same names as in the Rust tsoracle image.
+#
+# Arguments that do not start with a dash run as a separate command, as in `docker run IMAGE status`.
+# `health-check ARGUMENTS` checks the server that was started with those arguments.
 set -eu
 
-case "${1:--}" in
--*) ;;
-*) exec tsoracle "$@" ;;
-esac
+NL='
+'
 
 fail() {
-  echo "error: $1" >&2
+  printf 'error: %s\n' "$1" >&2
   exit 2
 }
 # Logs a warning in the same format as the server.
@@ -19,26 +19,147 @@ note() {
   printf '{"level":"warn","time":"%s","event":"%s","msg":"%s"}\n' \
     "$(date -u +%Y-%m-%dT%H:%M:%S.000Z)" container-variable "$1" >&2
 }
+# is_on NAME VALUE
+is_on() {
+  case "$2" in
+  [Tt][Rr][Uu][Ee] | 1) return 0 ;;
+  [Ff][Aa][Ll][Ss][Ee] | 0 | '') return 1 ;;
+  *) fail "$1 is \"$2\", but must be true or false" ;;
+  esac
+}
 
-data="${DATA_DIR:-/data}"
+case "${1:--}" in
+-* | health-check) ;;
+serve | cluster)
+  if [ -n "${TLS_DIR:-}${CLIENT_CA_FILE:-}" ] || is_on CLIENT_MTLS "${CLIENT_MTLS:-}"; then
+    fail "TLS_DIR, CLIENT_MTLS and CLIENT_CA_FILE do not apply to the separate command \"$1\": pass only options and set DRIVER, or remove these variables and use the command's TLS options"
+  fi
+  exec tsoracle "$@"
+  ;;
+*) exec tsoracle "$@" ;;
+esac
+
+# The options in the arguments and in the configuration file, as lines of OPTION=VALUE.
+in_arguments=
+in_file=
+open=
+for word; do
+  case "$word" in
+  --*=*) in_arguments="$in_arguments$NL${word#--}" open= ;;
+  --*) in_arguments="$in_arguments$NL${word#--}=true" open="${word#--}" ;;
+  *) in_arguments="$in_arguments$NL$open=$word" open= ;;
+  esac
+done
+
+# find_in LINES OPTION sets `value` from the last line for the option.
+find_in() {
+  case "$1" in *"$NL$2="*) ;; *) return 1 ;; esac
+  value="${1##*"$NL$2="}"
+  value="${value%%"$NL"*}"
+}
+# is_set OPTION also sets `value`, `source`, and `setting`, which names the source in messages.
+is_set() {
+  setting="TSORACLE_$(printf %s "$1" | tr '[:lower:]-' '[:upper:]_')"
+  if find_in "$in_arguments" "$1"; then
+    source=argument setting="--$1"
+  elif eval "value=\${$setting-}; [ -n \"\${$setting+set}\" ]"; then
+    source=variable
+  elif find_in "$in_file" "$1"; then
+    source=file setting="$1 in $config"
+  else
+    return 1
+  fi
+}
+require_value() {
+  [ -n "$value" ] || fail "$setting is empty: give it a value, or remove it"
+}
+
+# The options for the server, one word per line.
+options=
+add() {
+  for word; do options="$options$NL$word"; done
+}
+# choose OPTION DEFAULT sets `value`, which is empty if the option is not set and has no default.
+choose() {
+  if is_set "$1"; then require_value; else source=image value="$2"; fi
+  # The server reads the file and the arguments itself.
+  case "$source" in variable | image) [ -z "$value" ] || add "--$1" "$value" ;; esac
+}
+# The container's own arguments come last.
+serve() {
+  subcommand="$1"
+  shift
+  IFS="$NL"
+  set -f
+  # shellcheck disable=SC2086 # one word per line
+  exec tsoracle serve "$subcommand" $options "$@"
+}
+
+if is_set config; then
+  config="$value"
+  [ -f "$config" ] || fail "$setting is \"$config\", which is not a file"
+  in_file="$(node -e '
+    try {
+      const bytes = fs.readFileSync(process.argv[1]);
+      const encoding = { 255: "utf-16le", 254: "utf-16be" }[bytes[0]];
+      for (const [key, value] of Object.entries(JSON.parse(new TextDecoder(encoding).decode(bytes))))
+        process.stdout.write("\n" + key + "=" + value);
+    } catch (error) {
+      console.error("error: " + process.argv[1] + " cannot be read as JSON: " + error.message);
+      process.exit(2);
+    }' -- "$config")"
+fi
+
+choose listen "0.0.0.0:${TSO_PORT:-50551}"
+listen="$value"
+if ! is_set no-metrics; then
+  setting=NO_METRICS value="${NO_METRICS:-}"
+fi
+if is_on "$setting" "$value"; then
+  add --no-metrics
+  metrics=
+else
+  choose metrics-listen "${METRICS_LISTEN:-0.0.0.0:9551}"
+  metrics="$value"
+fi
+
+if [ "${1:-}" = health-check ]; then
+  # Without the metrics port, it only checks that the client port accepts a connection.
+  exec node -e '
+    const [metrics, listen] = process.argv.slice(1);
+    const [, bound, port] = /^\[?(.*?)\]?:(\d+)$/.exec(metrics || listen);
+    const host = /^[0.:]+$/.test(bound) ? "127.0.0.1" : bound;
+    const end = (isHealthy, text) => {
+      console.log(text);
+      process.exit(isHealthy ? 0 : 1);
+    };
+    const request = metrics
+      ? http.get({ host, port, path: "/readyz" }, async (response) =>
+          end(response.statusCode === 200, (await response.toArray()).join("").trim()))
+      : net.connect({ host, port }, () => end(true, "listening"));
+    request.on("error", (error) => end(false, error.message));' -- "$metrics" "$listen"
+fi
+
 driver="${DRIVER:-}"
 if [ -z "$driver" ]; then
   # Several single servers behind one service would each grant the same numbers.
   [ -z "${REPLICAS:-}${STATEFULSET_NAME:-}" ] || fail "DRIVER is missing: set it to paxos for a cluster, or to file for a single server"
   [ -z "${TSORACLE_POSTGRES_URL:-}" ] || fail "DRIVER is missing: set it to postgres to use TSORACLE_POSTGRES_URL"
+  [ -z "${TSORACLE_PEERS:-}${TSORACLE_JOIN:-}" ] || fail "DRIVER is missing: set it to paxos to use TSORACLE_PEERS or TSORACLE_JOIN"
+  [ -z "${TSORACLE_ETCD_ENDPOINTS:-}" ] || fail "DRIVER is missing: run the command \"serve etcd\" to use TSORACLE_ETCD_ENDPOINTS"
   driver="file"
 fi
+case "$driver" in
+file | postgres | paxos) ;;
+openraft)
+  note "DRIVER openraft is treated as paxos"
+  driver=paxos
+  ;;
+*) fail "DRIVER is \"$driver\", but must be file, postgres, paxos or openraft" ;;
+esac
 
-# Options are prepended, so that the container's own arguments come last and take precedence.
-set -- --listen "0.0.0.0:${TSO_PORT:-50551}" "$@"
-[ -z "${WINDOW_AHEAD:-}" ] || set -- --window-ahead "$WINDOW_AHEAD" "$@"
-[ -z "${FAILOVER_ADVANCE:-}" ] || set -- --failover-advance "$FAILOVER_ADVANCE" "$@"
-
-if [ "${NO_METRICS:-false}" = true ]; then
-  set -- --no-metrics "$@"
-else
-  set -- --metrics-listen "${METRICS_LISTEN:-0.0.0.0:9551}" "$@"
-fi
+choose window-ahead "${WINDOW_AHEAD:-}"
+choose failover-advance "${FAILOVER_ADVANCE:-}"
 
 # Rust tsoracle accepts a case-insensitive filter such as `info,tsoracle_server=debug`, and falls
 # back to info if the filter is invalid. This server has one global level, so only the first part
@@ -54,56 +175,128 @@ off) level=silent ;;
   level=info
   ;;
 esac
-set -- --log "$level" "$@"
+choose log "$level"
 
 tls="${TLS_DIR:-}"
-if [ -n "$tls" ]; then
-  # Without this check a Secret that is not mounted would turn encryption off.
-  [ -r "$tls/tls.crt" ] || fail "TLS_DIR is $tls, but $tls/tls.crt cannot be read"
-  set -- --tls-cert "$tls/tls.crt" --tls-key "$tls/tls.key" "$@"
-fi
+# Without this check a Secret that is not mounted would turn encryption off.
+[ -z "$tls" ] || [ -r "$tls/tls.crt" ] || fail "TLS_DIR is $tls, but $tls/tls.crt cannot be read"
+choose tls-key "${tls:+$tls/tls.key}"
+choose tls-cert "${tls:+$tls/tls.crt}"
+certificate="$value"
 client_ca="${CLIENT_CA_FILE:-}"
-if [ -n "$tls" ] && [ "${CLIENT_MTLS:-false}" = true ]; then
+if is_on CLIENT_MTLS "${CLIENT_MTLS:-}"; then
+  [ -n "$certificate" ] ||
+    fail "CLIENT_MTLS is true${client_ca:+ and CLIENT_CA_FILE is set}, but the server has no certificate, so no client would be checked: set TLS_DIR"
+  if [ -n "$client_ca" ] && is_set tls-client-ca; then
+    fail "CLIENT_CA_FILE and $setting both select the CA for clients: remove one of them"
+  fi
   # The nodes' CA stays trusted, because commands in the container and forwarded HTTP requests
   # present the node's certificate.
-  if [ -z "$client_ca" ] || [ -e "$tls/ca.crt" ]; then
+  if [ -n "$tls" ] && { [ -z "$client_ca" ] || [ -e "$tls/ca.crt" ]; }; then
     client_ca="${client_ca:+$client_ca,}$tls/ca.crt"
   fi
-  set -- --tls-client-ca "$client_ca" "$@"
+  choose tls-client-ca "$client_ca"
+  [ -n "$value" ] || fail "CLIENT_MTLS is true, but there is no CA to check clients against: set CLIENT_CA_FILE"
 elif [ -n "$client_ca" ]; then
   fail "CLIENT_CA_FILE is set, but no client would be checked: also set TLS_DIR and CLIENT_MTLS=true"
 fi
 
-case "$driver" in
-file)
-  [ -z "${ADMIN_PORT:-}" ] || note "ADMIN_PORT has no effect: a single server has no admin port"
-  exec tsoracle serve file --state-dir "$data" "$@"
-  ;;
-postgres)
-  # The database knows nothing of the numbers that were granted from this volume.
-  for name in "$data"/wal-*.seg "$data/ENGINE" "$data/node" "$data/state" "$data/raft"; do
-    [ ! -e "$name" ] ||
-      fail "$name belongs to another driver: export and import its state, then remove the volume (docs/operations/postgres.md)"
-  done
-  [ -z "${ADMIN_PORT:-}" ] || note "ADMIN_PORT has no effect: a server on PostgreSQL has no admin port"
-  exec tsoracle serve postgres "$@"
-  ;;
-openraft | paxos) ;;
-*) fail "DRIVER is \"$driver\", but must be file, postgres, paxos or openraft" ;;
-esac
+# The server ignores the variables of other commands, and only warns of unknown ones.
+for name in $(awk 'BEGIN { for (name in ENVIRON) if (name ~ /^TSORACLE_[A-Z0-9_]+$/) print name }'); do
+  case "${name#TSORACLE_}" in
+  *_SERVICE_HOST | *_PORT | *_PORT_*) ;; # Kubernetes sets these for services
+  TLS_CERT | TLS_KEY | TLS_CLIENT_CA | ALLOW_TOKENS_WITHOUT_TLS) ;;
+  PEER_TLS_CERT | PEER_TLS_KEY | PEER_TLS_CA | PEER_TLS_OPTIONAL)
+    [ "$driver" = paxos ] || fail "$name would not be enforced: DRIVER $driver has no peer port"
+    ;;
+  CLIENT_TLS_CA | CLIENT_TLS_CERT | CLIENT_TLS_KEY)
+    [ -n "$certificate" ] || fail "$name applies only to client commands, and the server would not use TLS: set TLS_DIR"
+    ;;
+  POSTGRES_*) [ "$driver" = postgres ] || note "$name has no effect on a server with DRIVER $driver" ;;
+  ETCD_*) note "$name has no effect on a server with DRIVER $driver" ;;
+  *TLS* | *SSL*) fail "$name is not a known variable, so it would not be enforced (docs/operations/docker.md)" ;;
+  NODE_ID | PEERS | TSO_PEERS | JOIN | MOVE_FROM | STORAGE | PEER_* | ADMIN_LISTEN | TICK_INTERVAL | ELECTION_TIMEOUT | ALLOW_INSECURE_PEER)
+    [ "$driver" = paxos ] || note "$name has no effect on a server with DRIVER $driver"
+    ;;
+  ADVERTISE) [ "$driver" != file ] || note "$name has no effect on a server with DRIVER $driver" ;;
+  REQUIRE_DATA) [ "$driver" != paxos ] || note "$name has no effect on a server with DRIVER $driver" ;;
+  esac
+done
 
-[ "$driver" = paxos ] || note "DRIVER openraft is treated as paxos"
+# find_data DIRECTORY [EXCEPT] sets `found` to a file with a server's state. The path EXCEPT and the
+# directories above it do not count.
+find_data() {
+  for found in "$1"/wal-*.seg "$1"/ENGINE* "$1/node" "$1/state" "$1/raft"; do
+    case "${2:-}/" in "$found"/*) continue ;; esac
+    [ ! -e "$found" ] || return 0
+  done
+  return 1
+}
+has_journal() {
+  set -- "$1"/wal-*.seg
+  [ -e "$1" ]
+}
+is_same() {
+  # shellcheck disable=SC3013 # dash supports -ef
+  [ "$1" -ef "$2" ]
+}
+
+# A container has one data directory, so either name selects it, whatever the driver.
+if [ "$driver" = file ]; then own=state-dir other=data-dir; else own=data-dir other=state-dir; fi
+default_data="${DATA_DIR:-/data}"
+data="$default_data"
+if ! find_in "$in_arguments" "$other" && { is_set "$own" || is_set "$other"; } && [ "$source" != argument ]; then
+  require_value
+  data="$value" data_setting="$setting"
+fi
+
+if [ "$driver" = postgres ]; then
+  # The database knows nothing of the numbers that were granted from this volume.
+  if find_data "$default_data" || find_data "$data"; then
+    fail "$found belongs to another driver: export and import its state, then remove the volume (docs/operations/postgres.md)"
+  fi
+  [ -z "${ADMIN_PORT:-}" ] || note "ADMIN_PORT has no effect: a server on PostgreSQL has no admin port"
+  serve postgres "$@"
+fi
+
+move_from=
+if [ "$driver" = paxos ]; then
+  if is_set move-from; then move_from="$value" move_setting="$setting"; fi
+  if has_journal "$default_data" && is_same "$data" "$default_data/node"; then data="$default_data"; fi
+fi
+is_moving() {
+  is_same "$move_from" "$default_data" && has_journal "$default_data" && [ ! -e "$default_data/node" ]
+}
+# Earlier images used DATA_DIR whatever the variables and the file said. Data in the selected
+# directory does not make the switch safe: `tsoracle init` may have created it and no server used it.
+if ! is_same "$data" "$default_data" && ! is_moving &&
+  find_data "$(realpath -m -- "$default_data")" "$(realpath -m -- "$data")"; then
+  if find_data "$data"; then
+    fail "$data_setting selects $data, but $default_data, which earlier images used instead, also contains data. The older state would grant numbers again: to continue from $default_data, remove that setting; if $data has the current state, set DATA_DIR to it (docs/operations/docker.md)"
+  fi
+  fail "$data_setting selects $data, which contains no data, but $default_data, which earlier images used instead, does. The server would grant numbers again: remove that setting, or move the data to $data (docs/operations/docker.md)"
+fi
+
+if [ "$driver" = file ]; then
+  [ -z "${ADMIN_PORT:-}" ] || note "ADMIN_PORT has no effect: a single server has no admin port"
+  find_in "$in_arguments" data-dir || add --state-dir "$data"
+  serve file "$@"
+fi
+
 # Refuse a volume of Rust tsoracle's openraft driver. A new, empty log would repeat its numbers.
 [ ! -e "$data/raft" ] ||
   fail "$data/raft contains the data of a Rust tsoracle cluster: migrate it with tsoracle takeover (docs/operations/migrating-from-rust.md)"
 # If the volume belonged to a single server, move its data to the first node of the cluster. The old
 # files may have been deleted after the move, so also check for the new directory.
-for name in "$data"/wal-*.seg "$data/node"; do
-  [ -e "$name" ] || continue
-  set -- --move-from "$data" "$@"
+if has_journal "$data" || [ -e "$data/node" ]; then
+  if [ -n "$move_from" ] && has_journal "$data" && ! is_same "$move_from" "$data"; then
+    fail "$move_setting selects $move_from, but $data also contains the data of a single server, whose numbers would be granted again: remove that setting, or use another volume"
+  fi
+  choose move-from "$data"
   data="$data/node"
-  break
-done
+fi
+find_in "$in_arguments" state-dir || add --data-dir "$data"
+
 for name in REPLICAS STATEFULSET_NAME PEER_SERVICE POD_NAMESPACE; do
   eval "[ -n \"\${$name:-}\" ]" || fail "$name is missing: it is required for a cluster"
 done
@@ -131,32 +324,45 @@ while [ "$i" -lt "$REPLICAS" ]; do
   members="$members${members:+,}$host:${PEER_PORT:-51001}"
 done
 
+# check_port OPTION VARIABLE PORT ADVERTISE LIST refuses to listen on a port that nothing would dial.
+check_port() {
+  if is_set "$4" || is_set "$5" || ! is_set "$1" || [ "$source" = argument ]; then return 0; fi
+  [ "${value##*:}" = "$3" ] ||
+    fail "$setting is $value, but the addresses of the nodes have port $3: use that port, or set $2"
+}
+choose peer-listen "0.0.0.0:${PEER_PORT:-51001}"
+check_port peer-listen PEER_PORT "${PEER_PORT:-51001}" peer-advertise peers
+check_port listen TSO_PORT "${TSO_PORT:-50551}" advertise tso-peers
+
 if [ "$REPLICAS" -eq 1 ]; then
   # With --init, pod 0 starts a new cluster if its volume is empty. If other pods had joined the old
   # cluster, there would then be two.
   [ "$ordinal" -eq 0 ] || fail "REPLICAS is 1, so $pod has no cluster to join: set REPLICAS to the number of pods"
-  set -- --init "$@"
+  add --init
 else
   # On an empty volume, a node joins the cluster if it already exists.
-  set -- --join "$members" "$@"
+  choose join "$members"
 fi
 if [ "$ordinal" -lt "$REPLICAS" ]; then
-  set -- --node-id "$((ordinal + 1))" --peers "$peers" --tso-peers "$clients" "$@"
+  choose node-id "$((ordinal + 1))"
+  choose peers "$peers"
+  choose tso-peers "$clients"
 else
   host="$(host_of "$ordinal")"
-  set -- --peer-advertise "$host:${PEER_PORT:-51001}" --advertise "$host:${TSO_PORT:-50551}" "$@"
+  choose peer-advertise "$host:${PEER_PORT:-51001}"
+  choose advertise "$host:${TSO_PORT:-50551}"
 fi
 
-if [ -n "$tls" ]; then
-  set -- --peer-tls-cert "$tls/tls.crt" --peer-tls-key "$tls/tls.key" \
-    --peer-tls-ca "$tls/ca.crt" "$@"
-elif [ "${ALLOW_INSECURE_PEER:-false}" = true ]; then
-  set -- --allow-insecure-peer "$@"
+choose peer-tls-cert "${tls:+$tls/tls.crt}"
+choose peer-tls-key "${tls:+$tls/tls.key}"
+choose peer-tls-ca "${tls:+$tls/ca.crt}"
+if is_on ALLOW_INSECURE_PEER "${ALLOW_INSECURE_PEER:-}" && [ -z "$tls" ] && ! is_set allow-insecure-peer; then
+  add --allow-insecure-peer
 fi
 case "${ADMIN_PORT:-}" in
 '') ;;
 *[!0-9]*) note "ADMIN_PORT has no effect: it is not a number" ;; # Kubernetes sets it for a service "admin"
-*) set -- --admin-listen "127.0.0.1:$ADMIN_PORT" "$@" ;;
+*) choose admin-listen "127.0.0.1:$ADMIN_PORT" ;;
 esac
 
-exec tsoracle serve paxos --data-dir "$data" --peer-listen "0.0.0.0:${PEER_PORT:-51001}" "$@"
+serve paxos "$@"

@@ -258,7 +258,8 @@ export type {
 } from "./paxos/forming/messages.ts";
 export type { ChangeOutcome } from "./paxos/joining/admission.ts";
 export type { DiskRoomOptions } from "./paxos/node/disk-room.ts";
-export { PaxosNode, type TransferOutcome } from "./paxos/node/node.ts";
+export type { TransferOutcome } from "./paxos/node/hand-over.ts";
+export { PaxosNode } from "./paxos/node/node.ts";
 export type { JoinOptions, PaxosNodeOptions } from "./paxos/node/options.ts";
 export type {
   MemberStatus,

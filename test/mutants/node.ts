@@ -87,7 +87,7 @@ export const NODE_MUTANTS: readonly Mutant[] = [
     edits: [
       {
         file: `${PAXOS}node/node.ts`,
-        find: "onConfiguration: (configuration) => this.#setPeers(configuration),",
+        find: "onConfiguration: (configuration) => this.#roster.update(configuration),",
         replace:
           "onConfiguration: ({ members }) => this.#transport?.setPeers(new Map(members.map(({ id, address }) => [id, address]))),",
       },

@@ -4,9 +4,6 @@
  * node that can no longer trust its disk or its own state stops.
  */
 
-import { randomInt } from "node:crypto";
-import { writeFile } from "node:fs/promises";
-import { join } from "node:path";
 import { Aborts } from "../../base/aborts.ts";
 import { isBytes, kindOf } from "../../base/encoding/bytes.ts";
 import type { Epoch } from "../../base/epoch.ts";
@@ -18,53 +15,30 @@ import { Watched } from "../../base/watched.ts";
 import type { Leadership, ProposalOutcome, ReplicatedLog } from "../../log.ts";
 import { warnOfUnknownOptions } from "../../unknown-options.ts";
 import type { Configuration, Member, MemberChange } from "../core/model/configuration.ts";
-import type { TransferFailure } from "../core/model/effects.ts";
 import type { Charter } from "../forming/charter.ts";
 import { answerForming } from "../forming/forming.ts";
-import { formatPeerList } from "../forming/member-list.ts";
 import type { FormingMessage } from "../forming/messages.ts";
-import { type AnsweringMember, answerQuestion, type ChangeOutcome } from "../joining/admission.ts";
-import { PeerAccess, type Sender } from "../joining/peer-access.ts";
-import type { LogStorage } from "../storage/log-storage.ts";
-import {
-  FORMATS,
-  type PeerIdentity,
-  type PeerTransport,
-  PREDECESSORS_MAX,
-  type TransportReceiver,
-} from "../transport/transport.ts";
+import type { ChangeOutcome } from "../joining/admission.ts";
+import type { PeerIdentity, PeerTransport, TransportReceiver } from "../transport/transport.ts";
 import type { ReadFailure } from "../turn/actions.ts";
 import { checkAddress } from "./address-check.ts";
 import { Bootstrap } from "./bootstrap.ts";
 import { type FreshSnapshot, takeSnapshot } from "./fresh-snapshot.ts";
+import { findLeaderAfter, type TransferOutcome } from "./hand-over.ts";
+import { clusterIdOf, createIdentity } from "./identity.ts";
 import { LineageKeeper } from "./lineage-keeper.ts";
-import { isListMisleading, membersOf, membersOn } from "./member-addresses.ts";
+import { membersOf } from "./member-addresses.ts";
 import { MemberChannels } from "./member-channels.ts";
 import { type PaxosNodeOptions, type ResolvedNodeOptions, resolveNodeOptions } from "./options.ts";
-import { encodeRun } from "./recorder.ts";
+import { Questions } from "./questions.ts";
+import { Roster } from "./roster.ts";
+import { dumpRun } from "./run-dump.ts";
 import { Runtime } from "./runtime.ts";
 import { SnapshotStore } from "./snapshot-store.ts";
 import { buildStatus, type NodeStatus, snapshotWork } from "./status.ts";
 
 /** The interval between log lines about snapshots in progress, in milliseconds. */
 const PROGRESS_EVERY_MS = 5_000;
-
-/** The result of `PaxosNode.transferLeadership`. */
-export type TransferOutcome =
-  /**
-   * This node no longer leads. `leader` is the new leader, or undefined if this node did not learn
-   * of one in time.
-   */
-  | { readonly type: "transferred"; readonly leader: NodeId | undefined }
-  /**
-   * Nothing has changed. The reason is one of:
-   * - `not-leader`: this node does not lead.
-   * - `transferring`: another transfer is in progress.
-   * - `no-successor`: no voter took over in time. This node still leads and accepts proposals
-   *   again.
-   * - `closed`: this node has stopped.
-   */
-  | { readonly type: "not-transferred"; readonly reason: TransferFailure | "closed" };
 
 /**
  * One node of a replicated log. Every node of the cluster applies the same commands in the same
@@ -99,16 +73,11 @@ export class PaxosNode implements ReplicatedLog {
   readonly #claim: PeerIdentity;
   readonly #channels: MemberChannels;
   readonly #lineage: LineageKeeper;
-  readonly #access: PeerAccess;
-  /** The members' addresses, or the addresses in the options until the members are known. */
-  #knownAddresses: readonly string[];
+  readonly #roster: Roster;
+  readonly #questions: Questions;
   #transport: PeerTransport | undefined;
   /** Set until the disk belongs to a cluster. */
   #bootstrap: Bootstrap | undefined;
-  /** For a disk that has just joined, the configuration received from a member. */
-  #introduction: Configuration | undefined;
-  /** Whether this node's removal from the cluster has been logged. */
-  #hasLoggedRemoval = false;
   /** Settles once the state machine is restored and the runtime has started. */
   #beginning: Promise<void> | undefined;
   #snapshots: SnapshotStore | undefined;
@@ -127,9 +96,18 @@ export class PaxosNode implements ReplicatedLog {
     this.#claim = createIdentity(options);
     this.#channels = new MemberChannels(this.#claim, options.logger);
     this.#lineage = new LineageKeeper(options);
-    const { access: rules, logger, timers } = options;
-    this.#access = new PeerAccess({ rules, logger, now: () => timers.now() });
-    this.#knownAddresses = listAddresses(options);
+    this.#roster = new Roster(options, (peers) => this.#transport?.setPeers(peers));
+    this.#questions = new Questions(options, this.#roster, {
+      configuration: () => this.#runtime && this.#configurationInForce(this.#runtime),
+      leadership: () => this.#leadership.value,
+      hasSpoken: (disk) => this.#channels.hasSpoken(disk),
+      invite: (members) => this.#bootstrap?.invite(members) ?? false,
+      change: (change) => this.changeMembers(change),
+      handOver: async () => {
+        const outcome = await this.transferLeadership();
+        return outcome.type === "transferred" && outcome.leader !== this.node;
+      },
+    });
     const { promise, resolve, reject } = withResolvers<void>();
     this.#settleDone = { resolve, reject };
     this.done = promise;
@@ -267,33 +245,10 @@ export class PaxosNode implements ReplicatedLog {
       return { type: "not-transferred", reason: this.#isStopping ? "closed" : "not-leader" };
     const failure = await this.#runtime.transfer(options.to);
     if (failure !== undefined) return { type: "not-transferred", reason: failure };
-    return { type: "transferred", leader: await this.#leaderAfter(before.epoch) };
-  }
-
-  /**
-   * Returns the first leader after `epoch`, or undefined if this node learns of none within the
-   * duration of an election.
-   */
-  async #leaderAfter(epoch: Epoch): Promise<NodeId | undefined> {
-    const { core, timers } = this.#options;
-    const late = new AbortController();
-    const stop = timers.after((core.campaignTicks + 2 * core.electionTicks) * core.tickMs, () =>
-      late.abort(),
-    );
-    try {
-      for await (const leadership of this.#leadership.values(late.signal)) {
-        if (leadership.role === "leader" && leadership.epoch > epoch) return this.node;
-        if (
-          leadership.role === "follower" &&
-          leadership.leader !== undefined &&
-          leadership.leader.epoch > epoch
-        )
-          return leadership.leader.node;
-      }
-      return undefined;
-    } finally {
-      stop();
-    }
+    return {
+      type: "transferred",
+      leader: await findLeaderAfter(before.epoch, this.#leadership, this.#options),
+    };
   }
 
   /**
@@ -460,55 +415,9 @@ export class PaxosNode implements ReplicatedLog {
       onSuperseded: (successor) => this.#onSuperseded(successor),
       onPredecessors: (clusterId, predecessors) => this.#lineage.store(clusterId, predecessors),
       onQuestion: (question, certificateFault, certificate) =>
-        this.#onQuestion(question, { certificateFault, certificate }),
+        this.#questions.answer(question, { certificateFault, certificate }),
       onHello: (certificateFault, certificate) =>
-        this.#access.refusalOfHello({ certificateFault, certificate }, this.#knownAddresses),
-    };
-  }
-
-  #onQuestion(question: Uint8Array, sender: Sender): Promise<Uint8Array> {
-    const member = this.#answeringMember();
-    const voters = member?.configuration.members.filter(({ role }) => role === "voter");
-    const trusted = voters?.map(({ address }) => address) ?? this.#knownAddresses;
-    return answerQuestion(
-      {
-        clusterId: clusterIdOf(this.#options.storage),
-        member,
-        invite: (members) => this.#bootstrap?.invite(members) ?? false,
-        refusalOf: (operation) => this.#access.refusalOf(operation, sender, trusted),
-      },
-      question,
-      sender.certificateFault,
-    );
-  }
-
-  /**
-   * Returns undefined if this node is not a member, or does not yet have the entry that added it.
-   */
-  #answeringMember(): AnsweringMember | undefined {
-    const { storage, machine } = this.#options;
-    const { founding, node } = storage;
-    const runtime = this.#runtime;
-    if (runtime === undefined || founding.type !== "formed") return undefined;
-    const configurationOf = (): Configuration => this.#configurationInForce(runtime);
-    if (!configurationOf().members.some(({ id }) => id === node)) return undefined;
-    const leadership = this.#leadership.value;
-    const leader = leadership.role === "follower" ? leadership.leader?.node : undefined;
-    const { members } = configurationOf();
-    return {
-      charter: founding.charter,
-      get configuration() {
-        return configurationOf();
-      },
-      channels: machine.channels ?? [],
-      leader:
-        leadership.role === "leader" ? "here" : members.find(({ id }) => id === leader)?.address,
-      hasSpoken: (disk) => this.#channels.hasSpoken(disk),
-      change: (change) => this.changeMembers(change),
-      handOver: async () => {
-        const outcome = await this.transferLeadership();
-        return outcome.type === "transferred" && outcome.leader !== node;
-      },
+        this.#questions.refusalOfHello({ certificateFault, certificate }),
     };
   }
 
@@ -526,42 +435,26 @@ export class PaxosNode implements ReplicatedLog {
   #begin(charter: Charter, introduction: Configuration | undefined): void {
     void this.#bootstrap?.stop();
     this.#bootstrap = undefined;
-    this.#introduction = introduction;
+    this.#roster.introduction = introduction;
     // This fails if the disk fails, or the state machine throws.
     this.#beginning = this.#run(charter).catch((error: unknown) => this.#onFault(error));
   }
 
   async #run(charter: Charter): Promise<void> {
-    const { storage, machine, timers, logger, random, diskRoom, peers, join, core } = this.#options;
+    const { storage, machine, timers, logger, random, diskRoom, core } = this.#options;
     const now = () => timers.now();
     const snapshots = new SnapshotStore({ storage, machine, diskRoom, logger, now });
     this.#snapshots = snapshots;
     this.#reportProgress();
     const stored = storage.recovered();
     // Peers are identified by address, so set them before the potentially slow snapshot restore.
-    this.#setPeers(stored.image.configuration);
+    this.#roster.update(stored.image.configuration);
     const snapshot = await snapshots.restoreNewest(stored.image);
     if (this.#isStopping) return;
     const olderSnapshot = snapshot && snapshots.olderThan(snapshot);
-    const introduction = this.#introduction;
+    const { introduction } = this.#roster;
     const recovered = { ...stored, snapshot, olderSnapshot, introduction };
-    const members = membersOf(introduction ?? recovered.image.configuration, storage.newAddresses);
-    logger.info(
-      {
-        event: "cluster-joined",
-        node: storage.node,
-        cluster: charter.clusterId,
-        members: formatPeerList(members),
-        boot: storage.boot,
-      },
-      "starting as a member of the cluster",
-    );
-    if (isListMisleading(peers, { members, canJoin: join !== undefined })) {
-      logger.warn(
-        { event: "peers-ignored", peers: formatPeerList(peers), members: formatPeerList(members) },
-        "the peer list differs from the cluster's members and is ignored: use `tsoracle set-addresses` to change their addresses",
-      );
-    }
+    this.#roster.logStart(charter, stored.image.configuration);
     this.#transport?.joinCluster(charter.clusterId);
     this.#runtime = new Runtime({
       recovered,
@@ -575,32 +468,9 @@ export class PaxosNode implements ReplicatedLog {
       options: core,
       send: (to, message) => this.#transport?.send(to, message),
       onLeadership: (leadership) => this.#leadership.set(leadership),
-      onConfiguration: (configuration) => this.#setPeers(configuration),
+      onConfiguration: (configuration) => this.#roster.update(configuration),
       onFault: (fault) => this.#onFault(fault),
     });
-  }
-
-  #setPeers(configuration: Configuration): void {
-    const introduction = this.#introduction;
-    const isIntroduced = (introduction?.version ?? 0) > configuration.version;
-    const newest = isIntroduced && introduction !== undefined ? introduction : configuration;
-    if (!isIntroduced) this.#noteRemoval(configuration);
-    const members = membersOf(newest, this.#options.storage.newAddresses);
-    this.#knownAddresses = members.map(({ address }) => address);
-    this.#transport?.setPeers(new Map(members.map(({ id, address }) => [id, address])));
-  }
-
-  /**
-   * A removed node keeps running, because the others may need its vote until every voter knows of
-   * the removal.
-   */
-  #noteRemoval({ version, members }: Configuration): void {
-    if (this.#hasLoggedRemoval || members.some(({ id }) => id === this.node)) return;
-    this.#hasLoggedRemoval = true;
-    this.#options.logger.warn(
-      { event: "removed", node: this.node, configuration: version },
-      "this node was removed from the cluster. Once `tsoracle admin remove` has finished, stop the node and delete its data directory",
-    );
   }
 
   /** Periodically logs the progress of long-running snapshot operations. */
@@ -647,33 +517,14 @@ export class PaxosNode implements ReplicatedLog {
    * write, so that the peers can elect another leader. Only `close()` waits for it.
    */
   async #stopAfterFault(fault: unknown): Promise<void> {
-    const dumped = this.#dumpRun(fault);
+    const dumped = dumpRun(
+      fault instanceof InvariantViolation ? this.#runtime?.recorder.run() : undefined,
+      this.#options,
+    );
     const stopped = this.#stop((transport) => transport.abandon()).catch(() => undefined);
     await dumped;
     this.#settleDone.reject(fault);
     await stopped;
-  }
-
-  /**
-   * Saves the inputs that led to an invariant violation to a file, so that they can be replayed.
-   */
-  async #dumpRun(fault: unknown): Promise<void> {
-    const { dumpDirectory, logger, storage } = this.#options;
-    const run = fault instanceof InvariantViolation ? this.#runtime?.recorder.run() : undefined;
-    if (run === undefined || dumpDirectory === undefined) return;
-    const file = join(dumpDirectory, `paxos-run-node-${storage.node}-boot-${storage.boot}.bin`);
-    try {
-      await writeFile(file, encodeRun(run));
-      logger.error(
-        { event: "run-saved", file },
-        "saved the inputs that led to the fault: replay them with `npm run sim -- --replay FILE`",
-      );
-    } catch (error) {
-      logger.error(
-        { event: "run-not-saved", file, error: messageOf(error) },
-        "cannot save the inputs that led to the fault",
-      );
-    }
   }
 
   async #stop(leave: (transport: PeerTransport) => Promise<void>): Promise<void> {
@@ -693,42 +544,6 @@ export class PaxosNode implements ReplicatedLog {
       await this.#options.storage.close().finally(() => clearInterval(this.#keepAlive));
     }
   }
-}
-
-/** Builds the identity that this process presents to its peers. */
-function createIdentity({
-  storage,
-  machine,
-  peers,
-  join,
-  endpoint,
-  host,
-}: ResolvedNodeOptions): PeerIdentity {
-  const { node, storageId, boot } = storage;
-  const address = (membersOn(storage) ?? peers).find(({ id }) => id === node)?.address;
-  const clusterId = clusterIdOf(storage);
-  return {
-    node,
-    storageId,
-    boot,
-    nonce: randomInt(2 ** 47),
-    clusterId,
-    predecessors: storage.lineage?.predecessorsOf(clusterId ?? "").slice(0, PREDECESSORS_MAX),
-    channels: [...(machine.channels ?? [])],
-    formats: FORMATS,
-    address: address ?? join?.address,
-    endpoint,
-    ...(host && { release: host.release }),
-  };
-}
-
-function listAddresses({ peers, join }: ResolvedNodeOptions): readonly string[] {
-  const own = join?.address === undefined ? [] : [join.address];
-  return [...peers.map(({ address }) => address), ...(join?.through ?? []), ...own];
-}
-
-function clusterIdOf({ founding }: LogStorage): string | undefined {
-  return founding.type === "formed" ? founding.charter.clusterId : undefined;
 }
 
 function createReadError(reason: ReadFailure): OracleError {

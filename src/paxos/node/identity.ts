@@ -1,0 +1,37 @@
+/** The identity that a node presents to its peers. */
+import { randomInt } from "node:crypto";
+import type { LogStorage } from "../storage/log-storage.ts";
+import { FORMATS, type PeerIdentity, PREDECESSORS_MAX } from "../transport/transport.ts";
+import { membersOn } from "./member-addresses.ts";
+import type { ResolvedNodeOptions } from "./options.ts";
+
+/** Each call draws a new nonce, which distinguishes this process from others on the same disk. */
+export function createIdentity({
+  storage,
+  machine,
+  peers,
+  join,
+  endpoint,
+  host,
+}: ResolvedNodeOptions): PeerIdentity {
+  const { node, storageId, boot } = storage;
+  const address = (membersOn(storage) ?? peers).find(({ id }) => id === node)?.address;
+  const clusterId = clusterIdOf(storage);
+  return {
+    node,
+    storageId,
+    boot,
+    nonce: randomInt(2 ** 47),
+    clusterId,
+    predecessors: storage.lineage?.predecessorsOf(clusterId ?? "").slice(0, PREDECESSORS_MAX),
+    channels: [...(machine.channels ?? [])],
+    formats: FORMATS,
+    address: address ?? join?.address,
+    endpoint,
+    ...(host && { release: host.release }),
+  };
+}
+
+export function clusterIdOf({ founding }: LogStorage): string | undefined {
+  return founding.type === "formed" ? founding.charter.clusterId : undefined;
+}

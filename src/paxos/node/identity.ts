@@ -5,7 +5,7 @@ import { FORMATS, type PeerIdentity, PREDECESSORS_MAX } from "../transport/trans
 import { membersOn } from "./member-addresses.ts";
 import type { ResolvedNodeOptions } from "./options.ts";
 
-/** Each call draws a new nonce, which distinguishes this process from others on the same disk. */
+/** Call this once per start, because each call draws a new nonce. */
 export function createIdentity({
   storage,
   machine,

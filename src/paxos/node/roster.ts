@@ -42,7 +42,7 @@ export class Roster {
 
   /** Logs the members with which the node starts, and warns if its peer list differs from them. */
   logStart(charter: Charter, stored: Configuration): void {
-    const { storage, logger, peers, join } = this.#options;
+    const { storage, logger, peers, join, core } = this.#options;
     const members = membersOf(this.introduction ?? stored, storage.newAddresses);
     logger.info(
       {
@@ -51,6 +51,7 @@ export class Roster {
         cluster: charter.clusterId,
         members: formatPeerList(members),
         boot: storage.boot,
+        electionTimeoutMs: core.electionTicks * core.tickMs,
       },
       "starting as a member of the cluster",
     );

@@ -17,8 +17,8 @@ export interface Timeouts {
 
 /**
  * Scales the default timeouts by the ratio of `electionTimeoutMs` to its default. The timeouts that
- * detect a silent peer scale in both directions. Those that wait for a disk, a handshake or a large
- * message only grow, because a fast network does not make that work faster. The tick is unchanged.
+ * detect a silent peer scale in both directions. Those that wait for a disk, a handshake or a busy
+ * process only grow, because a fast network does not make these faster. The tick is unchanged.
  *
  * @returns no options if `electionTimeoutMs` is undefined.
  * @throws OracleError TSO_INVALID_OPTION if the value is out of range.
@@ -38,9 +38,9 @@ export function deriveTimeouts(electionTimeoutMs: number | undefined): Timeouts 
       checkQuorumTicks: scale(core.checkQuorumTicks),
       graceTicks: scale(core.graceTicks),
       rebidTicks: scale(core.rebidTicks),
+      retransmitTicks: scale(core.retransmitTicks),
       campaignTicks: grow(core.campaignTicks),
       transferTicks: grow(core.transferTicks),
-      retransmitTicks: grow(core.retransmitTicks),
       diskStallTicks: grow(core.diskStallTicks),
       progressTicks: grow(core.progressTicks),
       probationTicks: grow(core.probationTicks),
@@ -49,15 +49,12 @@ export function deriveTimeouts(electionTimeoutMs: number | undefined): Timeouts 
       snapshotTicks: grow(core.snapshotTicks),
     },
     transport: {
-      // Closing a connection discards its messages, which a short pause of the peer does not justify.
-      silenceMs: Math.max(SILENCE_MS_MIN, scale(transport.silenceMs)),
       // A long election timeout is no reason to notice the return of a peer later.
       reconnectMaxMs: Math.min(transport.reconnectMaxMs, scale(transport.reconnectMaxMs)),
+      silenceMs: grow(transport.silenceMs),
       connectTimeoutMs: grow(transport.connectTimeoutMs),
       probeMs: grow(transport.probeMs),
       keepaliveTimeoutMs: grow(transport.keepaliveTimeoutMs),
     },
   };
 }
-
-const SILENCE_MS_MIN = 1_000;

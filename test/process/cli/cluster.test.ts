@@ -94,10 +94,12 @@ test("three nodes serve what the printed commands ask for, go on without their l
   expect(await first.running.stop()).toMatchObject({ code: 0, stderr: "" });
   expect(first.pids.filter(isAlive)).toEqual([]);
 
-  const second = new Cluster(directory);
+  const second = new Cluster(directory, ["--election-timeout", "1500ms"]);
   expect(await second.suggested("ts"), "the same ports").toEqual(ts);
   expect(await run(next)).toMatchObject({ code: 0, stdout: "2\n" });
   await second.running.stop();
+  const logs = [1, 2, 3].map((id) => readFileSync(join(directory, `${id}.log`), "utf8"));
+  expect(logs.join("")).toContain('"electionTimeoutMs":1500');
 });
 
 test("the first start takes the usual ports if they are free, and others if one is not; the next start takes the same", async () => {

@@ -147,6 +147,8 @@ describe("wrong usage is refused before anything is touched, with 2 and the reas
     ["a node id that no founder can have", { "node-id": "0" }, ['"0"', "1 to 4294967294"]],
     ["an engine that does not exist", { storage: "sqlite" }, ["sqlite", "wal, rocksdb"]],
     ["a tick that is too long", { "tick-interval": "2s" }, ['"2s"', "1ms to 1s"]],
+    ["an election timeout that is too short", { "election-timeout": "99ms" }, ['"99ms"', "100ms to 60s"]],
+    ["both an election timeout and a tick", { "election-timeout": "300ms", "tick-interval": "20ms" }, ["--election-timeout 300ms", "--tick-interval 20ms"]],
   ])("%s", async (_, flags, named) => {
     expectUsageError(await runInProcess(argsOf(flags)), named);
   });
@@ -200,9 +202,11 @@ describe("a cluster of one node", () => {
       TSORACLE_TSO_PEERS: flags["tso-peers"] ?? "",
       TSORACLE_DATA_DIR: flags["data-dir"] ?? "",
       TSORACLE_LISTEN: "127.0.0.1:1",
+      TSORACLE_ELECTION_TIMEOUT: "2s",
     };
     const fourth = processes.start(["serve", "paxos", "--listen", `127.0.0.1:${port}`], { env });
     expect(await fourth.leading()).toBe(`127.0.0.1:${port}`);
+    expect(await fourth.logged("cluster-joined")).toMatchObject({ electionTimeoutMs: 2_000 });
     await fourth.stop();
   });
 

@@ -34,6 +34,7 @@ test.each([
   [{ id: 1, peers: "1=127.0.0.1:1,2=127.0.0.1:2", peerListen: "0.0.0.0:0" }, "peerTls"],
   [{ init: true, machines: { oracle: v1 } }, "reserved"],
   [{ init: true, dir: "." }, "no option dir"],
+  [{ init: true, electionTimeoutMs: 5 }, "electionTimeoutMs"],
 ])("%j is refused, and leaves the directory usable", async (options, part) => {
   const directory = processes.directory();
   await expect(start({ directory, machines, ...(options as object) })).rejects.toMatchObject({
@@ -42,6 +43,15 @@ test.each([
   });
   const node = await start({ directory, machines, init: true });
   expect(await node.machines.ledger.issue({ id: 1 })).toBe(1n);
+});
+
+test("passes electionTimeoutMs to the log", async () => {
+  const lines: unknown[] = [];
+  const logger = { ...silentLogger, info: (fields: unknown) => void lines.push(fields) };
+  const directory = processes.directory();
+  const node = await start({ directory, machines, init: true, electionTimeoutMs: 2_000, logger });
+  await node.machines.ledger.issue({ id: 1 });
+  expect(lines).toContainEqual(expect.objectContaining({ electionTimeoutMs: 2_000 }));
 });
 
 test("a single node continues after a restart, grows by join, and cannot then run alone", async () => {

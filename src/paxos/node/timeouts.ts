@@ -49,6 +49,7 @@ export function deriveTimeouts(electionTimeoutMs: number | undefined): Timeouts 
       snapshotTicks: grow(core.snapshotTicks),
     },
     transport: {
+      stallMs: scale(transport.stallMs),
       // A long election timeout is no reason to notice the return of a peer later.
       reconnectMaxMs: Math.min(transport.reconnectMaxMs, scale(transport.reconnectMaxMs)),
       silenceMs: grow(transport.silenceMs),

@@ -26,10 +26,13 @@ export function parseBootId(name: string): string | undefined {
   return NAME.exec(name)?.[1];
 }
 
-/** Returns an ID that differs between machines and boots, but not between containers. */
+/**
+ * Returns an ID that differs between machines and boots, but not between containers. If the
+ * kernel's ID is hidden, the result is random, so that every process counts as another machine.
+ */
 export async function readBootId(): Promise<string> {
   const id = await readFile("/proc/sys/kernel/random/boot_id", "utf8").catch(() => "");
-  return /^[0-9a-f]{6}/.exec(id)?.[0] ?? "000000";
+  return /^[0-9a-f]{6}/.exec(id)?.[0] ?? randomBytes(3).toString("hex");
 }
 
 export interface SocketPlace {

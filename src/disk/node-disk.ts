@@ -50,11 +50,7 @@ export const nodeDisk: ReplacingDisk = {
       await handle.close();
     }
   },
-  async freeBytes(directory) {
-    const { blocks, bavail, bsize } = await statfs(directory);
-    // An unlimited tmpfs and some FUSE file systems report zero blocks.
-    return blocks === 0 ? Number.POSITIVE_INFINITY : bavail * bsize;
-  },
+  freeBytes: async (directory) => countFreeBytes(await statfs(directory)),
   create: (path) => openFile(path, "wx"),
   createDurable,
   open: (path) => openFile(path, "r+"),
@@ -75,6 +71,21 @@ export const nodeDisk: ReplacingDisk = {
   },
   lock: lockDirectory,
 };
+
+/**
+ * Blocks are counted in units of `frsize`. `bsize` is the preferred transfer size, which is much
+ * larger on some shared folders, but older versions of Node report nothing else.
+ */
+export function countFreeBytes(stats: {
+  readonly blocks: number;
+  readonly bavail: number;
+  readonly bsize: number;
+  readonly frsize?: number;
+}): number {
+  // An unlimited tmpfs and some FUSE file systems report zero blocks.
+  if (stats.blocks === 0) return Number.POSITIVE_INFINITY;
+  return stats.bavail * (stats.frsize || stats.bsize);
+}
 
 /**
  * Creates one directory in an existing parent. The parent is flushed even if the directory already

@@ -2,7 +2,7 @@
  * The lock that is in a directory: it keeps out processes that do not see each other's other lock,
  * as in two containers on one volume.
  */
-import { type ChildProcess, execFileSync, spawn } from "node:child_process";
+import { type ChildProcess, execFileSync, spawn, spawnSync } from "node:child_process";
 import { once } from "node:events";
 import { existsSync, mkdirSync, readdirSync, renameSync, rmSync } from "node:fs";
 import { connect, createServer } from "node:net";
@@ -144,6 +144,28 @@ describe.runIf(process.platform === "linux")("the lock in a directory", () => {
     await first.close();
   });
 });
+
+/** Runs a command with the view of /proc that systemd's `ProcSubset=pid` gives it. */
+const WITHOUT_BOOT_ID = [
+  "-m",
+  "sh",
+  "-c",
+  'mount -t proc -o subset=pid proc /proc && exec "$0" "$@"',
+];
+
+test.runIf(spawnSync("unshare", [...WITHOUT_BOOT_ID, "true"]).status === 0)(
+  "without a boot ID, a server treats the socket of an earlier server as another machine's",
+  async () => {
+    const args = ["--listen", "127.0.0.1:0", "--state-dir", processes.directory()];
+    const options = { wrapper: ["unshare", ...WITHOUT_BOOT_ID] };
+    const first = processes.start(args, options);
+    await first.serving();
+    await first.kill();
+    const second = processes.start(args, options);
+    await second.serving();
+    expect((await second.stop()).stderr).toContain("did not close it");
+  },
+);
 
 const node =
   (engine: string) =>

@@ -202,6 +202,7 @@ elif [ -n "$client_ca" ]; then
 fi
 
 # The server ignores the variables of other commands, and only warns of unknown ones.
+# shellcheck disable=SC2013 # the names are single words
 for name in $(awk 'BEGIN { for (name in ENVIRON) if (name ~ /^TSORACLE_[A-Z0-9_]+$/) print name }'); do
   case "${name#TSORACLE_}" in
   *_SERVICE_HOST | *_PORT | *_PORT_*) ;; # Kubernetes sets these for services

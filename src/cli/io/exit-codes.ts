@@ -14,10 +14,13 @@ export function exitCodeOf(error: unknown): ExitCode {
 
 /**
  * Whether the failure may be temporary: while a machine boots, its name or address may not be
- * available yet. Service managers do not restart a server after `EXIT.usage`.
+ * available yet, and an outgoing connection of any program may briefly occupy the server's port.
+ * Service managers do not restart a server after `EXIT.usage`.
  */
 function mayBeTemporary(cause: unknown): boolean {
-  return ["ENOTFOUND", "EAI_AGAIN", "EADDRNOTAVAIL"].some((code) => isErrno(cause, code));
+  return ["ENOTFOUND", "EAI_AGAIN", "EADDRNOTAVAIL", "EADDRINUSE"].some((code) =>
+    isErrno(cause, code),
+  );
 }
 
 /** Returns the exit code for an error that `OracleClient` threw. */

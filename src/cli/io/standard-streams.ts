@@ -9,6 +9,7 @@ import { closeSync, constants, fstatSync, mkdtempSync, openSync, rmSync, writeSy
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { isatty } from "node:tty";
+import { isErrno } from "../../disk/disk.ts";
 import { LineWriter, type Output } from "./line-writer.ts";
 
 const STDOUT = 1;
@@ -39,6 +40,28 @@ export function droppedLogLines(): number {
 export function printError(line: string): void {
   if (stderr === undefined) process.stderr.write(`${line}\n`);
   else stderr.write(`${line}\n`);
+}
+
+/**
+ * Keeps a reader that closes its pipe early, as `head` does, from crashing the command. Code that
+ * must know of lost output still gets the error from its write. The listener is added on first use,
+ * because creating a stream changes the blocking mode of a pipe that other processes share.
+ */
+export function tolerateClosedPipes(): void {
+  for (const name of ["stdout", "stderr"] as const) {
+    const { get } = Object.getOwnPropertyDescriptor(process, name) ?? {};
+    if (get === undefined) continue;
+    let stream: NodeJS.WriteStream | undefined;
+    const onError = (error: unknown): void => {
+      if (!isErrno(error, "EPIPE") && stream?.listenerCount("error") === 1) throw error;
+    };
+    Object.defineProperty(process, name, {
+      get: () => {
+        stream ??= get.call(process).on("error", onError);
+        return stream;
+      },
+    });
+  }
 }
 
 function gapLine(lines: number): string {

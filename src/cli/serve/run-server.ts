@@ -1,7 +1,10 @@
 /** Runs a server, from opening its backend until a signal or a failure stops it. */
 
+import { once } from "node:events";
+import { existsSync } from "node:fs";
+import { createServer } from "node:net";
 import { setTimeout as delay } from "node:timers/promises";
-import { messageOf } from "../../base/errors.ts";
+import { invalidOption, messageOf } from "../../base/errors.ts";
 import { EXIT, ExitError } from "../../base/exit-codes.ts";
 import type { Logger } from "../../base/logger.ts";
 import type { MonitoringPort } from "../../monitoring/port.ts";
@@ -13,6 +16,7 @@ import { exitCodeOf } from "../io/exit-codes.ts";
 import { createLogger } from "../io/logger.ts";
 import { exitBy, exitWhenFinished, onReloadSignal, onStopSignals } from "../io/signals.ts";
 import { droppedLogLines, printLine } from "../io/standard-streams.ts";
+import { hostOf } from "../options/node-addresses.ts";
 import { reloadCertificates } from "../options/renewal.ts";
 import { readTls, reloadTlsOnChange } from "../options/tls.ts";
 import { type WatchedAccess, watchAccessFile } from "./access-file.ts";
@@ -50,7 +54,7 @@ interface Setup {
  * @throws the failure that stopped the server, once everything is closed.
  */
 export async function runServer(
-  flags: ServeFlags,
+  flags: ServeFlags & { readonly stateDir?: string },
   openBackend: (logger: Logger, access: () => AccessRules | undefined) => Promise<Backend>,
 ): Promise<void> {
   tuneHeapGrowth();
@@ -58,6 +62,10 @@ export async function runServer(
   const logger = createLogger(flags.log.level, flags.log.ignored);
   onReloadSignal(() => void reloadCertificates(logger));
   const tls = await readTls(flags);
+  // A directory that a failed start left behind would later satisfy --require-data.
+  if (flags.stateDir !== undefined && !existsSync(flags.stateDir))
+    for (const address of [flags.listen, flags.httpListen])
+      if (address !== undefined) await checkAddress(address);
   const access =
     flags.access === undefined ? undefined : await watchAccessFile(flags.access, logger);
   const monitoring = await openMonitoring(flags, logger);
@@ -79,6 +87,16 @@ export async function runServer(
     access?.stop();
     monitoring?.close();
   }
+}
+
+/** @throws OracleError TSO_INVALID_OPTION if the server could not listen on the address now */
+async function checkAddress(address: string): Promise<void> {
+  const port = Number(address.slice(address.lastIndexOf(":") + 1));
+  const probe = createServer((socket) => socket.destroy()).listen(port, hostOf(address));
+  await once(probe, "listening").catch((error: unknown) => {
+    throw invalidOption(`cannot listen on ${address}: ${messageOf(error)}`, { cause: error });
+  });
+  await once(probe.close(), "close");
 }
 
 async function serve(backend: Backend, setup: Setup): Promise<void> {

@@ -197,7 +197,7 @@ describe("an address that is taken", () => {
     ];
     for (const [more, env] of given)
       expect(await processes.run([...args, ...more], { env: { ...ON, ...env } })).toMatchObject({
-        code: 2,
+        code: 1,
         stderr: expect.stringMatching(
           /^error: --metrics-listen: .*cannot listen on 127\.0\.0\.1:\d+: listen EADDRINUSE/m,
         ),

@@ -237,7 +237,7 @@ describe("a node alone", () => {
     const { running, directory } = await start(["--admin-listen", address]);
     const { code, stderr } = await running.ended;
     other.close();
-    expect(code).toBe(2);
+    expect(code).toBe(1);
     expect(stderr).toContain(`--admin-listen: cannot listen on ${address}: listen EADDRINUSE`);
     expect(existsSync(directory)).toBe(false);
   });

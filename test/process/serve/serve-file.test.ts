@@ -1,6 +1,6 @@
 /** A server as its operators meet it: how it ends, what it logs, who it lets in. */
 import { spawn, spawnSync } from "node:child_process";
-import { copyFileSync, mkdirSync, symlinkSync } from "node:fs";
+import { copyFileSync, existsSync, mkdirSync, symlinkSync } from "node:fs";
 import { constants } from "node:os";
 import { join } from "node:path";
 import { connect as connectTls } from "node:tls";
@@ -252,21 +252,20 @@ describe.concurrent("one directory, one server", () => {
     },
   );
 
-  test("an address that is taken is refused, by name", async () => {
+  test("an address that is taken ends it with 1, and no directory is created", async () => {
     const first = await start();
-    const { code, stdout, stderr } = await run([
-      "--listen",
-      first.address,
-      "--state-dir",
-      processes.directory(),
-      "--log",
-      "error",
-    ]);
+    const missing = join(processes.directory(), "new");
     const reason = `listen EADDRINUSE: address already in use ${first.address}`;
-    expect({ code, stdout }).toEqual({ code: 2, stdout: "" });
-    expect(stderr).toContain(
-      `error: TSO_INVALID_OPTION: cannot listen on ${first.address}: ${reason}\n`,
-    );
+    for (const directory of [processes.directory(), missing])
+      for (const flag of ["--listen", "--http-listen"]) {
+        const args = ["--listen", "127.0.0.1:0", flag, first.address, "--state-dir", directory];
+        const { code, stdout, stderr } = await run([...args, "--log", "error"]);
+        expect({ code, stdout }).toEqual({ code: 1, stdout: "" });
+        expect(stderr).toContain(
+          `error: TSO_INVALID_OPTION: cannot listen on ${first.address}: ${reason}\n`,
+        );
+      }
+    expect(existsSync(missing)).toBe(false);
     await first.stop();
   });
 });

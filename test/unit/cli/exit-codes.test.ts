@@ -8,7 +8,7 @@ test.each([
   ["ENOTFOUND", EXIT.failed],
   ["EAI_AGAIN", EXIT.failed],
   ["EADDRNOTAVAIL", EXIT.failed],
-  ["EADDRINUSE", EXIT.usage],
+  ["EADDRINUSE", EXIT.failed],
   ["EACCES", EXIT.usage],
 ])("a server that cannot listen because of %s ends with %d", (code, exitCode) => {
   const cause = Object.assign(new Error("cannot listen"), { code });

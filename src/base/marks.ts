@@ -70,6 +70,7 @@ export const MARKS = {
   "deposed-by-info": "a leader learns from a promise that a later leader has decided entries (A1)",
   "check-quorum-stepdown": "a leader steps down because it has lost its quorum (Q1)",
   "disk-stall-abdicate": "a leader steps down because its disk does not respond (Q4)",
+  "lane-stall-abdicate": "a leader steps down because its entries cannot reach a quorum (Q5)",
   "disk-low-abdicate": "a leader whose disk is nearly full steps down for a voter with space (F6)",
   "disk-full-abdicate": "a leader steps down because its disk is full (F6)",
   "no-progress-abdicate":

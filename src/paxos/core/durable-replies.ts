@@ -109,6 +109,8 @@ function inlineTail(
   state: LogState,
 ): PromiseMessage["tail"] {
   const { log, options } = replica;
+  // A promise with entries takes the lane for entries, and would be lost with them (Q5).
+  if (replica.election.laneStalledSince.has(prepare.ballot.node)) return undefined;
   const order = compareBallots(state.accepted, prepare.accepted);
   if (order < 0 || (order === 0 && state.last <= prepare.last)) return undefined;
   const sameLog = order === 0 && log.agrees(prepare.last, prepare.lastOrigin);

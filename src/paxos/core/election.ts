@@ -1,7 +1,7 @@
 /**
- * Elections (E3 to E6) and the reasons for a leader to step down (Q1, Q3, Q4). These rules affect
- * only timing; safety does not depend on them. As in OmniPaxos, a node is happy while it has a
- * working leader. A follower starts a campaign unprompted only if it is not happy, reaches a
+ * Elections (E3 to E6) and the reasons for a leader to step down (Q1, Q3 to Q5). These rules
+ * affect only timing; safety does not depend on them. As in OmniPaxos, a node is happy while it has
+ * a working leader. A follower starts a campaign unprompted only if it is not happy, reaches a
  * quorum, and reaches no happy voter. A working leader is therefore not disturbed, and no campaign
  * starts that cannot win.
  */
@@ -17,7 +17,7 @@ import { retransmit } from "./replication.ts";
 import type { Follower, Leader } from "./role-state.ts";
 import { becomeFollower, coolDown, isHappyLeader, restartCampaignDelay } from "./roles.ts";
 import type { LeaderLoss, ReplicaState } from "./state.ts";
-import { superviseTransfer } from "./transfer.ts";
+import { nameSuccessor, superviseTransfer } from "./transfer.ts";
 
 /**
  * A follower stops protecting its leader after this multiple of `progressTicks` without progress. A
@@ -30,6 +30,18 @@ const HELD_UP_FACTOR = 2;
  * other nodes campaign first (rule F6).
  */
 const LOW_DISK_WAITS = 4;
+
+/**
+ * The time that a redialled lane has to deliver entries, as a multiple of `retransmitTicks`. The
+ * first resend may be too early for the new connection (rule Q5).
+ */
+const REDIAL_RESENDS = 2;
+
+/**
+ * A node with more decided entries than this still to apply would serve late as a leader, so it
+ * lets other nodes campaign first (rule E4).
+ */
+const APPLY_BACKLOG = 10_000;
 
 export function onTick(replica: ReplicaState): void {
   replica.now += 1;
@@ -58,6 +70,13 @@ export function onDiskRoom(replica: ReplicaState, room: DiskRoom): void {
   if (room !== "none" || replica.role.type === "follower") return;
   if (replica.role.type === "leader") stepDown(replica, "full-disk");
   else becomeFollower(replica, "full-disk");
+}
+
+/** Q5. Records since when the lane that carries entries to `peer` has been stalled. */
+export function onLaneStalled(replica: ReplicaState, peer: NodeId, stalled: boolean): void {
+  const { laneStalledSince } = replica.election;
+  if (!stalled) laneStalledSince.delete(peer);
+  else if (!laneStalledSince.has(peer)) laneStalledSince.set(peer, replica.now);
 }
 
 /** E1. Evaluates the replies to the current round, and then opens the next one. */
@@ -144,6 +163,7 @@ function mayCampaign(replica: ReplicaState, connected: readonly NodeId[]): boole
   if (takesLonger(replica, images.oldestSinceTick, options.campaignTicks)) return false;
   // A voter knows a newer configuration, which this node must learn first.
   if (connected.some((id) => knowsNewerConfiguration(replica, id))) return false;
+  if (isStillApplying(replica)) return false;
   if (election.leaderLoss !== undefined && replica.room === "enough")
     return mayCampaignAfterLoss(replica, connected, election.leaderLoss);
   const extraDelay =
@@ -154,6 +174,19 @@ function mayCampaign(replica: ReplicaState, connected: readonly NodeId[]): boole
     now >= election.graceUntil &&
     now - election.campaignDelayFrom >=
       extraDelay + (replica.voters.length === 1 ? 0 : election.campaignDelay)
+  );
+}
+
+/**
+ * E4. Whether this node is applying a long log, as after a restart. It waits for at most one
+ * election timeout beyond the longest delay of another node.
+ */
+function isStillApplying(replica: ReplicaState): boolean {
+  const { election, options, now } = replica;
+  return (
+    replica.voters.length > 1 &&
+    replica.decidedThrough - replica.appliedThrough > APPLY_BACKLOG &&
+    now - election.campaignDelayFrom < 3 * options.electionTicks
   );
 }
 
@@ -212,7 +245,7 @@ export function onConnectionLost(replica: ReplicaState, peer: NodeId, boot: numb
 }
 
 /**
- * Q1, Q3, Q4. Steps down when this leader can no longer decide anything, or is low on disk space
+ * Q1, Q3 to Q5. Steps down when this leader can no longer decide anything, or is low on disk space
  * while a reachable voter is not (F6). Campaigns again when a connected member has promised a
  * higher ballot, because that member cannot follow the current ballot.
  */
@@ -238,6 +271,10 @@ function superviseLeadership(replica: ReplicaState, role: Leader): void {
   if (takesLonger(replica, images.silentSinceTick, options.diskStallTicks))
     return stepDown(replica, "stalled-disk");
   if (isStuck(replica, role)) return stepDown(replica, "no-progress");
+  if (hasQuorum && lacksLanes(replica, role, voters)) {
+    nameSuccessor(replica, role);
+    return stepDown(replica, "stalled-lane");
+  }
   if (replica.room === "low" && now >= role.givesWayFrom && othersHaveRoom(replica, voters))
     return stepDown(replica, "low-disk");
   election.happy = isHappyLeader(replica);
@@ -257,6 +294,7 @@ function superviseLeadership(replica: ReplicaState, role: Leader): void {
 const STEP_DOWN_MARKS = {
   "check-quorum": "check-quorum-stepdown",
   "stalled-disk": "disk-stall-abdicate",
+  "stalled-lane": "lane-stall-abdicate",
   "low-disk": "disk-low-abdicate",
   "full-disk": "disk-full-abdicate",
   "no-progress": "no-progress-abdicate",
@@ -271,6 +309,20 @@ function stepDown(replica: ReplicaState, reason: keyof typeof STEP_DOWN_MARKS): 
 
 function takesLonger({ now }: ReplicaState, since: number | undefined, ticks: number): boolean {
   return since !== undefined && now - since > ticks;
+}
+
+/**
+ * Q5. Whether entries cannot reach a quorum, although the transport has had time to redial.
+ * @param voters the other voters that are connected
+ */
+function lacksLanes(replica: ReplicaState, role: Leader, voters: readonly NodeId[]): boolean {
+  const { election, options } = replica;
+  const ticks = REDIAL_RESENDS * options.retransmitTicks;
+  if (!takesLonger(replica, role.lastDecidedTick, ticks)) return false;
+  const working = voters.filter(
+    (id) => !takesLonger(replica, election.laneStalledSince.get(id), ticks),
+  );
+  return working.length + 1 < replica.quorum;
 }
 
 /**

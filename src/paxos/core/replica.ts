@@ -11,7 +11,7 @@ import type { Prng } from "../../base/prng.ts";
 import { onAccept, onDecide, onPrepare, onSync } from "./acceptor.ts";
 import { onOwnPromiseDurable, onPromise, onRecoveryFetched, onReject } from "./candidate.ts";
 import { onCatchupHint, onFactsFetched, onFetch } from "./catchup.ts";
-import { onCampaign, onConnectionLost, onDiskRoom, onTick } from "./election.ts";
+import { onCampaign, onConnectionLost, onDiskRoom, onLaneStalled, onTick } from "./election.ts";
 import { flush, haltedEffects } from "./flush.ts";
 import { noteReply, onHeartbeat } from "./heartbeat.ts";
 import {
@@ -209,6 +209,8 @@ function onInput(replica: ReplicaState, input: Input): void {
       if (peer !== undefined) peer.blocked = input.blocked;
       return;
     }
+    case "lane-stalled":
+      return onLaneStalled(replica, input.peer, input.stalled);
     case "disk-room":
       return onDiskRoom(replica, input.room);
     case "snapshot-made":

@@ -62,6 +62,8 @@ export interface Election {
    * rounds prove nothing.
    */
   readonly repliesValidFrom: Map<NodeId, number>;
+  /** The tick since which entries have not reached each of these peers (rule Q5). */
+  readonly laneStalledSince: Map<NodeId, number>;
   /** Whether this node has a working leader, or is one (rule E3). */
   happy: boolean;
   /**
@@ -458,6 +460,7 @@ function newElection({
     replies: new Map(),
     replyTicks: new Map(),
     repliesValidFrom: new Map(),
+    laneStalledSince: new Map(),
     happy: false,
     leaderInReach: false,
     campaignDelayFrom: 0,

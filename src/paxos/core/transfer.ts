@@ -37,7 +37,7 @@ export function onTransfer(
 function successorsOf(
   replica: ReplicaState,
   role: Leader,
-  { to, passedOver }: Transfer,
+  { to, passedOver }: Pick<Transfer, "to" | "passedOver">,
 ): readonly Peer[] {
   const hasRoom = ({ id }: Peer): number =>
     replica.election.replies.get(id)?.hasRoom === true ? 1 : 0;
@@ -71,6 +71,16 @@ export function advanceTransfer(replica: ReplicaState, role: Leader): void {
   transfer.asked = { node: successor.id, request: replica.nextRequestId() };
   transfer.until = replica.now + replica.options.transferTicks;
   sendTimeoutNow(replica, role, transfer.asked);
+}
+
+/**
+ * Q5. Asks a follower to campaign because this leader is about to step down. The follower need not
+ * have the whole log, which cannot reach it. If the request fails, an ordinary election follows.
+ */
+export function nameSuccessor(replica: ReplicaState, role: Leader): void {
+  const [successor] = successorsOf(replica, role, { to: undefined, passedOver: new Set() });
+  if (successor !== undefined)
+    sendTimeoutNow(replica, role, { node: successor.id, request: replica.nextRequestId() });
 }
 
 function sendTimeoutNow(

@@ -408,6 +408,7 @@ export class PaxosNode implements ReplicatedLog {
       onForming: (from, message) => this.#onForming(from, message),
       onConnectionLost: (peer, boot) => this.#runtime?.put({ type: "connection-lost", peer, boot }),
       onSendBlocked: (peer, blocked) => this.#runtime?.put({ type: "send-blocked", peer, blocked }),
+      onLaneStalled: (peer, lane, stalled) => this.#runtime?.onLaneStalled(peer, lane, stalled),
       onProblem: ({ node: peer, fault, detail }) =>
         this.#options.logger.warn({ event: "peer-problem", peer, fault }, detail),
       onDamaged: () => this.#runtime?.countDropped("damaged"),

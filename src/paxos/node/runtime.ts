@@ -35,6 +35,7 @@ import type { PaxosMessage } from "../core/model/messages.ts";
 import type { CoreOptions } from "../core/model/options.ts";
 import type { ChangeOutcome } from "../joining/admission.ts";
 import type { LogStorage } from "../storage/log-storage.ts";
+import type { Lane } from "../transport/transport.ts";
 import type { Answered, Begun, Finished, ReadFailure, TurnInput } from "../turn/actions.ts";
 import { Turn } from "../turn/turn.ts";
 import { type DiskRoomLimits, DiskSpaceMonitor } from "./disk-room.ts";
@@ -77,6 +78,8 @@ const TICK_TOLERANCE = 1e-6;
 const TURN_MS = 10;
 /** The maximum size of the entries loaded from disk in one read for applying, in bytes. */
 const LOAD_BYTES = 4 * 1024 * 1024;
+/** The minimum interval between two warnings about one lane to one peer, in milliseconds. */
+const STALL_WARNING_MS = 10_000;
 
 export class Runtime {
   readonly turn: Turn;
@@ -93,6 +96,8 @@ export class Runtime {
     RequestNumber,
     (failure: TransferFailure | "closed" | undefined) => void
   >();
+  /** When each recently stalled lane was logged, by peer and lane. */
+  readonly #stallWarnings = new Map<string, number>();
   #stopTicking: () => void = () => undefined;
   /** The number of the latest request. */
   #requests = 0;
@@ -159,6 +164,21 @@ export class Runtime {
 
   countDropped(reason: DropReason | "damaged"): void {
     this.dropped.set(reason, (this.dropped.get(reason) ?? 0) + 1);
+  }
+
+  /** Logs a stalled lane (rule F7), and tells the replica if it carries entries (rule Q5). */
+  onLaneStalled(peer: NodeId, lane: Lane, stalled: boolean): void {
+    if (lane === "bulk") this.put({ type: "lane-stalled", peer, stalled });
+    const now = this.#parts.timers.now();
+    for (const [key, at] of this.#stallWarnings)
+      if (now - at >= STALL_WARNING_MS) this.#stallWarnings.delete(key);
+    const key = `${peer} ${lane}`;
+    if (!stalled || this.#stallWarnings.has(key)) return;
+    this.#stallWarnings.set(key, now);
+    this.#parts.logger.warn(
+      { event: "lane-stalled", peer, lane },
+      `node ${peer} is running, but the ${lane} connection to it delivers nothing, and is being redialled. If this recurs, check the network for packet loss, a wrong MTU, or a firewall that drops connections`,
+    );
   }
 
   /** @param payload the caller must not modify it after the call. */

@@ -36,6 +36,8 @@ export interface AcceptOwner {
   accessFault(stream: PeerStream): string | undefined;
   /** Called before the welcome is sent. */
   onAccepted(stream: AcceptedStream, hello: HelloFrame): void;
+  /** Called when a frame arrives on the control lane, about once per acknowledgement. */
+  onSignOfLife(hello: HelloFrame): void;
   /** @param bytes one complete message. */
   deliver(hello: HelloFrame, type: "message" | "forming", bytes: Uint8Array): void;
   /** @returns the response, or the reason for refusing the request */
@@ -136,7 +138,9 @@ export class AcceptedStream implements StreamHandler {
     this.#frames += 1;
     if (frame.type === "forming") this.#owner.deliver(hello, "forming", frame.bytes);
     else this.#onMessages(hello, frame);
-    if (hello.lane === "control" && !this.#isAcknowledgementPaused) this.#acknowledge();
+    if (hello.lane === "control" && this.#frames === this.#acknowledged + 1)
+      this.#owner.onSignOfLife(hello);
+    if (!this.#isAcknowledgementPaused) this.#acknowledge();
   }
 
   onEnd(_: StreamEnd): void {
@@ -186,6 +190,8 @@ export class AcceptedStream implements StreamHandler {
     this.#hello = hello;
     this.#owner.onAccepted(this, hello);
     this.#send({ type: "welcome", version: PEER_PROTOCOL_VERSION, claim: admission.self });
+    // This tells the peer that it can expect acknowledgements on this lane too (F7).
+    if (hello.lane !== "control") this.#send({ type: "heard", frames: 0 });
   }
 
   /** Whether the other end has a valid certificate for its address, or does not need one. */

@@ -11,6 +11,7 @@ import {
   type DialTarget,
 } from "./dialled-stream.ts";
 import { LaneBuffer } from "./lane-buffer.ts";
+import { StallDetector } from "./stall-detector.ts";
 import type { Lane, PeerIdentity } from "./transport.ts";
 
 export interface LaneContext extends DialContext {
@@ -34,6 +35,8 @@ export interface LaneOwner {
   onStreamEnded(lane: DialledLane): void;
   /** Called in a later turn of the event loop, never from within `send`. */
   onBlocked(lane: DialledLane, blocked: boolean): void;
+  /** Called with true for every stall that is detected, and with false once the stall has ended. */
+  onStalled(lane: DialledLane, stalled: boolean): void;
 }
 
 export class DialledLane implements DialOwner {
@@ -41,6 +44,8 @@ export class DialledLane implements DialOwner {
   readonly #context: LaneContext;
   readonly #owner: LaneOwner;
   readonly #buffer: LaneBuffer;
+  readonly #stallDetector: StallDetector;
+  #isStalled = false;
   /** The current stream. */
   #stream: DialledStream | undefined;
   /** All streams that have not ended, including replaced ones. */
@@ -65,6 +70,7 @@ export class DialledLane implements DialOwner {
     this.target = target;
     this.#owner = owner;
     const { settings } = context;
+    this.#stallDetector = new StallDetector(settings.stallMs);
     this.#buffer = new LaneBuffer({
       bytesMax: {
         control: settings.controlBytesMax,
@@ -165,6 +171,25 @@ export class DialledLane implements DialOwner {
     else this.dialSoon();
   }
 
+  /**
+   * F7. Redials the lane if it has stalled. Call this whenever the peer shows that it is running. A
+   * connection attempt that gets no answer also counts as a stall, but it ends by its own timeout.
+   */
+  checkForStall(control: DialledLane): void {
+    if (!control.#isOpen) return;
+    const stream = this.#isOpen ? this.#stream : undefined;
+    const verdict = this.#stallDetector.check(
+      this.#context.timers.now(),
+      stream === undefined ? 0 : stream.awaitedBytes,
+      control === this ? undefined : control.#stream,
+    );
+    if (verdict === "idle") this.#endStall();
+    if (verdict !== "stalled") return;
+    this.#isStalled = true;
+    this.#owner.onStalled(this, true);
+    stream?.giveUpAsSilent("it is running, but acknowledges nothing on this connection");
+  }
+
   /** Reduces the pause before the next attempt to the minimum. */
   dialSoon(): void {
     if (this.#cancelDial !== undefined) this.#dialAfter(0);
@@ -195,6 +220,11 @@ export class DialledLane implements DialOwner {
     this.#owner.onLaneOpen(this, stream, claim);
   }
 
+  onAcknowledged(): void {
+    this.#stallDetector.onAcknowledged();
+    this.#endStall();
+  }
+
   onClosing(stream: DialledStream, end: DialledEnd): void {
     const current = stream === this.#stream;
     if (current) {
@@ -210,7 +240,14 @@ export class DialledLane implements DialOwner {
     this.#owner.onStreamEnded(this);
   }
 
+  #endStall(): void {
+    if (!this.#isStalled) return;
+    this.#isStalled = false;
+    this.#owner.onStalled(this, false);
+  }
+
   #stopDialling(): void {
+    if (this.#isStalled) this.#context.timers.soon(() => this.#endStall());
     this.#closed = true;
     this.#cancelDial?.();
     this.#cancelDial = undefined;

@@ -1,11 +1,12 @@
 /** One stream that this node opens to a peer, from the connection attempt to its end. */
 
-import type { Pieces } from "../../base/encoding/pieces.ts";
+import { lengthOf, type Pieces } from "../../base/encoding/pieces.ts";
 import type { NodeId } from "../../base/ids.ts";
 import type { PeerTimers } from "../../timers.ts";
 import {
   decodeResponse,
   encodeRequest,
+  FRAME_BYTES,
   PEER_PROTOCOL_VERSION,
   type RequestFrame,
   type ResponseFrame,
@@ -13,6 +14,7 @@ import {
 import type { Ending } from "./lost-connections.ts";
 import type { PeerTransportSettings } from "./options.ts";
 import type { PeerAdmission } from "./peer-admission.ts";
+import type { FrameCounts } from "./stall-detector.ts";
 import type { Lane, PeerFault, PeerIdentity } from "./transport.ts";
 import type { PeerStream, StreamEnd, StreamHandler, Wire } from "./wire.ts";
 
@@ -44,6 +46,8 @@ export interface DialledEnd {
 
 export interface DialOwner {
   onOpen(stream: DialledStream, claim: PeerIdentity): void;
+  /** Called when the peer acknowledges further frames. Never called after `onClosing`. */
+  onAcknowledged(): void;
   /** Called once, as soon as it is known why the stream ends. */
   onClosing(stream: DialledStream, end: DialledEnd): void;
   /** The last callback, called exactly once. */
@@ -55,7 +59,7 @@ export const LINGER_MS = 500;
 
 const ignore = (): void => undefined;
 
-export class DialledStream implements StreamHandler {
+export class DialledStream implements StreamHandler, FrameCounts {
   readonly #context: DialContext;
   readonly #target: DialTarget;
   readonly #owner: DialOwner;
@@ -68,11 +72,17 @@ export class DialledStream implements StreamHandler {
   #written = 0;
   /** The number of frames that the peer has acknowledged. */
   #acknowledged = 0;
+  /**
+   * The sizes of the unacknowledged frames, in order. Undefined unless the peer acknowledges this
+   * lane: older releases acknowledge only the control lane.
+   */
+  #sizes: number[] | undefined;
 
   constructor(context: DialContext, target: DialTarget, owner: DialOwner) {
     this.#context = context;
     this.#target = target;
     this.#owner = owner;
+    if (target.lane === "control") this.#sizes = [];
     const { connectTimeoutMs } = context.settings;
     this.#cancelTimer = context.timers.after(connectTimeoutMs, () =>
       this.#fail("unreachable", `no answer within ${connectTimeoutMs} ms`),
@@ -93,9 +103,23 @@ export class DialledStream implements StreamHandler {
     return this.#claim;
   }
 
+  get written(): number {
+    return this.#written;
+  }
+
+  get acknowledged(): number {
+    return this.#acknowledged;
+  }
+
+  /** The size of the oldest frame whose acknowledgement is expected, if there is one. */
+  get awaitedBytes(): number | undefined {
+    return this.#sizes?.[0];
+  }
+
   /** Writes to an open stream. `done` is called when the next frame may be written. */
   write(frame: Pieces, done: () => void): void {
     this.#written += 1;
+    this.#sizes?.push(lengthOf(frame));
     if (this.#target.lane === "control" && this.#written === this.#acknowledged + 1)
       this.#awaitAcknowledgement();
     this.#stream.write(frame, done);
@@ -128,6 +152,12 @@ export class DialledStream implements StreamHandler {
    */
   giveUp(fault: PeerFault, detail: string): void {
     this.#leave({ ending: "given-up", fault, detail });
+  }
+
+  /** Ends an open stream whose frames the peer does not acknowledge. */
+  giveUpAsSilent(what: string): void {
+    this.#isSilent = true;
+    this.#fail("unreachable", what);
   }
 
   onFrame(bytes: Uint8Array): void {
@@ -179,11 +209,7 @@ export class DialledStream implements StreamHandler {
   #onAnswer(frame: ResponseFrame): void {
     switch (frame.type) {
       case "heard":
-        if (!(frame.frames > this.#acknowledged && frame.frames <= this.#written)) return;
-        this.#acknowledged = frame.frames;
-        this.#cancelTimer();
-        if (this.#acknowledged < this.#written) this.#awaitAcknowledgement();
-        return;
+        return this.#onHeard(frame.frames);
       case "bye":
         this.#close({
           ending: "bye",
@@ -198,12 +224,24 @@ export class DialledStream implements StreamHandler {
     }
   }
 
+  /** On the other lanes, an acknowledgement of 0 frames announces that the peer sends them. */
+  #onHeard(frames: number): void {
+    // The sizes of frames that were written before the announcement are not known.
+    this.#sizes ??= Array.from({ length: this.#written }, () => FRAME_BYTES);
+    if (!(frames > this.#acknowledged && frames <= this.#written)) return;
+    this.#sizes.splice(0, frames - this.#acknowledged);
+    this.#acknowledged = frames;
+    this.#owner.onAcknowledged();
+    if (this.#target.lane !== "control") return;
+    this.#cancelTimer();
+    if (this.#acknowledged < this.#written) this.#awaitAcknowledgement();
+  }
+
   #awaitAcknowledgement(): void {
     const { timers, settings } = this.#context;
-    this.#cancelTimer = timers.after(settings.silenceMs, () => {
-      this.#isSilent = true;
-      this.#fail("unreachable", `it was silent for ${settings.silenceMs} ms`);
-    });
+    this.#cancelTimer = timers.after(settings.silenceMs, () =>
+      this.giveUpAsSilent(`it was silent for ${settings.silenceMs} ms`),
+    );
   }
 
   #fail(fault: PeerFault, what: string): void {

@@ -283,6 +283,18 @@ export class StreamTransport implements PeerTransport, LaneOwner, AcceptOwner {
     if (isCurrent) this.#report((to) => to.onSendBlocked(node, blocked));
   }
 
+  onStalled({ lane, target: { node } }: DialledLane, stalled: boolean): void {
+    this.#report((to) => to.onLaneStalled?.(node, lane, stalled));
+  }
+
+  onSignOfLife({ claim }: HelloFrame): void {
+    const lanes = this.#peers.get(claim.node)?.lanes;
+    const control = lanes?.get("control");
+    // The process that is dialling this node may not be the one at the peer's address.
+    if (lanes === undefined || control?.claim?.nonce !== claim.nonce) return;
+    for (const lane of lanes.values()) lane.checkForStall(control);
+  }
+
   impostorFault(
     { node, address: claimed }: PeerIdentity,
     { certificateFault }: PeerStream,

@@ -108,6 +108,11 @@ export interface TransportReceiver {
   onConnectionLost(node: NodeId, boot: number): void;
   /** Called when the bulk lane's buffer is nearly full, and when it has room again (rule F2). */
   onSendBlocked(node: NodeId, blocked: boolean): void;
+  /**
+   * Called with true whenever a lane to a running peer is found to deliver nothing, and with false
+   * once that has ended. The transport redials the lane itself (rule F7).
+   */
+  onLaneStalled?(node: NodeId, lane: Lane, stalled: boolean): void;
   /** Called when a problem first occurs, not for every connection attempt. */
   onProblem(problem: PeerProblem): void;
   /** Called when a message from this process is dropped because its checksum does not match. */

@@ -14,6 +14,7 @@ import { type Genesis, genesisOf } from "../../paxos/forming/genesis.ts";
 import type { Actions, Answered, Settled, TurnInput } from "../../paxos/turn/actions.ts";
 import { SimulatedDisk } from "./disk.ts";
 import { type ClusterEvent, EventQueue, type NodeEvent } from "./events.ts";
+import { StalledLanes } from "./lanes.ts";
 import type { RestorableMachine } from "./machine.ts";
 import { type Arrivals, Network } from "./network.ts";
 import type { ClusterObserver } from "./observed.ts";
@@ -63,6 +64,7 @@ export class Cluster {
   readonly options: CoreOptions;
   readonly nodes: readonly SimulatedNode[];
   readonly network: Network;
+  readonly lanes: StalledLanes;
   readonly hash = new TraceHash();
   readonly counts = { events: 0, turns: 0, leaderships: 0, campaigns: 0, refused: 0, starts: 0 };
   readonly #queue = new EventQueue<ClusterEvent>();
@@ -98,6 +100,14 @@ export class Cluster {
     this.#observers = observers;
     this.#tracer = trace === undefined ? undefined : new Tracer(trace, () => this.#now);
     this.network = new Network(settings.nodes, settings.network, split(prng));
+    this.lanes = new StalledLanes({
+      at: (afterUs, run) => this.at(this.#now + afterUs, { type: "call", run }),
+      report: (process, to, stalled) => {
+        const input = { type: "lane-stalled", peer: this.node(to).id, stalled } as const;
+        this.at(this.#now, { type: "input", process, input });
+      },
+      detectionUs: this.options.electionTicks * this.options.tickMs * 500,
+    });
     const members = settings.prios.map((prio, index) => {
       const id = (index + 1) as NodeId;
       return {
@@ -509,7 +519,9 @@ export class Cluster {
       this.#tracer?.sent(process, to, message, { type: "nowhere" });
       return;
     }
-    const arrivals = this.network.send(this.#now, process.index, index, estimateBytes(message));
+    const arrivals = this.lanes.swallows(process, index, message)
+      ? []
+      : this.network.send(this.#now, process.index, index, estimateBytes(message));
     const traced =
       this.#tracer?.sent(process, to, message, this.#fateOf(process.index, index, arrivals)) ?? 0;
     for (const at of arrivals)

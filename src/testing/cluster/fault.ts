@@ -1,4 +1,5 @@
 /** The faults of a simulation as data, so that a run can be replayed with all or some of them. */
+import type { Lane } from "../../paxos/transport/transport.ts";
 import type { Link } from "./network.ts";
 import type { Topology } from "./topology.ts";
 
@@ -59,6 +60,17 @@ export type Fault =
     }
   /** `node` receives a false report that the process of node `about` has exited. */
   | { readonly type: "falseHint"; readonly node: number; readonly about: number }
+  /**
+   * One lane from `node` to these peers delivers nothing, while the other lanes work. Redialling
+   * does not help before the fault ends (rules F7 and Q5).
+   */
+  | {
+      readonly type: "laneStall";
+      readonly node: number;
+      readonly peers: readonly number[];
+      readonly lane: Lane;
+      readonly forUs: number;
+    }
   /** The send buffers of `node` towards these peers are full. */
   | {
       readonly type: "sendBlocked";
@@ -76,6 +88,7 @@ export interface ScheduledFault {
 export type FaultKind =
   | keyof FaultSettings["weights"]
   | "diskRoom"
+  | "laneStall"
   | "snapshotLoss"
   | "snapshotRot"
   | "transfer"
@@ -124,6 +137,8 @@ export interface FaultSettings {
    * seed.
    */
   readonly changes?: { readonly chance: number; readonly seed: number } | undefined;
+  /** The probability that a lane also stalls with each of these faults. It has a separate seed. */
+  readonly stalledLanes?: { readonly chance: number; readonly seed: number } | undefined;
   /** How long a fault lasts. */
   readonly lastsUs: readonly [least: number, most: number];
   /** The probability that a fault targets the leader. */

@@ -32,6 +32,7 @@ function nodesOf(fault: Fault): readonly number[] {
       return fault.cut.flat();
     case "falseHint":
       return [fault.node, fault.about];
+    case "laneStall":
     case "sendBlocked":
       return [fault.node, ...fault.peers];
     case "transfer":
@@ -123,6 +124,7 @@ export class Faults {
     const cluster = this.#cluster;
     cluster.endImpostor();
     cluster.network.heal(nodes);
+    cluster.lanes.heal(nodes);
     this.#rotSource(nodes);
     for (const index of nodes) {
       this.#healed.add(index);
@@ -247,6 +249,11 @@ export class Faults {
       case "sendBlocked":
         if (process === undefined) return false;
         for (const peer of fault.peers) this.#blockFor(process, peer - 1, fault.forUs);
+        return true;
+      case "laneStall":
+        cluster.note(index, "a lane stalls", { lane: fault.lane, peers: fault.peers });
+        for (const peer of fault.peers)
+          this.#scheduleRepair(fault.forUs, cluster.lanes.stall(index, peer - 1, fault.lane));
         return true;
       case "duplicate":
         return process !== undefined && this.#duplicate(process, fault.forUs);

@@ -32,6 +32,7 @@ export class Nemesis {
     duplicate: 0,
     attack: 0,
     diskRoom: 0,
+    laneStall: 0,
     snapshotLoss: 0,
     snapshotRot: 0,
     transfer: 0,
@@ -45,6 +46,7 @@ export class Nemesis {
   readonly #snapshotRotPrng: Prng;
   readonly #transferPrng: Prng;
   readonly #changePrng: Prng;
+  readonly #lanePrng: Prng;
   /** The election timeout of the slowest node. */
   readonly #electionUs: number;
   /** The end of the current attack, before which no other fault is drawn. */
@@ -60,6 +62,7 @@ export class Nemesis {
     this.#snapshotRotPrng = createPrng(settings.faults.rottenSnapshots?.seed ?? 0);
     this.#transferPrng = createPrng(settings.faults.transfers?.seed ?? 0);
     this.#changePrng = createPrng(settings.faults.changes?.seed ?? 0);
+    this.#lanePrng = createPrng(settings.faults.stalledLanes?.seed ?? 0);
     this.#electionUs = options.electionTicks * Math.max(...settings.ticksUs);
   }
 
@@ -117,6 +120,10 @@ export class Nemesis {
       this.counts.transfer += 1;
       additional.push(this.#drawTransfer());
     }
+    if (this.#lanePrng.chance(this.#settings.stalledLanes?.chance ?? 0)) {
+      this.counts.laneStall += 1;
+      additional.push(this.#drawLaneStall());
+    }
     if (changes !== undefined && this.#changePrng.chance(changes.chance)) {
       this.counts.change += 1;
       scheduled.push(...drawChange(this.#cluster, this.#changePrng, this.#electionUs));
@@ -152,6 +159,21 @@ export class Nemesis {
     return { type: "transfer", node, ...(prng.chance(0.3) ? { to } : {}) };
   }
 
+  /** Usually stalls the lane that carries the leader's entries, to most or all of its peers. */
+  #drawLaneStall(): Fault {
+    const { leader, nodes } = this.#cluster;
+    const prng = this.#lanePrng;
+    const any = prng.below(nodes.length);
+    const node = 1 + (leader !== undefined && prng.chance(0.7) ? leader.index : any);
+    return {
+      type: "laneStall",
+      node,
+      peers: nodes.map(({ index }) => index + 1).filter((id) => id !== node && prng.chance(0.8)),
+      lane: prng.pick(["bulk", "bulk", "bulk", "transfer", "control"]),
+      forUs: drawBetween(prng, [this.#electionUs >> 1, 8 * this.#electionUs]),
+    };
+  }
+
   #scheduleNow(fault: Fault | undefined): readonly ScheduledFault[] {
     return fault === undefined ? NOTHING : [{ atUs: this.#cluster.now, fault }];
   }
@@ -169,12 +191,7 @@ export class Nemesis {
     return undefined;
   }
 
-  #drawSingle(
-    kind: Exclude<
-      FaultKind,
-      "attack" | "diskRoom" | "snapshotLoss" | "snapshotRot" | "transfer" | "change"
-    >,
-  ): Fault | undefined {
+  #drawSingle(kind: Exclude<keyof FaultSettings["weights"], "attack">): Fault | undefined {
     const index = this.#drawVictim();
     const { nodes } = this.#cluster;
     const node = index + 1;

@@ -19,6 +19,7 @@ export const PROFILES = [
   "crash-storm",
   "aimed",
   "members",
+  "lanes",
   "calm",
 ] as const;
 export type Profile = (typeof PROFILES)[number];
@@ -86,6 +87,7 @@ export interface ClusterSettings {
 const SIZES: Readonly<Partial<Record<Profile, readonly [number, ...number[]]>>> = {
   aimed: [5],
   members: [6, 7, 8, 9],
+  lanes: [3, 3, 5],
   calm: [3, 5],
 };
 const TICK_MS = 10;
@@ -137,6 +139,7 @@ export function drawSettings(seed: number, profile: Profile): ClusterSettings {
   const nearlyFull = !calm && filling.chance(0.2);
   const joining = createPrng(seed ^ 0x3e3b);
   const lowDiskEntryBytes = nearlyFull ? ANY_SIZE : filling.pick([50, 200, ANY_SIZE]);
+  const lanes = profile === "lanes" ? { stalledLanes: { chance: 0.6, seed: seed ^ 0x1a9e } } : {};
   if (profile === "members")
     return {
       ...settings,
@@ -153,7 +156,7 @@ export function drawSettings(seed: number, profile: Profile): ClusterSettings {
     ...settings,
     nearlyFull,
     core: { ...core, ...snapshots, transferTicks, maxWriteBytes, lowDiskEntryBytes },
-    faults: { ...settings.faults, fullDisk, lostSnapshots, rottenSnapshots, transfers },
+    faults: { ...settings.faults, fullDisk, lostSnapshots, rottenSnapshots, transfers, ...lanes },
   };
 }
 
@@ -295,6 +298,7 @@ const WEIGHTS: Readonly<Record<Profile, Partial<FaultSettings["weights"]>>> = {
   "crash-storm": { crash: 10, pause: 2 },
   aimed: { attack: 6, topology: 1, crash: 1, pause: 0.5, diskStall: 0.5, duplicate: 0 },
   members: { duplicate: 0 },
+  lanes: { topology: 1, crash: 2, falseHint: 3 },
   calm: {},
 };
 

@@ -229,6 +229,7 @@ function amongNodes(fault: Fault, nodes: number): Fault | undefined {
       return { ...fault, cut: fault.cut.filter((link) => link.every((node) => node <= nodes)) };
     case "falseHint":
       return fault.node <= nodes && fault.about <= nodes ? fault : undefined;
+    case "laneStall":
     case "sendBlocked":
       return fault.node <= nodes
         ? { ...fault, peers: fault.peers.filter((peer) => peer <= nodes) }

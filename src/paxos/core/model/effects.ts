@@ -59,6 +59,8 @@ export type Input =
   | { readonly type: "campaign" }
   /** The transport's buffer towards a peer has become full, or has room again. */
   | { readonly type: "send-blocked"; readonly peer: NodeId; readonly blocked: boolean }
+  /** The lane that carries entries to a running peer has stalled, or works again (rule F7). */
+  | { readonly type: "lane-stalled"; readonly peer: NodeId; readonly stalled: boolean }
   /** A snapshot that this node took of its own state machine is durable. */
   | { readonly type: "snapshot-made"; readonly meta: SnapshotMeta }
   /**
@@ -256,6 +258,7 @@ export type RoleReason =
   | "deposed"
   | "stale"
   | "stalled-disk"
+  | "stalled-lane"
   | "low-disk"
   | "full-disk"
   | "no-progress"

@@ -67,6 +67,7 @@ export type TracedInput = Extract<
       | "abandon"
       | "connection-lost"
       | "send-blocked"
+      | "lane-stalled"
       | "disk-room"
       | "campaign";
   }

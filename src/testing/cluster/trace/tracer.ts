@@ -27,6 +27,7 @@ const INPUTS: readonly string[] = [
   "abandon",
   "connection-lost",
   "send-blocked",
+  "lane-stalled",
   "disk-room",
   "campaign",
 ] satisfies TracedInput["type"][];

@@ -164,7 +164,10 @@ export interface Refusal {
   successor: Claim | undefined;
 }
 
-/** An acknowledgement on the control lane, which proves that the receiver is still reading. */
+/**
+ * An acknowledgement, which proves that the receiver is still reading. Older releases send it only
+ * on the control lane. On the other lanes, one for 0 frames follows the Welcome to announce them.
+ */
 export interface Heard {
   /** The number of frames received on this stream after the Hello. */
   frames: bigint;

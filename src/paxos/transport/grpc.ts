@@ -63,7 +63,7 @@ export function grpcTransport({
   credentials,
   ...options
 }: GrpcPeerOptions): GrpcTransport {
-  const settings = resolvePeerTransportOptions(options);
+  resolvePeerTransportOptions(options); // reports an invalid option before the node starts
   warnOfUnknownOptions("tls", tls, { cert: true, key: true, ca: true });
   warnOfUnknownOptions("credentials", credentials, { dial: true, accept: true });
   if (credentials !== undefined && tls !== undefined)
@@ -72,7 +72,8 @@ export function grpcTransport({
   let security = tls && { context: peerContext(tls), tls, isOptional };
   const listeners = new Set<Http2Listener>();
 
-  const open: OpenTransport = async (claim, receiver) => {
+  const open: OpenTransport = async (claim, receiver, defaults) => {
+    const settings = resolvePeerTransportOptions(options, defaults);
     const { server, address } = await openPort(listen);
     const transport = new StreamTransport({
       claim,
@@ -124,7 +125,8 @@ export function grpcTransport({
     }
   };
   if (credentials === undefined) return Object.assign(open, { renewTls });
-  const openGrpcJs: OpenTransport = async (claim, receiver) => {
+  const openGrpcJs: OpenTransport = async (claim, receiver, defaults) => {
+    const settings = resolvePeerTransportOptions(options, defaults);
     const { openGrpcJsTransport } = await import("./grpc-js/grpc-js.ts");
     return openGrpcJsTransport({ listen, settings, credentials, claim, receiver });
   };

@@ -98,7 +98,8 @@ export class MemoryNetwork {
    * @param address the node's address in the peer list. It can be any string.
    */
   transport(address: string): OpenTransport {
-    return async (claim, receiver) => this.open({ claim, receiver, address });
+    return async (claim, receiver, defaults) =>
+      this.open({ ...defaults, claim, receiver, address });
   }
 
   /**

@@ -71,13 +71,15 @@ const GIB = 1024 * MIB;
 
 /**
  * Fills in defaults, and validates each value and the constraints between values.
+ * @param defaults replace the built-in defaults
  * @throws OracleError TSO_INVALID_OPTION with the option, its value and the limit.
  */
 export function resolvePeerTransportOptions(
   options: PeerTransportOptions = {},
+  defaults: PeerTransportOptions = {},
 ): PeerTransportSettings {
   const resolved: Record<keyof PeerTransportSettings, number> = { ...DEFAULTS };
-  for (const [name, value] of Object.entries(options)) {
+  for (const [name, value] of [...Object.entries(defaults), ...Object.entries(options)]) {
     if (!isName(name))
       throw invalidOption(
         `${name} is not an option of a peer transport; the options are ${Object.keys(DEFAULTS).join(", ")}`,

@@ -20,6 +20,8 @@ const BYTES_PER_STALL_MS = 64 * 1024;
 const SLOWNESS_MAX = 32;
 /** The factor is reset once no wait has exceeded `stallMs` for this multiple of `stallMs`. */
 const SLOWNESS_LASTS = 120;
+/** A lane is idle after this multiple of `stallMs`, by when lost messages have been sent again. */
+const IDLE_AFTER = 10;
 
 interface Wait {
   readonly since: number;
@@ -51,7 +53,7 @@ export class StallDetector {
    * undefined if the lane is waiting for nothing
    * @param control for another lane, the stream of the control lane. Only acknowledgements of its
    * later frames are signs, so that a delay that affects all lanes is not taken for a stall.
-   * @returns `idle` if the lane has waited for nothing for `stallMs`
+   * @returns `idle` if the lane has waited for nothing for a long time
    */
   check(
     now: number,
@@ -61,7 +63,7 @@ export class StallDetector {
     const stallMs = this.#stallMs;
     if (bytes === undefined) {
       this.#wait = undefined;
-      return now - this.#waitedAt >= stallMs ? "idle" : "undecided";
+      return now - this.#waitedAt >= IDLE_AFTER * stallMs ? "idle" : "undecided";
     }
     this.#waitedAt = now;
     if (now - this.#slowAt > SLOWNESS_LASTS * stallMs) this.#slowness = 1;

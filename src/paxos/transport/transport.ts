@@ -3,6 +3,7 @@ import type { NodeId } from "../../base/ids.ts";
 import { unreachable } from "../../base/invariant.ts";
 import type { PaxosMessage } from "../core/model/messages.ts";
 import type { FormingMessage } from "../forming/messages.ts";
+import type { PeerTransportOptions } from "./options.ts";
 import type { ProcessIdentity } from "./sessions.ts";
 
 /** The identity that a process presents to its peers on every stream. */
@@ -260,11 +261,14 @@ export function laneOf(message: PaxosMessage): Lane {
  * Opens the transport of a node. The transport is listening when the promise resolves.
  *
  * @param claim the identity of this process. Its boot count is already durable.
+ * @param defaults timeouts derived from the node's election timeout. The transport's own options
+ * take precedence.
  * @throws OracleError TSO_INVALID_OPTION if the address is not available.
  */
 export type OpenTransport = (
   claim: PeerIdentity,
   receiver: TransportReceiver,
+  defaults?: PeerTransportOptions,
 ) => Promise<PeerTransport>;
 
 /** A disk, and the node that it belongs to. */

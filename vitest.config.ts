@@ -18,7 +18,7 @@ const EXHAUSTIVE = [
 const ALONE = [
   ...["cli/bench", "cli/cluster", "cli/sequences"],
   ...["cluster/chaos", "cluster/outside", "cluster/paused-leader", "cluster/power"],
-  ...["cluster/raised-limits", "cluster/replace-members"],
+  ...["cluster/raised-limits", "cluster/replace-members", "cluster/stalled-lane"],
   ...["cluster/rolling-restart", "cluster/rolling-tls", "compat/rolling-update"],
   ...["serve/closing", "serve/failpoints", "serve/floods", "serve/kill", "serve/serve-file"],
   ...["etcd/chaos", "postgres/chaos"],

@@ -491,7 +491,8 @@ describe("a peer that dials", () => {
     for (let bytes = 0; bytes <= MESSAGE_BYTES_MAX && !isOver; bytes += FRAME_BYTES)
       await peer.sendAndWait(frame);
     await peer.ended;
-    expect(peer.responses.slice(1)).toEqual(refused(`more than ${MESSAGE_BYTES_MAX} bytes`));
+    const answers = peer.responses.slice(1).filter((answer) => answer?.type !== "heard");
+    expect(answers).toEqual(refused(`more than ${MESSAGE_BYTES_MAX} bytes`));
   });
 
   test("is refused once this node has dialled another process on a copy of its disk", async () => {

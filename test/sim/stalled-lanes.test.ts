@@ -37,11 +37,11 @@ test.each(seedsUpTo(4))(
       const script =
         stalled === undefined
           ? []
-          : [
+          : ([
               { atUs: 0, fault: { type: "laneStall", node: stalled, peers, lane: "bulk", forUs } },
               // A script keeps the run from healing until its last fault, and this one is harmless.
               { atUs: 15 * electionUs, fault: { type: "diskStall", node: stalled, forUs: 0 } },
-            ] as const;
+            ] as const);
       const settings = { ...calm, faults: { ...calm.faults, script } };
       simulateCluster({ seed, profile: "calm", settings, observers: [observer] });
       return events;

@@ -4,6 +4,7 @@ import { createServer } from "node:net";
 import { join } from "node:path";
 import { OracleError } from "../base/errors.ts";
 import { type DirectoryLock, isErrno } from "./disk.ts";
+import { bindOnBun } from "./lock-bun.ts";
 import { lockInside } from "./lock-inside.ts";
 import { closeServer, listen } from "./lock-socket.ts";
 
@@ -39,16 +40,11 @@ export async function lockDirectory(directory: string): Promise<DirectoryLock> {
 
 async function lockBySocket(directory: string): Promise<DirectoryLock> {
   const { dev, ino } = await stat(directory, { bigint: true });
-  const server = createServer((socket) => socket.destroy());
-  try {
-    // Some Node versions pad the name to the full address length and others do not. A name that
-    // already has the full length is the same in all versions.
-    await listen(server, `\0tsoracle/lock/${dev}/${ino}`.padEnd(SOCKET_NAME_BYTES, "\0"));
-  } catch (error) {
-    if (isErrno(error, "EADDRINUSE")) throw locked(directory);
-    throw error;
-  }
-  server.unref();
+  // Some Node versions pad the name to the full address length and others do not. A name that
+  // already has the full length is the same in all versions.
+  const name = `\0tsoracle/lock/${dev}/${ino}`.padEnd(SOCKET_NAME_BYTES, "\0");
+  const releaseName = "bun" in process.versions ? bindOnBun(name) : await listenOn(name);
+  if (releaseName === undefined) throw locked(directory);
   try {
     const inside = await lockInside(directory);
     return {
@@ -59,13 +55,26 @@ async function lockBySocket(directory: string): Promise<DirectoryLock> {
       beginWriting: async () => inside.beginWriting?.(),
       release: async () => {
         await inside.release();
-        await closeServer(server);
+        await releaseName();
       },
     };
   } catch (error) {
-    await closeServer(server);
+    await releaseName();
     throw error;
   }
+}
+
+/** Returns a function that releases the name, or `undefined` if another socket has it. */
+async function listenOn(name: string): Promise<(() => Promise<void>) | undefined> {
+  const server = createServer((socket) => socket.destroy());
+  try {
+    await listen(server, name);
+  } catch (error) {
+    if (isErrno(error, "EADDRINUSE")) return undefined;
+    throw error;
+  }
+  server.unref();
+  return () => closeServer(server);
 }
 
 async function lockByFile(directory: string): Promise<DirectoryLock> {

@@ -1,6 +1,16 @@
 #!/usr/bin/env node
 import { existsSync } from "node:fs";
 
+// Some commands work on an older Node, so the version is mentioned only after a failure.
+const [major, minor] = process.versions.node.split(".").map(Number);
+if (!(major > 22 || (major === 22 && minor >= 12) || (major === 20 && minor >= 19)))
+  process.once("exit", (code) => {
+    if (code === 1)
+      process.stderr.write(
+        `note: Node ${process.versions.node} is not supported, which may be the cause: use Node 20.19, 22.12 or a later release\n`,
+      );
+  });
+
 if (existsSync(new URL("../dist/cli/main.js", import.meta.url))) {
   const { main } = await import("../dist/cli/main.js");
   await main(process.argv.slice(2));

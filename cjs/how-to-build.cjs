@@ -14,10 +14,17 @@ Allow its script "prepare" and install it again. Or run "npm install && npm pack
 and install the archive that this makes.`;
 }
 
-/** @returns `error`, or a better one if it says that a file of `dist/` is missing */
+/** @returns `error`, or a better one if a file of `dist/` is missing or Node is too old to load it */
 function explained(error) {
-  if (error?.code !== "MODULE_NOT_FOUND" || !error.message.includes("'../dist/")) return error;
-  return Object.assign(new Error(howToBuild(), { cause: error }), { code: error.code });
+  const replace = (message) =>
+    Object.assign(new Error(message, { cause: error }), { code: error.code });
+  if (error?.code === "ERR_REQUIRE_ESM" && !process.features.require_module)
+    return replace(
+      `Node ${process.versions.node} cannot require() tsoracle, which is an ES module: use Node 20.19, 22.12 or a later release`,
+    );
+  if (error?.code === "MODULE_NOT_FOUND" && error.message.includes("'../dist/"))
+    return replace(howToBuild());
+  return error;
 }
 
 module.exports = { explained, howToBuild };

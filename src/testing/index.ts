@@ -30,6 +30,8 @@
  * @module tsoracle/testing
  */
 
+import "../base/requires-newer-node.ts";
+
 export type {
   AppNode,
   InputOf,

@@ -31,6 +31,8 @@
  * @module tsoracle/storage/rocksdb
  */
 
+import "../../base/requires-newer-node.ts";
+
 import { randomBytes } from "node:crypto";
 import { mkdir } from "node:fs/promises";
 import { OracleError } from "../../base/errors.ts";

@@ -33,6 +33,18 @@ for (const specifier of process.argv.slice(2)) {
 }
 `;
 
+/** The kinds of file that users need. The archive must contain no others. */
+const NEEDED: readonly RegExp[] = [
+  /^(LICENSE|package\.json|(README|CHANGELOG|SECURITY)\.md|bin\/tsoracle\.js)$/,
+  /^cjs\/[\w-]+\.(cjs|d\.cts)$/,
+  /^dist\/.+\.js$/,
+  /^dist\/(?!cli\/|verify\/).+\.d\.ts$/, // no entry point exports the command's modules
+  /^proto\/.+\.proto$/,
+  /^docs\/(?!site\/).+\.(md|png|svg)$/, // error messages refer to pages of the manual
+  /^examples\/.+\.(ts|md)$/,
+  /^deploy\/(README\.md$|(grafana|helm\/tsoracle|prometheus|systemd)\/)/,
+];
+
 const folder = mkdtempSync(join(tmpdir(), "tsoracle-package-"));
 try {
   const { tarball, files } = pack(folder);
@@ -45,6 +57,10 @@ try {
       (file) => !files.includes(file),
     ),
     "is not packed",
+  );
+  expectNone(
+    files.filter((file) => !NEEDED.some((kind) => kind.test(file))),
+    'is packed, but users do not need it: exclude it in "files" of package.json',
   );
 
   checkExportedTypes();
@@ -144,7 +160,7 @@ function subpaths(files: readonly string[]): string[] {
 }
 
 function sourceOf(file: string): string {
-  return file.replace(/^dist\//, "src/").replace(/(?:\.d\.ts|\.js)(?:\.map)?$/, ".ts");
+  return file.replace(/^dist\//, "src/").replace(/(?:\.d\.ts|\.js)$/, ".ts");
 }
 
 function expectNone(files: readonly string[], problem: string): void {

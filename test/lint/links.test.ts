@@ -1,5 +1,5 @@
 import { execFileSync } from "node:child_process";
-import { readdirSync } from "node:fs";
+import { existsSync, readdirSync } from "node:fs";
 import { dirname, join } from "node:path";
 import { expect, test } from "vitest";
 import { findAnchors, findLinks, PAGES, ROOT, readFile, SECTION_PAGES } from "../support/manual.ts";
@@ -12,6 +12,10 @@ const [archive] = JSON.parse(
   }),
 );
 const packed = new Set<string>(archive.files.map(({ path }: { path: string }) => path));
+/** Pages may link to these files, which are of use only in a checkout. */
+const CHECKOUT_ONLY = /^(CONTRIBUTING\.md$|deploy\/(docker|helm\/values)\/)/;
+const isLinkable = (path: string): boolean =>
+  CHECKOUT_ONLY.test(path) ? existsSync(join(ROOT, path)) : packed.has(path);
 
 function relativeLinks(page: string): { link: string; path: string; anchor: string | undefined }[] {
   return findLinks(readFile(page))
@@ -23,13 +27,15 @@ function relativeLinks(page: string): { link: string; path: string; anchor: stri
 }
 
 test("the archive contains exactly the pages that are checked here", () => {
-  expect([...packed].filter((path) => path.endsWith(".md")).toSorted()).toEqual(PAGES.toSorted());
+  expect([...packed].filter((path) => path.endsWith(".md")).toSorted()).toEqual(
+    PAGES.filter((page) => !CHECKOUT_ONLY.test(page)).toSorted(),
+  );
 });
 
 test.each(PAGES)("%s links only to files of the archive and to existing headings", (page) => {
   const broken = relativeLinks(page).filter(
     ({ path, anchor }) =>
-      !packed.has(path) || (anchor !== undefined && !findAnchors(readFile(path)).includes(anchor)),
+      !isLinkable(path) || (anchor !== undefined && !findAnchors(readFile(path)).includes(anchor)),
   );
   expect(broken.map(({ link }) => link)).toEqual([]);
 });

@@ -19,7 +19,7 @@ export const SECTION_PAGES = ["getting-started", "guides", "operations", "refere
   .map((section) => `docs/${section}`)
   .flatMap(pagesIn);
 
-/** Every page that the npm archive contains. */
+/** Every page of the repository. */
 export const PAGES = [...[".", "docs", "deploy", "examples"].flatMap(pagesIn), ...SECTION_PAGES];
 
 /** Returns the targets of all links and images. */

@@ -42,7 +42,14 @@ function copyPages(): void {
   const manual = readdirSync(join(root, "docs"))
     .filter((name) => name !== "site")
     .map((name) => join("docs", name));
-  for (const path of ["README.md", "CHANGELOG.md", "CONTRIBUTING.md", ...manual, ...SOURCE_FOLDERS])
+  for (const path of [
+    "README.md",
+    "CHANGELOG.md",
+    "CONTRIBUTING.md",
+    "SECURITY.md",
+    ...manual,
+    ...SOURCE_FOLDERS,
+  ])
     cpSync(join(root, path), join(pages, path), { recursive: true });
 }
 

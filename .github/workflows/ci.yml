@@ -1,0 +1,110 @@
+# Runs `verify` for every change. A tag such as v1.2.3 also publishes the package, the image and the
+# chart. CONTRIBUTING.md describes the release procedure and the settings that it needs.
+name: CI
+
+on:
+  pull_request:
+  push:
+    branches: [main]
+    tags: ["v*"]
+
+permissions:
+  contents: read
+
+jobs:
+  verify:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 120
+    # .ci/run installs Debian's packages as root. The runner's user is not root, and Ubuntu offers
+    # Chromium only as a snap. With --init, the processes that tests orphan are reaped.
+    container:
+      image: node:20-bookworm
+      options: --init --shm-size=1g
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          persist-credentials: false
+      - uses: mamba-org/setup-micromamba@v2
+        with:
+          micromamba-binary-path: /usr/local/bin/micromamba
+          init-shell: none
+      # The checkout belongs to the runner's user. The image's npm 10 runs `prepare` in
+      # `npm pack --ignore-scripts`, which would rebuild dist/ while tests use it.
+      - name: Prepare the container
+        run: |
+          git config --global --add safe.directory "$GITHUB_WORKSPACE"
+          npm install --global npm@11
+      - run: .ci/run
+
+  versions:
+    if: github.ref_type == 'tag'
+    runs-on: ubuntu-24.04
+    timeout-minutes: 5
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          persist-credentials: false
+      - uses: actions/setup-node@v4
+        with:
+          node-version: 24
+      - run: node scripts/check-release.ts "$GITHUB_REF_NAME"
+
+  publish:
+    if: github.ref_type == 'tag'
+    needs: [verify, versions]
+    runs-on: ubuntu-24.04
+    timeout-minutes: 30
+    environment: release
+    permissions:
+      contents: read
+      packages: write
+      id-token: write # for npm's provenance statement
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          persist-credentials: false
+      - uses: actions/setup-node@v4
+        with:
+          node-version: 24
+          registry-url: https://registry.npmjs.org
+      - uses: azure/setup-helm@v4
+      - name: Choose the names
+        run: |
+          {
+            echo "VERSION=${GITHUB_REF_NAME#v}"
+            echo "IMAGE=ghcr.io/${GITHUB_REPOSITORY,,}"
+            echo "CHARTS=oci://ghcr.io/${GITHUB_REPOSITORY_OWNER,,}/charts"
+          } >>"$GITHUB_ENV"
+
+      # Everything is built before anything is published.
+      - name: Build the image
+        run: |
+          docker build -f deploy/docker/Dockerfile -t "$IMAGE:$VERSION" \
+            --label "org.opencontainers.image.source=$GITHUB_SERVER_URL/$GITHUB_REPOSITORY" .
+          test "$(docker run --rm --entrypoint tsoracle "$IMAGE:$VERSION" --version)" = "$VERSION"
+      - name: Build the chart, with this image as its default
+        run: |
+          sed -i "s|^  repository: tsoracle\$|  repository: $IMAGE|; /# No image is published/d" \
+            deploy/helm/tsoracle/values.yaml
+          grep -qxF "  repository: $IMAGE" deploy/helm/tsoracle/values.yaml
+          helm package deploy/helm/tsoracle --destination "$RUNNER_TEMP/chart"
+      - name: Build the package
+        run: |
+          npm ci --ignore-scripts --no-audit --no-fund
+          npm pkg set repository.type=git "repository.url=git+$GITHUB_SERVER_URL/$GITHUB_REPOSITORY.git"
+          npm pack --pack-destination "$RUNNER_TEMP"
+
+      - name: Publish the image and the chart
+        env:
+          TOKEN: ${{ github.token }}
+        run: |
+          docker login ghcr.io --username "$GITHUB_ACTOR" --password-stdin <<<"$TOKEN"
+          helm registry login ghcr.io --username "$GITHUB_ACTOR" --password-stdin <<<"$TOKEN"
+          docker push "$IMAGE:$VERSION"
+          helm push "$RUNNER_TEMP/chart/tsoracle-$VERSION.tgz" "$CHARTS"
+      # npm never accepts a version twice. As the last step, it lets a failed job be run again.
+      - name: Publish the package
+        env:
+          NODE_AUTH_TOKEN: ${{ secrets.NPM_TOKEN }}
+          NPM_CONFIG_PROVENANCE: ${{ !github.event.repository.private }}
+        run: npm publish "$RUNNER_TEMP/tsoracle-$VERSION.tgz" --access public

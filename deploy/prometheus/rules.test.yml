@@ -56,6 +56,33 @@ tests:
                 Clients cannot get timestamps or sequence numbers. Start any nodes that are down, because a
                 cluster needs a majority. If a majority is running, `tsoracle status` reports why there is no
                 leader.
+  - name: "every pod of one namespace disappears, while another namespace has the same job"
+    interval: 1m
+    input_series:
+      - series: 'up{job="tsoracle",instance="a:9551",namespace="prod"}'
+        values: "1+0x3 stale"
+      - series: 'up{job="tsoracle",instance="b:9551",namespace="prod"}'
+        values: "1+0x9 stale"
+      - series: 'up{job="tsoracle",instance="c:9551",namespace="test"}'
+        values: "1+0x60"
+    alert_rule_test:
+      - eval_time: 9m
+        alertname: TsoracleTargetsGone
+      - eval_time: 11m
+        alertname: TsoracleTargetsGone
+      - eval_time: 60m
+        alertname: TsoracleTargetsGone
+        exp_alerts:
+          - exp_labels:
+              severity: critical
+              job: tsoracle
+              namespace: prod
+            exp_annotations:
+              summary: All nodes of tsoracle have disappeared from service discovery
+              description: >-
+                Prometheus has no node to scrape, so clients are probably not being served. In Kubernetes, check
+                for pods that are missing or pending. The alert ends after a day. If you removed the deployment
+                on purpose, silence it until then.
   - name: TsoracleNodeDown
     interval: 1m
     input_series:
@@ -411,6 +438,8 @@ tests:
       - eval_time: 14m
         alertname: TsoracleNotServing
       - eval_time: 14m
+        alertname: TsoracleTargetsGone
+      - eval_time: 14m
         alertname: TsoracleNodeDown
       - eval_time: 14m
         alertname: TsoraclePeerNotConnected
@@ -688,6 +717,8 @@ tests:
       - eval_time: 30m
         alertname: TsoracleNotServing
       - eval_time: 30m
+        alertname: TsoracleTargetsGone
+      - eval_time: 30m
         alertname: TsoracleNodeDown
       - eval_time: 30m
         alertname: TsoraclePeerNotConnected
@@ -794,6 +825,8 @@ tests:
       - eval_time: 10m
         alertname: TsoracleNotServing
       - eval_time: 10m
+        alertname: TsoracleTargetsGone
+      - eval_time: 10m
         alertname: TsoracleNodeDown
       - eval_time: 10m
         alertname: TsoraclePeerNotConnected
@@ -847,6 +880,8 @@ tests:
         alertname: TsoracleLogLinesDropped
       - eval_time: 39m
         alertname: TsoracleNotServing
+      - eval_time: 39m
+        alertname: TsoracleTargetsGone
       - eval_time: 39m
         alertname: TsoracleNodeDown
       - eval_time: 39m
@@ -901,6 +936,8 @@ tests:
         alertname: TsoracleLogLinesDropped
       - eval_time: 70m
         alertname: TsoracleNotServing
+      - eval_time: 70m
+        alertname: TsoracleTargetsGone
       - eval_time: 70m
         alertname: TsoracleNodeDown
       - eval_time: 70m
@@ -1171,6 +1208,8 @@ tests:
       - eval_time: 1m
         alertname: TsoracleNotServing
       - eval_time: 1m
+        alertname: TsoracleTargetsGone
+      - eval_time: 1m
         alertname: TsoracleNodeDown
       - eval_time: 1m
         alertname: TsoraclePeerNotConnected
@@ -1224,6 +1263,8 @@ tests:
         alertname: TsoracleLogLinesDropped
       - eval_time: 3m
         alertname: TsoracleNotServing
+      - eval_time: 3m
+        alertname: TsoracleTargetsGone
       - eval_time: 3m
         alertname: TsoracleNodeDown
       - eval_time: 3m
@@ -1278,6 +1319,8 @@ tests:
         alertname: TsoracleLogLinesDropped
       - eval_time: 10m
         alertname: TsoracleNotServing
+      - eval_time: 10m
+        alertname: TsoracleTargetsGone
       - eval_time: 10m
         alertname: TsoracleNodeDown
       - eval_time: 10m
@@ -1332,6 +1375,8 @@ tests:
         alertname: TsoracleLogLinesDropped
       - eval_time: 16m
         alertname: TsoracleNotServing
+      - eval_time: 16m
+        alertname: TsoracleTargetsGone
       - eval_time: 16m
         alertname: TsoracleNodeDown
       - eval_time: 16m
@@ -1386,6 +1431,8 @@ tests:
         alertname: TsoracleLogLinesDropped
       - eval_time: 17m
         alertname: TsoracleNotServing
+      - eval_time: 17m
+        alertname: TsoracleTargetsGone
       - eval_time: 17m
         alertname: TsoracleNodeDown
       - eval_time: 17m
@@ -1440,6 +1487,8 @@ tests:
         alertname: TsoracleLogLinesDropped
       - eval_time: 21m
         alertname: TsoracleNotServing
+      - eval_time: 21m
+        alertname: TsoracleTargetsGone
       - eval_time: 21m
         alertname: TsoracleNodeDown
       - eval_time: 21m
@@ -1494,6 +1543,8 @@ tests:
         alertname: TsoracleLogLinesDropped
       - eval_time: 22m
         alertname: TsoracleNotServing
+      - eval_time: 22m
+        alertname: TsoracleTargetsGone
       - eval_time: 22m
         alertname: TsoracleNodeDown
       - eval_time: 22m
@@ -1548,6 +1599,8 @@ tests:
         alertname: TsoracleLogLinesDropped
       - eval_time: 26m
         alertname: TsoracleNotServing
+      - eval_time: 26m
+        alertname: TsoracleTargetsGone
       - eval_time: 26m
         alertname: TsoracleNodeDown
       - eval_time: 26m
@@ -1602,6 +1655,8 @@ tests:
         alertname: TsoracleLogLinesDropped
       - eval_time: 27m
         alertname: TsoracleNotServing
+      - eval_time: 27m
+        alertname: TsoracleTargetsGone
       - eval_time: 27m
         alertname: TsoracleNodeDown
       - eval_time: 27m
@@ -1656,6 +1711,8 @@ tests:
         alertname: TsoracleLogLinesDropped
       - eval_time: 30m
         alertname: TsoracleNotServing
+      - eval_time: 30m
+        alertname: TsoracleTargetsGone
       - eval_time: 30m
         alertname: TsoracleNodeDown
       - eval_time: 30m
@@ -1710,6 +1767,8 @@ tests:
         alertname: TsoracleLogLinesDropped
       - eval_time: 40m
         alertname: TsoracleNotServing
+      - eval_time: 40m
+        alertname: TsoracleTargetsGone
       - eval_time: 40m
         alertname: TsoracleNodeDown
       - eval_time: 40m

@@ -13,6 +13,19 @@ groups:
             Clients cannot get timestamps or sequence numbers. Start any nodes that are down, because a
             cluster needs a majority. If a majority is running, `tsoracle status` reports why there is no
             leader.
+      - alert: TsoracleTargetsGone
+        expr: >-
+          max by (cluster, namespace, job) (max_over_time(up{job=~".*tsoracle.*"}[1d])) unless on
+          (cluster, namespace, job) up{job=~".*tsoracle.*"}
+        for: 2m
+        labels:
+          severity: critical
+        annotations:
+          summary: "All nodes of {{ $labels.job }} have disappeared from service discovery"
+          description: >-
+            Prometheus has no node to scrape, so clients are probably not being served. In Kubernetes, check
+            for pods that are missing or pending. The alert ends after a day. If you removed the deployment
+            on purpose, silence it until then.
       - alert: TsoracleNodeDown
         expr: 'up{job=~".*tsoracle.*"} == 0'
         for: 5m

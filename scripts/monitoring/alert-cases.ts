@@ -62,6 +62,16 @@ export const ALERT_CASES: readonly AlertCase[] = [
     series: { [`up{${A}}`]: "0+0x10", [`up{${B}}`]: "0+0x10" },
     fires: { alert: "TsoracleNotServing", at: "3m", labels: CLUSTER },
   },
+  {
+    title: "every pod of one namespace disappears, while another namespace has the same job",
+    series: {
+      [`up{${A},namespace="prod"}`]: "1+0x3 stale",
+      [`up{${B},namespace="prod"}`]: "1+0x9 stale",
+      [`up{${C},namespace="test"}`]: "1+0x60",
+    },
+    quiet: { at: ["9m", "11m"], alerts: ["TsoracleTargetsGone"] },
+    fires: { alert: "TsoracleTargetsGone", at: "60m", labels: { ...CLUSTER, namespace: "prod" } },
+  },
   fires(
     "TsoracleNodeDown",
     { [`up{${A}}`]: "1+0x3 0+0x10", [`up{${B}}`]: "1+0x13" },

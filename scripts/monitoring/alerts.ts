@@ -40,6 +40,18 @@ export const ALERTS: readonly Alert[] = [
       "why there is no leader.",
   },
   {
+    name: "TsoracleTargetsGone",
+    severity: "critical",
+    for: "2m",
+    // A pod without an address is not a target, so its `up` series ends instead of becoming 0.
+    query: `max by (${CLUSTER}) (max_over_time(${UP}[1d])) unless on (${CLUSTER}) ${UP}`,
+    summary: "All nodes of {{ $labels.job }} have disappeared from service discovery",
+    description:
+      "Prometheus has no node to scrape, so clients are probably not being served. In " +
+      "Kubernetes, check for pods that are missing or pending. The alert ends after a day. If " +
+      "you removed the deployment on purpose, silence it until then.",
+  },
+  {
     name: "TsoracleNodeDown",
     severity: "warning",
     for: "5m",

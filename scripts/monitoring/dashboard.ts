@@ -13,8 +13,12 @@ const TYPES = {
 } as const;
 /** The data source is a dashboard variable, so the dashboard works with any Prometheus. */
 const DATA_SOURCE = { type: "prometheus", uid: "$datasource" };
-/** Matchers for the selected cluster and nodes. Prometheus treats a missing label as empty. */
-export const CHOSEN = 'job=~"$job",instance=~"$instance"';
+/** The labels that identify a cluster, as in the alerts. A missing label matches an empty value. */
+const JOB = 'job=~"$job"';
+const SITE = `${JOB},cluster=~"$cluster"`;
+const CLUSTER = `${SITE},namespace=~"$namespace"`;
+/** Matchers for the selected cluster and nodes. */
+export const CHOSEN = `${CLUSTER},instance=~"$instance"`;
 
 export function dashboard(): string {
   const document = {
@@ -38,12 +42,14 @@ export function dashboard(): string {
           query: "prometheus",
           refresh: 1,
         },
-        variable("job", "Cluster", "label_values(tsoracle_build_info, job)"),
+        variable("job", "Job", "label_values(tsoracle_build_info, job)"),
+        variable("cluster", "Cluster", `label_values(tsoracle_build_info{${JOB}}, cluster)`),
+        variable("namespace", "Namespace", `label_values(tsoracle_build_info{${SITE}}, namespace)`),
         {
           ...variable(
             "instance",
             "Node",
-            'label_values(tsoracle_build_info{job=~"$job"}, instance)',
+            `label_values(tsoracle_build_info{${CLUSTER}}, instance)`,
           ),
           multi: true,
           includeAll: true,

@@ -6,9 +6,10 @@ import { describe, expect, test } from "vitest";
 import { ALERT_CASES } from "../../scripts/monitoring/alert-cases.ts";
 import { ALERTS } from "../../scripts/monitoring/alerts.ts";
 import { unknownNames } from "../../scripts/monitoring/check-names.ts";
+import { dashboard } from "../../scripts/monitoring/dashboard.ts";
 import { generatedFiles } from "../../scripts/monitoring/generated-files.ts";
 import { ROWS } from "../../scripts/monitoring/panels.ts";
-import { narrow } from "../../scripts/monitoring/promql.ts";
+import { namesIn, narrow } from "../../scripts/monitoring/promql.ts";
 import { promtool } from "../support/promtool.ts";
 import { isMissing } from "../support/tools.ts";
 
@@ -59,6 +60,17 @@ test("a choice of nodes narrows every series of a query, and nothing else", () =
     'max by (job) (rate(a_total{x="}",job="j"}[5m])) / on (job) b{job="j"} > 0.5' +
       ' and c{job="j"} offset 1h',
   );
+});
+
+test("every dashboard query selects one job, cluster and namespace", () => {
+  const { panels } = JSON.parse(dashboard());
+  const selectors = panels
+    .flatMap(({ targets = [] }: { targets?: { expr: string }[] }) => targets)
+    .flatMap(({ expr }: { expr: string }) => namesIn(expr).selectors);
+  expect(selectors.length).toBeGreaterThan(50);
+  for (const { matchers } of selectors)
+    for (const label of ["job", "cluster", "namespace"])
+      expect(matchers).toContainEqual({ label, operator: "=~", value: `$${label}` });
 });
 
 test("each alert has a case in which it fires", () => {

@@ -89,6 +89,7 @@ function queriesFor(job: "cluster" | "single"): readonly string[] {
     .map(({ query }) =>
       narrow(query, CHOSEN)
         .replaceAll("$job", job)
+        .replaceAll(/\$cluster|\$namespace/g, "")
         .replaceAll("$instance", ".*")
         .replaceAll("$__rate_interval", "10s"),
     );

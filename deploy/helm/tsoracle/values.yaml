@@ -3,12 +3,24 @@
 # A values file for the Rust tsoracle chart works after you change image.repository. Values that
 # exist only in this chart are marked with +.
 
-# `paxos` runs a cluster, and `file` runs a single server. `openraft` is an alias for `paxos`. To
-# turn a single server into a cluster, upgrade with `paxos` and 1 replica, and then with 3.
+# `paxos` runs a cluster, `file` runs a single server, and `postgres` runs servers on PostgreSQL.
+# `openraft` is an alias for `paxos`. To turn a single server into a cluster, upgrade with `paxos`
+# and 1 replica, and then with 3. An upgrade refuses every other change of the driver.
 driver: paxos
-# Must be 1, 3, 5 or 7. Ignored with the `file` driver. After you raise it, run
-# `tsoracle admin promote` for each new node. Before you lower it, run `tsoracle admin remove`.
+# Must be 1, 3, 5 or 7 for a cluster. After you raise it, run `tsoracle admin promote` for each new
+# node. The `postgres` driver accepts any number, and the `file` driver ignores it.
 replicas: 3
+# + To lower `replicas` in a cluster, run `tsoracle admin remove` for the nodes that will stop, and
+# confirm it by setting this to the new number of replicas.
+shrinkTo: 0
+
+# + For the `postgres` driver.
+postgres:
+  # A Secret with the URL of the database, including the password, in the key `secretKey`.
+  secretName: ""
+  secretKey: url
+  # A Secret whose ca.crt is the CA of the database. Sets sslmode=verify-full unless the URL has one.
+  caSecretName: ""
 
 image:
   # No image is published. Build your own as described in docs/operations/docker.md.
@@ -17,6 +29,9 @@ image:
   tag: ""
   pullPolicy: IfNotPresent
   pullSecrets: [] # +
+
+# + `0.0.0.0` listens on IPv4. `::` listens on IPv6 and IPv4, which an IPv6-only cluster needs.
+listenAddress: 0.0.0.0
 
 ports:
   client: 50551
@@ -33,7 +48,7 @@ tls:
   # A Secret with tls.crt, tls.key and ca.crt, such as one from cert-manager. The certificate must
   # be valid for *.RELEASE-peer.NAMESPACE.svc.cluster.local. Renewals do not need a restart.
   secretName: ""
-  # Requires client certificates. Ignored unless tls.enabled is true.
+  # Requires client certificates. Needs tls.enabled.
   clientMtls: false
   # + A Secret whose ca.crt is the CA for client certificates. By default, clients use the nodes' CA,
   # so the peer port accepts their certificates too: see docs/operations/security.md.
@@ -60,9 +75,12 @@ server:
   failoverAdvance: 1s
   logLevel: info
   shutdownGrace: 10s # +
+  # + The --election-timeout of a cluster, such as 300ms. Empty for the server's default.
+  electionTimeout: ""
 
 persistence:
-  # 2Gi is enough for a node with the default limits. An upgrade cannot change this value.
+  # 2Gi is enough for a node with the default limits. An upgrade does not resize volumes: it prints
+  # the command that does. The storage class cannot be changed.
   size: 2Gi
   storageClassName: ""
 
@@ -84,6 +102,13 @@ podSecurityContext:
     type: RuntimeDefault
 
 # All of the following values exist only in this chart.
+
+# With `OnDelete`, an upgrade stops no pod, and a pod gets the new settings when you delete it.
+updateStrategy: RollingUpdate
+# Makes the API server protect the quorum, also against `helm rollback` and tools that use
+# `helm template`. Needs Kubernetes 1.30, and the right to create cluster-wide objects.
+admissionPolicy:
+  enabled: false
 
 # `required` puts each pod on a different machine. `preferred` allows fewer machines, for tests.
 spread: required

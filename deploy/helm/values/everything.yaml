@@ -6,6 +6,8 @@ image: { pullSecrets: [{ name: registry }] }
 networkPolicy:
   clientsFrom: [{ namespaceSelector: { matchLabels: { team: payments } } }]
   metricsFrom: [{ namespaceSelector: { matchLabels: { kubernetes.io/metadata.name: monitoring } } }]
+server: { electionTimeout: 300ms }
+admissionPolicy: { enabled: true }
 spread: preferred
 nodeSelector: { disk: ssd }
 tolerations: [{ key: dedicated, operator: Exists }]

@@ -15,6 +15,7 @@ test("the chart runs the image of this release", () => {
 
 describe.skipIf(isMissing("helm"))("the chart", () => {
   const tls = ["--set", "tls.enabled=true,tls.secretName=oracle-tls"];
+  const postgres = ["--values", "deploy/helm/values/postgres.yaml"];
 
   test("gives the nodes names before they are ready, and starts all at once", () => {
     const { text } = render(...tls);
@@ -33,6 +34,18 @@ describe.skipIf(isMissing("helm"))("the chart", () => {
       "tls.clientCaSecretName needs tls.enabled and tls.clientMtls",
     ],
     ["four nodes", [...tls, "--set", "replicas=4"], "replicas is 4, but must be 1, 3, 5 or 7"],
+    [
+      "client certificates without TLS",
+      ["--set", "driver=file,tls.clientMtls=true"],
+      "tls.clientMtls needs tls.enabled",
+    ],
+    ["a misspelt value", [...tls, "--set", "tls.clientMTLS=true"], "clientMTLS"],
+    ["a misspelt section", [...tls, "--set", "acess.secretName=rules"], "acess"],
+    ["false as a string", ["--set-string", "tls.allowInsecurePeer=false"], "allowInsecurePeer"],
+    ["a time without a unit", [...tls, "--set", "server.electionTimeout=300"], "electionTimeout"],
+    ["PostgreSQL without a URL", ["--set", "driver=postgres"], "needs postgres.secretName"],
+    ["a URL that is not used", [...tls, "--set", "postgres.secretName=db"], "but driver is paxos"],
+    ["a stale confirmation", [...tls, "--set", "replicas=5,shrinkTo=3"], "shrinkTo is 3"],
     ["an unknown driver", ["--set", "driver=etcd"], 'driver is "etcd"'],
     [
       "the Rust tsoracle image",
@@ -56,6 +69,87 @@ describe.skipIf(isMissing("helm"))("the chart", () => {
     // none: they were stopped for maintenance
     for (const pods of [0, 1, 3])
       expect((await renderUpgrade({ pods }, ...tls)).text).toContain("replicas: 3");
+  });
+
+  test("shrinks once that is confirmed, although the removed nodes are not ready", async () => {
+    const installed = { pods: 5, down: { 3: "unready" } } as const;
+    const { text } = await renderUpgrade(installed, ...tls, "--set", "replicas=3,shrinkTo=3");
+    expect(text).toContain("replicas: 3");
+    expect(text).toContain('tsoracle/shrink-to: "3"');
+  });
+
+  test.each([
+    [{ 0: "unready" }, "oracle-0 is not ready, and this upgrade would also stop oracle-1"],
+    [{ 1: "terminating" }, "oracle-1 is not ready, and this upgrade would also stop oracle-2"],
+    [{ 0: "missing", 2: "unready" }, "oracle-0 is not ready"],
+  ] as const)("stops no ready pod while others are down: %j", async (down, message) => {
+    expect((await renderUpgrade({ pods: 3, down }, ...tls)).error).toContain(message);
+  });
+
+  test.each([
+    ["a failed upgrade", { 2: "unready" }, "RollingUpdate"],
+    ["a wrong first install", { 0: "unready", 1: "unready", 2: "unready" }, "RollingUpdate"],
+    ["the settings of any pod", { 0: "unready" }, "OnDelete"],
+  ] as const)("can correct %s", async (_, down, strategy) => {
+    const values = [...tls, "--set", `updateStrategy=${strategy}`];
+    expect((await renderUpgrade({ pods: 3, down }, ...values)).text).toContain(`type: ${strategy}`);
+  });
+
+  test.each([
+    [{ pods: 1 }, ["--set", "driver=file"], "driver is file, but this release runs paxos"],
+    [{ pods: 3 }, postgres, "driver is postgres, but this release runs paxos"],
+    [{ pods: 3, driver: "postgres" }, tls, "driver is paxos, but this release runs postgres"],
+    [{ pods: undefined }, postgres, "the volume data-oracle-0 belongs to an earlier release"],
+  ] as const)(
+    "leaves no state behind with another driver: %j",
+    async (installed, args, message) => {
+      expect((await renderUpgrade(installed, ...args)).error).toContain(message);
+    },
+  );
+
+  test("keeps the immutable size of the volume template", async () => {
+    const larger = [...tls, "--set", "persistence.size=5Gi"];
+    expect(render(...larger).text).toContain("storage: 5Gi");
+    expect((await renderUpgrade({ pods: 3 }, ...larger)).text).toContain("storage: 2Gi");
+  });
+
+  test("occupies the names that the rollback hooks of smaller clusters need", async () => {
+    const guards = (text: string): readonly string[] =>
+      text.split("---").flatMap((manifest) => {
+        const size = /refuses-rollback-to-size-(\d)/.exec(manifest)?.[1];
+        const kind = /hook: pre-rollback|immutable: true/.exec(manifest)?.[0];
+        return size === undefined ? [] : [`${size} ${kind}`];
+      });
+    const three = await renderUpgrade({ pods: undefined }, ...tls);
+    expect(guards(three.text)).toEqual(["1 immutable: true", "3 hook: pre-rollback"]);
+    const five = await renderUpgrade({ pods: 3 }, ...tls, "--set", "replicas=5");
+    expect(guards(five.text)).toContain("3 immutable: true");
+    expect(guards(render(...tls).text)).toEqual([]);
+  });
+
+  test("runs any number of servers on PostgreSQL, without volumes or a peer port", async () => {
+    const { text } = await renderUpgrade({ pods: 3, driver: "postgres" }, ...postgres);
+    expect(text).toContain("replicas: 2");
+    expect(text).toMatch(/TSORACLE_POSTGRES_URL\s+valueFrom:\s+secretKeyRef:\s+name: "tsoracle-p/);
+    expect(text).toContain('"$(POD_NAME).oracle-peer.prod.svc.cluster.local:50551"');
+    expect(text).toContain("value: verify-full");
+    expect(text).not.toMatch(/volumeClaimTemplates|port: peer|name: peer|PEER_/);
+  });
+
+  test("listens on IPv6 with every port, and passes the election timeout", () => {
+    const values = "listenAddress=::,ports.http=8551,server.electionTimeout=300ms";
+    const { text } = render(...tls, "--set", values);
+    for (const port of [50551, 51001, 9551, 8551]) expect(text).toContain(`"[::]:${port}"`);
+    expect(text).not.toContain("0.0.0.0");
+    expect(text).toMatch(/TSORACLE_ELECTION_TIMEOUT\s+value: "300ms"/);
+  });
+
+  test("renders without the values that an older chart did not have", () => {
+    const newer = ["access", "postgres", "shrinkTo", "listenAddress", "updateStrategy"];
+    const values = [...newer, "admissionPolicy", "server.electionTimeout", "ports.http"];
+    const { text } = render(...tls, "--set", values.map((name) => `${name}=null`).join(","));
+    expect(text).toBe(render(...tls).text);
+    expect(text).toContain("kind: StatefulSet");
   });
 
   test("replaces a single node before others join it", async () => {
@@ -82,7 +176,10 @@ describe.skipIf(isMissing("helm"))("the chart", () => {
   });
 
   test("brings the alert rules and the dashboard", () => {
-    const { text } = render(...tls, "--set", "prometheusRule.enabled=true,dashboard.enabled=true");
+    const values = "prometheusRule.enabled=true,serviceMonitor.enabled=true,dashboard.enabled=true";
+    const { text } = render(...tls, "--set", values);
+    expect(text).toContain("replacement: tsoracle-oracle");
+    expect(text).toContain('absent_over_time(up{job="tsoracle-oracle",namespace="prod"}[1d])');
     expect(text).toContain("alert: TsoracleNotServing");
     expect(text).toContain('grafana_dashboard: "1"');
   });

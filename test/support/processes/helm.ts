@@ -25,22 +25,43 @@ export function render(...args: readonly string[]): Rendered {
   return { text: stdout, error: stderr };
 }
 
-/** That the chart makes, in the API of Kubernetes. */
+/** The kinds that the chart creates or reads, by API version. */
 const KINDS = {
-  v1: "Service",
-  "apps/v1": "StatefulSet",
-  "policy/v1": "PodDisruptionBudget",
-  "networking.k8s.io/v1": "NetworkPolicy",
+  v1: ["Service", "ConfigMap", "Pod", "PersistentVolumeClaim"],
+  "apps/v1": ["StatefulSet"],
+  "policy/v1": ["PodDisruptionBudget"],
+  "networking.k8s.io/v1": ["NetworkPolicy"],
 } as const;
 
-/** A release that runs. */
+/** A running release, whose volumes have 2Gi. */
 interface Installed {
-  readonly pods: number;
-  readonly driver?: "paxos" | "file";
+  /** `undefined` if the release was uninstalled, and only its volumes remain. */
+  readonly pods: number | undefined;
+  readonly driver?: "paxos" | "file" | "postgres";
+  /** The pods that are not simply ready, by ordinal. */
+  readonly down?: Readonly<Record<number, "unready" | "terminating" | "missing">>;
+}
+
+function podAnswers({ pods = 0, down = {} }: Installed): readonly (readonly [string, object])[] {
+  return Array.from({ length: pods }, (_, ordinal) => ordinal)
+    .filter((ordinal) => down[ordinal] !== "missing")
+    .map((ordinal) => {
+      const name = `oracle-${ordinal}`;
+      const deletionTimestamp =
+        down[ordinal] === "terminating" ? "2020-01-01T00:00:00Z" : undefined;
+      const conditions = [
+        { type: "Ready", status: down[ordinal] === "unready" ? "False" : "True" },
+        { type: "PodScheduled", status: "True" },
+      ];
+      const metadata = { name, deletionTimestamp };
+      const pod = { apiVersion: "v1", kind: "Pod", metadata, status: { conditions } };
+      return [`/api/v1/namespaces/prod/pods/${name}`, pod];
+    });
 }
 
 /** What Helm asks of the API server. */
-function answers({ pods, driver = "paxos" }: Installed): Readonly<Record<string, object>> {
+function answers(installed: Installed): Readonly<Record<string, object | undefined>> {
+  const { pods, driver = "paxos" } = installed;
   const env = [
     { name: "POD_NAME", valueFrom: {} },
     { name: "DRIVER", value: driver },
@@ -50,31 +71,47 @@ function answers({ pods, driver = "paxos" }: Installed): Readonly<Record<string,
     const preferredVersion = { groupVersion, version };
     return version === undefined ? [] : [{ name, versions: [preferredVersion], preferredVersion }];
   });
-  const lists = Object.entries(KINDS).map(([groupVersion, kind]) => {
-    const name = `${kind.toLowerCase()}s`;
-    const resources = [{ name, kind, namespaced: true, verbs: ["get"] }];
+  const lists = Object.entries(KINDS).map(([groupVersion, kinds]) => {
+    const resources = kinds.map((kind) => {
+      return { name: `${kind.toLowerCase()}s`, kind, namespaced: true, verbs: ["get", "list"] };
+    });
     const path = groupVersion === "v1" ? "/api/v1" : `/apis/${groupVersion}`;
     return [path, { kind: "APIResourceList", groupVersion, resources }] as const;
   });
+  const statefulSet = {
+    apiVersion: "apps/v1",
+    kind: "StatefulSet",
+    metadata: {
+      name: "oracle",
+      namespace: "prod",
+      labels: { "app.kubernetes.io/managed-by": "Helm" },
+      annotations: {
+        "meta.helm.sh/release-name": "oracle",
+        "meta.helm.sh/release-namespace": "prod",
+      },
+    },
+    spec: {
+      replicas: pods,
+      template: { spec: { containers: [{ env }] } },
+      volumeClaimTemplates: [{ spec: { resources: { requests: { storage: "2Gi" } } } }],
+    },
+  };
+  const items = pods === undefined ? [] : [statefulSet];
   return {
     "/version": { major: "1", minor: "34", gitVersion: "v1.34.0" },
     "/api": { kind: "APIVersions", versions: ["v1"] },
     "/apis": { kind: "APIGroupList", groups },
-    ...Object.fromEntries(lists),
-    "/apis/apps/v1/namespaces/prod/statefulsets/oracle": {
-      apiVersion: "apps/v1",
-      kind: "StatefulSet",
-      metadata: {
-        name: "oracle",
-        namespace: "prod",
-        labels: { "app.kubernetes.io/managed-by": "Helm" },
-        annotations: {
-          "meta.helm.sh/release-name": "oracle",
-          "meta.helm.sh/release-namespace": "prod",
-        },
-      },
-      spec: { replicas: pods, template: { spec: { containers: [{ env }] } } },
+    ...Object.fromEntries([...lists, ...podAnswers(installed)]),
+    "/api/v1/namespaces/prod/persistentvolumeclaims/data-oracle-0": {
+      apiVersion: "v1",
+      kind: "PersistentVolumeClaim",
     },
+    "/apis/apps/v1/namespaces/prod/statefulsets": {
+      apiVersion: "apps/v1",
+      kind: "StatefulSetList",
+      items,
+    },
+    "/apis/apps/v1/namespaces/prod/statefulsets/oracle": items[0],
   };
 }
 

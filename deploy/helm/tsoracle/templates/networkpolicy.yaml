@@ -24,7 +24,7 @@ spec:
             matchLabels:
               {{- include "tsoracle.selector" $ | nindent 14 }}
       {{- end }}
-    {{- if ne .Values.driver "file" }}
+    {{- if eq (include "tsoracle.driver" .) "paxos" }}
     - ports:
         - port: peer
       from:

@@ -9,5 +9,21 @@ metadata:
     {{- toYaml . | nindent 4 }}
     {{- end }}
 spec:
-  {{- .Files.Get "files/rules.yml" | nindent 2 }}
+  groups:
+    {{- (.Files.Get "files/rules.yml" | fromYaml).groups | toYaml | nindent 4 }}
+    {{- if .Values.serviceMonitor.enabled }}
+    # TsoracleTargetsGone knows only the jobs that had a target in the last day.
+    - name: tsoracle-release
+      rules:
+        - alert: TsoracleNoPods
+          expr: absent_over_time(up{job="{{ include "tsoracle.job" . }}",namespace="{{ .Release.Namespace }}"}[1d])
+          for: 10m
+          labels:
+            severity: critical
+          annotations:
+            summary: Prometheus finds no pod of {{ .Release.Namespace }}/{{ .Release.Name }}
+            description: >-
+              No pod has had an address in the last day, or Prometheus does not select the
+              ServiceMonitor. Check `kubectl describe statefulset` and serviceMonitor.labels.
+    {{- end }}
 {{- end }}

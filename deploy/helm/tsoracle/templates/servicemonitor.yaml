@@ -17,8 +17,6 @@ spec:
     - port: metrics
       interval: {{ .Values.serviceMonitor.interval }}
       relabelings:
-        # The alerts and the dashboard select jobs whose name contains `tsoracle`, and treat each
-        # job as one cluster.
         - targetLabel: job
-          replacement: {{ contains "tsoracle" .Release.Name | ternary .Release.Name (printf "tsoracle-%s" .Release.Name) }}
+          replacement: {{ include "tsoracle.job" . }}
 {{- end }}

@@ -41,7 +41,7 @@ spec:
     - name: client
       port: {{ .Values.ports.client }}
       targetPort: tso
-    {{- if ne .Values.driver "file" }}
+    {{- if eq (include "tsoracle.driver" .) "paxos" }}
     - name: peer
       port: {{ .Values.ports.peer }}
       targetPort: peer

@@ -1,20 +1,40 @@
-{{- include "tsoracle.check" . -}}
-{{- $isCluster := ne .Values.driver "file" -}}
+{{- include "tsoracle.checkValues" . -}}
+{{- include "tsoracle.checkChange" . -}}
+{{- $driver := include "tsoracle.driver" . -}}
+{{- $isCluster := eq $driver "paxos" -}}
+{{- $isOnPostgres := eq $driver "postgres" -}}
 {{- $tls := "/etc/tsoracle/tls" -}}
 {{- /* `helm upgrade --reuse-values` omits values that the installed chart did not have. */ -}}
 {{- $access := (.Values.access).secretName -}}
+{{- $postgresCa := and $isOnPostgres .Values.postgres.caSecretName -}}
+{{- $isIpv6 := eq (toString .Values.listenAddress) "::" -}}
+{{- $host := $isIpv6 | ternary "[::]" "0.0.0.0" -}}
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
   name: {{ .Release.Name }}
   labels:
     {{- include "tsoracle.labels" . | nindent 4 }}
+  {{- with .Values.shrinkTo }}
+  annotations:
+    tsoracle/shrink-to: {{ . | quote }}
+  {{- end }}
 spec:
   serviceName: {{ include "tsoracle.peerService" . }}
   replicas: {{ include "tsoracle.replicas" . }}
   # The pods must start in parallel, because none is ready until all have connected.
   podManagementPolicy: Parallel
   minReadySeconds: 5
+  updateStrategy:
+    {{- if eq (toString .Values.updateStrategy) "OnDelete" }}
+    type: OnDelete
+    rollingUpdate: null
+    {{- else }}
+    type: RollingUpdate
+    # Without a partition, a deleted pod can return with the previous settings.
+    rollingUpdate:
+      partition: 0
+    {{- end }}
   selector:
     matchLabels:
       {{- include "tsoracle.selector" . | nindent 6 }}
@@ -86,11 +106,19 @@ spec:
               drop: [ALL]
           env:
             - name: DRIVER
-              value: {{ $isCluster | ternary "paxos" "file" }}
+              value: {{ $driver }}
             - name: TSO_PORT
               value: {{ .Values.ports.client | quote }}
+            {{- if $isIpv6 }}
+            - name: TSORACLE_LISTEN
+              value: "{{ $host }}:{{ .Values.ports.client }}"
+            {{- if $isCluster }}
+            - name: TSORACLE_PEER_LISTEN
+              value: "{{ $host }}:{{ .Values.ports.peer }}"
+            {{- end }}
+            {{- end }}
             - name: METRICS_LISTEN
-              value: "0.0.0.0:{{ .Values.ports.metrics }}"
+              value: "{{ $host }}:{{ .Values.ports.metrics }}"
             - name: WINDOW_AHEAD
               value: {{ .Values.server.windowAhead | quote }}
             - name: FAILOVER_ADVANCE
@@ -99,9 +127,13 @@ spec:
               value: {{ .Values.server.logLevel | quote }}
             - name: TSORACLE_SHUTDOWN_GRACE
               value: {{ .Values.server.shutdownGrace | quote }}
+            {{- with .Values.server.electionTimeout }}
+            - name: TSORACLE_ELECTION_TIMEOUT
+              value: {{ . | quote }}
+            {{- end }}
             {{- with .Values.ports.http }}
             - name: TSORACLE_HTTP_LISTEN
-              value: "0.0.0.0:{{ . }}"
+              value: "{{ $host }}:{{ . }}"
             {{- end }}
             {{- if $access }}
             - name: TSORACLE_ACCESS
@@ -130,6 +162,25 @@ spec:
               valueFrom:
                 fieldRef:
                   fieldPath: metadata.namespace
+            {{- end }}
+            {{- if $isOnPostgres }}
+            - name: POD_NAME
+              valueFrom:
+                fieldRef:
+                  fieldPath: metadata.name
+            - name: TSORACLE_ADVERTISE
+              value: "$(POD_NAME).{{ include "tsoracle.peerService" . }}.{{ .Release.Namespace }}.svc.{{ .Values.clusterDomain }}:{{ .Values.ports.client }}"
+            - name: TSORACLE_POSTGRES_URL
+              valueFrom:
+                secretKeyRef:
+                  name: {{ .Values.postgres.secretName | quote }}
+                  key: {{ .Values.postgres.secretKey | default "url" | quote }}
+            {{- if $postgresCa }}
+            - name: PGSSLMODE
+              value: verify-full
+            - name: PGSSLROOTCERT
+              value: /etc/tsoracle/postgres-ca/ca.crt
+            {{- end }}
             {{- end }}
             # Used by `kubectl exec POD -- tsoracle ...`.
             - name: TSORACLE_ENDPOINTS
@@ -208,6 +259,11 @@ spec:
           volumeMounts:
             - name: data
               mountPath: /data
+            {{- if $postgresCa }}
+            - name: postgres-ca
+              mountPath: /etc/tsoracle/postgres-ca
+              readOnly: true
+            {{- end }}
             {{- if .Values.tls.enabled }}
             - name: tls
               mountPath: {{ $tls }}
@@ -223,8 +279,20 @@ spec:
               mountPath: /etc/tsoracle/access
               readOnly: true
             {{- end }}
-      {{- if or .Values.tls.enabled $access }}
+      {{- if or .Values.tls.enabled $access $isOnPostgres }}
       volumes:
+        {{- if $isOnPostgres }}
+        # Stays empty. The image declares /data as a volume.
+        - name: data
+          emptyDir: {}
+        {{- end }}
+        {{- with $postgresCa }}
+        - name: postgres-ca
+          secret:
+            secretName: {{ . }}
+            items: [{ key: ca.crt, path: ca.crt }]
+            defaultMode: 0440
+        {{- end }}
         {{- if .Values.tls.enabled }}
         - name: tls
           secret:
@@ -247,6 +315,7 @@ spec:
             defaultMode: 0440
         {{- end }}
       {{- end }}
+  {{- if not $isOnPostgres }}
   volumeClaimTemplates:
     - metadata:
         name: data
@@ -257,4 +326,5 @@ spec:
         {{- end }}
         resources:
           requests:
-            storage: {{ .Values.persistence.size }}
+            storage: {{ include "tsoracle.volumeSize" . }}
+  {{- end }}

@@ -1,0 +1,92 @@
+{{- /* Fails with an explanation if the values would produce a cluster that cannot work. */ -}}
+{{- define "tsoracle.checkValues" -}}
+{{- $driver := include "tsoracle.driver" . -}}
+{{- $replicas := int (include "tsoracle.replicas" .) -}}
+{{- if not (has $driver (list "file" "paxos" "postgres")) -}}
+{{- fail (printf "driver is %q, but must be paxos, file, postgres or openraft" .Values.driver) -}}
+{{- end -}}
+{{- if eq $driver "postgres" -}}
+{{- if not (.Values.postgres).secretName -}}
+{{- fail "driver postgres needs postgres.secretName: a Secret with the URL of the database" -}}
+{{- end -}}
+{{- else if (.Values.postgres).secretName -}}
+{{- fail (printf "postgres.secretName is set, but driver is %s: set driver to postgres" .Values.driver) -}}
+{{- else if not (has $replicas (list 1 3 5 7)) -}}
+{{- fail (printf "replicas is %v, but must be 1, 3, 5 or 7: an even number of nodes tolerates no more failures than one node fewer" .Values.replicas) -}}
+{{- end -}}
+{{- if and .Values.shrinkTo (ne (int .Values.shrinkTo) $replicas) -}}
+{{- fail (printf "shrinkTo is %v, but replicas is %d. It confirms one reduction of replicas: set it to 0 afterwards" .Values.shrinkTo $replicas) -}}
+{{- end -}}
+{{- if and .Values.server.electionTimeout (ne $driver "paxos") -}}
+{{- fail (printf "server.electionTimeout applies only to the paxos driver, but driver is %s" $driver) -}}
+{{- end -}}
+{{- if and .Values.tls.clientMtls (not .Values.tls.enabled) -}}
+{{- fail "tls.clientMtls needs tls.enabled: without TLS, no client certificate is checked" -}}
+{{- end -}}
+{{- if and .Values.tls.enabled (not .Values.tls.secretName) -}}
+{{- fail "tls.enabled needs tls.secretName: a Secret with tls.crt, tls.key and ca.crt" -}}
+{{- end -}}
+{{- if and .Values.tls.clientCaSecretName (not (and .Values.tls.enabled .Values.tls.clientMtls)) -}}
+{{- fail "tls.clientCaSecretName needs tls.enabled and tls.clientMtls: without them, no client certificate is checked" -}}
+{{- end -}}
+{{- if not (or (ne $driver "paxos") .Values.tls.enabled .Values.tls.allowInsecurePeer) -}}
+{{- fail "set tls.enabled and tls.secretName. Without TLS, anyone who can reach the peer port can impersonate a node. To accept that risk, set tls.allowInsecurePeer" -}}
+{{- end -}}
+{{- if contains "prisma-risk/" .Values.image.repository -}}
+{{- fail (printf "image.repository is %s, which is the Rust tsoracle image: build an image from this package (docs/operations/docker.md)" .Values.image.repository) -}}
+{{- end -}}
+{{- if regexMatch "^[0-9]+s$" .Values.server.shutdownGrace -}}
+{{- $least := add 11 (trimSuffix "s" .Values.server.shutdownGrace | int) -}}
+{{- if lt (int .Values.terminationGracePeriodSeconds) (int $least) -}}
+{{- fail (printf "terminationGracePeriodSeconds is %v, but must be at least %v: server.shutdownGrace plus 11 s to transfer leadership and close the storage" .Values.terminationGracePeriodSeconds $least) -}}
+{{- end -}}
+{{- end -}}
+{{- end -}}
+
+{{- /*
+Fails if the change would harm the installed release. `lookup` finds nothing under `helm template`,
+and `helm rollback` renders nothing: see admission-policy.yaml and rollback-guard.yaml.
+*/ -}}
+{{- define "tsoracle.checkChange" -}}
+{{- $driver := include "tsoracle.driver" . -}}
+{{- $replicas := int (include "tsoracle.replicas" .) -}}
+{{- $installed := lookup "apps/v1" "StatefulSet" .Release.Namespace .Release.Name -}}
+{{- $pods := dig "spec" "replicas" 0 $installed | int -}}
+{{- $before := $driver -}}
+{{- range dig "spec" "template" "spec" "containers" list $installed -}}
+{{- range .env -}}
+{{- if eq .name "DRIVER" }}{{ $before = toString .value | replace "openraft" "paxos" }}{{ end -}}
+{{- end -}}
+{{- end -}}
+
+{{- if and (eq $before "file") (eq $driver "paxos") -}}
+{{- if gt $replicas 1 -}}
+{{- fail (printf "this release runs a single server, whose data must move to the first node of the cluster. Its pod is updated last, so the new pods would wait for it forever: upgrade with replicas=1 first, and then with replicas=%d" $replicas) -}}
+{{- end -}}
+{{- else if ne $before $driver -}}
+{{- fail (printf "driver is %s, but this release runs %s, whose state the new driver cannot read. Move the state to a new release with export and import (docs/operations/backup.md)" $driver $before) -}}
+{{- end -}}
+{{- $volume := printf "data-%s-0" .Release.Name -}}
+{{- if and (eq $driver "postgres") (not $installed) (lookup "v1" "PersistentVolumeClaim" .Release.Namespace $volume) -}}
+{{- fail (printf "the volume %s belongs to an earlier release, and the database may not know the numbers that were granted from it. Move its state with export and import (docs/operations/backup.md), and then delete the volume" $volume) -}}
+{{- end -}}
+
+{{- if and (eq $driver "paxos") (lt $replicas $pods) (not .Values.shrinkTo) -}}
+{{- fail (printf "%d pods are running, and this upgrade would stop %d whose nodes may still be voters. First run `tsoracle admin remove ID` for each node on %s-%d and above, and then upgrade with shrinkTo=%d" $pods (sub $pods $replicas) .Release.Name $replicas $replicas) -}}
+{{- end -}}
+
+{{- /*
+A rolling update starts at the highest ordinal, and waits only for the pods that it has passed. It
+is therefore safe if no ready pod has a higher ordinal than a pod that is down.
+*/ -}}
+{{- $down := include "tsoracle.podsDown" . | splitList " " -}}
+{{- $lowestDown := "" -}}
+{{- range $i := min $pods $replicas | int | until -}}
+{{- $name := printf "%s-%d" $.Release.Name $i -}}
+{{- if has $name $down -}}
+{{- $lowestDown = $lowestDown | default $name -}}
+{{- else if and $lowestDown (ne (toString $.Values.updateStrategy) "OnDelete") -}}
+{{- fail (printf "%s is not ready, and this upgrade would also stop %s. Repair %s first. If the repair needs this upgrade, add updateStrategy=OnDelete, which stops no pod, and then delete %s (docs/operations/kubernetes.md)" $lowestDown $name $lowestDown $lowestDown) -}}
+{{- end -}}
+{{- end -}}
+{{- end -}}

@@ -1,0 +1,3 @@
+driver: postgres
+replicas: 2
+postgres: { secretName: tsoracle-postgres, caSecretName: postgres-ca }

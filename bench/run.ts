@@ -9,7 +9,7 @@ const SUITES = new Map([
   ["checkout", "getTs and getSeq, compared with another built checkout"],
   ["rust", "a single server or a cluster, compared with Rust tsoracle"],
   ["standalone", "a cluster, compared with a single server and counters in PostgreSQL and etcd"],
-  ["standalone-failover", "how long clients wait after the leader is killed or stopped"],
+  ["standalone-failover", "how long clients wait after the leader is killed, paused or stalled"],
   ["postgres", "`tsoracle serve postgres`, compared with a counter row in the same database"],
   ["etcd", "`tsoracle serve etcd`, compared with the other drivers"],
   ["sessions", "getSeq with and without client sessions"],

@@ -1,10 +1,12 @@
 /**
- * Measures how long a client that calls `getTs()` continuously receives no timestamp after the
- * leader is killed, or stopped with SIGTERM. Uses three `tsoracle serve paxos` processes, or two
- * processes of `serve postgres` or `serve etcd`, with their defaults. Prints JSON lines;
+ * Measures how long a client that calls continuously receives no answer after the leader is killed,
+ * stopped or paused, or its replication connections stall. Uses three `tsoracle serve paxos`
+ * processes, or two processes of `serve postgres` or `serve etcd`. Prints JSON lines;
  * `bench/README.md` explains them.
  *
  *     npm run bench -- standalone-failover --rounds 20
+ *     npm run bench -- standalone-failover --signal SIGSTOP --election-timeout 300ms
+ *     npm run bench -- standalone-failover --stall lasting
  *     npm run bench -- standalone-failover --driver postgres --rounds 5
  *     npm run bench -- standalone-failover --driver etcd --signal SIGTERM --sequences 1000
  */
@@ -16,6 +18,9 @@ import { setTimeout as delay } from "node:timers/promises";
 import { parseArgs } from "node:util";
 import { Client, credentials, type ServiceError } from "@grpc/grpc-js";
 import { OracleClient } from "tsoracle/client";
+import { messageOf } from "../../src/base/errors.ts";
+import { parseDuration } from "../../src/cli/options/values.ts";
+import type { PeerLinks } from "../../test/support/processes/peer-links.ts";
 import { type BenchCluster, startEtcd } from "../support/clusters.ts";
 import { median } from "../support/figures.ts";
 import {
@@ -33,39 +38,51 @@ const AIM_MS = {
 } as const;
 /** The pause after the killed node has restarted, before the next one is killed. */
 const REST_MS = 1_500;
+/** The aims for a paused leader: after the election, and in all if the election timeout is short. */
+const PAUSE_AIM = { afterElectionMs: 300, ms: 1_000, electionTimeoutMs: 300 };
+const STALL_AIM_MS = 2_000;
 
-/** Calls `getTs()` continuously, and detects the first timestamp of each new epoch. */
-class EpochWatcher {
-  readonly #client: OracleClient;
+/** Makes one call after another, each of which returns the epoch that served it. */
+class Caller {
   readonly #calls: Promise<void>;
   #epoch = -1n;
-  #onNewEpoch = (): void => undefined;
+  #onAnswer: (began: number, isNewEpoch: boolean) => void = () => undefined;
   #ended = false;
 
-  constructor(cluster: BenchCluster) {
-    this.#client = OracleClient.connect(cluster.nodes.map(({ address }) => address));
-    this.#calls = this.#call();
+  constructor(call: () => Promise<{ readonly epoch: bigint }>) {
+    this.#calls = this.#repeat(call);
   }
 
-  /** Resolves with the first timestamp of a new epoch. */
+  /** Resolves with the first answer from a new epoch. */
   nextEpoch(): Promise<void> {
     return new Promise((resolve) => {
-      this.#onNewEpoch = resolve;
+      this.#onAnswer = (_, isNewEpoch) => isNewEpoch && resolve();
+    });
+  }
+
+  /** Resolves with the first answer to a call that begins after now. */
+  nextCall(): Promise<void> {
+    const now = performance.now();
+    return new Promise((resolve) => {
+      this.#onAnswer = (began) => began > now && resolve();
     });
   }
 
   async close(): Promise<void> {
     this.#ended = true;
     await this.#calls;
-    await this.#client.close();
   }
 
-  async #call(): Promise<void> {
+  async #repeat(call: () => Promise<{ readonly epoch: bigint }>): Promise<void> {
     while (!this.#ended) {
-      const { epoch } = await this.#client.getTsRange(1);
-      if (epoch === this.#epoch) continue;
+      const began = performance.now();
+      const answer = await call().catch((error: unknown) =>
+        print({ line: "failed-call", error: messageOf(error) }),
+      );
+      if (answer === undefined) continue;
+      const { epoch } = answer;
+      this.#onAnswer(began, epoch !== this.#epoch);
       this.#epoch = epoch;
-      this.#onNewEpoch();
     }
   }
 }
@@ -74,68 +91,134 @@ const { values } = parseArgs({
   options: {
     rounds: { type: "string", default: "20" },
     driver: { type: "string", default: "paxos" },
-    signal: { type: "string", default: "SIGKILL" },
+    signal: { type: "string" },
+    stall: { type: "string" },
+    "election-timeout": { type: "string" },
     sequences: { type: "string", default: "0" },
   },
 });
 const driver = oneOf("driver", values.driver, ["paxos", "postgres", "etcd"] as const);
-const signal = oneOf("signal", values.signal, ["SIGKILL", "SIGTERM"] as const);
+const signal = oneOf("signal", values.signal ?? "SIGKILL", [
+  "SIGKILL",
+  "SIGTERM",
+  "SIGSTOP",
+] as const);
+const stall =
+  values.stall === undefined
+    ? undefined
+    : oneOf("stall", values.stall, ["once", "lasting"] as const);
+const electionTimeout = values["election-timeout"];
+const electionTimeoutMs =
+  electionTimeout === undefined ? undefined : parseDuration(electionTimeout);
+if (stall !== undefined && values.signal !== undefined)
+  throw new RangeError("--stall and --signal cannot be combined");
+if (driver !== "paxos" && (stall ?? electionTimeout) !== undefined)
+  throw new RangeError(`--stall and --election-timeout need --driver paxos, not ${driver}`);
 const rounds = Number(values.rounds);
 if (!(rounds >= 1))
   throw new RangeError(`--rounds ${values.rounds} must be a number of at least 1`);
 const directory = mkdtempSync(join(tmpdir(), "tsoracle-bench-"));
 const members = driver === "etcd" ? await startEtcd(join(directory, "members")) : undefined;
+/** When a node last logged that it serves. */
+let servingAt = 0;
 const cluster = await startOracles();
 try {
   await makeSequences(cluster, Number(values.sequences));
-  const watcher = new EpochWatcher(cluster);
-  await watcher.nextEpoch(); // the first leader
-  const timesMs: number[] = [];
+  const client = OracleClient.connect(cluster.nodes.map(({ address }) => address));
+  // Timestamps need no replication while their window lasts, so they would not notice a stall.
+  const caller = new Caller(() =>
+    stall === undefined ? client.getTsRange(1) : client.getSeq("failover", 1),
+  );
+  await caller.nextEpoch(); // the first leader
+  const results: Failover[] = [];
   for (let round = 1; round <= rounds; round++) {
     await delay(REST_MS);
-    const killed = await cluster.leader();
-    const next = watcher.nextEpoch();
-    const began = performance.now();
-    cluster.nodes[killed]?.process.kill(signal);
-    await next;
-    const ms = performance.now() - began;
-    timesMs.push(ms);
-    console.log(
-      JSON.stringify({
-        line: "failover",
-        round,
-        killed: cluster.nodes[killed]?.name,
-        ms: Math.round(ms),
-      }),
-    );
-    const { process: ending } = cluster.nodes[killed] ?? {};
-    if (ending?.exitCode === null && ending.signalCode === null) await once(ending, "exit");
-    cluster.restart(killed);
-    await follows(cluster.nodes[killed]?.address ?? "");
+    const index = await cluster.leader();
+    const result = await disturb(index, caller);
+    results.push(result);
+    print({ line: "failover", round, killed: cluster.nodes[index]?.name, ...result });
+    await repair(index);
   }
-  await watcher.close();
-  const atMost = AIM_MS[driver][signal];
-  const [medianMs, worstMs] = [median(timesMs), Math.max(...timesMs)];
-  console.log(
-    JSON.stringify({
-      line: "failovers",
-      driver,
-      signal,
-      rounds,
-      medianMs: Math.round(medianMs),
-      worstMs: Math.round(worstMs),
-    }),
-  );
-  console.log(JSON.stringify({ line: "aim", figure: "medianMs", atMost, met: medianMs <= atMost }));
+  await caller.close();
+  await client.close();
+  summarise(results);
 } finally {
   await cluster.close();
   await members?.close();
   rmSync(directory, { recursive: true });
 }
 
-async function startOracles(): Promise<BenchCluster> {
-  const place = { directory: join(directory, "nodes") };
-  if (driver === "paxos") return startOracleCluster(place);
+interface Failover {
+  /** From the fault to the caller's next answer. */
+  readonly ms: number;
+  /** From the fault until a new leader served, if there was one. */
+  readonly electionMs: number | undefined;
+}
+
+async function disturb(index: number, caller: Caller): Promise<Failover> {
+  const answered = stall === undefined ? caller.nextEpoch() : caller.nextCall();
+  const began = performance.now();
+  if (stall === undefined) cluster.nodes[index]?.process.kill(signal);
+  else cluster.links?.stall(index + 1, "bulk", { isLasting: stall === "lasting" });
+  await answered;
+  const ms = Math.round(performance.now() - began);
+  await delay(REST_MS / 10); // The log line may arrive after the answer.
+  return { ms, electionMs: servingAt > began ? Math.round(servingAt - began) : undefined };
+}
+
+async function repair(index: number): Promise<void> {
+  const node = cluster.nodes[index];
+  if (stall !== undefined || node === undefined) return cluster.links?.heal();
+  if (signal === "SIGSTOP") node.process.kill("SIGCONT");
+  else {
+    if (node.process.exitCode === null && node.process.signalCode === null)
+      await once(node.process, "exit");
+    cluster.restart(index);
+  }
+  await follows(node.address);
+}
+
+function summarise(results: readonly Failover[]): void {
+  const timesMs = results.map(({ ms }) => ms);
+  const elected = results.flatMap(({ ms, electionMs }) =>
+    electionMs === undefined ? [] : [{ electionMs, afterMs: ms - electionMs }],
+  );
+  const figures = {
+    medianMs: median(timesMs),
+    worstMs: Math.max(...timesMs),
+    medianElectionMs: median(elected.map(({ electionMs }) => electionMs)),
+    medianAfterElectionMs: median(elected.map(({ afterMs }) => afterMs)),
+  };
+  const fault = stall === undefined ? { signal } : { stall };
+  const elections = elected.length;
+  print({ line: "failovers", driver, ...fault, electionTimeoutMs, rounds, elections, ...figures });
+  const aim = (figure: keyof typeof figures, atMost: number): void =>
+    print({ line: "aim", figure, atMost, met: figures[figure] <= atMost });
+  if (stall !== undefined) aim("medianMs", STALL_AIM_MS);
+  else if (signal !== "SIGSTOP") aim("medianMs", AIM_MS[driver][signal]);
+  else aim("medianAfterElectionMs", PAUSE_AIM.afterElectionMs);
+  const isShort =
+    electionTimeoutMs !== undefined && electionTimeoutMs <= PAUSE_AIM.electionTimeoutMs;
+  if (signal === "SIGSTOP" && isShort) aim("medianMs", PAUSE_AIM.ms);
+}
+
+/** Prints a JSON line. Numbers are rounded, and those that were not measured are left out. */
+function print(fields: object): void {
+  const round = (_: string, value: unknown): unknown =>
+    typeof value !== "number" ? value : Number.isNaN(value) ? undefined : Math.round(value);
+  console.log(JSON.stringify(fields, round));
+}
+
+async function startOracles(): Promise<BenchCluster & { readonly links?: PeerLinks | undefined }> {
+  const place = {
+    directory: join(directory, "nodes"),
+    flags: ["--no-metrics", ...(electionTimeout ? ["--election-timeout", electionTimeout] : [])],
+    onLog: (line: string): void => {
+      if (line.includes('"event":"serving"')) servingAt = performance.now();
+      else if (!/"level":"(?:info|warn)"/.test(line)) console.error(line);
+    },
+  };
+  if (driver === "paxos") return startOracleCluster(place, { hasProxies: stall !== undefined });
   const url = driver === "postgres" ? await startPostgres() : undefined;
   if (url !== undefined) return startOraclesOnPostgres(place, url);
   if (members === undefined) throw new Error(`${driver} is not installed`);

@@ -9,6 +9,8 @@ import { createInterface } from "node:readline";
 import { setTimeout as delay } from "node:timers/promises";
 import { fileURLToPath } from "node:url";
 import { freePorts } from "../../examples/free-ports.ts";
+import { PeerLinks } from "../../test/support/processes/peer-links.ts";
+import { reservePorts } from "../../test/support/processes/ports.ts";
 import { type BenchCluster, type ClusterNode, clusterCpuUs, clusterOf } from "./clusters.ts";
 import type { Served } from "./served.ts";
 
@@ -30,22 +32,24 @@ export interface OracleNodesOptions {
   readonly onLog?: ((line: string, index: number) => void) | undefined;
 }
 
-/** Three processes of `tsoracle serve paxos`. */
-export async function startOracleCluster(options: OracleNodesOptions): Promise<BenchCluster> {
-  const ports = await freePorts(6);
-  const list = (from: number): string =>
-    [0, 1, 2].map((index) => `${index + 1}=127.0.0.1:${ports[from + index]}`).join(",");
-  const lists = ["--peers", list(0), "--tso-peers", list(3)];
-  return startNodes("tsoracle serve paxos", options, ports.slice(3), (index) => [
-    ...[
-      "paxos",
-      "--node-id",
-      String(index + 1),
-      ...lists,
-      "--data-dir",
-      join(options.directory, String(index + 1)),
-    ],
+/** Three processes of `tsoracle serve paxos`. With `hasProxies`, `links` carries their traffic. */
+export async function startOracleCluster(
+  options: OracleNodesOptions,
+  { hasProxies = false } = {},
+): Promise<BenchCluster & { readonly links: PeerLinks | undefined }> {
+  const ids = [1, 2, 3];
+  const ports = await reservePorts(6);
+  const peerPort = (id: number): number => ports[id - 1] ?? 0;
+  const links = hasProxies ? await PeerLinks.open(ids, peerPort) : undefined;
+  const peers = ids.map((id) => `${id}=${links?.address(id) ?? `127.0.0.1:${peerPort(id)}`}`);
+  const clients = ids.map((id) => `${id}=127.0.0.1:${ports[id + 2]}`);
+  const cluster = await startNodes("tsoracle serve paxos", options, ports.slice(3), (index) => [
+    ...["paxos", "--node-id", String(index + 1)],
+    ...["--peers", peers.join(","), "--tso-peers", clients.join(",")],
+    ...["--peer-listen", `127.0.0.1:${ports[index]}`],
+    ...["--data-dir", join(options.directory, String(index + 1))],
   ]);
+  return { ...cluster, links, close: () => cluster.close().finally(() => links?.close()) };
 }
 
 /** A process of `tsoracle serve file`. */

@@ -24,6 +24,8 @@
  * @module tsoracle
  */
 
+import "./base/requires-newer-node.ts";
+
 export type { Frozen, FrozenEntries } from "./base/collections/frozen-views.ts";
 export { SnapshotMap } from "./base/collections/snapshot-map.ts";
 export type { Pieces } from "./base/encoding/pieces.ts";

@@ -144,7 +144,8 @@ export class PaxosNode implements ReplicatedLog {
       onEntered: (charter, introduction) => this.#begin(charter, introduction),
       onFault: (fault) => this.#onFault(fault),
     });
-    this.#transport = await this.#options.transport(this.#claim, this.#receiver());
+    const defaults = this.#options.transportDefaults;
+    this.#transport = await this.#options.transport(this.#claim, this.#receiver(), defaults);
     this.#keepAlive = setInterval(() => undefined, 2 ** 30);
     this.#bootstrap.start(this.#transport);
   }

@@ -16,6 +16,7 @@ import { isAddress, type PeerList, resolvePeerList } from "../forming/member-lis
 import type { ListedNode } from "../forming/messages.ts";
 import type { PeerAccessRules } from "../joining/peer-access.ts";
 import type { LogStorage } from "../storage/log-storage.ts";
+import type { PeerTransportOptions } from "../transport/options.ts";
 import {
   areChannelNames,
   CHANNEL_NAME_MAX,
@@ -140,6 +141,7 @@ export interface ResolvedJoin {
 export interface ResolvedNodeOptions {
   readonly storage: LogStorage;
   readonly transport: OpenTransport;
+  readonly transportDefaults: PeerTransportOptions;
   readonly machine: StateMachine;
   /** Sorted by id. Empty for a node that can only join. */
   readonly peers: readonly ListedNode[];
@@ -234,6 +236,7 @@ export function resolveNodeOptions(options: PaxosNodeOptions): ResolvedNodeOptio
     join: options.join && resolveJoin(options.join, peers, storage),
     endpoint: options.endpoint && addressOption("endpoint", options.endpoint),
     core: resolveCore(options),
+    transportDefaults: deriveTimeouts(options.electionTimeoutMs).transport,
     diskRoom: resolveDiskRoom(options.diskRoom, storage.reserveBytes),
     random: random ?? createPrng(randomInt(2 ** 32)),
   };

@@ -81,6 +81,16 @@ describe("a cluster", () => {
     expect(world.timers.now() - began).toBeLessThan(3 * ms);
   });
 
+  test("closes a silent connection later if the timeout is long", async () => {
+    await startWith([2_000, 2_000]);
+    world.network.hold("node-1:7000", "node-2:7000", true);
+    const began = world.timers.now();
+    await world.until("the connection is closed", () =>
+      world.lines.some(({ event, text }) => event === "peer-problem" && text.includes("silent")),
+    );
+    expect(world.timers.now() - began).toBeGreaterThanOrEqual(5_000);
+  });
+
   test("keeps its leader on a slow network if the timeout is long enough", async () => {
     await startWith([10_000, 10_000, 10_000], 500);
     await expectStableFor(15_000);

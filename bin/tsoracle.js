@@ -1,5 +1,10 @@
 #!/usr/bin/env node
 import { existsSync } from "node:fs";
+import { isatty } from "node:tty";
+
+// Without a terminal, SIGHUP requests a reload. It must not kill a server that is still loading.
+if (/^(?:serve$|-|$)/.test(process.argv[2] ?? "") && ![0, 1, 2].some((fd) => isatty(fd)))
+  process.on("SIGHUP", () => undefined);
 
 // Some commands work on an older Node, so the version is mentioned only after a failure.
 const [major, minor] = process.versions.node.split(".").map(Number);

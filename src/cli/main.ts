@@ -13,7 +13,7 @@ import { addBackup, addExport, addImport } from "./data/export.ts";
 import { addRecover, addSetAddresses } from "./data/recover.ts";
 import { exitCodeOf } from "./io/exit-codes.ts";
 import { handleSignalsUntilExit } from "./io/signals.ts";
-import { printError } from "./io/standard-streams.ts";
+import { printError, tolerateClosedPipes } from "./io/standard-streams.ts";
 import { suggestEquivalent } from "./migrate/rust-commands.ts";
 import { addTakeover } from "./migrate/takeover.ts";
 import { addDirectoryAlias, serviceHint, suggestion, unknownVariables } from "./options/config.ts";
@@ -50,6 +50,7 @@ const GROUPS: readonly (readonly [
 
 /** Runs the command line, and sets the exit code of the process. */
 export async function main(args: readonly string[]): Promise<void> {
+  tolerateClosedPipes();
   process.exitCode = await runCommand(args, printError);
   handleSignalsUntilExit();
 }

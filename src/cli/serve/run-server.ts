@@ -39,6 +39,12 @@ export interface Backend {
   close(): Promise<void>;
 }
 
+/** The flags of `serve file` that decide whether it creates a directory. */
+interface DirectoryFlags {
+  readonly stateDir?: string;
+  readonly requireData?: boolean;
+}
+
 interface Setup {
   readonly flags: ServeFlags;
   readonly tls: TlsOptions | undefined;
@@ -54,7 +60,7 @@ interface Setup {
  * @throws the failure that stopped the server, once everything is closed.
  */
 export async function runServer(
-  flags: ServeFlags & { readonly stateDir?: string },
+  flags: ServeFlags & DirectoryFlags,
   openBackend: (logger: Logger, access: () => AccessRules | undefined) => Promise<Backend>,
 ): Promise<void> {
   tuneHeapGrowth();
@@ -62,16 +68,13 @@ export async function runServer(
   const logger = createLogger(flags.log.level, flags.log.ignored);
   onReloadSignal(() => void reloadCertificates(logger));
   const tls = await readTls(flags);
-  // A directory that a failed start left behind would later satisfy --require-data.
-  if (flags.stateDir !== undefined && !existsSync(flags.stateDir))
-    for (const address of [flags.listen, flags.httpListen])
-      if (address !== undefined) await checkAddress(address);
   const access =
     flags.access === undefined ? undefined : await watchAccessFile(flags.access, logger);
   const monitoring = await openMonitoring(flags, logger);
   try {
     const disarm = await enableFailpoints(flags, logger);
     try {
+      await checkAddressesBeforeCreating(flags);
       const backend = await openBackend(logger, () => access?.rules());
       const limit = createShutdownLimit(flags.shutdownGrace + BEYOND_GRACE_MS, logger);
       try {
@@ -89,14 +92,21 @@ export async function runServer(
   }
 }
 
-/** @throws OracleError TSO_INVALID_OPTION if the server could not listen on the address now */
-async function checkAddress(address: string): Promise<void> {
-  const port = Number(address.slice(address.lastIndexOf(":") + 1));
-  const probe = createServer((socket) => socket.destroy()).listen(port, hostOf(address));
-  await once(probe, "listening").catch((error: unknown) => {
-    throw invalidOption(`cannot listen on ${address}: ${messageOf(error)}`, { cause: error });
-  });
-  await once(probe.close(), "close");
+/**
+ * A new directory that a failed start left behind would later satisfy `--require-data`.
+ * @throws OracleError TSO_INVALID_OPTION if the server cannot listen on one of its addresses
+ */
+async function checkAddressesBeforeCreating(flags: ServeFlags & DirectoryFlags): Promise<void> {
+  if (flags.stateDir === undefined || flags.requireData || existsSync(flags.stateDir)) return;
+  for (const address of [flags.listen, flags.httpListen]) {
+    if (address === undefined) continue;
+    const port = Number(address.slice(address.lastIndexOf(":") + 1));
+    const probe = createServer((socket) => socket.destroy()).listen(port, hostOf(address));
+    await once(probe, "listening").catch((error: unknown) => {
+      throw invalidOption(`cannot listen on ${address}: ${messageOf(error)}`, { cause: error });
+    });
+    await once(probe.close(), "close");
+  }
 }
 
 async function serve(backend: Backend, setup: Setup): Promise<void> {

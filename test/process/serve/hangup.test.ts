@@ -1,8 +1,12 @@
 /** SIGHUP: a terminal that is closed, or a request to read the certificates again. */
+
+import { execFile, execFileSync } from "node:child_process";
 import { copyFileSync, existsSync, readFileSync } from "node:fs";
+import { open } from "node:fs/promises";
 import { join } from "node:path";
 import { setTimeout as delay } from "node:timers/promises";
 import { fileURLToPath } from "node:url";
+import { promisify } from "node:util";
 import { afterAll, describe, expect, test, vi } from "vitest";
 import { reservePorts } from "../../support/processes/ports.ts";
 import {
@@ -85,6 +89,39 @@ describe("without a terminal", () => {
     expect((await reloads(server, 1)).at(0)?.["msg"]).toContain("no certificates to reload");
     expect(await server.stop()).toMatchObject({ code: 0 });
   });
+
+  test("a server survives it before it has read its options", async () => {
+    const config = join(processes.directory(), "tsoracle.json");
+    execFileSync("mkfifo", [config]);
+    const args = ["--listen", "127.0.0.1:0", "--state-dir", processes.directory()];
+    const server = processes.start(["serve", "file", "--config", config, ...args]);
+    const pipe = await open(config, "w"); // This waits until the server reads the file.
+    server.signal("SIGHUP");
+    await pipe.writeFile("{}").finally(() => pipe.close());
+    await server.serving();
+    expect(await server.stop()).toMatchObject({ code: 0 });
+  });
+
+  test.runIf(process.platform === "linux")(
+    "the reload command of the systemd unit is safe from the first instant",
+    async () => {
+      const unit = new URL("../../../deploy/systemd/tsoracle.service", import.meta.url);
+      const [, script = ""] = /^ExecReload=.* -c '(.*)'$/m.exec(readFileSync(unit, "utf8")) ?? [];
+      const server = processes.start([
+        "--listen",
+        "127.0.0.1:0",
+        "--state-dir",
+        processes.directory(),
+      ]);
+      const env = { ...process.env, MAINPID: String(server.pid) };
+      const reload = () => promisify(execFile)("sh", ["-c", script], { env });
+      await reload();
+      await server.serving();
+      await reload();
+      await reloads(server, 1);
+      expect(await server.stop()).toMatchObject({ code: 0 });
+    },
+  );
 
   test("the nodes of `tsoracle cluster` go on", async () => {
     const ports = (await reservePorts(3)).join(",");

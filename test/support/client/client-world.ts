@@ -524,6 +524,8 @@ const DEFINITE: ReadonlySet<status> = new Set([
   status.RESOURCE_EXHAUSTED,
   status.UNIMPLEMENTED,
   status.FAILED_PRECONDITION,
+  status.UNAUTHENTICATED,
+  status.PERMISSION_DENIED,
 ]);
 
 /** Resolves when everything that can run now has run. */

@@ -240,7 +240,7 @@ class Acquisition {
     const { call, result } = calls.start(
       "acquireExclusiveLease",
       () => request,
-      { deadlineMs, signal: undefined },
+      { deadlineMs, signal: undefined, heldMs: waitMs },
       readAnswer,
     );
     // The call does not get the signal, because it would count the missing response against the

@@ -23,6 +23,8 @@ export interface CallLimits {
   /** The caller's original deadline, for error messages. Set if part of it has already elapsed. */
   readonly givenMs?: number | undefined;
   readonly signal: AbortSignal | undefined;
+  /** How long the request asks the server to delay its response, in ms. */
+  readonly heldMs?: number | undefined;
 }
 
 /** Returns `limits` with the deadline reduced to `leftMs`. */

@@ -28,7 +28,9 @@ export interface ClientOptions {
   /**
    * Time limit for connecting to a node, and again for its response, before the client tries
    * another node, in ms (1 to 600000). A sequence request with neither a claim nor a session must
-   * not be sent twice, so the client waits for its response until the deadline.
+   * not be sent twice, so the client waits for its response until the deadline. The client
+   * leaves a silent node earlier if another node answers as the leader. It checks for that at
+   * intervals of a twentieth of this time, and at least 100 ms.
    * @defaultValue 2000
    */
   readonly attemptTimeoutMs?: number | undefined;

@@ -173,7 +173,7 @@ export class TimestampQueue {
     const search = this.#currentSearch();
     const endpoint = search.next();
     if (endpoint === undefined) return this.#nextPass(search);
-    const { leaders, metrics, timers } = this.#context;
+    const { leaders, metrics, timers, watch } = this.#context;
     let total = 0;
     // The request is built once connected, so it includes callers that arrived while connecting.
     const request = (): GetTsRequest => {
@@ -184,7 +184,9 @@ export class TimestampQueue {
     metrics.set("tsoracle_client_in_flight", 1);
     // The attempt has no deadline. Each caller has one, and the last to leave abandons the attempt.
     this.#attempt = attempt(this.#context, endpoint, "getTs", request, Number.POSITIVE_INFINITY);
+    watch.begin(this.#attempt, "getTs");
     const reply = await this.#attempt.reply;
+    watch.end(this.#attempt, reply);
     this.#attempt = undefined;
     metrics.set("tsoracle_client_in_flight", 0);
     const result = this.#interpretReply(endpoint, reply, total);

@@ -25,6 +25,8 @@ export interface Attempt<T> {
    * the next attempt opens a new one.
    */
   abandon(why: string, connection: "keep" | "drop"): void;
+  /** Ends the attempt now, as if its timeout had expired. */
+  timeOut(why: string): void;
 }
 
 export interface AttemptContext {
@@ -93,6 +95,10 @@ class RunningAttempt<M extends Method> implements Attempt<Messages[M]["response"
     this.#lose(this.isSent ? connection : "keep", "abandoned", why);
   }
 
+  timeOut(why: string): void {
+    this.#lose(this.isSent ? "drop" : "keep", "deadline_exceeded", why);
+  }
+
   #connect(isProven: boolean): void {
     const { transport, timers, metrics } = this.#context;
     const onConnected = (result: Connected): void => {
@@ -122,7 +128,7 @@ class RunningAttempt<M extends Method> implements Attempt<Messages[M]["response"
     // outcome would be unknown. Such an attempt lasts until the caller abandons it at the deadline.
     if (REPEATS[this.#method] !== "once" && timeoutMs < leftMs) {
       this.#stopTimer = timers.afterKeepingAlive(timeoutMs, () =>
-        this.#lose("drop", "deadline_exceeded", `no answer within ${timeoutMs} ms`),
+        this.timeOut(`no answer within ${timeoutMs} ms`),
       );
     }
     this.isSent = true;

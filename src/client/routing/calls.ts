@@ -238,7 +238,9 @@ export class Call {
       attempts += 1;
       const running = attempt(this.#context, endpoint, method, request, this.#expiresAt);
       this.#attempt = running;
+      this.#context.watch.begin(running, method, this.#limits.heldMs);
       const reply = await running.reply;
+      this.#context.watch.end(running, reply);
       this.#attempt = undefined;
       const result = this.#interpretReply(endpoint, reply, read);
       if (result.type === "value") return result.value;

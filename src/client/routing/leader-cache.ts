@@ -60,6 +60,11 @@ export class LeaderCache {
     return entry === undefined ? undefined : { endpoint: entry.endpoint, epoch: entry.epoch };
   }
 
+  /** The epoch of the cached leader, if that is `endpoint`. */
+  epochOf(endpoint: Endpoint): Epoch | undefined {
+    return this.#entry?.endpoint === endpoint ? this.#entry.epoch : undefined;
+  }
+
   /**
    * Records that `endpoint` responded as the leader of `epoch`. Returns false, and changes nothing,
    * if a response from a later epoch has already been seen.

@@ -11,6 +11,7 @@ import type { Transport } from "../connection/transport.ts";
 import type { ResolvedOptions } from "../options.ts";
 import type { Attempt, AttemptContext } from "./attempt.ts";
 import { type Leader, LeaderCache } from "./leader-cache.ts";
+import { LeaderWatch } from "./leader-watch.ts";
 import { RetryPacer } from "./retry-pacer.ts";
 import { Search } from "./search.ts";
 
@@ -28,6 +29,7 @@ export interface RetryContext extends AttemptContext {
   readonly logger: Logger;
   readonly leaders: LeaderCache;
   readonly pacer: RetryPacer;
+  readonly watch: LeaderWatch;
   readonly newSearch: () => Search;
 }
 
@@ -66,15 +68,19 @@ export function createRetryContext(
     backoff: options.backoff,
     random: world.random,
   };
-  return {
+  const attempts: AttemptContext = {
     transport: world.transport,
     timers: world.timers,
     metrics,
     timeoutMs: options.attemptTimeoutMs,
+  };
+  return {
+    ...attempts,
     aborts,
     logger: options.logger,
     leaders,
     pacer,
+    watch: new LeaderWatch({ ...attempts, endpoints, secure: search.secure, leaders }),
     newSearch: () => new Search(search, world.timers.now()),
   };
 }

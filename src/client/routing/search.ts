@@ -92,6 +92,8 @@ export class Search {
         // If the request was sent, `recordAbandoned` has already updated the leader cache.
         if (verdict.reason === "abandoned") return undefined;
         leaders.forget(endpoint);
+        // The leader may have been found while this attempt was waiting.
+        if (verdict.reason === "deadline_exceeded") this.#preferLeader(now);
         this.#loss = `${endpoint}: ${verdict.detail}`;
         metrics.add("tsoracle_client_retries_total", 1, { reason: verdict.reason });
         return undefined;
@@ -131,8 +133,7 @@ export class Search {
    */
   resume(now: number, isCutShort: boolean): void {
     this.#lastWaitCutShort = isCutShort;
-    const leader = this.#context.leaders.leader(now)?.endpoint;
-    if (leader !== undefined) this.#remaining = withFirst(leader, this.#remaining);
+    this.#preferLeader(now);
   }
 
   /** Whether the search has seen a failure that explains the missing response. */
@@ -154,6 +155,11 @@ export class Search {
       : new OracleError("TSO_DEADLINE", `no answer ${within}${reason}`);
   }
 
+  #preferLeader(now: number): void {
+    const leader = this.#context.leaders.leader(now)?.endpoint;
+    if (leader !== undefined) this.#remaining = withFirst(leader, this.#remaining);
+  }
+
   #newPass(now: number): Endpoint[] {
     const { endpoints, leaders } = this.#context;
     this.#tried.clear();
@@ -165,8 +171,8 @@ export class Search {
   }
 
   #followHint(trailer: Uint8Array | undefined, now: number): void {
-    const { leaders, metrics } = this.#context;
-    const hint = this.#readHint(trailer);
+    const { leaders, metrics, secure } = this.#context;
+    const hint = readHint(trailer, secure, metrics);
     if (hint === undefined || this.#tried.has(hint.endpoint)) return;
     if (this.#redirects >= REDIRECTS_PER_SEARCH)
       return metrics.add("tsoracle_client_leader_redirect_total_cap_total", 1);
@@ -178,35 +184,37 @@ export class Search {
     this.#redirects += 1;
     this.#remaining = withFirst(hint.endpoint, this.#remaining);
   }
+}
 
-  /**
-   * Returns the leader in a hint. Returns `undefined` if the hint is empty, as during an election,
-   * or if its endpoint is not `host:port` or has a scheme that would turn encryption on or off.
-   */
-  #readHint(trailer: Uint8Array | undefined): Leader | undefined {
-    if (trailer === undefined) return undefined;
-    let hint: LeaderHint;
-    try {
-      hint = LeaderHint.decode(trailer);
-    } catch {
-      return this.#unusableHint(); // not protobuf: damaged, or not from a tsoracle server
-    }
-    const { leaderEndpoint, leaderEpoch } = hint;
-    if (leaderEndpoint === undefined || leaderEndpoint === "") return undefined;
-    const parsed = parseEndpoint(leaderEndpoint);
-    if (parsed === undefined) return this.#unusableHint();
-    const { endpoint, scheme } = parsed;
-    if (scheme !== undefined && (scheme === "https") !== this.#context.secure)
-      return this.#unusableHint();
-    return {
-      endpoint,
-      epoch: leaderEpoch === undefined ? undefined : epochFromParts(leaderEpoch.hi, leaderEpoch.lo),
-    };
+/**
+ * Returns the leader in a hint. Returns `undefined` if the hint is empty, as during an election, or
+ * if its endpoint is not `host:port` or has a scheme that would turn encryption on or off.
+ */
+export function readHint(
+  trailer: Uint8Array | undefined,
+  secure: boolean,
+  metrics: ClientMetrics,
+): Leader | undefined {
+  if (trailer === undefined) return undefined;
+  const unusable = (): undefined => {
+    metrics.add("tsoracle_client_leader_hint_decode_failures_total", 1);
+  };
+  let hint: LeaderHint;
+  try {
+    hint = LeaderHint.decode(trailer);
+  } catch {
+    return unusable(); // not protobuf: damaged, or not from a tsoracle server
   }
-
-  #unusableHint(): undefined {
-    this.#context.metrics.add("tsoracle_client_leader_hint_decode_failures_total", 1);
-  }
+  const { leaderEndpoint, leaderEpoch } = hint;
+  if (leaderEndpoint === undefined || leaderEndpoint === "") return undefined;
+  const parsed = parseEndpoint(leaderEndpoint);
+  if (parsed === undefined) return unusable();
+  const { endpoint, scheme } = parsed;
+  if (scheme !== undefined && (scheme === "https") !== secure) return unusable();
+  return {
+    endpoint,
+    epoch: leaderEpoch === undefined ? undefined : epochFromParts(leaderEpoch.hi, leaderEpoch.lo),
+  };
 }
 
 function withFirst(first: Endpoint, others: readonly Endpoint[]): Endpoint[] {

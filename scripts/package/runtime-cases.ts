@@ -56,6 +56,13 @@ const CASES: Readonly<Record<string, () => Promise<void>>> = {
     }
   },
 
+  async verify() {
+    const { address } = await serve([NODE], "file", "--state-dir", folder());
+    const { status, stderr } = command("verify", "--duration", "2s", "--endpoints", address);
+    const isRefused = status === 2 && stderr.includes("run it on Node");
+    assert.ok(/\/node$/.test(RUNTIME) ? status === 0 : isRefused, stderr);
+  },
+
   async "serve file"() {
     const args = ["file", "--state-dir", folder()];
     const first = await serve([RUNTIME, ...BEFORE], ...args);

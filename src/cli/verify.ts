@@ -72,6 +72,13 @@ export function addVerify(program: Command): void {
 }
 
 async function run(flags: VerifyFlags): Promise<void> {
+  // On these runtimes `process.hrtime` counts from the start of each process, so the times of the
+  // load-generating processes cannot be compared, and a correct server would be reported as broken.
+  for (const runtime of ["Bun", "Deno"])
+    if (runtime.toLowerCase() in process.versions)
+      throw usageError(
+        `verify does not work on ${runtime}, whose processes do not share a monotonic clock: run it on Node. The servers may use any runtime`,
+      );
   const { duration, rate } = flags;
   const calls = (duration / 1_000) * rate;
   if (calls > CALLS_MAX)

@@ -284,7 +284,7 @@ describe("a cluster of one node", () => {
     const other = { ...flags, "data-dir": processes.directory(), "tso-peers": "1=127.0.0.1:1" };
     const { code, stderr } = await run([...argsOf(other), "--init", "--log", "error"]);
     expect({ code, stderr }).toEqual({
-      code: 2,
+      code: 1,
       stderr: expect.stringContaining(
         `TSO_INVALID_OPTION: cannot listen on ${flags["peers"]?.slice(2)}: `,
       ),

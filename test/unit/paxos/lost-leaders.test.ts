@@ -1,6 +1,8 @@
 /** Leaders that die: the others notice it, and do not wait for an election timeout (rule E6). */
 import { afterEach, expect, test } from "vitest";
 import { createPrng } from "../../../src/base/prng.ts";
+import { FaultyDisk } from "../../../src/testing/faulty-disk.ts";
+import { type Deferred, deferred } from "../../support/deferred.ts";
 import { NodeWorld } from "../../support/paxos/node-world.ts";
 
 /** Much less than an election timeout, and much more than three rounds of messages. */
@@ -37,4 +39,37 @@ test.each([0, 20, 100, 400])("one that dies %i ms after it took over", async (af
   expect(await loseLeader()).toBeLessThan(SOON_MS);
   await world.pass(afterMs);
   expect(await loseLeader()).toBeLessThan(SOON_MS);
+});
+
+test("a restarted node that is still applying a long log lets another one lead (E4)", async () => {
+  world = new NodeWorld(3, 1);
+  let reads: Deferred<void> | undefined;
+  const before = ({ name }: { readonly name: string }) =>
+    name === "readPart" ? reads?.promise : undefined;
+  world.setDisk(3, new FaultyDisk({ before }));
+  await world.startAll();
+  await world.apply("one");
+  await (await world.leader()).node.transferLeadership({ to: world.ids[0] });
+  await world.apply("two");
+  const { node } = await world.leader();
+  await Promise.all(Array.from({ length: 10_500 }, () => node.propose(Uint8Array.of(120))));
+  await world.pass(500);
+  await world.running(3).node.close();
+  await world.start(3, {
+    transport: (claim, receiver) => {
+      reads = deferred(); // the log is open by now, and its entries are read again to be applied
+      return world.network.transport("node-3:7000")(claim, receiver);
+    },
+  });
+  await world.pass(1_000);
+  world.lines.length = 0;
+  world.crash(node.node);
+  await world.pass(SOON_MS);
+  const roles = world.lines.filter(({ event }) => event === "role-changed");
+  expect(world.running(3).machine.commands.length).toBeLessThan(500);
+  reads?.resolve();
+  expect(roles).toMatchObject([
+    { node: 2, role: "candidate" },
+    { node: 2, role: "leader" },
+  ]);
 });

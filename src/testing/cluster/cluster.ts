@@ -520,7 +520,7 @@ export class Cluster {
       return;
     }
     const arrivals = this.lanes.swallows(process, index, message)
-      ? []
+      ? this.network.lose()
       : this.network.send(this.#now, process.index, index, estimateBytes(message));
     const traced =
       this.#tracer?.sent(process, to, message, this.#fateOf(process.index, index, arrivals)) ?? 0;

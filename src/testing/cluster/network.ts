@@ -68,11 +68,8 @@ export class Network {
   send(now: number, from: number, to: number, bytes: number): Arrivals {
     const { loss, duplication, reordering } = this.#settings;
     const link = this.#link(from, to);
+    if (link.cut || (!link.clean && loss > 0 && this.#prng.chance(loss))) return this.lose();
     this.sent += 1;
-    if (link.cut || (!link.clean && loss > 0 && this.#prng.chance(loss))) {
-      this.lost += 1;
-      return NEVER;
-    }
     let at = this.#transmit(now, link, bytes) + this.#latency(link);
     if (link.clean || reordering === 0 || !this.#prng.chance(reordering)) {
       at = Math.max(at, link.lastAt);
@@ -83,6 +80,13 @@ export class Network {
     if (link.clean || duplication === 0 || !this.#prng.chance(duplication)) return [at];
     this.doubled += 1;
     return [at, at + this.#latency(link) * (1 + this.#prng.below(20))];
+  }
+
+  /** Counts a message that is sent but never arrives. */
+  lose(): Arrivals {
+    this.sent += 1;
+    this.lost += 1;
+    return NEVER;
   }
 
   /** Cuts these links and opens all others. Messages in flight still arrive. */

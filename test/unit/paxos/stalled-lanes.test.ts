@@ -57,7 +57,7 @@ describe("a cluster", () => {
     return world.timers.now() - from;
   }
 
-  const logged = (event: string) => world.lines.filter((line) => line.event === event);
+  const logged = (event: string) => world.lines.filter((line) => line["event"] === event);
   const redials = () => network.connections.filter(({ dialledAt }) => dialledAt > began);
   const isBulkOfLeader = ({ from, lane }: LaneFrame): boolean => from === leader && lane === "bulk";
 

@@ -159,8 +159,10 @@ function attempt(way: Way): void {
     const [installer = "", ...options] = way.install;
     run(user, installer, options, ENVIRONMENT);
     const [node = "", ...before] = way.node ?? [process.execPath];
+    // A linked checkout finds pg among its own development dependencies.
+    const environment = { ...ENVIRONMENT, HAS_PG: `${way.name.endsWith("checkout")}` };
     for (const program of way.programs ?? ["program.mjs", "program.cjs"])
-      run(user, node, [...before, program], ENVIRONMENT);
+      run(user, node, [...before, program], environment);
     console.log(`${way.name}: ok, ${((performance.now() - started) / 1000).toFixed(1)} s`);
   } catch (error) {
     console.log(`${way.name}: FAILED\n${error instanceof Error ? error.message : error}`);

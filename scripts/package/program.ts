@@ -40,7 +40,7 @@ async function main(): Promise<void> {
   if (!(refused instanceof OracleError)) throw refused;
   if (Timestamps.toDate(timestamp).getUTCFullYear() < 2026 || start !== 0n)
     throw new Error(`timestamp ${timestamp}, and the first invoice is ${start}`);
-  await checkWithoutPg();
+  if (process.env["HAS_PG"] !== "true") await checkWithoutPg();
 }
 
 /** The user has not installed `pg`, so the store cannot connect and must say what is missing. */

@@ -28,6 +28,8 @@
  * @module tsoracle/app
  */
 
+import "../base/requires-newer-node.ts";
+
 export { OracleError } from "../base/errors.ts";
 export type { Logger } from "../base/logger.ts";
 export type { Channel } from "../channels/channel.ts";

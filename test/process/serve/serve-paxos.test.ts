@@ -147,8 +147,16 @@ describe("wrong usage is refused before anything is touched, with 2 and the reas
     ["a node id that no founder can have", { "node-id": "0" }, ['"0"', "1 to 4294967294"]],
     ["an engine that does not exist", { storage: "sqlite" }, ["sqlite", "wal, rocksdb"]],
     ["a tick that is too long", { "tick-interval": "2s" }, ['"2s"', "1ms to 1s"]],
-    ["an election timeout that is too short", { "election-timeout": "99ms" }, ['"99ms"', "100ms to 60s"]],
-    ["both an election timeout and a tick", { "election-timeout": "300ms", "tick-interval": "20ms" }, ["--election-timeout 300ms", "--tick-interval 20ms"]],
+    [
+      "an election timeout that is too short",
+      { "election-timeout": "99ms" },
+      ['"99ms"', "100ms to 60s"],
+    ],
+    [
+      "both an election timeout and a tick",
+      { "election-timeout": "300ms", "tick-interval": "20ms" },
+      ["--election-timeout 300ms", "--tick-interval 20ms"],
+    ],
   ])("%s", async (_, flags, named) => {
     expectUsageError(await runInProcess(argsOf(flags)), named);
   });

@@ -4,15 +4,24 @@ import type { Command, Option } from "commander";
 import { describe, expect, test } from "vitest";
 import { createProgram } from "../../src/cli/main.ts";
 import { applyConfigFile } from "../../src/cli/options/config.ts";
+import { formatDuration } from "../../src/cli/options/values.ts";
 import { DEFAULT_LIMITS } from "../../src/oracle/rules/limits.ts";
+import { resolveCoreOptions } from "../../src/paxos/core/model/options.ts";
 
 const page = readFileSync(
   new URL("../../docs/reference/configuration.md", import.meta.url),
   "utf8",
 );
 
-/** The stored limits have no default in commander, because a default must never raise a limit. */
-const LIMIT_DEFAULTS: Readonly<Record<string, number>> = {
+const core = resolveCoreOptions();
+
+/**
+ * These options have no default in commander: a default must never raise a stored limit, and the
+ * two timing options exclude each other.
+ */
+const IMPLIED_DEFAULTS: Readonly<Record<string, number | string>> = {
+  "--election-timeout": formatDuration(core.electionTicks * core.tickMs),
+  "--tick-interval": formatDuration(core.tickMs),
   "--max-seq-keys": DEFAULT_LIMITS.maxKeys,
   "--max-seq-count": DEFAULT_LIMITS.maxCount,
   "--max-seq-batch-keys": DEFAULT_LIMITS.maxBatchKeys,
@@ -71,7 +80,7 @@ function parseRows(text: string): readonly Row[] {
 async function describeOption(command: Command, option: Option): Promise<Row> {
   const { flags, long = "", envVar, defaultValueDescription } = option;
   const key = long.slice(2);
-  const value: unknown = defaultValueDescription ?? option.defaultValue ?? LIMIT_DEFAULTS[long];
+  const value: unknown = defaultValueDescription ?? option.defaultValue ?? IMPLIED_DEFAULTS[long];
   return {
     flags,
     variable: envVar,

@@ -1,6 +1,6 @@
 /** Leaders that die: the others notice it, and do not wait for an election timeout (rule E6). */
 import { afterEach, expect, test } from "vitest";
-import { createPrng } from "../../../src/base/prng.ts";
+import { createPrng, prngFrom } from "../../../src/base/prng.ts";
 import { FaultyDisk } from "../../../src/testing/faulty-disk.ts";
 import { type Deferred, deferred } from "../../support/deferred.ts";
 import { NodeWorld } from "../../support/paxos/node-world.ts";
@@ -47,7 +47,17 @@ test("a restarted node that is still applying a long log lets another one lead (
   const before = ({ name }: { readonly name: string }) =>
     name === "readPart" ? reads?.promise : undefined;
   world.setDisk(3, new FaultyDisk({ before }));
-  await world.startAll();
+  await world.start(1);
+  // Node 2 is not told of the leader's death and draws long delays, so node 3 would be first.
+  await world.start(2, {
+    random: prngFrom(() => 0.99),
+    transport: (claim, receiver) =>
+      world.network.transport("node-2:7000")(claim, {
+        ...receiver,
+        onConnectionLost: () => undefined,
+      }),
+  });
+  await world.start(3);
   await world.apply("one");
   await (await world.leader()).node.transferLeadership({ to: world.ids[0] });
   await world.apply("two");
@@ -56,6 +66,7 @@ test("a restarted node that is still applying a long log lets another one lead (
   await world.pass(500);
   await world.running(3).node.close();
   await world.start(3, {
+    random: prngFrom(() => 0),
     transport: (claim, receiver) => {
       reads = deferred(); // the log is open by now, and its entries are read again to be applied
       return world.network.transport("node-3:7000")(claim, receiver);
@@ -64,7 +75,7 @@ test("a restarted node that is still applying a long log lets another one lead (
   await world.pass(1_000);
   world.lines.length = 0;
   world.crash(node.node);
-  await world.pass(SOON_MS);
+  await world.pass(2_900);
   const roles = world.lines.filter(({ event }) => event === "role-changed");
   expect(world.running(3).machine.commands.length).toBeLessThan(500);
   reads?.resolve();

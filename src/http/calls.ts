@@ -58,6 +58,7 @@ export class Calls implements Oracle {
     request: Messages[M]["request"],
   ): Promise<Messages[M]["response"]> {
     const message = codecOf(method).encodeRequest(request);
+    let waitUntil: number | undefined;
     for (let pauseMs = PAUSE_MS.first; ; pauseMs = Math.min(2 * pauseMs, PAUSE_MS.last)) {
       const local = await this.#send(method, message, undefined);
       // A follower answers the frontier with zeros and a hint.
@@ -69,7 +70,8 @@ export class Calls implements Oracle {
         if (remote.type === "answer" && remote.hint === undefined) return remote.value;
         missed = readFailure(method, remote, leader);
       }
-      if (performance.now() + pauseMs > this.#startedAt + LEADER_WAIT_MS)
+      waitUntil ??= Math.min(performance.now() + LEADER_WAIT_MS, this.#startedAt + DEADLINE_MS);
+      if (performance.now() + pauseMs > waitUntil)
         throw new Problem("TSO_NO_LEADER", missed.reason);
       await new Promise((resolve) => setTimeout(resolve, pauseMs));
     }

@@ -6,7 +6,7 @@ import type { OnAnswer } from "../grpc/core/client-unary.ts";
 import { type Caller, type Field, FORWARDED_USER_HEADER } from "../grpc/core/service.ts";
 import { createChannel } from "../grpc/create-channel.ts";
 import { contextOptions } from "../net/certificates.ts";
-import type { Endpoint } from "../net/endpoint.ts";
+import { type Endpoint, parseEndpoint } from "../net/endpoint.ts";
 import { bareHost } from "../net/host.ts";
 import { isLoopbackHost } from "../net/loopback.ts";
 import { CLIENT_USE, type ClientSecurity, clientSecurity } from "../net/tls.ts";
@@ -23,6 +23,8 @@ export interface ForwarderOptions {
 const LIMITS = { connectTimeoutMs: 3_000, keepaliveMs: 30_000, idleMs: 600_000 };
 /** A connection on which the leader has been silent for this many ms gets no further calls. */
 const UNANSWERED_MS = 5_000;
+/** The time that a replaced leader has to answer its calls, as it does after a hand-over, in ms. */
+const REPLACED_MS = 200;
 const FORWARDABLE = /^[ -~]{1,4096}$/;
 /**
  * No user can have this name. A call without any name would get the rights of this node's
@@ -39,8 +41,15 @@ const FORWARDING_USE = {
   forPlain: `set ${SERVER_USE.cert} on every node or on none`,
 };
 
+interface ForwardedCall {
+  readonly endpoint: Endpoint;
+  readonly onAnswer: OnAnswer;
+  readonly cancel: () => void;
+}
+
 export class Forwarder {
   readonly #options: ForwarderOptions;
+  readonly #inFlight = new Set<ForwardedCall>();
   #tls: ListenerTls | undefined;
   #security: ClientSecurity | undefined;
   #leader: { readonly endpoint: Endpoint; readonly channel: Channel } | undefined;
@@ -62,8 +71,28 @@ export class Forwarder {
     onAnswer: OnAnswer,
   ): () => void {
     const credential = this.#chooseCredential(endpoint, caller);
-    const advised: OnAnswer = (end, answer) => onAnswer(addAdvice(end), answer);
-    return this.#channelTo(endpoint).call(path, message, advised, [credential]);
+    const channel = this.#channelTo(endpoint);
+    const cancel = (): void => {
+      if (this.#inFlight.delete(call)) cancelCall();
+    };
+    const onEnd: OnAnswer = (end, answer) => {
+      this.#inFlight.delete(call);
+      onAnswer(addAdvice(end), answer);
+    };
+    const call = { endpoint, onAnswer, cancel };
+    this.#inFlight.add(call);
+    const cancelCall = channel.call(path, message, onEnd, [credential]);
+    return cancel;
+  }
+
+  /**
+   * Ends the calls to any earlier leader, which may have fallen silent.
+   * @param address the new leader's, or `undefined` if it is this node.
+   */
+  onLeader(address: string | undefined): void {
+    const leader = parseEndpoint(address ?? "")?.endpoint;
+    const calls = [...this.#inFlight].filter(({ endpoint }) => endpoint !== leader);
+    if (calls.length > 0) setTimeout(() => this.#abandon(calls), REPLACED_MS).unref();
   }
 
   /** Reconnects, because the leader recognises only its current and previous certificate. */
@@ -77,6 +106,14 @@ export class Forwarder {
   close(): void {
     this.#leader?.channel.close();
     this.#leader = undefined;
+  }
+
+  #abandon(calls: readonly ForwardedCall[]): void {
+    const reason = "it did not answer, and another node has become the leader";
+    for (const call of calls.filter((each) => this.#inFlight.has(each))) {
+      call.cancel();
+      call.onAnswer({ type: "lost", isUnprocessed: false, isUnreadable: false, reason }, undefined);
+    }
   }
 
   #chooseCredential(endpoint: Endpoint, caller: Caller): Field {

@@ -129,6 +129,11 @@ export class HttpPort {
     this.#parts.forwarder.renew(tls);
   }
 
+  /** @param address the address of a new leader, or `undefined` if it is this node. */
+  onLeader(address: string | undefined): void {
+    this.#parts.forwarder.onLeader(address);
+  }
+
   /** Stops accepting connections. Requests in progress have `graceMs` to finish. */
   async close(graceMs: number): Promise<void> {
     const closed = new Promise((resolve) => this.#server.close(resolve));

@@ -130,6 +130,7 @@ export class OracleServer {
     void own?.health.follow(serving.states());
     this.address = own?.address;
     this.#http = own?.http?.opened;
+    if (this.#http !== undefined) void announceLeaders(serving, this.#http);
     this.httpAddress = own?.http?.address;
     this.#startedAtMs = startedAtMs;
     if (options.heartbeatMs > 0)
@@ -436,6 +437,12 @@ async function listenForHttp(at: Address, parts: ListenParts): Promise<HttpPort>
     },
     reportBug: (error) => serving.reportBug(error),
   });
+}
+
+async function announceLeaders(serving: Serving, http: HttpPort): Promise<void> {
+  for await (const state of serving.states())
+    if (state.type === "serving") http.onLeader(undefined);
+    else if (state.hint.endpoint !== undefined) http.onLeader(state.hint.endpoint);
 }
 
 /** @throws OracleError TSO_INVALID_OPTION */

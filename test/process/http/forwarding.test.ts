@@ -1,5 +1,8 @@
 /** How a follower passes HTTP requests to the leader, and with whose rights. */
+import { once } from "node:events";
 import { mkdtempSync, rmSync } from "node:fs";
+import { createServer } from "node:http2";
+import type { AddressInfo } from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { describe, expect, onTestFinished, test } from "vitest";
@@ -79,6 +82,41 @@ test("the outcome is unknown if the leader is lost during the call", async () =>
   expect(await answer).toMatchObject(problem(503, "TSO_OUTCOME_UNKNOWN", "again", "unknown"));
   commit.resolve("committed");
 });
+
+test.each(["this node", "a third node"])(
+  "requests leave a silent leader when %s has replaced it",
+  async (successor) => {
+    const [silent, third] = [await listenSilently(), await startApi()];
+    const follower = await startApi({}, silent.address);
+    const timestamp = follower.send("POST /v1/timestamps");
+    const number = follower.send(NEXT, claimed("a"));
+    await silent.hasCalls(2);
+
+    if (successor === "this node") follower.driver.lead();
+    else await follow(follower, third.server.address ?? "");
+    expect((await timestamp).status).toBe(200);
+    expect(await number).toMatchObject(
+      problem(503, "TSO_OUTCOME_UNKNOWN", "another node has become the leader", "unknown"),
+    );
+    expect(await follower.send(NEXT, claimed("a"))).toMatchObject(GRANTED);
+  },
+);
+
+/** A server that accepts calls and never answers them. */
+async function listenSilently() {
+  let calls = 0;
+  const server = createServer().on("stream", (stream) => {
+    calls += 1;
+    stream.on("error", () => undefined);
+  });
+  server.on("session", (session) => onTestFinished(() => session.destroy()));
+  await once(server.listen(0, "127.0.0.1"), "listening");
+  onTestFinished(() => void server.close());
+  return {
+    address: `127.0.0.1:${(server.address() as AddressInfo).port}`,
+    hasCalls: (count: number) => expect.poll(() => calls).toBe(count),
+  };
+}
 
 test("the leader checks a forwarded token against its own rules", async () => {
   const { leader, follower } = await startPair({ access: ACCESS });

@@ -11,6 +11,7 @@ import {
   union,
   whole,
 } from "../../base/encoding/shape.ts";
+import { U64_MAX } from "../../base/encoding/u64.ts";
 import { OracleError } from "../../base/errors.ts";
 import { NAMES_MAX } from "./definition.ts";
 import { VALUE_BYTES_MAX } from "./values.ts";
@@ -98,7 +99,14 @@ export const entryCodec = createCodec(
   "an entry of a defined machine",
   110,
   union<MachineEntry, "type">("type", {
-    calls: [1, record({ batch: batchShape, timestamp: u64 })],
+    calls: [
+      1,
+      refined(record({ batch: batchShape, timestamp: u64 }), ({ batch, timestamp }) =>
+        timestamp + BigInt(batch.calls.length - 1) > U64_MAX
+          ? "expected a 64-bit timestamp for every call"
+          : undefined,
+      ),
+    ],
     activate: [2, record({ from: whole(), to: capabilitiesShape })],
     check: [3, record({ hash: whole(), numbersHash: whole() })],
   }),

@@ -13,7 +13,7 @@ import {
 } from "../../base/encoding/shape.ts";
 import { OracleError } from "../../base/errors.ts";
 import { type Capabilities, capabilitiesShape, type SessionId, sessionIdShape } from "./entries.ts";
-import { toKey } from "./keys.ts";
+import { type Key, toKey } from "./keys.ts";
 import { createRows, type Rows, toRowBytes, toStoredRow } from "./table.ts";
 import { decodeValue, encodeValue } from "./values.ts";
 
@@ -178,8 +178,17 @@ export function restoreChunk(state: MachineState, encoded: Uint8Array): void {
     for (const { serial, result } of chunk.results) session.results.set(serial, result);
   } else {
     const rows = openRows(state, chunk.table);
-    for (const { key, row } of chunk.rows)
-      rows.set(toKey(chunk.table, decodeValue(key)), toStoredRow(row));
+    for (const { key, row } of chunk.rows) rows.set(decodeKey(chunk.table, key), toStoredRow(row));
+  }
+}
+
+function decodeKey(table: string, encoded: Uint8Array): Key {
+  try {
+    return toKey(table, decodeValue(encoded));
+  } catch (cause) {
+    throw new OracleError("TSO_WRONG_FORMAT", `a snapshot has a malformed key in table ${table}`, {
+      cause,
+    });
   }
 }
 

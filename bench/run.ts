@@ -6,12 +6,10 @@
 import { spawnSync } from "node:child_process";
 
 const SUITES = new Map([
+  ["table", "the published comparison with Rust tsoracle, etcd and PostgreSQL"],
   ["checkout", "getTs and getSeq, compared with another built checkout"],
-  ["rust", "a single server or a cluster, compared with Rust tsoracle"],
-  ["standalone", "a cluster, compared with a single server and counters in PostgreSQL and etcd"],
   ["standalone-failover", "how long clients wait after the leader is killed, paused or stalled"],
-  ["postgres", "`tsoracle serve postgres`, compared with a counter row in the same database"],
-  ["etcd", "`tsoracle serve etcd`, compared with the other drivers"],
+  ["deployments", "getTs and getSeq on each driver of `tsoracle serve`"],
   ["sessions", "getSeq with and without client sessions"],
   ["access", "GetTs with and without access rules"],
   ["http", "timestamps over HTTP, compared with a bare node:http server"],
@@ -20,7 +18,7 @@ const SUITES = new Map([
   ["lease-handover", "how long a waiter takes to start after a lease is released"],
   ["keys", "time and memory with up to a million sequences"],
   ["log", "the replicated log, compared with etcd"],
-  ["app", "commands of `startNode`, compared with etcd, and the delay caused by a snapshot"],
+  ["app", "how a snapshot delays the commands of `startNode`"],
   ["log-failover", "failover time of the replicated log, compared with etcd"],
   ["tenants", "latency while an application on the same log misbehaves"],
   ["floods", "latency while a hostile client floods the server"],

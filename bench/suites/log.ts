@@ -6,15 +6,12 @@
  *
  *     npm run bench -- log --only put --rounds 3
  */
-import { mkdirSync } from "node:fs";
-import { join } from "node:path";
 import { clusterSide, inProcessSide, startNodes } from "../support/cluster-sides.ts";
 import { startEtcd, startMap } from "../support/clusters.ts";
-import { FloorCaller } from "../support/floor.ts";
+import { floorSide } from "../support/floor.ts";
 import { ETCD_PUT, MAP_PUT } from "../support/puts.ts";
 import { type Bench, type Part, type Place, runBenches } from "../support/rounds.ts";
-import { start } from "../support/served.ts";
-import { type Side, servedSide } from "../support/sides.ts";
+import type { Side } from "../support/sides.ts";
 
 type SideName = "etcd" | "map" | "floor" | "propose";
 
@@ -34,7 +31,6 @@ const BENCHES: readonly Bench<SideName>[] = [
       { side: "floor", callers: 1 },
       { side: "propose", callers: 1 },
     ],
-    aim: { figure: "p50Us", atMost: 3 },
   },
   { name: "propose-64", parts: propose(64) },
   { name: "propose-1024", parts: propose(1_024) },
@@ -51,12 +47,7 @@ async function openSide(side: SideName, { directory, profile }: Place): Promise<
     case "map":
       return clusterSide(await startMap(directory), MAP_PUT);
     case "floor":
-      mkdirSync(directory);
-      return servedSide(
-        "entries",
-        await start({ script: "baseline/stream-echo.ts" }),
-        (address) => new FloorCaller(address, join(directory, "file")),
-      );
+      return floorSide({ echoes: 1, hasFlush: true }, directory);
     case "propose":
       return inProcessSide(
         "entries",

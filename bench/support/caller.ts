@@ -10,6 +10,7 @@ import { join } from "node:path";
 import { pathToFileURL } from "node:url";
 import type * as Client from "tsoracle/client";
 import { AwaitingCaller } from "./awaiting-caller.ts";
+import { EtcdCounter } from "./etcd-counter.ts";
 import { http1Caller } from "./http1-caller.ts";
 import { http2Caller } from "./http2-caller.ts";
 import { ETCD_PUT } from "./puts.ts";
@@ -74,6 +75,8 @@ function callerOf(name: string): Caller {
       return http2Caller(address, GET_TS, [["authorization", `Bearer ${TOKEN}`]]);
     case "etcd-put":
       return http2Caller(address, ETCD_PUT);
+    case "etcd-counter":
+      return new EtcdCounter(address);
     case "client":
     case "shared":
     case "alone": {

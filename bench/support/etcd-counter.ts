@@ -3,7 +3,7 @@
  * the key is unchanged since it was read, and otherwise retries with the new value.
  */
 import { BinaryReader, BinaryWriter } from "@bufbuild/protobuf/wire";
-import { Client, credentials, type ServiceError } from "@grpc/grpc-js";
+import { type Http2Method, http2Method } from "./http2-caller.ts";
 import type { Caller, CallFigures, Load } from "./sides.ts";
 
 /** The key's value and the revision that wrote it; both 0 before the first write. */
@@ -17,13 +17,12 @@ interface Swap extends Seen {
 }
 
 const KEY = "counter";
-const identity = (bytes: Buffer): Buffer => bytes;
 
 export class EtcdCounter implements Caller {
-  readonly #client: Client;
+  readonly #txn: Http2Method;
 
   constructor(address: string) {
-    this.#client = new Client(address, credentials.createInsecure());
+    this.#txn = http2Method(address, "/etcdserverpb.KV/Txn");
   }
 
   /** Counts the numbers allocated, not the attempts. */
@@ -52,29 +51,15 @@ export class EtcdCounter implements Caller {
     };
   }
 
-  async close(): Promise<void> {
-    this.#client.close();
+  close(): Promise<void> {
+    return this.#txn.close();
   }
 
-  #swap(seen: Seen): Promise<Swap> {
+  async #swap(seen: Seen): Promise<Swap> {
     const next = seen.value + 1;
-    return new Promise((resolve, reject) => {
-      this.#client.makeUnaryRequest(
-        "/etcdserverpb.KV/Txn",
-        identity,
-        identity,
-        request(seen.revision, next),
-        (error: ServiceError | null, reply) => {
-          if (error !== null || reply === undefined) return reject(error);
-          const { succeeded, headerRevision, found } = read(reply);
-          resolve(
-            succeeded
-              ? { succeeded, value: next, revision: headerRevision }
-              : { succeeded, ...found },
-          );
-        },
-      );
-    });
+    const reply = await this.#txn.call(request(seen.revision, next), read);
+    const { succeeded, headerRevision: revision, found } = reply;
+    return succeeded ? { succeeded, value: next, revision } : { succeeded, ...found };
   }
 }
 

@@ -56,10 +56,16 @@ export function medianRatio(
   figure: keyof Measurement,
   rounds: readonly (readonly Measurement[])[],
 ): number {
-  return median(
-    rounds.map(
-      ([first, second]) => (second?.[figure] ?? Number.NaN) / (first?.[figure] ?? Number.NaN),
-    ),
+  return median(ratios(figure, rounds));
+}
+
+/** Returns the ratio of the second side to the first for each round. */
+export function ratios(
+  figure: keyof Measurement,
+  rounds: readonly (readonly Measurement[])[],
+): readonly number[] {
+  return rounds.map(
+    ([first, second]) => (second?.[figure] ?? Number.NaN) / (first?.[figure] ?? Number.NaN),
   );
 }
 

@@ -1,47 +1,70 @@
-import { open } from "node:fs/promises";
-import { Client, credentials } from "@grpc/grpc-js";
-import type { Caller, CallFigures, Load } from "./sides.ts";
+/** The minimum cost of a call: the round trips and the flush that it needs, and nothing else. */
+import { once } from "node:events";
+import { closeSync, fdatasyncSync, mkdirSync, openSync, writeSync } from "node:fs";
+import { connect } from "node:net";
+import { join } from "node:path";
+import { start } from "./served.ts";
+import { runCalls, type Side } from "./sides.ts";
 
-/** Measures the minimum cost of a decided entry: one flush and one inter-process round trip. */
-export class FloorCaller implements Caller {
-  readonly #client: Client;
-  readonly #path: string;
+export interface Floor {
+  /** Consecutive round trips over TCP to another process. */
+  readonly echoes: number;
+  readonly hasFlush: boolean;
+}
 
-  constructor(address: string, path: string) {
-    this.#client = new Client(address, credentials.createInsecure());
-    this.#path = path;
-  }
+const MESSAGE = Buffer.alloc(32, 1);
+const RECORD = Buffer.alloc(512, 1);
+/** The file is written in advance, so that a flush does not have to update its size. */
+const FILE_BYTES = 1024 * 1024;
 
-  async run({ seconds }: Load): Promise<CallFigures> {
-    const file = await open(this.#path, "w");
-    const record = Buffer.alloc(512, 1);
-    await file.write(Buffer.alloc(8 * 1024 * 1024), 0, undefined, 0);
-    await file.datasync();
-    const identity = (bytes: Buffer): Buffer => bytes;
-    const stream = this.#client.makeBidiStreamRequest("/bench.Echo/Stream", identity, identity);
-    let answered = (): void => undefined;
-    stream.on("data", () => answered());
-    const latenciesUs = new Float64Array(Math.ceil(100_000 * seconds));
-    const began = performance.now();
-    let calls = 0;
-    for (let before = began; before < began + seconds * 1000; ) {
-      await file.write(record, 0, record.length, (calls * record.length) % (8 * 1024 * 1024));
-      await file.datasync();
+/** Makes one call at a time, whatever the load. Creates `directory`. */
+export async function floorSide({ echoes, hasFlush }: Floor, directory: string): Promise<Side> {
+  const server = await start({ script: "baseline/tcp-echo.ts" });
+  const [host, port] = server.address.split(":");
+  const socket = connect({ host, port: Number(port), noDelay: true });
+  await once(socket, "connect");
+  let onEcho = (): void => undefined;
+  socket.on("data", () => onEcho());
+
+  mkdirSync(directory, { recursive: true });
+  const file = openSync(join(directory, "floor"), "w");
+  writeSync(file, Buffer.alloc(FILE_BYTES));
+  fdatasyncSync(file);
+  let position = 0;
+
+  const call = async (): Promise<void> => {
+    for (let echo = 0; echo < echoes; echo++)
       await new Promise<void>((resolve) => {
-        answered = resolve;
-        stream.write(record);
+        onEcho = resolve;
+        socket.write(MESSAGE);
       });
-      const after = performance.now();
-      latenciesUs[calls++] = (after - before) * 1000;
-      before = after;
-    }
-    const took = (performance.now() - began) / 1000;
-    stream.end();
-    await file.close();
-    return { calls, seconds: took, latenciesUs: latenciesUs.subarray(0, calls) };
-  }
-
-  async close(): Promise<void> {
-    this.#client.close();
-  }
+    if (!hasFlush) return;
+    writeSync(file, RECORD, 0, RECORD.length, position);
+    fdatasyncSync(file);
+    position = (position + RECORD.length) % FILE_BYTES;
+  };
+  await runCalls(call, { callers: 1, seconds: 0.5 });
+  return {
+    unit: "rpc",
+    measure: async (load) => {
+      // So little code needs less time than the side that it is compared with.
+      const { calls, seconds, p50Us, p99Us } = await runCalls(call, {
+        callers: 1,
+        seconds: load.seconds / 4,
+      });
+      return {
+        perSecond: calls / seconds,
+        p50Us,
+        p99Us,
+        flushesPerRequest: Number(hasFlush),
+        otherCores: Number.NaN,
+      };
+    },
+    close: async () => {
+      socket.end();
+      await once(socket, "close");
+      closeSync(file);
+      await server.close();
+    },
+  };
 }

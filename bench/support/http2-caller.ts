@@ -11,12 +11,28 @@ import type { Method } from "./raw-caller.ts";
 
 const NEVER_MS = 2 ** 31;
 
+export interface Http2Method {
+  /** Resolves with what `decode` returns for the reply. */
+  call<Reply>(request: Uint8Array, decode: (message: Uint8Array) => Reply): Promise<Reply>;
+  close(): Promise<void>;
+}
+
+type Metadata = readonly (readonly [string, string])[];
+
 /** Each call resolves with the number of calls completed so far. */
 export function http2Caller(
   address: string,
   { path, request }: Method,
-  metadata: readonly (readonly [string, string])[] = [],
+  metadata: Metadata = [],
 ): AwaitingCaller {
+  const method = http2Method(address, path, metadata);
+  let calls = 0n;
+  const count = (): bigint => ++calls;
+  return new AwaitingCaller(() => method.call(request, count), method.close);
+}
+
+/** Opens one connection for calls of the method at `path`. */
+export function http2Method(address: string, path: string, metadata: Metadata = []): Http2Method {
   const head = requestBlock({
     isSecure: false,
     authority: address,
@@ -25,18 +41,18 @@ export function http2Caller(
     metadata,
   });
   const connected = connect(address);
-  let calls = 0n;
-  const ask = async (): Promise<bigint> => {
-    const socket = await connected;
-    return new Promise((resolve, reject) => {
-      socket.call(head, request, (end, message) => {
-        calls += 1n;
-        if (message === undefined) reject(new Error(JSON.stringify(end)));
-        else resolve(calls);
+  return {
+    call: async (request, decode) => {
+      const socket = await connected;
+      return new Promise((resolve, reject) => {
+        socket.call(head, request, (end, message) => {
+          if (message === undefined) reject(new Error(JSON.stringify(end)));
+          else resolve(decode(message));
+        });
       });
-    });
+    },
+    close: async () => (await connected).destroy(),
   };
-  return new AwaitingCaller(ask, async () => (await connected).destroy());
 }
 
 function connect(address: string): Promise<ClientSocket> {

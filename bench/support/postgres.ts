@@ -17,6 +17,8 @@ const TABLE =
 const NEXT = "UPDATE counters SET value = value + 1 WHERE key = 'k' RETURNING value;\n";
 const SCRIPT = "next.sql";
 const CONNECTIONS_MAX = 300;
+/** The duration of a run includes the time to connect, so this much is added for each caller. */
+const CONNECT_SECONDS = 0.01;
 
 const findPrograms = () => programsOf("PostgreSQL", ["psql", "pgbench", "pg_ctl"], ["postgresql"]);
 
@@ -41,8 +43,8 @@ export async function counterRow(url: string, directory: string): Promise<Side> 
 }
 
 /**
- * Runs pgbench, whose duration is in whole seconds. It logs one line per transaction, which starts
- * with the client, the transaction number and the latency in microseconds.
+ * Runs pgbench, whose duration is in whole seconds. Every run opens new connections, whose caches
+ * are cold, so its first quarter is not counted.
  */
 async function runPgbench(
   pgbench: string,
@@ -57,7 +59,7 @@ async function runPgbench(
     "--client",
     String(callers),
     "--time",
-    String(Math.max(1, Math.round(seconds))),
+    String(Math.ceil(seconds * 1.25 + callers * CONNECT_SECONDS)),
     "--protocol",
     "prepared",
     "--no-vacuum",
@@ -71,15 +73,23 @@ async function runPgbench(
     printed += text;
   });
   const [code] = await once(child, "close");
-  const perSecond = Number(/^tps = ([\d.]+)/m.exec(printed)?.[1]);
-  if (code !== 0 || !(perSecond > 0)) throw new Error(`pgbench exited with ${code}: ${printed}`);
+  if (code !== 0) throw new Error(`pgbench exited with ${code}: ${printed}`);
   const lines = readdirSync(logs).flatMap((name) =>
     readFileSync(join(logs, name), "utf8").trim().split("\n"),
   );
-  const latenciesUs = Float64Array.from(lines, (line) => Number(line.split(" ")[2]));
+  // A line has the client, the transaction, its latency, the script, and when it ended.
+  const all = lines.map((line) => {
+    const [, , latencyUs = 0, , second = 0, microsecond = 0] = line.split(" ").map(Number);
+    return { latencyUs, endedAt: second + microsecond / 1e6 };
+  });
+  const [first, last] = [all[0]?.endedAt ?? 0, all.at(-1)?.endedAt ?? 0];
+  const from = first + (last - first) / 4;
+  const counted = all.filter(({ endedAt }) => endedAt > from);
+  if (last - first < seconds)
+    throw new Error(`pgbench needed too long to connect to measure for ${seconds} s: ${printed}`);
   return {
-    perSecond,
-    ...percentiles(latenciesUs),
+    perSecond: counted.length / (last - from),
+    ...percentiles(Float64Array.from(counted, ({ latencyUs }) => latencyUs)),
     flushesPerRequest: Number.NaN,
     otherCores: Number.NaN,
   };

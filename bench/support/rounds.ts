@@ -7,7 +7,7 @@ import { cpus, loadavg, tmpdir } from "node:os";
 import { join } from "node:path";
 import { setTimeout as delay } from "node:timers/promises";
 import { parseArgs } from "node:util";
-import { type Measurement, machineCpuUs, medianRatio, medians, round3 } from "./figures.ts";
+import { type Measurement, machineCpuUs, medianRatio, medians, ratios, round3 } from "./figures.ts";
 import type { Side } from "./sides.ts";
 
 type Figure = "perSecond" | "p50Us";
@@ -20,8 +20,8 @@ export interface Part<SideName extends string> {
 
 export interface Bench<SideName extends string> {
   readonly name: string;
-  /** The baseline first, then the side that is compared with it. */
-  readonly parts: readonly [Part<SideName>] | readonly [Part<SideName>, Part<SideName>];
+  /** The baseline, the side that is compared with it, and any that are shown for reference. */
+  readonly parts: readonly [Part<SideName>, ...Part<SideName>[]];
   /** The warm-up for each part before the first round, for code that is otherwise still cold. */
   readonly warmSeconds?: number;
   /** The target for the ratio of the second part to the first. */
@@ -42,7 +42,7 @@ export interface Place {
 const QUIET_CORES = 0.3;
 const QUIET_MS = 500;
 
-interface Settings {
+export interface Settings {
   readonly seconds: number;
   readonly rounds: number;
   readonly quiet: boolean;
@@ -71,27 +71,14 @@ export async function runBenches<SideName extends string>(
     quiet: flags.quiet,
   };
   const { seconds, rounds } = settings;
-  const benches = all.filter(
-    ({ name }) =>
-      flags.only.length === 0 ||
-      flags.only.some((only) => name === only || name.startsWith(`${only}-`)),
-  );
+  const benches = select(all, flags.only);
   if (!(seconds > 0) || !(rounds >= 1) || benches.length === 0)
     throw new RangeError(`nothing to measure with ${process.argv.slice(2).join(" ")}`);
 
   const directory = mkdtempSync(join(tmpdir(), "tsoracle-bench-"));
   const sides = new Map<SideName, Side>();
   try {
-    const fileSystem = `0x${statfsSync(directory).type.toString(16)}`;
-    print({
-      line: "machine",
-      cores: cpus().length,
-      cpu: cpus()[0]?.model,
-      node: process.version,
-      fileSystem,
-      seconds,
-      rounds,
-    });
+    print(describeMachine(directory, settings));
     for (const name of new Set(benches.flatMap(({ parts }) => parts.map(({ side }) => side)))) {
       const profile = flags.profile === undefined ? undefined : join(flags.profile, name);
       const side = await open(name, { directory: join(directory, name), profile });
@@ -107,6 +94,40 @@ export async function runBenches<SideName extends string>(
     for (const each of sides.values()) await each.close();
     rmSync(directory, { recursive: true });
   }
+}
+
+/** Runs one benchmark on sides that are already open. */
+export async function runBench<SideName extends string>(
+  bench: Bench<SideName>,
+  sides: ReadonlyMap<SideName, Side>,
+  settings: Settings,
+): Promise<void> {
+  conclude(bench, sides, await measureRounds(bench, sides, settings));
+}
+
+/** Applies `--only`, whose values are names or their first words. */
+export function select<Named extends { readonly name: string }>(
+  all: readonly Named[],
+  only: readonly string[],
+): readonly Named[] {
+  return all.filter(
+    ({ name }) =>
+      only.length === 0 || only.some((each) => name === each || name.startsWith(`${each}-`)),
+  );
+}
+
+/** Returns the first line of a run that stores its data in `directory`. */
+export function describeMachine(directory: string, { seconds, rounds }: Settings): object {
+  return {
+    line: "machine",
+    date: new Date().toISOString().slice(0, 10),
+    cores: cpus().length,
+    cpu: cpus()[0]?.model,
+    node: process.version,
+    fileSystem: `0x${statfsSync(directory).type.toString(16)}`,
+    seconds,
+    rounds,
+  };
 }
 
 /** Measures each part once per round, in turn. */
@@ -180,6 +201,8 @@ function conclude<SideName extends string>(
     bench: name,
     ...named,
     perSecond: ratio("perSecond"),
+    lowest: round3(Math.min(...ratios("perSecond", measured))),
+    highest: round3(Math.max(...ratios("perSecond", measured))),
     p50: ratio("p50Us"),
     clientCpu: ratio("clientCpuUs"),
     serverCpu: ratio("serverCpuUs"),

@@ -25,7 +25,7 @@ export interface RunFigures {
 }
 
 /** A client in this or in another process. */
-interface Runner {
+export interface Runner {
   run(load: Load): Promise<RunFigures>;
   close(): Promise<void>;
 }
@@ -114,7 +114,8 @@ export async function remoteSide(
   });
 }
 
-async function openSide(
+/** Connects a client to a running server. Returns once both are warm. */
+export async function openSide(
   unit: Side["unit"],
   served: Served,
   connect: (address: string) => Promise<Runner>,

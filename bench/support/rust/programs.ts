@@ -1,31 +1,23 @@
 /**
- * Finds the third-party programs: h2load, the Rust tsoracle server, and a caller for its client.
- * The last two are built with cargo in the user's cache directory.
+ * The Rust tsoracle server, and a caller for its client. Both are built with cargo in the user's
+ * cache directory.
  */
 import { execFileSync, spawnSync } from "node:child_process";
-import { existsSync } from "node:fs";
+import { createHash } from "node:crypto";
+import { copyFileSync, existsSync, readFileSync } from "node:fs";
 import { homedir } from "node:os";
 import { join } from "node:path";
 import { fileURLToPath } from "node:url";
-import type { Row } from "./rows.ts";
-import type { SideName } from "./server.ts";
 
-export interface Needs {
-  readonly sides: readonly SideName[];
-  readonly loads: ReadonlySet<Row["load"]>;
-  /** The path of an existing Rust tsoracle binary. */
-  readonly original: string | undefined;
-}
-
-export interface Programs {
-  readonly servers: Readonly<Record<SideName, readonly string[]>>;
-  readonly originalClient: string;
-}
-
-const VERSION = "2.3.3";
+export const RUST_VERSION = "2.3.3";
 const CACHE = join(process.env["XDG_CACHE_HOME"] || join(homedir(), ".cache"), "tsoracle-bench");
-const COMMAND = fileURLToPath(new URL("../../../bin/tsoracle.js", import.meta.url));
-const CLIENT = fileURLToPath(new URL("client/Cargo.toml", import.meta.url));
+const ROOT = join(CACHE, `${RUST_VERSION}-openraft`);
+const SOURCE = fileURLToPath(new URL("client/", import.meta.url));
+const GIVEN = process.env["RUST_TSORACLE"] || undefined;
+
+export const RUST_SERVER = GIVEN ?? join(ROOT, "bin", "tsoracle");
+/** Named after its source, so that checkouts can share it. */
+export const RUST_CLIENT = join(CACHE, `client-${hashSource()}`);
 
 const SOURCES = {
   h2load: "Debian's package nghttp2-client",
@@ -33,64 +25,39 @@ const SOURCES = {
   cargo: "Rust 1.88 or later, from https://rustup.rs",
 } as const;
 
-/**
- * Builds missing programs. If a tool is missing, prints what to install and exits with 2.
- */
-export function findPrograms({ sides, loads, original }: Needs): Programs {
-  if (original !== undefined && !existsSync(original))
-    fail([`--original: there is no file ${original}`]);
-  const installed = join(CACHE, VERSION, "bin", "tsoracle");
-  const built = join(CACHE, "client", "release", "original-client");
-  const installs = sides.includes("original") && original === undefined && !existsSync(installed);
-  const builds = sides.includes("original") && loads.has("client");
-  requireTools([
-    ...(loads.has("h2load") ? (["h2load"] as const) : []),
-    ...(installs || builds ? (["cargo", "protoc"] as const) : []),
-  ]);
-  if (installs) {
-    console.error(
-      `building Rust tsoracle ${VERSION} in ${CACHE}; this is needed once and takes a few minutes`,
-    );
-    const features = ["--no-default-features", "--features", "file,metrics"];
-    cargo([
-      "install",
-      "tsoracle",
-      "--version",
-      VERSION,
-      "--locked",
-      ...features,
-      "--root",
-      join(CACHE, VERSION),
+/** Builds missing programs. If a tool is missing, prints what to install and exits with 2. */
+export function buildRustPrograms(): void {
+  if (GIVEN !== undefined && !existsSync(GIVEN)) fail([`RUST_TSORACLE: there is no file ${GIVEN}`]);
+  if (!existsSync(RUST_SERVER)) {
+    cargo(`Rust tsoracle ${RUST_VERSION}, which needs libclang-dev and about half an hour`, [
+      ...["install", "tsoracle", "--version", RUST_VERSION, "--locked", "--root", ROOT],
+      ...["--no-default-features", "--features", "file,metrics,openraft"],
     ]);
   }
-  if (builds) {
-    if (!existsSync(built))
-      console.error(
-        `building the Rust client program in ${CACHE}; this is needed once and takes a minute or more`,
-      );
-    cargo([
-      "build",
-      "--quiet",
-      "--release",
-      "--locked",
-      "--manifest-path",
-      CLIENT,
-      "--target-dir",
-      join(CACHE, "client"),
+  if (!existsSync(RUST_CLIENT)) {
+    const target = join(CACHE, "client");
+    cargo("the Rust client program", [
+      ...["build", "--quiet", "--release", "--locked", "--target-dir", target],
+      ...["--manifest-path", join(SOURCE, "Cargo.toml")],
     ]);
+    copyFileSync(join(target, "release", "original-client"), RUST_CLIENT);
   }
-  return {
-    servers: { original: [original ?? installed], ours: [process.execPath, COMMAND] },
-    originalClient: built,
-  };
 }
 
-function requireTools(tools: readonly (keyof typeof SOURCES)[]): void {
+/** If a tool is missing, prints what to install and exits with 2. */
+export function requireTools(tools: readonly (keyof typeof SOURCES)[]): void {
   const missing = tools.filter(
     (tool) => spawnSync(tool, ["--version"], { stdio: "ignore" }).error !== undefined,
   );
   if (missing.length > 0)
     fail(missing.map((tool) => `${tool} is missing: install ${SOURCES[tool]}`));
+}
+
+function hashSource(): string {
+  const hash = createHash("sha256");
+  for (const file of ["Cargo.toml", "Cargo.lock", "src/main.rs"])
+    hash.update(readFileSync(join(SOURCE, file)));
+  return hash.digest("hex").slice(0, 12);
 }
 
 function fail(lines: readonly string[]): never {
@@ -99,6 +66,8 @@ function fail(lines: readonly string[]): never {
 }
 
 /** Sends cargo's output to stderr, because stdout is reserved for results. */
-function cargo(args: readonly string[]): void {
+function cargo(what: string, args: readonly string[]): void {
+  requireTools(["cargo", "protoc"]);
+  console.error(`building ${what}; the result is kept in ${CACHE}`);
   execFileSync("cargo", args, { stdio: ["ignore", process.stderr, process.stderr] });
 }

@@ -1,0 +1,150 @@
+/**
+ * Measures the main table of `docs/reference/benchmarks.md`: this project compared with Rust
+ * tsoracle, etcd and PostgreSQL, with the floor of each row. Prints JSON lines, and then the table
+ * on stderr. `bench/README.md` explains the rows and the prerequisites.
+ *
+ *     npm run bench -- table --write > results.jsonl      # also writes the page and its chart
+ *     npm run bench -- table --only cluster-seq --rounds 9
+ *     npm run bench -- table --write --from results.jsonl # measures nothing
+ */
+import { spawn } from "node:child_process";
+import { once } from "node:events";
+import { mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join, resolve } from "node:path";
+import { createInterface } from "node:readline";
+import { fileURLToPath } from "node:url";
+import { parseArgs } from "node:util";
+import { describeMachine, type Settings, select } from "../support/rounds.ts";
+import { buildRustPrograms, requireTools } from "../support/rust/programs.ts";
+import { drawChart } from "../support/table/chart.ts";
+import type { Task } from "../support/table/measure.ts";
+import { formatConditions, formatTable, parseLines, resultsOf } from "../support/table/results.ts";
+import { ROWS } from "../support/table/rows.ts";
+
+const MEASURE = fileURLToPath(new URL("../support/table/measure.ts", import.meta.url));
+const PAGE = new URL("../../docs/reference/benchmarks.md", import.meta.url);
+const CHART = new URL("../../docs/images/benchmarks.svg", import.meta.url);
+const IMAGE = "![A bar chart of the ratios in the table below](../images/benchmarks.svg)";
+const GENERATED = /(?<=<!-- table:start -->\n).*(?=<!-- table:end -->)/s;
+/** How long a process may take to stop PostgreSQL before it is killed. */
+const STOP_MS = 5_000;
+
+const { values: flags } = parseArgs({
+  options: {
+    seconds: { type: "string", default: "0.5" },
+    rounds: { type: "string", default: "5" },
+    only: { type: "string", multiple: true, default: [] },
+    write: { type: "boolean", default: false },
+    from: { type: "string" },
+  },
+});
+const settings: Settings = {
+  seconds: Number(flags.seconds),
+  rounds: Number(flags.rounds),
+  quiet: false,
+};
+const rows = select(ROWS, flags.only);
+if (!(settings.seconds > 0) || !(settings.rounds >= 1) || rows.length === 0)
+  refuse(
+    `nothing to measure with ${process.argv.slice(2).join(" ")}: the rows are ${ROWS.map(({ name }) => name).join(", ")}`,
+  );
+if (flags.write && rows.length < ROWS.length)
+  refuse("--write replaces the whole table, so it cannot be combined with --only");
+if (flags.write && !GENERATED.test(readFileSync(PAGE, "utf8")))
+  refuse(`${fileURLToPath(PAGE)} lacks the markers <!-- table:start --> and <!-- table:end -->`);
+
+let output = "";
+const interrupted = new AbortController();
+// npm runs scripts in the package folder. INIT_CWD is the folder in which npm was invoked.
+if (flags.from === undefined) await measureAll();
+else output = readFileSync(resolve(process.env["INIT_CWD"] ?? "", flags.from), "utf8");
+
+const lines = parseLines(output);
+const results = resultsOf(lines).filter(({ row }) => rows.includes(row));
+const missing = results.filter(({ figures }) => figures === undefined).map(({ row }) => row.name);
+console.error(formatTable(results));
+if (flags.write && !interrupted.signal.aborted && missing.length < results.length) {
+  const section = `\n${[IMAGE, formatConditions(lines), formatTable(results)].join("\n\n")}\n\n`;
+  writeFileSync(CHART, drawChart(results));
+  writeFileSync(
+    PAGE,
+    readFileSync(PAGE, "utf8").replace(GENERATED, () => section),
+  );
+}
+if (missing.length > 0) {
+  console.error(`not measured: ${missing.join(", ")}`);
+  process.exitCode = 1;
+}
+
+/** After a row has failed, a new process continues with the next one. */
+async function measureAll(): Promise<void> {
+  if (rows.some(({ other }) => other.includes("h2load"))) requireTools(["h2load"]);
+  if (rows.some(({ other }) => other.startsWith("rust"))) buildRustPrograms();
+  for (const signal of ["SIGINT", "SIGTERM", "SIGHUP"])
+    process.on(signal, () => interrupted.abort());
+  const directory = mkdtempSync(join(tmpdir(), "tsoracle-bench-"));
+  try {
+    record(JSON.stringify(describeMachine(directory, settings)));
+    let names = rows.map(({ name }) => name);
+    while (names.length > 0 && !interrupted.signal.aborted) {
+      const [failed, ...rest] = names.slice(await runTask({ names, settings, directory }));
+      if (failed !== undefined) record(JSON.stringify({ line: "failed", bench: failed }));
+      names = rest;
+    }
+  } finally {
+    rmSync(directory, { recursive: true, maxRetries: 5 });
+  }
+}
+
+/**
+ * Runs the task in a new process group, which is killed afterwards.
+ * @returns the number of rows that were measured
+ */
+async function runTask(task: Task): Promise<number> {
+  const child = spawn(process.execPath, [...process.execArgv, MEASURE, JSON.stringify(task)], {
+    stdio: ["ignore", "pipe", "inherit"],
+    detached: true,
+  });
+  const signalGroup = (signal: NodeJS.Signals): void => {
+    try {
+      if (child.pid !== undefined) process.kill(-child.pid, signal);
+    } catch {
+      // All its processes have exited.
+    }
+  };
+  let killer: NodeJS.Timeout | undefined;
+  const stop = (): void => {
+    signalGroup("SIGTERM");
+    killer ??= setTimeout(() => signalGroup("SIGKILL"), STOP_MS);
+  };
+  let measured = 0;
+  const limitSeconds = 60 + (30 + 6 * settings.rounds) * settings.seconds;
+  const deadline = setTimeout(() => {
+    console.error(`${task.names[measured]} did not finish within ${limitSeconds} s`);
+    stop();
+  }, limitSeconds * 1000);
+  interrupted.signal.addEventListener("abort", stop);
+  createInterface({ input: child.stdout }).on("line", (line) => {
+    record(line);
+    if (!line.startsWith('{"line":"ratio"')) return;
+    console.error(`measured ${task.names[measured++]}`);
+    deadline.refresh();
+  });
+  child.once("exit", () => signalGroup("SIGKILL"));
+  await once(child, "close");
+  clearTimeout(deadline);
+  clearTimeout(killer);
+  interrupted.signal.removeEventListener("abort", stop);
+  return measured;
+}
+
+function record(line: string): void {
+  console.log(line);
+  output += `${line}\n`;
+}
+
+function refuse(message: string): never {
+  console.error(message);
+  process.exit(2);
+}

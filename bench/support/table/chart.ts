@@ -1,0 +1,101 @@
+/** Draws the ratios of the table as bars on a logarithmic scale, in SVG. */
+import { formatNumber, formatRatio, type Result, startsGroup } from "./results.ts";
+
+const WIDTH = 760;
+const MARGIN = 20;
+/** The right edge of the column of callers. */
+const CALLERS_X = 310;
+/** The extent of the bars. Their labels need the space on either side. */
+const PLOT = { left: 365, right: 690, top: 76 };
+const ROW_HEIGHT = 20;
+const GROUP_HEIGHT = 30;
+const COLOURS = {
+  ground: "#f6f8fa",
+  text: "#1f2328",
+  muted: "#59636e",
+  grid: "#d0d7de",
+  faster: "#54aeff",
+  slower: "#fb8f44",
+};
+
+export function drawChart(results: readonly Result[]): string {
+  const ends = results.flatMap(({ figures }) => (figures ? [figures.lowest, figures.highest] : []));
+  const [from, to] = [Math.log10(Math.min(0.1, ...ends)), Math.log10(Math.max(10, ...ends))];
+  const xOf = (ratio: number): number =>
+    Math.round(PLOT.left + ((Math.log10(ratio) - from) / (to - from)) * (PLOT.right - PLOT.left));
+
+  let y = PLOT.top;
+  const rows = results.flatMap((result, index) => {
+    const heading = startsGroup(results, index) ? drawHeading(result.row.group, y) : [];
+    y += (heading.length > 0 ? GROUP_HEIGHT : 0) + ROW_HEIGHT;
+    return [...heading, ...drawRow(result, y - ROW_HEIGHT / 2, xOf)];
+  });
+  const grid: string[] = [];
+  for (let power = Math.ceil(from); power <= to; power++) {
+    const [x, label] = [xOf(10 ** power), `${formatNumber(10 ** power, 1)}×`];
+    grid.push(
+      `<path d="M${x} ${PLOT.top}V${y + 4}" stroke="${power === 0 ? COLOURS.muted : COLOURS.grid}"/>`,
+      ...[PLOT.top - 6, y + 20].map((at) => text(x, at, label, "middle", COLOURS.muted)),
+    );
+  }
+  const height = y + 36;
+  return [
+    `<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 ${WIDTH} ${height}" width="${WIDTH}" height="${height}" role="img" font-family="system-ui, sans-serif" font-size="13">`,
+    "<title>The throughput of tsoracle, relative to the other system</title>",
+    "<!-- The opaque background keeps the chart legible on light and dark pages. -->",
+    `<rect x="0.5" y="0.5" width="${WIDTH - 1}" height="${height - 1}" rx="10" fill="${COLOURS.ground}" stroke="${COLOURS.grid}"/>`,
+    `<g font-size="16" font-weight="600">${text(MARGIN, 28, "The throughput of tsoracle, relative to the other system")}</g>`,
+    text(
+      MARGIN,
+      47,
+      "Right of 1×, tsoracle is faster. Bars show the median of the rounds, and lines their range.",
+      "start",
+      COLOURS.muted,
+    ),
+    text(CALLERS_X, PLOT.top - 6, "Callers", "end", COLOURS.muted),
+    ...grid,
+    ...rows,
+    "</svg>\n",
+  ].join("\n");
+}
+
+/** The band hides the grid behind the title. */
+function drawHeading(title: string, top: number): string[] {
+  return [
+    `<rect x="${MARGIN - 8}" y="${top + 5}" width="${WIDTH - 2 * MARGIN + 16}" height="22" rx="4" fill="#e6eaef"/>`,
+    `<g font-weight="600">${text(MARGIN, top + 21, title)}</g>`,
+  ];
+}
+
+function drawRow({ row, figures }: Result, y: number, xOf: (ratio: number) => number): string[] {
+  const baseline = y + 4;
+  const labels = [
+    text(MARGIN, baseline, row.label.replaceAll("`", "")),
+    text(CALLERS_X, baseline, formatNumber(row.callers, 9), "end"),
+  ];
+  if (figures === undefined)
+    return [...labels, text(xOf(1) + 6, baseline, "not measured", "start", COLOURS.muted)];
+  const { ratio, lowest, highest } = figures;
+  const [left, right] = [xOf(Math.min(1, ratio)), xOf(Math.max(1, ratio))];
+  const value = `${formatRatio(ratio)}×`;
+  return [
+    ...labels,
+    `<rect x="${left}" y="${y - 7}" width="${right - left}" height="14" fill="${ratio < 1 ? COLOURS.slower : COLOURS.faster}"/>`,
+    `<path d="M${xOf(lowest)} ${y}H${xOf(highest)}" stroke="${COLOURS.text}"/>`,
+    `<g stroke="${COLOURS.ground}" stroke-width="4" paint-order="stroke">${
+      ratio < 1
+        ? text(xOf(lowest) - 5, baseline, value, "end")
+        : text(xOf(highest) + 5, baseline, value)
+    }</g>`,
+  ];
+}
+
+function text(
+  x: number,
+  y: number,
+  content: string,
+  anchor = "start",
+  fill = COLOURS.text,
+): string {
+  return `<text x="${x}" y="${y}" text-anchor="${anchor}" fill="${fill}">${content}</text>`;
+}

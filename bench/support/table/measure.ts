@@ -1,0 +1,89 @@
+/**
+ * Measures rows of the table in order, prints JSON lines, and exits at the first failure. Runs as a
+ * child process of the suite, which ends the servers that a failure leaves behind.
+ *
+ *     node --import tsx bench/support/table/measure.ts TASK
+ */
+import { mkdtempSync } from "node:fs";
+import { join } from "node:path";
+import { floorSide } from "../floor.ts";
+import { runBench, type Settings } from "../rounds.ts";
+import type { Side } from "../sides.ts";
+import { ROWS, type Row, type SideName } from "./rows.ts";
+import { type System, type SystemName, startSystem } from "./systems.ts";
+
+export interface Task {
+  readonly names: readonly string[];
+  readonly settings: Settings;
+  readonly directory: string;
+}
+
+/**
+ * How long each new side on Node is called before it is measured, in durations of a measurement.
+ * Most code runs once per batch of callers, so a single caller warms it up fastest.
+ */
+const WARM_UP = 8;
+
+const { names, settings, directory }: Task = JSON.parse(process.argv[2] ?? "");
+const running = new Map<SystemName, { system: System; sides: Map<SideName, Side> }>();
+const floors = new Map<string, Side>();
+
+for (const row of ROWS.filter(({ name }) => names.includes(name))) {
+  await stopSystems([systemOf(row.other), systemOf(row.ours)]);
+  const { name, callers } = row;
+  const sides = new Map([
+    [row.other, await openSide(row.other, 0)],
+    [row.ours, await openSide(row.ours, WARM_UP * settings.seconds)],
+    ["floor", await openFloor(row)],
+  ]);
+  const parts = [
+    { side: row.other, callers },
+    { side: row.ours, callers },
+    { side: "floor", callers: 1 },
+  ] as const;
+  await runBench({ name, parts, warmSeconds: settings.seconds }, sides, settings);
+}
+await stopSystems([]);
+for (const floor of floors.values()) await floor.close();
+
+/** Idle servers still send heartbeats and compact their logs, so only those of one row run. */
+async function stopSystems(except: readonly SystemName[]): Promise<void> {
+  for (const [name, { system, sides }] of running) {
+    if (except.includes(name)) continue;
+    for (const side of sides.values()) await side.close();
+    await system.close();
+    running.delete(name);
+  }
+}
+
+async function openSide(name: SideName, warmSeconds: number): Promise<Side> {
+  const systemName = systemOf(name);
+  const { system, sides } = running.get(systemName) ?? {
+    system: await startSystem(systemName, newDirectory()),
+    sides: new Map<SideName, Side>(),
+  };
+  running.set(systemName, { system, sides });
+  let side = sides.get(name);
+  if (side === undefined) {
+    side = await system.open(name.slice(systemName.length + 1));
+    sides.set(name, side);
+    if (warmSeconds > 0) await side.measure({ callers: 1, seconds: warmSeconds });
+  }
+  return side;
+}
+
+async function openFloor({ floor }: Row): Promise<Side> {
+  const key = JSON.stringify(floor);
+  const side = floors.get(key) ?? (await floorSide(floor, newDirectory()));
+  floors.set(key, side);
+  return side;
+}
+
+function systemOf(side: SideName): SystemName {
+  return side.split("/")[0] as SystemName;
+}
+
+/** Returns a path that does not exist yet. */
+function newDirectory(): string {
+  return join(mkdtempSync(join(directory, "side-")), "data");
+}

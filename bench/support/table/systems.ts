@@ -1,0 +1,143 @@
+/** The systems that the table compares, and the clients that can call each. */
+import { join } from "node:path";
+import { inProcessSide, startNodes } from "../cluster-sides.ts";
+import { type BenchCluster, startEtcd } from "../clusters.ts";
+import {
+  type OracleNodesOptions,
+  servedBy,
+  startOracleCluster,
+  startOraclesOnPostgres,
+  startSingleOracle,
+} from "../oracle-nodes.ts";
+import { counterRow, startPostgres } from "../postgres.ts";
+import { rustClientSide } from "../rust/client-side.ts";
+import { startRustCluster, startRustServer } from "../rust/nodes.ts";
+import type { Served } from "../served.ts";
+import { remoteSide, type Side } from "../sides.ts";
+import { h2loadSide } from "./h2load.ts";
+
+type OracleClientName = `${"" | "rust-" | "h2load-"}${"ts" | "seq"}`;
+
+export interface Clients {
+  readonly file: OracleClientName;
+  readonly paxos: OracleClientName;
+  /** `serve postgres`, on the same database as the counter row. */
+  readonly store: OracleClientName;
+  readonly app: "leader" | "follower";
+  readonly "rust-file": OracleClientName;
+  readonly "rust-raft": OracleClientName;
+  readonly etcd: "put" | "counter";
+  readonly postgres: "row";
+}
+
+export type SystemName = keyof Clients;
+
+export interface System {
+  open(client: string): Promise<Side>;
+  /** Stops the servers. Their sides must be closed first. */
+  close(): Promise<void>;
+}
+
+/** The heartbeats report how many timestamps a node has granted. */
+const FLAGS = ["--no-metrics", "--heartbeat-interval", "100ms"];
+
+/** Runs until this process exits, and uses no processor time while it is idle. */
+let database: Promise<string> | undefined;
+
+export async function startSystem(name: SystemName, directory: string): Promise<System> {
+  switch (name) {
+    case "file":
+      return startOracle(startSingleOracle, directory);
+    case "paxos":
+      return startOracle(startOracleCluster, directory);
+    case "store": {
+      const url = await openDatabase();
+      return startOracle((options) => startOraclesOnPostgres(options, url), directory);
+    }
+    case "rust-file":
+      return startOracle(startRustServer, directory);
+    case "rust-raft":
+      return startOracle(startRustCluster, directory);
+    case "app": {
+      const nodes = await startNodes("app-node.ts", { directory, profile: undefined });
+      return {
+        open: (role) => inProcessSide("commands", nodes, role === "leader" ? role : "follower"),
+        close: async () => void (await Promise.all(nodes.map((node) => node.close()))),
+      };
+    }
+    case "etcd": {
+      const members = required("etcd", await startEtcd(directory));
+      return {
+        open: async (client) => remoteSide("rpc", await leaderOf(members), `etcd-${client}`),
+        close: () => members.close(),
+      };
+    }
+    case "postgres": {
+      const url = await openDatabase();
+      return { open: () => counterRow(url, directory), close: async () => undefined };
+    }
+    default:
+      throw new RangeError(`unknown system "${name satisfies never}"`);
+  }
+}
+
+async function startOracle(
+  start: (options: OracleNodesOptions) => Promise<BenchCluster>,
+  directory: string,
+): Promise<System> {
+  const logs = [new Heartbeats(), new Heartbeats(), new Heartbeats()];
+  const onLog = (line: string, index: number): void => logs[index]?.read(line);
+  const nodes = await start({ directory, flags: FLAGS, onLog });
+  return {
+    open: async (client) => {
+      const leader = await leaderOf(nodes);
+      const method = client.endsWith("ts") ? "ts" : "seq";
+      if (client === "ts") return remoteSide("timestamps", leader, "client");
+      if (client === "seq") return remoteSide("numbers", leader, "shared");
+      if (client.startsWith("rust-")) return rustClientSide(method, leader);
+      const log = logs[await nodes.leader()];
+      const timestampsIssued = async () => (await log?.timestampsIssued()) ?? Number.NaN;
+      return h2loadSide(method, { ...leader, timestampsIssued }, join(directory, client));
+    },
+    close: () => nodes.close(),
+  };
+}
+
+async function leaderOf(cluster: BenchCluster): Promise<Served> {
+  const { address = "" } = cluster.nodes[await cluster.leader()] ?? {};
+  return { ...servedBy(cluster), address, close: async () => undefined };
+}
+
+function openDatabase(): Promise<string> {
+  database ??= startPostgres().then((url) => required("PostgreSQL", url));
+  return database;
+}
+
+function required<T>(what: string, started: T | undefined): T {
+  if (started === undefined) throw new Error(`${what} is not installed`);
+  return started;
+}
+
+/**
+ * Reads the heartbeats that a node logs. This project logs the count since startup, and Rust
+ * tsoracle logs the count since the previous heartbeat.
+ */
+class Heartbeats {
+  #issued = 0;
+  #waiting: (() => void)[] = [];
+
+  read(line: string): void {
+    const total = /"timestampsIssued":(\d+)/.exec(line)?.[1];
+    const more = / ts_issued=(\d+)/.exec(line)?.[1];
+    if (total === undefined && more === undefined) return;
+    this.#issued = total === undefined ? this.#issued + Number(more) : Number(total);
+    for (const resolve of this.#waiting.splice(0)) resolve();
+  }
+
+  async timestampsIssued(): Promise<number> {
+    // Wait for two heartbeats, because the first may have been written before the latest calls.
+    for (let heard = 0; heard < 2; heard++)
+      await new Promise<void>((resolve) => this.#waiting.push(resolve));
+    return this.#issued;
+  }
+}

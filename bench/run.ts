@@ -17,6 +17,7 @@ const SUITES = new Map([
   ["claims-at-rest", "how a million stored claims affect other callers"],
   ["lease-handover", "how long a waiter takes to start after a lease is released"],
   ["keys", "time and memory with up to a million sequences"],
+  ["startup", "CPU time of short commands and of importing the client"],
   ["log", "the replicated log, compared with etcd"],
   ["app", "how a snapshot delays the commands of `startNode`"],
   ["log-failover", "failover time of the replicated log, compared with etcd"],

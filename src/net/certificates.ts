@@ -4,9 +4,10 @@
  * other side will reject it: a flaw is a warning at the start, and a reason to refuse a renewal.
  */
 
-import { createPrivateKey, type KeyObject, X509Certificate } from "node:crypto";
-import { createSecureContext, type SecureContext, type SecureContextOptions } from "node:tls";
+import type { KeyObject, X509Certificate } from "node:crypto";
+import type { SecureContext, SecureContextOptions } from "node:tls";
 import { invalidOption, messageOf } from "../base/errors.ts";
+import { nodeCrypto, nodeTls } from "./tls-modules.ts";
 
 export type Pem = Uint8Array | string;
 
@@ -61,7 +62,7 @@ export function loadTls(set: TlsSet, use: TlsUse): SecureContext {
   // Node accepts a key of another type, and then presents no certificate. A client can do without.
   if (mismatch !== undefined && use.role !== "client") throw invalidOption(mismatch);
   try {
-    return createSecureContext(contextOptions(set));
+    return nodeTls().createSecureContext(contextOptions(set));
   } catch (error) {
     throw invalidOption(mismatch ?? `${use.cert} cannot be used: ${messageOf(error)}`, {
       cause: error,
@@ -116,7 +117,7 @@ export function readCertificates(pem: Pem): readonly X509Certificate[] {
   const found: X509Certificate[] = [];
   for (const [block] of textOf(pem).matchAll(CERTIFICATE)) {
     try {
-      found.push(new X509Certificate(block));
+      found.push(new (nodeCrypto().X509Certificate)(block));
     } catch {
       break;
     }
@@ -151,7 +152,7 @@ function requireKey(pem: Pem, name: string): KeyObject {
       `${name} is encrypted with a passphrase, which is not supported: decrypt it with openssl pkey`,
     );
   try {
-    return createPrivateKey(Buffer.from(pem));
+    return nodeCrypto().createPrivateKey(Buffer.from(pem));
   } catch (error) {
     const problem = isDer(text)
       ? "is in DER format, not PEM: convert it with openssl pkey -inform der"

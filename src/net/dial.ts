@@ -1,10 +1,10 @@
 /** Opens connections: TCP, optionally through a proxy, and optionally with TLS. */
 import { connect as connectTcp, type Socket } from "node:net";
-import { connect as connectTls } from "node:tls";
 import { bareHost, hostPort } from "./host.ts";
 import type { HttpProxy } from "./proxy.ts";
 import { NO_PROTOCOL, reasonOf } from "./reasons.ts";
 import { type ClientSecurity, serverNames } from "./tls.ts";
+import { nodeTls } from "./tls-modules.ts";
 
 export interface DialOptions {
   /** A name or an address. An IPv6 address may have brackets. */
@@ -72,7 +72,7 @@ export function dial(
 
   const secure = ({ context, serverName }: ClientSecurity): void => {
     const { checked, sent } = serverNames(host, serverName);
-    const secured = connectTls({
+    const secured = nodeTls().connect({
       socket: release(), // the TLS socket reports its errors from now on
       secureContext: context,
       ALPNProtocols: [isHttp1 ? "http/1.1" : "h2"],

@@ -3,24 +3,12 @@ import { Command, CommanderError } from "commander";
 import { messageOf } from "../base/errors.ts";
 import { EXIT, usageError } from "../base/exit-codes.ts";
 import { VERSION } from "../base/version.ts";
-import { addAdmin } from "./admin/admin.ts";
-import { addBench } from "./bench/bench.ts";
-import { addFrontier, addLeases, addTimestamps } from "./client/commands.ts";
-import { addSequences } from "./client/sequence-commands.ts";
-import { addCluster } from "./cluster/cluster.ts";
-import { addDoctor, addSnapshots } from "./data/doctor.ts";
-import { addBackup, addExport, addImport } from "./data/export.ts";
-import { addRecover, addSetAddresses } from "./data/recover.ts";
+import { addCommands, COMMAND_NAMES } from "./commands.ts";
 import { exitCodeOf } from "./io/exit-codes.ts";
 import { handleSignalsUntilExit } from "./io/signals.ts";
 import { printError, tolerateClosedPipes } from "./io/standard-streams.ts";
 import { suggestEquivalent } from "./migrate/rust-commands.ts";
-import { addTakeover } from "./migrate/takeover.ts";
 import { addDirectoryAlias, serviceHint, suggestion, unknownVariables } from "./options/config.ts";
-import { addInit, addServe } from "./serve/serve.ts";
-import { addStatus } from "./status/status.ts";
-import { addToken } from "./token.ts";
-import { addVerify } from "./verify.ts";
 
 const HELP = `
 Most options can also be set with an environment variable (TSORACLE_STATE_DIR
@@ -36,18 +24,6 @@ Exit codes:
   4  unknown outcome: the request may have taken effect, or may still do so`;
 const USAGE_HINT = "(run with --help for usage)";
 
-/** The sections of `--help`, with the everyday commands first. */
-const GROUPS: readonly (readonly [
-  heading: string,
-  commands: readonly ((program: Command) => void)[],
-])[] = [
-  ["Run a server:", [addServe, addCluster]],
-  ["Use a server:", [addTimestamps, addSequences, addLeases, addFrontier]],
-  ["Operate a deployment:", [addStatus, addAdmin, addToken, addVerify, addBench]],
-  ["Back up, restore and check data:", [addBackup, addExport, addImport, addDoctor, addSnapshots]],
-  ["Recover and migrate:", [addRecover, addSetAddresses, addTakeover, addInit]],
-];
-
 /** Runs the command line, and sets the exit code of the process. */
 export async function main(args: readonly string[]): Promise<void> {
   tolerateClosedPipes();
@@ -60,13 +36,12 @@ export async function runCommand(
   args: readonly string[],
   report: (line: string) => void,
 ): Promise<number> {
-  const program = createProgram();
+  const program = await createProgram(selectCommands(args));
   try {
-    for (const each of unknownVariables(program, Object.keys(process.env)))
-      report(`warning: ${each}`);
+    for (const each of await checkVariables(program)) report(`warning: ${each}`);
     const equivalent = suggestEquivalent(args);
     if (equivalent !== undefined) throw usageError(equivalent);
-    checkCommand(program, args[0]);
+    checkCommand(args[0]);
     await program.parseAsync(args, { from: "user" });
     return EXIT.done;
   } catch (error) {
@@ -77,18 +52,15 @@ export async function runCommand(
   }
 }
 
-/** Creates the command with all its subcommands and options. */
-export function createProgram(): Command {
+/** Creates the command with the subcommands in `names` and their options. */
+export async function createProgram(names = COMMAND_NAMES): Promise<Command> {
   const program = new Command("tsoracle")
     .description("A server for strictly increasing timestamps, gapless sequences and leases.")
     .version(VERSION)
     .addHelpText("after", HELP)
     .showHelpAfterError(USAGE_HINT)
     .exitOverride();
-  for (const [heading, commands] of GROUPS) {
-    program.commandsGroup(heading);
-    for (const add of commands) add(program);
-  }
+  await addCommands(program, names);
   program.commandsGroup("Help:").helpCommand(true);
   const outputError = (text: string, write: (text: string) => void): void =>
     write(hidePasswords(text) + serviceHint(text));
@@ -99,12 +71,32 @@ export function createProgram(): Command {
   return program;
 }
 
+/** Returns the commands that are needed to parse `args`. */
+function selectCommands([word = "serve"]: readonly string[]): readonly string[] {
+  if (word === "--version") return [];
+  return COMMAND_NAMES.includes(word) ? [word] : COMMAND_NAMES;
+}
+
+/**
+ * Returns the warnings about unknown variables. A variable may belong to a command that is not
+ * loaded, so more commands are loaded until none is left, starting with the likely owners.
+ */
+async function checkVariables(program: Command): Promise<readonly string[]> {
+  const variables = Object.keys(process.env);
+  const loaded = program.commands.map((each) => each.name());
+  let warnings = unknownVariables(program, variables);
+  for (const more of [["ts"], ["ts", "serve"], COMMAND_NAMES])
+    if (warnings.length > 0)
+      warnings = unknownVariables(await createProgram([...loaded, ...more]), variables);
+  return warnings;
+}
+
 /**
  * Rejects an unknown command. Commander would treat it as an argument of the default command,
  * `serve file`.
  */
-function checkCommand(program: Command, word: string | undefined): void {
-  const known = ["help", ...program.commands.map((each) => each.name())];
+function checkCommand(word: string | undefined): void {
+  const known = ["help", ...COMMAND_NAMES];
   if (word === undefined || word.startsWith("-") || known.includes(word)) return;
   throw usageError(`unknown command "${word}"${suggestion(word, known)}`);
 }

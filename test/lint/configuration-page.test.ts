@@ -38,7 +38,8 @@ interface Row {
   readonly defaultValue: string | undefined;
 }
 
-const servers = createProgram().commands.find((each) => each.name() === "serve")?.commands ?? [];
+const program = await createProgram();
+const servers = program.commands.find((each) => each.name() === "serve")?.commands ?? [];
 
 test("the serve commands are found", () => {
   expect(servers.map((each) => each.name())).toEqual(expect.arrayContaining(["file", "paxos"]));

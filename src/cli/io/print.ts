@@ -1,7 +1,7 @@
 /** Prints command output to stdout, either as plain values, one per line, or as JSON. */
 import { Readable } from "node:stream";
 import { pipeline } from "node:stream/promises";
-import { Timestamps } from "../../client/index.ts";
+import { bigintsAsText } from "../../client/timestamps.ts";
 import { isErrno } from "../../disk/disk.ts";
 
 /**
@@ -78,7 +78,7 @@ export async function printList<T>(
     let separator = "";
     for await (const page of pages) {
       if (page.length === 0) continue;
-      yield `${separator}${page.map((item) => JSON.stringify(item, Timestamps.bigintsAsText)).join(",")}`;
+      yield `${separator}${page.map((item) => JSON.stringify(item, bigintsAsText)).join(",")}`;
       separator = ",";
     }
     yield "]}\n";
@@ -93,7 +93,7 @@ interface PrintFlags {
 }
 
 export function formatJson(value: object): string {
-  return JSON.stringify(value, Timestamps.bigintsAsText);
+  return JSON.stringify(value, bigintsAsText);
 }
 
 /** Ignores a reader that closes the pipe early, as `head` does. */

@@ -3,13 +3,11 @@ import { type Command, Option } from "commander";
 import { type ErrorCode, isAccessError, OracleError } from "../../base/errors.ts";
 import { EXIT, type ExitCode, ExitError, usageError } from "../../base/exit-codes.ts";
 import { parseToken, requireLoopback, TOKEN_LENGTH_MAX } from "../../client/connection/token.ts";
-import { type ClientOptions, OracleClient } from "../../client/index.ts";
+import type { ClientOptions, OracleClient } from "../../client/index.ts";
 import { loadTls } from "../../net/certificates.ts";
 import { decodeText } from "../../recovery/lists/text-encoding.ts";
 import { exitCodeOfCall } from "../io/exit-codes.ts";
-import { readInput } from "../io/input-files.ts";
 import { option, readSwitches, TOKEN } from "../options/config.ts";
-import { readPem } from "../options/tls.ts";
 import { parseAddress, parseDurationBetween } from "../options/values.ts";
 
 export interface ConnectionFlags {
@@ -83,6 +81,7 @@ export function addConnectionOptions(
 /** Called only once, because the file may be a pipe. An empty variable counts as unset. */
 async function readToken({ tokenFile }: ConnectionFlags): Promise<string | undefined> {
   if (tokenFile !== undefined) {
+    const { readInput } = await import("../io/input-files.ts");
     const contents = await readInput(tokenFile, 2 * TOKEN_LENGTH_MAX);
     return parseToken(`the content of --token-file ${tokenFile}`, decodeText(tokenFile, contents));
   }
@@ -129,6 +128,7 @@ export async function withClient<T>(
   options: Pick<ClientOptions, "callsMax"> = {},
 ): Promise<T> {
   const { endpoints, ...credentials } = await readCredentials(flags);
+  const { OracleClient } = await import("../../client/oracle-client.ts");
   const client = OracleClient.connect(endpoints, {
     deadlineMs: flags.timeout,
     ...credentials,
@@ -216,6 +216,7 @@ async function readClientTls({
       "--client-tls-cert and --client-tls-key must be used together",
     );
   }
+  const { readPem } = await import("../options/tls.ts");
   const read = async (flag: string, path: string | undefined) =>
     path === undefined ? undefined : await readPem(flag, path);
   const [ca, key, cert] = await Promise.all([

@@ -1,20 +1,83 @@
-/** The command starts in half the time if it loads the server and the log only to run them. */
+/** Loading modules dominates a short run, so commands and the client load only what they use. */
 import { execFileSync } from "node:child_process";
-import { expect, test } from "vitest";
+import { readdirSync, readFileSync } from "node:fs";
+import { join } from "node:path";
+import { afterAll, beforeAll, expect, test } from "vitest";
+import { COMMAND_NAMES } from "../../../src/cli/commands.ts";
+import { createProgram } from "../../../src/cli/main.ts";
+import {
+  COMMAND,
+  commandEnvironment,
+  Processes,
+  type Server,
+} from "../../support/processes/server-process.ts";
 
-const MAIN = new URL("../../../dist/cli/main.js", import.meta.url);
+const ROOT = new URL("../../../", import.meta.url);
 
-test("the command loads no packages but those that read its arguments", () => {
-  const program = `
-    import Module from "node:module";
-    await import(${JSON.stringify(MAIN)});
-    console.log(Object.keys(Module._cache).join("\\n"));`;
-  const loaded = execFileSync(process.execPath, ["--input-type=module", "-e", program], {
-    encoding: "utf8",
+const processes = new Processes();
+let server: Server;
+beforeAll(async () => {
+  server = await processes.serve(processes.directory());
+});
+afterAll(() => processes.end());
+
+/** The server's side, TLS, and every package that only they need. */
+const HEAVY = [
+  /^dist\/(server\/(?!rpc\/.*diagnosis)|paxos|monitoring|stores|app|http\/|oracle\/drivers)/,
+  /^node_modules\/(?!commander\/|fastest-levenshtein\/|@bufbuild\/protobuf\/)/,
+  /^node:(tls|crypto|http2?)$/,
+];
+const CLIENT = /^dist\/client\/oracle-client/;
+const PROTOCOL = /^dist\/(gen|http2)\/|@bufbuild/;
+const OTHER_COMMANDS = /^dist\/cli\/(serve|cluster|data|admin|bench|verify)/;
+
+/** Runs Node, and returns the modules that it compiled, as its coverage report lists them. */
+function listModules(args: readonly string[], env: NodeJS.ProcessEnv = {}): readonly string[] {
+  const reports = processes.directory();
+  const { TSORACLE_NO_METRICS: _, ...inherited } = commandEnvironment();
+  execFileSync(process.execPath, args, {
+    env: { ...inherited, ...env, NODE_V8_COVERAGE: reports },
   });
-  const packages = loaded.matchAll(/node_modules\/((?:@[^/]+\/)?[^/]+)\//g);
-  expect([...new Set(Array.from(packages, ([, name]) => name))]).toEqual([
-    "commander",
-    "fastest-levenshtein",
-  ]);
+  return readdirSync(reports).flatMap((name) => {
+    const report: { result: { url: string }[] } = JSON.parse(
+      readFileSync(join(reports, name), "utf8"),
+    );
+    return report.result.map(({ url }) =>
+      url.replace(/^.*\/node_modules\//, "node_modules/").replace(ROOT.href, ""),
+    );
+  });
+}
+
+function expectNone(modules: readonly string[], patterns: readonly RegExp[]): void {
+  expect(modules).toContain("dist/base/errors.js");
+  expect(modules.filter((each) => patterns.some((pattern) => pattern.test(each)))).toEqual([]);
+}
+
+test.each([
+  ["--version", [PROTOCOL, /^dist\/cli\/(client|remote)/]],
+  ["decode 1", [PROTOCOL]],
+  ["ts", [/^dist\/cli\/(status|options\/tls|remote\/leader-calls)/]],
+  ["seq next invoices", []],
+  ["seq list", [CLIENT]],
+  ["status", [CLIENT]],
+])("`tsoracle %s` loads only what it uses", (line, unused) => {
+  const modules = listModules([COMMAND, ...line.split(" ")], {
+    TSORACLE_ENDPOINTS: line === "--version" ? undefined : server.address,
+  });
+  expectNone(modules, [...HEAVY, OTHER_COMMANDS, ...unused]);
+});
+
+test("a variable of the server does not load the other commands", () => {
+  const modules = listModules([COMMAND, "decode", "1"], { TSORACLE_LISTEN: "127.0.0.1:0" });
+  expectNone(modules, [PROTOCOL, /^dist\/cli\/(cluster|data|admin|bench|verify|status)/]);
+});
+
+test("the client loads neither the server nor the command", () => {
+  const modules = listModules([join(COMMAND, "../../dist/client/index.js")]);
+  expectNone(modules, [...HEAVY, /^dist\/(cli|disk|recovery)\/|commander/]);
+});
+
+test.each(COMMAND_NAMES)("the entry %s adds the command of that name", async (name) => {
+  const program = await createProgram([name]);
+  expect(program.commands.map((each) => each.name())).toEqual([name]);
 });

@@ -57,12 +57,14 @@ function expectRefusal(variables: Variables, named: readonly string[], given?: r
   for (const each of named) expect(stderr).toContain(each);
 }
 
+const program = await createProgram();
+
 function optionsOf(command: Command): Command["options"] {
   return [...command.options, ...command.commands.flatMap((each) => optionsOf(each as Command))];
 }
 
 function variableOf(flag: string): string | undefined {
-  return optionsOf(createProgram()).find(({ long, envVar }) => long === flag && envVar)?.envVar;
+  return optionsOf(program).find(({ long, envVar }) => long === flag && envVar)?.envVar;
 }
 
 describe("every option that the entrypoint passes", () => {
@@ -233,7 +235,7 @@ describe("a TLS setting", () => {
   });
 
   test("is accepted if any command has it, or if Kubernetes sets it for a service", () => {
-    const names = optionsOf(createProgram()).flatMap(({ envVar = "" }) =>
+    const names = optionsOf(program).flatMap(({ envVar = "" }) =>
       /TLS|SSL/.test(envVar) ? envVar : [],
     );
     const variables = [...names, "TSORACLE_TLS_SERVICE_HOST"].map((name) => [name, "x"]);

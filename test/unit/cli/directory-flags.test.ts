@@ -10,7 +10,7 @@ afterEach(() => void vi.unstubAllEnvs());
 
 /** Parses a command line, without running its action. */
 async function parse(name: string, args: readonly string[]): Promise<Command> {
-  const program = createProgram();
+  const program = await createProgram();
   let command = program;
   for (const word of name.split(" "))
     command = command.commands.find((each) => each.name() === word) ?? command;

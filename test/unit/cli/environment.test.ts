@@ -5,7 +5,7 @@ import { createProgram } from "../../../src/cli/main.ts";
 import { unknownVariables } from "../../../src/cli/options/config.ts";
 import { property } from "../../support/property.ts";
 
-const program = createProgram();
+const program = await createProgram();
 
 /** A label as DNS has it, which is how Kubernetes names services and their ports. */
 const label = (first: string, most: number): fc.Arbitrary<string> =>
@@ -71,7 +71,7 @@ test("other variables are reported with the nearest name", () => {
   ]);
 });
 
-function everyVariable(command: ReturnType<typeof createProgram>): readonly string[] {
+function everyVariable(command: typeof program): readonly string[] {
   return [
     ...command.options.flatMap(({ envVar }) => envVar ?? []),
     ...command.commands.flatMap((inner) => everyVariable(inner as typeof command)),

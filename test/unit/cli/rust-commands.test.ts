@@ -13,7 +13,7 @@ const HERE = Symbol("parsed, and not run");
 
 /** The options that a command line sets. */
 async function parsed(words: readonly string[]): Promise<object> {
-  const program = createProgram();
+  const program = await createProgram();
   const run: Command[] = [];
   program.hook("preAction", (_, command) => {
     run.push(command);

@@ -3,6 +3,7 @@
  * chunks of the log's snapshot, which has one section for the oracle and one for each machine.
  */
 import { createCodec, record, text, whole } from "../base/encoding/shape.ts";
+import { epochParts, LEADERSHIPS_MAX } from "../base/epoch.ts";
 import { OracleError } from "../base/errors.ts";
 import { invariant } from "../base/invariant.ts";
 import { encodeSnapshot, SnapshotReader, snapshotHead } from "../disk/snapshot-format.ts";
@@ -22,6 +23,9 @@ export interface BackupHead {
 
 /** Small chunks are combined up to this size, because each write or message has a fixed cost. */
 const WRITE_BYTES = 256 * 1024;
+
+/** The limit for a backup's entry and round. A restore continues above both, and below 2^53. */
+const COUNTER_MAX = Number.MAX_SAFE_INTEGER - 2 * LEADERSHIPS_MAX;
 
 const FORMAT = 3;
 const headCodec = createCodec(
@@ -138,6 +142,12 @@ class BackupReader {
     prepared.install();
     const { exportedAtMs, entry, clusterId } = this.#head;
     const tables = this.#oracle.state;
+    for (const [name, value] of Object.entries({ entry, round: epochParts(tables.fence).hi }))
+      if (value > COUNTER_MAX)
+        throw new OracleError(
+          "TSO_WRONG_FORMAT",
+          `the backup is at ${name} ${value}, but the limit is ${COUNTER_MAX}`,
+        );
     const { highWater, sequenceCount: sequences, leaseCount: leases } = tables;
     return {
       head: { exportedAtMs, highWater, sequences, leases, running: { entry, clusterId } },

@@ -3,9 +3,11 @@
  * of the type it claims.
  */
 
+import { crc32 } from "node:zlib";
 import type { Codec } from "../../src/base/encoding/shape.ts";
 import { OracleError } from "../../src/base/errors.ts";
 import { invariant } from "../../src/base/invariant.ts";
+import { snapshotHead } from "../../src/disk/snapshot-format.ts";
 
 const U64_MAX = 2n ** 64n - 1n;
 /** The fields with 128 bits. */
@@ -32,12 +34,35 @@ export function tryDecode<T>(
   codec: Codec<T>,
   bytes: Uint8Array,
 ): { readonly value: T } | undefined {
+  return unlessWrongFormat(() => ({ value: codec.decode(bytes) }));
+}
+
+/** Returns undefined if `read` throws TSO_WRONG_FORMAT, and rethrows any other error. */
+export function unlessWrongFormat<T>(read: () => T): T | undefined {
   try {
-    return { value: codec.decode(bytes) };
+    return read();
   } catch (error) {
     if (error instanceof OracleError && error.code === "TSO_WRONG_FORMAT") return undefined;
     throw error;
   }
+}
+
+/** Returns a copy of a snapshot, export or backup file, with valid checksums and chunk count. */
+export function repairSnapshot(bytes: Uint8Array): Uint8Array {
+  const copy = new Uint8Array(bytes);
+  const view = new DataView(copy.buffer);
+  let chunks = 0;
+  for (let at = snapshotHead().length; at + 8 <= copy.length; chunks++) {
+    const length = view.getUint32(at, true);
+    const end = at + 8 + length;
+    if (end > copy.length) {
+      if (length === 0xffff_ffff) view.setUint32(at + 4, chunks, true);
+      break;
+    }
+    view.setUint32(at + 4, crc32(copy.subarray(at + 8, end)), true);
+    at = end;
+  }
+  return copy;
 }
 
 export function* damaged(bytes: Uint8Array): Generator<Uint8Array> {

@@ -5,15 +5,20 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { crc32 } from "node:zlib";
 import { expect, onTestFinished, test } from "vitest";
+import { entryCodec } from "../../src/app/rules/entries.ts";
+import { createState, restoreChunk } from "../../src/app/rules/state.ts";
 import { encodeUtf8 } from "../../src/base/encoding/bytes.ts";
-import { EPOCH_ZERO } from "../../src/base/epoch.ts";
+import { EPOCH_ZERO, epochFromParts } from "../../src/base/epoch.ts";
 import { envelope } from "../../src/envelope/envelope.ts";
 import { MOVED_TO, readMove } from "../../src/oracle/drivers/moved.ts";
 import { OracleMachine } from "../../src/oracle/rules/machine.ts";
+import { OracleTables } from "../../src/oracle/rules/state.ts";
 import { decodeOp } from "../../src/paxos/storage/log-ops.ts";
 import { readNewAddresses } from "../../src/paxos/storage/new-addresses.ts";
+import { encodeBackup, StateFileReader } from "../../src/recovery/backup-file.ts";
 import { readReceipt } from "../../src/recovery/rust/takeover-receipt.ts";
 import { FaultyDisk } from "../../src/testing/faulty-disk.ts";
+import { AppReplica, createBatch, INPUTS, NOW_MS, toEntry } from "../support/app-replica.ts";
 import { fromHex } from "../support/decoding.ts";
 import { at, chunksOf } from "../support/oracle/oracle-life.ts";
 
@@ -65,4 +70,34 @@ test("a record of a move with a path that is no text is damaged, whatever its ch
   const line = `${body}, checksum ${crc32(body).toString(16).padStart(8, "0")}\n`;
   const disk = Object.assign(new FaultyDisk(), { read: async () => encodeUtf8(line) });
   await expect(readMove(disk, "/data", MOVED_TO)).rejects.toThrow("is damaged");
+});
+
+test.each([
+  ["has bytes after its end", "c4020102"],
+  ["is null", "c401c0"],
+])("a machine's snapshot with a key that %s is rejected as malformed", (_, key) => {
+  const chunk = fromHex(`9201920492c406746f74616c739192${key}c40103`);
+  expect(() => restoreChunk(createState(), chunk)).toThrow(/TSO_WRONG_FORMAT: .* table totals/);
+});
+
+test("an entry whose timestamps exceed 64 bits is rejected before its first call runs", () => {
+  const replica = new AppReplica();
+  const { hash } = replica.machine.state;
+  const entry = entryCodec.encode(toEntry(createBatch(100, INPUTS)));
+  entry.set(fromHex("cfffffffffffffffff"), entry.length - 9);
+  expect(() => replica.apply(entry)).toThrow("TSO_WRONG_FORMAT");
+  expect(replica.machine.state.hash).toBe(hash);
+});
+
+test.each([
+  ["entry 9007199254740991", Number.MAX_SAFE_INTEGER, 1n],
+  ["round 18446744073709551615", 1, 2n ** 64n - 1n],
+])("a backup at %s is rejected, because no log can continue it", async (found, entry, round) => {
+  const replica = new AppReplica();
+  const [tables, reader] = [new OracleTables(), new StateFileReader({ keepsMachines: true })];
+  tables.change({ type: "fence", fence: epochFromParts(round, 0n) });
+  const snapshot = envelope({ oracle: new OracleMachine(tables), ledger: replica.machine });
+  const head = { exportedAtMs: NOW_MS, entry, clusterId: "" };
+  for await (const bytes of encodeBackup(head, snapshot.capture().chunks())) reader.push(bytes);
+  expect(() => reader.finish()).toThrow(`TSO_WRONG_FORMAT: the backup is at ${found}`);
 });

@@ -42,6 +42,8 @@ const READERS: {
   getSeqBatch: (answer) => readBatch(BLOCKS, answer),
   claimSeq: (answer) => readAnswers([{ request: { blocks: [...BLOCKS] } }], answer, true),
   acquireLease: (answer) => readLease(answer.leaseId, answer),
+  acquireExclusiveLease: ({ lease, epoch }) =>
+    lease === undefined ? { type: "malformed" } : readLease(lease.id, { ...lease, epoch }),
   renewLease: (answer) => readLease(1n, answer),
   getSafeFrontier: ({ frontierPhysicalMs, epochHi, epochLo }) =>
     readBound(frontierPhysicalMs, epochHi, epochLo),
@@ -60,6 +62,7 @@ await main({
     join(field(1, field(1, fromHex("0102"))), field(2, epoch)), // claimSeq
     join(field(1, join(field(3, join(field(1, 5), field(2, "no such session"))))), field(2, epoch)),
     join(field(1, 7), field(2, PHYSICAL_MS_MAX), field(3, PHYSICAL_MS_MAX), field(4, epoch)),
+    join(field(1, join(field(1, 7), field(5, 8), field(6, 9))), field(2, 1), field(3, epoch)),
     join(field(1, "10.0.0.2:50551"), field(2, epoch)), // a leader hint
     ...[
       "HTTP/1.1 200 OK\r\n\r\nPRI",

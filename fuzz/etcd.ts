@@ -1,6 +1,7 @@
 /**
- * Fuzzes the values of the oracle's keys in etcd. Each input must be rejected with
- * TSO_WRONG_FORMAT, or yield a valid value that survives a round trip.
+ * Fuzzes the values of the oracle's keys in etcd, whose formats the rows in PostgreSQL share. Each
+ * input must be rejected with TSO_WRONG_FORMAT, or yield a valid value that survives a round
+ * trip.
  */
 import fc from "fast-check";
 import type { OracleChange } from "../src/oracle/rules/state.ts";

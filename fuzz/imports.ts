@@ -3,6 +3,7 @@
  * of Rust tsoracle. Each input must be rejected with an error that identifies the file, or yield
  * values that can be stored.
  */
+import { deepStrictEqual } from "node:assert";
 import { createHash } from "node:crypto";
 import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
@@ -33,6 +34,22 @@ const utf8 = (text: string): Uint8Array => new TextEncoder().encode(text);
 const utf16 = (text: string): Uint8Array => new Uint8Array(Buffer.from(`\ufeff${text}`, "utf16le"));
 
 const LIST = "invoices\t0\t4711\norders/é\t17\t18446744073709551615\ntab\\tkey\t1\t2\n";
+/** The same two sequences, as spreadsheets and database clients write them. */
+const TABLES = [
+  'key,next\r\ninvoices,4711\r\n"orders/é",18\r\n',
+  "\ufeffsep=;\nCounters;;\n;;\nkey;first;next\ninvoices;1;4711\norders/é;17;18\n",
+  "   key    | next \n----------+------\n invoices | 4711\n orders/é |   18\n(2 rows)\n\n",
+  "key|next\ninvoices|4711\norders/é|18\n(2 rows)\n",
+  "┌─────┬──────┐\n│ key │ next │\n├─────┼──────┤\n│ invoices │ 4711 │\n│ orders/é │ 18 │\n└─────┴──────┘\n",
+  "+-----+------+\n| key | next |\n+-----+------+\n| invoices | 4711 |\n| orders/é | 18 |\n+-----+------+\n2 rows in set (0.00 sec)\n",
+  "key\tnext\ninvoices\t4711\norders/é\t18\n",
+];
+// A form that is rejected before any mutation would leave its part of the reader untested.
+for (const text of TABLES)
+  deepStrictEqual(
+    readSequenceLines(NAME, utf8(text)).sequences.map(({ key, next }) => `${key} ${next}`),
+    ["invoices 4711", "orders/é 18"],
+  );
 const RECEIPT = JSON.stringify({
   schema: "tsoracle.stopped-file-state",
   schema_version: 1,
@@ -66,7 +83,8 @@ await main({
   name: "imports",
   corpus: [
     ...[LIST, LIST.replaceAll("\n", "\r\n"), "a\t7\nb\t8", "", RECEIPT].map(utf8),
-    ...[LIST, RECEIPT].map(utf16),
+    ...TABLES.map(utf8),
+    ...[LIST, RECEIPT, ...TABLES.slice(0, 1)].map(utf16),
     ...[TAKEOVER, TAKEOVER.replace('"sequence":"invoices"', '"sequence":5')].map((lines) =>
       utf8(`${lines}{"sha256":"${"0".repeat(64)}"}\n`),
     ),
@@ -83,6 +101,7 @@ await main({
   words: [
     ...["\t", "\n", "\r", "\\", "\\x", '"', "18446744073709551616", "-1", "1e9", "0x10"].map(utf8),
     ...[",", ";", "|", "sep=;\n", "key,next\n", "--+--\n", "(1 row)\n"].map(utf8),
+    ...["│", "─", '""', "NULL", "\\N", "1,000", "2026", "max", "-[ RECORD 1 ]-\n"].map(utf8),
     ...['"__proto__":', "null", "{}", "[]", "18446744073709551615", '"invoices":'].map(utf8),
     Uint8Array.of(0xff, 0xfe),
     Uint8Array.of(0xef, 0xbb, 0xbf),
@@ -91,6 +110,8 @@ await main({
   run: async (bytes) => {
     const list = unlessRefused(() => readSequenceLines(NAME, bytes));
     for (const { key, next } of list?.sequences ?? []) checkSequence(key, next);
+    const keys = list?.sequences.map(({ key }) => key) ?? [];
+    deepStrictEqual([...new Set(keys)], keys, "a list has a key twice");
     const receipt = unlessRefused(() => decodeReceipt(NAME, decodeText(NAME, bytes)));
     if (receipt !== undefined) checkTables(convertRustState(receipt, 0));
     if (bytes.length > 9) checkOriginal(withChecksum(bytes.subarray(0, -4)));

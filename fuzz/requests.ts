@@ -44,7 +44,7 @@ const methods: readonly Method[] = Object.entries({
   if (definition === undefined) throw new Error(`there is no method ${name}`);
   return { name, read, write: definition.encodeRequest };
 });
-if (methods.length !== 27) throw new Error(`27 methods were expected, not ${methods.length}`);
+if (methods.length !== 30) throw new Error(`30 methods were expected, not ${methods.length}`);
 /** The number of the field that holds nested messages, by method. */
 const NESTED: Readonly<Record<string, number>> = {
   GetSeqBatch: 1,
@@ -72,6 +72,8 @@ await main({
     encodeRequest("RenewLease", { lease_id: 2n ** 46n - 1n }),
     encodeRequest("InitSeq", { key: "key", first: U64_MAX }),
     encodeRequest("AcquireExclusiveLease", { holder: Buffer.from("a"), ttl_ms: 1, wait_ms: 1 }),
+    encodeRequest("CreateSeq", { key: "key", first: 1n }),
+    encodeRequest("ListLeases", { page_size: 1, page_token: "1798000000000" }),
     encodeRequest("ListSeqs", { page_size: 1_000, page_token: "key" }),
     encodeRequest("CopyState", { copy: U64_MAX, part: 3 }),
     // ClaimSeq: a dated claim, and a session request

@@ -18,7 +18,7 @@ import { ExportReader, exportBytes } from "../src/oracle/portable.ts";
 import { OracleTables } from "../src/oracle/rules/state.ts";
 import type { SnapshotMeta } from "../src/paxos/core/model/snapshot.ts";
 import { encodeMeta, readMeta } from "../src/paxos/storage/snapshot-metas.ts";
-import { fromHex, toHex } from "../test/support/decoding.ts";
+import { fromHex, repairSnapshot, toHex, unlessWrongFormat } from "../test/support/decoding.ts";
 import { backupOf } from "../test/support/oracle/backup.ts";
 import { anyClaimChange } from "../test/support/oracle/claim-values.ts";
 import { anyChanges } from "../test/support/oracle/oracle-values.ts";
@@ -105,7 +105,7 @@ function checkChunks(bytes: Uint8Array): void {
 }
 
 function chunksIn(pieces: readonly Uint8Array[]): readonly Uint8Array[] | undefined {
-  return unlessRefused(() => {
+  return unlessWrongFormat(() => {
     const reader = new SnapshotReader();
     const chunks = pieces.flatMap((piece) => [...reader.push(piece)]);
     reader.end();
@@ -127,41 +127,18 @@ function checkExport(bytes: Uint8Array): void {
 }
 
 function readExport(bytes: Uint8Array): ReturnType<ExportReader["finish"]> | undefined {
-  return unlessRefused(() => {
+  return unlessWrongFormat(() => {
     const reader = new ExportReader();
     reader.push(bytes);
     return reader.finish();
   });
 }
 
-function unlessRefused<T>(read: () => T): T | undefined {
-  try {
-    return read();
-  } catch (error) {
-    if (error instanceof OracleError && error.code === "TSO_WRONG_FORMAT") return undefined;
-    throw error;
-  }
-}
-
 /** Repairs the checksums, because random mutations would rarely produce valid ones. */
 function repaired(bytes: Uint8Array): Uint8Array {
+  if (startsLikeSnapshot(bytes)) return repairSnapshot(bytes);
   const copy = new Uint8Array(bytes);
-  const view = new DataView(copy.buffer);
-  if (!startsLikeSnapshot(copy)) {
-    if (copy.length >= 4) view.setUint32(0, crc32(copy.subarray(4)), true);
-    return copy;
-  }
-  let chunks = 0;
-  for (let at = HEAD.length; at + 8 <= copy.length; chunks++) {
-    const length = view.getUint32(at, true);
-    const end = at + 8 + length;
-    if (end > copy.length) {
-      if (length === 0xffff_ffff) view.setUint32(at + 4, chunks, true);
-      break;
-    }
-    view.setUint32(at + 4, crc32(copy.subarray(at + 8, end)), true);
-    at = end;
-  }
+  if (copy.length >= 4) new DataView(copy.buffer).setUint32(0, crc32(copy.subarray(4)), true);
   return copy;
 }
 

@@ -1,4 +1,4 @@
-/** Runs two fuzz targets briefly, with a fixed seed. `npm run nightly` runs them at length. */
+/** Runs some fuzz targets briefly, with a fixed seed. `npm run nightly` runs them at length. */
 import { execFile } from "node:child_process";
 import { promisify } from "node:util";
 import { expect, test } from "vitest";
@@ -7,6 +7,10 @@ import { ROOT } from "../../support/manual.ts";
 test.each([
   ["http", 600],
   ["access", 10_000],
+  ["imports", 2_000],
+  ["requests", 500],
+  ["app-commands", 1_000],
+  ["app-backups", 1_500],
 ])("the fuzz target %s passes %i inputs", async (name, executions) => {
   const args = ["--import", "tsx", `fuzz/${name}.ts`, "--seed=1", `--executions=${executions}`];
   const run = promisify(execFile)(process.execPath, args, { cwd: ROOT });

@@ -1,0 +1,122 @@
+/**
+ * Fuzzes the path of a forwarded command: the messages between application nodes, their releases,
+ * the log entries of a defined machine, and the inputs of its commands. Each input must be rejected
+ * with TSO_WRONG_FORMAT and change nothing, or have the same effect on a replica that has applied
+ * the log and on one that was restored from a snapshot, without leaving a gap.
+ */
+import { deepStrictEqual, ok } from "node:assert";
+import { listVersions, planActivation } from "../src/app/activation.ts";
+import { findDivergence } from "../src/app/divergence.ts";
+import { type AppMessage, messageCodec, releaseCodec } from "../src/app/messages.ts";
+import { entryCodec, type MachineEntry } from "../src/app/rules/entries.ts";
+import {
+  AppReplica,
+  checkSameChunks,
+  createBatch,
+  DEFINITION,
+  INPUTS,
+  toEntry,
+  UPGRADE,
+} from "../test/support/app-replica.ts";
+import { checkDecoder, fromHex, unlessWrongFormat } from "../test/support/decoding.ts";
+import { main } from "./harness.ts";
+
+/** The first byte of `[format, value]`. */
+const PAIR = 0x92;
+
+const initial = new AppReplica();
+const SNAPSHOT = initial.snapshot();
+const { active, checks, hash, numbersHash } = initial.machine.state;
+const VERSIONS = listVersions(DEFINITION);
+
+const batch = createBatch(100, INPUTS.slice(0, 2));
+const batches = [
+  ...INPUTS.map((input) => createBatch(100, [input])),
+  { ...batch, after: 8, waitingFrom: 4 },
+  { ...batch, session: { ...batch.session, boot: 3 } },
+  createBatch(7, INPUTS.slice(0, 2)), // Its first calls have already run.
+];
+const rpc = { nonce: 2 ** 52, id: 1, message: fromHex("0801") };
+const messages: readonly AppMessage[] = [
+  ...batches.map((batch) => ({ type: "calls", machine: "ledger", batch }) as const),
+  { type: "request", ...rpc, path: "/tsoracle.v1.TsoService/GetTs" },
+  { type: "response", ...rpc, code: 0, details: "é" },
+  { type: "report", compactedThrough: 5, machines: [{ name: "ledger", checks }] },
+];
+const entries: readonly MachineEntry[] = [
+  ...batches.map(toEntry),
+  UPGRADE,
+  { type: "activate", from: 1, to: { version: 1, commands: ["note"] } },
+  { type: "check", hash, numbersHash },
+];
+
+await main({
+  name: "app-commands",
+  corpus: [
+    ...messages.map(messageCodec.encode),
+    ...entries.map(entryCodec.encode),
+    releaseCodec.encode([{ name: "ledger", versions: VERSIONS }]),
+    ...INPUTS,
+  ],
+  words: [
+    // Empty values, extreme numbers, NaN, and the field name `__proto__`.
+    ...["c0", "c1", "90", "80", "c400", "cfffffffffffffffff", "cb7ff8000000000000"],
+    "a95f5f70726f746f5f5f",
+    // The extensions of msgpackr: records, errors, references, sets, typed arrays and others.
+    ...["d4724091a161", "d46500", "d66900000001", "d67000000001", "d47300", "c7027401", "d47800"],
+    ...["d44201", "d66200000001", "d6ff00000000"],
+  ].map(fromHex),
+  run: (bytes) => {
+    // Applying an entry is slow, so damaged messages and entries are not also tried as inputs.
+    if (bytes[0] !== PAIR) ok(checkEntry(entryCodec.encode(toEntry(createBatch(100, [bytes])))));
+    if (checkDecoder(entryCodec, bytes) === "decoded") checkEntry(bytes);
+    if (checkDecoder(messageCodec, bytes) === "decoded") checkMessage(messageCodec.decode(bytes));
+    if (checkDecoder(releaseCodec, bytes) === "decoded")
+      for (const { versions } of releaseCodec.decode(bytes)) {
+        const to = planActivation(active, VERSIONS, [{ id: 2, versions }]);
+        if (to !== undefined)
+          ok(checkEntry(entryCodec.encode({ type: "activate", from: active.version, to })));
+      }
+  },
+});
+
+function checkMessage(message: AppMessage): void {
+  // A leader proposes every batch that it can decode, so a rejection would stop all nodes.
+  if (message.type === "calls") ok(checkEntry(entryCodec.encode(toEntry(message.batch))));
+  if (message.type !== "report") return;
+  for (const theirs of message.machines) {
+    const members = [checks, theirs.checks, checks].map((checks, id) => ({
+      id,
+      isVoter: true,
+      checks,
+    }));
+    ok(!findDivergence(checks, members)?.isOutvoted, "one report of three cannot stop a node");
+  }
+}
+
+/** Returns whether the entry was applied. */
+function checkEntry(entry: Uint8Array): boolean {
+  const [replayed, restored] = [new AppReplica(), new AppReplica(SNAPSHOT)];
+  const isApplied = apply(replayed, entry);
+  deepStrictEqual(apply(restored, entry), isApplied);
+  const after = replayed.snapshot();
+  checkSameChunks(restored.snapshot(), after, "the replicas differ");
+  if (!isApplied) checkSameChunks(after, SNAPSHOT, "a rejected entry has changed the state");
+  replayed.checkGapless();
+  checkSameChunks(new AppReplica(after).snapshot(), after, "a restart changes the state");
+  if (isApplied && entryCodec.decode(entry).type === "calls") {
+    const { hash } = replayed.machine.state;
+    replayed.apply(entry);
+    deepStrictEqual(replayed.machine.state.hash, hash, "a repeated batch has run again");
+  }
+  return isApplied;
+}
+
+function apply(replica: AppReplica, entry: Uint8Array): boolean {
+  return (
+    unlessWrongFormat(() => {
+      replica.apply(entry);
+      return true;
+    }) ?? false
+  );
+}

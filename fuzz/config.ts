@@ -21,12 +21,12 @@ import { main } from "./harness.ts";
 const PATH = "tsoracle.json";
 
 const utf8 = (text: string): Uint8Array => new TextEncoder().encode(text);
-/** `serve file`, `serve paxos`, `serve etcd`. */
+/** `serve file`, `serve paxos`, `serve postgres` and `serve etcd`. */
 const commands = serveCommands();
 const keysOf = ({ options }: Command): readonly string[] =>
   options.map(({ long }) => (long ?? "").slice(2));
 const keys = [...new Set(commands.flatMap(keysOf))];
-if (commands.length !== 3 || keys.length < 40)
+if (commands.length < 4 || keys.length < 40)
   throw new Error(`only ${commands.length} commands with ${keys.length} options were found`);
 
 await main({

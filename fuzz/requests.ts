@@ -44,7 +44,7 @@ const methods: readonly Method[] = Object.entries({
   if (definition === undefined) throw new Error(`there is no method ${name}`);
   return { name, read, write: definition.encodeRequest };
 });
-if (methods.length !== 30) throw new Error(`30 methods were expected, not ${methods.length}`);
+if (methods.length < 30) throw new Error(`only ${methods.length} methods were found`);
 /** The number of the field that holds nested messages, by method. */
 const NESTED: Readonly<Record<string, number>> = {
   GetSeqBatch: 1,

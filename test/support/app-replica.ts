@@ -39,7 +39,7 @@ export const DEFINITION = new Definition({
   commands: { issue, note },
   migrate: ({ totals }, { invoices }) => totals?.set("invoices", invoices?.size),
 });
-export const COMMANDS = Object.keys(DEFINITION.commands);
+const COMMANDS = Object.keys(DEFINITION.commands);
 
 /** Inputs that succeed, that are refused, and that make a command throw. */
 export const INPUTS: readonly Uint8Array[] = [

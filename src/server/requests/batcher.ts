@@ -2,6 +2,10 @@
  * Combines the sequence calls that arrive in one event loop turn into one command, or into as few
  * as the limits allow. On a log, they share one entry, one flush and one round of messages. On a
  * file or a store, they share one write. No timer is needed.
+ *
+ * A socket delivers a burst of calls over several turns. A batch of more than one call therefore
+ * stays open for as long as every turn adds to it. If its first part were submitted alone, the rest
+ * would have to wait for that flush, and then for their own.
  */
 import { failpoint, failpointsArmed } from "../../base/failpoints.ts";
 import type { ConsensusDriver, Submitted } from "../../oracle/driver.ts";
@@ -61,6 +65,9 @@ export interface BatcherParts {
   readonly timers: ServerTimers;
 }
 
+/** A batch that keeps growing is submitted by the first turn that ends after this time, in ms. */
+const GATHER_MS = 4;
+
 export class Batcher<Request extends BatchedRequest, Answer extends GroupOutcome | ClaimAnswer> {
   readonly #kind: BatchKind<Request, Answer>;
   readonly #parts: BatcherParts;
@@ -77,7 +84,17 @@ export class Batcher<Request extends BatchedRequest, Answer extends GroupOutcome
     const overload = pending.overload();
     pending.add();
     if (overload !== undefined) this.#settle(call, overload);
-    else if (this.#waiting.push(call) === 1) timers.soon(() => this.#flush());
+    else if (this.#waiting.push(call) === 1) this.#gather(1, timers.now() + GATHER_MS);
+  }
+
+  /** Flushes at the end of this turn, unless more than `seen` calls are waiting by then. */
+  #gather(seen: number, until: number): void {
+    const { timers } = this.#parts;
+    timers.soon(() => {
+      const { length } = this.#waiting;
+      if (length > seen && timers.now() < until) this.#gather(length, until);
+      else this.#flush();
+    });
   }
 
   #flush(): void {

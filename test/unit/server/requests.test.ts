@@ -37,6 +37,24 @@ describe("sequences", () => {
     expect(world.serving.counters.sequenceValuesIssued).toBe(450);
   });
 
+  test.each([
+    { name: "a burst over several turns is one command", turns: [2, 3, 1], sizes: [6] },
+    { name: "a single request does not wait for another turn", turns: [1, 2], sizes: [1, 2] },
+    { name: "a turn without requests ends a burst", turns: [2, 0, 2], sizes: [2, 2] },
+    { name: "a burst is cut off after 4 ms", turns: [2, 2, 2, 2, 2], turnMs: 2, sizes: [6, 4] },
+  ])("$name", async ({ turns, turnMs = 0, sizes }) => {
+    const world = await startServing();
+    const answers: Promise<unknown>[] = [];
+    for (const count of turns) {
+      for (let call = 0; call < count; call++)
+        answers.push(world.serving.getBlocks([{ key: "k", count: 1 }]));
+      await new Promise((resolve) => setImmediate(resolve));
+      await world.pass(turnMs);
+    }
+    await Promise.all(answers);
+    expect(world.commandsOf("sequence").map(({ groups }) => groups.length)).toEqual(sizes);
+  });
+
   test("a refused request does not affect the others of its command", async () => {
     const world = await startServing({ limits: { maxKeys: 1 } });
     const [a, b, c] = await Promise.all(

@@ -39,7 +39,9 @@ export const realTimers: Timers = {
   wall: () => Date.now(),
   soon: (run) => void setImmediate(run),
   after: (ms, run) => {
-    const timer = setTimeout(run, Math.max(1, ms)).unref(); // Node warns about a negative delay
+    // Node warns about a negative delay, and truncates a fraction. A caller that waits for a fixed
+    // time would then usually wake up too early, and need a second timer.
+    const timer = setTimeout(run, Math.max(1, Math.ceil(ms))).unref();
     return () => clearTimeout(timer);
   },
   afterKeepingAlive: (ms, run) => {

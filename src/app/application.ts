@@ -112,6 +112,7 @@ export class Application {
   #deliver(from: NodeId, message: AppMessage): void {
     switch (message.type) {
       case "calls":
+        this.#parts.log.notePeerWaiting(from);
         return this.machines.get(message.machine)?.proposer.offer(message.batch);
       case "request":
         return this.#link.onRequest(from, message, (response) =>

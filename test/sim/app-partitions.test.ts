@@ -21,3 +21,14 @@ test.each([1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12])(
     }
   },
 );
+
+test("a follower's command does not wait for the leader's next tick", async () => {
+  const tickMs = 50;
+  await using cluster = await TestCluster.start({ machines: { ledger: v1 }, core: { tickMs } });
+  const { ledger } = cluster.node(cluster.ids.find((id) => id !== cluster.leader) ?? 0).machines;
+  await ledger.issue({ id: 0, fails: false });
+  const commands = 20;
+  const before = cluster.now;
+  for (let id = 1; id <= commands; id++) await ledger.issue({ id, fails: false });
+  expect((cluster.now - before) / commands).toBeLessThan(tickMs / 2);
+});

@@ -44,6 +44,7 @@ import {
   onReadRequest,
   waitingReads,
 } from "./reads.ts";
+import { onPeerWaiting } from "./replication.ts";
 import { knownLeaderBallot } from "./roles.ts";
 import { onSnapshotFailed, onSnapshotLost, onSnapshotMade, onSnapshotPulled } from "./snapshots.ts";
 import { ReplicaState } from "./state.ts";
@@ -209,6 +210,8 @@ function onInput(replica: ReplicaState, input: Input): void {
       if (peer !== undefined) peer.blocked = input.blocked;
       return;
     }
+    case "peer-waiting":
+      return onPeerWaiting(replica, input.peer);
     case "lane-stalled":
       return onLaneStalled(replica, input.peer, input.stalled);
     case "disk-room":

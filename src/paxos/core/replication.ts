@@ -28,6 +28,7 @@ export function newPeer(id: NodeId, tick: number): Peer {
     progressAt: tick,
     sentDecided: slot(0),
     decideFrom: Number.POSITIVE_INFINITY,
+    waitsUntil: 0,
     suspect: false,
     readAck: 0,
     readLateAt: 0,
@@ -116,13 +117,17 @@ function syncBase({ log }: ReplicaState, role: Leader, info: LogState): Slot {
 /**
  * A3, D3. Runs at the end of every step. Sends each peer the new entries, together with
  * `decidedThrough`. A separate `decide` is sent only if no entries follow within `decideTicks`,
- * because under load it would add one message per peer and entry.
+ * because under load it would add one message per peer and entry. A peer whose callers are waiting
+ * is told as soon as it has acknowledged the entries. Any earlier, the `decide` could overtake them
+ * on another lane, and would have no effect.
  */
 export function replicate(replica: ReplicaState, role: Leader): void {
   for (const peer of role.peers.values()) {
     if (peer.state !== "streaming" || peer.blocked) continue;
     sendEntries(replica, role, peer);
     if (peer.sentDecided >= replica.decidedThrough) peer.decideFrom = Number.POSITIVE_INFINITY;
+    else if (replica.now < peer.waitsUntil && peer.match >= replica.decidedThrough)
+      peer.decideFrom = replica.now;
     else if (peer.decideFrom === Number.POSITIVE_INFINITY)
       peer.decideFrom = replica.now + replica.options.decideTicks;
     if (replica.now >= peer.decideFrom && peer.state === "streaming") {
@@ -135,6 +140,12 @@ export function replicate(replica: ReplicaState, role: Leader): void {
       });
     }
   }
+}
+
+/** D3. Announces decisions to this peer without delay, for the next `heartbeatTicks`. */
+export function onPeerWaiting({ role, now, options }: ReplicaState, id: NodeId): void {
+  const peer = role.type === "leader" ? role.peers.get(id) : undefined;
+  if (peer !== undefined) peer.waitsUntil = now + options.heartbeatTicks;
 }
 
 function sendEntries(replica: ReplicaState, role: Leader, peer: Peer): void {

@@ -145,6 +145,8 @@ export interface Peer {
    * The tick at which a `decide` is due, if no accept has carried the decision by then (rule D3).
    */
   decideFrom: number;
+  /** Before this tick, callers on the peer are assumed to wait for decisions (rule D3). */
+  waitsUntil: number;
   /**
    * Whether the peer's disk has lost acknowledged entries. If so, it is not counted under this
    * ballot (rule I3).

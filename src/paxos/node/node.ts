@@ -323,6 +323,11 @@ export class PaxosNode implements ReplicatedLog {
     this.#transport?.sendToHost?.(to, bytes);
   }
 
+  /** Reports that callers on `peer` wait for the next decisions (rule D3). @internal */
+  notePeerWaiting(peer: NodeId): void {
+    if (peer !== this.node) this.#runtime?.put({ type: "peer-waiting", peer });
+  }
+
   /**
    * Returns a snapshot that includes everything that this node has applied.
    * @throws OracleError TSO_CLOSED, TSO_DEADLINE or TSO_STORAGE

@@ -57,6 +57,8 @@ export type Input =
    * and is safe at any time. A node that may not campaign (`canCampaign`) ignores it.
    */
   | { readonly type: "campaign" }
+  /** Callers on this peer wait for entries that they forwarded to this node (rule D3). */
+  | { readonly type: "peer-waiting"; readonly peer: NodeId }
   /** The transport's buffer towards a peer has become full, or has room again. */
   | { readonly type: "send-blocked"; readonly peer: NodeId; readonly blocked: boolean }
   /** The lane that carries entries to a running peer has stalled, or works again (rule F7). */

@@ -101,6 +101,8 @@ async function scanForPage(
 export class SequenceIndex {
   readonly #keys = new SortedStrings();
   #size = 0;
+  /** The view's sequences after the indexed ones. A view lists them in creation order. */
+  #rest: Iterator<readonly [string, unknown]> | undefined;
   #updating: Promise<void> | undefined;
 
   /** The number of indexed keys. */
@@ -132,15 +134,30 @@ export class SequenceIndex {
     return found;
   }
 
+  /**
+   * Leaves the iterator open, so that it also returns the keys that are created later. Otherwise,
+   * every page would pass over all keys while sequences are being created.
+   */
   async #addNew(view: OracleView, pause: () => Promise<void>): Promise<void> {
-    let index = 0;
-    for (const [key] of view.sequences()) {
-      index += 1;
-      if (index % 32 === 0) await pause();
-      // a view lists its sequences in the order in which they were created
-      if (index <= this.#size) continue;
-      this.#keys.add(key);
-      this.#size = index;
+    const count = view.sequenceCount;
+    await this.#addUpTo(count, pause);
+    if (this.#size >= count) return;
+    // This is the first update, or the view's iterators do not see later keys.
+    this.#rest = view.sequences()[Symbol.iterator]();
+    for (let skipped = 1; skipped <= this.#size; skipped++) {
+      this.#rest.next();
+      if (skipped % KEYS_PER_CHECK === 0) await pause();
+    }
+    await this.#addUpTo(count, pause);
+  }
+
+  async #addUpTo(count: number, pause: () => Promise<void>): Promise<void> {
+    while (this.#size < count) {
+      const next = this.#rest?.next();
+      if (next === undefined || next.done === true) return;
+      this.#keys.add(next.value[0]);
+      this.#size += 1;
+      if (this.#size % KEYS_PER_CHECK === 0) await pause();
     }
   }
 }

@@ -13,6 +13,7 @@ import {
 import { Status } from "../../grpc/core/status.ts";
 import { READ_KEY, type RuledUnaryMethod } from "../access/method-rules.ts";
 import { ClaimPages } from "../listing/claim-pages.ts";
+import { resolvePageSize } from "../listing/page-size.ts";
 import { Throttle } from "../listing/throttle.ts";
 import type { Serving } from "../requests/serving.ts";
 import { failed, ok, refusedBy } from "../shared/answer.ts";
@@ -21,8 +22,6 @@ import { strictly } from "./request.ts";
 import { unary } from "./unary.ts";
 
 const SERVICE = "/tsoracle.node.v1.NodeService";
-const PAGE_DEFAULT = 100;
-const PAGE_MAX = 1_000;
 /** The queue is short because each page may need to scan every claim. */
 const PAGES_WAITING_MAX = 16;
 
@@ -83,13 +82,13 @@ export function claimMethods(serving: Serving): readonly RuledUnaryMethod[] {
       response: ListClaimsResponse,
       answer: async ({ key, number, pageSize, pageToken }) => {
         if (!serving.acceptsKey(key)) return refusedBy({ reason: "invalid-key" });
-        if (pageSize > PAGE_MAX)
-          return failed(Status.INVALID_ARGUMENT, `page_size ${pageSize} outside [0, ${PAGE_MAX}]`);
+        const resolved = resolvePageSize(pageSize);
+        if (!resolved.ok) return resolved;
+        const size = resolved.value;
         const page = await throttle.run(async () => {
           const result = await serving.readView();
           if (!result.ok) return result;
           const { view, epoch } = result.value;
-          const size = pageSize === 0 ? PAGE_DEFAULT : pageSize;
           const wanted = { key, number, after: pageToken, count: size + 1 };
           const found = view.claims === undefined ? [] : await pages.read(view.claims, wanted);
           const claims = found.slice(0, size);

@@ -10,6 +10,7 @@ import {
 import { Status } from "../../grpc/core/status.ts";
 import { HOLD_LEASE, type RuledUnaryMethod } from "../access/method-rules.ts";
 import type { User } from "../access/user.ts";
+import { resolvePageSize } from "../listing/page-size.ts";
 import { Throttle } from "../listing/throttle.ts";
 import type { GrantedLease } from "../requests/leases.ts";
 import type { Serving } from "../requests/serving.ts";
@@ -18,8 +19,6 @@ import { strictly } from "./request.ts";
 import { unary } from "./unary.ts";
 
 const SERVICE = "/tsoracle.node.v1.NodeService";
-const PAGE_DEFAULT = 100;
-const PAGE_MAX = 1_000;
 /** The queue is short because each page scans every lease. */
 const PAGES_WAITING_MAX = 16;
 
@@ -64,8 +63,8 @@ async function readPage(
   user: User,
   { pageSize, pageToken }: ListLeasesRequest,
 ): Promise<Answer<ListLeasesResponse>> {
-  if (pageSize > PAGE_MAX)
-    return failed(Status.INVALID_ARGUMENT, `page_size ${pageSize} outside [0, ${PAGE_MAX}]`);
+  const size = resolvePageSize(pageSize);
+  if (!size.ok) return size;
   if (!/^\d{0,16}$/.test(pageToken))
     return failed(Status.INVALID_ARGUMENT, "page_token is not from a page of leases");
   const answer = await serving.listLeases();
@@ -74,7 +73,7 @@ async function readPage(
     .filter(({ lease }) => lease.id > Number(pageToken))
     .filter(({ lease }) => user.rights.admin || user.mayHold(lease.holder))
     .sort((a, b) => a.lease.id - b.lease.id);
-  const leases = found.slice(0, pageSize === 0 ? PAGE_DEFAULT : pageSize).map(leaseMessage);
+  const leases = found.slice(0, size.value).map(leaseMessage);
   const nextPageToken = found.length > leases.length ? `${leases.at(-1)?.id}` : "";
   return ok({ leases, nextPageToken, epoch: epochParts(answer.value.epoch) });
 }

@@ -24,6 +24,7 @@ import {
   READ_KEY,
   type RuledUnaryMethod,
 } from "../access/method-rules.ts";
+import { resolvePageSize } from "../listing/page-size.ts";
 import { SequencePages } from "../listing/sequence-page.ts";
 import { type Captured, StateCopies } from "../listing/state-copies.ts";
 import { Throttle } from "../listing/throttle.ts";
@@ -37,14 +38,9 @@ import { strictly } from "./request.ts";
 import { unary } from "./unary.ts";
 
 const SERVICE = "/tsoracle.node.v1.NodeService";
-const PAGE_DEFAULT = 100;
-const PAGE_MAX = 1_000;
-/**
- * Minimum interval between pages, in ms. A page of large keys takes about 2 ms of CPU time, and
- * more if there are many sequences.
- */
-const PAGE_EVERY_MS = 20;
 const PAGES_WAITING_MAX = 64;
+/** Minimum interval between the parts of a copy of the state, in ms. */
+const PART_EVERY_MS = 20;
 
 /** The decoder for the requests of each method. */
 export const nodeRequests = {
@@ -64,13 +60,12 @@ export interface NodeInfo {
 }
 
 export function nodeMethods(serving: Serving, info: NodeInfo): readonly RuledUnaryMethod[] {
-  const throttle = new Throttle({
-    everyMs: PAGE_EVERY_MS,
-    max: PAGES_WAITING_MAX,
-    timers: serving.timers,
-  });
+  const { timers } = serving;
+  // Pages need no interval, because they are built in time slices between other requests.
+  const throttle = new Throttle({ everyMs: 0, max: PAGES_WAITING_MAX, timers });
+  const copyThrottle = new Throttle({ everyMs: PART_EVERY_MS, max: PAGES_WAITING_MAX, timers });
   const pages = new SequencePages();
-  const copies = new StateCopies(serving.timers, () => captureState(serving));
+  const copies = new StateCopies(timers, () => captureState(serving));
   return [
     unary(serving, {
       path: `${SERVICE}/Status`,
@@ -114,19 +109,12 @@ export function nodeMethods(serving: Serving, info: NodeInfo): readonly RuledUna
       request: nodeRequests.ListSeqs,
       response: alreadyEncoded,
       answer: async ({ pageSize, pageToken }, { user }) => {
-        if (pageSize > PAGE_MAX)
-          return failed(
-            Status.INVALID_ARGUMENT,
-            `page_size ${pageSize} must be at most ${PAGE_MAX}`,
-          );
-        const size = pageSize === 0 ? PAGE_DEFAULT : pageSize;
+        const size = resolvePageSize(pageSize);
+        if (!size.ok) return size;
+        const wanted = { after: pageToken, size: size.value, prefixes: user.readable };
         const page = await throttle.run(async () => {
           const result = await serving.readView();
-          return result.ok
-            ? ok(
-                await pages.read(result.value, { after: pageToken, size, prefixes: user.readable }),
-              )
-            : result;
+          return result.ok ? ok(await pages.read(result.value, wanted)) : result;
         });
         if (page !== undefined) return page;
         return failed(
@@ -143,10 +131,10 @@ export function nodeMethods(serving: Serving, info: NodeInfo): readonly RuledUna
       request: nodeRequests.CopyState,
       response: CopyStateResponse,
       answer: async (request) =>
-        (await throttle.run(() => copies.read(request))) ??
+        (await copyThrottle.run(() => copies.read(request))) ??
         failed(
           Status.RESOURCE_EXHAUSTED,
-          `overloaded: ${throttle.max} requests for a part of the state wait already`,
+          `overloaded: ${copyThrottle.max} requests for a part of the state wait already`,
         ),
     }),
   ];

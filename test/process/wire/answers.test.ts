@@ -306,9 +306,10 @@ describe("the node's own service", () => {
 
   test("ListSeqs is refused while 64 others wait for their page, and answers afterwards", async () => {
     await begin();
-    const replies = await Promise.all(
-      Array.from({ length: 200 }, () => served.client.call("ListSeqs")),
-    );
+    // No page is answered before the first refusal has arrived.
+    const calls = Array.from({ length: 200 }, () => served.client.call("ListSeqs"));
+    served.driver.confirms = () => Promise.race(calls).then(() => true);
+    const replies = await Promise.all(calls);
     const refusals = replies.filter(({ code }) => code !== status.OK);
     expect(refusals.length).toBeGreaterThan(0);
     // one was at work, and 64 waited

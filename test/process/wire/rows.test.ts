@@ -469,7 +469,7 @@ describeRows("ListLeases", {}, [
   {
     what: "refuses a large page",
     request: { page_size: 1_001 },
-    answer: invalid("page_size 1001 outside [0, 1000]"),
+    answer: invalid("page_size 1001 must be at most 1000"),
   },
   {
     what: "refuses a foreign token",

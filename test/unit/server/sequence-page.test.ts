@@ -106,3 +106,25 @@ test("pages are right before all keys are sorted, and afterwards", async () => {
   expect(await listed(pages, tables, 1_000)).toEqual(sorted);
   expect(await listed(pages, tables, 1_000)).toEqual(sorted);
 });
+
+test.each([
+  { kind: "sees later keys", iterate: (all: Sequences) => all, passes: 1 },
+  { kind: "is a copy", iterate: (all: Sequences) => [...all], passes: 4 },
+])("keys created during a listing are found if the view's iterator $kind", async (each) => {
+  let passes = 0;
+  const tables = new (class extends OracleTables {
+    override sequences(): Sequences {
+      passes += 1;
+      return each.iterate(super.sequences());
+    }
+  })();
+  // The number of keys is a multiple of the page size of the map that stores them.
+  const keys = Array.from({ length: 256 }, (_, index) => `key ${index}`);
+  const later = ["x", "y", "z"];
+  add(tables, keys);
+  const seen = await listed(new SequencePages(), tables, 50, () => add(tables, later.splice(0, 1)));
+  expect(seen).toEqual([...byBytes(keys), "x", "y", "z"]);
+  expect(passes).toBe(each.passes);
+});
+
+type Sequences = ReturnType<OracleTables["sequences"]>;

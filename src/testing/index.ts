@@ -164,6 +164,7 @@ export type { PaxosNodeOptions } from "../paxos/node/options.ts";
 export type { LogStorage } from "../paxos/storage/log-storage.ts";
 export type { PeerTransportOptions } from "../paxos/transport/options.ts";
 export type {
+  Lane,
   PeerIdentity,
   PeerTransport,
   TransportReceiver,

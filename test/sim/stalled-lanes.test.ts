@@ -55,3 +55,7 @@ test.each(seedsUpTo(4))(
     expect(leaders.at(-1)).not.toBe(first);
   },
 );
+
+test("a node with stalled lanes and the fastest clock does not win every election", () => {
+  expect(() => simulateCluster({ seed: 220_827_392, profile: "lanes" })).not.toThrow();
+});

@@ -158,7 +158,7 @@ function isHeldUp(
 function mayCampaign(replica: ReplicaState, connected: readonly NodeId[]): boolean {
   const { election, images, options, now } = replica;
   if (!canCampaign(replica) || now < election.cooldownUntil) return false;
-  if (connected.length + 1 < replica.quorum) return false;
+  if (!hasLanesToQuorum(replica, connected)) return false;
   // The disk could not even store the new ballot before the campaign timed out.
   if (takesLonger(replica, images.oldestSinceTick, options.campaignTicks)) return false;
   // A voter knows a newer configuration, which this node must learn first.
@@ -316,13 +316,18 @@ function takesLonger({ now }: ReplicaState, since: number | undefined, ticks: nu
  * @param voters the other voters that are connected
  */
 function lacksLanes(replica: ReplicaState, role: Leader, voters: readonly NodeId[]): boolean {
-  const { election, options } = replica;
-  const ticks = REDIAL_RESENDS * options.retransmitTicks;
-  if (!takesLonger(replica, role.lastDecidedTick, ticks)) return false;
-  const working = voters.filter(
-    (id) => !takesLonger(replica, election.laneStalledSince.get(id), ticks),
-  );
-  return working.length + 1 < replica.quorum;
+  return outlastsRedial(replica, role.lastDecidedTick) && !hasLanesToQuorum(replica, voters);
+}
+
+/** Q5. Whether this node and those of `voters` that its entries can reach form a quorum. */
+function hasLanesToQuorum(replica: ReplicaState, voters: readonly NodeId[]): boolean {
+  const { laneStalledSince } = replica.election;
+  const working = voters.filter((id) => !outlastsRedial(replica, laneStalledSince.get(id)));
+  return working.length + 1 >= replica.quorum;
+}
+
+function outlastsRedial(replica: ReplicaState, since: number | undefined): boolean {
+  return takesLonger(replica, since, REDIAL_RESENDS * replica.options.retransmitTicks);
 }
 
 /**

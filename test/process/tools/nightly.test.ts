@@ -47,5 +47,5 @@ test("a campaign skips finished seeds, replaces shorter runs by longer ones, and
 
   expect(nightly("--seeds", "2").stdout).toContain("aimed: seeds 1 to 2\n");
   expect(report()).toMatch(/\n\| partitions \| 1 to 2 \| 2 \| [\d,]+ \|/);
-  expect(report()).toMatch(/12 runs of clusters/);
+  expect(report()).toMatch(/14 runs of clusters/);
 });

@@ -32,7 +32,7 @@ const STOP_MS = 5_000;
 
 const { values: flags } = parseArgs({
   options: {
-    seconds: { type: "string", default: "0.5" },
+    seconds: { type: "string", default: "1" },
     rounds: { type: "string", default: "5" },
     only: { type: "string", multiple: true, default: [] },
     write: { type: "boolean", default: false },

@@ -20,9 +20,10 @@ export interface Task {
 
 /**
  * How long each new side on Node is called before it is measured, in durations of a measurement.
- * Most code runs once per batch of callers, so a single caller warms it up fastest.
+ * Most code runs once per batch of callers, so a single caller warms it up fastest. A cluster needs
+ * about 10,000 commits to reach its steady rate.
  */
-const WARM_UP = 8;
+const WARM_UP = 20;
 
 const { names, settings, directory }: Task = JSON.parse(process.argv[2] ?? "");
 const running = new Map<SystemName, { system: System; sides: Map<SideName, Side> }>();

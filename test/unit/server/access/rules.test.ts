@@ -32,6 +32,7 @@ test.each([
   ['{"a": {"__proto__": {"admin": true}}}', 'unknown field "__proto__"'],
   ['{"": {}}', "1 to 64"],
   [`{"${token}": {}}`, "user number 1"],
+  [`{"billing-${token}": {"admin": 1}}`, "user number 1"],
   [`{"a": "${token}"}`, "a string"],
   [`{"a": {"${token}": true}}`, "unknown field number 1"],
   ['{"a": {"token": []}}', 'user "a": unknown field "token"'],

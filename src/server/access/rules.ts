@@ -45,8 +45,6 @@ export interface CreatedToken {
 }
 
 const TOKEN_PREFIX = "tso_";
-/** A user's name appears in logs and metrics, so it must not contain a token. */
-const TOKEN_IN_NAME = /^tso_|tso_[\w-]{43}/;
 const USER_NAME = /^[A-Za-z0-9][\w.@-]{0,63}$/;
 const FIELDS = "tokens certificates timestamps take read leases admin forward".split(" ");
 const EVERYTHING = 'to grant everything, write [""]';
@@ -86,9 +84,10 @@ export class AccessRules {
         `access rules must be an object with a field for each user, but are ${describeType(file)}`,
       );
     for (const [index, [name, fields]] of Object.entries(file).entries()) {
-      if (!USER_NAME.test(name) || TOKEN_IN_NAME.test(name))
+      // A name appears in logs and metrics, where a pasted token would leak.
+      if (!USER_NAME.test(name) || name.includes(TOKEN_PREFIX))
         throw invalidOption(
-          `access rules, user ${quoteName(name, index)}: a name has 1 to 64 letters, digits and . _ @ -, starts with a letter or digit, and does not contain a token`,
+          `access rules, user ${quoteName(name, index)}: a name has 1 to 64 letters, digits and . _ @ -, starts with a letter or digit, and does not contain ${TOKEN_PREFIX}, which marks a token`,
         );
       this.#add(name, fields);
     }

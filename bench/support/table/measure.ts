@@ -20,8 +20,8 @@ export interface Task {
 
 /**
  * How long each new side on Node is called before it is measured, in durations of a measurement.
- * Most code runs once per batch of callers, so a single caller warms it up fastest. A cluster needs
- * about 10,000 commits to reach its steady rate.
+ * Most code runs once per batch of callers, so a single caller warms it up fastest. A cluster is
+ * still well below its steady rate after 4 s.
  */
 const WARM_UP = 20;
 

@@ -43,6 +43,8 @@ describe.skipIf(isMissing("etcd"))("a rollback of etcd", () => {
       () => standby.close(),
       () => store.close(),
     );
+    // etcd listens before it has stored its membership. A copy from that time never elects a leader.
+    await write(etcd, put(Buffer.from("/other"), Buffer.of(1)));
     const restore = await etcd.copy();
     await leader.takeOver();
     expect(await leader.grant("invoices", 5)).toEqual([0n]);

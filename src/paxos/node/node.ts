@@ -25,6 +25,7 @@ import { checkAddress } from "./address-check.ts";
 import { Bootstrap } from "./bootstrap.ts";
 import { type FreshSnapshot, takeSnapshot } from "./fresh-snapshot.ts";
 import { findLeaderAfter, type TransferOutcome } from "./hand-over.ts";
+import { Holds } from "./holds.ts";
 import { clusterIdOf, createIdentity } from "./identity.ts";
 import { LineageKeeper } from "./lineage-keeper.ts";
 import { membersOf } from "./member-addresses.ts";
@@ -75,6 +76,7 @@ export class PaxosNode implements ReplicatedLog {
   readonly #lineage: LineageKeeper;
   readonly #roster: Roster;
   readonly #questions: Questions;
+  readonly #holds: Holds;
   #transport: PeerTransport | undefined;
   /** Set until the disk belongs to a cluster. */
   #bootstrap: Bootstrap | undefined;
@@ -107,6 +109,12 @@ export class PaxosNode implements ReplicatedLog {
         const outcome = await this.transferLeadership();
         return outcome.type === "transferred" && outcome.leader !== this.node;
       },
+    });
+    this.#holds = new Holds({
+      queuedMax: options.core.maxProposals,
+      propose: (command, limits) => this.#append(command, limits),
+      settled: () => this.#runtime?.proposalsSettled(),
+      isLeading: () => !this.#isStopping && this.#runtime?.turn.replica.leading !== undefined,
     });
     const { promise, resolve, reject } = withResolvers<void>();
     this.#settleDone = { resolve, reject };
@@ -173,6 +181,25 @@ export class PaxosNode implements ReplicatedLog {
     options: Parameters<ReplicatedLog["propose"]>[1] = {},
   ): Promise<ProposalOutcome> {
     warnOfUnknownOptions("propose", options, { epoch: true, signal: true });
+    return this.#holds.propose(this.#copyCommand(command), options);
+  }
+
+  /**
+   * Runs `work` with exclusive use of the log. Other proposals are queued, and `work` starts once
+   * those in flight have settled. One that was aborted in flight may still be applied later. Holds
+   * run in order of arrival, and the proposals queued during one are sent before the next.
+   *
+   * @param work must propose only with the function that it receives, or it waits for itself.
+   * @internal
+   */
+  hold<T>(work: (propose: ReplicatedLog["propose"]) => Promise<T>): Promise<T> {
+    return this.#holds.hold(() =>
+      work(async (command, options) => this.#append(this.#copyCommand(command), options)),
+    );
+  }
+
+  /** @throws OracleError TSO_INVALID_ARGUMENT if the command cannot be proposed. */
+  #copyCommand(command: Uint8Array): Uint8Array {
     if (!isBytes(command))
       throw new OracleError(
         "TSO_INVALID_ARGUMENT",
@@ -180,8 +207,16 @@ export class PaxosNode implements ReplicatedLog {
       );
     const refusal = this.#options.machine.refuses?.(command);
     if (refusal !== undefined) throw new OracleError("TSO_INVALID_ARGUMENT", refusal);
-    if (this.#runtime !== undefined) return this.#runtime.propose(new Uint8Array(command), options);
-    return { type: "not-applied", reason: this.#isStopping ? "closed" : "not-leader" };
+    return new Uint8Array(command);
+  }
+
+  #append(
+    command: Uint8Array,
+    options: Parameters<ReplicatedLog["propose"]>[1] = {},
+  ): Promise<ProposalOutcome> {
+    if (this.#runtime !== undefined) return this.#runtime.propose(command, options);
+    const reason = this.#isStopping ? "closed" : "not-leader";
+    return Promise.resolve({ type: "not-applied", reason });
   }
 
   /**
@@ -341,9 +376,15 @@ export class PaxosNode implements ReplicatedLog {
   }
 
   /** Returns the members, with the releases that they have reported so far. @internal */
-  hosts(): readonly { id: NodeId; isVoter: boolean; release: Uint8Array | undefined }[] {
+  hosts(): readonly {
+    id: NodeId;
+    storageId: string;
+    isVoter: boolean;
+    release: Uint8Array | undefined;
+  }[] {
     return this.#members.map(({ id, storageId, role }) => ({
       id,
+      storageId,
       isVoter: role === "voter",
       release: this.#channels.releaseOf(storageId),
     }));
@@ -474,7 +515,10 @@ export class PaxosNode implements ReplicatedLog {
       diskRoom,
       options: core,
       send: (to, message) => this.#transport?.send(to, message),
-      onLeadership: (leadership) => this.#leadership.set(leadership),
+      onLeadership: (leadership) => {
+        if (leadership.role !== "leader") this.#holds.flush();
+        this.#leadership.set(leadership);
+      },
       onConfiguration: (configuration) => this.#roster.update(configuration),
       onFault: (fault) => this.#onFault(fault),
     });
@@ -539,6 +583,7 @@ export class PaxosNode implements ReplicatedLog {
     this.#stopReporting();
     // A snapshot may still be loading if the runtime has not started.
     const written = (this.#runtime ?? this.#snapshots)?.stop();
+    this.#holds.flush();
     this.#leadership.set({ role: "unknown" });
     this.#leadership.end();
     try {

@@ -90,6 +90,8 @@ export class Runtime {
   readonly #parts: RuntimeParts;
   readonly #aborts = new Aborts();
   readonly #proposals = new Map<RequestNumber, (outcome: ProposalOutcome) => void>();
+  /** The callers of `proposalsSettled` that are waiting. */
+  readonly #whenSettled: (() => void)[] = [];
   readonly #reads = new Map<RequestNumber, (answer: Answered) => void>();
   readonly #changes = new Map<RequestNumber, (outcome: ChangeOutcome) => void>();
   readonly #transfers = new Map<
@@ -206,6 +208,11 @@ export class Runtime {
     });
   }
 
+  /** Waits until no proposal is without an outcome. */
+  async proposalsSettled(): Promise<void> {
+    if (this.#proposals.size > 0) await new Promise<void>((done) => this.#whenSettled.push(done));
+  }
+
   /**
    * Waits until everything that was decided before the call is applied on this node.
    * @returns undefined on success, or the reason why the read could not be confirmed.
@@ -291,9 +298,9 @@ export class Runtime {
     this.#isScheduled = false;
     if (this.#isStopped) return;
     const { timers } = this.#parts;
-    const now = timers.now();
     try {
-      this.#begin(this.turn.begin(now));
+      this.#begin(this.turn.begin(timers.now()));
+      const now = timers.now(); // a slow step must not use up the time for applying
       if (!this.#isStopped) this.#finish(this.#apply(() => timers.now() - now > TURN_MS));
     } catch (error) {
       return this.#fail(error); // an invariant was violated, or the state machine threw
@@ -400,6 +407,7 @@ export class Runtime {
     const settle = this.#proposals.get(id);
     this.#proposals.delete(id);
     settle?.(outcome);
+    while (this.#proposals.size === 0 && this.#whenSettled.length > 0) this.#whenSettled.pop()?.();
   }
 
   #answer(answer: Answered): void {

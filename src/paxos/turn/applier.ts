@@ -24,8 +24,6 @@ export interface AppliedPoint extends LogPoint {
 
 /** The maximum number of entries applied in one turn. The next turn continues with the rest. */
 const APPLIES_PER_TURN = 4_096;
-/** The time is checked once per this many entries. */
-const APPLIES_PER_TIME_CHECK = 16;
 
 const EMPTY = new Uint8Array();
 
@@ -74,8 +72,8 @@ export class Applier {
   }
 
   /**
-   * @param isLate called periodically. If it returns true, other work should run first, and the
-   * next turn applies the remaining entries.
+   * @param isLate called between any two entries, because even a small one can be expensive. If it
+   * returns true, the next turn applies the remaining entries.
    * @param onApplied called after each entry, with the state machine's result.
    * @throws any error of the state machine; TypeError if it returns something other than bytes.
    */
@@ -84,7 +82,7 @@ export class Applier {
     onApplied: (entry: Entry, epoch: Epoch, result: Uint8Array) => void,
   ): void {
     for (let count = 0; count < APPLIES_PER_TURN && this.#mayApply; count++) {
-      if (count > 0 && count % APPLIES_PER_TIME_CHECK === 0 && isLate()) return;
+      if (count > 0 && isLate()) return;
       const entry = this.#nextEntry();
       if (entry === undefined) return;
       if (entry.slot !== this.#applied.slot + 1)

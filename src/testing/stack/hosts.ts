@@ -219,7 +219,7 @@ export class Releases {
     if (this.isOld(process)) return [1];
     const oldBoots = this.#oldBoots[process.index] ?? 0;
     if (oldBoots === 0 || process.boot > oldBoots + 1) return FORMATS;
-    return FORMATS.slice(0, -1 - (process.index % 3));
+    return FORMATS.slice(0, 5 - (process.index % 3));
   }
 
   /** As `ReplicatedLog.membersWithoutFormat`, for the log of `process`. */

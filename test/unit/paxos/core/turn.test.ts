@@ -152,7 +152,9 @@ describe("a node that is alone", () => {
     for (let ticks = 0; host.applied.length < 1_000; ticks += 10) {
       for (let tick = 0; tick < 10; tick++) host.turn.put({ type: "tick" });
       host.turn.begin(0);
-      const { answered } = host.turn.finish(() => true); // sixteen entries a turn
+      const lateFrom = Math.min(1_000, host.applied.length + 15);
+      const { answered } = host.turn.finish(() => host.applied.length >= lateFrom);
+      expect(host.applied, "no entry starts after the time is up").toHaveLength(lateFrom);
       expect(answered).toEqual(
         host.applied.length < 1_000 ? [] : [{ id, ok: true, through: 1_002 }],
       );

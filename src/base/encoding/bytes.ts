@@ -9,8 +9,10 @@ const SHORT = 64;
 export function decodeUtf8Strict(bytes: Uint8Array): string | undefined {
   try {
     return strictDecoder.decode(bytes);
-  } catch {
-    return undefined; // a fatal TextDecoder throws nothing else
+  } catch (error) {
+    // A stack overflow says nothing about the bytes. The error may come from another realm.
+    if (Object(error).name === "RangeError") throw error;
+    return undefined;
   }
 }
 

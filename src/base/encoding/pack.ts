@@ -1,9 +1,12 @@
 /**
- * Encodes the output of shapes as msgpack. It produces the same bytes as msgpackr, but as a list of
- * buffers, so that long values are not copied.
+ * Encodes the output of shapes as msgpack. The result is a list of buffers, so that long values are
+ * not copied.
  */
 import { invariant } from "../invariant.ts";
 import { type Pieces, PiecesWriter } from "./pieces.ts";
+
+/** Receives big-endian integers, and keeps the low bits of each. */
+export type IntegerWriter = Pick<PiecesWriter, "uint8" | "uint16" | "uint32">;
 
 /** A value that has already been encoded. */
 export class Packed {
@@ -25,11 +28,7 @@ function write(out: PiecesWriter, value: unknown): void {
   if (value === null) return out.uint8(0xc0);
   if (typeof value === "boolean") return out.uint8(value ? 0xc3 : 0xc2);
   if (value instanceof Packed) return out.pieces(value.pieces);
-  if (typeof value === "bigint") {
-    out.uint8(value > 0x7fff_ffff_ffff_ffffn ? 0xcf : 0xd3);
-    out.uint32(Number(value >> 32n));
-    return out.uint32(Number(value & 0xffff_ffffn));
-  }
+  if (typeof value === "bigint") return writeBigint(out, value);
   if (value instanceof Uint8Array) {
     writeHead(out, value.length, BYTES);
     return out.bytes(value);
@@ -39,40 +38,66 @@ function write(out: PiecesWriter, value: unknown): void {
   for (const item of value) write(out, item);
 }
 
+/** `value` must fit in 64 bits, signed or unsigned. */
+export function writeBigint(out: IntegerWriter, value: bigint): void {
+  out.uint8(value > 0x7fff_ffff_ffff_ffffn ? 0xcf : 0xd3);
+  out.uint32(Number(value >> 32n));
+  out.uint32(Number(value & 0xffff_ffffn));
+}
+
 /** Scratch space for encoding floating-point numbers. */
 const float = new DataView(new ArrayBuffer(8));
 
-function writeNumber(out: PiecesWriter, value: number): void {
-  if (!(Number.isInteger(value) && value >= 0 && value <= 0xffff_ffff)) {
+/** Writes -0 as 0. */
+export function writeNumber(out: IntegerWriter, value: number): void {
+  if (!(Number.isInteger(value) && value >= -0x8000_0000 && value <= 0xffff_ffff)) {
     out.uint8(0xcb);
     float.setFloat64(0, value);
     out.uint32(float.getUint32(0));
     return out.uint32(float.getUint32(4));
   }
-  if (value < 0x80) return out.uint8(value);
-  if (value <= 0xff) {
-    out.uint8(0xcc);
+  if (value >= -0x20 && value < 0x80) return out.uint8(value);
+  if (value >= -0x80 && value <= 0xff) {
+    out.uint8(value < 0 ? 0xd0 : 0xcc);
     return out.uint8(value);
   }
-  out.uint8(value <= 0xffff ? 0xcd : 0xce);
-  if (value <= 0xffff) out.uint16(value);
-  else out.uint32(value);
+  if (value >= -0x8000 && value <= 0xffff) {
+    out.uint8(value < 0 ? 0xd1 : 0xcd);
+    return out.uint16(value);
+  }
+  out.uint8(value < 0 ? 0xd2 : 0xce);
+  out.uint32(value);
 }
 
 /** The msgpack type bytes for a value with a length. The shortest form that fits is used. */
 interface Heads {
-  /** The type byte for lengths below 16. The length is added to it. */
-  readonly fixed: number | undefined;
+  /** The type byte for lengths below `fixedBefore`. The length is added to it. */
+  readonly fixed: number;
+  readonly fixedBefore: number;
   readonly uint8: number | undefined;
   readonly uint16: number;
   readonly uint32: number;
 }
 
-const BYTES: Heads = { fixed: undefined, uint8: 0xc4, uint16: 0xc5, uint32: 0xc6 };
-const LIST: Heads = { fixed: 0x90, uint8: undefined, uint16: 0xdc, uint32: 0xdd };
+export const BYTES: Heads = { fixed: 0, fixedBefore: 0, uint8: 0xc4, uint16: 0xc5, uint32: 0xc6 };
+export const TEXT: Heads = {
+  fixed: 0xa0,
+  fixedBefore: 32,
+  uint8: 0xd9,
+  uint16: 0xda,
+  uint32: 0xdb,
+};
+export const LIST: Heads = {
+  fixed: 0x90,
+  fixedBefore: 16,
+  uint8: undefined,
+  uint16: 0xdc,
+  uint32: 0xdd,
+};
+export const MAP: Heads = { ...LIST, fixed: 0x80, uint16: 0xde, uint32: 0xdf };
 
-function writeHead(out: PiecesWriter, length: number, heads: Heads): void {
-  if (heads.fixed !== undefined && length < 16) return out.uint8(heads.fixed + length);
+export function writeHead(out: IntegerWriter, length: number, heads: Heads): void {
+  if (length < heads.fixedBefore) return out.uint8(heads.fixed + length);
   if (heads.uint8 !== undefined && length <= 0xff) {
     out.uint8(heads.uint8);
     return out.uint8(length);

@@ -3,13 +3,13 @@
  * converts a value to plain arrays, numbers and bytes for msgpack. `read` validates its entire
  * input, so a decoded value always has the declared type.
  */
-import { Unpackr } from "msgpackr";
 import { type Epoch, epochFromParts, epochParts } from "../epoch.ts";
 import { OracleError } from "../errors.ts";
 import { decodeUtf8Strict, encodeUtf8, isBytes } from "./bytes.ts";
 import { Packed, pack } from "./pack.ts";
 import { joined, type Pieces } from "./pieces.ts";
 import { U64_MAX } from "./u64.ts";
+import { type Factories, unpack } from "./unpack.ts";
 
 export interface Shape<T> {
   /**
@@ -43,8 +43,8 @@ export class NewerFormat extends OracleError {
   }
 }
 
-// `structuredClone: false` disables references, which could expand a few bytes to gigabytes.
-const unpacker = new Unpackr({ useRecords: false, int64AsType: "bigint", structuredClone: false });
+/** Each shape decides whether to copy its bytes. */
+const VIEWS: Factories = { bytes: (view) => view };
 
 export function createCodec<T>(what: string, version: number, shape: Shape<T>): Codec<T> {
   return createFormatsCodec(what, new Map([[version, shape]]), () => version);
@@ -76,7 +76,7 @@ export function createFormatsCodec<T>(
     },
     encodePieces: packed,
     decode: (bytes) => {
-      const raw = unpack(what, bytes);
+      const raw = unpackRaw(what, bytes);
       const [found, value] = Array.isArray(raw) && raw.length === 2 ? raw : [];
       if (Number.isSafeInteger(found) && found > newest) throw new NewerFormat(what, found, newest);
       const shape = shapes.get(found);
@@ -112,10 +112,7 @@ export const u64: Shape<bigint> = checked(
   "an unsigned 64-bit number",
 );
 
-/**
- * A well-formed string, stored as bytes. The msgpack string type is not used because it is decoded
- * leniently, so two different strings could become equal.
- */
+/** A well-formed string, stored as bytes. */
 export const text: Shape<string> = {
   write: (value: unknown) =>
     typeof value === "string" && value.isWellFormed()
@@ -282,11 +279,11 @@ function tuple(raw: unknown, length: number): readonly unknown[] {
   return Array.isArray(raw) && raw.length === length ? raw : fail(`a list of ${length}`, raw);
 }
 
-function unpack(what: string, packed: Uint8Array): unknown {
+function unpackRaw(what: string, packed: Uint8Array): unknown {
   try {
-    return unpacker.unpack(packed);
+    return unpack(packed, VIEWS);
   } catch (error) {
-    // msgpackr throws many kinds of errors for bytes that are not msgpack
+    if (!(error instanceof OracleError)) throw error;
     throw malformed(what, error);
   }
 }

@@ -1,0 +1,186 @@
+/** The encoding of values, compared with msgpackr, which wrote the data of earlier releases. */
+import { deepStrictEqual } from "node:assert";
+import { setFlagsFromString } from "node:v8";
+import { runInNewContext } from "node:vm";
+import fc from "fast-check";
+import { addExtension, Packr } from "msgpackr";
+import { expect, test } from "vitest";
+import { decodeValue, encodeValue, VALUE_BYTES_MAX } from "../../../src/app/rules/values.ts";
+import { createCodec, whole } from "../../../src/base/encoding/shape.ts";
+import { property } from "../../support/property.ts";
+
+const packer = new Packr({ useRecords: false, variableMapSize: true });
+const encode = (value: unknown) => encodeValue("a value", value);
+const WRONG_FORMAT = expect.objectContaining({ code: "TSO_WRONG_FORMAT" });
+const ROW = { id: 1n, text: "é".repeat(80), lines: [{ at: new Date(1), cents: -1.5 }] };
+
+function check(value: unknown, bytes = encode(value)): void {
+  expect(bytes.toString("hex")).toBe(packer.pack(value).toString("hex"));
+  deepStrictEqual(decodeValue(bytes), value);
+}
+
+const text = fc.oneof(fc.string({ size: "medium" }), fc.string({ unit: "binary", size: "medium" }));
+const name = fc
+  .oneof(fc.string(), text)
+  .filter((each) => !["__proto__", "constructor", "toJSON", "hasOwnProperty"].includes(each));
+const { value } = fc.letrec((tie) => ({
+  value: fc.oneof(
+    { maxDepth: 2 },
+    fc.oneof(
+      fc.constantFrom(null, undefined, true, false),
+      fc.double({ noNaN: true }).map((each) => each + 0),
+      fc.integer(),
+      fc.bigInt(-(2n ** 63n), 2n ** 64n - 1n),
+      fc.date({ noInvalidDate: true }),
+      fc.integer({ min: 0, max: 2 ** 43 }).map((ms) => new Date(ms)),
+      fc.uint8Array(),
+      text,
+    ),
+    fc.array(tie("value")),
+    fc.dictionary(name, tie("value"), { noNullPrototype: true }),
+  ),
+}));
+
+property(
+  "values have msgpackr's bytes, which later calls leave intact",
+  fc.property(fc.array(value), (values) => {
+    for (const [at, bytes] of values.map(encode).entries()) check(values[at], bytes);
+  }),
+  { runs: 300 },
+);
+
+test("numbers and Dates have msgpackr's bytes at every boundary", () => {
+  for (let bits = 0; bits <= 64; bits++)
+    for (const sign of [1, -1])
+      for (const step of [-1, 0, 1]) {
+        const near = sign * 2 ** bits;
+        check([near + step, near + step / 2, sign * Infinity]);
+        const big = BigInt(near) + BigInt(step);
+        if (big >= -(2n ** 63n) && big < 2n ** 64n) check(big);
+        if (bits < 43) check([new Date(near + step), new Date(1_000 * near + step)]);
+      }
+  for (let ms = 0; ms <= 1_000; ms++) check([new Date(8.64e15 - ms), new Date(ms - 8.64e15)]);
+  check(0, encode(-0));
+});
+
+test.each([0, 16, 32, 41, 64, 256, 65_536])("lengths near %i have msgpackr's bytes", (near) => {
+  for (let length = Math.max(0, near - 1); length <= near + 1; length++) {
+    check([new Uint8Array(length).fill(7), new Array(length).fill(1)]);
+    if (near <= 256) check(Object.fromEntries(Array.from({ length }, (_, at) => [`f${at}`, at])));
+    for (const unit of ["a", "\0", "é", "\ufeff", "\ufffd", "😀"]) {
+      const width = Buffer.byteLength(unit);
+      const filled = unit.repeat(length / width) + "a".repeat(length % width);
+      check({ [filled]: filled });
+      check(unit.repeat(length / unit.length));
+    }
+  }
+});
+
+test("the limits of size and depth are exact", () => {
+  check("a".repeat(VALUE_BYTES_MAX - 5));
+  const long = "a".repeat(VALUE_BYTES_MAX - 4);
+  expect(() => encode(long)).toThrow("has 262145 bytes");
+  expect(() => decodeValue(packer.pack(long))).toThrow(WRONG_FORMAT);
+  expect(() => encode(new Array(2 ** 32 - 1))).toThrow("at least 262145 bytes");
+  expect(() => encode(new Array(100_000).fill({ [long]: 1 }))).toThrow("at least");
+  for (let nested of [[undefined], {}, new Date(0), new Uint8Array(1)] as unknown[]) {
+    for (let depth = 1; depth < 64; depth++) nested = [nested];
+    check(nested);
+    expect(() => encode([nested])).toThrow("64 levels");
+    expect(() => decodeValue(packer.pack([nested]))).toThrow(WRONG_FORMAT);
+  }
+});
+
+test.each([
+  ...["", "0000", "c1", "ca00000000", "cb7ff8000000000000", "a1ff", "a3eda080", "810101"],
+  ...["ddffffffff", "dfffffffff", "dbffffffff", "c6ffffffff", "81a95f5f70726f746f5f5f80"],
+  ...["d40001", "d4ffff", "d60100000000", "d7ff0000000400000000", "d7ffee6b280000000000"],
+  ...["c705ff0000000000000000", "c70cff000000007fffffffffffffff"],
+])("the bytes '%s' are malformed", (hex) => {
+  expect(() => decodeValue(Buffer.from(hex, "hex"))).toThrow(WRONG_FORMAT);
+});
+
+property(
+  "damaged bytes are malformed, or hold a supported value",
+  fc.property(value, fc.nat(), fc.nat(255), (each, at, byte) => {
+    const bytes = new Uint8Array(encode(each));
+    expect(() => decodeValue(bytes.subarray(0, at % bytes.length))).toThrow(WRONG_FORMAT);
+    bytes[at % bytes.length] = byte;
+    try {
+      encode(decodeValue(bytes));
+    } catch (error) {
+      expect(error).toEqual(WRONG_FORMAT);
+    }
+  }),
+  { runs: 1_000 },
+);
+
+test("values and bytes may come from another realm", () => {
+  const local = { list: [new Date(5), Uint8Array.of(1)] };
+  const bytes = encode(runInNewContext("({ list: [new Date(5), Uint8Array.of(1)] })"));
+  check(local, bytes);
+  deepStrictEqual(decodeValue(runInNewContext("new Uint8Array(bytes)", { bytes })), local);
+});
+
+test("a getter may encode values, and resize the array that contains it", () => {
+  const list: unknown[] = [
+    {
+      get row() {
+        list.length = 20;
+        return decodeValue(encode(ROW));
+      },
+    },
+  ];
+  check(["a", [{ row: ROW }, ...new Array(19)], "z"], encode(["a", list, "z"]));
+});
+
+test("a stack overflow is not reported as malformed bytes, and does not affect later calls", () => {
+  const before = encode(ROW);
+  check(ROW, before);
+  const errors: unknown[] = [];
+  const overflow = <T>(run: () => T): T => {
+    try {
+      return overflow(run);
+    } catch (error) {
+      errors[errors.length] = error;
+      return run();
+    }
+  };
+  check(
+    ROW,
+    overflow(() => encode(ROW)),
+  );
+  deepStrictEqual(
+    overflow(() => decodeValue(before)),
+    ROW,
+  );
+  expect(errors.filter((error) => !(error instanceof RangeError))).toEqual([]);
+});
+
+test("a call that vm terminates does not affect other calls", () => {
+  const before = encode(ROW);
+  const endless = "encode([1, { get field() { for (;;); } }])";
+  expect(() => runInNewContext(endless, { encode }, { timeout: 20 })).toThrow("timed out");
+  check(ROW);
+  check(ROW, before);
+  expect(() => encode({ a: Number.NaN })).toThrow("a value at a is NaN");
+});
+
+test("a decoded string does not retain the other strings of its value", () => {
+  setFlagsFromString("--expose-gc");
+  const collect = runInNewContext("gc");
+  const bytes = encode([...new Array(20).fill("x".repeat(100)), "k".repeat(36)]);
+  collect();
+  const before = process.memoryUsage().heapUsed;
+  const keys = Array.from({ length: 5_000 }, () => (decodeValue(bytes) as string[])[20]);
+  collect();
+  expect((process.memoryUsage().heapUsed - before) / keys.length).toBeLessThan(400);
+});
+
+test("msgpackr's global extensions affect neither values nor shapes", () => {
+  addExtension({ Class: class {}, type: 42, pack: () => Buffer.of(0), unpack: () => 7 });
+  const bytes = Uint8Array.of(0x92, 1, 0xd4, 42, 0);
+  expect(packer.unpack(bytes)).toEqual([1, 7]);
+  expect(() => createCodec("a count", 1, whole()).decode(bytes)).toThrow(WRONG_FORMAT);
+  expect(() => decodeValue(bytes)).toThrow(WRONG_FORMAT);
+});

@@ -13,6 +13,7 @@ export const MARKS = {
   "hint-campaign": "a node campaigns early because the connection to its leader was lost (E6)",
   rebid: "a leader campaigns again because a member has promised a higher ballot (Q3)",
   "transfer-ok": "a leader steps down for the follower that it asked to take over (T2)",
+  "pause-announced": "a follower learns that its leader may be blocked (E7)",
   "transfer-refused": "a follower that is asked to take over cannot do so (T2)",
   "transfer-timeout": "a follower that is asked to take over is lost, or too slow (T3)",
   "transfer-given-up": "no voter takes over, so the leader continues to lead (T3)",

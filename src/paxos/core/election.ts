@@ -1,5 +1,5 @@
 /**
- * Elections (E3 to E6) and the reasons for a leader to step down (Q1, Q3 to Q5). These rules
+ * Elections (E3 to E7) and the reasons for a leader to step down (Q1, Q3 to Q5). These rules
  * affect only timing; safety does not depend on them. As in OmniPaxos, a node is happy while it has
  * a working leader. A follower starts a campaign unprompted only if it is not happy, reaches a
  * quorum, and reaches no happy voter. A working leader is therefore not disturbed, and no campaign
@@ -12,6 +12,7 @@ import { knowsNewerConfiguration, superviseFetch } from "./catchup.ts";
 import { isConnected, openRound, sendHeartbeats } from "./heartbeat.ts";
 import { compareBallots, sameBallot } from "./model/ballot.ts";
 import type { DiskRoom } from "./model/effects.ts";
+import { awaitsPauseOf, supervisePauses } from "./pause.ts";
 import { expireReads, superviseReads } from "./reads.ts";
 import { retransmit } from "./replication.ts";
 import type { Follower, Leader } from "./role-state.ts";
@@ -105,6 +106,10 @@ function superviseFollower(replica: ReplicaState, follower: Follower): void {
   const { election } = replica;
   const connected = connectedVoters(replica);
   election.happy = isHappyFollower(replica, follower) && !isHeldUp(replica, follower, connected);
+  if (awaitsPauseOf(replica, replica.promised.node)) {
+    election.happy = true;
+    election.stalled = undefined;
+  }
   if (election.happy) election.leaderLoss = undefined;
   const leaderInReach =
     election.happy || connected.some((id) => election.replies.get(id)?.happy === true);
@@ -225,6 +230,8 @@ export function onConnectionLost(replica: ReplicaState, peer: NodeId, boot: numb
   const { election, role, options } = replica;
   // Ignore a report about an earlier process if a later one has already sent a message.
   if (boot < (replica.boots.get(peer) ?? 0)) return;
+  // E7: the connections to a blocked process break when it misses their pings.
+  if (awaitsPauseOf(replica, peer)) return;
   election.replies.delete(peer);
   election.repliesValidFrom.set(peer, election.heartbeatRound + 1);
   if (election.graceFor === peer) election.graceUntil = replica.now;
@@ -244,6 +251,13 @@ export function onConnectionLost(replica: ReplicaState, peer: NodeId, boot: numb
   closeRound(replica);
 }
 
+/** E7. Stops waiting for a paused leader whose process is gone, and continues as in E6. */
+export function onPeerAbsent(replica: ReplicaState, peer: NodeId): void {
+  if (replica.role.type !== "follower" || !awaitsPauseOf(replica, peer)) return;
+  replica.role.pause = undefined;
+  onConnectionLost(replica, peer, replica.boots.get(peer) ?? 0);
+}
+
 /**
  * Q1, Q3 to Q5. Steps down when this leader can no longer decide anything, or is low on disk space
  * while a reachable voter is not (F6). Campaigns again when a connected member has promised a
@@ -258,7 +272,11 @@ function superviseLeadership(replica: ReplicaState, role: Leader): void {
   const following = voters.filter((id) => !hasPromisedAbove(id)).length;
   const self = replica.voters.includes(replica.node) ? 1 : 0;
   const hasQuorum = following + self >= replica.quorum;
-  if (hasQuorum) {
+  supervisePauses(replica, role);
+  // E7: the followers may be blocked too, or still be reconnecting.
+  const isPaused = role.pauses.length > 0;
+  if (isPaused && !hasQuorum) role.lastDecidedTick = now;
+  if (hasQuorum || isPaused) {
     role.lastQuorumTick = now;
     role.lastQuorumMs = replica.nowMs;
   }
@@ -282,6 +300,7 @@ function superviseLeadership(replica: ReplicaState, role: Leader): void {
   superviseTransfer(replica, role);
   role.stuckSince = connected.some(hasPromisedAbove) ? (role.stuckSince ?? now) : undefined;
   if (
+    !isPaused &&
     role.stuckSince !== undefined &&
     now - role.stuckSince >= options.rebidTicks &&
     hasQuorum &&

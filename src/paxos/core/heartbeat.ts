@@ -6,7 +6,8 @@ import type { NodeId } from "../../base/ids.ts";
 import { learnDecided } from "./acceptor.ts";
 import { durableVote } from "./durable-replies.ts";
 import { sameBallot } from "./model/ballot.ts";
-import type { HeartbeatMessage, HeartbeatReplyMessage } from "./model/messages.ts";
+import type { HeartbeatMessage, HeartbeatReplyMessage, PauseMessage } from "./model/messages.ts";
+import { announcedMs, notePause } from "./pause.ts";
 import type { ReplicaState } from "./state.ts";
 
 /** Opens a round. A reply to it proves that the link worked after this moment. */
@@ -33,7 +34,7 @@ function replyValidTicks({ options }: ReplicaState): number {
 
 export function sendHeartbeats(replica: ReplicaState, targets: readonly NodeId[]): void {
   const { role, election } = replica;
-  const message: HeartbeatMessage = {
+  const heartbeat: HeartbeatMessage = {
     type: "heartbeat",
     round: election.heartbeatRound,
     ballot: role.type === "leader" ? role.ballot : undefined,
@@ -41,11 +42,17 @@ export function sendHeartbeats(replica: ReplicaState, targets: readonly NodeId[]
     readSeq: role.type === "leader" ? role.reads.seq : 0,
     configVersion: replica.configuration.version,
   };
+  const ms = announcedMs(replica);
+  const message = ms === 0 ? heartbeat : ({ ...heartbeat, type: "pause", ms } as const);
   for (const to of targets) if (to !== replica.node) replica.send(to, message);
 }
 
 /** E2. Replies to a heartbeat. A heartbeat from the leader also reports what is decided. */
-export function onHeartbeat(replica: ReplicaState, from: NodeId, m: HeartbeatMessage): void {
+export function onHeartbeat(
+  replica: ReplicaState,
+  from: NodeId,
+  m: HeartbeatMessage | PauseMessage,
+): void {
   const { role, images, claims } = replica;
   const fromLeader =
     m.ballot !== undefined && m.ballot.node === from && sameBallot(m.ballot, replica.promised);
@@ -53,6 +60,7 @@ export function onHeartbeat(replica: ReplicaState, from: NodeId, m: HeartbeatMes
     role.leader = m.ballot;
     learnDecided(replica, role, m.decidedThrough);
   }
+  notePause(replica, from, m);
   const peer = role.type === "leader" ? role.peers.get(from) : undefined;
   // D3: send what is decided now, even if this node's clock has stopped.
   if (peer !== undefined) peer.decideFrom = replica.now;

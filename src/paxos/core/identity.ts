@@ -18,6 +18,7 @@ export type MessageInput = Extract<Input, { readonly type: "message" }>;
  */
 const OPEN_TO_NON_MEMBERS: ReadonlySet<ProtocolMessage["type"]> = new Set([
   "heartbeat",
+  "pause",
   "prepare",
   "fetch-request",
   "fetch-reply",

@@ -58,6 +58,7 @@ export function becomeLeader(
     reads: newReads(),
     transferFrom: campaign.transferFrom,
     transfer: undefined,
+    pauses: [],
   };
   replica.role = role;
   replica.election.backoff = 1;

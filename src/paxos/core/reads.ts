@@ -45,7 +45,7 @@ export function onRead(replica: ReplicaState, id: RequestNumber): void {
 /** R6. Confirms that this node still leads under `epoch`. */
 export function onConfirm(
   replica: ReplicaState,
-  { id, epoch }: Extract<Input, { type: "confirm" }>,
+  { id, epoch }: Extract<Input, { type: "confirm" | "pause" }>,
 ): void {
   const { role } = replica;
   if (role.type !== "leader" || role.epoch !== epoch) return fail(replica, id, "not-leader");

@@ -11,9 +11,16 @@ import type { Prng } from "../../base/prng.ts";
 import { onAccept, onDecide, onPrepare, onSync } from "./acceptor.ts";
 import { onOwnPromiseDurable, onPromise, onRecoveryFetched, onReject } from "./candidate.ts";
 import { onCatchupHint, onFactsFetched, onFetch } from "./catchup.ts";
-import { onCampaign, onConnectionLost, onDiskRoom, onLaneStalled, onTick } from "./election.ts";
+import {
+  onCampaign,
+  onConnectionLost,
+  onDiskRoom,
+  onLaneStalled,
+  onPeerAbsent,
+  onTick,
+} from "./election.ts";
 import { flush, haltedEffects } from "./flush.ts";
-import { noteReply, onHeartbeat } from "./heartbeat.ts";
+import { noteReply, onHeartbeat, sendHeartbeats } from "./heartbeat.ts";
 import {
   endProbation,
   identifySender,
@@ -36,6 +43,7 @@ import type { Entry } from "./model/entry.ts";
 import type { Image } from "./model/image.ts";
 import type { AcceptedMessage, HeartbeatReplyMessage, ProtocolMessage } from "./model/messages.ts";
 import type { CoreOptions } from "./model/options.ts";
+import { beginPause, onResume } from "./pause.ts";
 import {
   onConfirm,
   onRead,
@@ -194,6 +202,13 @@ function onInput(replica: ReplicaState, input: Input): void {
       return onRead(replica, input.id);
     case "confirm":
       return onConfirm(replica, input);
+    case "pause":
+      if (beginPause(replica, input)) sendHeartbeats(replica, replica.others);
+      return onConfirm(replica, input);
+    case "resume":
+      return onResume(replica, input);
+    case "peer-absent":
+      return onPeerAbsent(replica, input.peer);
     case "applied":
       replica.appliedThrough = input.through;
       return;
@@ -254,6 +269,7 @@ function dispatch(replica: ReplicaState, { from, storageId, boot, message }: Mes
   const { role } = replica;
   switch (message.type) {
     case "heartbeat":
+    case "pause":
       return onHeartbeat(replica, from, message);
     case "heartbeat-reply":
       return onHeartbeatReply(replica, from, message);

@@ -36,6 +36,13 @@ export interface Follower {
    * resends entries, because the last acknowledgement may have been lost.
    */
   ackDue: boolean;
+  /**
+   * The tick until which this node waits for its leader, according to the newest heartbeat round of
+   * that process. Undefined until the leader announces a pause (rule E7).
+   */
+  pause:
+    | { readonly boot: number | undefined; readonly round: number; readonly until: number }
+    | undefined;
 }
 
 export function newFollower(): Follower {
@@ -49,6 +56,7 @@ export function newFollower(): Follower {
     syncRequestAt: 0,
     ackedThrough: slot(0),
     ackDue: false,
+    pause: undefined,
   };
 }
 
@@ -212,6 +220,16 @@ export interface Leader {
   readonly transferFrom: Ballot | undefined;
   /** The leadership transfer in progress, during which proposals are refused. */
   transfer: Transfer | undefined;
+  /** The announced pauses that are not over (rule E7). */
+  pauses: LeaderPause[];
+}
+
+export interface LeaderPause {
+  readonly id: RequestNumber;
+  /** The tick at which the pause expires. */
+  until: number;
+  /** The last decided slot and the heartbeat round at the time of `resume`. */
+  end: { readonly through: Slot; readonly round: number } | undefined;
 }
 
 export interface Transfer {

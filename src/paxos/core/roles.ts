@@ -140,6 +140,7 @@ function resolveProposals(replica: ReplicaState, at: Slot): void {
 export function isHappyLeader(replica: ReplicaState): boolean {
   const { role, options } = replica;
   if (role.type !== "leader") return false;
+  if (role.pauses.length > 0) return true; // E7
   const slackTicks = options.heartbeatSlack * options.heartbeatTicks;
   const ticks = replica.now - role.lastQuorumTick;
   return (

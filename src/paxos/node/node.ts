@@ -15,6 +15,7 @@ import { Watched } from "../../base/watched.ts";
 import type { Leadership, ProposalOutcome, ReplicatedLog } from "../../log.ts";
 import { warnOfUnknownOptions } from "../../unknown-options.ts";
 import type { Configuration, Member, MemberChange } from "../core/model/configuration.ts";
+import type { PaxosMessage } from "../core/model/messages.ts";
 import type { Charter } from "../forming/charter.ts";
 import { answerForming } from "../forming/forming.ts";
 import type { FormingMessage } from "../forming/messages.ts";
@@ -40,6 +41,8 @@ import { buildStatus, type NodeStatus, snapshotWork } from "./status.ts";
 
 /** The interval between log lines about snapshots in progress, in milliseconds. */
 const PROGRESS_EVERY_MS = 5_000;
+/** A process that reports this format can read the message `pause`. */
+const PAUSE_FORMAT = 7;
 
 /**
  * One node of a replicated log. Every node of the cluster applies the same commands in the same
@@ -252,6 +255,18 @@ export class PaxosNode implements ReplicatedLog {
   }
 
   /**
+   * Runs `work`, which may block the event loop for up to `ms` (at most an hour), without losing
+   * the leadership (rule E7). It starts once a quorum has the announcement. Members without format
+   * 7 count towards that quorum, but do not wait. Pauses may overlap.
+   *
+   * @returns undefined, without running `work`, if this node cannot confirm that it leads `epoch`.
+   * @internal
+   */
+  async pause<T>(epoch: Epoch, ms: number, work: () => Promise<T>): Promise<T | undefined> {
+    return this.#runtime?.pause(epoch, ms, work);
+  }
+
+  /**
    * Yields the current leadership and then each change. A slow consumer receives only the newest
    * value. This node is reported as leader once it has applied all entries from earlier leaders.
    * The iteration ends when the node stops or `signal` is aborted.
@@ -454,6 +469,7 @@ export class PaxosNode implements ReplicatedLog {
       },
       onForming: (from, message) => this.#onForming(from, message),
       onConnectionLost: (peer, boot) => this.#runtime?.put({ type: "connection-lost", peer, boot }),
+      onPeerAbsent: (peer) => this.#runtime?.put({ type: "peer-absent", peer }),
       onSendBlocked: (peer, blocked) => this.#runtime?.put({ type: "send-blocked", peer, blocked }),
       onLaneStalled: (peer, lane, stalled) => this.#runtime?.onLaneStalled(peer, lane, stalled),
       onProblem: ({ node: peer, fault, detail }) =>
@@ -514,7 +530,7 @@ export class PaxosNode implements ReplicatedLog {
       random,
       diskRoom,
       options: core,
-      send: (to, message) => this.#transport?.send(to, message),
+      send: (to, message) => this.#transport?.send(to, this.#readableBy(to, message)),
       onLeadership: (leadership) => {
         if (leadership.role !== "leader") this.#holds.flush();
         this.#leadership.set(leadership);
@@ -522,6 +538,15 @@ export class PaxosNode implements ReplicatedLog {
       onConfiguration: (configuration) => this.#roster.update(configuration),
       onFault: (fault) => this.#onFault(fault),
     });
+  }
+
+  /** E7. A process that cannot read a `pause` receives an ordinary heartbeat instead. */
+  #readableBy(peer: NodeId, message: PaxosMessage): PaxosMessage {
+    if (message.type !== "pause") return message;
+    const link = this.#transport?.links().find(({ node }) => node === peer);
+    if (link?.claim?.formats?.includes(PAUSE_FORMAT)) return message;
+    const { ms: _, ...heartbeat } = message;
+    return { ...heartbeat, type: "heartbeat" };
   }
 
   /** Periodically logs the progress of long-running snapshot operations. */

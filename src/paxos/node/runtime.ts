@@ -80,6 +80,8 @@ const TURN_MS = 10;
 const LOAD_BYTES = 4 * 1024 * 1024;
 /** The minimum interval between two warnings about one lane to one peer, in milliseconds. */
 const STALL_WARNING_MS = 10_000;
+/** The followers have this multiple of the duration of a pause to apply its entries (rule E7). */
+const FOLLOWER_SLOWNESS_MAX = 4;
 
 export class Runtime {
   readonly turn: Turn;
@@ -225,6 +227,18 @@ export class Runtime {
   /** @returns whether a quorum confirmed that no later leadership had begun before the call. */
   async confirm(epoch: Epoch): Promise<boolean> {
     return (await this.#ask((id) => ({ type: "confirm", id, epoch }))).ok;
+  }
+
+  /** E7. See `PaxosNode.pause`. */
+  async pause<T>(epoch: Epoch, ms: number, work: () => Promise<T>): Promise<T | undefined> {
+    const { timers } = this.#parts;
+    const { id, ok } = await this.#ask((id) => ({ type: "pause", id, epoch, ms }));
+    const since = timers.now();
+    try {
+      return ok ? await work() : undefined;
+    } finally {
+      this.put({ type: "resume", id, ms: FOLLOWER_SLOWNESS_MAX * (timers.now() - since) });
+    }
   }
 
   /**

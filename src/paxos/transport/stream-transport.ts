@@ -265,6 +265,8 @@ export class StreamTransport implements PeerTransport, LaneOwner, AcceptOwner {
     const { claim, ending, fault, detail, refused } = end;
     if (lane === "control" && claim !== undefined) this.#lost.closed(stream, claim, ending);
     if (lane === "control" && current && refused) this.#lost.refused(node);
+    if (lane === "control" && current && claim === undefined && ending === "broken")
+      this.#report((to) => to.onPeerAbsent?.(node));
     if (lane === "control" && current && end.isSilent) this.#renewOtherLanes(node);
     if (current && (claim === undefined || ending === "given-up"))
       this.#onProblem({ node, fault, detail });

@@ -107,6 +107,11 @@ export interface TransportReceiver {
    * not reconnected, which means that it is probably dead (rule E6).
    */
   onConnectionLost(node: NodeId, boot: number): void;
+  /**
+   * Called whenever an attempt to connect to a peer is refused or reset, but not when it times out.
+   * This distinguishes a dead leader from one that is blocked in an announced pause (rule E7).
+   */
+  onPeerAbsent?(node: NodeId): void;
   /** Called when the bulk lane's buffer is nearly full, and when it has room again (rule F2). */
   onSendBlocked(node: NodeId, blocked: boolean): void;
   /**
@@ -237,6 +242,7 @@ export function laneOf(message: PaxosMessage): Lane {
     case "snapshot-chunk":
       return "transfer";
     case "heartbeat":
+    case "pause":
     case "heartbeat-reply":
     case "prepare":
     case "reject":

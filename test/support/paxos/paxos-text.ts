@@ -23,6 +23,8 @@ export function messageText(m: PaxosMessage): string {
   switch (m.type) {
     case "heartbeat":
       return `heartbeat${m.ballot === undefined ? "" : ` ${ballotOf(m.ballot)}`} decided ${m.decidedThrough}${m.readSeq === 0 ? "" : ` read ${m.readSeq}`}`;
+    case "pause":
+      return `pause ${m.ms} ms`;
     case "heartbeat-reply":
       return `heartbeat-reply promised ${ballotOf(m.promised)}${m.happy ? " happy" : ""}${m.readSeq === 0 ? "" : ` read ${m.readSeq}`}`;
     case "prepare":

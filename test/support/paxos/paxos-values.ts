@@ -313,6 +313,14 @@ const FIELDS: { readonly [Type in MessageType]: fc.Arbitrary<Fields<Type>> } = {
     { requiredKeys: ["snapshot", "position", "crc"] },
   ),
   "timeout-now": fc.record({ ballot: anyBallot, id: anyId }),
+  pause: fc.record({
+    round: counter,
+    ballot: anyBallot,
+    decidedThrough: anySlot,
+    readSeq: counter,
+    configVersion: counter,
+    ms: counter,
+  }),
   "transfer-refused": fc.record({ ballot: anyBallot, id: anyId }),
 };
 

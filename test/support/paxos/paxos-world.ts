@@ -57,6 +57,13 @@ export class PaxosWorld {
     settle: (count = "1") => {
       for (let tick = 0; tick < Number(count); tick++) this.#cluster.settle();
     },
+    /** run N NODE ...: like `settle`, but time passes only at these nodes. */
+    run: (count, ...nodes) => {
+      for (let tick = 0; tick < Number(count); tick++) {
+        for (const node of nodes) this.#cluster.tick(this.#node(node));
+        this.#cluster.flow();
+      }
+    },
     /** flow: delivers messages and completes writes until none is left. */
     flow: () => this.#cluster.flow(),
     /** elect NODE: ticks more often at this node until it leads. */
@@ -128,6 +135,9 @@ export class PaxosWorld {
         boot: which === "earlier" ? disk.boot - 1 : disk.boot,
       });
     },
+    /** absent NODE PEER: tells the node that the peer's address has refused a connection. */
+    absent: (node, peer) =>
+      this.#put(this.#node(node), { type: "peer-absent", peer: this.#node(peer).id }),
 
     // Disks and processes.
     /**
@@ -203,6 +213,21 @@ export class PaxosWorld {
       const epoch = leading === undefined ? this.#epochs.get(asked.id) : epochOf(leading.ballot);
       invariant(epoch !== undefined, "confirm needs a node that has led");
       this.#put(asked, { type: "confirm", id: this.#request(label), epoch });
+    },
+    /** pause NODE MS: announces a pause. resume NODE [MS]: ends the newest one. */
+    pause: (node, ms) => {
+      const epoch = this.#epochs.get(this.#node(node).id);
+      invariant(epoch !== undefined, "pause needs a node that has led");
+      this.#put(this.#node(node), {
+        type: "pause",
+        id: this.#request("pause"),
+        epoch,
+        ms: Number(ms),
+      });
+    },
+    resume: (node, ms = "0") => {
+      const id = [...this.#labels].findLast(([, label]) => label === "pause")?.[0];
+      this.#put(this.#node(node), { type: "resume", id: id as RequestNumber, ms: Number(ms) });
     },
     /** transfer NODE [TO]: asks the node to hand over its leadership. */
     transfer: (node, to) =>

@@ -61,8 +61,12 @@ export class LogProcess {
     return this.lines.find((line) => text.test(line.text ?? "") || text.test(line.detail ?? ""));
   }
 
-  async propose(text: string): Promise<{ readonly type: string; readonly reason?: string }> {
-    return (await this.#ask({ text })) as { readonly type: string };
+  /** @param blockMs how long the leader first blocks, in an announced pause */
+  async propose(
+    text: string,
+    blockMs?: number,
+  ): Promise<{ readonly type: string; readonly reason?: string }> {
+    return (await this.#ask({ text, blockMs })) as { readonly type: string };
   }
 
   /** All that is decided by now. */

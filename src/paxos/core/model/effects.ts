@@ -38,6 +38,17 @@ export type Input =
     }
   | { readonly type: "read"; readonly id: RequestNumber }
   | { readonly type: "confirm"; readonly id: RequestNumber; readonly epoch: Epoch }
+  /** Like `confirm`, and announces that this leader may be blocked for `ms` (rule E7). */
+  | {
+      readonly type: "pause";
+      readonly id: RequestNumber;
+      readonly epoch: Epoch;
+      readonly ms: number;
+    }
+  /** Ends that pause once a quorum has applied what is decided now, or after `ms` at the latest. */
+  | { readonly type: "resume"; readonly id: RequestNumber; readonly ms: number }
+  /** An attempt to connect to the peer was rejected, which a blocked process never causes (E7). */
+  | { readonly type: "peer-absent"; readonly peer: NodeId }
   /** The state machine has applied every entry up to and including this slot. */
   | { readonly type: "applied"; readonly through: Slot }
   /**

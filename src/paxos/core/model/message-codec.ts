@@ -127,6 +127,14 @@ const fetched = refined(
   (value) => firstSlotFault(value.after, value.entries),
 );
 
+const heartbeat = {
+  round: counter,
+  ballot: optional(ballotShape),
+  decidedThrough: slotShape,
+  readSeq: counter,
+  configVersion: counter,
+};
+
 const heartbeatReply = record<Fields<HeartbeatReplyMessage>>({
   round: counter,
   promised: ballotShape,
@@ -150,16 +158,7 @@ const heartbeatReply = record<Fields<HeartbeatReplyMessage>>({
 
 /** The type numbers, and the position of each reason in its list, must never change. */
 const message = union<PaxosMessage, "type">("type", {
-  heartbeat: [
-    1,
-    record({
-      round: counter,
-      ballot: optional(ballotShape),
-      decidedThrough: slotShape,
-      readSeq: counter,
-      configVersion: counter,
-    }),
-  ],
+  heartbeat: [1, record(heartbeat)],
   "heartbeat-reply": [2, heartbeatReply],
   prepare: [
     3,
@@ -219,6 +218,7 @@ const message = union<PaxosMessage, "type">("type", {
   ],
   "timeout-now": [19, record({ ballot: ballotShape, id: requestId })],
   "transfer-refused": [20, record({ ballot: ballotShape, id: requestId })],
+  pause: [21, record({ ...heartbeat, ms: counter })],
 });
 
 const unbounded = createCodec("a paxos message", FORMAT, message);

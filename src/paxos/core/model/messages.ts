@@ -32,6 +32,12 @@ export interface HeartbeatMessage {
   readonly configVersion: number;
 }
 
+/** The heartbeat of a leader that may be blocked for the next `ms` milliseconds (rule E7). */
+export interface PauseMessage extends Omit<HeartbeatMessage, "type"> {
+  readonly type: "pause";
+  readonly ms: number;
+}
+
 /**
  * The highest claims that a node has made to another about its own disk (rule I3): the highest
  * `promised`, and the highest (accepted, cut, last). Neither goes down.
@@ -315,6 +321,7 @@ export type SnapshotMessage = SnapshotRequestMessage | SnapshotChunkMessage;
 /** The messages that the core handles. */
 export type ProtocolMessage =
   | HeartbeatMessage
+  | PauseMessage
   | HeartbeatReplyMessage
   | PrepareMessage
   | PromiseMessage

@@ -9,6 +9,7 @@ import { PaxosNode } from "../../../../src/paxos/node/node.ts";
 import type { PaxosNodeOptions } from "../../../../src/paxos/node/options.ts";
 import { openWal } from "../../../../src/paxos/storage/wal.ts";
 import { grpcTransport } from "../../../../src/paxos/transport/grpc.ts";
+import type { PeerTransportOptions } from "../../../../src/paxos/transport/options.ts";
 import { armFailures } from "../../../../src/testing/failpoints/arm.ts";
 import { BlobMachine } from "../../paxos/blob-machine.ts";
 
@@ -21,6 +22,7 @@ export interface LogProcessOptions extends Pick<PaxosNodeOptions, "init" | "core
   readonly segmentBytes?: number | undefined;
   /** Its machine keeps so many commands, and counts the others. */
   readonly forgets?: number | undefined;
+  readonly transport?: PeerTransportOptions | undefined;
   /** It kills itself there. */
   readonly dies?: Arm | undefined;
 }
@@ -31,6 +33,8 @@ export interface Asked {
   /** To be proposed; the whole list is asked for if there is none. */
   readonly text?: string | undefined;
   readonly what?: "status" | undefined;
+  /** Blocks for `blockMs` in an announced pause, and then proposes `text`. */
+  readonly blockMs?: number | undefined;
   readonly arm?: Arm | undefined;
   /** So many proposals a second, for so long. */
   readonly load?:
@@ -67,6 +71,20 @@ const logger: Logger = {
   error: at("error"),
 };
 
+function block(ms: number): void {
+  say({ text: "blocking" });
+  Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, ms);
+}
+
+/** Applying the command "block MS" blocks the process. */
+class SlowMachine extends BlobMachine {
+  override apply(command: Uint8Array): Uint8Array {
+    const ms = /^block (\d+)$/.exec(Buffer.from(command.subarray(0, 16)).toString())?.[1];
+    if (ms !== undefined) block(Number(ms));
+    return super.apply(command);
+  }
+}
+
 /** Dies when the site is reached for the `nth` time, counted from when it is armed. */
 function dieAt(arm: Arm): void {
   armFailures([{ ...arm, action: "kill" }]);
@@ -83,8 +101,9 @@ async function run({
   diskRoom,
   dies,
   forgets,
+  transport,
 }: LogProcessOptions): Promise<void> {
-  const machine = new BlobMachine(forgets);
+  const machine = new SlowMachine(forgets);
   if (dies !== undefined) dieAt(dies);
   const storage = await openWal({ directory, node: id, segmentBytes });
   const node = await PaxosNode.start({
@@ -95,9 +114,9 @@ async function run({
     core,
     diskRoom,
     logger,
-    transport: grpcTransport({ listen }),
+    transport: grpcTransport({ listen, ...transport }),
   });
-  process.on("message", async ({ number, text, what, arm, load }: Asked) => {
+  process.on("message", async ({ number, text, what, arm, load, blockMs }: Asked) => {
     if (arm !== undefined) dieAt(arm);
     const answer =
       load !== undefined
@@ -106,11 +125,21 @@ async function run({
           ? statusOf(node)
           : text === undefined
             ? await all(node, machine)
-            : await node.propose(Buffer.from(text));
+            : await propose(node, text, blockMs);
     process.send?.({ number, answer: JSON.parse(json(answer)) } satisfies Told);
   });
   for await (const { role } of node.leadership()) say({ role });
   await node.done;
+}
+
+async function propose(node: PaxosNode, text: string, blockMs?: number): Promise<unknown> {
+  const { epoch } = node.status();
+  if (blockMs === undefined || epoch === undefined) return node.propose(Buffer.from(text));
+  const outcome = await node.pause(epoch, 600_000, () => {
+    block(blockMs);
+    return node.propose(Buffer.from(text), { epoch });
+  });
+  return outcome ?? { type: "not-paused" };
 }
 
 function statusOf(node: PaxosNode): object {

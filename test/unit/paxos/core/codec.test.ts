@@ -259,6 +259,12 @@ const MESSAGES: {
   "timeout-now": [
     [{ ballot: high, id }, "920192139293cb4270000000000000cdffffceffffffff9202cd012c"],
   ],
+  pause: [
+    [
+      { round: 5, ballot: high, decidedThrough: 6, readSeq: 7, configVersion: 3, ms: 300 },
+      "92019215960593cb4270000000000000cdffffceffffffff060703cd012c",
+    ],
+  ],
   "transfer-refused": [
     [{ ballot: high, id }, "920192149293cb4270000000000000cdffffceffffffff9202cd012c"],
   ],

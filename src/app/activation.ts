@@ -1,5 +1,5 @@
 /** Decides which version and commands of a machine all members can apply. */
-import type { Definition } from "./rules/definition.ts";
+import { type Definition, NAMES_MAX } from "./rules/definition.ts";
 import type { Capabilities } from "./rules/entries.ts";
 
 /** The versions of one machine that a member has, or undefined if it has not reported them. */
@@ -19,11 +19,13 @@ export function listVersions(definition: Definition): readonly Capabilities[] {
  * Returns the next activation, or undefined if nothing can change. Versions are activated one at a
  * time, so that every migration runs.
  * @param own the versions of this node, newest first
+ * @param runsEverywhere whether every member runs the commands, as in a log of inputs
  */
 export function planActivation(
   active: Capabilities,
   own: readonly Capabilities[],
   members: readonly MemberVersions[],
+  runsEverywhere = false,
 ): Capabilities | undefined {
   const reported = members.flatMap(({ versions }) => (versions === undefined ? [] : [versions]));
   const findCommon = ({ version, commands }: Capabilities): Capabilities | undefined => {
@@ -40,10 +42,12 @@ export function planActivation(
   const [current, next] = [own[index], own[index - 1]].map((each) => each && findCommon(each));
   if (next !== undefined && haveAllReported) return next;
   if (current === undefined) return undefined;
-  // A command is withdrawn as soon as one member lacks it, for example after a rollback.
-  const commands = current.commands.filter(
-    (name) => haveAllReported || active.commands.includes(name),
-  );
+  const isKept = (name: string): boolean =>
+    runsEverywhere
+      ? current.commands.includes(name)
+      : !haveAllReported || findLacking(members, active.version, name).length < members.length;
+  const added = haveAllReported ? current.commands : [];
+  const commands = [...new Set([...added, ...active.commands.filter(isKept)])].slice(0, NAMES_MAX);
   const isSame =
     commands.length === active.commands.length &&
     commands.every((name) => active.commands.includes(name));

@@ -10,14 +10,14 @@ import type { Serving } from "../server/requests/serving.ts";
 import { nodeMethods } from "../server/rpc/node-service.ts";
 import { tsoMethods } from "../server/rpc/tso-service.ts";
 import type { Timers } from "../timers.ts";
-import { HostedMachine } from "./hosted-machine.ts";
+import { HostedMachine, type HostParts } from "./hosted-machine.ts";
+import type { DefinedMachine } from "./machine.ts";
 import { Members } from "./members.ts";
 import { type AppMessage, messageCodec } from "./messages.ts";
 import { LEADER_ENDPOINT, OracleLink } from "./oracle-link.ts";
 import { Reads } from "./reads.ts";
-import type { DefinedMachine } from "./rules/machine.ts";
 
-export interface ApplicationParts {
+export interface ApplicationParts extends Pick<HostParts, "replication" | "partSizes"> {
   readonly machines: readonly DefinedMachine[];
   readonly log: PaxosNode;
   readonly serving: Serving;
@@ -78,16 +78,17 @@ export class Application {
   }
 
   /**
-   * Prepares a shutdown. Returns true once no call is waiting and, on a single node, the log ends with
-   * a check, so that the next start verifies all of its replay.
+   * Prepares a shutdown. Returns true once no call is waiting and, on a single node, the next
+   * start either replays no inputs or can verify all of them.
    */
   settle(): boolean {
     const hosted = [...this.machines.values()];
     if (hosted.some(({ calls }) => calls.size > 0)) return false;
     const { serving, log } = this.#parts;
     if (serving.state.type !== "serving" || log.hosts().length > 1) return true;
-    for (const { proposer } of hosted) proposer.runUpkeep();
-    return hosted.every(({ machine }) => machine.state.isChecked);
+    const unsettled = hosted.filter(({ switchover }) => !switchover.isSettled);
+    for (const each of unsettled) each.runUpkeep();
+    return unsettled.length === 0;
   }
 
   onMessage(from: NodeId, bytes: Uint8Array): void {
@@ -112,8 +113,12 @@ export class Application {
   #deliver(from: NodeId, message: AppMessage): void {
     switch (message.type) {
       case "calls":
+        return this.#deliver(from, { deadlineMs: 0, isResent: false, ...message, type: "offer" });
+      case "offer":
         this.#parts.log.notePeerWaiting(from);
-        return this.machines.get(message.machine)?.proposer.offer(message.batch);
+        return this.machines.get(message.machine)?.proposer.offer(message);
+      case "consent":
+        return this.machines.get(message.machine)?.switchover.onConsent(from, message.isGiven);
       case "request":
         return this.#link.onRequest(from, message, (response) =>
           this.#members.send(from, response),
@@ -149,7 +154,7 @@ export class Application {
         () => false,
       );
     while (!signal.aborted && !(await passBarrier())) await timers.wait(BARRIER_RETRY_MS, signal);
-    for (const machine of machines) machine.isReplaying = signal.aborted;
+    for (const machine of machines) machine.replay.isReplaying = signal.aborted;
   }
 
   async #followLeader(): Promise<void> {
@@ -158,7 +163,7 @@ export class Application {
       this.#link.onLeaderChange();
       for (const { calls, proposer } of this.machines.values()) {
         if (leadership.role === "follower") proposer.clear();
-        calls.resend();
+        calls.onLeaderChange();
       }
     }
   }
@@ -175,9 +180,6 @@ export class Application {
       compactedThrough: this.#parts.log.status().compactedThrough ?? 0,
       machines: hosted.map(({ machine: { name, state } }) => ({ name, checks: state.checks })),
     });
-    for (const each of hosted) {
-      each.proposer.runUpkeep();
-      each.compareHashes();
-    }
+    for (const each of hosted) each.runUpkeep();
   }
 }

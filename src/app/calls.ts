@@ -7,10 +7,10 @@ import { OracleError } from "../base/errors.ts";
 import { invariant } from "../base/invariant.ts";
 import type { CallLimits } from "../client/limits.ts";
 import type { PeerTimers } from "../timers.ts";
-import { type Batch, CALLS_IN_FLIGHT_MAX, type Call, type SessionId } from "./rules/entries.ts";
-import type { DefinedMachine } from "./rules/machine.ts";
-import type { CallResult } from "./rules/state.ts";
-import { causes } from "./rules/transaction.ts";
+import type { DefinedMachine } from "./machine.ts";
+import type { Offer } from "./messages.ts";
+import { CALLS_IN_FLIGHT_MAX, type Call, type SessionId } from "./rules/entries.ts";
+import type { Failure } from "./rules/sessions.ts";
 import { decodeValue } from "./rules/values.ts";
 
 export interface CallsParts {
@@ -18,9 +18,9 @@ export interface CallsParts {
   readonly timers: PeerTimers;
   readonly session: SessionId;
   /** Sends a batch to the leader, which may lose it. Returns false if no leader is known. */
-  readonly send: (batch: Batch) => boolean;
-  /** Explains why a command is not active. */
-  readonly explainInactive: (command: string) => string;
+  readonly send: (offer: Offer) => boolean;
+  readonly toError: (call: Call, failure: Failure) => OracleError;
+  readonly isMember: () => boolean;
   readonly onFault: (error: OracleError) => void;
 }
 
@@ -52,6 +52,8 @@ export class Calls {
   #everSent = 0;
   /** The highest serial that was sent since the last decision to resend. */
   #sent = 0;
+  /** The highest serial that was sent before the last leader change. */
+  #sentToEarlier = 0;
   #resendMs = RESEND_MS.min;
   #resendAt = 0;
   #isScheduled = false;
@@ -90,7 +92,7 @@ export class Calls {
 
   /** Settles the calls that this node has applied, or found in a snapshot. */
   collect(): void {
-    const { machine, session: own, timers, onFault } = this.#parts;
+    const { machine, session: own, timers, toError, isMember, onFault } = this.#parts;
     const session = machine.state.sessions.get(own.disk);
     if (session === undefined || session.id.boot < own.boot) return;
     if (session.id.nonce !== own.nonce)
@@ -103,23 +105,39 @@ export class Calls {
     for (const call of this.#waiting.values()) {
       if (call.serial > session.applied) break;
       const result = session.results.get(call.serial);
+      if (result === undefined && !isMember()) {
+        this.#abandon(call, undefined, "this node was removed from the cluster");
+        continue;
+      }
       invariant(result !== undefined, "an awaited call is never skipped, and its result is kept");
       this.#remove(call);
       this.#noteProgress(timers.now());
       if (result.type === "returned") call.resolve(decodeValue(result.value));
-      else call.reject(this.#toError(call, result));
+      else call.reject(toError(call, result));
     }
   }
 
-  /** Sends all waiting calls again, for example to a new leader. */
-  resend(): void {
-    this.#sent = 0;
-    this.#schedule();
+  onLeaderChange(): void {
+    this.#sentToEarlier = this.#everSent;
+    this.#resend();
+  }
+
+  /** Lets the leader discard the delivered results, if no batch is about to do that. */
+  releaseResults(): void {
+    const { machine, session, send } = this.#parts;
+    const { revision, sessions } = machine.state;
+    if (this.size === 0 && revision > 0 && sessions.get(session.disk)?.results.size)
+      send(createRelease(session, this.#lastSerial));
   }
 
   /** Rejects all waiting calls. */
   fail(error: OracleError): void {
     for (const call of this.#waiting.values()) this.#abandon(call, error, error.detail);
+  }
+
+  #resend(): void {
+    this.#sent = 0;
+    this.#schedule();
   }
 
   #schedule(): void {
@@ -134,12 +152,17 @@ export class Calls {
   #flush(): void {
     const [waitingFrom] = this.#waiting.keys();
     if (waitingFrom === undefined) return;
-    let batch = { after: 0, calls: [] as Call[], bytes: 0 };
+    let batch = { after: 0, calls: [] as Waiting[], bytes: 0 };
     const send = (): void => {
       const { after, calls } = batch;
       const last = calls.at(-1)?.serial ?? after;
       const { session } = this.#parts;
-      if (calls.length > 0 && this.#parts.send({ session, waitingFrom, after, calls })) {
+      const offer = {
+        batch: { session, waitingFrom, after, calls },
+        deadlineMs: calls.reduce((max, { deadlineMs }) => Math.max(max, Math.ceil(deadlineMs)), 0),
+        isResent: calls.some(({ serial }) => serial <= this.#sentToEarlier),
+      };
+      if (calls.length > 0 && this.#parts.send(offer)) {
         this.#sent = last;
         this.#everSent = Math.max(this.#everSent, last);
       }
@@ -184,7 +207,7 @@ export class Calls {
     if (now < this.#resendAt) return;
     this.#resendMs = Math.min(2 * this.#resendMs, RESEND_MS.max);
     this.#resendAt = now + this.#resendMs;
-    this.resend();
+    this.#resend();
   }
 
   #noteProgress(now: number): void {
@@ -210,11 +233,10 @@ export class Calls {
     call.forgetSignal?.();
     if (this.#sent < this.#lastSerial) this.#schedule();
   }
+}
 
-  #toError({ command }: Call, result: Extract<CallResult, { type: "failed" }>): OracleError {
-    const { code, detail } = result;
-    if (code === "TSO_NOT_ACTIVE")
-      return new OracleError(code, `${detail}: ${this.#parts.explainInactive(command)}`);
-    return new OracleError(code, detail, causes.has(result) ? { cause: causes.get(result) } : {});
-  }
+/** Returns an offer without calls, which discards the results up to the serial `through`. */
+export function createRelease(session: SessionId, through: number): Offer {
+  const batch = { session, waitingFrom: through + 1, after: 0, calls: [] };
+  return { batch, deadlineMs: 0, isResent: false };
 }

@@ -2,18 +2,21 @@
 import { OracleError } from "../base/errors.ts";
 import { isDropped } from "../base/failpoints.ts";
 import type { Logger } from "../base/logger.ts";
-import { channel } from "../channels/channel.ts";
 import type { CallLimits } from "../client/limits.ts";
 import type { Serving } from "../server/requests/serving.ts";
 import type { PeerTimers } from "../timers.ts";
 import { findLacking, type MemberVersions } from "./activation.ts";
 import { Calls } from "./calls.ts";
 import { type Divergence, findDivergence } from "./divergence.ts";
+import { Failures } from "./failures.ts";
 import { encodeInput } from "./inputs.ts";
+import { Proposer } from "./leader/proposer.ts";
+import { type PartSizes, Rounds } from "./leader/rounds.ts";
+import { type Replication, Switchover } from "./legacy/switchover.ts";
+import type { DefinedMachine } from "./machine.ts";
 import type { Members } from "./members.ts";
-import { Proposer } from "./proposer.ts";
 import type { SessionId } from "./rules/entries.ts";
-import type { DefinedMachine } from "./rules/machine.ts";
+import { Supervisor } from "./supervisor.ts";
 
 /** The state of a defined machine on one node. */
 export interface MachineStatus {
@@ -31,11 +34,16 @@ export interface MachineStatus {
    * can then be deleted from the next release.
    */
   readonly canDropPrevious: boolean;
+  /**
+   * Whether no member will run the commands of old calls again. It is false only for data that
+   * began as a log of inputs, until every member has switched to effects and taken its snapshots.
+   */
+  readonly canEditCommands: boolean;
   /** The number of rows in each table. */
   readonly rows: Readonly<Record<string, number>>;
   /** The members whose replica differs from this node's. */
   readonly differsFrom: readonly number[];
-  /** Messages about a failed migration or a differing replica. */
+  /** Messages about a failed migration, a differing replay or a differing replica. */
   readonly problems: readonly string[];
 }
 
@@ -43,17 +51,18 @@ export interface HostParts {
   readonly members: Members;
   readonly serving: Serving;
   readonly session: SessionId;
+  readonly replication: Replication | undefined;
+  readonly partSizes: PartSizes;
   readonly timers: PeerTimers;
   readonly logger: Logger;
   readonly onFault: (error: unknown) => void;
 }
 
-const CAUSES = "A command is not deterministic, or was changed without a new version";
-
 export class HostedMachine {
   readonly machine: DefinedMachine;
   readonly calls: Calls;
   readonly proposer: Proposer;
+  readonly switchover: Switchover;
   readonly #parts: HostParts;
   #divergence: Divergence | undefined;
 
@@ -62,16 +71,28 @@ export class HostedMachine {
     const { name } = machine;
     this.machine = machine;
     this.#parts = parts;
+    const supervisor = new Supervisor(name, parts);
+    const failures = new Failures(machine, { ...parts, supervisor });
+    this.switchover = new Switchover(machine, {
+      ...parts,
+      isDiverged: () => this.#divergence !== undefined,
+    });
     this.calls = new Calls({
       ...parts,
       machine,
-      send: (batch) =>
+      send: (offer) =>
         isDropped("app/before-forward") ||
-        members.sendToLeader({ type: "calls", machine: name, batch }),
-      explainInactive: (command) => this.#explainInactive(command),
+        members.sendToLeader({ ...offer, type: this.switchover.offerType, machine: name }),
+      toError: (call, failure) => {
+        const { code, detail } = failure;
+        return code === "TSO_NOT_ACTIVE"
+          ? new OracleError(code, `${detail}: ${this.#explainInactive(call.command)}`)
+          : new OracleError(code, detail, failures.findCause(call, failure));
+      },
+      isMember: () => members.hasDisk(parts.session.disk),
     });
-    const log = channel(members.log, name);
-    this.proposer = new Proposer({ ...parts, machine, log, members: () => this.#versions });
+    const rounds = new Rounds(machine, { ...parts, log: members.log, supervisor, failures });
+    this.proposer = new Proposer({ ...parts, machine, rounds, switchover: this.switchover });
   }
 
   /** @throws OracleError TSO_INVALID_ARGUMENT, or TSO_NOT_ACTIVE if a member lacks the machine */
@@ -88,18 +109,17 @@ export class HostedMachine {
     return this.calls.call(command, bytes, limits);
   }
 
+  runUpkeep(): void {
+    this.#compareHashes();
+    this.switchover.runUpkeep();
+    this.proposer.runUpkeep();
+    this.calls.releaseResults();
+  }
+
   /** Compares the members' latest hashes. Stops this node if a majority agree on another one. */
-  compareHashes(): void {
+  #compareHashes(): void {
     const { members, logger, onFault } = this.#parts;
     const { name, state } = this.machine;
-    if (this.machine.replayDiffersAt !== undefined) {
-      const slot = this.machine.replayDiffersAt;
-      this.machine.replayDiffersAt = undefined;
-      logger.error(
-        { event: "replay-differs", machine: name, slot },
-        `replaying machine ${name} up to slot ${slot} produced other rows or results than the original run did. ${CAUSES}`,
-      );
-    }
     const before = this.#divergence;
     const found = findDivergence(state.checks, members.checksOf(name));
     const isKnown = found !== undefined && before?.members.join() === found.members.join();
@@ -129,6 +149,7 @@ export class HostedMachine {
     );
     const problems = [
       this.proposer.problem,
+      this.switchover.problem,
       this.#divergence && this.#describeDivergence(this.#divergence),
     ];
     return {
@@ -141,6 +162,7 @@ export class HostedMachine {
         definition.previous !== undefined &&
         isCurrent &&
         this.#parts.members.haveCompacted(state.migratedAt),
+      canEditCommands: this.switchover.isComplete,
       rows: Object.fromEntries(
         Object.keys(definition.state).map((table) => [table, state.tables.get(table)?.size ?? 0]),
       ),
@@ -160,7 +182,12 @@ export class HostedMachine {
   }
 
   #describeDivergence({ members, afterSlot, throughSlot }: Divergence): string {
-    return `machine ${this.machine.name} on node ${this.#parts.members.log.node} differs from node ${members.join(", ")}, since an entry in slots ${afterSlot + 1} to ${throughSlot}. ${CAUSES}`;
+    const { revision, switchedAt } = this.machine.state;
+    const cause =
+      revision === 0 || afterSlot < switchedAt
+        ? "A command is not deterministic, or was changed without a new version"
+        : "The cause is damaged memory or a bug in tsoracle";
+    return `machine ${this.machine.name} on node ${this.#parts.members.log.node} differs from node ${members.join(", ")}, since an entry in slots ${afterSlot + 1} to ${throughSlot}. ${cause}`;
   }
 }
 

@@ -54,6 +54,10 @@ export class Members {
     for (const id of ids) this.send(id, report);
   }
 
+  hasDisk(disk: string): boolean {
+    return this.log.hosts().some(({ storageId }) => storageId === disk);
+  }
+
   versionsOf(machine: string): readonly MemberVersions[] {
     return this.log.hosts().map(({ id, release }) => ({
       id,

@@ -1,5 +1,6 @@
 /** What the nodes of an application send to each other, in addition to the log's messages. */
 import {
+  boolean,
   bytes,
   createCodec,
   list,
@@ -10,7 +11,13 @@ import {
   whole,
 } from "../base/encoding/shape.ts";
 import { CHANNELS_MAX } from "../paxos/transport/transport.ts";
-import { type Batch, batchShape, type Capabilities, capabilitiesShape } from "./rules/entries.ts";
+import {
+  type Batch,
+  batchShape,
+  type Capabilities,
+  capabilitiesShape,
+  inputBatchShape,
+} from "./rules/entries.ts";
 import { type Check, checksShape } from "./rules/state.ts";
 
 /** An RPC of `node.oracle`. `nonce` identifies the calling process, and `id` its request. */
@@ -39,7 +46,20 @@ export interface Report {
   readonly machines: readonly { readonly name: string; readonly checks: readonly Check[] }[];
 }
 
+/** A batch, with what the leader needs to limit its running time. */
+export interface Offer {
+  readonly batch: Batch;
+  /** The longest time limit among the calls. */
+  readonly deadlineMs: number;
+  /** Whether an earlier leader received a call, which may be why it no longer leads. */
+  readonly isResent: boolean;
+}
+
 export type AppMessage =
+  | ({ readonly type: "offer"; readonly machine: string } & Offer)
+  /** Whether the sender agrees to the switch from inputs to effects. */
+  | { readonly type: "consent"; readonly machine: string; readonly isGiven: boolean }
+  /** An offer to a leader that may not know effects. */
   | { readonly type: "calls"; readonly machine: string; readonly batch: Batch }
   | OracleRequest
   | OracleResponse
@@ -49,7 +69,7 @@ export const messageCodec = createCodec(
   "a message between application nodes",
   1,
   union<AppMessage, "type">("type", {
-    calls: [1, record({ machine: text, batch: batchShape })],
+    calls: [1, record({ machine: text, batch: inputBatchShape })],
     request: [2, record({ nonce: whole(), id: whole(), path: text, message: bytes })],
     response: [
       3,
@@ -68,6 +88,11 @@ export const messageCodec = createCodec(
         machines: list(record({ name: text, checks: checksShape }), CHANNELS_MAX),
       }),
     ],
+    offer: [
+      5,
+      record({ machine: text, batch: batchShape, deadlineMs: whole(), isResent: boolean }),
+    ],
+    consent: [6, record({ machine: text, isGiven: boolean })],
   }),
 );
 

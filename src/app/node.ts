@@ -13,6 +13,7 @@ import { realTimers } from "../timers.ts";
 import { warnOfUnknownOptions } from "../unknown-options.ts";
 import { BACKUP_LIMITS, type BackupResult, writeBackup } from "./backup.ts";
 import type { HostedMachine, MachineStatus } from "./hosted-machine.ts";
+import { DefinedMachine } from "./machine.ts";
 import { type NodeParts, openParts, readStatus, type World } from "./open.ts";
 import {
   type Machines,
@@ -21,8 +22,7 @@ import {
   resolveOptions,
 } from "./options.ts";
 import type { InputOf, Machine, ReadonlyState } from "./rules/definition.ts";
-import { DefinedMachine } from "./rules/machine.ts";
-import { Scope } from "./rules/table.ts";
+import { Scope } from "./rules/scope.ts";
 import { checkSynchronous } from "./rules/transaction.ts";
 
 /** Calls a command. The promise resolves once this node has applied it. */
@@ -250,17 +250,19 @@ export class AppNode<M extends Machines = Machines> implements AsyncDisposable {
   }
 
   #read<T>(read: (machines: MachineViews<M>) => T): T {
-    const scope = new Scope();
-    const views = Object.entries(this.parts.machines).map(([name, each]) => [
-      name,
-      each instanceof DefinedMachine ? each.openTables(scope) : each,
-    ]);
+    const scopes: Scope[] = [];
+    const views = Object.entries(this.parts.machines).map(([name, each]) => {
+      if (!(each instanceof DefinedMachine)) return [name, each];
+      const scope = new Scope(each.state.tables);
+      scopes.push(scope);
+      return [name, each.openTables(scope)];
+    });
     try {
       const value = read(Object.fromEntries(views));
       checkSynchronous("the callback of a read", value);
       return value;
     } finally {
-      scope.close();
+      for (const scope of scopes) scope.close();
     }
   }
 

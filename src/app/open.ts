@@ -12,7 +12,7 @@ import { OracleMachine } from "../oracle/rules/machine.ts";
 import { warnOfUnprotectedPeers } from "../paxos/joining/peer-access.ts";
 import { ALONE, membersOn } from "../paxos/node/member-addresses.ts";
 import { PaxosNode } from "../paxos/node/node.ts";
-import type { PaxosNodeOptions } from "../paxos/node/options.ts";
+import { type PaxosNodeOptions, resolveCore } from "../paxos/node/options.ts";
 import type { LogStorage } from "../paxos/storage/log-storage.ts";
 import { openWal, type WalOptions } from "../paxos/storage/wal.ts";
 import { grpcTransport } from "../paxos/transport/grpc.ts";
@@ -24,10 +24,10 @@ import { realTimers, type Timers } from "../timers.ts";
 import { listVersions } from "./activation.ts";
 import { Application } from "./application.ts";
 import { readBackup } from "./backup.ts";
+import { DefinedMachine } from "./machine.ts";
 import { releaseCodec } from "./messages.ts";
 import { checkPeerPort, type Machines, type ResolvedOptions } from "./options.ts";
 import { Definition } from "./rules/definition.ts";
-import { DefinedMachine } from "./rules/machine.ts";
 
 /** What the test cluster replaces with simulations. */
 export interface World {
@@ -35,6 +35,7 @@ export interface World {
   readonly random?: Prng;
   readonly storage?: Pick<WalOptions, "disk" | "segmentBytes">;
   readonly transport?: OpenTransport;
+  readonly partBytes?: number | undefined;
   readonly diskRoom?: PaxosNodeOptions["diskRoom"];
 }
 
@@ -113,6 +114,11 @@ export async function openParts(
     application = new Application({
       ...{ log, timers, deadlineMs, logger, onFault },
       machines: defined,
+      replication: options.replication,
+      partSizes: {
+        bytes: world.partBytes,
+        lowDiskEntryBytes: resolveCore(options).lowDiskEntryBytes,
+      },
       serving: server.serving,
       random: () => random?.next() ?? Math.random(),
     });

@@ -1,4 +1,5 @@
 /** The options of `startNode`, with their defaults and validation. */
+import { inspect } from "node:util";
 import { kindOf } from "../base/encoding/bytes.ts";
 import { invalidOption } from "../base/errors.ts";
 import { type LogFields, type Logger, silentLogger } from "../base/logger.ts";
@@ -81,6 +82,12 @@ export interface NodeOptions<M extends Machines = Machines> {
   readonly electionTimeoutMs?: number | undefined;
   /** Timeouts and limits of the log. Use the same values on every node. */
   readonly core?: PaxosNodeOptions["core"];
+  /**
+   * Only for data whose log has the inputs of commands. `"inputs"` postpones the one-way switch to
+   * effects. `"effects"` allows it even if this node's replay differed from the log.
+   * @defaultValue switches once every member can, unless a replay differed
+   */
+  readonly replication?: "inputs" | "effects" | undefined;
   /** Receives log messages. @defaultValue warnings and errors are written to standard error */
   readonly logger?: Logger | undefined;
 }
@@ -111,6 +118,7 @@ const NAMES: OptionNames<NodeOptions> = {
   deadlineMs: true,
   electionTimeoutMs: true,
   core: true,
+  replication: true,
   logger: true,
 };
 
@@ -131,6 +139,10 @@ export function resolveOptions(options: NodeOptions): ResolvedOptions {
   // An environment variable such as INIT=false would otherwise count as true.
   if (init !== undefined && typeof init !== "boolean")
     throw invalidOption(`init is ${kindOf(init)}, but must be true or false`);
+  if (![undefined, "inputs", "effects"].includes(options.replication))
+    throw invalidOption(
+      `replication is ${inspect(options.replication)}, but must be "inputs" or "effects"`,
+    );
   if ((core?.maxEntryBytes ?? ENTRY_BYTES_MIN) < ENTRY_BYTES_MIN)
     throw invalidOption(
       `core.maxEntryBytes ${core?.maxEntryBytes} must be at least ${ENTRY_BYTES_MIN}`,

@@ -244,6 +244,10 @@ export const FAILPOINT_SITES = {
     "The leader has taken the timestamps for a batch of calls, and has not appended it yet.",
     ASYNC_INFALLIBLE,
   ),
+  "app/before-part": at(
+    "The leader has run a round of commands, and is about to append one part of their effects.",
+    ASYNC_INFALLIBLE,
+  ),
 } as const satisfies Readonly<Record<string, FailpointSite>>;
 
 /** The name of a failpoint, such as `server/after-sequence`. */

@@ -39,16 +39,21 @@ export function envelope(machines: Readonly<Record<string, StateMachine>>): Stat
  * and absent machines cannot be computed, so `apply` throws for it unless `onShared` is given.
  * @param used Receives the name of every channel that had an entry.
  * @param onShared Receives the parts of such a mixed entry, which is then skipped.
- * @param onSkipped Receives the parts of an entry that targets only absent machines.
+ * @param absent Receives the entries and the snapshot sections of absent machines.
  */
 export function envelopePart(
   machines: Readonly<Record<string, StateMachine>>,
   used: Set<string>,
   onShared?: (parts: readonly Part[]) => void,
-  onSkipped?: (parts: readonly Part[]) => void,
+  absent?: AbsentMachines,
 ): StateMachine {
-  const options = { used, isPart: true, onShared, onSkipped };
+  const options = { used, isPart: true, onShared, absent };
   return new Envelope(new Map(Object.entries(machines)), options);
+}
+
+export interface AbsentMachines {
+  apply(part: Part, at: AppliedAt): void;
+  stage(channel: string): RestoreSink;
 }
 
 class Envelope implements StateMachine {
@@ -61,7 +66,7 @@ class Envelope implements StateMachine {
   readonly #used: Set<string>;
   readonly #isPart: boolean;
   readonly #onShared: ((parts: readonly Part[]) => void) | undefined;
-  readonly #onSkipped: ((parts: readonly Part[]) => void) | undefined;
+  readonly #absent: AbsentMachines | undefined;
 
   constructor(
     machines: ReadonlyMap<string, StateMachine>,
@@ -69,12 +74,12 @@ class Envelope implements StateMachine {
       used,
       isPart,
       onShared,
-      onSkipped,
+      absent,
     }: {
       readonly used: Set<string>;
       readonly isPart: boolean;
       readonly onShared?: ((parts: readonly Part[]) => void) | undefined;
-      readonly onSkipped?: ((parts: readonly Part[]) => void) | undefined;
+      readonly absent?: AbsentMachines | undefined;
     },
   ) {
     if (machines.size === 0)
@@ -92,7 +97,7 @@ class Envelope implements StateMachine {
     this.#used = used;
     this.#isPart = isPart;
     this.#onShared = onShared;
-    this.#onSkipped = onSkipped;
+    this.#absent = absent;
     this.channels = [...machines.keys()];
   }
 
@@ -113,7 +118,11 @@ class Envelope implements StateMachine {
   }
 
   stage(): RestoreSink {
-    return stageSections(this.#machines, { used: this.#used, isPart: this.#isPart });
+    return stageSections(this.#machines, {
+      used: this.#used,
+      isPart: this.#isPart,
+      stageAbsent: (channel) => this.#absent?.stage(channel),
+    });
   }
 
   #apply(entry: Uint8Array, at: AppliedAt): EntryOutcome {
@@ -130,7 +139,7 @@ class Envelope implements StateMachine {
     if (this.#isPart && (known === 0 || (isShared && this.#onShared !== undefined))) {
       for (const { channel } of parts) this.#used.add(channel);
       if (isShared) this.#onShared?.(parts);
-      else this.#onSkipped?.(parts);
+      else for (const part of parts) this.#absent?.apply(part, at);
       return { type: "applied", results: [] };
     }
     const [only] = parts;

@@ -3,6 +3,7 @@
 import {
   bytes,
   createCodec,
+  createFormatsCodec,
   list,
   record,
   refined,
@@ -65,7 +66,20 @@ const parts = refined(
  */
 const FORMAT = 100;
 
-export const frameCodec = createCodec("an entry of an envelope", FORMAT, parts);
+const EFFECTS_FORMAT = 101;
+const FORMATS = new Map([FORMAT, EFFECTS_FORMAT].map((format) => [format, parts]));
+
+export const frameCodec = createFormatsCodec("an entry of an envelope", FORMATS, () => FORMAT);
+
+/**
+ * Encodes an entry whose effects reach beyond its channel. Its format stops a tool of an earlier
+ * release, which would otherwise skip the entry and report another machine's state wrongly.
+ */
+export const encodeEffectsFrame = createFormatsCodec(
+  "an entry",
+  FORMATS,
+  () => EFFECTS_FORMAT,
+).encode;
 
 /**
  * Whether the bytes start like an entry, `[format, ...]`. This cheap check catches a mistake before

@@ -154,6 +154,7 @@ export function readChannels(chunk: Uint8Array): readonly string[] {
 interface SectionOptions {
   readonly used: Set<string>;
   readonly isPart: boolean;
+  readonly stageAbsent?: (channel: string) => RestoreSink | undefined;
 }
 
 interface Section {
@@ -166,6 +167,7 @@ class SectionReader implements RestoreSink {
   readonly #machines: ReadonlyMap<string, Pick<StateMachine, "stage">>;
   readonly #used: Set<string>;
   readonly #isPart: boolean;
+  readonly #stageAbsent: SectionOptions["stageAbsent"];
   #sections: readonly Section[] = [];
   /** The number of complete sections, which is also the index of the current section. */
   #completed = 0;
@@ -176,11 +178,12 @@ class SectionReader implements RestoreSink {
 
   constructor(
     machines: ReadonlyMap<string, Pick<StateMachine, "stage">>,
-    { used, isPart }: SectionOptions,
+    { used, isPart, stageAbsent }: SectionOptions,
   ) {
     this.#machines = machines;
     this.#used = used;
     this.#isPart = isPart;
+    this.#stageAbsent = stageAbsent;
   }
 
   /** @throws OracleError TSO_WRONG_FORMAT */
@@ -248,7 +251,7 @@ class SectionReader implements RestoreSink {
     });
     this.#sections = machines.map(({ channel, machine, isUsed }) => ({
       channel,
-      sink: machine?.stage() ?? SKIPPED,
+      sink: machine?.stage() ?? this.#stageAbsent?.(channel) ?? SKIPPED,
       isUsed,
     }));
   }

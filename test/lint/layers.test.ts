@@ -34,7 +34,7 @@ const WIRE = ["@grpc/grpc-js", "@bufbuild/protobuf"];
 const HOUSE: House = {
   units: {
     // the pure parts stand on it; zlib for its crc32
-    base: { imports: [], packages: ["msgpackr"], purity: "pure", node: ["node:zlib"] },
+    base: { imports: [], purity: "pure", node: ["node:zlib"] },
     "log.ts": { imports: ["base"], purity: "pure" },
     "unknown-options.ts": { imports: [] },
     "timers.ts": { imports: [] },
@@ -52,10 +52,10 @@ const HOUSE: House = {
     "paxos/joining": { imports: [...JOINT, "paxos/core", "paxos/forming", "paxos/transport"] },
     "paxos/node": { imports: [...API, "disk", ...PAXOS] },
 
-    envelope: { imports: JOINT, packages: ["msgpackr"], purity: "pure" },
+    envelope: { imports: JOINT, purity: "pure" },
     channels: { imports: [...API, "envelope"] },
 
-    "oracle/rules": { imports: JOINT, packages: ["msgpackr"], purity: "pure" },
+    "oracle/rules": { imports: JOINT, purity: "pure" },
     oracle: { imports: [...API, "disk", "oracle/rules"] },
     "oracle/drivers": { imports: [...API, "disk", "oracle/rules", "oracle"] },
 
@@ -100,7 +100,7 @@ const HOUSE: House = {
     },
     "app/rules": {
       imports: [...JOINT, "oracle/rules"],
-      packages: ["msgpackr", "sorted-btree"],
+      packages: ["sorted-btree"],
     },
     app: {
       imports: [
@@ -403,10 +403,7 @@ describe("the check catches what it is there for", () => {
       "oracle/rules/x.ts",
       "const pattern = /[/'\"`]Date/; const floor = Math.floor(a / b) + entry.process + entry?.fetch;",
     ],
-    [
-      "oracle/rules/x.ts",
-      `import { Packr } from "msgpackr";\nconst text = \`Date \${count} Date\`;`,
-    ],
+    ["oracle/rules/x.ts", `const text = \`Date \${count} Date\`;`],
     [
       "envelope/x.ts",
       "async function chunks(): Promise<void> { for await (const chunk of source) sink.write(chunk); }",
@@ -416,8 +413,8 @@ describe("the check catches what it is there for", () => {
       'import { turn } from "./turn.ts";\nimport { performance } from "node:perf_hooks";\nsetTimeout(tick, 1);',
     ],
     ["cli/simulate.ts", 'const { simulate } = await import("../testing/index.ts");'],
-    ["testing/x.ts", 'import { pack } from "msgpackr";\nimport { Server } from "@grpc/grpc-js";'],
-    ["envelope/x.ts", 'import { Unpackr } from "msgpackr/unpack";'],
+    ["testing/x.ts", 'import pino from "pino";\nimport { Server } from "@grpc/grpc-js";'],
+    ["recovery/x.ts", 'import { parse } from "csv-parse/sync";'],
     ["index.ts", 'export { OracleError, type ErrorCode } from "./base/errors.ts";'],
   ];
   test.each(harmless)("%s may say: %s", (file, source) => {

@@ -4,7 +4,7 @@ import { encodeInput } from "../../src/app/inputs.ts";
 import { Definition, type RunCommand, table } from "../../src/app/rules/definition.ts";
 import { type Batch, entryCodec, type MachineEntry } from "../../src/app/rules/entries.ts";
 import type { Key } from "../../src/app/rules/keys.ts";
-import { DefinedMachine } from "../../src/app/rules/machine.ts";
+import { DefinedMachine } from "../../src/app/machine.ts";
 import { epoch } from "../../src/base/epoch.ts";
 import { slot } from "../../src/base/ids.ts";
 import { envelope } from "../../src/envelope/envelope.ts";
@@ -92,7 +92,7 @@ export class AppReplica {
 
   /** Restores `snapshot`, or applies the history. @throws OracleError TSO_WRONG_FORMAT */
   constructor(snapshot?: readonly Uint8Array[]) {
-    this.machine.isReplaying = false;
+    this.machine.replay.isReplaying = false;
     if (snapshot !== undefined) {
       const sink = this.#envelope.stage();
       for (const chunk of snapshot) void sink.write(chunk);

@@ -8,14 +8,9 @@ import { readFileSync, writeFileSync } from "node:fs";
 import { expect, test } from "vitest";
 import { messageCodec, releaseCodec } from "../../src/app/messages.ts";
 import { entryCodec } from "../../src/app/rules/entries.ts";
-import {
-  type CallResult,
-  createState,
-  encodeState,
-  openRows,
-  restoreChunk,
-} from "../../src/app/rules/state.ts";
-import { toStoredRow } from "../../src/app/rules/table.ts";
+import { toStoredRow } from "../../src/app/rules/rows.ts";
+import type { CallResult } from "../../src/app/rules/sessions.ts";
+import { createState, encodeState, openRows, restoreChunk } from "../../src/app/rules/state.ts";
 import { decodeValue, encodeValue } from "../../src/app/rules/values.ts";
 import { encodeUtf8 } from "../../src/base/encoding/bytes.ts";
 import { epoch } from "../../src/base/epoch.ts";

@@ -34,13 +34,13 @@ export type ReadonlyState<S extends StateDeclaration> = {
 /** The oracle, as a command sees it. It can be used only until the command returns. */
 export interface Transaction {
   /**
-   * The command's timestamp, which is the same on every replica. It is above every timestamp that
-   * was received before the call began, and below every one requested after the call returned.
+   * The command's timestamp. It is above every timestamp that was received before the call began,
+   * and below every one requested after the call returned.
    */
   readonly timestamp: Timestamp;
   /**
-   * The physical part of `timestamp`, in ms since 1970. Use it instead of `Date.now()`. After a
-   * leader change, it can be a few seconds ahead of the wall clock.
+   * The physical part of `timestamp`, in ms since 1970. After a leader change, it can be
+   * a few seconds ahead of the wall clock.
    */
   readonly timeMs: number;
   /**
@@ -67,7 +67,7 @@ export type Synchronous =
   | string
   | (object & { readonly then?: never });
 
-/** The commands of a machine, by name. Each is a deterministic, synchronous function. */
+/** The commands of a machine, by name. Each is a synchronous function without side effects. */
 export type Commands<S extends StateDeclaration> = Readonly<
   Record<string, (state: State<S>, input: never, tx: Transaction) => Synchronous>
 >;
@@ -100,16 +100,13 @@ export type SchemaResult<Output> =
 export interface MachineOptions<S extends StateDeclaration, C, Before extends StateDeclaration> {
   /** The tables. All rows are kept in memory on every node. */
   readonly state: S;
-  /**
-   * The commands. Once a command has run in production, do not change what it does, because a node
-   * replays its log after a restart. Define a new `version` instead.
-   */
+  /** The commands. Editing one changes only later calls, and never the stored data. */
   readonly commands: C;
   /** Synchronous schemas, by command. The calling node validates an input before it sends it. */
   readonly inputs?: { readonly [Name in keyof C]?: InputSchema<InputOf<C[Name]>> } | undefined;
   /** The version of this definition. It must be above that of `previous`. @defaultValue 1 */
   readonly version?: number | undefined;
-  /** The unchanged definition of the version before this one. */
+  /** The definition of the version before this one. */
   readonly previous?: Machine<Before, unknown> | undefined;
   /**
    * Converts the state when this version is activated. Each table of `state` starts with the rows
@@ -190,8 +187,8 @@ export function table<K extends Key, Row>(): TableDeclaration<K, Row> {
  * Defines a replicated state machine. A command is a transaction: its writes and the numbers that
  * it allocates all take effect, or none does if it throws.
  *
- * Commands must be deterministic. They may use only their tables, their input and `tx`, and never a
- * clock, random numbers or other variables of the process.
+ * The leader runs a command, and replicates its effects. It takes effect once, but can run more than
+ * once, so it must change nothing except through its tables and `tx`.
  * @throws OracleError TSO_INVALID_OPTION
  */
 export function defineMachine<

@@ -1,7 +1,8 @@
 /** The log entries of a defined machine. */
 import {
+  boolean,
   bytes,
-  createCodec,
+  createFormatsCodec,
   list,
   record,
   refined,
@@ -12,7 +13,6 @@ import {
   whole,
 } from "../../base/encoding/shape.ts";
 import { U64_MAX } from "../../base/encoding/u64.ts";
-import { OracleError } from "../../base/errors.ts";
 import { NAMES_MAX } from "./definition.ts";
 import { VALUE_BYTES_MAX } from "./values.ts";
 
@@ -47,14 +47,28 @@ export interface Capabilities {
   readonly commands: readonly string[];
 }
 
-export type MachineEntry =
+export type MachineEntry = EffectsEntry | InputEntry;
+
+/** One part of an encoded round. */
+export interface EffectsEntry {
+  readonly type: "effects";
+  /** The revision on which the round ran. */
+  readonly base: number;
+  /** The parts of a round count from 0. */
+  readonly index: number;
+  readonly isLast: boolean;
+  readonly bytes: Uint8Array;
+}
+
+/** The entries of a log of inputs. After the first round, only `check` has an effect. */
+export type InputEntry =
   /** The calls have consecutive timestamps, starting at `timestamp`. */
   | { readonly type: "calls"; readonly batch: Batch; readonly timestamp: bigint }
   /** Ignored unless `from` is the active version, which is 0 before the first activation. */
   | { readonly type: "activate"; readonly from: number; readonly to: Capabilities }
   /**
    * Makes every replica record its hash, for comparison with the others. It contains the leader's
-   * hashes, so that a later replay can be compared with the original run.
+   * hashes, so that a replay of inputs can be compared with the original run.
    */
   | ({ readonly type: "check" } & Hashes);
 
@@ -62,7 +76,7 @@ export type MachineEntry =
 export interface Hashes {
   /** Covers the writes, the allocated numbers and the results. */
   readonly hash: number;
-  /** Covers only the allocated numbers, and the calls that received them. */
+  /** Covers only the allocated numbers, and the calls that received them, in a log of inputs. */
   readonly numbersHash: number;
 }
 
@@ -83,41 +97,38 @@ export const batchShape: Shape<Batch> = record<Batch>({
   session: sessionIdShape,
   waitingFrom: whole(),
   after: whole(),
-  calls: refined(
-    list(record<Call>({ serial: whole(), command: text, input: inputShape }), CALLS_IN_FLIGHT_MAX),
-    ({ length }) => (length === 0 ? "expected at least one call" : undefined),
+  calls: list(
+    record<Call>({ serial: whole(), command: text, input: inputShape }),
+    CALLS_IN_FLIGHT_MAX,
   ),
 });
+
+export const inputBatchShape = refined(batchShape, ({ calls }) =>
+  calls.length === 0 ? "expected at least one call" : undefined,
+);
 
 export const capabilitiesShape: Shape<Capabilities> = record<Capabilities>({
   version: whole(),
   commands: list(text, NAMES_MAX),
 });
 
-/** The formats start at 110, so that the command of a hand-written machine is not taken for one. */
-export const entryCodec = createCodec(
-  "an entry of a defined machine",
-  110,
-  union<MachineEntry, "type">("type", {
-    calls: [
-      1,
-      refined(record({ batch: batchShape, timestamp: u64 }), ({ batch, timestamp }) =>
-        timestamp + BigInt(batch.calls.length - 1) > U64_MAX
-          ? "expected a 64-bit timestamp for every call"
-          : undefined,
-      ),
-    ],
-    activate: [2, record({ from: whole(), to: capabilitiesShape })],
-    check: [3, record({ hash: whole(), numbersHash: whole() })],
-  }),
-);
+const entryShape = union<MachineEntry, "type">("type", {
+  calls: [
+    1,
+    refined(record({ batch: inputBatchShape, timestamp: u64 }), ({ batch, timestamp }) =>
+      timestamp + BigInt(batch.calls.length - 1) > U64_MAX
+        ? "expected a 64-bit timestamp for every call"
+        : undefined,
+    ),
+  ],
+  activate: [2, record({ from: whole(), to: capabilitiesShape })],
+  check: [3, record({ hash: whole(), numbersHash: whole() })],
+  effects: [4, record({ base: whole(), index: whole(), isLast: boolean, bytes })],
+});
 
-/** Whether these bytes are a batch of calls, whose commands may have allocated numbers. */
-export function isCallsEntry(command: Uint8Array): boolean {
-  try {
-    return entryCodec.decode(command).type === "calls";
-  } catch (error) {
-    if (error instanceof OracleError) return false;
-    throw error;
-  }
-}
+/** The formats start at 110, so that the command of a hand-written machine is not taken for one. */
+export const entryCodec = createFormatsCodec(
+  "an entry of a defined machine",
+  new Map([110, 111].map((format) => [format, entryShape])),
+  ({ type }) => (type === "effects" ? 111 : 110),
+);

@@ -2,6 +2,7 @@
 import { kindOf } from "../../base/encoding/bytes.ts";
 import { U64_MAX } from "../../base/encoding/u64.ts";
 import { OracleError } from "../../base/errors.ts";
+import { decodeValue } from "./values.ts";
 
 /** A simple key, or one element of a tuple key. */
 export type KeyPart = string | number | bigint;
@@ -48,6 +49,17 @@ export function toKey(table: string, key: unknown): Key {
   if (!Array.isArray(key)) return toKeyPart(table, key);
   if (key.length > TUPLE_LENGTH_MAX) throw invalidKey(table, `a tuple of ${key.length} elements`);
   return Object.freeze(Array.from(key, (part) => toKeyPart(table, part)));
+}
+
+/** @throws OracleError TSO_WRONG_FORMAT */
+export function decodeKey(table: string, encoded: Uint8Array): Key {
+  try {
+    return toKey(table, decodeValue(encoded));
+  } catch (cause) {
+    throw new OracleError("TSO_WRONG_FORMAT", `a stored key of table ${table} is malformed`, {
+      cause,
+    });
+  }
 }
 
 function toKeyPart(table: string, part: unknown): KeyPart {

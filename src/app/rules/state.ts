@@ -2,9 +2,8 @@
 import {
   boolean,
   bytes,
-  createCodec,
+  createFormatsCodec,
   list,
-  oneOf,
   record,
   type Shape,
   text,
@@ -13,28 +12,10 @@ import {
 } from "../../base/encoding/shape.ts";
 import { OracleError } from "../../base/errors.ts";
 import { type Capabilities, capabilitiesShape, type SessionId, sessionIdShape } from "./entries.ts";
-import { type Key, toKey } from "./keys.ts";
-import { createRows, type Rows, toRowBytes, toStoredRow } from "./table.ts";
-import { decodeValue, encodeValue } from "./values.ts";
-
-const FAILURE_CODES = ["TSO_COMMAND_REFUSED", "TSO_COMMAND_FAILED", "TSO_NOT_ACTIVE"] as const;
-
-export type CallResult =
-  | { readonly type: "returned"; readonly value: Uint8Array }
-  | {
-      readonly type: "failed";
-      readonly code: (typeof FAILURE_CODES)[number];
-      readonly detail: string;
-    };
-
-/** The calls of the latest start of one node. */
-export interface Session {
-  readonly id: SessionId;
-  /** The serial of the last call that ran. */
-  applied: number;
-  /** The results that the node may still be waiting for, by ascending serial. */
-  readonly results: Map<number, CallResult>;
-}
+import { decodeKey } from "./keys.ts";
+import { cloneTables, createRows, type Rows, toRowBytes, toStoredRow } from "./rows.ts";
+import { type CallResult, resultShape, type Session, sizeOfResult } from "./sessions.ts";
+import { encodeValue } from "./values.ts";
 
 /** A replica's hash as of a `check` entry. */
 export interface Check {
@@ -55,7 +36,16 @@ interface Head {
   isChecked: boolean;
 }
 
-export interface MachineState extends Head {
+interface Progress {
+  /** The number of applied rounds. The log has inputs only while it is 0. */
+  revision: number;
+  /** The slot of the first round if inputs precede it, or 0. */
+  switchedAt: number;
+}
+
+export interface MachineState extends Head, Progress {
+  /** The parts of a round whose last part has not been applied yet. */
+  staged: readonly Uint8Array[];
   /** Also has the tables that only a newer release declares. */
   tables: Map<string, Rows>;
   /** By disk. The session of a removed member stays, or a delayed call would run again. */
@@ -70,6 +60,9 @@ export function createState(): MachineState {
     numbersHash: 0,
     checks: [],
     isChecked: true,
+    revision: 0,
+    switchedAt: 0,
+    staged: [],
     tables: new Map(),
     sessions: new Map(),
   };
@@ -79,7 +72,7 @@ export function createState(): MachineState {
 export function cloneState(state: MachineState): MachineState {
   return {
     ...state,
-    tables: new Map([...state.tables].map(([name, rows]) => [name, rows.clone()])),
+    tables: cloneTables(state.tables),
     sessions: new Map(
       [...state.sessions].map(([disk, each]) => [
         disk,
@@ -91,6 +84,8 @@ export function cloneState(state: MachineState): MachineState {
 
 type Chunk =
   | ({ readonly type: "head" } & Head)
+  | ({ readonly type: "progress" } & Progress)
+  | { readonly type: "staged"; readonly part: Uint8Array }
   | { readonly type: "session"; readonly id: SessionId; readonly applied: number }
   | {
       readonly type: "results";
@@ -108,33 +103,32 @@ export const checksShape: Shape<readonly Check[]> = list(
   64,
 );
 
-const resultShape = union<CallResult, "type">("type", {
-  returned: [1, record({ value: bytes })],
-  failed: [2, record({ code: oneOf(FAILURE_CODES), detail: text })],
+const chunkShape = union<Chunk, "type">("type", {
+  head: [
+    1,
+    record({
+      active: capabilitiesShape,
+      migratedAt: whole(),
+      hash: whole(),
+      numbersHash: whole(),
+      checks: checksShape,
+      isChecked: boolean,
+    }),
+  ],
+  session: [2, record({ id: sessionIdShape, applied: whole() })],
+  results: [
+    3,
+    record({ disk: text, results: list(record({ serial: whole(), result: resultShape })) }),
+  ],
+  rows: [4, record({ table: text, rows: list(record({ key: bytes, row: bytes })) })],
+  progress: [5, record({ revision: whole(), switchedAt: whole() })],
+  staged: [6, record({ part: bytes })],
 });
 
-const chunkCodec = createCodec(
+const chunkCodec = createFormatsCodec(
   "a chunk of a defined machine's snapshot",
-  1,
-  union<Chunk, "type">("type", {
-    head: [
-      1,
-      record({
-        active: capabilitiesShape,
-        migratedAt: whole(),
-        hash: whole(),
-        numbersHash: whole(),
-        checks: checksShape,
-        isChecked: boolean,
-      }),
-    ],
-    session: [2, record({ id: sessionIdShape, applied: whole() })],
-    results: [
-      3,
-      record({ disk: text, results: list(record({ serial: whole(), result: resultShape })) }),
-    ],
-    rows: [4, record({ table: text, rows: list(record({ key: bytes, row: bytes })) })],
-  }),
+  new Map([1, 2].map((format) => [format, chunkShape])),
+  ({ type }) => (type === "progress" || type === "staged" ? 2 : 1),
 );
 
 /** Encoding a chunk blocks the event loop, so chunks are small. */
@@ -143,11 +137,11 @@ const CHUNK = { items: 1_000, bytes: 256 * 1024 };
 /** The chunks depend only on the contents of the state, and not on its history. */
 export function* encodeState(state: MachineState): Generator<Uint8Array> {
   yield chunkCodec.encode({ type: "head", ...state });
+  if (state.revision > 0) yield chunkCodec.encode({ type: "progress", ...state });
+  for (const part of state.staged) yield chunkCodec.encode({ type: "staged", part });
   for (const [disk, { id, applied, results }] of state.sessions) {
     yield chunkCodec.encode({ type: "session", id, applied });
-    const sizeOf = ([, result]: [number, CallResult]): number =>
-      result.type === "returned" ? result.value.length : result.detail.length;
-    for (const group of split(results, sizeOf))
+    for (const group of split(results, ([, result]) => sizeOfResult(result)))
       yield chunkCodec.encode({
         type: "results",
         disk,
@@ -166,9 +160,11 @@ export function* encodeState(state: MachineState): Generator<Uint8Array> {
 /** Adds one chunk of a snapshot to `state`. @throws OracleError TSO_WRONG_FORMAT */
 export function restoreChunk(state: MachineState, encoded: Uint8Array): void {
   const chunk = chunkCodec.decode(encoded);
-  if (chunk.type === "head") {
+  if (chunk.type === "head" || chunk.type === "progress") {
     const { type: _, ...head } = chunk;
     Object.assign(state, head);
+  } else if (chunk.type === "staged") {
+    state.staged = [...state.staged, chunk.part];
   } else if (chunk.type === "session") {
     state.sessions.set(chunk.id.disk, { id: chunk.id, applied: chunk.applied, results: new Map() });
   } else if (chunk.type === "results") {
@@ -179,16 +175,6 @@ export function restoreChunk(state: MachineState, encoded: Uint8Array): void {
   } else {
     const rows = openRows(state, chunk.table);
     for (const { key, row } of chunk.rows) rows.set(decodeKey(chunk.table, key), toStoredRow(row));
-  }
-}
-
-function decodeKey(table: string, encoded: Uint8Array): Key {
-  try {
-    return toKey(table, decodeValue(encoded));
-  } catch (cause) {
-    throw new OracleError("TSO_WRONG_FORMAT", `a snapshot has a malformed key in table ${table}`, {
-      cause,
-    });
   }
 }
 

@@ -1,9 +1,9 @@
 /** Sorted tables, as commands and readers see them. */
-import { crc32 } from "node:zlib";
-import sortedBtree from "sorted-btree";
 import { OracleError } from "../../base/errors.ts";
 import { integerArgument } from "../../base/options.ts";
 import { compareKeys, endOfPrefix, type Key, type KeyPart, type Position, toKey } from "./keys.ts";
+import { type Rows, toRowBytes, toStoredRow } from "./rows.ts";
+import type { Scope } from "./scope.ts";
 import { decodeValue, encodeValue } from "./values.ts";
 
 /** Selects the rows of a scan. A row must satisfy all conditions that are given. */
@@ -49,100 +49,14 @@ export interface Table<K extends Key, Row> extends ReadonlyTable<K, Row> {
   delete(key: K): boolean;
 }
 
-// Node imports this CommonJS package as its `exports` object, and some bundlers as the class.
-const BTree = "default" in sortedBtree ? sortedBtree.default : sortedBtree;
-
-type Pair = [key: Position, row: string];
-
-/**
- * A B-tree of encoded rows. They are Latin-1 strings, which are immutable and much smaller than
- * typed arrays. The package's own types are not used, because they depend on the module system.
- */
-export interface Rows {
-  readonly size: number;
-  get(key: Position): string | undefined;
-  has(key: Position): boolean;
-  set(key: Position, row: string): unknown;
-  delete(key: Position): unknown;
-  getPairOrNextLower(key: Position): Pair | undefined;
-  entries(lowest?: Position): Iterable<Pair>;
-  entriesReversed(highest: Position | undefined, _: undefined, skipHighest: true): Iterable<Pair>;
-  /** Takes constant time, because the copies share their nodes until they are changed. */
-  clone(): Rows;
-}
-
-export function createRows(): Rows {
-  return new BTree<Position, string>(undefined, compareKeys);
-}
-
-export function toStoredRow(bytes: Uint8Array): string {
-  return Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length).toString("latin1");
-}
-
-export function toRowBytes(stored: string): Uint8Array {
-  return Buffer.from(stored, "latin1");
-}
-
-/** The lifetime of the tables that one callback receives, and the record of its writes. */
-export class Scope {
-  /** The running hash, including the writes so far. It is undefined if the scope is read-only. */
-  hash: number | undefined;
-  #isOpen = true;
-  readonly #undo: (readonly [Rows, Key, Pair | undefined])[] = [];
-
-  constructor(hash?: number) {
-    this.hash = hash;
-  }
-
-  /** @throws OracleError TSO_INVALID_ARGUMENT after `close` */
-  checkOpen(what: string): void {
-    if (this.#isOpen) return;
-    throw new OracleError(
-      "TSO_INVALID_ARGUMENT",
-      `${what} was used after its callback had returned. Commands and reads must be synchronous`,
-    );
-  }
-
-  /** Stores a row, or deletes it if `row` is undefined. */
-  write(table: string, rows: Rows, key: Key, row: Uint8Array | undefined): void {
-    if (this.hash === undefined)
-      throw new OracleError("TSO_INVALID_ARGUMENT", `table ${table} is read-only here`);
-    this.record([table, key, row === undefined], row);
-    // The stored key is restored too, because it may be 1 where `key` is 1n.
-    const found = rows.getPairOrNextLower(key);
-    this.#undo.push([rows, key, found && compareKeys(found[0], key) === 0 ? found : undefined]);
-    if (row === undefined) rows.delete(key);
-    else rows.set(key, toStoredRow(row));
-  }
-
-  /** Adds an effect to the hash. */
-  record(effect: unknown, bytes?: Uint8Array): void {
-    this.hash = crc32(encodeValue("an effect", effect), this.hash);
-    if (bytes !== undefined) this.hash = crc32(bytes, this.hash);
-  }
-
-  rollBack(): void {
-    for (const [rows, key, before] of this.#undo.reverse()) {
-      if (before === undefined) rows.delete(key);
-      else rows.set(...before);
-    }
-  }
-
-  close(): void {
-    this.#isOpen = false;
-  }
-}
-
 const RANGE_FIELDS = ["from", "after", "before", "prefix", "reverse", "limit"];
 
 export class TableView implements Table<Key, unknown> {
   readonly #name: string;
-  readonly #rows: Rows;
   readonly #scope: Scope;
 
-  constructor(name: string, rows: Rows, scope: Scope) {
+  constructor(name: string, scope: Scope) {
     this.#name = name;
-    this.#rows = rows;
     this.#scope = scope;
   }
 
@@ -161,12 +75,12 @@ export class TableView implements Table<Key, unknown> {
 
   set(key: Key, row: unknown): void {
     const bytes = encodeValue(`a row of table ${this.#name}`, row);
-    this.#scope.write(this.#name, this.#open(), toKey(this.#name, key), bytes);
+    this.#scope.write(this.#name, toKey(this.#name, key), toStoredRow(bytes));
   }
 
   delete(key: Key): boolean {
     const existed = this.has(key);
-    this.#scope.write(this.#name, this.#open(), toKey(this.#name, key), undefined);
+    this.#scope.write(this.#name, toKey(this.#name, key), undefined);
     return existed;
   }
 
@@ -183,8 +97,7 @@ export class TableView implements Table<Key, unknown> {
   }
 
   #open(): Rows {
-    this.#scope.checkOpen(`table ${this.#name}`);
-    return this.#rows;
+    return this.#scope.read(this.#name);
   }
 
   /** Returns a list, so that a command can change the table while it processes the rows. */

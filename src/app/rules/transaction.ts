@@ -1,43 +1,56 @@
-/** Runs a command or a migration, so that all of its effects are applied or none is. */
+/** Runs a command or a migration, without changing the state that it reads. */
 import { types } from "node:util";
-import { crc32 } from "node:zlib";
 import { kindOf } from "../../base/encoding/bytes.ts";
-import type { Epoch } from "../../base/epoch.ts";
 import { OracleError } from "../../base/errors.ts";
-import { InvariantViolation } from "../../base/invariant.ts";
-import type { OracleOutcome } from "../../oracle/rules/command.ts";
-import type { Transaction as Allocation, OracleMachine } from "../../oracle/rules/machine.ts";
-import { formatRefusal, type Refusal } from "../../oracle/rules/refusal.ts";
+import { invariant } from "../../base/invariant.ts";
+import type { OracleState } from "../../oracle/rules/state.ts";
 import { physicalMsOf, type Timestamp } from "../../oracle/rules/timestamp.ts";
-import type { Definition, RunCommand, Tables, Transaction } from "./definition.ts";
+import type { Definition, Tables, Transaction } from "./definition.ts";
 import type { Call } from "./entries.ts";
-import { type CallResult, type MachineState, openRows } from "./state.ts";
-import { Scope, TableView } from "./table.ts";
+import { type Allocated, Numbers, type SequenceChange } from "./numbers.ts";
+import type { RowsByTable } from "./rows.ts";
+import { type Recorder, Scope } from "./scope.ts";
+import type { CallResult, Failure } from "./sessions.ts";
+import { TableView } from "./table.ts";
 import { decodeValue, encodeValue } from "./values.ts";
 
 export interface CommandContext {
-  readonly state: MachineState;
   readonly definition: Definition;
-  readonly oracle: OracleMachine;
-  /** The epoch of the log entry. */
-  readonly epoch: Epoch;
+  readonly tables: RowsByTable;
+  readonly oracle: OracleState;
+  readonly recorder: Recorder;
 }
 
-/** The exception behind a failed result. It exists only on the nodes that ran the command. */
+/** The caller adopts `tables` and `sequences` only if the command has returned. */
+export interface Execution {
+  readonly result: CallResult;
+  /** Whether the command threw, other than by exhausting the memory or the stack in a write. */
+  readonly isRepeatable: boolean;
+  readonly numbers: readonly Allocated[];
+  readonly sequences: readonly SequenceChange[];
+  /** The tables that the command changed. */
+  readonly tables: RowsByTable;
+}
+
+/** An exception, which can be any value. */
+export interface Thrown {
+  readonly error: unknown;
+}
+
+/** The exception behind a failed result. It exists only in the process that ran the command. */
 export const causes = new WeakMap<CallResult, unknown>();
 
 const DETAIL_LENGTH_MAX = 1_000;
 
-/** Runs a command. If it throws, only the hash changes, and the result describes the exception. */
 export function runCommand(
-  context: CommandContext,
-  run: RunCommand,
+  { definition, tables, oracle, recorder }: CommandContext,
   { command, input }: Call,
   timestamp: Timestamp,
-): CallResult {
-  const { state, definition } = context;
-  const scope = new Scope(state.hash);
-  const numbers = new Numbers(context, scope);
+): Execution {
+  const run = definition.commands[command];
+  invariant(run !== undefined, "only a defined command is run");
+  const scope = new Scope(tables, recorder);
+  const numbers = new Numbers(oracle, scope, recorder);
   const tx: Transaction = {
     timestamp,
     timeMs: physicalMsOf(timestamp),
@@ -48,62 +61,48 @@ export function runCommand(
   };
   let result: CallResult;
   try {
-    const returned = run(openTables(state, definition, scope), decodeValue(input), tx);
+    const returned = run(openTables(definition, scope), decodeValue(input), tx);
     checkSynchronous(`command ${command}`, returned);
     const value = new Uint8Array(encodeValue(`the result of ${command}`, returned));
-    scope.record("returned", value);
+    scope.checkIntact();
     result = { type: "returned", value };
   } catch (error) {
-    if (error instanceof InvariantViolation) throw error;
-    scope.rollBack();
-    // Messages differ between versions of Node, so the hash includes only the fact of the failure.
-    scope.hash = state.hash;
-    scope.record("failed");
     result = toFailure(command, error);
-    causes.set(result, error);
-  } finally {
-    scope.close();
   }
-  if (result.type === "returned") numbers.commit(timestamp);
-  else numbers.abandon();
-  state.hash = scope.hash ?? 0;
-  return result;
+  scope.close();
+  return {
+    result,
+    isRepeatable: result.type === "failed" && !scope.isDamaged,
+    numbers: numbers.allocated,
+    sequences: numbers.changes,
+    tables: scope.changed,
+  };
 }
 
 /**
- * Returns the tables and the hash after a migration to `next`, without changing `state`.
+ * Returns the tables that the migration from `current` to `next` changes.
  * @throws any exception of the migration
  */
 export function runMigration(
-  state: MachineState,
-  current: Definition,
-  next: Definition,
-): Pick<MachineState, "tables" | "hash"> {
-  const tables = new Map(
-    Object.keys(next.state).map((name) => [name, openRows(state, name).clone()]),
-  );
-  const [before, after] = [new Scope(), new Scope(state.hash)];
+  tables: RowsByTable,
+  [current, next]: readonly [Definition, Definition],
+  recorder: Recorder,
+): RowsByTable {
+  const [before, after] = [new Scope(tables), new Scope(tables, recorder)];
   try {
-    const returned = next.migrate?.(
-      openTables({ tables }, next, after),
-      openTables(state, current, before),
-    );
+    const returned = next.migrate?.(openTables(next, after), openTables(current, before));
     checkSynchronous("migrate", returned);
-    return { tables, hash: after.hash ?? 0 };
+    after.checkIntact();
+    return after.changed;
   } finally {
     before.close();
     after.close();
   }
 }
 
-function openTables(
-  state: Pick<MachineState, "tables">,
-  definition: Definition,
-  scope: Scope,
-): Tables {
+function openTables(definition: Definition, scope: Scope): Tables {
   const tables: Record<string, TableView> = {};
-  for (const name in definition.state)
-    tables[name] = new TableView(name, openRows(state, name), scope);
+  for (const name in definition.state) tables[name] = new TableView(name, scope);
   return tables;
 }
 
@@ -118,98 +117,37 @@ export function checkSynchronous(what: string, returned: unknown): void {
   );
 }
 
-function toFailure(command: string, error: unknown): CallResult {
-  const isRefusal = error instanceof OracleError && error.code === "TSO_COMMAND_REFUSED";
-  const detail = isRefusal ? error.detail : `${command} was rolled back: ${describeThrown(error)}`;
-  return {
+export function createInactive(machine: string, command: string): Failure {
+  const detail = `command ${command} of machine ${machine} is not active`;
+  return { type: "failed", code: "TSO_NOT_ACTIVE", detail };
+}
+
+export function toFailure(command: string, error: unknown): Failure {
+  const { isRefusal, reason } = inspectThrown(error);
+  const detail = isRefusal ? reason : `${command} was rolled back: ${reason}`;
+  const failure: Failure = {
     type: "failed",
     code: isRefusal ? "TSO_COMMAND_REFUSED" : "TSO_COMMAND_FAILED",
     detail: detail.slice(0, DETAIL_LENGTH_MAX).toWellFormed(),
   };
+  causes.set(failure, error);
+  return failure;
 }
 
-/** A command can throw any value, and converting an arbitrary object to a string can throw too. */
 export function describeThrown(error: unknown): string {
-  if (error instanceof OracleError) return error.detail;
-  if (types.isNativeError(error)) return `${error.name}: ${error.message}`;
-  return typeof error === "string" ? error : `it threw ${kindOf(error)}`;
+  return inspectThrown(error).reason;
 }
 
-/** The numbers that one command allocates. */
-class Numbers {
-  readonly #context: CommandContext;
-  readonly #scope: Scope;
-  #allocation: Allocation | undefined;
-  readonly #blocks: (readonly [key: string, start: bigint, count: number])[] = [];
-
-  constructor(context: CommandContext, scope: Scope) {
-    this.#context = context;
-    this.#scope = scope;
+/** A command can throw any value, and every operation on an arbitrary object can throw too. */
+function inspectThrown(error: unknown): { readonly isRefusal: boolean; readonly reason: string } {
+  let [isRefusal, reason] = [false, "it threw a value that cannot be converted to a string"];
+  try {
+    if (error instanceof OracleError)
+      [isRefusal, reason] = [error.code === "TSO_COMMAND_REFUSED", `${error.detail}`];
+    else if (types.isNativeError(error)) reason = `${error.name}: ${error.message}`;
+    else reason = typeof error === "string" ? error : `it threw ${kindOf(error)}`;
+  } catch {
+    // The default reason applies.
   }
-
-  allocate(key: string, options: Parameters<Transaction["nextNumber"]>[1] = {}): bigint {
-    this.#scope.checkOpen("tx.nextNumber");
-    const { first, count } = checkRequest(key, options);
-    const { oracle, epoch } = this.#context;
-    this.#allocation ??= oracle.begin({ epoch });
-    // `sequence-init` would also reset a restored sequence that has not granted anything yet.
-    const isNew =
-      oracle.state.sequence(key) === undefined && this.#blocks.every(([each]) => each !== key);
-    if (first !== undefined && isNew) {
-      const outcome = this.#allocation.apply({ type: "sequence-init", epoch, key, first });
-      if (outcome.type !== "sequence-ready") throw toError(key, outcome);
-    }
-    const outcome = this.#allocation.apply({ type: "sequence", groups: [[{ key, count }]] });
-    const group = outcome.type === "sequence" ? outcome.groups[0] : undefined;
-    const start = group?.type === "granted" ? group.starts[0] : undefined;
-    if (start === undefined) throw toError(key, group?.type === "refused" ? group : outcome);
-    this.#blocks.push([key, start, count]);
-    this.#scope.record([key, start, count]);
-    return start;
-  }
-
-  /** @param timestamp identifies the call in the hash */
-  commit(timestamp: Timestamp): void {
-    const { state } = this.#context;
-    this.#allocation?.commit();
-    for (const block of this.#blocks)
-      state.numbersHash = crc32(`${timestamp} ${block}`, state.numbersHash);
-  }
-
-  abandon(): void {
-    this.#allocation?.abandon();
-  }
-}
-
-function checkRequest(
-  key: unknown,
-  options: Parameters<Transaction["nextNumber"]>[1],
-): { readonly first: bigint | undefined; readonly count: number } {
-  const { first, count = 1, ...others } = options ?? {};
-  const isValid =
-    typeof key === "string" &&
-    typeof options === "object" &&
-    Object.keys(others).length === 0 &&
-    (first === undefined || (typeof first === "bigint" && first >= 0n));
-  if (isValid) return { first, count };
-  throw new OracleError(
-    "TSO_INVALID_ARGUMENT",
-    'tx.nextNumber takes a string and the options first (a bigint, at least 0) and count, as in tx.nextNumber("invoices", { first: 1n })',
-  );
-}
-
-function toError(
-  key: string,
-  outcome: OracleOutcome | { readonly type: "refused"; readonly refusal: Refusal },
-): Error {
-  if (outcome.type !== "refused")
-    return new InvariantViolation("a command runs in the epoch of the last take-over", {
-      outcome: outcome.type,
-    });
-  const { refusal } = outcome;
-  const isLimit = refusal.reason === "key-limit" || refusal.reason === "sequence-overflow";
-  return new OracleError(
-    isLimit ? "TSO_LIMIT_REACHED" : "TSO_INVALID_ARGUMENT",
-    `sequence ${JSON.stringify(key.slice(0, 200))} was refused: ${formatRefusal(refusal)}`,
-  );
+  return { isRefusal, reason: reason.slice(0, DETAIL_LENGTH_MAX) };
 }

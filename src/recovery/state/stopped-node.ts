@@ -2,7 +2,6 @@
  * Reads the oracle's state on a stopped cluster node from its newest snapshot and the later entries
  * that the node knows to be decided. Other nodes may have more entries.
  */
-import { isCallsEntry } from "../../app/rules/entries.ts";
 import { OracleError } from "../../base/errors.ts";
 import { usageError } from "../../base/exit-codes.ts";
 import { type Slot, slot } from "../../base/ids.ts";
@@ -22,6 +21,7 @@ import { checkFinished, isLogDirectory } from "../../paxos/storage/directory.ts"
 import type { StoppedLog } from "../../paxos/storage/log-storage.ts";
 import { withStoppedLog } from "../../paxos/storage/offline/stopped-log.ts";
 import { type Reporter, silentReporter } from "../reporter.ts";
+import { UndefinedMachines } from "./undefined-machines.ts";
 
 export interface StoppedState {
   readonly tables: OracleTables;
@@ -153,7 +153,7 @@ export async function readStoppedState(
   const through = withUndecided ? image.last : known;
   const { oracle, machines } = instances ?? { oracle: new OracleMachine(), machines: {} };
   const used = new Set<string>();
-  const unreplayed = new Set<string>();
+  const absent = new UndefinedMachines(oracle);
   // An application may run other state machines alongside the oracle.
   const machine = envelopePart(
     { oracle, ...machines },
@@ -162,10 +162,7 @@ export async function readStoppedState(
       ((parts) => {
         for (const { channel, command } of parts) if (channel === "oracle") onShared(command);
       }),
-    (parts) => {
-      for (const { channel, command } of parts)
-        if (!unreplayed.has(channel) && isCallsEntry(command)) unreplayed.add(channel);
-    },
+    absent,
   );
   const snapshot = snapshots.findLast(
     (each) => each.slot >= image.compactedThrough && each.slot <= through,
@@ -187,9 +184,10 @@ export async function readStoppedState(
     const isWrapped = error instanceof InvariantViolation && error.cause instanceof OracleError;
     throw isWrapped ? error.cause : error;
   });
-  if (unreplayed.size > 0 && !allowUnreplayed)
+  const { unreplayed } = absent;
+  if (unreplayed.length > 0 && !allowUnreplayed)
     throw usageError(
-      `${describeUnreplayed([...unreplayed])}: ${instances === undefined ? "specify --machines MODULE, an ES module that exports the `machines` of startNode" : "add the missing machines to the module of --machines"}`,
+      `${describeUnreplayed(unreplayed)}: ${instances === undefined ? "specify --machines MODULE, an ES module that exports the `machines` of startNode" : "add the missing machines to the module of --machines"}`,
     );
   if (used.size > 0 && !used.has("oracle"))
     throw new OracleError(
@@ -200,7 +198,7 @@ export async function readStoppedState(
   return {
     ...{ tables: oracle.state, through, undecided, withUndecided, hasPeers },
     channels: [...used].filter((channel) => channel !== "oracle").sort(),
-    unreplayed: [...unreplayed].sort(),
+    unreplayed,
   };
 }
 

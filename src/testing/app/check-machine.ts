@@ -33,6 +33,12 @@ export type CommandArbitraries<C> = {
 /** The options of {@link checkMachine}. */
 export interface CheckMachineOptions<Commands> {
   readonly commands: Commands;
+  /**
+   * Whether a command must have the same effects each time that it runs. Set it to false for a
+   * definition that uses the clock or random values. A hand-written machine cannot.
+   * @defaultValue true
+   */
+  readonly deterministic?: boolean | undefined;
   /** The number of random command sequences. @defaultValue 100 */
   readonly runs?: number | undefined;
   /** The seed of the generators. @defaultValue a random seed */
@@ -47,6 +53,9 @@ interface Case {
   readonly captureAt: number;
 }
 
+/** Two runs of the same commands had different effects. */
+class Difference extends Error {}
+
 /**
  * Runs random commands on two replicas that have different clocks, time zones and random numbers.
  * It also captures a snapshot while commands continue, restores it, and replays the rest. It needs
@@ -54,7 +63,8 @@ interface Case {
  *
  * @param machine a definition, or a function that creates a hand-written state machine
  * @throws Error that says what differed, with the shortest sequence of commands and a way to repeat
- * it. It also throws if a command never succeeded, because the check would prove nothing about it.
+ * it. It also throws if a command starts a promise, or if it never succeeded, because the check
+ * would prove nothing about it.
  */
 export function checkMachine<S extends StateDeclaration, C>(
   machine: Machine<S, C>,
@@ -68,9 +78,17 @@ export async function checkMachine(
   machine: Machine | (() => StateMachine),
   options: CheckMachineOptions<unknown>,
 ): Promise<void> {
-  const names = { commands: true, runs: true, seed: true, path: true } as const;
+  const names = {
+    commands: true,
+    deterministic: true,
+    runs: true,
+    seed: true,
+    path: true,
+  } as const;
   warnOfUnknownOptions("checkMachine", options, names);
-  const { commands, runs = 100, seed, path } = options;
+  const { commands, deterministic = true, runs = 100, seed, path } = options;
+  if (!deterministic && !(machine instanceof Definition))
+    throw invalidOption("deterministic is false, but every node runs a hand-written machine");
   // It is an optional peer dependency, which the rest of the test kit does not need.
   const fc = await import("fast-check").catch((cause: unknown) => {
     throw invalidOption("checkMachine needs fast-check: npm install --save-dev fast-check", {
@@ -87,12 +105,16 @@ export async function checkMachine(
   });
   /** The last failure of each command that has not succeeded yet. */
   const unproven = new Map(inputs.map(([command]) => [command, ""]));
-  const onEffect = ({ command }: Step, { failure }: Effect): void => {
+  const onEffect = ({ command }: Step, { failure, hasStartedPromise }: Effect): void => {
+    if (hasStartedPromise)
+      throw new Error(
+        `Command ${command} started a promise, but must be synchronous. Look for an async callback or helper.`,
+      );
     if (failure === undefined) unproven.delete(command);
     else if (failure !== "" && unproven.has(command)) unproven.set(command, failure);
   };
   const report = await fc.check(
-    fc.asyncProperty(cases, (each: Case) => checkCase(create, each, onEffect)),
+    fc.asyncProperty(cases, (each: Case) => checkCase(create, each, onEffect, deterministic)),
     {
       numRuns: runs,
       ...(seed !== undefined && { seed }),
@@ -108,6 +130,10 @@ export async function checkMachine(
       "",
       `To repeat this, pass { seed: ${report.seed}, path: "${report.counterexamplePath}" } to checkMachine.`,
     ];
+    if (machine instanceof Definition && report.errorInstance instanceof Difference)
+      lines.push(
+        "If the command is meant to use the clock or random values, pass { deterministic: false }.",
+      );
     throw new Error(lines.join("\n"), { cause: Object(report.errorInstance).cause });
   }
   for (const [command, failure] of path === undefined ? unproven : [])
@@ -146,6 +172,7 @@ async function checkCase(
   create: () => Replica,
   { steps, captureAt }: Case,
   onEffect: (step: Step, effect: Effect) => void,
+  isDeterministic: boolean,
 ): Promise<void> {
   const split = captureAt % (steps.length + 1);
   const run = (replica: Replica, environment: Environment, from: number, to: number): Effect[] =>
@@ -165,6 +192,7 @@ async function checkCase(
   expected.push(...run(first, FIRST, split, steps.length));
   const snapshot = await readView(view);
   for (const [index, effect] of expected.entries()) onEffect(steps[index] as Step, effect);
+  if (!isDeterministic) return;
 
   const found = run(second, SECOND, 0, split);
   const prompt = await readView(second.machine.capture());
@@ -175,7 +203,8 @@ async function checkCase(
     await readView(first.machine.capture()),
     await readView(second.machine.capture()),
   ];
-  if (!isDeepStrictEqual(end, otherEnd)) throw new Error(`The final state was different ${other}.`);
+  if (!isDeepStrictEqual(end, otherEnd))
+    throw new Difference(`The final state was different ${other}.`);
   if (!isDeepStrictEqual(snapshot, prompt))
     throw new Error(
       `A snapshot that was captured after ${split} commands was changed by the later ones.`,
@@ -204,11 +233,13 @@ function compare(
     const wanted = expected[from + offset];
     const command = `Command ${from + offset + 1}`;
     if (result !== wanted?.result)
-      throw new Error(
+      throw new Difference(
         `${command} returned ${result.slice(0, 200)} instead of ${wanted?.result.slice(0, 200)} ${where}.`,
       );
     if (writes !== wanted.writes)
-      throw new Error(`${command} wrote different rows or allocated different numbers ${where}.`);
+      throw new Difference(
+        `${command} wrote different rows or allocated different numbers ${where}.`,
+      );
   }
 }
 

@@ -1,13 +1,19 @@
 /** Runs a machine without a log, for `checkMachine`. */
 import { inspect } from "node:util";
+import { crc32 } from "node:zlib";
 import { encodeInput } from "../../app/inputs.ts";
+import { DefinedMachine } from "../../app/machine.ts";
 import type { Definition } from "../../app/rules/definition.ts";
 import { entryCodec } from "../../app/rules/entries.ts";
-import { DefinedMachine } from "../../app/rules/machine.ts";
+import { Fork } from "../../app/rules/fork.ts";
+import { EMPTY_ROUND, type Round, roundCodec } from "../../app/rules/round.ts";
 import { decodeValue } from "../../app/rules/values.ts";
+import { runIgnoringPromises } from "../../app/started-promises.ts";
+import { findWriteLimit } from "../../app/supervisor.ts";
 import { epoch } from "../../base/epoch.ts";
 import { OracleError } from "../../base/errors.ts";
 import { slot } from "../../base/ids.ts";
+import { invariant } from "../../base/invariant.ts";
 import { envelope } from "../../envelope/envelope.ts";
 import type { AppliedAt, StateMachine } from "../../log.ts";
 import { DEFAULT_LIMITS } from "../../oracle/rules/limits.ts";
@@ -27,6 +33,7 @@ export interface Effect {
   readonly writes?: number | undefined;
   /** Set if the step did not succeed. It is empty for a deliberate refusal. */
   readonly failure?: string | undefined;
+  readonly hasStartedPromise?: boolean;
 }
 
 export interface Replica {
@@ -66,7 +73,14 @@ export function createDefined(definition: Definition): Replica {
   });
   takeOver.commit();
   const to = { version: definition.version, commands: Object.keys(definition.commands) };
-  machine.apply(entryCodec.encode({ type: "activate", from: 0, to }), at(-1));
+  const apply = (round: Round, index: number): void => {
+    const part = { base: machine.state.revision, index: 0, isLast: true };
+    machine.apply(
+      entryCodec.encode({ type: "effects", ...part, bytes: roundCodec.encode(round) }),
+      at(index),
+    );
+  };
+  apply({ ...EMPTY_ROUND, activation: { to } }, -1);
   return {
     machine: envelope({ oracle, machine }),
     apply: ({ command, input }, index) => {
@@ -81,12 +95,26 @@ export function createDefined(definition: Definition): Replica {
       const calls = [{ serial, command, input: encoded }];
       const batch = { session: SESSION, waitingFrom: serial, after: 0, calls };
       const timestamp = packTimestamp({ physicalMs: START_MS + 1_000 * serial, logical: 0 });
-      machine.apply(entryCodec.encode({ type: "calls", batch, timestamp }), at(index));
-      const { hash: writes, sessions } = machine.state;
-      const result = sessions.get(SESSION.disk)?.results.get(serial);
-      if (result?.type === "returned") return { result: show(decodeValue(result.value)), writes };
-      const failure = result?.code === "TSO_COMMAND_REFUSED" ? "" : result?.detail;
-      return { result: `${result?.code}`, writes, failure };
+      const fork = new Fork({
+        ...{ name: machine.name, definition, state: machine.state, oracle: oracle.state },
+        ...{ timestamp, enter: () => undefined, isLate: () => false, findWriteLimit },
+      });
+      const { promises } = runIgnoringPromises(() => fork.run(batch));
+      const round = fork.finish();
+      apply(round, index);
+      return { ...describeCall(round), hasStartedPromise: promises > 0 };
     },
+  };
+}
+
+function describeCall({ batches }: Round): Effect {
+  const call = batches[0]?.calls[0];
+  invariant(call !== undefined, "a call with a new serial runs");
+  const { result, numbers, writes } = call;
+  if (result.type === "returned")
+    return { result: show(decodeValue(result.value)), writes: crc32(show(numbers), crc32(writes)) };
+  return {
+    result: result.code,
+    failure: result.code === "TSO_COMMAND_REFUSED" ? "" : result.detail,
   };
 }

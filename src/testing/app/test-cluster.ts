@@ -19,10 +19,12 @@ export type TestRelease<M extends Machines> = M | (() => M);
 /** The options of {@link TestCluster.start}. */
 export interface TestClusterOptions<M extends Machines>
   extends SimulatedOptions,
-    Pick<NodeOptions, "deadlineMs" | "logger"> {
+    Pick<NodeOptions, "deadlineMs" | "logger" | "replication"> {
   readonly machines: TestRelease<M>;
   /** @defaultValue an election timeout of one second, and a snapshot every 200 entries */
   readonly core?: NodeOptions["core"];
+  /** The size at which a round is cut into parts. @internal */
+  readonly partBytes?: number | undefined;
 }
 
 /**
@@ -53,6 +55,8 @@ export class TestCluster<M extends Machines> extends SimulatedCluster<AppNode<M>
       core: true,
       deadlineMs: true,
       logger: true,
+      replication: true,
+      partBytes: true,
     });
     const cluster = await new TestCluster(options).launch();
     await cluster.heal();
@@ -96,14 +100,14 @@ export class TestCluster<M extends Machines> extends SimulatedCluster<AppNode<M>
   /** @internal */
   protected async open(id: number, surroundings: Surroundings): Promise<StartedNode<AppNode<M>>> {
     const { disk, founders, transport, timers, createRandom, clock, onFault, onEnd } = surroundings;
-    const { core, deadlineMs, logger = silentLogger } = this.#options;
+    const { core, deadlineMs, replication, partBytes, logger = silentLogger } = this.#options;
     const release = this.#releases.get(id) ?? this.#options.machines;
     const peers = founders.map((each) => ({ id: each, address: peerAddress(each) }));
     const join = { through: founders.map(peerAddress), address: peerAddress(id) };
     const node = await AppNode.inWorld(
       {
         ...(founders.includes(id) ? { id, peers, init: true } : { join }),
-        ...{ directory: DIRECTORY, deadlineMs, logger },
+        ...{ directory: DIRECTORY, deadlineMs, logger, replication },
         machines: (typeof release === "function" ? release() : release) as M,
         core: { ...CORE, ...core },
         oracle: { ...SHORT_WINDOWS, clock },
@@ -118,6 +122,7 @@ export class TestCluster<M extends Machines> extends SimulatedCluster<AppNode<M>
         timers: extendTimers(timers),
         random: createRandom(),
         storage: { disk, segmentBytes: SEGMENT_BYTES.log },
+        partBytes,
         diskRoom: { lowBytes: 0, noneBytes: 0 },
       },
     );

@@ -114,6 +114,7 @@ const TRIGGERS: Readonly<Record<FailpointName, Triggers>> = {
   // `tsoracle serve` runs no application: test/sim/app.property.test.ts.
   "app/before-forward": {},
   "app/before-propose": {},
+  "app/before-part": {},
 };
 
 /** One cell of the table: an action at a site, on one kind of node. */

@@ -132,7 +132,7 @@ test("a caller that catches up from a snapshot finds its result there", async ()
   });
   const node = cluster.node(follower);
   await node.machines.ledger.issue({ id: 0 });
-  cluster.arm(leader, "app/before-propose=stall");
+  cluster.arm(leader, "app/before-propose=stall@1");
   const result = node.machines.ledger
     .issue({ id: 1, fails: true }, { deadlineMs: 60_000 })
     .catch((error) => error);

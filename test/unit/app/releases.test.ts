@@ -45,8 +45,8 @@ test("a member that is down and has not reported delays an activation", async ()
   expect(node.status().machines).toMatchObject([{ version: 1, waitingFor: [3] }]);
 });
 
-test("an unused command is withdrawn after a rollback, and the old release keeps running", async () => {
-  const cluster = await start({ machines: { ledger: v1b } });
+test("in a log of inputs, an unused command is withdrawn after a rollback", async () => {
+  const cluster = await start({ replication: "inputs", machines: { ledger: v1b } });
   await cluster.node(1).machines.ledger.issue({ id: 1 });
   await cluster.deploy(3, { ledger: v1 });
   await cluster.pass(5_000);
@@ -157,7 +157,11 @@ test.each([
   "a command that %s is reported by every node within 10 s, and none stops",
   async (_, value, returns) => {
     const { logger, events } = recordErrors();
-    const cluster = await start({ machines: storing(value, returns), logger });
+    const cluster = await start({
+      replication: "inputs",
+      machines: storing(value, returns),
+      logger,
+    });
     await cluster.node(1).machines.notes.add();
     await cluster.pass(10_000);
     expect(cluster.ids.map((id) => cluster.node(id).status().machines[0]?.differsFrom)).toEqual([
@@ -172,7 +176,7 @@ test.each([
 );
 
 test("a node whose command was edited stops, because the majority agree with each other", async () => {
-  const cluster = await start({ machines: storing(() => 1) });
+  const cluster = await start({ replication: "inputs", machines: storing(() => 1) });
   await cluster.node(1).machines.notes.add();
   await cluster.pass(3_000);
   await cluster.deploy(
@@ -199,7 +203,7 @@ const numbering = (refusesFree: boolean) => ({
 test.each([1, 3])(
   "%i nodes do not start with an edited command that would repeat a number",
   async (nodes) => {
-    const cluster = await start({ machines: numbering(false), nodes });
+    const cluster = await start({ replication: "inputs", machines: numbering(false), nodes });
     for (const cents of [5, 0, 5]) await cluster.node(1).machines.ledger.issue(cents);
     // A single node appends the check when it closes, and a cluster within a second.
     await (nodes === 1 ? cluster.node(1).close() : cluster.pass(2_500));
@@ -216,7 +220,12 @@ test.each([1, 3])(
 
 test("a single node reports a replay that produces other rows, and keeps running", async () => {
   const { logger, events } = recordErrors();
-  const cluster = await start({ machines: storing(() => Math.random()), nodes: 1, logger });
+  const cluster = await start({
+    replication: "inputs",
+    machines: storing(() => Math.random()),
+    nodes: 1,
+    logger,
+  });
   await cluster.node(1).machines.notes.add();
   await cluster.node(1).close();
   const node = await cluster.deploy(
@@ -253,7 +262,7 @@ function recordErrors() {
 }
 
 test("a command that stores Date.now() is reported once two replicas have read different times", async () => {
-  const cluster = await start({ machines: storing(() => Date.now()) });
+  const cluster = await start({ replication: "inputs", machines: storing(() => Date.now()) });
   const node = cluster.node(1);
   const isReported = (id: number) =>
     !cluster.isRunning(id) || cluster.node(id).status().problems.length > 0;

@@ -2,9 +2,9 @@
 import { expect, test } from "vitest";
 import { Calls } from "../../../src/app/calls.ts";
 import { defineMachine, table } from "../../../src/app/index.ts";
+import type { DefinedMachine } from "../../../src/app/machine.ts";
 import { instantiate } from "../../../src/app/open.ts";
 import { entryCodec, type MachineEntry } from "../../../src/app/rules/entries.ts";
-import type { DefinedMachine } from "../../../src/app/rules/machine.ts";
 import { encodeValue } from "../../../src/app/rules/values.ts";
 import { epoch } from "../../../src/base/epoch.ts";
 import { realTimers } from "../../../src/timers.ts";
@@ -45,7 +45,13 @@ test.each([
   const { machine, call } = createMachine();
   call(2, 20, 1);
   const faults: string[] = [];
-  const parts = { machine, timers: realTimers, send: () => true, explainInactive: () => "" };
+  const parts = {
+    machine,
+    timers: realTimers,
+    send: () => true,
+    isMember: () => true,
+    toError: () => expect.unreachable(),
+  };
   const session = { disk: "d", boot, nonce: 99 };
   new Calls({ ...parts, session, onFault: ({ code }) => faults.push(code) }).collect();
   expect(faults).toEqual(expected);

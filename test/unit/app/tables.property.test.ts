@@ -2,8 +2,11 @@
 import fc from "fast-check";
 import { expect, test } from "vitest";
 import { compareKeys, type Key } from "../../../src/app/rules/keys.ts";
-import { createRows, Scope, TableView } from "../../../src/app/rules/table.ts";
+import { createRows, type RowsByTable, writeRow } from "../../../src/app/rules/rows.ts";
+import { Scope } from "../../../src/app/rules/scope.ts";
+import { TableView } from "../../../src/app/rules/table.ts";
 import { decodeValue, encodeValue } from "../../../src/app/rules/values.ts";
+import { decodeWrites, WriteSet } from "../../../src/app/rules/writes.ts";
 import { property } from "../../support/property.ts";
 
 const { value } = fc.letrec((tie) => ({
@@ -79,19 +82,19 @@ function hasPrefix(each: Key, prefix: string | readonly unknown[]): boolean {
 }
 
 property(
-  "a scan returns what a sorted list does, also after a rollback and in an earlier clone",
+  "a scan returns what a sorted list does, also after a rollback and from the logged writes",
   fc.property(writes, writes, fc.array(range), (kept, undone, ranges) => {
-    const rows = createRows();
-    const write = (scope: Scope, list: typeof kept): void => {
-      const view = new TableView("t", rows, scope);
+    const write = (base: RowsByTable, list: typeof kept) => {
+      const recorder = new WriteSet(() => 0);
+      const writing = new Scope(base, recorder);
+      const view = new TableView("t", writing);
       for (const [at, row] of list) row === undefined ? view.delete(at) : view.set(at, row);
+      return { tables: writing.changed, logged: recorder.encode() };
     };
-    write(new Scope(0), kept);
-    const clone = rows.clone();
-    const scope = new Scope(0);
-    write(scope, undone);
-    const cloned = new TableView("t", clone, scope).entries();
-    scope.rollBack();
+    const { tables, logged } = write(new Map(), kept);
+    write(tables, undone);
+    const replica = createRows();
+    for (const each of decodeWrites(logged)) writeRow(replica, each.key, each.row);
 
     const model = kept
       .filter(
@@ -99,7 +102,7 @@ property(
       )
       .filter(([, row]) => row !== undefined)
       .sort(([a], [b]) => compareKeys(a, b));
-    expect(cloned).toEqual(model);
+    expect(new TableView("t", new Scope(new Map([["t", replica]]))).entries()).toEqual(model);
     for (const each of [{}, ...ranges] as typeof ranges) {
       const { from, after, before, prefix, reverse, limit } = each;
       const matching = model.filter(
@@ -110,14 +113,14 @@ property(
           (prefix === undefined || hasPrefix(at, prefix)),
       );
       const expected = (reverse ? matching.toReversed() : matching).slice(0, limit);
-      expect(new TableView("t", rows, scope).entries(each)).toEqual(expected);
+      expect(new TableView("t", new Scope(tables)).entries(each)).toEqual(expected);
     }
   }),
   { runs: 300 },
 );
 
 test("changing a row or a key that was stored or read does not change the table", () => {
-  const view = new TableView("t", createRows(), new Scope(0));
+  const view = new TableView("t", new Scope(new Map(), new WriteSet(() => 0)));
   const [at, row] = [["a"], { bytes: Uint8Array.of(1) }];
   view.set(at, row);
   at[0] = "b";

@@ -52,8 +52,8 @@ describe("an entry that another release may understand stops this one", () => {
   test.each<readonly [string, Uint8Array, string]>([
     [
       "an entry of a later format",
-      fromHex("9265c0"),
-      "an entry of an envelope has format 101, and this release reads up to 100",
+      fromHex("9266c0"),
+      "an entry of an envelope has format 102, and this release reads up to 101",
     ],
     [
       "an entry for a channel that is not known here",

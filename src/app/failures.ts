@@ -1,0 +1,85 @@
+/**
+ * Finds the exception behind a failed call, for `error.cause`. No encoding preserves its class, so a
+ * node that did not run the call runs it again, on the rows and numbers that it saw.
+ */
+import { OracleError } from "../base/errors.ts";
+import { OracleDraft } from "../oracle/rules/state.ts";
+import { timestamp } from "../oracle/rules/timestamp.ts";
+import type { DefinedMachine } from "./machine.ts";
+import type { Definition } from "./rules/definition.ts";
+import type { Call, SessionId } from "./rules/entries.ts";
+import type { CallEffects, Round } from "./rules/round.ts";
+import { cloneTables, type RowsByTable } from "./rules/rows.ts";
+import type { CallResult, Failure } from "./rules/sessions.ts";
+import { causes, runCommand } from "./rules/transaction.ts";
+import { WriteSet } from "./rules/writes.ts";
+import { findWriteLimit, type Supervisor } from "./supervisor.ts";
+
+export interface FailuresParts {
+  readonly session: SessionId;
+  readonly supervisor: Supervisor;
+}
+
+interface Circumstances extends Pick<CallEffects, "timestamp" | "numbers"> {
+  readonly definition: Definition;
+  readonly tables: RowsByTable;
+}
+
+export class Failures {
+  readonly #machine: DefinedMachine;
+  readonly #parts: FailuresParts;
+  /** The failures of the last round that this node ran, by timestamp. */
+  readonly #ranHere = new Map<bigint, Failure>();
+  readonly #circumstances = new WeakMap<CallResult, Circumstances>();
+
+  constructor(machine: DefinedMachine, parts: FailuresParts) {
+    this.#machine = machine;
+    this.#parts = parts;
+    machine.onFailure = ({ disk, boot }, call) => {
+      if (disk === parts.session.disk && boot === parts.session.boot) this.#onApplied(call);
+    };
+  }
+
+  /** Logs the failures of a round that this node has run, and keeps their exceptions. */
+  onRun({ batches }: Round): void {
+    this.#ranHere.clear();
+    for (const { calls } of batches)
+      for (const call of calls) {
+        if (call.result.type === "returned") continue;
+        this.#ranHere.set(call.timestamp, call.result);
+        if (call.result.code === "TSO_COMMAND_FAILED")
+          this.#parts.supervisor.report("command-failed", call, call.result.detail);
+      }
+  }
+
+  /** Has no `cause` if the exception cannot be reproduced. */
+  findCause(call: Call, failure: Failure): ErrorOptions {
+    const found = causes.has(failure) ? failure : this.#repeat(call, failure);
+    const isSame = found?.type === "failed" && found.detail === failure.detail;
+    return isSame ? { cause: causes.get(found) } : {};
+  }
+
+  #onApplied({ result, timestamp, numbers, isRepeatable }: CallEffects): void {
+    const original = this.#ranHere.get(timestamp);
+    if (original !== undefined) causes.set(result, causes.get(original));
+    else if (result.type === "failed" && result.code === "TSO_COMMAND_REFUSED")
+      causes.set(result, new OracleError(result.code, result.detail));
+    else if (isRepeatable) {
+      const { activeDefinition: definition, state } = this.#machine;
+      const tables = cloneTables(state.tables);
+      this.#circumstances.set(result, { timestamp, numbers, definition, tables });
+    }
+  }
+
+  #repeat(call: Call, failure: Failure): CallResult | undefined {
+    const seen = this.#circumstances.get(failure);
+    this.#circumstances.delete(failure);
+    if (seen === undefined || !(call.command in seen.definition.commands)) return undefined;
+    const oracle = new OracleDraft(this.#machine.oracle.state);
+    for (const { key, start } of seen.numbers)
+      oracle.change({ type: "sequence", key, first: start, next: start });
+    const context = { ...seen, oracle, recorder: new WriteSet(findWriteLimit) };
+    const run = () => runCommand(context, call, timestamp(seen.timestamp));
+    return this.#parts.supervisor.attempt(run)?.result;
+  }
+}

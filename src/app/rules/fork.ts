@@ -1,0 +1,101 @@
+/** Runs calls on a disposable copy of the state, and collects their effects as a round. */
+import { OracleDraft, type OracleState } from "../../oracle/rules/state.ts";
+import { timestamp } from "../../oracle/rules/timestamp.ts";
+import type { Definition } from "./definition.ts";
+import type { Batch, Call } from "./entries.ts";
+import type { BatchEffects, CallEffects, Round } from "./round.ts";
+import type { Rows } from "./rows.ts";
+import { admitBatch, admitCall, type Failure, type Session, sizeOfResult } from "./sessions.ts";
+import type { MachineState } from "./state.ts";
+import { createInactive, runCommand, type Thrown, toFailure } from "./transaction.ts";
+import { NO_WRITES, WriteSet } from "./writes.ts";
+
+export interface ForkParts {
+  readonly name: string;
+  /** The definition of the active version. */
+  readonly definition: Definition;
+  readonly state: Readonly<MachineState>;
+  readonly oracle: OracleState;
+  /** The first of consecutive timestamps, with one for each call. */
+  readonly timestamp: bigint;
+  /** Called before each command. If it returns a reason, the call fails without running. */
+  readonly enter: (call: Call) => Thrown | undefined;
+  /** Whether the round has used up its time. */
+  readonly isLate: () => boolean;
+  readonly findWriteLimit: () => number;
+}
+
+/** A round ends after the call with which its effects reach this size. */
+const ROUND_BYTES = 384 * 1024;
+
+/** It reads the live state without changing it, so it must be used within one synchronous step. */
+export class Fork {
+  readonly #parts: ForkParts;
+  readonly #tables: Map<string, Rows>;
+  readonly #sessions: Map<string, Session>;
+  readonly #oracle: OracleDraft;
+  readonly #keys = new Set<string>();
+  readonly #batches: BatchEffects[] = [];
+  #calls = 0;
+  #bytes = 0;
+
+  constructor(parts: ForkParts) {
+    const { tables, sessions } = parts.state;
+    this.#parts = parts;
+    this.#tables = new Map(tables);
+    this.#sessions = new Map([...sessions].map(([disk, session]) => [disk, { ...session }]));
+    this.#oracle = new OracleDraft(parts.oracle);
+  }
+
+  /** Runs the new calls of a batch. Returns false if the round ended before its last call. */
+  run(batch: Batch): boolean {
+    const session = admitBatch(this.#sessions, batch);
+    if (session === undefined) return true;
+    const calls: CallEffects[] = [];
+    const isComplete = batch.calls.every((call) => {
+      if (this.#calls > 0 && (this.#bytes >= ROUND_BYTES || this.#parts.isLate())) return false;
+      if (admitCall(session, call.serial)) calls.push(this.#runCall(call));
+      return true;
+    });
+    // A batch without calls only releases results, and a batch of duplicates needs no entry.
+    if (calls.length > 0 || batch.calls.length === 0)
+      this.#batches.push({ session: batch.session, waitingFrom: batch.waitingFrom, calls });
+    return isComplete;
+  }
+
+  finish(): Round {
+    const sequences = [...this.#keys].map((key) => ({
+      key,
+      before: this.#parts.oracle.sequence(key),
+      after: this.#oracle.sequence(key),
+    }));
+    return { sequences, batches: this.#batches };
+  }
+
+  #runCall(call: Call): CallEffects {
+    const { name, definition, state, enter, findWriteLimit } = this.#parts;
+    const { serial, command } = call;
+    const stamp = timestamp(this.#parts.timestamp + BigInt(this.#calls++));
+    const skip = (result: Failure): CallEffects => ({
+      ...{ serial, command, timestamp: stamp, result },
+      ...{ isRepeatable: false, numbers: [], writes: NO_WRITES },
+    });
+    if (!state.active.commands.includes(command) || !(command in definition.commands))
+      return skip(createInactive(name, command));
+    const stopped = enter(call);
+    if (stopped !== undefined) return skip(toFailure(command, stopped.error));
+
+    const recorder = new WriteSet(findWriteLimit);
+    const context = { definition, tables: this.#tables, oracle: this.#oracle, recorder };
+    const { result, isRepeatable, numbers, sequences, tables } = runCommand(context, call, stamp);
+    for (const { key } of sequences) this.#keys.add(key);
+    let writes = NO_WRITES;
+    if (result.type === "returned") {
+      writes = recorder.encode();
+      for (const [table, rows] of tables) this.#tables.set(table, rows);
+      for (const change of sequences) this.#oracle.change(change);
+    }
+    this.#bytes += writes.length + sizeOfResult(result);
+    return { serial, command, timestamp: stamp, result, isRepeatable, numbers, writes };
+  }
+}

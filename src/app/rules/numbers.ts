@@ -1,0 +1,88 @@
+/** The numbers that one command allocates, on a draft of the oracle's state. */
+import { OracleError } from "../../base/errors.ts";
+import { invariant } from "../../base/invariant.ts";
+import { formatRefusal, type Refusal } from "../../oracle/rules/refusal.ts";
+import { grantGroup, initSequence } from "../../oracle/rules/sequence.ts";
+import { type OracleChange, OracleDraft, type OracleState } from "../../oracle/rules/state.ts";
+import type { Transaction } from "./definition.ts";
+import type { Recorder, Scope } from "./scope.ts";
+
+/** All numbers of one sequence that a command received. */
+export interface Allocated {
+  readonly key: string;
+  readonly start: bigint;
+  readonly count: number;
+}
+
+export type SequenceChange = Extract<OracleChange, { readonly type: "sequence" }>;
+
+export class Numbers {
+  readonly #oracle: OracleState;
+  readonly #scope: Scope;
+  readonly #recorder: Recorder;
+  readonly #allocated = new Map<string, Allocated>();
+  #draft: OracleDraft | undefined;
+
+  constructor(oracle: OracleState, scope: Scope, recorder: Recorder) {
+    this.#oracle = oracle;
+    this.#scope = scope;
+    this.#recorder = recorder;
+  }
+
+  get allocated(): readonly Allocated[] {
+    return [...this.#allocated.values()];
+  }
+
+  get changes(): readonly SequenceChange[] {
+    return this.#draft?.changes.filter((change) => change.type === "sequence") ?? [];
+  }
+
+  allocate(key: string, options: Parameters<Transaction["nextNumber"]>[1] = {}): bigint {
+    this.#scope.checkOpen("tx.nextNumber");
+    const { first, count } = checkRequest(key, options);
+    const granted = this.#scope.change(() => this.#grant(key, first, count));
+    if (typeof granted === "bigint") return granted;
+    const isLimit = granted.reason === "key-limit" || granted.reason === "sequence-overflow";
+    throw new OracleError(
+      isLimit ? "TSO_LIMIT_REACHED" : "TSO_INVALID_ARGUMENT",
+      `sequence ${JSON.stringify(key.slice(0, 200))} was refused: ${formatRefusal(granted)}`,
+    );
+  }
+
+  #grant(key: string, first: bigint | undefined, count: number): bigint | Refusal {
+    const { limits } = this.#oracle;
+    if (limits === undefined) return { reason: "no-limits" };
+    this.#draft ??= new OracleDraft(this.#oracle);
+    const earlier = this.#allocated.get(key);
+    // `initSequence` would also reset a restored sequence that has not granted anything yet.
+    if (first !== undefined && earlier === undefined && this.#oracle.sequence(key) === undefined) {
+      const refusal = initSequence(this.#draft, limits, { key, first });
+      if (refusal !== undefined) return refusal;
+    }
+    const outcome = grantGroup(this.#draft, limits, [{ key, count }]);
+    if (outcome.type === "refused") return outcome.refusal;
+    const [start] = outcome.starts;
+    invariant(start !== undefined, "a granted group has a start for each block");
+    const total = (earlier?.count ?? 0) + count;
+    this.#allocated.set(key, { key, start: earlier?.start ?? start, count: total });
+    this.#recorder.allocate?.(key, start, count);
+    return start;
+  }
+}
+
+function checkRequest(
+  key: unknown,
+  options: Parameters<Transaction["nextNumber"]>[1],
+): { readonly first: bigint | undefined; readonly count: number } {
+  const { first, count = 1, ...others } = options ?? {};
+  const isValid =
+    typeof key === "string" &&
+    typeof options === "object" &&
+    Object.keys(others).length === 0 &&
+    (first === undefined || (typeof first === "bigint" && first >= 0n));
+  if (isValid) return { first, count };
+  throw new OracleError(
+    "TSO_INVALID_ARGUMENT",
+    'tx.nextNumber takes a string and the options first (a bigint, at least 0) and count, as in tx.nextNumber("invoices", { first: 1n })',
+  );
+}

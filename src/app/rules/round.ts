@@ -1,0 +1,102 @@
+/** A round is the effects of the calls that the leader ran together, as the log stores them. */
+import {
+  boolean,
+  bytes,
+  createCodec,
+  list,
+  optional,
+  record,
+  type Shape,
+  text,
+  u64,
+  whole,
+} from "../../base/encoding/shape.ts";
+import type { SequenceState } from "../../oracle/rules/state.ts";
+import { type Capabilities, capabilitiesShape, type SessionId, sessionIdShape } from "./entries.ts";
+import type { Allocated } from "./numbers.ts";
+import { type CallResult, resultShape } from "./sessions.ts";
+
+export interface Round {
+  /** Every sequence that a command used, even if that command then failed. */
+  readonly sequences: readonly SequenceEffect[];
+  readonly batches: readonly BatchEffects[];
+  readonly activation?: Activation | undefined;
+}
+
+export interface SequenceEffect {
+  readonly key: string;
+  readonly before?: SequenceState | undefined;
+  readonly after?: SequenceState | undefined;
+}
+
+export interface BatchEffects {
+  readonly session: SessionId;
+  readonly waitingFrom: number;
+  readonly calls: readonly CallEffects[];
+}
+
+export interface CallEffects {
+  readonly serial: number;
+  readonly command: string;
+  readonly timestamp: bigint;
+  readonly result: CallResult;
+  /** Whether the call failed with an exception that its node can reproduce without risk. */
+  readonly isRepeatable: boolean;
+  /** The numbers that the command received. They remain unused if it failed. */
+  readonly numbers: readonly Allocated[];
+  readonly writes: Uint8Array;
+}
+
+export interface Activation {
+  readonly to: Capabilities;
+  readonly migration?: Migration | undefined;
+}
+
+export interface Migration {
+  /** The tables to keep. */
+  readonly tables: readonly string[];
+  readonly writes: Uint8Array;
+}
+
+export const EMPTY_ROUND: Round = { sequences: [], batches: [] };
+
+const sequenceShape = optional(record<SequenceState>({ first: u64, next: u64 }));
+
+/** Decoded as a view, because the rows are copied out of it immediately. */
+const writesShape: Shape<Uint8Array> = {
+  write: bytes.write,
+  read: (raw) => (raw instanceof Uint8Array ? raw : bytes.read(raw)),
+};
+
+const callShape = record<CallEffects>({
+  serial: whole(),
+  command: text,
+  timestamp: u64,
+  result: resultShape,
+  isRepeatable: boolean,
+  numbers: list(record<Allocated>({ key: text, start: u64, count: whole() })),
+  writes: writesShape,
+});
+
+export const roundCodec = createCodec(
+  "a round of effects",
+  1,
+  record<Round>({
+    sequences: list(
+      record<SequenceEffect>({ key: text, before: sequenceShape, after: sequenceShape }),
+    ),
+    batches: list(
+      record<BatchEffects>({
+        session: sessionIdShape,
+        waitingFrom: whole(),
+        calls: list(callShape),
+      }),
+    ),
+    activation: optional(
+      record<Activation>({
+        to: capabilitiesShape,
+        migration: optional(record<Migration>({ tables: list(text), writes: writesShape })),
+      }),
+    ),
+  }),
+);

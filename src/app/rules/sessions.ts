@@ -1,0 +1,64 @@
+/** The rules that make a call take effect exactly once. */
+import { bytes, oneOf, record, text, union } from "../../base/encoding/shape.ts";
+import type { Batch, SessionId } from "./entries.ts";
+
+const FAILURE_CODES = ["TSO_COMMAND_REFUSED", "TSO_COMMAND_FAILED", "TSO_NOT_ACTIVE"] as const;
+
+export interface Failure {
+  readonly type: "failed";
+  readonly code: (typeof FAILURE_CODES)[number];
+  readonly detail: string;
+}
+
+export type CallResult = { readonly type: "returned"; readonly value: Uint8Array } | Failure;
+
+export const resultShape = union<CallResult, "type">("type", {
+  returned: [1, record({ value: bytes })],
+  failed: [2, record({ code: oneOf(FAILURE_CODES), detail: text })],
+});
+
+/** The calls of the latest start of one node. */
+export interface Session {
+  readonly id: SessionId;
+  /** The serial of the last call that took effect. */
+  applied: number;
+  /** The results that the node may still be waiting for, by ascending serial. */
+  readonly results: Map<number, CallResult>;
+}
+
+/** Returns undefined for a process that a later one has replaced. */
+export function openSession(sessions: Map<string, Session>, id: SessionId): Session | undefined {
+  const known = sessions.get(id.disk);
+  if (known !== undefined && id.boot <= known.id.boot)
+    return id.boot === known.id.boot && id.nonce === known.id.nonce ? known : undefined;
+  const session = { id, applied: 0, results: new Map() };
+  sessions.set(id.disk, session);
+  return session;
+}
+
+/**
+ * Returns the session of a batch that may run. A call runs only after every earlier call that its
+ * node is still waiting for, so a batch that has overtaken another one is ignored.
+ */
+export function admitBatch(sessions: Map<string, Session>, batch: Batch): Session | undefined {
+  const session = openSession(sessions, batch.session);
+  return session === undefined || batch.after > session.applied ? undefined : session;
+}
+
+/** Advances the session to a call. Returns false for a duplicate, or if a later call has run. */
+export function admitCall(session: Session, serial: number): boolean {
+  if (serial <= session.applied) return false;
+  session.applied = serial;
+  return true;
+}
+
+export function dropResults({ results }: Session, waitingFrom: number): void {
+  for (const serial of results.keys()) {
+    if (serial >= waitingFrom) break;
+    results.delete(serial);
+  }
+}
+
+export function sizeOfResult(result: CallResult): number {
+  return result.type === "returned" ? result.value.length : result.detail.length;
+}

@@ -1,0 +1,154 @@
+/** Applies the log of a defined machine. It needs none of the application's code. */
+import { crc32 } from "node:zlib";
+import { joined } from "../../base/encoding/pieces.ts";
+import { OracleError } from "../../base/errors.ts";
+import type { AppliedAt, RestoreSink, SnapshotView, StateMachine } from "../../log.ts";
+import type { OracleMachine } from "../../oracle/rules/machine.ts";
+import type { OracleState } from "../../oracle/rules/state.ts";
+import { type EffectsEntry, entryCodec, type InputEntry, type SessionId } from "./entries.ts";
+import {
+  type Activation,
+  type BatchEffects,
+  type CallEffects,
+  type Round,
+  roundCodec,
+} from "./round.ts";
+import { writeRow } from "./rows.ts";
+import { admitCall, dropResults, openSession } from "./sessions.ts";
+import {
+  cloneState,
+  createState,
+  encodeState,
+  type MachineState,
+  openRows,
+  restoreChunk,
+} from "./state.ts";
+import { decodeWrites } from "./writes.ts";
+
+const CHECKS_KEPT = 16;
+const NO_RESULT = new Uint8Array();
+
+/** Results are kept in the sessions, because the calling node need not be the leader. */
+export abstract class StoredMachine implements StateMachine {
+  /** The oracle in the same envelope. */
+  readonly oracle: OracleMachine;
+  #state = createState();
+  /** Called after each entry and each restore. It must not throw. */
+  onChange: () => void = () => undefined;
+  /** Called for a failed call, while the tables are as that call saw them. It must not throw. */
+  onFailure: (session: SessionId, call: CallEffects) => void = () => undefined;
+
+  constructor(oracle: OracleMachine) {
+    this.oracle = oracle;
+  }
+
+  get state(): Readonly<MachineState> {
+    return this.#state;
+  }
+
+  /** @throws OracleError TSO_WRONG_FORMAT */
+  apply(bytes: Uint8Array, at: AppliedAt): Uint8Array {
+    const entry = entryCodec.decode(bytes);
+    const state = this.#state;
+    const { staged } = state;
+    state.staged = [];
+    if (entry.type === "effects") this.#applyPart(entry, staged, at);
+    else if (state.revision === 0) this.applyInput(state, entry, at);
+    state.isChecked = entry.type === "check";
+    if (state.isChecked)
+      state.checks = [...state.checks, { slot: at.slot, hash: state.hash }].slice(-CHECKS_KEPT);
+    this.onChange();
+    return NO_RESULT;
+  }
+
+  capture(): SnapshotView {
+    const state = cloneState(this.#state);
+    return { chunks: () => encodeState(state), release: () => undefined };
+  }
+
+  stage(): RestoreSink {
+    const state = createState();
+    const discard = (): void => undefined;
+    const install = (): void => {
+      this.#state = state;
+      this.onChange();
+    };
+    return {
+      write: (chunk) => this.restoreChunk(state, chunk),
+      finish: () => {
+        if (state.active.version !== 0) this.checkVersion(state.active.version);
+        return { install, discard };
+      },
+      discard,
+    };
+  }
+
+  /** Applies an entry from before the switch to effects. */
+  protected abstract applyInput(state: MachineState, entry: InputEntry, at: AppliedAt): void;
+
+  /** Throws if this program must not use the rows of `version`. */
+  protected abstract checkVersion(version: number): void;
+
+  protected restoreChunk(state: MachineState, chunk: Uint8Array): void {
+    restoreChunk(state, chunk);
+  }
+
+  /** A round whose conditions do not hold is void: it changes nothing, not even the revision. */
+  #applyPart(part: EffectsEntry, staged: readonly Uint8Array[], { slot }: AppliedAt): void {
+    const state = this.#state;
+    const earlier = part.index === 0 ? [] : staged;
+    if (part.base !== state.revision || part.index !== earlier.length) return;
+    const parts = [...earlier, part.bytes];
+    if (!part.isLast) {
+      state.staged = parts;
+      return;
+    }
+    const bytes = joined(parts);
+    const round = roundCodec.decode(bytes);
+    if (findConflict(round, this.oracle.state) !== undefined) return;
+    if (state.revision === 0 && state.active.version !== 0) state.switchedAt = slot;
+    if (round.activation !== undefined) this.#activate(round.activation, slot);
+    for (const { key, after } of round.sequences)
+      if (after !== undefined) this.oracle.state.change({ type: "sequence", key, ...after });
+    for (const batch of round.batches) this.#applyBatch(batch);
+    state.revision += 1;
+    state.hash = crc32(bytes, state.hash);
+  }
+
+  #activate({ to, migration }: Activation, slot: number): void {
+    const state = this.#state;
+    this.checkVersion(to.version);
+    state.active = to;
+    if (migration === undefined) return;
+    state.tables = new Map(migration.tables.map((name) => [name, openRows(state, name)]));
+    state.migratedAt = slot;
+    this.#write(migration.writes);
+  }
+
+  #applyBatch({ session: id, waitingFrom, calls }: BatchEffects): void {
+    const session = openSession(this.#state.sessions, id);
+    if (session !== undefined) dropResults(session, waitingFrom);
+    for (const call of calls) {
+      if (session === undefined || !admitCall(session, call.serial))
+        throw new OracleError("TSO_WRONG_FORMAT", `a round has call ${call.serial} out of order`);
+      session.results.set(call.serial, call.result);
+      if (call.result.type === "failed") this.onFailure(id, call);
+      this.#write(call.writes);
+    }
+  }
+
+  #write(writes: Uint8Array): void {
+    for (const { table, key, row } of decodeWrites(writes))
+      writeRow(openRows(this.#state, table), key, row);
+  }
+}
+
+/** Returns a sequence that has changed since the round ran, or for which no room is left. */
+export function findConflict({ sequences }: Round, oracle: OracleState): string | undefined {
+  let room = (oracle.limits?.maxKeys ?? 0) - oracle.sequenceCount;
+  return sequences.find(({ key, before, after }) => {
+    const now = oracle.sequence(key);
+    if (now?.first !== before?.first || now?.next !== before?.next) return true;
+    return now === undefined && after !== undefined && --room < 0;
+  })?.key;
+}

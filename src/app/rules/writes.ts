@@ -1,0 +1,95 @@
+/**
+ * The writes of one command or migration. They are stored as one byte string, so that a replica
+ * decodes one row at a time. Each write is the table's name, the key and the row, preceded by their
+ * lengths in 1, 2 and 3 bytes. An empty row is a deletion, because no value is encoded as nothing.
+ */
+import { OracleError } from "../../base/errors.ts";
+import { decodeKey, type Key } from "./keys.ts";
+import { toStoredRow } from "./rows.ts";
+import type { Recorder } from "./scope.ts";
+import { encodeValue } from "./values.ts";
+
+export interface Write {
+  readonly table: string;
+  readonly key: Key;
+  readonly row: string | undefined;
+}
+
+export const NO_WRITES: Uint8Array = new Uint8Array();
+
+const HEADER_BYTES = 6;
+/** The approximate heap that a pending write needs in addition to its key and row. */
+const OVERHEAD_BYTES = 200;
+/** Writes up to this size are accepted without looking at the heap. */
+const UNCHECKED_BYTES = 4 * 1024 * 1024;
+
+/** Keeps the last write of each key. */
+export class WriteSet implements Recorder {
+  readonly #tables = new Map<string, Map<string, string>>();
+  readonly #findLimit: () => number;
+  #limit: number | undefined;
+  #count = 0;
+  #bytes = 0;
+
+  /** @param findLimit returns the memory that the writes may use, in bytes */
+  constructor(findLimit: () => number) {
+    this.#findLimit = findLimit;
+  }
+
+  /** @throws OracleError TSO_LIMIT_REACHED */
+  write(table: string, key: Key, row = ""): void {
+    const rows = this.#tables.get(table) ?? new Map<string, string>();
+    this.#tables.set(table, rows);
+    const encoded = toStoredRow(encodeValue("a key", key));
+    const before = rows.get(encoded);
+    // 1 and 1n are one key with two encodings, so the latest write must come last.
+    if (before !== undefined) rows.delete(encoded);
+    else {
+      this.#count += 1;
+      this.#bytes += HEADER_BYTES + table.length + encoded.length;
+    }
+    rows.set(encoded, row);
+    this.#bytes += row.length - (before?.length ?? 0);
+    const memory = this.#bytes + this.#count * OVERHEAD_BYTES;
+    if (memory <= UNCHECKED_BYTES) return;
+    this.#limit ??= this.#findLimit();
+    if (memory > this.#limit)
+      throw new OracleError(
+        "TSO_LIMIT_REACHED",
+        `its ${this.#count} writes need ${memory} bytes of memory, but the limit is ${this.#limit}, which is half of the leader's free heap. Write fewer rows at a time`,
+      );
+  }
+
+  encode(): Uint8Array {
+    const bytes = Buffer.allocUnsafe(this.#bytes);
+    let at = 0;
+    for (const [table, rows] of this.#tables)
+      for (const [key, row] of rows) {
+        at = bytes.writeUInt8(table.length, at);
+        at = bytes.writeUInt16BE(key.length, at);
+        at = bytes.writeUIntBE(row.length, at, 3);
+        at += bytes.write(table + key + row, at, "latin1");
+      }
+    return bytes;
+  }
+}
+
+/** @throws OracleError TSO_WRONG_FORMAT */
+export function* decodeWrites({ buffer, byteOffset, length }: Uint8Array): Generator<Write> {
+  const bytes = Buffer.from(buffer, byteOffset, length);
+  for (let at = 0; at < length; ) {
+    if (at + HEADER_BYTES > length) throw truncated();
+    const keyAt = at + HEADER_BYTES + bytes.readUInt8(at);
+    const rowAt = keyAt + bytes.readUInt16BE(at + 1);
+    const end = rowAt + bytes.readUIntBE(at + 3, 3);
+    if (end > length) throw truncated();
+    const table = bytes.toString("latin1", at + HEADER_BYTES, keyAt);
+    const key = decodeKey(table, bytes.subarray(keyAt, rowAt));
+    yield { table, key, row: end === rowAt ? undefined : bytes.toString("latin1", rowAt, end) };
+    at = end;
+  }
+}
+
+function truncated(): OracleError {
+  return new OracleError("TSO_WRONG_FORMAT", "the writes of a command are truncated");
+}

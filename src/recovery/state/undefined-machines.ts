@@ -1,0 +1,79 @@
+/** Applies the effects of an application's machines to the oracle, without their definitions. */
+import { entryCodec, type InputEntry } from "../../app/rules/entries.ts";
+import { createState, type MachineState, restoreChunk } from "../../app/rules/state.ts";
+import { StoredMachine } from "../../app/rules/stored-machine.ts";
+import { OracleError } from "../../base/errors.ts";
+import type { AbsentMachines } from "../../envelope/envelope.ts";
+import type { Part } from "../../envelope/frame.ts";
+import type { AppliedAt, RestoreSink } from "../../log.ts";
+import type { OracleMachine } from "../../oracle/rules/machine.ts";
+
+/** A channel whose first entry or chunk has another format is hand-written, and is skipped. */
+export class UndefinedMachines implements AbsentMachines {
+  readonly #oracle: OracleMachine;
+  readonly #machines = new Map<string, RowlessMachine>();
+
+  constructor(oracle: OracleMachine) {
+    this.#oracle = oracle;
+  }
+
+  /** The machines with logged inputs, whose numbers only their commands can determine. */
+  get unreplayed(): readonly string[] {
+    return [...this.#machines].flatMap(([name, each]) => (each.hasInputs ? [name] : [])).sort();
+  }
+
+  apply({ channel, command }: Part, at: AppliedAt): void {
+    if (this.#machines.has(channel) || isReadable(() => entryCodec.decode(command)))
+      this.#open(channel).apply(command, at);
+  }
+
+  stage(channel: string): RestoreSink {
+    let sink: RestoreSink | undefined;
+    let isFirst = true;
+    const ignore = (): void => undefined;
+    return {
+      write: (chunk) => {
+        if (isFirst && isReadable(() => restoreChunk(createState(), chunk)))
+          sink = this.#open(channel).stage();
+        isFirst = false;
+        return sink?.write(chunk);
+      },
+      finish: () => sink?.finish() ?? { install: ignore, discard: ignore },
+      discard: ignore,
+    };
+  }
+
+  #open(channel: string): RowlessMachine {
+    const machine = this.#machines.get(channel) ?? new RowlessMachine(this.#oracle);
+    this.#machines.set(channel, machine);
+    return machine;
+  }
+}
+
+/** Discards the rows of a snapshot, so that a tool does not need the application's memory. */
+class RowlessMachine extends StoredMachine {
+  hasInputs = false;
+
+  protected applyInput(_: MachineState, { type }: InputEntry): void {
+    this.hasInputs ||= type === "calls";
+  }
+
+  protected checkVersion(): void {
+    // Rows are not interpreted, so any version will do.
+  }
+
+  protected override restoreChunk(state: MachineState, chunk: Uint8Array): void {
+    super.restoreChunk(state, chunk);
+    state.tables.clear();
+  }
+}
+
+function isReadable(read: () => unknown): boolean {
+  try {
+    read();
+    return true;
+  } catch (error) {
+    if (error instanceof OracleError) return false;
+    throw error;
+  }
+}

@@ -1,5 +1,6 @@
 /** What the application examples share: a JSON server, and three processes to run it on. */
 import { type ChildProcess, fork } from "node:child_process";
+import { once } from "node:events";
 import { mkdtempSync, rmSync } from "node:fs";
 import { createServer } from "node:http";
 import { tmpdir } from "node:os";
@@ -63,11 +64,19 @@ export async function startProcesses(program: string) {
     rmSync(root, { recursive: true, maxRetries: 10 });
   });
 
-  function start(id: number): void {
+  function start(id: number, env: Record<string, string> = {}): void {
     const args = [`${id}`, peers, `${root}/${id}`, `${ports[id - 1]}`];
-    const child = fork(fileURLToPath(program), args);
+    const child = fork(fileURLToPath(program), args, { env: { ...process.env, ...env } });
     child.on("exit", (code) => code !== null && process.exit(1)); // it failed unexpectedly
     children.set(id, child);
+  }
+
+  /** Replaces a running node, and waits until its HTTP API responds. */
+  async function restart(id: number, env: Record<string, string>): Promise<void> {
+    const child = children.get(id);
+    if (child?.kill("SIGKILL")) await once(child, "exit");
+    start(id, env);
+    await send("GET /role", undefined, id);
   }
 
   let turn = 0;
@@ -91,6 +100,7 @@ export async function startProcesses(program: string) {
       for (const id of ids) if ((await send("GET /role", undefined, id)) === "leader") return id;
   }
 
-  ids.forEach(start);
-  return { ids, start, send, findLeader, kill: (id: number) => children.get(id)?.kill("SIGKILL") };
+  for (const id of ids) start(id);
+  const kill = (id: number) => children.get(id)?.kill("SIGKILL");
+  return { ids, start, restart, send, findLeader, kill };
 }

@@ -5,15 +5,17 @@ import { exampleOutput } from "../support/processes/examples.ts";
 const linesOf = async (name: string): Promise<string[]> =>
   (await exampleOutput(name)).trimEnd().split("\n");
 
-test("invoice-ledger: the numbers are dense, and each has one order, on every node", async () => {
+test("invoice-ledger: a failover leaves no gap, and a deploy changes no invoice", async () => {
   expect(await linesOf("invoice-ledger")).toEqual([
     "100 invoices are issued, through all three nodes",
     "an order is refused: 422 the amount must be positive",
     expect.stringMatching(/^node [123] is the leader, and is killed /),
     expect.stringMatching(/^node [123] is restarted/),
+    ...[1, 2, 3].map((id) => `node ${id} runs release 2, which rounds the tax differently`),
+    "999 cents plus tax is now 1189, and still 1188 for March",
     ...[1, 2, 3].map(
       (id) =>
-        `node ${id}: 200 invoices for 200 orders, 0 out of sequence, 0 different from a response`,
+        `node ${id}: 204 invoices for 204 orders, 0 out of sequence, 0 different from a response`,
     ),
   ]);
 });

@@ -525,9 +525,9 @@ tests:
             exp_annotations:
               summary: The replicas of ledger in tsoracle differ
               description: >-
-                The nodes may return different results. A command is not deterministic, or was changed without a
-                new version. The log event replicas-differ names the nodes and the range of slots. Copy the data
-                directories, then find the command with `checkMachine`.
+                The nodes may return different results. The log event replicas-differ names the nodes, the range
+                of slots and the likely cause. Take a backup on each node before you restart it, then replace
+                the nodes that differ from the majority.
   - name: a migration that fails on one leader after the other
     interval: 1m
     input_series:

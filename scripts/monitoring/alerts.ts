@@ -219,9 +219,9 @@ export const ALERTS: readonly Alert[] = [
     query: `max by (${CLUSTER}, state_machine) (max_over_time(tsoracle_machine_differing_replicas[15m])) > 0`,
     summary: "The replicas of {{ $labels.state_machine }} in {{ $labels.job }} differ",
     description:
-      "The nodes may return different results. A command is not deterministic, or was changed " +
-      "without a new version. The log event replicas-differ names the nodes and the range of " +
-      "slots. Copy the data directories, then find the command with `checkMachine`.",
+      "The nodes may return different results. The log event replicas-differ names the nodes, " +
+      "the range of slots and the likely cause. Take a backup on each node before you restart " +
+      "it, then replace the nodes that differ from the majority.",
   },
   {
     name: "TsoracleMigrationFails",

@@ -23,9 +23,68 @@ const RECOVERY = [
   "test/unit/paxos/storage/replaced-directory.test.ts",
   "test/unit/paxos/joining/lost-majority.test.ts",
 ] as const;
+const PAUSES = ["test/unit/paxos/pauses.test.ts"] as const;
 const TRANSPORT = ["test/unit/paxos/transport-conformance.test.ts"] as const;
 
 export const NODE_MUTANTS: readonly Mutant[] = [
+  {
+    name: "E7: followers ignore a pause",
+    edits: [
+      { file: `${PAXOS}core/heartbeat.ts`, find: "  notePause(replica, from, m);\n", replace: "" },
+    ],
+    tests: PAUSES,
+  },
+  {
+    name: "E7: a pause is never ended",
+    edits: [
+      {
+        file: `${PAXOS}core/replica.ts`,
+        find: "return onResume(replica, input);",
+        replace: "return;",
+      },
+    ],
+    tests: PAUSES,
+  },
+  {
+    name: "E7: a pause never expires",
+    edits: [
+      {
+        file: `${PAXOS}core/pause.ts`,
+        find: " && now < pause.until",
+        replace: " && pause.until > 0",
+      },
+    ],
+    tests: PAUSES,
+  },
+  {
+    name: "E7: followers wait for a dead leader",
+    edits: [
+      {
+        file: `${PAXOS}core/replica.ts`,
+        find: "return onPeerAbsent(replica, input.peer);",
+        replace: "return;",
+      },
+    ],
+    tests: PAUSES,
+  },
+  {
+    name: "E7: a pause is sent to an older release",
+    edits: [
+      { file: `${PAXOS}node/node.ts`, find: "this.#readableBy(to, message)", replace: "message" },
+    ],
+    tests: PAUSES,
+  },
+  {
+    name: "a hold is leaked after an exception",
+    edits: [
+      {
+        file: `${PAXOS}node/holds.ts`,
+        find: "return await work();",
+        replace: "return await work().catch((error) => { this.#holds += 1; throw error; });",
+      },
+    ],
+    tests: ["test/unit/paxos/holds.test.ts"],
+  },
   {
     name: "recovery: the new files can be used while the old ones can",
     edits: [

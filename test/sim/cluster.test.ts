@@ -19,6 +19,18 @@ test.each([
   simulateCluster({ seed, profile: "members" });
 });
 
+test.each(["partitions", "crash-storm"] as const)("leaders announce pauses (E7): %s", (profile) => {
+  let pauses = 0;
+  simulateCluster({
+    seed: 1,
+    profile,
+    trace: (event) => {
+      if (event.type === "received" && event.body.type === "pause") pauses += 1;
+    },
+  });
+  expect(pauses).toBeGreaterThan(0);
+});
+
 test("the same seed leaves the same trace, another seed another", () => {
   const hash = (seed: number): string =>
     simulateCluster({ seed, profile: "crash-storm" }).traceHash;

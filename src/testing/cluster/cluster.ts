@@ -397,11 +397,11 @@ export class Cluster {
         continue;
       if (!this.#prng.chance(this.settings.faults.told)) continue;
       const input: TurnInput = { type: "connection-lost", peer: process.node, boot: process.boot };
-      this.at(this.#now + this.#prng.below(LOSS_NOTICED_WITHIN_US), {
-        type: "input",
-        process: peer,
-        input,
-      });
+      const at = this.#now + this.#prng.below(LOSS_NOTICED_WITHIN_US);
+      this.at(at, { type: "input", process: peer, input });
+      if (this.settings.workload.pauseUs === undefined) continue;
+      const absent: TurnInput = { type: "peer-absent", peer: process.node };
+      this.at(at, { type: "input", process: peer, input: absent });
     }
   }
 

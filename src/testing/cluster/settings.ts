@@ -44,6 +44,8 @@ export interface WorkloadSettings {
   readonly fenced: number;
   /** Chance that a request at the leader is a confirmation. */
   readonly confirms: number;
+  /** If set, leaders regularly announce a pause of this length (rule E7). */
+  readonly pauseUs?: number | undefined;
   /** The maximum number of padding bytes in a command. */
   readonly paddingBytes: number;
 }
@@ -109,6 +111,8 @@ export function drawSettings(seed: number, profile: Profile): ClusterSettings {
   const beatUs = heartbeatTicks * Math.min(...ticksUs);
   const core = drawCore(prng, profile, heartbeatTicks);
   const electionUs = (core.electionTicks ?? 0) * TICK_US;
+  const hasPauses = (profile === "partitions" || profile === "crash-storm") && seed % 3 === 1;
+  const pauses = hasPauses ? { pauseUs: 4 * electionUs } : {};
   const settings: ClusterSettings = {
     nodes,
     prios: drawPrios(prng, nodes),
@@ -119,7 +123,7 @@ export function drawSettings(seed: number, profile: Profile): ClusterSettings {
     encoded: prng.chance(0.05),
     network: drawNetwork(prng, profile, { beatUs, electionUs }),
     disk: drawDisk(prng, profile, beatUs),
-    workload: drawWorkload(prng, nodes, beatUs, electionUs),
+    workload: { ...drawWorkload(prng, nodes, beatUs, electionUs), ...pauses },
     faults: drawFaults(prng, profile, electionUs),
     lostDisk:
       nodes < 3 || calm ? "none" : prng.pick(["none", "none", "none", "wiped", "rolled-back"]),

@@ -74,6 +74,8 @@ export class Workload implements ClusterUsers {
   readonly #clients: Client[] = [];
   readonly #open = new Map<RequestNumber, Request>();
   #requests = 0;
+  /** The earliest time for the next announced pause. */
+  #nextPauseAt = 0;
   /** The logical clock of the history. See `Request.invokedAt`. */
   #moment = 0;
   #stopped = false;
@@ -175,6 +177,7 @@ export class Workload implements ClusterUsers {
     const process = this.#target(client);
     if (process !== undefined) {
       this.#cluster.count("client", process.index);
+      if (!isProbe(client)) this.#announcePause(process);
       const count = isProbe(client) ? 1 : 1 + this.#prng.below(this.#settings.burst);
       for (let request = 0; request < count; request++) this.#sendRequest(index, client, process);
       this.#cluster.scheduleTurn(process);
@@ -301,6 +304,22 @@ export class Workload implements ClusterUsers {
     if (kind !== "confirm") this.#history.push(request);
     if (isWrite(request)) this.#propose(request);
     else this.#read(request);
+  }
+
+  /** E7. A third of the pauses expire before they are ended. */
+  #announcePause(process: SimulatedProcess): void {
+    const { pauseUs } = this.#settings;
+    const { now } = this.#cluster;
+    const epoch = process.leadingEpoch;
+    if (pauseUs === undefined || epoch === undefined || now < this.#nextPauseAt) return;
+    this.#nextPauseAt = now + drawBetween(this.#prng, [pauseUs >> 1, 3 * pauseUs]);
+    this.#requests += 1;
+    const id = this.#requests as RequestNumber;
+    const ms = pauseUs / 1_000;
+    this.#watcher.asked(process, id, "confirm");
+    process.put({ type: "pause", id, epoch, ms });
+    const endsAt = now + this.#prng.below(Math.ceil(1.5 * pauseUs));
+    this.#cluster.at(endsAt, { type: "input", process, input: { type: "resume", id, ms } });
   }
 
   #drawKind(process: SimulatedProcess): RequestKind {

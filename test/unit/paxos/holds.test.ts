@@ -32,6 +32,8 @@ test("a hold is released after an exception", async () => {
   void node.propose(encodeUtf8("queued"));
   await expect(held).rejects.toThrow("failed");
   void node.propose(encodeUtf8("later"));
+  await world.pass(100);
+  expect(machine.commands).toEqual(["queued", "later"]);
   void node.hold((propose) => propose(encodeUtf8("held")));
   await world.pass(100);
   expect(machine.commands).toEqual(["queued", "later", "held"]);

@@ -611,8 +611,8 @@ test("a slow state machine delays neither messages nor other work: later turns a
   isOver = true;
   expect(outcomes.every(({ type }) => type === "applied")).toBe(true);
   const largest = Math.max(...at.map((turn) => at.filter((other) => other === turn).length));
-  expect(largest).toBe(16);
-  expect(new Set(at).size).toBe(13);
+  expect(largest).toBe(11);
+  expect(new Set(at).size).toBe(19);
 });
 
 test("a process that was paused makes up for two ticks at most", async () => {

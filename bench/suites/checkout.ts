@@ -1,5 +1,5 @@
 /**
- * Compares plain `getTs()` and `getSeq()` in this build with another built checkout. Each side has
+ * Compares `getTs()`, `getSeq()` and commands with another built checkout. Each side has
  * its own server and client, and the sides alternate within one run. Prints JSON lines;
  * `bench/README.md` explains them.
  *
@@ -7,11 +7,12 @@
  */
 import { existsSync } from "node:fs";
 import { join, resolve } from "node:path";
+import { inProcessSide, startNodes } from "../support/cluster-sides.ts";
 import { servedBy, startOracleCluster, startSingleOracle } from "../support/oracle-nodes.ts";
 import { type Bench, type Place, runBenches } from "../support/rounds.ts";
 import { remoteSide, type Side } from "../support/sides.ts";
 
-type Subject = `${"" | "cluster-"}${"ts" | "seq"}`;
+type Subject = `${"" | "cluster-"}${"ts" | "seq"}` | `app-${"leader" | "follower"}`;
 type SideName = `${"other" | "this"}-${Subject}`;
 
 const [given = ""] = process.argv.splice(2, 1);
@@ -33,15 +34,28 @@ const benches = (subject: Subject, counts: readonly number[]): Bench<SideName>[]
   }));
 
 await runBenches(
-  (["", "cluster-"] as const).flatMap((prefix) => [
-    ...benches(`${prefix}ts`, [1, 64, 1_024]),
-    ...benches(`${prefix}seq`, [1, 64, 256]),
-  ]),
+  [
+    ...(["", "cluster-"] as const).flatMap((prefix) => [
+      ...benches(`${prefix}ts`, [1, 64, 1_024]),
+      ...benches(`${prefix}seq`, [1, 64, 256]),
+    ]),
+    ...benches("app-leader", [1, 64, 256]),
+    ...benches("app-follower", [1, 64, 256]),
+  ],
   openSide,
 );
 
 async function openSide(side: SideName, place: Place): Promise<Side> {
   const checkout = side.startsWith("other") ? other : undefined;
+  if (side.includes("app")) {
+    const script =
+      checkout === undefined ? "app-node.ts" : join(checkout, "bench/support/app-node.ts");
+    const nodes = await startNodes(script, place);
+    return {
+      ...(await inProcessSide("commands", nodes, side.endsWith("leader") ? "leader" : "follower")),
+      close: async () => void (await Promise.all(nodes.map((node) => node.close()))),
+    };
+  }
   const start = side.includes("cluster") ? startOracleCluster : startSingleOracle;
   const server = { ...servedBy(await start({ ...place, checkout })), profile: place.profile };
   return side.endsWith("ts")

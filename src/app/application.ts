@@ -126,7 +126,9 @@ export class Application {
       case "response":
         return this.#link.onResponse(message);
       case "report":
-        return this.#members.onReport(from, message);
+        this.#members.onReport(from, message);
+        // `waitFor` may be watching `status()`, which depends on the reports.
+        return this.#onChange();
       default:
         return unreachable(message);
     }

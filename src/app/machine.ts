@@ -1,5 +1,5 @@
 /** The state machine of one channel, together with the definitions of this node's release. */
-import { OracleError } from "../base/errors.ts";
+import { OracleError, WrongRelease } from "../base/errors.ts";
 import type { AppliedAt } from "../log.ts";
 import type { OracleMachine } from "../oracle/rules/machine.ts";
 import { InputReplay } from "./legacy/replay.ts";
@@ -53,8 +53,7 @@ export class DefinedMachine extends StoredMachine {
     for (let each: Definition | undefined = this.definition; each; each = each.previous)
       if (each.version === version && (command === undefined || command in each.commands))
         return each;
-    throw new OracleError(
-      "TSO_WRONG_FORMAT",
+    throw new WrongRelease(
       `the data of machine ${this.name} needs ${command === undefined ? "" : `command ${command} of `}version ${version}, which this release does not define. Install a release that does, as the current definition or as its \`previous\``,
     );
   }

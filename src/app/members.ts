@@ -76,9 +76,9 @@ export class Members {
 
   /** Whether the log and both snapshots of every member are past `slot`. */
   haveCompacted(slot: number): boolean {
-    return this.log
-      .hosts()
-      .every(({ id }) => (this.#reports.get(id)?.compactedThrough ?? -1) >= slot);
+    const reportOf = (id: NodeId) =>
+      id === this.log.node ? this.log.status() : this.#reports.get(id);
+    return this.log.hosts().every(({ id }) => (reportOf(id)?.compactedThrough ?? -1) >= slot);
   }
 
   /** A release that cannot be decoded counts as one without machines. */

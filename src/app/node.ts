@@ -206,7 +206,7 @@ export class AppNode<M extends Machines = Machines> implements AsyncDisposable {
   /** Stops the node after a failure. @internal */
   abort(error: unknown): void {
     if (this.#fault !== undefined) return;
-    // The envelope reports every exception of a machine as a bug, including a missing version.
+    // The envelope reports every exception of a machine as a bug, including a malformed entry.
     const isWrapped = error instanceof InvariantViolation && error.cause instanceof OracleError;
     const fault = isWrapped ? error.cause : error;
     this.#fault = fault;

@@ -127,3 +127,10 @@ export function messageOf(error: unknown): string {
 export function invalidOption(message: string, options?: ErrorOptions): OracleError {
   return new OracleError("TSO_INVALID_OPTION", message, options);
 }
+
+/** Intact data that the running release cannot apply. It stops a node, but is not a bug. */
+export class WrongRelease extends OracleError {
+  constructor(detail: string) {
+    super("TSO_WRONG_FORMAT", detail);
+  }
+}

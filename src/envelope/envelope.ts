@@ -5,7 +5,7 @@
  */
 import { isBytes, kindOf } from "../base/encoding/bytes.ts";
 import { NewerFormat } from "../base/encoding/shape.ts";
-import { messageOf, OracleError } from "../base/errors.ts";
+import { messageOf, OracleError, WrongRelease } from "../base/errors.ts";
 import type { Slot } from "../base/ids.ts";
 import { InvariantViolation } from "../base/invariant.ts";
 import { requireMethods } from "../base/options.ts";
@@ -247,7 +247,7 @@ function withContext<T>(channel: string, { slot }: AppliedAt, use: () => T): T {
   try {
     return use();
   } catch (error) {
-    if (error instanceof NewerFormat) throw error;
+    if (error instanceof WrongRelease) throw error;
     throw new InvariantViolation(
       "a machine applies every entry",
       { channel, slot, error: messageOf(error) },

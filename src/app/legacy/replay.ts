@@ -1,6 +1,6 @@
 /** Applies a log of inputs, in which every node runs every command. Its rules must never change. */
 import { crc32 } from "node:zlib";
-import { OracleError } from "../../base/errors.ts";
+import { WrongRelease } from "../../base/errors.ts";
 import { unreachable } from "../../base/invariant.ts";
 import type { OracleMachine } from "../../oracle/rules/machine.ts";
 import { timestamp } from "../../oracle/rules/timestamp.ts";
@@ -53,8 +53,7 @@ export class InputReplay {
    */
   #check(state: MachineState, recorded: Hashes, slot: number): void {
     if (recorded.numbersHash !== state.numbersHash)
-      throw new OracleError(
-        "TSO_WRONG_FORMAT",
+      throw new WrongRelease(
         `replaying machine ${this.#machine.name} up to slot ${slot} allocated other numbers than the original run did. A command was changed without a new version, or is not deterministic. Restore the earlier code, and edit it only once status() reports canEditCommands`,
       );
     if (recorded.hash !== state.hash) this.differsAt ??= slot;

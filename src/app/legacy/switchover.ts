@@ -82,7 +82,7 @@ export class Switchover {
     const found = `replaying machine ${name} up to slot ${replay.differsAt} produced other rows or results than the original run did, because a command was edited or is not deterministic`;
     return this.#acceptsRows
       ? `${found}. This node keeps them, because replication is "effects"`
-      : `${found}. The switch to effects is postponed: restore the earlier code, or set replication: "effects" to keep the rows as they are now`;
+      : `${found}. The switch to effects is postponed: restore the earlier code if the edited one has not served any call, or set replication: "effects" to keep the rows as they are now`;
   }
 
   onConsent(from: NodeId, isGiven: boolean): void {

@@ -4,7 +4,7 @@
  * input, so a decoded value always has the declared type.
  */
 import { type Epoch, epochFromParts, epochParts } from "../epoch.ts";
-import { OracleError } from "../errors.ts";
+import { OracleError, WrongRelease } from "../errors.ts";
 import { decodeUtf8Strict, encodeUtf8, isBytes } from "./bytes.ts";
 import { Packed, pack } from "./pack.ts";
 import { joined, type Pieces } from "./pieces.ts";
@@ -37,9 +37,9 @@ export interface Codec<T> {
  * Thrown for a value that only a later release can read. The value must not be treated as
  * malformed, because replicas that run the later release accept it and the states would diverge.
  */
-export class NewerFormat extends OracleError {
+export class NewerFormat extends WrongRelease {
   constructor(what: string, found: number, known: number) {
-    super("TSO_WRONG_FORMAT", `${what} has format ${found}, and this release reads up to ${known}`);
+    super(`${what} has format ${found}, and this release reads up to ${known}`);
   }
 }
 

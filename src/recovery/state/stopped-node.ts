@@ -180,7 +180,7 @@ export async function readStoppedState(
     previous = origin;
     if (kind === "app") machine.apply(payload, { slot: at, epoch: epochOf(origin), earlier: [] });
   }).catch((error: unknown) => {
-    // The envelope reports every exception of a machine as a bug, including a missing version.
+    // The envelope reports every exception of a machine as a bug, including a malformed entry.
     const isWrapped = error instanceof InvariantViolation && error.cause instanceof OracleError;
     throw isWrapped ? error.cause : error;
   });

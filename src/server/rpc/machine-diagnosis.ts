@@ -5,9 +5,9 @@ import { list } from "./diagnosis.ts";
 /** The fields that a node's own status and the status message have in common. */
 type MachineState = Omit<LogMachineStatus, "rows">;
 
-export function hasFailedMigration({ problems, differsFrom }: MachineState): boolean {
-  // Differing replicas account for one problem, however many there are.
-  return problems.length > Math.min(1, differsFrom.length);
+/** The status message has only the wording of a problem, which is the same in every release. */
+export function hasFailedMigration({ problems }: MachineState): boolean {
+  return problems.some((problem) => problem.includes("because the migration to version"));
 }
 
 /** Returns a short description, such as `active` or `version 2 waits for node 3`. */
@@ -32,10 +32,12 @@ export function qualifySummary(summary: string, machines: readonly MachineState[
   return `${summary}, but the replicas of ${list([...new Set(names)])} differ`;
 }
 
-export function adviseOnMachine({ differsFrom }: MachineState): string {
-  return differsFrom.length > 0
-    ? "The nodes may return different results. Copy their data directories, then find the command with checkMachine."
-    : "No data has changed, and the active version is still served. Fix migrate, and deploy the fix to every node.";
+export function adviseOnMachine(machine: MachineState): string {
+  if (machine.differsFrom.length > 0)
+    return "The nodes may return different results. Copy their data directories. If the log still has inputs, find the command with checkMachine.";
+  return hasFailedMigration(machine)
+    ? "No data has changed, and the active version is still served. Fix migrate, and deploy the fix to every node."
+    : "Take a backup, and then follow the advice in the message.";
 }
 
 function describeUpgrade(machine: MachineState): string | undefined {

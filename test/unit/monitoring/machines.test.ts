@@ -22,6 +22,8 @@ const LEDGER: LogMachineStatus = {
   problems: [],
 };
 
+const FAILED = "it stays at version 2, because the migration to version 3 failed";
+
 test.each<[string, Partial<LogMachineStatus>]>([
   ["active", {}],
   ["version 3 waits for nodes 2 and 3", { releaseVersion: 3, waitingFor: [2, 3] }],
@@ -29,11 +31,12 @@ test.each<[string, Partial<LogMachineStatus>]>([
   ["command refund waits for node 3", { inactiveCommands: ["refund"], waitingFor: [3] }],
   ["commands a and b wait for node 3", { inactiveCommands: ["a", "b"], waitingFor: [3] }],
   ["`previous` can be deleted", { canDropPrevious: true }],
-  ["migration failed", { releaseVersion: 3, problems: ["failed"] }],
+  ["migration failed", { releaseVersion: 3, problems: [FAILED] }],
+  ["active", { problems: ["a replay differs"] }],
   ["differs from nodes 2 and 3", { differsFrom: [2, 3], problems: ["differs"] }],
   [
     "differs from nodes 2 and 3; migration failed",
-    { releaseVersion: 3, differsFrom: [2, 3], problems: ["failed", "differs"] },
+    { releaseVersion: 3, differsFrom: [2, 3], problems: [FAILED, "differs"] },
   ],
 ])("a machine's state is: %s", (state, changes) => {
   expect(describeMachine({ ...LEDGER, ...changes })).toBe(state);

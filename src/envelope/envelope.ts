@@ -39,7 +39,7 @@ export function envelope(machines: Readonly<Record<string, StateMachine>>): Stat
  * and absent machines cannot be computed, so `apply` throws for it unless `onShared` is given.
  * @param used Receives the name of every channel that had an entry.
  * @param onShared Receives the parts of such a mixed entry, which is then skipped.
- * @param absent Receives the entries and the snapshot sections of absent machines.
+ * @param absent Receives the single-part entries and the snapshot sections of absent machines.
  */
 export function envelopePart(
   machines: Readonly<Record<string, StateMachine>>,
@@ -136,13 +136,13 @@ class Envelope implements StateMachine {
     }
     const known = parts.filter(({ channel }) => this.#machines.has(channel)).length;
     const isShared = known > 0 && known < parts.length;
+    const [only] = parts;
     if (this.#isPart && (known === 0 || (isShared && this.#onShared !== undefined))) {
       for (const { channel } of parts) this.#used.add(channel);
       if (isShared) this.#onShared?.(parts);
-      else for (const part of parts) this.#absent?.apply(part, at);
+      else if (parts.length === 1 && only !== undefined) this.#absent?.apply(only, at);
       return { type: "applied", results: [] };
     }
-    const [only] = parts;
     if (parts.length > 1 || only === undefined) return this.#applyTogether(parts, at);
     return { type: "applied", results: [this.#change(only, at)] };
   }

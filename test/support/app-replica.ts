@@ -1,10 +1,12 @@
 /** A replica of a small application, with a history that uses every kind of entry and row. */
 import { deepStrictEqual } from "node:assert";
 import { encodeInput } from "../../src/app/inputs.ts";
+import { DefinedMachine } from "../../src/app/machine.ts";
 import { Definition, type RunCommand, table } from "../../src/app/rules/definition.ts";
 import { type Batch, entryCodec, type MachineEntry } from "../../src/app/rules/entries.ts";
+import { Fork } from "../../src/app/rules/fork.ts";
 import type { Key } from "../../src/app/rules/keys.ts";
-import { DefinedMachine } from "../../src/app/machine.ts";
+import { roundCodec } from "../../src/app/rules/round.ts";
 import { epoch } from "../../src/base/epoch.ts";
 import { slot } from "../../src/base/ids.ts";
 import { envelope } from "../../src/envelope/envelope.ts";
@@ -62,6 +64,15 @@ export function toEntry(batch: Batch): MachineEntry {
   return { type: "calls", batch, timestamp: packTimestamp({ physicalMs: NOW_MS, logical: 0 }) };
 }
 
+/** Cuts an encoded round into `count` entries. */
+export function toParts(round: Uint8Array, count = 1, base = 0): Uint8Array[] {
+  const size = Math.ceil(round.length / count);
+  return Array.from({ length: count }, (_, index) => {
+    const bytes = round.subarray(index * size, (index + 1) * size);
+    return entryCodec.encode({ type: "effects", base, index, isLast: index === count - 1, bytes });
+  });
+}
+
 export const UPGRADE: MachineEntry = {
   type: "activate",
   from: 1,
@@ -111,6 +122,18 @@ export class AppReplica {
 
   apply(entry: Uint8Array): void {
     this.machine.apply(entry, { slot: slot(9), epoch: EPOCH, earlier: [] });
+  }
+
+  /** Returns the encoded round that a leader would append for this batch. */
+  run(batch: Batch): Uint8Array {
+    const { name, state, activeDefinition: definition } = this.machine;
+    const fork = new Fork({
+      ...{ name, state, definition, oracle: this.oracle.state },
+      ...{ enter: () => undefined, isLate: () => false, findWriteLimit: () => 0 },
+      timestamp: packTimestamp({ physicalMs: NOW_MS, logical: 0 }),
+    });
+    fork.run(batch);
+    return roundCodec.encode(fork.finish());
   }
 
   snapshot(): Uint8Array[] {

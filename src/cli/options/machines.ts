@@ -13,7 +13,7 @@ export interface MachinesFlags {
 export function addMachinesOption(command: Command): Command {
   return command.option(
     "--machines <module>",
-    "for an application whose log still has the inputs of commands: an ES module that exports the `machines` of startNode, and does not start a node",
+    "for an application whose log has compound entries or the inputs of commands: an ES module that exports the `machines` of startNode, and does not start a node",
   );
 }
 

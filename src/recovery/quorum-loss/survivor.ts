@@ -4,7 +4,6 @@ import type { OracleTables, SequenceState } from "../../oracle/rules/state.ts";
 import type { StoppedLog } from "../../paxos/storage/log-storage.ts";
 import type { Reporter } from "../reporter.ts";
 import { type ReplayMachines, readStoppedState, type StoppedState } from "../state/stopped-node.ts";
-import { sequencesIn } from "./commands.ts";
 
 type Sequences = ReadonlyMap<string, SequenceState>;
 
@@ -35,9 +34,7 @@ export async function readSurvivor(
     withUndecided: true,
     reporter,
     instances,
-    onShared: (command) => {
-      for (const key of sequencesIn(command)) uncertain.add(key);
-    },
+    uncertain,
     beforeEntry: ({ kind, origin }, previous, tables) => {
       // Only a recovery starts a ballot with a configuration entry and skips that many rounds.
       if (kind === "config" && origin.round - previous.round >= LEADERSHIPS_MAX)

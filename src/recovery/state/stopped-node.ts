@@ -2,6 +2,8 @@
  * Reads the oracle's state on a stopped cluster node from its newest snapshot and the later entries
  * that the node knows to be decided. Other nodes may have more entries.
  */
+
+import { StoredMachine } from "../../app/rules/stored-machine.ts";
 import { OracleError } from "../../base/errors.ts";
 import { usageError } from "../../base/exit-codes.ts";
 import { type Slot, slot } from "../../base/ids.ts";
@@ -9,6 +11,7 @@ import { InvariantViolation } from "../../base/invariant.ts";
 import { nodeDisk } from "../../disk/node-disk.ts";
 import { SnapshotReader } from "../../disk/snapshot-format.ts";
 import { envelopePart } from "../../envelope/envelope.ts";
+import { frameCodec } from "../../envelope/frame.ts";
 import type { StateMachine } from "../../log.ts";
 import { readFileDirectory } from "../../oracle/drivers/file.ts";
 import { OracleMachine } from "../../oracle/rules/machine.ts";
@@ -20,8 +23,10 @@ import type { SnapshotMeta } from "../../paxos/core/model/snapshot.ts";
 import { checkFinished, isLogDirectory } from "../../paxos/storage/directory.ts";
 import type { StoppedLog } from "../../paxos/storage/log-storage.ts";
 import { withStoppedLog } from "../../paxos/storage/offline/stopped-log.ts";
+import { sequencesIn } from "../quorum-loss/commands.ts";
 import { type Reporter, silentReporter } from "../reporter.ts";
-import { UndefinedMachines } from "./undefined-machines.ts";
+import { findUncertainKey } from "./uncertain-rounds.ts";
+import { isReadable, UndefinedMachines } from "./undefined-machines.ts";
 
 export interface StoppedState {
   readonly tables: OracleTables;
@@ -86,11 +91,10 @@ export interface StoppedStateOptions {
   readonly withUndecided?: boolean | undefined;
   /**
    * If set, entries that address both the oracle and other state machines are skipped, and their
-   * oracle commands are passed to this callback. Only the application knows whether they took
-   * effect.
+   * sequences are added to this set. Only the application knows whether they took effect.
    * @defaultValue such an entry is an error
    */
-  readonly onShared?: ((command: Uint8Array) => void) | undefined;
+  readonly uncertain?: Set<string> | undefined;
   /** Called for each entry after the snapshot; `previous` is the origin of the one before it. */
   readonly beforeEntry?: (entry: Entry, previous: Ballot, tables: OracleTables) => void;
   readonly reporter?: Reporter | undefined;
@@ -131,7 +135,7 @@ export async function readOracle(
 /**
  * @throws OracleError TSO_WRONG_FORMAT if the log is not an oracle's log, or was written by a newer
  * release; TSO_STORAGE if the snapshot that precedes the log cannot be read. ExitError if the
- * log has commands of a defined machine that is not in `instances`.
+ * outcome of a command depends on a machine that is not in `instances`.
  */
 export async function readStoppedState(
   log: StoppedLog,
@@ -139,7 +143,7 @@ export async function readStoppedState(
     instances,
     allowUnreplayed = false,
     withUndecided = false,
-    onShared,
+    uncertain,
     beforeEntry,
     reporter = silentReporter,
   }: StoppedStateOptions = {},
@@ -158,9 +162,10 @@ export async function readStoppedState(
   const machine = envelopePart(
     { oracle, ...machines },
     used,
-    onShared &&
+    uncertain &&
       ((parts) => {
-        for (const { channel, command } of parts) if (channel === "oracle") onShared(command);
+        for (const { channel, command } of parts)
+          if (channel === "oracle") for (const key of sequencesIn(command)) uncertain.add(key);
       }),
     absent,
   );
@@ -173,12 +178,32 @@ export async function readStoppedState(
       "TSO_STORAGE",
       `the log starts after entry ${image.compactedThrough}, but no snapshot of the earlier state can be read`,
     );
+  const advice =
+    instances === undefined
+      ? "specify --machines MODULE, an ES module that exports the `machines` of startNode"
+      : "add the missing machines to the module of --machines";
+  const checkCertain = ({ slot: at, payload }: Entry): void => {
+    if (!uncertain?.size || !isReadable(() => frameCodec.decode(payload))) return;
+    const [part, second] = frameCodec.decode(payload);
+    if (part === undefined || second !== undefined) return;
+    const target = Object.hasOwn(machines, part.channel)
+      ? machines[part.channel]
+      : absent.find(part);
+    if (!(target instanceof StoredMachine)) return;
+    const key = findUncertainKey(target, part.command, uncertain);
+    if (key !== undefined)
+      throw usageError(
+        `entry ${at} of machine ${part.channel} uses the sequence ${JSON.stringify(key)}, and its outcome depends on earlier compound entries of a hand-written machine: ${advice}`,
+      );
+  };
   let previous = snapshot?.origin ?? BALLOT_ZERO;
   await replay(log, { after: snapshot?.slot ?? slot(0), through }, (entry) => {
     const { slot: at, kind, origin, payload } = entry;
     beforeEntry?.(entry, previous, oracle.state);
     previous = origin;
-    if (kind === "app") machine.apply(payload, { slot: at, epoch: epochOf(origin), earlier: [] });
+    if (kind !== "app") return;
+    checkCertain(entry);
+    machine.apply(payload, { slot: at, epoch: epochOf(origin), earlier: [] });
   }).catch((error: unknown) => {
     // The envelope reports every exception of a machine as a bug, including a malformed entry.
     const isWrapped = error instanceof InvariantViolation && error.cause instanceof OracleError;
@@ -186,9 +211,7 @@ export async function readStoppedState(
   });
   const { unreplayed } = absent;
   if (unreplayed.length > 0 && !allowUnreplayed)
-    throw usageError(
-      `${describeUnreplayed(unreplayed)}: ${instances === undefined ? "specify --machines MODULE, an ES module that exports the `machines` of startNode" : "add the missing machines to the module of --machines"}`,
-    );
+    throw usageError(`${describeUnreplayed(unreplayed)}: ${advice}`);
   if (used.size > 0 && !used.has("oracle"))
     throw new OracleError(
       "TSO_WRONG_FORMAT",

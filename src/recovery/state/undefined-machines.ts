@@ -12,6 +12,7 @@ import type { OracleMachine } from "../../oracle/rules/machine.ts";
 export class UndefinedMachines implements AbsentMachines {
   readonly #oracle: OracleMachine;
   readonly #machines = new Map<string, RowlessMachine>();
+  readonly #handWritten = new Set<string>();
 
   constructor(oracle: OracleMachine) {
     this.#oracle = oracle;
@@ -22,9 +23,17 @@ export class UndefinedMachines implements AbsentMachines {
     return [...this.#machines].flatMap(([name, each]) => (each.hasInputs ? [name] : [])).sort();
   }
 
-  apply({ channel, command }: Part, at: AppliedAt): void {
+  /** Returns the machine to which an entry belongs, unless it is hand-written. */
+  find({ channel, command }: Part): StoredMachine | undefined {
+    if (this.#handWritten.has(channel)) return undefined;
     if (this.#machines.has(channel) || isReadable(() => entryCodec.decode(command)))
-      this.#open(channel).apply(command, at);
+      return this.#open(channel);
+    this.#handWritten.add(channel);
+    return undefined;
+  }
+
+  apply(part: Part, at: AppliedAt): void {
+    this.find(part)?.apply(part.command, at);
   }
 
   stage(channel: string): RestoreSink {
@@ -68,7 +77,7 @@ class RowlessMachine extends StoredMachine {
   }
 }
 
-function isReadable(read: () => unknown): boolean {
+export function isReadable(read: () => unknown): boolean {
   try {
     read();
     return true;

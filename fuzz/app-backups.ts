@@ -21,6 +21,7 @@ import {
   INPUTS,
   NOW_MS,
   toEntry,
+  toParts,
   UPGRADE,
 } from "../test/support/app-replica.ts";
 import { fromHex, repairSnapshot, unlessWrongFormat } from "../test/support/decoding.ts";
@@ -34,6 +35,9 @@ const NODE = { clusterId: HEAD.clusterId, node: ALONE.id, address: ALONE.address
 const upgraded = new AppReplica();
 for (const entry of [UPGRADE, toEntry(createBatch(100, INPUTS.slice(0, 1)))])
   upgraded.apply(entryCodec.encode(entry));
+// One round is applied, and the next one lacks its last part.
+const round = upgraded.run(createBatch(200, INPUTS.slice(-1)));
+for (const part of [...toParts(round), ...toParts(round, 2, 1).slice(0, 1)]) upgraded.apply(part);
 const CHUNKS = [...encodeState(upgraded.machine.state)];
 const files = await Promise.all(
   [new AppReplica(), upgraded].map((replica) => toFile(replica.snapshot())),

@@ -2,13 +2,15 @@
  * Fuzzes the path of a forwarded command: the messages between application nodes, their releases,
  * the log entries of a defined machine, and the inputs of its commands. Each input must be rejected
  * with TSO_WRONG_FORMAT and change nothing, or have the same effect on a replica that has applied
- * the log and on one that was restored from a snapshot, without leaving a gap.
+ * the log and on one that was restored from a snapshot, without leaving a gap. A damaged round
+ * may stop a replica halfway or contain any rows, but must have the same effect on every replica.
  */
 import { deepStrictEqual, ok } from "node:assert";
 import { listVersions, planActivation } from "../src/app/activation.ts";
 import { findDivergence } from "../src/app/divergence.ts";
 import { type AppMessage, messageCodec, releaseCodec } from "../src/app/messages.ts";
-import { entryCodec, type MachineEntry } from "../src/app/rules/entries.ts";
+import { type Batch, entryCodec, type MachineEntry } from "../src/app/rules/entries.ts";
+import { EMPTY_ROUND, roundCodec } from "../src/app/rules/round.ts";
 import {
   AppReplica,
   checkSameChunks,
@@ -16,6 +18,7 @@ import {
   DEFINITION,
   INPUTS,
   toEntry,
+  toParts,
   UPGRADE,
 } from "../test/support/app-replica.ts";
 import { checkDecoder, fromHex, unlessWrongFormat } from "../test/support/decoding.ts";
@@ -39,6 +42,8 @@ const batches = [
 const rpc = { nonce: 2 ** 52, id: 1, message: fromHex("0801") };
 const messages: readonly AppMessage[] = [
   ...batches.map((batch) => ({ type: "calls", machine: "ledger", batch }) as const),
+  { type: "offer", machine: "ledger", batch, deadlineMs: 10_000, isResent: true },
+  { type: "consent", machine: "ledger", isGiven: true },
   { type: "request", ...rpc, path: "/tsoracle.v1.TsoService/GetTs" },
   { type: "response", ...rpc, code: 0, details: "é" },
   { type: "report", compactedThrough: 5, machines: [{ name: "ledger", checks }] },
@@ -49,12 +54,21 @@ const entries: readonly MachineEntry[] = [
   { type: "activate", from: 1, to: { version: 1, commands: ["note"] } },
   { type: "check", hash, numbersHash },
 ];
+const writes = roundCodec.decode(initial.run(batch)).batches[0]?.calls[0]?.writes;
+ok(writes?.length);
+const activation = { to: { ...active, version: 2 }, migration: { tables: ["invoices"], writes } };
+const rounds = [
+  ...batches.map((each) => initial.run(each)),
+  roundCodec.encode({ ...EMPTY_ROUND, activation }),
+];
 
 await main({
   name: "app-commands",
   corpus: [
     ...messages.map(messageCodec.encode),
     ...entries.map(entryCodec.encode),
+    ...rounds,
+    ...[1, 2].flatMap((count) => toParts(initial.run(batch), count)),
     releaseCodec.encode([{ name: "ledger", versions: VERSIONS }]),
     ...INPUTS,
   ],
@@ -68,8 +82,12 @@ await main({
   ].map(fromHex),
   run: (bytes) => {
     // Applying an entry is slow, so damaged messages and entries are not also tried as inputs.
-    if (bytes[0] !== PAIR) ok(checkEntry(entryCodec.encode(toEntry(createBatch(100, [bytes])))));
-    if (checkDecoder(entryCodec, bytes) === "decoded") checkEntry(bytes);
+    if (bytes[0] !== PAIR) checkBatch(createBatch(100, [bytes]));
+    if (checkDecoder(roundCodec, bytes) === "decoded") checkParts(toParts(bytes, 2));
+    if (checkDecoder(entryCodec, bytes) === "decoded") {
+      if (entryCodec.decode(bytes).type === "effects") checkParts([bytes]);
+      else checkEntry(bytes);
+    }
     if (checkDecoder(messageCodec, bytes) === "decoded") checkMessage(messageCodec.decode(bytes));
     if (checkDecoder(releaseCodec, bytes) === "decoded")
       for (const { versions } of releaseCodec.decode(bytes)) {
@@ -81,8 +99,7 @@ await main({
 });
 
 function checkMessage(message: AppMessage): void {
-  // A leader proposes every batch that it can decode, so a rejection would stop all nodes.
-  if (message.type === "calls") ok(checkEntry(entryCodec.encode(toEntry(message.batch))));
+  if (message.type === "calls" || message.type === "offer") checkBatch(message.batch);
   if (message.type !== "report") return;
   for (const theirs of message.machines) {
     const members = [checks, theirs.checks, checks].map((checks, id) => ({
@@ -91,6 +108,25 @@ function checkMessage(message: AppMessage): void {
       checks,
     }));
     ok(!findDivergence(checks, members)?.isOutvoted, "one report of three cannot stop a node");
+  }
+}
+
+/** A leader proposes every batch that it can decode, so a rejection would stop all nodes. */
+function checkBatch(batch: Batch): void {
+  if (batch.calls.length > 0) ok(checkEntry(entryCodec.encode(toEntry(batch))));
+  ok(toParts(initial.run(batch)).every(checkEntry));
+}
+
+/** One of the two replicas restarts after each part. */
+function checkParts(parts: readonly Uint8Array[]): void {
+  const replayed = new AppReplica();
+  let restored = new AppReplica(SNAPSHOT);
+  for (const part of parts) {
+    const isApplied = apply(replayed, part);
+    deepStrictEqual(apply(restored, part), isApplied);
+    if (!isApplied) return;
+    restored = new AppReplica(restored.snapshot());
+    checkSameChunks(restored.snapshot(), replayed.snapshot(), "the replicas differ");
   }
 }
 
@@ -104,7 +140,7 @@ function checkEntry(entry: Uint8Array): boolean {
   if (!isApplied) checkSameChunks(after, SNAPSHOT, "a rejected entry has changed the state");
   replayed.checkGapless();
   checkSameChunks(new AppReplica(after).snapshot(), after, "a restart changes the state");
-  if (isApplied && entryCodec.decode(entry).type === "calls") {
+  if (isApplied && ["calls", "effects"].includes(entryCodec.decode(entry).type)) {
     const { hash } = replayed.machine.state;
     replayed.apply(entry);
     deepStrictEqual(replayed.machine.state.hash, hash, "a repeated batch has run again");

@@ -8,7 +8,12 @@ import { epoch } from "../src/base/epoch.ts";
 import { messageOf, OracleError } from "../src/base/errors.ts";
 import { invariant } from "../src/base/invariant.ts";
 import { envelope } from "../src/envelope/envelope.ts";
-import { entryOutcomeCodec, frameCodec, type Part } from "../src/envelope/frame.ts";
+import {
+  encodeEffectsFrame,
+  entryOutcomeCodec,
+  frameCodec,
+  type Part,
+} from "../src/envelope/frame.ts";
 import type { StateMachine } from "../src/log.ts";
 import { takeBlocks } from "../src/oracle/blocks.ts";
 import { commandCodec } from "../src/oracle/rules/codec.ts";
@@ -48,7 +53,7 @@ const anyParts = fc.oneof(
 );
 const entries = fc
   .sample(anyParts, { numRuns: 300, seed: 1 })
-  .map((parts) => frameCodec.encode(parts));
+  .map((parts, index) => (index % 4 === 0 ? encodeEffectsFrame(parts) : frameCodec.encode(parts)));
 
 await main({
   name: "envelope",

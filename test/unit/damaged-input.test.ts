@@ -7,6 +7,7 @@ import { crc32 } from "node:zlib";
 import { expect, onTestFinished, test } from "vitest";
 import { entryCodec } from "../../src/app/rules/entries.ts";
 import { createState, restoreChunk } from "../../src/app/rules/state.ts";
+import { decodeWrites } from "../../src/app/rules/writes.ts";
 import { encodeUtf8 } from "../../src/base/encoding/bytes.ts";
 import { EPOCH_ZERO, epochFromParts } from "../../src/base/epoch.ts";
 import { envelope } from "../../src/envelope/envelope.ts";
@@ -18,7 +19,14 @@ import { readNewAddresses } from "../../src/paxos/storage/new-addresses.ts";
 import { encodeBackup, StateFileReader } from "../../src/recovery/backup-file.ts";
 import { readReceipt } from "../../src/recovery/rust/takeover-receipt.ts";
 import { FaultyDisk } from "../../src/testing/faulty-disk.ts";
-import { AppReplica, createBatch, INPUTS, NOW_MS, toEntry } from "../support/app-replica.ts";
+import {
+  AppReplica,
+  createBatch,
+  INPUTS,
+  NOW_MS,
+  toEntry,
+  toParts,
+} from "../support/app-replica.ts";
 import { fromHex } from "../support/decoding.ts";
 import { at, chunksOf } from "../support/oracle/oracle-life.ts";
 
@@ -100,4 +108,30 @@ test.each([
   const head = { exportedAtMs: NOW_MS, entry, clusterId: "" };
   for await (const bytes of encodeBackup(head, snapshot.capture().chunks())) reader.push(bytes);
   expect(() => reader.finish()).toThrow(`TSO_WRONG_FORMAT: the backup is at ${found}`);
+});
+
+test("a truncated round is rejected, and changes nothing", () => {
+  const replica = new AppReplica();
+  const [before, round] = [replica.snapshot(), replica.run(createBatch(100, INPUTS.slice(0, 1)))];
+  for (let length = 0; length < round.length; length++)
+    for (const part of toParts(round.subarray(0, length)))
+      expect(() => replica.apply(part)).toThrow("TSO_WRONG_FORMAT");
+  expect(replica.snapshot()).toEqual(before);
+});
+
+test("a round that repeats an applied call is rejected", () => {
+  const replica = new AppReplica();
+  const round = replica.run(createBatch(100, INPUTS.slice(-1)));
+  for (const part of toParts(round)) replica.apply(part);
+  for (const part of toParts(round, 1, 1))
+    expect(() => replica.apply(part)).toThrow(/TSO_WRONG_FORMAT: .* call 100/);
+});
+
+test.each([
+  ["half a header", "010001"],
+  ["half a row", "010001000002740101"],
+  ["no key", "0100000000017401"],
+  ["null as its key", "01000100000174c001"],
+])("a write with %s is rejected", (_, hex) => {
+  expect(() => [...decodeWrites(fromHex(hex))]).toThrow("TSO_WRONG_FORMAT");
 });

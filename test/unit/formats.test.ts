@@ -3,19 +3,30 @@
  * keep: a file in `test/fixtures/formats` for each format, in hex or as text. Those of the oracle's
  * commands, outcomes and changes, of the log's messages and entries, and of a journal's frames are
  * in the tests of their codecs: `codec.test.ts`, `claim-codec.test.ts`, `frame.test.ts`.
+ *
+ * `FREEZE=NAME npx vitest run test/unit/formats.test.ts` writes the file of an unreleased format.
  */
 import { readFileSync, writeFileSync } from "node:fs";
 import { expect, test } from "vitest";
 import { messageCodec, releaseCodec } from "../../src/app/messages.ts";
 import { entryCodec } from "../../src/app/rules/entries.ts";
+import { EMPTY_ROUND, roundCodec } from "../../src/app/rules/round.ts";
 import { toStoredRow } from "../../src/app/rules/rows.ts";
 import type { CallResult } from "../../src/app/rules/sessions.ts";
-import { createState, encodeState, openRows, restoreChunk } from "../../src/app/rules/state.ts";
+import {
+  createState,
+  encodeState,
+  type MachineState,
+  openRows,
+  restoreChunk,
+} from "../../src/app/rules/state.ts";
 import { decodeValue, encodeValue } from "../../src/app/rules/values.ts";
+import { decodeWrites, type Write, WriteSet } from "../../src/app/rules/writes.ts";
 import { encodeUtf8 } from "../../src/base/encoding/bytes.ts";
 import { epoch } from "../../src/base/epoch.ts";
 import { type NodeId, slot } from "../../src/base/ids.ts";
 import { readLostRequest, textOf } from "../../src/client/sequences/lost-request.ts";
+import { encodeEffectsFrame, frameCodec } from "../../src/envelope/frame.ts";
 import { baseFrameOf, frameOf, imageCodec } from "../../src/oracle/drivers/file-ops.ts";
 import { MOVED_TO, readMove, writeMove } from "../../src/oracle/drivers/moved.ts";
 import { exportBytes } from "../../src/oracle/portable.ts";
@@ -144,7 +155,82 @@ function chunksOfMachine(): Uint8Array[] {
   return [...encodeState(state)];
 }
 
+function encodeWrites(writes: readonly Write[]): Uint8Array {
+  const set = new WriteSet(() => 0);
+  for (const { table, key, row } of writes) set.write(table, key, row);
+  return new Uint8Array(set.encode());
+}
+
+function restoreMachine(frozen: Uint8Array) {
+  const state = createState();
+  for (const chunk of decodeValue(frozen) as Uint8Array[]) restoreChunk(state, chunk);
+  return state;
+}
+
+const WRITES: readonly Write[] = [
+  { table: "invoices", key: ["é", 1n], row: toStoredRow(encodeValue("a row", "é")) },
+  { table: "drafts", key: 7, row: undefined },
+];
+const writes = encodeWrites(WRITES);
+const call = {
+  command: "issue",
+  timestamp: 2n ** 60n,
+  numbers: [{ key: "é", start: 2n, count: 3 }],
+};
+
 const FORMATS: Readonly<Record<string, Rows>> = {
+  effects: {
+    ...rows(encodeEffectsFrame, frameCodec.decode, {
+      envelope: [{ channel: "ledger", command: Uint8Array.of(1) }],
+    }),
+    ...coded(entryCodec, {
+      part: { type: "effects", base: 7, index: 2, isLast: true, bytes: Uint8Array.of(1) },
+    }),
+    ...rows(encodeWrites, (frozen) => [...decodeWrites(frozen)], { writes: WRITES }),
+    ...coded(roundCodec, {
+      switch: EMPTY_ROUND,
+      activation: { ...EMPTY_ROUND, activation: { to: active } },
+      migration: {
+        ...EMPTY_ROUND,
+        activation: { to: active, migration: { tables: ["invoices"], writes } },
+      },
+      calls: {
+        sequences: [
+          { key: "é", before: { first: 1n, next: 2n }, after: { first: 1n, next: 5n } },
+          { key: "absent" },
+        ],
+        batches: [
+          {
+            session,
+            waitingFrom: 3,
+            calls: [
+              {
+                ...{ ...call, serial: 4, isRepeatable: true, writes: new Uint8Array() },
+                result: { type: "failed", code: "TSO_COMMAND_FAILED", detail: "é" },
+              },
+              {
+                ...{ ...call, serial: 5, isRepeatable: false, writes },
+                result: { type: "returned", value: Uint8Array.of(1) },
+              },
+            ],
+          },
+        ],
+      },
+    }),
+    ...rows(
+      (progress: Pick<MachineState, "revision" | "switchedAt" | "staged">) =>
+        encodeValue("chunks", [...encodeState({ ...createState(), ...progress })]),
+      (frozen) => {
+        const { revision, switchedAt, staged } = restoreMachine(frozen);
+        return { revision, switchedAt, staged };
+      },
+      { snapshot: { revision: 7, switchedAt: 9, staged: [Uint8Array.of(1), Uint8Array.of(2)] } },
+    ),
+    ...coded(messageCodec, {
+      offer: { type: "offer", machine: "ledger", batch, deadlineMs: 10_000, isResent: true },
+      consent: { type: "consent", machine: "ledger", isGiven: true },
+    }),
+  },
   application: {
     ...coded(entryCodec, {
       calls: { type: "calls", batch, timestamp: 2n ** 60n },
@@ -166,11 +252,7 @@ const FORMATS: Readonly<Record<string, Rows>> = {
     }),
     ...rows(
       (chunks: readonly Uint8Array[]) => encodeValue("chunks", chunks),
-      (frozen) => {
-        const state = createState();
-        for (const chunk of decodeValue(frozen) as Uint8Array[]) restoreChunk(state, chunk);
-        return [...encodeState(state)];
-      },
+      (frozen) => [...encodeState(restoreMachine(frozen))],
       { snapshot: chunksOfMachine() },
     ),
   },
@@ -372,10 +454,17 @@ const cases = Object.entries(FORMATS).flatMap(([format, all]) =>
   Object.entries(all).map(([name, row]) => [format, name, row] as const),
 );
 
+for (const [format, all] of Object.entries(FORMATS)) {
+  if (format !== process.env["FREEZE"]) continue;
+  const frozen: Record<string, string> = {};
+  for (const [name, row] of Object.entries(all)) frozen[name] = toFrozen(await row.write());
+  writeFileSync(fileOf(format), `${JSON.stringify(frozen, undefined, 2)}\n`);
+}
+
 test.each(cases)("%s: %s", async (format, name, row) => {
   const frozen = frozenIn(format)[name] ?? "";
   const written = await row.write();
-  expect(typeof written === "string" ? written : toHex(written), CHANGED).toBe(frozen);
+  expect(toFrozen(written), CHANGED).toBe(frozen);
   const found = await row.read(typeof written === "string" ? encodeUtf8(frozen) : fromHex(frozen));
   expect(unbuffered(found), "the frozen form means something else now").toEqual(row.value);
 });
@@ -385,7 +474,13 @@ test.each(Object.entries(FORMATS))("every frozen value of %s has a row", (format
 });
 
 function frozenIn(format: string): Readonly<Record<string, string>> {
-  return JSON.parse(
-    readFileSync(new URL(`../fixtures/formats/${format}.json`, import.meta.url), "utf8"),
-  );
+  return JSON.parse(readFileSync(fileOf(format), "utf8"));
+}
+
+function fileOf(format: string): URL {
+  return new URL(`../fixtures/formats/${format}.json`, import.meta.url);
+}
+
+function toFrozen(written: string | Uint8Array): string {
+  return typeof written === "string" ? written : toHex(written);
 }

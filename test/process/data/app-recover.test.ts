@@ -1,14 +1,17 @@
 /** The offline commands on the data directory of an application. */
+import { spawnSync } from "node:child_process";
 import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { fileURLToPath } from "node:url";
 import { expect, onTestFinished, test } from "vitest";
-import { startNode } from "../../../src/app/index.ts";
+import { defineMachine, restoreBackup, startNode, table } from "../../../src/app/index.ts";
 import { silentLogger } from "../../../src/base/logger.ts";
+import { unpack } from "../../support/disk/unpack.ts";
 import { runInProcess } from "../../support/in-process.ts";
 import { machines } from "../../support/ledger-machines.ts";
 import { reservePorts } from "../../support/processes/ports.ts";
+import { unpackReleasedBuild } from "../../support/processes/released-build.ts";
 
 const MODULE = fileURLToPath(new URL("../../support/ledger-machines.ts", import.meta.url));
 const common = { machines, logger: silentLogger };
@@ -19,13 +22,74 @@ function createRoot(): string {
   return root;
 }
 
-test("offline commands count the numbers that commands allocated, or refuse the log", async () => {
+/** A single node of that release has issued the orders a, b and c, and logged their inputs. */
+function unpackInputs(root: string): string {
+  const archive = new URL("../../fixtures/released/41f72d67/application.tar.gz", import.meta.url);
+  unpack(fileURLToPath(archive), root);
+  return join(root, "application");
+}
+
+async function listSequences(directory: string): Promise<string> {
+  const { stdout, stderr } = await runInProcess(["seq", "list", "--data-dir", directory]);
+  return stdout || stderr;
+}
+
+test("offline commands read effects without any code, and an earlier release refuses them", async () => {
   const root = createRoot();
   const directory = join(root, "data");
   {
     await using node = await startNode({ ...common, directory, init: true });
     for (const order of ["a", "b", "c"]) await node.machines.ledger.issue({ order });
   }
+  expect(await listSequences(directory)).toBe("invoices\t1\t4\n");
+  const run = async (...args: string[]) =>
+    JSON.parse((await runInProcess([...args, "--data-dir", directory, "--json"])).stdout);
+  expect(await run("export", join(root, "export"))).toMatchObject({
+    sequences: 1,
+    leftOut: ["ledger"],
+  });
+  const { stdout } = await runInProcess(["doctor", "--data-dir", directory]);
+  expect(stdout).toContain("1 sequences");
+  expect(stdout).not.toContain("not replayed");
+
+  const earlier = [unpackReleasedBuild(createRoot(), "417c71f9"), "export", join(root, "earlier")];
+  expect(
+    spawnSync(process.execPath, [...earlier, "--data-dir", directory], { encoding: "utf8" }),
+  ).toMatchObject({ status: 1, stderr: expect.stringContaining("format 101") });
+});
+
+test("a log of inputs switches in one short run, after which its command can be edited", async () => {
+  const root = createRoot();
+  const [directory, restored, file] = [unpackInputs(root), join(root, "new"), join(root, "backup")];
+  {
+    await using node = await startNode({ ...common, directory });
+    expect(await node.machines.ledger.issue({ order: "d" })).toBe(4n);
+  }
+  expect(await listSequences(directory)).toBe("invoices\t1\t5\n");
+  const ledger = defineMachine({
+    state: { invoices: table<string, bigint>() },
+    commands: { issue: (_, __, tx) => -tx.nextNumber("invoices") },
+  });
+  const runEdited = async (directory: string, backup?: string): Promise<bigint> => {
+    await using node = await startNode({ ...common, machines: { ledger }, directory });
+    const rows = await node.read(({ ledger }) =>
+      [..."abcd"].map((key) => ledger.invoices.get(key)),
+    );
+    expect(rows).toEqual([1n, 2n, 3n, 4n]);
+    await expect
+      .poll(() => node.status().machines)
+      .toMatchObject([{ canEditCommands: true, problems: [] }]);
+    if (backup !== undefined) await node.backup(backup);
+    return await node.machines.ledger.issue();
+  };
+  expect(await runEdited(directory, file)).toBe(-5n);
+  await restoreBackup({ file, directory: restored, skip: 10 });
+  expect(await runEdited(restored)).toBe(-15n);
+});
+
+test("offline commands replay inputs with the application's code, or refuse the log", async () => {
+  const root = createRoot();
+  const directory = unpackInputs(root);
   const [other, none] = [join(root, "other.mjs"), join(root, "none.mjs")];
   writeFileSync(other, "export const machines = {};");
   writeFileSync(none, "export const ledger = {};");
@@ -46,37 +110,48 @@ test("offline commands count the numbers that commands allocated, or refuse the 
   expect(doctor.stdout).toMatch(/^channels +oracle, ledger\nnot replayed .*ledger/m);
 });
 
-test("an application that lost its majority continues with its rows and dense numbers", async () => {
-  const root = createRoot();
-  const peers = (await reservePorts(3)).map((port, at) => `${at + 1}=127.0.0.1:${port}`).join();
-  const start = async (id: number) => {
-    const node = await startNode({ ...common, directory: join(root, `${id}`), id, peers });
-    onTestFinished(() => node.close());
-    return node;
-  };
-  const nodes = await Promise.all([start(1), start(2), start(3)]);
-  for (const order of ["a", "b", "c"]) await nodes[0].machines.ledger.issue({ order });
-  const before = await nodes[0].oracle.getTs();
-  await Promise.all(nodes.map((node) => node.close()));
+test.each(["effects", "inputs"] as const)(
+  "a log of %s survives the loss of its majority",
+  async (kind) => {
+    const root = createRoot();
+    const peers = (await reservePorts(3)).map((port, at) => `${at + 1}=127.0.0.1:${port}`).join();
+    const start = async (id: number, replication?: typeof kind) => {
+      const node = await startNode({
+        ...common,
+        directory: join(root, `${id}`),
+        id,
+        peers,
+        replication,
+      });
+      onTestFinished(() => node.close());
+      return node;
+    };
+    const nodes = await Promise.all([start(1, kind), start(2, kind), start(3, kind)]);
+    for (const order of ["a", "b", "c"]) await nodes[0].machines.ledger.issue({ order });
+    const before = await nodes[0].oracle.getTs();
+    await Promise.all(nodes.map((node) => node.close()));
 
-  const recover = (...args: string[]) =>
-    runInProcess(["recover", "--data-dir", join(root, "1"), "--json", ...args]);
-  expect((await recover("--nothing-is-missing")).code).toBe(2);
-  const recovered = await recover("--nothing-is-missing", "--machines", MODULE);
-  expect(JSON.parse(recovered.stdout)).toMatchObject({ machines: ["ledger"], sequences: 1 });
+    const recover = (...args: string[]) =>
+      runInProcess(["recover", "--data-dir", join(root, "1"), "--json", ...args]);
+    const module = kind === "inputs" ? ["--machines", MODULE] : [];
+    if (kind === "inputs") expect((await recover("--nothing-is-missing")).code).toBe(2);
+    const recovered = await recover("--nothing-is-missing", ...module);
+    expect(JSON.parse(recovered.stdout)).toMatchObject({ machines: ["ledger"], sequences: 1 });
 
-  const survivor = await start(1);
-  expect(await survivor.machines.ledger.issue({ order: "b" })).toBe(2n);
-  expect(await survivor.machines.ledger.issue({ order: "d" })).toBe(4n);
-  expect(await survivor.machines.ledger.issue({ order: "e", key: "notes" })).toBe(1n);
-  expect(await survivor.oracle.getTs()).toBeGreaterThan(before);
-  await survivor.close();
+    const survivor = await start(1, kind);
+    expect(await survivor.machines.ledger.issue({ order: "b" })).toBe(2n);
+    expect(await survivor.machines.ledger.issue({ order: "d" })).toBe(4n);
+    expect(await survivor.machines.ledger.issue({ order: "e", key: "notes" })).toBe(1n);
+    expect(await survivor.oracle.getTs()).toBeGreaterThan(before);
+    await survivor.close();
 
-  // A repeated run counts from the values before the first, and includes what was issued since.
-  expect((await recover("--skip", "10")).code).toBe(2);
-  expect((await recover("--skip", "10", "--machines", MODULE)).code).toBe(0);
-  const raised = await start(1);
-  expect(await raised.machines.ledger.issue({ order: "d" })).toBe(4n);
-  expect(await raised.machines.ledger.issue({ order: "f" })).toBe(14n);
-  expect(await raised.machines.ledger.issue({ order: "g", key: "notes" })).toBe(2n);
-});
+    // A repeated run counts from the values before the first, and includes what was issued since.
+    if (kind === "inputs") expect((await recover("--skip", "10")).code).toBe(2);
+    expect((await recover("--skip", "10", ...module)).code).toBe(0);
+    const raised = await start(1);
+    expect(await raised.machines.ledger.issue({ order: "d" })).toBe(4n);
+    expect(await raised.machines.ledger.issue({ order: "f" })).toBe(14n);
+    expect(await raised.machines.ledger.issue({ order: "g", key: "notes" })).toBe(2n);
+    await expect.poll(() => raised.status().machines[0]?.canEditCommands).toBe(true);
+  },
+);

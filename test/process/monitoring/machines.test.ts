@@ -28,8 +28,8 @@ afterEach(async () => {
   await processes.end();
 });
 
-test("a command that stores a random number is reported within 10 s", async () => {
-  const { ledger } = await startCluster();
+test("a random number in a log of inputs is reported within 10 s", async () => {
+  const { ledger } = await startCluster("inputs");
   await ledger.store("a");
   await expect.poll(() => run("status")).toMatch(/^ok: .*(\nledger +\d +1 +1 +1 +active){3}\n$/s);
   expect(await readMetric("differing_replicas")).toEqual([0, 0, 0]);
@@ -104,7 +104,7 @@ test("a cluster without machines has no table and no fields for them", async () 
 });
 
 /** Returns a function that starts a node, or restarts it with other machines. */
-async function prepareCluster() {
+async function prepareCluster(replication?: "inputs") {
   const ports = await reservePorts(IDS.length);
   const peers = IDS.map((id) => `${id}=127.0.0.1:${ports[id - 1]}`).join(",");
   const directory = processes.directory();
@@ -115,14 +115,15 @@ async function prepareCluster() {
       oracle: { listen: "127.0.0.1:0" },
       monitoring: { listen: "127.0.0.1:0" },
       deadlineMs: 60_000,
+      replication,
     });
     nodes.set(id, node);
     return node;
   };
 }
 
-async function startCluster() {
-  const start = await prepareCluster();
+async function startCluster(replication?: "inputs") {
+  const start = await prepareCluster(replication);
   const machines = { ledger: first };
   const [node] = await Promise.all([start(1, machines), start(2, machines), start(3, machines)]);
   return { ledger: node.machines.ledger, start };

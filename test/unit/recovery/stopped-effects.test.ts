@@ -18,8 +18,8 @@ let world: NodeWorld;
 afterEach(() => world.end());
 
 class Orders extends ListMachine {
-  override apply(...[, at]: Parameters<ListMachine["apply"]>): Uint8Array {
-    return super.apply(order.command, at);
+  override apply(): Uint8Array {
+    return super.apply(order.command);
   }
 
   check(): undefined {}

@@ -6,10 +6,9 @@ import { OracleError } from "../../src/base/errors.ts";
 import type { NodeId } from "../../src/base/ids.ts";
 import { createPrng } from "../../src/base/prng.ts";
 import { TestCluster } from "../../src/testing/index.ts";
-import { type Entry, v1, v1b, v2 } from "../support/ledger-releases.ts";
+import { createReleases, type Entry } from "../support/ledger-releases.ts";
 import { property } from "../support/property.ts";
 
-const RELEASES = [v1, v1b, v2];
 const FAILURES = [
   "app/before-forward=drop@2",
   "app/before-forward=drop@30%",
@@ -40,6 +39,8 @@ const step = fc.oneof(
   }),
   kind(4, "read", { node }),
   kind(3, "timestamp", { node }),
+  kind(4, "number", { node }),
+  kind(1, "allow-switch", { node }),
   kind(10, "pass", { ms: fc.constantFrom(1, 5, 15, 40, 300, 1_500) }),
   kind(2, "kill", { node }),
   kind(2, "restart", { node }),
@@ -50,7 +51,9 @@ const step = fc.oneof(
   kind(1, "release", { node }),
   kind(3, "upgrade", { node, by: fc.constantFrom(1, 2) }),
   kind(1, "join", { node }),
-  kind(1, "change", { node, change: fc.constantFrom("promote" as const, "demote" as const) }),
+  kind(1, "change", { node, change: fc.constantFrom("promote", "demote") }),
+  kind(1, "remove", { node }),
+  kind(2, "interrupt-round", { node, action: fc.constantFrom("kill", "delay") }),
 );
 type Step = typeof step extends fc.Arbitrary<infer T> ? T : never;
 
@@ -62,28 +65,66 @@ interface Operation<T> {
   error?: unknown;
 }
 
+type Receipt = readonly [number: bigint, mark: string];
+type Row = readonly [bigint, Entry];
+type Release = { ledger: ReturnType<typeof createReleases<Receipt>>["v2"] };
+
+/** Gives each start of a node different code, and each run of a command a different value. */
+class Builds {
+  canEdit: boolean;
+  readonly #prng = createPrng(2);
+  #edits = 0;
+
+  constructor(canEdit: boolean) {
+    this.canEdit = canEdit;
+  }
+
+  of(release: number): () => Release {
+    return () => {
+      const edit = this.canEdit ? ++this.#edits : 0;
+      const { v1, v1b, v2 } = createReleases<Receipt>((number, { isRandom }) => {
+        const mark = `${edit}/${isRandom ? this.#prng.next() : ""}`;
+        return { result: [number, mark], mark };
+      });
+      return { ledger: [v1, v1b, v2][release] as typeof v2 };
+    };
+  }
+}
+
 class Run {
-  readonly cluster: TestCluster<{ ledger: typeof v2 }>;
-  readonly calls: (Operation<bigint> & { readonly process: object })[] = [];
-  readonly reads: Operation<number>[] = [];
+  readonly cluster: TestCluster<Release>;
+  readonly calls: (Operation<Receipt> & { readonly process: object })[] = [];
+  /** The highest number that each read found, or -1. */
+  readonly reads: Operation<bigint>[] = [];
+  /** All rows of each read. */
+  readonly seen: (readonly Row[])[] = [];
+  /** The numbers that `getSeq` took from the ledger's sequence. */
+  readonly numbers: Operation<bigint>[] = [];
   readonly timestamps: Operation<bigint>[] = [];
+  readonly maybeRemoved = new Set<number>();
   readonly releases = new Map<number, number>();
   readonly #prng = createPrng(1);
+  readonly #builds: Builds;
+  #isSwitchAllowed: boolean;
   #clock = 0;
 
-  constructor(cluster: Run["cluster"]) {
+  constructor(cluster: Run["cluster"], builds: Builds) {
+    this.#builds = builds;
+    this.#isSwitchAllowed = builds.canEdit;
     this.cluster = cluster;
   }
 
   async take(step: Step): Promise<void> {
     const { cluster } = this;
     if (step.type === "pass") return cluster.pass(step.ms);
+    if (step.type === "allow-switch") return this.allowSwitch();
     // Half of the failures hit the leader.
     const id = cluster.ids[step.node] ?? cluster.leader ?? 1;
     if (step.type === "restart") return cluster.ids.forEach((each) => void cluster.restart(each));
     if (step.type === "release") return cluster.release();
     if (!cluster.isRunning(id)) return;
     const running = cluster.node(id);
+    this.#builds.canEdit ||= running.status().machines[0]?.canEditCommands === true;
     switch (step.type) {
       case "call":
         if (step.garbles) this.#garble(id);
@@ -96,7 +137,16 @@ class Run {
         return this.#track(
           this.reads,
           {},
-          running.read(({ ledger }) => ledger.records.size),
+          running.read(({ ledger }) => {
+            this.seen.push(ledger.records.entries());
+            return ledger.records.keys().at(-1) ?? -1n;
+          }),
+        );
+      case "number":
+        return this.#track(
+          this.numbers,
+          {},
+          running.oracle.getSeq("records").then(({ start }) => start),
         );
       case "timestamp":
         return this.#track(this.timestamps, {}, running.oracle.getTs());
@@ -110,19 +160,47 @@ class Run {
       case "arm":
         return cluster.arm(id, step.failure);
       case "upgrade": {
-        const release = Math.min(2, (this.releases.get(id) ?? 0) + step.by);
+        const by = this.maybeRemoved.has(id) ? 2 : step.by;
+        const release = Math.min(2, (this.releases.get(id) ?? 0) + by);
         this.releases.set(id, release);
-        return void (await cluster.deploy(id, { ledger: RELEASES[release] ?? v2 }));
+        return void (await cluster.deploy(id, this.#builds.of(release)));
       }
       case "join":
         if (cluster.ids.length > 3) return;
         this.releases.set(4, 2);
-        return void (await cluster.join({ ledger: v2 }));
+        return void (await cluster.join(this.#builds.of(2)));
+      case "interrupt-round":
+        cluster.arm("leader", `app/before-part=${step.action}@2`);
+        this.call(id, {});
+        return cluster.pass(40);
+      case "remove": {
+        // Without a serving leader and responsive members, nearly every removal would be refused.
+        await this.heal();
+        await cluster.pass(500);
+        if (cluster.node(id).status().members.length === 0) return; // It has not joined yet.
+        this.maybeRemoved.add(id);
+        const { log } = cluster.node(await cluster.serves());
+        this.call(id, {});
+        void log.changeMembers({ type: "remove", id: cluster.node(id).log.node });
+        return cluster.pass(15);
+      }
       case "change":
         if (cluster.leader !== undefined)
           void cluster
             .node(cluster.leader)
             .log.changeMembers({ type: step.change, id: id as NodeId });
+    }
+  }
+
+  /** Restarts the nodes without `replication: "inputs"`, and lets later steps disturb the switch. */
+  async allowSwitch(): Promise<void> {
+    if (this.#isSwitchAllowed) return;
+    this.#isSwitchAllowed = true;
+    for (const id of [1, 2, 3, 4]) this.cluster.setReplication(id, undefined);
+    for (const id of this.cluster.ids) {
+      this.cluster.kill(id);
+      this.cluster.restart(id);
+      await this.cluster.pass(700);
     }
   }
 
@@ -138,14 +216,31 @@ class Run {
     const abort = new AbortController();
     if (abortsAfterMs >= 0) void this.cluster.pass(abortsAfterMs).then(() => abort.abort());
     const command = isNew && this.releases.has(id) ? "reissue" : "issue";
-    const order = { id: this.calls.length, fails };
+    const revision = process.parts.application.machines.get("ledger")?.machine.state.revision;
+    const order = {
+      id: this.calls.length,
+      fails,
+      isRandom: this.#builds.canEdit || revision !== 0,
+    };
     const result = process.machines.ledger[command](order, { signal: abort.signal });
     this.#track(this.calls, { process: process as object }, result);
   }
 
+  /** An activation does not wait for a removed node, which then needs the new version to start. */
+  async heal(): Promise<void> {
+    for (const id of this.maybeRemoved) {
+      if (this.releases.get(id) === 2) continue;
+      this.releases.set(id, 2);
+      await this.cluster.deploy(id, this.#builds.of(2));
+    }
+    await this.cluster.heal();
+  }
+
   async settle(): Promise<void> {
     await this.cluster.until("all operations have ended", () =>
-      [...this.calls, ...this.reads, ...this.timestamps].every(({ ended }) => ended !== undefined),
+      [...this.calls, ...this.reads, ...this.timestamps, ...this.numbers].every(
+        ({ ended }) => ended !== undefined,
+      ),
     );
   }
 
@@ -171,11 +266,21 @@ class Run {
   }
 }
 
-function checkHistory(run: Run, records: readonly (readonly [bigint, Entry])[]): void {
-  expect(
-    records.map(([number]) => number),
-    "numbers are dense",
-  ).toEqual(records.map((_, index) => BigInt(index + 1)));
+/** Only a `getSeq` that failed can have taken a number that nobody has. */
+function checkNumbers(run: Run, records: readonly Row[], first: bigint, next: bigint): void {
+  const taken = run.numbers.flatMap(({ value }) => value ?? []);
+  const used = [...taken, ...records.map(([number]) => number)];
+  expect(new Set(used).size, "no number is used twice").toBe(used.length);
+  expect(used.filter((number) => number < first || number >= next)).toEqual([]);
+  expect(Number(next - first) - used.length, "numbers are dense").toBeLessThanOrEqual(
+    run.numbers.length - taken.length,
+  );
+  if (run.numbers.length === 0) expect(first).toBe(1n);
+}
+
+function checkHistory(run: Run, records: readonly Row[]): void {
+  for (const rows of run.seen)
+    expect(rows, "rows that were read never change").toEqual(records.slice(0, rows.length));
   const found = new Map(records.map(([number, entry]) => [entry.id, { number, ...entry }]));
   expect(found.size, "no command runs twice").toBe(records.length);
   for (const [index, [, entry]] of records.entries()) {
@@ -192,11 +297,14 @@ function checkHistory(run: Run, records: readonly (readonly [bigint, Entry])[]):
     if (error !== undefined && !(error instanceof OracleError))
       expect(error).toMatchObject({ name: "AbortError" });
     if (!(error instanceof OracleError && error.outcome === "unknown"))
-      expect(record?.number, `call ${id} had the effect that it reported`).toBe(call.value);
+      expect(
+        record && [record.number, record.mark],
+        `call ${id} had the effect that it reported`,
+      ).toEqual(call.value);
     if (record === undefined) continue;
     for (const [earlierId, earlier] of run.calls.slice(0, id).entries())
       if (earlier.process === call.process || precedes(earlier, call))
-        expect(found.get(earlierId)?.number ?? 0n, "calls keep their order").toBeLessThan(
+        expect(found.get(earlierId)?.number ?? -1n, "calls keep their order").toBeLessThan(
           record.number,
         );
     for (const each of run.timestamps) {
@@ -219,39 +327,91 @@ function checkHistory(run: Run, records: readonly (readonly [bigint, Entry])[]):
           );
 }
 
+/** Returns the remaining members. */
+async function stopRemoved({ cluster, maybeRemoved }: Run): Promise<readonly number[]> {
+  const { members } = await cluster.until("the members are known", async () => {
+    const node = cluster.node(await cluster.serves());
+    // A proposal follows every change of the members that was still in flight.
+    const isCurrent = await node.oracle.getSeq("other").then(
+      () => true,
+      () => false,
+    );
+    return isCurrent && node.status();
+  });
+  const ids = cluster.ids.filter(
+    (id) =>
+      !maybeRemoved.has(id) || members.some((member) => member.id === cluster.node(id).log.node),
+  );
+  for (const id of cluster.ids) if (!ids.includes(id)) cluster.kill(id);
+  return ids;
+}
+
 property(
   "each acknowledged command takes effect once and in order, and reads are linearizable",
   fc.asyncProperty(
     fc.noBias(fc.nat(999)),
     fc.array(step, { minLength: 30, maxLength: 70 }),
-    async (seed, steps) => {
+    fc.noBias(
+      fc.record({
+        replication: fc.constantFrom(undefined, undefined, "inputs"),
+        partBytes: fc.constantFrom(undefined, 100),
+        isShared: fc.boolean(),
+      }),
+    ),
+    async (seed, steps, { isShared, ...options }) => {
       // Frequent snapshots make a node that was away catch up from one.
       const core = { snapshotEntries: 10 };
-      const machines = { ledger: v1 as unknown as typeof v2 };
-      await using cluster = await TestCluster.start({ machines, seed, core, deadlineMs: 4_000 });
-      const run = new Run(cluster);
-      for (const each of steps) await run.take(each);
-      await cluster.heal();
+      const builds = new Builds(options.replication === undefined);
+      const machines = builds.of(0);
+      await using cluster = await TestCluster.start({
+        ...options,
+        machines,
+        seed,
+        core,
+        deadlineMs: 4_000,
+      });
+      const run = new Run(cluster, builds);
+      for (const each of steps) if (isShared || each.type !== "number") await run.take(each);
+      await run.allowSwitch();
+      await run.heal();
       await run.settle();
+      const members = await stopRemoved(run);
       const { length } = run.calls;
-      for (const id of cluster.ids) {
+      for (const id of members) {
         await cluster.node(id).read(() => true, { deadlineMs: 100_000 });
         run.call(id, {});
       }
       await run.settle();
       expect(run.calls.slice(length).map(({ error }) => error)).toEqual(
-        cluster.ids.map(() => undefined),
+        members.map(() => undefined),
       );
+      const [first = 1, second = first] = members;
+      await cluster.until(
+        "commands can be edited",
+        () => cluster.node(first).status().machines[0]?.canEditCommands,
+      );
+      builds.canEdit = true;
+      const edited = await cluster.deploy(first, builds.of(run.releases.get(first) ?? 0));
       await cluster.pass(3_000);
 
-      const records = await cluster.node(1).read(({ ledger }) => ledger.records.entries());
+      const records = await edited.read(({ ledger }) => ledger.records.entries(), {
+        deadlineMs: 100_000,
+      });
       checkHistory(run, records);
-      const next = await cluster.node(2).oracle.getSeq("records");
-      expect(next.start, "each number has its record").toBe(BigInt(records.length + 1));
-      expect(cluster.faults).toEqual([]);
+      const next = await cluster.node(second).oracle.getSeq("records");
+      checkNumbers(
+        run,
+        records,
+        edited.parts.oracle.state.sequence("records")?.first ?? 0n,
+        next.start,
+      );
+      const removed = cluster.ids.filter((id) => !members.includes(id));
+      const outdated = new RegExp(
+        `^node [${removed.join("")}] ended .* needs (command reissue|version 2)`,
+      );
+      expect(cluster.faults.filter((fault) => !outdated.test(fault))).toEqual([]);
       expect(new Set(await cluster.states()).size, "all replicas are equal").toBe(1);
-      for (const id of cluster.ids)
-        expect(cluster.node(id).status().machines[0]?.problems).toEqual([]);
+      for (const id of members) expect(cluster.node(id).status().machines[0]?.problems).toEqual([]);
 
       await cluster.end();
       await cluster.pass(200_000);

@@ -25,7 +25,11 @@ export interface TestClusterOptions<M extends Machines>
   readonly core?: NodeOptions["core"];
   /** The size at which a round is cut into parts. @internal */
   readonly partBytes?: number | undefined;
+  /** Makes every disk count as nearly full. @internal */
+  readonly isDiskLow?: boolean | undefined;
 }
+
+const LOW_DISK_BYTES = 2 ** 40;
 
 /**
  * Application nodes that run in this process, on simulated disks and a simulated network, until
@@ -35,6 +39,7 @@ export interface TestClusterOptions<M extends Machines>
 export class TestCluster<M extends Machines> extends SimulatedCluster<AppNode<M>> {
   readonly #options: TestClusterOptions<M>;
   readonly #releases = new Map<number, TestRelease<Machines>>();
+  readonly #replications = new Map<number, Pick<NodeOptions, "replication">>();
 
   private constructor(options: TestClusterOptions<M>) {
     super(options);
@@ -57,6 +62,7 @@ export class TestCluster<M extends Machines> extends SimulatedCluster<AppNode<M>
       logger: true,
       replication: true,
       partBytes: true,
+      isDiskLow: true,
     });
     const cluster = await new TestCluster(options).launch();
     await cluster.heal();
@@ -97,10 +103,17 @@ export class TestCluster<M extends Machines> extends SimulatedCluster<AppNode<M>
     return id;
   }
 
+  /** Changes the option for the later starts of one node. @internal */
+  setReplication(id: number, replication: NodeOptions["replication"]): void {
+    this.#replications.set(id, { replication });
+  }
+
   /** @internal */
   protected async open(id: number, surroundings: Surroundings): Promise<StartedNode<AppNode<M>>> {
     const { disk, founders, transport, timers, createRandom, clock, onFault, onEnd } = surroundings;
-    const { core, deadlineMs, replication, partBytes, logger = silentLogger } = this.#options;
+    const { core, deadlineMs, partBytes, isDiskLow, logger = silentLogger } = this.#options;
+    const { replication } = this.#replications.get(id) ?? this.#options;
+    if (isDiskLow) disk.capacityBytes = LOW_DISK_BYTES;
     const release = this.#releases.get(id) ?? this.#options.machines;
     const peers = founders.map((each) => ({ id: each, address: peerAddress(each) }));
     const join = { through: founders.map(peerAddress), address: peerAddress(id) };
@@ -123,7 +136,7 @@ export class TestCluster<M extends Machines> extends SimulatedCluster<AppNode<M>
         random: createRandom(),
         storage: { disk, segmentBytes: SEGMENT_BYTES.log },
         partBytes,
-        diskRoom: { lowBytes: 0, noneBytes: 0 },
+        diskRoom: { lowBytes: isDiskLow ? 2 * LOW_DISK_BYTES : 0, noneBytes: 0 },
       },
     );
     node.done.catch(onFault);

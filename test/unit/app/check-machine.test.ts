@@ -60,6 +60,25 @@ test("a command that never succeeds, or has no generator, fails the check", asyn
   );
 });
 
+test("`deterministic: false` accepts random values, but only in a definition", async () => {
+  const [machine, options] = [storing(() => Math.random()), { commands, seed: 1, runs: 5 }];
+  await expect(checkMachine(machine, options)).rejects.toThrow("{ deterministic: false }");
+  await checkMachine(machine, { ...options, deterministic: false });
+  await expect(
+    checkMachine(() => createSum("none"), { commands: fc.uint8Array(), deterministic: false }),
+  ).rejects.toMatchObject({ code: "TSO_INVALID_OPTION" });
+});
+
+test.each([true, false])(
+  "a started promise is reported (deterministic: %s)",
+  async (deterministic) => {
+    const machine = storing(() => void Promise.reject(new Error("stray")));
+    await expect(checkMachine(machine, { commands, seed: 1, deterministic })).rejects.toThrow(
+      /^Command put started a promise.*1\. put\(6\)/s,
+    );
+  },
+);
+
 function createSum(bug: "none" | "live view" | "empty snapshot"): StateMachine {
   let sum = 0;
   return {

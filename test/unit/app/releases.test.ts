@@ -73,6 +73,13 @@ test("a version migrates once all members have it, and a restart replays each en
   await cluster.node(1).machines.ledger.issue({ id: 10 });
   const node = await cluster.deploy(1, { ledger: v2 });
   await node.machines.ledger.issue({ id: 20 });
+  await cluster.until("the upgraded node leads", async () => {
+    const leader = await cluster.serves();
+    if (leader !== 1) await cluster.node(leader).log.transferLeadership({ to: node.log.node });
+    return leader === 1;
+  });
+  await cluster.pass(1_500);
+  expect(cluster.faults).toEqual([]);
   await expect(node.read(({ ledger }) => ledger.numbers.size)).rejects.toMatchObject({
     code: "TSO_NOT_ACTIVE",
   });
@@ -141,6 +148,48 @@ test("a failing migration is reported and stays out of the log, so that a fixed 
   const node = await cluster.deploy(1, { ledger: v2 });
   expect(await node.read(({ ledger }) => ledger.numbers.keys())).toEqual([1, 2]);
   expect(new Set(await cluster.states()).size).toBe(1);
+});
+
+test("a corrected migration applies on members that still have the failing one", async () => {
+  const broken = defineMachine({ ...v2Parts, previous: v1b, migrate: () => expect.unreachable() });
+  const cluster = await start({ machines: { ledger: v1b } });
+  await cluster.node(1).machines.ledger.issue({ id: 1 });
+  const others = [
+    await cluster.deploy(2, { ledger: broken }),
+    await cluster.deploy(3, { ledger: broken }),
+  ];
+  const fixed = await cluster.deploy(1, { ledger: v2 });
+  await cluster.until("version 2 is active", async () => {
+    const leader = await cluster.serves();
+    if (leader !== 1) await cluster.node(leader).log.transferLeadership({ to: fixed.log.node });
+    return fixed.status().machines[0]?.version === 2;
+  });
+  for (const node of others)
+    expect(await node.read(({ ledger }) => ledger.numbers.entries())).toEqual([[1, 1n]]);
+});
+
+test("a learner with an older release does not withdraw a command, even once it is dead", async () => {
+  const cluster = await start({ machines: { ledger: v1b } });
+  const { reissue } = cluster.node(1).machines.ledger;
+  await reissue({ id: 1 });
+  const learner = await cluster.join({ ledger: v1 });
+  await cluster.pass(3_000);
+  expect(await reissue({ id: 2 })).toBe(2n);
+  expect(await cluster.node(learner).read(({ ledger }) => ledger.records.size)).toBe(2);
+  cluster.kill(learner);
+  cluster.handOver();
+  await cluster.pass(2_000);
+  expect(await reissue({ id: 3 })).toBe(3n);
+});
+
+test("a table that a version deleted is empty when a later release declares it again", async () => {
+  const cluster = await start({ machines: { ledger: v1 }, nodes: 1 });
+  await cluster.node(1).machines.ledger.issue({ id: 1 });
+  const next = { version: 2, previous: v1, commands: {} };
+  const without = await cluster.deploy(1, { ledger: defineMachine({ ...next, state: {} }) });
+  await cluster.until("version 2 is active", () => without.status().machines[0]?.version === 2);
+  const node = await cluster.deploy(1, { ledger: defineMachine({ ...next, state: v1.state }) });
+  expect(await node.read(({ ledger }) => ledger.records.size)).toBe(0);
 });
 
 const storing = (value: () => number, returns = false) => ({

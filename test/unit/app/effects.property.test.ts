@@ -1,0 +1,188 @@
+/** Rounds from the leader's fork to the replicas, without a log, compared with a model. */
+import fc from "fast-check";
+import { expect } from "vitest";
+import { DefinedMachine } from "../../../src/app/machine.ts";
+import { Definition, type RunCommand, table } from "../../../src/app/rules/definition.ts";
+import { type Batch, entryCodec, type MachineEntry } from "../../../src/app/rules/entries.ts";
+import { Fork } from "../../../src/app/rules/fork.ts";
+import { EMPTY_ROUND, type Round, roundCodec } from "../../../src/app/rules/round.ts";
+import { Scope } from "../../../src/app/rules/scope.ts";
+import { decodeValue, encodeValue } from "../../../src/app/rules/values.ts";
+import { epoch } from "../../../src/base/epoch.ts";
+import { DEFAULT_LIMITS } from "../../../src/oracle/rules/limits.ts";
+import { OracleMachine } from "../../../src/oracle/rules/machine.ts";
+import type { SequenceState } from "../../../src/oracle/rules/state.ts";
+import { at, chunksOf } from "../../support/oracle/oracle-life.ts";
+import { property } from "../../support/property.ts";
+
+const KEYS = ["a", "b", "c", "d"];
+const MAX_KEYS = 3;
+const SESSION = { disk: "d", boot: 1, nonce: 0 };
+
+const key = fc.constantFrom(...KEYS);
+const order = fc.record({
+  key,
+  row: fc.nat(2),
+  action: fc.constantFrom("set", "blank", "delete", "refuse"),
+});
+const step = fc.record({
+  orders: fc.array(order, { minLength: 1, maxLength: 3 }),
+  delivery: fc.constantFrom("once", "twice", "overtaken"),
+  /** What another user does to a sequence before the last part. */
+  rival: fc.option(fc.record({ key, field: fc.constantFrom("first", "next") }), { freq: 2 }),
+  parts: fc.constantFrom("whole", "whole", "orphan", "swapped", "lost", "stale", "interrupted"),
+  restoresAt: fc.nat(3),
+});
+type Order = typeof order extends fc.Arbitrary<infer T> ? T : never;
+
+const put: RunCommand = ({ rows }, input, tx) => {
+  const { key, row, action } = input as Order;
+  const result = [tx.nextNumber(key, { first: 5n }), tx.timestamp, rows?.get(row)];
+  rows?.set(row, "overwritten");
+  if (action === "delete") rows?.delete(row);
+  else rows?.set(row, action === "blank" ? undefined : tx.timestamp);
+  return action === "refuse" ? tx.refuse("as ordered") : result;
+};
+const definition = new Definition({ state: { rows: table() }, commands: { put } });
+/** The follower's release has neither the table nor the command. */
+const bare = new Definition({ state: {}, commands: {} });
+
+interface Model {
+  readonly rows: Map<unknown, unknown>;
+  readonly sequences: Map<string, SequenceState>;
+  results: unknown[];
+  applied: number;
+}
+
+function predict(model: Model, orders: readonly Order[], timestamp: bigint) {
+  const [after, touched] = [structuredClone(model), new Set<string>()];
+  const { rows, sequences } = after;
+  after.applied += orders.length;
+  after.results = orders.map(({ key, row, action }, index) => {
+    if (!sequences.has(key) && sequences.size === MAX_KEYS) return "TSO_COMMAND_FAILED";
+    touched.add(key);
+    if (action === "refuse") return "TSO_COMMAND_REFUSED";
+    const { first, next } = sequences.get(key) ?? { first: 5n, next: 5n };
+    const result = [next, timestamp + BigInt(index), rows.get(row)];
+    sequences.set(key, { first, next: next + 1n });
+    if (action === "delete") rows.delete(row);
+    else rows.set(row, action === "blank" ? undefined : result[1]);
+    return result;
+  });
+  return { after, touched };
+}
+
+function observe(machine: DefinedMachine): Model {
+  const { tables, sessions } = machine.state;
+  const session = sessions.get(SESSION.disk);
+  return {
+    rows: new Map(machine.openTables(new Scope(tables))["rows"]?.entries()),
+    sequences: new Map(
+      KEYS.flatMap((key) => {
+        const found = machine.oracle.state.sequence(key);
+        return found === undefined ? [] : [[key, { first: found.first, next: found.next }]];
+      }),
+    ),
+    results: [...(session?.results.values() ?? [])].map((each) =>
+      each.type === "returned" ? decodeValue(each.value) : each.code,
+    ),
+    applied: session?.applied ?? 0,
+  };
+}
+
+function createMachine(release: Definition): DefinedMachine {
+  const oracle = new OracleMachine();
+  oracle.state.change({ type: "limits", limits: { ...DEFAULT_LIMITS, maxKeys: MAX_KEYS } });
+  return new DefinedMachine("m", release, oracle);
+}
+
+function createBatch(after: number, orders: readonly Order[]): Batch {
+  const calls = orders.map((each, index) => ({
+    serial: after + index + 1,
+    command: "put",
+    input: new Uint8Array(encodeValue("input", each)),
+  }));
+  return { session: SESSION, waitingFrom: after + 1, after, calls };
+}
+
+function cutPart(round: Round, base: number, index: number): MachineEntry {
+  const all = roundCodec.encode(round);
+  const size = Math.ceil(all.length / 4);
+  const bytes = all.subarray(index * size, (index + 1) * size);
+  return { type: "effects", base, index, isLast: index === 3, bytes };
+}
+
+async function restore(machine: DefinedMachine): Promise<void> {
+  const sink = machine.stage();
+  for (const chunk of chunksOf(machine.capture())) await sink.write(chunk);
+  (await sink.finish()).install();
+}
+
+const formatState = (machine: DefinedMachine) =>
+  Buffer.concat(chunksOf(machine.capture())).toString("hex");
+
+property(
+  "a round applies entirely on the state that it read, or is void, on every replica",
+  fc.asyncProperty(fc.noBias(fc.array(step, { minLength: 1, maxLength: 6 })), async (steps) => {
+    const replicas = [createMachine(definition), createMachine(bare)] as const;
+    const [leader, follower] = replicas;
+    const apply = (entry: MachineEntry) => {
+      for (const each of replicas) each.apply(entryCodec.encode(entry), at(epoch(1n)));
+    };
+    const commit = (round: Round) => {
+      for (const index of [0, 1, 2, 3]) apply(cutPart(round, leader.state.revision, index));
+    };
+    const activation = {
+      to: { version: 1, commands: ["put"] },
+      migration: { tables: ["rows"], writes: new Uint8Array() },
+    };
+    commit({ ...EMPTY_ROUND, activation });
+    let model = observe(leader);
+
+    for (const [position, { orders, delivery, rival, parts, restoresAt }] of steps.entries()) {
+      const [base, timestamp] = [leader.state.revision, BigInt(100 * position + 1)];
+      const fork = new Fork({
+        ...{ name: "m", definition, state: leader.state, oracle: leader.oracle.state, timestamp },
+        ...{ enter: () => undefined, isLate: () => false, findWriteLimit: () => 0 },
+      });
+      const batch = createBatch(model.applied, orders);
+      if (delivery === "overtaken") fork.run(createBatch(model.applied + orders.length, orders));
+      fork.run(batch);
+      if (delivery === "twice") fork.run(batch);
+      const round = fork.finish();
+      const { after, touched } = predict(model, orders, timestamp);
+
+      if (parts === "stale") commit(EMPTY_ROUND);
+      if (parts === "orphan") apply(cutPart(EMPTY_ROUND, base, 0));
+      for (const index of parts === "swapped" ? [0, 2, 1] : parts === "lost" ? [0, 2] : [0, 1, 2]) {
+        apply(cutPart(round, base, index));
+        if (index === restoresAt) await restore(follower);
+      }
+      if (parts === "interrupted") apply({ type: "calls", batch, timestamp });
+      expect(observe(leader), "forks, early parts and inputs have no effect").toEqual(model);
+
+      let isValid = parts === "whole" || parts === "orphan";
+      if (rival !== null && (model.sequences.has(rival.key) || model.sequences.size < MAX_KEYS)) {
+        const { first, next } = model.sequences.get(rival.key) ?? { first: 9n, next: 9n };
+        const changed =
+          rival.field === "first" ? { first: first - 1n, next } : { first, next: next + 1n };
+        for (const { sequences } of [model, after]) sequences.set(rival.key, changed);
+        for (const { oracle } of replicas)
+          oracle.state.change({ type: "sequence", key: rival.key, ...changed });
+        isValid &&= !touched.has(rival.key) && after.sequences.size <= MAX_KEYS;
+      }
+      const { revision } = leader.state;
+      apply(cutPart(round, base, 3));
+      if (isValid) model = after;
+      expect([observe(leader), leader.state.revision]).toEqual([model, revision + Number(isValid)]);
+      expect(formatState(follower), "the replicas are equal").toBe(formatState(leader));
+    }
+
+    commit({ ...EMPTY_ROUND, activation });
+    expect(formatState(follower), "a migration keeps the tables that it names").toBe(
+      formatState(leader),
+    );
+    expect(observe(follower).sequences).toEqual(model.sequences);
+  }),
+  { runs: 500 },
+);

@@ -1,0 +1,147 @@
+/** A bad command fails only its own call. */
+import { expect, test } from "vitest";
+import { defineMachine, type Table, type Transaction, table } from "../../../src/app/index.ts";
+import { type LogFields, silentLogger } from "../../../src/base/logger.ts";
+import { withResolvers } from "../../../src/base/resolvers.ts";
+import { TestCluster } from "../../../src/testing/index.ts";
+
+type Act = (rows: Table<bigint, string>, tx: Transaction) => unknown;
+
+/**
+ * Calls a command that writes a row and then acts, on a follower and between two good calls of the
+ * same round. Checks that its row and number are kept only if it succeeded.
+ */
+async function callBetweenOthers(act: Act, afterwards = (): void => undefined) {
+  const add = (rows: Table<bigint, string>, tx: Transaction, row: string) =>
+    rows.set(tx.nextNumber("n"), row);
+  const m = defineMachine({
+    state: { rows: table<bigint, string>() },
+    commands: {
+      good: ({ rows }, _, tx) => add(rows, tx, "good"),
+      suspect({ rows }, _, tx) {
+        add(rows, tx, "suspect");
+        act(rows, tx);
+      },
+    },
+  });
+  const logged: LogFields[] = [];
+  const logger = { ...silentLogger, warn: (fields: LogFields) => logged.push(fields) };
+  await using cluster = await TestCluster.start({ machines: { m }, nodes: 2, logger });
+  const node = cluster.node(3 - (await cluster.serves()));
+  const { good, suspect } = node.machines.m;
+  const [, error] = await Promise.all([good(), suspect().catch((error) => error), good()]);
+  afterwards();
+  const rows = error === undefined ? ["good", "suspect", "good"] : ["good", "good"];
+  expect(await node.read((all) => all.m.rows.entries())).toEqual(
+    rows.map((row, index) => [BigInt(index), row]),
+  );
+  expect([cluster.faults, new Set(await cluster.states()).size]).toEqual([[], 1]);
+  const events = logged.filter(({ command }) => command === "suspect").map(({ event }) => event);
+  return { error, events };
+}
+
+function raise(value: unknown): never {
+  throw value;
+}
+
+test("a follower's error has the exception as its cause, from the rows and numbers that the call saw", async () => {
+  class OutOfStock extends Error {}
+  const { error } = await callBetweenOthers((rows, tx) =>
+    raise(new OutOfStock(`${rows.values()} ${tx.nextNumber("n")} ${tx.timestamp}`)),
+  );
+  expect(error.cause).toBeInstanceOf(OutOfStock);
+  expect(error.cause.message).toMatch(/^good,suspect 2 /);
+});
+
+test("a follower's error has no cause if the command fails differently there", async () => {
+  let runs = 0;
+  const { error } = await callBetweenOthers(() => raise(new Error(`run ${++runs}`)));
+  expect([error.detail, error.cause]).toEqual([expect.stringContaining("run 1"), undefined]);
+});
+
+test.each<readonly [string, () => unknown]>([
+  ["undefined", () => undefined],
+  ["a symbol", () => Symbol("s")],
+  ["a long string of lone surrogates", () => "\ud800".repeat(2_000_000)],
+  ["an error whose message is a symbol", () => Object.assign(new Error(), { message: Symbol() })],
+  [
+    "an error whose name throws",
+    () => Object.defineProperty(new Error(), "name", { get: () => raise(1) }),
+  ],
+  [
+    "a revoked proxy",
+    () => {
+      const { proxy, revoke } = Proxy.revocable({}, {});
+      revoke();
+      return proxy;
+    },
+  ],
+])("throwing %s fails the call, and the log names the command", async (_, create) => {
+  const { error, events } = await callBetweenOthers(() => raise(create()));
+  expect([error.code, events]).toEqual(["TSO_COMMAND_FAILED", ["command-failed"]]);
+});
+
+test("a stack overflow among writes fails the call", async () => {
+  const { error } = await callBetweenOthers((rows) => {
+    const descend = (depth: bigint): unknown => [rows.set(depth, "deep"), descend(depth + 1n)];
+    descend(0n);
+  });
+  expect(error.detail).toContain("call stack");
+});
+
+test("a stack overflow inside a write fails the call, even if the command catches it", async () => {
+  const { error } = await callBetweenOthers((rows) => {
+    // Each level retries with a little more stack, so one attempt overflows within the change.
+    const descend = (): void => {
+      try {
+        descend();
+      } catch {
+        rows.set(9n, "deep");
+      }
+    };
+    try {
+      descend();
+    } catch {
+      // The command returns as if nothing had happened.
+    }
+  });
+  expect(error.detail).toContain("call stack");
+});
+
+test("a command that catches its own refusal succeeds", async () => {
+  const outcome = await callBetweenOthers((_, tx) => expect(() => tx.refuse("no")).toThrow("no"));
+  expect(outcome).toEqual({ error: undefined, events: [] });
+});
+
+test("an unhandled rejection within the turn fails the call", async () => {
+  const { error, events } = await callBetweenOthers(async (rows) =>
+    rows.set(await Promise.resolve(9n), "stray"),
+  );
+  expect([error.code, error.detail]).toEqual([
+    "TSO_COMMAND_FAILED",
+    expect.stringContaining("after its callback"),
+  ]);
+  expect(events).toContain("command-stopped");
+});
+
+test.each<readonly [string, Act]>([
+  ["catch()", () => Promise.reject(new Error("stray")).catch(() => undefined)],
+  [
+    "await",
+    async () => {
+      try {
+        await Promise.reject(new Error("stray"));
+      } catch {
+        // This handles the rejection.
+      }
+    },
+  ],
+])("a rejection that is handled with %s does not fail the call", async (_, act) => {
+  expect(await callBetweenOthers(act)).toEqual({ error: undefined, events: [] });
+});
+
+test("a rejection after the turn is only logged", async () => {
+  const { promise, resolve } = withResolvers<void>();
+  const outcome = await callBetweenOthers(() => promise.then(() => raise("late")), resolve);
+  expect(outcome).toEqual({ error: undefined, events: ["command-promise-rejected"] });
+});

@@ -51,10 +51,7 @@ async function openSide(side: SideName, place: Place): Promise<Side> {
     const script =
       checkout === undefined ? "app-node.ts" : join(checkout, "bench/support/app-node.ts");
     const nodes = await startNodes(script, place);
-    return {
-      ...(await inProcessSide("commands", nodes, side.endsWith("leader") ? "leader" : "follower")),
-      close: async () => void (await Promise.all(nodes.map((node) => node.close()))),
-    };
+    return inProcessSide("commands", nodes, side.endsWith("leader") ? "leader" : "follower");
   }
   const start = side.includes("cluster") ? startOracleCluster : startSingleOracle;
   const server = { ...servedBy(await start({ ...place, checkout })), profile: place.profile };

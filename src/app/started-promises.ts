@@ -6,16 +6,32 @@ export class StartedPromises<Task> {
   /** The code that is running. */
   task: Task | undefined;
   readonly #started = new Map<Promise<unknown>, Task>();
-  /** The promises to which the application has attached a reaction. */
-  readonly #handled = new WeakSet<Promise<unknown>>();
+  /** The number of reactions that the application has attached to each promise. */
+  readonly #reactions = new Map<Promise<unknown>, number>();
   #isCatching = false;
   readonly stop: () => void;
 
   constructor() {
-    this.stop = watchPromises((promise, parent) => {
-      if (this.#isCatching) return;
-      if (parent !== undefined) this.#handled.add(parent);
-      if (this.task !== undefined) this.#started.set(promise, this.task);
+    const parents = new Map<Promise<unknown>, Promise<unknown>>();
+    const settled = new Set<Promise<unknown>>();
+    const count = (parent: Promise<unknown>, change: number) =>
+      this.#reactions.set(parent, (this.#reactions.get(parent) ?? 0) + change);
+    this.stop = watchPromises({
+      init: (promise, parent) => {
+        if (this.#isCatching) return;
+        if (this.task !== undefined) this.#started.set(promise, this.task);
+        if (!this.#started.has(parent)) return;
+        parents.set(promise, parent);
+        count(parent, 1);
+      },
+      // V8 also reports the wrapper of an awaited value as a child of the async function's promise.
+      // Unlike a reaction, it settles before its parent.
+      settled: (promise) => {
+        const parent = parents.get(promise);
+        if (parents.delete(promise) && parent !== undefined && !settled.has(parent))
+          count(parent, -1);
+        if (this.#started.has(promise)) settled.add(promise);
+      },
     });
   }
 
@@ -29,7 +45,7 @@ export class StartedPromises<Task> {
     this.#isCatching = true;
     for (const [promise, task] of this.#started)
       Promise.prototype.then.call(promise, undefined, (error) =>
-        onRejected(task, error, () => this.#handled.has(promise)),
+        onRejected(task, error, () => Boolean(this.#reactions.get(promise))),
       );
     this.#isCatching = false;
   }
@@ -47,11 +63,9 @@ export function runIgnoringPromises<T>(work: () => T): { value: T; promises: num
   }
 }
 
-function watchPromises(
-  onInit: (promise: Promise<unknown>, parent?: Promise<unknown>) => void,
-): () => void {
+function watchPromises(hooks: v8.HookCallbacks): () => void {
   try {
-    const stop = v8.promiseHooks.onInit(onInit);
+    const stop = v8.promiseHooks.createHook(hooks);
     return () => void stop();
   } catch {
     return () => undefined; // Bun and Deno have no promise hooks.

@@ -114,9 +114,7 @@ test("a command that catches its own refusal succeeds", async () => {
 });
 
 test("an unhandled rejection within the turn fails the call", async () => {
-  const { error, events } = await callBetweenOthers(async (rows) =>
-    rows.set(await Promise.resolve(9n), "stray"),
-  );
+  const { error, events } = await callBetweenOthers(async (rows) => rows.set(await 9n, "stray"));
   expect([error.code, error.detail]).toEqual([
     "TSO_COMMAND_FAILED",
     expect.stringContaining("after its callback"),

@@ -24,7 +24,7 @@ export interface TimeLimit {
 /** The shortest time after which a command is stopped. */
 export const COMMAND_LIMIT_MS = 10_000;
 /** Enforcing a time limit starts a thread, so optional ones are limited to this rate and burst. */
-const GUARDS = { everyMs: 10, burst: 100 };
+const GUARDS = { everyMs: 50, burst: 20 };
 const REPORT_EVERY_MS = 1_000;
 /** The part of V8's heap limit that only short-lived objects can use. */
 const YOUNG_BYTES = 48 * 1024 * 1024;

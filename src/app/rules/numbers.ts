@@ -16,6 +16,9 @@ export interface Allocated {
 
 export type SequenceChange = Extract<OracleChange, { readonly type: "sequence" }>;
 
+const USAGE =
+  'tx.nextNumber takes a string and the options first (a bigint, at least 0) and count (a number), as in tx.nextNumber("invoices", { first: 1n })';
+
 export class Numbers {
   readonly #oracle: OracleState;
   readonly #scope: Scope;
@@ -42,6 +45,7 @@ export class Numbers {
     const { first, count } = checkRequest(key, options);
     const granted = this.#scope.change(() => this.#grant(key, first, count));
     if (typeof granted === "bigint") return granted;
+    if (typeof count !== "number") throw new OracleError("TSO_INVALID_ARGUMENT", USAGE);
     const isLimit = granted.reason === "key-limit" || granted.reason === "sequence-overflow";
     throw new OracleError(
       isLimit ? "TSO_LIMIT_REACHED" : "TSO_INVALID_ARGUMENT",
@@ -81,8 +85,5 @@ function checkRequest(
     Object.keys(others).length === 0 &&
     (first === undefined || (typeof first === "bigint" && first >= 0n));
   if (isValid) return { first, count };
-  throw new OracleError(
-    "TSO_INVALID_ARGUMENT",
-    'tx.nextNumber takes a string and the options first (a bigint, at least 0) and count, as in tx.nextNumber("invoices", { first: 1n })',
-  );
+  throw new OracleError("TSO_INVALID_ARGUMENT", USAGE);
 }

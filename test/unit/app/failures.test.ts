@@ -143,3 +143,8 @@ test("a rejection after the turn is only logged", async () => {
   const outcome = await callBetweenOthers(() => promise.then(() => raise("late")), resolve);
   expect(outcome).toEqual({ error: undefined, events: ["command-promise-rejected"] });
 });
+
+test("a count that is a bigint is rejected with the type that it must have", async () => {
+  const { error } = await callBetweenOthers((_, tx) => tx.nextNumber("n", { count: 2n as never }));
+  expect(error.detail).toContain("count (a number)");
+});

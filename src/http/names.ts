@@ -2,6 +2,7 @@
  * Reads the key, the lease ID and the claim of a request. Anything ambiguous is refused, because a
  * misread name would allocate from another sequence, or allocate twice.
  */
+import { whyPlaceholder } from "../oracle/placeholders.ts";
 import { CLAIM_BYTES_MAX } from "../oracle/rules/limits.ts";
 import { u64 } from "./fields.ts";
 import { invalid, quote } from "./problem.ts";
@@ -12,8 +13,6 @@ const UNSTABLE_SEGMENT = /(^|\/)(\.|%2e){0,2}(\/|$)/i;
 const QUOTED = /^"((?:[ !#-[\]-~]|\\["\\])*)"$/;
 /** Printable ASCII without quotes and commas. Proxies join repeated headers with commas. */
 const BARE = /^[ !#-+\--~]*$/;
-/** The strings that common languages make of missing values and objects. Records would share them. */
-const PLACEHOLDER = /^(undefined|null|NaN|None|nil|<nil>|Array|\[object \w+\])$/;
 const LEASE_ID = u64("");
 
 export function readKey(encoded: string): string {
@@ -52,14 +51,12 @@ export function readClaim(headers: readonly string[], inBody: string | undefined
   const bytes = Buffer.byteLength(claim);
   if (bytes < 1 || bytes > CLAIM_BYTES_MAX)
     throw invalid(`the claim is ${bytes} bytes long, but must be 1 to ${CLAIM_BYTES_MAX} bytes`);
+  const placeholder = whyPlaceholder(claim);
+  if (placeholder !== undefined) throw invalid(placeholder);
   return claim;
 }
 
 function readHeader(value: string): string {
-  if (PLACEHOLDER.test(value))
-    throw invalid(
-      `Idempotency-Key ${value} looks like a missing or unconverted value, which would give every record the same number; if it is intended, write it in double quotes`,
-    );
   if (BARE.test(value)) return value;
   const quoted = QUOTED.exec(value)?.[1];
   if (quoted !== undefined) return quoted.replace(/\\(.)/g, "$1");

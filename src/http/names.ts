@@ -2,7 +2,7 @@
  * Reads the key, the lease ID and the claim of a request. Anything ambiguous is refused, because a
  * misread name would allocate from another sequence, or allocate twice.
  */
-import { whyPlaceholder } from "../oracle/placeholders.ts";
+import { whyPlaceholder } from "../base/placeholders.ts";
 import { CLAIM_BYTES_MAX } from "../oracle/rules/limits.ts";
 import { u64 } from "./fields.ts";
 import { invalid, quote } from "./problem.ts";

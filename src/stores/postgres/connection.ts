@@ -172,8 +172,10 @@ export class Connection {
         return readPassword(password, target, this.host);
       },
       ssl,
+      sslnegotiation: settings.sslnegotiation === "direct" ? "direct" : "postgres",
       enableChannelBinding: mustBind,
-      application_name: settings.application_name ?? "tsoracle",
+      application_name:
+        settings.application_name ?? settings.fallback_application_name ?? "tsoracle",
       options: settings.options,
       keepAlive: true,
       keepAliveInitialDelayMillis: KEEPALIVE_MS,

@@ -1,12 +1,15 @@
 /** Reads the password and the TLS files. Each new connection does so, which allows rotation. */
 
 import { readFile, stat } from "node:fs/promises";
-import { type ConnectionOptions, createSecureContext } from "node:tls";
+import { type ConnectionOptions, createSecureContext, type SecureContext } from "node:tls";
 import type { PostgresAccess } from "./options.ts";
 import type { Host, Target } from "./target.ts";
 
 /** A line of the password file: host, port, database, user and password, with `\` as the escape. */
 const PASSWORD_LINE = new RegExp(`^${Array(5).fill(String.raw`((?:\\.|[^:\\])*)`).join(":")}`);
+
+/** Parsing a bundle of CAs blocks the process, so a context is reused until its files change. */
+const contexts = new WeakMap<Target, { readonly pems: string; readonly context: SecureContext }>();
 
 /** Rejects if there is no password. */
 export async function readPassword(
@@ -47,19 +50,34 @@ async function searchPasswordFile(
 
 /** Rejects if a file is missing or invalid. */
 export async function readTlsOptions(target: Target, { host }: Host): Promise<ConnectionOptions> {
-  const { verify, settings } = target;
-  const files = await readTlsFiles(target);
+  const { verify } = target;
   return {
     host,
-    secureContext: createSecureContext({
-      ...files,
-      passphrase: settings.sslpassword,
-      // The revocation of an intermediate CA can only be checked against its root.
-      allowPartialTrustChain: files.ca !== undefined && files.crl === undefined,
-    }),
+    secureContext: await readSecureContext(target),
     rejectUnauthorized: verify !== "nothing",
     ...(verify === "ca" && { checkServerIdentity: () => undefined }),
   };
+}
+
+async function readSecureContext(target: Target): Promise<SecureContext> {
+  const { settings, systemBundles } = target;
+  const files = await readTlsFiles(target);
+  const bundles = await Promise.all(systemBundles.map((path) => readFile(path, "utf8")));
+  const pems = [...Object.values(files), ...bundles].join("\0");
+  const cached = contexts.get(target);
+  if (cached?.pems === pems) return cached.context;
+  const context = createSecureContext({
+    ...files,
+    passphrase: settings.sslpassword,
+    ...(settings.ssl_min_protocol_version === "TLSv1.3" && { minVersion: "TLSv1.3" }),
+    ...(settings.ssl_max_protocol_version === "TLSv1.2" && { maxVersion: "TLSv1.2" }),
+    // The revocation of an intermediate CA can only be checked against its root.
+    allowPartialTrustChain: files.ca !== undefined && files.crl === undefined,
+  });
+  // The option `ca` would replace the CAs of the process, which Node 20 cannot list.
+  for (const bundle of bundles) context.context.addCACert(bundle);
+  contexts.set(target, { pems, context });
+  return context;
 }
 
 /** Rejects if a file is missing or is not PEM. */

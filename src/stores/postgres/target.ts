@@ -31,6 +31,8 @@ export interface Target {
   readonly verify: "nothing" | "ca" | "full";
   /** The paths of the PEM files. Without `ca`, Node's trusted CAs apply. */
   readonly files: Readonly<Record<"ca" | "cert" | "key" | "crl", string | undefined>>;
+  /** For `sslrootcert=system`, the paths of the CA bundles to trust in addition to Node's CAs. */
+  readonly systemBundles: readonly string[];
   readonly settings: Settings;
 }
 
@@ -41,7 +43,19 @@ interface Parameter {
   readonly variable?: string;
   /** The values that can be honoured, if not all. */
   readonly values?: readonly string[];
+  /** What to do about any other value, if removing the parameter is not enough. */
+  readonly advice?: string;
 }
+
+/**
+ * A schema in a URL may be the application's or the oracle's. Either guess could select a schema
+ * without the state, where every sequence starts at 0.
+ */
+const SCHEMA: Parameter = {
+  values: [],
+  advice:
+    'remove it. The oracle uses the schema "tsoracle", unless --postgres-schema or the option `schema` names another',
+};
 
 const PARAMETERS = {
   host: { variable: "PGHOST" },
@@ -51,15 +65,17 @@ const PARAMETERS = {
   password: { variable: "PGPASSWORD" },
   passfile: { variable: "PGPASSFILE" },
   application_name: { variable: "PGAPPNAME" },
+  fallback_application_name: {},
   options: { variable: "PGOPTIONS" },
   connect_timeout: { variable: "PGCONNECT_TIMEOUT" },
   target_session_attrs: {
     variable: "PGTARGETSESSIONATTRS",
     values: ["any", "primary", "read-write"],
+    advice: "use read-write, because only the primary has the current state",
   },
   sslmode: {
     variable: "PGSSLMODE",
-    values: ["disable", "allow", "prefer", "require", "verify-ca", "verify-full"],
+    values: ["disable", "allow", "prefer", "require", "no-verify", "verify-ca", "verify-full"],
   },
   sslrootcert: { variable: "PGSSLROOTCERT" },
   sslcert: { variable: "PGSSLCERT" },
@@ -67,22 +83,67 @@ const PARAMETERS = {
   sslpassword: {},
   sslcrl: { variable: "PGSSLCRL" },
   channel_binding: { variable: "PGCHANNELBINDING", values: ["disable", "prefer", "require"] },
+  ssl_min_protocol_version: {
+    variable: "PGSSLMINPROTOCOLVERSION",
+    values: ["TLSv1", "TLSv1.1", "TLSv1.2", "TLSv1.3"],
+  },
+  ssl_max_protocol_version: { variable: "PGSSLMAXPROTOCOLVERSION", values: ["TLSv1.2", "TLSv1.3"] },
+  sslnegotiation: { variable: "PGSSLNEGOTIATION", values: ["postgres", "direct"] },
   // Ignoring any of the following could select another server, or weaken the connection.
-  ssl_min_protocol_version: { variable: "PGSSLMINPROTOCOLVERSION", values: ["TLSv1.2"] },
-  ssl_max_protocol_version: { variable: "PGSSLMAXPROTOCOLVERSION", values: ["TLSv1.3"] },
-  sslnegotiation: { variable: "PGSSLNEGOTIATION", values: ["postgres"] },
   sslcertmode: { variable: "PGSSLCERTMODE", values: ["allow"] },
   sslsni: { variable: "PGSSLSNI", values: ["1"] },
   gssencmode: { variable: "PGGSSENCMODE", values: ["disable", "prefer"] },
-  sslcrldir: { variable: "PGSSLCRLDIR", values: [] },
-  requiressl: { variable: "PGREQUIRESSL", values: [] },
+  sslcrldir: { variable: "PGSSLCRLDIR", values: [], advice: "use sslcrl instead" },
+  requiressl: { variable: "PGREQUIRESSL", values: [], advice: "use sslmode instead" },
   requirepeer: { variable: "PGREQUIREPEER", values: [] },
   require_auth: { variable: "PGREQUIREAUTH", values: [] },
-  hostaddr: { variable: "PGHOSTADDR", values: [] },
-  service: { variable: "PGSERVICE", values: [] },
+  hostaddr: { variable: "PGHOSTADDR", values: [], advice: "specify the address as the host" },
+  service: { variable: "PGSERVICE", values: [], advice: "put the service's settings in the URL" },
+  // The rest are parameters of `pg`, Prisma and JDBC.
+  ssl: { values: [], advice: "use sslmode instead" },
+  uselibpqcompat: { values: ["true"], advice: "remove it, and use sslmode=verify-full" },
+  sslaccept: { values: [], advice: "use sslmode=verify-full for strict, or else sslmode=require" },
+  sslidentity: { values: [], advice: "use sslcert and sslkey with PEM files instead" },
+  schema: SCHEMA,
+  currentSchema: SCHEMA,
+  search_path: SCHEMA,
 } satisfies Record<string, Parameter>;
 
-const URL_PARTS = /^postgres(?:ql)?:\/\/(?:([^/?]*)@)?([^/?@]*)(?:\/([^?@]*))?(?:\?([^@]*))?$/;
+/** These affect neither which state is used nor the security of the connection. */
+const IGNORED: ReadonlySet<string> = new Set([
+  // libpq
+  "client_encoding",
+  "gssdelegation",
+  "gsslib",
+  "keepalives",
+  "keepalives_count",
+  "keepalives_idle",
+  "keepalives_interval",
+  "krbsrvname",
+  "load_balance_hosts",
+  "sslcompression",
+  "tcp_user_timeout",
+  // Prisma
+  "connection_limit",
+  "max_connection_lifetime",
+  "max_idle_connection_lifetime",
+  "pgbouncer",
+  "pool_timeout",
+  "socket_timeout",
+  "statement_cache_size",
+  // Supabase
+  "supa",
+]);
+
+/** The CA bundles of Debian and Alpine, Red Hat, SUSE, and macOS and the BSDs. */
+const SYSTEM_BUNDLES = [
+  "/etc/ssl/certs/ca-certificates.crt",
+  "/etc/pki/tls/certs/ca-bundle.crt",
+  "/etc/ssl/ca-bundle.pem",
+  "/etc/ssl/cert.pem",
+];
+
+const URL_PARTS = /^postgres(?:ql)?:\/\/(?:([^/?]*)@)?([^/?@]*)(?:\/([^?@]*))?(?:\?(.*))?$/;
 const HOST_AND_PORT = /^(?:\[([^\]]+)\]|([^:[\]]*))(?::(\d*))?$/;
 const SOCKET_DIRECTORY = "/var/run/postgresql";
 const CONNECT_TIMEOUT_SECONDS = 10;
@@ -106,6 +167,7 @@ export function resolveTarget(url: string | undefined, env: Environment): Target
     passwordFile: settings.passfile ?? join(home, ".pgpass"),
     connectTimeoutMs: 1_000 * (Number(seconds) || CONNECT_TIMEOUT_SECONDS),
     ...tls,
+    systemBundles: settings.sslrootcert === "system" ? findSystemBundles(env) : [],
     settings,
   };
 }
@@ -125,16 +187,23 @@ function parseUrl(url: string): ReadonlyMap<string, string> {
   const port = hosts.some((each) => each.port !== "") ? hosts.map((each) => each.port).join() : "";
   const given = Object.entries({ user, password: password.join(":"), host, port, dbname });
   const found = new Map(given.flatMap(([name, text]) => (text ? [[name, decode(text)]] : [])));
-  for (const pair of query.split("&").filter((each) => each !== "")) {
-    const [, name = "", value = ""] =
-      /^(\w+)=(.*)$/.exec(pair === "ssl=true" ? "sslmode=require" : pair) ?? [];
-    if (!Object.hasOwn(PARAMETERS, name))
-      throw invalidUrl(
-        `has an unknown parameter${name === "" || query.includes("password=") ? "" : `, ${name}`}`,
-      );
-    found.set(name, decode(value));
+  const pairs = query.split("&").filter((each) => each !== "");
+  for (const [at, pair] of pairs.entries()) {
+    const [, name = "", value = ""] = /^([\w.-]+)=(.*)$/.exec(pair) ?? [];
+    if (pair === "ssl=true") {
+      if (!found.get("sslmode")?.startsWith("verify-")) found.set("sslmode", "require");
+    } else if (Object.hasOwn(PARAMETERS, name)) found.set(name, decode(value));
+    else if (!IGNORED.has(name)) throw unknownParameter(name, pairs, at);
   }
   return found;
+}
+
+function unknownParameter(name: string, pairs: readonly string[], at: number): Error {
+  const advice = "correct its name, or remove it";
+  const mayBePassword = pairs.some((pair, index) => pair.includes(index < at ? "password=" : "@"));
+  return name === "" || mayBePassword
+    ? invalidUrl(`has an unknown parameter in position ${at + 1}: ${advice}`)
+    : invalidOption(`the PostgreSQL URL has an unknown parameter, ${name}: ${advice}`);
 }
 
 function decode(text: string): string {
@@ -156,13 +225,16 @@ function invalidUrl(problem: string): Error {
 /** An empty parameter in the URL overrides its variable, and selects the default. */
 function resolveSettings(fromUrl: ReadonlyMap<string, string>, env: Environment): Settings {
   const settings: Record<string, string> = {};
-  for (const [name, { variable = "", values }] of Object.entries<Parameter>(PARAMETERS)) {
+  for (const [name, { variable = "", values, advice }] of Object.entries<Parameter>(PARAMETERS)) {
     const value = fromUrl.get(name) ?? env[variable] ?? "";
     if (value === "") continue;
     const source = fromUrl.has(name) ? `${name} in the PostgreSQL URL` : variable;
-    if (values?.length === 0) throw invalidOption(`${source} is not supported: remove it`);
+    if (values?.length === 0)
+      throw invalidOption(`${source} is not supported: ${advice ?? "remove it"}`);
     if (values?.includes(value) === false)
-      throw invalidOption(`${source} must be ${values.join(" or ")}, not ${JSON.stringify(value)}`);
+      throw invalidOption(
+        `${source} must be ${values.join(" or ")}, not ${JSON.stringify(value)}${advice ? `: ${advice}` : ""}`,
+      );
     settings[name] = value;
   }
   return settings;
@@ -177,11 +249,22 @@ function resolveTls(
   const needsTls =
     settings.channel_binding === "require"
       ? "channel_binding=require"
-      : (["sslrootcert", "sslcert", "sslkey", "sslcrl"] as const).find((name) => name in settings);
+      : settings.sslnegotiation === "direct"
+        ? "sslnegotiation=direct"
+        : (["sslrootcert", "sslcert", "sslkey", "sslcrl"] as const).find(
+            (name) => name in settings,
+          );
   if (sslmode === "disable" && needsTls !== undefined)
     throw invalidOption(`${needsTls} needs TLS, but sslmode is disable`);
   if (isSystem && sslmode !== "verify-full")
     throw invalidOption(`sslrootcert=system needs sslmode=verify-full, not ${sslmode}`);
+  if (
+    settings.ssl_min_protocol_version === "TLSv1.3" &&
+    settings.ssl_max_protocol_version === "TLSv1.2"
+  )
+    throw invalidOption(
+      "ssl_min_protocol_version=TLSv1.3 exceeds ssl_max_protocol_version=TLSv1.2",
+    );
   const findDefault = (name: string): string | undefined =>
     [join(home, ".postgresql", name)].find((path) => existsSync(path));
   const ca = isSystem ? undefined : (settings.sslrootcert ?? findDefault("root.crt"));
@@ -198,6 +281,13 @@ function resolveTls(
   return { mode, verify, files: { ca, cert, key, crl } };
 }
 
+function findSystemBundles(env: Environment): readonly string[] {
+  const system = env["SSL_CERT_FILE"] ? [env["SSL_CERT_FILE"]] : SYSTEM_BUNDLES;
+  // Node 20 drops its extra CAs from a context to which others are added.
+  const extra = [env["NODE_EXTRA_CA_CERTS"] ?? ""];
+  return [system, extra].flatMap((paths) => paths.find((path) => existsSync(path)) ?? []);
+}
+
 function resolveHosts(settings: Settings, mode: string): readonly Host[] {
   const names = (settings.host ?? "").split(",");
   const ports = (settings.port ?? "").split(",");
@@ -212,7 +302,9 @@ function resolveHosts(settings: Settings, mode: string): readonly Host[] {
     const endpoint = `${host.includes(":") ? `[${host}]` : host}:${port}`;
     if (!host.startsWith("/")) return { host, port, endpoint, encryption: encryption ?? [true] };
     if (encryption === undefined)
-      throw invalidOption(`the settings require TLS, which the Unix socket in ${host} cannot use`);
+      throw invalidOption(
+        `the settings require TLS, which the Unix socket in ${host} cannot use: set sslmode=disable, and remove the other TLS settings`,
+      );
     return { host, port, endpoint, encryption: [false] };
   });
 }

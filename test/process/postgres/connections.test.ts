@@ -1,9 +1,11 @@
 /** The pool and the monitor of the PostgreSQL store, on a real database. */
 import { once } from "node:events";
 import { chmodSync, copyFileSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
-import { createServer, type Socket } from "node:net";
+import { createConnection, createServer, type Socket } from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
+import { pipeline } from "node:stream";
+import { createServer as createTlsServer } from "node:tls";
 import { fileURLToPath } from "node:url";
 import { inspect } from "node:util";
 import pg from "pg";
@@ -144,6 +146,39 @@ describe.skipIf(isMissing("postgres", "pgbouncer"))("PostgreSQL", () => {
       expect(await isEncrypted(connections)).toBe(true);
       const strict = connect(`${server.url}?sslmode=verify-full&sslrootcert=${ca}`);
       await expect(isEncrypted(strict)).rejects.toMatchObject(permanent("altnames"));
+    });
+
+    test.each(["SSL_CERT_FILE", "NODE_EXTRA_CA_CERTS"])(
+      "sslrootcert=system trusts %s",
+      async (name) => {
+        const url = `${server.url}?sslrootcert=system`;
+        vi.stubEnv(name, fixture("authority.pem"));
+        const trusting = connect(url);
+        vi.stubEnv(name, undefined);
+        expect(await isEncrypted(trusting)).toBe(true);
+        await expect(isEncrypted(connect(url))).rejects.toMatchObject(permanent("certificate"));
+      },
+    );
+
+    test("the bounds on the protocol version apply", async () => {
+      const version = "select version from pg_stat_ssl where pid = pg_backend_pid()";
+      const old = connect(`${server.url}?ssl_max_protocol_version=TLSv1.2`);
+      expect(await ask(old, version)).toBe("TLSv1.2");
+      await set("ssl_max_protocol_version", "TLSv1.2");
+      const modern = connect(`${server.url}?ssl_min_protocol_version=TLSv1.3`);
+      await expect(ask(modern, version)).rejects.toThrow("protocol version");
+    });
+
+    test("sslnegotiation=direct connects through a TLS proxy", async () => {
+      const [cert, key] = ["server.pem", "server.key"].map((name) => readFileSync(fixture(name)));
+      const proxy = createTlsServer({ cert, key }, (socket) =>
+        pipeline(socket, createConnection(server.port, "127.0.0.1"), socket, () => undefined),
+      );
+      const port = await reservePort();
+      await once(proxy.listen(port, "127.0.0.1"), "listening");
+      onTestFinished(() => void proxy.close());
+      const url = `${server.url}?port=${port}&sslnegotiation=direct&fallback_application_name=x`;
+      expect(await ask(connect(url), "show application_name")).toBe("x");
     });
 
     test("a pooler without TLS works by default, but not with sslmode=require", async () => {

@@ -22,12 +22,20 @@ describe("a PostgreSQL URL", () => {
     ["postgres://%2Frun%2Fpg:7/my%20shop", {}, "/run/pg:7", "ann", "my shop"],
     ["postgres://a/x?host=/run/pg&dbname=y&user=a+b", {}, "/run/pg:5432", "a+b", "y"],
     ["postgres://bob@server:pw@a/", { PGHOST: "b", PGDATABASE: "x" }, "a:5432", "bob@server", "x"],
+    ["postgres://a/x?user=sa@project.iam", {}, "a:5432", "sa@project.iam", "x"],
     ["postgres:///shop", { PGHOST: "::1" }, "[::1]:5432", "ann", "shop"],
     [undefined, { PGHOST: "a,b", PGPORT: "1,2", PGDATABASE: "x" }, "a:1 b:2", "ann", "x"],
   ])("%j with %j names %s", (url, env, endpoints, user, database) => {
     const target = resolve(url, env);
     expect(target.hosts.map(({ endpoint }) => endpoint).join(" ")).toBe(endpoints);
     expect(target).toMatchObject({ user, database });
+  });
+
+  test.each([
+    "keepalives=1&keepalives_idle=30&tcp_user_timeout=5000&client_encoding=utf8",
+    "pgbouncer=true&connection_limit=1&pool_timeout=0&supa=base-pooler.x",
+  ])("ignores %s", (query) => {
+    expect(resolve(`postgres://db?${query}`)).toEqual(resolve("postgres://db"));
   });
 
   test("carries any percent-encoded password", () => {
@@ -61,6 +69,9 @@ describe("a PostgreSQL URL", () => {
     ["", {}, "nothing", [true, false]],
     ["sslmode=disable", { PGSSLMODE: "require" }, "nothing", [false]],
     ["sslmode=allow", {}, "nothing", [false, true]],
+    ["sslmode=verify-full&ssl=true", {}, "full", [true]],
+    ["uselibpqcompat=true", { PGSSLMODE: "no-verify" }, "nothing", [true]],
+    ["sslnegotiation=direct", {}, "nothing", [true]],
     ["ssl=true", {}, "nothing", [true]],
     ["", { PGSSLMODE: "require" }, "nothing", [true]],
     ["channel_binding=require", {}, "nothing", [true]],
@@ -90,7 +101,16 @@ describe("a PostgreSQL URL", () => {
     ["", { PGHOST: "db" }, "postgres://USER@HOST"],
     ["postgres://db:65536", {}, "65535"],
     ["postgres://a,b,c", { PGPORT: "1,2" }, "3 hosts but 2 ports"],
-    ["postgres://db?sslmod=require", {}, "sslmod"],
+    ["postgres://db?sslmod=require", {}, "sslmod: correct its name"],
+    ["postgres://db?typo=1&password=x", {}, "typo"],
+    ["postgres://db?schema=public", {}, "--postgres-schema"],
+    ["postgres://db?sslaccept=strict", {}, "sslmode=verify-full"],
+    ["postgres://db?uselibpqcompat=false", {}, "sslmode=verify-full"],
+    [
+      "postgres://db?ssl_min_protocol_version=TLSv1.3",
+      { PGSSLMAXPROTOCOLVERSION: "TLSv1.2" },
+      "exceeds",
+    ],
     ["postgres://db?connect_timeout=5s", {}, "connect_timeout"],
     ["postgres://db?target_session_attrs=standby", {}, '"standby"'],
     ["postgres://db", { PGSSLMODE: "verify" }, "PGSSLMODE"],
@@ -100,7 +120,7 @@ describe("a PostgreSQL URL", () => {
     ["postgres://db?sslcert=c", {}, "sslkey"],
     ["postgres://db?sslmode=disable&sslrootcert=ca", {}, "needs TLS"],
     ["postgres://db?sslmode=require&sslrootcert=system", {}, "verify-full"],
-    ["postgres://%2Frun?sslmode=require", {}, "Unix socket"],
+    ["postgres://%2Frun?sslmode=require", {}, "sslmode=disable"],
   ])("%j with %j is refused", (url, env, reason) => {
     expect(() => resolve(url, env)).toThrow(invalid(reason));
   });

@@ -4,6 +4,7 @@
  */
 
 import { OracleError } from "../base/errors.ts";
+import { whyPlaceholder } from "../base/placeholders.ts";
 import { warnOfUndefinedClaim, warnOfUnknownOptions } from "../unknown-options.ts";
 import type { BlockRequest } from "./rules/blocks.ts";
 import type { ClaimAnswer, ClaimRefusal, ClaimRequest } from "./rules/claims/commands.ts";
@@ -36,9 +37,9 @@ export interface TakenBlock extends BlockRequest {
  * A new cluster accepts claims as soon as its server is serving. A cluster that was upgraded, or
  * created with sessions disabled, refuses the first such entries with the reason `claims-off` and
  * then enables claims. Retry those entries.
- * @throws OracleError TSO_INVALID_ARGUMENT if a key, count or claim cannot be encoded, or if only
- * some of the blocks have a claim. The oracle refuses all other invalid requests when it executes
- * the entry.
+ * @throws OracleError TSO_INVALID_ARGUMENT if a key, count or claim cannot be encoded, if a claim
+ * is a placeholder such as "undefined", or if only some of the blocks have a claim. The oracle
+ * refuses all other invalid requests when it executes the entry.
  */
 export function takeBlocks(...blocks: readonly TakenBlock[]): Uint8Array {
   for (const block of blocks) {
@@ -65,6 +66,8 @@ function claimRequest({ key, count, claim, since }: TakenBlock): ClaimRequest {
       "TSO_INVALID_ARGUMENT",
       "either every block or no block must have a claim",
     );
+  const placeholder = typeof claim === "string" ? whyPlaceholder(claim) : undefined;
+  if (placeholder !== undefined) throw new OracleError("TSO_INVALID_ARGUMENT", placeholder);
   return {
     type: "claim",
     blocks: [{ key, count }],

@@ -15,6 +15,7 @@ import {
   checkKeyedRow,
   type KeyedRow,
   nameOf,
+  notStored,
   type PendingRow,
   type RowFailure,
   type RowId,
@@ -47,6 +48,8 @@ export interface Numbering<Id extends RowId = RowId> {
    *
    * @throws OracleError TSO_INVALID_ARGUMENT if the row is invalid, or if it has no claim and
    * `pending` does not return it, usually because it is not committed. No number is taken.
+   * @throws OracleError TSO_INVALID_ARGUMENT if the row is still pending after `store` has returned.
+   * The number stays reserved for the row.
    * @throws the errors of `getSeq`, and any error that a callback throws.
    */
   assign(row: KeyedRow<Id> | PendingRow<Id>): Promise<bigint>;
@@ -106,8 +109,13 @@ export function createNumbering<Id extends RowId>(
   const { first, onError = warn } = options;
   const table = new Table(options, timers, deadlineMs);
 
-  const take = async ({ row, claim, sinceMs }: ValidRow<Id>): Promise<bigint> =>
-    (await client.getSeq(row.key, 1, { claim, since: sinceMs, first })).start;
+  const take = async ({ row, claim, sinceMs }: ValidRow<Id>): Promise<bigint> => {
+    try {
+      return (await client.getSeq(row.key, 1, { claim, since: sinceMs, first })).start;
+    } catch (error) {
+      throw explainDate(error, row);
+    }
+  };
 
   const report = (error: Error, failed: readonly RowFailure<Id>[]): void => {
     // A handler that throws or rejects must not end the sweeps.
@@ -133,6 +141,8 @@ export function createNumbering<Id extends RowId>(
       );
     const number = await take(pending);
     await table.store(pending.row.id, number);
+    // Every row is checked, because a policy or a trigger can discard the updates of only some rows.
+    if ((await table.readAll()).valid.has(claim)) throw notStored(number);
     return number;
   };
 
@@ -230,6 +240,22 @@ function notPending({ id, key }: KeyedRow, rejected: readonly RowFailure[]): Ora
       : `pending returned a row without a valid id: ${messageOf(nameless.error)}`;
   return invalid(
     `row ${show(id)} is not pending and has no claim on ${show(key)}, so no number was taken. ${advice}`,
+  );
+}
+
+/**
+ * Restates a refusal of `since` in terms of the row. Substituting the current time would be unsafe:
+ * a retry would have another date, and could take a second number after the claim has expired.
+ */
+function explainDate(error: unknown, { createdAt }: PendingRow): unknown {
+  if (!(error instanceof OracleError)) return error;
+  const { code, detail } = error;
+  const isAhead = code === "TSO_INVALID_ARGUMENT" && detail.includes("lies in the future");
+  if (!isAhead && code !== "TSO_CLAIM_FORGOTTEN") return error;
+  return new OracleError(
+    code,
+    `the row's createdAt, ${show(createdAt)}, is too far in the ${isAhead ? "future" : "past"}. It must be the time of the insert; if the column holds local time without a time zone, convert it to UTC in pending (${detail})`,
+    { cause: error },
   );
 }
 

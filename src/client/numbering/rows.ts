@@ -83,17 +83,20 @@ export function readPage<Id extends RowId>(
  * @throws OracleError TSO_INVALID_ARGUMENT if the ID or the key is missing or invalid.
  */
 export function checkKeyedRow(row: KeyedRow): string {
-  const claim = claimOf(row);
+  const { claim } = resolveClaim({ claim: claimOf(row) });
   if (typeof row.key !== "string") throw invalidField(row, "key", "a string");
   checkBlock({ key: row.key, count: 1 });
   return claim;
 }
 
-/** @throws OracleError TSO_INVALID_ARGUMENT if the ID is missing or invalid. */
+/**
+ * Also accepts IDs that cannot receive a number, because an audit must cover their rows.
+ * @throws OracleError TSO_INVALID_ARGUMENT if the ID is missing.
+ */
 export function claimOf(row: { readonly id: RowId }): string {
   const claim = nameOf(row);
   if (claim === "") throw invalidField(row, "id", "a non-empty string, a safe integer or a bigint");
-  return resolveClaim({ claim }).claim;
+  return claim;
 }
 
 /** Returns the ID as a string, or an empty string if the row has no usable ID. */
@@ -132,6 +135,12 @@ export function invalidField(row: unknown, field: string, expected: string): Err
   const fields = Object.keys(row).slice(0, 20).join(", ");
   return invalid(
     `the ${field} of a row is ${show(Reflect.get(row, field))}, but must be ${expected}; the row has the fields [${fields}]`,
+  );
+}
+
+export function notStored(number: bigint): Error {
+  return invalid(
+    `store returned for number ${number}, but the row is still pending; check that store returns its promise, updates this row and commits, and that pending reads from the primary`,
   );
 }
 

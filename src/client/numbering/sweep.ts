@@ -1,7 +1,6 @@
 /** One pass over the pending rows. */
 import { type ErrorCode, OracleError } from "../../base/errors.ts";
-import { invalid } from "../arguments.ts";
-import type { RowFailure, RowId, ValidRow } from "./rows.ts";
+import { notStored, type RowFailure, type RowId, type ValidRow } from "./rows.ts";
 import { PAGE_ROWS, type Table } from "./table.ts";
 
 /** The result of `Numbering.sweep`. */
@@ -97,10 +96,7 @@ export class Sweep<Id extends RowId> {
     for (const [claim, number] of this.#stored) {
       const row = pending.get(claim)?.row;
       if (row === undefined) continue;
-      const error = invalid(
-        `store returned for number ${number}, but the row is still pending; check that store returns its promise, updates this row and commits, and that pending reads from the primary`,
-      );
-      this.#failed.set(claim, { row, number, error });
+      this.#failed.set(claim, { row, number, error: notStored(number) });
       this.#numbered -= 1;
     }
     this.#stored.clear();

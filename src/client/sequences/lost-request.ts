@@ -22,14 +22,14 @@ export interface ValuesPart {
 }
 
 /** This prefix is reserved, so an application's claims cannot start with it. */
-const PREFIX = "tsoracle-lost:";
+export const LOST_PREFIX = "tsoracle-lost:";
 
 type Packed = [number, number, [string, number][], number?, number?];
 
 export function textOf({ session, serial, blocks, part }: LostRequest): string {
   const packed: Packed = [session, serial, blocks.map(({ key, count }) => [key, count])];
   if (part !== undefined) packed.push(part.skip, part.count);
-  return PREFIX + Buffer.from(encodeUtf8(JSON.stringify(packed))).toString("base64url");
+  return LOST_PREFIX + Buffer.from(encodeUtf8(JSON.stringify(packed))).toString("base64url");
 }
 
 /**
@@ -37,10 +37,10 @@ export function textOf({ session, serial, blocks, part }: LostRequest): string {
  * @throws OracleError TSO_INVALID_ARGUMENT if the claim was truncated or modified.
  */
 export function readLostRequest(text: unknown): LostRequest | undefined {
-  if (typeof text !== "string" || !text.startsWith(PREFIX)) return undefined;
+  if (typeof text !== "string" || !text.startsWith(LOST_PREFIX)) return undefined;
   const trimmed = text.trimEnd();
   try {
-    const json = Buffer.from(trimmed.slice(PREFIX.length), "base64url").toString();
+    const json = Buffer.from(trimmed.slice(LOST_PREFIX.length), "base64url").toString();
     const [session, serial, blocks, skip, count] = JSON.parse(json) as Packed;
     const request: LostRequest = {
       session,

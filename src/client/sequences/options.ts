@@ -6,6 +6,7 @@
 
 import { distance } from "fastest-levenshtein";
 import type { OracleError } from "../../base/errors.ts";
+import { whyPlaceholder } from "../../base/placeholders.ts";
 import { CLAIM_BYTES_MAX } from "../../oracle/rules/limits.ts";
 import {
   type OptionNames,
@@ -14,12 +15,14 @@ import {
 } from "../../unknown-options.ts";
 import { type BlockRequest, checkWellFormed, invalid } from "../arguments.ts";
 import { CALL_OPTIONS, type CallOptions } from "../limits.ts";
+import { LOST_PREFIX } from "./lost-request.ts";
 
 /** Options that make a sequence call idempotent. */
 export interface ClaimOptions {
   /**
    * An idempotency key of 1 to 256 bytes, such as an order ID. Every call with the same key, count
-   * and claim returns the same values, even from another process.
+   * and claim returns the same values, even from another process. A placeholder for a missing ID,
+   * such as "undefined", is rejected.
    */
   readonly claim?: string | undefined;
   /**
@@ -99,7 +102,7 @@ export function checkBatchFields(requests: readonly BlockRequest[], claim: unkno
 }
 
 /**
- * Returns `claim` and `since` in their wire form.
+ * Returns an application's `claim` and `since` in their wire form.
  * @throws OracleError TSO_INVALID_ARGUMENT if either is invalid.
  */
 export function resolveClaim({ claim, since }: ClaimOptions): {
@@ -112,6 +115,10 @@ export function resolveClaim({ claim, since }: ClaimOptions): {
   if (bytes < 1 || bytes > CLAIM_BYTES_MAX)
     throw invalid(`claim is ${bytes} bytes long, but must be 1 to ${CLAIM_BYTES_MAX} bytes`);
   checkWellFormed("claim", claim);
+  const placeholder = whyPlaceholder(claim);
+  if (placeholder !== undefined) throw invalid(placeholder);
+  if (claim.startsWith(LOST_PREFIX))
+    throw invalid(`an ID must not start with "${LOST_PREFIX}", which is reserved for error.claim`);
   if (since === undefined) return { claim, sinceMs: undefined };
   const ms = Number(since);
   if (!Number.isSafeInteger(ms) || ms < 0)

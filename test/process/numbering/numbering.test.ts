@@ -3,6 +3,7 @@ import { afterEach, beforeEach, describe, expect, test, vi } from "vitest";
 import type { Numbering, NumberingOptions, RowFailure } from "../../../src/client/index.ts";
 import { createNumbering } from "../../../src/client/numbering/numbering.ts";
 import { readPage } from "../../../src/client/numbering/rows.ts";
+import { textOf } from "../../../src/client/sequences/lost-request.ts";
 import { realTimers } from "../../../src/timers.ts";
 import { InvoiceTable, type Oracle, startOracle } from "../../support/client/invoice-table.ts";
 import { deferred } from "../../support/deferred.ts";
@@ -78,7 +79,22 @@ describe("assign", () => {
     const pending = vi.fn(table.pending);
     const rows = ["a", "b", "c"].map((id) => table.insert(id));
     expect(await Promise.all(rows.map(numbering({ pending }).assign))).toEqual([1n, 2n, 3n]);
-    expect(pending).toHaveBeenCalledTimes(2);
+    expect(pending).toHaveBeenCalledTimes(4); // two pages before the stores, and two after
+  });
+
+  test("notices a store that skips one row, and stores the same number later", async () => {
+    const numbers = numbering({ store: (id, number) => id === "b" || table.store(id, number) });
+    expect(await numbers.assign(table.insert("a"))).toBe(1n);
+    const row = table.insert("b");
+    await expect(numbers.assign(row)).rejects.toMatchObject(invalid("still pending"));
+    expect(await numbering().assign(row)).toBe(2n);
+  });
+
+  test("names createdAt and time zones if a row is dated ahead", async () => {
+    const row = table.insert("a", { createdAt: new Date(START_MS + HOUR_MS) });
+    const error = { message: expect.stringMatching(/createdAt, 2023-11-14T23:13.*time zone/) };
+    await expect(numbering().assign(row)).rejects.toMatchObject(error);
+    expect(await numbering().sweep()).toMatchObject({ failed: [{ row, error }] });
   });
 
   test("gives up on a callback that hangs", async () => {
@@ -106,6 +122,19 @@ describe("invalid input", () => {
     await expect(numbering().assign(row)).rejects.toMatchObject(error);
     expect(await numbering().sweep()).toMatchObject({ numbered: 0, failed: [{ row, error }] });
     await expectNothingTaken();
+  });
+
+  test.each([
+    ["undefined", "same number"],
+    [textOf({ session: 1, serial: 2 ** 53 - 2, blocks: [{ key: "k", count: 1 }] }), "reserved"],
+  ])("a row with the ID %s takes nothing, but is audited", async (id, reason) => {
+    await oracle.client.getSeq("other", 1); // opens session 1
+    const error = invalid(reason);
+    await expect(numbering().assign({ id, key: "k" })).rejects.toMatchObject(error);
+    table.insert(id);
+    expect(await numbering().sweep()).toMatchObject({ numbered: 0, failed: [{ error }] });
+    expect(await oracle.client.peekSeq("k")).toBeUndefined();
+    expect(await numbering().audit("k", () => table.read())).toMatchObject({ pending: [{ id }] });
   });
 
   test("rows that share an ID get no number", async () => {
@@ -337,7 +366,12 @@ describe("audit", () => {
     table.insert("new", { createdAt: oracle.clock.now });
     expect(await numbering().sweep()).toMatchObject({
       numbered: 1,
-      failed: [{ row: { id: "stuck" }, error: { code: "TSO_CLAIM_FORGOTTEN" } }],
+      failed: [
+        {
+          row: { id: "stuck" },
+          error: { code: "TSO_CLAIM_FORGOTTEN", message: expect.stringContaining("createdAt") },
+        },
+      ],
     });
     await expect(numbering().assign(old)).rejects.toMatchObject(invalid("already has a number"));
     expect(await audit()).toEqual({

@@ -32,6 +32,7 @@ describe("help", () => {
     "--max-leases": "10000",
     "--claims-max": "1000000",
     "--claim-retention": "0s",
+    "--date-claims-on-arrival": undefined,
     "--sessions-max": "100000",
     "--tls-cert": undefined,
     "--tls-key": undefined,

@@ -5,6 +5,7 @@ import { usageError } from "../../base/exit-codes.ts";
 import { RETENTION_MS_MIN } from "../../oracle/rules/claims/rules.ts";
 import { DEFAULT_LIMITS, LIMIT_RANGES, type OracleLimits } from "../../oracle/rules/limits.ts";
 import type { StorageEngine } from "../../paxos/storage/log-storage.ts";
+import { CLAIMS_MAX } from "../../server/shared/claim-limit.ts";
 import { type LogFilter, parseLogFilter } from "../io/log-filter.ts";
 import { keepStopSignals } from "../io/signals.ts";
 import { acceptClockJump, type ClockFlags, maxClockJump } from "../options/clock-options.ts";
@@ -31,6 +32,7 @@ export interface ServeFlags extends ClockFlags, ServerTlsFlags, FailpointFlags {
   readonly maxLeases?: number;
   readonly claimsMax: number;
   readonly claimRetention: number;
+  readonly dateClaimsOnArrival?: boolean;
   readonly sessionsMax: number;
   readonly shutdownGrace: number;
   readonly log: LogFilter;
@@ -124,7 +126,7 @@ export function addServeOptions(command: Command, listen: Option): Command {
         "--claims-max <n>",
         "maximum number of stored claims (idempotency keys of sequence requests)",
       )
-        .argParser(parseWhole(1, 10_000_000))
+        .argParser(parseWhole(1, CLAIMS_MAX))
         .default(1_000_000),
     )
     .addOption(
@@ -133,6 +135,12 @@ export function addServeOptions(command: Command, listen: Option): Command {
         "how long claims are kept, at least 1h; 0s keeps them forever",
         "0s",
         parseRetention,
+      ),
+    )
+    .addOption(
+      option(
+        "--date-claims-on-arrival",
+        "accept claims without since although claims expire; a retry after the expiry gets a new number",
       ),
     )
     .addOption(

@@ -135,6 +135,7 @@ async function serve(backend: Backend, setup: Setup): Promise<void> {
     claims: {
       max: flags.claimsMax,
       retentionMs: flags.claimRetention,
+      dateOnArrival: flags.dateClaimsOnArrival,
       maxSessions: flags.sessionsMax,
     },
     heartbeatMs: flags.heartbeatInterval,

@@ -17,6 +17,7 @@ import type { ServerTimers } from "../../timers.ts";
 import type { ActiveLeadership, Gate } from "../leader/gate.ts";
 import { whyNoClaims } from "../leader/take-over.ts";
 import { type Answer, failed, notApplied, ok } from "../shared/answer.ts";
+import { adviseOnClaimLimit } from "../shared/claim-limit.ts";
 import { Batcher, type BatchResult, CLAIM_REQUESTS } from "./batcher.ts";
 import type { PendingRequests } from "./pending-requests.ts";
 import { SessionEviction } from "./session-eviction.ts";
@@ -26,6 +27,7 @@ export interface ClaimParts {
   readonly driver: ConsensusDriver;
   readonly pending: PendingRequests;
   readonly settings: ClaimSettings;
+  readonly dateOnArrival: boolean;
   readonly timers: ServerTimers;
   readonly logger: Logger;
 }
@@ -51,11 +53,12 @@ export class Claims {
   }
 
   /** Answers the requests of one call. Calls of one turn of the event loop share a command. */
-  async take(requests: readonly ClaimRequest[]): Promise<Answer<Claimed>> {
-    const { gate, driver, pending, settings } = this.#parts;
+  async take(received: readonly ClaimRequest[]): Promise<Answer<Claimed>> {
+    const { gate, driver, pending, settings, dateOnArrival } = this.#parts;
     const leading = this.#leading();
     if (!leading.ok) return leading;
     const leadership = leading.value;
+    const requests = dateOnArrival ? this.#addDates(received, leadership) : received;
     const { claims } = driver.view();
     this.#warnIfFull(claims?.count ?? 0);
     void this.eviction.makeRoom(leadership);
@@ -112,6 +115,21 @@ export class Claims {
     if (driver.view().claims?.session(id) === undefined) return ok({ epoch });
     const submitted = await pending.run(() => driver.submit({ type: "session-close", epoch, id }));
     return submitted.type === "applied" ? ok({ epoch }) : notApplied(submitted, "");
+  }
+
+  /**
+   * Dates the claims that have no `since`. A retry gets a later date, which the rules ignore while
+   * the claim is stored. The date stays within the range that they accept, even if the wall clock
+   * has jumped, because the caller could do nothing about a refusal.
+   */
+  #addDates(requests: readonly ClaimRequest[], { window }: ActiveLeadership): ClaimRequest[] {
+    const { gate, driver } = this.#parts;
+    const earliestMs = (driver.view().claims?.forgottenMs ?? 0) + 1;
+    const arrivalMs = Math.min(gate.now() ?? window.highWater, window.highWater);
+    const sinceMs = Math.max(earliestMs, arrivalMs);
+    return requests.map((request) =>
+      request.type === "claim" && request.sinceMs === undefined ? { ...request, sinceMs } : request,
+    );
   }
 
   #leading(): Answer<ActiveLeadership> {
@@ -188,7 +206,7 @@ export class Claims {
       this.#hasWarned = true;
       logger.warn(
         { event: "claims-nearly-full", claims: count, limit: settings.maxClaims },
-        `${count} claims are stored, and new claims will be refused at ${settings.maxClaims}; raise --claims-max, or set --claim-retention to drop old claims`,
+        `${count} claims are stored, and new claims will be refused at ${settings.maxClaims}. ${adviseOnClaimLimit(settings.maxClaims)}`,
       );
     }
   }

@@ -117,6 +117,7 @@ export class Serving {
       driver,
       pending: this.#pending,
       settings: options.claims,
+      dateOnArrival: options.dateClaimsOnArrival,
       timers,
       logger: options.logger,
     });

@@ -1,6 +1,8 @@
 /** `ClaimSeq`, the method that this package's client uses for sequence requests. */
+
 import { epochParts } from "../../base/epoch.ts";
 import { invariant, unreachable } from "../../base/invariant.ts";
+import { whyPlaceholder } from "../../base/placeholders.ts";
 import type {
   ClaimedAnswer,
   ClaimedBlocks,
@@ -17,6 +19,7 @@ import type {
 import { forbidsTaking } from "../access/method-rules.ts";
 import type { Serving } from "../requests/serving.ts";
 import { type Answer, type Failure, failed, ok, refusedBy } from "../shared/answer.ts";
+import { adviseOnClaimLimit } from "../shared/claim-limit.ts";
 import type { Admitted } from "./unary.ts";
 
 /** The highest session ID or serial that can be stored. */
@@ -29,8 +32,28 @@ export async function answerClaimSeq(
 ): Promise<Answer<ClaimSeqResponse>> {
   const problem = validateRequest(request);
   if (problem !== undefined) return failed(Status.INVALID_ARGUMENT, problem);
-  const requests = request.requests.map(toClaimRequest);
-  if (serving.access.rules !== undefined) return answerUnderRules(serving, requests, admitted);
+  // A placeholder is submitted as a missing claim, which the rules of every release refuse without
+  // affecting the other requests. Only the message differs.
+  const placeholders = request.requests.map(({ claim }) => whyPlaceholder(claim));
+  const requests = request.requests.map((each, index) =>
+    toClaimRequest(placeholders[index] === undefined ? each : { ...each, claim: "" }),
+  );
+  const response = await (serving.access.rules === undefined
+    ? answerAll(serving, requests)
+    : answerUnderRules(serving, requests, admitted));
+  if (!response.ok) return response;
+  const answers = response.value.answers.map((answer, index) => {
+    const message = placeholders[index];
+    if (message === undefined || answer.refusal?.code !== Status.INVALID_ARGUMENT) return answer;
+    return { ...answer, refusal: { ...answer.refusal, message } };
+  });
+  return ok({ ...response.value, answers });
+}
+
+async function answerAll(
+  serving: Serving,
+  requests: readonly ClaimRequest[],
+): Promise<Answer<ClaimSeqResponse>> {
   const taken = await serving.claims.take(requests);
   if (!taken.ok) return taken;
   return ok({ answers: taken.value.answers.map(toMessage), epoch: epochParts(taken.value.epoch) });
@@ -140,7 +163,7 @@ function toStatus(refusal: ClaimRefusal): readonly [Status, string] {
     case "claim-undated":
       return [
         Status.INVALID_ARGUMENT,
-        "this server forgets old claims, so each needs `since`: a time at which nobody had asked with it yet",
+        "claims expire on this server, so a new claim needs `since`, such as the creation time of its record. Alternatively, start every server with --date-claims-on-arrival; a retry after the expiry then gets a new number",
       ];
     case "claim-too-old":
       return [
@@ -155,7 +178,7 @@ function toStatus(refusal: ClaimRefusal): readonly [Status, string] {
     case "claim-limit":
       return [
         Status.RESOURCE_EXHAUSTED,
-        `there are ${refusal.limit} claims; raise the limit with --claims-max, or let old ones be forgotten with --claim-retention`,
+        `the limit of ${refusal.limit} claims is reached. ${adviseOnClaimLimit(refusal.limit)}`,
       ];
     case "answer-limit":
       return [Status.RESOURCE_EXHAUSTED, `overloaded: ${refusal.limit} answers are kept already`];

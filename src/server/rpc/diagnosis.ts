@@ -7,6 +7,7 @@
 import { DAY_MS, formatCount } from "../../format.ts";
 import type { CertificateExpiry } from "../../net/expiry.ts";
 import { NEARLY_FULL } from "../../oracle/rules/limits.ts";
+import { adviseOnClaimLimit } from "../shared/claim-limit.ts";
 import type { LogStatus } from "../shared/log-status.ts";
 
 export interface Warning {
@@ -185,7 +186,7 @@ export function checkClaims(claims: number, maxClaims: number): readonly Warning
   return [
     (claims >= maxClaims ? urgent : warning)(
       `${formatCount(claims)} of at most ${formatCount(maxClaims)} claims exist, and new ones are refused at the limit`,
-      "Raise --claims-max, or let old claims expire with --claim-retention.",
+      adviseOnClaimLimit(maxClaims),
     ),
   ];
 }

@@ -15,6 +15,7 @@ import {
 import { PHYSICAL_MS_MAX } from "../../oracle/rules/timestamp.ts";
 import { type OptionNames, warnOfUnknownOptions } from "../../unknown-options.ts";
 import { type AccessFile, AccessRules } from "../access/rules.ts";
+import { CLAIMS_MAX } from "./claim-limit.ts";
 import type { LogStatus } from "./log-status.ts";
 
 /** Options for `OracleServer.start`. `ListenOptions` has the options for its port. */
@@ -108,10 +109,18 @@ export interface ServerClaimOptions {
   readonly max?: number | undefined;
   /**
    * How long a claim is kept, in ms. The value must be 0, which keeps claims forever, or at least
-   * one hour. If claims expire, every call with a claim must also pass `since`.
+   * one hour. If claims expire, every call with a claim must also pass `since`, unless
+   * `dateOnArrival` is set.
    * @defaultValue 0
    */
   readonly retentionMs?: number | undefined;
+  /**
+   * Whether a request without `since` is dated by its arrival, so that it is accepted although
+   * claims expire. If such a request is retried after its claim has expired, it gets a new number.
+   * This does not apply to `takeBlocks`.
+   * @defaultValue false
+   */
+  readonly dateOnArrival?: boolean | undefined;
   /**
    * Maximum number of client sessions (0 to 1000000). A client opens a session before its first
    * sequence request without a claim, so that it can retry requests that got no response. Without a
@@ -134,6 +143,8 @@ export type ServingOptions = {
   readonly limits: OracleLimits;
   readonly givenLimits: GivenLimits;
   readonly claims: ClaimSettings;
+  /** Unlike `claims`, this is not stored. */
+  readonly dateClaimsOnArrival: boolean;
   readonly access?: AccessRules | undefined;
   readonly readBackup?: (() => AsyncIterable<Uint8Array>) | undefined;
 };
@@ -169,15 +180,11 @@ export function resolveServerOptions(options: OracleServerOptions): ServingOptio
   warnOfUnknownOptions("claims", options.claims, {
     max: true,
     retentionMs: true,
+    dateOnArrival: true,
     maxSessions: true,
   });
   warnOfUnknownOptions("limits", options.limits, DEFAULT_LIMITS);
-  const { access, allowTokensWithoutTls = false } = options;
-  // The string "false" from an environment variable would otherwise count as true.
-  if (typeof allowTokensWithoutTls !== "boolean")
-    throw invalidOption(
-      `allowTokensWithoutTls is ${kindOf(allowTokensWithoutTls)}, but must be true or false`,
-    );
+  const { access } = options;
   const clock = toIntegerClock(options.clock ?? Date.now);
   clock(); // reject a faulty clock now, not at the first request
   const leaseTtlCeilingMs = integerOption(
@@ -211,8 +218,9 @@ export function resolveServerOptions(options: OracleServerOptions): ServingOptio
     limits: resolveLimits(options.limits),
     givenLimits: options.limits ?? {},
     claims: claimSettings(options.claims),
+    dateClaimsOnArrival: resolveFlag("claims.dateOnArrival", options.claims?.dateOnArrival),
     access: access === undefined ? undefined : AccessRules.from(access),
-    allowTokensWithoutTls,
+    allowTokensWithoutTls: resolveFlag("allowTokensWithoutTls", options.allowTokensWithoutTls),
     pendingMax: integerOption("pendingMax", options.pendingMax ?? 16_384, {
       from: 1,
       through: 1_000_000,
@@ -228,6 +236,12 @@ export function resolveServerOptions(options: OracleServerOptions): ServingOptio
   };
 }
 
+/** The string "false" from an environment variable must not count as true. */
+function resolveFlag(name: string, value: unknown = false): boolean {
+  if (typeof value === "boolean") return value;
+  throw invalidOption(`${name} is ${kindOf(value)}, but must be true or false`);
+}
+
 function claimSettings({
   max,
   retentionMs = 0,
@@ -235,7 +249,7 @@ function claimSettings({
 }: ServerClaimOptions = {}): ClaimSettings {
   const from = retentionMs === 0 ? 0 : RETENTION_MS_MIN;
   return {
-    maxClaims: integerOption("claims.max", max ?? 1_000_000, { from: 1, through: 10_000_000 }),
+    maxClaims: integerOption("claims.max", max ?? 1_000_000, { from: 1, through: CLAIMS_MAX }),
     retentionMs: integerOption("claims.retentionMs", retentionMs, {
       from,
       through: 3_650 * DAY_MS,

@@ -12,6 +12,7 @@ import {
   StatusResponse_Role,
 } from "../../../src/gen/tsoracle/node/v1/node.ts";
 import { epochOf } from "../../../src/paxos/core/model/ballot.ts";
+import { adviseOnClaimLimit } from "../../../src/server/shared/claim-limit.ts";
 
 const NODES = [1, 2, 3];
 const endpointOf = (node: number): string => `10.0.0.${node}:50551`;
@@ -295,7 +296,7 @@ const readings: readonly (readonly [
     [1, 2, 3].map((id) => node(id, { leader: 2, claims: 800_000, maxClaims: 1_000_000 })),
     "degraded: node 2 leads, 3 of 3 in sync",
     [
-      "800,000 of at most 1,000,000 claims exist, and new ones are refused at the limit. Raise --claims-max, or let old claims expire with --claim-retention.",
+      `800,000 of at most 1,000,000 claims exist, and new ones are refused at the limit. ${adviseOnClaimLimit(1_000_000)}`,
     ],
   ],
   [

@@ -1,4 +1,5 @@
 /** What a server puts on record for claims, and when. */
+import fc from "fast-check";
 import { expect, test } from "vitest";
 import type { ClaimRequest } from "../../../src/oracle/rules/claims/commands.ts";
 import { commandCodec } from "../../../src/oracle/rules/codec.ts";
@@ -11,6 +12,7 @@ import {
   startServing,
   value,
 } from "../../support/oracle/serving.ts";
+import { property } from "../../support/property.ts";
 import { until } from "../../support/until.ts";
 
 const HOUR_MS = 3_600_000;
@@ -156,4 +158,71 @@ test("undated claims are dropped half a retention after retention is turned on",
   }
   expect(keptWarnings(world)).toHaveLength(1);
   expect(world.driver.view().claims?.claim("a", "undated")).toBeUndefined();
+});
+
+test("the rules accept a placeholder, because stored logs may contain one", async () => {
+  expect(await take(await startServing(), claim("undefined"))).toMatchObject([{ starts: [0n] }]);
+});
+
+const ON_ARRIVAL = { retentionMs: HOUR_MS, dateOnArrival: true };
+
+property(
+  "a claim dated on arrival keeps its number for the retention, however often it is retried",
+  fc.asyncProperty(
+    fc.array(fc.tuple(fc.constantFrom("x", "y"), fc.nat(40)), { minLength: 4, maxLength: 8 }),
+    async (steps) => {
+      const world = await startServing({ claims: ON_ARRIVAL, windowAheadMs: 60_000 });
+      const grants = new Map<string, { readonly start: bigint; readonly atMs: number }>();
+      let next = 0n;
+      for (const [name, minutes] of steps) {
+        await passMinutes(world, minutes);
+        const isRepeated = world.clock.now - (grants.get(name)?.atMs ?? 0) < HOUR_MS;
+        if (!isRepeated) grants.set(name, { start: next++, atMs: world.clock.now });
+        const starts = [grants.get(name)?.start];
+        expect(await take(world, claim(name))).toMatchObject([{ starts, isRepeated }]);
+      }
+      world.serving.stop();
+    },
+  ),
+  { runs: 10 },
+);
+
+test("dating on arrival frees a full server, and never gives a dated request a second number", async () => {
+  const before = await startServing({ claims: { max: 2 } });
+  const dated = claim("dated", { sinceMs: START_MS });
+  await take(before, claim("undated"), dated);
+  before.serving.stop();
+  await before.ended;
+
+  const world = runServing({ on: before.driver, claims: { max: 2, ...ON_ARRIVAL } });
+  await settle();
+  await passMinutes(world, 59);
+  expect(await take(world, claim("undated"), dated, claim("new"))).toMatchObject([
+    { starts: [0n] },
+    { starts: [1n] },
+    { refusal: { reason: "claim-limit" } },
+  ]);
+  await passMinutes(world, 2);
+  expect(await take(world, claim("undated"), dated, claim("new"))).toMatchObject([
+    { starts: [2n] },
+    { refusal: { reason: "claim-too-old" } },
+    { starts: [3n] },
+  ]);
+});
+
+test.each([-45, 45])(
+  "a clock jump of %i minutes refuses no claim dated on arrival",
+  async (minutes) => {
+    const world = await startServing({ claims: ON_ARRIVAL });
+    await take(world, claim("old"));
+    await passMinutes(world, 61);
+    world.clock.now += minutes * 60_000;
+    expect(await take(world, claim("new"))).toMatchObject([{ starts: [1n] }]);
+  },
+);
+
+test("dateOnArrival must be a boolean", () => {
+  expect(() => runServing({ claims: { dateOnArrival: "false" as never } })).toThrow(
+    /true or false/,
+  );
 });

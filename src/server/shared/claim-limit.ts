@@ -1,0 +1,16 @@
+/** The advice that errors, logs and status reports give about the limit on stored claims. */
+
+/** The highest value of `claims.max`. */
+export const CLAIMS_MAX = 10_000_000;
+
+/** Retention alone would free nothing at first, and would refuse every caller without `since`. */
+export function adviseOnClaimLimit(limit: number): string {
+  const raised = Math.min(2 * limit, CLAIMS_MAX);
+  // The added room has to last until the stored claims have expired.
+  const arrivals = raised > limit ? raised - limit : limit;
+  const room =
+    limit < CLAIMS_MAX
+      ? `To make room now, restart every server with --claims-max ${raised}. To stay below that, also set`
+      : "This is the highest limit, so restart every server with";
+  return `${room} --claim-retention <time> --date-claims-on-arrival, choosing a time (1h or more) in which fewer than ${arrivals} claims arrive. Expiry can take that long to begin, and a retry without \`since\` gets a new number once its claim has expired.`;
+}

@@ -593,9 +593,9 @@ tests:
             exp_annotations:
               summary: "a:9551 is at 80% of its claim limit"
               description: >-
-                At the limit, every request with a new claim fails. Raise --claims-max on every node, or expire
-                old claims with --claim-retention. If retention is already enabled, look for claims-kept in the
-                log.
+                At the limit, every request with a new claim fails. Raise --claims-max on every node. To expire
+                old claims, also set --claim-retention, with --date-claims-on-arrival if any caller sends no
+                since. If retention is already enabled, look for claims-kept in the log.
   - name: TsoracleSessionsNearLimit
     interval: 1m
     input_series:

@@ -222,9 +222,9 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} is at {{ $value | humanizePercentage }} of its claim limit"
           description: >-
-            At the limit, every request with a new claim fails. Raise --claims-max on every node, or expire
-            old claims with --claim-retention. If retention is already enabled, look for claims-kept in the
-            log.
+            At the limit, every request with a new claim fails. Raise --claims-max on every node. To expire
+            old claims, also set --claim-retention, with --date-claims-on-arrival if any caller sends no
+            since. If retention is already enabled, look for claims-kept in the log.
       - alert: TsoracleSessionsNearLimit
         expr: >-
           tsoracle_sessions / (tsoracle_sessions_limit > 0) >= 0.8 or tsoracle_session_answers /

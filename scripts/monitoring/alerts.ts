@@ -252,8 +252,9 @@ export const ALERTS: readonly Alert[] = [
     query: "tsoracle_claims / tsoracle_claims_limit >= 0.8",
     summary: "{{ $labels.instance }} is at {{ $value | humanizePercentage }} of its claim limit",
     description:
-      "At the limit, every request with a new claim fails. Raise --claims-max on every node, or " +
-      "expire old claims with --claim-retention. If retention is already enabled, look for " +
+      "At the limit, every request with a new claim fails. Raise --claims-max on every node. To " +
+      "expire old claims, also set --claim-retention, with --date-claims-on-arrival if any " +
+      "caller sends no since. If retention is already enabled, look for " +
       "claims-kept in the log.",
   },
   {

@@ -31,6 +31,12 @@ test.each<Case>([
   ["a missing argument", ["seq", "peek"], ["missing", "'key'"]],
   ["a missing value", ["ts", "-n"], ["--count", "missing"]],
   ["a missing flag that is required", ["seq", "init", "a"], ["--first"]],
+  [
+    "an empty directory name",
+    ["init", "--seed-physical-ms", "1", "--state-dir="],
+    ["--state-dir", "empty"],
+  ],
+  ["an unknown kind of values", ["seq", "init", "--values", "max"], ["'max'", "last, next"]],
   ["a count of 0", ["ts", "-n", "0"], ['"0"', "1 to 10000000"]],
   ["a count that is not a whole number", ["ts", "-n", "1e3"], ['"1e3"', "1 to 10000000"]],
   ["a time without a unit", ["ts", "--timeout", "3"], ['"3"', "250ms"]],
@@ -219,6 +225,7 @@ describe("a configuration file", () => {
     ["an unknown key", { "lease-ttl-flor": "5s" }, ['key "lease-ttl-flor"', "lease-ttl-floor?"]],
     ["a key of JavaScript's own", '{ "__proto__": "5s" }', ['key "__proto__"']],
     ["a key with dashes in front", { "--log": "info" }, ['key "--log"', "log?"]],
+    ["an empty directory name", { "state-dir": "" }, ['"state-dir"', "empty"]],
     ["another file", { config: "other.json" }, ['key "config"']],
     [
       "a value out of range",

@@ -6,7 +6,12 @@ import { EXIT, ExitError, usageError } from "../../base/exit-codes.ts";
 import { formatKeySize } from "../../client/arguments.ts";
 import { claimPages, sequencePages } from "../../client/pages.ts";
 import type { Sequence } from "../../gen/tsoracle/node/v1/node.ts";
-import { claimLine, incompleteLine, sequenceLine } from "../../recovery/lists/lines.ts";
+import {
+  claimLine,
+  incompleteLine,
+  type ListedValues,
+  sequenceLine,
+} from "../../recovery/lists/lines.ts";
 import { EARLIEST_MS } from "../../recovery/times.ts";
 import { readSequenceFile } from "../io/input-files.ts";
 import { print, printList, printOnce } from "../io/print.ts";
@@ -15,6 +20,7 @@ import { addEtcdOptions } from "../options/etcd-options.ts";
 import { type LocationFlags, refuseFlags, resolveExistingLocation } from "../options/location.ts";
 import { addMachinesOption, loadMachines, type MachinesFlags } from "../options/machines.ts";
 import { addPostgresOptions } from "../options/postgres-options.ts";
+import { createValuesOption } from "../options/restore-options.ts";
 import { generateValues, parseTime, parseU64, parseWhole } from "../options/values.ts";
 import { addConnectionOptions, type ConnectionFlags, withClient } from "../remote/connection.ts";
 import { checkListedKeys, checkNames } from "../remote/garbled-names.ts";
@@ -32,7 +38,7 @@ one more than the highest value in use. The three-column output of \`seq list\` 
 also accepted; its last column is the next value. Columns are separated by tabs,
 commas, semicolons or vertical bars. Quoted cells, a header, titles and the
 table output of psql and mysql are recognised. An ambiguous or truncated list is
-rejected.
+rejected. A header such as "last", "current" or "seq" requires --values.
 
 In a tab-separated list, \\t, \\n, \\r, \\" and \\\\ in a key stand for a tab, a line
 feed, a carriage return, a quotation mark and a backslash.
@@ -167,6 +173,7 @@ async function addKeySizeOnError<T>(key: string, reply: Promise<T>): Promise<T> 
 interface InitFlags extends ConnectionFlags {
   readonly first?: bigint;
   readonly from?: string;
+  readonly values?: ListedValues;
 }
 
 function addInit(seq: Command): void {
@@ -175,6 +182,7 @@ function addInit(seq: Command): void {
     .argument("[key]", "name of the sequence, 1 to 128 bytes of UTF-8")
     .addOption(new Option("--first <n>", "first value of the sequence").argParser(parseU64))
     .option("--from <file>", "read keys and first values from a file, or - for standard input")
+    .addOption(createValuesOption("--from").conflicts("first"))
     .addHelpText("after", INIT_HELP)
     .action(async (key: string | undefined, flags: InitFlags) => {
       const { first, from } = flags;
@@ -190,8 +198,8 @@ function addInit(seq: Command): void {
     });
 }
 
-async function initFrom(file: string, flags: ConnectionFlags): Promise<void> {
-  const { name, sequences } = await readSequenceFile(file);
+async function initFrom(file: string, flags: InitFlags): Promise<void> {
+  const { name, sequences } = await readSequenceFile(file, flags.values);
   const { set, before } = await withLeader(flags, async (calls) => {
     await checkListedKeys(calls, { name, sequences });
     return initSequences(calls, name, sequences);

@@ -7,7 +7,7 @@ import { messageOf } from "../../base/errors.ts";
 import { usageError } from "../../base/exit-codes.ts";
 import { isErrno } from "../../disk/disk.ts";
 import type { ImportSource } from "../../recovery/import.ts";
-import type { NamedLines } from "../../recovery/lists/lines.ts";
+import type { ListedValues, NamedLines } from "../../recovery/lists/lines.ts";
 import { Progress } from "./progress.ts";
 
 const CHUNK_BYTES = 1024 * 1024;
@@ -115,13 +115,17 @@ export async function checkOwner(directory: string): Promise<void> {
  * and warnings about suspicious lines to stderr.
  * @throws ExitError with `EXIT.usage` and the line number if the list is invalid.
  */
-export async function readSequenceFile(path: string): Promise<NamedLines> {
+export async function readSequenceFile(
+  path: string,
+  values: ListedValues | undefined,
+): Promise<NamedLines> {
   const name = inputName(path);
   // Imported lazily because it loads the CSV library.
   const { readSequenceLines } = await import("../../recovery/lists/reader.ts");
   const { sequences, layout, warnings } = readSequenceLines(
     name,
     await readInput(path, LIST_BYTES_MAX),
+    values,
   );
   if (layout !== undefined) process.stderr.write(`${layout}\n`);
   for (const warning of warnings) process.stderr.write(`warning: ${warning}\n`);

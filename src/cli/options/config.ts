@@ -76,6 +76,7 @@ export function option(flags: string, description: string): Option {
 }
 
 const DIRECTORY_FLAGS = ["--data-dir", "--state-dir"];
+const EMPTY_DIRECTORY = "is empty, but must be the path of a directory";
 
 /** A second flag for an option. It has no variable, and no key in the configuration file. */
 class Alias extends Option {
@@ -93,7 +94,7 @@ class Alias extends Option {
 
 /**
  * Lets a command with `--data-dir` or `--state-dir` accept the other flag, too. The variables stay
- * separate: a machine may set both, for different directories.
+ * separate: a machine may set both, for different directories. Also refuses an empty directory name.
  */
 export function addDirectoryAlias(command: Command): void {
   const own = command.options.find(({ long = "" }) => DIRECTORY_FLAGS.includes(long));
@@ -103,6 +104,11 @@ export function addDirectoryAlias(command: Command): void {
   for (const each of [own, alias])
     command.on(`option:${each.name()}`, (directory: string) => given.set(each, directory));
   command.addOption(alias).hook("preAction", () => {
+    const isElsewhere = ["etcdEndpoints", "postgresUrl", "endpoints"].some(
+      (name) => command.getOptionValueSource(name) === "cli",
+    );
+    if (command.getOptionValue(own.attributeName()) === "" && !isElsewhere)
+      throw usageError(`${given.size === 0 ? own.envVar : own.long} ${EMPTY_DIRECTORY}`);
     const [first, second] = [given.get(own), given.get(alias)];
     if (first !== undefined && second !== undefined && resolve(first) !== resolve(second))
       throw usageError(
@@ -191,6 +197,8 @@ function readValue(path: string, key: string, known: Option, value: unknown): un
     );
   }
   const text = String(value);
+  if (text === "" && DIRECTORY_FLAGS.includes(`--${key}`))
+    throw usageError(`${path}: "${key}" ${EMPTY_DIRECTORY}`);
   try {
     return known.parseArg === undefined ? text : known.parseArg(text, undefined);
   } catch (error) {

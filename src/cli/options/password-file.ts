@@ -2,6 +2,7 @@
 import { stat } from "node:fs/promises";
 import { usageError } from "../../base/exit-codes.ts";
 import type { Logger } from "../../base/logger.ts";
+import { decodeText } from "../../recovery/lists/text-encoding.ts";
 import { readInput } from "../io/input-files.ts";
 import { watchRenewals } from "./renewal.ts";
 
@@ -41,7 +42,7 @@ export async function readPasswordFile(flag: string, path: string): Promise<Pass
 
 /** Strips the trailing line ending and the byte order mark that editors and shells may add. */
 function parsePassword(source: string, contents: Uint8Array): string {
-  const password = new TextDecoder().decode(contents).replace(/\r?\n$/, "");
+  const password = decodeText(source, contents).replace(/\r?\n$/, "");
   if (password === "" || /[\r\n\0]/.test(password))
     throw usageError(`${source} must contain the password as a single line of UTF-8`);
   return password;

@@ -2,6 +2,8 @@
  * The options for restoring an outdated state: a backup, or the last surviving disk of a cluster.
  */
 import { type Command, Option } from "commander";
+import { usageError } from "../../base/exit-codes.ts";
+import type { ListedValues } from "../../recovery/lists/lines.ts";
 import type { GrantedSince } from "../../recovery/plan.ts";
 import { readSequenceFile } from "../io/input-files.ts";
 import { option } from "./config.ts";
@@ -9,6 +11,15 @@ import { parseDurationBetween, parseU64, parseWhole } from "./values.ts";
 
 export interface RestoreFlags extends Omit<GrantedSince, "list"> {
   readonly sequences?: string;
+  readonly values?: ListedValues;
+}
+
+/** Creates `--values` for the list that `listFlag` names. */
+export function createValuesOption(listFlag: string): Option {
+  return new Option(
+    "--values <kind>",
+    `whether the ${listFlag} file holds the last values in use, to which 1 is added, or the next values`,
+  ).choices(["last", "next"]);
 }
 
 export function addRestoreOptions(command: Command): Command {
@@ -17,6 +28,7 @@ export function addRestoreOptions(command: Command): Command {
       "--sequences <file>",
       "file with the next value of each sequence, or - for standard input",
     )
+    .addOption(createValuesOption("--sequences"))
     .option(
       "--allow-similar-keys",
       "accept new keys in the list that differ from stored keys only by case, padding, quotes, Unicode form or leading zeros",
@@ -57,9 +69,11 @@ export function addRestoreOptions(command: Command): Command {
 
 /** @throws ExitError with `EXIT.usage` if the list cannot be read. */
 export async function readGrantedSince(flags: RestoreFlags): Promise<GrantedSince> {
-  const { sequences } = flags;
+  const { sequences, values } = flags;
+  if (sequences === undefined && values !== undefined)
+    throw usageError("--values requires --sequences FILE");
   return {
     ...flags,
-    list: sequences === undefined ? undefined : await readSequenceFile(sequences),
+    list: sequences === undefined ? undefined : await readSequenceFile(sequences, values),
   };
 }

@@ -3,6 +3,7 @@ import { stat } from "node:fs/promises";
 import { messageOf, OracleError } from "../../base/errors.ts";
 import { usageError } from "../../base/exit-codes.ts";
 import type { Logger } from "../../base/logger.ts";
+import { decodeText } from "../../recovery/lists/text-encoding.ts";
 import { type AccessRules, parseAccess } from "../../server/access/rules.ts";
 import type { OracleServer } from "../../server/server.ts";
 import { readInput } from "../io/input-files.ts";
@@ -58,7 +59,7 @@ function parseFile(path: string, contents: Uint8Array): AccessRules {
   if (contents.length > FILE_BYTES_MAX)
     throw usageError(`--access: ${path} is longer than ${FILE_BYTES_MAX} bytes`);
   try {
-    return parseAccess(contents);
+    return parseAccess(decodeText(`--access ${path}`, contents));
   } catch (error) {
     throw error instanceof OracleError ? usageError(`--access ${path}: ${error.detail}`) : error;
   }

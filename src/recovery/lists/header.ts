@@ -17,7 +17,9 @@ const NEXT_NAME = /next|\?column\?/i;
 const FIRST_NAME = /first|start|begin|initial|^min/i;
 const USUAL_NAME = /^(?:key|name|sequence|value|number|first|start)$/i;
 /** Matches the names of columns that usually contain the highest value in use. */
-const USED_NAME = /max|last|highest|latest|current|count(?!er)/i;
+const USED_NAME = /max|last|highest|latest|curr|prev|(?<!un)used|issued|count(?!er)/i;
+/** Matches the names that counter tables, as in SQLite and MongoDB, give to that value. */
+const COUNTER_NAME = /^seq(?:uence)?[_ ]?(?:val|value|no|num|number)?$/i;
 
 /** @throws the error that `problem` creates if a title or the header is ambiguous. */
 export function findSections({ rows, separator }: Table, problem: Problem): Sections {
@@ -45,18 +47,35 @@ export function widthOf({ cells }: Row): number {
   return cells.findLastIndex((cell) => cell.trim() !== "") + 1;
 }
 
-/** Warns about a header that may be data, and about `max(number)` instead of `max(number) + 1`. */
-export function collectHeaderWarnings(header: Row | undefined): readonly string[] {
-  const name = header?.cells[widthOf(header) - 1] ?? "";
+/**
+ * Checks the header of a list whose values are assumed to be next values, and returns warnings.
+ * @throws the error that `problem` creates if the header suggests the last value in use.
+ */
+export function checkValuesAreNext(header: Row | undefined, problem: Problem): readonly string[] {
+  const name = valueNameOf(header);
   if (header === undefined || isNextName(name)) return [];
-  if (USED_NAME.test(name))
-    return [
-      `line ${header.line}: the column ${JSON.stringify(name)} is read as the next value to issue. If it contains the highest value in use, that value will be issued again: add 1`,
-    ];
+  const column = `the column ${JSON.stringify(name)}`;
+  const advice =
+    "If it holds the last value in use, pass --values last to add 1. If it holds the next value to issue, pass --values next";
+  if (USED_NAME.test(name) || COUNTER_NAME.test(name))
+    throw problem(header.line, `${column} may hold values that were already issued. ${advice}`);
+  if (FIRST_NAME.test(name)) return [];
+  return [`line ${header.line}: ${column} is read as the next value. ${advice}`];
+}
+
+/** Warns about a header that may be data. */
+export function collectHeaderWarnings(header: Row | undefined): readonly string[] {
+  const name = valueNameOf(header);
+  const isKnown = [NEXT_NAME, USED_NAME, COUNTER_NAME].some((pattern) => pattern.test(name));
+  if (header === undefined || isKnown) return [];
   if (header.cells.some((cell) => USUAL_NAME.test(cell.trim()))) return [];
   return [
     `line ${header.line}: this line is skipped as the header. If ${JSON.stringify(header.cells[0])} is a sequence, replace ${JSON.stringify(name)} with its next value`,
   ];
+}
+
+function valueNameOf(header: Row | undefined): string {
+  return header?.cells[widthOf(header) - 1]?.trim() ?? "";
 }
 
 function isData({ cells: [key = "", ...values] }: Row): boolean {

@@ -10,6 +10,9 @@ export interface SequenceLine {
   readonly next: bigint;
 }
 
+/** What the last column of a list holds: the last value in use, or the next value to issue. */
+export type ListedValues = "last" | "next";
+
 export interface NamedLines {
   /** The file name, for error messages. */
   readonly name: string;

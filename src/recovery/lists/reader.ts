@@ -3,8 +3,14 @@ import { encodeUtf8 } from "../../base/encoding/bytes.ts";
 import { U64_MAX } from "../../base/encoding/u64.ts";
 import { usageError } from "../../base/exit-codes.ts";
 import { LIMIT_RANGES } from "../../oracle/rules/limits.ts";
-import { collectHeaderWarnings, findSections, type Sections, widthOf } from "./header.ts";
-import { type SequenceLine, unescapeKey } from "./lines.ts";
+import {
+  checkValuesAreNext,
+  collectHeaderWarnings,
+  findSections,
+  type Sections,
+  widthOf,
+} from "./header.ts";
+import { type ListedValues, type SequenceLine, unescapeKey } from "./lines.ts";
 import { SuspiciousKeys } from "./suspicious-keys.ts";
 import {
   type Problem,
@@ -30,19 +36,26 @@ interface List extends Table, Sections {
   readonly width: number;
   /** Whether the list has the format of `seq list`: three tab-separated columns and no header. */
   readonly isListing: boolean;
+  readonly values: ListedValues;
 }
 
 const KEY_BYTES_MAX = LIMIT_RANGES.maxKeyBytes.through;
 /** The maximum number of skipped titles that the layout description quotes. */
 const SHOWN_MAX = 5;
+const LONG_OR_SHORT_YEAR = /^(?:19|20)?\d\d,/;
 const YEAR = /^(?:19|20)\d\d,/;
 
 /**
  * Reads rows of (key, next value) or (key, first value, next value). The encoding is UTF-8, or
  * UTF-16 with a byte order mark.
+ * @param values what the last column holds, if the user has stated it.
  * @throws ExitError with `EXIT.usage`, the file name, the line number and the cause.
  */
-export function readSequenceLines(name: string, bytes: Uint8Array): SequenceFile {
+export function readSequenceLines(
+  name: string,
+  bytes: Uint8Array,
+  values?: ListedValues,
+): SequenceFile {
   const problem: Problem = (line, what) => usageError(`${name} line ${line}: ${what}`);
   const table = readTable(decodeText(name, bytes), problem);
   const sections = findSections(table, problem);
@@ -55,7 +68,7 @@ export function readSequenceLines(name: string, bytes: Uint8Array): SequenceFile
   const model = header ?? first;
   const width = widthOf(model);
   const isListing = table.separator === "\t" && header === undefined && width === 3;
-  const list = { ...table, ...sections, model, width, isListing };
+  const list = { ...table, ...sections, model, width, isListing, values: values ?? "next" };
   checkIsComplete(list, problem);
   if (header === undefined) checkIsUnambiguous(list, problem);
   const lineOf = new Map<string, number>();
@@ -76,6 +89,7 @@ export function readSequenceLines(name: string, bytes: Uint8Array): SequenceFile
   });
   const warnings = [
     ...collectHeaderWarnings(header),
+    ...(values === undefined ? checkValuesAreNext(header, problem) : []),
     ...collectYearWarnings(list),
     ...suspicious.warnings,
   ];
@@ -132,9 +146,10 @@ function allValuesMatch({ data }: List, pattern: RegExp): boolean {
   return data.every((row) => widthOf(row) < 3 || pattern.test(row.cells.slice(1, 3).join()));
 }
 
-/** Only warns, because `seq list` can also print a list whose first values look like years. */
+/** Only warns, because real first values, as `seq list` prints them, can look like years. */
 function collectYearWarnings(list: List): readonly string[] {
-  if (!list.isListing || !allValuesMatch(list, YEAR)) return [];
+  if (list.header !== undefined || list.width !== 3) return [];
+  if (!allValuesMatch(list, LONG_OR_SHORT_YEAR)) return [];
   return [
     `line ${list.model.line}: ${list.model.cells[1]} is read as a first value. If it is a year that belongs to the key, join the parts of the key into one column`,
   ];
@@ -154,7 +169,9 @@ function parseSequence(row: Row, list: List, problem: (what: string) => Error): 
     );
   const [cell = "", ...numbers] = row.cells.slice(0, width);
   const values = numbers.map((text) => parseValue(text, adviceFor(row, list), problem));
-  const [first = 0n, next = first] = values;
+  const [first = 0n, listed = first] = values;
+  const next = list.values === "last" ? listed + 1n : listed;
+  if (next > U64_MAX) throw problem(`no value follows ${listed}, because the limit is 2^64-1`);
   if (next < first) throw problem(`the next value ${next} is below the first value ${first}`);
   // Only programs that write tab-separated lists use backslash escapes.
   const key = separator === "\t" ? unescapeKey(cell, problem) : cell;
@@ -189,7 +206,7 @@ function describeLayout(name: string, list: List): string | undefined {
     return undefined;
   const quote = ({ line, text }: Row): string => `line ${line} (${JSON.stringify(text.trim())})`;
   return [
-    `${name}: read as ${width === 2 ? "key and next value" : "key, first value and next value"}, separated by ${SEPARATORS.get(separator)}`,
+    `${name}: read as ${width === 2 ? "key" : "key, first value"} and ${list.values} value, separated by ${SEPARATORS.get(separator)}`,
     header === undefined ? "no header" : `${quote(header)} is the header`,
     ...titles.slice(0, SHOWN_MAX).map((title) => `${quote(title)} is a title`),
     ...(titles.length > SHOWN_MAX ? [`${titles.length - SHOWN_MAX} more lines are titles`] : []),

@@ -17,7 +17,7 @@ const RULES = {
 };
 const directory = processes.directory();
 
-function write(name: string, text: string): string {
+function write(name: string, text: string | Uint8Array): string {
   const path = join(directory, name);
   writeFileSync(`${path}.new`, text);
   renameSync(`${path}.new`, path);
@@ -98,6 +98,12 @@ test("verify checks its rights first, and passes the token to its processes", as
   );
   expect(stdout).toContain("valid responses");
   expect(stdout).not.toMatch(/UNAUTHENTICATED|BROKEN/);
+});
+
+test("the access file may be UTF-16", async () => {
+  const file = write("wide.json", Buffer.from(`\ufeff${JSON.stringify(RULES)}`, "utf16le"));
+  const endpoint = await start(file).serving();
+  expect(await run("ts", operator.token, endpoint)).toMatchObject({ code: 0 });
 });
 
 test("--token-file overrides the variable, and no mistake prints the token", async () => {

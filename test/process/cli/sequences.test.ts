@@ -107,6 +107,14 @@ describe("a file of sequences", () => {
     expect(leader.driver.view().sequenceCount).toBe(2);
   });
 
+  test("needs --values if it is a counter table", async () => {
+    const { address } = await serve();
+    const from = ["init", "--from", fileOf("id,seq\na,88\n")];
+    expect(await seq(from, address)).toMatchObject({ code: 2 });
+    expect(await seq([...from, "--values", "last"], address)).toMatchObject({ code: 0 });
+    expect(await seq(["next", "a"], address)).toMatchObject({ stdout: "89\n" });
+  });
+
   test("is read from standard input, too", async () => {
     const { address } = await serve();
     const wrapper = ["sh", "-c", 'printf "a\\t5\\n" | "$0" "$@"'];

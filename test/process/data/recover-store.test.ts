@@ -210,7 +210,9 @@ for (const [kind, start] of [
         expect(code, stderr).toBe(0);
         return stdout;
       };
-      expect(await run("recover", "--sequences", writeList("a\t40\nb\t7\n"))).toMatchObject({
+      expect(
+        await run("recover", "--sequences", writeList("key,last\na,39\nb,6\n"), "--values", "last"),
+      ).toMatchObject({
         code: 0,
         stdout: expect.stringMatching(/if you use leases, wait until 2\d{3}-/),
         stderr: expect.stringContaining("had no state"),

@@ -170,11 +170,9 @@ test.each([
 });
 
 test.each([
-  ["tenant,max\na,41\n", /^FILE line 1: the column "max" is read as the next value .*: add 1$/],
-  [
-    "invoices,pending\na,41\n",
-    /^FILE line 1: this line is skipped as the header. If "invoices" is a seq/,
-  ],
+  ["key,value\na,41\n", /^FILE line 1: the column "value" is read as the next .*--values last/],
+  ["acme\t26\t4712\n", /^FILE line 1: 26 is read as a first value. If it is a year/],
+  ["acme;26;4712\n", /^FILE line 1: 26 is read as a first value. If it is a year/],
   ["a,1\nb,2\nTotal,3\n", /^FILE line 3: the key "Total" is treated as a sequence/],
   ["name\tnext\nNULL\t3\n", /^FILE line 2: the key "NULL" is treated as a sequence/],
   ["acme\t2026\t4711\n", /^FILE line 1: 2026 is read as a first value. If it is a year/],
@@ -182,6 +180,32 @@ test.each([
   ["a\\\\b,5\n", /^FILE line 1: the key a\\\\b keeps its backslashes/],
 ])("%j is read with a warning", (file, warning) => {
   expect(read(file).warnings).toEqual([expect.stringMatching(warning)]);
+});
+
+test("a header that may be data causes a warning", () => {
+  expect(read("invoices,pending\na,41\n").warnings[0]).toMatch(
+    /^FILE line 1: this line is skipped as the header. If "invoices" is a seq/,
+  );
+});
+
+test.each(["max", "current", "last_value", "seq", "sequence_value", "currval", "first,last"])(
+  "the header id,%s needs --values",
+  (names) => {
+    const file = Buffer.from(`id,${names}\na,${names.replace(/\w+/g, "412")}\n`);
+    expect(() => read(file)).toThrow(/line 1: .*--values last.*--values next/);
+    for (const [values, next] of [
+      ["last", 413n],
+      ["next", 412n],
+    ] as const)
+      expect(readSequenceLines("FILE", file, values)).toMatchObject({
+        sequences: [{ next }],
+        warnings: [],
+      });
+  },
+);
+
+test("--values last refuses a value that has no successor", () => {
+  expect(() => readSequenceLines("FILE", Buffer.from(`a,${U64_MAX}`), "last")).toThrow("2^64-1");
 });
 
 describe("a list that could be misread is refused:", () => {

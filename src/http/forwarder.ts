@@ -1,17 +1,17 @@
 /** Sends a call to the leader's gRPC port, on behalf of an HTTP caller. */
-import { createSecureContext, rootCertificates } from "node:tls";
-import type { Channel } from "../grpc/channel.ts";
+import { VERSION } from "../base/version.ts";
+import { Channel } from "../grpc/channel.ts";
 import type { CallEnd } from "../grpc/core/client-call.ts";
 import type { OnAnswer } from "../grpc/core/client-unary.ts";
 import { type Caller, type Field, FORWARDED_USER_HEADER } from "../grpc/core/service.ts";
-import { createChannel } from "../grpc/create-channel.ts";
-import { contextOptions } from "../net/certificates.ts";
+import { resolveRoute } from "../grpc/create-channel.ts";
 import { type Endpoint, parseEndpoint } from "../net/endpoint.ts";
 import { bareHost } from "../net/host.ts";
 import { isLoopbackHost } from "../net/loopback.ts";
 import { CLIENT_USE, type ClientSecurity, clientSecurity } from "../net/tls.ts";
 import { type ListenerTls, SERVER_USE } from "../net/tls-listener.ts";
 import { Problem } from "./problem.ts";
+import { createForwardingContext } from "./trust.ts";
 
 export interface ForwarderOptions {
   readonly tls: ListenerTls | undefined;
@@ -137,8 +137,15 @@ export class Forwarder {
     this.close();
     const security = this.#tls && (this.#security ?? createSecurity(this.#tls));
     this.#security = security;
-    const limits = { ...LIMITS, unansweredMs: UNANSWERED_MS };
-    const channel = createChannel(endpoint, security && (() => security), limits);
+    const channel = new Channel({
+      ...LIMITS,
+      unansweredMs: UNANSWERED_MS,
+      authority: endpoint,
+      userAgent: `tsoracle-node/${VERSION}`,
+      isSecure: security !== undefined,
+      // Nodes connect directly. A proxy for outbound traffic must not carry the callers' tokens.
+      route: () => ({ ...resolveRoute(endpoint, security), proxy: undefined, note: "" }),
+    });
     this.#leader = { endpoint, channel };
     return channel;
   }
@@ -149,9 +156,7 @@ function addAdvice(end: CallEnd): CallEnd {
   return { ...end, reason: `${end.reason}, and add that CA to the leader's ${SERVER_USE.ca}` };
 }
 
-function createSecurity({ cert, key, clientCa = "" }: ListenerTls): ClientSecurity {
-  const ca = [cert, clientCa, ...rootCertificates].map((pem) => Buffer.from(pem)).join("\n");
-  // Checking all of the system's CAs as well would block the event loop for too long.
-  const context = createSecureContext(contextOptions({ ca, cert, key }));
-  return { ...clientSecurity({ cert, key }, FORWARDING_USE), context };
+function createSecurity(tls: ListenerTls): ClientSecurity {
+  const security = clientSecurity({ cert: tls.cert, key: tls.key }, FORWARDING_USE);
+  return { ...security, context: createForwardingContext(tls) };
 }

@@ -1,11 +1,13 @@
 /** How a follower passes HTTP requests to the leader, and with whose rights. */
+import { spawn } from "node:child_process";
+import dns from "node:dns";
 import { once } from "node:events";
-import { mkdtempSync, rmSync } from "node:fs";
+import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { createServer } from "node:http2";
 import type { AddressInfo } from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { describe, expect, onTestFinished, test } from "vitest";
+import { describe, expect, onTestFinished, test, vi } from "vitest";
 import { startNode } from "../../../src/app/node.ts";
 import { silentLogger } from "../../../src/base/logger.ts";
 import { ACCESS, bearer } from "../../support/access.ts";
@@ -138,6 +140,21 @@ test("a token goes beyond loopback without TLS only if that is allowed", async (
   expect(await lenient.send(NEXT, AS_SHOP)).toMatchObject(GRANTED);
 });
 
+test("a follower ignores the proxy of its environment", async () => {
+  onTestFinished(() => void vi.unstubAllEnvs());
+  vi.stubEnv("https_proxy", `http://127.0.0.1:${await reservePort()}`);
+  for (const name of ["no_proxy", "NO_PROXY"]) vi.stubEnv(name, "");
+  const leader = await startApi();
+  // A loopback address never goes through a proxy, so the leader needs a name.
+  const { lookup } = dns;
+  const resolver = vi
+    .spyOn(dns, "lookup")
+    .mockImplementation((_, ...rest) => lookup("127.0.0.1", ...rest));
+  onTestFinished(() => resolver.mockRestore());
+  const follower = await startApi({}, leader.server.address?.replace("127.0.0.1", "leader.test"));
+  expect(await follower.send(NEXT, claimed("a"))).toMatchObject(GRANTED);
+});
+
 describe("with TLS", () => {
   const ca = issue("servers", { isCa: true });
   const clientCa = issue("clients", { isCa: true });
@@ -169,6 +186,45 @@ describe("with TLS", () => {
     );
     follower.server.renewTls(pair(shared, ca));
     expect(await follower.send(NEXT, withToken)).toMatchObject(GRANTED);
+  });
+
+  test.each([
+    ["NODE_EXTRA_CA_CERTS", []],
+    ["SSL_CERT_FILE", ["--use-openssl-ca"]],
+  ])("a follower trusts the CAs that its process has from %s", async (variable, flags) => {
+    const directory = mkdtempSync(join(tmpdir(), "tsoracle-http-"));
+    onTestFinished(() => rmSync(directory, { recursive: true }));
+    const file = join(directory, "ca.pem");
+    writeFileSync(file, ca.cert);
+    const leader = await startApi({ tls: pair(other) });
+    const dist = new URL("../../../dist", import.meta.url);
+    const { cert, key } = pair(shared);
+    const program = `
+      import { memoryDriver } from "${dist}/oracle/drivers/memory.js";
+      import { OracleServer } from "${dist}/server/server.js";
+      const driver = memoryDriver({ leads: false });
+      const tls = ${JSON.stringify({ cert: `${cert}`, key: `${key}` })};
+      const listen = "127.0.0.1:0";
+      const server = await OracleServer.start({ driver, tls, listen, httpListen: listen });
+      driver.follow({ epoch: 1n, endpoint: "${leader.server.address}" });
+      process.stdout.write(server.httpAddress);`;
+    const follower = spawn(process.execPath, [...flags, "--input-type=module", "-e", program], {
+      env: { [variable]: file },
+      stdio: ["ignore", "pipe", "inherit"],
+    });
+    onTestFinished(() => void follower.kill("SIGKILL"));
+    const [address] = await once(follower.stdout, "data");
+    expect(await sendTo(`${address}`, NEXT, withToken)).toMatchObject(GRANTED);
+  });
+
+  test("forwarding does not extend the trust of the rest of the process", async () => {
+    const { follower } = await startPair({ tls: pair(shared, ca) });
+    expect(await follower.send(NEXT, withToken)).toMatchObject(GRANTED);
+    await expect(fetch(`https://${follower.server.httpAddress}/v1/frontier`)).rejects.toMatchObject(
+      {
+        cause: { code: "SELF_SIGNED_CERT_IN_CHAIN" },
+      },
+    );
   });
 
   test("the leader's host name is verified", async () => {

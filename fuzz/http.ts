@@ -37,6 +37,7 @@ await main({
     'POST /v1/leases\n\n{"holder":"a","holderEpoch":"1","ttlMs":5000}',
     'POST /v1/leases/exclusive\n\n{"holder":"ab","ttlMs":5000,"waitMs":0}',
     "POST /v1/leases/1798300813000/renew\n\n",
+    "HEAD http://localhost/v1/sequences/a\n\n",
     "DELETE /v1/leases/1\n\n",
     "GET /v1/frontier\nAccept: */*\n\n",
   ].map(utf8),
@@ -52,7 +53,7 @@ await main({
       /^HTTP\/1\.1 (\d+) (.*?)\r\n\r\n(.*)$/s.exec(response) ?? [];
     ok(/^(200|204|4\d\d)$/.test(status), response);
     ok(head.includes("cache-control: no-store") && !response.includes(token), response);
-    if (status === "204") return;
+    if (status === "204" || /^\s*HEAD /.test(Buffer.from(bytes).toString())) return;
     const json = JSON.parse(body);
     if (status === "200") return checkGrant(json);
     ok(head.includes("content-type: application/problem+json"), response);

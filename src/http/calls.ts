@@ -3,6 +3,7 @@
  * caller's rights. If another node leads, the call goes there over gRPC. A gRPC port never
  * forwards, so a call cannot loop.
  */
+import type { Readable } from "node:stream";
 import { unreachable } from "../base/invariant.ts";
 import { codecOf, replyOf } from "../client/connection/grpc-transport.ts";
 import type { Messages, Method, Reply } from "../client/connection/transport.ts";
@@ -44,13 +45,17 @@ interface Missed {
 export class Calls implements Oracle {
   readonly #parts: CallParts;
   readonly #caller: Caller;
-  readonly #socket: { readonly destroyed: boolean };
+  readonly #socket: Readable;
   readonly #startedAt = performance.now();
 
-  constructor(parts: CallParts, caller: Caller, socket: { readonly destroyed: boolean }) {
+  constructor(parts: CallParts, caller: Caller, socket: Readable) {
     this.#parts = parts;
     this.#caller = caller;
     this.#socket = socket;
+  }
+
+  get mayHaveLeft(): boolean {
+    return this.#socket.readableEnded;
   }
 
   async call<M extends Method>(
@@ -74,6 +79,7 @@ export class Calls implements Oracle {
       if (performance.now() + pauseMs > waitUntil)
         throw new Problem("TSO_NO_LEADER", missed.reason);
       await new Promise((resolve) => setTimeout(resolve, pauseMs));
+      if (this.mayHaveLeft) throw new Problem("TSO_NO_LEADER", missed.reason);
     }
   }
 

@@ -1,6 +1,10 @@
-/** The types of JSON fields. Each one validates values and describes itself in JSON Schema. */
+/**
+ * The types of JSON fields. Each one validates values and describes itself in JSON Schema. A schema
+ * names one type even if the field accepts two, because client generators mishandle unions.
+ */
 import { decodeUtf8Strict } from "../base/encoding/bytes.ts";
 import { U64_MAX } from "../base/encoding/u64.ts";
+import { DEFAULT_LIMITS, LIMIT_RANGES } from "../oracle/rules/limits.ts";
 import { invalid, quote } from "./problem.ts";
 
 export interface Field<T> {
@@ -17,8 +21,9 @@ export type Values<F extends Fields> = {
   readonly [Name in keyof F]: F[Name] extends Field<infer T> ? T : never;
 };
 
+export const U64_DIGITS = 20;
 const DECIMAL = /^(0|[1-9][0-9]*)$/;
-const DATE_TIME = /^\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d(\.\d+)?(Z|[+-]\d\d:\d\d)$/;
+const DATE_TIME = /^\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d(\.\d+)?(Z|[+-]\d\d:\d\d)$/i;
 
 export function integer(
   description: string,
@@ -26,7 +31,7 @@ export function integer(
   maximum: number = Number.MAX_SAFE_INTEGER,
 ): Field<number> {
   return {
-    schema: { description, type: "integer", minimum, maximum },
+    schema: { description, type: "integer", format: "int64", minimum, maximum },
     expected: `an integer from ${minimum} to ${maximum}`,
     accepts: (value): value is number => isCount(value) && value >= minimum && value <= maximum,
   };
@@ -39,6 +44,20 @@ export function text(description: string): Field<string> {
     // UTF-8 would encode all lone surrogates alike, and so merge distinct claims.
     accepts: (value): value is string => typeof value === "string" && value.isWellFormed(),
   };
+}
+
+/** Adds to the schema of a string the limits on its length that a later check enforces. */
+export function withLength<T>(field: Field<T>, minLength: number, maxLength: number): Field<T> {
+  return { ...field, schema: { ...field.schema, minLength, maxLength } };
+}
+
+/** A key or a holder, whose maximum length depends on the server's configuration. */
+export function limitedName(
+  description: string,
+  limit: "maxKeyBytes" | "maxHolderBytes",
+): Field<string> {
+  const length = `At most ${DEFAULT_LIMITS[limit]} bytes of UTF-8, unless the server sets ${limit}.`;
+  return withLength(text(`${description} ${length}`), 1, LIMIT_RANGES[limit].through);
 }
 
 export function flag(description: string): Field<boolean> {
@@ -60,25 +79,33 @@ export function decimal(description: string): Field<string> {
 
 /** An unsigned 64-bit integer in a request. */
 export function u64(description: string): Field<string | number> {
-  const { accepts: isDecimal, schema } = decimal("From 0 to 2^64-1.");
+  const { accepts: isDecimal, schema } = decimal(`${description} At most 2^64-1.`);
   return {
-    schema: { description, oneOf: [schema, integer("Larger values must be strings.").schema] },
+    schema: { ...schema, maxLength: U64_DIGITS },
     expected: `a decimal string from "0" to "${U64_MAX}", or an integer from 0 to 2^53-1`,
     accepts: (value): value is string | number =>
-      isCount(value) || (isDecimal(value) && value.length <= 20 && BigInt(value) <= U64_MAX),
+      isCount(value) ||
+      (isDecimal(value) && value.length <= U64_DIGITS && BigInt(value) <= U64_MAX),
   };
 }
 
 /** A point in time in a request. A string needs a zone, so that all nodes read it alike. */
 export function time(description: string): Field<string | number> {
-  const dateTime = { type: "string", format: "date-time" };
   return {
-    schema: { description, oneOf: [dateTime, integer("In ms since 1970.").schema] },
-    expected: 'a number of ms since 1970, or a time with a zone such as "2026-01-31T12:00:00Z"',
+    schema: { description, type: "string", format: "date-time" },
+    expected:
+      'a number of ms since 1970, or a valid time with a zone such as "2026-01-31T12:00:00Z"',
     accepts: (value): value is string | number =>
-      isCount(value) ||
-      (typeof value === "string" && DATE_TIME.test(value) && Date.parse(value) >= 0),
+      isCount(value) || (typeof value === "string" && parseTime(value) >= 0),
   };
+}
+
+/** Converts an RFC 3339 time to ms since 1970. Returns NaN if it is invalid. */
+export function parseTime(value: string): number {
+  if (!DATE_TIME.test(value)) return Number.NaN;
+  // Date.parse reads 30 February as a day in March, and rejects leap seconds.
+  if (new Date(value.slice(0, 10)).getUTCDate() !== Number(value.slice(8, 10))) return Number.NaN;
+  return Date.parse(value.toUpperCase().replace(":59:60", ":59:59"));
 }
 
 export function optional<T>(field: Field<T>): Field<T | undefined> {
@@ -93,7 +120,7 @@ export function optional<T>(field: Field<T>): Field<T | undefined> {
  * @throws Problem unless it is empty or an object, and has exactly these fields.
  */
 export function readBody<F extends Fields>(bytes: Uint8Array, fields: F): Values<F> {
-  const body = bytes.length === 0 ? {} : parseJson(bytes);
+  const body = parseJson(bytes);
   // PHP encodes empty options as an empty array.
   if (typeof body !== "object" || body === null || (Array.isArray(body) && body.length > 0))
     throw invalid(`the body must be empty or a JSON object in UTF-8, as in curl -d '{"count":1}'`);
@@ -102,8 +129,11 @@ export function readBody<F extends Fields>(bytes: Uint8Array, fields: F): Values
 }
 
 function parseJson(bytes: Uint8Array): unknown {
+  const json = decodeUtf8Strict(bytes)?.replace(/^\ufeff/, "");
+  if (json === "") return {};
   try {
-    return JSON.parse(decodeUtf8Strict(bytes) ?? "");
+    // Generated Go clients send an omitted body as `null`.
+    return JSON.parse(json ?? "") ?? {};
   } catch {
     return undefined;
   }

@@ -18,7 +18,7 @@ const LEASE_ID = u64("");
 export function readKey(encoded: string): string {
   if (UNSTABLE_SEGMENT.test(encoded))
     throw invalid(
-      `the key ${quote(encoded)} is empty, or has an empty, "." or ".." segment; if that is intended, write its slashes as %2F`,
+      `the key ${quote(encoded)} is empty, or has an empty, "." or ".." segment; if that is intended, write its slashes as %2F, and make sure that no proxy decodes the path`,
     );
   try {
     // Node presents unescaped bytes as Latin-1.

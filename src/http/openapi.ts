@@ -1,6 +1,7 @@
 /** Generates the OpenAPI 3.1 document from the table of routes. */
 import { VERSION } from "../base/version.ts";
-import { decimal, type Fields, text } from "./fields.ts";
+import { CLAIM_BYTES_MAX } from "../oracle/rules/limits.ts";
+import { type Fields, limitedName, u64 } from "./fields.ts";
 import { PROBLEM_TYPE, STATUSES } from "./problem.ts";
 
 export interface Operation {
@@ -8,25 +9,31 @@ export interface Operation {
   readonly method: "GET" | "POST" | "DELETE";
   readonly path: string;
   readonly summary: string;
+  /** Rules that a schema cannot express. */
+  readonly description?: string;
   readonly body: Fields;
   /** `undefined` if the answer is 204, without a body. */
   readonly answer: Fields | undefined;
 }
 
 const PATH_PARAMETERS = {
-  key: text("The key of the sequence, as percent-encoded UTF-8. Slashes need not be encoded."),
-  id: decimal("The ID of the lease."),
+  key: limitedName("The key of the sequence. Slashes need not be encoded.", "maxKeyBytes"),
+  id: u64("The ID of the lease."),
 };
 
 const CLAIM_HEADER = {
   name: "Idempotency-Key",
   in: "header",
-  description:
-    "The claim, such as an order ID: 1 to 256 ASCII characters, bare or in double quotes. Required unless the body has `claim`. Every request with the same key, count and claim returns the same numbers.",
-  schema: { type: "string" },
+  description: `The claim, such as an order ID: 1 to ${CLAIM_BYTES_MAX} ASCII characters, bare or in double quotes. Required unless the body has a claim. Every request with the same key, count and claim returns the same numbers.`,
+  // In double quotes, every character may be escaped.
+  schema: { type: "string", minLength: 1, maxLength: 2 * CLAIM_BYTES_MAX + 2 },
 };
 
+/** Without this, generated clients reject a response to which a later release has added a field. */
+const EXTENSIBLE = { additionalProperties: true };
+
 const PROBLEM = {
+  ...EXTENSIBLE,
   type: "object",
   required: ["title", "status", "detail", "code", "outcome"],
   properties: {
@@ -52,21 +59,20 @@ export function describeApi(operations: readonly Operation[]) {
     info: {
       title: "tsoracle",
       version: VERSION,
-      description: "Timestamps, gapless sequences and leases. 64-bit values are decimal strings.",
+      description:
+        "Timestamps, gapless sequences and leases. 64-bit values are decimal strings. A server may require a bearer token or a TLS client certificate.",
     },
-    security: [{}, { token: [] }, { certificate: [] }],
+    security: [{}, { token: [] }],
     paths: Object.fromEntries(paths),
     components: {
       schemas: { Problem: PROBLEM },
-      securitySchemes: {
-        token: { type: "http", scheme: "bearer" },
-        certificate: { type: "mutualTLS" },
-      },
+      // OpenAPI Generator reports the type mutualTLS as an error.
+      securitySchemes: { token: { type: "http", scheme: "bearer" } },
     },
   };
 }
 
-function describeOperation({ id, path, summary, body, answer }: Operation): object {
+function describeOperation({ id, path, summary, description, body, answer }: Operation): object {
   const inPath = Object.entries(PATH_PARAMETERS)
     .filter(([name]) => path.includes(`{${name}}`))
     .map(([name, { schema }]) => ({ name, in: "path", required: true, schema }));
@@ -75,6 +81,7 @@ function describeOperation({ id, path, summary, body, answer }: Operation): obje
   return {
     operationId: id,
     summary,
+    description,
     parameters: "claim" in body ? [...inPath, CLAIM_HEADER] : inPath,
     ...(Object.keys(body).length > 0 && {
       requestBody: { required: request.required.length > 0, content: json(request) },
@@ -82,7 +89,12 @@ function describeOperation({ id, path, summary, body, answer }: Operation): obje
     responses: {
       ...(answer === undefined
         ? { 204: { description: "Success." } }
-        : { 200: { description: "Success.", content: json(describeObject(answer)) } }),
+        : {
+            200: {
+              description: "Success.",
+              content: json({ ...describeObject(answer), ...EXTENSIBLE }),
+            },
+          }),
       default: {
         description: "An error. After status 503, send the same request again.",
         content: { [PROBLEM_TYPE]: { schema: { $ref: "#/components/schemas/Problem" } } },

@@ -98,6 +98,8 @@ export class HttpPort {
     server.maxConnections = connectionsMax;
     server.maxHeadersCount = 0; // Node silently drops headers beyond this count, unless it is 0
     server.timeout = IDLE_MS; // ends a connection whose client does not read its responses
+    // Node would otherwise drop the responses to a client that has closed only its sending side.
+    Reflect.set(server, "httpAllowHalfOpen", true);
     server.on("connection", (socket: Socket) => {
       this.#sockets.add(socket);
       socket.on("close", () => this.#sockets.delete(socket));
@@ -186,6 +188,8 @@ export class HttpPort {
   #register(socket: Socket): Connection {
     const connection = { caller: readRemote(socket), unanswered: 0, latest: undefined };
     this.#connections.set(socket, connection);
+    // As an option of a TLS server, this would also keep abandoned handshakes open.
+    socket.allowHalfOpen = true;
     socket.on("close", () => {
       this.#connections.delete(socket);
       this.#checkDrained();

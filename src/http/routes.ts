@@ -8,18 +8,23 @@ import { invariant } from "../base/invariant.ts";
 import type { Messages, Method } from "../client/connection/transport.ts";
 import { Refused } from "../client/sequences/refused.ts";
 import type { EpochWire, RenewLeaseResponse } from "../gen/tsoracle/v1/tso.ts";
+import { CLAIM_BYTES_MAX } from "../oracle/rules/limits.ts";
 import { GRANT_COUNT_MAX, packTimestamp } from "../oracle/rules/timestamp.ts";
 import {
   decimal,
   type Fields,
   flag,
   integer,
+  limitedName,
   optional,
+  parseTime,
   readBody,
   text,
   time,
+  U64_DIGITS,
   u64,
   type Values,
+  withLength,
 } from "./fields.ts";
 import { readClaim, readKey, readLeaseId } from "./names.ts";
 import { describeApi, type Operation } from "./openapi.ts";
@@ -30,6 +35,11 @@ export interface Oracle<M extends Method = Method> {
   call<N extends M>(method: N, request: Messages[N]["request"]): Promise<Messages[N]["response"]>;
   /** @throws Problem if `claimSeq` would refuse the caller for this key. */
   checkTaking(key: string): void;
+  /**
+   * Whether the client has closed its side of the connection. It may still read the response, or it
+   * may have given up, so nothing is allocated for it after a wait.
+   */
+  readonly mayHaveLeft: boolean;
 }
 
 interface Context<M extends Method = Method> {
@@ -49,8 +59,11 @@ export interface Route extends Operation {
 
 const epoch = decimal("The epoch of the leader that answered, an integer of 128 bits.");
 const key = text("The key of the sequence.");
-const holder = text("The name of the lease, 1 to 128 bytes.");
-const ttlMs = integer("How long the lease lasts after each renewal, in ms.", 1);
+const holder = limitedName("The name of the lease.", "maxHolderBytes");
+const ttlMs = integer(
+  "How long the lease lasts after each renewal, in ms. The server's configuration limits it.",
+  1,
+);
 const lease = {
   id: decimal("The ID of the lease. Later leases have higher IDs, so it is a fencing token."),
   upperBoundMs: integer("After a restart or a leader change, all timestamps are above this time."),
@@ -88,12 +101,23 @@ export const ROUTES: readonly Route[] = [
     method: "POST",
     path: "/v1/sequences/{key}/next",
     summary: "Allocate the next numbers of a sequence, once for each claim",
+    description: "Send exactly one claim: either the Idempotency-Key header or the field claim.",
     calls: ["createSeq", "claimSeq"],
     body: {
       count: optional(integer("How many to allocate. Default: 1.", 1, 2 ** 32 - 1)),
       first: optional(u64("Where the sequence starts if it does not exist yet. Default: 0.")),
-      since: optional(time("A time before the claim was first used. Required if claims expire.")),
-      claim: optional(text("The claim, instead of Idempotency-Key. It need not be ASCII.")),
+      since: optional(
+        time(
+          "A time before the claim was first used. Required if claims expire, unless the server dates them on arrival.",
+        ),
+      ),
+      claim: optional(
+        withLength(
+          text(`The claim, instead of Idempotency-Key: 1 to ${CLAIM_BYTES_MAX} bytes of UTF-8.`),
+          1,
+          CLAIM_BYTES_MAX,
+        ),
+      ),
     },
     answer: {
       key,
@@ -108,7 +132,7 @@ export const ROUTES: readonly Route[] = [
       const sinceMs =
         since === undefined
           ? undefined
-          : BigInt(typeof since === "string" ? Date.parse(since) : since);
+          : BigInt(typeof since === "string" ? parseTime(since) : since);
       if (first !== undefined) {
         // An administrator may create the sequence, but a denied request must change nothing.
         oracle.checkTaking(key);
@@ -178,7 +202,11 @@ export const ROUTES: readonly Route[] = [
       ttlMs,
       waitMs: optional(integer("How long to wait for another lease to end. Default: 0.", 0, 1_000)),
       holderEpoch: optional(
-        u64("A new timestamp, which makes the request repeatable. By default, one is allocated."),
+        withLength(
+          u64("A new timestamp, which makes the request repeatable. By default, one is allocated."),
+          `${Number.MAX_SAFE_INTEGER}`.length,
+          U64_DIGITS,
+        ),
       ),
     },
     answer: lease,
@@ -190,7 +218,7 @@ export const ROUTES: readonly Route[] = [
       };
       let answer = await oracle.call("acquireExclusiveLease", { ...request, waitMs });
       // A call that has waited is refused even if the other lease has ended.
-      if (!answer.granted && waitMs > 0)
+      if (!answer.granted && waitMs > 0 && !oracle.mayHaveLeft)
         answer = await oracle.call("acquireExclusiveLease", { ...request, waitMs: 0 });
       const { lease, granted, epoch } = answer;
       invariant(lease !== undefined, "the answer to AcquireExclusiveLease has a lease");
@@ -258,18 +286,21 @@ export function findRoute(method: string, url: string): readonly [Route, string]
     throw invalid(
       `the URL must not have a query or a fragment: send fields in the body, as in curl -d '{"count":2}', and write ? and # in a key as %3F and %23`,
     );
+  // A target may be absolute (RFC 9112, section 3.2.2). `URL` would resolve dot segments in a key.
+  const path = url.replace(/^https?:\/\/[^/]+/i, "");
   for (const each of ROUTES) {
-    const match = each.pattern.exec(url);
+    const match = each.pattern.exec(path);
     if (match === null) continue;
-    if (each.method === method) return [each, match[1] ?? ""];
+    if (each.method === (method === "HEAD" ? "GET" : method)) return [each, match[1] ?? ""];
     const advice =
       each.id === "readSequence"
         ? "to allocate numbers, use POST /v1/sequences/{key}/next"
         : "see /v1/openapi.json";
     const detail = `${each.path} takes ${each.method}, not ${method}; ${advice}`;
-    throw new Problem("TSO_INVALID_ARGUMENT", detail, 405, { allow: each.method });
+    const allow = each.method === "GET" ? "GET, HEAD" : each.method;
+    throw new Problem("TSO_INVALID_ARGUMENT", detail, 405, { allow });
   }
-  throw invalid(`unknown path ${quote(url)}; see /v1/openapi.json`, 404);
+  throw invalid(`unknown path ${quote(path)}; see /v1/openapi.json`, 404);
 }
 
 interface Definition<M extends Method, Body extends Fields, Answer extends Fields | undefined>

@@ -1,19 +1,22 @@
 /** The bounds of the HTTP port, and how it closes. */
 import { once } from "node:events";
 import { connect } from "node:net";
+import { connect as connectTls } from "node:tls";
 import { expect, onTestFinished, test } from "vitest";
 import { type LogFields, silentLogger } from "../../../src/base/logger.ts";
 import { HttpPort, type HttpPortOptions } from "../../../src/http/port.ts";
 import { deferred } from "../../support/deferred.ts";
 import { type Api, claimed, problem, startApi } from "../../support/http-api.ts";
+import { issue, pair } from "../../support/wire/certificates.ts";
 
 const NEXT = "POST /v1/sequences/invoices/next";
 const rawNext = (claim: number) =>
   `${NEXT} HTTP/1.1\r\nhost: a\r\nidempotency-key: raw-${claim}\r\n\r\n`;
 
 /** Sends `bytes`, and collects what arrives until the server closes the connection. */
-async function open(address: string | undefined, bytes: string) {
-  const socket = connect(Number(address?.split(":")[1]), "127.0.0.1");
+async function open(address: string | undefined, bytes: string, ca?: Buffer) {
+  const target = { host: "127.0.0.1", port: Number(address?.split(":")[1]) };
+  const socket = ca === undefined ? connect(target) : connectTls({ ...target, ca });
   onTestFinished(() => void socket.destroy());
   let text = "";
   socket.on("data", (chunk) => {
@@ -102,6 +105,50 @@ test("a request in progress is not reported as refused because of the bytes afte
   await requestsOf(api).toBe(2);
   socket.write("not a request\r\n\r\n");
   expect(await closed).toBe("");
+});
+
+test.each(["TCP", "TLS"])("a client that half-closes %s gets its responses", async (transport) => {
+  const own = transport === "TLS" ? issue("server") : undefined;
+  const { server, driver, send } = await startApi({ tls: own && pair(own) });
+  const secure = own && { tls: { ca: own.cert } };
+  await send(NEXT, { ...claimed("first"), ...secure });
+  const commit = deferred<"committed">();
+  driver.script(commit.promise);
+  const { socket, closed, statuses } = await open(
+    server.httpAddress,
+    rawNext(1) + rawNext(2),
+    own?.cert,
+  );
+  await once(socket.end(), "finish");
+  // The server has seen the end of that connection by the time it answers a later one.
+  await send("GET /v1/openapi.json", secure);
+  commit.resolve("committed");
+  await closed;
+  expect(statuses()).toEqual([200, 200]);
+});
+
+test("a request does not wait for a leader if its client may have left", async () => {
+  const { server, driver, send } = await startApi();
+  driver.loseLeader();
+  await expect.poll(() => server.state.type).toBe("not-serving");
+  const { socket, closed } = await open(server.httpAddress, rawNext(1));
+  await once(socket.end(), "finish");
+  await send("GET /v1/openapi.json");
+  driver.lead();
+  expect(await closed).toMatch(/^HTTP\/1\.1 503 .*not-applied/s);
+});
+
+test("a lease does not go to a waiting client that may have left", async () => {
+  const { server, send } = await startApi();
+  const [line, body] = ["POST /v1/leases/exclusive", { holder: "a", ttlMs: 60_000, waitMs: 1_000 }];
+  const { id } = (await send(line, { body })).body;
+  const json = JSON.stringify(body);
+  const request = `${line} HTTP/1.1\r\nhost: a\r\ncontent-length: ${json.length}\r\n\r\n${json}`;
+  const { socket, closed } = await open(server.httpAddress, request);
+  await once(socket.end(), "finish");
+  await send("GET /v1/openapi.json");
+  await send(`DELETE /v1/leases/${id}`);
+  expect(await closed).toMatch(/^HTTP\/1\.1 409 /);
 });
 
 test("a request that the leader does not answer ends with an unknown outcome", async () => {

@@ -52,9 +52,9 @@ test("every route succeeds with a response that the document describes", async (
   const { timestamp } = (await send(TIMESTAMPS, { body: { count: 3 } })).json;
   await send(NEXT, { headers: claim("a") });
   await send(NEXT, { name: "b/é", body: { claim: "é", count: 2, first: most, since } });
-  await send(NEXT, { name: "c", headers: claim("a"), body: { first: 1, since: Date.now() } });
+  await send(NEXT, { name: "c", headers: claim("a"), body: { first: "1", since } });
   await send("GET /v1/sequences/{key}", { name: "b/é" });
-  await send("POST /v1/leases", { body: { holder: "a", holderEpoch: 1, ttlMs: 60_000 } });
+  await send("POST /v1/leases", { body: { holder: "a", holderEpoch: "1", ttlMs: 60_000 } });
   const body = { holder: "b", ttlMs: 60_000, waitMs: 1, holderEpoch: timestamp };
   const name = `${(await send(EXCLUSIVE, { body })).json["id"]}`;
   await send(RENEW, { name });
@@ -69,6 +69,32 @@ test("every route succeeds with a response that the document describes", async (
   expect(new Set(succeeded)).toEqual(new Set(operations));
   const page = readFile("docs/reference/http.md");
   expect(operations.filter((each) => !page.includes(`| \`${each}\` |`))).toEqual([]);
+});
+
+test("the document avoids what breaks generated clients", async () => {
+  const { send } = await start();
+  JSON.stringify((await send("GET /v1/openapi.json")).json, (name, value) => {
+    expect(name).not.toMatch(/^(one|any)Of$/);
+    expect(value).not.toBe("mutualTLS");
+    if (value.maximum >= 2 ** 31) expect(value.format, name).toBe("int64");
+    if (value.type === "object") expect(value).toHaveProperty("additionalProperties");
+    return value;
+  });
+});
+
+test("the document and the server agree on the limits of fields", async () => {
+  const { send, paths } = await start();
+  const lease = { holder: "b", ttlMs: 60_000 };
+  for (const [route, body] of [
+    ...[0, 1, 128, 1_025].map((n) => [EXCLUSIVE, { ...lease, holder: "a".repeat(n) }] as const),
+    ...[1, "1", `${2 ** 53}`].map((holderEpoch) => [EXCLUSIVE, { ...lease, holderEpoch }] as const),
+    ...[0, 1, 256, 257].map((n) => [NEXT, { claim: "a".repeat(n) }] as const),
+    [NEXT, { claim: "b", first: "1".repeat(21) }] as const,
+  ]) {
+    const content = paths[route.replace("POST ", "")]?.["post"]?.requestBody?.content;
+    const isValid = ajv.validate(content?.["application/json"]?.schema ?? false, body);
+    expect((await send(route, { body })).status, JSON.stringify(body)).toBe(isValid ? 200 : 400);
+  }
 });
 
 test("every kind of error is a problem that the document describes", async () => {

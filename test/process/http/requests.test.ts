@@ -48,6 +48,54 @@ test("since reaches the server as a number or as a time", async () => {
   );
 });
 
+test("since is read as RFC 3339 defines it", async () => {
+  const { send } = await startApi({ claims: { retentionMs: 86_400_000 } });
+  // The refusal of a future time shows how it was read.
+  for (const [since, detail] of [
+    ["2996-02-29t00:00:00z", "2996-02-29T00:00:00"],
+    ["2999-03-01T00:30:00.123456789+01:00", "2999-02-28T23:30:00"],
+    ["2999-12-31T23:59:60Z", "2999-12-31T23:59:59"],
+    ...["02-29", "02-30", "04-31", "13-01", "01-00"].map((day) => [
+      `2999-${day}T00:00:00Z`,
+      "valid time",
+    ]),
+  ])
+    expect(await send(NEXT, claimed("a", { since })), since).toMatchObject(
+      problem(400, INVALID, detail),
+    );
+});
+
+test("a body may be null, or begin with a byte order mark", async () => {
+  const { send } = await startApi();
+  for (const [body, count] of [
+    ["null\n", 1],
+    ["\ufeff", 1],
+    ['\ufeff{"count":2}', 2],
+  ] as const)
+    expect((await send("POST /v1/timestamps", { body })).body.count).toBe(count);
+});
+
+test("HEAD answers as GET does, and never allocates", async () => {
+  const { send } = await startApi();
+  await send(NEXT, claimed("a"));
+  for (const path of ["frontier", "openapi.json", "sequences/invoices", "sequences/unused"]) {
+    const { status, headers } = await send(`GET /v1/${path}`);
+    const expected = { status, headers: { "content-length": headers["content-length"] } };
+    expect(await send(`HEAD /v1/${path}`)).toMatchObject(expected);
+  }
+  expect((await send(NEXT.replace("POST", "HEAD"), claimed("b"))).status).toBe(405);
+  expect((await send("POST /v1/frontier")).headers.allow).toBe("GET, HEAD");
+});
+
+test("an absolute target is read as its path, without normalisation", async () => {
+  const { send, server } = await startApi();
+  for (const origin of [`http://${server.httpAddress}`, "HTTPS://[::1]"]) {
+    const take = (key: string) => send(`POST ${origin}/v1/sequences/${key}/next`, claimed("a"));
+    expect((await take("a%2F%2Fb")).body).toMatchObject({ key: "a//b", start: "0" });
+    expect(await take("a/../b")).toMatchObject(problem(400, INVALID, "segment"));
+  }
+});
+
 test("a path selects exactly the key that it spells", async () => {
   const { send } = await startApi();
   for (const [path, key] of [

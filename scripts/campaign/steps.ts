@@ -119,6 +119,7 @@ export function campaignSteps(minutes: number, seed: string, executions?: string
       lines: 12,
     })),
     { name: "h2spec", args: ["scripts/h2spec.ts"], lines: 4 },
+    { name: "http clients", args: ["scripts/check-http-clients.ts"], lines: 4 },
     { name: "installs", args: ["scripts/check-installs.ts"], lines: 40 },
     ...fuzzTargets.map((target) => ({
       name: `fuzz ${target.replace(".ts", "")}`,

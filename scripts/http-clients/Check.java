@@ -1,0 +1,43 @@
+import java.time.OffsetDateTime;
+import org.openapitools.client.ApiClient;
+import org.openapitools.client.ApiException;
+import org.openapitools.client.api.DefaultApi;
+import org.openapitools.client.model.*;
+
+/** Calls every operation through the generated Java client. The arguments are a URL and a token. */
+public class Check {
+  public static void main(String[] args) throws Exception {
+    var client = new ApiClient().setBasePath(args[0]);
+    client.setBearerToken(args[1]);
+    var api = new DefaultApi(client);
+
+    var stamp = api.takeTimestamps(null);
+    assert stamp.getPhysicalMs() > 1L << 40 : stamp;
+    var frontier = api.readFrontier();
+    assert frontier.getPhysicalMs() > 1L << 40 : frontier;
+
+    var key = "java//\u00e9 +/";
+    var body = new TakeNumbersRequest().claim("a").first("9007199254740993");
+    var first = api.takeNumbers(key, null, body.since(OffsetDateTime.now()));
+    assert first.getKey().equals(key) && first.getStart().equals("9007199254740993") : first;
+    var again = api.takeNumbers(key, "a", null);
+    assert again.getStart().equals(first.getStart()) && again.getKnown() : again;
+    var sequence = api.readSequence(key);
+    assert sequence.getNext().equals("9007199254740994") : sequence;
+
+    var free = new AcquireExclusiveLeaseRequest().holder("java").ttlMs(60000L);
+    var lease = api.acquireExclusiveLease(free.holderEpoch(stamp.getTimestamp()));
+    var renewed = api.renewLease(lease.getId());
+    assert renewed.getExpiresAtMs() > stamp.getPhysicalMs() : renewed;
+    api.releaseLease(lease.getId());
+    try {
+      throw new AssertionError(api.renewLease(lease.getId()));
+    } catch (ApiException error) {
+      assert Problem.fromJson(error.getResponseBody()).getCode().equals("TSO_LEASE_LOST") : error;
+    }
+    api.acquireLease(new AcquireLeaseRequest().holder("java-2").holderEpoch("1").ttlMs(60000L));
+
+    // This response has fields that the client does not know.
+    api.describeApi();
+  }
+}

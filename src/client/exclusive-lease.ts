@@ -9,6 +9,7 @@ import type { Timestamp } from "../oracle/rules/timestamp.ts";
 import { type ClientTimers, waitWith } from "../timers.ts";
 import { type Reading, readLease } from "./answers.ts";
 import { encodeHolder } from "./arguments.ts";
+import type { LeaseShutdown } from "./lease-shutdown.ts";
 import { elapsedMs, type Granted, type HeldGrant, RENEW_AFTER, readClocks } from "./lease-time.ts";
 import { type CallLimits, type CallOptions, callLimits } from "./limits.ts";
 import type { Calls } from "./routing/calls.ts";
@@ -18,9 +19,13 @@ export interface ExclusiveContext {
   readonly client: {
     getTs(options?: CallOptions): Promise<Timestamp>;
     renewLease(id: bigint, options?: CallOptions): Promise<Granted>;
+    /** Also works while `shutdown` is retained after the client has been closed. */
     releaseLease(id: bigint, options?: CallOptions): Promise<void>;
   };
   readonly calls: Calls;
+  /** Unlike `calls`, these continue until a closed client disconnects. */
+  readonly cleanupCalls: Calls;
+  readonly shutdown: LeaseShutdown;
   readonly defaults: CallLimits;
   readonly attemptTimeoutMs: number;
   readonly timers: ClientTimers;
@@ -39,6 +44,9 @@ export const RELEASE_MS = 2_000;
 
 /** The longest time for which a server delays a refusal, in ms. */
 const WAIT_MS = 1_000;
+
+/** Interval of a waiter that polls, in ms. The leader passes over one that is silent for 1 s. */
+const POLL_MS = 500;
 
 /** Deadline of each call of a waiter, in ms. An outage is logged at this interval. */
 const ROUND_MS = 30_000;
@@ -108,6 +116,8 @@ class Acquisition {
   #holderEpoch: bigint | undefined;
   /** The ID of the lease that this caller has been granted, or "unknown" after a lost response. */
   #taken: bigint | "unknown" | undefined;
+  /** Whether the leader may reserve the lease for this caller. */
+  #isQueued = false;
 
   constructor(context: ExclusiveContext, request: ExclusiveRequest, waiters: Waiters) {
     this.#context = context;
@@ -156,12 +166,13 @@ class Acquisition {
           if (grant !== undefined) return grant;
         } catch (error) {
           if (ifHeld === "fail" || !this.#isTransient(error)) throw error;
+          this.#context.shutdown.signal.throwIfAborted();
           this.#onFailure(error);
         }
         await this.#pause(RETRY_MS);
       }
     } catch (error) {
-      // A caller that aborts is likely to close the client next, which would end the cleanup.
+      // A caller that aborts is likely to exit next, which would end the cleanup.
       const isAborted = signal?.aborted === true;
       await this.#cleanUp(isAborted ? RELEASE_MS : LATE_MS);
       if (isAborted) throw signal.reason;
@@ -214,7 +225,9 @@ class Acquisition {
     for (let hasWaited = false; ; hasWaited = true) {
       const limits = this.#limits();
       const longestMs = Math.min(WAIT_MS, attemptTimeoutMs / 2, limits.deadlineMs / 2);
-      const waitMs = isWaiting && waiters.delayed < DELAYED_MAX ? Math.floor(longestMs) : 0;
+      const isPolling = waiters.delayed >= DELAYED_MAX;
+      // Only a request that waits, however briefly, takes a place in the leader's queue.
+      const waitMs = isWaiting ? Math.ceil(isPolling ? 1 : longestMs) : 0;
       const sentAt = timers.now();
       const answer = await this.#ask(holderEpoch, waitMs, limits);
       if (answer.granted) return { ...answer, hasWaited };
@@ -222,14 +235,19 @@ class Acquisition {
       if (!isWaiting) throw this.#queue.obstacle;
       // A prompt refusal means that the lease has just ended, unless it happens twice.
       const isPrompt = timers.now() - sentAt < waitMs / 2;
-      if (waitMs === 0) await this.#pause(WAIT_MS);
+      if (waitMs === 1) await this.#pause(POLL_MS);
       else if (isPrompt && answer.id === promptId) await this.#pause(RETRY_MS);
       promptId = isPrompt ? answer.id : undefined;
     }
   }
 
-  async #ask(holderEpoch: bigint, waitMs: number, limits: CallLimits): Promise<Answer> {
-    const { calls, aborts } = this.#context;
+  async #ask(
+    holderEpoch: bigint,
+    waitMs: number,
+    limits: CallLimits,
+    calls = this.#context.calls,
+  ): Promise<Answer> {
+    const { aborts } = this.#context;
     const { deadlineMs, signal } = limits;
     const request = {
       holder: this.#holder,
@@ -248,7 +266,7 @@ class Acquisition {
     const forget =
       signal &&
       aborts.on(signal, () => call.stop(() => signal.reason, "aborted by the caller", "keep"));
-    const delayed = waitMs > 0 ? 1 : 0;
+    const delayed = waitMs > 1 ? 1 : 0;
     this.#waiters.delayed += delayed;
     try {
       const answer = await result.catch((error: unknown) => {
@@ -257,6 +275,7 @@ class Acquisition {
         return calls.run("acquireExclusiveLease", request, this.#limits(), readAnswer);
       });
       this.#taken = answer.granted ? answer.id : undefined;
+      this.#isQueued = !answer.granted && waitMs > 0;
       return answer;
     } catch (error) {
       if (error instanceof OracleError && error.outcome === "unknown") this.#taken = "unknown";
@@ -267,13 +286,13 @@ class Acquisition {
     }
   }
 
-  /** Releases the lease that this caller may have, and waits up to `patienceMs` for that. */
+  /** Gives up any lease or reservation of this caller, and waits up to `patienceMs` for that. */
   async #cleanUp(patienceMs: number): Promise<void> {
-    const { client, timers, logger } = this.#context;
+    const { client, timers, logger, cleanupCalls, shutdown } = this.#context;
     const limits = { deadlineMs: RELEASE_MS, signal: undefined };
     const release = async (): Promise<void> => {
-      if (this.#taken === "unknown" && this.#holderEpoch !== undefined)
-        await this.#ask(this.#holderEpoch, 0, limits);
+      if ((this.#taken === "unknown" || this.#isQueued) && this.#holderEpoch !== undefined)
+        await this.#ask(this.#holderEpoch, 0, limits, cleanupCalls);
       if (typeof this.#taken === "bigint") await client.releaseLease(this.#taken, limits);
     };
     const done = new AbortController();
@@ -284,6 +303,7 @@ class Acquisition {
           "failed to release a lease that may have been granted; it will expire after its TTL",
         ),
       )
+      .finally(shutdown.retain())
       .finally(() => done.abort());
     await waitWith((ms, run) => timers.afterKeepingAlive(ms, run), patienceMs, done.signal);
   }
@@ -308,10 +328,10 @@ class Acquisition {
 
   /** Waits for `ms`, or until `turn` is aborted. Throws if the caller has stopped waiting. */
   async #pause(ms: number, turn?: AbortController): Promise<void> {
-    const { timers, aborts } = this.#context;
+    const { timers, aborts, shutdown } = this.#context;
     const { deadlineMs, signal } = this.#limits();
     const end = new AbortController();
-    const forgets = [signal, turn?.signal].map(
+    const forgets = [signal, turn?.signal, shutdown.signal].map(
       (each) => each && aborts.on(each, () => end.abort()),
     );
     const pauseMs = Math.min(ms, deadlineMs);
@@ -323,6 +343,7 @@ class Acquisition {
   #limits(): CallLimits {
     const { ifHeld, signal } = this.#request;
     signal?.throwIfAborted();
+    this.#context.shutdown.signal.throwIfAborted();
     const leftMs = Math.ceil(this.#leftMs());
     if (leftMs < 1)
       throw (

@@ -10,6 +10,7 @@ import { readBound, readLease } from "./answers.ts";
 import { encodeHolder, u64Argument } from "./arguments.ts";
 import { Catalogue, type ListClaimsOptions } from "./catalogue.ts";
 import { GrpcTransport } from "./connection/grpc-transport.ts";
+import { LeaseShutdown } from "./lease-shutdown.ts";
 import { CALL_OPTIONS, type CallLimits, type CallOptions, callLimits } from "./limits.ts";
 import { createNumbering, type Numbering, type NumberingOptions } from "./numbering/numbering.ts";
 import type { RowId } from "./numbering/rows.ts";
@@ -30,7 +31,12 @@ import type { GetSeqOptions, SequenceOptions, SequenceRequest } from "./sequence
 import { Sequences } from "./sequences/sequences.ts";
 import { captureSettlers, latestReject, latestResolve } from "./settlers.ts";
 import { TimestampQueue } from "./timestamp-queue.ts";
-import { type HeldLease, holdLease, type WithLeaseOptions } from "./with-lease.ts";
+import {
+  type HeldLease,
+  holdLease,
+  type LeaseContext,
+  type WithLeaseOptions,
+} from "./with-lease.ts";
 
 /** Options for `OracleClient.acquireLease`. */
 export interface AcquireLeaseOptions extends CallOptions {
@@ -61,7 +67,6 @@ export interface AcquireLeaseOptions extends CallOptions {
  * Create one client and share it, because concurrent timestamp calls are batched into one request.
  */
 export class OracleClient implements AsyncDisposable {
-  readonly #options: ResolvedOptions;
   readonly #world: ClientWorld;
   readonly #retry: RetryContext;
   readonly #leader = new Watched<Leader | undefined>(undefined);
@@ -70,11 +75,11 @@ export class OracleClient implements AsyncDisposable {
   readonly #sequences: Sequences;
   readonly #catalogue: Catalogue;
   readonly #defaults: CallLimits;
+  readonly #leases: LeaseContext;
   #closed: OracleError | undefined;
 
   private constructor(options: ResolvedOptions, world: ClientWorld) {
     const { deadlineMs, queueMax, callsMax } = options;
-    this.#options = options;
     this.#world = world;
     this.#defaults = { deadlineMs, signal: undefined };
     this.#retry = createRetryContext(options, world, new Aborts(), (leader) => {
@@ -90,6 +95,23 @@ export class OracleClient implements AsyncDisposable {
       defaults: this.#defaults,
       checkSequences: options.checkSequences,
     });
+    const cleanupCalls = new Calls(this.#retry, callsMax);
+    this.#leases = {
+      client: {
+        getTs: (limits) => this.getTs(limits),
+        acquireLease: (holder, request) => this.acquireLease(holder, request),
+        renewLease: (id, limits) => this.renewLease(id, limits),
+        releaseLease: (id, limits) => this.#release(cleanupCalls, id, limits),
+      },
+      calls: this.#calls,
+      cleanupCalls,
+      shutdown: new LeaseShutdown(world.timers),
+      defaults: this.#defaults,
+      attemptTimeoutMs: options.attemptTimeoutMs,
+      timers: world.timers,
+      logger: options.logger,
+      aborts: this.#retry.aborts,
+    };
   }
 
   /**
@@ -334,14 +356,8 @@ export class OracleClient implements AsyncDisposable {
    * Releases a lease immediately. Releasing a lease that has already ended is not an error.
    * @throws the same errors as `acquireLease`.
    */
-  async releaseLease(id: bigint, options?: CallOptions): Promise<void> {
-    const leaseId = u64Argument("lease id", id);
-    return this.#calls.admitAndRun(
-      "releaseLease",
-      { leaseId },
-      this.#limitsOf("releaseLease", options),
-      () => ({ type: "value", value: undefined, epoch: undefined }),
-    );
+  releaseLease(id: bigint, options?: CallOptions): Promise<void> {
+    return this.#release(this.#calls, id, options);
   }
 
   /**
@@ -384,6 +400,9 @@ export class OracleClient implements AsyncDisposable {
    * lease over from its current holder, and both run until that holder notices. `HeldLease.token`
    * lists the cases in which holders can overlap.
    *
+   * Leases are not re-entrant. Inside `fn`, a call for the same `holder` is like any other caller,
+   * so with `"wait"`, it waits for `fn` itself.
+   *
    * @throws any error that `fn` throws.
    * @throws OracleError TSO_LEASE_HELD if another caller has the lease: immediately with `"fail"`,
    * or after `deadlineMs` with `"wait"`.
@@ -395,12 +414,7 @@ export class OracleClient implements AsyncDisposable {
     options: WithLeaseOptions,
     fn: (lease: HeldLease) => Promise<T> | T,
   ): Promise<T> {
-    const { timers } = this.#world;
-    const { aborts } = this.#retry;
-    const { logger, attemptTimeoutMs } = this.#options;
-    const [calls, defaults] = [this.#calls, this.#defaults];
-    const context = { client: this, timers, logger, aborts, calls, defaults, attemptTimeoutMs };
-    return holdLease(context, holder, options, fn);
+    return holdLease(this.#leases, holder, options, fn);
   }
 
   /**
@@ -415,7 +429,11 @@ export class OracleClient implements AsyncDisposable {
   /**
    * Cancels all calls and closes all connections. Calls in flight reject with TSO_CLOSED, or with
    * TSO_OUTCOME_UNKNOWN if their request may have been applied, so await them first. It is safe to
-   * call this method more than once.
+   * call this method more than once; later calls return immediately.
+   *
+   * The signals of all `withLease` functions are aborted immediately, and each lease is released
+   * once its function has finished, unless `holdAtLeastMs` keeps it. This method waits up to 2
+   * seconds for that. For a slower function, the connections stay open for up to its lease's TTL.
    */
   async close(): Promise<void> {
     if (this.#closed !== undefined) return;
@@ -423,13 +441,28 @@ export class OracleClient implements AsyncDisposable {
     this.#timestamps.close(this.#closed);
     this.#calls.close(this.#closed);
     this.#leader.end();
+    const { shutdown, cleanupCalls } = this.#leases;
+    shutdown.begin(this.#closed);
     await this.#sequences.close();
-    this.#world.transport.close();
+    await shutdown.finish(() => {
+      cleanupCalls.close(shutdown.signal.reason);
+      this.#world.transport.close();
+    });
   }
 
   /** Closes the client at the end of an `await using` block. */
   async [Symbol.asyncDispose](): Promise<void> {
     await this.close();
+  }
+
+  async #release(calls: Calls, id: bigint, options: CallOptions | undefined): Promise<void> {
+    const leaseId = u64Argument("lease id", id);
+    return calls.admitAndRun(
+      "releaseLease",
+      { leaseId },
+      this.#limitsOf("releaseLease", options),
+      () => ({ type: "value", value: undefined, epoch: undefined }),
+    );
   }
 
   #limitsOf(method: string, options: CallOptions | undefined): CallLimits {

@@ -5,6 +5,7 @@
 
 import { isAccessError, messageOf, OracleError } from "../base/errors.ts";
 import { integerArgument } from "../base/options.ts";
+import { waitWith } from "../timers.ts";
 import { warnOfUnknownOptions } from "../unknown-options.ts";
 import { acquireExclusively, type ExclusiveContext, RELEASE_MS } from "./exclusive-lease.ts";
 import {
@@ -25,8 +26,8 @@ export interface WithLeaseOptions extends CallOptions {
    *
    * - `"wait"` waits until the lease is released or expires. Only `signal`, or a `deadlineMs` that
    *   is passed to this call, ends the wait. It continues through outages, and does not count
-   *   against `ttlMs`.
-   * - `"fail"` throws TSO_LEASE_HELD.
+   *   against `ttlMs`. Waiters get the lease in the order in which they reach the leader.
+   * - `"fail"` throws TSO_LEASE_HELD, also if the lease is reserved for a waiter.
    * - `"take-over"` supersedes the other lease immediately. **Its holder keeps running** until its
    *   next renewal is rejected.
    *
@@ -36,7 +37,7 @@ export interface WithLeaseOptions extends CallOptions {
   /**
    * How long the lease lasts without a renewal, in ms (1000 to 86400000). By default, servers
    * accept 5000 to 300000.
-   * @defaultValue 10000
+   * @defaultValue 10000, or `holdAtLeastMs` if that is greater
    */
   readonly ttlMs?: number | undefined;
   /**
@@ -45,6 +46,16 @@ export interface WithLeaseOptions extends CallOptions {
    * @defaultValue one fifth of `ttlMs`
    */
   readonly safetyMarginMs?: number | undefined;
+  /**
+   * The shortest time for which other callers are kept out, in ms from the acquisition (0 to
+   * `ttlMs`). With `ifHeld: "fail"`, replicas whose timers differ by less run a scheduled job once.
+   * It cannot be used with `"take-over"`.
+   *
+   * `withLease` still settles when the function returns or throws, and the lease is released later.
+   * If the client is closed or the process exits before then, the lease expires after its TTL.
+   * @defaultValue 0
+   */
+  readonly holdAtLeastMs?: number | undefined;
 }
 
 /** The lease that `withLease` passes to its function. It is held until `signal` is aborted. */
@@ -71,10 +82,10 @@ export interface HeldLease {
    */
   readonly upperBoundMs: number;
   /**
-   * Aborted with an `OracleError` TSO_LEASE_LOST before the lease can expire, or when a renewal is
-   * rejected. With `ifHeld: "wait"` or `"fail"`, it is also aborted once the function has finished,
-   * before the lease is released. If the caller's signal is aborted, this one is aborted with the
-   * same reason.
+   * Aborted with an `OracleError` TSO_LEASE_LOST before the lease can expire, when a renewal is
+   * rejected, or when the client is closed. With `ifHeld: "wait"` or `"fail"`, it is also aborted
+   * once the function has finished, before the lease is released. If the caller's signal is
+   * aborted, this one is aborted with the same reason.
    */
   readonly signal: AbortSignal;
   /**
@@ -115,14 +126,42 @@ export async function holdLease<T>(
       "TSO_INVALID_ARGUMENT",
       `the third argument is ${typeof fn}, but must be a function: call withLease(holder, options, fn)`,
     );
+  const terms = resolveTerms(options);
+  const { shutdown, aborts, timers } = context;
+  const leave = shutdown.retain();
+  // A function that ignores its signal keeps a closed client connected only while the lease lasts.
+  let cancel: (() => void) | undefined;
+  const forget = aborts.on(shutdown.signal, () => {
+    cancel = timers.after(terms.ttlMs, leave);
+  });
+  try {
+    return await acquireAndRun(context, holder, terms, fn);
+  } finally {
+    forget();
+    cancel?.();
+    leave();
+  }
+}
+
+interface Terms {
+  readonly ifHeld: NonNullable<WithLeaseOptions["ifHeld"]>;
+  readonly ttlMs: number;
+  readonly marginMs: number;
+  readonly holdAtLeastMs: number;
+  readonly limits: CallOptions;
+}
+
+function resolveTerms(options: WithLeaseOptions): Terms {
   warnOfUnknownOptions("withLease", options, {
     ...CALL_OPTIONS,
     ifHeld: true,
     ttlMs: true,
     safetyMarginMs: true,
+    holdAtLeastMs: true,
   });
-  const { ifHeld = "take-over", ttlMs = 10_000, safetyMarginMs, deadlineMs, signal } = options;
-  const limits = { deadlineMs, signal };
+  const { ifHeld = "take-over", holdAtLeastMs = 0, safetyMarginMs, deadlineMs, signal } = options;
+  integerArgument("holdAtLeastMs", holdAtLeastMs, { from: 0, through: DAY_MS });
+  const { ttlMs = Math.max(10_000, holdAtLeastMs) } = options;
   integerArgument("ttlMs", ttlMs, { from: 1_000, through: DAY_MS });
   const marginMs = integerArgument("safetyMarginMs", safetyMarginMs ?? Math.floor(ttlMs / 5), {
     from: 1,
@@ -133,7 +172,25 @@ export async function holdLease<T>(
       "TSO_INVALID_ARGUMENT",
       `ifHeld ${typeof ifHeld === "string" ? JSON.stringify(ifHeld) : String(ifHeld)} must be "wait", "fail" or "take-over"`,
     );
-  const { client, logger } = context;
+  if (holdAtLeastMs > ttlMs)
+    throw new OracleError(
+      "TSO_INVALID_ARGUMENT",
+      `holdAtLeastMs ${holdAtLeastMs} must be at most ttlMs ${ttlMs}; raise or omit ttlMs`,
+    );
+  if (holdAtLeastMs > 0 && ifHeld === "take-over")
+    throw new OracleError(
+      "TSO_INVALID_ARGUMENT",
+      `holdAtLeastMs ${holdAtLeastMs} does not keep out callers that take over; set ifHeld to "fail" or "wait"`,
+    );
+  return { ifHeld, ttlMs, marginMs, holdAtLeastMs, limits: { deadlineMs, signal } };
+}
+
+async function acquireAndRun<T>(
+  context: LeaseContext,
+  holder: string | Uint8Array,
+  { ifHeld, ttlMs, marginMs, holdAtLeastMs, limits }: Terms,
+  fn: (lease: HeldLease) => Promise<T> | T,
+): Promise<T> {
   const granted = await (ifHeld === "take-over"
     ? takeOver(context, holder, ttlMs, limits)
     : acquireExclusively(context, { ...limits, holder, ifHeld, ttlMs }));
@@ -142,9 +199,12 @@ export async function holdLease<T>(
     renewAfterMs: ttlMs * RENEW_AFTER,
     signal: limits.signal,
   });
+  let releaseAt = granted.began.steadyMs;
   try {
     keeper.throwIfLost(); // acquiring may have taken longer than the lease lasts
     limits.signal?.throwIfAborted();
+    context.shutdown.signal.throwIfAborted();
+    releaseAt += holdAtLeastMs; // only a job that has started keeps other replicas out
     const result = await fn(keeper.lease);
     keeper.throwIfLost();
     return result;
@@ -154,13 +214,30 @@ export async function holdLease<T>(
   } finally {
     // A caller that takes over may still be using the signal, for example for a returned stream.
     await keeper.end({ abortsSignal: ifHeld !== "take-over" });
-    await client.releaseLease(granted.id, { deadlineMs: RELEASE_MS }).catch((error: unknown) => {
-      logger.debug(
-        { lease: `${granted.id}`, error: messageOf(error) },
-        "failed to release a lease; it will expire after its TTL",
-      );
-    });
+    const leftMs = releaseAt - context.timers.now();
+    if (leftMs > 0) void releaseLater(context, granted.id, leftMs);
+    else await release(context, granted.id);
   }
+}
+
+/** The TTL covers the delay, so the lease needs neither renewals nor a running process. */
+async function releaseLater(context: LeaseContext, id: bigint, ms: number): Promise<void> {
+  const { timers, aborts, shutdown } = context;
+  if (shutdown.signal.aborted) return;
+  const closed = new AbortController();
+  const forget = aborts.on(shutdown.signal, () => closed.abort());
+  await waitWith((after, run) => timers.after(after, run), ms, closed.signal);
+  forget();
+  if (!closed.signal.aborted) await release(context, id).finally(shutdown.retain());
+}
+
+async function release({ client, logger }: LeaseContext, id: bigint): Promise<void> {
+  await client.releaseLease(id, { deadlineMs: RELEASE_MS }).catch((error: unknown) => {
+    logger.debug(
+      { lease: `${id}`, error: messageOf(error) },
+      "failed to release a lease; it will expire after its TTL",
+    );
+  });
 }
 
 /**
@@ -198,6 +275,8 @@ class LeaseKeeper {
    */
   #renewed: Moment;
   #lost: OracleError | undefined;
+  /** Set if closing the client aborted the signal. The lease stays valid while the holder stops. */
+  #interrupted: OracleError | undefined;
   #stopChecking: (() => void) | undefined;
 
   constructor(
@@ -226,20 +305,24 @@ class LeaseKeeper {
       assertHeld: () => this.#assertHeld(),
     };
     const { signal } = times;
-    this.#stopListening =
-      signal === undefined
-        ? () => undefined
-        : context.aborts.on(signal, () => this.#controller.abort(signal.reason));
+    const { aborts, shutdown } = context;
+    const forgetCaller = signal && aborts.on(signal, () => this.#controller.abort(signal.reason));
+    const forgetClient = aborts.on(shutdown.signal, () => this.#onClose());
+    this.#stopListening = () => {
+      forgetCaller?.();
+      forgetClient();
+    };
     this.#keepChecking();
     this.#renewals = this.#renewAll();
   }
 
   throwIfLost(cause?: unknown): void {
     this.#checkClocks();
-    if (this.#lost === undefined) return;
-    throw cause === undefined || cause === this.#lost
-      ? this.#lost
-      : new OracleError("TSO_LEASE_LOST", this.#lost.detail, { cause });
+    const lost = this.#lost ?? (cause === undefined ? undefined : this.#interrupted);
+    if (lost === undefined) return;
+    throw cause === undefined || cause === lost
+      ? lost
+      : new OracleError("TSO_LEASE_LOST", lost.detail, { cause });
   }
 
   /** After this call, `assertHeld` throws, so the lease can be released. */
@@ -253,6 +336,18 @@ class LeaseKeeper {
     this.#stopChecking?.();
     this.#stopListening();
     await this.#renewals;
+  }
+
+  #onClose(): void {
+    this.#ended.abort();
+    this.#stopChecking?.();
+    if (this.#controller.signal.aborted) return;
+    this.#interrupted = new OracleError(
+      "TSO_LEASE_LOST",
+      `lease ${this.#id}: the client is closed`,
+      { cause: this.#context.shutdown.signal.reason },
+    );
+    this.#controller.abort(this.#interrupted);
   }
 
   #assertHeld(): void {

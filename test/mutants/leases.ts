@@ -2,6 +2,7 @@
 import type { Mutant } from "./mutant.ts";
 
 const COMPETITION = ["test/sim/lease-competition.test.ts"] as const;
+const CASES = ["test/sim/exclusive-leases.test.ts"] as const;
 const SERVER = "src/server/requests/leases.ts";
 
 export const LEASE_MUTANTS: readonly Mutant[] = [
@@ -42,5 +43,43 @@ export const LEASE_MUTANTS: readonly Mutant[] = [
       },
     ],
     tests: COMPETITION,
+  },
+  {
+    name: "exclusive lease: a newcomer overtakes the waiters",
+    edits: [
+      {
+        file: SERVER,
+        find: "other ?? this.#queues.findReservation(visit, clock)",
+        replace: "other",
+      },
+    ],
+    tests: COMPETITION,
+  },
+  {
+    name: "exclusive lease: a vanished waiter blocks the queue",
+    edits: [
+      {
+        file: "src/server/requests/lease-queues.ts",
+        find: "visit.isWaiting ? PRESENT_MS : 0",
+        replace: "ABSENT_MS",
+      },
+    ],
+    tests: CASES,
+  },
+  {
+    name: "exclusive lease: a short job releases immediately",
+    edits: [{ file: "src/client/with-lease.ts", find: "releaseAt += holdAtLeastMs;", replace: "" }],
+    tests: CASES,
+  },
+  {
+    name: "exclusive lease: closing does not wait for the release",
+    edits: [
+      {
+        file: "src/client/lease-shutdown.ts",
+        find: "if (this.#users.size === 0) return disconnect();",
+        replace: "return disconnect();",
+      },
+    ],
+    tests: CASES,
   },
 ];

@@ -161,12 +161,117 @@ describe("on one server", () => {
     const names = Array.from({ length: 100 }, (_, index) => `job ${index}`);
     const holders = await Promise.all(names.map((name) => hold(a, WAIT, name)));
     const all = names.map((name) => b.withLease(name, WAIT, () => name));
-    await cluster.pass(500);
+    await cluster.pass(250); // between two polls
     const count = (site: "client/before-send" | "client/before-delivery"): number =>
       cluster.reached.get(site) ?? 0;
     expect(count("client/before-send") - count("client/before-delivery")).toBe(32);
     await Promise.all(holders.map(({ release }) => release()));
     expect(await Promise.all(all)).toEqual(names);
+  });
+
+  test("a waiter that polls keeps its turn", async () => {
+    for (let index = 0; index < 32; index++) {
+      await hold(a, WAIT, `other ${index}`);
+      hold(b, WAIT, `other ${index}`).catch(() => undefined);
+    }
+    const first = await hold(a);
+    const polling = b.withLease("job", WAIT, ({ token }) => token);
+    await cluster.pass(2_300);
+    await first.release();
+    expect(await a.withLease("job", WAIT, ({ token }) => token)).toBeGreaterThan(await polling);
+  });
+
+  test.each([
+    ["vanishes", 1_100],
+    ["aborts", 100],
+    ["closes", 100],
+    ["times out", 100],
+  ])("a waiter that %s delays the next by less than %i ms", async (how, limitMs) => {
+    const first = await hold(a);
+    const { client, sleep } = cluster.suspendableClient();
+    const abort = new AbortController();
+    const deadlineMs = how === "times out" ? 300 : undefined;
+    hold(client, { ...WAIT, deadlineMs, signal: abort.signal }).catch(() => undefined);
+    await cluster.pass(200);
+    const next = hold(b);
+    if (how === "vanishes") sleep(60_000);
+    if (how === "aborts") abort.abort();
+    if (how === "closes") await client.close();
+    await cluster.pass(200);
+    const releasedAt = cluster.now;
+    await first.release();
+    expect((await next).startedAt - releasedAt).toBeLessThan(limitMs);
+  });
+
+  test.each(["returns", "throws", "closes"])(
+    "holdAtLeastMs keeps others out after a replica %s",
+    async (how) => {
+      const job = { ifHeld: "fail", holdAtLeastMs: 30_000 } as const;
+      const began = cluster.now;
+      const result = a.withLease("job", job, () => (how === "throws" ? Promise.reject(how) : how));
+      expect(await result.catch((error: unknown) => error)).toBe(how);
+      if (how === "closes") await a.close();
+      expect(cluster.now - began).toBeLessThan(200);
+      await cluster.pass(29_700);
+      await expect(hold(b, job)).rejects.toMatchObject({ code: "TSO_LEASE_HELD" });
+      await cluster.pass(500);
+      await hold(b, job);
+    },
+  );
+
+  test.each([20, 5_000])(
+    "a job of %i ms holds the lease for the longer of that and holdAtLeastMs",
+    async (ms) => {
+      const began = cluster.now;
+      await a.withLease("job", { ...WAIT, holdAtLeastMs: 2_000 }, () => cluster.pass(ms));
+      const lateMs = (await hold(b)).startedAt - began - Math.max(ms, 2_000);
+      expect(lateMs).toBeGreaterThanOrEqual(0);
+      expect(lateMs).toBeLessThan(200);
+    },
+  );
+
+  test.each([300, 5_000])(
+    "close() aborts a holder, and releases when it returns after %i ms",
+    async (ms) => {
+      const { lease, release } = await hold(a);
+      const next = hold(b);
+      const began = cluster.now;
+      const closing = a.close();
+      expect(lease.signal.reason).toMatchObject({ code: "TSO_LEASE_LOST" });
+      void cluster.pass(ms).then(release);
+      await closing;
+      expect(Math.abs(cluster.now - began - Math.min(ms, 2_000))).toBeLessThan(100);
+      const lateMs = (await next).startedAt - began - ms;
+      expect(lateMs).toBeGreaterThanOrEqual(0);
+      expect(lateMs).toBeLessThan(100);
+    },
+  );
+
+  test("a holder that ignores close() loses the lease before the next one starts", async () => {
+    const { lease } = await hold(a);
+    await a.close();
+    await hold(b);
+    expect(isHeld(lease)).toBe(false);
+  });
+
+  test("a holder can close its own client", async () => {
+    expect(await a.withLease("job", WAIT, () => a.close().then(() => "done"))).toBe("done");
+    expect(cluster.leaseCount).toBe(0);
+  });
+
+  test("a lease is not re-entrant", async () => {
+    const nested = a.withLease("job", WAIT, () => hold(a, { ...WAIT, deadlineMs: 500 }));
+    await expect(nested).rejects.toMatchObject({ code: "TSO_LEASE_HELD" });
+  });
+
+  test.each([
+    { ...WAIT, holdAtLeastMs: -1 },
+    { ...WAIT, holdAtLeastMs: 5_001, ttlMs: 5_000 },
+    { holdAtLeastMs: 1_000 },
+  ])("the options %j are refused", async (options) => {
+    await expect(hold(a, options)).rejects.toThrow(
+      `TSO_INVALID_ARGUMENT: holdAtLeastMs ${options.holdAtLeastMs}`,
+    );
   });
 
   test("a call without options does not take the lease over", async () => {

@@ -1,5 +1,5 @@
 import { describe, expect, test } from "vitest";
-import { simulateLeases } from "../support/client/lease-simulation.ts";
+import { simulateLeases, simulateTurns } from "../support/client/lease-simulation.ts";
 import { SEEDED, seedsUpTo } from "../support/seeds.ts";
 
 describe.each([
@@ -13,6 +13,14 @@ describe.each([
       const { violations, outcomes } = await simulateLeases(seed, keeps);
       expect(violations).toEqual([]);
       expect(outcomes).toContain("returned");
+    },
+  );
+
+  test.for(seedsUpTo(5))(
+    "no worker has two turns while another waits: seed %i",
+    SEEDED,
+    async (seed) => {
+      expect(await simulateTurns(seed, keeps)).toBe(1);
     },
   );
 });

@@ -13,12 +13,12 @@ import type { ActiveLeadership } from "../leader/gate.ts";
 import { type Answer, failed, isNotLeader, ok, type Refused, refusedBy } from "../shared/answer.ts";
 import type { ServingOptions } from "../shared/options.ts";
 import type { Commands, CommandsParts } from "./commands.ts";
+import { LeaseQueues, type Visit, WAITERS_MAX } from "./lease-queues.ts";
 
 /** The protocol fixes the start of the message for a lease that could not be stored. */
 const PREFIX = "persist leases: ";
 /** A waiting request must end well before the client's attempt times out. */
 const WAIT_MS_MAX = 1_000;
-const WAITERS_MAX = 10_000;
 
 export interface LeaseRequest {
   readonly holder: Uint8Array;
@@ -27,7 +27,7 @@ export interface LeaseRequest {
 }
 
 export interface ExclusiveLeaseRequest extends LeaseRequest {
-  /** How long a refusal is delayed while the other lease lasts, in ms. */
+  /** How long a refusal is delayed until the caller's turn, in ms. With 0, it does not queue. */
   readonly waitMs: number;
 }
 
@@ -52,11 +52,11 @@ interface LeasesParts extends CommandsParts {
 
 export class Leases {
   readonly #parts: LeasesParts;
-  /** The requests that wait, with the ID of the lease whose end they wait for. */
-  readonly #waiters = new Map<AbortController, number>();
+  readonly #queues: LeaseQueues;
 
   constructor(parts: LeasesParts) {
     this.#parts = parts;
+    this.#queues = new LeaseQueues(parts.timers);
   }
 
   acquire(request: LeaseRequest): Promise<Answer<GrantedLease>> {
@@ -67,20 +67,21 @@ export class Leases {
   }
 
   async acquireExclusive(request: ExclusiveLeaseRequest): Promise<Answer<ExclusiveLease>> {
-    const { holder, waitMs } = request;
+    const { holder, holderEpoch, waitMs } = request;
     if (waitMs > WAIT_MS_MAX)
       return failed(Status.INVALID_ARGUMENT, `wait_ms ${waitMs} outside [0, ${WAIT_MS_MAX}]`);
-    const answer = await this.#inTurn(holder, (leadership) =>
-      this.#tryAcquire(leadership, request),
-    );
-    if (!answer.ok || answer.value.granted) return answer;
-    // A deposed leader could refuse because of a lease that has been released since.
-    const { gate, pending, commands } = this.#parts;
-    const leadership = await pending.run(() => gate.confirmed());
-    if (leadership !== undefined && "type" in leadership)
-      return commands.notApplied(leadership, "");
-    if (leadership?.epoch !== answer.value.epoch) return gate.refuse();
-    return (await this.#waitForEnd(leadership, answer.value.lease.id, waitMs)) ?? answer;
+    const woken = new AbortController();
+    const visit = { name: nameOf(holder), holderEpoch, isWaiting: waitMs > 0, woken };
+    this.#queues.onRequest(visit);
+    try {
+      const answer = await this.#inTurn(holder, (leadership) =>
+        this.#tryAcquire(leadership, request, visit),
+      );
+      if (!answer.ok || answer.value.granted) return answer;
+      return (await this.#delayRefusal(answer.value, waitMs, woken.signal)) ?? answer;
+    } finally {
+      this.#queues.onResponse(visit);
+    }
   }
 
   async renew(id: bigint): Promise<Answer<GrantedLease>> {
@@ -97,7 +98,7 @@ export class Leases {
 
   release(id: bigint): Promise<Answer<object>> {
     const { gate, commands } = this.#parts;
-    return this.#inTurnOfLease(id, async ({ epoch, leaseClock }) => {
+    return this.#inTurnOfLease(id, async ({ epoch, leaseClock }, known) => {
       // Lease IDs are physical ms, so this ID was never granted. Releasing it is not an error.
       if (id > PHYSICAL_MS_MAX) return ok({});
       if (gate.clockToRecord() === undefined) return gate.refuse();
@@ -108,7 +109,7 @@ export class Leases {
         id: Number(id),
       } as const;
       const answer = await commands.decide(command, "released", PREFIX);
-      for (const [waiter, awaited] of this.#waiters) if (awaited === command.id) waiter.abort();
+      if (known !== undefined) this.#queues.onRelease(nameOf(known.holder));
       return answer;
     });
   }
@@ -126,6 +127,7 @@ export class Leases {
   async #tryAcquire(
     leadership: ActiveLeadership,
     request: LeaseRequest,
+    visit: Visit,
   ): Promise<Answer<ExclusiveLease>> {
     const { driver, commands } = this.#parts;
     const refused = this.#validate(request) ?? (await commands.settle(leadership));
@@ -138,30 +140,31 @@ export class Leases {
       (lease) => lease.holderEpoch === request.holderEpoch && lease.supersededBy === undefined,
     );
     const other = live.find((lease) => lease.supersededBy === undefined) ?? live[0];
-    if (other !== undefined && !isRepeated)
-      return ok({ ...this.#describer(leadership)(other), granted: false });
+    const obstacle = other ?? this.#queues.findReservation(visit, clock);
+    if (obstacle !== undefined && !isRepeated)
+      return this.#queues.join(visit, obstacle)
+        ? ok({ ...this.#describer(leadership)(obstacle), granted: false })
+        : failed(Status.RESOURCE_EXHAUSTED, `overloaded: ${WAITERS_MAX} requests wait for a lease`);
     const answer = await this.#acquire(leadership, request, clock);
-    return answer.ok ? ok({ ...answer.value, granted: true }) : answer;
+    if (!answer.ok) return answer;
+    this.#queues.onGrant(visit, answer.value.lease);
+    return ok({ ...answer.value, granted: true });
   }
 
-  /** Returns when the lease is released or would expire, or after `waitMs`. */
-  async #waitForEnd(
-    { leaseClock }: ActiveLeadership,
-    id: number,
+  /** Returns when the caller is woken, when the lease in its way would expire, or after `waitMs`. */
+  async #delayRefusal(
+    { lease, epoch }: GrantedLease,
     waitMs: number,
+    woken: AbortSignal,
   ): Promise<Refused | undefined> {
-    const { driver, timers } = this.#parts;
-    const leftMs = Math.min(waitMs, (driver.view().lease(id)?.expiresAtMs ?? 0) - leaseClock.now());
-    if (leftMs <= 0) return undefined;
-    if (this.#waiters.size >= WAITERS_MAX)
-      return failed(
-        Status.RESOURCE_EXHAUSTED,
-        `overloaded: ${WAITERS_MAX} requests wait for a lease`,
-      );
-    const waiter = new AbortController();
-    this.#waiters.set(waiter, id);
-    await timers.wait(leftMs, waiter.signal);
-    this.#waiters.delete(waiter);
+    const { gate, pending, commands, timers } = this.#parts;
+    // A deposed leader could refuse because of a lease that has been released since.
+    const leadership = await pending.run(() => gate.confirmed());
+    if (leadership !== undefined && "type" in leadership)
+      return commands.notApplied(leadership, "");
+    if (leadership?.epoch !== epoch) return gate.refuse();
+    const leftMs = Math.min(waitMs, lease.expiresAtMs - leadership.leaseClock.now());
+    if (leftMs > 0) await timers.wait(leftMs, woken);
     return undefined;
   }
 
@@ -230,11 +233,7 @@ export class Leases {
     holder: Uint8Array,
     work: (leadership: ActiveLeadership) => Promise<Answer<T>>,
   ): Promise<Answer<T>> {
-    return this.#parts.commands.inTurn(
-      `lease ${Buffer.from(holder).toString("latin1")}`,
-      work,
-      PREFIX,
-    );
+    return this.#parts.commands.inTurn(`lease ${nameOf(holder)}`, work, PREFIX);
   }
 
   /** A serving leader's view has every lease whose ID a caller can know, until it has ended. */
@@ -249,4 +248,8 @@ export class Leases {
     if (known === undefined) return work(leadership, undefined);
     return this.#inTurn(known.holder, (current) => work(current, known));
   }
+}
+
+function nameOf(holder: Uint8Array): string {
+  return Buffer.from(holder).toString("latin1");
 }

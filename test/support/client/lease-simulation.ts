@@ -36,6 +36,41 @@ export async function simulateLeases(seed: number, keeps: "log" | "file"): Promi
   }
 }
 
+/**
+ * Workers loop on one lease under one leader, while some of them keep pausing and the disk stalls.
+ * Returns the greatest number of turns that one worker had during a single wait of another.
+ */
+export async function simulateTurns(seed: number, keeps: "log" | "file"): Promise<number> {
+  const prng = createPrng(seed);
+  const cluster = await FailoverCluster.start({ seed, keeps, nodes: keeps === "log" ? 3 : 1 });
+  const workers = Array.from({ length: 3 + prng.below(3) }, () => cluster.suspendableClient());
+  const turns: number[] = [];
+  let most = 0;
+  try {
+    await Promise.all(workers.map(({ client }) => client.getTs()));
+    const loops = workers.map(async ({ client }, worker) => {
+      while (turns.length < 30) {
+        const from = turns.length;
+        await client.withLease("job", { ifHeld: "wait" }, async () => {
+          const passed = turns.slice(from);
+          for (const other of passed)
+            most = Math.max(most, passed.filter((each) => each === other).length);
+          turns.push(worker);
+          await cluster.pass(prng.pick([300, 400, 1_500]));
+          // These workers learn of the release late, like distant ones.
+          for (const { sleep } of workers.slice(2)) sleep(20 + prng.below(200));
+          if (keeps === "file" && prng.chance(0.1))
+            cluster.arm("leader", "journal/before-write=delay:1500ms@1");
+        });
+      }
+    });
+    await Promise.all(loops);
+    return most;
+  } finally {
+    await cluster.end();
+  }
+}
+
 export function isHeld(lease: HeldLease): boolean {
   try {
     lease.assertHeld();
@@ -92,7 +127,14 @@ class Competition {
       const abort = new AbortController();
       if (prng.chance(0.2)) void cluster.pass(prng.below(4_000)).then(() => abort.abort(ABORTED));
       const safetyMarginMs = prng.pick([1, 600]);
-      const options = { ifHeld, ttlMs: TTL_MS, safetyMarginMs, signal: abort.signal };
+      const holdAtLeastMs = ifHeld === "fail" ? prng.pick([0, 1_000]) : 0;
+      const options = {
+        ifHeld,
+        ttlMs: TTL_MS,
+        holdAtLeastMs,
+        safetyMarginMs,
+        signal: abort.signal,
+      };
       const outcome = await client
         .withLease(name, options, async (lease) => {
           if (ifHeld !== "take-over") this.#checkStart(name, lease);

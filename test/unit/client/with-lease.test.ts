@@ -4,6 +4,7 @@ import { Aborts } from "../../../src/base/aborts.ts";
 import { OracleError } from "../../../src/base/errors.ts";
 import { silentLogger } from "../../../src/base/logger.ts";
 import { createPrng } from "../../../src/base/prng.ts";
+import { LeaseShutdown } from "../../../src/client/lease-shutdown.ts";
 import { resolveClientOptions } from "../../../src/client/options.ts";
 import { Calls } from "../../../src/client/routing/calls.ts";
 import { createRetryContext } from "../../../src/client/routing/retry.ts";
@@ -81,6 +82,8 @@ function createContext(world: ScriptedWorld, client: LeaseContext["client"]): Le
   return {
     ...{ client, timers: world.timers, logger: silentLogger, aborts: retry.aborts },
     calls: new Calls(retry, options.callsMax),
+    cleanupCalls: new Calls(retry, options.callsMax),
+    shutdown: new LeaseShutdown(world.timers),
     defaults: { deadlineMs: options.deadlineMs, signal: undefined },
     attemptTimeoutMs: options.attemptTimeoutMs,
   };

@@ -2,6 +2,7 @@
 import { describe, expect, test } from "vitest";
 import { Status } from "../../../src/grpc/core/status.ts";
 import type { OracleCommand } from "../../../src/oracle/rules/command.ts";
+import { LeaseQueues } from "../../../src/server/requests/lease-queues.ts";
 import { deferred } from "../../support/deferred.ts";
 import {
   LEASE,
@@ -103,6 +104,50 @@ describe("an exclusive lease", () => {
     await (waitedMs === 0 ? world.serving.releaseLease(BigInt(id)) : world.elapse(1));
     await settle();
     expect(answer).toBe(false);
+  });
+
+  /** Queues the callers, releases the lease, and returns once they have all been refused. */
+  async function queue(world: ServingWorld, callers: readonly bigint[]): Promise<void> {
+    const { id } = value(await ask(world, 1n)).lease;
+    const refusals = callers.map((caller) => ask(world, caller, 1));
+    await settle();
+    await world.elapse(1);
+    await Promise.all(refusals);
+    await world.serving.releaseLease(BigInt(id));
+  }
+
+  test("is reserved for one second in all, however many waiters have vanished", async () => {
+    const world = await startServing();
+    await queue(world, [2n, 3n, 4n]);
+    await world.elapse(999);
+    expect(value(await ask(world, 9n)).granted).toBe(false);
+    await world.elapse(1);
+    expect(value(await ask(world, 9n)).granted).toBe(true);
+  });
+
+  test("goes to a waiter that was passed over before later waiters", async () => {
+    const world = await startServing();
+    await queue(world, [3n]);
+    await world.elapse(3_000);
+    await queue(world, [2n, 3n]);
+    expect(value(await ask(world, 2n)).granted).toBe(false);
+    expect(value(await ask(world, 3n)).granted).toBe(true);
+  });
+
+  test("has room for 10,000 waiters, and reuses the places of vanished ones", async () => {
+    const { lease } = value(await ask(await startServing(), 1n));
+    let now = 0;
+    const queues = new LeaseQueues({ now: () => now });
+    const woken = new AbortController();
+    const join = (caller: number): boolean => {
+      const visit = { name: "job", holderEpoch: BigInt(caller), isWaiting: true, woken };
+      const hasJoined = queues.join(visit, lease);
+      queues.onResponse(visit);
+      return hasJoined;
+    };
+    expect(Array.from({ length: 10_001 }, (_, caller) => join(caller)).indexOf(false)).toBe(10_000);
+    now = 1_000;
+    expect(join(10_000)).toBe(true);
   });
 
   test("has a bounded queue", async () => {

@@ -20,6 +20,7 @@ export async function inspectStore(location: StoreLocation): Promise<Inspection>
     const status = await store.status();
     const { highWater, sequenceCount: sequences, leaseCount: leases } = tables;
     const warnings = status?.warnings ?? [];
+    const isBlocked = holder.type === "rollback" || holder.type === "import";
     return {
       report: {
         kind: `state in ${kind}`,
@@ -57,7 +58,8 @@ export async function inspectStore(location: StoreLocation): Promise<Inspection>
           warnings.map(({ about, problem, advice }) => [`(${about})`, `${problem}. ${advice}`]),
         ),
       },
-      fault: findFault(location, contents),
+      fault:
+        findFault(location, contents) ?? (isBlocked ? describeHolder(location, holder) : undefined),
     };
   });
 }

@@ -20,6 +20,9 @@ const PROBE_TICKS = 4;
 /** An outage this soon after the previous one needs twice as many successful probes to end. */
 const RELAPSE = { ticks: 120, probesMax: 4 };
 
+/** A leader steps down after one lease, or after up to this many if its loads never finish. */
+const PATIENCE_MAX = 32;
+
 const NO_RESPONSE = `no response within ${(LIMIT_TICKS * TICK_MS) / 1_000} s`;
 const NOT_CONFIRMED = "the store does not confirm that this server leads";
 
@@ -39,8 +42,15 @@ interface Call {
   isTimed: boolean;
 }
 
+/** Offered by the built-in stores, whose elections can work although their state is unusable. */
+export interface StepDownRequests {
+  readonly leaseMs: number;
+  /** Asks the election to end the leadership of `epoch`, and to let other servers campaign first. */
+  request(epoch: Epoch, problem: string): void;
+}
+
 export interface StoreHealthOptions {
-  readonly store: FencedStore;
+  readonly store: FencedStore & { readonly stepDownRequests?: StepDownRequests };
   readonly timers: Pick<ServerTimers, "every">;
   /** Commits `probeChanges`, confirms the leadership, and returns whether the store worked. */
   readonly probe: () => Promise<boolean>;
@@ -66,6 +76,10 @@ export class StoreHealth {
   #ticksWithoutProbe = 0;
   /** The consecutive successful probes of this outage, and the number that ends it. */
   #probes = { passed: 0, needed: 1 };
+  /** The latest leadership, and the ticks for which its current outage has shown no progress. */
+  #leadership: { readonly epoch: Epoch; stalledTicks: number; isEnding: boolean } | undefined;
+  /** In leases. It grows, so that a load which is slow on every server finishes eventually. */
+  #patience = 1;
 
   constructor(options: StoreHealthOptions) {
     this.#options = options;
@@ -79,7 +93,9 @@ export class StoreHealth {
   /** Only a leader calls the store. For any other node, the store's election reports failures. */
   onLeadership(announced: ServedLeadership): void {
     this.#leads = announced.role === "leader";
-    if (this.#leads) {
+    if (announced.role === "leader") {
+      if (this.#leadership?.epoch !== announced.epoch)
+        this.#leadership = { epoch: announced.epoch, stalledTicks: 0, isEnding: false };
       this.#stopTicking ??= this.#options.timers.every(TICK_MS, () => this.#onTick());
     } else if (announced.role === "unknown" && announced.reason === "store-unavailable") {
       // The election can recover while writes still fail, so one prompt probe must follow.
@@ -104,6 +120,7 @@ export class StoreHealth {
         call.isTimed = true;
       });
       this.#succeed(call);
+      this.#onLoaded(epoch);
       return state;
     } catch (error) {
       if (error instanceof OracleError && error.code === "TSO_FENCED") this.#succeed(call);
@@ -179,6 +196,7 @@ export class StoreHealth {
 
   #onTick(): void {
     this.#tick += 1;
+    this.#stepDownIfStalled();
     for (const { isTimed, since } of this.#inFlight) {
       if (!isTimed || this.#tick - since < LIMIT_TICKS) continue;
       this.#hungAt = this.#tick;
@@ -187,6 +205,28 @@ export class StoreHealth {
     if (!this.#leads || !this.#isInDoubt() || this.#isProbing) return;
     this.#ticksWithoutProbe += 1;
     if (this.#ticksWithoutProbe >= PROBE_TICKS) void this.#probe();
+  }
+
+  /** The wait restarts at most once, because a leader whose commits fail keeps reloading. */
+  #onLoaded(epoch: Epoch): void {
+    const leadership = this.#leadership;
+    if (leadership?.epoch !== epoch || leadership.isEnding || this.#patience === 1) return;
+    this.#patience = 1;
+    leadership.stalledTicks = 0;
+  }
+
+  #stepDownIfStalled(): void {
+    const [leadership, problem] = [this.#leadership, this.problem];
+    const requests = this.#options.store.stepDownRequests;
+    if (requests === undefined || problem === undefined || leadership?.isEnding !== false) return;
+    const calls = [...this.#inFlight];
+    const isRecovering = this.#probes.passed > 0 || calls.some(({ kind }) => kind === "open");
+    if (isRecovering && calls.every(({ since }) => this.#tick - since < LIMIT_TICKS)) return;
+    leadership.stalledTicks += 1;
+    if (leadership.stalledTicks * TICK_MS <= this.#patience * requests.leaseMs) return;
+    leadership.isEnding = true;
+    this.#patience = Math.min(2 * this.#patience, PATIENCE_MAX);
+    requests.request(leadership.epoch, problem);
   }
 
   async #probe(): Promise<void> {
@@ -221,6 +261,7 @@ export class StoreHealth {
   }
 
   #forgetFailures(): void {
+    if (this.#leadership !== undefined) this.#leadership.stalledTicks = 0;
     this.#failingSince.clear();
     this.#lastError = undefined;
     this.#problem = undefined;

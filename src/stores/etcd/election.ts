@@ -11,6 +11,7 @@ import type { LeaseKeepAliveResponse } from "../../gen/etcdserverpb/rpc.ts";
 import type { ServedLeadership } from "../../oracle/driver.ts";
 import { pause, within } from "../../timers.ts";
 import { runElection, unavailable } from "../shared/election.ts";
+import type { StepDown } from "../shared/step-down.ts";
 import { EtcdError } from "./failures.ts";
 import { type EtcdHistory, type Found, raiseFence } from "./history.ts";
 import { holderOf, type Keys } from "./keys.ts";
@@ -35,6 +36,7 @@ export interface ElectionOptions {
   readonly leaseSeconds: number;
   readonly create: boolean;
   readonly logger: Logger;
+  readonly stepDown: StepDown;
 }
 
 const REQUEST_TIMEOUT_MS = 5_000;
@@ -131,7 +133,8 @@ export class Election {
     this.#wait = (waking) => pause(PAUSE_MS, waking);
     try {
       let found = await this.read();
-      if (found.leader === undefined && !this.#isResigned) {
+      const deferral = found.leader === undefined ? this.#options.stepDown.onVacancy() : undefined;
+      if (found.leader === undefined && !this.#isResigned && deferral === undefined) {
         const campaign = this.#campaign(found);
         this.#campaigning = campaign;
         const outcome = await campaign;
@@ -145,7 +148,8 @@ export class Election {
       }
       [this.#succeededAt, this.#isFailing] = [performance.now(), false];
       this.#wait = (waking) => this.#change(found, waking);
-      return this.#follow(found);
+      const leadership = this.#follow(found);
+      return deferral ?? leadership;
     } catch (error) {
       if (!(error instanceof EtcdError)) throw error;
       this.#noteFailure(error);
@@ -157,7 +161,7 @@ export class Election {
 
   /** Takes the role that `found` gives this process, even if its campaign's response was lost. */
   #follow({ leader, fence }: Found): ServedLeadership {
-    const { instance, history, keys } = this.#options;
+    const { instance, history, keys, stepDown } = this.#options;
     const isDoubted = this.#isDoubted;
     this.#isDoubted = false;
     this.#leadership = undefined;
@@ -166,6 +170,11 @@ export class Election {
       if (fence?.value.instance !== instance || fence.value.reign !== reign || this.#isResigned) {
         if (!this.#isResigned) this.#dropLease(); // `resign` revokes it
         return { role: "unknown" };
+      }
+      const report = stepDown.onLeading(epoch(reign));
+      if (report !== undefined) {
+        if (this.#lease?.id === leader.lease) void this.#revokeLease();
+        return report;
       }
       this.#leadership = { epoch: epoch(reign), fence: fence.revision };
       this.#keep(leader.lease);
@@ -178,6 +187,7 @@ export class Election {
     // Acquire a lease in advance, so that the next campaign does not have to wait for one.
     if (!this.#isResigned) this.#takeLease().catch(() => undefined);
     if (leader === undefined) return { role: "unknown" };
+    stepDown.onFollowing();
     const holder = holderOf(leader.value);
     if (holder.type === "rollback") return unavailable(history.describeMark(holder.reason));
     if (holder.type !== "server")

@@ -14,6 +14,7 @@ import type { Committed, FencedStore, ServedLeadership } from "../../oracle/driv
 import type { OracleChange } from "../../oracle/rules/state.ts";
 import type { StoreStatus } from "../../oracle/store-status.ts";
 import { warnOfUnknownOptions } from "../../unknown-options.ts";
+import { StepDown } from "../shared/step-down.ts";
 import { untilAborted } from "../shared/subscription.ts";
 import { Chain } from "./chain.ts";
 import { readState } from "./contents.ts";
@@ -82,6 +83,7 @@ export type OwnOptions = Omit<ResolvedOptions, "endpoints" | "login" | "tls">;
 export class StoreOnEtcd implements EtcdStore {
   readonly batchBytes = BATCH_BYTES;
   readonly claims = true;
+  readonly stepDownRequests: StepDown;
   readonly #members: Members;
   readonly #keys: Keys;
   readonly #election: Election;
@@ -110,7 +112,9 @@ export class StoreOnEtcd implements EtcdStore {
     this.#chain = new Chain(members, this.#keys, history);
     this.#monitor = new MemberMonitor({ members, keys: this.#keys, logger });
     this.#monitor.start();
+    this.stepDownRequests = new StepDown({ leaseSeconds, logger });
     this.#election = new Election({
+      stepDown: this.stepDownRequests,
       members: this.#members,
       keys: this.#keys,
       history,

@@ -16,7 +16,7 @@ import { findStateFaults, limitFaults } from "../shared/audit.ts";
 import { acceptedHead } from "../shared/head.ts";
 import { adviseRecovery } from "../shared/history.ts";
 import { Connections } from "./connections.ts";
-import { BEGIN, Database, RECOVER_FLAGS } from "./database.ts";
+import { beginWrite, Database, RECOVER_FLAGS } from "./database.ts";
 import { BEAT_MS, beginEpoch } from "./election.ts";
 import { describeMove } from "./home.ts";
 import { Items, KEYS } from "./items.ts";
@@ -57,10 +57,13 @@ class OracleInPostgres implements StoreAdministration {
   }
 
   async read(): Promise<StoreContents> {
+    const { head, items } = this.#database.names;
     const statements = await this.#database.statements();
     try {
       const { holder } = await this.#findHolder(statements);
-      const begin = "begin isolation level repeatable read read only";
+      // The lock precedes the snapshot, so that the guard sees the policies that are in force.
+      const begin = `begin isolation level repeatable read read only;
+        lock ${head}, ${items} in access share mode`;
       return await this.#connections.transaction(begin, async (session) => ({
         holder,
         ...(await audit(statements.within(session), holder)),
@@ -68,7 +71,6 @@ class OracleInPostgres implements StoreAdministration {
     } catch (error) {
       if (!isMissingTable(error)) throw error;
       // Treating the other table as empty would hide its sequences from `recover`.
-      const { head, items } = this.#database.names;
       const sql = "select 1 where coalesce(to_regclass($1), to_regclass($2)) is not null";
       if ((await this.#connections.query(sql, [head, items])).length > 0)
         throw new OracleError(
@@ -102,7 +104,7 @@ class OracleInPostgres implements StoreAdministration {
       throw locked(`${holder.reason}. ${adviseRecovery(RECOVER_FLAGS)}`);
     if (found === undefined) await statements.block(NO_ROW);
     const row = found ?? (await statements.read());
-    return this.#connections.transaction(BEGIN, (session) =>
+    return this.#connections.transaction(beginWrite(CHUNK.ms), (session) =>
       mergeInto(statements.within(session), row, imported, restoredAtMs),
     );
   }

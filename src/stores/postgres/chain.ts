@@ -99,8 +99,9 @@ export class Chain {
     return this.#inTurn(async () => {
       if (this.#isEnded) return;
       this.#isEnded = true;
-      await (await this.#database.statements())
-        .resign(this.#place, RETRY_MS)
+      await this.#database
+        .statements()
+        .then((statements) => statements.resign(this.#place, RETRY_MS))
         .catch(() => undefined);
     });
   }

@@ -6,6 +6,7 @@ import { invalidOption } from "../../base/errors.ts";
 import { followCertificates } from "../../net/expiry.ts";
 import { readPassword, readTlsFiles, readTlsOptions } from "./credentials.ts";
 import { classify, PostgresError, unavailable } from "./failures.ts";
+import { bindValues, type Value } from "./literals.ts";
 import type { PostgresAccess } from "./options.ts";
 import type { Host, Target } from "./target.ts";
 
@@ -16,6 +17,8 @@ export interface Result<Row> {
 }
 
 const KEEPALIVE_MS = 10_000;
+/** How long the database is given to close an idle connection, in ms. */
+const GOODBYE_MS = 1_000;
 /** The OIDs of `bigint` and `numeric`, which applications often make `pg` round to doubles. */
 const EXACT_TYPES = [20, 1700];
 const UNBOUND =
@@ -57,27 +60,16 @@ export class Connection {
     return this.#isClosed;
   }
 
-  /** Connects and logs in. Rejects with a "refused" PostgresError, also if the host is a replica. */
+  /** Connects and logs in. After a failure, the caller must destroy the connection. */
   async open(target: Target, password: PostgresAccess["password"]): Promise<void> {
-    const { endpoint } = this.host;
     const timer = setTimeout(() => this.destroy("no response"), target.connectTimeoutMs);
     try {
       await new Promise((resolve, reject) => {
         this.#reject = reject;
         this.#negotiate(target, password).then(resolve, reject);
       });
-      const { rows } = await this.query<{ readonly role: string }>(
-        "select case when pg_catalog.pg_is_in_recovery() then 'replica' end as role",
-        undefined,
-        target.connectTimeoutMs,
-      );
-      if (rows[0]?.role === "replica")
-        throw unavailable(endpoint, "it is a replica, not the primary", "refused");
-    } catch (error) {
-      this.destroy();
-      const failure = classify(endpoint, error, false);
-      throw new PostgresError(failure.message, { ...failure, fate: "refused" });
     } finally {
+      this.#reject = undefined;
       clearTimeout(timer);
     }
   }
@@ -85,7 +77,7 @@ export class Connection {
   /** Runs one statement at a time. A failure whose fate is "lost" destroys the connection. */
   query<Row>(
     text: string,
-    values: readonly unknown[] | undefined,
+    values: readonly Value[] | undefined,
     timeoutMs: number,
   ): Promise<Result<Row>> {
     const { endpoint } = this.host;
@@ -93,6 +85,7 @@ export class Connection {
     if (client === undefined || this.#isClosed)
       return Promise.reject(unavailable(endpoint, "the connection is closed", "refused"));
     return new Promise((resolve, reject) => {
+      const query = bindValues(text, values);
       // A cancel request would turn a wait for a synchronous standby into a success.
       const timer = setTimeout(() => this.destroy("no response"), timeoutMs);
       const fail = (error: unknown): void => {
@@ -104,7 +97,6 @@ export class Connection {
       };
       this.#reject = fail;
       this.#warning = undefined;
-      const query = { text, values: values === undefined ? [] : [...values] };
       void client.query(query, (error: Error | null, result: QueryResult | QueryResult[]) => {
         if (error) return fail(error);
         if (this.#warning !== undefined) {
@@ -115,18 +107,27 @@ export class Connection {
         }
         clearTimeout(timer);
         this.#reject = undefined;
-        // A text with several statements has a result for each.
-        resolve(Array.isArray(result) ? result.reduce((_, last) => last) : result);
+        // A text with several statements has a result for each. A guard's is empty.
+        resolve(
+          Array.isArray(result)
+            ? result.reduce((last, next) => (next.command === "DO" ? last : next))
+            : result,
+        );
       });
     });
   }
 
-  /** Closes the socket immediately, and fails the operation in progress with `problem`. */
+  /** Closes the connection without waiting, and fails the operation in progress with `problem`. */
   destroy(problem = "the connection was closed"): void {
     if (this.#isClosed) return;
     this.#isClosed = true;
     this.#forgetCertificates?.();
-    this.#socket?.destroy();
+    if (this.#client !== undefined && this.#reject === undefined) {
+      // PostgreSQL logs an error for a session that ends without a Terminate message.
+      this.#client.end().catch(() => undefined);
+      this.#socket?.unref();
+      setTimeout(() => this.#socket?.destroy(), GOODBYE_MS).unref();
+    } else this.#socket?.destroy();
     this.#reject?.(unavailable(this.host.endpoint, problem, "lost"));
     this.#onClosed(this);
   }

@@ -2,20 +2,22 @@
 
 import { invalidOption } from "../../base/errors.ts";
 import { Connection } from "./connection.ts";
-import { combine, PostgresError, unavailable } from "./failures.ts";
-import type { PostgresAccess } from "./options.ts";
+import { classify, combine, PostgresError, unavailable } from "./failures.ts";
+import { findObjection, type HostFacts, inspectHost, type Probed } from "./hosts.ts";
+import type { Value } from "./literals.ts";
+import { type PostgresAccess, resolveSchema } from "./options.ts";
 import { type Host, resolveTarget, type Target } from "./target.ts";
 
 export { PostgresError };
 
 export interface Queryable {
   /**
-   * Runs an unnamed statement. `bigint` and `numeric` values are returned as strings.
+   * Sends a statement as one message. `bigint` and `numeric` values are returned as strings.
    * @param timeoutMs Includes the time for connecting. The statement may still take effect after
    * it has expired. The default is 5 s.
    * @throws PostgresError
    */
-  query<Row>(text: string, values?: readonly unknown[], timeoutMs?: number): Promise<Row[]>;
+  query<Row>(text: string, values?: readonly Value[], timeoutMs?: number): Promise<Row[]>;
 }
 
 const TIMEOUT_MS = 5_000;
@@ -25,17 +27,23 @@ const IDLE_MAX = 4;
 /** If a host has not accepted a connection within this time, in ms, the next one is tried too. */
 const NEXT_HOST_MS = 500;
 
+interface Opened {
+  readonly connection: Connection;
+  readonly facts: HostFacts;
+}
+
 export class Connections implements Queryable {
   /** The hosts and the database, without credentials. */
   readonly description: string;
   readonly #target: Target;
+  readonly #schema: string;
   readonly #password: PostgresAccess["password"];
   /** Includes the connections that are still being established. */
   readonly #all = new Set<Connection>();
   /** The most recently used connection is last. */
   #idle: Connection[] = [];
   /** The host of the newest connection. */
-  #primary: Host | undefined;
+  #primary: HostFacts | undefined;
   /** The index of the host to try first. */
   #first = 0;
   #isClosed = false;
@@ -44,23 +52,24 @@ export class Connections implements Queryable {
    * Does not connect yet.
    * @throws OracleError TSO_INVALID_OPTION if a setting is invalid.
    */
-  constructor({ url, password }: PostgresAccess) {
+  constructor({ url, password, schema }: PostgresAccess) {
     if (!["undefined", "string", "function"].includes(typeof password))
       throw invalidOption("password must be a string, or a function that returns one");
     this.#target = resolveTarget(url, process.env);
     this.#password = password;
+    this.#schema = resolveSchema(schema);
     const { hosts, database } = this.#target;
     this.description = `${hosts.map(({ endpoint }) => endpoint).join()}/${database}`;
   }
 
   /** HOST:PORT of the host that was last found to be the primary, or else of the first host. */
   get endpoint(): string {
-    return (this.#primary ?? this.#target.hosts[0])?.endpoint ?? "";
+    return (this.#primary?.host ?? this.#target.hosts[0])?.endpoint ?? "";
   }
 
   async query<Row>(
     text: string,
-    values?: readonly unknown[],
+    values?: readonly Value[],
     timeoutMs = TIMEOUT_MS,
   ): Promise<Row[]> {
     const deadline = performance.now() + timeoutMs;
@@ -85,7 +94,7 @@ export class Connections implements Queryable {
     const { endpoint } = connection.host;
     let previous: Promise<unknown> = Promise.resolve();
     let hasEnded = false;
-    const query = <Row>(text: string, values?: readonly unknown[], timeoutMs = TIMEOUT_MS) => {
+    const query = <Row>(text: string, values?: readonly Value[], timeoutMs = TIMEOUT_MS) => {
       if (hasEnded) return Promise.reject(new Error("the transaction has already ended"));
       const result = previous.then(() => connection.query<Row>(text, values, timeoutMs));
       previous = result.catch(() => undefined);
@@ -112,11 +121,11 @@ export class Connections implements Queryable {
   failOver(): void {
     const { hosts } = this.#target;
     if (this.#primary !== undefined)
-      this.#first = (hosts.indexOf(this.#primary) + 1) % hosts.length;
+      this.#first = (hosts.indexOf(this.#primary.host) + 1) % hosts.length;
     this.#dropIdle();
   }
 
-  /** Destroys all sockets immediately. Statements in flight fail as "lost". */
+  /** Closes all connections immediately. Statements in flight fail as "lost". */
   close(): void {
     this.#isClosed = true;
     for (const connection of this.#all) connection.destroy();
@@ -125,7 +134,7 @@ export class Connections implements Queryable {
   #leaveIfReadOnly(connection: Connection, error: unknown): void {
     if (!(error instanceof PostgresError) || error.code !== "25006") return;
     connection.destroy();
-    if (connection.host === this.#primary) this.failOver();
+    if (connection.host === this.#primary?.host) this.failOver();
   }
 
   #dropIdle(): void {
@@ -134,13 +143,13 @@ export class Connections implements Queryable {
 
   #release(connection: Connection): void {
     if (connection.isClosed) return;
-    if (connection.host === this.#primary && this.#idle.length < IDLE_MAX)
+    if (connection.host === this.#primary?.host && this.#idle.length < IDLE_MAX)
       this.#idle.push(connection);
     else connection.destroy();
   }
 
   /**
-   * Connects to the first host that turns out to be a primary. The attempt outlives `timeoutMs` and
+   * Connects to the first host that turns out to be usable. The attempt outlives `timeoutMs` and
    * leaves its connection in the pool, so that short timeouts cannot rule out a slow login.
    */
   #acquire(timeoutMs: number): Promise<Connection> {
@@ -158,13 +167,13 @@ export class Connections implements Queryable {
         reject(combine(hosts.map((host) => failures.get(host) ?? silence(host))));
       };
       const timer = setTimeout(giveUp, timeoutMs);
-      const onOpen = (connection: Connection): void => {
+      const onOpen = ({ connection, facts }: Opened): void => {
         untried.length = 0;
         clearTimeout(stagger);
         clearTimeout(timer);
         for (const other of attempts) if (other !== connection) other.destroy();
-        if (connection.host !== this.#primary) this.#dropIdle();
-        this.#primary = connection.host;
+        if (connection.host !== this.#primary?.host) this.#dropIdle();
+        this.#primary = facts;
         this.#first = hosts.indexOf(connection.host);
         if (isAwaited) resolve(connection);
         else this.#release(connection);
@@ -174,7 +183,7 @@ export class Connections implements Queryable {
         const host = untried.shift();
         if (host === undefined) return;
         stagger = setTimeout(tryNext, NEXT_HOST_MS);
-        this.#open(host, attempts).then(onOpen, (error: PostgresError) => {
+        this.#openUsable(host, attempts).then(onOpen, (error: PostgresError) => {
           failures.set(host, error);
           tryNext();
           if (failures.size === hosts.length) giveUp();
@@ -184,7 +193,28 @@ export class Connections implements Queryable {
     });
   }
 
-  async #open(host: Host, attempts: Connection[]): Promise<Connection> {
+  async #openUsable(host: Host, attempts: Connection[]): Promise<Opened> {
+    const { connection, facts } = await this.#open(host, attempts);
+    const probe = (other: Host): Promise<Probed> => this.#probe(other, attempts);
+    const objection = await findObjection(facts, this.#primary, this.#target, probe);
+    if (objection === undefined && !connection.isClosed) return { connection, facts };
+    connection.destroy();
+    throw unavailable(host.endpoint, objection ?? "the connection was closed", "refused");
+  }
+
+  #probe(host: Host, attempts: Connection[]): Promise<Probed> {
+    return this.#open(host, attempts).then(
+      ({ connection, facts }) => {
+        connection.destroy();
+        return facts.role;
+      },
+      ({ message }: PostgresError) =>
+        /connect (ECONNREFUSED|ENOENT)/.test(message) ? "stopped" : "unknown",
+    );
+  }
+
+  /** Rejects with a "refused" PostgresError, because the caller's statement was not sent. */
+  async #open(host: Host, attempts: Connection[]): Promise<Opened> {
     if (this.#isClosed) throw unavailable(host.endpoint, "the store is closed", "refused");
     // Each host has its own bound, so that a silent one cannot keep the others from being tried.
     if ([...this.#all].filter((each) => each.host === host).length >= CONNECTIONS_MAX)
@@ -195,7 +225,13 @@ export class Connections implements Queryable {
     });
     this.#all.add(connection);
     attempts.push(connection);
-    await connection.open(this.#target, this.#password);
-    return connection;
+    try {
+      await connection.open(this.#target, this.#password);
+      return { connection, facts: await inspectHost(connection, this.#target, this.#schema) };
+    } catch (error) {
+      connection.destroy();
+      const failure = classify(host.endpoint, error, false);
+      throw new PostgresError(failure.message, { ...failure, fate: "refused" });
+    }
   }
 }

@@ -3,11 +3,14 @@ import { messageOf, OracleError } from "../../base/errors.ts";
 import type { Logger } from "../../base/logger.ts";
 import { History } from "../shared/history.ts";
 import { type Connections, PostgresError } from "./connections.ts";
-import { buildHomeSql } from "./home.ts";
+import { buildHomeSql, isWithheld } from "./home.ts";
 import { createMissing, type Names } from "./schema.ts";
 import { type HeadRow, isMissingTable, OnReplica, Statements } from "./statements.ts";
 
 export const RECOVER_FLAGS = "--postgres-url URL";
+
+/** A server sends the statements of a transaction without pauses. */
+const IDLE_MS = 5_000;
 
 export class Database {
   readonly names: Names;
@@ -16,6 +19,7 @@ export class Database {
   lastFailure: string | undefined;
   readonly #connections: Connections;
   readonly #logger: Logger;
+  readonly #withheldParts = new Set<string>();
   #statements: Promise<Statements> | undefined;
 
   constructor(connections: Connections, names: Names, logger: Logger) {
@@ -30,7 +34,9 @@ export class Database {
   }
 
   statements(): Promise<Statements> {
-    this.#statements ??= buildHomeSql(this.#connections, this.names, this.#logger).then(
+    this.#statements ??= buildHomeSql(this.#connections, this.names, (part, reason) =>
+      this.#warnOfWithheld(part, reason),
+    ).then(
       (homeSql) => new Statements(this.#connections, this.names, homeSql),
       (error: unknown) => {
         this.#statements = undefined;
@@ -55,6 +61,7 @@ export class Database {
       return row;
     } catch (error) {
       this.lastFailure = messageOf(error);
+      if (isWithheld(error)) this.#statements = undefined; // the rights may have changed
       if (error instanceof OnReplica) this.failOver();
       if (before !== undefined && isMissingTable(error))
         await this.history.reportRollback(`a table in ${this.names.schema} is missing`);
@@ -74,7 +81,9 @@ export class Database {
   /** @throws OracleError TSO_INVALID_OPTION if the role may not create the tables. */
   async createTables(): Promise<void> {
     try {
-      await this.#connections.transaction(BEGIN, (session) => createMissing(session, this.names));
+      await this.#connections.transaction(beginWrite(IDLE_MS), (session) =>
+        createMissing(session, this.names),
+      );
     } catch (error) {
       if (!(error instanceof PostgresError) || error.code !== "42501") throw error;
       throw new OracleError(
@@ -85,15 +94,30 @@ export class Database {
     }
   }
 
+  #warnOfWithheld(part: string, reason: string): void {
+    if (this.#withheldParts.has(part)) return;
+    this.#withheldParts.add(part);
+    this.#logger.warn(
+      { event: "postgres-identity-unknown", part, reason },
+      `cannot read the database's ${part}: a new server will not detect a failover or a restore that changes only the ${part}`,
+    );
+  }
+
   /** Missing tables are recreated with the mark, or a new server would start from zero. */
   async #block(reason: string): Promise<void> {
     const statements = await this.statements();
-    await this.#connections.transaction(BEGIN, async (session) => {
+    await this.#connections.transaction(beginWrite(IDLE_MS), async (session) => {
       await createMissing(session, this.names);
       await statements.within(session).block(reason);
     });
   }
 }
 
-/** Each statement must see what was committed while an earlier one waited for a lock. */
-export const BEGIN = "begin isolation level read committed";
+/**
+ * Each statement must see what was committed while an earlier one waited for a lock.
+ * @param idleMs PostgreSQL releases the locks if this process is silent for so long.
+ */
+export function beginWrite(idleMs: number): string {
+  return `begin isolation level read committed;
+    set local idle_in_transaction_session_timeout = ${idleMs}`;
+}

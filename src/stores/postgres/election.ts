@@ -12,8 +12,10 @@ import { pause } from "../../timers.ts";
 import { runElection, unavailable } from "../shared/election.ts";
 import { type Head, successor } from "../shared/head.ts";
 import { adviseRecovery } from "../shared/history.ts";
+import type { StepDown } from "../shared/step-down.ts";
 import { Chain } from "./chain.ts";
 import { type Database, RECOVER_FLAGS } from "./database.ts";
+import { PostgresError } from "./failures.ts";
 import { describeMove } from "./home.ts";
 import { type HeadRow, isMissingTable } from "./statements.ts";
 
@@ -28,6 +30,7 @@ export interface ElectionOptions {
   readonly losslessFailover: boolean;
   readonly create: boolean;
   readonly logger: Logger;
+  readonly stepDown: StepDown;
   /** Rejects if the database must not be used. */
   readonly checkSettings: () => Promise<void>;
 }
@@ -106,11 +109,12 @@ export class Election {
   }
 
   async #step(): Promise<ServedLeadership> {
+    const { stepDown } = this.#options;
     const chain = this.#chain;
     if (chain?.isEnded === false) {
       const outcome = chain.idleMs < BEAT_MS / 2 ? "committed" : await chain.commit([]);
       if (typeof outcome === "object") throw new Error(outcome.notApplied);
-      if (outcome === "committed") return { role: "leader", epoch: chain.epoch };
+      if (outcome === "committed") return this.#lead(chain);
     }
     const askedAt = performance.now();
     const row = await this.read();
@@ -122,12 +126,31 @@ export class Election {
     const sign = `${token} ${row.beat}`;
     if (this.#lastSign?.sign !== sign) this.#lastSign = { sign, at: performance.now() };
     const isSilent = askedAt - this.#lastSign.at >= this.#options.leaseSeconds * 1_000;
-    if (head !== undefined && leader !== undefined && !isSilent)
+    if (head !== undefined && leader !== undefined && !isSilent) {
+      stepDown.onFollowing();
       return leader === this.#options.advertise
         ? { role: "unknown" } // an earlier process at this address
         : { role: "follower", leader: { epoch: epoch(head.reign), endpoint: leader } };
+    }
     const move = describeMove(row, this.#options.losslessFailover);
-    return move === undefined ? this.#campaign(row) : blocked(move);
+    if (move !== undefined) return blocked(move);
+    return (
+      stepDown.onVacancy() ??
+      this.#campaign(row).catch((error: unknown) => this.#explainDefeat(error))
+    );
+  }
+
+  /** A failed step would restart the wait, during which the silent leader is reported again. */
+  async #explainDefeat(error: unknown): Promise<ServedLeadership> {
+    if (!(error instanceof PostgresError)) throw error;
+    const statements = await this.#database.statements();
+    const pid =
+      error.code === "55P03" ? await statements.findLockHolder().catch(() => undefined) : undefined;
+    const advice =
+      pid === undefined
+        ? ""
+        : `. Another session has locked ${this.#database.names.head}. If it is abandoned, run: select pg_terminate_backend(${pid})`;
+    return unavailable(`cannot take over: ${error.message}${advice}`);
   }
 
   async #campaign(row: HeadRow): Promise<ServedLeadership> {
@@ -143,10 +166,16 @@ export class Election {
     return this.#lead(new Chain(this.#database, place));
   }
 
-  #lead(chain: Chain): ServedLeadership {
+  /**
+   * Follows a successful write. A leader never steps down during an outage of the database, because
+   * only its chain can vouch for a new primary.
+   */
+  async #lead(chain: Chain): Promise<ServedLeadership> {
     this.#campaignToken = undefined;
     this.#chain = chain;
-    return { role: "leader", epoch: chain.epoch };
+    const report = this.#options.stepDown.onLeading(chain.epoch);
+    if (report !== undefined) await chain.resign();
+    return report ?? { role: "leader", epoch: chain.epoch };
   }
 }
 

@@ -3,11 +3,10 @@
  * promoted, after a point-in-time recovery, and when a dump is restored. Any of these may have lost
  * commits, so a server may take over only in the home in which the state was last written.
  */
-import type { Logger } from "../../base/logger.ts";
-import { PostgresError, type Queryable } from "./connections.ts";
-import type { Names } from "./schema.ts";
+import { PostgresError } from "./failures.ts";
+import { quote } from "./literals.ts";
 
-const SERVER_PARTS = {
+export const SERVER_PARTS = {
   cluster: "(pg_control_system()).system_identifier",
   // `pg_control_checkpoint()` still has the old timeline just after a promotion.
   timeline: "left(pg_walfile_name(pg_current_wal_lsn()), 8)",
@@ -16,11 +15,15 @@ const SERVER_PARTS = {
 /** The errors of a function that a managed service has restricted, disabled or removed. */
 const WITHHELD: ReadonlySet<string | undefined> = new Set(["42501", "0A000", "42883", "55000"]);
 
+export function isWithheld(error: unknown): error is PostgresError {
+  return error instanceof PostgresError && WITHHELD.has(error.code);
+}
+
 /** Returns an SQL expression for the current home. Its value is null on a replica. */
 export async function buildHomeSql(
-  database: Queryable,
-  { head, items }: Names,
-  logger: Logger,
+  database: { query(text: string): Promise<unknown> },
+  { head, items }: Record<"head" | "items", string>,
+  onWithheld: (part: string, reason: string) => void,
 ): Promise<string> {
   await database.query("select 1"); // a refused connection must not look like a withheld function
   const parts: string[] = [];
@@ -29,17 +32,14 @@ export async function buildHomeSql(
       await database.query(`select ${onPrimary(sql)}`);
       parts.push(sql);
     } catch (error) {
-      if (!(error instanceof PostgresError && WITHHELD.has(error.code))) throw error;
-      logger.warn(
-        { event: "postgres-identity-unknown", part, reason: error.message },
-        `cannot read the database's ${part}: a new server will not detect a failover or a restore that changes only the ${part}`,
-      );
+      if (!isWithheld(error)) throw error;
+      onWithheld(part, error.message);
       parts.push("''");
     }
   }
   // A database that was created from a template has the same table OIDs as the template.
   parts.push("(select oid from pg_database where datname = current_database())");
-  for (const table of [head, items]) parts.push(`${literal(table)}::regclass::oid`);
+  for (const table of [head, items]) parts.push(`${quote(table)}::regclass::oid`);
   return onPrimary(`concat_ws('/', ${parts.join(", ")})`);
 }
 
@@ -50,11 +50,11 @@ export function describeMove(
 ): string | undefined {
   if (home === undefined) return undefined;
   const [before, now] = [parseHome(home), parseHome(currentHome)];
-  if (before.cluster !== now.cluster || before.database !== now.database)
+  if (differs(before.cluster, now.cluster) || before.database !== now.database)
     return "the state was copied from another database";
   if (before.head !== now.head || before.items !== now.items)
     return "the tables were recreated, as by restoring a dump";
-  if (before.timeline === now.timeline || losslessFailover) return undefined;
+  if (!differs(before.timeline, now.timeline) || losslessFailover) return undefined;
   return `the timeline changed from ${before.timeline} to ${now.timeline}, as in a failover or a point-in-time recovery, and no leader has confirmed that nothing was lost`;
 }
 
@@ -62,7 +62,9 @@ export function describeMove(
 export function hasReplacedItems(home: string, currentHome: string): boolean {
   if (home === currentHome) return false;
   const [before, now] = [parseHome(home), parseHome(currentHome)];
-  return before.cluster === now.cluster && before.head === now.head && before.items !== now.items;
+  return (
+    !differs(before.cluster, now.cluster) && before.head === now.head && before.items !== now.items
+  );
 }
 
 type Home = Record<"cluster" | "timeline" | "database" | "head" | "items", string>;
@@ -76,7 +78,7 @@ function onPrimary(sql: string): string {
   return `case when not pg_is_in_recovery() then ${sql} end`;
 }
 
-/** The escape syntax does not depend on `standard_conforming_strings`. */
-function literal(text: string): string {
-  return `E'${text.replace(/['\\]/g, "$&$&")}'`;
+/** A part is empty if it was withheld from the role that read it, which says nothing about it. */
+function differs(before: string, now: string): boolean {
+  return before !== now && before !== "" && now !== "";
 }

@@ -3,6 +3,8 @@ import { randomUUID } from "node:crypto";
 import { type Head, headCodec } from "../shared/head.ts";
 import type { ItemWrite } from "../shared/writes.ts";
 import { PostgresError, type Queryable } from "./connections.ts";
+import { buildGuardSql } from "./guard.ts";
+import type { Value } from "./literals.ts";
 import type { Names } from "./schema.ts";
 
 /** The only row of the table `head`. */
@@ -55,12 +57,16 @@ export class Statements {
   readonly #names: Names;
   readonly #homeSql: string;
   readonly #columns: string;
+  readonly #readSql: string;
+  readonly #guards: Record<"read" | "write", string>;
 
   constructor(database: Queryable, names: Names, homeSql: string) {
     this.#database = database;
     this.#names = names;
     this.#homeSql = homeSql;
     this.#columns = `leader, beat, token, home, blocked, state, ${homeSql} as current`;
+    this.#readSql = `select ${this.#columns} from (select) one left join ${names.head} on id = 1`;
+    this.#guards = { read: buildGuardSql(names, "read"), write: buildGuardSql(names, "write") };
   }
 
   /** Returns the same statements for an open transaction. */
@@ -70,8 +76,18 @@ export class Statements {
 
   /** Reads the row on the primary. */
   async read(timeoutMs?: number): Promise<HeadRow | undefined> {
-    const sql = `select ${this.#columns} from (select) one left join ${this.#names.head} on id = 1`;
-    return toRow(await this.#database.query(sql, [], timeoutMs));
+    return toRow(await this.#run("read", this.#readSql, [], timeoutMs));
+  }
+
+  /** A cheaper `read` for a leader, which says nothing about the items. */
+  async peek(timeoutMs: number): Promise<HeadRow | undefined> {
+    return toRow(await this.#database.query(this.#readSql, [], timeoutMs)) ?? this.read(timeoutMs);
+  }
+
+  /** Returns the process ID of the session that has locked the row, if it is visible. */
+  async findLockHolder(): Promise<number | undefined> {
+    const sql = `select pid from pg_stat_activity, ${this.#names.head} h where backend_xid = h.xmax`;
+    return (await this.#database.query<{ pid: number }>(sql))[0]?.pid;
   }
 
   /**
@@ -83,7 +99,8 @@ export class Statements {
     next: Pick<HeadRow, "leader" | "token"> & { readonly head: Head },
   ): Promise<Place | undefined> {
     const { head, leader } = next;
-    const updated = await this.#database.query(
+    const updated = await this.#run(
+      "write",
       `update ${this.#names.head} set epoch = $4, state = $5, token = $6, leader = $7, home = $3,
          blocked = null
        where id = 1 and token = $1 and beat = $2 and ${this.#homeSql} = $3 and ${SETTINGS}
@@ -123,15 +140,16 @@ export class Statements {
     const values = [
       ...[previous, next.token, encodeHead(next.head), next.home],
       stored.map(({ key }) => key),
-      stored.map(({ value }) => value),
+      stored.flatMap(({ value }) => value ?? []),
       items.filter(({ value }) => value === undefined).map(({ key }) => key),
     ];
-    return toRow(await this.#database.query(sql, values, timeoutMs));
+    return toRow(await this.#run("write", sql, values, timeoutMs));
   }
 
   /** Lets another server take over immediately. */
   async resign({ token, home }: Place, timeoutMs: number): Promise<void> {
-    await this.#database.query(
+    await this.#run(
+      "write",
       `update ${this.#names.head} set leader = null, home = $2
        where id = 1 and token = $1 and ${SETTINGS}`,
       [token, home],
@@ -142,14 +160,16 @@ export class Statements {
   /** Leaves the mark of a rollback. The new token rejects every write that is in flight. */
   async block(reason: string): Promise<void> {
     const { head } = this.#names;
-    const updated = await this.#database.query(
+    const updated = await this.#run(
+      "write",
       `update ${head} set blocked = coalesce(blocked, $1), leader = null, token = $2
        where id = 1 and ${SETTINGS} returning id`,
       [reason, randomUUID()],
     );
     if (updated.length > 0) return;
     // Separate, because an ordinary role has no right to insert. No server leads without the row.
-    await this.#database.query(
+    await this.#run(
+      "write",
       `insert into ${head} (blocked) select $1 where ${SETTINGS}
        on conflict (id) do update set blocked = $1, leader = null, token = default`,
       [reason],
@@ -168,7 +188,8 @@ export class Statements {
         (select key, made, value from ${items} where key > $2 order by key limit ${PAGE_ITEMS}) i
       on true where $1 is not distinct from (select token from ${head} where id = 1) order by key`;
     for (let after: Buffer = Buffer.alloc(0); ; ) {
-      const rows = await this.#database.query<StoredItem | Record<keyof StoredItem, null>>(
+      const rows = await this.#run<StoredItem | Record<keyof StoredItem, null>>(
+        "read",
         sql,
         [token, after],
         PAGE_MS,
@@ -180,6 +201,15 @@ export class Statements {
       if (last === undefined) return;
       after = last.key;
     }
+  }
+
+  #run<Row>(
+    access: "read" | "write",
+    sql: string,
+    values: readonly Value[],
+    timeoutMs?: number,
+  ): Promise<Row[]> {
+    return this.#database.query(`${sql}; ${this.#guards[access]}`, values, timeoutMs);
   }
 }
 

@@ -7,8 +7,10 @@ import type { Epoch } from "../../base/epoch.ts";
 import { invalidOption, OracleError } from "../../base/errors.ts";
 import type { Committed, FencedStore, ServedLeadership } from "../../oracle/driver.ts";
 import { HandedOver } from "../../oracle/drivers/store.ts";
+import type { StepDownRequests } from "../../oracle/drivers/store-health.ts";
 import type { OracleChange } from "../../oracle/rules/state.ts";
 import type { StoreStatus } from "../../oracle/store-status.ts";
+import { StepDown } from "../shared/step-down.ts";
 import { untilAborted } from "../shared/subscription.ts";
 import type { Chain } from "./chain.ts";
 import { Connections, PostgresError } from "./connections.ts";
@@ -60,6 +62,7 @@ export function postgresStore(options: PostgresStoreOptions): PostgresStore {
 class StoreOnPostgres implements PostgresStore {
   readonly batchBytes = BATCH_BYTES;
   readonly claims = true;
+  readonly stepDownRequests: StepDown;
   readonly #connections: Connections;
   readonly #database: Database;
   readonly #monitor: DatabaseMonitor;
@@ -75,8 +78,10 @@ class StoreOnPostgres implements PostgresStore {
     this.#database = new Database(connections, namesIn(resolved.schema), resolved.logger);
     this.#monitor = new DatabaseMonitor({ ...resolved, connections });
     this.#monitor.start();
+    this.stepDownRequests = new StepDown(resolved) satisfies StepDownRequests;
     this.#election = new Election(this.#database, {
       ...resolved,
+      stepDown: this.stepDownRequests,
       checkSettings: () => this.#monitor.checkSettings(),
     });
   }
@@ -117,7 +122,7 @@ class StoreOnPostgres implements PostgresStore {
     if (chain === undefined) return false;
     // Another server may then lead on a new primary, while the old one still answers reads.
     if (this.#losslessFailover) return undefined;
-    const row = await this.#database.fetch((sql) => sql.read(CONFIRM_MS)).catch(() => undefined);
+    const row = await this.#database.fetch((sql) => sql.peek(CONFIRM_MS)).catch(() => undefined);
     return row !== undefined && chain.isConfirmedBy(row) ? true : undefined;
   };
 

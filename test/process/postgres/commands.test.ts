@@ -178,10 +178,15 @@ describe.skipIf(isMissing("postgres"))("the commands for servers on PostgreSQL",
     const sequences = succeeded(await onStore("seq", "list"));
     await database.restore(await database.dump("tsoracle"));
     const blocked = async (): Promise<unknown> =>
-      JSON.parse(succeeded(await onStore("doctor", "--json"))).blocked;
+      JSON.parse((await onStore("doctor", "--json")).stdout).blocked;
     expect(await blocked()).toEqual(expect.any(String));
+    expect(await onStore("doctor")).toMatchObject({
+      code: 1,
+      stdout: expect.not.stringMatching(/^ok/m),
+    });
     succeeded(await onStore("recover", "--nothing-is-missing"));
     expect(await blocked()).toBeUndefined();
+    succeeded(await onStore("doctor"));
     expect(succeeded(await onStore("seq", "list"))).toBe(sequences);
   });
 });

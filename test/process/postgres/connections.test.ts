@@ -265,6 +265,39 @@ describe.skipIf(isMissing("postgres", "pgbouncer"))("PostgreSQL", () => {
   });
 
   describe("a statement", () => {
+    test.each(["on", "off"])(
+      "keeps its values intact with standard_conforming_strings = %s",
+      async (setting) => {
+        const connections = connect(server.url);
+        await ask(connections, `set standard_conforming_strings = ${setting}`);
+        const parts = ["", "'", "\\", '"', "$1", "$&", "$$", ";--", "\n", "ぁ", "{,}", "047"];
+        const sql = `select $1::text as "$2'", '$3"' as fixed, $2::bytea as one, $3::bytea[] as many`;
+        for (const text of parts.flatMap((first) => parts.map((second) => first + second))) {
+          const one = Buffer.from(text);
+          const many = [...text].map((each) => Buffer.from(`${each}\0`));
+          expect(await connections.query(sql, [text, one, many])).toEqual([
+            { "$2'": text, fixed: '$3"', one, many },
+          ]);
+        }
+        await expect(connections.query("select $1", ["a\0"])).rejects.toMatchObject({
+          code: "22021",
+        });
+      },
+    );
+
+    test("is followed by an orderly end of its session", async () => {
+      await server.sql("create database orderly");
+      const connections = connect(urlOf([server], { database: "orderly" }));
+      expect(await isEncrypted(connections)).toBe(true);
+      connections.close();
+      await server.untilRow(
+        "select where not exists (select from pg_stat_activity where datname = 'orderly')",
+      );
+      const sql =
+        "select sessions_abandoned::int as n from pg_stat_database where datname = 'orderly' and sessions > 0";
+      expect(await server.untilRow(sql)).toEqual({ n: 0 });
+    });
+
     test("that times out is lost, and can still take effect", async () => {
       const holder = await connectTo(server);
       onTestFinished(() => holder.end());

@@ -11,7 +11,7 @@ import {
   takeOverCommand,
 } from "../../../src/testing/conformance/driver-fixture.ts";
 import { deferred } from "../../support/deferred.ts";
-import { PostgresServer, urlOf } from "../../support/postgres/postgres-server.ts";
+import { connectTo, PostgresServer, urlOf } from "../../support/postgres/postgres-server.ts";
 import { type Fault, Relay } from "../../support/postgres/relay.ts";
 import { type Scene, test } from "../../support/postgres/scene.ts";
 import { isMissing } from "../../support/tools.ts";
@@ -178,6 +178,57 @@ describe.skipIf(isMissing("postgres"))("a store on PostgreSQL", () => {
     const second = await open(scene, postgres.url, "late");
     await second.takeOver();
     expect(await second.grant("orders", 1)).toEqual([10n]);
+  });
+
+  test("a leader that vanishes in mid-statement leaves no lock", async ({ scene }) => {
+    const schema = `it's "$1" \\ $$ %`;
+    const relay = await scene.add(Relay.start(postgres));
+    const first = await scene.serve(relay.url, { schema });
+    await first.take(3);
+    disturbOnce(relay, "update ", { type: "truncate" });
+    await until("the leader is cut off", () => first.problem);
+    expect(await (await scene.serve(postgres.url, { schema })).take()).toEqual([3]);
+  });
+
+  test("a server that vanishes while it creates the tables leaves no lock", async ({ scene }) => {
+    const schema = "half";
+    const relay = await scene.add(Relay.start(postgres));
+    disturbOnce(relay, "create table", { type: "truncate" });
+    await scene.serve(relay.url, { schema });
+    expect(await (await scene.serve(postgres.url, { schema })).take()).toEqual([0]);
+  });
+
+  test("a standby names the session that keeps it from taking over", async ({ scene }) => {
+    const schema = "locked";
+    await (await scene.serve(postgres.url, { schema })).close();
+    await postgres.sql("update locked.head set leader = '127.0.0.1:1'");
+    const holder = await connectTo(postgres);
+    await scene.add({ close: () => holder.end() });
+    await holder.query("begin; update locked.head set beat = beat + 1");
+    const standby = await scene.serve(postgres.url, { schema });
+    await postgres.sql(await until("it gives advice", () => standby.problem?.split("run: ")[1]));
+    expect(await standby.take()).toEqual([0]);
+  });
+
+  test("a leader that cannot load the state makes way for a standby", async ({ scene }) => {
+    const schema = "unloaded";
+    const relay = await scene.add(Relay.start(postgres));
+    relay.faultOf = (request) =>
+      request.includes("order by key") ? { type: "lose-answer" } : undefined;
+    const first = await scene.serve(relay.url, { schema, leaseSeconds: 2 });
+    const second = await scene.serve(postgres.url, { schema, leaseSeconds: 60 });
+    expect(await second.take()).toEqual([0]);
+    await until("the first one follows", () => first.leadership.role === "follower" || undefined);
+  });
+
+  test("a sole leader that cannot write resigns, and resumes when it can", async ({ scene }) => {
+    const server = await scene.serve(postgres.url, { schema: "sole" });
+    await server.take(3);
+    await postgres.sql("alter table sole.items add constraint refuse check (false) not valid");
+    const call = server.take();
+    await postgres.untilRow("select from sole.head where leader is null");
+    await postgres.sql("alter table sole.items drop constraint refuse");
+    expect(await call).toEqual([3]);
   });
 
   test("a leader that is cut off reports it, is replaced, and returns", async ({ scene }) => {

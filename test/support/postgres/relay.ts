@@ -9,6 +9,8 @@ export type Fault =
   | { readonly type: "lose-answer" }
   /** The request is executed, and the connection stays open and silent. */
   | { readonly type: "withhold-answer" }
+  /** The last five bytes never arrive, and the network is cut. The database sees no close. */
+  | { readonly type: "truncate" }
   /** The request is delivered late, even if its sender has closed the connection by then. */
   | { readonly type: "delay"; readonly until: Promise<unknown> };
 
@@ -68,7 +70,8 @@ export class Relay {
       if (this.#isCut) return;
       fault ??= this.faultOf(request.toString("latin1"));
       if (fault?.type === "delay") void fault.until.then(() => far.write(request));
-      else far.write(request);
+      else far.write(fault?.type === "truncate" ? request.subarray(0, -5) : request);
+      if (fault?.type === "truncate") this.cut();
     });
     far.on("data", (answer) => {
       if (this.#isCut) return;

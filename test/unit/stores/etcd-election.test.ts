@@ -6,6 +6,7 @@ import { silentLogger } from "../../../src/base/logger.ts";
 import { createPrng } from "../../../src/base/prng.ts";
 import type { RequestOp, TxnRequest } from "../../../src/gen/etcdserverpb/rpc.ts";
 import type { ServedLeadership } from "../../../src/oracle/driver.ts";
+import { storeDriver } from "../../../src/oracle/drivers/store.ts";
 import { OracleTables } from "../../../src/oracle/rules/state.ts";
 import { OracleInEtcd } from "../../../src/stores/etcd/administration.ts";
 import { EtcdError } from "../../../src/stores/etcd/failures.ts";
@@ -49,6 +50,7 @@ function serve(
   name: string,
   change: (member: Member) => Partial<Member> = () => ({}),
   create = true,
+  subscribe = (store: StoreOnEtcd) => store.leadership(),
 ): Server {
   const logged: string[] = [];
   const warnings: string[] = [];
@@ -68,7 +70,7 @@ function serve(
   });
   const server: Server = { store, events: [], warnings, logged, failure: undefined };
   void (async () => {
-    for await (const event of store.leadership()) server.events.push(event);
+    for await (const event of subscribe(store)) server.events.push(event);
   })().catch((error: unknown) => {
     server.failure = error;
   });
@@ -105,6 +107,46 @@ test("a server that is closed while it campaigns leaves nothing behind", async (
     void second.store.close();
     await vi.advanceTimersByTimeAsync(1_000);
   }
+});
+
+describe("a leader that can renew its lease but cannot load the state", () => {
+  /** Loads the state in each of its epochs, as a server does. `delay` precedes each range read. */
+  const serveWith = (name: string, delay: () => Promise<unknown>): Server =>
+    serve(
+      name,
+      (member) => ({
+        call: async (method, request, options) => {
+          if (method.path === METHODS.range.path && Object(request).revision > 0n) await delay();
+          return member.call(method, request, options);
+        },
+      }),
+      true,
+      async function* (store) {
+        const driver = storeDriver(store);
+        for await (const event of driver.leadership()) {
+          if (event.role === "leader") void driver.confirm(event.epoch);
+          yield event;
+        }
+      },
+    );
+  const fail = () => Promise.reject(EtcdError.lost("member", "no response"));
+
+  test("makes way for a healthy standby, even if another one fails too", async () => {
+    const failing = [serveWith("first", fail), serveWith("second", fail)];
+    await vi.advanceTimersByTimeAsync(1_000);
+    const healthy = serve("healthy");
+    await vi.advanceTimersByTimeAsync(16_000);
+    expect(epochOf(healthy)).toBeLessThanOrEqual(3n);
+    for (const { events } of failing) expect(events.at(-1)?.role).toBe("follower");
+  });
+
+  test("finishes eventually if the load is only slow", async () => {
+    const server = serveWith("slow", () => new Promise((resolve) => setTimeout(resolve, 14_000)));
+    await vi.advanceTimersByTimeAsync(120_000);
+    const epoch = epochOf(server);
+    await vi.advanceTimersByTimeAsync(60_000);
+    expect(epochOf(server)).toBe(epoch);
+  });
 });
 
 test("a user who may not write is told so, and asks for few leases", async () => {

@@ -9,10 +9,7 @@ export interface MemberVersions {
 }
 
 export function listVersions(definition: Definition): readonly Capabilities[] {
-  return definition.versions.map(({ version, commands }) => ({
-    version,
-    commands: Object.keys(commands),
-  }));
+  return definition.versions.map(({ version, provided }) => ({ version, commands: provided }));
 }
 
 /**

@@ -13,11 +13,13 @@ import type { Timers } from "../timers.ts";
 import { HostedMachine, type HostParts } from "./hosted-machine.ts";
 import type { DefinedMachine } from "./machine.ts";
 import { Members } from "./members.ts";
+import type { Memory } from "./memory.ts";
 import { type AppMessage, messageCodec } from "./messages.ts";
 import { LEADER_ENDPOINT, OracleLink } from "./oracle-link.ts";
 import { Reads } from "./reads.ts";
 
-export interface ApplicationParts extends Pick<HostParts, "replication" | "partSizes"> {
+export interface ApplicationParts
+  extends Pick<HostParts, "replication" | "partSizes" | "memory" | "clock"> {
   readonly machines: readonly DefinedMachine[];
   readonly log: PaxosNode;
   readonly serving: Serving;
@@ -36,6 +38,7 @@ const BARRIER_RETRY_MS = 200;
 export class Application {
   readonly machines: ReadonlyMap<string, HostedMachine>;
   readonly reads: Reads;
+  readonly memory: Memory;
   readonly oracle: OracleClient;
   readonly #parts: ApplicationParts;
   readonly #members: Members;
@@ -51,6 +54,8 @@ export class Application {
     const members = new Members(log, (from, message) => this.#deliver(from, message));
     this.#parts = parts;
     this.#members = members;
+    this.memory = parts.memory;
+    this.memory.findReported = () => members.profiles;
     this.machines = new Map(
       parts.machines.map((machine) => {
         machine.onChange = () => this.#onChange();
@@ -58,7 +63,9 @@ export class Application {
         return [machine.name, new HostedMachine(machine, { ...parts, members, session })];
       }),
     );
-    this.reads = new Reads(log, timers);
+    this.reads = new Reads(log, timers, () =>
+      [...this.machines.values()].some((each) => each.isAboutToMigrate),
+    );
     this.#link = new OracleLink({
       nonce,
       methods: [
@@ -125,6 +132,8 @@ export class Application {
         );
       case "response":
         return this.#link.onResponse(message);
+      case "profile":
+        return this.#members.onProfile(from, message);
       case "report":
         this.#members.onReport(from, message);
         // `waitFor` may be watching `status()`, which depends on the reports.
@@ -163,6 +172,7 @@ export class Application {
     for await (const leadership of this.#parts.log.leadership({ signal: this.#stopped.signal })) {
       this.#members.onLeadership(leadership);
       this.#link.onLeaderChange();
+      this.#sendProfile();
       for (const { calls, proposer } of this.machines.values()) {
         if (leadership.role === "follower") proposer.clear();
         calls.onLeaderChange();
@@ -175,7 +185,13 @@ export class Application {
       for (const { proposer } of this.machines.values()) proposer.runUpkeep();
   }
 
+  #sendProfile(): void {
+    this.#members.broadcast({ type: "profile", ...this.memory.own });
+  }
+
   #runUpkeep(): void {
+    this.#sendProfile();
+    this.memory.runUpkeep();
     const hosted = [...this.machines.values()];
     this.#members.broadcast({
       type: "report",

@@ -5,22 +5,25 @@
 import { OracleError } from "../base/errors.ts";
 import { OracleDraft } from "../oracle/rules/state.ts";
 import { timestamp } from "../oracle/rules/timestamp.ts";
+import { findWriteLimit } from "./heap.ts";
 import type { DefinedMachine } from "./machine.ts";
 import type { Definition } from "./rules/definition.ts";
 import type { Call, SessionId } from "./rules/entries.ts";
+import { commandOf } from "./rules/features.ts";
 import type { CallEffects, Round } from "./rules/round.ts";
 import { cloneTables, type RowsByTable } from "./rules/rows.ts";
 import type { CallResult, Failure } from "./rules/sessions.ts";
 import { causes, runCommand } from "./rules/transaction.ts";
+import { decodeValue } from "./rules/values.ts";
 import { WriteSet } from "./rules/writes.ts";
-import { findWriteLimit, type Supervisor } from "./supervisor.ts";
+import type { Supervisor } from "./supervisor.ts";
 
 export interface FailuresParts {
   readonly session: SessionId;
   readonly supervisor: Supervisor;
 }
 
-interface Circumstances extends Pick<CallEffects, "timestamp" | "numbers"> {
+interface Circumstances extends Pick<CallEffects, "timestamp" | "nowMs" | "numbers"> {
   readonly definition: Definition;
   readonly tables: RowsByTable;
 }
@@ -47,19 +50,24 @@ export class Failures {
       for (const call of calls) {
         if (call.result.type === "returned") continue;
         this.#ranHere.set(call.timestamp, call.result);
-        if (call.result.code === "TSO_COMMAND_FAILED")
+        if (call.result.code === "TSO_COMMAND_FAILED" || call.result.code === "TSO_LIMIT_REACHED")
           this.#parts.supervisor.report("command-failed", call, call.result.detail);
       }
   }
 
-  /** Has no `cause` if the exception cannot be reproduced. */
-  findCause(call: Call, failure: Failure): ErrorOptions {
+  /** The error has no `cause` if the exception cannot be reproduced. */
+  toError(call: Call, failure: Failure): OracleError {
     const found = causes.has(failure) ? failure : this.#repeat(call, failure);
     const isSame = found?.type === "failed" && found.detail === failure.detail;
-    return isSame ? { cause: causes.get(found) } : {};
+    const options = isSame ? { cause: causes.get(found) } : {};
+    const { code, detail } = failure;
+    if (code !== "TSO_COMMAND_REFUSED") return new OracleError(code, detail, options);
+    // A log of inputs does not store the options of a refusal, but every node has its exception.
+    const refusal = failure.refusal ? decodeValue(failure.refusal) : Object(options.cause).refusal;
+    return new OracleError(code, detail, { ...options, refusal });
   }
 
-  #onApplied({ result, timestamp, numbers, isRepeatable }: CallEffects): void {
+  #onApplied({ result, timestamp, nowMs, numbers, isRepeatable }: CallEffects): void {
     const original = this.#ranHere.get(timestamp);
     if (original !== undefined) causes.set(result, causes.get(original));
     else if (result.type === "failed" && result.code === "TSO_COMMAND_REFUSED")
@@ -67,14 +75,15 @@ export class Failures {
     else if (isRepeatable) {
       const { activeDefinition: definition, state } = this.#machine;
       const tables = cloneTables(state.tables);
-      this.#circumstances.set(result, { timestamp, numbers, definition, tables });
+      this.#circumstances.set(result, { timestamp, nowMs, numbers, definition, tables });
     }
   }
 
   #repeat(call: Call, failure: Failure): CallResult | undefined {
     const seen = this.#circumstances.get(failure);
     this.#circumstances.delete(failure);
-    if (seen === undefined || !(call.command in seen.definition.commands)) return undefined;
+    if (seen === undefined || !(commandOf(call.command) in seen.definition.commands))
+      return undefined;
     const oracle = new OracleDraft(this.#machine.oracle.state);
     for (const { key, start } of seen.numbers)
       oracle.change({ type: "sequence", key, first: start, next: start });

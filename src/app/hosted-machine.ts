@@ -1,4 +1,6 @@
 /** A defined machine on a running node, with its callers, its leader's queue and its status. */
+
+import { inspect } from "node:util";
 import { OracleError } from "../base/errors.ts";
 import { isDropped } from "../base/failpoints.ts";
 import type { Logger } from "../base/logger.ts";
@@ -9,13 +11,15 @@ import { findLacking, type MemberVersions } from "./activation.ts";
 import { Calls } from "./calls.ts";
 import { type Divergence, findDivergence } from "./divergence.ts";
 import { Failures } from "./failures.ts";
-import { encodeInput } from "./inputs.ts";
+import { encodeInput, findLostSchemas } from "./inputs.ts";
 import { Proposer } from "./leader/proposer.ts";
 import { type PartSizes, Rounds } from "./leader/rounds.ts";
 import { type Replication, Switchover } from "./legacy/switchover.ts";
 import type { DefinedMachine } from "./machine.ts";
 import type { Members } from "./members.ts";
+import type { Memory } from "./memory.ts";
 import type { SessionId } from "./rules/entries.ts";
+import { FEATURE_MARK, listNeeded } from "./rules/features.ts";
 import { Supervisor } from "./supervisor.ts";
 
 /** The state of a defined machine on one node. */
@@ -25,7 +29,7 @@ export interface MachineStatus {
   readonly version: number;
   /** The version that this node's release defines. */
   readonly releaseVersion: number;
-  /** The commands of this node's release that cannot be called yet. */
+  /** The commands of this node's release that cannot be called yet, and such features as `+name`. */
   readonly inactiveCommands: readonly string[];
   /** The members whose upgrade the inactive version or commands are waiting for. */
   readonly waitingFor: readonly number[];
@@ -41,6 +45,8 @@ export interface MachineStatus {
   readonly canEditCommands: boolean;
   /** The number of rows in each table. */
   readonly rows: Readonly<Record<string, number>>;
+  /** The estimated memory of each table, in bytes. */
+  readonly bytes: Readonly<Record<string, number>>;
   /** The members whose replica differs from this node's. */
   readonly differsFrom: readonly number[];
   /** Messages about a failed migration, a differing replay or a differing replica. */
@@ -53,6 +59,9 @@ export interface HostParts {
   readonly session: SessionId;
   readonly replication: Replication | undefined;
   readonly partSizes: PartSizes;
+  readonly memory: Memory;
+  /** Returns ms since 1970. */
+  readonly clock: () => number;
   readonly timers: PeerTimers;
   readonly logger: Logger;
   readonly onFault: (error: unknown) => void;
@@ -87,18 +96,45 @@ export class HostedMachine {
         const { code, detail } = failure;
         return code === "TSO_NOT_ACTIVE"
           ? new OracleError(code, `${detail}: ${this.#explainInactive(call.command)}`)
-          : new OracleError(code, detail, failures.findCause(call, failure));
+          : failures.toError(call, failure);
       },
       isMember: () => members.hasDisk(parts.session.disk),
     });
     const rounds = new Rounds(machine, { ...parts, log: members.log, supervisor, failures });
     this.proposer = new Proposer({ ...parts, machine, rounds, switchover: this.switchover });
+    for (const command of findLostSchemas(machine.definition))
+      parts.logger.warn(
+        { event: "schema-lost", machine: name, command },
+        `command ${command} of machine ${name} had an input schema in an earlier definition, but its inputs are no longer validated. Define it with command(schema, run)`,
+      );
+  }
+
+  /** Whether this node runs alone, and is going to activate its version without waiting for others. */
+  get isAboutToMigrate(): boolean {
+    const { state, definition } = this.machine;
+    const isBehind = state.active.version > 0 && state.active.version < definition.version;
+    return (
+      isBehind &&
+      this.#parts.members.log.hosts().length === 1 &&
+      this.proposer.problem === undefined
+    );
   }
 
   /** @throws OracleError TSO_INVALID_ARGUMENT, or TSO_NOT_ACTIVE if a member lacks the machine */
-  call(command: string, input: unknown, limits: CallLimits): Promise<unknown> {
+  call(
+    command: string,
+    input: unknown,
+    limits: CallLimits,
+    requires: string | readonly string[] = [],
+  ): Promise<unknown> {
     const { name, definition, state } = this.machine;
     const bytes = encodeInput(definition, command, input);
+    const features = [requires].flat();
+    if (!features.every((each) => definition.features.includes(each)))
+      throw new OracleError(
+        "TSO_INVALID_ARGUMENT",
+        `requires is ${inspect(requires)}, but the features of machine ${name} are ${inspect(definition.features)}`,
+      );
     const lacking =
       state.active.version === 0 ? this.#parts.members.log.membersWithoutChannel(name) : [];
     if (lacking.length > 0)
@@ -106,7 +142,7 @@ export class HostedMachine {
         "TSO_NOT_ACTIVE",
         `machine ${name} is not active: ${formatWaiting(lacking)}`,
       );
-    return this.calls.call(command, bytes, limits);
+    return this.calls.call([command, ...features].join(FEATURE_MARK), bytes, limits);
   }
 
   runUpkeep(): void {
@@ -140,9 +176,7 @@ export class HostedMachine {
   status(): MachineStatus {
     const { name, definition, state } = this.machine;
     const { version, commands } = state.active;
-    const inactiveCommands = Object.keys(definition.commands).filter(
-      (command) => !commands.includes(command),
-    );
+    const inactiveCommands = definition.provided.filter((command) => !commands.includes(command));
     const isCurrent = version === definition.version;
     const lacking = (isCurrent ? inactiveCommands : [undefined]).flatMap((command) =>
       findLacking(this.#versions, definition.version, command),
@@ -166,6 +200,12 @@ export class HostedMachine {
       rows: Object.fromEntries(
         Object.keys(definition.state).map((table) => [table, state.tables.get(table)?.size ?? 0]),
       ),
+      bytes: Object.fromEntries(
+        [...Object.keys(definition.state), ...state.tables.keys()].map((table) => [
+          table,
+          state.tables.get(table)?.bytes ?? 0,
+        ]),
+      ),
       differsFrom: this.#divergence?.members ?? [],
       problems: problems.filter((problem) => problem !== undefined),
     };
@@ -176,8 +216,13 @@ export class HostedMachine {
   }
 
   #explainInactive(command: string): string {
-    const lacking = findLacking(this.#versions, this.machine.definition.version, command);
-    if (lacking.length > 0) return formatWaiting(lacking);
+    const needed = listNeeded(command);
+    const lacking = needed.flatMap((each) =>
+      findLacking(this.#versions, this.machine.definition.version, each),
+    );
+    if (lacking.length > 0) return formatWaiting([...new Set(lacking)]);
+    if (needed.length > 1 && !this.switchover.usesEffects)
+      return "features need the switch to effects, but the log still has inputs";
     return "all members have it, so check the leader's status for a failed migration";
   }
 

@@ -52,11 +52,14 @@ export {
   type RestoreResult,
   restoreBackup,
 } from "./backup.ts";
+export { command } from "./command.ts";
 export type { MachineStatus } from "./hosted-machine.ts";
+export type { MemoryStatus } from "./memory.ts";
 export {
   type AppNode,
   type AppNodeStatus,
   type CommandCall,
+  type CommandOptions,
   type MachineCalls,
   type MachineViews,
   startNode,

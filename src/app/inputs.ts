@@ -1,6 +1,7 @@
 /** Validates and encodes the input of a call, on the calling node. */
 import { OracleError } from "../base/errors.ts";
-import type { Definition, InputSchema } from "./rules/definition.ts";
+import { ownSchemas } from "./command.ts";
+import { type Definition, type InputSchema, validatedCommands } from "./rules/definition.ts";
 import { checkSynchronous } from "./rules/transaction.ts";
 import { encodeValue } from "./rules/values.ts";
 
@@ -23,11 +24,25 @@ export function encodeInput(definition: Definition, command: string, input: unkn
   return encodeValue(what, "value" in result ? result.value : undefined);
 }
 
+/** Returns the commands without a schema that had one in an earlier definition. */
+export function findLostSchemas(definition: Definition): readonly string[] {
+  return Object.entries(definition.commands).flatMap(([name, run]) => {
+    const hadOne =
+      validatedCommands.has(run) || definition.versions.some((each) => findSchema(each, name));
+    return hadOne && findSchema(definition, name) === undefined ? [name] : [];
+  });
+}
+
 /** A command that a version has taken over unchanged keeps its schema. */
 function findSchema(
   { inputs, commands, previous }: Definition,
   command: string,
 ): InputSchema | undefined {
   const isUnchanged = previous !== undefined && previous.commands[command] === commands[command];
-  return inputs[command] ?? (isUnchanged ? findSchema(previous, command) : undefined);
+  const run = commands[command];
+  return (
+    inputs[command] ??
+    (run && ownSchemas.get(run)) ??
+    (isUnchanged ? findSchema(previous, command) : undefined)
+  );
 }

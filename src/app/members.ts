@@ -8,6 +8,7 @@ import type { ReportedChecks } from "./divergence.ts";
 import {
   type AppMessage,
   messageCodec,
+  type Profile,
   type Release,
   type Report,
   releaseCodec,
@@ -17,6 +18,7 @@ export class Members {
   readonly log: PaxosNode;
   readonly #deliver: (from: NodeId, message: AppMessage) => void;
   readonly #reports = new Map<NodeId, Report>();
+  readonly #profiles = new Map<NodeId, Profile>();
   readonly #releases = new WeakMap<Uint8Array, Release>();
   #leader: NodeId | undefined;
 
@@ -35,6 +37,15 @@ export class Members {
     this.#reports.set(from, report);
   }
 
+  onProfile(from: NodeId, profile: Profile): void {
+    this.#profiles.set(from, profile);
+  }
+
+  /** The last profile of each member that has sent one, even if it is down now. */
+  get profiles(): readonly Profile[] {
+    return [...this.#profiles.values()];
+  }
+
   /** Sends a message that may be lost. */
   send(to: NodeId, message: AppMessage): void {
     if (to === this.log.node) this.#deliver(to, message);
@@ -48,9 +59,10 @@ export class Members {
   }
 
   /** Sends a report to every member, and forgets the reports of former members. */
-  broadcast(report: Report): void {
+  broadcast(report: Report | Profile): void {
     const ids = this.log.hosts().map(({ id }) => id);
-    for (const id of this.#reports.keys()) if (!ids.includes(id)) this.#reports.delete(id);
+    for (const known of [this.#reports, this.#profiles])
+      for (const id of known.keys()) if (!ids.includes(id)) known.delete(id);
     for (const id of ids) this.send(id, report);
   }
 

@@ -55,7 +55,19 @@ export interface Offer {
   readonly isResent: boolean;
 }
 
+/** See `MemoryStatus`. */
+export interface MemoryLimits {
+  readonly warningBytes: number;
+  readonly maxStateBytes: number;
+}
+
+/** The settings of a process that the leader must respect. It is sent with each report. */
+export interface Profile extends MemoryLimits {
+  readonly type: "profile";
+}
+
 export type AppMessage =
+  | Profile
   | ({ readonly type: "offer"; readonly machine: string } & Offer)
   /** Whether the sender agrees to the switch from inputs to effects. */
   | { readonly type: "consent"; readonly machine: string; readonly isGiven: boolean }
@@ -93,6 +105,7 @@ export const messageCodec = createCodec(
       record({ machine: text, batch: batchShape, deadlineMs: whole(), isResent: boolean }),
     ],
     consent: [6, record({ machine: text, isGiven: boolean })],
+    profile: [7, record({ warningBytes: whole(), maxStateBytes: whole() })],
   }),
 );
 

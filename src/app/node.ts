@@ -14,6 +14,7 @@ import { warnOfUnknownOptions } from "../unknown-options.ts";
 import { BACKUP_LIMITS, type BackupResult, writeBackup } from "./backup.ts";
 import type { HostedMachine, MachineStatus } from "./hosted-machine.ts";
 import { DefinedMachine } from "./machine.ts";
+import type { MemoryStatus } from "./memory.ts";
 import { type NodeParts, openParts, readStatus, type World } from "./open.ts";
 import {
   type Machines,
@@ -25,11 +26,22 @@ import type { InputOf, Machine, ReadonlyState } from "./rules/definition.ts";
 import { Scope } from "./rules/scope.ts";
 import { checkSynchronous } from "./rules/transaction.ts";
 
+/** The options of a call of a command. */
+export interface CommandOptions extends CallOptions {
+  /**
+   * One or more of the machine's `features`. Until every member has them, the call fails with
+   * TSO_NOT_ACTIVE and has no effect.
+   */
+  readonly requires?: string | readonly string[] | undefined;
+}
+
+const COMMAND_OPTIONS = { ...CALL_OPTIONS, requires: true };
+
 /** Calls a command. The promise resolves once this node has applied it. */
 export type CommandCall<Command> = (
   ...args: unknown extends InputOf<Command>
-    ? [input?: unknown, options?: CallOptions]
-    : [input: InputOf<Command>, options?: CallOptions]
+    ? [input?: unknown, options?: CommandOptions]
+    : [input: InputOf<Command>, options?: CommandOptions]
 ) => Promise<Command extends (...args: never[]) => infer Result ? Result : never>;
 
 /** The commands of each defined machine, and the channel of each hand-written one. */
@@ -47,6 +59,7 @@ export type MachineViews<M extends Machines> = {
 /** The state of a node and of its defined machines. */
 export interface AppNodeStatus extends NodeStatus {
   readonly machines: readonly MachineStatus[];
+  readonly memory: MemoryStatus;
 }
 
 /** The time limit for each of the waits in `close()`, in ms. */
@@ -186,7 +199,7 @@ export class AppNode<M extends Machines = Machines> implements AsyncDisposable {
 
   /** Returns the state of the log and of the defined machines. The call is cheap. */
   status(): AppNodeStatus {
-    return readStatus(this.log, this.parts.application);
+    return readStatus(this.log, this.parts.application, this.parts.application.memory);
   }
 
   /**
@@ -223,8 +236,13 @@ export class AppNode<M extends Machines = Machines> implements AsyncDisposable {
     const commands = Object.keys(definition.commands);
     const calls = commands.map((command) => [
       command,
-      async (input: unknown, options?: CallOptions) =>
-        hosted.call(command, input, this.#limitsOf(command, options)),
+      async (input: unknown, options?: CommandOptions) =>
+        hosted.call(
+          command,
+          input,
+          this.#limitsOf(command, options, COMMAND_OPTIONS),
+          options?.requires,
+        ),
     ]);
     const rejectUnknown = (command: string) => async () => {
       const detail = `machine ${name} has no command ${command}. It has ${commands.join(", ")}`;
@@ -238,14 +256,14 @@ export class AppNode<M extends Machines = Machines> implements AsyncDisposable {
     return Object.setPrototypeOf(Object.fromEntries(calls), new Proxy({}, { get }));
   }
 
-  #limitsOf(method: string, options: CallOptions | undefined): CallLimits {
+  #limitsOf(method: string, options: CallOptions | undefined, names = CALL_OPTIONS): CallLimits {
     if (this.#closed !== undefined) throw this.#closed;
     if (options !== undefined && (typeof options !== "object" || options === null))
       throw new OracleError(
         "TSO_INVALID_ARGUMENT",
         `the second argument of ${method} must be options such as { signal }. To pass several values to a command, put them in one object`,
       );
-    warnOfUnknownOptions(method, options, CALL_OPTIONS);
+    warnOfUnknownOptions(method, options, names);
     return callLimits(options, this.#defaults);
   }
 

@@ -25,6 +25,7 @@ import { listVersions } from "./activation.ts";
 import { Application } from "./application.ts";
 import { readBackup } from "./backup.ts";
 import { DefinedMachine } from "./machine.ts";
+import { Memory } from "./memory.ts";
 import { releaseCodec } from "./messages.ts";
 import { checkPeerPort, type Machines, type ResolvedOptions } from "./options.ts";
 import { Definition } from "./rules/definition.ts";
@@ -76,6 +77,7 @@ export async function openParts(
     (each) => each instanceof DefinedMachine,
   );
   const machine = envelope({ oracle: instances.oracle, ...instances.machines });
+  const memory = new Memory(defined, options.maxStateBytes, logger);
   let application: Application | undefined;
   const host = {
     release: encodeRelease(defined),
@@ -97,7 +99,7 @@ export async function openParts(
     });
     opened.push(driver);
     const { advertise: _, ...oracle } = options.oracle ?? {};
-    const logStatus = (): LogStatus => readStatus(log, application);
+    const logStatus = (): LogStatus => readStatus(log, application, memory);
     server = await OracleServer.inWorld(
       {
         heartbeatMs: 0,
@@ -114,6 +116,8 @@ export async function openParts(
     application = new Application({
       ...{ log, timers, deadlineMs, logger, onFault },
       machines: defined,
+      memory,
+      clock: oracle.clock ?? timers.wall,
       replication: options.replication,
       partSizes: {
         bytes: world.partBytes,
@@ -129,11 +133,15 @@ export async function openParts(
   }
 }
 
-export function readStatus(log: PaxosNode, application: Application | undefined) {
+export function readStatus(log: PaxosNode, application: Application | undefined, memory: Memory) {
   const status = log.status();
   const machines = [...(application?.machines.values() ?? [])].map((each) => each.status());
-  const problems = [...status.problems, ...machines.flatMap((each) => each.problems)];
-  return { ...status, problems, machines };
+  const problems = [
+    ...status.problems,
+    ...machines.flatMap((each) => each.problems),
+    memory.problem ?? [],
+  ].flat();
+  return { ...status, problems, machines, memory: memory.status() };
 }
 
 async function openMonitoring({

@@ -88,6 +88,12 @@ export interface NodeOptions<M extends Machines = Machines> {
    * @defaultValue switches once every member can, unless a replay differed
    */
   readonly replication?: "inputs" | "effects" | undefined;
+  /**
+   * The estimated memory of all tables and sequences above which a command that grows them fails with
+   * TSO_LIMIT_REACHED, in bytes. The lowest value of all members applies.
+   * @defaultValue about three quarters of what the heap or the container allows
+   */
+  readonly maxStateBytes?: number | undefined;
   /** Receives log messages. @defaultValue warnings and errors are written to standard error */
   readonly logger?: Logger | undefined;
 }
@@ -118,6 +124,7 @@ const NAMES: OptionNames<NodeOptions> = {
   deadlineMs: true,
   electionTimeoutMs: true,
   core: true,
+  maxStateBytes: true,
   replication: true,
   logger: true,
 };
@@ -151,6 +158,11 @@ export function resolveOptions(options: NodeOptions): ResolvedOptions {
     throw invalidOption(
       "access is an option of startNode, not of its oracle: move it up one level",
     );
+  if (options.maxStateBytes !== undefined)
+    integerOption("maxStateBytes", options.maxStateBytes, {
+      from: 1,
+      through: Number.MAX_SAFE_INTEGER,
+    });
   resolveCore(options); // Invalid timeouts must not create a directory.
   const address = resolveAddress(options);
   return {

@@ -21,10 +21,12 @@ interface Read {
 export class Reads {
   readonly #log: Pick<ReplicatedLog, "barrier">;
   readonly #timers: PeerTimers;
+  readonly #isMigrating: () => boolean;
   readonly #aborts = new Aborts();
   readonly #reads = new Set<Read>();
 
-  constructor(log: Pick<ReplicatedLog, "barrier">, timers: PeerTimers) {
+  constructor(log: Pick<ReplicatedLog, "barrier">, timers: PeerTimers, isMigrating: () => boolean) {
+    this.#isMigrating = isMigrating;
     this.#log = log;
     this.#timers = timers;
   }
@@ -38,6 +40,7 @@ export class Reads {
     const waiting: Read = {
       isCurrent: false,
       evaluate: () => {
+        if (this.#isMigrating()) return;
         try {
           const value = read();
           if (!accepts(value)) return;
@@ -55,7 +58,10 @@ export class Reads {
     const stopTimer = this.#timers.after(deadlineMs, () =>
       waiting.reject(
         waiting.isCurrent
-          ? new OracleError("TSO_DEADLINE", `the condition did not hold within ${deadlineMs} ms`)
+          ? new OracleError(
+              "TSO_DEADLINE",
+              `${this.#isMigrating() ? "a migration did not finish" : "the condition did not hold"} within ${deadlineMs} ms`,
+            )
           : new OracleError(
               "TSO_NO_LEADER",
               `no leader confirmed the read within ${deadlineMs} ms`,

@@ -1,5 +1,4 @@
 /** Runs the application's code so that an endless loop or a stray promise fails only its own call. */
-import { getHeapStatistics } from "node:v8";
 import { type Context, createContext, Script } from "node:vm";
 import { OracleError } from "../base/errors.ts";
 import type { Logger } from "../base/logger.ts";
@@ -26,8 +25,6 @@ export const COMMAND_LIMIT_MS = 10_000;
 /** Enforcing a time limit starts a thread, so optional ones are limited to this rate and burst. */
 const GUARDS = { everyMs: 50, burst: 20 };
 const REPORT_EVERY_MS = 1_000;
-/** The part of V8's heap limit that only short-lived objects can use. */
-const YOUNG_BYTES = 48 * 1024 * 1024;
 
 export class Supervisor {
   readonly #machine: string;
@@ -117,12 +114,6 @@ export class Supervisor {
       Math.max(this.#guardedUntil, now - GUARDS.burst * GUARDS.everyMs) + GUARDS.everyMs;
     return runWithin(ms, work);
   }
-}
-
-/** Returns the memory that the writes of one command may use, in bytes. */
-export function findWriteLimit(): number {
-  const { heap_size_limit: limit, used_heap_size: used } = getHeapStatistics();
-  return Math.floor(Math.min(Math.max(0, limit - YOUNG_BYTES - used) / 2, 2 ** 31));
 }
 
 let sandbox: { readonly script: Script; readonly context: Context } | undefined;

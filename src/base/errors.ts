@@ -72,6 +72,8 @@ export class OracleError extends Error {
    * Their values may be duplicates. It is absent if the call sent no request.
    */
   declare readonly blocks?: readonly AllocatedBlock[];
+  /** With TSO_COMMAND_REFUSED, the options that the command passed to `tx.refuse`, if any. */
+  declare readonly refusal?: { readonly code?: string | undefined; readonly data?: unknown };
 
   constructor(
     code: ErrorCode,
@@ -79,6 +81,7 @@ export class OracleError extends Error {
     options?: ErrorOptions & {
       readonly claim?: string | undefined;
       readonly blocks?: readonly AllocatedBlock[] | undefined;
+      readonly refusal?: OracleError["refusal"];
     },
   ) {
     super(`${code}: ${detail}`, options);
@@ -86,6 +89,7 @@ export class OracleError extends Error {
     this.detail = detail;
     if (options?.claim !== undefined) this.claim = options.claim;
     if (options?.blocks !== undefined) this.blocks = options.blocks;
+    if (options?.refusal !== undefined) this.refusal = options.refusal;
   }
 
   /** Whether the request may have taken effect. */

@@ -128,6 +128,8 @@ export class AppReplica {
   run(batch: Batch): Uint8Array {
     const { name, state, activeDefinition: definition } = this.machine;
     const fork = new Fork({
+      quota: () => undefined,
+      nowMs: 1_798_000_000_000,
       ...{ name, state, definition, oracle: this.oracle.state },
       ...{ enter: () => undefined, isLate: () => false, findWriteLimit: () => 0 },
       timestamp: packTimestamp({ physicalMs: NOW_MS, logical: 0 }),

@@ -205,11 +205,16 @@ const FORMATS: Readonly<Record<string, Rows>> = {
             waitingFrom: 3,
             calls: [
               {
-                ...{ ...call, serial: 4, isRepeatable: true, writes: new Uint8Array() },
-                result: { type: "failed", code: "TSO_COMMAND_FAILED", detail: "é" },
+                ...{ ...call, serial: 4, nowMs: 7, isRepeatable: true, writes: new Uint8Array() },
+                result: {
+                  type: "failed",
+                  code: "TSO_COMMAND_REFUSED",
+                  detail: "é",
+                  refusal: Uint8Array.of(128),
+                },
               },
               {
-                ...{ ...call, serial: 5, isRepeatable: false, writes },
+                ...{ ...call, serial: 5, nowMs: 8, isRepeatable: false, writes },
                 result: { type: "returned", value: Uint8Array.of(1) },
               },
             ],

@@ -16,7 +16,8 @@ import type { Switchover } from "../legacy/switchover.ts";
 import type { DefinedMachine } from "../machine.ts";
 import type { Members } from "../members.ts";
 import type { Offer } from "../messages.ts";
-import { CALLS_IN_FLIGHT_MAX } from "../rules/entries.ts";
+import { CALLS_IN_FLIGHT_MAX, type Call } from "../rules/entries.ts";
+import { listNeeded } from "../rules/features.ts";
 import type { Rounds } from "./rounds.ts";
 
 export interface ProposerParts {
@@ -115,9 +116,10 @@ export class Proposer {
   async #proposeCalls(offers: readonly Offer[], servingIn: Epoch): Promise<number> {
     const { machine, rounds, switchover, serving } = this.#parts;
     const { commands } = machine.state.active;
+    const isActive = ({ command }: Call) =>
+      listNeeded(command).every((each) => commands.includes(each));
     // A member may have been upgraded since the last upkeep.
-    if (offers.some(({ batch }) => batch.calls.some(({ command }) => !commands.includes(command))))
-      await this.#activate(servingIn);
+    if (!offers.every(({ batch }) => batch.calls.every(isActive))) await this.#activate(servingIn);
     const count = offers.reduce((sum, { batch }) => sum + batch.calls.length, 0);
     // This precedes a hold of the log, because extending the window is a proposal.
     const taken = await serving.getUnconfirmedTs(Math.max(1, count));

@@ -8,20 +8,19 @@ import type { ReplicatedLog } from "../../log.ts";
 import type { PaxosNode } from "../../paxos/node/node.ts";
 import type { PeerTimers } from "../../timers.ts";
 import type { Failures } from "../failures.ts";
+import { findWriteLimit } from "../heap.ts";
 import type { DefinedMachine } from "../machine.ts";
+import type { Memory } from "../memory.ts";
 import type { Offer } from "../messages.ts";
 import { type Capabilities, entryCodec } from "../rules/entries.ts";
+import { commandOf } from "../rules/features.ts";
 import { Fork } from "../rules/fork.ts";
+import { measureGrowth } from "../rules/quota.ts";
 import { EMPTY_ROUND, type Migration, type Round, roundCodec } from "../rules/round.ts";
 import { findConflict } from "../rules/stored-machine.ts";
 import { describeThrown, runMigration } from "../rules/transaction.ts";
 import { WriteSet } from "../rules/writes.ts";
-import {
-  COMMAND_LIMIT_MS,
-  findWriteLimit,
-  type Supervisor,
-  type TimeLimit,
-} from "../supervisor.ts";
+import { COMMAND_LIMIT_MS, type Supervisor, type TimeLimit } from "../supervisor.ts";
 
 export interface PartSizes {
   /** @defaultValue 512 KiB */
@@ -33,6 +32,9 @@ export interface RoundsParts {
   readonly log: PaxosNode;
   readonly supervisor: Supervisor;
   readonly failures: Failures;
+  readonly memory: Memory;
+  /** Returns ms since 1970. */
+  readonly clock: () => number;
   readonly partSizes: PartSizes;
   readonly timers: PeerTimers;
   readonly logger: Logger;
@@ -86,7 +88,7 @@ export class Rounds {
     const deadlines = offers.map(({ deadlineMs }) => Math.min(deadlineMs, HOUR_MS));
     const isSuspect = offers.some(
       ({ isResent, batch }) =>
-        isResent || batch.calls.some(({ command }) => this.#slowCommands.has(command)),
+        isResent || batch.calls.some(({ command }) => this.#slowCommands.has(commandOf(command))),
     );
     const limit = { ms: Math.max(COMMAND_LIMIT_MS, ...deadlines), isRequired: isSuspect };
     const run = (propose: Propose) => this.#runCalls(offers, timestamps, limit, propose);
@@ -123,7 +125,7 @@ export class Rounds {
     limit: TimeLimit,
     propose: Propose,
   ): Promise<number> {
-    const { supervisor, failures, timers } = this.#parts;
+    const { supervisor, failures, memory, clock, timers } = this.#parts;
     const began = timers.now();
     const isLate = (): boolean => timers.now() - began >= ROUND_MS;
     const { round, base, unfinished } = await supervisor.run(limit, (enter) => {
@@ -138,6 +140,8 @@ export class Rounds {
         enter,
         isLate,
         findWriteLimit,
+        quota: memory.createQuota(),
+        nowMs: Math.floor(clock()),
       });
       const unfinished = offers.findIndex(({ batch }) => !fork.run(batch));
       return { round: fork.finish(), base: state.revision, unfinished };
@@ -162,7 +166,11 @@ export class Rounds {
       const stopped = enter(task);
       if (stopped !== undefined) return describeThrown(stopped.error);
       try {
-        runMigration(state.tables, [activeDefinition, next], writes);
+        const changed = runMigration(state.tables, [activeDefinition, next], writes);
+        let growth = measureGrowth(state.tables, changed);
+        for (const [name, rows] of state.tables) if (!(name in next.state)) growth -= rows.bytes;
+        const full = this.#parts.memory.createQuota()(growth);
+        if (full !== undefined) return full.detail;
         return { tables: Object.keys(next.state), writes: writes.encode() };
       } catch (error) {
         return describeThrown(error);

@@ -3,7 +3,7 @@ import { crc32 } from "node:zlib";
 import { WrongRelease } from "../../base/errors.ts";
 import { unreachable } from "../../base/invariant.ts";
 import type { OracleMachine } from "../../oracle/rules/machine.ts";
-import { timestamp } from "../../oracle/rules/timestamp.ts";
+import { physicalMsOf, timestamp } from "../../oracle/rules/timestamp.ts";
 import type { Definition } from "../rules/definition.ts";
 import type { Batch, Call, Capabilities, Hashes, InputEntry } from "../rules/entries.ts";
 import type { Key } from "../rules/keys.ts";
@@ -11,7 +11,7 @@ import { toRowBytes } from "../rules/rows.ts";
 import type { Recorder } from "../rules/scope.ts";
 import { admitBatch, admitCall, type CallResult, dropResults } from "../rules/sessions.ts";
 import { type MachineState, openRows } from "../rules/state.ts";
-import { createInactive, runCommand, runMigration } from "../rules/transaction.ts";
+import { causes, createInactive, runCommand, runMigration } from "../rules/transaction.ts";
 import { encodeValue } from "../rules/values.ts";
 
 interface Replayed {
@@ -93,12 +93,17 @@ export class InputReplay {
     if (!commands.includes(call.command)) return createInactive(name, call.command);
     const definition = this.#machine.findVersion(version, call.command);
     const recorder = new Hasher(state, stamp);
-    const context = { definition, tables: state.tables, oracle: oracle.state, recorder };
+    const nowMs = physicalMsOf(timestamp(stamp));
+    const context = { definition, tables: state.tables, oracle: oracle.state, recorder, nowMs };
     const { result, tables, sequences } = runCommand(context, call, timestamp(stamp));
     if (result.type === "failed") {
       // Messages differ between versions of Node, so the hash includes only the fact of the failure.
       state.hash = new Hasher(state).add("failed");
-      return result;
+      // Snapshots of format 1 have neither the other codes nor the options of a refusal.
+      const code = result.code === "TSO_COMMAND_REFUSED" ? result.code : "TSO_COMMAND_FAILED";
+      const stored: CallResult = { type: "failed", code, detail: result.detail };
+      causes.set(stored, causes.get(result));
+      return stored;
     }
     for (const [table, rows] of tables) state.tables.set(table, rows);
     for (const change of sequences) oracle.state.change(change);

@@ -1,9 +1,10 @@
 /** The definition of an application's state machine: its tables, commands and versions. */
-import { types } from "node:util";
+import { inspect, types } from "node:util";
 import { kindOf } from "../../base/encoding/bytes.ts";
 import { invalidOption } from "../../base/errors.ts";
 import { integerOption } from "../../base/options.ts";
 import type { Timestamp } from "../../oracle/rules/timestamp.ts";
+import { FEATURE_MARK } from "./features.ts";
 import type { Key } from "./keys.ts";
 import type { ReadonlyTable, Table } from "./table.ts";
 
@@ -38,9 +39,11 @@ export interface Transaction {
    * and below every one requested after the call returned.
    */
   readonly timestamp: Timestamp;
+  /** The leader's wall clock. Use it for dates. Unlike `timestamp`, it can step backwards. */
+  readonly now: Date;
   /**
-   * The physical part of `timestamp`, in ms since 1970. After a leader change, it can be
-   * a few seconds ahead of the wall clock.
+   * The physical part of `timestamp`, in ms since 1970. After a restart, a leader change or a
+   * restore, it can be minutes ahead of the wall clock.
    */
   readonly timeMs: number;
   /**
@@ -53,8 +56,14 @@ export interface Transaction {
     key: string,
     options?: { readonly first?: bigint | undefined; readonly count?: number | undefined },
   ): bigint;
-  /** Throws an error that rolls the command back. The caller receives TSO_COMMAND_REFUSED. */
-  refuse(message: string): never;
+  /**
+   * Throws an error that rolls the command back. The caller receives TSO_COMMAND_REFUSED.
+   * @param options becomes `error.refusal`. `data` can be any value that a row can have.
+   */
+  refuse(
+    message: string,
+    options?: { readonly code?: string | undefined; readonly data?: unknown },
+  ): never;
 }
 
 /** Any value except a promise. */
@@ -72,11 +81,18 @@ export type Commands<S extends StateDeclaration> = Readonly<
   Record<string, (state: State<S>, input: never, tx: Transaction) => Synchronous>
 >;
 
-/** The input type of a command. It is `unknown` if the command does not declare one. */
-export type InputOf<Command> = Command extends (state: never, input: infer I, tx: never) => unknown
-  ? [I] extends [never]
-    ? unknown
-    : I
+/** The input that callers of a command pass. It is `unknown` if the command does not declare one. */
+export type InputOf<Command> = Command extends (
+  state: never,
+  input: infer I,
+  tx: never,
+  types: infer Types,
+) => unknown
+  ? NonNullable<Types> extends { readonly input: infer Given }
+    ? Given
+    : [I] extends [never]
+      ? unknown
+      : I
   : never;
 
 /** A Standard Schema validator, such as a schema of Zod, Valibot or ArkType. */
@@ -102,7 +118,12 @@ export interface MachineOptions<S extends StateDeclaration, C, Before extends St
   readonly state: S;
   /** The commands. Editing one changes only later calls, and never the stored data. */
   readonly commands: C;
-  /** Synchronous schemas, by command. The calling node validates an input before it sends it. */
+  /**
+   * Names for what this release understands, such as a new field of an input. A call with the option
+   * `requires` fails with TSO_NOT_ACTIVE until every member lists that name.
+   */
+  readonly features?: readonly string[] | undefined;
+  /** Synchronous schemas, by command. Prefer `command`, which keeps a schema with its command. */
   readonly inputs?: { readonly [Name in keyof C]?: InputSchema<InputOf<C[Name]>> } | undefined;
   /** The version of this definition. It must be above that of `previous`. @defaultValue 1 */
   readonly version?: number | undefined;
@@ -131,7 +152,11 @@ export type RunCommand = (state: Tables, input: unknown, tx: Transaction) => unk
 /** The limit for the numbers of tables and commands, and for the length of their names. */
 export const NAMES_MAX = 256;
 const NAME = /^[A-Za-z][\w$]{0,63}$/;
-const OPTIONS = ["state", "commands", "inputs", "version", "previous", "migrate"];
+const FEATURE = /^[\w.-]{1,64}$/;
+const OPTIONS = ["state", "commands", "features", "inputs", "version", "previous", "migrate"];
+
+/** The functions to which any definition has given a schema in `inputs`. */
+export const validatedCommands = new WeakSet<RunCommand>();
 
 /** A validated definition, without its types. */
 export class Definition implements Machine {
@@ -139,6 +164,9 @@ export class Definition implements Machine {
   readonly state: StateDeclaration;
   readonly commands: Readonly<Record<string, RunCommand>>;
   readonly inputs: Readonly<Record<string, InputSchema | undefined>>;
+  readonly features: readonly string[];
+  /** The commands and features, under the names by which they are activated. */
+  readonly provided: readonly string[];
   readonly previous: Definition | undefined;
   readonly migrate: ((state: Tables, previous: Tables) => unknown) | undefined;
 
@@ -147,7 +175,15 @@ export class Definition implements Machine {
     const unknown = Object.keys(options ?? {}).find((name) => !OPTIONS.includes(name));
     if (unknown !== undefined)
       throw invalidOption(`defineMachine has no option ${unknown}. It has ${OPTIONS.join(", ")}`);
-    const { state, commands, inputs = {}, version = 1, previous, migrate } = options ?? {};
+    const {
+      state,
+      commands,
+      features = [],
+      inputs = {},
+      version = 1,
+      previous,
+      migrate,
+    } = options ?? {};
     this.state = checkNamed("state", state, "a table()", (each) => each?.kind === "table");
     this.commands = checkNamed("commands", commands, "a synchronous function", isSynchronous);
     this.inputs = checkNamed(
@@ -156,6 +192,24 @@ export class Definition implements Machine {
       "a Standard Schema for one of the commands",
       (schema, name) => name in this.commands && schema?.["~standard"] !== undefined,
     );
+    for (const [name, run] of Object.entries(this.commands))
+      if (name in this.inputs) validatedCommands.add(run);
+    if (
+      !Array.isArray(features) ||
+      !features.every((each) => typeof each === "string" && FEATURE.test(each))
+    )
+      throw invalidOption(
+        `features is ${inspect(features)}, but must list names of 1 to 64 letters, digits, "_", "." or "-"`,
+      );
+    this.features = [...new Set(features)];
+    this.provided = [
+      ...Object.keys(this.commands),
+      ...this.features.map((each) => FEATURE_MARK + each),
+    ];
+    if (this.provided.length > NAMES_MAX)
+      throw invalidOption(
+        `there are ${this.provided.length} commands and features, but the limit is ${NAMES_MAX}`,
+      );
     if (previous !== undefined && !(previous instanceof Definition))
       throw invalidOption(`previous is ${kindOf(previous)}, but must come from defineMachine`);
     const from = (previous?.version ?? 0) + 1;
@@ -223,6 +277,6 @@ function checkNamed<T>(
   return Object.freeze(Object.assign(Object.create(null), named));
 }
 
-function isSynchronous(run: unknown): boolean {
+export function isSynchronous(run: unknown): boolean {
   return typeof run === "function" && !types.isAsyncFunction(run);
 }

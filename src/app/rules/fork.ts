@@ -3,6 +3,8 @@ import { OracleDraft, type OracleState } from "../../oracle/rules/state.ts";
 import { timestamp } from "../../oracle/rules/timestamp.ts";
 import type { Definition } from "./definition.ts";
 import type { Batch, Call } from "./entries.ts";
+import { commandOf, listNeeded } from "./features.ts";
+import { measureGrowth, type Quota, SEQUENCE_BYTES } from "./quota.ts";
 import type { BatchEffects, CallEffects, Round } from "./round.ts";
 import type { Rows } from "./rows.ts";
 import { admitBatch, admitCall, type Failure, type Session, sizeOfResult } from "./sessions.ts";
@@ -23,6 +25,9 @@ export interface ForkParts {
   /** Whether the round has used up its time. */
   readonly isLate: () => boolean;
   readonly findWriteLimit: () => number;
+  readonly quota: Quota;
+  /** The wall clock, in ms since 1970. */
+  readonly nowMs: number;
 }
 
 /** A round ends after the call with which its effects reach this size. */
@@ -73,29 +78,35 @@ export class Fork {
   }
 
   #runCall(call: Call): CallEffects {
-    const { name, definition, state, enter, findWriteLimit } = this.#parts;
-    const { serial, command } = call;
+    const { name, definition, state, enter, findWriteLimit, quota, nowMs } = this.#parts;
+    const { serial } = call;
+    const command = commandOf(call.command);
     const stamp = timestamp(this.#parts.timestamp + BigInt(this.#calls++));
     const skip = (result: Failure): CallEffects => ({
-      ...{ serial, command, timestamp: stamp, result },
+      ...{ serial, command, timestamp: stamp, nowMs, result },
       ...{ isRepeatable: false, numbers: [], writes: NO_WRITES },
     });
-    if (!state.active.commands.includes(command) || !(command in definition.commands))
-      return skip(createInactive(name, command));
+    const isActive = (each: string) =>
+      state.active.commands.includes(each) && definition.provided.includes(each);
+    if (!(command in definition.commands) || !listNeeded(call.command).every(isActive))
+      return skip(createInactive(name, call.command));
     const stopped = enter(call);
     if (stopped !== undefined) return skip(toFailure(command, stopped.error));
 
     const recorder = new WriteSet(findWriteLimit);
-    const context = { definition, tables: this.#tables, oracle: this.#oracle, recorder };
+    const context = { definition, tables: this.#tables, oracle: this.#oracle, recorder, nowMs };
     const { result, isRepeatable, numbers, sequences, tables } = runCommand(context, call, stamp);
     for (const { key } of sequences) this.#keys.add(key);
     let writes = NO_WRITES;
     if (result.type === "returned") {
+      const created = sequences.filter(({ key }) => this.#oracle.sequence(key) === undefined);
+      const full = quota(measureGrowth(this.#tables, tables) + created.length * SEQUENCE_BYTES);
+      if (full !== undefined) return skip(toFailure(command, full));
       writes = recorder.encode();
       for (const [table, rows] of tables) this.#tables.set(table, rows);
       for (const change of sequences) this.#oracle.change(change);
     }
     this.#bytes += writes.length + sizeOfResult(result);
-    return { serial, command, timestamp: stamp, result, isRepeatable, numbers, writes };
+    return { serial, command, timestamp: stamp, nowMs, result, isRepeatable, numbers, writes };
   }
 }

@@ -21,13 +21,15 @@ const TUPLE_LENGTH_MAX = 16;
 const AFTER_EVERY_SUFFIX = "\uffff".repeat(STRING_LENGTH_MAX + 1);
 
 export function compareKeys(a: Position, b: Position): number {
+  if (typeof a === "string" && typeof b === "string") return a < b ? -1 : a === b ? 0 : 1;
   if (typeof a === "object" && typeof b === "object") {
-    for (const [index, part] of a.entries()) {
+    for (let index = 0; ; index++) {
+      const part = a[index];
       const other = b[index];
-      const order = other === undefined ? 1 : compareKeys(part, other);
+      if (part === undefined || other === undefined) return a.length - b.length;
+      const order = compareKeys(part, other);
       if (order !== 0) return order;
     }
-    return a.length - b.length;
   }
   return rankOf(a) - rankOf(b) || (a < b ? -1 : a > b ? 1 : 0);
 }
@@ -48,7 +50,7 @@ export function endOfPrefix(prefix: string | readonly KeyPart[]): Position {
 export function toKey(table: string, key: unknown): Key {
   if (!Array.isArray(key)) return toKeyPart(table, key);
   if (key.length > TUPLE_LENGTH_MAX) throw invalidKey(table, `a tuple of ${key.length} elements`);
-  return Object.freeze(Array.from(key, (part) => toKeyPart(table, part)));
+  return Object.freeze([...key].map((part) => toKeyPart(table, part)));
 }
 
 /** @throws OracleError TSO_WRONG_FORMAT */

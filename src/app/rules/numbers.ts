@@ -47,9 +47,13 @@ export class Numbers {
     if (typeof granted === "bigint") return granted;
     if (typeof count !== "number") throw new OracleError("TSO_INVALID_ARGUMENT", USAGE);
     const isLimit = granted.reason === "key-limit" || granted.reason === "sequence-overflow";
+    const advice =
+      granted.reason === "key-limit"
+        ? ". Raise the option oracle.limits.maxKeys of startNode on every node"
+        : "";
     throw new OracleError(
       isLimit ? "TSO_LIMIT_REACHED" : "TSO_INVALID_ARGUMENT",
-      `sequence ${JSON.stringify(key.slice(0, 200))} was refused: ${formatRefusal(granted)}`,
+      `sequence ${JSON.stringify(key.slice(0, 200))} was refused: ${formatRefusal(granted)}${advice}`,
     );
   }
 

@@ -1,14 +1,13 @@
 /** A round is the effects of the calls that the leader ran together, as the log stores them. */
 import {
   boolean,
-  bytes,
   createCodec,
   list,
   optional,
   record,
-  type Shape,
   text,
   u64,
+  viewedBytes,
   whole,
 } from "../../base/encoding/shape.ts";
 import type { SequenceState } from "../../oracle/rules/state.ts";
@@ -39,6 +38,8 @@ export interface CallEffects {
   readonly serial: number;
   readonly command: string;
   readonly timestamp: bigint;
+  /** The leader's wall clock, in ms since 1970. */
+  readonly nowMs: number;
   readonly result: CallResult;
   /** Whether the call failed with an exception that its node can reproduce without risk. */
   readonly isRepeatable: boolean;
@@ -62,20 +63,15 @@ export const EMPTY_ROUND: Round = { sequences: [], batches: [] };
 
 const sequenceShape = optional(record<SequenceState>({ first: u64, next: u64 }));
 
-/** Decoded as a view, because the rows are copied out of it immediately. */
-const writesShape: Shape<Uint8Array> = {
-  write: bytes.write,
-  read: (raw) => (raw instanceof Uint8Array ? raw : bytes.read(raw)),
-};
-
 const callShape = record<CallEffects>({
   serial: whole(),
   command: text,
   timestamp: u64,
+  nowMs: whole(),
   result: resultShape,
   isRepeatable: boolean,
   numbers: list(record<Allocated>({ key: text, start: u64, count: whole() })),
-  writes: writesShape,
+  writes: viewedBytes,
 });
 
 export const roundCodec = createCodec(
@@ -95,7 +91,7 @@ export const roundCodec = createCodec(
     activation: optional(
       record<Activation>({
         to: capabilitiesShape,
-        migration: optional(record<Migration>({ tables: list(text), writes: writesShape })),
+        migration: optional(record<Migration>({ tables: list(text), writes: viewedBytes })),
       }),
     ),
   }),

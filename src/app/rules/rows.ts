@@ -1,33 +1,90 @@
 /** The rows of a table, as they are kept in memory. */
 import sortedBtree from "sorted-btree";
-import { compareKeys, type Key, type Position } from "./keys.ts";
+import { compareKeys, type Position } from "./keys.ts";
 
 // Node imports this CommonJS package as its `exports` object, and some bundlers as the class.
 const BTree = "default" in sortedBtree ? sortedBtree.default : sortedBtree;
 
 type Pair = [key: Position, row: string];
 
-/**
- * A B-tree of encoded rows. They are Latin-1 strings, which are immutable and much smaller than
- * typed arrays. The package's own types are not used, because they depend on the module system.
- */
-export interface Rows {
+/** The package's own types are not used, because they depend on the module system. */
+interface Tree {
   readonly size: number;
   get(key: Position): string | undefined;
-  has(key: Position): boolean;
-  set(key: Position, row: string): unknown;
+  /** Returns whether the key is new. */
+  set(key: Position, row: string, overwrite?: boolean): boolean;
   delete(key: Position): unknown;
   entries(lowest?: Position): Iterable<Pair>;
   entriesReversed(highest: Position | undefined, _: undefined, skipHighest: true): Iterable<Pair>;
+  clone(): Tree;
+}
+
+/** The heap of V8's objects in bytes, without their contents. `number` is a mean of 0, 16 and 24. */
+const HEAP = { slot: 24, string: 20, number: 12, tuple: 48, element: 8 };
+
+/**
+ * A B-tree of encoded rows. They are Latin-1 strings, which are immutable and much smaller than
+ * typed arrays.
+ */
+export class Rows {
+  readonly #tree: Tree;
+  #rowBytes = 0;
+  #keyBytes = 0;
+
+  constructor(tree: Tree = new BTree<Position, string>(undefined, compareKeys)) {
+    this.#tree = tree;
+  }
+
+  get size(): number {
+    return this.#tree.size;
+  }
+
+  /** An estimate of the heap that the table occupies. */
+  get bytes(): number {
+    return this.#rowBytes + this.#keyBytes + this.size * (HEAP.slot + HEAP.string);
+  }
+
+  get(key: Position): string | undefined {
+    return this.#tree.get(key);
+  }
+
+  /** Stores a row, or deletes it if `row` is undefined. Returns the row that it replaces. */
+  set(key: Position, row: string | undefined): string | undefined {
+    const isAdded = row !== undefined && this.#tree.set(key, row, false);
+    const before = isAdded ? undefined : this.#tree.get(key);
+    this.#rowBytes += (row?.length ?? 0) - (before?.length ?? 0);
+    if (isAdded) this.#keyBytes += sizeOfKey(key);
+    else if (row !== undefined) this.#tree.set(key, row);
+    else if (this.#tree.delete(key)) this.#keyBytes -= sizeOfKey(key);
+    return before;
+  }
+
+  entries(from?: Position): Iterable<Pair> {
+    return this.#tree.entries(from);
+  }
+
+  entriesReversed(before?: Position): Iterable<Pair> {
+    return this.#tree.entriesReversed(before, undefined, true);
+  }
+
   /** Takes constant time, because the copies share their nodes until they are changed. */
-  clone(): Rows;
+  clone(): Rows {
+    const copy = new Rows(this.#tree.clone());
+    copy.#rowBytes = this.#rowBytes;
+    copy.#keyBytes = this.#keyBytes;
+    return copy;
+  }
+}
+
+/** Equal keys must have equal sizes, so numbers and bigints count the same. */
+function sizeOfKey(key: Position): number {
+  if (typeof key === "string")
+    return HEAP.string + key.length * (/[\u0100-\uffff]/.test(key) ? 2 : 1);
+  if (typeof key !== "object") return HEAP.number;
+  return key.reduce<number>((sum, part) => sum + HEAP.element + sizeOfKey(part), HEAP.tuple);
 }
 
 export type RowsByTable = ReadonlyMap<string, Rows>;
-
-export function createRows(): Rows {
-  return new BTree<Position, string>(undefined, compareKeys);
-}
 
 export function toStoredRow(bytes: Uint8Array): string {
   return Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length).toString("latin1");
@@ -35,12 +92,6 @@ export function toStoredRow(bytes: Uint8Array): string {
 
 export function toRowBytes(stored: string): Uint8Array {
   return Buffer.from(stored, "latin1");
-}
-
-/** Stores a row, or deletes it if `row` is undefined. */
-export function writeRow(rows: Rows, key: Key, row: string | undefined): void {
-  if (row === undefined) rows.delete(key);
-  else rows.set(key, row);
 }
 
 export function cloneTables(tables: RowsByTable): Map<string, Rows> {

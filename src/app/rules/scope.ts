@@ -1,7 +1,7 @@
 /** The tables that one callback receives, for as long as it runs. */
 import { OracleError } from "../../base/errors.ts";
 import type { Key } from "./keys.ts";
-import { createRows, type Rows, type RowsByTable, writeRow } from "./rows.ts";
+import { Rows, type RowsByTable } from "./rows.ts";
 
 /** Receives each effect of a command as it happens. If it throws, the command fails. */
 export interface Recorder {
@@ -10,7 +10,7 @@ export interface Recorder {
   allocate?(key: string, start: bigint, count: number): void;
 }
 
-const NO_ROWS = createRows();
+const NO_ROWS = new Rows();
 
 /**
  * Writes go to clones, so a failed command needs no undo. An undo could not repair a tree after a
@@ -63,7 +63,7 @@ export class Scope {
       const rows = this.changed.get(table) ?? current.clone();
       this.changed.set(table, rows);
       recorder.write(table, key, row);
-      writeRow(rows, key, row);
+      rows.set(key, row);
     });
   }
 

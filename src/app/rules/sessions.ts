@@ -1,20 +1,37 @@
 /** The rules that make a call take effect exactly once. */
-import { bytes, oneOf, record, text, union } from "../../base/encoding/shape.ts";
+import { bytes, oneOf, optional, record, text, union } from "../../base/encoding/shape.ts";
 import type { Batch, SessionId } from "./entries.ts";
 
-const FAILURE_CODES = ["TSO_COMMAND_REFUSED", "TSO_COMMAND_FAILED", "TSO_NOT_ACTIVE"] as const;
+export const FAILURE_CODES = [
+  "TSO_COMMAND_REFUSED",
+  "TSO_COMMAND_FAILED",
+  "TSO_NOT_ACTIVE",
+  "TSO_LIMIT_REACHED",
+] as const;
 
 export interface Failure {
   readonly type: "failed";
   readonly code: (typeof FAILURE_CODES)[number];
   readonly detail: string;
+  /** The encoded options of `tx.refuse`. */
+  readonly refusal?: Uint8Array | undefined;
 }
 
 export type CallResult = { readonly type: "returned"; readonly value: Uint8Array } | Failure;
 
+const plain = { code: oneOf(FAILURE_CODES), detail: text };
+const plainShape = record(plain);
+const refusalShape = record<Omit<Failure, "type">>({ ...plain, refusal: optional(bytes) });
+
+/** The third field is omitted where possible, because snapshots of format 1 do not have it. */
+const failureShape: typeof refusalShape = {
+  write: (failure) => (failure.refusal === undefined ? plainShape : refusalShape).write(failure),
+  read: (raw) => (Array.isArray(raw) && raw.length === 2 ? plainShape : refusalShape).read(raw),
+};
+
 export const resultShape = union<CallResult, "type">("type", {
   returned: [1, record({ value: bytes })],
-  failed: [2, record({ code: oneOf(FAILURE_CODES), detail: text })],
+  failed: [2, failureShape],
 });
 
 /** The calls of the latest start of one node. */
@@ -60,5 +77,7 @@ export function dropResults({ results }: Session, waitingFrom: number): void {
 }
 
 export function sizeOfResult(result: CallResult): number {
-  return result.type === "returned" ? result.value.length : result.detail.length;
+  return result.type === "returned"
+    ? result.value.length
+    : result.detail.length + (result.refusal?.length ?? 0);
 }

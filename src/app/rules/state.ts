@@ -8,12 +8,13 @@ import {
   type Shape,
   text,
   union,
+  viewedBytes,
   whole,
 } from "../../base/encoding/shape.ts";
 import { OracleError } from "../../base/errors.ts";
 import { type Capabilities, capabilitiesShape, type SessionId, sessionIdShape } from "./entries.ts";
 import { decodeKey } from "./keys.ts";
-import { cloneTables, createRows, type Rows, toRowBytes, toStoredRow } from "./rows.ts";
+import { cloneTables, Rows, toRowBytes, toStoredRow } from "./rows.ts";
 import { type CallResult, resultShape, type Session, sizeOfResult } from "./sessions.ts";
 import { encodeValue } from "./values.ts";
 
@@ -68,6 +69,13 @@ export function createState(): MachineState {
   };
 }
 
+/** Returns an estimate of the heap that the state occupies, in bytes. */
+export function sizeOfState({ tables }: Readonly<MachineState>): number {
+  let size = 0;
+  for (const rows of tables.values()) size += rows.bytes;
+  return size;
+}
+
 /** Returns an independent copy. The tables are copied on write, so their size does not matter. */
 export function cloneState(state: MachineState): MachineState {
   return {
@@ -120,7 +128,7 @@ const chunkShape = union<Chunk, "type">("type", {
     3,
     record({ disk: text, results: list(record({ serial: whole(), result: resultShape })) }),
   ],
-  rows: [4, record({ table: text, rows: list(record({ key: bytes, row: bytes })) })],
+  rows: [4, record({ table: text, rows: list(record({ key: viewedBytes, row: viewedBytes })) })],
   progress: [5, record({ revision: whole(), switchedAt: whole() })],
   staged: [6, record({ part: bytes })],
 });
@@ -180,7 +188,7 @@ export function restoreChunk(state: MachineState, encoded: Uint8Array): void {
 
 /** Returns the rows of a table. A table that was never used is empty. */
 export function openRows({ tables }: Pick<MachineState, "tables">, name: string): Rows {
-  const rows = tables.get(name) ?? createRows();
+  const rows = tables.get(name) ?? new Rows();
   tables.set(name, rows);
   return rows;
 }

@@ -13,7 +13,6 @@ import {
   type Round,
   roundCodec,
 } from "./round.ts";
-import { writeRow } from "./rows.ts";
 import { admitCall, dropResults, openSession } from "./sessions.ts";
 import {
   cloneState,
@@ -22,8 +21,15 @@ import {
   type MachineState,
   openRows,
   restoreChunk,
+  sizeOfState,
 } from "./state.ts";
 import { decodeWrites } from "./writes.ts";
+
+/** Both functions receive the size of the state that is being restored, in bytes. */
+interface RestoreLimit {
+  isExceeded(staged: number): boolean;
+  toError(staged: number): Error;
+}
 
 const CHECKS_KEPT = 16;
 const NO_RESULT = new Uint8Array();
@@ -33,6 +39,7 @@ export abstract class StoredMachine implements StateMachine {
   /** The oracle in the same envelope. */
   readonly oracle: OracleMachine;
   #state = createState();
+  restoreLimit: RestoreLimit | undefined;
   /** Called after each entry and each restore. It must not throw. */
   onChange: () => void = () => undefined;
   /** Called for a failed call, while the tables are as that call saw them. It must not throw. */
@@ -73,9 +80,17 @@ export abstract class StoredMachine implements StateMachine {
       this.#state = state;
       this.onChange();
     };
+    // Rows that do not fit are only counted, so that the error can name the memory that they need.
+    let dropped = 0;
     return {
-      write: (chunk) => this.restoreChunk(state, chunk),
+      write: (chunk) => {
+        this.restoreChunk(state, chunk);
+        if (dropped === 0 && !this.restoreLimit?.isExceeded(sizeOfState(state))) return;
+        for (const rows of state.tables.values()) dropped += rows.bytes;
+        state.tables.clear();
+      },
       finish: () => {
+        if (dropped > 0) throw this.restoreLimit?.toError(dropped);
         if (state.active.version !== 0) this.checkVersion(state.active.version);
         return { install, discard };
       },
@@ -139,7 +154,7 @@ export abstract class StoredMachine implements StateMachine {
 
   #write(writes: Uint8Array): void {
     for (const { table, key, row } of decodeWrites(writes))
-      writeRow(openRows(this.#state, table), key, row);
+      openRows(this.#state, table).set(key, row);
   }
 }
 

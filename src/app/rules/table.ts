@@ -70,7 +70,7 @@ export class TableView implements Table<Key, unknown> {
   }
 
   has(key: Key): boolean {
-    return this.#open().has(toKey(this.#name, key));
+    return this.#open().get(toKey(this.#name, key)) !== undefined;
   }
 
   set(key: Key, row: unknown): void {
@@ -104,7 +104,7 @@ export class TableView implements Table<Key, unknown> {
   #scan(range: Range<Key> = {}): [Key, string][] {
     const rows = this.#open();
     const { low, after, high, limit } = resolveRange(this.#name, range);
-    const pairs = range.reverse ? rows.entriesReversed(high, undefined, true) : rows.entries(low);
+    const pairs = range.reverse ? rows.entriesReversed(high) : rows.entries(low);
     const found: [Key, string][] = [];
     for (const [key, stored] of pairs) {
       const isOutside =

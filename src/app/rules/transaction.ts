@@ -7,10 +7,11 @@ import type { OracleState } from "../../oracle/rules/state.ts";
 import { physicalMsOf, type Timestamp } from "../../oracle/rules/timestamp.ts";
 import type { Definition, Tables, Transaction } from "./definition.ts";
 import type { Call } from "./entries.ts";
+import { commandOf } from "./features.ts";
 import { type Allocated, Numbers, type SequenceChange } from "./numbers.ts";
 import type { RowsByTable } from "./rows.ts";
 import { type Recorder, Scope } from "./scope.ts";
-import type { CallResult, Failure } from "./sessions.ts";
+import { type CallResult, FAILURE_CODES, type Failure } from "./sessions.ts";
 import { TableView } from "./table.ts";
 import { decodeValue, encodeValue } from "./values.ts";
 
@@ -19,6 +20,7 @@ export interface CommandContext {
   readonly tables: RowsByTable;
   readonly oracle: OracleState;
   readonly recorder: Recorder;
+  readonly nowMs: number;
 }
 
 /** The caller adopts `tables` and `sequences` only if the command has returned. */
@@ -43,10 +45,11 @@ export const causes = new WeakMap<CallResult, unknown>();
 const DETAIL_LENGTH_MAX = 1_000;
 
 export function runCommand(
-  { definition, tables, oracle, recorder }: CommandContext,
-  { command, input }: Call,
+  { definition, tables, oracle, recorder, nowMs }: CommandContext,
+  { command: called, input }: Call,
   timestamp: Timestamp,
 ): Execution {
+  const command = commandOf(called);
   const run = definition.commands[command];
   invariant(run !== undefined, "only a defined command is run");
   const scope = new Scope(tables, recorder);
@@ -54,10 +57,9 @@ export function runCommand(
   const tx: Transaction = {
     timestamp,
     timeMs: physicalMsOf(timestamp),
+    now: new Date(nowMs),
     nextNumber: (key, options) => numbers.allocate(key, options),
-    refuse: (message) => {
-      throw new OracleError("TSO_COMMAND_REFUSED", String(message));
-    },
+    refuse,
   };
   let result: CallResult;
   try {
@@ -100,6 +102,20 @@ export function runMigration(
   }
 }
 
+function refuse(message: string, options?: OracleError["refusal"]): never {
+  // `forEach(tx.refuse)` passes an index.
+  if (typeof options !== "object" || options === null)
+    throw new OracleError("TSO_COMMAND_REFUSED", String(message));
+  const { code, data, ...others } = options;
+  if ((code !== undefined && typeof code !== "string") || Object.keys(others).length > 0)
+    throw new OracleError(
+      "TSO_INVALID_ARGUMENT",
+      'tx.refuse takes a message and the options code (a string) and data, as in tx.refuse("no such order", { code: "not-found" })',
+    );
+  const refusal = Object(decodeValue(encodeValue("the refusal", { code, data })));
+  throw new OracleError("TSO_COMMAND_REFUSED", String(message), { refusal });
+}
+
 function openTables(definition: Definition, scope: Scope): Tables {
   const tables: Record<string, TableView> = {};
   for (const name in definition.state) tables[name] = new TableView(name, scope);
@@ -123,31 +139,37 @@ export function createInactive(machine: string, command: string): Failure {
 }
 
 export function toFailure(command: string, error: unknown): Failure {
-  const { isRefusal, reason } = inspectThrown(error);
-  const detail = isRefusal ? reason : `${command} was rolled back: ${reason}`;
-  const failure: Failure = {
-    type: "failed",
-    code: isRefusal ? "TSO_COMMAND_REFUSED" : "TSO_COMMAND_FAILED",
-    detail: detail.slice(0, DETAIL_LENGTH_MAX).toWellFormed(),
-  };
+  const found = inspectThrown(error);
+  const prefix = found.code === "TSO_COMMAND_REFUSED" ? "" : `${command} was rolled back: `;
+  const detail = (prefix + found.detail).slice(0, DETAIL_LENGTH_MAX).toWellFormed();
+  const failure: Failure = { type: "failed", ...found, detail };
   causes.set(failure, error);
   return failure;
 }
 
 export function describeThrown(error: unknown): string {
-  return inspectThrown(error).reason;
+  return inspectThrown(error).detail;
 }
 
 /** A command can throw any value, and every operation on an arbitrary object can throw too. */
-function inspectThrown(error: unknown): { readonly isRefusal: boolean; readonly reason: string } {
-  let [isRefusal, reason] = [false, "it threw a value that cannot be converted to a string"];
+function inspectThrown(error: unknown): Omit<Failure, "type"> {
+  const fail = (detail: string, code: Failure["code"] = "TSO_COMMAND_FAILED") => ({
+    code,
+    detail: detail.slice(0, DETAIL_LENGTH_MAX),
+  });
   try {
-    if (error instanceof OracleError)
-      [isRefusal, reason] = [error.code === "TSO_COMMAND_REFUSED", `${error.detail}`];
-    else if (types.isNativeError(error)) reason = `${error.name}: ${error.message}`;
-    else reason = typeof error === "string" ? error : `it threw ${kindOf(error)}`;
+    if (error instanceof OracleError) {
+      const { code, detail, refusal } = error;
+      const failure = fail(
+        `${detail}`,
+        FAILURE_CODES.find((each) => each === code),
+      );
+      if (refusal === undefined) return failure;
+      return { ...failure, refusal: new Uint8Array(encodeValue("the refusal", refusal)) };
+    }
+    if (types.isNativeError(error)) return fail(`${error.name}: ${error.message}`);
+    return fail(typeof error === "string" ? error : `it threw ${kindOf(error)}`);
   } catch {
-    // The default reason applies.
+    return fail("it threw a value that cannot be converted to a string");
   }
-  return { isRefusal, reason: reason.slice(0, DETAIL_LENGTH_MAX) };
 }

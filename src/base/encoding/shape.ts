@@ -150,6 +150,12 @@ export const longBytes: Shape<Uint8Array> = {
       : bytes.read(raw),
 };
 
+/** Bytes, decoded as a view. Use this shape for bytes that are converted immediately. */
+export const viewedBytes: Shape<Uint8Array> = {
+  write: bytes.write,
+  read: (raw) => (raw instanceof Uint8Array ? raw : bytes.read(raw)),
+};
+
 export const epochShape: Shape<Epoch> = {
   write: (value) => {
     const { hi, lo } = epochParts(value);

@@ -1,6 +1,7 @@
 /** Runs a machine without a log, for `checkMachine`. */
 import { inspect } from "node:util";
 import { crc32 } from "node:zlib";
+import { findWriteLimit } from "../../app/heap.ts";
 import { encodeInput } from "../../app/inputs.ts";
 import { DefinedMachine } from "../../app/machine.ts";
 import type { Definition } from "../../app/rules/definition.ts";
@@ -9,7 +10,6 @@ import { Fork } from "../../app/rules/fork.ts";
 import { EMPTY_ROUND, type Round, roundCodec } from "../../app/rules/round.ts";
 import { decodeValue } from "../../app/rules/values.ts";
 import { runIgnoringPromises } from "../../app/started-promises.ts";
-import { findWriteLimit } from "../../app/supervisor.ts";
 import { epoch } from "../../base/epoch.ts";
 import { OracleError } from "../../base/errors.ts";
 import { slot } from "../../base/ids.ts";
@@ -18,7 +18,7 @@ import { envelope } from "../../envelope/envelope.ts";
 import type { AppliedAt, StateMachine } from "../../log.ts";
 import { DEFAULT_LIMITS } from "../../oracle/rules/limits.ts";
 import { OracleMachine } from "../../oracle/rules/machine.ts";
-import { packTimestamp } from "../../oracle/rules/timestamp.ts";
+import { packTimestamp, physicalMsOf } from "../../oracle/rules/timestamp.ts";
 import { START_MS } from "./environment.ts";
 
 /** A call of a defined machine, or a command of a hand-written one under the name `apply`. */
@@ -98,6 +98,7 @@ export function createDefined(definition: Definition): Replica {
       const fork = new Fork({
         ...{ name: machine.name, definition, state: machine.state, oracle: oracle.state },
         ...{ timestamp, enter: () => undefined, isLate: () => false, findWriteLimit },
+        ...{ quota: () => undefined, nowMs: physicalMsOf(timestamp) },
       });
       const { promises } = runIgnoringPromises(() => fork.run(batch));
       const round = fork.finish();

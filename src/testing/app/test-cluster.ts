@@ -19,7 +19,7 @@ export type TestRelease<M extends Machines> = M | (() => M);
 /** The options of {@link TestCluster.start}. */
 export interface TestClusterOptions<M extends Machines>
   extends SimulatedOptions,
-    Pick<NodeOptions, "deadlineMs" | "logger" | "replication"> {
+    Pick<NodeOptions, "deadlineMs" | "logger" | "maxStateBytes" | "replication"> {
   readonly machines: TestRelease<M>;
   /** @defaultValue an election timeout of one second, and a snapshot every 200 entries */
   readonly core?: NodeOptions["core"];
@@ -60,6 +60,7 @@ export class TestCluster<M extends Machines> extends SimulatedCluster<AppNode<M>
       core: true,
       deadlineMs: true,
       logger: true,
+      maxStateBytes: true,
       replication: true,
       partBytes: true,
       isDiskLow: true,
@@ -122,6 +123,7 @@ export class TestCluster<M extends Machines> extends SimulatedCluster<AppNode<M>
         ...(founders.includes(id) ? { id, peers, init: true } : { join }),
         ...{ directory: DIRECTORY, deadlineMs, logger, replication },
         machines: (typeof release === "function" ? release() : release) as M,
+        maxStateBytes: this.#options.maxStateBytes,
         core: { ...CORE, ...core },
         oracle: { ...SHORT_WINDOWS, clock },
       },

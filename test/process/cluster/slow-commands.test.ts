@@ -65,7 +65,7 @@ test("the event loop runs between the slow commands of a burst", async () => {
 
 test("writes that would exhaust the heap fail their call", async () => {
   const { outcomes } = await call(await findNode("follower"), "flood");
-  expect(outcomes[0]).toMatch(/^TSO_COMMAND_FAILED.*flood.*heap/);
+  expect(outcomes[0]).toMatch(/^TSO_LIMIT_REACHED.*flood.*heap/);
   await expectAllServeWithoutRows();
 });
 

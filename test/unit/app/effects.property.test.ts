@@ -59,7 +59,7 @@ function predict(model: Model, orders: readonly Order[], timestamp: bigint) {
   const { rows, sequences } = after;
   after.applied += orders.length;
   after.results = orders.map(({ key, row, action }, index) => {
-    if (!sequences.has(key) && sequences.size === MAX_KEYS) return "TSO_COMMAND_FAILED";
+    if (!sequences.has(key) && sequences.size === MAX_KEYS) return "TSO_LIMIT_REACHED";
     touched.add(key);
     if (action === "refuse") return "TSO_COMMAND_REFUSED";
     const { first, next } = sequences.get(key) ?? { first: 5n, next: 5n };
@@ -142,6 +142,8 @@ property(
     for (const [position, { orders, delivery, rival, parts, restoresAt }] of steps.entries()) {
       const [base, timestamp] = [leader.state.revision, BigInt(100 * position + 1)];
       const fork = new Fork({
+        quota: () => undefined,
+        nowMs: 1_798_000_000_000,
         ...{ name: "m", definition, state: leader.state, oracle: leader.oracle.state, timestamp },
         ...{ enter: () => undefined, isLate: () => false, findWriteLimit: () => 0 },
       });

@@ -2,7 +2,7 @@
 import fc from "fast-check";
 import { expect, test } from "vitest";
 import { compareKeys, type Key } from "../../../src/app/rules/keys.ts";
-import { createRows, type RowsByTable, writeRow } from "../../../src/app/rules/rows.ts";
+import { Rows, type RowsByTable } from "../../../src/app/rules/rows.ts";
 import { Scope } from "../../../src/app/rules/scope.ts";
 import { TableView } from "../../../src/app/rules/table.ts";
 import { decodeValue, encodeValue } from "../../../src/app/rules/values.ts";
@@ -93,8 +93,8 @@ property(
     };
     const { tables, logged } = write(new Map(), kept);
     write(tables, undone);
-    const replica = createRows();
-    for (const each of decodeWrites(logged)) writeRow(replica, each.key, each.row);
+    const replica = new Rows();
+    for (const each of decodeWrites(logged)) replica.set(each.key, each.row);
 
     const model = kept
       .filter(
@@ -103,6 +103,11 @@ property(
       .filter(([, row]) => row !== undefined)
       .sort(([a], [b]) => compareKeys(a, b));
     expect(new TableView("t", new Scope(new Map([["t", replica]]))).entries()).toEqual(model);
+    const rebuilt = new Rows();
+    for (const pair of replica.entries()) rebuilt.set(...pair);
+    expect(tables.get("t")?.bytes ?? 0, "the size does not depend on the history").toBe(
+      rebuilt.bytes,
+    );
     for (const each of [{}, ...ranges] as typeof ranges) {
       const { from, after, before, prefix, reverse, limit } = each;
       const matching = model.filter(

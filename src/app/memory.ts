@@ -1,0 +1,120 @@
+/** Keeps the state of all machines within the memory of the smallest member. Sizes are in bytes. */
+import { OracleError } from "../base/errors.ts";
+import type { Logger } from "../base/logger.ts";
+import { findHeapLimit, isHeapExhausted } from "./heap.ts";
+import type { DefinedMachine } from "./machine.ts";
+import type { MemoryLimits } from "./messages.ts";
+import { type Quota, SEQUENCE_BYTES } from "./rules/quota.ts";
+import { sizeOfState } from "./rules/state.ts";
+
+/** The size of an application's state and its limits, in bytes. */
+export interface MemoryStatus {
+  /** The estimated memory of all tables and sequences. */
+  readonly stateBytes: number;
+  /** The size from which the nodes warn, normally because a second copy would not fit. */
+  readonly warningBytes: number;
+  /** The size above which commands cannot grow the state. It is the lowest of all members. */
+  readonly maxStateBytes: number;
+}
+
+const MIB = 1024 * 1024;
+/** The heap that the library and the calls in flight need. */
+const RESERVED_BYTES = 32 * MIB;
+/** The share of the remaining heap that the state may fill. Garbage collection needs the rest. */
+const STATE_SHARE = 0.75;
+const WARNING_SHARE = 0.8;
+const ADVICE =
+  "Delete rows, or give every node more memory (--max-old-space-size and any container limit), and raise maxStateBytes if you have set it";
+
+export class Memory {
+  /** The limits of this process. */
+  readonly own: MemoryLimits;
+  /** Returns the limits that the members have reported. */
+  findReported: () => readonly MemoryLimits[] = () => [];
+  readonly #machines: readonly DefinedMachine[];
+  readonly #logger: Logger;
+  #isWarned = false;
+
+  constructor(
+    machines: readonly DefinedMachine[],
+    maxStateBytes: number | undefined,
+    logger: Logger,
+  ) {
+    const heap = findHeapLimit();
+    const fitting = Math.floor(STATE_SHARE * Math.max(heap - RESERVED_BYTES, heap / 4));
+    const max = maxStateBytes ?? fitting;
+    this.own = {
+      maxStateBytes: max,
+      warningBytes: Math.floor(Math.min(fitting / 2, WARNING_SHARE * max)),
+    };
+    this.#machines = machines;
+    this.#logger = logger;
+    for (const machine of machines)
+      machine.restoreLimit = {
+        // Garbage alone can exceed a container's share, because V8 does not know that limit.
+        isExceeded: (staged) =>
+          this.#stateBytes + machines.length * staged > fitting && isHeapExhausted(heap),
+        toError: (staged) => this.#toRestoreError(machine.name, staged, heap),
+      };
+  }
+
+  status(): MemoryStatus {
+    const all = [this.own, ...this.findReported()];
+    return {
+      stateBytes: this.#stateBytes,
+      warningBytes: Math.min(...all.map((each) => each.warningBytes)),
+      maxStateBytes: Math.min(...all.map((each) => each.maxStateBytes)),
+    };
+  }
+
+  get problem(): string | undefined {
+    const { stateBytes, warningBytes, maxStateBytes } = this.status();
+    if (stateBytes < warningBytes) return undefined;
+    const risk =
+      warningBytes < Math.floor(WARNING_SHARE * maxStateBytes)
+        ? `Above ${formatMib(warningBytes)}, a member that falls behind may have no room for a snapshot. `
+        : "";
+    return `the state uses ${formatMib(stateBytes)} of memory, and commands cannot grow it beyond ${formatMib(maxStateBytes)}. ${risk}${ADVICE}`;
+  }
+
+  /** Returns the quota for one round. */
+  createQuota(): Quota {
+    let { stateBytes, maxStateBytes } = this.status();
+    return (growth) => {
+      if (growth > 0 && stateBytes + growth > maxStateBytes)
+        return new OracleError(
+          "TSO_LIMIT_REACHED",
+          `it would grow the state to ${stateBytes + growth} bytes of memory, but maxStateBytes is ${maxStateBytes}. ${ADVICE}`,
+        );
+      stateBytes += growth;
+      return undefined;
+    };
+  }
+
+  runUpkeep(): void {
+    const { problem } = this;
+    if (problem !== undefined && !this.#isWarned)
+      this.#logger.warn({ event: "state-large", ...this.status() }, problem);
+    this.#isWarned = problem !== undefined;
+  }
+
+  get #stateBytes(): number {
+    const sequences = SEQUENCE_BYTES * (this.#machines[0]?.oracle.state.sequenceCount ?? 0);
+    return this.#machines.reduce((sum, { state }) => sum + sizeOfState(state), sequences);
+  }
+
+  #toRestoreError(machine: string, staged: number, heap: number): OracleError {
+    const needed = Math.max(
+      (this.#stateBytes + staged) / STATE_SHARE + RESERVED_BYTES,
+      heap + staged / 2,
+    );
+    return new OracleError(
+      "TSO_LIMIT_REACHED",
+      `a snapshot of machine ${machine} needs ${formatMib(staged)} of memory in addition to the ${formatMib(this.#stateBytes)} of the current state, but the heap is limited to ${formatMib(heap)}. The data is intact: restart this node with --max-old-space-size=${Math.ceil(needed / MIB)} or more, and raise any container limit accordingly`,
+    );
+  }
+}
+
+function formatMib(bytes: number): string {
+  return bytes < MIB ? `${bytes} bytes` : `${(bytes / MIB).toFixed(1)} MiB`;
+}

@@ -122,9 +122,21 @@ export function isAccessError(error: unknown): error is OracleError & {
   );
 }
 
+/** Whether `value` is an error from any realm. Under Jest, Node's own errors are from another. */
+export function isError(value: unknown): value is Error {
+  if (value instanceof Error) return true;
+  const tag = Object.prototype.toString.call(value);
+  return tag === "[object Error]" || tag === "[object DOMException]";
+}
+
+/** Whether `value` is an `AggregateError` from any realm. */
+export function isAggregateError(value: unknown): value is AggregateError {
+  return isError(value) && "errors" in value && Array.isArray(value.errors);
+}
+
 /** Returns the message of any thrown value. */
 export function messageOf(error: unknown): string {
-  return error instanceof Error ? error.message : String(error);
+  return isError(error) ? error.message : String(error);
 }
 
 /** Creates an invalid-option error. `message` should state the option, its value and the limit. */

@@ -2,7 +2,7 @@
  * Validates the arguments of sequence and lease calls before anything is sent. The bounds are the
  * highest that a server can be configured to allow, so a server may enforce lower ones.
  */
-import { encodeUtf8 } from "../base/encoding/bytes.ts";
+import { encodeUtf8, isBytes } from "../base/encoding/bytes.ts";
 import { U64_MAX } from "../base/encoding/u64.ts";
 import { OracleError } from "../base/errors.ts";
 import { integerArgument } from "../base/options.ts";
@@ -55,7 +55,7 @@ export function checkBatch(requests: readonly BlockRequest[]): void {
  * @throws OracleError TSO_INVALID_ARGUMENT if the type, encoding or length is invalid.
  */
 export function encodeHolder(holder: string | Uint8Array): Uint8Array {
-  if (typeof holder !== "string" && !(holder instanceof Uint8Array))
+  if (typeof holder !== "string" && !isBytes(holder))
     throw invalid(`holder ${holder} must be a string or a Uint8Array`);
   if (typeof holder === "string") checkWellFormed("holder", holder);
   const bytes = typeof holder === "string" ? encodeUtf8(holder) : holder;

@@ -1,3 +1,4 @@
+import { types } from "node:util";
 import { messageOf } from "../base/errors.ts";
 import type { LogFields, Logger } from "../base/logger.ts";
 
@@ -68,7 +69,7 @@ export function guardedMetrics(metrics: ClientMetrics | undefined, logger: Logge
     for (const call of calls) {
       try {
         const result: unknown = active === undefined ? undefined : call(active);
-        if (result instanceof Promise) result.catch(onFailure);
+        if (types.isPromise(result)) result.catch(onFailure);
       } catch (error) {
         onFailure(error); // the application's code can throw anything
       }

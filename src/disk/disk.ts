@@ -1,4 +1,4 @@
-import type { OracleError } from "../base/errors.ts";
+import { isError, type OracleError } from "../base/errors.ts";
 import { isSystemFile } from "./foreign-files.ts";
 
 /**
@@ -94,7 +94,7 @@ export const LOCK_NAME = "LOCK";
 
 /** Whether `error` is a system error with this `code`, such as ENOENT. */
 export function isErrno(error: unknown, code: string): boolean {
-  return error instanceof Error && "code" in error && error.code === code;
+  return isError(error) && "code" in error && error.code === code;
 }
 
 /** Returns the sorted names in a directory without system files, or none if it does not exist. */

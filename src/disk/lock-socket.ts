@@ -4,7 +4,7 @@ import { unlinkSync } from "node:fs";
 import { chmod, readdir, readFile, rename, unlink } from "node:fs/promises";
 import { connect, createServer, type Server } from "node:net";
 import { basename, dirname, join } from "node:path";
-import { OracleError } from "../base/errors.ts";
+import { isError, OracleError } from "../base/errors.ts";
 import { isErrno } from "./disk.ts";
 
 /**
@@ -176,7 +176,7 @@ function newName(boot: string): string {
 }
 
 function reasonOf(error: unknown): string {
-  return error instanceof Error && "code" in error ? String(error.code) : String(error);
+  return isError(error) && "code" in error ? String(error.code) : String(error);
 }
 
 export function listen(server: Server, path: string): Promise<void> {

@@ -1,6 +1,7 @@
 /** Reports how many file descriptors this process has open and may open. */
 import { readdirSync, readFileSync, statSync } from "node:fs";
 import { readdir } from "node:fs/promises";
+import { isError } from "../base/errors.ts";
 
 export interface DescriptorRoom {
   /** Maximum number of open descriptors for this process. */
@@ -78,7 +79,7 @@ function countListed(names: readonly string[]): number {
 }
 
 function roomAfter(error: unknown): DescriptorRoom | undefined {
-  const isFull = error instanceof Error && "code" in error && error.code === "EMFILE";
+  const isFull = isError(error) && "code" in error && error.code === "EMFILE";
   return isFull && limit !== undefined ? { limit, open: limit } : undefined;
 }
 

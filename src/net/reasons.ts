@@ -1,5 +1,7 @@
 /** Describes a connection failure in readable form, with the system's error code. */
 
+import { isAggregateError } from "../base/errors.ts";
+
 const UNTRUSTED = "its certificate is not signed by a trusted CA";
 const NO_TLS = "it does not speak TLS";
 const NO_HTTP2 = "it does not speak HTTP/2 over TLS";
@@ -88,7 +90,7 @@ function advise(
 
 function describe(error: Error): string {
   // A host name can have several addresses, and each attempted address has an error.
-  if (error instanceof AggregateError)
+  if (isAggregateError(error))
     return error.errors
       .map((each: Error) => `${readStringProperty(each, "address")}: ${reasonOf(each)}`)
       .join("; ");

@@ -50,7 +50,9 @@ function isSurrogate(unit: number): boolean {
 
 /** Whether `value` is a `Uint8Array` from any realm. Some test runners use several realms. */
 export function isBytes(value: unknown): value is Uint8Array {
-  return value instanceof Uint8Array || tagOf(value) === "Uint8Array";
+  return (
+    value instanceof Uint8Array || (ArrayBuffer.isView(value) && tagOf(value) === "Uint8Array")
+  );
 }
 
 /** The kind of a value, for error messages: "a Promise", "undefined". */

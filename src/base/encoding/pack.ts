@@ -3,6 +3,7 @@
  * not copied.
  */
 import { invariant } from "../invariant.ts";
+import { isBytes } from "./bytes.ts";
 import { type Pieces, PiecesWriter } from "./pieces.ts";
 
 /** Receives big-endian integers, and keeps the low bits of each. */
@@ -29,7 +30,7 @@ function write(out: PiecesWriter, value: unknown): void {
   if (typeof value === "boolean") return out.uint8(value ? 0xc3 : 0xc2);
   if (value instanceof Packed) return out.pieces(value.pieces);
   if (typeof value === "bigint") return writeBigint(out, value);
-  if (value instanceof Uint8Array) {
+  if (isBytes(value)) {
     writeHead(out, value.length, BYTES);
     return out.bytes(value);
   }

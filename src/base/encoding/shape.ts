@@ -119,8 +119,7 @@ export const text: Shape<string> = {
       ? encodeUtf8(value)
       : fail("well-formed text", value),
   read: (raw) =>
-    (raw instanceof Uint8Array ? decodeUtf8Strict(raw) : undefined) ??
-    fail("well-formed text", raw),
+    (isBytes(raw) ? decodeUtf8Strict(raw) : undefined) ?? fail("well-formed text", raw),
 };
 
 /**
@@ -130,12 +129,8 @@ export const text: Shape<string> = {
  */
 export const bytes: Shape<Uint8Array> = {
   write: (value: unknown) =>
-    value instanceof Uint8Array
-      ? value
-      : isBytes(value)
-        ? new Uint8Array(value)
-        : fail("bytes", value),
-  read: (raw) => (raw instanceof Uint8Array ? new Uint8Array(raw) : fail("bytes", raw)),
+    isBytes(value) ? value : isBytes(value) ? new Uint8Array(value) : fail("bytes", value),
+  read: (raw) => (isBytes(raw) ? new Uint8Array(raw) : fail("bytes", raw)),
 };
 
 /**
@@ -145,7 +140,7 @@ export const bytes: Shape<Uint8Array> = {
 export const longBytes: Shape<Uint8Array> = {
   write: bytes.write,
   read: (raw) =>
-    raw instanceof Uint8Array && 2 * raw.length >= raw.buffer.byteLength
+    isBytes(raw) && 2 * raw.length >= raw.buffer.byteLength
       ? new Uint8Array(raw.buffer, raw.byteOffset, raw.length)
       : bytes.read(raw),
 };
@@ -153,7 +148,7 @@ export const longBytes: Shape<Uint8Array> = {
 /** Bytes, decoded as a view. Use this shape for bytes that are converted immediately. */
 export const viewedBytes: Shape<Uint8Array> = {
   write: bytes.write,
-  read: (raw) => (raw instanceof Uint8Array ? raw : bytes.read(raw)),
+  read: (raw) => (isBytes(raw) ? raw : bytes.read(raw)),
 };
 
 export const epochShape: Shape<Epoch> = {
@@ -308,7 +303,7 @@ function fail(expected: string, raw: unknown): never {
 
 function describe(raw: unknown): string {
   if (Array.isArray(raw)) return `a list of ${raw.length}`;
-  if (raw instanceof Uint8Array) return `${raw.length} bytes`;
+  if (isBytes(raw)) return `${raw.length} bytes`;
   if (typeof raw === "string") return JSON.stringify(raw.slice(0, 40));
   return typeof raw === "object" && raw !== null ? "an object" : String(raw);
 }

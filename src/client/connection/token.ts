@@ -1,5 +1,7 @@
 /** The client's bearer token: its validation, and the endpoints that may receive it. */
-import { invalidOption } from "../../base/errors.ts";
+
+import { types } from "node:util";
+import { invalidOption, isError } from "../../base/errors.ts";
 import type { Field } from "../../grpc/core/service.ts";
 import type { Endpoint } from "../../net/endpoint.ts";
 import { bareHost } from "../../net/host.ts";
@@ -19,7 +21,7 @@ const FORM = /^[A-Za-z0-9._~+/-]+=*$/;
  */
 export function parseToken(source: string, value: unknown): string {
   if (typeof value !== "string") {
-    const kind = value instanceof Promise ? "a promise" : value === null ? "null" : typeof value;
+    const kind = types.isPromise(value) ? "a promise" : value === null ? "null" : typeof value;
     throw invalidOption(`${source} must be a string, not ${kind}`);
   }
   const token = value.trim();
@@ -81,11 +83,11 @@ function callSource(source: () => unknown): unknown {
   try {
     const token = source();
     // An async function is refused, and its rejection must not end the process.
-    if (token instanceof Promise) token.catch(() => undefined);
+    if (types.isPromise(token)) token.catch(() => undefined);
     return token;
   } catch (error) {
     // The message is omitted, because it may quote the token, as those of `JSON.parse` do.
-    const kind = error instanceof Error ? ("code" in error ? error.code : error.name) : "a value";
+    const kind = isError(error) ? ("code" in error ? error.code : error.name) : "a value";
     throw invalidOption(`the token function threw ${String(kind)}`);
   }
 }

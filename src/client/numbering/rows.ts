@@ -1,5 +1,5 @@
 /** Validates the application's rows, and converts the values that database drivers return. */
-import { inspect } from "node:util";
+import { inspect, types } from "node:util";
 import { checkBlock, invalid } from "../arguments.ts";
 import { resolveClaim } from "../sequences/options.ts";
 
@@ -118,7 +118,7 @@ function readCreatedAt(row: PendingRow): number {
 }
 
 function toMs(value: unknown): number {
-  if (value instanceof Date) return value.getTime();
+  if (types.isDate(value)) return value.getTime();
   if (!["string", "number", "bigint"].includes(typeof value)) return Number.NaN;
   const text = String(value);
   if (/^\d+(\.\d+)?$/.test(text))

@@ -1,3 +1,4 @@
+import { isError } from "../../base/errors.ts";
 import { Status } from "./status.ts";
 
 /**
@@ -174,7 +175,7 @@ export class MessageReader {
     try {
       plain = decompress(message, messageMax);
     } catch (error) {
-      if (error instanceof RangeError) return tooLarge(undefined, messageMax);
+      if (isError(error) && error.name === "RangeError") return tooLarge(undefined, messageMax);
       return { code: Status.INTERNAL, details: "a compressed message that is damaged" };
     }
     onMessage(plain);

@@ -1,5 +1,5 @@
 import { EPOCH_ZERO, type Epoch, epoch } from "../../base/epoch.ts";
-import { OracleError } from "../../base/errors.ts";
+import { isError, OracleError } from "../../base/errors.ts";
 import { Watched } from "../../base/watched.ts";
 import { warnOfUnknownOptions } from "../../unknown-options.ts";
 import type { ConsensusDriver, FencedStore, ServedLeadership, Submitted } from "../driver.ts";
@@ -146,7 +146,7 @@ class MemoryStore implements FencedStore {
 
   async commit(changes: readonly OracleChange[], epoch: Epoch): Promise<"committed" | "fenced"> {
     const step = (await this.steps.shift()) ?? "committed";
-    if (step instanceof Error) throw step;
+    if (isError(step)) throw step;
     if (step === "fenced" || epoch !== this.#fence) return "fenced";
     for (const change of changes) this.#tables.change(change);
     this.commits += 1;

@@ -1,5 +1,5 @@
 import type { Epoch } from "../../base/epoch.ts";
-import { messageOf, OracleError } from "../../base/errors.ts";
+import { isError, messageOf, OracleError } from "../../base/errors.ts";
 import type { NodeId } from "../../base/ids.ts";
 import type { DiskReadings } from "../../base/measures.ts";
 import { realTimers, type ServerTimers } from "../../timers.ts";
@@ -297,7 +297,7 @@ class StoreDriver implements ConsensusDriver {
       } catch (error) {
         // Only a bug can throw here. The leadership subscriber receives the error, and every
         // waiting call receives an unknown outcome.
-        this.#fail(error instanceof Error ? error : new Error(messageOf(error)));
+        this.#fail(isError(error) ? error : new Error(messageOf(error)));
         settleAll(waiting.splice(0), {
           type: "unknown",
           reason: "storage",

@@ -4,6 +4,8 @@
  * checkpoint without the earlier inputs. A checkpoint shares immutable values with the replica,
  * such as entries, images and ballots.
  */
+
+import { isBytes } from "../../base/encoding/bytes.ts";
 import { slot } from "../../base/ids.ts";
 import type { Prng } from "../../base/prng.ts";
 import type { Recovered } from "./model/effects.ts";
@@ -118,6 +120,6 @@ export function isImmutable(value: object): boolean {
     "prio" in value ||
     "decidedOrigin" in value ||
     "sha256" in value ||
-    value instanceof Uint8Array
+    isBytes(value)
   );
 }

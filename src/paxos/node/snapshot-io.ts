@@ -1,6 +1,6 @@
 /** Helpers shared by the code that takes, receives and loads snapshots. */
 import { setImmediate as nextTurn, setTimeout as pause } from "node:timers/promises";
-import { messageOf } from "../../base/errors.ts";
+import { isError, messageOf } from "../../base/errors.ts";
 import type { Slot } from "../../base/ids.ts";
 import type { Logger } from "../../base/logger.ts";
 import { isErrno } from "../../disk/disk.ts";
@@ -87,8 +87,7 @@ export async function isTight(
 /** Whether an operation failed because the disk is full or the user's quota is exhausted. */
 export function isFull(error: unknown): boolean {
   return (
-    error instanceof Error &&
-    (isErrno(error, "ENOSPC") || isErrno(error, "EDQUOT") || isFull(error.cause))
+    isError(error) && (isErrno(error, "ENOSPC") || isErrno(error, "EDQUOT") || isFull(error.cause))
   );
 }
 

@@ -2,6 +2,8 @@
  * One stream that a peer opened to this node. It validates the peer's frames, and reassembles and
  * delivers the messages in them.
  */
+
+import { isBytes } from "../../base/encoding/bytes.ts";
 import type { PeerTimers } from "../../timers.ts";
 import { MESSAGE_BYTES_MAX } from "../core/model/options.ts";
 import { LINGER_MS } from "./dialled-stream.ts";
@@ -207,7 +209,7 @@ export class AcceptedStream implements StreamHandler {
     this.#cancelTimer();
     this.#cancelTimer = ignore;
     const answer = await this.#owner.onQuestion(question, this.#stream);
-    if (answer instanceof Uint8Array) this.#finish("unused", { type: "answer", bytes: answer });
+    if (isBytes(answer)) this.#finish("unused", { type: "answer", bytes: answer });
     else this.refuse(answer);
   }
 

@@ -1,6 +1,6 @@
 /** Parses access rules. An error names the place of a mistake, and never quotes a possible token. */
 import { createHash, randomBytes } from "node:crypto";
-import { decodeUtf8Strict, kindOf } from "../../base/encoding/bytes.ts";
+import { decodeUtf8Strict, isBytes, kindOf } from "../../base/encoding/bytes.ts";
 import { invalidOption } from "../../base/errors.ts";
 import { parseJson } from "./json.ts";
 import { User } from "./user.ts";
@@ -65,7 +65,7 @@ function hashToken(token: string): string {
  * @throws OracleError TSO_INVALID_OPTION with the place of the mistake.
  */
 export function parseAccess(text: string | Uint8Array): AccessRules {
-  if (typeof text !== "string" && !(text instanceof Uint8Array))
+  if (typeof text !== "string" && !isBytes(text))
     throw invalidOption(`parseAccess needs a string or bytes, but got ${kindOf(text)}`);
   const decoded = typeof text === "string" ? text : decodeUtf8Strict(text);
   if (decoded === undefined) throw invalidOption("access rules must be encoded in UTF-8");

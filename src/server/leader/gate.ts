@@ -4,7 +4,7 @@
  * stops serving immediately.
  */
 import type { Epoch } from "../../base/epoch.ts";
-import { messageOf, OracleError } from "../../base/errors.ts";
+import { isError, messageOf, OracleError } from "../../base/errors.ts";
 import { failpoint, failpointsArmed } from "../../base/failpoints.ts";
 import { Watched } from "../../base/watched.ts";
 import type { ConfirmOptions, ServedLeadership } from "../../oracle/driver.ts";
@@ -415,5 +415,5 @@ function shouldLog(times: number): boolean {
 }
 
 function asError(error: unknown): Error {
-  return error instanceof Error ? error : new Error(messageOf(error));
+  return isError(error) ? error : new Error(messageOf(error));
 }

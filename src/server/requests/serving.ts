@@ -4,7 +4,7 @@
  */
 
 import type { Epoch } from "../../base/epoch.ts";
-import { messageOf } from "../../base/errors.ts";
+import { isError, messageOf } from "../../base/errors.ts";
 import { invariant } from "../../base/invariant.ts";
 import type { DiskReadings } from "../../base/measures.ts";
 import { Status } from "../../grpc/core/status.ts";
@@ -255,7 +255,7 @@ export class Serving {
     this.#options.logger.error(
       {
         event: "request-bug",
-        error: error instanceof Error ? (error.stack ?? error.message) : String(error),
+        error: isError(error) ? (error.stack ?? error.message) : String(error),
       },
       "internal error while handling a request",
     );

@@ -1,6 +1,6 @@
 /** The consequences of a failure for the statement and for later attempts. */
 
-import { messageOf } from "../../base/errors.ts";
+import { isAggregateError, messageOf } from "../../base/errors.ts";
 
 /** "refused" means that the statement has not taken effect and never will. "lost" is unknown. */
 export type Fate = "refused" | "lost";
@@ -45,7 +45,7 @@ const INTERRUPTED = /terminated|ECONNRESET|error establishing an SSL/;
 export function classify(endpoint: string, error: unknown, isSent: boolean): PostgresError {
   if (error instanceof PostgresError) return error;
   // Node reports a separate error for each address of a host name.
-  const first: unknown = error instanceof AggregateError ? error.errors[0] : error;
+  const first: unknown = isAggregateError(error) ? error.errors[0] : error;
   const { code, severity, syscall, path }: Record<string, unknown> = Object(first);
   const problem = messageOf(first).trim();
   const message = `PostgreSQL at ${endpoint}: ${problem}`;

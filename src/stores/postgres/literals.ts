@@ -3,6 +3,8 @@
  * parameters, PostgreSQL executes a write and then keeps its locks until a further message arrives,
  * and no timeout ends that wait if the sender has vanished.
  */
+
+import { isBytes } from "../../base/encoding/bytes.ts";
 import { invariant } from "../../base/invariant.ts";
 
 /** `undefined` is SQL's null. */
@@ -19,7 +21,7 @@ export function bindValues(text: string, values: readonly Value[] = []): string 
     const value = values[Number(position) - 1];
     if (value === undefined) return "null";
     if (typeof value !== "object") return quote(`${value}`);
-    if (value instanceof Uint8Array) return `E'\\\\x${toHex(value)}'`;
+    if (isBytes(value)) return `E'\\\\x${toHex(value)}'`;
     return `E'{${value.map((bytes) => `\\\\\\\\x${toHex(bytes)}`).join()}}'`;
   });
 }

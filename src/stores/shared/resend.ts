@@ -1,5 +1,6 @@
 /** Sends copies of a write until its outcome is known. */
 
+import { isError } from "../../base/errors.ts";
 /** The time after which the outcome of a write is reported as unknown, in ms. */
 export const SETTLE_MS = 10_000;
 /**
@@ -75,7 +76,7 @@ export function unsettled(store: string, last: Failure | undefined): Error {
 }
 
 function isFailure<Answer, F extends Failure>(found: Answer | F): found is F {
-  return found instanceof Error;
+  return isError(found);
 }
 
 /** Returns the next reply, or `undefined` if none arrives within `NEXT_COPY_MS`. */

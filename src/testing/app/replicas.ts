@@ -10,6 +10,7 @@ import { Fork } from "../../app/rules/fork.ts";
 import { EMPTY_ROUND, type Round, roundCodec } from "../../app/rules/round.ts";
 import { decodeValue } from "../../app/rules/values.ts";
 import { runIgnoringPromises } from "../../app/started-promises.ts";
+import { isBytes } from "../../base/encoding/bytes.ts";
 import { epoch } from "../../base/epoch.ts";
 import { OracleError } from "../../base/errors.ts";
 import { slot } from "../../base/ids.ts";
@@ -55,7 +56,7 @@ export function createHandWritten(machine: StateMachine): Replica {
   return {
     machine,
     apply: ({ input }, index) => {
-      if (!(input instanceof Uint8Array)) throw new TypeError("a command must be a Uint8Array");
+      if (!isBytes(input)) throw new TypeError("a command must be a Uint8Array");
       const failure = machine.refuses?.(input);
       if (failure !== undefined) return { result: "refused", failure };
       return { result: Buffer.from(machine.apply(input.slice(), at(index))).toString("hex") };

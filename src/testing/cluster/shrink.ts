@@ -2,6 +2,8 @@
  * Shrinks a failing run to make it easier to understand. The shrinker removes faults and simplifies
  * the settings, and keeps each change after which the run still fails in the same way.
  */
+
+import { isError } from "../../base/errors.ts";
 import { warnOfUnknownOptions } from "../../unknown-options.ts";
 import type { Fault, ScheduledFault } from "./fault.ts";
 import { type ClusterObserver, Violation } from "./observed.ts";
@@ -134,7 +136,7 @@ class Shrinking {
 /** Two runs fail in the same way if the same check fails. */
 function failureSignature(cause: unknown): string {
   if (cause instanceof Violation) return `Violation ${cause.check}`;
-  if (!(cause instanceof Error)) return String(cause);
+  if (!isError(cause)) return String(cause);
   const { name, message: claim } = cause;
   return `${name} ${claim.split(/[:\d]/)[0]}`;
 }

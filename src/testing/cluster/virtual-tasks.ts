@@ -4,7 +4,7 @@
  * next event of the simulation. Therefore the same seed gives the same run.
  */
 import { setImmediate as promisesAreSettled } from "node:timers/promises";
-import { messageOf } from "../../base/errors.ts";
+import { isError, messageOf } from "../../base/errors.ts";
 import type { Cluster } from "./cluster.ts";
 import type { ClusterUsers, Run, RunReport } from "./run.ts";
 
@@ -44,7 +44,7 @@ export class VirtualTasks {
   }
 
   fail(fault: unknown): void {
-    this.#fault ??= fault instanceof Error ? fault : new Error(messageOf(fault));
+    this.#fault ??= isError(fault) ? fault : new Error(messageOf(fault));
   }
 
   /** Implements `ClusterUsers.takeWake`. @throws the first error of such code */

@@ -2,6 +2,8 @@
  * Wraps any state machine so that a simulated disk can store its snapshots, in the same format as a
  * real disk.
  */
+
+import { types } from "node:util";
 import { invalidOption, type OracleError } from "../../base/errors.ts";
 import {
   chunkHead,
@@ -56,7 +58,7 @@ function joinChunks(view: SnapshotView): Uint8Array {
 
 /** Virtual time cannot wait for a promise. */
 function withoutPromise<T>(result: T | Promise<T>): T {
-  if (result instanceof Promise) throw promiseError();
+  if (types.isPromise(result)) throw promiseError();
   return result;
 }
 

@@ -7,6 +7,7 @@ import assert from "node:assert/strict";
 import { setImmediate as turn } from "node:timers/promises";
 import { encodeUtf8 } from "../../base/encoding/bytes.ts";
 import { epoch } from "../../base/epoch.ts";
+import { isError } from "../../base/errors.ts";
 import { bindChannelCheck } from "../../base/member-checks.ts";
 import type { Leadership } from "../../log.ts";
 import { assertEqual, assertRejection } from "./assertions.ts";
@@ -127,7 +128,7 @@ async function rejectsOtherKinds(fixture: LogFixture): Promise<void> {
     const proposed: Promise<unknown> = Reflect.apply(log.propose, log, [command]);
     await assertRejection(
       proposed,
-      (error) => error instanceof Error && "code" in error && error.code === "TSO_INVALID_ARGUMENT",
+      (error) => isError(error) && "code" in error && error.code === "TSO_INVALID_ARGUMENT",
       `propose() of a command that is ${Object.prototype.toString.call(command)} must reject with TSO_INVALID_ARGUMENT`,
     );
   }

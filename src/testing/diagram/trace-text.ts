@@ -2,6 +2,9 @@
  * Describes an event of a trace in words, for the lines of `npm run sim -- --replay` and for
  * diagrams.
  */
+
+import { types } from "node:util";
+import { isBytes } from "../../base/encoding/bytes.ts";
 import { unreachable } from "../../base/invariant.ts";
 import { formatBallot } from "../../paxos/core/model/ballot.ts";
 import type { TraceEvent } from "../cluster/trace/trace.ts";
@@ -101,8 +104,8 @@ const WRITE_ENDS = { done: "done", failed: "failed", cut: "cut off by a crash" }
  */
 function abbreviate(value: unknown): unknown {
   if (typeof value === "bigint") return String(value);
-  if (value instanceof Uint8Array) return `${value.length} bytes`;
-  if (value instanceof Map) return abbreviate(Object.fromEntries(value));
+  if (isBytes(value)) return `${value.length} bytes`;
+  if (types.isMap(value)) return abbreviate(Object.fromEntries(value));
   if (Array.isArray(value)) return value.map(abbreviate);
   if (typeof value !== "object" || value === null) return value;
   if (isBallot(value)) return formatBallot(value);

@@ -3,7 +3,7 @@
  * can be injected at the failpoints of the real code.
  */
 
-import { invalidOption } from "../../base/errors.ts";
+import { invalidOption, isError } from "../../base/errors.ts";
 import type { FailpointName } from "../../base/failpoint-sites.ts";
 import { createPrng, type Prng } from "../../base/prng.ts";
 import type { ClientOptions } from "../../client/options.ts";
@@ -407,7 +407,7 @@ export abstract class SimulatedCluster<Node> {
   #onFault(id: number, process: VirtualProcess, error: unknown): void {
     if (process.isOver || this.#ending.has(process)) return;
     this.faults.push(
-      `node ${id} ended at ${Math.round(this.now)} ms: ${error instanceof Error ? error.message : error}`,
+      `node ${id} ended at ${Math.round(this.now)} ms: ${isError(error) ? error.message : error}`,
     );
     this.#ending.add(process);
     // A process that is shutting down still answers requests until it exits.

@@ -3,6 +3,7 @@
  * flushes on the calling thread. Requests are handled one at a time.
  */
 import { createRequire } from "node:module";
+import { types } from "node:util";
 import { parentPort, workerData } from "node:worker_threads";
 import type { RocksRequest, RocksResponse } from "./thread.ts";
 
@@ -84,10 +85,12 @@ parentPort?.on(
         response = { number, values: await execute(request) };
       } catch (error) {
         const cause =
-          error instanceof Error && error.cause instanceof Error ? `: ${error.cause.message}` : "";
+          types.isNativeError(error) && types.isNativeError(error.cause)
+            ? `: ${error.cause.message}`
+            : "";
         response = {
           number,
-          error: error instanceof Error ? `${error.message}${cause}` : String(error),
+          error: types.isNativeError(error) ? `${error.message}${cause}` : String(error),
         };
       }
       parentPort?.postMessage(response);

@@ -1,4 +1,6 @@
 /** Creates the events of a trace. It only reads, so a run is the same with a trace or without. */
+
+import { isError } from "../../../base/errors.ts";
 import type { NodeId, Slot } from "../../../base/ids.ts";
 import { InvariantViolation } from "../../../base/invariant.ts";
 import type { Image, PersistBatch } from "../../../paxos/core/model/image.ts";
@@ -290,7 +292,7 @@ function violationOf(error: unknown): {
   if (error instanceof Violation) return error;
   if (error instanceof InvariantViolation)
     return { check: error.name, claim: error.claim, details: error.details };
-  return error instanceof Error
+  return isError(error)
     ? { check: error.name, claim: error.message, details: {} }
     : { check: "error", claim: String(error), details: {} };
 }

@@ -472,6 +472,10 @@ tests:
       - eval_time: 14m
         alertname: TsoracleMigrationFails
       - eval_time: 14m
+        alertname: TsoracleStateLarge
+      - eval_time: 14m
+        alertname: TsoracleStateFull
+      - eval_time: 14m
         alertname: TsoracleSequencesNearLimit
       - eval_time: 14m
         alertname: TsoracleClaimsNearLimit
@@ -551,6 +555,168 @@ tests:
                 No data has changed, and the active version is still served, but commands that only the new
                 version has are refused. `tsoracle status` shows the error. Fix `migrate`, and deploy the fix to
                 every node.
+  - name: a state that passes its warning size
+    interval: 1m
+    input_series:
+      - series: 'tsoracle_state_bytes{job="tsoracle",instance="a:9551"}'
+        values: "499+0x3 500+0x30"
+      - series: 'tsoracle_state_warning_bytes{job="tsoracle",instance="a:9551"}'
+        values: "500+0x40"
+      - series: 'tsoracle_state_limit_bytes{job="tsoracle",instance="a:9551"}'
+        values: "1000+0x40"
+    alert_rule_test:
+      - eval_time: 18m
+        alertname: TsoracleNotServing
+      - eval_time: 18m
+        alertname: TsoracleTargetsGone
+      - eval_time: 18m
+        alertname: TsoracleNodeDown
+      - eval_time: 18m
+        alertname: TsoraclePeerNotConnected
+      - eval_time: 18m
+        alertname: TsoraclePeerLags
+      - eval_time: 18m
+        alertname: TsoracleLeaderChangesOften
+      - eval_time: 18m
+        alertname: TsoracleCallsFail
+      - eval_time: 18m
+        alertname: TsoracleWindowWaits
+      - eval_time: 18m
+        alertname: TsoracleFlushesSlow
+      - eval_time: 18m
+        alertname: TsoracleWriteHangs
+      - eval_time: 18m
+        alertname: TsoracleFollowerWriteHangs
+      - eval_time: 18m
+        alertname: TsoracleDiskNearlyFull
+      - eval_time: 18m
+        alertname: TsoracleDiskFullSoon
+      - eval_time: 18m
+        alertname: TsoracleStoreUnavailable
+      - eval_time: 18m
+        alertname: TsoracleStoreFails
+      - eval_time: 18m
+        alertname: TsoracleStoreNeedsCare
+      - eval_time: 18m
+        alertname: TsoracleReplicasDiffer
+      - eval_time: 18m
+        alertname: TsoracleMigrationFails
+      - eval_time: 18m
+        alertname: TsoracleStateLarge
+      - eval_time: 18m
+        alertname: TsoracleStateFull
+      - eval_time: 18m
+        alertname: TsoracleSequencesNearLimit
+      - eval_time: 18m
+        alertname: TsoracleClaimsNearLimit
+      - eval_time: 18m
+        alertname: TsoracleSessionsNearLimit
+      - eval_time: 18m
+        alertname: TsoracleFileDescriptorsNearLimit
+      - eval_time: 18m
+        alertname: TsoracleEventLoopSlow
+      - eval_time: 18m
+        alertname: TsoracleRestartsOften
+      - eval_time: 18m
+        alertname: TsoracleCertificateExpiresSoon
+      - eval_time: 18m
+        alertname: TsoracleCertificateExpired
+      - eval_time: 18m
+        alertname: TsoracleReloadFails
+      - eval_time: 18m
+        alertname: TsoracleLogLinesDropped
+      - eval_time: 20m
+        alertname: TsoracleStateLarge
+        exp_alerts:
+          - exp_labels:
+              severity: warning
+              job: tsoracle
+            exp_annotations:
+              summary: The state of tsoracle is outgrowing its memory
+              description: >-
+                A member that falls behind may have no room for a snapshot. Delete rows, or restart the nodes
+                one at a time with more memory (--max-old-space-size and any container limit). Raise
+                maxStateBytes if you have set it. The smallest member sets the limit.
+  - name: a state that is almost full
+    interval: 1m
+    input_series:
+      - series: 'tsoracle_state_bytes{job="tsoracle",instance="a:9551"}'
+        values: "940+0x3 960+0x10"
+      - series: 'tsoracle_state_limit_bytes{job="tsoracle",instance="a:9551"}'
+        values: "1000+0x20"
+    alert_rule_test:
+      - eval_time: 5m
+        alertname: TsoracleNotServing
+      - eval_time: 5m
+        alertname: TsoracleTargetsGone
+      - eval_time: 5m
+        alertname: TsoracleNodeDown
+      - eval_time: 5m
+        alertname: TsoraclePeerNotConnected
+      - eval_time: 5m
+        alertname: TsoraclePeerLags
+      - eval_time: 5m
+        alertname: TsoracleLeaderChangesOften
+      - eval_time: 5m
+        alertname: TsoracleCallsFail
+      - eval_time: 5m
+        alertname: TsoracleWindowWaits
+      - eval_time: 5m
+        alertname: TsoracleFlushesSlow
+      - eval_time: 5m
+        alertname: TsoracleWriteHangs
+      - eval_time: 5m
+        alertname: TsoracleFollowerWriteHangs
+      - eval_time: 5m
+        alertname: TsoracleDiskNearlyFull
+      - eval_time: 5m
+        alertname: TsoracleDiskFullSoon
+      - eval_time: 5m
+        alertname: TsoracleStoreUnavailable
+      - eval_time: 5m
+        alertname: TsoracleStoreFails
+      - eval_time: 5m
+        alertname: TsoracleStoreNeedsCare
+      - eval_time: 5m
+        alertname: TsoracleReplicasDiffer
+      - eval_time: 5m
+        alertname: TsoracleMigrationFails
+      - eval_time: 5m
+        alertname: TsoracleStateLarge
+      - eval_time: 5m
+        alertname: TsoracleStateFull
+      - eval_time: 5m
+        alertname: TsoracleSequencesNearLimit
+      - eval_time: 5m
+        alertname: TsoracleClaimsNearLimit
+      - eval_time: 5m
+        alertname: TsoracleSessionsNearLimit
+      - eval_time: 5m
+        alertname: TsoracleFileDescriptorsNearLimit
+      - eval_time: 5m
+        alertname: TsoracleEventLoopSlow
+      - eval_time: 5m
+        alertname: TsoracleRestartsOften
+      - eval_time: 5m
+        alertname: TsoracleCertificateExpiresSoon
+      - eval_time: 5m
+        alertname: TsoracleCertificateExpired
+      - eval_time: 5m
+        alertname: TsoracleReloadFails
+      - eval_time: 5m
+        alertname: TsoracleLogLinesDropped
+      - eval_time: 7m
+        alertname: TsoracleStateFull
+        exp_alerts:
+          - exp_labels:
+              severity: critical
+              job: tsoracle
+            exp_annotations:
+              summary: "The state of tsoracle is at 96% of its limit"
+              description: >-
+                At the limit, commands that grow the state fail, while reads and deletes keep working. Delete
+                rows, or restart the nodes one at a time with more memory (--max-old-space-size and any
+                container limit). Raise maxStateBytes if you have set it. The smallest member sets the limit.
   - name: TsoracleSequencesNearLimit
     interval: 1m
     input_series:
@@ -751,6 +917,10 @@ tests:
       - eval_time: 30m
         alertname: TsoracleMigrationFails
       - eval_time: 30m
+        alertname: TsoracleStateLarge
+      - eval_time: 30m
+        alertname: TsoracleStateFull
+      - eval_time: 30m
         alertname: TsoracleSequencesNearLimit
       - eval_time: 30m
         alertname: TsoracleClaimsNearLimit
@@ -859,6 +1029,10 @@ tests:
       - eval_time: 10m
         alertname: TsoracleMigrationFails
       - eval_time: 10m
+        alertname: TsoracleStateLarge
+      - eval_time: 10m
+        alertname: TsoracleStateFull
+      - eval_time: 10m
         alertname: TsoracleSequencesNearLimit
       - eval_time: 10m
         alertname: TsoracleClaimsNearLimit
@@ -915,6 +1089,10 @@ tests:
       - eval_time: 39m
         alertname: TsoracleMigrationFails
       - eval_time: 39m
+        alertname: TsoracleStateLarge
+      - eval_time: 39m
+        alertname: TsoracleStateFull
+      - eval_time: 39m
         alertname: TsoracleSequencesNearLimit
       - eval_time: 39m
         alertname: TsoracleClaimsNearLimit
@@ -970,6 +1148,10 @@ tests:
         alertname: TsoracleReplicasDiffer
       - eval_time: 70m
         alertname: TsoracleMigrationFails
+      - eval_time: 70m
+        alertname: TsoracleStateLarge
+      - eval_time: 70m
+        alertname: TsoracleStateFull
       - eval_time: 70m
         alertname: TsoracleSequencesNearLimit
       - eval_time: 70m
@@ -1242,6 +1424,10 @@ tests:
       - eval_time: 1m
         alertname: TsoracleMigrationFails
       - eval_time: 1m
+        alertname: TsoracleStateLarge
+      - eval_time: 1m
+        alertname: TsoracleStateFull
+      - eval_time: 1m
         alertname: TsoracleSequencesNearLimit
       - eval_time: 1m
         alertname: TsoracleClaimsNearLimit
@@ -1298,6 +1484,10 @@ tests:
       - eval_time: 3m
         alertname: TsoracleMigrationFails
       - eval_time: 3m
+        alertname: TsoracleStateLarge
+      - eval_time: 3m
+        alertname: TsoracleStateFull
+      - eval_time: 3m
         alertname: TsoracleSequencesNearLimit
       - eval_time: 3m
         alertname: TsoracleClaimsNearLimit
@@ -1354,6 +1544,10 @@ tests:
       - eval_time: 10m
         alertname: TsoracleMigrationFails
       - eval_time: 10m
+        alertname: TsoracleStateLarge
+      - eval_time: 10m
+        alertname: TsoracleStateFull
+      - eval_time: 10m
         alertname: TsoracleSequencesNearLimit
       - eval_time: 10m
         alertname: TsoracleClaimsNearLimit
@@ -1410,6 +1604,10 @@ tests:
       - eval_time: 16m
         alertname: TsoracleMigrationFails
       - eval_time: 16m
+        alertname: TsoracleStateLarge
+      - eval_time: 16m
+        alertname: TsoracleStateFull
+      - eval_time: 16m
         alertname: TsoracleSequencesNearLimit
       - eval_time: 16m
         alertname: TsoracleClaimsNearLimit
@@ -1466,6 +1664,10 @@ tests:
       - eval_time: 17m
         alertname: TsoracleMigrationFails
       - eval_time: 17m
+        alertname: TsoracleStateLarge
+      - eval_time: 17m
+        alertname: TsoracleStateFull
+      - eval_time: 17m
         alertname: TsoracleSequencesNearLimit
       - eval_time: 17m
         alertname: TsoracleClaimsNearLimit
@@ -1522,6 +1724,10 @@ tests:
       - eval_time: 21m
         alertname: TsoracleMigrationFails
       - eval_time: 21m
+        alertname: TsoracleStateLarge
+      - eval_time: 21m
+        alertname: TsoracleStateFull
+      - eval_time: 21m
         alertname: TsoracleSequencesNearLimit
       - eval_time: 21m
         alertname: TsoracleClaimsNearLimit
@@ -1578,6 +1784,10 @@ tests:
       - eval_time: 22m
         alertname: TsoracleMigrationFails
       - eval_time: 22m
+        alertname: TsoracleStateLarge
+      - eval_time: 22m
+        alertname: TsoracleStateFull
+      - eval_time: 22m
         alertname: TsoracleSequencesNearLimit
       - eval_time: 22m
         alertname: TsoracleClaimsNearLimit
@@ -1634,6 +1844,10 @@ tests:
       - eval_time: 26m
         alertname: TsoracleMigrationFails
       - eval_time: 26m
+        alertname: TsoracleStateLarge
+      - eval_time: 26m
+        alertname: TsoracleStateFull
+      - eval_time: 26m
         alertname: TsoracleSequencesNearLimit
       - eval_time: 26m
         alertname: TsoracleClaimsNearLimit
@@ -1690,6 +1904,10 @@ tests:
       - eval_time: 27m
         alertname: TsoracleMigrationFails
       - eval_time: 27m
+        alertname: TsoracleStateLarge
+      - eval_time: 27m
+        alertname: TsoracleStateFull
+      - eval_time: 27m
         alertname: TsoracleSequencesNearLimit
       - eval_time: 27m
         alertname: TsoracleClaimsNearLimit
@@ -1746,6 +1964,10 @@ tests:
       - eval_time: 30m
         alertname: TsoracleMigrationFails
       - eval_time: 30m
+        alertname: TsoracleStateLarge
+      - eval_time: 30m
+        alertname: TsoracleStateFull
+      - eval_time: 30m
         alertname: TsoracleSequencesNearLimit
       - eval_time: 30m
         alertname: TsoracleClaimsNearLimit
@@ -1801,6 +2023,10 @@ tests:
         alertname: TsoracleReplicasDiffer
       - eval_time: 40m
         alertname: TsoracleMigrationFails
+      - eval_time: 40m
+        alertname: TsoracleStateLarge
+      - eval_time: 40m
+        alertname: TsoracleStateFull
       - eval_time: 40m
         alertname: TsoracleSequencesNearLimit
       - eval_time: 40m

@@ -204,6 +204,28 @@ groups:
             No data has changed, and the active version is still served, but commands that only the new
             version has are refused. `tsoracle status` shows the error. Fix `migrate`, and deploy the fix to
             every node.
+      - alert: TsoracleStateLarge
+        expr: "max by (cluster, namespace, job) (tsoracle_state_bytes / tsoracle_state_warning_bytes) >= 1"
+        for: 15m
+        labels:
+          severity: warning
+        annotations:
+          summary: "The state of {{ $labels.job }} is outgrowing its memory"
+          description: >-
+            A member that falls behind may have no room for a snapshot. Delete rows, or restart the nodes
+            one at a time with more memory (--max-old-space-size and any container limit). Raise
+            maxStateBytes if you have set it. The smallest member sets the limit.
+      - alert: TsoracleStateFull
+        expr: "max by (cluster, namespace, job) (tsoracle_state_bytes / tsoracle_state_limit_bytes) >= 0.95"
+        for: 2m
+        labels:
+          severity: critical
+        annotations:
+          summary: "The state of {{ $labels.job }} is at {{ $value | humanizePercentage }} of its limit"
+          description: >-
+            At the limit, commands that grow the state fail, while reads and deletes keep working. Delete
+            rows, or restart the nodes one at a time with more memory (--max-old-space-size and any
+            container limit). Raise maxStateBytes if you have set it. The smallest member sets the limit.
       - alert: TsoracleSequencesNearLimit
         expr: "tsoracle_sequences / tsoracle_sequences_limit > 0.9"
         for: 15m

@@ -216,6 +216,25 @@ export const ALERT_CASES: readonly AlertCase[] = [
     quiet: { at: ["8m"], alerts: ["TsoracleMigrationFails"] },
     fires: { alert: "TsoracleMigrationFails", at: "10m", labels: LEDGER },
   },
+  {
+    title: "a state that passes its warning size",
+    series: {
+      [`tsoracle_state_bytes{${A}}`]: "499+0x3 500+0x30",
+      [`tsoracle_state_warning_bytes{${A}}`]: "500+0x40",
+      [`tsoracle_state_limit_bytes{${A}}`]: "1000+0x40",
+    },
+    quiet: { at: ["18m"] },
+    fires: { alert: "TsoracleStateLarge", at: "20m", labels: CLUSTER },
+  },
+  {
+    title: "a state that is almost full",
+    series: {
+      [`tsoracle_state_bytes{${A}}`]: "940+0x3 960+0x10",
+      [`tsoracle_state_limit_bytes{${A}}`]: "1000+0x20",
+    },
+    quiet: { at: ["5m"] },
+    fires: { alert: "TsoracleStateFull", at: "7m", labels: CLUSTER, value: "96%" },
+  },
   fires(
     "TsoracleSequencesNearLimit",
     {

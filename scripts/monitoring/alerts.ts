@@ -7,6 +7,7 @@
  */
 
 import { EXPIRY_WARNING } from "../../src/server/rpc/diagnosis.ts";
+import { MEMORY_ADVICE, STATE_FULL_SHARE } from "../../src/server/rpc/machine-diagnosis.ts";
 
 export interface Alert {
   readonly name: string;
@@ -233,6 +234,22 @@ export const ALERTS: readonly Alert[] = [
       "No data has changed, and the active version is still served, but commands that only the " +
       "new version has are refused. `tsoracle status` shows the error. Fix `migrate`, and deploy " +
       "the fix to every node.",
+  },
+  {
+    name: "TsoracleStateLarge",
+    severity: "warning",
+    for: "15m",
+    query: `max by (${CLUSTER}) (tsoracle_state_bytes / tsoracle_state_warning_bytes) >= 1`,
+    summary: "The state of {{ $labels.job }} is outgrowing its memory",
+    description: `A member that falls behind may have no room for a snapshot. ${MEMORY_ADVICE}`,
+  },
+  {
+    name: "TsoracleStateFull",
+    severity: "critical",
+    for: "2m",
+    query: `max by (${CLUSTER}) (tsoracle_state_bytes / tsoracle_state_limit_bytes) >= ${STATE_FULL_SHARE}`,
+    summary: "The state of {{ $labels.job }} is at {{ $value | humanizePercentage }} of its limit",
+    description: `At the limit, commands that grow the state fail, while reads and deletes keep working. ${MEMORY_ADVICE}`,
   },
   {
     name: "TsoracleSequencesNearLimit",

@@ -46,6 +46,7 @@ export class Application {
   readonly #stopped = new AbortController();
   readonly #stopUpkeep: () => void;
   #hasChanged = false;
+  #hasCaughtUp = false;
 
   constructor(parts: ApplicationParts) {
     const { log, serving, timers, random, deadlineMs, logger, onFault } = parts;
@@ -63,9 +64,7 @@ export class Application {
         return [machine.name, new HostedMachine(machine, { ...parts, members, session })];
       }),
     );
-    this.reads = new Reads(log, timers, () =>
-      [...this.machines.values()].some((each) => each.isAboutToMigrate),
-    );
+    this.reads = new Reads(log, timers, () => this.#isMigrating);
     this.#link = new OracleLink({
       nonce,
       methods: [
@@ -82,6 +81,11 @@ export class Application {
     this.#followServer().catch(onFault);
     void this.#endReplay();
     this.#onChange();
+  }
+
+  /** Whether this node has applied everything that was decided before it started, and can read it. */
+  get isReady(): boolean {
+    return this.#hasCaughtUp && !this.#isMigrating;
   }
 
   /**
@@ -115,6 +119,10 @@ export class Application {
     this.#stopUpkeep();
     for (const { calls } of this.machines.values()) calls.fail(reason);
     this.reads.fail(reason);
+  }
+
+  get #isMigrating(): boolean {
+    return [...this.machines.values()].some((each) => each.isAboutToMigrate);
   }
 
   #deliver(from: NodeId, message: AppMessage): void {
@@ -166,6 +174,7 @@ export class Application {
       );
     while (!signal.aborted && !(await passBarrier())) await timers.wait(BARRIER_RETRY_MS, signal);
     for (const machine of machines) machine.replay.isReplaying = signal.aborted;
+    this.#hasCaughtUp = !signal.aborted;
   }
 
   async #followLeader(): Promise<void> {

@@ -9,6 +9,7 @@ import type { Serving } from "../server/requests/serving.ts";
 import type { PeerTimers } from "../timers.ts";
 import { findLacking, type MemberVersions } from "./activation.ts";
 import { Calls } from "./calls.ts";
+import { CommandMeter } from "./command-meter.ts";
 import { type Divergence, findDivergence } from "./divergence.ts";
 import { Failures } from "./failures.ts";
 import { encodeInput, findLostSchemas } from "./inputs.ts";
@@ -70,6 +71,7 @@ export interface HostParts {
 export class HostedMachine {
   readonly machine: DefinedMachine;
   readonly calls: Calls;
+  readonly meters: readonly CommandMeter[];
   readonly proposer: Proposer;
   readonly switchover: Switchover;
   readonly #parts: HostParts;
@@ -80,6 +82,9 @@ export class HostedMachine {
     const { name } = machine;
     this.machine = machine;
     this.#parts = parts;
+    this.meters = Object.keys(machine.definition.commands).map(
+      (command) => new CommandMeter(name, command, parts.timers),
+    );
     const supervisor = new Supervisor(name, parts);
     const failures = new Failures(machine, { ...parts, supervisor });
     this.switchover = new Switchover(machine, {

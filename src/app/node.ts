@@ -64,6 +64,8 @@ export interface AppNodeStatus extends NodeStatus {
 
 /** The time limit for each of the waits in `close()`, in ms. */
 const CLOSING_MS = 5_000;
+/** The wait for reads is shorter, because new ones can keep arriving. */
+const CLOSING_READS_MS = 1_000;
 const POLL_MS = 10;
 
 /**
@@ -106,6 +108,9 @@ export class AppNode<M extends Machines = Machines> implements AsyncDisposable {
   readonly #defaults: CallLimits;
   readonly #done = withResolvers<void>();
   #closed: OracleError | undefined;
+  /** Set later than `#closed`, because a caller whose read fails might repeat its command. */
+  #stopped: OracleError | undefined;
+  #readsInFlight = 0;
   #closing: Promise<void> | undefined;
   #fault: unknown;
 
@@ -149,12 +154,18 @@ export class AppNode<M extends Machines = Machines> implements AsyncDisposable {
    * @throws OracleError TSO_NO_LEADER at the deadline, TSO_OVERLOADED or TSO_CLOSED
    */
   async read<T>(read: (machines: MachineViews<M>) => T, options?: CallOptions): Promise<T> {
-    const limits = this.#limitsOf("read", options);
-    return this.parts.application.reads.until(
-      () => this.#read(read),
-      () => true,
-      limits,
-    );
+    if (this.#stopped !== undefined) throw this.#stopped;
+    const limits = this.#resolveLimits("read", options);
+    this.#readsInFlight += 1;
+    try {
+      return await this.parts.application.reads.until(
+        () => this.#read(read),
+        () => true,
+        limits,
+      );
+    } finally {
+      this.#readsInFlight -= 1;
+    }
   }
 
   /**
@@ -162,7 +173,7 @@ export class AppNode<M extends Machines = Machines> implements AsyncDisposable {
    * but can be arbitrarily far behind the cluster, and is empty at first after a restart.
    */
   readStale<T>(read: (machines: MachineViews<M>) => T): T {
-    if (this.#closed !== undefined) throw this.#closed;
+    if (this.#stopped !== undefined) throw this.#stopped;
     return this.#read(read);
   }
 
@@ -203,12 +214,18 @@ export class AppNode<M extends Machines = Machines> implements AsyncDisposable {
   }
 
   /**
-   * Rejects new calls, waits briefly for those in flight, hands the leadership over, and closes the
-   * ports and the storage. It is safe to call this method more than once.
+   * Rejects new calls, signals the holders of leases, waits briefly for the work in flight, and hands
+   * the leadership over. Until then, `read` and `readStale` keep working. It then closes the ports
+   * and the storage. It is safe to call this method more than once.
    */
   close(): Promise<void> {
-    this.#closed ??= new OracleError("TSO_CLOSED", "the node was closed");
-    this.#closing ??= this.#finishWork().then(() => this.#closeParts());
+    const detail = "the node was closed, which does not undo commands that have already returned";
+    this.#closed ??= new OracleError("TSO_CLOSED", detail);
+    // A lease holder's abort listener may call this method, so `#closing` must be set first.
+    this.#closing ??= Promise.resolve()
+      .then(() => this.#finishWork())
+      .then(() => this.#closeParts());
+    this.parts.monitoring?.stopping();
     return this.#closing;
   }
 
@@ -226,6 +243,7 @@ export class AppNode<M extends Machines = Machines> implements AsyncDisposable {
     const message = `the node has stopped: ${messageOf(fault)}`;
     this.#closed = new OracleError("TSO_CLOSED", message, { cause: fault });
     this.#options.logger.error({ event: "app-failed" }, message);
+    this.#stopped = this.#closed;
     this.parts.application.stop(this.#closed);
     this.#done.reject(fault);
     this.#closing ??= this.#closeParts().catch(() => undefined);
@@ -234,15 +252,13 @@ export class AppNode<M extends Machines = Machines> implements AsyncDisposable {
   #createCalls(hosted: HostedMachine): object {
     const { name, definition } = hosted.machine;
     const commands = Object.keys(definition.commands);
-    const calls = commands.map((command) => [
-      command,
-      async (input: unknown, options?: CommandOptions) =>
-        hosted.call(
-          command,
-          input,
-          this.#limitsOf(command, options, COMMAND_OPTIONS),
-          options?.requires,
-        ),
+    const calls = hosted.meters.map((meter) => [
+      meter.command,
+      (input: unknown, options?: CommandOptions) =>
+        meter.measure(() => {
+          const limits = this.#limitsOf(meter.command, options, COMMAND_OPTIONS);
+          return hosted.call(meter.command, input, limits, options?.requires);
+        }),
     ]);
     const rejectUnknown = (command: string) => async () => {
       const detail = `machine ${name} has no command ${command}. It has ${commands.join(", ")}`;
@@ -258,6 +274,10 @@ export class AppNode<M extends Machines = Machines> implements AsyncDisposable {
 
   #limitsOf(method: string, options: CallOptions | undefined, names = CALL_OPTIONS): CallLimits {
     if (this.#closed !== undefined) throw this.#closed;
+    return this.#resolveLimits(method, options, names);
+  }
+
+  #resolveLimits(method: string, options?: CallOptions, names = CALL_OPTIONS): CallLimits {
     if (options !== undefined && (typeof options !== "object" || options === null))
       throw new OracleError(
         "TSO_INVALID_ARGUMENT",
@@ -300,23 +320,29 @@ export class AppNode<M extends Machines = Machines> implements AsyncDisposable {
   }
 
   async #finishWork(): Promise<void> {
-    const { application, monitoring } = this.parts;
     const { timers } = this.#world;
     const finished = new AbortController();
     const wait = (ms: number): Promise<void> => timers.wait(ms, finished.signal);
-    monitoring?.stopping();
-    for (const endsAt = timers.now() + CLOSING_MS; !application.settle() && timers.now() < endsAt; )
-      await wait(POLL_MS);
-    await this.oracle.close();
+    const poll = async (isDone: () => boolean, ms: number): Promise<void> => {
+      const endsAt = timers.now() + ms;
+      while (this.#fault === undefined && !isDone() && timers.now() < endsAt) await wait(POLL_MS);
+    };
+    await Promise.all([
+      Promise.race([this.oracle.close(), this.done.catch(() => undefined)]),
+      poll(() => this.parts.application.settle(), CLOSING_MS),
+    ]);
     await Promise.race([handOver(this.log, this.#options.logger), wait(CLOSING_MS)]);
+    await poll(() => this.#readsInFlight === 0, CLOSING_READS_MS);
     finished.abort();
   }
 
   async #closeParts(): Promise<void> {
     const { application, server, driver, log, monitoring } = this.parts;
-    application.stop(this.#closed ?? new OracleError("TSO_CLOSED", "the node was closed"));
+    this.#stopped = this.#closed ?? new OracleError("TSO_CLOSED", "the node was closed");
+    application.stop(this.#stopped);
+    // After a failure, the holders of leases are signalled, but not awaited.
+    this.oracle.close().catch(() => undefined);
     try {
-      await this.oracle.close();
       await server.close({ graceMs: this.#fault === undefined ? CLOSING_MS : 0 });
       await driver.close();
       await log.close();

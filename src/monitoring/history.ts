@@ -3,7 +3,7 @@
  * counters. Times are in ms since the Unix epoch and never decrease.
  */
 
-import type { Histogram } from "../base/measures.ts";
+import { DURATION_BOUNDS_S, type Histogram } from "../base/measures.ts";
 import { HOUR_MS } from "../format.ts";
 import type { ServerReadings } from "../server/rpc/readings.ts";
 import { epochNumber, knownLeader } from "./leader.ts";
@@ -46,6 +46,16 @@ export interface Latency {
   readonly p99: number;
 }
 
+/** This node's calls of one command in the last minute. */
+export interface CommandTraffic {
+  /** The machine and the command, such as `ledger.issue`. */
+  readonly name: string;
+  /** Calls per second. */
+  readonly rate: number;
+  readonly failures: readonly { readonly code: string; readonly count: number }[];
+  readonly latency: Latency | undefined;
+}
+
 const MINUTE_MS = 60_000;
 const RATES_MS = 10_000;
 const POINT_MS = 20_000;
@@ -64,6 +74,12 @@ interface Sample extends Rates {
   readonly flushes: readonly number[];
   readonly commits: readonly number[];
   readonly confirmations: readonly number[];
+  readonly commands: ReadonlyMap<string, CommandSample>;
+}
+
+interface CommandSample {
+  readonly durations: readonly number[];
+  readonly failures: Readonly<Record<string, number>>;
 }
 
 export class History {
@@ -88,6 +104,14 @@ export class History {
       flushes: [...(disk?.flushes.counts ?? [])],
       commits: [...commits.counts],
       confirmations: [...confirmations.counts],
+      commands: new Map(
+        server.log?.application?.commands
+          .filter(({ durations }) => durations.count > 0)
+          .map(({ machine, command, durations, failures }) => [
+            `${machine}.${command}`,
+            { durations: [...durations.counts], failures: { ...failures } },
+          ]),
+      ),
     };
     this.#minute.push(sample);
     dropBefore(this.#minute, atMs - MINUTE_MS);
@@ -160,14 +184,22 @@ export class History {
     of: "flushes" | "commits" | "confirmations",
     { bounds }: Pick<Histogram, "bounds">,
   ): Latency | undefined {
-    const before = this.#minute[0]?.[of] ?? [];
-    const counts = (this.#minute.at(-1)?.[of] ?? []).map(
-      (count, bucket) => count - (before[bucket] ?? 0),
-    );
-    const total = counts.reduce((sum, count) => sum + count, 0);
-    if (total === 0) return undefined;
-    const valueAt = (share: number): number => 1_000 * quantile(bounds, counts, share * total);
-    return { count: total, median: valueAt(0.5), p99: valueAt(0.99) };
+    return findLatency(bounds, this.#minute[0]?.[of], this.#minute.at(-1)?.[of]);
+  }
+
+  /** The commands that this node has called since it started. */
+  get commands(): readonly CommandTraffic[] {
+    const [first, last] = [this.#minute[0], this.#minute.at(-1)];
+    if (first === undefined || last === undefined || first.atMs === last.atMs) return [];
+    return [...last.commands].map(([name, { durations, failures }]) => {
+      const before = first.commands.get(name);
+      const latency = findLatency(DURATION_BOUNDS_S, before?.durations, durations);
+      const recent = Object.entries(failures)
+        .map(([code, count]) => ({ code, count: count - (before?.failures[code] ?? 0) }))
+        .filter(({ count }) => count > 0);
+      const rate = (1_000 * (latency?.count ?? 0)) / (last.atMs - first.atMs);
+      return { name, rate, failures: recent, latency };
+    });
   }
 
   /** The maximum event loop delay in the last minute, in ms. */
@@ -194,6 +226,19 @@ function growth(from: Sample, to: Sample): Rates {
     numbers: (to.numbers - from.numbers) / seconds,
     calls: (to.calls - from.calls) / seconds,
   };
+}
+
+/** Summarises the observations between two copies of a histogram's counts. */
+function findLatency(
+  bounds: readonly number[],
+  before: readonly number[] = [],
+  after: readonly number[] = [],
+): Latency | undefined {
+  const counts = after.map((count, bucket) => count - (before[bucket] ?? 0));
+  const total = counts.reduce((sum, count) => sum + count, 0);
+  if (total === 0) return undefined;
+  const valueAt = (share: number): number => 1_000 * quantile(bounds, counts, share * total);
+  return { count: total, median: valueAt(0.5), p99: valueAt(0.99) };
 }
 
 /**

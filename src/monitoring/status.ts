@@ -6,8 +6,19 @@ import type { StoreMember } from "../oracle/store-status.ts";
 import { IN_SYNC_ENTRIES, inSync, type Warning } from "../server/rpc/diagnosis.ts";
 import { describeMachine, qualifySummary } from "../server/rpc/machine-diagnosis.ts";
 import type { ServerReadings } from "../server/rpc/readings.ts";
-import { type LogStatus, listHandWritten } from "../server/shared/log-status.ts";
-import type { History, Latency, Leadership, Rates, TrafficPoint } from "./history.ts";
+import {
+  type ApplicationReadings,
+  type LogStatus,
+  listHandWritten,
+} from "../server/shared/log-status.ts";
+import type {
+  CommandTraffic,
+  History,
+  Latency,
+  Leadership,
+  Rates,
+  TrafficPoint,
+} from "./history.ts";
 import { epochNumber, knownLeader } from "./leader.ts";
 import type { ProcessReadings } from "./process-readings.ts";
 import { findOutage, findWarnings } from "./warnings.ts";
@@ -36,6 +47,7 @@ export interface Status {
   readonly nodes: readonly NodeStatus[];
   /** The application's machines on this node, if it has any. */
   readonly machines?: readonly MachineRow[] | undefined;
+  readonly commands?: readonly CommandTraffic[] | undefined;
   /** The external store, if the driver uses one. */
   readonly store:
     | { readonly kind: string; readonly members: readonly StoreMemberStatus[] }
@@ -68,7 +80,7 @@ export interface MachineRow {
   readonly name: string;
   /** The active version and that of this node's release. Empty for a hand-written machine. */
   readonly versions: string;
-  /** Each table with its number of rows. */
+  /** Each table with its number of rows and its memory. */
   readonly tables: readonly string[];
   /** A short description, such as `active` or `version 2 waits for node 3`. */
   readonly state: string;
@@ -95,6 +107,7 @@ interface Details {
   readonly residentBytes: number | undefined;
   readonly openDescriptors: number | undefined;
   readonly maxDescriptors: number | undefined;
+  readonly memory?: ApplicationReadings["memory"] | undefined;
   /** The certificate that expires first. */
   readonly certificate?: { readonly use: string; readonly expiresAtMs: number } | undefined;
 }
@@ -139,6 +152,7 @@ export function statusOf({ server, process, history, nowMs }: StatusParts): Stat
     warnings,
     nodes,
     machines: log && describeMachines(log),
+    commands: log?.application && history.commands,
     store: server.store && {
       kind: server.store.kind,
       members: server.store.members.map(storeMember),
@@ -162,6 +176,7 @@ export function statusOf({ server, process, history, nowMs }: StatusParts): Stat
       residentBytes: process.residentBytes,
       openDescriptors: process.openDescriptors,
       maxDescriptors: process.maxDescriptors,
+      memory: log?.application?.memory,
       certificate: server.certificates?.[0],
     },
   };
@@ -221,12 +236,15 @@ function describeState(
 
 function describeMachines(log: LogStatus): readonly MachineRow[] | undefined {
   const defined = (log.machines ?? []).map((machine): MachineRow => {
-    const { name, version, releaseVersion, rows, problems } = machine;
+    const { name, version, releaseVersion, rows, bytes, problems } = machine;
     const active = version === 0 ? "no version" : `version ${version}`;
     return {
       name,
       versions: `${active} is active, this release has version ${releaseVersion}`,
-      tables: Object.entries(rows).map(([table, count]) => `${table}: ${formatCount(count)}`),
+      tables: Object.entries(rows).map(([table, count]) => {
+        const size = bytes?.[table];
+        return `${table}: ${formatCount(count)}${size === undefined ? "" : ` (${formatSmallSize(size)})`}`;
+      }),
       state: describeMachine(machine),
       isFine: problems.length === 0,
     };

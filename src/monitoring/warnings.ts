@@ -3,7 +3,7 @@
  * sentence without a full stop, and `advice` is one or more complete sentences.
  */
 
-import { formatCount, formatElapsed } from "../format.ts";
+import { formatCount, formatElapsed, formatSmallSize } from "../format.ts";
 import { NEARLY_FULL } from "../oracle/rules/limits.ts";
 import {
   checkCertificate,
@@ -18,7 +18,11 @@ import {
   type Warning,
   warning,
 } from "../server/rpc/diagnosis.ts";
-import { adviseOnMachine } from "../server/rpc/machine-diagnosis.ts";
+import {
+  adviseOnMachine,
+  MEMORY_ADVICE,
+  STATE_FULL_SHARE,
+} from "../server/rpc/machine-diagnosis.ts";
 import type { ServerReadings } from "../server/rpc/readings.ts";
 import type { Latency } from "./history.ts";
 import { knownLeader } from "./leader.ts";
@@ -63,6 +67,7 @@ export function findWarnings(inputs: WarningInputs): readonly Warning[] {
     ...checkDisk(inputs),
     ...checkPeers(inputs),
     ...checkState(inputs),
+    ...checkMemory(inputs),
     ...checkClaimTables(inputs),
     ...(inputs.server.certificates ?? []).flatMap((each) => checkCertificate(each, inputs.nowMs)),
     ...checkProcess(inputs),
@@ -160,6 +165,7 @@ function checkState({ server, nowMs }: WarningInputs): readonly Warning[] {
   // Until the cluster has formed, `diagnoseOutage` reports these problems.
   if (log !== undefined && log.members.length > 0)
     for (const problem of log.problems) {
+      if (problem === log.application?.memoryProblem) continue;
       const machine = log.machines?.find(({ problems }) => problems.includes(problem));
       found.push(
         machine === undefined
@@ -191,6 +197,18 @@ function checkState({ server, nowMs }: WarningInputs): readonly Warning[] {
       ),
     );
   return found;
+}
+
+function checkMemory({ server: { log } }: WarningInputs): readonly Warning[] {
+  if (log?.application?.memoryProblem === undefined) return [];
+  const { stateBytes, maxStateBytes } = log.application.memory;
+  return [
+    {
+      severity: stateBytes >= STATE_FULL_SHARE * maxStateBytes ? "urgent" : "warning",
+      problem: `the state uses ${formatSmallSize(stateBytes)} of memory, and commands cannot grow it beyond ${formatSmallSize(maxStateBytes)}`,
+      advice: MEMORY_ADVICE,
+    },
+  ];
 }
 
 function checkClaimTables({ server, sessionsEvicted }: WarningInputs): readonly Warning[] {

@@ -1,6 +1,6 @@
 /** The table of an application's machines, for `status` and `admin capabilities`. */
-import { formatCount } from "../../format.ts";
-import type { LogStatus } from "../../gen/tsoracle/node/v1/node.ts";
+import { formatCount, formatSmallSize } from "../../format.ts";
+import type { LogStatus, MachineTable } from "../../gen/tsoracle/node/v1/node.ts";
 import { describeMachine } from "../../server/rpc/machine-diagnosis.ts";
 import { formatColumns } from "../io/columns.ts";
 
@@ -26,11 +26,30 @@ export function formatMachines(
       machine.version === 0 ? "-" : `${machine.version}`,
       `${machine.releaseVersion}`,
       formatCount(machine.tables.reduce((sum, table) => sum + table.rows, 0)),
+      formatTableBytes(machine.tables),
       describeMachine(machine),
     ]),
-    ...handWrittenMachines.map((name) => [name, `${node}`, "-", "-", "-", "hand-written"]),
+    ...handWrittenMachines.map((name) => [name, `${node}`, "-", "-", "-", "-", "hand-written"]),
   ]);
   if (rows.length === 0) return [];
   rows.sort(([a = ""], [b = ""]) => a.localeCompare(b, "en"));
-  return ["", ...formatColumns(["MACHINE", "NODE", "ACTIVE", "RELEASE", "ROWS", "STATE"], rows)];
+  return [
+    "",
+    ...formatColumns(["MACHINE", "NODE", "ACTIVE", "RELEASE", "ROWS", "MEMORY", "STATE"], rows),
+  ];
+}
+
+/** Returns an empty line and the largest state with the lowest limits, if any node reports them. */
+export function formatMemory(logs: readonly LogStatus[]): readonly string[] {
+  const all = logs.flatMap(({ memory }) => memory ?? []);
+  if (all.length === 0) return [];
+  const used = formatSmallSize(Math.max(...all.map((each) => each.stateBytes)));
+  const max = formatSmallSize(Math.min(...all.map((each) => each.maxStateBytes)));
+  const warning = formatSmallSize(Math.min(...all.map((each) => each.warningBytes)));
+  return ["", `state memory: ${used} of ${max}, with a warning from ${warning}`];
+}
+
+function formatTableBytes(tables: readonly MachineTable[]): string {
+  if (tables.some(({ bytes }) => bytes === undefined)) return "-";
+  return formatSmallSize(tables.reduce((sum, { bytes = 0 }) => sum + bytes, 0));
 }

@@ -37,15 +37,33 @@ export const MACHINE_SERIES: readonly Series[] = [
     "Number of members whose replica of the machine differs from this node's.",
     ({ differsFrom }) => differsFrom.length,
   ),
+  tableGauge("tsoracle_machine_rows", "Number of rows in a table of the machine.", "rows"),
+  tableGauge(
+    "tsoracle_machine_table_bytes",
+    "Estimated memory of a table of the machine, in bytes.",
+    "bytes",
+  ),
   {
-    name: "tsoracle_machine_rows",
-    type: "gauge",
-    help: "Number of rows in a table of the machine.",
-    labels: ["state_machine", "state_table"],
+    name: "tsoracle_machine_command_duration_seconds",
+    type: "histogram",
+    help: "Time from a call of a command on this node to its result or error, in seconds.",
+    labels: ["state_machine", "state_command"],
     read: ({ server: { log } }) =>
-      log?.machines?.flatMap(({ name, rows }) =>
-        Object.entries(rows).map(([table, value]) => ({
-          labels: { state_machine: name, state_table: table },
+      log?.application?.commands.map(({ machine, command, durations }) => ({
+        labels: { state_machine: machine, state_command: command },
+        value: durations.count,
+        histogram: durations,
+      })),
+  },
+  {
+    name: "tsoracle_machine_command_failures_total",
+    type: "counter",
+    help: "Number of calls of a command on this node that were rejected, by error code.",
+    labels: ["state_machine", "state_command", "code"],
+    read: ({ server: { log } }) =>
+      log?.application?.commands.flatMap(({ machine, command, failures }) =>
+        Object.entries(failures).map(([code, value]) => ({
+          labels: { state_machine: machine, state_command: command, code },
           value,
         })),
       ),
@@ -58,6 +76,24 @@ export const MACHINE_SERIES: readonly Series[] = [
     read: ({ server: { log } }) =>
       log && listHandWritten(log).map((name) => ({ labels: { state_machine: name }, value: 1 })),
   },
+  {
+    name: "tsoracle_state_bytes",
+    type: "gauge",
+    help: "Estimated memory of an application's tables and sequences, in bytes.",
+    read: ({ server: { log } }) => log?.application?.memory.stateBytes,
+  },
+  {
+    name: "tsoracle_state_warning_bytes",
+    type: "gauge",
+    help: "Size of an application's state from which the nodes warn, in bytes.",
+    read: ({ server: { log } }) => log?.application?.memory.warningBytes,
+  },
+  {
+    name: "tsoracle_state_limit_bytes",
+    type: "gauge",
+    help: "Size above which commands cannot grow an application's state, in bytes.",
+    read: ({ server: { log } }) => log?.application?.memory.maxStateBytes,
+  },
 ];
 
 function gauge(name: string, help: string, read: (machine: LogMachineStatus) => number): Series {
@@ -68,5 +104,21 @@ function gauge(name: string, help: string, read: (machine: LogMachineStatus) => 
     labels: ["state_machine"],
     read: ({ server: { log } }) =>
       log?.machines?.map((each) => ({ labels: { state_machine: each.name }, value: read(each) })),
+  };
+}
+
+function tableGauge(name: string, help: string, field: "rows" | "bytes"): Series {
+  return {
+    name,
+    type: "gauge",
+    help,
+    labels: ["state_machine", "state_table"],
+    read: ({ server: { log } }) =>
+      log?.machines?.flatMap((machine) =>
+        Object.entries(machine[field] ?? {}).map(([table, value]) => ({
+          labels: { state_machine: machine.name, state_table: table },
+          value,
+        })),
+      ),
   };
 }

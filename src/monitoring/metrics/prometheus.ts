@@ -186,7 +186,9 @@ function toSamples(name: string, value: Value, labels: Labelled["labels"]): read
     }));
     return [...quantiles, ...totals(value)];
   }
-  return value.map((each) => ({ labels: { ...labels, ...each.labels }, value: each.value }));
+  return value.flatMap((each) =>
+    toSamples(name, each.histogram ?? each.value, { ...labels, ...each.labels }),
+  );
 }
 
 /** Caches one reading per scrape. A registry reads all of its metrics synchronously. */

@@ -12,6 +12,8 @@ export interface Readings {
 export interface Labelled {
   readonly labels: Readonly<Record<string, string>>;
   readonly value: number;
+  /** The distribution, if the metric is a histogram. `value` is then its count. */
+  readonly histogram?: Histogram;
 }
 
 /** The value of a metric. `undefined` means that it does not apply to this node and is omitted. */

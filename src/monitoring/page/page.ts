@@ -77,8 +77,15 @@ ${MARKS}
 <section id="machines" aria-labelledby="machines-title" hidden>
 <h2 id="machines-title">Machines</h2>
 <table aria-labelledby="machines-title">
-<thead><tr><th scope="col">Machine</th><th scope="col">Rows</th><th scope="col">State</th></tr></thead>
+<thead><tr><th scope="col">Machine</th><th scope="col">Rows (memory)</th><th scope="col">State</th></tr></thead>
 <tbody id="machine-rows"></tbody>
+</table>
+</section>
+<section id="commands" aria-labelledby="commands-title" hidden>
+<h2 id="commands-title">Commands called on this node in the last minute</h2>
+<table aria-labelledby="commands-title">
+<thead><tr><th scope="col">Command</th><th scope="col">Duration</th><th scope="col">Failures</th></tr></thead>
+<tbody id="command-rows"></tbody>
 </table>
 </section>
 <section id="store" aria-labelledby="store-title" hidden>

@@ -54,7 +54,7 @@ dt, .more { font-size: .875rem; color: var(--soft); }
 table { width: 100%; border-collapse: collapse; }
 td, thead th { overflow-wrap: normal; }
 #store td:last-child { overflow-wrap: anywhere; } /* addresses */
-#machines tbody tr > * { overflow-wrap: anywhere; width: 33%; } /* names of tables and commands */
+:is(#machines, #commands) tbody tr > * { overflow-wrap: anywhere; width: 33%; } /* names of tables and commands */
 th, td { padding: .6rem .75rem .6rem 0; text-align: left; vertical-align: top; border-top: 1px solid var(--line); font-weight: 400; }
 thead th { border: 0; padding: 0 .75rem .4rem 0; font-size: .875rem; color: var(--soft); }
 tbody th { font-weight: 600; width: 50%; }

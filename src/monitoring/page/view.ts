@@ -37,6 +37,7 @@ export class View {
     this.#showFigures(status);
     this.#showNodes(status);
     this.#showMachines(status);
+    this.#showCommands(status);
     this.#showStore(status);
     this.#showHour(status);
     this.#showDetails(status);
@@ -182,6 +183,30 @@ export class View {
     );
   }
 
+  #showCommands({ commands = [] }: Status): void {
+    this.#elements.show("commands", commands.length > 0);
+    this.#elements.fill("command-rows", commands, () =>
+      commands.map(({ name, rate, failures, latency }) => {
+        const heading = this.#elements.create("th", "", name);
+        heading.setAttribute("scope", "row");
+        const calls = rate < 10 ? rate.toFixed(2) : this.#texts.count(rate);
+        heading.append(" ", this.#elements.create("small", "", `${calls} calls/s`));
+        const duration = this.#elements.create("td");
+        if (latency !== undefined)
+          duration.append(
+            `${this.#texts.ms(latency.median)} ms `,
+            this.#elements.create("small", "", `99 % within ${this.#texts.ms(latency.p99)} ms`),
+          );
+        const failed = this.#elements.create("td", "", failures.length === 0 ? "none" : "");
+        for (const { code, count } of failures)
+          failed.append(this.#elements.create("div", "", `${code}: ${this.#texts.count(count)}`));
+        const row = this.#elements.create("tr");
+        row.append(heading, duration, failed);
+        return row;
+      }),
+    );
+  }
+
   #showStore({ store }: Status): void {
     this.#elements.show("store", store !== undefined);
     if (store === undefined) return;
@@ -233,7 +258,8 @@ export class View {
       value === undefined ? undefined : this.#texts.bytes(value);
     const of = (value: number, most: number | undefined): string =>
       most === undefined ? count(value) : `${count(value)} of ${count(most)}`;
-    const { freeBytes, residentBytes, openDescriptors, maxDescriptors, certificate } = details;
+    const { freeBytes, residentBytes, openDescriptors, maxDescriptors, certificate, memory } =
+      details;
     const rows: readonly (readonly [label: string, value: string | undefined])[] = [
       ["Version", version],
       ["Running for", this.#texts.elapsed(nowMs - startedAtMs)],
@@ -243,6 +269,7 @@ export class View {
       ["Leases", count(details.leases)],
       ["Free disk", bytes(freeBytes)],
       ["Memory", bytes(residentBytes)],
+      ["State memory", memory && `${bytes(memory.stateBytes)} of ${bytes(memory.maxStateBytes)}`],
       [
         "Open files",
         openDescriptors === undefined ? undefined : of(openDescriptors, maxDescriptors),

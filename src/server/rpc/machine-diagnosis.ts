@@ -2,6 +2,11 @@
 import type { LogMachineStatus } from "../shared/log-status.ts";
 import { list } from "./diagnosis.ts";
 
+/** The share of `maxStateBytes` from which the size of the state is urgent. */
+export const STATE_FULL_SHARE = 0.95;
+export const MEMORY_ADVICE =
+  "Delete rows, or restart the nodes one at a time with more memory (--max-old-space-size and any container limit). Raise maxStateBytes if you have set it. The smallest member sets the limit.";
+
 /** The fields that a node's own status and the status message have in common. */
 type MachineState = Omit<LogMachineStatus, "rows">;
 

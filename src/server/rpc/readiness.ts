@@ -3,6 +3,8 @@ import { HANGING_WRITE_MS, reaches, storeWarning } from "./diagnosis.ts";
 import type { NodeHealth } from "./health.ts";
 import type { ServerReadings } from "./readings.ts";
 
+const CATCHING_UP = "the application on this node is still catching up";
+
 export type ReadinessReadings = Pick<
   ServerReadings,
   "serving" | "role" | "epoch" | "leaderEndpoint" | "oldestCommitMs" | "disk" | "log" | "storeError"
@@ -16,9 +18,17 @@ export interface Readiness {
 
 /**
  * Decides whether clients can use this node. A node is ready if it is serving or knows the leader,
- * and its disk or store is working. Both `/readyz` and `grpc.health.v1` use this rule.
+ * and its disk or store is working. An application must also have caught up. Both `/readyz` and
+ * `grpc.health.v1` use this rule.
  */
-export function readinessOf({
+export function readinessOf(readings: ReadinessReadings): Readiness {
+  const oracle = checkOracle(readings);
+  return oracle.isReady && readings.log?.application?.isReady === false
+    ? { isReady: false, reason: CATCHING_UP }
+    : oracle;
+}
+
+function checkOracle({
   serving,
   role,
   epoch,

@@ -3,12 +3,13 @@
  * `PaxosNode.status()` returns a `LogStatus`; the server itself does not depend on a log.
  */
 import type { Epoch } from "../../base/epoch.ts";
-import type { LogReadings } from "../../base/measures.ts";
+import type { Histogram, LogReadings } from "../../base/measures.ts";
 import {
   type LogStatus as LogMessage,
   LogStatus_DiskRoom,
   LogStatus_Role,
   SnapshotWork_Type,
+  type StateMemory,
   type StoreStatus as StoreMessage,
   StoreWarning_Severity,
 } from "../../gen/tsoracle/node/v1/node.ts";
@@ -47,6 +48,27 @@ export interface LogStatus {
   readonly channels?: readonly string[] | undefined;
   /** The application's machines that were created with `defineMachine`. */
   readonly machines?: readonly LogMachineStatus[] | undefined;
+  /** @internal */
+  readonly application?: ApplicationReadings | undefined;
+}
+
+/** What a node of `startNode` reports in addition to its machines. */
+export interface ApplicationReadings {
+  readonly isReady: boolean;
+  readonly memory: Readonly<StateMemory>;
+  /** The entry of `LogStatus.problems` that concerns the memory. */
+  readonly memoryProblem: string | undefined;
+  readonly commands: readonly CommandReadings[];
+}
+
+/** Live counters of the finished calls that this node has made to one command. */
+export interface CommandReadings {
+  readonly machine: string;
+  readonly command: string;
+  /** In seconds, including the calls that failed. */
+  readonly durations: Histogram;
+  /** By error code. */
+  readonly failures: Readonly<Record<string, number>>;
 }
 
 /** The state of a defined machine on this node. */
@@ -64,6 +86,8 @@ export interface LogMachineStatus {
   readonly canDropPrevious: boolean;
   /** The number of rows in each table. */
   readonly rows: Readonly<Record<string, number>>;
+  /** The estimated memory of each table, in bytes. */
+  readonly bytes?: Readonly<Record<string, number>> | undefined;
   /** The members whose replica differs from this node's. */
   readonly differsFrom: readonly number[];
   /**
@@ -163,15 +187,20 @@ export function logMessage(log: LogStatus): LogMessage {
       bytes: BigInt(bytes),
       of: optional(of),
     })),
-    machines: (log.machines ?? []).map(({ rows, ...machine }) => ({
+    machines: (log.machines ?? []).map(({ rows, bytes, ...machine }) => ({
       ...machine,
-      tables: Object.entries(rows).map(([name, count]) => ({ name, rows: count })),
+      tables: Object.entries(rows).map(([name, count]) => ({
+        name,
+        rows: count,
+        bytes: bytes?.[name],
+      })),
       inactiveCommands: [...machine.inactiveCommands],
       waitingFor: [...machine.waitingFor],
       differsFrom: [...machine.differsFrom],
       problems: [...machine.problems],
     })),
     handWrittenMachines: listHandWritten(log),
+    memory: log.application?.memory,
   };
 }
 

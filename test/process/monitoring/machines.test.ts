@@ -31,7 +31,9 @@ afterEach(async () => {
 test("a random number in a log of inputs is reported within 10 s", async () => {
   const { ledger } = await startCluster("inputs");
   await ledger.store("a");
-  await expect.poll(() => run("status")).toMatch(/^ok: .*(\nledger +\d +1 +1 +1 +active){3}\n$/s);
+  await expect
+    .poll(() => run("status"))
+    .toMatch(/^ok: .*(\nledger +\d +1 +1 +1 +0 KiB +active){3}\n$/s);
   expect(await readMetric("differing_replicas")).toEqual([0, 0, 0]);
 
   const beganAt = performance.now();
@@ -40,7 +42,7 @@ test("a random number in a log of inputs is reported within 10 s", async () => {
   const output = await run("status");
   expect(performance.now() - beganAt).toBeLessThan(10_000);
   expect(output).toMatch(/^degraded: .*, but the replicas of ledger differ\n/);
-  expect(output).toMatch(/^ledger +1 +1 +1 +2 +differs from nodes 2 and 3$/m);
+  expect(output).toMatch(/^ledger +1 +1 +1 +2 +0 KiB +differs from nodes 2 and 3$/m);
   expect(await readMetric("migration_failed")).toEqual([0, 0, 0]);
   expect(JSON.parse(await run("status", "--json")).nodes[1].log.machines).toMatchObject([
     { name: "ledger", tables: [{ name: "rows", rows: 2 }], differsFrom: [1, 3] },
@@ -49,7 +51,7 @@ test("a random number in a log of inputs is reported within 10 s", async () => {
   expect(page).toMatchObject({
     health: "degraded",
     summary: expect.stringContaining("ledger differ"),
-    machines: [{ name: "ledger", tables: ["rows: 2"], isFine: false }],
+    machines: [{ name: "ledger", tables: ["rows: 2 (0 KiB)"], isFine: false }],
   });
   expect(page.warnings).toContainEqual({
     severity: "warning",
@@ -73,7 +75,9 @@ test("an upgrade that waits for a node is healthy, and a failed migration is not
   for (const id of [1, 2]) await start(id, { ledger: second });
   await expect
     .poll(() => run("status"))
-    .toMatch(/^ok: .*(\nledger +\d +1 +2 +1 +version 2 waits for node 3){2}\nledger +3 +1 +1 /s);
+    .toMatch(
+      /^ok: .*(\nledger +\d +1 +2 +1 +0 KiB +version 2 waits for node 3){2}\nledger +3 +1 +1 /s,
+    );
   expect(await readMetric("awaited_members")).toEqual([1, 1, 0]);
 
   await start(3, { ledger: second });
@@ -82,7 +86,9 @@ test("an upgrade that waits for a node is healthy, and a failed migration is not
     return IDS[values.indexOf(1)];
   });
   expect(await run("status")).toMatch(/^degraded: .*version 2 failed: .*no currency/s);
-  expect(await run("admin", "capabilities")).toMatch(/^ledger +\d +1 +2 +1 +migration failed$/m);
+  expect(await run("admin", "capabilities")).toMatch(
+    /^ledger +\d +1 +2 +1 +0 KiB +migration failed$/m,
+  );
   expect(JSON.parse(await run("admin", "capabilities", "--json")).machines).toMatchObject([
     { name: "ledger", version: 1, releaseVersion: 2 },
   ]);
@@ -91,6 +97,47 @@ test("an upgrade that waits for a node is healthy, and a failed migration is not
     problem: expect.stringContaining("no currency"),
     advice: expect.stringContaining("migrate"),
   });
+});
+
+test("a node that fills up reports its memory and its failed calls, and stays ready", async () => {
+  const ledger = defineMachine({
+    state: { rows: table<number, string>() },
+    commands: { store: ({ rows }, key: number) => void rows.set(key, "x".repeat(20_000)) },
+  });
+  const node = await startNode({
+    ...{ directory: processes.directory(), init: true, machines: { ledger }, logger: silentLogger },
+    oracle: { listen: "127.0.0.1:0" },
+    monitoring: { listen: "127.0.0.1:0" },
+    maxStateBytes: 2 ** 20,
+  });
+  nodes.set(1, node);
+  const calls = Array.from({ length: 60 }, (_, key) => node.machines.ledger.store(key));
+  const count = (await Promise.allSettled(calls)).filter((each) => "reason" in each).length;
+  const { memory, machines } = node.status();
+  const labels = 'state_machine="ledger",state_command="store"';
+  expect((await get(1, "metrics")).split("\n")).toEqual(
+    expect.arrayContaining([
+      `tsoracle_machine_command_duration_seconds_count{${labels}} 60`,
+      `tsoracle_machine_command_duration_seconds_bucket{${labels},le="+Inf"} 60`,
+      `tsoracle_machine_command_failures_total{${labels},code="TSO_LIMIT_REACHED"} ${count}`,
+      `tsoracle_machine_table_bytes{state_machine="ledger",state_table="rows"} ${machines[0]?.bytes["rows"]}`,
+      `tsoracle_state_bytes ${memory.stateBytes}`,
+      `tsoracle_state_warning_bytes ${memory.warningBytes}`,
+      `tsoracle_state_limit_bytes ${2 ** 20}`,
+    ]),
+  );
+  expect(await run("status")).toMatch(/^degraded: .*state memory: [\d,]+ KiB of 1 MiB.* 819 KiB/s);
+  await expect.poll(() => get(1, "readyz")).toContain("serving");
+  await expect
+    .poll(() => readPage(1))
+    .toMatchObject({
+      details: { memory },
+      commands: [{ name: "ledger.store", failures: [{ code: "TSO_LIMIT_REACHED", count }] }],
+    });
+  const { warnings } = await readPage(1);
+  expect(warnings.filter(({ problem }) => problem.includes("memory"))).toMatchObject([
+    { severity: "urgent", advice: expect.stringContaining("maxStateBytes") },
+  ]);
 });
 
 test("a cluster without machines has no table and no fields for them", async () => {
@@ -130,7 +177,7 @@ async function startCluster(replication?: "inputs") {
 }
 
 async function run(...args: readonly string[]): Promise<string> {
-  const endpoints = IDS.map((id) => nodes.get(id)?.server.address).join(",");
+  const endpoints = IDS.flatMap((id) => nodes.get(id)?.server.address ?? []).join(",");
   return (await runInProcess([...args, "--endpoints", endpoints])).stdout;
 }
 

@@ -1,6 +1,8 @@
 /** How the command, the status page and the metrics describe an application's machines. */
 import { expect, test } from "vitest";
+import { CommandMeter } from "../../../src/app/command-meter.ts";
 import { formatMachines, selectMachines } from "../../../src/cli/status/machines.ts";
+import { History } from "../../../src/monitoring/history.ts";
 import { MACHINE_SERIES } from "../../../src/monitoring/metrics/machine-series.ts";
 import { describeMachine } from "../../../src/server/rpc/machine-diagnosis.ts";
 import {
@@ -8,6 +10,7 @@ import {
   type LogStatus,
   logMessage,
 } from "../../../src/server/shared/log-status.ts";
+import { realTimers } from "../../../src/timers.ts";
 import { logStatus, processReadings, serverReadings } from "../../support/readings.ts";
 
 const LEDGER: LogMachineStatus = {
@@ -46,15 +49,19 @@ test("the table groups the nodes by machine, and lists other channels as hand-wr
   const channels = ["oracle", "ledger", "audit"];
   const logs = [
     logStatus({ channels, machines: [{ ...LEDGER, releaseVersion: 3, waitingFor: [2] }] }),
-    logStatus({ node: 2, channels, machines: [LEDGER] }),
+    logStatus({
+      node: 2,
+      channels,
+      machines: [{ ...LEDGER, bytes: { invoices: 2 ** 21, balances: 2 ** 20 } }],
+    }),
   ];
   expect(formatMachines(logs.map(logMessage))).toEqual([
     "",
-    "MACHINE  NODE  ACTIVE  RELEASE  ROWS   STATE",
-    "audit    1     -       -        -      hand-written",
-    "audit    2     -       -        -      hand-written",
-    "ledger   1     2       3        1,234  version 3 waits for node 2",
-    "ledger   2     2       2        1,234  active",
+    "MACHINE  NODE  ACTIVE  RELEASE  ROWS   MEMORY  STATE",
+    "audit    1     -       -        -      -       hand-written",
+    "audit    2     -       -        -      -       hand-written",
+    "ledger   1     2       3        1,234  -       version 3 waits for node 2",
+    "ledger   2     2       2        1,234  3 MiB   active",
   ]);
 });
 
@@ -82,6 +89,31 @@ test.each([[undefined], [["oracle"]], [["custom-oracle"]]])(
     expect(samplesOf(log)).toEqual([]);
   },
 );
+
+test("the page's figures of a command cover the last minute", async () => {
+  let now = 0;
+  const meter = new CommandMeter("ledger", "issue", { ...realTimers, now: () => now });
+  const memory = { stateBytes: 0, warningBytes: 1, maxStateBytes: 2 };
+  const application = { isReady: true, memory, memoryProblem: undefined, commands: [meter] };
+  const server = serverReadings({ log: logStatus({ application }) });
+  const history = new History();
+  for (let second = 0; second <= 120; second += 2) {
+    const call = async () => {
+      now += second < 60 ? 1_000 : 10;
+      if (second % 20 === 0) throw new Error("aborted");
+    };
+    await Promise.allSettled([meter.measure(call)]);
+    history.record({ server, process: processReadings() }, 1_000 * second);
+  }
+  expect(history.commands).toEqual([
+    {
+      name: "ledger.issue",
+      rate: 0.5,
+      failures: [{ code: "other", count: 3 }],
+      latency: { count: 30, median: expect.closeTo(10, -1), p99: expect.closeTo(10, -1) },
+    },
+  ]);
+});
 
 function samplesOf(log: LogStatus): readonly string[] {
   const readings = { server: serverReadings({ log }), process: processReadings() };

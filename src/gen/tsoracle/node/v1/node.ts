@@ -212,6 +212,8 @@ export interface LogStatus {
   machines: MachineStatus[];
   /** The names of the application's other state machines. */
   handWrittenMachines: string[];
+  /** Only the nodes of an application report it. */
+  memory?: StateMemory | undefined;
 }
 
 export const LogStatus_Role = {
@@ -257,6 +259,15 @@ export namespace LogStatus_DiskRoom {
   export type UNRECOGNIZED = typeof LogStatus_DiskRoom.UNRECOGNIZED;
 }
 
+/** The estimated memory of an application's tables and sequences, and its limits. */
+export interface StateMemory {
+  stateBytes: number;
+  /** The size from which the nodes warn. */
+  warningBytes: number;
+  /** The size above which commands cannot grow the state. It is the lowest of all members. */
+  maxStateBytes: number;
+}
+
 /** The state of a defined machine on this node. */
 export interface MachineStatus {
   name: string;
@@ -283,6 +294,8 @@ export interface MachineStatus {
 export interface MachineTable {
   name: string;
   rows: number;
+  /** The estimated memory. Earlier releases omit it. */
+  bytes?: number | undefined;
 }
 
 export interface LogMember {
@@ -1400,6 +1413,7 @@ function createBaseLogStatus(): LogStatus {
     formats: [],
     machines: [],
     handWrittenMachines: [],
+    memory: undefined,
   };
 }
 
@@ -1477,6 +1491,9 @@ export const LogStatus: MessageFns<LogStatus> = {
     }
     for (const v of message.handWrittenMachines) {
       writer.uint32(146).string(v!);
+    }
+    if (message.memory !== undefined) {
+      StateMemory.encode(message.memory, writer.uint32(154).fork()).join();
     }
     return writer;
   },
@@ -1646,6 +1663,82 @@ export const LogStatus: MessageFns<LogStatus> = {
             }
 
             message.handWrittenMachines.push(reader.string());
+            continue;
+          }
+          case 19: {
+            if (tag !== 154) {
+              break;
+            }
+
+            message.memory = StateMemory.decode(reader, reader.uint32());
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+};
+
+function createBaseStateMemory(): StateMemory {
+  return { stateBytes: 0, warningBytes: 0, maxStateBytes: 0 };
+}
+
+export const StateMemory: MessageFns<StateMemory> = {
+  encode(message: StateMemory, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.stateBytes !== 0) {
+      writer.uint32(9).double(message.stateBytes);
+    }
+    if (message.warningBytes !== 0) {
+      writer.uint32(17).double(message.warningBytes);
+    }
+    if (message.maxStateBytes !== 0) {
+      writer.uint32(25).double(message.maxStateBytes);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): StateMemory {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseStateMemory();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 9) {
+              break;
+            }
+
+            message.stateBytes = reader.double();
+            continue;
+          }
+          case 2: {
+            if (tag !== 17) {
+              break;
+            }
+
+            message.warningBytes = reader.double();
+            continue;
+          }
+          case 3: {
+            if (tag !== 25) {
+              break;
+            }
+
+            message.maxStateBytes = reader.double();
             continue;
           }
         }
@@ -1834,7 +1927,7 @@ export const MachineStatus: MessageFns<MachineStatus> = {
 };
 
 function createBaseMachineTable(): MachineTable {
-  return { name: "", rows: 0 };
+  return { name: "", rows: 0, bytes: undefined };
 }
 
 export const MachineTable: MessageFns<MachineTable> = {
@@ -1844,6 +1937,9 @@ export const MachineTable: MessageFns<MachineTable> = {
     }
     if (message.rows !== 0) {
       writer.uint32(16).uint32(message.rows);
+    }
+    if (message.bytes !== undefined) {
+      writer.uint32(25).double(message.bytes);
     }
     return writer;
   },
@@ -1875,6 +1971,14 @@ export const MachineTable: MessageFns<MachineTable> = {
             }
 
             message.rows = reader.uint32();
+            continue;
+          }
+          case 3: {
+            if (tag !== 25) {
+              break;
+            }
+
+            message.bytes = reader.double();
             continue;
           }
         }

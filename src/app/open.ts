@@ -99,7 +99,15 @@ export async function openParts(
     });
     opened.push(driver);
     const { advertise: _, ...oracle } = options.oracle ?? {};
-    const logStatus = (): LogStatus => readStatus(log, application, memory);
+    const logStatus = (): LogStatus => ({
+      ...readStatus(log, application, memory),
+      application: {
+        isReady: application?.isReady ?? false,
+        memory: memory.status(),
+        memoryProblem: memory.problem,
+        commands: [...(application?.machines.values() ?? [])].flatMap(({ meters }) => meters),
+      },
+    });
     server = await OracleServer.inWorld(
       {
         heartbeatMs: 0,

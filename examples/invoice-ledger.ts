@@ -12,7 +12,7 @@ import { defineMachine, table } from "tsoracle/app";
 import { serve, startProcesses } from "./three-processes.ts";
 
 type Order = { id: string; cents: number };
-type Invoice = Order & { number: number; total: number; reference: string };
+type Invoice = Order & { number: number; total: number; reference: string; issuedAt: string };
 
 // This stands for an edit of the source: release 2 fixes the rounding of the tax.
 const round = process.env["LEDGER_RELEASE"] === "2" ? Math.round : Math.floor;
@@ -26,7 +26,9 @@ const ledger = defineMachine({
       if (known !== undefined) return invoices.get(known);
       if (!Number.isSafeInteger(cents) || cents <= 0) tx.refuse("the amount must be positive");
       const number = Number(tx.nextNumber("invoices", { first: 1n }));
-      const invoice = { id, cents, number, total: round(cents * 1.19), reference: randomUUID() };
+      const total = round(cents * 1.19);
+      const issuedAt = tx.now.toISOString();
+      const invoice = { id, cents, number, total, reference: randomUUID(), issuedAt };
       invoices.set(number, invoice);
       numberOfOrder.set(id, number);
       return invoice;

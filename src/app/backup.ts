@@ -1,8 +1,8 @@
 /** Backup and restore of a whole application. The recovery code is loaded on first use. */
-import { createReadStream } from "node:fs";
+import { stat } from "node:fs/promises";
 import { kindOf } from "../base/encoding/bytes.ts";
 import { U64_MAX } from "../base/encoding/u64.ts";
-import { invalidOption, messageOf, OracleError } from "../base/errors.ts";
+import { invalidOption, OracleError } from "../base/errors.ts";
 import { EXIT, ExitError } from "../base/exit-codes.ts";
 import { integerOption } from "../base/options.ts";
 import type { CallLimits } from "../client/limits.ts";
@@ -93,7 +93,8 @@ async function openBackup(log: PaxosNode, limits: CallLimits): Promise<AsyncIter
  * as node 1, and other nodes can `join`. Epochs and timestamps continue above the old ones.
  *
  * The old cluster must be permanently stopped, or both would allocate the same numbers. Rows that
- * were written after the backup are lost.
+ * were written after the backup are lost. The file is verified before anything is written, and its
+ * rows are then streamed into the directory.
  *
  * @throws OracleError TSO_INVALID_OPTION, TSO_INVALID_ARGUMENT if the sequences cannot be raised as
  * requested, TSO_WRONG_FORMAT if the file is not an application's backup or the directory has data,
@@ -105,15 +106,14 @@ export async function restoreBackup(options: RestoreOptions): Promise<RestoreRes
   const { StateFileReader } = await import("../recovery/backup-file.ts");
   const { restoreApplication } = await import("../recovery/restore-application.ts");
   const { buildRestoreReport } = await import("../recovery/report.ts");
-  const reader = new StateFileReader({ keepsMachines: true });
-  try {
-    for await (const bytes of createReadStream(file)) reader.push(bytes);
-  } catch (error) {
-    if (error instanceof OracleError) throw error;
-    throw new OracleError("TSO_STORAGE", `cannot read ${file}: ${messageOf(error)}`, {
-      cause: error,
-    });
-  }
+  const { streamFile } = await import("../recovery/backup-sections.ts");
+  // A pipe can be read only once. If the file is missing, reading it reports the error.
+  const found = await stat(file).catch(() => undefined);
+  const reader = new StateFileReader({
+    keepsMachines: true,
+    path: found?.isFile() ? file : undefined,
+  });
+  for await (const bytes of streamFile(file)) reader.push(bytes);
   const { tables, application } = reader.finish();
   if (application === undefined)
     throw new OracleError(

@@ -2,16 +2,18 @@
  * The backup file of an application. It is format 3 of an export file: a head, followed by the
  * chunks of the log's snapshot, which has one section for the oracle and one for each machine.
  */
+
 import { createCodec, record, text, whole } from "../base/encoding/shape.ts";
 import { epochParts, LEADERSHIPS_MAX } from "../base/epoch.ts";
 import { OracleError } from "../base/errors.ts";
 import { invariant } from "../base/invariant.ts";
 import { encodeSnapshot, SnapshotReader, snapshotHead } from "../disk/snapshot-format.ts";
 import { readChannels, stageSections } from "../envelope/snapshot.ts";
-import type { RestoreSink, SnapshotView, StateMachine } from "../log.ts";
+import type { RestoreSink, StateMachine } from "../log.ts";
 import { type ExportHead, ExportReader } from "../oracle/portable.ts";
 import { OracleMachine } from "../oracle/rules/machine.ts";
 import type { OracleTables } from "../oracle/rules/state.ts";
+import { createSection, type Section, type SectionOptions } from "./backup-sections.ts";
 
 export interface BackupHead {
   /** In ms since 1970. */
@@ -37,6 +39,7 @@ const headCodec = createCodec(
 /** The part of a backup that does not belong to the oracle. */
 export interface ApplicationState {
   readonly entry: number;
+  /** The sections can be read in any order, repeatedly, or not at all. */
   readonly machines: ReadonlyMap<string, Pick<StateMachine, "capture">>;
   /** The channels that have had an entry. */
   readonly used: ReadonlySet<string>;
@@ -75,16 +78,15 @@ export function isFileStart(bytes: Uint8Array | undefined): boolean {
 
 /** Reads and verifies an export or any backup, which may be pushed in chunks of any size. */
 export class StateFileReader {
-  readonly #keepsMachines: boolean;
+  readonly #options: SectionOptions;
   readonly #chunks = new SnapshotReader();
   /** The input so far, until the first chunk has revealed the format. */
   #held: Uint8Array[] = [];
   #reader: ExportReader | BackupReader | undefined;
   #file: StateFile | undefined;
 
-  /** @param keepsMachines whether to keep the state of the application's machines in memory */
-  constructor({ keepsMachines }: { readonly keepsMachines: boolean }) {
-    this.#keepsMachines = keepsMachines;
+  constructor(options: SectionOptions) {
+    this.#options = options;
   }
 
   /** @throws OracleError TSO_WRONG_FORMAT */
@@ -94,7 +96,7 @@ export class StateFileReader {
     const [head] = this.#chunks.push(input);
     if (head === undefined) return;
     // A head is encoded as `[format, value]`.
-    this.#reader = head[1] === FORMAT ? new BackupReader(this.#keepsMachines) : new ExportReader();
+    this.#reader = head[1] === FORMAT ? new BackupReader(this.#options) : new ExportReader();
     for (const bytes of this.#held.splice(0)) this.#reader.push(bytes);
   }
 
@@ -110,16 +112,16 @@ export class StateFileReader {
 }
 
 class BackupReader {
-  readonly #keepsMachines: boolean;
+  readonly #options: SectionOptions;
   readonly #chunks = new SnapshotReader();
   readonly #oracle = new OracleMachine();
-  readonly #machines = new Map<string, StoredSection>();
+  readonly #machines = new Map<string, Section>();
   readonly #used = new Set<string>();
   #head: BackupHead | undefined;
   #sink: RestoreSink | undefined;
 
-  constructor(keepsMachines: boolean) {
-    this.#keepsMachines = keepsMachines;
+  constructor(options: SectionOptions) {
+    this.#options = options;
   }
 
   push(input: Uint8Array): void {
@@ -158,32 +160,8 @@ class BackupReader {
 
   #stage(channels: readonly string[]): RestoreSink {
     for (const channel of channels)
-      if (channel !== "oracle") this.#machines.set(channel, new StoredSection(this.#keepsMachines));
+      if (channel !== "oracle") this.#machines.set(channel, createSection(channel, this.#options));
     const all = new Map<string, Pick<StateMachine, "stage">>(this.#machines);
     return stageSections(all.set("oracle", this.#oracle), { used: this.#used, isPart: false });
-  }
-}
-
-/** Holds a machine's chunks without interpreting them, so that a restore needs no application. */
-class StoredSection {
-  readonly #chunks: Uint8Array[] | undefined;
-
-  constructor(isKept: boolean) {
-    this.#chunks = isKept ? [] : undefined;
-  }
-
-  stage(): RestoreSink {
-    const nothing = (): void => undefined;
-    return {
-      write: (chunk) => void this.#chunks?.push(chunk),
-      finish: () => ({ install: nothing, discard: nothing }),
-      discard: nothing,
-    };
-  }
-
-  capture(): SnapshotView {
-    const chunks = this.#chunks;
-    invariant(chunks !== undefined, "only a section that was kept is restored");
-    return { chunks: () => chunks, release: () => undefined };
   }
 }

@@ -162,7 +162,7 @@ async function refuseClusterNode(directory: string): Promise<void> {
 async function readExport(
   source: ImportSource,
 ): Promise<Importable & { readonly head: ExportHead }> {
-  const reader = new StateFileReader({ keepsMachines: true });
+  const reader = new StateFileReader({ keepsMachines: true, path: source.path });
   const hash = createHash("sha256");
   try {
     await source.read((chunk) => {

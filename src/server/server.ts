@@ -23,6 +23,7 @@ import { nodeHealth } from "./rpc/readiness.ts";
 import { readingsOf, type ServerReadings } from "./rpc/readings.ts";
 import { Reflection } from "./rpc/reflection-service.ts";
 import { tsoMethods } from "./rpc/tso-service.ts";
+import type { Deployment } from "./shared/limit-options.ts";
 import { metered } from "./shared/measures.ts";
 import {
   type OracleServerOptions,
@@ -155,6 +156,7 @@ export class OracleServer {
   static async inWorld(
     options: OracleServerOptions & ListenOptions,
     timers: ServerTimers | undefined,
+    deployment?: Deployment,
   ): Promise<OracleServer> {
     warnOfUnknownOptions("OracleServer.start", options, {
       ...SERVER_OPTIONS,
@@ -163,7 +165,7 @@ export class OracleServer {
       tls: true,
       reflection: true,
     });
-    const resolved = resolveServerOptions(options);
+    const resolved = resolveServerOptions(options, deployment);
     const serving = new Serving(
       resolved,
       timers ?? (options.clock === undefined ? realTimers : createClockTimers(resolved.clock)),

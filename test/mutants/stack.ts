@@ -253,7 +253,7 @@ export const STACK_MUTANTS: readonly Mutant[] = [
       {
         file: RAISER,
         find: "this.#obstacle() === undefined",
-        replace: "driver.membersWithoutFormat !== undefined",
+        replace: "this.#parts.driver.membersWithoutFormat !== undefined",
       },
       {
         file: LOG_DRIVER,

@@ -7,6 +7,7 @@ import { sequencePages } from "../../client/pages.ts";
 import type { Sequence } from "../../gen/tsoracle/node/v1/node.ts";
 import { Status, statusName } from "../../grpc/core/status.ts";
 import type { SequenceLine } from "../../recovery/lists/lines.ts";
+import { findDeployment, nameLimit } from "../../server/shared/limit-options.ts";
 import { Progress } from "../io/progress.ts";
 import { CallerRefused } from "./connection.ts";
 import type { LeaderCalls } from "./leader-calls.ts";
@@ -96,12 +97,14 @@ async function validateLines(
   const created = lines.filter(({ key }) => !known.has(key)).length;
   // Fetch the status again: the first response may have come from a follower with stale counts. The
   // calls above are served only by the leader, so the leader is known by now.
-  const { sequences, maxSequences } = await calls.value("status", {});
+  const { sequences, maxSequences, log } = await calls.value("status", {});
   // Servers of the first release do not report their limit.
   if (maxSequences !== undefined && created > 0 && sequences + created > maxSequences) {
+    const deployment = findDeployment(log);
+    const option = deployment === "server" ? "--max-seq-keys" : nameLimit("maxKeys", deployment);
     throw new ExitError(
       EXIT.notApplied,
-      `the file has ${created} new sequences, but the server already has ${sequences} of at most ${maxSequences} (--max-seq-keys). Nothing was changed`,
+      `the file has ${created} new sequences, but the server already has ${sequences} of at most ${maxSequences} (${option}). Nothing was changed`,
     );
   }
   return lines.filter(({ key, next }) => known.get(key)?.first !== next);

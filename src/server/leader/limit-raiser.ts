@@ -1,16 +1,26 @@
 /**
  * Raises the stored limits. A server always enforces the stored limits, regardless of its options.
  * If an option specifies a higher value, the leader raises that limit once every member supports
- * the command. A lower value is ignored.
+ * the command. A lower value is ignored. Every node warns when the sequences near their limit.
  */
 import { messageOf } from "../../base/errors.ts";
 import type { NodeId } from "../../base/ids.ts";
 import type { Logger } from "../../base/logger.ts";
 import type { ConsensusDriver } from "../../oracle/driver.ts";
 import { formatOf } from "../../oracle/rules/codec.ts";
-import { type GivenLimits, LIMIT_NAMES, type OracleLimits } from "../../oracle/rules/limits.ts";
+import {
+  type GivenLimits,
+  LIMIT_NAMES,
+  NEARLY_FULL,
+  type OracleLimits,
+} from "../../oracle/rules/limits.ts";
 import type { ServerTimers } from "../../timers.ts";
-import { LIMIT_OPTIONS } from "../shared/limit-options.ts";
+import {
+  adviseOnSequenceLimit,
+  type Deployment,
+  nameLimit,
+  resolveWantedLimits,
+} from "../shared/limit-options.ts";
 import type { Gate } from "./gate.ts";
 
 /** Interval at which the leader rechecks whether all members support the command. */
@@ -26,13 +36,17 @@ export interface LimitRaiserParts {
   readonly gate: Gate;
   readonly driver: ConsensusDriver;
   readonly given: GivenLimits;
+  readonly deployment: Deployment;
   readonly timers: ServerTimers;
   readonly logger: Logger;
 }
 
 export class LimitRaiser {
   readonly #parts: LimitRaiserParts;
-  #isRaising = false;
+  readonly #wanted: GivenLimits;
+  #raising: Promise<unknown> | undefined;
+  /** The limit on sequences that was last logged as nearly reached. */
+  #warnedAt: number | undefined;
   /** The number of checks in the current leadership that found a limit to raise. */
   #checks = 0;
   /** Why the last attempt in this leadership had no effect. */
@@ -41,15 +55,19 @@ export class LimitRaiser {
 
   constructor(parts: LimitRaiserParts) {
     this.#parts = parts;
+    this.#wanted = resolveWantedLimits(parts.given, parts.deployment);
+  }
+
+  /** The command in flight, if there is one. */
+  get raising(): Promise<unknown> | undefined {
+    return this.#raising;
   }
 
   /**
    * Raises limits at the start of each leadership, and retries periodically until that succeeds.
    */
   start(): () => void {
-    const { given } = this.#parts;
-    if (LIMIT_NAMES.every((name) => given[name] === undefined)) return () => undefined;
-    void this.#followLeadership();
+    if (LIMIT_NAMES.some((name) => this.#wanted[name] !== undefined)) void this.#followLeadership();
     return this.#parts.timers.every(CHECK_EVERY_MS, () => this.#check());
   }
 
@@ -58,12 +76,15 @@ export class LimitRaiser {
    * reason, or `undefined` if there are none.
    */
   get waiting(): string | undefined {
-    const { driver, given } = this.#parts;
+    const { driver, deployment } = this.#parts;
+    // A pending default needs no attention while there is room.
+    const given = this.#isNearlyFull ? this.#wanted : this.#parts.given;
     const { limits } = driver.view();
     const higher = limits === undefined ? [] : findHigherLimits(limits, given);
     if (limits === undefined || higher.length === 0) return undefined;
     const values = higher.map(
-      (name) => `${LIMIT_OPTIONS[name]} ${given[name]} waits, and ${limits[name]} is in force`,
+      (name) =>
+        `${nameLimit(name, deployment)} ${given[name]} waits, and ${limits[name]} is in force`,
     );
     return `${values.join("; ")}: ${this.#whyWaiting()}`;
   }
@@ -77,31 +98,37 @@ export class LimitRaiser {
   }
 
   #check(): void {
-    const { gate, driver, given } = this.#parts;
+    const { gate, driver } = this.#parts;
     const { limits } = driver.view();
     if (limits === undefined) return;
     this.#warnOfLower(limits);
-    if (gate.leadership === undefined || findHigherLimits(limits, given).length === 0) return;
+    if (gate.leadership !== undefined && findHigherLimits(limits, this.#wanted).length > 0)
+      this.#tryRaise(limits);
+    if (this.#raising === undefined || this.#checks >= CHECKS_BEFORE_LOG) this.#warnIfFull(limits);
+  }
+
+  #tryRaise(limits: OracleLimits): void {
     this.#checks += 1;
-    if (!this.#isRaising && this.#obstacle() === undefined) void this.#raise(limits);
+    if (this.#raising === undefined && this.#obstacle() === undefined) void this.#raise(limits);
     else if (this.#checks >= CHECKS_BEFORE_LOG) this.#logWaiting();
   }
 
   /** Raises all pending limits in one command. The state machine never lowers a limit. */
   async #raise(limits: OracleLimits): Promise<void> {
-    const { gate, driver, given, logger } = this.#parts;
+    const { gate, driver, logger } = this.#parts;
     const { leadership } = gate;
     if (leadership === undefined) return;
     const raised = Object.fromEntries(
-      findHigherLimits(limits, given).map((name) => [name, given[name]]),
+      findHigherLimits(limits, this.#wanted).map((name) => [name, this.#wanted[name]]),
     );
-    this.#isRaising = true;
-    const submitted = await driver.submit({
+    const raising = driver.submit({
       type: "raise-limits",
       epoch: leadership.epoch,
       limits: { ...limits, ...raised },
     });
-    this.#isRaising = false;
+    this.#raising = raising;
+    const submitted = await raising;
+    this.#raising = undefined;
     if (submitted.type === "fenced") return leadership.stepDown(submitted.by);
     if (submitted.type === "applied" && submitted.outcome.type === "limits-raised") {
       this.#lastFailure = undefined;
@@ -142,15 +169,35 @@ export class LimitRaiser {
   }
 
   #warnOfLower(limits: OracleLimits): void {
-    const { given } = this.#parts;
+    const { given, deployment } = this.#parts;
     for (const name of LIMIT_NAMES) {
       const value = given[name];
       if (value !== undefined && value < limits[name])
         this.#warnOnce(
           "limit-ignored",
-          `${LIMIT_OPTIONS[name]} ${value} is ignored: the stored limit is ${limits[name]}, and a limit can only be raised`,
+          `${nameLimit(name, deployment)} ${value} is ignored: the stored limit is ${limits[name]}, and a limit can only be raised`,
         );
     }
+  }
+
+  get #isNearlyFull(): boolean {
+    const { limits, sequenceCount } = this.#parts.driver.view();
+    return limits !== undefined && sequenceCount >= NEARLY_FULL * limits.maxKeys;
+  }
+
+  #warnIfFull({ maxKeys: limit }: OracleLimits): void {
+    if (this.#warnedAt === limit || !this.#isNearlyFull) return;
+    this.#warnedAt = limit;
+    const { driver, deployment, logger } = this.#parts;
+    const sequences = driver.view().sequenceCount;
+    const advice =
+      (this.#wanted.maxKeys ?? 0) > limit
+        ? `${this.waiting}.`
+        : adviseOnSequenceLimit(limit, deployment);
+    logger.warn(
+      { event: "sequences-nearly-full", sequences, limit },
+      `${sequences} sequences exist, and new ones will be refused at ${limit}. ${advice}`,
+    );
   }
 
   #warnOnce(event: string, text: string): void {

@@ -18,11 +18,13 @@ import type { ActiveLeadership, Gate } from "../leader/gate.ts";
 import { whyNoClaims } from "../leader/take-over.ts";
 import { type Answer, failed, notApplied, ok } from "../shared/answer.ts";
 import { adviseOnClaimLimit } from "../shared/claim-limit.ts";
+import type { Deployment } from "../shared/limit-options.ts";
 import { Batcher, type BatchResult, CLAIM_REQUESTS } from "./batcher.ts";
 import type { PendingRequests } from "./pending-requests.ts";
 import { SessionEviction } from "./session-eviction.ts";
 
 export interface ClaimParts {
+  readonly deployment: Deployment;
   readonly gate: Gate;
   readonly driver: ConsensusDriver;
   readonly pending: PendingRequests;
@@ -206,7 +208,7 @@ export class Claims {
       this.#hasWarned = true;
       logger.warn(
         { event: "claims-nearly-full", claims: count, limit: settings.maxClaims },
-        `${count} claims are stored, and new claims will be refused at ${settings.maxClaims}. ${adviseOnClaimLimit(settings.maxClaims)}`,
+        `${count} claims are stored, and new claims will be refused at ${settings.maxClaims}. ${adviseOnClaimLimit(settings.maxClaims, this.#parts.deployment)}`,
       );
     }
   }

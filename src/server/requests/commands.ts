@@ -3,6 +3,7 @@
  * would need a new stored format. Such a check is valid only while no other command for the same
  * sequence or lease is in flight.
  */
+
 import { Status } from "../../grpc/core/status.ts";
 import type { ConsensusDriver, Submitted } from "../../oracle/driver.ts";
 import type { OracleCommand, OracleOutcome } from "../../oracle/rules/command.ts";
@@ -16,12 +17,14 @@ import {
   type Refused,
   refusedBy,
 } from "../shared/answer.ts";
+import type { Deployment } from "../shared/limit-options.ts";
 import type { PendingRequests } from "./pending-requests.ts";
 
 export interface CommandsParts {
   readonly gate: Gate;
   readonly driver: ConsensusDriver;
   readonly pending: PendingRequests;
+  readonly deployment: Deployment;
 }
 
 export class Commands {
@@ -84,7 +87,7 @@ export class Commands {
     if (submitted.type === "unknown") this.#unknown.count += 1;
     if (submitted.type !== "applied") return this.notApplied(submitted, prefix);
     const { outcome } = submitted;
-    if (outcome.type === "refused") return refusedBy(outcome.refusal);
+    if (outcome.type === "refused") return refusedBy(outcome.refusal, this.#parts.deployment);
     if (outcome.type !== wanted)
       return failed(Status.INTERNAL, `the driver answered ${command.type} with ${outcome.type}`);
     return ok(outcome as Extract<OracleOutcome, { type: Type }>);

@@ -29,6 +29,7 @@ import {
   ok,
   refusedBy,
 } from "../shared/answer.ts";
+import type { Deployment } from "../shared/limit-options.ts";
 import type { LogStatus } from "../shared/log-status.ts";
 import {
   type Counters,
@@ -117,12 +118,19 @@ export class Serving {
       driver,
       pending: this.#pending,
       settings: options.claims,
+      deployment: options.deployment,
       dateOnArrival: options.dateClaimsOnArrival,
       timers,
       logger: options.logger,
     });
-    this.#commands = new Commands({ gate: this.#gate, driver, pending: this.#pending });
+    this.#commands = new Commands({
+      deployment: options.deployment,
+      gate: this.#gate,
+      driver,
+      pending: this.#pending,
+    });
     this.#leases = new Leases({
+      deployment: options.deployment,
       gate: this.#gate,
       driver,
       pending: this.#pending,
@@ -134,9 +142,14 @@ export class Serving {
       gate: this.#gate,
       driver,
       given: options.givenLimits,
+      deployment: options.deployment,
       timers,
       logger: options.logger,
     });
+  }
+
+  get deployment(): Deployment {
+    return this.#options.deployment;
   }
 
   get counters(): Counters {
@@ -351,7 +364,7 @@ export class Serving {
     const { leadership } = this.#gate;
     if (leadership === undefined) return request.failed(this.#gate.refuse().failure);
     const refusal = validateGroup(this.#limits, request.group);
-    if (refusal !== undefined) return request.failed(refusedBy(refusal).failure);
+    if (refusal !== undefined) return request.failed(refusedBy(refusal, this.deployment).failure);
     this.#sequences.submit({
       leadership,
       requests: [{ blocks: request.group }],
@@ -372,7 +385,7 @@ export class Serving {
     invariant(answer !== undefined, "every request in a batch has an answer");
     if (answer.type === "refused") {
       if (answer.refusal.reason === "key-limit") request.meter.keyLimit += 1;
-      return request.failed(refusedBy(answer.refusal).failure);
+      return request.failed(refusedBy(answer.refusal, this.deployment).failure);
     }
     for (const { count } of request.group) {
       this.counters.sequenceValuesIssued += count;

@@ -19,7 +19,8 @@ import type {
 import { forbidsTaking } from "../access/method-rules.ts";
 import type { Serving } from "../requests/serving.ts";
 import { type Answer, type Failure, failed, ok, refusedBy } from "../shared/answer.ts";
-import { adviseOnClaimLimit } from "../shared/claim-limit.ts";
+import { adviseOnClaimLimit, CLAIM_OPTIONS } from "../shared/claim-limit.ts";
+import type { Deployment } from "../shared/limit-options.ts";
 import type { Admitted } from "./unary.ts";
 
 /** The highest session ID or serial that can be stored. */
@@ -56,7 +57,10 @@ async function answerAll(
 ): Promise<Answer<ClaimSeqResponse>> {
   const taken = await serving.claims.take(requests);
   if (!taken.ok) return taken;
-  return ok({ answers: taken.value.answers.map(toMessage), epoch: epochParts(taken.value.epoch) });
+  return ok({
+    answers: taken.value.answers.map((each) => toMessage(each, serving.deployment)),
+    epoch: epochParts(taken.value.epoch),
+  });
 }
 
 /** Refuses each forbidden request separately, and submits the others. */
@@ -87,7 +91,10 @@ async function answerUnderRules(
     // To this user the session does not exist, so its client opens a new one.
     const [id] = findForeign(request);
     if (id === undefined) return undefined;
-    return toMessage({ type: "claim-refused", refusal: { reason: "unknown-session", id } });
+    return toMessage(
+      { type: "claim-refused", refusal: { reason: "unknown-session", id } },
+      serving.deployment,
+    );
   });
   allowed = requests.filter((_, index) => refusals[index] === undefined);
   const taken =
@@ -100,7 +107,7 @@ async function answerUnderRules(
     if (refusal !== undefined) return refusal;
     const answer = taken.value.answers[next++];
     invariant(answer !== undefined, "every submitted request has an answer");
-    return toMessage(answer);
+    return toMessage(answer, serving.deployment);
   });
   return ok({ answers, epoch: epochParts(taken.value.epoch) });
 }
@@ -135,13 +142,13 @@ function toClaimRequest({ blocks, claim: name, sinceMs, session }: ClaimedBlocks
   };
 }
 
-function toMessage(answer: ClaimAnswer): ClaimedAnswer {
+function toMessage(answer: ClaimAnswer, deployment: Deployment): ClaimedAnswer {
   if (answer.type === "granted")
     return { starts: [...answer.starts], wasKnown: answer.isRepeated, refusal: undefined };
   return toRefusal(
     answer.type === "refused"
-      ? refusedBy(answer.refusal).failure
-      : failed(...toStatus(answer.refusal)).failure,
+      ? refusedBy(answer.refusal, deployment).failure
+      : failed(...toStatus(answer.refusal, deployment)).failure,
   );
 }
 
@@ -149,7 +156,7 @@ function toRefusal({ code, details: message }: Failure): ClaimedAnswer {
   return { starts: [], wasKnown: false, refusal: { code, message } };
 }
 
-function toStatus(refusal: ClaimRefusal): readonly [Status, string] {
+function toStatus(refusal: ClaimRefusal, deployment: Deployment): readonly [Status, string] {
   switch (refusal.reason) {
     case "invalid-claim":
       return [Status.INVALID_ARGUMENT, `a claim has 1 to ${refusal.max} bytes of UTF-8`];
@@ -163,7 +170,7 @@ function toStatus(refusal: ClaimRefusal): readonly [Status, string] {
     case "claim-undated":
       return [
         Status.INVALID_ARGUMENT,
-        "claims expire on this server, so a new claim needs `since`, such as the creation time of its record. Alternatively, start every server with --date-claims-on-arrival; a retry after the expiry then gets a new number",
+        `claims expire on this server, so a new claim needs \`since\`, such as the creation time of its record. Alternatively, start every server with ${CLAIM_OPTIONS[deployment].dating}; a retry after the expiry then gets a new number`,
       ];
     case "claim-too-old":
       return [
@@ -178,7 +185,7 @@ function toStatus(refusal: ClaimRefusal): readonly [Status, string] {
     case "claim-limit":
       return [
         Status.RESOURCE_EXHAUSTED,
-        `the limit of ${refusal.limit} claims is reached. ${adviseOnClaimLimit(refusal.limit)}`,
+        `the limit of ${refusal.limit} claims is reached. ${adviseOnClaimLimit(refusal.limit, deployment)}`,
       ];
     case "answer-limit":
       return [Status.RESOURCE_EXHAUSTED, `overloaded: ${refusal.limit} answers are kept already`];

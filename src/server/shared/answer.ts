@@ -7,7 +7,7 @@ import type { Field } from "../../grpc/core/service.ts";
 import { Status } from "../../grpc/core/status.ts";
 import type { Submitted } from "../../oracle/driver.ts";
 import type { Refusal } from "../../oracle/rules/refusal.ts";
-import { LIMIT_OPTIONS } from "./limit-options.ts";
+import { adviseOnLimit, type Deployment } from "./limit-options.ts";
 
 /**
  * Maximum length of a status message, in characters. It is sent in a header, proxies allow 8 KiB
@@ -109,11 +109,11 @@ function hintTrailers({ endpoint: leaderEndpoint, epoch }: Hint): readonly Field
 }
 
 /** Returns the status for a request that the oracle's rules refused. It has no trailer. */
-export function refusedBy(refusal: Refusal): Refused {
-  return failed(...refusalStatus(refusal));
+export function refusedBy(refusal: Refusal, deployment: Deployment = "server"): Refused {
+  return failed(...refusalStatus(refusal, deployment));
 }
 
-function refusalStatus(refusal: Refusal): readonly [Status, string] {
+function refusalStatus(refusal: Refusal, deployment: Deployment): readonly [Status, string] {
   switch (refusal.reason) {
     case "invalid-key":
       return [Status.INVALID_ARGUMENT, "invalid sequence key"];
@@ -123,7 +123,7 @@ function refusalStatus(refusal: Refusal): readonly [Status, string] {
         refusal.count <= refusal.max
           ? "count must be between 1 and the maximum"
           : `count must be between 1 and the maximum, ${refusal.max}; ` +
-            `raise it with ${LIMIT_OPTIONS.maxCount}`,
+            adviseOnLimit("maxCount", refusal.max, deployment),
       ];
     case "empty-group":
       return [Status.INVALID_ARGUMENT, "batch must contain at least one entry"];
@@ -131,14 +131,14 @@ function refusalStatus(refusal: Refusal): readonly [Status, string] {
       return [
         Status.INVALID_ARGUMENT,
         `batch has ${refusal.count} entries; the maximum is ${refusal.max}; ` +
-          `raise it with ${LIMIT_OPTIONS.maxBatchKeys}`,
+          adviseOnLimit("maxBatchKeys", refusal.max, deployment),
       ];
     case "duplicate-key":
       return [Status.INVALID_ARGUMENT, `duplicate key in batch: ${refusal.key}`];
     case "key-limit":
       return [
         Status.RESOURCE_EXHAUSTED,
-        `dense key cardinality cap ${refusal.limit} reached; raise it with ${LIMIT_OPTIONS.maxKeys}`,
+        `dense key cardinality cap ${refusal.limit} reached; ${adviseOnLimit("maxKeys", refusal.limit, deployment)}`,
       ];
     case "sequence-overflow":
       return [Status.FAILED_PRECONDITION, "dense counter overflow"];
@@ -172,7 +172,7 @@ function refusalStatus(refusal: Refusal): readonly [Status, string] {
     case "lease-limit":
       return [
         Status.RESOURCE_EXHAUSTED,
-        `lease cap ${refusal.limit} reached; raise it with ${LIMIT_OPTIONS.maxLeases}`,
+        `lease cap ${refusal.limit} reached; ${adviseOnLimit("maxLeases", refusal.limit, deployment)}`,
       ];
     case "out-of-range":
       return [

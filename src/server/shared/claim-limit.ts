@@ -1,16 +1,32 @@
 /** The advice that errors, logs and status reports give about the limit on stored claims. */
+import type { Deployment } from "./limit-options.ts";
+
+/** The names of the options for claims in messages. */
+export const CLAIM_OPTIONS = {
+  server: {
+    max: "--claims-max",
+    retention: "--claim-retention <time>",
+    dating: "--date-claims-on-arrival",
+  },
+  application: {
+    max: "oracle.claims.max",
+    retention: "oracle.claims.retentionMs and",
+    dating: "oracle.claims.dateOnArrival",
+  },
+} as const;
 
 /** The highest value of `claims.max`. */
 export const CLAIMS_MAX = 10_000_000;
 
 /** Retention alone would free nothing at first, and would refuse every caller without `since`. */
-export function adviseOnClaimLimit(limit: number): string {
+export function adviseOnClaimLimit(limit: number, deployment: Deployment = "server"): string {
+  const { max, retention, dating } = CLAIM_OPTIONS[deployment];
   const raised = Math.min(2 * limit, CLAIMS_MAX);
   // The added room has to last until the stored claims have expired.
   const arrivals = raised > limit ? raised - limit : limit;
   const room =
     limit < CLAIMS_MAX
-      ? `To make room now, restart every server with --claims-max ${raised}. To stay below that, also set`
+      ? `To make room now, restart every server with ${max} ${raised}. To stay below that, also set`
       : "This is the highest limit, so restart every server with";
-  return `${room} --claim-retention <time> --date-claims-on-arrival, choosing a time (1h or more) in which fewer than ${arrivals} claims arrive. Expiry can take that long to begin, and a retry without \`since\` gets a new number once its claim has expired.`;
+  return `${room} ${retention} ${dating}, choosing a time (1h or more) in which fewer than ${arrivals} claims arrive. Expiry can take that long to begin, and a retry without \`since\` gets a new number once its claim has expired.`;
 }

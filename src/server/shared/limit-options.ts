@@ -1,11 +1,59 @@
-import type { OracleLimits } from "../../oracle/rules/limits.ts";
+/** The defaults and the names of the stored limits, which depend on how the server was started. */
+import { type GivenLimits, LIMIT_RANGES, type OracleLimits } from "../../oracle/rules/limits.ts";
 
-/** The name of each limit in messages: its `tsoracle serve` flag, if any, and its server option. */
-export const LIMIT_OPTIONS: Readonly<Record<keyof OracleLimits, string>> = {
-  maxKeys: "--max-seq-keys (limits.maxKeys)",
-  maxKeyBytes: "limits.maxKeyBytes",
-  maxCount: "--max-seq-count (limits.maxCount)",
-  maxBatchKeys: "--max-seq-batch-keys (limits.maxBatchKeys)",
-  maxLeases: "--max-leases (limits.maxLeases)",
-  maxHolderBytes: "limits.maxHolderBytes",
+/** An `application` calls `startNode`. A `server` is `tsoracle serve` or an embedded server. */
+export type Deployment = "server" | "application";
+
+/** Unlike the defaults of a server, these also raise the limits of existing data. */
+const APPLICATION_LIMITS = { maxKeys: 1_000_000 } as const;
+
+const FLAGS: Readonly<Partial<Record<keyof OracleLimits, string>>> = {
+  maxKeys: "--max-seq-keys",
+  maxCount: "--max-seq-count",
+  maxBatchKeys: "--max-seq-batch-keys",
+  maxLeases: "--max-leases",
 };
+
+/** Returns the values to which the leader raises the stored limits. */
+export function resolveWantedLimits(given: GivenLimits, deployment: Deployment): GivenLimits {
+  if (deployment === "server") return given;
+  return { ...given, maxKeys: given.maxKeys ?? APPLICATION_LIMITS.maxKeys };
+}
+
+/** Infers the deployment from the status of a node's log. */
+export function findDeployment(
+  log:
+    | {
+        readonly machines?: readonly unknown[] | undefined;
+        readonly memory?: unknown;
+      }
+    | undefined,
+): Deployment {
+  return log?.memory !== undefined || log?.machines?.length ? "application" : "server";
+}
+
+/** Returns the name of a limit's option in messages. */
+export function nameLimit(name: keyof OracleLimits, deployment: Deployment): string {
+  if (deployment === "application") return `oracle.limits.${name}`;
+  return FLAGS[name] === undefined ? `limits.${name}` : `${FLAGS[name]} (limits.${name})`;
+}
+
+/** Returns the last clause of a refusal at this limit. */
+export function adviseOnLimit(
+  name: keyof OracleLimits,
+  limit: number,
+  deployment: Deployment,
+): string {
+  const option = nameLimit(name, deployment);
+  return limit < LIMIT_RANGES[name].through
+    ? `raise it with ${option}`
+    : `this is the highest setting of ${option}`;
+}
+
+/** Returns the advice of logs and status reports, in complete sentences. */
+export function adviseOnSequenceLimit(limit: number, deployment: Deployment): string {
+  const option = nameLimit("maxKeys", deployment);
+  return limit < LIMIT_RANGES.maxKeys.through
+    ? `Restart the nodes one at a time with a higher ${option}.`
+    : `This is the highest setting of ${option}, and sequences cannot be deleted. Create fewer keys, or put new ones on another cluster.`;
+}

@@ -16,6 +16,7 @@ import { PHYSICAL_MS_MAX } from "../../oracle/rules/timestamp.ts";
 import { type OptionNames, warnOfUnknownOptions } from "../../unknown-options.ts";
 import { type AccessFile, AccessRules } from "../access/rules.ts";
 import { CLAIMS_MAX } from "./claim-limit.ts";
+import { type Deployment, resolveWantedLimits } from "./limit-options.ts";
 import type { LogStatus } from "./log-status.ts";
 
 /** Options for `OracleServer.start`. `ListenOptions` has the options for its port. */
@@ -142,6 +143,7 @@ export type ServingOptions = {
   /** The limits with defaults filled in, for the first take-over. */
   readonly limits: OracleLimits;
   readonly givenLimits: GivenLimits;
+  readonly deployment: Deployment;
   readonly claims: ClaimSettings;
   /** Unlike `claims`, this is not stored. */
   readonly dateClaimsOnArrival: boolean;
@@ -170,7 +172,10 @@ export const SERVER_OPTIONS: OptionNames<OracleServerOptions> = {
 };
 
 /** Fills in defaults and validates the options. @throws OracleError TSO_INVALID_OPTION */
-export function resolveServerOptions(options: OracleServerOptions): ServingOptions {
+export function resolveServerOptions(
+  options: OracleServerOptions,
+  deployment: Deployment = "server",
+): ServingOptions {
   requireMethods(
     "driver",
     options.driver,
@@ -215,7 +220,8 @@ export function resolveServerOptions(options: OracleServerOptions): ServingOptio
       through: leaseTtlCeilingMs,
     }),
     leaseTtlCeilingMs,
-    limits: resolveLimits(options.limits),
+    limits: resolveLimits(resolveWantedLimits(options.limits ?? {}, deployment)),
+    deployment,
     givenLimits: options.limits ?? {},
     claims: claimSettings(options.claims),
     dateClaimsOnArrival: resolveFlag("claims.dateOnArrival", options.claims?.dateOnArrival),

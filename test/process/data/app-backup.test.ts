@@ -1,4 +1,5 @@
 /** Backup and restore of a whole application. */
+
 import { existsSync, mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
@@ -14,6 +15,7 @@ import { OracleMachine } from "../../../src/oracle/rules/machine.ts";
 import { PaxosNode } from "../../../src/paxos/node/node.ts";
 import { openWal } from "../../../src/paxos/storage/wal.ts";
 import { MemoryNetwork } from "../../../src/paxos/transport/memory.ts";
+import { importState } from "../../../src/recovery/import.ts";
 import { OracleServer } from "../../../src/server/server.ts";
 import { runInProcess } from "../../support/in-process.ts";
 import { machines } from "../../support/ledger-machines.ts";
@@ -218,3 +220,58 @@ test("tsoracle backup copies all machines, in several parts", async () => {
   expect(await restored.machines.ledger.issue({ order: "b" })).toBe(2n);
   expect(await restored.read(({ notes }) => before.equals(Buffer.concat(notes.notes)))).toBe(true);
 });
+
+test("rows are streamed from the file, and are not mixed with those of a replacement", async () => {
+  const path = createRoot();
+  const [file, directory] = [path("backup"), path("new")];
+  const node = await start({ directory: path("old"), init: true });
+  for (const order of ["a", "b"]) {
+    await node.machines.ledger.issue({ order });
+    await node.backup(path(order));
+  }
+  await node.close();
+  const original = readFileSync(path("a"));
+  const since = { skip: 1, leaseTtlCeiling: 1, windowAhead: 1 };
+  for (const replacement of [readFileSync(path("b")), original.subarray(0, 100)]) {
+    writeFileSync(file, original);
+    const read = async (onChunk: (chunk: Uint8Array) => void): Promise<void> => {
+      onChunk(original);
+      writeFileSync(file, replacement);
+    };
+    await expect(
+      importState({ directory }, { name: file, path: file, read }, since),
+    ).rejects.toThrow("changed while machine ledger");
+    await expect(start({ directory, init: true })).rejects.toThrow(/complete/i);
+  }
+  await restoreBackup({ file: path("b"), directory, skip: 1 });
+  expect(await (await start({ directory })).machines.ledger.issue({ order: "b" })).toBe(2n);
+});
+
+test.each([
+  [undefined, 1_000_000],
+  [{ maxLeases: 20_000, maxKeys: undefined }, 1_000_000],
+  [{ maxKeys: 2 }, 2],
+])(
+  "with the limits %o, new, full and restored data allow %i sequences",
+  async (limits, maxKeys) => {
+    const path = createRoot();
+    const old = await start({
+      directory: path("full"),
+      init: true,
+      oracle: { limits: { maxKeys: 1 } },
+    });
+    await old.machines.ledger.issue({ order: "a" });
+    for (const options of [{}, { claim: "a" }])
+      await expect(old.oracle.getSeq("b", 1, options)).rejects.toThrow(
+        "raise it with oracle.limits.maxKeys",
+      );
+    await old.backup(path("backup"));
+    await old.close();
+    await restoreBackup({ file: path("backup"), directory: path("restored"), sequences: {} });
+    for (const name of ["new", "full", "restored"]) {
+      const node = await start({ directory: path(name), init: name === "new", oracle: { limits } });
+      expect(await node.machines.ledger.issue({ order: "b", key: "b" })).toBe(1n);
+      expect(node.server.serving.view.limits?.maxKeys).toBe(maxKeys);
+    }
+  },
+);

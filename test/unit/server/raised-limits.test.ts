@@ -27,8 +27,13 @@ async function statusOfNew({ serving }: ServingWorld, key: string): Promise<Stat
   return answer.ok ? Status.OK : answer.failure.code;
 }
 
+const NEARLY_FULL = /sequences exist/;
+
+/** The warnings about the options. */
 function warnings({ log }: ServingWorld): readonly string[] {
-  return log.filter(({ level }) => level === "warn").map(({ message }) => message);
+  return log
+    .filter(({ level, message }) => level === "warn" && !NEARLY_FULL.test(message))
+    .map(({ message }) => message);
 }
 
 describe("the limits on record are those that a server serves with", () => {
@@ -218,4 +223,19 @@ describe("a higher limit that was given", () => {
     await settle();
     expect(driver.view().limits?.maxKeys).toBe(2);
   });
+});
+
+test("a server without options warns once, at 80% of the stored limit on sequences", async () => {
+  const world = await startServing({ on: await recorded({ maxKeys: 5 }) });
+  const found = () => world.log.filter(({ message }) => NEARLY_FULL.test(message));
+  const counts = [];
+  for (const key of "abcde") {
+    await statusOfNew(world, key);
+    await world.pass(1_000);
+    counts.push(found().length);
+  }
+  expect(counts).toEqual([0, 0, 0, 1, 1]);
+  expect(found()).toMatchObject([
+    { level: "warn", message: expect.stringContaining("--max-seq-keys") },
+  ]);
 });

@@ -119,6 +119,7 @@ export async function openParts(
         readBackup: () => readBackup(log),
       },
       world.timers === realTimers ? undefined : timers,
+      "application",
     );
     monitoring?.watch(server);
     application = new Application({

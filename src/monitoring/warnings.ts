@@ -11,6 +11,7 @@ import {
   checkDiskRoom,
   checkLag,
   checkPeer,
+  checkSequences,
   diagnoseOutage,
   HANGING_WRITE_MS,
   stoppedWarning,
@@ -24,6 +25,7 @@ import {
   STATE_FULL_SHARE,
 } from "../server/rpc/machine-diagnosis.ts";
 import type { ServerReadings } from "../server/rpc/readings.ts";
+import { findDeployment } from "../server/shared/limit-options.ts";
 import type { Latency } from "./history.ts";
 import { knownLeader } from "./leader.ts";
 import type { ProcessReadings } from "./process-readings.ts";
@@ -48,7 +50,6 @@ const SLOW_FLUSH_MS = 250;
 const MANY_FLUSHES = 100;
 const LONG_WRITE_MS = 2_000;
 const LATE_MS = 250;
-const SEQUENCES_SHARE = 0.9;
 const DESCRIPTORS_SHARE = 0.8;
 const FREE_BYTES = 256 * 1024 * 1024;
 /** A new leader starts above the last window, which extends at most an hour beyond the clock. */
@@ -151,7 +152,7 @@ function checkPeers({ server: { log, serving } }: WarningInputs): readonly Warni
 }
 
 function checkState({ server, nowMs }: WarningInputs): readonly Warning[] {
-  const { log, sequences, maxSequences = Number.POSITIVE_INFINITY } = server;
+  const { log, sequences, maxSequences } = server;
   const found: Warning[] = [];
   const own = (log?.decidedThrough ?? 0) - (log?.appliedThrough ?? 0);
   if (log !== undefined)
@@ -173,13 +174,7 @@ function checkState({ server, nowMs }: WarningInputs): readonly Warning[] {
           : warning(problem, adviseOnMachine(machine)),
       );
     }
-  if (sequences >= SEQUENCES_SHARE * maxSequences)
-    found.push(
-      warning(
-        `${formatCount(sequences)} of at most ${formatCount(maxSequences)} sequences exist, and new ones are refused at the limit`,
-        "Restart the nodes one at a time with a higher --max-seq-keys.",
-      ),
-    );
+  found.push(...checkSequences(sequences, maxSequences, findDeployment(log)));
   if (server.waitingLimits !== undefined)
     found.push({
       severity: "note",
@@ -214,7 +209,7 @@ function checkMemory({ server: { log } }: WarningInputs): readonly Warning[] {
 function checkClaimTables({ server, sessionsEvicted }: WarningInputs): readonly Warning[] {
   if (server.claims === undefined) return [];
   const { claims, maxClaims, sessions, maxSessions, answers, maxAnswers } = server.claims;
-  const found = [...checkClaims(claims, maxClaims)];
+  const found = [...checkClaims(claims, maxClaims, findDeployment(server.log))];
   const areCrowded =
     (maxSessions > 0 && sessions >= NEARLY_FULL * maxSessions) ||
     answers >= NEARLY_FULL * maxAnswers;

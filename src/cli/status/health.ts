@@ -27,6 +27,7 @@ import {
   storeWarning,
 } from "../../server/rpc/diagnosis.ts";
 import { qualifySummary } from "../../server/rpc/machine-diagnosis.ts";
+import { findDeployment } from "../../server/shared/limit-options.ts";
 import type { NodeResponse } from "../remote/leader-calls.ts";
 
 type Responded = Extract<NodeResponse, { type: "responded" }>;
@@ -315,7 +316,9 @@ function collectFindings(cluster: Cluster): readonly string[] {
   // All nodes have the same claims, so one finding is enough.
   const { claims, maxClaims } = (leaderResponse ?? responded[0])?.status ?? {};
   const full =
-    claims === undefined || maxClaims === undefined ? [] : checkClaims(claims, maxClaims);
+    claims === undefined || maxClaims === undefined
+      ? []
+      : checkClaims(claims, maxClaims, findDeployment(logs[0]));
   const nodes = new Set(
     [...cluster.members, ...logs, ...logs.flatMap(({ peers }) => peers)].map(({ node }) => node),
   );

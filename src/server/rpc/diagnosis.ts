@@ -8,6 +8,7 @@ import { DAY_MS, formatCount } from "../../format.ts";
 import type { CertificateExpiry } from "../../net/expiry.ts";
 import { NEARLY_FULL } from "../../oracle/rules/limits.ts";
 import { adviseOnClaimLimit } from "../shared/claim-limit.ts";
+import { adviseOnSequenceLimit, type Deployment } from "../shared/limit-options.ts";
 import type { LogStatus } from "../shared/log-status.ts";
 
 export interface Warning {
@@ -181,12 +182,30 @@ export function checkLag(node: number, lag: number | bigint, advice: string): re
   return [warning(`node ${node} is ${formatCount(lag)} entries behind`, advice)];
 }
 
-export function checkClaims(claims: number, maxClaims: number): readonly Warning[] {
+export function checkSequences(
+  sequences: number,
+  limit: number | undefined,
+  deployment: Deployment,
+): readonly Warning[] {
+  if (limit === undefined || sequences < NEARLY_FULL * limit) return [];
+  return [
+    warning(
+      `${formatCount(sequences)} of at most ${formatCount(limit)} sequences exist, and new ones are refused at the limit`,
+      adviseOnSequenceLimit(limit, deployment),
+    ),
+  ];
+}
+
+export function checkClaims(
+  claims: number,
+  maxClaims: number,
+  deployment: Deployment,
+): readonly Warning[] {
   if (claims < NEARLY_FULL * maxClaims) return [];
   return [
     (claims >= maxClaims ? urgent : warning)(
       `${formatCount(claims)} of at most ${formatCount(maxClaims)} claims exist, and new ones are refused at the limit`,
-      adviseOnClaimLimit(maxClaims),
+      adviseOnClaimLimit(maxClaims, deployment),
     ),
   ];
 }

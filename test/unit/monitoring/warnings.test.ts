@@ -144,8 +144,8 @@ describe("each trouble is named with its numbers, and with what to do", () => {
     ],
     [
       "warning",
-      "9,000 of at most 10,000 sequences exist, and new ones are refused at the limit",
-      { server: serverReadings({ sequences: 9_000 }) },
+      "8,000 of at most 10,000 sequences exist, and new ones are refused at the limit",
+      { server: serverReadings({ sequences: 8_000 }) },
     ],
     [
       "warning",

@@ -6,8 +6,11 @@ const MIB = 1024 * 1024;
 const YOUNG_BYTES = 48 * MIB;
 /** What a process needs outside that heap: the runtime, short-lived objects and the log's buffers. */
 const OUTSIDE_BYTES = 192 * MIB;
-/** V8 gives up when collections free too little, which happens before the heap is full. */
-const EXHAUSTED_SHARE = 0.9;
+/** V8 gives up when collections free too little, which can happen from this share of the heap. */
+const EXHAUSTED_SHARE = 0.8;
+/** Writes may always use this share, because the measured heap includes garbage. */
+const WRITE_SHARE_MIN = 1 / 16;
+const CACHE_SHARE = 1 / 16;
 
 /** Returns the limit of the heap, or the part of the container's limit that the heap can use. */
 export function findHeapLimit(): number {
@@ -17,7 +20,14 @@ export function findHeapLimit(): number {
 
 /** Returns the memory that the writes of one command may use. */
 export function findWriteLimit(): number {
-  return Math.floor(Math.min(Math.max(0, findHeapLimit() - measureOldSpace()) / 2, 2 ** 31));
+  const heap = findHeapLimit();
+  const share = Math.max((heap - measureOldSpace()) / 2, WRITE_SHARE_MIN * heap);
+  return Math.floor(Math.min(share, 2 ** 31));
+}
+
+/** Returns the memory that the log's cache may use. Small entries consist mostly of heap objects. */
+export function findCacheLimit(): number {
+  return Math.floor(CACHE_SHARE * findHeapLimit());
 }
 
 export function isHeapExhausted(limit: number): boolean {

@@ -33,6 +33,8 @@ export class Memory {
   findReported: () => readonly MemoryLimits[] = () => [];
   readonly #machines: readonly DefinedMachine[];
   readonly #logger: Logger;
+  /** The size of each state that is being restored, by the state that it will replace. */
+  readonly #staged = new WeakMap<object, number>();
   #isWarned = false;
 
   constructor(
@@ -53,8 +55,8 @@ export class Memory {
       machine.restoreLimit = {
         // Garbage alone can exceed a container's share, because V8 does not know that limit.
         isExceeded: (staged) =>
-          this.#stateBytes + machines.length * staged > fitting && isHeapExhausted(heap),
-        toError: (staged) => this.#toRestoreError(machine.name, staged, heap),
+          this.#stateBytes + this.#countStaged(machine, staged) > fitting && isHeapExhausted(heap),
+        toError: (staged) => this.#toRestoreError(this.#countStaged(machine, staged), heap),
       };
   }
 
@@ -103,14 +105,20 @@ export class Memory {
     return this.#machines.reduce((sum, { state }) => sum + sizeOfState(state), sequences);
   }
 
-  #toRestoreError(machine: string, staged: number, heap: number): OracleError {
+  /** Records what one machine has restored, and returns the sum of all machines. */
+  #countStaged(machine: DefinedMachine, bytes: number): number {
+    this.#staged.set(machine.state, bytes);
+    return this.#machines.reduce((sum, { state }) => sum + (this.#staged.get(state) ?? 0), 0);
+  }
+
+  #toRestoreError(staged: number, heap: number): OracleError {
     const needed = Math.max(
       (this.#stateBytes + staged) / STATE_SHARE + RESERVED_BYTES,
       heap + staged / 2,
     );
     return new OracleError(
       "TSO_LIMIT_REACHED",
-      `a snapshot of machine ${machine} needs ${formatMib(staged)} of memory in addition to the ${formatMib(this.#stateBytes)} of the current state, but the heap is limited to ${formatMib(heap)}. The data is intact: restart this node with --max-old-space-size=${Math.ceil(needed / MIB)} or more, and raise any container limit accordingly`,
+      `a snapshot needs ${formatMib(staged)} of memory in addition to the ${formatMib(this.#stateBytes)} of the current state, but the heap is limited to ${formatMib(heap)}. The data is intact: restart this node with --max-old-space-size=${Math.ceil(needed / MIB)} or more, and raise any container limit accordingly`,
     );
   }
 }

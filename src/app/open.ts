@@ -24,6 +24,7 @@ import { realTimers, type Timers } from "../timers.ts";
 import { listVersions } from "./activation.ts";
 import { Application } from "./application.ts";
 import { readBackup } from "./backup.ts";
+import { findCacheLimit } from "./heap.ts";
 import { DefinedMachine } from "./machine.ts";
 import { Memory } from "./memory.ts";
 import { releaseCodec } from "./messages.ts";
@@ -166,7 +167,10 @@ async function openLog(
   world: World,
   parts: Pick<PaxosNodeOptions, "machine" | "host" | "access">,
 ): Promise<PaxosNode> {
-  const { directory, address, join, init, electionTimeoutMs, core, endpoint, logger } = options;
+  const { directory, address, join, init, electionTimeoutMs, endpoint, logger } = options;
+  const cacheBytes =
+    options.core?.cacheBytes ?? Math.min(resolveCore(options).cacheBytes, findCacheLimit());
+  const core = { ...options.core, cacheBytes };
   const isAlone = address === undefined;
   if (!isAlone && world.transport === undefined)
     checkPeerPort(options.peerListen ?? address, options);

@@ -9,6 +9,7 @@ const EFFECTS = ["test/unit/app/effects.property.test.ts"] as const;
 const ROUNDS = ["test/unit/app/rounds.test.ts"] as const;
 const FAILURES = ["test/unit/app/failures.test.ts"] as const;
 const SWITCHOVER = ["test/unit/app/switchover.test.ts"] as const;
+const MEMORY = ["test/unit/app/memory.test.ts"] as const;
 const RELEASES = ["test/unit/app/releases.test.ts"] as const;
 
 function mutant(
@@ -29,6 +30,14 @@ export const APP_MUTANTS: readonly Mutant[] = [
     "migration.tables.map(",
     "Object.keys(Object(this).definition.state).map(",
   ),
+  mutant(
+    "the quota forgets the earlier calls of a round",
+    MEMORY,
+    "memory.ts",
+    "stateBytes += growth;",
+    "",
+  ),
+  mutant("a state above its quota cannot shrink", MEMORY, "memory.ts", "growth > 0 && ", ""),
   mutant(
     "atomic rounds: the base is ignored",
     EFFECTS,

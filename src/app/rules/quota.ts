@@ -6,7 +6,7 @@ import type { RowsByTable } from "./rows.ts";
 export type Quota = (growth: number) => OracleError | undefined;
 
 /** The approximate heap of one sequence. */
-export const SEQUENCE_BYTES = 180;
+export const SEQUENCE_BYTES = 200;
 
 export function measureGrowth(before: RowsByTable, changed: RowsByTable): number {
   let growth = 0;

@@ -11,6 +11,7 @@ type Pair = [key: Position, row: string];
 interface Tree {
   readonly size: number;
   get(key: Position): string | undefined;
+  getPairOrNextLower(key: Position): Pair | undefined;
   /** Returns whether the key is new. */
   set(key: Position, row: string, overwrite?: boolean): boolean;
   delete(key: Position): unknown;
@@ -19,8 +20,8 @@ interface Tree {
   clone(): Tree;
 }
 
-/** The heap of V8's objects in bytes, without their contents. `number` is a mean of 0, 16 and 24. */
-const HEAP = { slot: 24, string: 20, number: 12, tuple: 48, element: 8 };
+/** The heap of V8's objects in bytes, without their contents. */
+const HEAP = { slot: 28, string: 20, double: 16, bigint: 24, tuple: 48, element: 8 };
 
 /**
  * A B-tree of encoded rows. They are Latin-1 strings, which are immutable and much smaller than
@@ -28,8 +29,7 @@ const HEAP = { slot: 24, string: 20, number: 12, tuple: 48, element: 8 };
  */
 export class Rows {
   readonly #tree: Tree;
-  #rowBytes = 0;
-  #keyBytes = 0;
+  #bytes = 0;
 
   constructor(tree: Tree = new BTree<Position, string>(undefined, compareKeys)) {
     this.#tree = tree;
@@ -41,7 +41,7 @@ export class Rows {
 
   /** An estimate of the heap that the table occupies. */
   get bytes(): number {
-    return this.#rowBytes + this.#keyBytes + this.size * (HEAP.slot + HEAP.string);
+    return this.#bytes;
   }
 
   get(key: Position): string | undefined {
@@ -51,12 +51,14 @@ export class Rows {
   /** Stores a row, or deletes it if `row` is undefined. Returns the row that it replaces. */
   set(key: Position, row: string | undefined): string | undefined {
     const isAdded = row !== undefined && this.#tree.set(key, row, false);
-    const before = isAdded ? undefined : this.#tree.get(key);
-    this.#rowBytes += (row?.length ?? 0) - (before?.length ?? 0);
-    if (isAdded) this.#keyBytes += sizeOfKey(key);
-    else if (row !== undefined) this.#tree.set(key, row);
-    else if (this.#tree.delete(key)) this.#keyBytes -= sizeOfKey(key);
-    return before;
+    if (row !== undefined) this.#bytes += sizeOfPair(key, row);
+    // The stored key can have another size, because 1 and 1n are equal.
+    const before = isAdded ? undefined : this.#tree.getPairOrNextLower(key);
+    if (before === undefined || compareKeys(before[0], key) !== 0) return undefined;
+    this.#bytes -= sizeOfPair(...before);
+    if (row === undefined) this.#tree.delete(key);
+    else this.#tree.set(key, row);
+    return before[1];
   }
 
   entries(from?: Position): Iterable<Pair> {
@@ -70,17 +72,21 @@ export class Rows {
   /** Takes constant time, because the copies share their nodes until they are changed. */
   clone(): Rows {
     const copy = new Rows(this.#tree.clone());
-    copy.#rowBytes = this.#rowBytes;
-    copy.#keyBytes = this.#keyBytes;
+    copy.#bytes = this.#bytes;
     return copy;
   }
 }
 
-/** Equal keys must have equal sizes, so numbers and bigints count the same. */
+/** V8 shares the strings of one character, such as an encoded `true`. */
+function sizeOfPair(key: Position, row: string): number {
+  return HEAP.slot + sizeOfKey(key) + (row.length > 1 ? HEAP.string + row.length : 0);
+}
+
 function sizeOfKey(key: Position): number {
   if (typeof key === "string")
     return HEAP.string + key.length * (/[\u0100-\uffff]/.test(key) ? 2 : 1);
-  if (typeof key !== "object") return HEAP.number;
+  if (typeof key === "bigint") return HEAP.bigint;
+  if (typeof key === "number") return key === (key | 0) ? 0 : HEAP.double;
   return key.reduce<number>((sum, part) => sum + HEAP.element + sizeOfKey(part), HEAP.tuple);
 }
 

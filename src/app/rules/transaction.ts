@@ -158,6 +158,8 @@ function inspectThrown(error: unknown): Omit<Failure, "type"> {
     detail: detail.slice(0, DETAIL_LENGTH_MAX),
   });
   try {
+    // Until V8 has formatted a stack trace, its frames keep the command's tables in the heap.
+    if (types.isNativeError(error)) void error.stack;
     if (error instanceof OracleError) {
       const { code, detail, refusal } = error;
       const failure = fail(

@@ -42,12 +42,13 @@ function findOldSpaceLimit(): number {
   return mib > 0 ? Math.min(mib * MIB, total) : total - YOUNG_BYTES;
 }
 
+/** V8 limits whole pages, including their gaps, and may promote all young objects at once. */
 function measureOldSpace(): number {
   try {
-    const spaces = v8
+    const sizes = v8
       .getHeapSpaceStatistics()
-      .filter((each) => !each.space_name.startsWith("new_"));
-    return spaces.reduce((sum, each) => sum + each.space_used_size, 0);
+      .map((each) => (each.space_name.startsWith("new_") ? each.space_used_size : each.space_size));
+    return sizes.reduce((sum, size) => sum + size, 0);
   } catch {
     return v8.getHeapStatistics().used_heap_size; // Bun and Deno do not list their spaces.
   }

@@ -22,6 +22,8 @@ interface Tree {
 
 /** The heap of V8's objects in bytes, without their contents. */
 const HEAP = { slot: 28, string: 20, double: 16, bigint: 24, tuple: 48, element: 8 };
+/** The usable size of a page of V8's heap, and the largest object that V8 puts in such a page. */
+const PAGE = { bytes: 250 * 1024, objectMax: 128 * 1024 };
 
 /**
  * A B-tree of encoded rows. They are Latin-1 strings, which are immutable and much smaller than
@@ -77,9 +79,15 @@ export class Rows {
   }
 }
 
-/** V8 shares the strings of one character, such as an encoded `true`. */
+/** Includes the row's share of the end of a page, where no further row of its size fits. */
+export function sizeOfRow({ length }: string): number {
+  if (length <= 1) return 0; // V8 shares these strings, such as an encoded `true`.
+  const size = HEAP.string + length;
+  return size > PAGE.objectMax ? size : Math.floor(PAGE.bytes / Math.floor(PAGE.bytes / size));
+}
+
 function sizeOfPair(key: Position, row: string): number {
-  return HEAP.slot + sizeOfKey(key) + (row.length > 1 ? HEAP.string + row.length : 0);
+  return HEAP.slot + sizeOfKey(key) + sizeOfRow(row);
 }
 
 function sizeOfKey(key: Position): number {

@@ -5,7 +5,7 @@
  */
 import { OracleError } from "../../base/errors.ts";
 import { decodeKey, type Key } from "./keys.ts";
-import { toStoredRow } from "./rows.ts";
+import { sizeOfRow, toStoredRow } from "./rows.ts";
 import type { Recorder } from "./scope.ts";
 import { encodeValue } from "./values.ts";
 
@@ -30,6 +30,7 @@ export class WriteSet implements Recorder {
   #limit: number | undefined;
   #count = 0;
   #bytes = 0;
+  #memory = 0;
 
   /** @param findLimit returns the memory that the writes may use, in bytes */
   constructor(findLimit: () => number) {
@@ -46,11 +47,13 @@ export class WriteSet implements Recorder {
     if (before !== undefined) rows.delete(encoded);
     else {
       this.#count += 1;
+      this.#memory += OVERHEAD_BYTES + encoded.length;
       this.#bytes += HEADER_BYTES + table.length + encoded.length;
     }
     rows.set(encoded, row);
     this.#bytes += row.length - (before?.length ?? 0);
-    const memory = this.#bytes + this.#count * OVERHEAD_BYTES;
+    this.#memory += sizeOfRow(row) - sizeOfRow(before ?? "");
+    const memory = this.#memory;
     if (memory <= UNCHECKED_BYTES) return;
     this.#limit ??= this.#findLimit();
     if (memory > this.#limit)

@@ -32,7 +32,7 @@ async function startFull(shape: string) {
   await expectAll("count", "0");
   expect(await call(nodes[0], "fill")).toMatch(/^TSO_LIMIT_REACHED.*maxStateBytes is 75497472/);
   const count = await call(nodes[0], "count");
-  expect(Number(count)).toBeGreaterThan(700);
+  expect(Number(count)).toBeGreaterThan(500);
   await expectAll("count", count);
   return { nodes, start, call, expectAll, count };
 }

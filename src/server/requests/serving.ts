@@ -296,6 +296,9 @@ export class Serving {
    * the returned epoch: such an entry is never decided if a later leader is already serving.
    */
   async getUnconfirmedTs(count: number): Promise<Answer<GrantedTimestamps>> {
+    // The commands of that entry would otherwise be refused at a limit that is being raised.
+    const { raising } = this.#limitRaiser;
+    if (raising !== undefined) await raising;
     const { leadership } = this.#gate;
     const now = this.#gate.now();
     if (leadership === undefined || now === undefined) return this.#gate.refuse();

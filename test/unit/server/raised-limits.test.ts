@@ -239,3 +239,19 @@ test("a server without options warns once, at 80% of the stored limit on sequenc
     { level: "warn", message: expect.stringContaining("--max-seq-keys") },
   ]);
 });
+
+test("an application's commands wait for a limit that is being raised", async () => {
+  const driver = await recorded({ maxKeys: 1 });
+  const submit = driver.submit.bind(driver);
+  let release = (): void => undefined;
+  const released = new Promise<void>((resolve) => {
+    release = resolve;
+  });
+  driver.submit = (command) =>
+    command.type === "raise-limits" ? released.then(() => submit(command)) : submit(command);
+  const { serving } = await startServing({ on: driver, limits: { maxKeys: 2 } });
+  const seen = serving.getUnconfirmedTs(1).then(() => driver.view().limits?.maxKeys);
+  await settle();
+  release();
+  expect(await seen).toBe(2);
+});

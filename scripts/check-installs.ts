@@ -1,11 +1,12 @@
 /**
  * Installs the package with npm, pnpm and yarn from an archive, a checkout and a git URL (the last
- * commit), and runs a program that uses it. Then runs that program in Jest. This takes minutes,
- * because a package manager that builds from a git URL first installs all development dependencies.
+ * commit), and runs a program that uses it. Then runs that program and an application's tests in
+ * Jest. This takes minutes, because a package manager that builds from a git URL first installs all
+ * development dependencies.
  *
  *     npx tsx scripts/check-installs.ts [NAME]    # only the cases whose name contains NAME
  */
-import { copyFileSync, mkdtempSync, rmSync, symlinkSync } from "node:fs";
+import { copyFileSync, mkdtempSync, readFileSync, rmSync, symlinkSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { manifest, pack, root, run, TOOLS, writeFiles, writeProgram } from "./package/user.ts";
@@ -34,8 +35,10 @@ const ENVIRONMENT = {
 try {
   const { tarball } = pack(folder);
   prepare();
-  for (const way of [...ways(tarball), ...jest(tarball)])
-    if (way.name.includes(wanted)) attempt(way);
+  const chosen = [...ways(tarball), ...jest(tarball)].filter(({ name }) => name.includes(wanted));
+  if (chosen.length === 0) throw new Error(`no case has "${wanted}" in its name`);
+  if (chosen.some(({ name }) => name.endsWith("checkout"))) run(checkout, "npm", ["run", "build"]);
+  for (const way of chosen) attempt(way);
 } finally {
   rmSync(folder, { recursive: true });
 }
@@ -57,7 +60,6 @@ function prepare(): void {
     ]);
   run(folder, "git", ["clone", "--quiet", root, checkout]);
   symlinkSync(join(root, "node_modules"), join(checkout, "node_modules"));
-  run(checkout, "npm", ["run", "build"]);
 }
 
 function ways(tarball: string): readonly Way[] {
@@ -118,6 +120,7 @@ function jest(tarball: string): readonly Way[] {
     ...["npm", "install", "--ignore-scripts", "--prefer-offline", tarball],
     ...["jest@30.5.2", "@babel/preset-env@7.29.20"],
   ];
+  const application = readFileSync(join(root, "scripts/package/jest-application.js"), "utf8");
   return [
     {
       name: "jest, CommonJS",
@@ -129,6 +132,7 @@ function jest(tarball: string): readonly Way[] {
         "jest.config.js": `module.exports = {
   transformIgnorePatterns: ["/node_modules/(?!(\\\\.pnpm/)?tsoracle)"],
 };`,
+        "application.test.js": application,
         "program.test.js": `const { done } = require("./program.cjs");
 test("runs", () => done);`,
       },
@@ -138,6 +142,7 @@ test("runs", () => done);`,
       name: "jest, ES modules",
       install,
       files: {
+        "application.test.mjs": application,
         "program.test.mjs": 'test("runs", async () => (await import("./program.mjs")).done);',
       },
       node: [process.execPath, "--experimental-vm-modules"],

@@ -83,7 +83,7 @@ async function runOrExit(seed: number, profile: Profile): Promise<StackReport> {
     if (!(error instanceof SimulationFailure)) throw error;
     console.error(`seed ${seed}, profile ${profile}:`);
     console.error(inspect(error.cause, { depth: 8 }));
-    console.error(`run it again: ${error.again}`);
+    console.error(`run it again: npm run stack -- --from ${seed} --seeds 1 --profile ${profile}`);
   }
   process.exit(1);
 }

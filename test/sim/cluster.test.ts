@@ -68,5 +68,5 @@ test("a violation found by an observer ends the run, with the command that repro
   const run = (): unknown =>
     simulateCluster({ seed: 3, profile: "calm", observers: [{ ...observer, applied }] });
   expect(run).toThrow(SimulationFailure);
-  expect(run).toThrow(/planted; again: npm run sim -- --from 3 --seeds 1 --profile calm/);
+  expect(run).toThrow('planted; again: simulateCluster({ seed: 3, profile: "calm" })');
 });

@@ -88,7 +88,7 @@ export interface PaxosNodeOptions {
   readonly logger?: Logger | undefined;
   /**
    * An existing directory in which the node saves the inputs that led to an invariant violation,
-   * for `npm run sim -- --replay FILE`. The saved inputs include proposed commands.
+   * for a bug report. The saved inputs include proposed commands.
    * @defaultValue none: nothing is saved
    */
   readonly dumpDirectory?: string | undefined;

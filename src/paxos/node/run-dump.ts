@@ -16,7 +16,7 @@ export async function dumpRun(
     await writeFile(file, encodeRun(run));
     logger.error(
       { event: "run-saved", file },
-      "saved the inputs that led to the fault: replay them with `npm run sim -- --replay FILE`",
+      "saved the inputs that led to the fault: keep the file for a bug report, and note that it contains your data",
     );
   } catch (error) {
     logger.error(

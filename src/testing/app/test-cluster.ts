@@ -48,7 +48,7 @@ export class TestCluster<M extends Machines> extends SimulatedCluster<AppNode<M>
 
   /**
    * Starts a cluster and waits until all nodes are running and one is serving. Only one simulated
-   * cluster can run in a process at a time.
+   * cluster can run in a process at a time, so this abandons one that has not ended.
    * @throws OracleError TSO_INVALID_OPTION, or an Error with the nodes' failures
    */
   static async start<M extends Machines>(options: TestClusterOptions<M>): Promise<TestCluster<M>> {
@@ -56,6 +56,7 @@ export class TestCluster<M extends Machines> extends SimulatedCluster<AppNode<M>
       machines: true,
       seed: true,
       nodes: true,
+      startDate: true,
       clocksOffMs: true,
       core: true,
       deadlineMs: true,

@@ -88,7 +88,7 @@ export function simulateCluster(options: SimulationOptions): ClusterReport {
     const undecidedKeys = checkHistory(run);
     return { seed, profile, settings, ...step.value, requests: run.users.counts, undecidedKeys };
   } catch (error) {
-    const again = `npm run sim -- --from ${seed} --seeds 1 --profile ${profile}`;
+    const again = `simulateCluster({ seed: ${seed}, profile: "${profile}" })`;
     throw failRun(run, { seed, profile, settings, again, cause: error });
   }
 }

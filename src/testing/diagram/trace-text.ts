@@ -1,5 +1,5 @@
 /**
- * Describes an event of a trace in words, for the lines of `npm run sim -- --replay` and for
+ * Describes an event of a trace in words, for the lines of a replay and for
  * diagrams.
  */
 

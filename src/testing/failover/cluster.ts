@@ -66,7 +66,7 @@ export class FailoverCluster<
 
   /**
    * Starts a cluster and waits until it is serving. Only one cluster can run in a process at a
-   * time.
+   * time, so this abandons one that has not ended.
    * @throws OracleError TSO_INVALID_OPTION, or an Error that lists the nodes' failures if no node
    * starts serving
    */
@@ -76,6 +76,7 @@ export class FailoverCluster<
     warnOfUnknownOptions("FailoverCluster.start", options, {
       seed: true,
       nodes: true,
+      startDate: true,
       keeps: true,
       machines: true,
       core: true,

@@ -19,6 +19,7 @@ export class IdleTimers implements PeerTimers {
   /** Callbacks of `soon` that have not run yet. No timer fires before them. */
   #soonPending = 0;
   #isScheduled = false;
+  #isFrozen = false;
 
   now(): number {
     return this.#now;
@@ -35,8 +36,18 @@ export class IdleTimers implements PeerTimers {
     this.#soonPending += 1;
     setImmediate(() => {
       this.#soonPending -= 1;
-      run();
+      if (!this.#isFrozen) run();
     });
+  }
+
+  /** Jumps ahead. The timers that become due fire late, in their original order. */
+  skip(ms: number): void {
+    this.#now += ms;
+  }
+
+  /** Stops time permanently, so that no further callback runs. */
+  freeze(): void {
+    this.#isFrozen = true;
   }
 
   /**
@@ -48,6 +59,7 @@ export class IdleTimers implements PeerTimers {
     this.#isScheduled = true;
     setImmediate(() => {
       this.#isScheduled = false;
+      if (this.#isFrozen) return;
       if (this.#soonPending === 0) this.#runNext();
       if (this.#timers.size > 0) this.#scheduleTurn();
     });
@@ -63,7 +75,7 @@ export class IdleTimers implements PeerTimers {
   }
 }
 
-/** The date at which virtual time begins, ms since 1970. */
+/** The default date at which virtual time begins, ms since 1970. */
 export const WALL_MS = 1_800_000_000_000;
 
 /** Derives the timers of a server and of a client from the virtual ones of a node. */

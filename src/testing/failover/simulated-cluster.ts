@@ -3,11 +3,13 @@
  * can be injected at the failpoints of the real code.
  */
 
-import { invalidOption, isError } from "../../base/errors.ts";
+import { inspect, types } from "node:util";
+import { invalidOption, messageOf, OracleError } from "../../base/errors.ts";
 import type { FailpointName } from "../../base/failpoint-sites.ts";
 import { createPrng, type Prng } from "../../base/prng.ts";
 import type { ClientOptions } from "../../client/options.ts";
 import { OracleClient } from "../../client/oracle-client.ts";
+import { DAY_MS } from "../../format.ts";
 import type { StateMachine } from "../../log.ts";
 import type { ConsensusDriver } from "../../oracle/driver.ts";
 import type { PaxosNode } from "../../paxos/node/node.ts";
@@ -32,6 +34,8 @@ export interface SimulatedOptions {
   readonly seed?: number | undefined;
   /** The number of nodes, from 1 to 9. @defaultValue 3 */
   readonly nodes?: number | undefined;
+  /** The date at which virtual time begins, from 1971 to 2999. @defaultValue 2027-01-15T08:00Z */
+  readonly startDate?: Date | undefined;
   /** The clock offset of each node, in milliseconds. @defaultValue 0 */
   readonly clocksOffMs?: readonly number[] | undefined;
 }
@@ -80,6 +84,11 @@ const EXIT_MS = 5;
  * retransmission timeout has doubled several times.
  */
 const SILENT_MS = 60_000;
+/** Stays below the clock jump that servers refuse, which is ten years. */
+const SKIP_DAYS_MAX = 3_000;
+const ABANDONED =
+  "a simulated cluster was abandoned, because another one started before its end() was called. " +
+  "Only one can run in a process at a time: end each cluster, and do not run such tests concurrently";
 
 /**
  * Nodes, servers and clients that run in this process until `end()` is called. Virtual time
@@ -109,19 +118,33 @@ export abstract class SimulatedCluster<Node> {
   readonly #silenced = new Set<number>();
   /** Processes that have failed and are about to exit. */
   readonly #ending = new Set<VirtualProcess>();
-  readonly #clients: OracleClient[] = [];
+  readonly #clients = new Set<OracleClient>();
   readonly #disarm: () => void;
+  readonly #startMs: number;
+  #skippedMs = 0;
+  #phase: "running" | "ended" | "abandoned" = "running";
 
   /** @internal */
-  protected constructor({ seed = 0, nodes = 3, clocksOffMs = [] }: SimulatedOptions) {
+  protected constructor({
+    seed = 0,
+    nodes = 3,
+    clocksOffMs = [],
+    startDate = new Date(WALL_MS),
+  }: SimulatedOptions) {
     if (!Number.isInteger(nodes) || nodes < 1 || nodes > 9)
       throw invalidOption(`nodes is ${nodes}, but must be an integer from 1 to 9`);
+    const year = types.isDate(startDate) ? startDate.getUTCFullYear() : Number.NaN;
+    if (!(year >= 1971 && year <= 2999))
+      throw invalidOption(
+        `startDate is ${inspect(startDate)}, but must be a Date from 1971 to 2999`,
+      );
+    this.#startMs = startDate.getTime();
     this.#founders = Array.from({ length: nodes }, (_, index) => index + 1);
     this.#clocksOffMs = [...clocksOffMs];
     this.#prng = createPrng(seed);
     this.#network = new MemoryNetwork({ seed, timers: this.#timers, delayMaxMs: 2 });
-    // This comes last, because it blocks other clusters in this process until `end()`.
-    this.#disarm = armProcesses(this.#clientProcess);
+    // This comes last, because it displaces any other cluster in this process.
+    this.#disarm = armProcesses(this.#clientProcess, () => this.#abandon());
   }
 
   /** Starts one node in its simulated process. @internal */
@@ -164,6 +187,11 @@ export abstract class SimulatedCluster<Node> {
     return this.#timers.now();
   }
 
+  /** The virtual date. A node's wall clock, and so `tx.now`, differs by that node's offset. */
+  get date(): Date {
+    return new Date(this.#startMs + this.now);
+  }
+
   /**
    * The ID of the serving node. If two nodes believe that they are serving, this is the one with
    * the higher epoch.
@@ -182,6 +210,7 @@ export abstract class SimulatedCluster<Node> {
 
   /** @throws TypeError if the node is not running */
   node(id: number): Node {
+    this.#checkNotAbandoned();
     const running = this.#running.get(id);
     if (running === undefined) throw new TypeError(`node ${id} is not running`);
     return running.node;
@@ -261,7 +290,7 @@ export abstract class SimulatedCluster<Node> {
 
   /** Starts a node from the contents of its disk, unless it is already running. */
   restart(id: number): void {
-    if (this.#processes.has(id)) return;
+    if (this.#phase !== "running" || this.#processes.has(id)) return;
     const process = new VirtualProcess((...visit) => this.#failures.visit(...visit));
     this.#processes.set(id, process);
     process.run(() => {
@@ -325,8 +354,33 @@ export abstract class SimulatedCluster<Node> {
     this.#clocksOffMs[id - 1] = (this.#clocksOffMs[id - 1] ?? 0) + ms;
   }
 
-  /** Waits for `ms` milliseconds of virtual time. */
+  /**
+   * Jumps `ms` milliseconds ahead without simulating them, as if all nodes and clients had been
+   * suspended. Leases and the deadlines of calls in flight expire.
+   * @throws OracleError TSO_INVALID_ARGUMENT unless `ms` is from 0 to 3,000 days
+   */
+  async skip(ms: number): Promise<void> {
+    if (!Number.isFinite(ms) || ms < 0 || ms > SKIP_DAYS_MAX * DAY_MS)
+      throw new OracleError(
+        "TSO_INVALID_ARGUMENT",
+        `ms is ${inspect(ms)}, but must be from 0 to ${SKIP_DAYS_MAX * DAY_MS} (${SKIP_DAYS_MAX} days)`,
+      );
+    this.#skippedMs += ms;
+    this.#timers.skip(ms);
+    await this.pass(0);
+    // A timestamp stores the new time, so that several skips do not add up to one clock jump.
+    const client = this.client();
+    await client.getTs().catch((error: unknown) => {
+      // A test may also skip time while the cluster has no majority.
+      if (!(error instanceof OracleError)) throw error;
+    });
+    await client.close();
+    this.#clients.delete(client);
+  }
+
+  /** Waits for `ms` milliseconds of virtual time, and simulates every heartbeat in them. */
   async pass(ms: number): Promise<void> {
+    this.#checkNotAbandoned();
     await new Promise<void>((resolve) => {
       this.#timers.after(ms, resolve);
     });
@@ -336,17 +390,17 @@ export abstract class SimulatedCluster<Node> {
    * Polls `look` until it returns something other than `undefined` or `false`, and returns that
    * value.
    * @param what describes the condition in the error message
-   * @throws Error after two minutes of virtual time
+   * @throws Error after two minutes of virtual time, not counting skipped time
    */
   async until<T>(
     what: string,
     look: () => T | undefined | false | Promise<T | undefined | false>,
   ): Promise<T> {
-    const endsAt = this.now + UNTIL_MS;
+    const endsAt = this.now - this.#skippedMs + UNTIL_MS;
     for (;;) {
       const found = await look();
       if (found !== undefined && found !== false) return found;
-      if (this.now > endsAt)
+      if (this.now - this.#skippedMs > endsAt)
         throw new Error(
           `timed out after ${UNTIL_MS / 1_000} s waiting until: ${what}${this.faults.map((fault) => `\n${fault}`).join("")}`,
         );
@@ -356,6 +410,8 @@ export abstract class SimulatedCluster<Node> {
 
   /** Stops all nodes and clients. */
   async end(): Promise<void> {
+    if (this.#phase === "abandoned") return;
+    this.#phase = "ended";
     this.#failures.clear();
     for (const client of this.#clients) await client.close();
     for (const id of this.ids) this.kill(id);
@@ -366,7 +422,23 @@ export abstract class SimulatedCluster<Node> {
     await this.end();
   }
 
+  /**
+   * Leaves pending calls unsettled. Rejecting them would resume a test that has timed out, whose
+   * errors and clean-up would then affect the test that is running.
+   */
+  #abandon(): void {
+    if (this.#phase === "ended") return;
+    this.#phase = "abandoned";
+    this.#timers.freeze();
+    process.emitWarning(ABANDONED);
+  }
+
+  #checkNotAbandoned(): void {
+    if (this.#phase === "abandoned") throw new OracleError("TSO_CLOSED", ABANDONED);
+  }
+
   #connect(options: ClientOptions, ids: readonly number[], timers: PeerTimers): OracleClient {
+    this.#checkNotAbandoned();
     const wire = new ClientWire({
       timers,
       at: (endpoint) => this.#listeningAt(endpoint),
@@ -378,7 +450,7 @@ export abstract class SimulatedCluster<Node> {
       random: () => this.#prng.next(),
     };
     const client = OracleClient.inWorld(ids.map(endpointOf), options, world);
-    this.#clients.push(client);
+    this.#clients.add(client);
     return client;
   }
 
@@ -393,7 +465,7 @@ export abstract class SimulatedCluster<Node> {
       transport: this.#network.transport(peerAddress(id)),
       timers: process.timers(this.#timers),
       createRandom: () => createPrng(this.#prng.below(2 ** 32)),
-      clock: () => WALL_MS + this.#timers.now() + (this.#clocksOffMs[id - 1] ?? 0),
+      clock: () => this.#startMs + this.now + (this.#clocksOffMs[id - 1] ?? 0),
       onFault: (error) => this.#onFault(id, process, error),
       onEnd: (act) => process.onEnd(act),
     });
@@ -406,9 +478,7 @@ export abstract class SimulatedCluster<Node> {
   /** Stops a node after an error, as if its process had exited. */
   #onFault(id: number, process: VirtualProcess, error: unknown): void {
     if (process.isOver || this.#ending.has(process)) return;
-    this.faults.push(
-      `node ${id} ended at ${Math.round(this.now)} ms: ${isError(error) ? error.message : error}`,
-    );
+    this.faults.push(`node ${id} ended at ${Math.round(this.now)} ms: ${messageOf(error)}`);
     this.#ending.add(process);
     // A process that is shutting down still answers requests until it exits.
     this.#timers.after(EXIT_MS, () => this.#end(id, process, (disk) => disk.kill()));

@@ -133,12 +133,12 @@ const CLOCKS_OFF_MS = [
   [2_000, 0, -3_000],
 ] as const;
 
-/** Returns the command that replays these steps. */
+/** Returns the call of `simulateFailover` that replays these steps. */
 export function failoverCommand(
   steps: readonly FailoverStep[],
   { seed = 0, keeps = "log" }: FailoverSimulationOptions = {},
 ): string {
-  return `npm run failover -- --seed ${seed}${keeps === "file" ? " --single-node" : ""} '${formatSteps(steps)}'`;
+  return `simulateFailover(${JSON.stringify(formatSteps(steps))}, { seed: ${seed}, keeps: "${keeps}" })`;
 }
 
 const CUSTOMER = 1;

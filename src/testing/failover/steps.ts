@@ -1,6 +1,6 @@
 /**
  * The steps of a simulated failover, as data and as text. A failing test prints the text, which
- * `npm run failover` replays.
+ * `simulateFailover` replays.
  */
 import { OracleError } from "../../base/errors.ts";
 import { formatFailures, parseFailures, type ScheduledFailure } from "../failpoints/schedule.ts";

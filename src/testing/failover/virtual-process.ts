@@ -4,7 +4,6 @@
  */
 
 import { AsyncLocalStorage } from "node:async_hooks";
-import { invalidOption } from "../../base/errors.ts";
 import { FAILPOINT_SITES, type FailpointName } from "../../base/failpoint-sites.ts";
 import { armFailpoint, type FailpointResult } from "../../base/failpoints.ts";
 import type { PeerTimers } from "../../timers.ts";
@@ -98,22 +97,27 @@ export class VirtualProcess {
   }
 }
 
-let disarms: (() => void)[] = [];
+/** Displaces the cluster that has armed the failpoints, if there is one. */
+let displace: (() => void) | undefined;
 
 /**
  * Arms every failpoint: a visit goes to the process whose code reached it, or to `outside` for code
  * that belongs to none. Returns a function that disarms them.
+ * @param onDisplaced called if another caller takes the failpoints over before they are disarmed
  */
-export function armProcesses(outside: VirtualProcess): () => void {
-  if (disarms.length > 0)
-    throw invalidOption(
-      "another FailoverCluster or TestCluster is running in this process: call its end() first",
-    );
+export function armProcesses(outside: VirtualProcess, onDisplaced: () => void): () => void {
+  displace?.();
   const sites = Object.keys(FAILPOINT_SITES) as FailpointName[];
-  disarms = sites.map((site) =>
+  const disarms = sites.map((site) =>
     armFailpoint(site, () => (running.getStore() ?? outside).visit(site)),
   );
-  return () => {
+  const disarmAll = (): void => {
+    if (disarms.length > 0) displace = undefined;
     for (const disarm of disarms.splice(0)) disarm();
   };
+  displace = () => {
+    disarmAll();
+    onDisplaced();
+  };
+  return disarmAll;
 }

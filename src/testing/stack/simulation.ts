@@ -84,7 +84,7 @@ export async function simulateStack(options: StackOptions): Promise<StackReport>
       isJudged,
     };
   } catch (error) {
-    const again = `npm run stack -- --from ${seed} --seeds 1 --profile ${profile}`;
+    const again = `simulateStack({ seed: ${seed}, profile: "${profile}" })`;
     throw failRun(run, { seed, profile, settings, again, cause: error });
   } finally {
     users.end();

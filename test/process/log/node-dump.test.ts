@@ -35,7 +35,7 @@ beforeAll(async () => {
     level: "error",
     event: "run-saved",
     file: dump,
-    text: "saved the inputs that led to the fault: replay them with `npm run sim -- --replay FILE`",
+    text: "saved the inputs that led to the fault: keep the file for a bug report, and note that it contains your data",
   });
 });
 afterAll(() => processes.end());

@@ -26,15 +26,6 @@ describe("a cluster in one process", () => {
     }
   });
 
-  test("refuses a second cluster in the process until the first one has ended", async () => {
-    const cluster = await FailoverCluster.start({ nodes: 1 });
-    await expect(FailoverCluster.start()).rejects.toThrow(
-      invalid(/another FailoverCluster or TestCluster is running in this process/),
-    );
-    await cluster.end();
-    await (await FailoverCluster.start({ nodes: 1, keeps: "file" })).end();
-  });
-
   test("reports why it cannot serve", async () => {
     class Broken extends Ledger {
       override stage(): never {

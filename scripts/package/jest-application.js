@@ -1,0 +1,75 @@
+/** A user's tests of an application. `check-installs.ts` runs them in Jest. */
+import { mkdtempSync, rmSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { defineMachine, startNode, table } from "tsoracle/app";
+import { TestCluster } from "tsoracle/testing";
+
+const TIMEOUT_MS = 60_000;
+const billing = defineMachine({
+  state: { invoices: table() },
+  commands: {
+    issue({ invoices }, { cents, pdf }, tx) {
+      const number = tx.nextNumber("invoices");
+      invoices.set(number, { cents, pdf: pdf ?? null, date: tx.now });
+      if (cents === 0) tx.refuse("nothing to pay");
+      if (cents < 0) throw new RangeError("negative amount");
+      return number;
+    },
+    find: ({ invoices }, number) => invoices.get(number),
+  },
+});
+const machines = { billing };
+
+const folder = mkdtempSync(join(tmpdir(), "tsoracle-jest-"));
+afterAll(() => rmSync(folder, { recursive: true }));
+
+test(
+  "a node rolls back failed commands, and keeps its rows after a restart",
+  async () => {
+    const directory = join(folder, "data");
+    let node = await startNode({ directory, machines, init: true });
+    try {
+      const { issue } = node.machines.billing;
+      expect(await issue({ cents: 5, pdf: Buffer.from("pdf") })).toBe(0n);
+      await expect(issue({ cents: 0 })).rejects.toThrow("nothing to pay");
+      await expect(issue({ cents: -1 })).rejects.toMatchObject({
+        code: "TSO_COMMAND_FAILED",
+        message: expect.stringContaining("negative amount"),
+      });
+      await expect(startNode({ directory, machines })).rejects.toMatchObject({
+        code: "TSO_LOCKED",
+      });
+      await node.close();
+
+      node = await startNode({ directory, machines });
+      const invoice = await node.machines.billing.find(0n);
+      expect(invoice).toMatchObject({ cents: 5, date: expect.any(Date) });
+      expect(Buffer.from(invoice.pdf).toString()).toBe("pdf");
+      expect(await node.machines.billing.issue({ cents: 7 })).toBe(1n);
+    } finally {
+      await node.close();
+    }
+  },
+  TIMEOUT_MS,
+);
+
+test.failing("a test times out, and leaves its cluster running", async () => {
+  const cluster = await TestCluster.start({ machines });
+  await cluster.pass(86_400_000);
+}, 500);
+
+test(
+  "the next cluster starts, and skips into a new year",
+  async () => {
+    const cluster = await TestCluster.start({ machines, startDate: new Date("2030-12-31") });
+    try {
+      await cluster.skip(86_400_000);
+      const { issue, find } = cluster.node(1).machines.billing;
+      expect((await find(await issue({ cents: 5 }))).date.getUTCFullYear()).toBe(2031);
+    } finally {
+      await cluster.end();
+    }
+  },
+  TIMEOUT_MS,
+);

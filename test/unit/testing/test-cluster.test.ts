@@ -1,0 +1,105 @@
+import { once } from "node:events";
+import { expect, onTestFinished, test } from "vitest";
+import { defineMachine, table } from "../../../src/app/index.ts";
+import { DAY_MS } from "../../../src/format.ts";
+import { TestCluster } from "../../../src/testing/app/test-cluster.ts";
+import type { SimulatedOptions } from "../../../src/testing/failover/simulated-cluster.ts";
+
+const diary = defineMachine({
+  state: { days: table<bigint, Date>() },
+  commands: {
+    write({ days }, _: undefined, tx) {
+      const number = tx.nextNumber("days");
+      days.set(number, tx.now);
+      return { number, now: tx.now, timeMs: tx.timeMs };
+    },
+  },
+});
+
+async function start(options: SimulatedOptions = {}) {
+  const cluster = await TestCluster.start({ machines: { diary }, ...options });
+  onTestFinished(() => cluster.end());
+  return { cluster, write: (id = 1) => cluster.node(id).machines.diary.write(undefined) };
+}
+
+test.each([
+  [1, "1971-01-01"],
+  [3, "2030-12-31"],
+  [5, "2999-12-31"],
+])(
+  "%i nodes that start on %s keep serving while days and years are skipped",
+  async (nodes, day) => {
+    const { cluster, write } = await start({ nodes, seed: nodes, startDate: new Date(day) });
+    let expectedMs = Date.parse(day);
+    let next = 0n;
+    for (const skips of [[], [1], [1, 1], [365], [3_000, 3_000]]) {
+      for (const days of skips) {
+        await cluster.skip(days * DAY_MS);
+        expectedMs += days * DAY_MS;
+      }
+      expect(cluster.leader).toBeDefined();
+      for (const id of cluster.ids) {
+        const { number, now, timeMs } = await write(id);
+        expect(number).toBe(next++);
+        for (const ms of [now.getTime(), timeMs, cluster.date.getTime()]) {
+          expect(ms - expectedMs).toBeGreaterThanOrEqual(0);
+          expect(ms - expectedMs).toBeLessThan(30_000);
+        }
+      }
+    }
+    for (const id of cluster.ids) cluster.kill(id);
+    await cluster.skip(DAY_MS);
+    await cluster.heal();
+    expect((await write()).number).toBe(next);
+    expect(new Set(await cluster.states()).size).toBe(1);
+    expect(cluster.faults).toEqual([]);
+  },
+);
+
+test("a skip expires leases, but does not time out `until`", async () => {
+  const { cluster } = await start();
+  const client = cluster.client();
+  const { id } = await client.acquireLease("job", { ttlMs: 60_000 });
+  const waiting = cluster.until("the third day", () => cluster.now > 2 * DAY_MS);
+  await cluster.skip(DAY_MS);
+  await expect(client.renewLease(id)).rejects.toMatchObject({ code: "TSO_LEASE_LOST" });
+  await cluster.skip(DAY_MS);
+  await waiting;
+});
+
+test("refuses invalid dates and skips", async () => {
+  const { cluster } = await start({ nodes: 1 });
+  for (const startDate of [new Date(Number.NaN), new Date(0), new Date("3000"), "2030" as never])
+    await expect(start({ startDate })).rejects.toThrow(/startDate is .* 1971 to 2999/);
+  for (const ms of [-1, Number.NaN, 3_001 * DAY_MS])
+    await expect(cluster.skip(ms)).rejects.toThrow(`ms is ${ms}`);
+});
+
+test("a new cluster abandons one that has not ended, and is unaffected by it", async () => {
+  const old = await start();
+  let hasResumed = false;
+  void Promise.race([old.cluster.pass(100), old.write()]).finally(() => {
+    hasResumed = true;
+  });
+  const warning = once(process, "warning");
+  const { cluster, write } = await start();
+  expect(String(await warning)).toContain("abandoned");
+  await expect(old.cluster.pass(1)).rejects.toMatchObject({ code: "TSO_CLOSED" });
+  await old.cluster.end();
+
+  cluster.arm("leader", "app/before-propose=kill");
+  expect((await write(cluster.leader === 1 ? 2 : 1)).number).toBe(0n);
+  expect(cluster.happened.get("app/before-propose")).toBe(1);
+  expect(hasResumed).toBe(false);
+});
+
+test("a test that outlives its cluster cannot restart nodes or disarm the next cluster", async () => {
+  const old = await start({ nodes: 1 });
+  await old.cluster.end();
+  await expect(old.cluster.heal()).rejects.toThrow("timed out");
+  const { cluster, write } = await start({ nodes: 1 });
+  await old.cluster.end();
+  cluster.reached.clear();
+  await write();
+  expect(cluster.reached.has("app/before-propose")).toBe(true);
+});

@@ -96,7 +96,7 @@ test("a stack overflow inside a write fails the call, even if the command catche
       try {
         descend();
       } catch {
-        rows.set(9n, "deep");
+        rows.delete(0n); // `set` can need the most stack for encoding, which precedes the change.
       }
     };
     try {

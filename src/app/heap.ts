@@ -42,7 +42,7 @@ function findOldSpaceLimit(): number {
   return mib > 0 ? Math.min(mib * MIB, total) : total - YOUNG_BYTES;
 }
 
-/** V8 limits whole pages, including their gaps, and may promote all young objects at once. */
+/** V8 limits whole pages, including their gaps, and may promote all young objects together. */
 function measureOldSpace(): number {
   try {
     const sizes = v8

@@ -13,6 +13,7 @@ import { InvariantViolation } from "../../base/invariant.ts";
 import { withResolvers } from "../../base/resolvers.ts";
 import { Watched } from "../../base/watched.ts";
 import type { Leadership, ProposalOutcome, ReplicatedLog } from "../../log.ts";
+import { realTimers } from "../../timers.ts";
 import { warnOfUnknownOptions } from "../../unknown-options.ts";
 import type { Configuration, Member, MemberChange } from "../core/model/configuration.ts";
 import type { PaxosMessage } from "../core/model/messages.ts";
@@ -157,7 +158,9 @@ export class PaxosNode implements ReplicatedLog {
     });
     const defaults = this.#options.transportDefaults;
     this.#transport = await this.#options.transport(this.#claim, this.#receiver(), defaults);
-    this.#keepAlive = setInterval(() => undefined, 2 ** 30);
+    // A simulated node may never be closed, and must not keep a test runner from exiting.
+    if (this.#options.timers === realTimers)
+      this.#keepAlive = setInterval(() => undefined, 2 ** 30);
     this.#bootstrap.start(this.#transport);
   }
 

@@ -10,6 +10,7 @@ import type { Serving } from "../server/requests/serving.ts";
 import { nodeMethods } from "../server/rpc/node-service.ts";
 import { tsoMethods } from "../server/rpc/tso-service.ts";
 import type { Timers } from "../timers.ts";
+import { describeCatalog } from "./catalog-status.ts";
 import { HostedMachine, type HostParts } from "./hosted-machine.ts";
 import type { DefinedMachine } from "./machine.ts";
 import { Members } from "./members.ts";
@@ -76,6 +77,7 @@ export class Application {
     });
     const world = { transport: this.#link, timers, random };
     this.oracle = OracleClient.inWorld([LEADER_ENDPOINT], { deadlineMs, logger }, world);
+    this.#sendProfile();
     this.#stopUpkeep = timers.every(UPKEEP_MS, () => this.#runUpkeep());
     this.#followLeader().catch(onFault);
     this.#followServer().catch(onFault);
@@ -85,7 +87,9 @@ export class Application {
 
   /** Whether this node has applied everything that was decided before it started, and can read it. */
   get isReady(): boolean {
-    return this.#hasCaughtUp && !this.#isMigrating;
+    const isBuilt = (machine: DefinedMachine): boolean =>
+      describeCatalog(machine).building.length === 0;
+    return this.#hasCaughtUp && !this.#isMigrating && this.#parts.machines.every(isBuilt);
   }
 
   /**
@@ -195,7 +199,17 @@ export class Application {
   }
 
   #sendProfile(): void {
-    this.#members.broadcast({ type: "profile", ...this.memory.own });
+    const declared = this.#parts.machines.flatMap(({ name: machine, definition }) =>
+      definition.versions
+        .filter(({ indexes, feed }) => indexes.length > 0 || feed !== undefined)
+        .map(({ version, indexes, feed }) => ({
+          machine,
+          version,
+          indexes,
+          retentionBytes: feed?.retentionBytes ?? 0,
+        })),
+    );
+    this.#members.broadcast({ type: "profile", ...this.memory.own, declared });
   }
 
   #runUpkeep(): void {

@@ -7,6 +7,7 @@ import { OracleDraft } from "../oracle/rules/state.ts";
 import { timestamp } from "../oracle/rules/timestamp.ts";
 import { findWriteLimit } from "./heap.ts";
 import type { DefinedMachine } from "./machine.ts";
+import type { StoredIndex } from "./rules/catalog.ts";
 import type { Definition } from "./rules/definition.ts";
 import type { Call, SessionId } from "./rules/entries.ts";
 import { commandOf } from "./rules/features.ts";
@@ -26,6 +27,7 @@ export interface FailuresParts {
 interface Circumstances extends Pick<CallEffects, "timestamp" | "nowMs" | "numbers"> {
   readonly definition: Definition;
   readonly tables: RowsByTable;
+  readonly indexes: readonly StoredIndex[];
 }
 
 export class Failures {
@@ -75,7 +77,14 @@ export class Failures {
     else if (isRepeatable) {
       const { activeDefinition: definition, state } = this.#machine;
       const tables = cloneTables(state.tables);
-      this.#circumstances.set(result, { timestamp, nowMs, numbers, definition, tables });
+      this.#circumstances.set(result, {
+        timestamp,
+        nowMs,
+        numbers,
+        definition,
+        tables,
+        indexes: state.catalog.indexes,
+      });
     }
   }
 

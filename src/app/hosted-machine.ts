@@ -9,6 +9,7 @@ import type { Serving } from "../server/requests/serving.ts";
 import type { PeerTimers } from "../timers.ts";
 import { findLacking, type MemberVersions } from "./activation.ts";
 import { Calls } from "./calls.ts";
+import { describeCatalog, measureTables } from "./catalog-status.ts";
 import { CommandMeter } from "./command-meter.ts";
 import { type Divergence, findDivergence } from "./divergence.ts";
 import { Failures } from "./failures.ts";
@@ -21,6 +22,7 @@ import type { Members } from "./members.ts";
 import type { Memory } from "./memory.ts";
 import type { SessionId } from "./rules/entries.ts";
 import { FEATURE_MARK, listNeeded } from "./rules/features.ts";
+import { createInactive } from "./rules/transaction.ts";
 import { Supervisor } from "./supervisor.ts";
 
 /** The state of a defined machine on one node. */
@@ -46,7 +48,9 @@ export interface MachineStatus {
   readonly canEditCommands: boolean;
   /** The number of rows in each table. */
   readonly rows: Readonly<Record<string, number>>;
-  /** The estimated memory of each table, in bytes. */
+  /** The declared indexes that are still being built, as `table.index`. */
+  readonly building: readonly string[];
+  /** The estimated memory of each table with its indexes, and of the feed as `#changes`, in bytes. */
   readonly bytes: Readonly<Record<string, number>>;
   /** The members whose replica differs from this node's. */
   readonly differsFrom: readonly number[];
@@ -61,6 +65,7 @@ export interface HostParts {
   readonly replication: Replication | undefined;
   readonly partSizes: PartSizes;
   readonly memory: Memory;
+  readonly random: () => number;
   /** Returns ms since 1970. */
   readonly clock: () => number;
   readonly timers: PeerTimers;
@@ -99,7 +104,7 @@ export class HostedMachine {
         members.sendToLeader({ ...offer, type: this.switchover.offerType, machine: name }),
       toError: (call, failure) => {
         const { code, detail } = failure;
-        return code === "TSO_NOT_ACTIVE"
+        return detail === createInactive(name, call.command).detail
           ? new OracleError(code, `${detail}: ${this.#explainInactive(call.command)}`)
           : failures.toError(call, failure);
       },
@@ -186,7 +191,9 @@ export class HostedMachine {
     const lacking = (isCurrent ? inactiveCommands : [undefined]).flatMap((command) =>
       findLacking(this.#versions, definition.version, command),
     );
+    const catalog = describeCatalog(this.machine);
     const problems = [
+      ...catalog.problems,
       this.proposer.problem,
       this.switchover.problem,
       this.#divergence && this.#describeDivergence(this.#divergence),
@@ -205,12 +212,8 @@ export class HostedMachine {
       rows: Object.fromEntries(
         Object.keys(definition.state).map((table) => [table, state.tables.get(table)?.size ?? 0]),
       ),
-      bytes: Object.fromEntries(
-        [...Object.keys(definition.state), ...state.tables.keys()].map((table) => [
-          table,
-          state.tables.get(table)?.bytes ?? 0,
-        ]),
-      ),
+      building: catalog.building,
+      bytes: measureTables(this.machine),
       differsFrom: this.#divergence?.members ?? [],
       problems: problems.filter((problem) => problem !== undefined),
     };

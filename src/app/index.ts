@@ -52,6 +52,7 @@ export {
   type RestoreResult,
   restoreBackup,
 } from "./backup.ts";
+export type { Change, ChangedRow, ChangesOptions } from "./changes.ts";
 export { command } from "./command.ts";
 export type { MachineStatus } from "./hosted-machine.ts";
 export type { MemoryStatus } from "./memory.ts";
@@ -68,6 +69,7 @@ export type { AppOracleOptions, Machines, NodeOptions } from "./options.ts";
 export {
   type Commands,
   defineMachine,
+  type IndexableDeclaration,
   type InputOf,
   type InputSchema,
   type Machine,
@@ -81,5 +83,14 @@ export {
   type Transaction,
   table,
 } from "./rules/definition.ts";
+export type {
+  Index,
+  IndexDeclarations,
+  Indexed,
+  IndexField,
+  IndexRange,
+  IndexValues,
+} from "./rules/index-view.ts";
 export type { Key, KeyPart } from "./rules/keys.ts";
 export type { Range, ReadonlyTable, Table } from "./rules/table.ts";
+export type { Scan } from "./scan.ts";

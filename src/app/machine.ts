@@ -3,9 +3,12 @@ import { OracleError, WrongRelease } from "../base/errors.ts";
 import type { AppliedAt } from "../log.ts";
 import type { OracleMachine } from "../oracle/rules/machine.ts";
 import { InputReplay } from "./legacy/replay.ts";
-import type { Definition, Tables } from "./rules/definition.ts";
+import { FEED_TABLE } from "./rules/catalog.ts";
+import { type Definition, hasSameRows, type Tables } from "./rules/definition.ts";
 import type { InputEntry } from "./rules/entries.ts";
-import type { Scope } from "./rules/scope.ts";
+import { NotReady } from "./rules/indexes.ts";
+import type { Rows } from "./rules/rows.ts";
+import { NEEDS_EFFECTS, Scope } from "./rules/scope.ts";
 import type { MachineState } from "./rules/state.ts";
 import { StoredMachine } from "./rules/stored-machine.ts";
 import { TableView } from "./rules/table.ts";
@@ -28,24 +31,50 @@ export class DefinedMachine extends StoredMachine {
     return version === 0 ? this.definition : this.findVersion(version);
   }
 
-  /**
-   * Returns the tables of the newest definition. Accessing one that the active version declares
-   * differently throws, because its rows do not have the declared type yet.
-   */
-  openTables(scope: Scope): Tables {
-    const active = this.activeDefinition;
+  /** Whether the log has begun with inputs, and has not switched to effects yet. */
+  get hasInputs(): boolean {
+    return this.state.revision === 0 && this.state.active.version > 0;
+  }
+
+  /** Opens the tables of the newest definition for a read. The caller closes the scope. */
+  openTables(): { readonly tables: Tables; readonly scope: Scope } {
+    const { state, definition, activeDefinition } = this;
+    const scope = new Scope(
+      state.tables,
+      undefined,
+      this.hasInputs ? undefined : state.catalog.indexes,
+    );
     const tables = {};
-    for (const [name, declaration] of Object.entries(this.definition.state)) {
+    for (const name in definition.state) {
       const get = (): TableView => {
-        if (active.state[name] === declaration) return new TableView(name, scope);
-        throw new OracleError(
-          "TSO_NOT_ACTIVE",
-          `table ${name} of machine ${this.name} belongs to version ${this.definition.version}, but version ${active.version} is active. If its rows have not changed, reuse the previous version's table() declaration`,
-        );
+        this.checkReadable(name, activeDefinition);
+        return new TableView(name, scope, definition.indexes);
       };
       Object.defineProperty(tables, name, { get, enumerable: true });
     }
-    return tables;
+    return { tables, scope };
+  }
+
+  /** @throws OracleError TSO_NOT_ACTIVE if the table's rows do not have the declared type yet */
+  checkReadable(table: string, active: Definition): void {
+    if (hasSameRows(active.state[table], this.definition.state[table])) return;
+    throw new OracleError(
+      "TSO_NOT_ACTIVE",
+      `table ${table} of machine ${this.name} belongs to version ${this.definition.version}, but version ${active.version} is active. If its rows have not changed, reuse the previous version's table() declaration`,
+    );
+  }
+
+  /** @throws OracleError TSO_INVALID_ARGUMENT, or TSO_NOT_ACTIVE, which may be a `NotReady` */
+  openFeed(): { readonly rows: Rows; readonly seed: number } {
+    const [rows, { feed }] = [this.state.tables.get(FEED_TABLE), this.state.catalog];
+    if (this.definition.feed === undefined)
+      throw new OracleError(
+        "TSO_INVALID_ARGUMENT",
+        `machine ${this.name} has no change feed: add feed: { retentionBytes } to its definition`,
+      );
+    if (rows !== undefined && feed !== undefined) return { rows, seed: feed.seed };
+    if (this.hasInputs) throw new OracleError("TSO_NOT_ACTIVE", NEEDS_EFFECTS);
+    throw new NotReady(`the leader has not added the feed of machine ${this.name} yet`);
   }
 
   /** @throws OracleError TSO_WRONG_FORMAT if this release lacks the version, or `command` in it */

@@ -13,6 +13,7 @@ import {
   type Report,
   releaseCodec,
 } from "./messages.ts";
+import type { Declared } from "./rules/catalog-plan.ts";
 
 export class Members {
   readonly log: PaxosNode;
@@ -76,6 +77,15 @@ export class Members {
       versions:
         release && (this.#decode(release).find(({ name }) => name === machine)?.versions ?? []),
     }));
+  }
+
+  /** Returns what each member declares in one version of a machine, as far as it is known. */
+  declaredIn(machine: string, version: number): readonly (Declared | undefined)[] {
+    return this.log.hosts().map(({ id }) => {
+      const declared = this.#profiles.get(id)?.declared;
+      const found = declared?.find((each) => each.machine === machine && each.version === version);
+      return declared && (found ?? { indexes: [], retentionBytes: 0 });
+    });
   }
 
   checksOf(machine: string): readonly ReportedChecks[] {

@@ -1,5 +1,5 @@
 /** Keeps the state of all machines within the memory of the smallest member. Sizes are in bytes. */
-import { OracleError } from "../base/errors.ts";
+import { invalidOption, OracleError } from "../base/errors.ts";
 import type { Logger } from "../base/logger.ts";
 import { findHeapLimit, isHeapExhausted } from "./heap.ts";
 import type { DefinedMachine } from "./machine.ts";
@@ -49,6 +49,14 @@ export class Memory {
       maxStateBytes: max,
       warningBytes: Math.floor(Math.min(fitting / 2, WARNING_SHARE * max)),
     };
+    const retained = machines.reduce(
+      (sum, each) => sum + (each.definition.feed?.retentionBytes ?? 0),
+      0,
+    );
+    if (retained > max / 2)
+      throw invalidOption(
+        `feed.retentionBytes is ${retained} in total, but must be at most half of maxStateBytes, which is ${max}`,
+      );
     this.#machines = machines;
     this.#logger = logger;
     for (const machine of machines)

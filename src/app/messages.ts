@@ -11,6 +11,8 @@ import {
   whole,
 } from "../base/encoding/shape.ts";
 import { CHANNELS_MAX } from "../paxos/transport/transport.ts";
+import { indexSpecShape } from "./rules/catalog.ts";
+import type { Declared } from "./rules/catalog-plan.ts";
 import {
   type Batch,
   batchShape,
@@ -64,6 +66,8 @@ export interface MemoryLimits {
 /** The settings of a process that the leader must respect. It is sent with each report. */
 export interface Profile extends MemoryLimits {
   readonly type: "profile";
+  /** Only the versions that have an index or a feed. */
+  readonly declared: readonly (Declared & { readonly machine: string; readonly version: number })[];
 }
 
 export type AppMessage =
@@ -105,7 +109,21 @@ export const messageCodec = createCodec(
       record({ machine: text, batch: batchShape, deadlineMs: whole(), isResent: boolean }),
     ],
     consent: [6, record({ machine: text, isGiven: boolean })],
-    profile: [7, record({ warningBytes: whole(), maxStateBytes: whole() })],
+    profile: [
+      7,
+      record({
+        warningBytes: whole(),
+        maxStateBytes: whole(),
+        declared: list(
+          record({
+            machine: text,
+            version: whole(),
+            indexes: list(indexSpecShape),
+            retentionBytes: whole(),
+          }),
+        ),
+      }),
+    ],
   }),
 );
 

@@ -1,4 +1,5 @@
 /** A node of a replicated application. */
+import { kindOf } from "../base/encoding/bytes.ts";
 import { messageOf, OracleError } from "../base/errors.ts";
 import { InvariantViolation } from "../base/invariant.ts";
 import { withResolvers } from "../base/resolvers.ts";
@@ -12,6 +13,7 @@ import type { OracleServer } from "../server/server.ts";
 import { realTimers } from "../timers.ts";
 import { warnOfUnknownOptions } from "../unknown-options.ts";
 import { BACKUP_LIMITS, type BackupResult, writeBackup } from "./backup.ts";
+import { type Change, type ChangesOptions, followFeed, toChange } from "./changes.ts";
 import type { HostedMachine, MachineStatus } from "./hosted-machine.ts";
 import { DefinedMachine } from "./machine.ts";
 import type { MemoryStatus } from "./memory.ts";
@@ -23,8 +25,9 @@ import {
   resolveOptions,
 } from "./options.ts";
 import type { InputOf, Machine, ReadonlyState } from "./rules/definition.ts";
-import { Scope } from "./rules/scope.ts";
+import type { Scope } from "./rules/scope.ts";
 import { checkSynchronous } from "./rules/transaction.ts";
+import { openScan, type Scan } from "./scan.ts";
 
 /** The options of a call of a command. */
 export interface CommandOptions extends CallOptions {
@@ -35,6 +38,7 @@ export interface CommandOptions extends CallOptions {
   readonly requires?: string | readonly string[] | undefined;
 }
 
+const CHANGES_OPTIONS = { ...CALL_OPTIONS, after: true };
 const COMMAND_OPTIONS = { ...CALL_OPTIONS, requires: true };
 
 /** Calls a command. The promise resolves once this node has applied it. */
@@ -192,6 +196,37 @@ export class AppNode<M extends Machines = Machines> implements AsyncDisposable {
   }
 
   /**
+   * Yields the commands of a machine with a `feed`, in order, and waits for further ones until the
+   * signal is aborted. It works on any node.
+   * @throws OracleError TSO_CURSOR_LOST instead of skipping a change, TSO_NOT_ACTIVE, or as `read`
+   */
+  async *changes<Name extends keyof M & string>(
+    machine: Name,
+    options?: ChangesOptions,
+  ): AsyncIterableIterator<M[Name] extends Machine<infer S> ? Change<S> : never> {
+    if (options?.signal?.aborted) return;
+    const limits = this.#limitsOf("changes", options, CHANGES_OPTIONS);
+    const { reads } = this.parts.application;
+    for await (const item of followFeed(this.#findDefined(machine), reads, options?.after, limits))
+      yield toChange(item) as never;
+  }
+
+  /**
+   * Captures the tables of a machine as `read` would see them, for an iteration of any length.
+   * @param options `signal` also aborts the iteration, whereas `deadlineMs` does not limit it.
+   * @throws OracleError as `read`
+   */
+  async scan<Name extends keyof M & string>(
+    machine: Name,
+    options?: CallOptions,
+  ): Promise<M[Name] extends Machine<infer S> ? Scan<S> : never> {
+    const [limits, defined] = [this.#limitsOf("scan", options), this.#findDefined(machine)];
+    const { reads } = this.parts.application;
+    const open = () => openScan(defined, reads.createPace(limits.signal)) as never;
+    return reads.until(open, () => true, limits);
+  }
+
+  /**
    * Writes a backup of the oracle and all machines, as of one log entry, to a new file. It works on
    * any node, and includes every command that was acknowledged before this call. The file is
    * written atomically. See `restoreBackup`.
@@ -249,6 +284,16 @@ export class AppNode<M extends Machines = Machines> implements AsyncDisposable {
     this.#closing ??= this.#closeParts().catch(() => undefined);
   }
 
+  #findDefined(name: string): DefinedMachine {
+    const { machines } = this.parts.application;
+    const hosted = machines.get(name);
+    if (hosted !== undefined) return hosted.machine;
+    throw new OracleError(
+      "TSO_INVALID_ARGUMENT",
+      `the machine is ${typeof name === "string" ? name : kindOf(name)}, but must be the name of a defined one: ${[...machines.keys()].join(", ")}`,
+    );
+  }
+
   #createCalls(hosted: HostedMachine): object {
     const { name, definition } = hosted.machine;
     const commands = Object.keys(definition.commands);
@@ -291,13 +336,14 @@ export class AppNode<M extends Machines = Machines> implements AsyncDisposable {
     const scopes: Scope[] = [];
     const views = Object.entries(this.parts.machines).map(([name, each]) => {
       if (!(each instanceof DefinedMachine)) return [name, each];
-      const scope = new Scope(each.state.tables);
+      const { tables, scope } = each.openTables();
       scopes.push(scope);
-      return [name, each.openTables(scope)];
+      return [name, tables];
     });
     try {
       const value = read(Object.fromEntries(views));
       checkSynchronous("the callback of a read", value);
+      for (const scope of scopes) scope.checkIntact();
       return value;
     } finally {
       for (const scope of scopes) scope.close();

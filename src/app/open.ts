@@ -30,6 +30,7 @@ import { Memory } from "./memory.ts";
 import { releaseCodec } from "./messages.ts";
 import { checkPeerPort, type Machines, type ResolvedOptions } from "./options.ts";
 import { Definition } from "./rules/definition.ts";
+import { NEEDS_EFFECTS } from "./rules/scope.ts";
 
 /** What the test cluster replaces with simulations. */
 export interface World {
@@ -78,6 +79,11 @@ export async function openParts(
     (each) => each instanceof DefinedMachine,
   );
   const machine = envelope({ oracle: instances.oracle, ...instances.machines });
+  if (
+    options.replication === "inputs" &&
+    defined.some(({ definition }) => definition.indexes.length > 0 || definition.feed !== undefined)
+  )
+    throw invalidOption(NEEDS_EFFECTS);
   const memory = new Memory(defined, options.maxStateBytes, logger);
   let application: Application | undefined;
   const host = {

@@ -36,6 +36,7 @@ export const ERROR_OUTCOMES = {
   TSO_SEQUENCE_WENT_BACK: "unknown",
   TSO_UNAUTHENTICATED: "not-applied",
   TSO_DENIED: "not-applied",
+  TSO_CURSOR_LOST: "not-applied",
 } as const satisfies Readonly<Record<string, Outcome>>;
 
 /** An error code: one of the keys of `ERROR_OUTCOMES`. */

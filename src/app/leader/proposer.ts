@@ -45,6 +45,8 @@ export class Proposer {
   #keptUpIn: Epoch | undefined;
   /** A round has the calls of many callers, so it must not see the async context of one. */
   readonly #context = new AsyncResource("tsoracle-proposer");
+  /** While an index is being built, its steps alternate with the rounds of calls. */
+  #isBuilding = false;
   #isRunning = false;
   #failedMigration: { readonly problem: string; readonly retryAt: number } | undefined;
 
@@ -92,6 +94,7 @@ export class Proposer {
     this.#isRunning = true;
     for (let epoch = this.#epoch; epoch !== undefined; epoch = this.#epoch) {
       if (this.#keptUpIn !== epoch) await this.#keepUp(epoch);
+      else if (this.#isBuilding) await this.#updateCatalog(epoch);
       else if (this.#queue.size === 0) break;
       const offers = this.#selectOffers();
       if (offers.length === 0) continue;
@@ -154,6 +157,7 @@ export class Proposer {
         );
     }
     await this.#activate(epoch);
+    await this.#updateCatalog(epoch);
     await this.#check(epoch);
     for (const { id, applied, results } of machine.state.sessions.values())
       if (results.size > 0 && switchover.usesEffects && !members.hasDisk(id.disk))
@@ -189,7 +193,16 @@ export class Proposer {
         { event: "machine-activated", machine: machine.name, ...to },
         "activated the version and commands that all members have",
       );
+      await this.#updateCatalog(epoch);
     }
+  }
+
+  async #updateCatalog(epoch: Epoch): Promise<void> {
+    const { machine, rounds, members } = this.#parts;
+    const { revision, active } = machine.state;
+    this.#isBuilding =
+      revision > 0 &&
+      (await rounds.updateCatalog(members.declaredIn(machine.name, active.version), epoch));
   }
 
   #onMigrationFailed(version: number, reason: string): void {

@@ -12,13 +12,15 @@ import { findWriteLimit } from "../heap.ts";
 import type { DefinedMachine } from "../machine.ts";
 import type { Memory } from "../memory.ts";
 import type { Offer } from "../messages.ts";
+import { isHidden } from "../rules/catalog.ts";
+import { type Declared, planCatalog } from "../rules/catalog-plan.ts";
 import { type Capabilities, entryCodec } from "../rules/entries.ts";
 import { commandOf } from "../rules/features.ts";
 import { Fork } from "../rules/fork.ts";
 import { measureGrowth } from "../rules/quota.ts";
 import { EMPTY_ROUND, type Migration, type Round, roundCodec } from "../rules/round.ts";
 import { findConflict } from "../rules/stored-machine.ts";
-import { describeThrown, runMigration } from "../rules/transaction.ts";
+import { describeThrown, keepDeclared, runMigration } from "../rules/transaction.ts";
 import { WriteSet } from "../rules/writes.ts";
 import { COMMAND_LIMIT_MS, type Supervisor, type TimeLimit } from "../supervisor.ts";
 
@@ -33,6 +35,8 @@ export interface RoundsParts {
   readonly supervisor: Supervisor;
   readonly failures: Failures;
   readonly memory: Memory;
+  /** Returns a number in [0, 1). */
+  readonly random: () => number;
   /** Returns ms since 1970. */
   readonly clock: () => number;
   readonly partSizes: PartSizes;
@@ -104,14 +108,29 @@ export class Rounds {
     isMigration: boolean,
     epoch: Epoch,
   ): Promise<string | undefined> {
-    const base = this.#machine.state.revision;
+    const { revision: base, catalog: before } = this.#machine.state;
+    const indexes = keepDeclared(before.indexes, this.#machine.findVersion(to.version));
+    const catalog = isMigration ? { ...before, indexes } : undefined;
     const append = async (migration?: Migration): Promise<undefined> =>
-      void (await this.#append({ ...EMPTY_ROUND, activation: { to, migration } }, base, epoch));
+      void (await this.#append(
+        { ...EMPTY_ROUND, catalog, activation: { to, migration } },
+        base,
+        epoch,
+      ));
     if (!isMigration) return append();
     return this.#pause(epoch, this.#pauseMs, async () => {
       const migration = await this.#migrate(to.version);
       return typeof migration === "string" ? migration : append(migration);
     });
+  }
+
+  /** Appends the next change of the indexes or the feed. Returns whether one was applied. */
+  async updateCatalog(members: readonly (Declared | undefined)[], epoch: Epoch): Promise<boolean> {
+    const [{ memory, random }, { state }] = [this.#parts, this.#machine];
+    const createSeed = (): number => Math.floor(random() * 2 ** 32);
+    const catalog = planCatalog(state, { members, quota: memory.createQuota(), createSeed });
+    if (catalog === undefined) return false;
+    return (await this.#append({ ...EMPTY_ROUND, catalog }, state.revision, epoch)) === "applied";
   }
 
   /** Appends the first round, after which inputs have no effect. Returns whether it was applied. */
@@ -166,9 +185,15 @@ export class Rounds {
       const stopped = enter(task);
       if (stopped !== undefined) return describeThrown(stopped.error);
       try {
-        const changed = runMigration(state.tables, [activeDefinition, next], writes);
+        const changed = runMigration(
+          state.tables,
+          [activeDefinition, next],
+          writes,
+          state.catalog.indexes,
+        );
         let growth = measureGrowth(state.tables, changed);
-        for (const [name, rows] of state.tables) if (!(name in next.state)) growth -= rows.bytes;
+        for (const [name, rows] of state.tables)
+          if (!isHidden(name) && !(name in next.state)) growth -= rows.bytes;
         const full = this.#parts.memory.createQuota()(growth);
         if (full !== undefined) return full.detail;
         return { tables: Object.keys(next.state), writes: writes.encode() };

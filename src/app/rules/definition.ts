@@ -4,15 +4,27 @@ import { kindOf } from "../../base/encoding/bytes.ts";
 import { invalidOption } from "../../base/errors.ts";
 import { integerOption } from "../../base/options.ts";
 import type { Timestamp } from "../../oracle/rules/timestamp.ts";
+import type { IndexSpec } from "./catalog.ts";
 import { FEATURE_MARK } from "./features.ts";
+import { type IndexDeclarations, type Indexed, toIndexSpec } from "./index-view.ts";
 import type { Key } from "./keys.ts";
 import type { ReadonlyTable, Table } from "./table.ts";
 
 /** The declaration of a table, as returned by {@link table}. */
-export interface TableDeclaration<K extends Key = Key, Row = unknown> {
+export interface TableDeclaration<K extends Key = Key, Row = unknown, I = unknown> {
   readonly kind: "table";
+  readonly indexes?: I;
   /** Carries the types. It is never set. */
   readonly types?: { readonly key: K; readonly row: Row };
+}
+
+/** A {@link TableDeclaration} from which one with indexes can be derived. */
+export interface IndexableDeclaration<K extends Key, Row, I = unknown>
+  extends TableDeclaration<K, Row, I> {
+  /** Returns a declaration of the same rows, with exactly these indexes. */
+  indexed<const Next extends IndexDeclarations<Row>>(
+    indexes: Next,
+  ): IndexableDeclaration<K, Row, Next>;
 }
 
 /** The tables of a machine, by name. */
@@ -20,15 +32,15 @@ export type StateDeclaration = Readonly<Record<string, TableDeclaration>>;
 
 /** The tables that a command receives. */
 export type State<S extends StateDeclaration> = {
-  readonly [Name in keyof S]: S[Name] extends TableDeclaration<infer K, infer Row>
-    ? Table<K, Row>
+  readonly [Name in keyof S]: S[Name] extends TableDeclaration<infer K, infer Row, infer I>
+    ? Table<K, Row> & Indexed<K, Row, I>
     : never;
 };
 
 /** The tables that a read receives. */
 export type ReadonlyState<S extends StateDeclaration> = {
-  readonly [Name in keyof S]: S[Name] extends TableDeclaration<infer K, infer Row>
-    ? ReadonlyTable<K, Row>
+  readonly [Name in keyof S]: S[Name] extends TableDeclaration<infer K, infer Row, infer I>
+    ? ReadonlyTable<K, Row> & Indexed<K, Row, I>
     : never;
 };
 
@@ -123,6 +135,11 @@ export interface MachineOptions<S extends StateDeclaration, C, Before extends St
    * `requires` fails with TSO_NOT_ACTIVE until every member lists that name.
    */
   readonly features?: readonly string[] | undefined;
+  /**
+   * Keeps the latest changes for `node.changes`, in `retentionBytes` of memory on every node (at
+   * least 1024). All of it counts towards `maxStateBytes`.
+   */
+  readonly feed?: { readonly retentionBytes: number } | undefined;
   /** Synchronous schemas, by command. Prefer `command`, which keeps a schema with its command. */
   readonly inputs?: { readonly [Name in keyof C]?: InputSchema<InputOf<C[Name]>> } | undefined;
   /** The version of this definition. It must be above that of `previous`. @defaultValue 1 */
@@ -153,7 +170,16 @@ export type RunCommand = (state: Tables, input: unknown, tx: Transaction) => unk
 export const NAMES_MAX = 256;
 const NAME = /^[A-Za-z][\w$]{0,63}$/;
 const FEATURE = /^[\w.-]{1,64}$/;
-const OPTIONS = ["state", "commands", "features", "inputs", "version", "previous", "migrate"];
+const OPTIONS = [
+  "state",
+  "commands",
+  "features",
+  "feed",
+  "inputs",
+  "version",
+  "previous",
+  "migrate",
+];
 
 /** The functions to which any definition has given a schema in `inputs`. */
 export const validatedCommands = new WeakSet<RunCommand>();
@@ -165,6 +191,9 @@ export class Definition implements Machine {
   readonly commands: Readonly<Record<string, RunCommand>>;
   readonly inputs: Readonly<Record<string, InputSchema | undefined>>;
   readonly features: readonly string[];
+  readonly feed: { readonly retentionBytes: number } | undefined;
+  /** The indexes of all tables. */
+  readonly indexes: readonly IndexSpec[];
   /** The commands and features, under the names by which they are activated. */
   readonly provided: readonly string[];
   readonly previous: Definition | undefined;
@@ -185,6 +214,8 @@ export class Definition implements Machine {
       migrate,
     } = options ?? {};
     this.state = checkNamed("state", state, "a table()", (each) => each?.kind === "table");
+    this.indexes = listIndexes(this.state);
+    this.feed = resolveFeed(options.feed);
     this.commands = checkNamed("commands", commands, "a synchronous function", isSynchronous);
     this.inputs = checkNamed(
       "inputs",
@@ -233,8 +264,31 @@ export class Definition implements Machine {
  * `state: { ...v1.state, notes: table<string, Note>() }`. A table with a new declaration cannot be
  * read until that version is active.
  */
-export function table<K extends Key, Row>(): TableDeclaration<K, Row> {
-  return { kind: "table" };
+export function table<K extends Key, Row>(): IndexableDeclaration<K, Row>;
+/** Declares a table with indexes. In TypeScript, prefer `indexed`, which also infers their names. */
+export function table<K extends Key, Row>(options: {
+  readonly indexes: IndexDeclarations<NoInfer<Row>>;
+}): IndexableDeclaration<K, Row, IndexDeclarations<Row>>;
+export function table(options: { readonly indexes?: IndexDeclarations } = {}): TableDeclaration {
+  if (Object.keys(options ?? {}).some((name) => name !== "indexes"))
+    throw invalidOption(`table takes only the option indexes, not ${inspect(options)}`);
+  const rows = Symbol();
+  const indexed = (indexes: unknown) => {
+    const declaration = { kind: "table", indexes, indexed } as const;
+    rowsOf.set(declaration, rows);
+    return declaration;
+  };
+  return indexed(options?.indexes);
+}
+
+const rowsOf = new WeakMap<TableDeclaration, symbol>();
+
+/** Whether two declarations differ at most in their indexes. */
+export function hasSameRows(
+  a: TableDeclaration | undefined,
+  b: TableDeclaration | undefined,
+): boolean {
+  return a !== undefined && b !== undefined && (rowsOf.get(a) ?? a) === (rowsOf.get(b) ?? b);
 }
 
 /**
@@ -252,6 +306,25 @@ export function defineMachine<
 >(options: MachineOptions<S, C, Before>): Machine<S, C> {
   // The constructor validates at run time what the types promise.
   return new Definition(options as object) as Machine as Machine<S, C>;
+}
+
+function listIndexes(state: StateDeclaration): readonly IndexSpec[] {
+  const specs = Object.entries(state).flatMap(([table, { indexes = {} }]) => {
+    const named = checkNamed(`state.${table}.indexes`, Object(indexes), "an index", () => true);
+    return Object.entries(named).map(([name, declared]) => toIndexSpec(table, name, declared));
+  });
+  if (specs.length <= NAMES_MAX) return specs;
+  throw invalidOption(`state has ${specs.length} indexes, but the limit is ${NAMES_MAX}`);
+}
+
+function resolveFeed(feed: Definition["feed"]): Definition["feed"] {
+  if (feed === undefined) return undefined;
+  if (Object.keys(feed ?? {}).join() !== "retentionBytes")
+    throw invalidOption(
+      `feed is ${inspect(feed)}, but must be an object such as { retentionBytes: 16_000_000 }`,
+    );
+  const range = { from: 1_024, through: Number.MAX_SAFE_INTEGER };
+  return { retentionBytes: integerOption("feed.retentionBytes", feed.retentionBytes, range) };
 }
 
 /** Returns a copy without a prototype, so that a name such as `toString` is not found in it. */

@@ -57,11 +57,20 @@ export class Fork {
     const session = admitBatch(this.#sessions, batch);
     if (session === undefined) return true;
     const calls: CallEffects[] = [];
-    const isComplete = batch.calls.every((call) => {
-      if (this.#calls > 0 && (this.#bytes >= ROUND_BYTES || this.#parts.isLate())) return false;
-      if (admitCall(session, call.serial)) calls.push(this.#runCall(call));
-      return true;
-    });
+    let isComplete = true;
+    for (const call of batch.calls) {
+      isComplete = this.#calls === 0 || (this.#bytes < ROUND_BYTES && !this.#parts.isLate());
+      if (!isComplete) break;
+      const { applied } = session;
+      if (!admitCall(session, call.serial)) continue;
+      const effects = this.#runCall(call);
+      if (effects === undefined) {
+        // The rest of the batch counts as lost, so its node sends it again.
+        session.applied = applied;
+        break;
+      }
+      calls.push(effects);
+    }
     // A batch without calls only releases results, and a batch of duplicates needs no entry.
     if (calls.length > 0 || batch.calls.length === 0)
       this.#batches.push({ session: batch.session, waitingFrom: batch.waitingFrom, calls });
@@ -77,7 +86,8 @@ export class Fork {
     return { sequences, batches: this.#batches };
   }
 
-  #runCall(call: Call): CallEffects {
+  /** Returns undefined if the call must wait for an index. */
+  #runCall(call: Call): CallEffects | undefined {
     const { name, definition, state, enter, findWriteLimit, quota, nowMs } = this.#parts;
     const { serial } = call;
     const command = commandOf(call.command);
@@ -94,8 +104,20 @@ export class Fork {
     if (stopped !== undefined) return skip(toFailure(command, stopped.error));
 
     const recorder = new WriteSet(findWriteLimit);
-    const context = { definition, tables: this.#tables, oracle: this.#oracle, recorder, nowMs };
-    const { result, isRepeatable, numbers, sequences, tables } = runCommand(context, call, stamp);
+    const context = {
+      definition,
+      tables: this.#tables,
+      oracle: this.#oracle,
+      recorder,
+      nowMs,
+      indexes: state.catalog.indexes,
+    };
+    const { result, isRepeatable, isEarly, numbers, sequences, tables } = runCommand(
+      context,
+      call,
+      stamp,
+    );
+    if (isEarly) return undefined;
     for (const { key } of sequences) this.#keys.add(key);
     let writes = NO_WRITES;
     if (result.type === "returned") {

@@ -39,8 +39,8 @@ function rankOf(key: Position): number {
 }
 
 /** Returns the position after all keys that start with `prefix`. */
-export function endOfPrefix(prefix: string | readonly KeyPart[]): Position {
-  return typeof prefix === "string" ? prefix + AFTER_EVERY_SUFFIX : [...prefix, []];
+export function endOfPrefix(prefix: string | readonly Position[]): Position {
+  return typeof prefix === "string" ? prefix + AFTER_EVERY_SUFFIX : [...prefix, [[]]];
 }
 
 /**
@@ -55,8 +55,23 @@ export function toKey(table: string, key: unknown): Key {
 
 /** @throws OracleError TSO_WRONG_FORMAT */
 export function decodeKey(table: string, encoded: Uint8Array): Key {
+  return decodeWith(table, encoded, toKey);
+}
+
+/** Also accepts the entry of an index, which is a tuple of keys. */
+export function decodePosition(table: string, encoded: Uint8Array): Position {
+  return decodeWith(table, encoded, (_, key) =>
+    Array.isArray(key) ? key.map((each) => toKey(table, each)) : toKey(table, key),
+  );
+}
+
+function decodeWith<T>(
+  table: string,
+  encoded: Uint8Array,
+  convert: (table: string, key: unknown) => T,
+): T {
   try {
-    return toKey(table, decodeValue(encoded));
+    return convert(table, decodeValue(encoded));
   } catch (cause) {
     throw new OracleError("TSO_WRONG_FORMAT", `a stored key of table ${table} is malformed`, {
       cause,
@@ -64,7 +79,8 @@ export function decodeKey(table: string, encoded: Uint8Array): Key {
   }
 }
 
-function toKeyPart(table: string, part: unknown): KeyPart {
+/** @throws OracleError TSO_INVALID_ARGUMENT */
+export function toKeyPart(table: string, part: unknown): KeyPart {
   switch (typeof part) {
     case "string":
       if (part.length > STRING_LENGTH_MAX)

@@ -11,6 +11,7 @@ import {
   whole,
 } from "../../base/encoding/shape.ts";
 import type { SequenceState } from "../../oracle/rules/state.ts";
+import { type Catalog, catalogShape } from "./catalog.ts";
 import { type Capabilities, capabilitiesShape, type SessionId, sessionIdShape } from "./entries.ts";
 import type { Allocated } from "./numbers.ts";
 import { type CallResult, resultShape } from "./sessions.ts";
@@ -20,6 +21,8 @@ export interface Round {
   readonly sequences: readonly SequenceEffect[];
   readonly batches: readonly BatchEffects[];
   readonly activation?: Activation | undefined;
+  /** Replaces the catalog, before anything else in the round is applied. */
+  readonly catalog?: Catalog | undefined;
 }
 
 export interface SequenceEffect {
@@ -63,6 +66,8 @@ export const EMPTY_ROUND: Round = { sequences: [], batches: [] };
 
 const sequenceShape = optional(record<SequenceState>({ first: u64, next: u64 }));
 
+export const allocatedShape = record<Allocated>({ key: text, start: u64, count: whole() });
+
 const callShape = record<CallEffects>({
   serial: whole(),
   command: text,
@@ -70,7 +75,7 @@ const callShape = record<CallEffects>({
   nowMs: whole(),
   result: resultShape,
   isRepeatable: boolean,
-  numbers: list(record<Allocated>({ key: text, start: u64, count: whole() })),
+  numbers: list(allocatedShape),
   writes: viewedBytes,
 });
 
@@ -88,6 +93,7 @@ export const roundCodec = createCodec(
         calls: list(callShape),
       }),
     ),
+    catalog: optional(catalogShape),
     activation: optional(
       record<Activation>({
         to: capabilitiesShape,

@@ -32,6 +32,7 @@ const PAGE = { bytes: 250 * 1024, objectMax: 128 * 1024 };
 export class Rows {
   readonly #tree: Tree;
   #bytes = 0;
+  #rowBytes = 0;
 
   constructor(tree: Tree = new BTree<Position, string>(undefined, compareKeys)) {
     this.#tree = tree;
@@ -39,6 +40,11 @@ export class Rows {
 
   get size(): number {
     return this.#tree.size;
+  }
+
+  /** The total length of the encoded rows. */
+  get rowBytes(): number {
+    return this.#rowBytes;
   }
 
   /** An estimate of the heap that the table occupies. */
@@ -54,10 +60,12 @@ export class Rows {
   set(key: Position, row: string | undefined): string | undefined {
     const isAdded = row !== undefined && this.#tree.set(key, row, false);
     if (row !== undefined) this.#bytes += sizeOfPair(key, row);
+    this.#rowBytes += row?.length ?? 0;
     // The stored key can have another size, because 1 and 1n are equal.
     const before = isAdded ? undefined : this.#tree.getPairOrNextLower(key);
     if (before === undefined || compareKeys(before[0], key) !== 0) return undefined;
     this.#bytes -= sizeOfPair(...before);
+    this.#rowBytes -= before[1].length;
     if (row === undefined) this.#tree.delete(key);
     else this.#tree.set(key, row);
     return before[1];
@@ -75,6 +83,7 @@ export class Rows {
   clone(): Rows {
     const copy = new Rows(this.#tree.clone());
     copy.#bytes = this.#bytes;
+    copy.#rowBytes = this.#rowBytes;
     return copy;
   }
 }

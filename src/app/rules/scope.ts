@@ -1,14 +1,19 @@
 /** The tables that one callback receives, for as long as it runs. */
 import { OracleError } from "../../base/errors.ts";
+import type { IndexSpec, StoredIndex } from "./catalog.ts";
+import { checkIndexable, decodeRow, NotReady, writeIndexed } from "./indexes.ts";
 import type { Key } from "./keys.ts";
 import { Rows, type RowsByTable } from "./rows.ts";
 
 /** Receives each effect of a command as it happens. If it throws, the command fails. */
 export interface Recorder {
-  /** `row` is undefined for a deletion. */
-  write(table: string, key: Key, row: string | undefined): void;
+  /** `row` is undefined for a deletion, and `indexes` is the number that the table has. */
+  write(table: string, key: Key, row: string | undefined, indexes: number): void;
   allocate?(key: string, start: bigint, count: number): void;
 }
+
+export const NEEDS_EFFECTS =
+  "indexes and feeds need the replication of effects, but the log still has inputs. Upgrade every member, and remove the option replication";
 
 const NO_ROWS = new Rows();
 
@@ -21,11 +26,16 @@ export class Scope {
   readonly changed = new Map<string, Rows>();
   readonly #base: RowsByTable;
   readonly #recorder: Recorder | undefined;
+  readonly #indexes: readonly StoredIndex[] | undefined;
   #isOpen = true;
   #damage: unknown;
 
-  /** @param recorder undefined makes the scope read-only */
-  constructor(base: RowsByTable, recorder?: Recorder) {
+  /**
+   * @param recorder undefined makes the scope read-only
+   * @param indexes undefined while the log has inputs
+   */
+  constructor(base: RowsByTable, recorder?: Recorder, indexes?: readonly StoredIndex[]) {
+    this.#indexes = indexes;
     this.#base = base;
     this.#recorder = recorder;
   }
@@ -54,16 +64,43 @@ export class Scope {
     return this.changed.get(table) ?? this.#base.get(table) ?? NO_ROWS;
   }
 
+  /** @throws OracleError TSO_NOT_ACTIVE, which is a `NotReady` if waiting helps */
+  readIndex({ id, table, name }: IndexSpec): Rows {
+    const stored = this.#indexes?.find((each) => each.id === id);
+    if (stored !== undefined && stored.build === undefined) return this.read(id);
+    const problem = this.#indexes === undefined ? NEEDS_EFFECTS : stored?.build?.problem;
+    if (problem !== undefined)
+      throw new OracleError(
+        "TSO_NOT_ACTIVE",
+        `index ${name} of table ${table} cannot be built: ${problem}`,
+      );
+    // Code that catches the error must not continue as if there were no rows.
+    this.#damage = new NotReady(`index ${name} of table ${table} is not built yet`);
+    throw this.#damage;
+  }
+
+  /** Whether the callback has used an index that is still being built. */
+  get isEarly(): boolean {
+    return this.#damage instanceof NotReady;
+  }
+
   /** Stores a row, or deletes it if `row` is undefined. */
   write(table: string, key: Key, row: string | undefined): void {
-    const [current, recorder] = [this.read(table), this.#recorder];
+    this.checkOpen(`table ${table}`);
+    const recorder = this.#recorder;
     if (recorder === undefined)
       throw new OracleError("TSO_INVALID_ARGUMENT", `table ${table} is read-only here`);
+    const indexes = this.#indexes?.filter((index) => index.table === table) ?? [];
+    const decoded = indexes.length > 0 ? decodeRow(row) : undefined;
+    for (const index of indexes) checkIndexable(index, this.read(index.id), key, decoded);
+    const open = (name: string): Rows => {
+      const rows = this.changed.get(name) ?? this.read(name).clone();
+      this.changed.set(name, rows);
+      return rows;
+    };
     this.change(() => {
-      const rows = this.changed.get(table) ?? current.clone();
-      this.changed.set(table, rows);
-      recorder.write(table, key, row);
-      rows.set(key, row);
+      recorder.write(table, key, row, indexes.length);
+      writeIndexed(open, indexes, { table, key, row });
     });
   }
 

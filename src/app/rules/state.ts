@@ -12,8 +12,9 @@ import {
   whole,
 } from "../../base/encoding/shape.ts";
 import { OracleError } from "../../base/errors.ts";
+import { type Catalog, catalogShape, EMPTY_CATALOG, FEED_TABLE, isHidden } from "./catalog.ts";
 import { type Capabilities, capabilitiesShape, type SessionId, sessionIdShape } from "./entries.ts";
-import { decodeKey } from "./keys.ts";
+import { decodeKey, decodePosition } from "./keys.ts";
 import { cloneTables, Rows, toRowBytes, toStoredRow } from "./rows.ts";
 import { type CallResult, resultShape, type Session, sizeOfResult } from "./sessions.ts";
 import { encodeValue } from "./values.ts";
@@ -47,6 +48,7 @@ interface Progress {
 export interface MachineState extends Head, Progress {
   /** The parts of a round whose last part has not been applied yet. */
   staged: readonly Uint8Array[];
+  catalog: Catalog;
   /** Also has the tables that only a newer release declares. */
   tables: Map<string, Rows>;
   /** By disk. The session of a removed member stays, or a delayed call would run again. */
@@ -64,15 +66,16 @@ export function createState(): MachineState {
     revision: 0,
     switchedAt: 0,
     staged: [],
+    catalog: EMPTY_CATALOG,
     tables: new Map(),
     sessions: new Map(),
   };
 }
 
-/** Returns an estimate of the heap that the state occupies, in bytes. */
-export function sizeOfState({ tables }: Readonly<MachineState>): number {
-  let size = 0;
-  for (const rows of tables.values()) size += rows.bytes;
+/** Returns an estimate of the heap that the state occupies once its feed is full, in bytes. */
+export function sizeOfState({ tables, catalog }: Readonly<MachineState>): number {
+  let size = catalog.feed?.retentionBytes ?? 0;
+  for (const [name, rows] of tables) if (name !== FEED_TABLE) size += rows.bytes;
   return size;
 }
 
@@ -93,6 +96,7 @@ export function cloneState(state: MachineState): MachineState {
 type Chunk =
   | ({ readonly type: "head" } & Head)
   | ({ readonly type: "progress" } & Progress)
+  | ({ readonly type: "catalog" } & Catalog)
   | { readonly type: "staged"; readonly part: Uint8Array }
   | { readonly type: "session"; readonly id: SessionId; readonly applied: number }
   | {
@@ -131,12 +135,13 @@ const chunkShape = union<Chunk, "type">("type", {
   rows: [4, record({ table: text, rows: list(record({ key: viewedBytes, row: viewedBytes })) })],
   progress: [5, record({ revision: whole(), switchedAt: whole() })],
   staged: [6, record({ part: bytes })],
+  catalog: [7, catalogShape],
 });
 
 const chunkCodec = createFormatsCodec(
   "a chunk of a defined machine's snapshot",
   new Map([1, 2].map((format) => [format, chunkShape])),
-  ({ type }) => (type === "progress" || type === "staged" ? 2 : 1),
+  ({ type }) => (type === "progress" || type === "staged" || type === "catalog" ? 2 : 1),
 );
 
 /** Encoding a chunk blocks the event loop, so chunks are small. */
@@ -146,6 +151,8 @@ const CHUNK = { items: 1_000, bytes: 256 * 1024 };
 export function* encodeState(state: MachineState): Generator<Uint8Array> {
   yield chunkCodec.encode({ type: "head", ...state });
   if (state.revision > 0) yield chunkCodec.encode({ type: "progress", ...state });
+  if (state.catalog.indexes.length > 0 || state.catalog.feed !== undefined)
+    yield chunkCodec.encode({ type: "catalog", ...state.catalog });
   for (const part of state.staged) yield chunkCodec.encode({ type: "staged", part });
   for (const [disk, { id, applied, results }] of state.sessions) {
     yield chunkCodec.encode({ type: "session", id, applied });
@@ -171,6 +178,8 @@ export function restoreChunk(state: MachineState, encoded: Uint8Array): void {
   if (chunk.type === "head" || chunk.type === "progress") {
     const { type: _, ...head } = chunk;
     Object.assign(state, head);
+  } else if (chunk.type === "catalog") {
+    state.catalog = { indexes: chunk.indexes, feed: chunk.feed };
   } else if (chunk.type === "staged") {
     state.staged = [...state.staged, chunk.part];
   } else if (chunk.type === "session") {
@@ -182,7 +191,8 @@ export function restoreChunk(state: MachineState, encoded: Uint8Array): void {
     for (const { serial, result } of chunk.results) session.results.set(serial, result);
   } else {
     const rows = openRows(state, chunk.table);
-    for (const { key, row } of chunk.rows) rows.set(decodeKey(chunk.table, key), toStoredRow(row));
+    const decode = isHidden(chunk.table) ? decodePosition : decodeKey;
+    for (const { key, row } of chunk.rows) rows.set(decode(chunk.table, key), toStoredRow(row));
   }
 }
 

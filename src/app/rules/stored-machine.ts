@@ -5,6 +5,8 @@ import { OracleError } from "../../base/errors.ts";
 import type { AppliedAt, RestoreSink, SnapshotView, StateMachine } from "../../log.ts";
 import type { OracleMachine } from "../../oracle/rules/machine.ts";
 import type { OracleState } from "../../oracle/rules/state.ts";
+import { applyCatalog, applyCommand, applyMigration } from "./apply.ts";
+import type { Catalog } from "./catalog.ts";
 import { type EffectsEntry, entryCodec, type InputEntry, type SessionId } from "./entries.ts";
 import {
   type Activation,
@@ -19,11 +21,9 @@ import {
   createState,
   encodeState,
   type MachineState,
-  openRows,
   restoreChunk,
   sizeOfState,
 } from "./state.ts";
-import { decodeWrites } from "./writes.ts";
 
 /** Both functions receive the size of the state that is being restored, in bytes. */
 interface RestoreLimit {
@@ -104,6 +104,10 @@ export abstract class StoredMachine implements StateMachine {
   /** Throws if this program must not use the rows of `version`. */
   protected abstract checkVersion(version: number): void;
 
+  protected applyCatalog(state: MachineState, catalog: Catalog): void {
+    applyCatalog(state, catalog);
+  }
+
   protected restoreChunk(state: MachineState, chunk: Uint8Array): void {
     restoreChunk(state, chunk);
   }
@@ -122,6 +126,7 @@ export abstract class StoredMachine implements StateMachine {
     const round = roundCodec.decode(bytes);
     if (findConflict(round, this.oracle.state) !== undefined) return;
     if (state.revision === 0 && state.active.version !== 0) state.switchedAt = slot;
+    if (round.catalog !== undefined) this.applyCatalog(state, round.catalog);
     if (round.activation !== undefined) this.#activate(round.activation, slot);
     for (const { key, after } of round.sequences)
       if (after !== undefined) this.oracle.state.change({ type: "sequence", key, ...after });
@@ -135,9 +140,8 @@ export abstract class StoredMachine implements StateMachine {
     this.checkVersion(to.version);
     state.active = to;
     if (migration === undefined) return;
-    state.tables = new Map(migration.tables.map((name) => [name, openRows(state, name)]));
     state.migratedAt = slot;
-    this.#write(migration.writes);
+    applyMigration(state, migration, to.version);
   }
 
   #applyBatch({ session: id, waitingFrom, calls }: BatchEffects): void {
@@ -148,13 +152,8 @@ export abstract class StoredMachine implements StateMachine {
         throw new OracleError("TSO_WRONG_FORMAT", `a round has call ${call.serial} out of order`);
       session.results.set(call.serial, call.result);
       if (call.result.type === "failed") this.onFailure(id, call);
-      this.#write(call.writes);
+      else applyCommand(this.#state, call);
     }
-  }
-
-  #write(writes: Uint8Array): void {
-    for (const { table, key, row } of decodeWrites(writes))
-      openRows(this.#state, table).set(key, row);
   }
 }
 

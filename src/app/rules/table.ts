@@ -1,10 +1,13 @@
 /** Sorted tables, as commands and readers see them. */
 import { OracleError } from "../../base/errors.ts";
-import { integerArgument } from "../../base/options.ts";
-import { compareKeys, endOfPrefix, type Key, type KeyPart, type Position, toKey } from "./keys.ts";
-import { type Rows, toRowBytes, toStoredRow } from "./rows.ts";
+import type { IndexSpec } from "./catalog.ts";
+import { IndexView } from "./index-view.ts";
+import { decodeRow } from "./indexes.ts";
+import { type Key, type KeyPart, toKey } from "./keys.ts";
+import { resolveRange, scanRows } from "./ranges.ts";
+import { type Rows, toStoredRow } from "./rows.ts";
 import type { Scope } from "./scope.ts";
-import { decodeValue, encodeValue } from "./values.ts";
+import { encodeValue } from "./values.ts";
 
 /** Selects the rows of a scan. A row must satisfy all conditions that are given. */
 export interface Range<K extends Key> {
@@ -49,13 +52,14 @@ export interface Table<K extends Key, Row> extends ReadonlyTable<K, Row> {
   delete(key: K): boolean;
 }
 
-const RANGE_FIELDS = ["from", "after", "before", "prefix", "reverse", "limit"];
-
 export class TableView implements Table<Key, unknown> {
   readonly #name: string;
   readonly #scope: Scope;
+  readonly #indexes: readonly IndexSpec[];
 
-  constructor(name: string, scope: Scope) {
+  /** @param indexes those of all tables of the definition */
+  constructor(name: string, scope: Scope, indexes: readonly IndexSpec[] = []) {
+    this.#indexes = indexes;
     this.#name = name;
     this.#scope = scope;
   }
@@ -65,8 +69,7 @@ export class TableView implements Table<Key, unknown> {
   }
 
   get(key: Key): unknown {
-    const stored = this.#open().get(toKey(this.#name, key));
-    return stored === undefined ? undefined : decodeValue(toRowBytes(stored));
+    return decodeRow(this.#open().get(toKey(this.#name, key)));
   }
 
   has(key: Key): boolean {
@@ -89,11 +92,21 @@ export class TableView implements Table<Key, unknown> {
   }
 
   values(range?: Range<Key>): unknown[] {
-    return this.#scan(range).map(([, stored]) => decodeValue(toRowBytes(stored)));
+    return this.#scan(range).map(([, stored]) => decodeRow(stored));
   }
 
   entries(range?: Range<Key>): [Key, unknown][] {
-    return this.#scan(range).map(([key, stored]) => [key, decodeValue(toRowBytes(stored))]);
+    return this.#scan(range).map(([key, stored]) => [key, decodeRow(stored)]);
+  }
+
+  index(name: string): IndexView {
+    const own = this.#indexes.filter(({ table }) => table === this.#name);
+    const index = own.find((each) => each.name === name);
+    if (index !== undefined) return new IndexView(index, this.#scope);
+    throw new OracleError(
+      "TSO_INVALID_ARGUMENT",
+      `table ${this.#name} has no index ${name}. It has ${own.map((each) => each.name).join(", ") || "none"}`,
+    );
   }
 
   #open(): Rows {
@@ -102,47 +115,7 @@ export class TableView implements Table<Key, unknown> {
 
   /** Returns a list, so that a command can change the table while it processes the rows. */
   #scan(range: Range<Key> = {}): [Key, string][] {
-    const rows = this.#open();
-    const { low, after, high, limit } = resolveRange(this.#name, range);
-    const pairs = range.reverse ? rows.entriesReversed(high) : rows.entries(low);
-    const found: [Key, string][] = [];
-    for (const [key, stored] of pairs) {
-      const isOutside =
-        (low !== undefined && compareKeys(key, low) < 0) ||
-        (high !== undefined && compareKeys(key, high) >= 0);
-      if (isOutside || found.length === limit) break;
-      if (after === undefined || compareKeys(key, after) !== 0)
-        found.push([toKey(this.#name, key), stored]);
-    }
-    return found;
+    const pairs = scanRows(this.#open(), resolveRange(this.#name, range));
+    return Array.from(pairs, ([key, stored]) => [toKey(this.#name, key), stored]);
   }
-}
-
-function resolveRange(
-  table: string,
-  range: Range<Key>,
-): Record<"low" | "after" | "high", Position | undefined> & { readonly limit: number } {
-  const unknown =
-    typeof range === "object"
-      ? Object.keys(range).find((name) => !RANGE_FIELDS.includes(name))
-      : range;
-  if (unknown !== undefined)
-    throw new OracleError(
-      "TSO_INVALID_ARGUMENT",
-      `a range of table ${table} has no option ${unknown}. It is an object with ${RANGE_FIELDS.join(", ")}`,
-    );
-  const [from, after, before, prefix] = [range.from, range.after, range.before, range.prefix].map(
-    (key) => (key === undefined ? undefined : toKey(table, key)),
-  );
-  if (typeof prefix === "number" || typeof prefix === "bigint")
-    throw new OracleError("TSO_INVALID_ARGUMENT", `prefix ${prefix} must be a string or a tuple`);
-  const sort = (...bounds: (Position | undefined)[]): Position[] =>
-    bounds.filter((bound) => bound !== undefined).sort(compareKeys);
-  const through = Number.MAX_SAFE_INTEGER;
-  return {
-    low: sort(from, after, prefix).at(-1),
-    after,
-    high: sort(before, prefix === undefined ? undefined : endOfPrefix(prefix))[0],
-    limit: integerArgument("limit", range.limit ?? through, { from: 0, through }),
-  };
 }

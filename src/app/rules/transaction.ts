@@ -5,6 +5,7 @@ import { OracleError } from "../../base/errors.ts";
 import { invariant } from "../../base/invariant.ts";
 import type { OracleState } from "../../oracle/rules/state.ts";
 import { physicalMsOf, type Timestamp } from "../../oracle/rules/timestamp.ts";
+import type { StoredIndex } from "./catalog.ts";
 import type { Definition, Tables, Transaction } from "./definition.ts";
 import type { Call } from "./entries.ts";
 import { commandOf } from "./features.ts";
@@ -21,6 +22,7 @@ export interface CommandContext {
   readonly oracle: OracleState;
   readonly recorder: Recorder;
   readonly nowMs: number;
+  readonly indexes?: readonly StoredIndex[];
 }
 
 /** The caller adopts `tables` and `sequences` only if the command has returned. */
@@ -28,6 +30,8 @@ export interface Execution {
   readonly result: CallResult;
   /** Whether the command threw, other than by exhausting the memory or the stack in a write. */
   readonly isRepeatable: boolean;
+  /** Whether the command needs an index that is still being built. */
+  readonly isEarly: boolean;
   readonly numbers: readonly Allocated[];
   readonly sequences: readonly SequenceChange[];
   /** The tables that the command changed. */
@@ -45,14 +49,14 @@ export const causes = new WeakMap<CallResult, unknown>();
 const DETAIL_LENGTH_MAX = 1_000;
 
 export function runCommand(
-  { definition, tables, oracle, recorder, nowMs }: CommandContext,
+  { definition, tables, oracle, recorder, nowMs, indexes }: CommandContext,
   { command: called, input }: Call,
   timestamp: Timestamp,
 ): Execution {
   const command = commandOf(called);
   const run = definition.commands[command];
   invariant(run !== undefined, "only a defined command is run");
-  const scope = new Scope(tables, recorder);
+  const scope = new Scope(tables, recorder, indexes);
   const numbers = new Numbers(oracle, scope, recorder);
   const tx: Transaction = {
     timestamp,
@@ -75,6 +79,7 @@ export function runCommand(
   return {
     result,
     isRepeatable: result.type === "failed" && !scope.isDamaged,
+    isEarly: scope.isEarly,
     numbers: numbers.allocated,
     sequences: numbers.changes,
     tables: scope.changed,
@@ -89,17 +94,30 @@ export function runMigration(
   tables: RowsByTable,
   [current, next]: readonly [Definition, Definition],
   recorder: Recorder,
+  indexes?: readonly StoredIndex[],
 ): RowsByTable {
-  const [before, after] = [new Scope(tables), new Scope(tables, recorder)];
+  const [before, after] = [
+    new Scope(tables, undefined, indexes),
+    new Scope(tables, recorder, indexes && keepDeclared(indexes, next)),
+  ];
   try {
     const returned = next.migrate?.(openTables(next, after), openTables(current, before));
     checkSynchronous("migrate", returned);
+    before.checkIntact();
     after.checkIntact();
     return after.changed;
   } finally {
     before.close();
     after.close();
   }
+}
+
+/** Returns the indexes that survive the migration to `next`. */
+export function keepDeclared(
+  indexes: readonly StoredIndex[],
+  next: Definition,
+): readonly StoredIndex[] {
+  return indexes.filter(({ id }) => next.indexes.some((each) => each.id === id));
 }
 
 function refuse(message: string, options?: OracleError["refusal"]): never {
@@ -118,7 +136,8 @@ function refuse(message: string, options?: OracleError["refusal"]): never {
 
 function openTables(definition: Definition, scope: Scope): Tables {
   const tables: Record<string, TableView> = {};
-  for (const name in definition.state) tables[name] = new TableView(name, scope);
+  for (const name in definition.state)
+    tables[name] = new TableView(name, scope, definition.indexes);
   return tables;
 }
 

@@ -38,7 +38,7 @@ export class WriteSet implements Recorder {
   }
 
   /** @throws OracleError TSO_LIMIT_REACHED */
-  write(table: string, key: Key, row = ""): void {
+  write(table: string, key: Key, row = "", indexes = 0): void {
     const rows = this.#tables.get(table) ?? new Map<string, string>();
     this.#tables.set(table, rows);
     const encoded = toStoredRow(encodeValue("a key", key));
@@ -46,8 +46,8 @@ export class WriteSet implements Recorder {
     // 1 and 1n are one key with two encodings, so the latest write must come last.
     if (before !== undefined) rows.delete(encoded);
     else {
+      this.#memory += (OVERHEAD_BYTES + encoded.length) * (1 + indexes);
       this.#count += 1;
-      this.#memory += OVERHEAD_BYTES + encoded.length;
       this.#bytes += HEADER_BYTES + table.length + encoded.length;
     }
     rows.set(encoded, row);

@@ -1,4 +1,5 @@
 /** Applies the effects of an application's machines to the oracle, without their definitions. */
+import { EMPTY_CATALOG } from "../../app/rules/catalog.ts";
 import { entryCodec, type InputEntry } from "../../app/rules/entries.ts";
 import { createState, type MachineState, restoreChunk } from "../../app/rules/state.ts";
 import { StoredMachine } from "../../app/rules/stored-machine.ts";
@@ -74,6 +75,11 @@ class RowlessMachine extends StoredMachine {
   protected override restoreChunk(state: MachineState, chunk: Uint8Array): void {
     super.restoreChunk(state, chunk);
     state.tables.clear();
+    state.catalog = EMPTY_CATALOG;
+  }
+
+  protected override applyCatalog(): void {
+    // Indexes and the feed need the rows.
   }
 }
 

@@ -81,7 +81,7 @@ export function createDefined(definition: Definition): Replica {
       at(index),
     );
   };
-  apply({ ...EMPTY_ROUND, activation: { to } }, -1);
+  apply({ ...EMPTY_ROUND, catalog: { indexes: definition.indexes }, activation: { to } }, -1);
   return {
     machine: envelope({ oracle, machine }),
     apply: ({ command, input }, index) => {

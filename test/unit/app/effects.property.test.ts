@@ -6,7 +6,6 @@ import { Definition, type RunCommand, table } from "../../../src/app/rules/defin
 import { type Batch, entryCodec, type MachineEntry } from "../../../src/app/rules/entries.ts";
 import { Fork } from "../../../src/app/rules/fork.ts";
 import { EMPTY_ROUND, type Round, roundCodec } from "../../../src/app/rules/round.ts";
-import { Scope } from "../../../src/app/rules/scope.ts";
 import { decodeValue, encodeValue } from "../../../src/app/rules/values.ts";
 import { epoch } from "../../../src/base/epoch.ts";
 import { DEFAULT_LIMITS } from "../../../src/oracle/rules/limits.ts";
@@ -73,10 +72,10 @@ function predict(model: Model, orders: readonly Order[], timestamp: bigint) {
 }
 
 function observe(machine: DefinedMachine): Model {
-  const { tables, sessions } = machine.state;
+  const { sessions } = machine.state;
   const session = sessions.get(SESSION.disk);
   return {
-    rows: new Map(machine.openTables(new Scope(tables))["rows"]?.entries()),
+    rows: new Map(machine.openTables().tables["rows"]?.entries()),
     sequences: new Map(
       KEYS.flatMap((key) => {
         const found = machine.oracle.state.sequence(key);

@@ -1,0 +1,111 @@
+/** Reads the change feed from this node's replica. A consumer holds only its cursor. */
+import { inspect } from "node:util";
+import { OracleError } from "../base/errors.ts";
+import type { CallLimits, CallOptions } from "../client/limits.ts";
+import { type Timestamp, timestamp } from "../oracle/rules/timestamp.ts";
+import type { DefinedMachine } from "./machine.ts";
+import type { Reads } from "./reads.ts";
+import type { StateDeclaration, TableDeclaration } from "./rules/definition.ts";
+import { formatCursor, itemCodec, parseCursor, readItem, type StoredItem } from "./rules/feed.ts";
+import { decodeRow } from "./rules/indexes.ts";
+import { decodeWrites } from "./rules/writes.ts";
+
+/** The last write of one command to one key. */
+export type ChangedRow<S extends StateDeclaration = StateDeclaration> = {
+  [Name in keyof S & string]: S[Name] extends TableDeclaration<infer K, infer Row>
+    ? { readonly table: Name; readonly key: K } & (
+        | { readonly type: "set"; readonly row: Row }
+        | { readonly type: "delete" }
+      )
+    : never;
+}[keyof S & string];
+
+/** A command that has taken effect, and has written rows or taken numbers. */
+export interface Change<S extends StateDeclaration = StateDeclaration> {
+  /** Pass it as `after` to continue behind this change, on any node. */
+  readonly cursor: string;
+  readonly command: string;
+  /** The command's `tx.timestamp`. */
+  readonly timestamp: Timestamp;
+  /** The command's `tx.now`. */
+  readonly time: Date;
+  readonly writes: readonly ChangedRow<S>[];
+  /** The numbers `[start, start + count)` that the command took from each sequence. */
+  readonly numbers: readonly {
+    readonly key: string;
+    readonly start: bigint;
+    readonly count: number;
+  }[];
+}
+
+/** The options of `node.changes`. `deadlineMs` limits only the initial wait for the leader. */
+export interface ChangesOptions extends CallOptions {
+  /** The cursor of a change or of a scan. @defaultValue the moment at which the feed was added */
+  readonly after?: string | undefined;
+}
+
+/**
+ * Yields the items that follow `after`, until the signal is aborted.
+ * @throws OracleError TSO_CURSOR_LOST, TSO_INVALID_ARGUMENT, TSO_NOT_ACTIVE, or as a read
+ */
+export async function* followFeed(
+  machine: DefinedMachine,
+  reads: Reads,
+  after: string | undefined,
+  limits: CallLimits,
+): AsyncGenerator<StoredItem, void> {
+  const { signal } = limits;
+  const given = parseCursor(after);
+  if (after !== undefined && given === undefined)
+    throw new OracleError(
+      "TSO_INVALID_ARGUMENT",
+      `after is ${inspect(after).slice(0, 200)}, but must be the cursor of a change or a scan`,
+    );
+  try {
+    // A replica that is behind would take a valid cursor for a lost one.
+    const { seed } = await reads.until(
+      () => machine.openFeed(),
+      () => true,
+      limits,
+    );
+    let cursor = given ?? { position: 0, hash: seed };
+    const pace = reads.createPace(signal);
+    for (;;) {
+      const item = readItem(machine.openFeed().rows, cursor);
+      if (item === undefined) await reads.nextChange(signal);
+      else {
+        cursor = item.cursor;
+        yield item;
+      }
+      await pace();
+    }
+  } catch (error) {
+    if (!signal?.aborted || error !== signal.reason) throw error;
+  }
+}
+
+/** @throws OracleError TSO_CURSOR_LOST for a migration */
+export function toChange(stored: StoredItem): Change {
+  const [item, cursor] = [itemCodec.decode(stored.bytes), formatCursor(stored.cursor)];
+  if (item.type === "migration")
+    throw new OracleError(
+      "TSO_CURSOR_LOST",
+      `the feed has reached the migration to version ${item.version}, whose writes it does not have. Scan the tables again or, if those writes do not matter to this consumer, continue after ${cursor}`,
+    );
+  const { command, numbers, nowMs } = item;
+  const writes = Array.from(
+    decodeWrites(item.writes),
+    ({ table, key, row }): ChangedRow =>
+      row === undefined
+        ? { type: "delete", table, key }
+        : { type: "set", table, key, row: decodeRow(row) },
+  );
+  return {
+    cursor,
+    command,
+    timestamp: timestamp(item.timestamp),
+    time: new Date(nowMs),
+    writes,
+    numbers,
+  };
+}

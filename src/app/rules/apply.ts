@@ -1,0 +1,65 @@
+/** Changes the tables of a replica, together with their indexes and the feed. */
+import { type Catalog, FEED_TABLE, isHidden } from "./catalog.ts";
+import {
+  appendItem,
+  type CommandItem,
+  createFeed,
+  type FeedItem,
+  itemCodec,
+  trimFeed,
+} from "./feed.ts";
+import { addToIndex, decodeRow, listUnbuilt, writeIndexed } from "./indexes.ts";
+import { compareKeys, decodeKey } from "./keys.ts";
+import type { Migration } from "./round.ts";
+import { type MachineState, openRows } from "./state.ts";
+import { decodeWrites } from "./writes.ts";
+
+/** Applies a command that has returned, except for its numbers. */
+export function applyCommand(state: MachineState, call: CommandItem): void {
+  applyWrites(state, call.writes);
+  if (state.catalog.feed !== undefined && call.writes.length + call.numbers.length > 0)
+    publish(state, { type: "command", ...call });
+}
+
+export function applyMigration(
+  state: MachineState,
+  { tables, writes }: Migration,
+  version: number,
+): void {
+  for (const name of state.tables.keys())
+    if (!isHidden(name) && !tables.includes(name)) state.tables.delete(name);
+  applyWrites(state, writes);
+  publish(state, { type: "migration", version });
+}
+
+/** Drops what `next` lacks, and advances each build to where `next` has it. */
+export function applyCatalog(state: MachineState, next: Catalog): void {
+  const { indexes, feed } = state.catalog;
+  state.catalog = next;
+  for (const { id } of indexes)
+    if (!next.indexes.some((each) => each.id === id)) state.tables.delete(id);
+  for (const index of next.indexes) {
+    const { id, table, build } = index;
+    if (build !== undefined && build.through === undefined) continue;
+    const before = indexes.find((each) => each.id === id) ?? { ...index, build: {} };
+    const through = build?.through && decodeKey(table, build.through);
+    for (const [key, row] of listUnbuilt(before, openRows(state, table))) {
+      if (through !== undefined && compareKeys(key, through) > 0) break;
+      addToIndex(index, openRows(state, id), key, decodeRow(row));
+    }
+  }
+  if (next.feed === undefined) state.tables.delete(FEED_TABLE);
+  else if (feed === undefined) state.tables.set(FEED_TABLE, createFeed(next.feed.seed));
+  else trimFeed(openRows(state, FEED_TABLE), next.feed.retentionBytes);
+}
+
+function applyWrites(state: MachineState, writes: Uint8Array): void {
+  const open = (table: string) => openRows(state, table);
+  for (const write of decodeWrites(writes)) writeIndexed(open, state.catalog.indexes, write);
+}
+
+function publish(state: MachineState, item: FeedItem): void {
+  const { feed } = state.catalog;
+  if (feed !== undefined)
+    appendItem(openRows(state, FEED_TABLE), itemCodec.encode(item), feed.retentionBytes);
+}

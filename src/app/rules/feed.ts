@@ -1,0 +1,143 @@
+/**
+ * The change feed, as a hidden table whose keys count from 0. A row is a hash in hex, followed by an
+ * item. Each hash covers its item and the previous hash, so a cursor, which is a key with its hash,
+ * identifies a history. The first row has no item, and is the oldest cursor that can continue.
+ */
+import { crc32 } from "node:zlib";
+import {
+  createCodec,
+  list,
+  record,
+  text,
+  u64,
+  union,
+  viewedBytes,
+  whole,
+} from "../../base/encoding/shape.ts";
+import { OracleError } from "../../base/errors.ts";
+import { allocatedShape, type CallEffects } from "./round.ts";
+import { Rows, toRowBytes, toStoredRow } from "./rows.ts";
+
+export type CommandItem = Pick<
+  CallEffects,
+  "command" | "timestamp" | "nowMs" | "numbers" | "writes"
+>;
+
+export type FeedItem =
+  | ({ readonly type: "command" } & CommandItem)
+  /** The writes of a migration are not in the feed. */
+  | { readonly type: "migration"; readonly version: number };
+
+export interface Cursor {
+  readonly position: number;
+  readonly hash: number;
+}
+
+export interface StoredItem {
+  readonly cursor: Cursor;
+  /** An encoded `FeedItem`. */
+  readonly bytes: Uint8Array;
+}
+
+export const itemCodec = createCodec(
+  "an item of a change feed",
+  1,
+  union<FeedItem, "type">("type", {
+    command: [
+      1,
+      record<CommandItem>({
+        command: text,
+        timestamp: u64,
+        nowMs: whole(),
+        numbers: list(allocatedShape),
+        writes: viewedBytes,
+      }),
+    ],
+    migration: [2, record({ version: whole() })],
+  }),
+);
+
+const HASH_LENGTH = 8;
+/** What a row counts in addition to its length. All replicas must trim alike, so it never changes. */
+const ROW_BYTES = 56;
+/** A string cannot be much longer. */
+const ITEM_BYTES_MAX = 256 * 1024 * 1024;
+
+export function createFeed(seed: number): Rows {
+  const rows = new Rows();
+  rows.set(0, toHex(seed));
+  return rows;
+}
+
+export function appendItem(rows: Rows, bytes: Uint8Array, retentionBytes: number): void {
+  const { position, hash } = advanceCursor(findHead(rows), bytes);
+  const isKept = bytes.length <= Math.min(retentionBytes, ITEM_BYTES_MAX);
+  const prefix = Buffer.from(toHex(hash));
+  rows.set(position, toStoredRow(isKept ? Buffer.concat([prefix, bytes]) : prefix));
+  trimFeed(rows, isKept ? retentionBytes : 0);
+}
+
+export function trimFeed(rows: Rows, retentionBytes: number): void {
+  while (rows.size > 1 && rows.rowBytes + rows.size * ROW_BYTES > retentionBytes) {
+    const { position } = toCursor(rows.entries());
+    rows.set(position, undefined);
+    rows.set(position + 1, rows.get(position + 1)?.slice(0, HASH_LENGTH));
+  }
+}
+
+/** Returns the cursor of the item `bytes` if it follows `cursor`. */
+export function advanceCursor({ position, hash }: Cursor, bytes: Uint8Array): Cursor {
+  return { position: position + 1, hash: crc32(bytes, hash) };
+}
+
+/** Returns the cursor of the newest item. */
+export function findHead(rows: Rows): Cursor {
+  return toCursor(rows.entriesReversed());
+}
+
+/**
+ * Returns the item that follows `after`, if there is one yet.
+ * @throws OracleError TSO_CURSOR_LOST
+ */
+export function readItem(rows: Rows, after: Cursor): StoredItem | undefined {
+  if (!rows.get(after.position)?.startsWith(toHex(after.hash))) {
+    const oldest = toCursor(rows.entries());
+    throw new OracleError(
+      "TSO_CURSOR_LOST",
+      after.position < oldest.position
+        ? `cursor ${formatCursor(after)} is too old, because the feed now begins after ${formatCursor(oldest)}. Scan the tables again, and consider raising retentionBytes`
+        : `cursor ${formatCursor(after)} is not in this feed. It belongs to another machine, to a feed that was removed, or to changes that a restore has lost. Scan the tables again`,
+    );
+  }
+  const row = rows.get(after.position + 1);
+  if (row === undefined) return undefined;
+  return {
+    cursor: toCursor([[after.position + 1, row]]),
+    bytes: toRowBytes(row).subarray(HASH_LENGTH),
+  };
+}
+
+/** The strings of one feed sort in its order. */
+export function formatCursor({ position, hash }: Cursor): string {
+  return `${String(position).padStart(15, "0")}-${toHex(hash)}`;
+}
+
+/** Returns undefined if `given` is not a cursor. */
+export function parseCursor(given: unknown): Cursor | undefined {
+  if (typeof given !== "string" || !/^\d{15}-[\da-f]{8}$/.test(given)) return undefined;
+  return {
+    position: Number.parseInt(given, 10),
+    hash: Number.parseInt(given.slice(-HASH_LENGTH), 16),
+  };
+}
+
+function toCursor([first]: ReturnType<Rows["entries"]>): Cursor {
+  const [position, row = ""] = first ?? [];
+  const hash = Number.parseInt(row.slice(0, HASH_LENGTH), 16);
+  if (typeof position === "number" && hash >= 0) return { position, hash };
+  throw new OracleError("TSO_WRONG_FORMAT", "a change feed is malformed");
+}
+
+function toHex(hash: number): string {
+  return hash.toString(16).padStart(HASH_LENGTH, "0");
+}

@@ -1,0 +1,152 @@
+/** Indexes, as an application declares and queries them. */
+import { inspect } from "node:util";
+import { invalidOption, OracleError } from "../../base/errors.ts";
+import type { IndexSpec } from "./catalog.ts";
+import { decodeRow, keyOfEntry, toIndexed } from "./indexes.ts";
+import { endOfPrefix, type Key, type Position, toKey } from "./keys.ts";
+import { resolveRange, scanRows } from "./ranges.ts";
+import type { Scope } from "./scope.ts";
+
+/** The names of the fields of `Row` that an index can have. */
+export type IndexField<Row> = unknown extends Row
+  ? string
+  : {
+      [Name in keyof Row & string]: NonNullable<Row[Name]> extends
+        | string
+        | number
+        | bigint
+        | boolean
+        | Date
+        ? Name
+        : never;
+    }[keyof Row & string];
+
+/** The indexes of a table, by name. A row in which a field is null or missing is not indexed. */
+export type IndexDeclarations<Row = unknown> = Readonly<
+  Record<
+    string,
+    | readonly IndexField<Row>[]
+    | { readonly fields: readonly IndexField<Row>[]; readonly unique?: boolean | undefined }
+  >
+>;
+
+/** The values of an index's fields, in order. */
+export type IndexValues<Row, Declared> = Declared extends { readonly fields: infer Fields }
+  ? IndexValues<Row, Fields>
+  : Extract<
+      {
+        readonly [At in keyof Declared]: Declared[At] extends keyof Row
+          ? NonNullable<Row[Declared[At]]>
+          : unknown;
+      },
+      readonly unknown[]
+    >;
+
+/**
+ * Like `Range`. A bound has the values of the first fields. To continue after a row, pass the values
+ * of all fields, followed by the row's key.
+ */
+export type IndexRange<K extends Key, Values extends readonly unknown[]> = {
+  readonly [Bound in "from" | "after" | "before" | "prefix"]?:
+    | Partial<readonly [...Values, K]>
+    | undefined;
+} & { readonly reverse?: boolean | undefined; readonly limit?: number | undefined };
+
+/** The rows of a table, in the order of some of their fields and then of their keys. */
+export interface Index<K extends Key, Row, Values extends readonly unknown[]> {
+  /** Returns the first row whose fields have these values. */
+  get(values: Values): Row | undefined;
+  /** Returns the keys that the rows have in the table. */
+  keys(range?: IndexRange<K, Values>): K[];
+  values(range?: IndexRange<K, Values>): Row[];
+  entries(range?: IndexRange<K, Values>): [K, Row][];
+}
+
+/** What a table with the indexes `I` has in addition to its own methods. */
+export type Indexed<K extends Key, Row, I> = [keyof I] extends [never]
+  ? unknown
+  : {
+      /** Returns an index. A read or a command that uses it waits until it is built. */
+      index<Name extends keyof I & string>(name: Name): Index<K, Row, IndexValues<Row, I[Name]>>;
+    };
+
+const FIELDS_MAX = 8;
+
+/** @throws OracleError TSO_INVALID_OPTION */
+export function toIndexSpec(table: string, name: string, declared: unknown): IndexSpec {
+  const {
+    fields,
+    unique: isUnique = false,
+    ...others
+  } = Array.isArray(declared) ? { fields: declared } : Object(declared);
+  const isField = (field: unknown) =>
+    typeof field === "string" && /^[^.]{1,64}$/.test(field) && field.isWellFormed();
+  const isValid =
+    Array.isArray(fields) &&
+    fields.length > 0 &&
+    fields.length <= FIELDS_MAX &&
+    fields.every(isField);
+  if (!isValid || typeof isUnique !== "boolean" || Object.keys(others).length > 0)
+    throw invalidOption(
+      `index ${name} of table ${table} is ${inspect(declared)}, but must be a list of 1 to ${FIELDS_MAX} top-level field names of at most 64 characters, or { fields, unique: true }`,
+    );
+  return {
+    id: `${table}#${name}#${JSON.stringify([isUnique, ...fields])}`,
+    table,
+    name,
+    fields,
+    isUnique,
+  };
+}
+
+type AnyRange = IndexRange<Key, readonly unknown[]>;
+
+export class IndexView implements Index<Key, unknown, readonly unknown[]> {
+  readonly #index: IndexSpec;
+  readonly #scope: Scope;
+
+  constructor(index: IndexSpec, scope: Scope) {
+    this.#index = index;
+    this.#scope = scope;
+  }
+
+  get(values: readonly unknown[]): unknown {
+    if (values?.length !== this.#index.fields.length) throw this.#invalid(values);
+    return this.values({ prefix: values, limit: 1 })[0];
+  }
+
+  keys(range: AnyRange = {}): Key[] {
+    const { table } = this.#index;
+    const bounds = resolveRange(table, range, (bound, name) => {
+      const position = this.#toPosition(bound);
+      return name === "after" ? endOfPrefix(position) : position;
+    });
+    const entries = scanRows(this.#scope.readIndex(this.#index), bounds);
+    return Array.from(entries, ([entry]) => toKey(table, keyOfEntry(entry)));
+  }
+
+  values(range?: AnyRange): unknown[] {
+    return this.entries(range).map(([, row]) => row);
+  }
+
+  entries(range?: AnyRange): [Key, unknown][] {
+    const rows = this.#scope.read(this.#index.table);
+    return this.keys(range).map((key) => [key, decodeRow(rows.get(key))]);
+  }
+
+  #toPosition(bound: unknown): readonly Position[] {
+    const { table, fields } = this.#index;
+    if (!Array.isArray(bound) || bound.length > fields.length + 1) throw this.#invalid(bound);
+    return [...bound].map((each, at) =>
+      at < fields.length ? toIndexed(this.#index, each) : toKey(table, each),
+    );
+  }
+
+  #invalid(bound: unknown): OracleError {
+    const { table, name, fields } = this.#index;
+    return new OracleError(
+      "TSO_INVALID_ARGUMENT",
+      `index ${name} of table ${table} takes a list of values such as [${fields.join(", ")}], not ${inspect(bound).slice(0, 200)}`,
+    );
+  }
+}

@@ -1,0 +1,68 @@
+/** Selects the rows of a range, in a table or an index. */
+import { OracleError } from "../../base/errors.ts";
+import { integerArgument } from "../../base/options.ts";
+import { compareKeys, endOfPrefix, type Position, toKey } from "./keys.ts";
+import type { Rows } from "./rows.ts";
+
+const BOUNDS = ["from", "after", "before", "prefix"] as const;
+const RANGE_FIELDS: readonly string[] = [...BOUNDS, "reverse", "limit"];
+
+interface GivenRange extends Partial<Record<(typeof BOUNDS)[number], unknown>> {
+  readonly reverse?: boolean | undefined;
+  readonly limit?: number | undefined;
+}
+
+interface Bounds extends Record<"low" | "after" | "high", Position | undefined> {
+  readonly isReversed: boolean;
+  readonly limit: number;
+}
+
+/** `rows` must not change during the iteration. */
+export function* scanRows(
+  rows: Rows,
+  { low, after, high, isReversed, limit }: Bounds,
+): Generator<[Position, string]> {
+  let count = 0;
+  for (const pair of isReversed ? rows.entriesReversed(high) : rows.entries(low)) {
+    const [key] = pair;
+    const isOutside =
+      (low !== undefined && compareKeys(key, low) < 0) ||
+      (high !== undefined && compareKeys(key, high) >= 0);
+    if (isOutside || count === limit) return;
+    if (after !== undefined && compareKeys(key, after) === 0) continue;
+    count += 1;
+    yield pair;
+  }
+}
+
+/** @throws OracleError TSO_INVALID_ARGUMENT */
+export function resolveRange(
+  table: string,
+  range: GivenRange,
+  toPosition: (bound: unknown, name: string) => Position = (bound) => toKey(table, bound),
+): Bounds {
+  const unknown =
+    typeof range === "object"
+      ? Object.keys(range).find((name) => !RANGE_FIELDS.includes(name))
+      : range;
+  if (unknown !== undefined)
+    throw new OracleError(
+      "TSO_INVALID_ARGUMENT",
+      `a range of table ${table} has no option ${unknown}. It is an object with ${RANGE_FIELDS.join(", ")}`,
+    );
+  const [from, after, before, prefix] = BOUNDS.map((name) =>
+    range[name] === undefined ? undefined : toPosition(range[name], name),
+  );
+  if (typeof prefix === "number" || typeof prefix === "bigint")
+    throw new OracleError("TSO_INVALID_ARGUMENT", `prefix ${prefix} must be a string or a tuple`);
+  const sort = (...bounds: (Position | undefined)[]): Position[] =>
+    bounds.filter((bound) => bound !== undefined).sort(compareKeys);
+  const through = Number.MAX_SAFE_INTEGER;
+  return {
+    low: sort(from, after, prefix).at(-1),
+    after,
+    high: sort(before, prefix === undefined ? undefined : endOfPrefix(prefix))[0],
+    isReversed: Boolean(range.reverse),
+    limit: integerArgument("limit", range.limit ?? through, { from: 0, through }),
+  };
+}

@@ -16,7 +16,7 @@ import type { DefinedMachine } from "./machine.ts";
 import { Members } from "./members.ts";
 import type { Memory } from "./memory.ts";
 import { type AppMessage, messageCodec } from "./messages.ts";
-import { LEADER_ENDPOINT, OracleLink } from "./oracle-link.ts";
+import { OracleLink } from "./oracle-link.ts";
 import { Reads } from "./reads.ts";
 
 export interface ApplicationParts
@@ -76,7 +76,7 @@ export class Application {
       send: (request) => members.sendToLeader(request),
     });
     const world = { transport: this.#link, timers, random };
-    this.oracle = OracleClient.inWorld([LEADER_ENDPOINT], { deadlineMs, logger }, world);
+    this.oracle = OracleClient.overLink({ deadlineMs, logger }, world);
     this.#sendProfile();
     this.#stopUpkeep = timers.every(UPKEEP_MS, () => this.#runUpkeep());
     this.#followLeader().catch(onFault);

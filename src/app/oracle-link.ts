@@ -15,9 +15,6 @@ import type { Endpoint } from "../net/endpoint.ts";
 import type { PeerTimers } from "../timers.ts";
 import type { OracleRequest, OracleResponse } from "./messages.ts";
 
-/** The client's only endpoint, which stands for whichever node is the leader. */
-export const LEADER_ENDPOINT = "leader:1";
-
 export interface OracleLinkParts {
   /** Identifies this process, so that it ignores responses to an earlier one on the same disk. */
   readonly nonce: number;

@@ -133,6 +133,12 @@ export class OracleClient implements AsyncDisposable {
     return new OracleClient(resolved, { transport, timers: realTimers, random: Math.random });
   }
 
+  /** Creates a client whose transport finds the leader, so messages name no address. @internal */
+  static overLink(options: ClientOptions, world: ClientWorld): OracleClient {
+    const resolved = resolveClientOptions("unused:1", options);
+    return new OracleClient({ ...resolved, endpoints: ["the cluster"] }, world);
+  }
+
   /** @internal */
   static inWorld(
     endpoints: readonly string[],

@@ -69,6 +69,11 @@ test.each([false, true])(
   },
 );
 
+test("the oracle's errors during an outage name no particular node", async () => {
+  cluster.partition(ids.follower, 60_000);
+  await expect(cluster.node(ids.follower).oracle.getTs()).rejects.toThrow("the cluster: ");
+});
+
 /** Takes a lease on the follower, with a function that ignores its signal. */
 async function holdLease() {
   const node = cluster.node(ids.follower);

@@ -18,9 +18,10 @@ import { Members } from "../../../src/stores/etcd/members.ts";
 import { StoreOnEtcd } from "../../../src/stores/etcd/store.ts";
 import type { Version } from "../../../src/stores/etcd/versions.ts";
 import { FakeEtcd, type Restore, type Troubles } from "../../support/etcd/fake-etcd.ts";
-import { isQuick, SEEDED } from "../../support/seeds.ts";
+import { SEEDED } from "../../support/seeds.ts";
 
-const SEEDS = Number(process.env["SEEDS"] ?? (isQuick ? 1 : 8));
+/** The grants of one seed vary from none to hundreds, so their minimum needs several seeds. */
+const SEEDS = Number(process.env["SEEDS"] ?? 8);
 const FIRST = Number(process.env["SEED"] ?? 1);
 /** Virtual time for each seed, ms. */
 const RUN_MS = 30_000;

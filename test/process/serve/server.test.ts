@@ -669,6 +669,6 @@ describe("the heartbeat", () => {
   test("is silent where it is turned off", async () => {
     vi.useFakeTimers({ toFake: ["setInterval", "clearInterval"] });
     await started({ heartbeatMs: 0 });
-    expect(vi.getTimerCount()).toBe(2); // upkeep, and that of claims
+    expect(vi.getTimerCount()).toBe(3); // the upkeep of the window, the claims and the limits
   });
 });

@@ -721,7 +721,7 @@ tests:
     interval: 1m
     input_series:
       - series: 'tsoracle_sequences{job="tsoracle",instance="a:9551"}'
-        values: "9000+0x3 9500+0x30"
+        values: "8000+0x3 8500+0x30"
       - series: 'tsoracle_sequences_limit{job="tsoracle",instance="a:9551"}'
         values: "10000+0x40"
     alert_rule_test:
@@ -735,10 +735,11 @@ tests:
               job: tsoracle
               instance: "a:9551"
             exp_annotations:
-              summary: "a:9551 is at 95% of its sequence limit"
+              summary: "a:9551 is at 85% of its sequence limit"
               description: >-
                 At the limit, requests for a new sequence fail, while existing sequences keep working. Raise
-                --max-seq-keys on every node, or look for a client that creates a new key for each request.
+                --max-seq-keys, or an application's oracle.limits.maxKeys, on every node, or look for a client
+                that creates a new key for each request.
   - name: TsoracleClaimsNearLimit
     interval: 1m
     input_series:

@@ -227,7 +227,7 @@ groups:
             rows, or restart the nodes one at a time with more memory (--max-old-space-size and any
             container limit). Raise maxStateBytes if you have set it. The smallest member sets the limit.
       - alert: TsoracleSequencesNearLimit
-        expr: "tsoracle_sequences / tsoracle_sequences_limit > 0.9"
+        expr: "tsoracle_sequences / tsoracle_sequences_limit > 0.8"
         for: 15m
         labels:
           severity: warning
@@ -235,7 +235,8 @@ groups:
           summary: "{{ $labels.instance }} is at {{ $value | humanizePercentage }} of its sequence limit"
           description: >-
             At the limit, requests for a new sequence fail, while existing sequences keep working. Raise
-            --max-seq-keys on every node, or look for a client that creates a new key for each request.
+            --max-seq-keys, or an application's oracle.limits.maxKeys, on every node, or look for a client
+            that creates a new key for each request.
       - alert: TsoracleClaimsNearLimit
         expr: "tsoracle_claims / tsoracle_claims_limit >= 0.8"
         for: 5m

@@ -238,10 +238,10 @@ export const ALERT_CASES: readonly AlertCase[] = [
   fires(
     "TsoracleSequencesNearLimit",
     {
-      [`tsoracle_sequences{${A}}`]: "9000+0x3 9500+0x30",
+      [`tsoracle_sequences{${A}}`]: "8000+0x3 8500+0x30",
       [`tsoracle_sequences_limit{${A}}`]: "10000+0x40",
     },
-    { quietAt: "18m", at: "20m", value: "95%" },
+    { quietAt: "18m", at: "20m", value: "85%" },
   ),
   fires(
     "TsoracleClaimsNearLimit",

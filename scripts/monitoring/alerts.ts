@@ -255,12 +255,12 @@ export const ALERTS: readonly Alert[] = [
     name: "TsoracleSequencesNearLimit",
     severity: "warning",
     for: "15m",
-    query: "tsoracle_sequences / tsoracle_sequences_limit > 0.9",
+    query: "tsoracle_sequences / tsoracle_sequences_limit > 0.8",
     summary: "{{ $labels.instance }} is at {{ $value | humanizePercentage }} of its sequence limit",
     description:
       "At the limit, requests for a new sequence fail, while existing sequences keep working. " +
-      "Raise --max-seq-keys on every node, or look for a client that creates a new key for each " +
-      "request.",
+      "Raise --max-seq-keys, or an application's oracle.limits.maxKeys, on every node, or look " +
+      "for a client that creates a new key for each request.",
   },
   {
     name: "TsoracleClaimsNearLimit",

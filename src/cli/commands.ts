@@ -27,6 +27,7 @@ const GROUPS: Readonly<Record<string, Readonly<Record<string, Load>>>> = {
     backup: async () => (await import("./data/export.ts")).addBackup,
     export: async () => (await import("./data/export.ts")).addExport,
     import: async () => (await import("./data/export.ts")).addImport,
+    tables: async () => (await import("./tables/tables.ts")).addTables,
     doctor: async () => (await import("./data/doctor.ts")).addDoctor,
     snapshot: async () => (await import("./data/doctor.ts")).addSnapshots,
   },

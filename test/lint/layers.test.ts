@@ -140,6 +140,7 @@ const HOUSE: House = {
       imports: [
         "recovery",
         "app",
+        "app/rules",
         "stores/shared",
         "stores/etcd",
         "stores/postgres",

@@ -5,7 +5,7 @@ import { messageOf } from "../../base/errors.ts";
 import { EXIT, ExitError, usageError } from "../../base/exit-codes.ts";
 import { isErrno } from "../../disk/disk.ts";
 import { type Chunks, writeNew } from "../../recovery/new-file.ts";
-import { formatJson, print } from "./print.ts";
+import { formatJson, print, printChunks } from "./print.ts";
 
 const STDOUT = 1;
 /**
@@ -13,6 +13,7 @@ const STDOUT = 1;
  * not hold up the server's copy, and a failed copy can be restarted.
  */
 const READ_AHEAD_BYTES = 64 * 1024 * 1024;
+const TEXT_CHUNK_LENGTH = 64 * 1024;
 
 /** Returns the name by which messages refer to an output. */
 export function outputName(path: string): string {
@@ -32,6 +33,25 @@ export function checkOutput(path: string): void {
  */
 export function writeOutput(path: string, chunks: Chunks): Promise<number> {
   return path === "-" ? writeStream(chunks) : writeNew(path, chunks);
+}
+
+/** Like `writeOutput`, but output starts immediately, and its reader may close the pipe early. */
+export async function writeText(path: string, texts: Iterable<string>): Promise<void> {
+  function* chunks(): Iterable<Uint8Array> {
+    let chunk = "";
+    for (const text of texts) {
+      chunk += text;
+      if (chunk.length < TEXT_CHUNK_LENGTH) continue;
+      yield Buffer.from(chunk);
+      chunk = "";
+    }
+    yield Buffer.from(chunk);
+  }
+  if (path !== "-") await writeNew(path, chunks());
+  // As in `writeStream`, a partial write to a file must be an error.
+  else if (process.stdout.fd === STDOUT && fstatSync(STDOUT).isFile())
+    for (const chunk of chunks()) writeFileSync(STDOUT, chunk);
+  else await printChunks(chunks());
 }
 
 /** Like `print`, but writes to standard error if the data went to standard output. */

@@ -13,7 +13,7 @@ export async function print(
   value: object,
   lines: Iterable<unknown>,
 ): Promise<void> {
-  await write(joinInChunks(json === true ? [formatJson(value)] : lines));
+  await printChunks(joinInChunks(json === true ? [formatJson(value)] : lines));
 }
 
 /**
@@ -42,7 +42,7 @@ export async function printEach(
     for await (const { value, lines } of reports)
       yield `${json === true ? formatJson(value) : lines.join("\n")}\n`;
   }
-  await write(texts());
+  await printChunks(texts());
 }
 
 export interface ListLines<T> {
@@ -83,7 +83,7 @@ export async function printList<T>(
     }
     yield "]}\n";
   }
-  await write(json === true ? document() : lines());
+  await printChunks(json === true ? document() : lines());
   // If stdout is closed early, `lines` also catches that error.
   if (failure !== undefined && !isErrno(failure.error, "EPIPE")) throw failure.error;
 }
@@ -96,14 +96,16 @@ export function formatJson(value: object): string {
   return JSON.stringify(value, bigintsAsText);
 }
 
+type Texts = Iterable<string | Uint8Array> | AsyncIterable<string>;
+
 /** Ignores a reader that closes the pipe early, as `head` does. */
-async function write(texts: Iterable<string> | AsyncIterable<string>): Promise<void> {
+export async function printChunks(texts: Texts): Promise<void> {
   await writeAll(texts).catch((error: unknown) => {
     if (!isErrno(error, "EPIPE")) throw error;
   });
 }
 
-function writeAll(texts: Iterable<string> | AsyncIterable<string>): Promise<void> {
+function writeAll(texts: Texts): Promise<void> {
   return pipeline(Readable.from(texts), process.stdout, { end: false });
 }
 

@@ -24,17 +24,19 @@ export class Progress implements ProgressMeter {
     this.#items = items;
   }
 
-  readonly update = (done: number, total: number): void => {
+  readonly update = (done: number, total?: number): void => {
     const { isTTY } = process.stderr;
     const now = performance.now();
     if (now - this.#writtenAt < (isTTY ? TERMINAL_INTERVAL_MS : INTERVAL_MS)) return;
     this.#writtenAt = now;
     this.#wrote = true;
+    const format = this.#items === undefined ? formatMebibytes : String;
+    const unit = this.#items ?? "MiB";
     const amount =
-      this.#items === undefined
-        ? `${formatMebibytes(done)} of ${formatMebibytes(total)} MiB`
-        : `${done} of ${total} ${this.#items}`;
-    const line = `${this.#label}: ${amount}, ${total === 0 ? 100 : Math.floor((100 * done) / total)} %, ${Math.round((now - this.#began) / 1_000)} s`;
+      total === undefined
+        ? `${format(done)} ${unit}`
+        : `${format(done)} of ${format(total)} ${unit}, ${total === 0 ? 100 : Math.floor((100 * done) / total)} %`;
+    const line = `${this.#label}: ${amount}, ${Math.round((now - this.#began) / 1_000)} s`;
     process.stderr.write(isTTY ? `\r${line}\u001b[K` : `${line}\n`);
   };
 

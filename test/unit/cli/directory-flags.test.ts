@@ -30,6 +30,7 @@ describe.each([
   ["recover", [], "dataDir", "data"],
   ["set-addresses", ["--peers", "1=a:1"], "dataDir", "data"],
   ["seq list", [], "dataDir", undefined],
+  ["tables list", [], "dataDir", undefined],
 ])("%s", (name, required, field, fromEnvironment) => {
   const directory = async (...args: readonly string[]): Promise<unknown> =>
     (await parse(name, [...required, ...args])).opts()[field];

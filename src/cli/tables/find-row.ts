@@ -1,0 +1,51 @@
+/** Finds a row by a key from the command line, where strings and numbers look the same. */
+import type { Position } from "../../app/rules/keys.ts";
+import type { Rows } from "../../app/rules/rows.ts";
+import { EXIT, ExitError, usageError } from "../../base/exit-codes.ts";
+import { quoteForShell } from "../io/print.ts";
+import { formatValue } from "./formats.ts";
+
+/** A JSON string, or the characters up to the next comma. */
+const ELEMENT = /"(?:\\.|[^"\\])*"|[^,\s][^,]*/g;
+const MATCHES_SHOWN = 5;
+
+/**
+ * Keys are compared as text, so a long number is never rounded to its neighbour. A key's JSON, as
+ * an export shows it, always selects that key.
+ * @throws ExitError if no key matches, or several do.
+ */
+export function findRow(table: string, rows: Rows, words: readonly string[]): [Position, string] {
+  const word = words.length === 1 ? words[0] : undefined;
+  const elements = word === undefined ? words : splitTuple(word);
+  const found: [Position, string][] = [];
+  for (const [key, row] of rows.entries()) {
+    const isMatch =
+      typeof key === "object"
+        ? key.length === elements.length && key.every((part, at) => isSpelled(part, elements[at]))
+        : isSpelled(key, word);
+    if (!isMatch) continue;
+    if (formatValue(key) === word) return [key, row];
+    found.push([key, row]);
+  }
+  const [match, other] = found;
+  if (match !== undefined && other === undefined) return match;
+  const typed = words.map(quoteForShell).join(" ");
+  if (match !== undefined) {
+    const keys = found.slice(0, MATCHES_SHOWN).map(([key]) => quoteForShell(formatValue(key)));
+    throw usageError(`${typed} matches ${found.length} keys: specify ${keys.join(" or ")}`);
+  }
+  const [first] = rows.entries();
+  throw new ExitError(
+    EXIT.failed,
+    `table ${table} has no row with the key ${typed}. Its first key is ${formatValue(first?.[0])}`,
+  );
+}
+
+function splitTuple(word: string): readonly string[] {
+  return (word.replace(/^\[(.*)\]$/s, "$1").match(ELEMENT) ?? []).map((each) => each.trim());
+}
+
+function isSpelled(part: Position, word: string | undefined): boolean {
+  if (word === String(part) || word === formatValue(part)) return true;
+  return word === (typeof part === "string" ? `'${part}'` : `${part}n`);
+}

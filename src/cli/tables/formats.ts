@@ -1,0 +1,103 @@
+/** Formats rows as lossless JSON Lines, or as CSV for spreadsheets. */
+import { types } from "node:util";
+import type { Position } from "../../app/rules/keys.ts";
+import { type Rows, toRowBytes } from "../../app/rules/rows.ts";
+import { decodeValue } from "../../app/rules/values.ts";
+import { isBytes } from "../../base/encoding/bytes.ts";
+import { usageError } from "../../base/exit-codes.ts";
+import type { Reporter } from "../../recovery/reporter.ts";
+
+export function* formatJsonLines(rows: Rows, reporter: Reporter): Iterable<string> {
+  for (const [key, row] of scan(rows, "exporting", reporter)) yield formatJsonLine(key, row);
+}
+
+export function formatJsonLine(key: Position, row: string): string {
+  return `${formatValue({ key, row: decodeValue(toRowBytes(row)) })}\n`;
+}
+
+/** Returns JSON, with a tag such as `{"$bigint":"1"}` for each value that JSON lacks. */
+export function formatValue(value: unknown): string {
+  return JSON.stringify(tag(value));
+}
+
+function tag(value: unknown): unknown {
+  if (value === undefined) return { $undefined: true };
+  if (typeof value === "bigint") return { $bigint: String(value) };
+  if (Object.is(value, -0)) return { $number: "-0" };
+  if (typeof value === "number" && !Number.isFinite(value)) return { $number: String(value) };
+  if (typeof value !== "object" || value === null) return value;
+  if (Array.isArray(value)) return value.map(tag);
+  if (types.isDate(value)) return { $date: value.toISOString() };
+  if (isBytes(value)) return { $bytes: Buffer.from(value).toString("base64") };
+  return Object.fromEntries(
+    Object.entries(value).map(([name, each]) => [name[0] === "$" ? `$${name}` : name, tag(each)]),
+  );
+}
+
+/** The width of a sheet in Excel and LibreOffice. */
+const COLUMNS_MAX = 16_384;
+/** Without it, Excel does not read the file as UTF-8. */
+const BYTE_ORDER_MARK = "\ufeff";
+/**
+ * The position before a sign that could start a formula. A spreadsheet that expects another
+ * delimiter ignores the quotes, so a cell can also start after a semicolon, tab or line break.
+ */
+const FORMULA = /(?=[-+=@－＋＝＠])(?<=(?:^|[;\t\r\n])[\s"\p{C}]*)/gu;
+/** Digits that a spreadsheet would alter: it drops leading zeros, and keeps only 15 digits. */
+const FRAGILE_DIGITS = /^\s*(?:0\d+|[\d.]{16,}|[\d.]+e[-+]?\d+)\s*$/i;
+
+/** @throws ExitError before the first line if the rows have too many different fields. */
+export function* formatCsv(rows: Rows, reporter: Reporter): Iterable<string> {
+  const names = new Set<string>();
+  for (const [key, row] of scan(rows, "finding the columns", reporter)) {
+    for (const name of splitIntoCells(key, row).keys()) names.add(name);
+    if (names.size > COLUMNS_MAX)
+      throw usageError(`the table needs more than ${COLUMNS_MAX} columns: use --format jsonl`);
+  }
+  const rankOf = (name: string): number => (/^key(\.|$)/.test(name) ? 0 : 1);
+  const columns = [...names].sort((a, b) => rankOf(a) - rankOf(b));
+  yield `${BYTE_ORDER_MARK}${columns.map(formatCell).join()}\r\n`;
+  for (const [key, row] of scan(rows, "exporting", reporter)) {
+    const cells = splitIntoCells(key, row);
+    yield `${columns.map((name) => formatCell(cells.get(name))).join()}\r\n`;
+  }
+}
+
+/** Returns the values by column. A field never takes the column of a key or of a whole row. */
+function splitIntoCells(key: Position, stored: string): ReadonlyMap<string, unknown> {
+  const cells = new Map<string, unknown>(
+    typeof key === "object" ? key.map((part, at) => [`key.${at + 1}`, part]) : [["key", key]],
+  );
+  const row = decodeValue(toRowBytes(stored));
+  const isObject = typeof row === "object" && row !== null;
+  if (!isObject || Array.isArray(row) || types.isDate(row) || isBytes(row))
+    return cells.set("row", row);
+  for (const [name, value] of Object.entries(row))
+    cells.set(/^(key|row)(\.|$)/.test(name) ? `row.${name}` : name, value);
+  return cells;
+}
+
+function formatCell(value: unknown): string {
+  if (value === undefined || value === null) return "";
+  if (typeof value === "boolean") return String(value);
+  if (typeof value === "number" || typeof value === "bigint")
+    return value > -1e15 && value < 1e15 ? String(value) : `"'${value}"`;
+  if (types.isDate(value)) return formatCell(value.toISOString());
+  if (isBytes(value)) return formatCell(Buffer.from(value).toString("base64"));
+  const text = typeof value === "string" ? value : formatValue(value);
+  const safe = FRAGILE_DIGITS.test(text) ? `'${text}` : text.replace(FORMULA, "'");
+  return `"${safe.replaceAll('"', '""')}"`;
+}
+
+function* scan(rows: Rows, label: string, reporter: Reporter): Iterable<[Position, string]> {
+  const progress = reporter.progress(label, "rows");
+  let done = 0;
+  try {
+    for (const pair of rows.entries()) {
+      yield pair;
+      progress.update(++done, rows.size);
+    }
+  } finally {
+    progress.end();
+  }
+}

@@ -1,0 +1,120 @@
+import { parse } from "csv-parse/sync";
+import fc from "fast-check";
+import { expect, test } from "vitest";
+import type { Key } from "../../../src/app/rules/keys.ts";
+import { Rows, toStoredRow } from "../../../src/app/rules/rows.ts";
+import { encodeValue } from "../../../src/app/rules/values.ts";
+import { findRow } from "../../../src/cli/tables/find-row.ts";
+import { formatCsv, formatValue } from "../../../src/cli/tables/formats.ts";
+import { silentReporter } from "../../../src/recovery/reporter.ts";
+import { property } from "../../support/property.ts";
+
+function createRows(pairs: readonly [Key, unknown][]): Rows {
+  const rows = new Rows();
+  for (const [key, row] of pairs) rows.set(key, toStoredRow(encodeValue("a row", row)));
+  return rows;
+}
+
+const toCsv = (...pairs: [Key, unknown][]): string =>
+  [...formatCsv(createRows(pairs), silentReporter)].join("");
+
+const TAGS = new Map<string, (text: string) => unknown>([
+  ["$bigint", BigInt],
+  ["$number", Number],
+  ["$date", (text) => new Date(text)],
+  ["$bytes", (text) => new Uint8Array(Buffer.from(text, "base64"))],
+  ["$undefined", () => undefined],
+]);
+
+/** Reads the format as the manual describes it. */
+function untag(json: unknown): unknown {
+  if (typeof json !== "object" || json === null) return json;
+  if (Array.isArray(json)) return json.map(untag);
+  const fields = Object.entries(json);
+  for (const [name, text] of fields) if (TAGS.has(name)) return TAGS.get(name)?.(text);
+  return Object.fromEntries(fields.map(([name, each]) => [name.replace(/^\$/, ""), untag(each)]));
+}
+
+const values = fc.anything({
+  key: fc.constantFrom(...TAGS.keys(), "$$date", "$", "", "a", "toJSON"),
+  values: [
+    fc.constantFrom(undefined, null, true, Number.NaN, -0, Infinity, -Infinity),
+    fc.double(),
+    fc.bigInt(),
+    fc.string({ unit: "binary" }),
+    fc.date({ noInvalidDate: true }),
+    fc.uint8Array(),
+  ],
+});
+
+property(
+  "every value is restored from its JSON",
+  fc.property(values, (value) => {
+    expect(untag(JSON.parse(formatValue(value)))).toStrictEqual(value);
+  }),
+);
+
+const texts = fc.string({ unit: fc.constantFrom(..."=+-@＝ \t\r\n;,\"'[]\\1né"), maxLength: 6 });
+
+property(
+  "no key, column name or cell is a formula with any delimiter, and only apostrophes are added",
+  fc.property(texts, texts, texts, (key, name, text) => {
+    const csv = toCsv([key, { [name]: text }]);
+    const cells: string[] = parse(csv, { bom: true }).flat();
+    for (const cell of [...cells, ...csv.split(/[;\t\r\n]/)])
+      expect(cell).not.toMatch(/^[\s"]*[-=+@＝]/);
+    const strip = (cell: string): string => cell.replaceAll("'", "");
+    expect(cells.map(strip)).toEqual(["key", name, key, text].map(strip));
+  }),
+  { runs: 500 },
+);
+
+test("CSV has a column for every field, and keeps long numbers and non-ASCII text", () => {
+  expect(
+    toCsv(
+      [1, { key: "Zoë 東京", n: -5 }],
+      [2, { n: 2n ** 63n, more: [1n] }],
+      [3, { key: "007", n: "1234567890123456", more: Uint8Array.of(248) }],
+      [["a", 4], new Date(0)],
+    ).split("\r\n"),
+  ).toEqual([
+    '\ufeff"key","key.1","key.2","row.key","n","more","row"',
+    '1,,,"Zoë 東京",-5,,',
+    `2,,,,"'9223372036854775808","[{""$bigint"":""1""}]",`,
+    `3,,,"'007","'1234567890123456","'+A==",`,
+    ',"a",4,,,,"1970-01-01T00:00:00.000Z"',
+    "",
+  ]);
+});
+
+test("CSV refuses more columns than a sheet has", () => {
+  const wide = Object.fromEntries(Array.from({ length: 16_384 }, (_, at) => [at, 0]));
+  expect(() => toCsv([1, wide])).toThrow("16384");
+});
+
+const parts = fc.oneof(
+  texts,
+  fc.bigInt(-(2n ** 63n), 2n ** 63n),
+  fc.double({ noNaN: true, noDefaultInfinity: true }).map((each) => each + 0),
+);
+
+property(
+  "the JSON of a key selects that key, even among keys that are spelled alike",
+  fc.property(fc.oneof(parts, fc.array(parts)), (key) => {
+    const json = formatValue(key);
+    const rows = createRows([key, json, String(key), [json]].map((each) => [each, 0]));
+    expect(findRow("t", rows, [json])[0]).toEqual(key);
+  }),
+);
+
+test("keys are found as people type them", () => {
+  const keys = ["007", "8", -1.5, 2n ** 53n, ["acme", 42n], ["b", 1], ["b", "1"]];
+  const rows = createRows(keys.map((key) => [key, 0]));
+  const find = (...words: string[]) => findRow("t", rows, words)[0];
+  for (const key of keys.slice(0, 4)) expect(find(String(key))).toBe(key);
+  for (const words of [["acme", "42"], ["acme,42"], ['["acme", 42]'], ["[ 'acme', 42n ]"]])
+    expect(find(...words)).toEqual(["acme", 42n]);
+  for (const word of ["7", "acme", "acme,42,1", `${2n ** 53n + 1n}`])
+    expect(() => find(word)).toThrow(expect.objectContaining({ exitCode: 1 }));
+  expect(() => find("b", "1")).toThrow(`'["b",1]' or '["b","1"]'`);
+});

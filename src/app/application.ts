@@ -48,6 +48,8 @@ export class Application {
   readonly #stopUpkeep: () => void;
   #hasChanged = false;
   #hasCaughtUp = false;
+  /** It stays true, or the builds after a migration would take all nodes out of service together. */
+  #hasIndexes = false;
 
   constructor(parts: ApplicationParts) {
     const { log, serving, timers, random, deadlineMs, logger, onFault } = parts;
@@ -87,9 +89,8 @@ export class Application {
 
   /** Whether this node has applied everything that was decided before it started, and can read it. */
   get isReady(): boolean {
-    const isBuilt = (machine: DefinedMachine): boolean =>
-      describeCatalog(machine).building.length === 0;
-    return this.#hasCaughtUp && !this.#isMigrating && this.#parts.machines.every(isBuilt);
+    this.#checkIndexes();
+    return this.#hasIndexes && !this.#isMigrating;
   }
 
   /**
@@ -162,6 +163,7 @@ export class Application {
     Promise.resolve()
       .then(() => {
         this.#hasChanged = false;
+        this.#checkIndexes();
         for (const { calls } of this.machines.values()) calls.collect();
         this.reads.onChange();
       })
@@ -179,6 +181,17 @@ export class Application {
     while (!signal.aborted && !(await passBarrier())) await timers.wait(BARRIER_RETRY_MS, signal);
     for (const machine of machines) machine.replay.isReplaying = signal.aborted;
     this.#hasCaughtUp = !signal.aborted;
+    this.#checkIndexes();
+  }
+
+  #checkIndexes(): void {
+    this.#hasIndexes ||=
+      this.#hasCaughtUp &&
+      !this.#isMigrating &&
+      this.#parts.machines.every(
+        // A new machine waits for the rest of the rollout, which waits for this node to be ready.
+        (each) => each.state.active.version === 0 || describeCatalog(each).building.length === 0,
+      );
   }
 
   async #followLeader(): Promise<void> {

@@ -1,5 +1,6 @@
 /** Describes the indexes and the memory of a machine, for its status. */
 import type { DefinedMachine } from "./machine.ts";
+import type { Quota } from "./rules/quota.ts";
 import { NEEDS_EFFECTS } from "./rules/scope.ts";
 
 /** An index whose build cannot continue is in `problems`, and not in `building`. */
@@ -20,6 +21,16 @@ export function describeCatalog(
     else if (stored === undefined || stored.build !== undefined) building.push(`${table}.${name}`);
   }
   return { building, problems };
+}
+
+/** Returns why the feed cannot have the declared retention, if it does not fit. */
+export function describeRetention(
+  { name, activeDefinition, state }: DefinedMachine,
+  quota: Quota,
+): string | undefined {
+  const declared = activeDefinition.feed?.retentionBytes ?? 0;
+  const full = quota(declared - (state.catalog.feed?.retentionBytes ?? 0));
+  return full && `the feed of machine ${name} cannot retain ${declared} bytes: ${full.detail}`;
 }
 
 export function measureTables({ definition, state }: DefinedMachine): Record<string, number> {

@@ -9,7 +9,7 @@ import type { Serving } from "../server/requests/serving.ts";
 import type { PeerTimers } from "../timers.ts";
 import { findLacking, type MemberVersions } from "./activation.ts";
 import { Calls } from "./calls.ts";
-import { describeCatalog, measureTables } from "./catalog-status.ts";
+import { describeCatalog, describeRetention, measureTables } from "./catalog-status.ts";
 import { CommandMeter } from "./command-meter.ts";
 import { type Divergence, findDivergence } from "./divergence.ts";
 import { Failures } from "./failures.ts";
@@ -54,7 +54,7 @@ export interface MachineStatus {
   readonly bytes: Readonly<Record<string, number>>;
   /** The members whose replica differs from this node's. */
   readonly differsFrom: readonly number[];
-  /** Messages about a failed migration, a differing replay or a differing replica. */
+  /** Messages about an index, the feed, a failed migration, a differing replay or a differing replica. */
   readonly problems: readonly string[];
 }
 
@@ -194,6 +194,7 @@ export class HostedMachine {
     const catalog = describeCatalog(this.machine);
     const problems = [
       ...catalog.problems,
+      describeRetention(this.machine, this.#parts.memory.createQuota()),
       this.proposer.problem,
       this.switchover.problem,
       this.#divergence && this.#describeDivergence(this.#divergence),

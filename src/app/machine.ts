@@ -3,7 +3,7 @@ import { OracleError, WrongRelease } from "../base/errors.ts";
 import type { AppliedAt } from "../log.ts";
 import type { OracleMachine } from "../oracle/rules/machine.ts";
 import { InputReplay } from "./legacy/replay.ts";
-import { FEED_TABLE } from "./rules/catalog.ts";
+import { FEED_TABLE, type StoredIndex } from "./rules/catalog.ts";
 import { type Definition, hasSameRows, type Tables } from "./rules/definition.ts";
 import type { InputEntry } from "./rules/entries.ts";
 import { NotReady } from "./rules/indexes.ts";
@@ -42,7 +42,7 @@ export class DefinedMachine extends StoredMachine {
     const scope = new Scope(
       state.tables,
       undefined,
-      this.hasInputs ? undefined : state.catalog.indexes,
+      this.hasInputs ? undefined : this.#listIndexes(),
     );
     const tables = {};
     for (const name in definition.state) {
@@ -60,7 +60,7 @@ export class DefinedMachine extends StoredMachine {
     if (hasSameRows(active.state[table], this.definition.state[table])) return;
     throw new OracleError(
       "TSO_NOT_ACTIVE",
-      `table ${table} of machine ${this.name} belongs to version ${this.definition.version}, but version ${active.version} is active. If its rows have not changed, reuse the previous version's table() declaration`,
+      `table ${table} of machine ${this.name} ${this.#describeVersions(active)}. If its rows have not changed, reuse the previous version's table() declaration`,
     );
   }
 
@@ -74,7 +74,14 @@ export class DefinedMachine extends StoredMachine {
       );
     if (rows !== undefined && feed !== undefined) return { rows, seed: feed.seed };
     if (this.hasInputs) throw new OracleError("TSO_NOT_ACTIVE", NEEDS_EFFECTS);
-    throw new NotReady(`the leader has not added the feed of machine ${this.name} yet`);
+    if (this.activeDefinition.feed === undefined)
+      throw new OracleError(
+        "TSO_NOT_ACTIVE",
+        `the feed of machine ${this.name} ${this.#describeVersions()}`,
+      );
+    throw new NotReady(
+      `the leader has not added the feed of machine ${this.name} yet. If this persists, see status().problems`,
+    );
   }
 
   /** @throws OracleError TSO_WRONG_FORMAT if this release lacks the version, or `command` in it */
@@ -93,5 +100,21 @@ export class DefinedMachine extends StoredMachine {
 
   protected checkVersion(version: number): void {
     this.findVersion(version);
+  }
+
+  /** An index of an inactive version is listed as a failed build, so that no read waits for it. */
+  #listIndexes(): readonly StoredIndex[] {
+    const { state, definition, activeDefinition } = this;
+    if (activeDefinition === definition) return state.catalog.indexes;
+    const expected = [...state.catalog.indexes, ...activeDefinition.indexes];
+    const inactive = definition.indexes.filter(
+      ({ id }) => !expected.some((each) => each.id === id),
+    );
+    const build = { problem: `it ${this.#describeVersions()}` };
+    return [...state.catalog.indexes, ...inactive.map((each) => ({ ...each, build }))];
+  }
+
+  #describeVersions(active = this.activeDefinition): string {
+    return `belongs to version ${this.definition.version}, but version ${active.version} is active`;
   }
 }

@@ -20,6 +20,8 @@ export class Members {
   readonly #deliver: (from: NodeId, message: AppMessage) => void;
   readonly #reports = new Map<NodeId, Report>();
   readonly #profiles = new Map<NodeId, Profile>();
+  /** The peers that have sent a profile since the last leader change. */
+  readonly #confirmed = new Set<NodeId>();
   readonly #releases = new WeakMap<Uint8Array, Release>();
   #leader: NodeId | undefined;
 
@@ -30,6 +32,7 @@ export class Members {
   }
 
   onLeadership(leadership: Leadership): void {
+    this.#confirmed.clear();
     if (leadership.role === "leader") this.#leader = this.log.node;
     else this.#leader = leadership.role === "follower" ? leadership.leader?.node : undefined;
   }
@@ -40,6 +43,7 @@ export class Members {
 
   onProfile(from: NodeId, profile: Profile): void {
     this.#profiles.set(from, profile);
+    this.#confirmed.add(from);
   }
 
   /** The last profile of each member that has sent one, even if it is down now. */
@@ -82,6 +86,8 @@ export class Members {
   /** Returns what each member declares in one version of a machine, as far as it is known. */
   declaredIn(machine: string, version: number): readonly (Declared | undefined)[] {
     return this.log.hosts().map(({ id }) => {
+      // The previous leader may have acted on a newer profile, which this node has missed.
+      if (id !== this.log.node && !this.#confirmed.has(id)) return undefined;
       const declared = this.#profiles.get(id)?.declared;
       const found = declared?.find((each) => each.machine === machine && each.version === version);
       return declared && (found ?? { indexes: [], retentionBytes: 0 });

@@ -12,7 +12,7 @@ import { findWriteLimit } from "../heap.ts";
 import type { DefinedMachine } from "../machine.ts";
 import type { Memory } from "../memory.ts";
 import type { Offer } from "../messages.ts";
-import { isHidden } from "../rules/catalog.ts";
+import { FEED_TABLE } from "../rules/catalog.ts";
 import { type Declared, planCatalog } from "../rules/catalog-plan.ts";
 import { type Capabilities, entryCodec } from "../rules/entries.ts";
 import { commandOf } from "../rules/features.ts";
@@ -192,8 +192,8 @@ export class Rounds {
           state.catalog.indexes,
         );
         let growth = measureGrowth(state.tables, changed);
-        for (const [name, rows] of state.tables)
-          if (!isHidden(name) && !(name in next.state)) growth -= rows.bytes;
+        const kept = [FEED_TABLE, ...Object.keys(next.state), ...next.indexes.map(({ id }) => id)];
+        for (const [name, rows] of state.tables) if (!kept.includes(name)) growth -= rows.bytes;
         const full = this.#parts.memory.createQuota()(growth);
         if (full !== undefined) return full.detail;
         return { tables: Object.keys(next.state), writes: writes.encode() };

@@ -45,7 +45,9 @@ export function planCatalog(
     const build = index.build && step.cost < STEP_COST ? advanceBuild(index, step) : index.build;
     return isDeepStrictEqual(build, index.build) ? index : { ...index, build };
   });
-  const retentionBytes = Math.max(...declared.map((each) => each.retentionBytes));
+  const longest = Math.max(...declared.map((each) => each.retentionBytes));
+  const fits = quota(longest - current.retentionBytes) === undefined;
+  const retentionBytes = fits ? longest : current.retentionBytes;
   if (isDeepStrictEqual({ indexes, retentionBytes }, current)) return undefined;
   if (retentionBytes === 0) return { indexes };
   return { indexes, feed: { seed: catalog.feed?.seed ?? createSeed(), retentionBytes } };

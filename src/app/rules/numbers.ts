@@ -1,6 +1,7 @@
 /** The numbers that one command allocates, on a draft of the oracle's state. */
 import { OracleError } from "../../base/errors.ts";
 import { invariant } from "../../base/invariant.ts";
+import { LIMIT_RANGES } from "../../oracle/rules/limits.ts";
 import { formatRefusal, type Refusal } from "../../oracle/rules/refusal.ts";
 import { grantGroup, initSequence } from "../../oracle/rules/sequence.ts";
 import { type OracleChange, OracleDraft, type OracleState } from "../../oracle/rules/state.ts";
@@ -47,10 +48,7 @@ export class Numbers {
     if (typeof granted === "bigint") return granted;
     if (typeof count !== "number") throw new OracleError("TSO_INVALID_ARGUMENT", USAGE);
     const isLimit = granted.reason === "key-limit" || granted.reason === "sequence-overflow";
-    const advice =
-      granted.reason === "key-limit"
-        ? ". Raise the option oracle.limits.maxKeys of startNode on every node"
-        : "";
+    const advice = granted.reason === "key-limit" ? adviseOnKeyLimit(this.#oracle) : "";
     throw new OracleError(
       isLimit ? "TSO_LIMIT_REACHED" : "TSO_INVALID_ARGUMENT",
       `sequence ${JSON.stringify(key.slice(0, 200))} was refused: ${formatRefusal(granted)}${advice}`,
@@ -76,6 +74,12 @@ export class Numbers {
     this.#recorder.allocate?.(key, start, count);
     return start;
   }
+}
+
+function adviseOnKeyLimit({ limits }: OracleState): string {
+  return limits?.maxKeys === LIMIT_RANGES.maxKeys.through
+    ? ". This is the highest setting of oracle.limits.maxKeys"
+    : ". Raise the option oracle.limits.maxKeys of startNode on every node";
 }
 
 function checkRequest(

@@ -106,6 +106,12 @@ export function runMigration(
     before.checkIntact();
     after.checkIntact();
     return after.changed;
+  } catch (error) {
+    if (!after.isEarly) throw error;
+    throw new OracleError(
+      "TSO_NOT_ACTIVE",
+      `${describeThrown(error)}. A migration can use only the indexes that the previous version has built`,
+    );
   } finally {
     before.close();
     after.close();

@@ -17,7 +17,7 @@ import { slot } from "../../base/ids.ts";
 import { invariant } from "../../base/invariant.ts";
 import { envelope } from "../../envelope/envelope.ts";
 import type { AppliedAt, StateMachine } from "../../log.ts";
-import { DEFAULT_LIMITS } from "../../oracle/rules/limits.ts";
+import { DEFAULT_LIMITS, LIMIT_RANGES } from "../../oracle/rules/limits.ts";
 import { OracleMachine } from "../../oracle/rules/machine.ts";
 import { packTimestamp, physicalMsOf } from "../../oracle/rules/timestamp.ts";
 import { START_MS } from "./environment.ts";
@@ -43,6 +43,8 @@ export interface Replica {
 }
 
 const EPOCH = epoch(1n);
+/** As in `startNode`, the number of sequences has its highest limit. */
+const LIMITS = { ...DEFAULT_LIMITS, maxKeys: LIMIT_RANGES.maxKeys.through };
 const SESSION = { disk: "test", boot: 1, nonce: 0 };
 
 const at = (index: number): AppliedAt => ({ slot: slot(index + 2), epoch: EPOCH, earlier: [] });
@@ -69,7 +71,7 @@ export function createDefined(definition: Definition): Replica {
   const machine = new DefinedMachine("machine", definition, oracle);
   const takeOver = oracle.begin({ epoch: EPOCH });
   takeOver.apply({
-    ...{ type: "take-over", epoch: EPOCH, now: START_MS, limits: DEFAULT_LIMITS },
+    ...{ type: "take-over", epoch: EPOCH, now: START_MS, limits: LIMITS },
     ...{ failoverAdvanceMs: 1, maxClockJumpMs: 1_000 },
   });
   takeOver.commit();

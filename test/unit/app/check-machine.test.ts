@@ -116,3 +116,21 @@ test("the snapshot bugs of a hand-written machine are found", async () => {
     /restored from a snapshot/,
   );
 });
+
+test("a machine can have more sequences than a server allows by default", async () => {
+  const machine = defineMachine({
+    state: {},
+    commands: {
+      open(_, keys: number, tx) {
+        if (tx.nextNumber("calls") === 0n)
+          for (let key = 0; key < keys; key++) tx.nextNumber(`${key}`);
+      },
+    },
+  });
+  await checkMachine(machine, {
+    commands: { open: fc.constant(10_000) },
+    deterministic: false,
+    seed: 1,
+    runs: 1,
+  });
+});

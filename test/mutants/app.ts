@@ -9,6 +9,8 @@ const EFFECTS = ["test/unit/app/effects.property.test.ts"] as const;
 const ROUNDS = ["test/unit/app/rounds.test.ts"] as const;
 const FAILURES = ["test/unit/app/failures.test.ts"] as const;
 const SWITCHOVER = ["test/unit/app/switchover.test.ts"] as const;
+const DATA = ["test/sim/app/data.property.test.ts"] as const;
+const INDEXES = ["test/unit/app/indexes.test.ts"] as const;
 const MEMORY = ["test/unit/app/memory.test.ts"] as const;
 const RELEASES = ["test/unit/app/releases.test.ts"] as const;
 
@@ -27,8 +29,8 @@ export const APP_MUTANTS: readonly Mutant[] = [
     "code-free state: the release decides which tables a migration keeps",
     EFFECTS,
     "rules/stored-machine.ts",
-    "migration.tables.map(",
-    "Object.keys(Object(this).definition.state).map(",
+    "applyMigration(state, migration,",
+    "applyMigration(state, { ...migration, tables: Object.keys(Object(this).definition.state) },",
   ),
   mutant(
     "the quota forgets the earlier calls of a round",
@@ -98,8 +100,8 @@ export const APP_MUTANTS: readonly Mutant[] = [
     "private forks: a command writes to the live tables",
     EFFECTS,
     "rules/scope.ts",
-    "current.clone()",
-    "(current === NO_ROWS ? createRows() : current)",
+    "this.read(name).clone()",
+    "this.#base.get(name) ?? new Rows()",
   ),
   mutant(
     "exactly once: a repeated call runs again",
@@ -237,4 +239,117 @@ export const APP_MUTANTS: readonly Mutant[] = [
     ),
     needsAssertions: true,
   },
+  mutant(
+    "indexes: a write keeps the old entry",
+    DATA,
+    "rules/indexes.ts",
+    "if (removed !== undefined)",
+    "if (false)",
+  ),
+  mutant(
+    "indexes: a write skips an index that is being built",
+    DATA,
+    "rules/apply.ts",
+    "open, state.catalog.indexes,",
+    "open, state.catalog.indexes.filter(({ build }) => !build),",
+  ),
+  mutant(
+    "indexes: a step of a build omits its last row",
+    DATA,
+    "rules/apply.ts",
+    "through) > 0",
+    "through) >= 0",
+  ),
+  mutant(
+    "indexes: a query sees a partial build",
+    DATA,
+    "rules/scope.ts",
+    " && stored.build === undefined",
+    "",
+  ),
+  mutant(
+    "indexes: a build accepts duplicates",
+    DATA,
+    "rules/catalog-plan.ts",
+    "checkIndexable(index, entries, key, row);",
+    "",
+  ),
+  mutant(
+    "indexes: a dropped index keeps its entries",
+    DATA,
+    "rules/apply.ts",
+    "state.tables.delete(id);",
+    ";",
+  ),
+  mutant(
+    "indexes: a migration empties them",
+    DATA,
+    "rules/apply.ts",
+    "!isHidden(name)",
+    "name !== FEED_TABLE",
+  ),
+  mutant(
+    "indexes: a snapshot loses their catalog",
+    DATA,
+    "rules/state.ts",
+    "indexes: chunk.indexes",
+    "indexes: []",
+  ),
+  mutant(
+    "indexes: a node is ready before its build",
+    INDEXES,
+    "application.ts",
+    "describeCatalog(each).building.length === 0",
+    "true",
+  ),
+  mutant(
+    "indexes: a later build ends the readiness",
+    INDEXES,
+    "application.ts",
+    "this.#hasIndexes ||=",
+    "this.#hasIndexes =",
+  ),
+  mutant(
+    "indexes: readiness waits for a new machine",
+    INDEXES,
+    "application.ts",
+    "each.state.active.version === 0",
+    "false",
+  ),
+  mutant("feed: a scan reads the live tables", DATA, "scan.ts", "?.clone()", ""),
+  mutant(
+    "feed: a migration leaves no item",
+    DATA,
+    "rules/apply.ts",
+    'publish(state, { type: "migration", version });',
+    "",
+  ),
+  mutant(
+    "feed: an old cursor skips to the oldest item",
+    DATA,
+    "rules/feed.ts",
+    "const oldest = toCursor(rows.entries());",
+    "const oldest = toCursor(rows.entries()); if (after.position < oldest.position) return readItem(rows, oldest);",
+  ),
+  mutant(
+    "feed: the hash of a cursor is ignored",
+    INDEXES,
+    "rules/feed.ts",
+    "startsWith(toHex(after.hash))",
+    "length",
+  ),
+  mutant(
+    "feed: a new leader trusts an old profile",
+    INDEXES,
+    "members.ts",
+    "this.#confirmed.clear();",
+    "",
+  ),
+  mutant(
+    "feed: the retention ignores the quota",
+    INDEXES,
+    "rules/catalog-plan.ts",
+    "fits ? longest",
+    "true ? longest",
+  ),
 ];

@@ -9,7 +9,10 @@
 import { readFileSync, writeFileSync } from "node:fs";
 import { expect, test } from "vitest";
 import { messageCodec, releaseCodec } from "../../src/app/messages.ts";
+import { applyCatalog, applyCommand } from "../../src/app/rules/apply.ts";
 import { entryCodec } from "../../src/app/rules/entries.ts";
+import { formatCursor, itemCodec, parseCursor } from "../../src/app/rules/feed.ts";
+import { toIndexSpec } from "../../src/app/rules/index-view.ts";
 import { EMPTY_ROUND, roundCodec } from "../../src/app/rules/round.ts";
 import { toStoredRow } from "../../src/app/rules/rows.ts";
 import type { CallResult } from "../../src/app/rules/sessions.ts";
@@ -178,6 +181,19 @@ const call = {
   numbers: [{ key: "é", start: 2n, count: 3 }],
 };
 
+const index = toIndexSpec("invoices", "byDue", { fields: ["é", "due", "isPaid"], unique: true });
+const feed = { seed: 0xffff_fffe, retentionBytes: 300 };
+
+/** Every replica derives these rows, so the entries, the hashes and the trimming are a format too. */
+function chunksOfDerivedRows(): Uint8Array[] {
+  const state = createState();
+  applyCatalog(state, { indexes: [index], feed });
+  const row = toStoredRow(encodeValue("a row", { é: "é", due: new Date(MS), isPaid: true }));
+  const writes = encodeWrites([{ table: "invoices", key: ["é", 1n], row }]);
+  for (const nowMs of [7, 8]) applyCommand(state, { ...call, nowMs, writes });
+  return [...encodeState(state)];
+}
+
 const FORMATS: Readonly<Record<string, Rows>> = {
   effects: {
     ...rows(encodeEffectsFrame, frameCodec.decode, {
@@ -189,6 +205,13 @@ const FORMATS: Readonly<Record<string, Rows>> = {
     ...rows(encodeWrites, (frozen) => [...decodeWrites(frozen)], { writes: WRITES }),
     ...coded(roundCodec, {
       switch: EMPTY_ROUND,
+      catalog: {
+        ...EMPTY_ROUND,
+        catalog: {
+          indexes: [index, { ...index, build: { through: Uint8Array.of(1), problem: "é" } }],
+          feed,
+        },
+      },
       activation: { ...EMPTY_ROUND, activation: { to: active } },
       migration: {
         ...EMPTY_ROUND,
@@ -234,7 +257,23 @@ const FORMATS: Readonly<Record<string, Rows>> = {
     ...coded(messageCodec, {
       offer: { type: "offer", machine: "ledger", batch, deadlineMs: 10_000, isResent: true },
       consent: { type: "consent", machine: "ledger", isGiven: true },
+      profile: {
+        ...{ type: "profile", warningBytes: 5, maxStateBytes: 2 ** 33 },
+        declared: [{ machine: "ledger", version: 2, indexes: [index], retentionBytes: 1_024 }],
+      },
     }),
+    ...coded(itemCodec, {
+      "command in a feed": { type: "command", ...call, nowMs: 8, writes },
+      "migration in a feed": { type: "migration", version: 2 },
+    }),
+    ...rows(formatCursor, (frozen) => parseCursor(textIn(frozen)), {
+      cursor: { position: 12, hash: 0xabc },
+    }),
+    ...rows(
+      (chunks: readonly Uint8Array[]) => encodeValue("chunks", chunks),
+      (frozen) => [...encodeState(restoreMachine(frozen))],
+      { "snapshot with an index and a feed": chunksOfDerivedRows() },
+    ),
   },
   application: {
     ...coded(entryCodec, {

@@ -4,6 +4,7 @@
  */
 
 import { formatCount, formatElapsed, formatSmallSize } from "../format.ts";
+import { findDeployment } from "../oracle/limit-options.ts";
 import { NEARLY_FULL } from "../oracle/rules/limits.ts";
 import {
   checkCertificate,
@@ -25,7 +26,6 @@ import {
   STATE_FULL_SHARE,
 } from "../server/rpc/machine-diagnosis.ts";
 import type { ServerReadings } from "../server/rpc/readings.ts";
-import { findDeployment } from "../server/shared/limit-options.ts";
 import type { Latency } from "./history.ts";
 import { knownLeader } from "./leader.ts";
 import type { ProcessReadings } from "./process-readings.ts";

@@ -8,6 +8,7 @@ import { descriptorRoom } from "../net/descriptors.ts";
 import { bareHost, hostPort } from "../net/host.ts";
 import { isLoopbackHost } from "../net/loopback.ts";
 import { SERVER_USE, setOfListener } from "../net/tls-listener.ts";
+import type { Deployment } from "../oracle/limit-options.ts";
 import { LIMIT_RANGES } from "../oracle/rules/limits.ts";
 import { createClockTimers, realTimers, type ServerTimers } from "../timers.ts";
 import { warnOfUnknownOptions } from "../unknown-options.ts";
@@ -23,7 +24,6 @@ import { nodeHealth } from "./rpc/readiness.ts";
 import { readingsOf, type ServerReadings } from "./rpc/readings.ts";
 import { Reflection } from "./rpc/reflection-service.ts";
 import { tsoMethods } from "./rpc/tso-service.ts";
-import type { Deployment } from "./shared/limit-options.ts";
 import { metered } from "./shared/measures.ts";
 import {
   type OracleServerOptions,

@@ -2,10 +2,10 @@
 
 import { type Command, InvalidArgumentError, Option } from "commander";
 import { usageError } from "../../base/exit-codes.ts";
+import { CLAIMS_MAX } from "../../oracle/claim-limit.ts";
 import { RETENTION_MS_MIN } from "../../oracle/rules/claims/rules.ts";
 import { DEFAULT_LIMITS, LIMIT_RANGES, type OracleLimits } from "../../oracle/rules/limits.ts";
 import type { StorageEngine } from "../../paxos/storage/log-storage.ts";
-import { CLAIMS_MAX } from "../../server/shared/claim-limit.ts";
 import { type LogFilter, parseLogFilter } from "../io/log-filter.ts";
 import { keepStopSignals } from "../io/signals.ts";
 import { acceptClockJump, type ClockFlags, maxClockJump } from "../options/clock-options.ts";

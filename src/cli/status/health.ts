@@ -14,6 +14,7 @@ import {
   type StoreStatus,
   StoreWarning_Severity,
 } from "../../gen/tsoracle/node/v1/node.ts";
+import { findDeployment } from "../../oracle/limit-options.ts";
 import {
   checkClaims,
   checkDiskRoom,
@@ -27,7 +28,6 @@ import {
   storeWarning,
 } from "../../server/rpc/diagnosis.ts";
 import { qualifySummary } from "../../server/rpc/machine-diagnosis.ts";
-import { findDeployment } from "../../server/shared/limit-options.ts";
 import type { NodeResponse } from "../remote/leader-calls.ts";
 
 type Responded = Extract<NodeResponse, { type: "responded" }>;

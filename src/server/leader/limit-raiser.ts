@@ -7,6 +7,12 @@ import { messageOf } from "../../base/errors.ts";
 import type { NodeId } from "../../base/ids.ts";
 import type { Logger } from "../../base/logger.ts";
 import type { ConsensusDriver } from "../../oracle/driver.ts";
+import {
+  adviseOnSequenceLimit,
+  type Deployment,
+  nameLimit,
+  resolveWantedLimits,
+} from "../../oracle/limit-options.ts";
 import { formatOf } from "../../oracle/rules/codec.ts";
 import {
   type GivenLimits,
@@ -15,12 +21,6 @@ import {
   type OracleLimits,
 } from "../../oracle/rules/limits.ts";
 import type { ServerTimers } from "../../timers.ts";
-import {
-  adviseOnSequenceLimit,
-  type Deployment,
-  nameLimit,
-  resolveWantedLimits,
-} from "../shared/limit-options.ts";
 import type { Gate } from "./gate.ts";
 
 /** Interval at which the leader rechecks whether all members support the command. */

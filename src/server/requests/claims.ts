@@ -7,7 +7,9 @@
 import type { Epoch } from "../../base/epoch.ts";
 import type { Logger } from "../../base/logger.ts";
 import { Status } from "../../grpc/core/status.ts";
+import { adviseOnClaimLimit } from "../../oracle/claim-limit.ts";
 import type { ConsensusDriver, OracleView, Submitted } from "../../oracle/driver.ts";
+import type { Deployment } from "../../oracle/limit-options.ts";
 import type { ClaimSettings } from "../../oracle/rules/claims/claim.ts";
 import type { ClaimAnswer, ClaimRequest } from "../../oracle/rules/claims/commands.ts";
 import { areSameSettings, grantClaim } from "../../oracle/rules/claims/rules.ts";
@@ -17,8 +19,6 @@ import type { ServerTimers } from "../../timers.ts";
 import type { ActiveLeadership, Gate } from "../leader/gate.ts";
 import { whyNoClaims } from "../leader/take-over.ts";
 import { type Answer, failed, notApplied, ok } from "../shared/answer.ts";
-import { adviseOnClaimLimit } from "../shared/claim-limit.ts";
-import type { Deployment } from "../shared/limit-options.ts";
 import { Batcher, type BatchResult, CLAIM_REQUESTS } from "./batcher.ts";
 import type { PendingRequests } from "./pending-requests.ts";
 import { SessionEviction } from "./session-eviction.ts";

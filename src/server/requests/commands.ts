@@ -6,6 +6,7 @@
 
 import { Status } from "../../grpc/core/status.ts";
 import type { ConsensusDriver, Submitted } from "../../oracle/driver.ts";
+import type { Deployment } from "../../oracle/limit-options.ts";
 import type { OracleCommand, OracleOutcome } from "../../oracle/rules/command.ts";
 import type { ActiveLeadership, Gate } from "../leader/gate.ts";
 import {
@@ -17,7 +18,6 @@ import {
   type Refused,
   refusedBy,
 } from "../shared/answer.ts";
-import type { Deployment } from "../shared/limit-options.ts";
 import type { PendingRequests } from "./pending-requests.ts";
 
 export interface CommandsParts {

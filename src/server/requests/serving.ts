@@ -9,6 +9,7 @@ import { invariant } from "../../base/invariant.ts";
 import type { DiskReadings } from "../../base/measures.ts";
 import { Status } from "../../grpc/core/status.ts";
 import type { OracleView } from "../../oracle/driver.ts";
+import type { Deployment } from "../../oracle/limit-options.ts";
 import type { Grant } from "../../oracle/rules/allocator.ts";
 import type { BatchedRequest } from "../../oracle/rules/batches.ts";
 import type { GroupOutcome, SequenceGroup } from "../../oracle/rules/blocks.ts";
@@ -29,7 +30,6 @@ import {
   ok,
   refusedBy,
 } from "../shared/answer.ts";
-import type { Deployment } from "../shared/limit-options.ts";
 import type { LogStatus } from "../shared/log-status.ts";
 import {
   type Counters,

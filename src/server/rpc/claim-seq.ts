@@ -10,6 +10,8 @@ import type {
   ClaimSeqResponse,
 } from "../../gen/tsoracle/node/v1/node.ts";
 import { Status } from "../../grpc/core/status.ts";
+import { adviseOnClaimLimit, CLAIM_OPTIONS } from "../../oracle/claim-limit.ts";
+import type { Deployment } from "../../oracle/limit-options.ts";
 import { BATCH_MAX } from "../../oracle/rules/batches.ts";
 import type {
   ClaimAnswer,
@@ -19,8 +21,6 @@ import type {
 import { forbidsTaking } from "../access/method-rules.ts";
 import type { Serving } from "../requests/serving.ts";
 import { type Answer, type Failure, failed, ok, refusedBy } from "../shared/answer.ts";
-import { adviseOnClaimLimit, CLAIM_OPTIONS } from "../shared/claim-limit.ts";
-import type { Deployment } from "../shared/limit-options.ts";
 import type { Admitted } from "./unary.ts";
 
 /** The highest session ID or serial that can be stored. */

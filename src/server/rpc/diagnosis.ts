@@ -6,9 +6,9 @@
 
 import { DAY_MS, formatCount } from "../../format.ts";
 import type { CertificateExpiry } from "../../net/expiry.ts";
+import { adviseOnClaimLimit } from "../../oracle/claim-limit.ts";
+import { adviseOnSequenceLimit, type Deployment } from "../../oracle/limit-options.ts";
 import { NEARLY_FULL } from "../../oracle/rules/limits.ts";
-import { adviseOnClaimLimit } from "../shared/claim-limit.ts";
-import { adviseOnSequenceLimit, type Deployment } from "../shared/limit-options.ts";
 import type { LogStatus } from "../shared/log-status.ts";
 
 export interface Warning {

@@ -6,8 +6,8 @@ import { LeaderHint } from "../../gen/tsoracle/v1/tso.ts";
 import type { Field } from "../../grpc/core/service.ts";
 import { Status } from "../../grpc/core/status.ts";
 import type { Submitted } from "../../oracle/driver.ts";
+import { adviseOnLimit, type Deployment } from "../../oracle/limit-options.ts";
 import type { Refusal } from "../../oracle/rules/refusal.ts";
-import { adviseOnLimit, type Deployment } from "./limit-options.ts";
 
 /**
  * Maximum length of a status message, in characters. It is sent in a header, proxies allow 8 KiB

@@ -3,7 +3,9 @@ import { invalidOption } from "../../base/errors.ts";
 import { type Logger, silentLogger } from "../../base/logger.ts";
 import { integerOption, requireMethods } from "../../base/options.ts";
 import { DAY_MS, HOUR_MS } from "../../format.ts";
+import { CLAIMS_MAX } from "../../oracle/claim-limit.ts";
 import type { ConsensusDriver } from "../../oracle/driver.ts";
+import { type Deployment, resolveWantedLimits } from "../../oracle/limit-options.ts";
 import type { ClaimSettings } from "../../oracle/rules/claims/claim.ts";
 import { RETENTION_MS_MIN } from "../../oracle/rules/claims/rules.ts";
 import {
@@ -15,8 +17,6 @@ import {
 import { PHYSICAL_MS_MAX } from "../../oracle/rules/timestamp.ts";
 import { type OptionNames, warnOfUnknownOptions } from "../../unknown-options.ts";
 import { type AccessFile, AccessRules } from "../access/rules.ts";
-import { CLAIMS_MAX } from "./claim-limit.ts";
-import { type Deployment, resolveWantedLimits } from "./limit-options.ts";
 import type { LogStatus } from "./log-status.ts";
 
 /** Options for `OracleServer.start`. `ListenOptions` has the options for its port. */

@@ -11,8 +11,8 @@ import {
   type StatusResponse,
   StatusResponse_Role,
 } from "../../../src/gen/tsoracle/node/v1/node.ts";
+import { adviseOnClaimLimit } from "../../../src/oracle/claim-limit.ts";
 import { epochOf } from "../../../src/paxos/core/model/ballot.ts";
-import { adviseOnClaimLimit } from "../../../src/server/shared/claim-limit.ts";
 
 const NODES = [1, 2, 3];
 const endpointOf = (node: number): string => `10.0.0.${node}:50551`;

@@ -1,5 +1,5 @@
 /** The defaults and the names of the stored limits, which depend on how the server was started. */
-import { type GivenLimits, LIMIT_RANGES, type OracleLimits } from "../../oracle/rules/limits.ts";
+import { type GivenLimits, LIMIT_RANGES, type OracleLimits } from "./rules/limits.ts";
 
 /** An `application` calls `startNode`. A `server` is `tsoracle serve` or an embedded server. */
 export type Deployment = "server" | "application";

@@ -3,7 +3,7 @@
  * entry, so no number is lost or used twice, whichever process fails. The program starts three
  * processes, kills the leader with SIGKILL while invoices are being written, and then verifies the
  * ledger. It assembles the envelope by hand, as `docs/guides/shared-log.md` explains.
- * `invoice-ledger.ts` is a similar application on `tsoracle/app`.
+ * `invoicing/service.ts` is a similar application on `tsoracle/app`.
  *
  *     npx tsx examples/paxos-piggyback.ts
  */

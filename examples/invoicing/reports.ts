@@ -1,0 +1,94 @@
+/**
+ * Keeps a copy of the invoices in PostgreSQL. Every transaction moves the stored cursor together
+ * with the rows, and only from the value that this consumer expects. Any number of consumers can
+ * therefore run, and be killed at any point, without skipping or repeating a change.
+ */
+import { setTimeout } from "node:timers/promises";
+import pg from "pg";
+import { OracleError } from "tsoracle/app";
+import type { Invoice, LedgerNode } from "./service.ts";
+
+// The lock is needed because concurrent CREATE TABLE IF NOT EXISTS statements can conflict.
+const SCHEMA = `
+  SELECT pg_advisory_xact_lock(hashtext('invoices_cursor'));
+  CREATE TABLE IF NOT EXISTS invoices (
+    tenant text, "order" text, customer text, cents bigint, year int, number bigint, paid boolean,
+    PRIMARY KEY (tenant, "order"));
+  CREATE TABLE IF NOT EXISTS invoices_cursor AS SELECT NULL::text AS cursor`;
+const BATCH_ROWS = 1000;
+const RETRY_MS = 1000;
+
+type Cursor = string | undefined;
+
+/** Runs until the signal is aborted. After any failure, it resumes from the stored cursor. */
+export async function copyToPostgres(node: LedgerNode, url: string, signal: AbortSignal) {
+  while (!signal.aborted) {
+    const db = new pg.Client({
+      connectionString: url,
+      application_name: `invoicing-${node.status().node}`,
+      connectionTimeoutMillis: 10_000,
+      query_timeout: 60_000,
+      idle_in_transaction_session_timeout: 10_000, // A frozen consumer must release the cursor.
+    });
+    const broken = new AbortController();
+    db.on("error", (error) => broken.abort(error));
+    try {
+      await db.connect();
+      await db.query(SCHEMA);
+      await follow(node, db, AbortSignal.any([signal, broken.signal]));
+    } catch (error) {
+      if (!signal.aborted) console.error(`the copy to PostgreSQL will be retried: ${error}`);
+    }
+    await db.end(); // This rolls back an unfinished transaction.
+    await setTimeout(RETRY_MS);
+  }
+}
+
+/** Returns after a scan, or when another consumer is ahead. */
+async function follow(node: LedgerNode, db: pg.Client, signal: AbortSignal): Promise<void> {
+  const { rows } = await db.query("SELECT cursor FROM invoices_cursor");
+  let cursor: Cursor = rows[0].cursor ?? undefined;
+  if (cursor === undefined) return rescan(node, db, cursor, signal);
+  try {
+    for await (const change of node.changes("ledger", { after: cursor, signal })) {
+      if (!(await beginMove(db, cursor, change.cursor))) return;
+      for (const write of change.writes) {
+        await db.query(`DELETE FROM invoices WHERE tenant = $1 AND "order" = $2`, write.key);
+        if (write.type === "set") await insert(db, [write.row]);
+      }
+      await db.query("COMMIT");
+      cursor = change.cursor;
+    }
+  } catch (error) {
+    if (!(error instanceof OracleError && error.code === "TSO_CURSOR_LOST")) throw error;
+    await rescan(node, db, cursor, signal);
+  }
+}
+
+/** Replaces the copy in one transaction, so that reports see the old rows until it commits. */
+async function rescan(node: LedgerNode, db: pg.Client, from: Cursor, signal: AbortSignal) {
+  const scan = await node.scan("ledger", { signal });
+  if (!(await beginMove(db, from, scan.cursor))) return;
+  await db.query("DELETE FROM invoices");
+  const batch: Invoice[] = [];
+  for await (const [, invoice] of scan.entries("invoices"))
+    if (batch.push(invoice) === BATCH_ROWS) await insert(db, batch.splice(0));
+  await insert(db, batch);
+  await db.query("COMMIT");
+}
+
+/** Begins a transaction that moves the cursor. Returns false if another consumer has moved it. */
+async function beginMove(db: pg.Client, from: Cursor, to: Cursor): Promise<boolean> {
+  await db.query("BEGIN");
+  const { rowCount } = await db.query(
+    "UPDATE invoices_cursor SET cursor = $2 WHERE cursor IS NOT DISTINCT FROM $1",
+    [from, to],
+  );
+  return rowCount === 1;
+}
+
+async function insert(db: pg.Client, invoices: readonly Invoice[]): Promise<void> {
+  await db.query("INSERT INTO invoices SELECT * FROM json_populate_recordset(NULL::invoices, $1)", [
+    JSON.stringify(invoices),
+  ]);
+}

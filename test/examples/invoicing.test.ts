@@ -1,0 +1,23 @@
+import { expect, test } from "vitest";
+import { readFile } from "../support/manual.ts";
+import { exampleOutput, nodeOutput } from "../support/processes/examples.ts";
+import { isMissing } from "../support/tools.ts";
+
+test("the service has at most 90 lines", () => {
+  expect(readFile("examples/invoicing/service.ts").split("\n").length).toBeLessThanOrEqual(90);
+});
+
+test("the demonstration loses no invoice when the leader is killed", async () => {
+  const output = await exampleOutput("invoicing/demo");
+  expect(output).toMatch(/Killed the leader, .* [1-9]\d* orders in flight/);
+  for (const id of [1, 2, 3])
+    expect(output).toContain(`node ${id}: 200 invoices, 0 gaps or duplicates, 0 lost or changed`);
+});
+
+test.skipIf(isMissing("postgres")).each(["1", "2"])(
+  "PostgreSQL equals the ledger although leaders and consumers are killed, with seed %s",
+  async (seed) => {
+    const output = await nodeOutput("--import", "tsx", "test/examples/invoicing-kills.ts", seed);
+    expect(new Set(output.trim().split("\n"))).toEqual(new Set(["leader", "consumer", "restore"]));
+  },
+);

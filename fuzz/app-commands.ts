@@ -57,9 +57,15 @@ const entries: readonly MachineEntry[] = [
 const writes = roundCodec.decode(initial.run(batch)).batches[0]?.calls[0]?.writes;
 ok(writes?.length);
 const activation = { to: { ...active, version: 2 }, migration: { tables: ["invoices"], writes } };
+const index = { id: "invoices#a", table: "invoices", name: "a", fields: ["key"], isUnique: true };
+const catalog = {
+  indexes: [index, { ...index, id: "invoices#b", build: { through: fromHex("02") } }],
+  feed: { seed: 7, retentionBytes: 1_024 },
+};
 const rounds = [
   ...batches.map((each) => initial.run(each)),
   roundCodec.encode({ ...EMPTY_ROUND, activation }),
+  roundCodec.encode({ ...roundCodec.decode(initial.run(batch)), catalog }),
 ];
 
 await main({

@@ -26,6 +26,7 @@ import { join } from "node:path";
 import { fileURLToPath } from "node:url";
 import { parseArgs } from "node:util";
 import { APP_MUTANTS } from "../test/mutants/app.ts";
+import { ARCHIVE_MUTANTS } from "../test/mutants/archive.ts";
 import { ENVELOPE_MUTANTS } from "../test/mutants/envelope.ts";
 import { FAILOVER_MUTANTS } from "../test/mutants/failover.ts";
 import { LEASE_MUTANTS } from "../test/mutants/leases.ts";
@@ -85,6 +86,7 @@ try {
     ...FAILOVER_MUTANTS,
     ...LEASE_MUTANTS,
     ...APP_MUTANTS,
+    ...ARCHIVE_MUTANTS,
   ].filter(({ name }) => name.includes(values.only))) {
     console.log(mutant.name);
     count += 1;

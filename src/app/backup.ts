@@ -28,6 +28,11 @@ export interface BackupResult {
 export interface RestoreOptions {
   /** A file from `node.backup` or `tsoracle backup`. */
   readonly file: string;
+  /**
+   * A directory from `node.archive`, whose commands are applied on top of the backup. It can lag, so
+   * `sequences` or `skip` is still required, and `skip` counts from its end.
+   */
+  readonly archive?: string | undefined;
   /** The data directory to create. If it exists, it must be empty. */
   readonly directory: string;
   /**
@@ -93,16 +98,17 @@ async function openBackup(log: PaxosNode, limits: CallLimits): Promise<AsyncIter
  * as node 1, and other nodes can `join`. Epochs and timestamps continue above the old ones.
  *
  * The old cluster must be permanently stopped, or both would allocate the same numbers. Rows that
- * were written after the backup are lost. The file is verified before anything is written, and its
- * rows are then streamed into the directory.
+ * are in neither the backup nor the archive are lost. Both are verified before anything is written.
+ * Rows are streamed into the directory, except that machines with an archive are held in memory.
  *
  * @throws OracleError TSO_INVALID_OPTION, TSO_INVALID_ARGUMENT if the sequences cannot be raised as
- * requested, TSO_WRONG_FORMAT if the file is not an application's backup or the directory has data,
- * TSO_LOCKED or TSO_STORAGE. No node starts on the directory of an interrupted restore: repeat it.
+ * requested, TSO_WRONG_FORMAT if the file is not an application's backup, the archive does not
+ * continue it or the directory has data, TSO_LOCKED or TSO_STORAGE. No node starts on the directory
+ * of an interrupted restore: repeat it.
  */
 export async function restoreBackup(options: RestoreOptions): Promise<RestoreResult> {
   const since = resolveRestoreOptions(options);
-  const { file, directory } = options;
+  const { file, directory, archive } = options;
   const { StateFileReader } = await import("../recovery/backup-file.ts");
   const { restoreApplication } = await import("../recovery/restore-application.ts");
   const { buildRestoreReport } = await import("../recovery/report.ts");
@@ -120,9 +126,10 @@ export async function restoreBackup(options: RestoreOptions): Promise<RestoreRes
       "TSO_WRONG_FORMAT",
       `${file} contains only an oracle, and no machines: restore it with \`tsoracle import\``,
     );
-  const restored = await restoreApplication(directory, { tables, application }, since).catch(
-    rethrowForApi,
-  );
+  const { applyArchive } = await import("./archive/replay.ts");
+  const stored = { tables, application };
+  const latest = archive === undefined ? stored : await applyArchive(archive, stored);
+  const restored = await restoreApplication(directory, latest, since).catch(rethrowForApi);
   return {
     machines: [...application.machines.keys()],
     sequences: Object.fromEntries([...tables.sequences()].map(([key, { next }]) => [key, next])),
@@ -134,6 +141,7 @@ const KEY_BYTES_MAX = LIMIT_RANGES.maxKeyBytes.through;
 
 const NAMES: OptionNames<RestoreOptions> = {
   file: true,
+  archive: true,
   directory: true,
   sequences: true,
   skip: true,
@@ -149,13 +157,14 @@ function resolveRestoreOptions(options: RestoreOptions): GrantedSince {
     throw invalidOption(
       `restoreBackup has no option ${unknown}. It has ${Object.keys(NAMES).join(", ")}`,
     );
-  for (const name of ["file", "directory"] as const)
+  const optional = options?.archive === undefined ? [] : (["archive"] as const);
+  for (const name of ["file", "directory", ...optional] as const)
     if (typeof options?.[name] !== "string" || options[name] === "")
       throw invalidOption(`${name} is ${kindOf(options?.[name])}, but must be a path`);
   const { sequences, skip, above, leaseTtlCeilingMs = 300_000, windowAheadMs = 3_000 } = options;
   if (sequences === undefined && skip === undefined)
     throw invalidOption(
-      "a backup lacks the numbers that were allocated after it: pass sequences with the next value of each from your own records, or skip with more values than any can have allocated since, or both",
+      "a backup or an archive lacks the numbers that were allocated after it: pass sequences with the next value of each from your own records, or skip with more values than any can have allocated since, or both",
     );
   const upTo = (name: string, value: number, through: number): number =>
     integerOption(name, value, { from: 1, through });

@@ -6,12 +6,14 @@ import { withResolvers } from "../base/resolvers.ts";
 import { type Channel, channel } from "../channels/channel.ts";
 import { CALL_OPTIONS, type CallLimits, type CallOptions, callLimits } from "../client/limits.ts";
 import type { OracleClient } from "../client/oracle-client.ts";
+import { nodeDisk } from "../disk/node-disk.ts";
 import { handOver } from "../paxos/node/hand-over.ts";
 import type { PaxosNode } from "../paxos/node/node.ts";
 import type { NodeStatus } from "../paxos/node/status.ts";
 import type { OracleServer } from "../server/server.ts";
 import { realTimers } from "../timers.ts";
 import { warnOfUnknownOptions } from "../unknown-options.ts";
+import { type ArchiveOptions, writeArchive } from "./archive/writer.ts";
 import { BACKUP_LIMITS, type BackupResult, writeBackup } from "./backup.ts";
 import { type Change, type ChangesOptions, followFeed, toChange } from "./changes.ts";
 import type { HostedMachine, MachineStatus } from "./hosted-machine.ts";
@@ -70,6 +72,7 @@ export interface AppNodeStatus extends NodeStatus {
 const CLOSING_MS = 5_000;
 /** The wait for reads is shorter, because new ones can keep arriving. */
 const CLOSING_READS_MS = 1_000;
+const FEED_WAIT_MS = 5_000;
 const POLL_MS = 10;
 
 /**
@@ -111,6 +114,8 @@ export class AppNode<M extends Machines = Machines> implements AsyncDisposable {
   readonly #world: World;
   readonly #defaults: CallLimits;
   readonly #done = withResolvers<void>();
+  readonly #archivers = new Set<Promise<void>>();
+  readonly #stopArchivers = new AbortController();
   #closed: OracleError | undefined;
   /** Set later than `#closed`, because a caller whose read fails might repeat its command. */
   #stopped: OracleError | undefined;
@@ -239,8 +244,39 @@ export class AppNode<M extends Machines = Machines> implements AsyncDisposable {
     const limits = this.#limitsOf("backup", options);
     // A restore derives its epochs from the stored fence, so the oracle must have served.
     await this.oracle.getTs(limits);
+    await this.#waitForFeeds(limits);
     await this.read(() => undefined, limits);
     return writeBackup(this.log, file, callLimits(options, BACKUP_LIMITS));
+  }
+
+  /**
+   * Appends the feed of a machine durably to files, for `restoreBackup`. It works on any node, and
+   * continues where the archive ends. It runs until the signal is aborted or the node is closed, and
+   * resolves once everything that this node had applied by then is archived.
+   *
+   * @throws OracleError TSO_CURSOR_LOST if the feed does not continue the archive, TSO_LOCKED,
+   * TSO_STORAGE, TSO_WRONG_FORMAT, or as `changes`. Archiving has then stopped.
+   */
+  async archive(machine: keyof M & string, options: ArchiveOptions): Promise<void> {
+    if (this.#closed !== undefined) throw this.#closed;
+    if (typeof options?.directory !== "string" || options.directory === "")
+      throw new OracleError(
+        "TSO_INVALID_ARGUMENT",
+        `the option directory is ${kindOf(options?.directory)}, but must be a path`,
+      );
+    warnOfUnknownOptions("archive", options, { directory: true, signal: true });
+    const { logger, deadlineMs } = this.#options;
+    const { signal } = this.#stopArchivers;
+    const running = writeArchive(options.directory, {
+      machine: this.#findDefined(machine),
+      reads: this.parts.application.reads,
+      disk: this.#world.storage?.disk ?? nodeDisk,
+      signal: AbortSignal.any([signal, options.signal ?? signal]),
+      logger,
+      deadlineMs,
+    });
+    this.#archivers.add(running);
+    await running.finally(() => this.#archivers.delete(running));
   }
 
   /** Returns the state of the log and of the defined machines. The call is cheap. */
@@ -282,6 +318,19 @@ export class AppNode<M extends Machines = Machines> implements AsyncDisposable {
     this.parts.application.stop(this.#closed);
     this.#done.reject(fault);
     this.#closing ??= this.#closeParts().catch(() => undefined);
+  }
+
+  /**
+   * The leader adds a feed shortly after a start, and no archive applies to a backup without it. A
+   * feed that is waiting for a deploy must not prevent a backup, so a failure is ignored.
+   */
+  async #waitForFeeds({ deadlineMs, signal }: CallLimits): Promise<void> {
+    const { machines, reads } = this.parts.application;
+    const fed = [...machines.values()].filter(({ machine }) => machine.definition.feed);
+    if (fed.length === 0) return;
+    const open = () => fed.map(({ machine }) => machine.openFeed());
+    const limits = { deadlineMs: Math.min(deadlineMs, FEED_WAIT_MS), signal };
+    await reads.until(open, () => true, limits).catch(() => undefined);
   }
 
   #findDefined(name: string): DefinedMachine {
@@ -377,6 +426,8 @@ export class AppNode<M extends Machines = Machines> implements AsyncDisposable {
       Promise.race([this.oracle.close(), this.done.catch(() => undefined)]),
       poll(() => this.parts.application.settle(), CLOSING_MS),
     ]);
+    this.#stopArchivers.abort();
+    await poll(() => this.#archivers.size === 0, CLOSING_MS);
     await Promise.race([handOver(this.log, this.#options.logger), wait(CLOSING_MS)]);
     await poll(() => this.#readsInFlight === 0, CLOSING_READS_MS);
     finished.abort();

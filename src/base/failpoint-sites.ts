@@ -248,6 +248,10 @@ export const FAILPOINT_SITES = {
     "The leader has run a round of commands, and is about to append one part of their effects.",
     ASYNC_INFALLIBLE,
   ),
+  "archive/before-flush": at(
+    "`node.archive` has written a record, and has not flushed it yet.",
+    ASYNC,
+  ),
 } as const satisfies Readonly<Record<string, FailpointSite>>;
 
 /** The name of a failpoint, such as `server/after-sequence`. */

@@ -15,7 +15,7 @@ import { type ApplicationState, StateFileReader } from "./backup-file.ts";
 import { type GrantedSince, type Restored, refuseUnlistedKeys } from "./plan.ts";
 import { raiseBackup } from "./raise-backup.ts";
 import { type Reporter, silentReporter } from "./reporter.ts";
-import { restoreApplication } from "./restore-application.ts";
+import { type ApplicationBackup, restoreApplication } from "./restore-application.ts";
 import { readRustInput } from "./rust/input.ts";
 import { readReceipt } from "./rust/takeover-receipt.ts";
 import type { StateLocation } from "./state/location.ts";
@@ -43,6 +43,7 @@ export interface Imported {
 
 /**
  * @param since what was issued after the source was written. A backup requires `list` or `skip`.
+ * @param applyArchive advances the backup of an application before it is restored
  * @throws ExitError, without changing anything, if a backup has neither.
  */
 export async function importState(
@@ -50,9 +51,14 @@ export async function importState(
   source: ImportSource,
   since?: GrantedSince,
   reporter: Reporter = silentReporter,
+  applyArchive?: (backup: ApplicationBackup) => Promise<ApplicationBackup>,
 ): Promise<Imported> {
   if ("directory" in location) await refuseClusterNode(location.directory);
   const { tables, digest, backup, application } = await readImportable(source, reporter);
+  if (applyArchive !== undefined && application === undefined)
+    throw usageError(
+      `--archive requires the backup of an application, but ${source.name} contains only an oracle. Nothing was changed`,
+    );
   if (since?.list === undefined && since?.skip === undefined) {
     if (backup !== undefined) throw missingNumbersError(source.name, backup);
     if (since?.above !== undefined)
@@ -61,7 +67,9 @@ export async function importState(
   }
   if (application !== undefined) {
     if (!("directory" in location)) throw applicationError(source.name, application);
-    const restored = await restoreApplication(location.directory, { tables, application }, since);
+    const stored = { tables, application };
+    const latest = (await applyArchive?.(stored)) ?? stored;
+    const restored = await restoreApplication(location.directory, latest, since);
     const changes = [
       ...[...tables.sequences()].map(
         ([key, each]) => ({ type: "sequence", key, ...each }) as const,

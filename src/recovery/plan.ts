@@ -70,7 +70,18 @@ export interface RestorePlan {
   readonly leasesEnd: number;
 }
 
+/** What an archive has added to the backup of an application. */
+export interface Archived {
+  /** The physical time of the newest command, in ms. */
+  readonly highWater: number;
+  readonly lines: readonly string[];
+  readonly warnings: readonly string[];
+}
+
 export interface Restored extends RestorePlan {
+  /** Whether the result is an application's directory, which accepts no second import. */
+  readonly isApplication?: boolean;
+  readonly archived?: Archived | undefined;
   /** The lease that holds back the safe frontier for the lost leases, if the limits allow one. */
   readonly hold: Lease | undefined;
 }

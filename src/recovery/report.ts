@@ -13,7 +13,7 @@ export interface Report {
  * @param isLoss whether anything may have been issued after that
  */
 export function buildRestoreReport(restored: Restored, source: string, isLoss = true): Report {
-  const { raised, created, unlisted, highWater, leasesEnd, hold } = restored;
+  const { raised, created, unlisted, highWater, leasesEnd, hold, archived } = restored;
   const warnings = isLoss ? collectWarnings(restored, source) : [];
   const keysOf = (sequences: readonly { readonly key: string }[]) =>
     sequences.map(({ key }) => key);
@@ -24,9 +24,11 @@ export function buildRestoreReport(restored: Restored, source: string, isLoss = 
       keys: { raised: keysOf(raised), created: keysOf(created), unlisted: keysOf(unlisted) },
       leasesEnd,
       frontierLease: hold && { id: hold.id, boundMs: hold.bound, ttlMs: hold.ttlMs },
+      ...(archived && { archive: archived.lines }),
       warnings,
     },
     lines: [
+      ...(archived?.lines ?? []),
       ...formatSection("raised", raised, ({ from, next }) => `from ${from} to ${next}`),
       ...formatSection("new", created, ({ next }) => `begins at ${next}`),
       ...formatSection("not in the list", unlisted, ({ next }) => `continues at ${next}`),
@@ -48,15 +50,20 @@ function formatSection<T extends { readonly key: string }>(
   return [`${title} (${sequences.length}):`, ...lines];
 }
 
-function collectWarnings({ unlisted, leasesEnd }: Restored, source: string): readonly string[] {
+function collectWarnings(restored: Restored, source: string): readonly string[] {
+  const { unlisted, leasesEnd, archived, isApplication } = restored;
+  const repeat = isApplication
+    ? "delete the new directory and restore again"
+    : "repeat this command";
   const unraised = unlisted.filter(({ isSkipped }) => !isSkipped).length;
   return [
+    ...(archived?.warnings ?? []),
     ...(unraised === 0
       ? []
       : [
-          `${unraised} of the sequences that are not in the list were not raised. If they have issued more values, repeat this command with a complete list before you start the server`,
+          `${unraised} of the sequences that are not in the list were not raised. If they have issued more values, ${repeat} with a complete list before you start the server`,
         ]),
-    `a sequence that was created after ${source} and is not in the list restarts at 0`,
+    `a sequence that was created after ${source} and is not in the list${archived ? " or the archive" : ""} restarts at 0`,
     `claims that were made after ${source} are lost: a request that repeats one gets a second number. Check those requests against your own records`,
     `if you use leases, wait until ${isoTime(leasesEnd)} before you start the server: leases that were granted or renewed after ${source} may be live until then`,
   ];

@@ -6,8 +6,15 @@ import { ALONE } from "../paxos/node/member-addresses.ts";
 import { buildDirectory, completeDirectory } from "../paxos/storage/offline/new-directory.ts";
 import type { ApplicationState } from "./backup-file.ts";
 import { firstNode, randomId } from "./first-node.ts";
-import type { GrantedSince, Restored } from "./plan.ts";
+import type { Archived, GrantedSince, Restored } from "./plan.ts";
 import { raiseBackup } from "./raise-backup.ts";
+
+export interface ApplicationBackup {
+  readonly tables: OracleTables;
+  readonly application: ApplicationState;
+  /** Present if an archive has been applied. */
+  readonly archived?: Archived | undefined;
+}
 
 /**
  * No node starts on the directory until it is complete, and an interrupted run can be repeated.
@@ -17,11 +24,15 @@ import { raiseBackup } from "./raise-backup.ts";
  */
 export async function restoreApplication(
   directory: string,
-  backup: { readonly tables: OracleTables; readonly application: ApplicationState },
+  backup: ApplicationBackup,
   since: GrantedSince,
 ): Promise<Restored> {
-  const { tables, application } = backup;
+  const { tables, application, archived } = backup;
   const restored = raiseBackup(tables, new OracleTables(), since, Date.now());
+  // This follows `raiseBackup`, which must hold the safe frontier at the backup's high water.
+  const highWater = Math.max(restored.highWater, archived?.highWater ?? 0);
+  tables.change({ type: "high-water", highWater });
+  if (archived !== undefined) tables.change({ type: "limits", limits: restored.limits });
   const node = { clusterId: randomId(), node: ALONE.id, address: ALONE.address };
   await guardStorage(directory, () => nodeDisk.makeDirectory(directory));
   const lock = await nodeDisk.lock(directory);
@@ -34,5 +45,5 @@ export async function restoreApplication(
   } finally {
     await lock.release();
   }
-  return restored;
+  return { ...restored, highWater, archived, isApplication: true };
 }

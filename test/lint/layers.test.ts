@@ -105,6 +105,7 @@ const HOUSE: House = {
     app: {
       imports: [
         ...API,
+        "disk",
         ...PAXOS,
         "envelope",
         "channels",

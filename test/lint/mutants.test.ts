@@ -1,6 +1,7 @@
 import { readFileSync } from "node:fs";
 import { describe, expect, test } from "vitest";
 import { APP_MUTANTS } from "../mutants/app.ts";
+import { ARCHIVE_MUTANTS } from "../mutants/archive.ts";
 import { ENVELOPE_MUTANTS } from "../mutants/envelope.ts";
 import { FAILOVER_MUTANTS } from "../mutants/failover.ts";
 import { LEASE_MUTANTS } from "../mutants/leases.ts";
@@ -21,6 +22,7 @@ describe("each mutant changes a text that stands in its file exactly once", () =
     ...FAILOVER_MUTANTS,
     ...LEASE_MUTANTS,
     ...APP_MUTANTS,
+    ...ARCHIVE_MUTANTS,
   ])("$name", ({ edits }) => {
     for (const { file, find, replace } of edits) {
       const source = readFileSync(new URL(`../../${file}`, import.meta.url), "utf8");

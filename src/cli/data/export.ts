@@ -60,13 +60,15 @@ backup, so it requires one or both of these options:
                     N must exceed what any sequence can have issued since
 
 The backup of an application is restored with all of its machines. It needs a
-new --data-dir, on which the application then starts as the only node.
+new --data-dir, on which the application then starts as the only node. With
+--archive, the commands that node.archive has stored since the backup are applied
+too. An archive can lag, so --sequences or --skip is still required.
 
 A sequence created after the backup starts at 0 unless it is listed in FILE, and
 claims made after the backup are lost. An import only raises values, so you can
-run it again with a corrected list. Timestamps resume above the current time
-plus the longest lease TTL. Restore a backup only if the old server, or its
-entire cluster, is permanently lost.`;
+run it again with a corrected list (for an application, into a new directory).
+Timestamps resume above the current time plus the longest lease TTL. Restore a
+backup only if the old server, or its entire cluster, is permanently lost.`;
 
 interface ExportFlags extends LocationFlags, MachinesFlags {
   readonly withUndecided?: boolean;
@@ -125,7 +127,7 @@ function describeLeftOut(channels: readonly string[]): readonly string[] {
   return [`warning: the file contains only the oracle, and leaves out ${channels.join(", ")}`];
 }
 
-type ImportFlags = LocationFlags & RestoreFlags & ConnectionFlags;
+type ImportFlags = LocationFlags & RestoreFlags & ConnectionFlags & { readonly archive?: string };
 
 const OFFLINE_OPTIONS = ["dataDir", "etcdEndpoints", "sequences", "skip", "above"] as const;
 
@@ -139,6 +141,7 @@ export function addImport(program: Command): void {
   addRestoreOptions(
     addLocationOptions(command, "data directory of the stopped single server; created if missing"),
   );
+  command.option("--archive <dir>", "apply this archive to the backup of an application");
   addConnectionOptions(command)
     .argument(
       "<file>",
@@ -151,7 +154,7 @@ export function addImport(program: Command): void {
           throw usageError(
             "--endpoints imports into a running server, and cannot be combined with --data-dir, --etcd-endpoints, --sequences, --skip or --above",
           );
-        refuseFlags(command, /^--postgres-/, "--endpoints");
+        refuseFlags(command, /^--(postgres-|archive)/, "--endpoints");
         return importRunning(file, flags);
       }
       const location = await resolveLocation(command);
@@ -161,7 +164,17 @@ export function addImport(program: Command): void {
         );
       const since = await readGrantedSince(flags);
       const { importState } = await import("../../recovery/import.ts");
-      const imported = await importState(location, await openImport(file), since, stderrReporter);
+      const { archive } = flags;
+      const imported = await importState(
+        location,
+        await openImport(file),
+        since,
+        stderrReporter,
+        archive === undefined
+          ? undefined
+          : async (backup) =>
+              (await import("../../app/archive/replay.ts")).applyArchive(archive, backup),
+      );
       const { changes, restored } = imported;
       const sequences = changes.filter((change) => change.type === "sequence");
       const leases = changes.filter(({ type }) => type === "lease").length;
@@ -171,7 +184,7 @@ export function addImport(program: Command): void {
       await print(flags, { file, ...named, ...counts, ...report?.value }, [
         changes.length === 0
           ? `${describeLocation(location)} already has everything in ${inputName(file)}; nothing was changed`
-          : `imported ${inputName(file)} into ${describeLocation(location)}: ${sequences.length} sequences and ${leases} leases were added or raised`,
+          : `imported ${inputName(file)} into ${describeLocation(location)}: ${sequences.length} sequences and ${leases} leases were ${describeEffect(imported)}`,
         ...(report?.lines ?? []),
       ]);
     });
@@ -188,10 +201,11 @@ async function importRunning(file: string, flags: ImportFlags): Promise<void> {
 
 function buildImportReport(
   location: StateLocation,
-  { needsNewClients, machines }: Imported,
+  imported: Imported,
   restored: Restored,
   goOn: readonly { readonly key: string; readonly first: bigint; readonly next: bigint }[],
 ): Report {
+  const { needsNewClients, machines } = imported;
   const { value, lines } = buildRestoreReport(restored, "the backup");
   const unraised = restored.unlisted.filter(({ isSkipped }) => !isSkipped).map(({ key }) => key);
   const restart =
@@ -211,12 +225,19 @@ function buildImportReport(
       ...(machines === undefined
         ? []
         : [
-            `restored the machines ${machines.join(", ")} as of the backup: start the application on this directory, as a single node or as node 1`,
+            `restored the machines ${machines.join(", ")} ${restored.archived ? "from the backup and the archive" : "as of the backup"}: start the application on this directory, as a single node or as node 1`,
           ]),
-      ...(goOn.length === 0 ? [] : ["sequences added or raised (key, first value, next value):"]),
+      ...(goOn.length === 0
+        ? []
+        : [`sequences ${describeEffect(imported)} (key, first value, next value):`]),
       ...goOn.map(({ key, first, next }) => sequenceLine(key, first, next)),
     ],
   };
+}
+
+/** The report of a restore uses "raised" only for sequences that continue above the backup. */
+function describeEffect({ restored }: Imported): string {
+  return restored === undefined ? "added or raised" : "restored";
 }
 
 function describeLocation(location: StateLocation): string {

@@ -115,6 +115,7 @@ const TRIGGERS: Readonly<Record<FailpointName, Triggers>> = {
   "app/before-forward": {},
   "app/before-propose": {},
   "app/before-part": {},
+  "archive/before-flush": {}, // test/unit/app/archive.property.test.ts
 };
 
 /** One cell of the table: an action at a site, on one kind of node. */

@@ -1,0 +1,66 @@
+/**
+ * Fuzzes the segments of an archive, and the items of a feed with their writes and values. Each
+ * input must be rejected with TSO_WRONG_FORMAT, or yield a state that can be read again. Inputs are
+ * also wrapped in a valid record, because its checksums would otherwise reject nearly all of them.
+ */
+import { applyArchive } from "../src/app/archive/replay.ts";
+import { encodeRecord, formatSegmentName } from "../src/app/archive/segments.ts";
+import { toChange } from "../src/app/changes.ts";
+import { applyCatalog } from "../src/app/rules/apply.ts";
+import { advanceCursor, itemCodec } from "../src/app/rules/feed.ts";
+import { roundCodec } from "../src/app/rules/round.ts";
+import { createState, encodeState, restoreChunk } from "../src/app/rules/state.ts";
+import { OracleError } from "../src/base/errors.ts";
+import { OracleTables } from "../src/oracle/rules/state.ts";
+import { FaultyDisk } from "../src/testing/faulty-disk.ts";
+import { AppReplica, createBatch, INPUTS } from "../test/support/app-replica.ts";
+import { checkDecoder, unlessWrongFormat } from "../test/support/decoding.ts";
+import { main } from "./harness.ts";
+
+const seed = 7;
+const after = { position: 0, hash: seed };
+const initial = createState();
+applyCatalog(initial, {
+  indexes: [{ id: "invoices#a", table: "invoices", name: "a", fields: ["key"], isUnique: false }],
+  feed: { seed, retentionBytes: 1_024 },
+});
+const capture = () => ({ chunks: () => encodeState(initial), release: () => undefined });
+const application = { entry: 1, machines: new Map([["m", { capture }]]), used: new Set(["m"]) };
+const items = roundCodec
+  .decode(new AppReplica().run(createBatch(100, INPUTS)))
+  .batches.flatMap(({ calls }) => calls.filter(({ writes }) => writes.length > 0))
+  .map((call) => itemCodec.encode({ type: "command", ...call }));
+
+await main({
+  name: "app-archives",
+  corpus: [
+    ...items,
+    itemCodec.encode({ type: "migration", version: 2 }),
+    encodeRecord({ seed, after, items: [] }),
+    new Uint8Array(
+      [after, items.reduce(advanceCursor, after)].flatMap((after) => [
+        ...encodeRecord({ seed, after, items }),
+      ]),
+    ),
+  ],
+  run: async (bytes) => {
+    if (checkDecoder(itemCodec, bytes) === "refused") return checkSegment(bytes);
+    if (itemCodec.decode(bytes).type === "command")
+      unlessWrongFormat(() => toChange({ cursor: after, bytes }));
+    await checkSegment(encodeRecord({ seed, after, items: [bytes] }));
+  },
+});
+
+async function checkSegment(bytes: Uint8Array): Promise<void> {
+  const disk = new FaultyDisk();
+  await disk.makeDirectory("/archive/m");
+  await (await disk.create(`/archive/m/${formatSegmentName(1, after)}`)).write(bytes, 0);
+  const backup = { tables: new OracleTables(), application };
+  const restored = await applyArchive("/archive", backup, disk).catch((error: unknown) => {
+    if (error instanceof OracleError && error.code === "TSO_WRONG_FORMAT") return undefined;
+    throw error;
+  });
+  const state = createState();
+  for await (const chunk of restored?.application.machines.get("m")?.capture().chunks() ?? [])
+    restoreChunk(state, chunk);
+}

@@ -1,0 +1,88 @@
+/**
+ * The files of one machine's archive. A segment is a series of the journal's frames, each of which
+ * is flushed before the next is written. A frame has consecutive items of the feed.
+ */
+import { join } from "node:path";
+import { createCodec, record, whole } from "../../base/encoding/shape.ts";
+import { OracleError } from "../../base/errors.ts";
+import { type Disk, listIfExists } from "../../disk/disk.ts";
+import {
+  decodeFrameBody,
+  decodeFrameHead,
+  encodeFrame,
+  hasUnwrittenSector,
+  isZero,
+  paddedLength,
+  SECTOR,
+} from "../../disk/frame.ts";
+import type { Cursor } from "../rules/feed.ts";
+
+export interface ArchiveRecord {
+  /** Identifies the feed. */
+  readonly seed: number;
+  /** The cursor that precedes the first item. */
+  readonly after: Cursor;
+  readonly items: readonly Uint8Array[];
+}
+
+export interface Segment {
+  readonly path: string;
+  readonly serial: number;
+  /** The position that precedes the first item. */
+  readonly after: number;
+}
+
+const NONCE = Buffer.from("tsoracle-archive");
+const hash = whole(2 ** 32 - 1);
+const metaCodec = createCodec(
+  "a record of an archive",
+  1,
+  record({ seed: hash, after: record<Cursor>({ position: whole(), hash }) }),
+);
+
+export function formatSegmentName(serial: number, { position }: Cursor): string {
+  return `${String(serial).padStart(10, "0")}-${String(position).padStart(15, "0")}.changes`;
+}
+
+/** Returns the segments, oldest first. */
+export async function listSegments(disk: Disk, directory: string): Promise<readonly Segment[]> {
+  return (await listIfExists(disk, directory)).flatMap((name) => {
+    const [, serial, after] = /^(\d{10})-(\d{15})\.changes$/.exec(name) ?? [];
+    if (serial === undefined) return [];
+    return { path: join(directory, name), serial: Number(serial), after: Number(after) };
+  });
+}
+
+export function encodeRecord({ items, ...meta }: ArchiveRecord): Uint8Array {
+  const unused = { kind: "batch", seq: 0, syncedThrough: 0, firstSegment: 0 } as const;
+  const frame = { ...unused, meta: metaCodec.encode(meta), ops: items };
+  return encodeFrame(frame, { nonce: NONCE, prevBodyCrc: 0 }).bytes;
+}
+
+/** @throws OracleError TSO_WRONG_FORMAT for damage that an interrupted write cannot explain */
+export function decodeSegment(
+  path: string,
+  bytes: Uint8Array,
+): { readonly records: readonly ArchiveRecord[]; readonly tornBytes: number } {
+  const records: ArchiveRecord[] = [];
+  for (let at = 0; at < bytes.length; ) {
+    const head = decodeFrameHead(bytes, at, NONCE);
+    const body = head && decodeFrameBody(bytes, at, head);
+    if (head === undefined || body === undefined) {
+      if (isTornTail(bytes.subarray(at))) return { records, tornBytes: bytes.length - at };
+      throw new OracleError("TSO_WRONG_FORMAT", `${path} is damaged in the record at byte ${at}`);
+    }
+    records.push({ ...metaCodec.decode(body.meta), items: body.ops });
+    at += paddedLength(head.length);
+  }
+  return { records, tornBytes: 0 };
+}
+
+function isTornTail(tail: Uint8Array): boolean {
+  const head = decodeFrameHead(tail, 0, NONCE);
+  if (head !== undefined)
+    return tail.length <= paddedLength(head.length) && hasUnwrittenSector(tail, 0, head);
+  for (let at = SECTOR; at < tail.length; at += SECTOR)
+    if (decodeFrameHead(tail, at, NONCE) !== undefined) return false;
+  return tail.length < SECTOR || isZero(tail, 0, SECTOR);
+}

@@ -1,4 +1,4 @@
-/** Runs one node of the service. README.md in this folder lists the environment variables. */
+/** Runs one node of the service. `examples/README.md` lists the environment variables. */
 import { serve } from "@hono/node-server";
 import { startNode } from "tsoracle/app";
 import { createApi, ledger } from "./service.ts";

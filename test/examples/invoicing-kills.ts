@@ -94,6 +94,9 @@ const moments = fc.sample(fc.nat(ORDERS - 1), { seed, numRuns: faults.length });
 const plans = fc.sample(order, { seed, numRuns: faults.length * ORDERS });
 
 await compare();
+// No later change rewrites this invoice, which would hide a consumer that had skipped it.
+start(await killConsumer(async () => checkNumbers([await place("a", "bob", "open")])));
+await compare();
 for (const [round, fault] of faults.entries()) {
   const leader = await findLeader();
   const placing = plans.splice(0, ORDERS).map((plan) => place(...plan));

@@ -210,6 +210,12 @@ export class AppNode<M extends Machines = Machines> implements AsyncDisposable {
     options?: ChangesOptions,
   ): AsyncIterableIterator<M[Name] extends Machine<infer S> ? Change<S> : never> {
     if (options?.signal?.aborted) return;
+    // A mere warning would deliver every change again.
+    if ("cursor" in Object(options))
+      throw new OracleError(
+        "TSO_INVALID_ARGUMENT",
+        "changes takes its cursor as { after: cursor }",
+      );
     const limits = this.#limitsOf("changes", options, CHANGES_OPTIONS);
     const { reads } = this.parts.application;
     for await (const item of followFeed(this.#findDefined(machine), reads, options?.after, limits))

@@ -59,6 +59,7 @@ test("an index and a feed are added by the first node of a deploy, and removed b
   for await (const [, each] of scan.entries("invoices", { from: "i5", limit: 1 }))
     scanned.push(each.customer);
   expect(scanned).toEqual(["c2"]);
+  await expect(node.changes("m", scan as never).next()).rejects.toThrow("{ after: cursor }");
   const { value } = await node.changes("m", { after: scan.cursor }).next();
   expect(value.writes).toEqual([{ type: "set", table: "invoices", key: "i5", row }]);
 

@@ -8,11 +8,21 @@
 import { existsSync } from "node:fs";
 import { join, resolve } from "node:path";
 import { inProcessSide, startNodes } from "../support/cluster-sides.ts";
-import { servedBy, startOracleCluster, startSingleOracle } from "../support/oracle-nodes.ts";
+import {
+  servedBy,
+  startOracleCluster,
+  startOraclesOnPostgres,
+  startSingleOracle,
+} from "../support/oracle-nodes.ts";
+import { startPostgres } from "../support/postgres.ts";
 import { type Bench, type Place, runBenches } from "../support/rounds.ts";
 import { remoteSide, type Side } from "../support/sides.ts";
 
-type Subject = `${"" | "cluster-"}${"ts" | "seq"}` | `app-${"leader" | "follower"}`;
+type Subject =
+  | `${"" | "cluster-"}${"ts" | "seq"}`
+  | "leader-seq"
+  | "postgres-seq"
+  | `app-${"leader" | "follower"}`;
 type SideName = `${"other" | "this"}-${Subject}`;
 
 const [given = ""] = process.argv.splice(2, 1);
@@ -39,6 +49,8 @@ await runBenches(
       ...benches(`${prefix}ts`, [1, 64, 1_024]),
       ...benches(`${prefix}seq`, [1, 64, 256]),
     ]),
+    ...benches("leader-seq", [1, 64]),
+    ...benches("postgres-seq", [1, 64]),
     ...benches("app-leader", [1, 64, 256]),
     ...benches("app-follower", [1, 64, 256]),
   ],
@@ -53,8 +65,14 @@ async function openSide(side: SideName, place: Place): Promise<Side> {
     const nodes = await startNodes(script, place);
     return inProcessSide("commands", nodes, side.endsWith("leader") ? "leader" : "follower");
   }
-  const start = side.includes("cluster") ? startOracleCluster : startSingleOracle;
-  const server = { ...servedBy(await start({ ...place, checkout })), profile: place.profile };
+  const options = { ...place, checkout };
+  const cluster = await (side.includes("postgres")
+    ? startOraclesOnPostgres(options, (await startPostgres()) ?? "")
+    : (/cluster|leader/.test(side) ? startOracleCluster : startSingleOracle)(options));
+  const leader = await cluster.leader();
+  // With `leader-seq`, `serverCpuUs` is the time of the leader alone.
+  const nodes = cluster.nodes.filter((_, index) => index === leader || !side.includes("leader"));
+  const server = { ...servedBy({ ...cluster, nodes }), profile: place.profile };
   return side.endsWith("ts")
     ? remoteSide("timestamps", server, "client", checkout)
     : remoteSide("numbers", server, "shared", checkout);

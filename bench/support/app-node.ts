@@ -9,8 +9,10 @@ import { silentLogger } from "tsoracle";
 import { defineMachine, startNode, table } from "tsoracle/app";
 import { type Load, type RunFigures, runCalls } from "./sides.ts";
 
+export type CallName = keyof typeof CALLS;
+
 export type Task =
-  | Load
+  | (Load & { readonly call?: CallName })
   /** Stores this many rows. */
   | { readonly fill: number }
   /** Runs this many callers until this node has stored its first snapshot. */
@@ -41,13 +43,42 @@ const store = defineMachine({
   },
 });
 
+type Order = { id: string; customer: string; cents: number };
+
+/** The machine of `docs/guides/application.md`. */
+const ledger = defineMachine({
+  state: {
+    invoices: table<string, Order & { number: bigint; issuedAt: Date }>(),
+    balances: table<string, number>(),
+  },
+  commands: {
+    issue({ invoices, balances }, order: Order, tx) {
+      const known = invoices.get(order.id);
+      if (known !== undefined) return known;
+      if (!(order.cents > 0)) throw tx.refuse("the amount must be positive");
+      const number = tx.nextNumber("invoices", { first: 1n });
+      const invoice = { ...order, number, issuedAt: tx.now };
+      invoices.set(order.id, invoice);
+      balances.set(order.customer, (balances.get(order.customer) ?? 0) + order.cents);
+      return invoice;
+    },
+  },
+});
+
 const [id = "", peers = "", directory = "", snapshotEntries] = process.argv.slice(2);
 const node = await startNode({
-  ...{ id: Number(id), peers, directory, machines: { store }, deadlineMs: 60_000 },
+  ...{ id: Number(id), peers, directory, machines: { store, ledger }, deadlineMs: 60_000 },
   logger: silentLogger,
   core: snapshotEntries === undefined ? {} : { snapshotEntries: Number(snapshotEntries) },
 });
 let calls = 0;
+const random = (before: number): string => String(Math.floor(Math.random() * before));
+const CALLS = {
+  put,
+  read: () => node.read(({ store }) => store.rows.get("k0")),
+  invoice: () =>
+    node.machines.ledger.issue({ id: random(1e15), customer: random(1_000), cents: 1_200 }),
+};
 
 process.on("message", async (task: Task) => {
   process.send?.(await run(task));
@@ -64,7 +95,7 @@ async function run(task: Task): Promise<RunFigures | SnapshotFigures | object> {
     for (let from = 0; from < task.fill; from += FILL_ROWS) await node.machines.store.fill(from);
     return {};
   }
-  const figures = await runCalls(put, task);
+  const figures = await runCalls(CALLS[task.call ?? "put"], task);
   if ((node.status().role === "leader") !== leads)
     throw new Error("leadership changed during a measurement: run the benchmark again");
   return figures;

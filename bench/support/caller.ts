@@ -13,7 +13,7 @@ import { AwaitingCaller } from "./awaiting-caller.ts";
 import { EtcdCounter } from "./etcd-counter.ts";
 import { http1Caller } from "./http1-caller.ts";
 import { http2Caller } from "./http2-caller.ts";
-import { ETCD_PUT } from "./puts.ts";
+import { ETCD_GET, ETCD_PUT } from "./puts.ts";
 import { type Caller, type Load, runCaller } from "./sides.ts";
 import { TOKEN } from "./token.ts";
 
@@ -75,6 +75,8 @@ function callerOf(name: string): Caller {
       return http2Caller(address, GET_TS, [["authorization", `Bearer ${TOKEN}`]]);
     case "etcd-put":
       return http2Caller(address, ETCD_PUT);
+    case "etcd-get":
+      return http2Caller(address, ETCD_GET);
     case "etcd-counter":
       return new EtcdCounter(address);
     case "client":

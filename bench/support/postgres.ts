@@ -1,5 +1,5 @@
 /**
- * A counter in a PostgreSQL row. The server uses its defaults, so each commit is flushed before it
+ * A counter or a ledger in PostgreSQL. The server uses its defaults, so each commit is flushed before it
  * is acknowledged. The client is PostgreSQL's `pgbench`, which is written in C, so that no client
  * code of this project limits the result.
  */
@@ -8,13 +8,38 @@ import { once } from "node:events";
 import { mkdirSync, readdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { startLocalPostgres } from "../../examples/local-postgres.ts";
+import { PostgresServer } from "../../test/support/postgres/postgres-server.ts";
 import { type Measurement, percentiles } from "./figures.ts";
 import { programsOf } from "./installed.ts";
 import type { Load, Side } from "./sides.ts";
 
-const TABLE =
-  "CREATE TABLE counters (key text PRIMARY KEY, value bigint NOT NULL); INSERT INTO counters VALUES ('k', 0)";
-const NEXT = "UPDATE counters SET value = value + 1 WHERE key = 'k' RETURNING value;\n";
+const WORKLOADS = {
+  counter: {
+    schema:
+      "CREATE TABLE counters (key text PRIMARY KEY, value bigint NOT NULL); INSERT INTO counters VALUES ('k', 0)",
+    script: "UPDATE counters SET value = value + 1 WHERE key = 'k' RETURNING value;\n",
+  },
+  /** The command of the guide. As a function, it holds its locks across no round trip. */
+  invoice: {
+    schema: `CREATE TABLE series (key text PRIMARY KEY, value bigint NOT NULL);
+      INSERT INTO series VALUES ('invoices', 0);
+      CREATE TABLE invoices (id text PRIMARY KEY, customer text, cents int, number bigint, at timestamptz);
+      CREATE TABLE balances (customer text PRIMARY KEY, cents bigint);
+      CREATE FUNCTION issue(text, text, int) RETURNS invoices LANGUAGE plpgsql AS $$
+      DECLARE invoice invoices; n bigint;
+      BEGIN
+        SELECT * INTO invoice FROM invoices WHERE id = $1;
+        IF FOUND THEN RETURN invoice; END IF;
+        INSERT INTO balances VALUES ($2, $3)
+          ON CONFLICT (customer) DO UPDATE SET cents = balances.cents + $3;
+        UPDATE series SET value = value + 1 WHERE key = 'invoices' RETURNING value INTO n;
+        INSERT INTO invoices VALUES ($1, $2, $3, n, now()) RETURNING * INTO invoice;
+        RETURN invoice;
+      END $$`,
+    script:
+      "\\set id random(1, 1000000000000000)\n\\set customer random(1, 1000)\nSELECT issue(:id, :customer, 1200);\n",
+  },
+};
 const SCRIPT = "next.sql";
 const CONNECTIONS_MAX = 300;
 /** The duration of a run includes the time to connect, so this much is added for each caller. */
@@ -31,12 +56,25 @@ export async function startPostgres(): Promise<string | undefined> {
   return (await startLocalPostgres(`-c max_connections=${CONNECTIONS_MAX}`)).url;
 }
 
-/** Creates the counter in the database at `url`. pgbench keeps its files in `directory`. */
-export async function counterRow(url: string, directory: string): Promise<Side> {
+/** Starts a server whose commits wait for the flush of one replica. */
+export async function startReplicated(): Promise<{ url: string; close(): Promise<void> }> {
+  const defaults = { settings: { shared_buffers: "128MB" }, walSegmentMib: 16 };
+  const primary = await PostgresServer.start(defaults);
+  const replica = await primary.replica({ isSynchronous: true });
+  return { url: primary.url, close: () => replica.close().then(() => primary.close()) };
+}
+
+/** Creates the tables in the database at `url`. pgbench keeps its files in `directory`. */
+export async function postgresSide(
+  workload: keyof typeof WORKLOADS,
+  url: string,
+  directory: string,
+): Promise<Side> {
+  const { schema, script } = WORKLOADS[workload];
   const [psql = "", pgbench = ""] = findPrograms() ?? [];
-  execFileSync(psql, ["--no-psqlrc", "--quiet", "--command", TABLE, url]);
+  execFileSync(psql, ["--no-psqlrc", "--quiet", "--command", schema, url]);
   mkdirSync(directory, { recursive: true });
-  writeFileSync(join(directory, SCRIPT), NEXT);
+  writeFileSync(join(directory, SCRIPT), script);
   const measure = (load: Load): Promise<Measurement> => runPgbench(pgbench, url, directory, load);
   await measure({ callers: 64, seconds: 2 });
   return { unit: "numbers", measure, close: async () => undefined };

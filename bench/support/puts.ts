@@ -14,6 +14,11 @@ export const ETCD_PUT: Method = {
   ]),
   decode: ignore,
 };
+/** RangeRequest: key. By default, the read is linearizable. */
+export const ETCD_GET = {
+  path: "/etcdserverpb.KV/Range",
+  request: ETCD_PUT.request.subarray(0, 3),
+};
 export const MAP_PUT: Method = {
   path: "/example.Map/Put",
   request: Buffer.from(JSON.stringify({ key: "k", value: VALUE })),

@@ -55,9 +55,14 @@ export const ROWS: readonly Row[] = [
     ["postgres-cluster", "`getSeq` on three nodes", "postgres/row", "paxos/seq", ECHOES_FLUSH, [1, 64]],
     ["postgres-store", "`getSeq` on `serve postgres`", "postgres/row", "store/seq", ECHOES_FLUSH, [1, 64]],
   ]),
-  ...group("An application on three nodes, compared with a put in etcd", [
-    ["app-leader", "A command on the leader", "etcd/put", "app/leader", ECHO_FLUSH, [1, 256]],
-    ["app-follower", "A command on a follower", "etcd/put", "app/follower", ECHOES_FLUSH, [1, 256]],
+  ...group("An application on three nodes, compared with a put or a read in etcd", [
+    ["app-leader", "A command on the leader", "etcd/put", "app/leader-put", ECHO_FLUSH, [1, 256]],
+    ["app-follower", "A command on a follower", "etcd/put", "app/follower-put", ECHOES_FLUSH, [1, 256]],
+    ["app-read", "A linearizable read on the leader", "etcd/get", "app/leader-read", ECHO, [1, 256]],
+    ["app-read-follower", "A linearizable read on a follower", "etcd/get", "app/follower-read", ECHOES, [1, 256]],
+  ]),
+  ...group("An application, compared with PostgreSQL and a synchronous replica", [
+    ["app-invoice", "An invoice on a follower", "replicated/invoice", "app/follower-invoice", ECHOES_FLUSH, [1, 64]],
   ]),
 ];
 

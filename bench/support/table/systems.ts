@@ -1,5 +1,6 @@
 /** The systems that the table compares, and the clients that can call each. */
 import { join } from "node:path";
+import type { CallName } from "../app-node.ts";
 import { inProcessSide, startNodes } from "../cluster-sides.ts";
 import { type BenchCluster, startEtcd } from "../clusters.ts";
 import {
@@ -9,7 +10,7 @@ import {
   startOraclesOnPostgres,
   startSingleOracle,
 } from "../oracle-nodes.ts";
-import { counterRow, startPostgres } from "../postgres.ts";
+import { postgresSide, startPostgres, startReplicated } from "../postgres.ts";
 import { rustClientSide } from "../rust/client-side.ts";
 import { startRustCluster, startRustServer } from "../rust/nodes.ts";
 import type { Served } from "../served.ts";
@@ -23,11 +24,12 @@ export interface Clients {
   readonly paxos: OracleClientName;
   /** `serve postgres`, on the same database as the counter row. */
   readonly store: OracleClientName;
-  readonly app: "leader" | "follower";
+  readonly app: `${"leader" | "follower"}-${CallName}`;
   readonly "rust-file": OracleClientName;
   readonly "rust-raft": OracleClientName;
-  readonly etcd: "put" | "counter";
+  readonly etcd: "put" | "get" | "counter";
   readonly postgres: "row";
+  readonly replicated: "invoice";
 }
 
 export type SystemName = keyof Clients;
@@ -61,7 +63,10 @@ export async function startSystem(name: SystemName, directory: string): Promise<
     case "app": {
       const nodes = await startNodes("app-node.ts", { directory, profile: undefined });
       return {
-        open: (role) => inProcessSide("commands", nodes, role === "leader" ? role : "follower"),
+        open: (client) => {
+          const [role, call] = client.split("-");
+          return inProcessSide("commands", nodes, role === "leader" ? role : "follower", { call });
+        },
         close: async () => void (await Promise.all(nodes.map((node) => node.close()))),
       };
     }
@@ -74,7 +79,11 @@ export async function startSystem(name: SystemName, directory: string): Promise<
     }
     case "postgres": {
       const url = await openDatabase();
-      return { open: () => counterRow(url, directory), close: async () => undefined };
+      return { open: () => postgresSide("counter", url, directory), close: async () => undefined };
+    }
+    case "replicated": {
+      const { url, close } = await startReplicated();
+      return { open: () => postgresSide("invoice", url, directory), close };
     }
     default:
       throw new RangeError(`unknown system "${name satisfies never}"`);

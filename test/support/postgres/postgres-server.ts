@@ -12,6 +12,7 @@ export interface PostgresOptions {
   readonly hba?: readonly string[];
   /** Files for the data directory, such as `server.crt` and `server.key`, by name. */
   readonly files?: Readonly<Record<string, string | Uint8Array>>;
+  readonly walSegmentMib?: number;
 }
 
 export interface Login {
@@ -51,7 +52,8 @@ export class PostgresServer {
     return PostgresServer.#create(options, async (server) => {
       await server.#place.run("initdb", [
         ...["--pgdata", server.directory, "--username", "postgres", "--auth", "trust"],
-        ...["--no-sync", "--no-locale", "--encoding", "UTF8", "--wal-segsize", "1"],
+        ...["--no-sync", "--no-locale", "--encoding", "UTF8"],
+        `--wal-segsize=${options.walSegmentMib ?? 1}`,
       ]);
       server.#configure();
       await server.start();

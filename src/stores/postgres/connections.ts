@@ -1,11 +1,12 @@
 /** A small pool of connections to whichever host is the primary. */
 
 import { invalidOption } from "../../base/errors.ts";
-import { Connection } from "./connection.ts";
+import { Connection, type Result } from "./connection.ts";
 import { classify, combine, PostgresError, unavailable } from "./failures.ts";
 import { findObjection, type HostFacts, inspectHost, type Probed } from "./hosts.ts";
 import type { Value } from "./literals.ts";
 import { type PostgresAccess, resolveSchema } from "./options.ts";
+import type { Prepared } from "./prepared.ts";
 import { type Host, resolveTarget, type Target } from "./target.ts";
 
 export { PostgresError };
@@ -18,6 +19,8 @@ export interface Queryable {
    * @throws PostgresError
    */
   query<Row>(text: string, values?: readonly Value[], timeoutMs?: number): Promise<Row[]>;
+  /** Like `query`. A session inside a transaction lacks this method. */
+  execute?<Row>(statement: Prepared, values: readonly Value[], timeoutMs: number): Promise<Row[]>;
 }
 
 const TIMEOUT_MS = 5_000;
@@ -67,16 +70,23 @@ export class Connections implements Queryable {
     return (this.#primary?.host ?? this.#target.hosts[0])?.endpoint ?? "";
   }
 
-  async query<Row>(
-    text: string,
-    values?: readonly Value[],
-    timeoutMs = TIMEOUT_MS,
+  query<Row>(text: string, values?: readonly Value[], timeoutMs = TIMEOUT_MS): Promise<Row[]> {
+    return this.#use(timeoutMs, (connection, leftMs) => connection.query(text, values, leftMs()));
+  }
+
+  execute<Row>(statement: Prepared, values: readonly Value[], timeoutMs: number): Promise<Row[]> {
+    return this.#use(timeoutMs, (connection, leftMs) => statement.run(connection, values, leftMs));
+  }
+
+  async #use<Row>(
+    timeoutMs: number,
+    run: (connection: Connection, leftMs: () => number) => Promise<Result<Row>>,
   ): Promise<Row[]> {
     const deadline = performance.now() + timeoutMs;
     const connection = this.#idle.pop() ?? (await this.#acquire(timeoutMs));
     try {
-      const leftMs = Math.max(1, Math.ceil(deadline - performance.now()));
-      return (await connection.query<Row>(text, values, leftMs)).rows;
+      const leftMs = (): number => Math.max(1, Math.ceil(deadline - performance.now()));
+      return (await run(connection, leftMs)).rows;
     } catch (error) {
       this.#leaveIfReadOnly(connection, error);
       throw error;

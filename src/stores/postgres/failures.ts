@@ -34,7 +34,7 @@ export class PostgresError extends Error {
  * end of a session, a failed write of the WAL, or a pooler that has lost its server. The severity
  * would distinguish these cases, but `pg` only provides its translation.
  */
-const REJECTED = /^(?:0A|22|23|25(?!P0[34])|28|3D|3F|40(?!003)|42|54|55|P0)/;
+const REJECTED = /^(?:0A|22|23|25(?!P0[34])|26|28|3D|3F|40(?!003)|42|54|55|P0)/;
 const TRANSIENT = /^(?:08|25006|25P0[34]|40|53|55P03|57|58)/;
 /** PgBouncer reports all of its own errors as 08P01. These need an operator. */
 const POOLER_REFUSAL = /authentication failed|no such|not allowed|rejected|required|unsupported/i;

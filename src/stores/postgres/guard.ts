@@ -7,6 +7,13 @@ export const SUBSCRIBED =
 const FILTERED =
   "row-level security may hide rows of % from the role %. Disable it for that table, or give the role a policy with USING (true) and no restrictive policy";
 
+/** Returns a condition under which the guard has nothing to examine. Unlike it, this can be prepared. */
+export function buildUnguardedSql({ head, items }: Record<"head" | "items", string>): string {
+  const tables = [head, items].map((table) => `${quote(table)}::regclass`);
+  return `not (${tables.map((table) => `row_security_active(${table})`).join(" or ")}
+    or exists (select from pg_subscription_rel where srrelid in (${tables.join()})))`;
+}
+
 /**
  * Returns a statement to append to another one, in the same message. Its error rolls both back. It
  * runs last, because the first one's locks then keep the policies from changing in between.

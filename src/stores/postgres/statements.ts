@@ -3,8 +3,9 @@ import { randomUUID } from "node:crypto";
 import { type Head, headCodec } from "../shared/head.ts";
 import type { ItemWrite } from "../shared/writes.ts";
 import { PostgresError, type Queryable } from "./connections.ts";
-import { buildGuardSql } from "./guard.ts";
+import { buildGuardSql, buildUnguardedSql } from "./guard.ts";
 import type { Value } from "./literals.ts";
+import { Prepared } from "./prepared.ts";
 import type { Names } from "./schema.ts";
 
 /** The only row of the table `head`. */
@@ -59,6 +60,8 @@ export class Statements {
   readonly #columns: string;
   readonly #readSql: string;
   readonly #guards: Record<"read" | "write", string>;
+  /** A commit without the guard. It is dropped once the tables have needed the guard. */
+  #plainCommit: Prepared | undefined;
 
   constructor(database: Queryable, names: Names, homeSql: string) {
     this.#database = database;
@@ -67,6 +70,7 @@ export class Statements {
     this.#columns = `leader, beat, token, home, blocked, state, ${homeSql} as current`;
     this.#readSql = `select ${this.#columns} from (select) one left join ${names.head} on id = 1`;
     this.#guards = { read: buildGuardSql(names, "read"), write: buildGuardSql(names, "write") };
+    this.#plainCommit = new Prepared(this.#buildCommitSql(buildUnguardedSql(names)));
   }
 
   /** Returns the same statements for an open transaction. */
@@ -123,27 +127,22 @@ export class Statements {
     items: readonly ItemWrite[],
     timeoutMs: number,
   ): Promise<HeadRow | undefined> {
-    const { head, items: table } = this.#names;
-    const sql = `with h as (
-        update ${head} set beat = beat + (token = $1)::int,
-          token = case when token = $1 then $2 else token end,
-          state = case when token = $1 then $3 else state end,
-          home = case when token = $1 then $4 else home end
-        where id = 1 and ${SETTINGS}
-        returning ${this.#columns}),
-      put as (insert into ${table} (key, value)
-        select k, v from unnest($5::bytea[], $6::bytea[]) u(k, v) where $2 = (select token from h)
-        on conflict (key) do update set value = excluded.value),
-      del as (delete from ${table} where key = any($7::bytea[]) and $2 = (select token from h))
-      select * from h`;
     const stored = items.filter(({ value }) => value !== undefined);
     const values = [
-      ...[previous, next.token, encodeHead(next.head), next.home],
+      previous,
+      next.token,
+      encodeHead(next.head),
+      next.home,
       stored.map(({ key }) => key),
       stored.flatMap(({ value }) => value ?? []),
       items.filter(({ value }) => value === undefined).map(({ key }) => key),
     ];
-    return toRow(await this.#run("write", sql, values, timeoutMs));
+    if (this.#plainCommit && this.#database.execute) {
+      const row = toRow(await this.#database.execute(this.#plainCommit, values, timeoutMs));
+      if (row !== undefined) return row;
+      this.#plainCommit = undefined;
+    }
+    return toRow(await this.#run("write", this.#buildCommitSql("true"), values, timeoutMs));
   }
 
   /** Lets another server take over immediately. */
@@ -201,6 +200,23 @@ export class Statements {
       if (last === undefined) return;
       after = last.key;
     }
+  }
+
+  /** Unless `condition` holds, the statement changes nothing and returns no row. */
+  #buildCommitSql(condition: string): string {
+    const { head, items } = this.#names;
+    return `with h as (
+        update ${head} set beat = beat + (token = $1)::int,
+          token = case when token = $1 then $2 else token end,
+          state = case when token = $1 then $3 else state end,
+          home = case when token = $1 then $4 else home end
+        where id = 1 and ${condition} and ${SETTINGS}
+        returning ${this.#columns}),
+      put as (insert into ${items} (key, value)
+        select k, v from unnest($5::bytea[], $6::bytea[]) u(k, v) where $2 = (select token from h)
+        on conflict (key) do update set value = excluded.value),
+      del as (delete from ${items} where key = any($7::bytea[]) and $2 = (select token from h))
+      select * from h`;
   }
 
   #run<Row>(

@@ -17,6 +17,7 @@ import {
   type DatabaseMonitorOptions,
 } from "../../../src/stores/postgres/monitor.ts";
 import type { PostgresAccess } from "../../../src/stores/postgres/options.ts";
+import { Prepared } from "../../../src/stores/postgres/prepared.ts";
 import { PgBouncer } from "../../support/postgres/pgbouncer.ts";
 import { connectTo, PostgresServer, urlOf } from "../../support/postgres/postgres-server.ts";
 import { reservePort } from "../../support/processes/ports.ts";
@@ -187,6 +188,37 @@ describe.skipIf(isMissing("postgres", "pgbouncer"))("PostgreSQL", () => {
       expect(await ask(connect(pooler.url), "show application_name")).toBe("tsoracle");
       const strict = connect(`${pooler.url}?sslmode=require`);
       await expect(isEncrypted(strict)).rejects.toMatchObject(permanent("SSL"));
+    });
+
+    test("a prepared statement runs once per call, in whichever session a pooler picks", async () => {
+      const pooler = await PgBouncer.start(server);
+      onTestFinished(() => pooler.close());
+      const connections = connect(pooler.url);
+      // The second session is opened while the first one is busy.
+      await connections.transaction("begin", () => connections.query("create sequence calls"));
+      const statement = new Prepared(`select nextval('calls') as call, $1::text as text,
+        pg_backend_pid() as pid, (select count(*) from pg_prepared_statements) as prepared`);
+      const sessions = new Set();
+      for (let call = 1; call <= 6; call++) {
+        const [row] = await connections.execute<{ pid: number }>(statement, ["'$1\\"], 5_000);
+        expect(row).toMatchObject({ call: `${call}`, text: "'$1\\", prepared: "1" });
+        sessions.add(row?.pid);
+      }
+      expect(sessions.size).toBeGreaterThan(1);
+    });
+
+    test("a prepared statement is planned once, with an index even for a tiny table", async () => {
+      const connections = connect(server.url);
+      await server.sql(
+        "create table tiny (key int primary key); insert into tiny values (1); analyze tiny",
+      );
+      const statement = new Prepared(`select pg_stat_get_xact_numscans('tiny'::regclass) as scans,
+        (select custom_plans from pg_prepared_statements) as plans from tiny where key = $1`);
+      for (let call = 0; call < 2; call++)
+        expect(await connections.execute(statement, [1], 5_000)).toEqual([
+          { scans: "0", plans: "0" },
+        ]);
+      expect(await ask(connections, "show enable_seqscan")).toBe("on");
     });
 
     test("a Unix socket works without it", async () => {

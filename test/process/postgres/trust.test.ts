@@ -61,6 +61,14 @@ describe.skipIf(isMissing("postgres"))("on PostgreSQL", () => {
     expect(await next.take()).toEqual([3]);
   });
 
+  test("a running leader stops writing when its items may be hidden", async ({ scene }) => {
+    const { server } = await start(scene, "later");
+    await main.sql(`alter table later.items enable row level security;
+      create policy a on later.items using (made < 1000)`);
+    await expect(server.client.getSeq("invoices", 1, { deadlineMs: 500 })).rejects.toThrow();
+    await until("it reports it", () => server.problem?.match(/may hide rows/) ?? undefined);
+  });
+
   test("a head that is hidden from a running leader is not a rollback", async ({ scene }) => {
     const { server } = await start(scene, "headless");
     await main.sql("alter table headless.head enable row level security");

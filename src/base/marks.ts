@@ -57,6 +57,7 @@ export const MARKS = {
   "sync-same-ballot-extend": "a second sync under one ballot brings more entries (A2)",
   "sync-base-mismatch": "a sync starts at a slot where the follower has a different entry (A2)",
   "sync-reject-stale": "a sync contradicts decided entries, so its leader has been deposed (A2)",
+  "accept-deferred": "entries for a peer outside the fastest quorum wait for the next tick (A7)",
   "accept-gap-nack": "an accept arrives before the entries that it follows (A4)",
   "accept-dup-prefix": "an accept starts with entries that the follower already has (A4)",
   "accept-vs-facts": "an accept contradicts decided entries, so its leader has been deposed (A4)",

@@ -238,4 +238,4 @@ export class EntryLog {
 const KEPT = 7 / 8;
 
 /** The measured heap overhead per entry, in bytes: an object, two views, a buffer and a ballot. */
-const ENTRY_BYTES = 512;
+export const ENTRY_BYTES = 512;

@@ -286,6 +286,7 @@ function dispatch(replica: ReplicaState, { from, storageId, boot, message }: Mes
     case "fetch-request":
       return onFetch(replica, from, message);
     case "read-request":
+      onPeerWaiting(replica, from);
       return onReadRequest(replica, from, message);
     case "read-reply":
       return onReadReply(replica, from, message);

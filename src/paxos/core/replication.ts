@@ -5,12 +5,16 @@
 import { maxSlot, minSlot, type NodeId, type Slot, slot } from "../../base/ids.ts";
 import { mark } from "../../base/marks.ts";
 import { logState } from "./durable-replies.ts";
+import { ENTRY_BYTES } from "./log.ts";
 import { compareBallots, sameBallot } from "./model/ballot.ts";
 import type { Entry } from "./model/entry.ts";
 import type { LogState } from "./model/messages.ts";
 import type { Candidate, Leader, Peer } from "./role-state.ts";
 import { becomeFollower } from "./roles.ts";
 import type { ReplicaState } from "./state.ts";
+
+/** Larger batches save nothing more, so they are sent without waiting for the tick (A7). */
+const DEFERRED_MAX = { entries: 64, bytes: 256 * 1024 };
 
 export function newPeer(id: NodeId, tick: number): Peer {
   return {
@@ -29,6 +33,7 @@ export function newPeer(id: NodeId, tick: number): Peer {
     sentDecided: slot(0),
     decideFrom: Number.POSITIVE_INFINITY,
     waitsUntil: 0,
+    batchesUntil: 0,
     suspect: false,
     readAck: 0,
     readLateAt: 0,
@@ -124,6 +129,10 @@ function syncBase({ log }: ReplicaState, role: Leader, info: LogState): Slot {
 export function replicate(replica: ReplicaState, role: Leader): void {
   for (const peer of role.peers.values()) {
     if (peer.state !== "streaming" || peer.blocked) continue;
+    if (canDefer(replica, role, peer)) {
+      mark("accept-deferred");
+      continue;
+    }
     sendEntries(replica, role, peer);
     if (peer.sentDecided >= replica.decidedThrough) peer.decideFrom = Number.POSITIVE_INFINITY;
     else if (replica.now < peer.waitsUntil && peer.match >= replica.decidedThrough)
@@ -142,10 +151,38 @@ export function replicate(replica: ReplicaState, role: Leader): void {
   }
 }
 
-/** D3. Announces decisions to this peer without delay, for the next `heartbeatTicks`. */
+/** A7, D3. Sends entries and decisions to this peer without delay, for the next `heartbeatTicks`. */
 export function onPeerWaiting({ role, now, options }: ReplicaState, id: NodeId): void {
   const peer = role.type === "leader" ? role.peers.get(id) : undefined;
   if (peer !== undefined) peer.waitsUntil = now + options.heartbeatTicks;
+}
+
+/**
+ * A7. A peer that the quorum does not need gets one accept per tick, which saves both nodes a
+ * message and the peer a flush for every entry. If a preferred voter stalls, another one overtakes
+ * it after the next tick, and is preferred from then on.
+ */
+function canDefer(replica: ReplicaState, role: Leader, peer: Peer): boolean {
+  const { now, log, options, voters, quorum } = replica;
+  const unsent = log.last - peer.next + 1;
+  if (now >= peer.batchesUntil || unsent <= 0 || unsent > DEFERRED_MAX.entries) return false;
+  if (now < peer.waitsUntil || now >= peer.decideFrom || role.transfer !== undefined) return false;
+  // Deferred entries must not be evicted from the cache.
+  const bytesMax = Math.min(DEFERRED_MAX.bytes, options.cacheBytes / 2 - unsent * ENTRY_BYTES);
+  if (log.bytesBetween(slot(peer.next - 1), log.last) > bytesMax) return false;
+  let preferred = 0;
+  for (const id of voters) {
+    const other = role.peers.get(id);
+    if (id === replica.node || (other !== undefined && isPreferred(other, peer, now))) preferred++;
+  }
+  return preferred >= quorum;
+}
+
+/** A peer whose callers are waiting wins a tie, because it gets every entry immediately anyway. */
+function isPreferred(voter: Peer, to: Peer, now: number): boolean {
+  if (voter.state !== "streaming" || voter.blocked || voter.suspect) return false;
+  if (voter.match !== to.match) return voter.match > to.match;
+  return now < voter.waitsUntil || voter.id < to.id;
 }
 
 function sendEntries(replica: ReplicaState, role: Leader, peer: Peer): void {
@@ -160,6 +197,7 @@ function sendEntries(replica: ReplicaState, role: Leader, peer: Peer): void {
     }
     const entries = log.slice(base, log.last, options.maxAcceptBytes);
     noteSent(peer, entries, replica.now);
+    if (options.decideTicks > 0) peer.batchesUntil = replica.now + 1;
     peer.sentDecided = replica.decidedThrough;
     replica.send(peer.id, {
       type: "accept",

@@ -155,6 +155,8 @@ export interface Peer {
   decideFrom: number;
   /** Before this tick, callers on the peer are assumed to wait for decisions (rule D3). */
   waitsUntil: number;
+  /** Before this tick, entries are deferred unless the quorum needs this peer (rule A7). */
+  batchesUntil: number;
   /**
    * Whether the peer's disk has lost acknowledged entries. If so, it is not counted under this
    * ballot (rule I3).

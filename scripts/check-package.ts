@@ -49,7 +49,7 @@ const folder = mkdtempSync(join(tmpdir(), "tsoracle-package-"));
 try {
   const { tarball, files } = pack(folder);
   expectNone(
-    files.filter((file) => file.startsWith("dist/") && !existsSync(join(root, sourceOf(file)))),
+    files.filter((file) => /^dist\/.*\.ts$/.test(file) && !existsSync(join(root, sourceOf(file)))),
     "has no source: remove dist/ and build again",
   );
   expectNone(
@@ -160,7 +160,7 @@ function subpaths(files: readonly string[]): string[] {
 }
 
 function sourceOf(file: string): string {
-  return file.replace(/^dist\//, "src/").replace(/(?:\.d\.ts|\.js)$/, ".ts");
+  return file.replace(/^dist\//, "src/").replace(/\.d\.ts$/, ".ts");
 }
 
 function expectNone(files: readonly string[], problem: string): void {

@@ -164,8 +164,8 @@ function simulateSeeds(simulation: string, foundBy: FoundBy, folder: string): st
 
 /** Runs real nodes with these failures at their failpoints, as `npm run failpoints` does. */
 function failNodes(failures: string, folder: string): string {
-  const built = node(folder, "node_modules/typescript/bin/tsc", "-p", "tsconfig.build.json");
-  if (built.stdout.trim() !== "") throw new Error(`the mutant does not compile: ${built.stdout}`);
+  const built = node(folder, "scripts/bundle.js");
+  if (built.stderr.trim() !== "") throw new Error(`the mutant does not compile: ${built.stderr}`);
   const { stdout } = node(
     folder,
     "--import",

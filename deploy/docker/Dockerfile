@@ -3,10 +3,11 @@ FROM node:24-bookworm-slim AS build
 WORKDIR /app
 COPY package.json package-lock.json ./
 RUN npm ci --ignore-scripts --no-audit --no-fund
-COPY tsconfig.json tsconfig.build.json ./
+COPY tsconfig.json ./
+COPY scripts/bundle.js scripts/
 COPY src src
 # pg is optional in the package. As a regular dependency it survives pruning, at its locked version.
-RUN npx tsc -p tsconfig.build.json \
+RUN node scripts/bundle.js \
     && npm pkg set "dependencies.pg=$(node -p 'require("pg/package.json").version')" \
     && npm pkg delete devDependencies.pg peerDependencies.pg peerDependenciesMeta.pg \
     && npm prune --omit=dev --omit=peer --ignore-scripts

@@ -23,15 +23,15 @@ afterAll(() => processes.end());
 
 /** The server's side, TLS, and every package that only they need. */
 const HEAVY = [
-  /^dist\/(server\/(?!rpc\/.*diagnosis)|paxos|monitoring|stores|app|http\/|oracle\/drivers)/,
+  /^src\/(server\/(?!rpc\/.*diagnosis)|paxos|monitoring|stores|app|http\/|oracle\/drivers)/,
   /^node_modules\/(?!commander\/|fastest-levenshtein\/|@bufbuild\/protobuf\/)/,
   /^node:(tls|crypto|http2?)$/,
 ];
-const CLIENT = /^dist\/client\/oracle-client/;
-const PROTOCOL = /^dist\/(gen|http2)\/|@bufbuild/;
-const OTHER_COMMANDS = /^dist\/cli\/(serve|cluster|data|admin|bench|verify)/;
+const CLIENT = /^src\/client\/oracle-client/;
+const PROTOCOL = /^src\/(gen|http2)\/|@bufbuild/;
+const OTHER_COMMANDS = /^src\/cli\/(serve|cluster|data|admin|bench|verify)/;
 
-/** Runs Node, and returns the modules that it compiled, as its coverage report lists them. */
+/** Runs Node, and returns the modules in the files that its coverage report lists. */
 function listModules(args: readonly string[], env: NodeJS.ProcessEnv = {}): readonly string[] {
   const reports = processes.directory();
   const { TSORACLE_NO_METRICS: _, ...inherited } = commandEnvironment();
@@ -42,21 +42,23 @@ function listModules(args: readonly string[], env: NodeJS.ProcessEnv = {}): read
     const report: { result: { url: string }[] } = JSON.parse(
       readFileSync(join(reports, name), "utf8"),
     );
-    return report.result.map(({ url }) =>
-      url.replace(/^.*\/node_modules\//, "node_modules/").replace(ROOT.href, ""),
+    return report.result.flatMap(({ url }) =>
+      url.startsWith(`${ROOT.href}dist/`)
+        ? (readFileSync(new URL(url), "utf8").match(/(?<=^\/\/ )src\/.*/gm) ?? [])
+        : url.replace(/^.*\/node_modules\//, "node_modules/"),
     );
   });
 }
 
 function expectNone(modules: readonly string[], patterns: readonly RegExp[]): void {
-  expect(modules).toContain("dist/base/errors.js");
+  expect(modules).toContain("src/base/errors.ts");
   expect(modules.filter((each) => patterns.some((pattern) => pattern.test(each)))).toEqual([]);
 }
 
 test.each([
-  ["--version", [PROTOCOL, /^dist\/cli\/(client|remote)/]],
+  ["--version", [PROTOCOL, /^src\/cli\/(client|remote)/]],
   ["decode 1", [PROTOCOL]],
-  ["ts", [/^dist\/cli\/(status|options\/tls|remote\/leader-calls)/]],
+  ["ts", [/^src\/cli\/(status|options\/tls|remote\/leader-calls)/]],
   ["seq next invoices", []],
   ["seq list", [CLIENT]],
   ["status", [CLIENT]],
@@ -69,12 +71,12 @@ test.each([
 
 test("a variable of the server does not load the other commands", () => {
   const modules = listModules([COMMAND, "decode", "1"], { TSORACLE_LISTEN: "127.0.0.1:0" });
-  expectNone(modules, [PROTOCOL, /^dist\/cli\/(cluster|data|admin|bench|verify|status)/]);
+  expectNone(modules, [PROTOCOL, /^src\/cli\/(cluster|data|admin|bench|verify|status)/]);
 });
 
 test("the client loads neither the server nor the command", () => {
   const modules = listModules([join(COMMAND, "../../dist/client/index.js")]);
-  expectNone(modules, [...HEAVY, /^dist\/(cli|disk|recovery)\/|commander/]);
+  expectNone(modules, [...HEAVY, /^src\/(cli|disk|recovery)\/|commander/]);
 });
 
 test.each(COMMAND_NAMES)("the entry %s adds the command of that name", async (name) => {

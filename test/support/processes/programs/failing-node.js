@@ -3,8 +3,8 @@
 import { writeSync } from "node:fs";
 import { armFailpoint } from "../../../../dist/base/failpoints.js";
 import { Journal } from "../../../../dist/disk/journal-writer.js";
-import { PaxosNode } from "../../../../dist/paxos/node/node.js";
-import { OracleServer } from "../../../../dist/server/server.js";
+import { PaxosNode } from "../../../../dist/index.js";
+import { OracleServer } from "../../../../dist/server/index.js";
 import { armFailures } from "../../../../dist/testing/failpoints/arm.js";
 
 /** @type {import("../../../../src/testing/failpoints/arm.ts").ArmedFailures | undefined} */

@@ -17,7 +17,7 @@ const take = {
     return () => lockInside(directory);
   },
   driver: async () => {
-    const { fileDriver } = await import("../../../../dist/oracle/drivers/file.js");
+    const { fileDriver } = await import("../../../../dist/index.js");
     return () => fileDriver({ directory, segmentBytes: 4096 });
   },
 };

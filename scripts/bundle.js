@@ -1,0 +1,94 @@
+/**
+ * Bundles `src/` into `dist/`, because Node spends most of a start on finding and reading files.
+ * Every module is in exactly one chunk, with its names and comments, and dependencies stay external.
+ */
+import { readdirSync, readFileSync, rmSync } from "node:fs";
+import { posix, relative, resolve, sep } from "node:path";
+import { build } from "rolldown";
+
+const { exports } = JSON.parse(readFileSync("package.json", "utf8"));
+
+/** These modules keep their paths. */
+const ENTRIES = [
+  ...(JSON.stringify(exports).match(/(?<=\.\/dist\/)[\w/]+(?=\.js")/g) ?? []),
+  "cli/main",
+  // They run as a thread or a process.
+  "paxos/storage/rocksdb/worker",
+  "verify/load-process",
+  // The process tests reach into the real command through them.
+  "base/failpoints",
+  "disk/journal-writer",
+  "disk/lock",
+  "disk/lock-inside",
+  "testing/failpoints/arm",
+];
+
+/**
+ * Each module of the client goes to the first of these chunks whose users import it. Left alone, the
+ * bundler would split the client for each of the command's many lazy imports.
+ */
+const CHUNKS = [
+  { name: "base", usedBy: ["cli/main", "cli/client/timestamp-commands", "cli/serve/serve"] },
+  { name: "protocol", usedBy: ["cli/status/status", "cli/client/sequence-commands"] },
+  { name: "client", usedBy: ["client/oracle-client"] },
+];
+
+/** @param {string} name */
+const toSource = (name) => resolve("src", `${name}.ts`);
+/** @type {Map<string, string>} */
+const chunkOf = new Map();
+
+const { output } = await build({
+  input: Object.fromEntries(ENTRIES.map((name) => [name, toSource(name)])),
+  platform: "node",
+  preserveEntrySignatures: "strict",
+  transform: { target: "node20.19" },
+  external: (id, importer, isResolved) => !isResolved && Boolean(importer) && !id.startsWith("."),
+  plugins: [
+    {
+      name: "assign-chunks",
+      buildEnd() {
+        /** @param {string[]} names */
+        const listImported = (names) => {
+          const reached = new Set(names.map(toSource));
+          for (const id of reached)
+            for (const next of this.getModuleInfo(id)?.importedIds ?? []) reached.add(next);
+          return reached;
+        };
+        for (const { name, usedBy } of CHUNKS.toReversed()) {
+          const used = listImported(usedBy);
+          for (const id of listImported(["client/index"])) if (used.has(id)) chunkOf.set(id, name);
+        }
+      },
+    },
+    {
+      // A module finds other files relative to the path that it has in `src/`.
+      name: "keep-module-urls",
+      transform: {
+        filter: { code: "import.meta.url" },
+        handler: (code, id) =>
+          code.replaceAll(
+            "import.meta.url",
+            `new URL("<dist>/${relative("src", id).replaceAll(sep, "/")}", $&).href`,
+          ),
+      },
+      renderChunk: (code, { fileName }) =>
+        code.replaceAll("<dist>", posix.relative(posix.dirname(fileName), ".") || "."),
+    },
+  ],
+  output: {
+    dir: "dist",
+    chunkFileNames: "chunks/[name].js",
+    keepNames: true,
+    minify: false,
+    minifyInternalExports: false,
+    codeSplitting: {
+      groups: CHUNKS.map(({ name }) => ({ name, test: (id) => chunkOf.get(id) === name })),
+    },
+  },
+});
+
+// Old files are removed last, because a running server may import a chunk at any time.
+const written = new Set(output.map(({ fileName }) => resolve("dist", fileName)));
+for (const file of readdirSync("dist", { recursive: true, encoding: "utf8" }))
+  if (file.endsWith(".js") && !written.has(resolve("dist", file))) rmSync(resolve("dist", file));

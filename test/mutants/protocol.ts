@@ -136,8 +136,8 @@ export const PROTOCOL_MUTANTS: readonly Mutant[] = [
     edits: [
       {
         file: `${CORE}reads.ts`,
-        find: "return echoes[replica.quorum - 1] ?? 0;",
-        replace: "return echoes[Math.max(0, replica.quorum - 2)] ?? 0;",
+        find: "return findReached(echoes, replica.quorum) ?? 0;",
+        replace: "return findReached(echoes, replica.quorum - 1) ?? 0;",
       },
     ],
   },

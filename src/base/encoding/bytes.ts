@@ -1,14 +1,31 @@
 const strictDecoder = new TextDecoder("utf-8", { fatal: true, ignoreBOM: true });
 const encoder = new TextEncoder();
 const SHORT = 64;
+/** Scratch space for each length of ASCII string that is decoded without a TextDecoder. */
+const unitsByLength = Array.from({ length: 41 }, (_, length) => Array.from({ length }, () => 0));
 
 /**
  * Decodes well-formed UTF-8, and returns undefined for anything else. A lenient decoder would map
  * different keys to the same string.
  */
 export function decodeUtf8Strict(bytes: Uint8Array): string | undefined {
+  return decodeUtf8Range(bytes, 0, bytes.length);
+}
+
+/** Creates each string in one step, because a slice or a concatenation retains other strings. */
+export function decodeUtf8Range(bytes: Uint8Array, from: number, to: number): string | undefined {
+  const units = unitsByLength[to - from];
+  if (units !== undefined) {
+    let bits = 0;
+    for (let index = 0; index < units.length; index++) {
+      const unit = bytes[from + index] ?? 0;
+      units[index] = unit;
+      bits |= unit;
+    }
+    if (bits < 0x80) return String.fromCharCode(...units);
+  }
   try {
-    return strictDecoder.decode(bytes);
+    return strictDecoder.decode(bytes.subarray(from, to));
   } catch (error) {
     // A stack overflow says nothing about the bytes. The error may come from another realm.
     if (Object(error).name === "RangeError") throw error;

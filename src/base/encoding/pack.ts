@@ -36,7 +36,7 @@ function write(out: PiecesWriter, value: unknown): void {
   }
   invariant(Array.isArray(value), "a shape writes only lists, integers, bytes, booleans and null");
   writeHead(out, value.length, LIST);
-  for (const item of value) write(out, item);
+  for (let index = 0; index < value.length; index++) write(out, value[index]);
 }
 
 /** `value` must fit in 64 bits, signed or unsigned. */

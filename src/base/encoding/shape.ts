@@ -124,12 +124,10 @@ export const text: Shape<string> = {
 
 /**
  * Bytes, decoded as a copy so that a small value does not keep a large buffer in memory. The copy
- * is never a `Buffer`. A `Uint8Array` from another realm is copied before encoding, because msgpack
- * would treat it as an object.
+ * is never a `Buffer`.
  */
 export const bytes: Shape<Uint8Array> = {
-  write: (value: unknown) =>
-    isBytes(value) ? value : isBytes(value) ? new Uint8Array(value) : fail("bytes", value),
+  write: (value: unknown) => (isBytes(value) ? value : fail("bytes", value)),
   read: (raw) => (isBytes(raw) ? new Uint8Array(raw) : fail("bytes", raw)),
 };
 
@@ -196,16 +194,18 @@ export function list<T>(shape: Shape<T>, max = Number.POSITIVE_INFINITY): Shape<
 export function record<T extends object>(
   fields: { readonly [Name in keyof T]-?: Shape<T[Name]> },
 ): Shape<T> {
-  const shapes = Object.entries(fields) as [keyof T, Shape<T[keyof T]>][];
+  const entries = Object.entries(fields) as [keyof T, Shape<T[keyof T]>][];
+  // Destructuring a pair would allocate an iterator for every field of every value.
+  const shapes = entries.map(([name, shape], index) => ({ name, shape, index }));
   return {
-    write: (value) => shapes.map(([name, shape]) => shape.write(value[name])),
+    write: (value) => shapes.map(({ name, shape }) => shape.write(value[name])),
     read: (raw) => {
       const values = tuple(raw, shapes.length);
       const result: Partial<T> = {};
-      shapes.forEach(([name, shape], index) => {
+      for (const { name, shape, index } of shapes) {
         const value = shape.read(values[index]);
         if (value !== undefined) result[name] = value;
-      });
+      }
       return result as T;
     },
   };
@@ -230,14 +230,16 @@ export function union<T extends object, K extends keyof T & string>(
   );
   return {
     write: (value) => {
-      const [tag, shape] =
+      const found =
         byName[value[discriminator] as string] ?? fail("a known case", value[discriminator]);
-      return [tag, shape.write(value)];
+      return [found[0], found[1].write(value)];
     },
     read: (raw) => {
-      const [tag, fields] = tuple(raw, 2);
-      const found = byTag.get(tag as number) ?? fail("a known tag", tag);
-      return { [discriminator]: found.name, ...found.shape.read(fields) } as unknown as T;
+      const pair = tuple(raw, 2);
+      const found = byTag.get(pair[0] as number) ?? fail("a known tag", pair[0]);
+      const result: Record<string, unknown> = {};
+      result[discriminator] = found.name;
+      return Object.assign(result, found.shape.read(pair[1])) as T;
     },
   };
 }

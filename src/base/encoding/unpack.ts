@@ -3,7 +3,7 @@
  * same bytes. Time and memory are linear in the length of the input.
  */
 import { OracleError } from "../errors.ts";
-import { decodeUtf8Strict } from "./bytes.ts";
+import { decodeUtf8Range } from "./bytes.ts";
 
 /** The maximum number of nested lists, objects, byte arrays and timestamps. */
 export const DEPTH_MAX = 64;
@@ -28,8 +28,6 @@ const PREALLOCATED_MAX = 16;
 // A call may be interrupted anywhere, so scratch space is always filled before it is read, and a
 // cached name is always compared with the input.
 const wide = new DataView(new ArrayBuffer(8));
-/** Scratch space for each length of ASCII string that is decoded without a TextDecoder. */
-const unitsByLength = Array.from({ length: 41 }, (_, length) => Array.from({ length }, () => 0));
 /** Recent short ASCII field names, by hash. Reusing a name saves interning it again. */
 const names = Array.from({ length: 1_024 }, () => "");
 
@@ -161,20 +159,9 @@ class Unpacker {
     return name;
   }
 
-  /** Creates each string in one step, because a slice or a concatenation retains other strings. */
   #readString(length: number): string {
     const from = this.#skip(length);
-    const units = unitsByLength[length];
-    if (units !== undefined) {
-      let bits = 0;
-      for (let index = 0; index < length; index++) {
-        const unit = this.#bytes[from + index] ?? 0;
-        units[index] = unit;
-        bits |= unit;
-      }
-      if (bits < 0x80) return String.fromCharCode(...units);
-    }
-    return decodeUtf8Strict(this.#bytes.subarray(from, this.#at)) ?? this.#fail("invalid UTF-8");
+    return decodeUtf8Range(this.#bytes, from, this.#at) ?? this.#fail("invalid UTF-8");
   }
 
   #readBytes(length: number): Uint8Array {

@@ -18,6 +18,7 @@ import type {
   SyncRequestMessage,
 } from "./model/messages.ts";
 import { appendOwn, appendStart } from "./own-entries.ts";
+import { findReached } from "./quorum.ts";
 import { newReads } from "./reads.ts";
 import { askForPromise, newPeer, noteAcknowledged, resendAfter, syncPeer } from "./replication.ts";
 import type { Candidate, Leader, Peer } from "./role-state.ts";
@@ -188,8 +189,7 @@ function quorumMatch(replica: ReplicaState, role: Leader): Slot {
       peer !== undefined && peer.state === "streaming" && !peer.suspect ? peer.match : slot(0),
     );
   }
-  matches.sort((a, b) => b - a);
-  return matches[replica.quorum - 1] ?? slot(0);
+  return findReached(matches, replica.quorum) ?? slot(0);
 }
 
 /** The last slot of this leader's log on its own disk. */

@@ -13,6 +13,7 @@ import type {
   ReadReplyMessage,
   ReadRequestMessage,
 } from "./model/messages.ts";
+import { findReached } from "./quorum.ts";
 import type { Leader, LeaderReads, ReadTicket } from "./role-state.ts";
 import type { ReplicaState } from "./state.ts";
 
@@ -179,8 +180,7 @@ function quorumEcho(replica: ReplicaState, role: Leader): number {
   const echoes = replica.voters.map((id) =>
     id === replica.node ? role.reads.seq : (role.peers.get(id)?.readAck ?? 0),
   );
-  echoes.sort((a, b) => b - a);
-  return echoes[replica.quorum - 1] ?? 0;
+  return findReached(echoes, replica.quorum) ?? 0;
 }
 
 function succeed(replica: ReplicaState, role: Leader, ticket: ReadTicket, through: Slot): void {

@@ -7,6 +7,7 @@ import { OracleError } from "../base/errors.ts";
 import { invariant } from "../base/invariant.ts";
 import type { CallLimits } from "../client/limits.ts";
 import type { PeerTimers } from "../timers.ts";
+import type { CommandMeter } from "./command-meter.ts";
 import type { DefinedMachine } from "./machine.ts";
 import type { Offer } from "./messages.ts";
 import { CALLS_IN_FLIGHT_MAX, type Call, type SessionId } from "./rules/entries.ts";
@@ -26,7 +27,8 @@ export interface CallsParts {
 
 interface Waiting extends Call {
   readonly deadlineMs: number;
-  readonly endsAt: number;
+  readonly beganAt: number;
+  readonly meter: CommandMeter;
   readonly resolve: (value: unknown) => void;
   readonly reject: (reason: unknown) => void;
   forgetSignal: (() => void) | undefined;
@@ -67,22 +69,39 @@ export class Calls {
     return this.#waiting.size;
   }
 
-  /** The serial is assigned before this returns, so calls take effect in call order. */
-  call(command: string, input: Uint8Array, { deadlineMs, signal }: CallLimits): Promise<unknown> {
+  /**
+   * The serial is assigned before this returns, so calls take effect in call order.
+   * @throws OracleError TSO_OVERLOADED
+   */
+  call(
+    command: string,
+    input: Uint8Array,
+    { deadlineMs, signal }: CallLimits,
+    meter: CommandMeter,
+  ): Promise<unknown> {
+    if (this.size === WAITING_MAX.calls || this.#waitingBytes + input.length > WAITING_MAX.bytes)
+      throw new OracleError(
+        "TSO_OVERLOADED",
+        `${this.size} calls with ${this.#waitingBytes} bytes are waiting for machine ${this.#parts.machine.name}; the limits are ${WAITING_MAX.calls} and ${WAITING_MAX.bytes}`,
+      );
     return new Promise((resolve, reject) => {
-      if (this.size === WAITING_MAX.calls || this.#waitingBytes + input.length > WAITING_MAX.bytes)
-        throw new OracleError(
-          "TSO_OVERLOADED",
-          `${this.size} calls with ${this.#waitingBytes} bytes are waiting for machine ${this.#parts.machine.name}; the limits are ${WAITING_MAX.calls} and ${WAITING_MAX.bytes}`,
-        );
       const now = this.#parts.timers.now();
       if (this.size === 0) this.#noteProgress(now);
       const serial = ++this.#lastSerial;
-      const endsAt = now + deadlineMs;
       const forgetSignal =
         signal &&
         this.#aborts.on(signal, () => this.#abandon(call, signal.reason, "it was aborted"));
-      const call = { serial, command, input, deadlineMs, endsAt, resolve, reject, forgetSignal };
+      const call = {
+        serial,
+        command,
+        input,
+        deadlineMs,
+        beganAt: now,
+        meter,
+        resolve,
+        reject,
+        forgetSignal,
+      };
       this.#waiting.set(serial, call);
       this.#waitingBytes += input.length;
       this.#schedule();
@@ -102,6 +121,7 @@ export class Calls {
           `this is start ${own.boot} of this data directory, but the log has calls from another start ${session.id.boot}. The directory is a copy or was rolled back: replace this node with an empty one`,
         ),
       );
+    const now = timers.now();
     for (const call of this.#waiting.values()) {
       if (call.serial > session.applied) break;
       const result = session.results.get(call.serial);
@@ -111,9 +131,11 @@ export class Calls {
       }
       invariant(result !== undefined, "an awaited call is never skipped, and its result is kept");
       this.#remove(call);
-      this.#noteProgress(timers.now());
-      if (result.type === "returned") call.resolve(decodeValue(result.value));
-      else call.reject(toError(call, result));
+      this.#noteProgress(now);
+      if (result.type === "returned") {
+        call.meter.countCall(now - call.beganAt);
+        call.resolve(decodeValue(result.value));
+      } else this.#reject(call, toError(call, result));
     }
   }
 
@@ -196,7 +218,7 @@ export class Calls {
   #tick(): void {
     const now = this.#parts.timers.now();
     for (const call of this.#waiting.values()) {
-      if (call.endsAt > now) continue;
+      if (call.beganAt + call.deadlineMs > now) continue;
       const why = `it was not applied on this node within ${call.deadlineMs} ms`;
       const error = new OracleError(
         "TSO_DEADLINE",
@@ -218,13 +240,19 @@ export class Calls {
   /** @param unsent the error if no copy of the call has left this process */
   #abandon(call: Waiting, unsent: unknown, why: string): void {
     this.#remove(call);
-    call.reject(
+    this.#reject(
+      call,
       call.serial > this.#everSent
         ? unsent
         : new OracleError("TSO_OUTCOME_UNKNOWN", `${call.command} may take effect: ${why}`, {
             cause: unsent,
           }),
     );
+  }
+
+  #reject(call: Waiting, error: unknown): void {
+    call.meter.countFailure(this.#parts.timers.now() - call.beganAt, error);
+    call.reject(error);
   }
 
   #remove(call: Waiting): void {

@@ -88,7 +88,7 @@ export class HostedMachine {
     this.machine = machine;
     this.#parts = parts;
     this.meters = Object.keys(machine.definition.commands).map(
-      (command) => new CommandMeter(name, command, parts.timers),
+      (command) => new CommandMeter(name, command),
     );
     const supervisor = new Supervisor(name, parts);
     const failures = new Failures(machine, { ...parts, supervisor });
@@ -132,14 +132,15 @@ export class HostedMachine {
 
   /** @throws OracleError TSO_INVALID_ARGUMENT, or TSO_NOT_ACTIVE if a member lacks the machine */
   call(
-    command: string,
+    meter: CommandMeter,
     input: unknown,
     limits: CallLimits,
     requires: string | readonly string[] = [],
   ): Promise<unknown> {
     const { name, definition, state } = this.machine;
+    const { command } = meter;
     const bytes = encodeInput(definition, command, input);
-    const features = [requires].flat();
+    const features = Array.isArray(requires) ? requires : [requires];
     if (!features.every((each) => definition.features.includes(each)))
       throw new OracleError(
         "TSO_INVALID_ARGUMENT",
@@ -152,7 +153,8 @@ export class HostedMachine {
         "TSO_NOT_ACTIVE",
         `machine ${name} is not active: ${formatWaiting(lacking)}`,
       );
-    return this.calls.call([command, ...features].join(FEATURE_MARK), bytes, limits);
+    const called = features.length === 0 ? command : [command, ...features].join(FEATURE_MARK);
+    return this.calls.call(called, bytes, limits, meter);
   }
 
   runUpkeep(): void {

@@ -354,11 +354,15 @@ export class AppNode<M extends Machines = Machines> implements AsyncDisposable {
     const commands = Object.keys(definition.commands);
     const calls = hosted.meters.map((meter) => [
       meter.command,
-      (input: unknown, options?: CommandOptions) =>
-        meter.measure(() => {
+      (input: unknown, options?: CommandOptions) => {
+        try {
           const limits = this.#limitsOf(meter.command, options, COMMAND_OPTIONS);
-          return hosted.call(meter.command, input, limits, options?.requires);
-        }),
+          return hosted.call(meter, input, limits, options?.requires);
+        } catch (error) {
+          meter.countFailure(0, error);
+          return Promise.reject(error);
+        }
+      },
     ]);
     const rejectUnknown = (command: string) => async () => {
       const detail = `machine ${name} has no command ${command}. It has ${commands.join(", ")}`;

@@ -104,6 +104,20 @@ export const APP_MUTANTS: readonly Mutant[] = [
     "this.#base.get(name) ?? new Rows()",
   ),
   mutant(
+    "private forks: later commands see the writes of a failed one",
+    EFFECTS,
+    "rules/fork.ts",
+    "!recorder.isEmpty",
+    "false",
+  ),
+  mutant(
+    "private forks: a failed command hides the writes of earlier ones",
+    EFFECTS,
+    "rules/fork.ts",
+    "this.#written.push(writes);",
+    "",
+  ),
+  mutant(
     "exactly once: a repeated call runs again",
     EFFECTS,
     "rules/sessions.ts",

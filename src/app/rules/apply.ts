@@ -53,7 +53,10 @@ export function applyCatalog(state: MachineState, next: Catalog): void {
   else trimFeed(openRows(state, FEED_TABLE), next.feed.retentionBytes);
 }
 
-function applyWrites(state: MachineState, writes: Uint8Array): void {
+export function applyWrites(
+  state: Pick<MachineState, "tables" | "catalog">,
+  writes: Uint8Array,
+): void {
   const open = (table: string) => openRows(state, table);
   for (const write of decodeWrites(writes)) writeIndexed(open, state.catalog.indexes, write);
 }

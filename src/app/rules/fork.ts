@@ -1,12 +1,13 @@
 /** Runs calls on a disposable copy of the state, and collects their effects as a round. */
 import { OracleDraft, type OracleState } from "../../oracle/rules/state.ts";
 import { timestamp } from "../../oracle/rules/timestamp.ts";
+import { applyWrites } from "./apply.ts";
 import type { Definition } from "./definition.ts";
 import type { Batch, Call } from "./entries.ts";
 import { commandOf, listNeeded } from "./features.ts";
 import { measureGrowth, type Quota, SEQUENCE_BYTES } from "./quota.ts";
 import type { BatchEffects, CallEffects, Round } from "./round.ts";
-import type { Rows } from "./rows.ts";
+import { cloneTables, type Rows } from "./rows.ts";
 import { admitBatch, admitCall, type Failure, type Session, sizeOfResult } from "./sessions.ts";
 import type { MachineState } from "./state.ts";
 import { createInactive, runCommand, type Thrown, toFailure } from "./transaction.ts";
@@ -36,7 +37,12 @@ const ROUND_BYTES = 384 * 1024;
 /** It reads the live state without changing it, so it must be used within one synchronous step. */
 export class Fork {
   readonly #parts: ForkParts;
-  readonly #tables: Map<string, Rows>;
+  /** The tables as of the start or the last rollback. They are never written. */
+  #tables: Map<string, Rows>;
+  /** The commands share these clones, because cloning for each would copy a path of the tree. */
+  readonly #changed = new Map<string, Rows>();
+  /** The writes of the successful commands in `#changed`. */
+  #written: Uint8Array[] = [];
   readonly #sessions: Map<string, Session>;
   readonly #oracle: OracleDraft;
   readonly #keys = new Set<string>();
@@ -103,32 +109,44 @@ export class Fork {
     const stopped = enter(call);
     if (stopped !== undefined) return skip(toFailure(command, stopped.error));
 
+    const grown = measureGrowth(this.#tables, this.#changed);
     const recorder = new WriteSet(findWriteLimit);
     const context = {
       definition,
       tables: this.#tables,
+      changed: this.#changed,
       oracle: this.#oracle,
       recorder,
       nowMs,
       indexes: state.catalog.indexes,
     };
-    const { result, isRepeatable, isEarly, numbers, sequences, tables } = runCommand(
-      context,
-      call,
-      stamp,
-    );
+    const { result, isRepeatable, isEarly, numbers, sequences } = runCommand(context, call, stamp);
+    if (result.type === "failed" && !recorder.isEmpty) this.#rollBack();
     if (isEarly) return undefined;
     for (const { key } of sequences) this.#keys.add(key);
     let writes = NO_WRITES;
     if (result.type === "returned") {
       const created = sequences.filter(({ key }) => this.#oracle.sequence(key) === undefined);
-      const full = quota(measureGrowth(this.#tables, tables) + created.length * SEQUENCE_BYTES);
-      if (full !== undefined) return skip(toFailure(command, full));
+      const growth = measureGrowth(this.#tables, this.#changed) - grown;
+      const full = quota(growth + created.length * SEQUENCE_BYTES);
+      if (full !== undefined) {
+        this.#rollBack();
+        return skip(toFailure(command, full));
+      }
       writes = recorder.encode();
-      for (const [table, rows] of tables) this.#tables.set(table, rows);
+      this.#written.push(writes);
       for (const change of sequences) this.#oracle.change(change);
     }
     this.#bytes += writes.length + sizeOfResult(result);
     return { serial, command, timestamp: stamp, nowMs, result, isRepeatable, numbers, writes };
+  }
+
+  /** Rebuilds the tables without the last command. Each write is repeated at most once. */
+  #rollBack(): void {
+    this.#tables = cloneTables(this.#tables);
+    const state = { tables: this.#tables, catalog: this.#parts.state.catalog };
+    for (const writes of this.#written) applyWrites(state, writes);
+    this.#changed.clear();
+    this.#written = [];
   }
 }

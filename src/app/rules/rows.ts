@@ -12,8 +12,7 @@ interface Tree {
   readonly size: number;
   get(key: Position): string | undefined;
   getPairOrNextLower(key: Position): Pair | undefined;
-  /** Returns whether the key is new. */
-  set(key: Position, row: string, overwrite?: boolean): boolean;
+  set(key: Position, row: string): unknown;
   delete(key: Position): unknown;
   entries(lowest?: Position): Iterable<Pair>;
   entriesReversed(highest: Position | undefined, _: undefined, skipHighest: true): Iterable<Pair>;
@@ -58,17 +57,18 @@ export class Rows {
 
   /** Stores a row, or deletes it if `row` is undefined. Returns the row that it replaces. */
   set(key: Position, row: string | undefined): string | undefined {
-    const isAdded = row !== undefined && this.#tree.set(key, row, false);
-    if (row !== undefined) this.#bytes += sizeOfPair(key, row);
-    this.#rowBytes += row?.length ?? 0;
-    // The stored key can have another size, because 1 and 1n are equal.
-    const before = isAdded ? undefined : this.#tree.getPairOrNextLower(key);
-    if (before === undefined || compareKeys(before[0], key) !== 0) return undefined;
-    this.#bytes -= sizeOfPair(...before);
-    this.#rowBytes -= before[1].length;
-    if (row === undefined) this.#tree.delete(key);
-    else this.#tree.set(key, row);
-    return before[1];
+    const before = this.#tree.get(key);
+    if (before !== undefined) {
+      // The stored key can have another size, because 1 and 1n are equal.
+      const stored = typeof key === "string" ? key : this.#tree.getPairOrNextLower(key)?.[0];
+      this.#bytes -= sizeOfPair(stored ?? key, before);
+    }
+    this.#rowBytes += (row?.length ?? 0) - (before?.length ?? 0);
+    if (row !== undefined) {
+      this.#bytes += sizeOfPair(key, row);
+      this.#tree.set(key, row);
+    } else if (before !== undefined) this.#tree.delete(key);
+    return before;
   }
 
   entries(from?: Position): Iterable<Pair> {

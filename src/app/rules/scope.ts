@@ -18,12 +18,12 @@ export const NEEDS_EFFECTS =
 const NO_ROWS = new Rows();
 
 /**
- * Writes go to clones, so a failed command needs no undo. An undo could not repair a tree after a
+ * Writes go to clones, which a failed command discards. An undo could not repair a tree after a
  * stack overflow or a timeout in the middle of an operation.
  */
 export class Scope {
   /** The clones of the tables that were written. */
-  readonly changed = new Map<string, Rows>();
+  readonly changed: Map<string, Rows>;
   readonly #base: RowsByTable;
   readonly #recorder: Recorder | undefined;
   readonly #indexes: readonly StoredIndex[] | undefined;
@@ -33,8 +33,15 @@ export class Scope {
   /**
    * @param recorder undefined makes the scope read-only
    * @param indexes undefined while the log has inputs
+   * @param changed the clones of earlier scopes, to which this one writes too
    */
-  constructor(base: RowsByTable, recorder?: Recorder, indexes?: readonly StoredIndex[]) {
+  constructor(
+    base: RowsByTable,
+    recorder?: Recorder,
+    indexes?: readonly StoredIndex[],
+    changed = new Map<string, Rows>(),
+  ) {
+    this.changed = changed;
     this.#indexes = indexes;
     this.#base = base;
     this.#recorder = recorder;

@@ -5,9 +5,9 @@ import { IndexView } from "./index-view.ts";
 import { decodeRow } from "./indexes.ts";
 import { type Key, type KeyPart, toKey } from "./keys.ts";
 import { resolveRange, scanRows } from "./ranges.ts";
-import { type Rows, toStoredRow } from "./rows.ts";
+import type { Rows } from "./rows.ts";
 import type { Scope } from "./scope.ts";
-import { encodeValue } from "./values.ts";
+import { encodeStored } from "./values.ts";
 
 /** Selects the rows of a scan. A row must satisfy all conditions that are given. */
 export interface Range<K extends Key> {
@@ -77,8 +77,8 @@ export class TableView implements Table<Key, unknown> {
   }
 
   set(key: Key, row: unknown): void {
-    const bytes = encodeValue(`a row of table ${this.#name}`, row);
-    this.#scope.write(this.#name, toKey(this.#name, key), toStoredRow(bytes));
+    const stored = encodeStored(`a row of table ${this.#name}`, row);
+    this.#scope.write(this.#name, toKey(this.#name, key), stored);
   }
 
   delete(key: Key): boolean {

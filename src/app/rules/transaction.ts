@@ -10,7 +10,7 @@ import type { Definition, Tables, Transaction } from "./definition.ts";
 import type { Call } from "./entries.ts";
 import { commandOf } from "./features.ts";
 import { type Allocated, Numbers, type SequenceChange } from "./numbers.ts";
-import type { RowsByTable } from "./rows.ts";
+import type { Rows, RowsByTable } from "./rows.ts";
 import { type Recorder, Scope } from "./scope.ts";
 import { type CallResult, FAILURE_CODES, type Failure } from "./sessions.ts";
 import { TableView } from "./table.ts";
@@ -23,6 +23,8 @@ export interface CommandContext {
   readonly recorder: Recorder;
   readonly nowMs: number;
   readonly indexes?: readonly StoredIndex[];
+  /** Clones of some of `tables`, which the command changes in place even if it fails. */
+  readonly changed?: Map<string, Rows>;
 }
 
 /** The caller adopts `tables` and `sequences` only if the command has returned. */
@@ -49,14 +51,14 @@ export const causes = new WeakMap<CallResult, unknown>();
 const DETAIL_LENGTH_MAX = 1_000;
 
 export function runCommand(
-  { definition, tables, oracle, recorder, nowMs, indexes }: CommandContext,
+  { definition, tables, oracle, recorder, nowMs, indexes, changed }: CommandContext,
   { command: called, input }: Call,
   timestamp: Timestamp,
 ): Execution {
   const command = commandOf(called);
   const run = definition.commands[command];
   invariant(run !== undefined, "only a defined command is run");
-  const scope = new Scope(tables, recorder, indexes);
+  const scope = new Scope(tables, recorder, indexes, changed);
   const numbers = new Numbers(oracle, scope, recorder);
   const tx: Transaction = {
     timestamp,
@@ -149,7 +151,7 @@ function openTables(definition: Definition, scope: Scope): Tables {
 
 /** @throws OracleError TSO_INVALID_ARGUMENT if `returned` is a promise */
 export function checkSynchronous(what: string, returned: unknown): void {
-  if (!types.isPromise(returned)) return;
+  if (typeof returned !== "object" || !types.isPromise(returned)) return;
   // It rejects as soon as it uses a table, which must not end the process.
   returned.catch(() => undefined);
   throw new OracleError(

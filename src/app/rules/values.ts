@@ -47,11 +47,20 @@ let idle: Encoder | undefined;
  * @throws OracleError TSO_INVALID_ARGUMENT with the path of the unsupported part, or the size limit
  */
 export function encodeValue(what: string, value: unknown): Buffer {
+  return runEncoder(what, value).toBytes();
+}
+
+/** Like `encodeValue`, but returns the Latin-1 string that a table stores. */
+export function encodeStored(what: string, value: unknown): string {
+  return runEncoder(what, value).toStored();
+}
+
+function runEncoder(what: string, value: unknown): Encoder {
   const encoder = idle ?? new Encoder();
   idle = undefined;
-  const bytes = encoder.encode(what, value);
+  encoder.encode(what, value);
   idle = encoder;
-  return bytes;
+  return encoder;
 }
 
 /**
@@ -77,13 +86,20 @@ class Encoder implements IntegerWriter {
   #from = 0;
   #at = 0;
 
-  encode(what: string, value: unknown): Buffer {
+  encode(what: string, value: unknown): void {
     this.#what = what;
     this.#bytesMin = 0;
     this.#from = this.#at;
     this.#write(value);
     if (this.#size > VALUE_BYTES_MAX) throw tooLarge(what, `${this.#size} bytes`);
+  }
+
+  toBytes(): Buffer {
     return this.#slab.subarray(this.#from, this.#at);
+  }
+
+  toStored(): string {
+    return this.#slab.toString("latin1", this.#from, this.#at);
   }
 
   uint8(value: number): void {

@@ -5,9 +5,9 @@
  */
 import { OracleError } from "../../base/errors.ts";
 import { decodeKey, type Key } from "./keys.ts";
-import { sizeOfRow, toStoredRow } from "./rows.ts";
+import { sizeOfRow } from "./rows.ts";
 import type { Recorder } from "./scope.ts";
-import { encodeValue } from "./values.ts";
+import { encodeStored } from "./values.ts";
 
 export interface Write {
   readonly table: string;
@@ -37,11 +37,15 @@ export class WriteSet implements Recorder {
     this.#findLimit = findLimit;
   }
 
+  get isEmpty(): boolean {
+    return this.#count === 0;
+  }
+
   /** @throws OracleError TSO_LIMIT_REACHED */
   write(table: string, key: Key, row = "", indexes = 0): void {
     const rows = this.#tables.get(table) ?? new Map<string, string>();
     this.#tables.set(table, rows);
-    const encoded = toStoredRow(encodeValue("a key", key));
+    const encoded = encodeStored("a key", key);
     const before = rows.get(encoded);
     // 1 and 1n are one key with two encodings, so the latest write must come last.
     if (before !== undefined) rows.delete(encoded);

@@ -32,7 +32,7 @@ const CORE = {
   ...{ checkQuorumTicks: 1_000, readTicks: 1_000 },
   // Snapshots are frequent and few messages are kept for an isolated node, so it needs a snapshot
   // when it rejoins.
-  ...{ snapshotEntries: 40, maxInflightMessages: 4 },
+  ...{ snapshotEntries: 40, maxInflightMessages: 4, maxAcceptBytes: 512 },
 };
 
 export function paxosLogs({

@@ -10,7 +10,6 @@ import {
   type LogStatus,
   logMessage,
 } from "../../../src/server/shared/log-status.ts";
-import { realTimers } from "../../../src/timers.ts";
 import { logStatus, processReadings, serverReadings } from "../../support/readings.ts";
 
 const LEDGER: LogMachineStatus = {
@@ -90,19 +89,16 @@ test.each([[undefined], [["oracle"]], [["custom-oracle"]]])(
   },
 );
 
-test("the page's figures of a command cover the last minute", async () => {
-  let now = 0;
-  const meter = new CommandMeter("ledger", "issue", { ...realTimers, now: () => now });
+test("the page's figures of a command cover the last minute", () => {
+  const meter = new CommandMeter("ledger", "issue");
   const memory = { stateBytes: 0, warningBytes: 1, maxStateBytes: 2 };
   const application = { isReady: true, memory, memoryProblem: undefined, commands: [meter] };
   const server = serverReadings({ log: logStatus({ application }) });
   const history = new History();
   for (let second = 0; second <= 120; second += 2) {
-    const call = async () => {
-      now += second < 60 ? 1_000 : 10;
-      if (second % 20 === 0) throw new Error("aborted");
-    };
-    await Promise.allSettled([meter.measure(call)]);
+    const ms = second < 60 ? 1_000 : 10;
+    if (second % 20 === 0) meter.countFailure(ms, new Error("aborted"));
+    else meter.countCall(ms);
     history.record({ server, process: processReadings() }, 1_000 * second);
   }
   expect(history.commands).toEqual([

@@ -146,7 +146,9 @@ describe.each([100_000, 7])("with a snapshot after %s entries", (snapshotEntries
       world.crash(id);
       const state = await stateOn(world.disk(id));
       expect(state.through).toBeGreaterThan(8);
-      expect(contentsOf(state)).toEqual(contents.get(state.through));
+      // The machine does not see the entry with which a leader starts.
+      const last = [...contents].findLast(([slot]) => slot <= state.through);
+      expect(contentsOf(state)).toEqual(last?.[1]);
       await start(id, snapshotEntries);
     }
   });

@@ -360,7 +360,8 @@ const VIOLATIONS: Readonly<Record<string, Violation>> = {
   },
   "a restarted node skips the first entries": {
     test: "keeps every applied entry through a loss of power",
-    says: /as applied 1 times, but it was applied 0 times/,
+    // If a node restarts from a later snapshot than another, they skip different entries.
+    says: /as applied 1 times, but it was applied 0 times|must apply the same entries/,
     machineOf: (() => {
       let starts = 0;
       return (machine: StateMachine) => {

@@ -6,10 +6,10 @@
 import { applyArchive } from "../src/app/archive/replay.ts";
 import { encodeRecord, formatSegmentName } from "../src/app/archive/segments.ts";
 import { toChange } from "../src/app/changes.ts";
-import { applyCatalog } from "../src/app/rules/apply.ts";
-import { advanceCursor, itemCodec } from "../src/app/rules/feed.ts";
-import { roundCodec } from "../src/app/rules/round.ts";
-import { createState, encodeState, restoreChunk } from "../src/app/rules/state.ts";
+import { applyCatalog } from "../src/machine/apply.ts";
+import { advanceCursor, itemCodec } from "../src/machine/feed.ts";
+import { roundCodec } from "../src/machine/round.ts";
+import { createState, encodeState, restoreChunk } from "../src/machine/state.ts";
 import { OracleError } from "../src/base/errors.ts";
 import { OracleTables } from "../src/oracle/rules/state.ts";
 import { FaultyDisk } from "../src/testing/faulty-disk.ts";

@@ -5,8 +5,8 @@
  */
 import { deepStrictEqual, ok } from "node:assert";
 import { crc32 } from "node:zlib";
-import { entryCodec } from "../src/app/rules/entries.ts";
-import { createState, encodeState, restoreChunk } from "../src/app/rules/state.ts";
+import { entryCodec } from "../src/machine/entries.ts";
+import { createState, encodeState, restoreChunk } from "../src/machine/state.ts";
 import { EXIT, ExitError } from "../src/base/exit-codes.ts";
 import { OracleTables } from "../src/oracle/rules/state.ts";
 import { ALONE } from "../src/paxos/node/member-addresses.ts";

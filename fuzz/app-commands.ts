@@ -9,8 +9,8 @@ import { deepStrictEqual, ok } from "node:assert";
 import { listVersions, planActivation } from "../src/app/activation.ts";
 import { findDivergence } from "../src/app/divergence.ts";
 import { type AppMessage, messageCodec, releaseCodec } from "../src/app/messages.ts";
-import { type Batch, entryCodec, type MachineEntry } from "../src/app/rules/entries.ts";
-import { EMPTY_ROUND, roundCodec } from "../src/app/rules/round.ts";
+import { type Batch, entryCodec, type MachineEntry } from "../src/machine/entries.ts";
+import { EMPTY_ROUND, roundCodec } from "../src/machine/round.ts";
 import {
   AppReplica,
   checkSameChunks,

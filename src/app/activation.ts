@@ -1,6 +1,6 @@
 /** Decides which version and commands of a machine all members can apply. */
-import { type Definition, NAMES_MAX } from "./rules/definition.ts";
-import type { Capabilities } from "./rules/entries.ts";
+import { type Definition, NAMES_MAX } from "../machine/definition.ts";
+import type { Capabilities } from "../machine/entries.ts";
 
 /** The versions of one machine that a member has, or undefined if it has not reported them. */
 export interface MemberVersions {

@@ -10,9 +10,9 @@ import type { PeerTimers } from "../timers.ts";
 import type { CommandMeter } from "./command-meter.ts";
 import type { DefinedMachine } from "./machine.ts";
 import type { Offer } from "./messages.ts";
-import { CALLS_IN_FLIGHT_MAX, type Call, type SessionId } from "./rules/entries.ts";
-import type { Failure } from "./rules/sessions.ts";
-import { decodeValue } from "./rules/values.ts";
+import { CALLS_IN_FLIGHT_MAX, type Call, type SessionId } from "../machine/entries.ts";
+import type { Failure } from "../machine/sessions.ts";
+import { decodeValue } from "../machine/values.ts";
 
 export interface CallsParts {
   readonly machine: DefinedMachine;

@@ -1,7 +1,7 @@
 /** Describes the indexes and the memory of a machine, for its status. */
 import type { DefinedMachine } from "./machine.ts";
-import type { Quota } from "./rules/quota.ts";
-import { NEEDS_EFFECTS } from "./rules/scope.ts";
+import type { Quota } from "../machine/quota.ts";
+import { NEEDS_EFFECTS } from "../machine/scope.ts";
 
 /** An index whose build cannot continue is in `problems`, and not in `building`. */
 export function describeCatalog(

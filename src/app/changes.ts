@@ -5,10 +5,10 @@ import type { CallLimits, CallOptions } from "../client/limits.ts";
 import { type Timestamp, timestamp } from "../oracle/rules/timestamp.ts";
 import type { DefinedMachine } from "./machine.ts";
 import type { Reads } from "./reads.ts";
-import type { StateDeclaration, TableDeclaration } from "./rules/definition.ts";
-import { formatCursor, itemCodec, parseCursor, readItem, type StoredItem } from "./rules/feed.ts";
-import { decodeRow } from "./rules/indexes.ts";
-import { decodeWrites } from "./rules/writes.ts";
+import type { StateDeclaration, TableDeclaration } from "../machine/definition.ts";
+import { formatCursor, itemCodec, parseCursor, readItem, type StoredItem } from "../machine/feed.ts";
+import { decodeRow } from "../machine/indexes.ts";
+import { decodeWrites } from "../machine/writes.ts";
 
 /** The last write of one command to one key. */
 export type ChangedRow<S extends StateDeclaration = StateDeclaration> = {

@@ -1,6 +1,6 @@
 /** Attaches a schema to a command. */
 import { invalidOption } from "../base/errors.ts";
-import { type InputSchema, isSynchronous, type Transaction } from "./rules/definition.ts";
+import { type InputSchema, isSynchronous, type Transaction } from "../machine/definition.ts";
 
 /** The schemas of the functions that `command` has returned. */
 export const ownSchemas = new WeakMap<object, InputSchema>();

@@ -1,5 +1,5 @@
 /** Compares this replica's hashes with those that the other members have reported. */
-import type { Check } from "./rules/state.ts";
+import type { Check } from "../machine/state.ts";
 
 export interface ReportedChecks {
   readonly id: number;

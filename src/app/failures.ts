@@ -7,16 +7,16 @@ import { OracleDraft } from "../oracle/rules/state.ts";
 import { timestamp } from "../oracle/rules/timestamp.ts";
 import { findWriteLimit } from "./heap.ts";
 import type { DefinedMachine } from "./machine.ts";
-import type { StoredIndex } from "./rules/catalog.ts";
-import type { Definition } from "./rules/definition.ts";
-import type { Call, SessionId } from "./rules/entries.ts";
-import { commandOf } from "./rules/features.ts";
-import type { CallEffects, Round } from "./rules/round.ts";
-import { cloneTables, type RowsByTable } from "./rules/rows.ts";
-import type { CallResult, Failure } from "./rules/sessions.ts";
-import { causes, runCommand } from "./rules/transaction.ts";
-import { decodeValue } from "./rules/values.ts";
-import { WriteSet } from "./rules/writes.ts";
+import type { StoredIndex } from "../machine/catalog.ts";
+import type { Definition } from "../machine/definition.ts";
+import type { Call, SessionId } from "../machine/entries.ts";
+import { commandOf } from "../machine/features.ts";
+import type { CallEffects, Round } from "../machine/round.ts";
+import { cloneTables, type RowsByTable } from "../machine/rows.ts";
+import type { CallResult, Failure } from "../machine/sessions.ts";
+import { causes, runCommand } from "../machine/transaction.ts";
+import { decodeValue } from "../machine/values.ts";
+import { WriteSet } from "../machine/writes.ts";
 import type { Supervisor } from "./supervisor.ts";
 
 export interface FailuresParts {

@@ -20,9 +20,9 @@ import { type Replication, Switchover } from "./legacy/switchover.ts";
 import type { DefinedMachine } from "./machine.ts";
 import type { Members } from "./members.ts";
 import type { Memory } from "./memory.ts";
-import type { SessionId } from "./rules/entries.ts";
-import { FEATURE_MARK, listNeeded } from "./rules/features.ts";
-import { createInactive } from "./rules/transaction.ts";
+import type { SessionId } from "../machine/entries.ts";
+import { FEATURE_MARK, listNeeded } from "../machine/features.ts";
+import { createInactive } from "../machine/transaction.ts";
 import { Supervisor } from "./supervisor.ts";
 
 /** The state of a defined machine on one node. */

@@ -83,7 +83,7 @@ export {
   type TableDeclaration,
   type Transaction,
   table,
-} from "./rules/definition.ts";
+} from "../machine/definition.ts";
 export type {
   Index,
   IndexDeclarations,
@@ -91,7 +91,7 @@ export type {
   IndexField,
   IndexRange,
   IndexValues,
-} from "./rules/index-view.ts";
-export type { Key, KeyPart } from "./rules/keys.ts";
-export type { Range, ReadonlyTable, Table } from "./rules/table.ts";
+} from "../machine/index-view.ts";
+export type { Key, KeyPart } from "../machine/keys.ts";
+export type { Range, ReadonlyTable, Table } from "../machine/table.ts";
 export type { Scan } from "./scan.ts";

@@ -3,15 +3,15 @@ import { OracleError, WrongRelease } from "../base/errors.ts";
 import type { AppliedAt } from "../log.ts";
 import type { OracleMachine } from "../oracle/rules/machine.ts";
 import { InputReplay } from "./legacy/replay.ts";
-import { FEED_TABLE, type StoredIndex } from "./rules/catalog.ts";
-import { type Definition, hasSameRows, type Tables } from "./rules/definition.ts";
-import type { InputEntry } from "./rules/entries.ts";
-import { NotReady } from "./rules/indexes.ts";
-import type { Rows } from "./rules/rows.ts";
-import { NEEDS_EFFECTS, Scope } from "./rules/scope.ts";
-import type { MachineState } from "./rules/state.ts";
-import { StoredMachine } from "./rules/stored-machine.ts";
-import { TableView } from "./rules/table.ts";
+import { FEED_TABLE, type StoredIndex } from "../machine/catalog.ts";
+import { type Definition, hasSameRows, type Tables } from "../machine/definition.ts";
+import type { InputEntry } from "../machine/entries.ts";
+import { NotReady } from "../machine/indexes.ts";
+import type { Rows } from "../machine/rows.ts";
+import { NEEDS_EFFECTS, Scope } from "../machine/scope.ts";
+import type { MachineState } from "../machine/state.ts";
+import { StoredMachine } from "../machine/stored-machine.ts";
+import { TableView } from "../machine/table.ts";
 
 export class DefinedMachine extends StoredMachine {
   readonly name: string;

@@ -13,7 +13,7 @@ import {
   type Report,
   releaseCodec,
 } from "./messages.ts";
-import type { Declared } from "./rules/catalog-plan.ts";
+import type { Declared } from "../machine/catalog-plan.ts";
 
 export class Members {
   readonly log: PaxosNode;

@@ -4,8 +4,8 @@ import type { Logger } from "../base/logger.ts";
 import { findHeapLimit, isHeapExhausted } from "./heap.ts";
 import type { DefinedMachine } from "./machine.ts";
 import type { MemoryLimits } from "./messages.ts";
-import { type Quota, SEQUENCE_BYTES } from "./rules/quota.ts";
-import { sizeOfState } from "./rules/state.ts";
+import { type Quota, SEQUENCE_BYTES } from "../machine/quota.ts";
+import { sizeOfState } from "../machine/state.ts";
 
 /** The size of an application's state and its limits, in bytes. */
 export interface MemoryStatus {

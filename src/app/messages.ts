@@ -11,16 +11,16 @@ import {
   whole,
 } from "../base/encoding/shape.ts";
 import { CHANNELS_MAX } from "../paxos/transport/transport.ts";
-import { indexSpecShape } from "./rules/catalog.ts";
-import type { Declared } from "./rules/catalog-plan.ts";
+import { indexSpecShape } from "../machine/catalog.ts";
+import type { Declared } from "../machine/catalog-plan.ts";
 import {
   type Batch,
   batchShape,
   type Capabilities,
   capabilitiesShape,
   inputBatchShape,
-} from "./rules/entries.ts";
-import { type Check, checksShape } from "./rules/state.ts";
+} from "../machine/entries.ts";
+import { type Check, checksShape } from "../machine/state.ts";
 
 /** An RPC of `node.oracle`. `nonce` identifies the calling process, and `id` its request. */
 export interface OracleRequest {

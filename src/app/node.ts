@@ -26,9 +26,9 @@ import {
   type ResolvedOptions,
   resolveOptions,
 } from "./options.ts";
-import type { InputOf, Machine, ReadonlyState } from "./rules/definition.ts";
-import type { Scope } from "./rules/scope.ts";
-import { checkSynchronous } from "./rules/transaction.ts";
+import type { InputOf, Machine, ReadonlyState } from "../machine/definition.ts";
+import type { Scope } from "../machine/scope.ts";
+import { checkSynchronous } from "../machine/transaction.ts";
 import { openScan, type Scan } from "./scan.ts";
 
 /** The options of a call of a command. */

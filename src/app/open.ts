@@ -29,8 +29,8 @@ import { DefinedMachine } from "./machine.ts";
 import { Memory } from "./memory.ts";
 import { releaseCodec } from "./messages.ts";
 import { checkPeerPort, type Machines, type ResolvedOptions } from "./options.ts";
-import { Definition } from "./rules/definition.ts";
-import { NEEDS_EFFECTS } from "./rules/scope.ts";
+import { Definition } from "../machine/definition.ts";
+import { NEEDS_EFFECTS } from "../machine/scope.ts";
 
 /** What the test cluster replaces with simulations. */
 export interface World {

@@ -15,7 +15,7 @@ import { type AccessFile, AccessRules } from "../server/access/rules.ts";
 import type { ListenOptions } from "../server/server.ts";
 import type { OracleServerOptions } from "../server/shared/options.ts";
 import type { OptionNames } from "../unknown-options.ts";
-import type { Machine } from "./rules/definition.ts";
+import type { Machine } from "../machine/definition.ts";
 
 /** An application's machines, by name. A name has 1 to 32 characters of a-z, 0-9 and -. */
 export type Machines = Readonly<Record<string, Machine | StateMachine>>;

@@ -5,7 +5,7 @@ import { withResolvers } from "../base/resolvers.ts";
 import type { CallLimits } from "../client/limits.ts";
 import type { ReplicatedLog } from "../log.ts";
 import type { PeerTimers } from "../timers.ts";
-import { NotReady } from "./rules/indexes.ts";
+import { NotReady } from "../machine/indexes.ts";
 
 const READS_MAX = 16_384;
 /** The pause after a barrier has failed for lack of a leader, in ms. */

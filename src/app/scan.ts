@@ -2,13 +2,13 @@
 import { OracleError } from "../base/errors.ts";
 import type { DefinedMachine } from "./machine.ts";
 import type { Pace } from "./reads.ts";
-import type { StateDeclaration, TableDeclaration } from "./rules/definition.ts";
-import { findHead, formatCursor } from "./rules/feed.ts";
-import { decodeRow } from "./rules/indexes.ts";
-import { type Key, toKey } from "./rules/keys.ts";
-import { resolveRange, scanRows } from "./rules/ranges.ts";
-import { Rows } from "./rules/rows.ts";
-import type { Range } from "./rules/table.ts";
+import type { StateDeclaration, TableDeclaration } from "../machine/definition.ts";
+import { findHead, formatCursor } from "../machine/feed.ts";
+import { decodeRow } from "../machine/indexes.ts";
+import { type Key, toKey } from "../machine/keys.ts";
+import { resolveRange, scanRows } from "../machine/ranges.ts";
+import { Rows } from "../machine/rows.ts";
+import type { Range } from "../machine/table.ts";
 
 /** The tables of a machine as of one log entry. Rows that change later stay in memory with it. */
 export interface Scan<S extends StateDeclaration = StateDeclaration> {

@@ -3,7 +3,7 @@ import { type Context, createContext, Script } from "node:vm";
 import { OracleError } from "../base/errors.ts";
 import type { Logger } from "../base/logger.ts";
 import type { PeerTimers } from "../timers.ts";
-import { describeThrown, type Thrown } from "./rules/transaction.ts";
+import { describeThrown, type Thrown } from "../machine/transaction.ts";
 import { runIgnoringPromises, StartedPromises } from "./started-promises.ts";
 
 /** A call or a migration. */

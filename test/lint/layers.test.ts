@@ -98,7 +98,7 @@ const HOUSE: House = {
       imports: [...API, "oracle", "oracle/rules", "net", "server"],
       packages: ["prom-client"],
     },
-    "app/rules": {
+    "machine": {
       imports: [...JOINT, "oracle/rules"],
       packages: ["sorted-btree"],
     },
@@ -116,7 +116,7 @@ const HOUSE: House = {
         "client",
         "monitoring",
         "recovery",
-        "app/rules",
+        "machine",
       ],
     },
     // backups, restores and recovery; it prints nothing, and reports through a `Reporter`
@@ -133,7 +133,7 @@ const HOUSE: House = {
         "grpc/core",
         "server",
         "gen",
-        "app/rules",
+        "machine",
       ],
       packages: ["csv-parse"],
     },
@@ -141,7 +141,7 @@ const HOUSE: House = {
       imports: [
         "recovery",
         "app",
-        "app/rules",
+        "machine",
         "stores/shared",
         "stores/etcd",
         "stores/postgres",
@@ -194,7 +194,7 @@ const HOUSE: House = {
         "checkers",
         "gen",
         "app",
-        "app/rules",
+        "machine",
       ],
       // No test runner. The package check imports the test kit without the optional fast-check.
       packages: [...Object.keys(dependencies), "fast-check"],

@@ -9,22 +9,22 @@
 import { readFileSync, writeFileSync } from "node:fs";
 import { expect, test } from "vitest";
 import { messageCodec, releaseCodec } from "../../src/app/messages.ts";
-import { applyCatalog, applyCommand } from "../../src/app/rules/apply.ts";
-import { entryCodec } from "../../src/app/rules/entries.ts";
-import { formatCursor, itemCodec, parseCursor } from "../../src/app/rules/feed.ts";
-import { toIndexSpec } from "../../src/app/rules/index-view.ts";
-import { EMPTY_ROUND, roundCodec } from "../../src/app/rules/round.ts";
-import { toStoredRow } from "../../src/app/rules/rows.ts";
-import type { CallResult } from "../../src/app/rules/sessions.ts";
+import { applyCatalog, applyCommand } from "../../src/machine/apply.ts";
+import { entryCodec } from "../../src/machine/entries.ts";
+import { formatCursor, itemCodec, parseCursor } from "../../src/machine/feed.ts";
+import { toIndexSpec } from "../../src/machine/index-view.ts";
+import { EMPTY_ROUND, roundCodec } from "../../src/machine/round.ts";
+import { toStoredRow } from "../../src/machine/rows.ts";
+import type { CallResult } from "../../src/machine/sessions.ts";
 import {
   createState,
   encodeState,
   type MachineState,
   openRows,
   restoreChunk,
-} from "../../src/app/rules/state.ts";
-import { decodeValue, encodeValue } from "../../src/app/rules/values.ts";
-import { decodeWrites, type Write, WriteSet } from "../../src/app/rules/writes.ts";
+} from "../../src/machine/state.ts";
+import { decodeValue, encodeValue } from "../../src/machine/values.ts";
+import { decodeWrites, type Write, WriteSet } from "../../src/machine/writes.ts";
 import { encodeUtf8 } from "../../src/base/encoding/bytes.ts";
 import { epoch } from "../../src/base/epoch.ts";
 import { type NodeId, slot } from "../../src/base/ids.ts";

@@ -9,8 +9,8 @@ import { isoTime } from "../../format.ts";
 import type { OracleTables } from "../../oracle/rules/state.ts";
 import { physicalMsOf, timestamp } from "../../oracle/rules/timestamp.ts";
 import type { ApplicationBackup } from "../../recovery/restore-application.ts";
-import { applyCommand } from "../rules/apply.ts";
-import { FEED_TABLE } from "../rules/catalog.ts";
+import { applyCommand } from "../../machine/apply.ts";
+import { FEED_TABLE } from "../../machine/catalog.ts";
 import {
   advanceCursor,
   type CommandItem,
@@ -19,15 +19,15 @@ import {
   formatCursor,
   itemCodec,
   readItem,
-} from "../rules/feed.ts";
-import type { Rows } from "../rules/rows.ts";
+} from "../../machine/feed.ts";
+import type { Rows } from "../../machine/rows.ts";
 import {
   createState,
   encodeState,
   type MachineState,
   openRows,
   restoreChunk,
-} from "../rules/state.ts";
+} from "../../machine/state.ts";
 import { decodeSegment, listSegments, type Segment } from "./segments.ts";
 
 /** The archived commands took `count` of the numbers in `[first, next)`. */

@@ -15,7 +15,7 @@ import {
   paddedLength,
   SECTOR,
 } from "../../disk/frame.ts";
-import type { Cursor } from "../rules/feed.ts";
+import type { Cursor } from "../../machine/feed.ts";
 
 export interface ArchiveRecord {
   /** Identifies the feed. */

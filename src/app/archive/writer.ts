@@ -14,9 +14,9 @@ import {
   formatCursor,
   itemCodec,
   readItem,
-} from "../rules/feed.ts";
-import { NotReady } from "../rules/indexes.ts";
-import type { Rows } from "../rules/rows.ts";
+} from "../../machine/feed.ts";
+import { NotReady } from "../../machine/indexes.ts";
+import type { Rows } from "../../machine/rows.ts";
 import {
   type ArchiveRecord,
   decodeSegment,

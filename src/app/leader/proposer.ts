@@ -16,8 +16,8 @@ import type { Switchover } from "../legacy/switchover.ts";
 import type { DefinedMachine } from "../machine.ts";
 import type { Members } from "../members.ts";
 import type { Offer } from "../messages.ts";
-import { CALLS_IN_FLIGHT_MAX, type Call } from "../rules/entries.ts";
-import { listNeeded } from "../rules/features.ts";
+import { CALLS_IN_FLIGHT_MAX, type Call } from "../../machine/entries.ts";
+import { listNeeded } from "../../machine/features.ts";
 import type { Rounds } from "./rounds.ts";
 
 export interface ProposerParts {

@@ -12,16 +12,16 @@ import { findWriteLimit } from "../heap.ts";
 import type { DefinedMachine } from "../machine.ts";
 import type { Memory } from "../memory.ts";
 import type { Offer } from "../messages.ts";
-import { FEED_TABLE } from "../rules/catalog.ts";
-import { type Declared, planCatalog } from "../rules/catalog-plan.ts";
-import { type Capabilities, entryCodec } from "../rules/entries.ts";
-import { commandOf } from "../rules/features.ts";
-import { Fork } from "../rules/fork.ts";
-import { measureGrowth } from "../rules/quota.ts";
-import { EMPTY_ROUND, type Migration, type Round, roundCodec } from "../rules/round.ts";
-import { findConflict } from "../rules/stored-machine.ts";
-import { describeThrown, keepDeclared, runMigration } from "../rules/transaction.ts";
-import { WriteSet } from "../rules/writes.ts";
+import { FEED_TABLE } from "../../machine/catalog.ts";
+import { type Declared, planCatalog } from "../../machine/catalog-plan.ts";
+import { type Capabilities, entryCodec } from "../../machine/entries.ts";
+import { commandOf } from "../../machine/features.ts";
+import { Fork } from "../../machine/fork.ts";
+import { measureGrowth } from "../../machine/quota.ts";
+import { EMPTY_ROUND, type Migration, type Round, roundCodec } from "../../machine/round.ts";
+import { findConflict } from "../../machine/stored-machine.ts";
+import { describeThrown, keepDeclared, runMigration } from "../../machine/transaction.ts";
+import { WriteSet } from "../../machine/writes.ts";
 import { COMMAND_LIMIT_MS, type Supervisor, type TimeLimit } from "../supervisor.ts";
 
 export interface PartSizes {

@@ -3,8 +3,8 @@ import type { Epoch } from "../../base/epoch.ts";
 import { channel } from "../../channels/channel.ts";
 import type { ReplicatedLog } from "../../log.ts";
 import type { DefinedMachine } from "../machine.ts";
-import { type Capabilities, entryCodec, type InputEntry } from "../rules/entries.ts";
-import { describeThrown, runMigration } from "../rules/transaction.ts";
+import { type Capabilities, entryCodec, type InputEntry } from "../../machine/entries.ts";
+import { describeThrown, runMigration } from "../../machine/transaction.ts";
 
 export class InputWriter {
   /** Settles when every entry that this node has proposed is applied or has failed. */

@@ -4,15 +4,15 @@ import { WrongRelease } from "../../base/errors.ts";
 import { unreachable } from "../../base/invariant.ts";
 import type { OracleMachine } from "../../oracle/rules/machine.ts";
 import { physicalMsOf, timestamp } from "../../oracle/rules/timestamp.ts";
-import type { Definition } from "../rules/definition.ts";
-import type { Batch, Call, Capabilities, Hashes, InputEntry } from "../rules/entries.ts";
-import type { Key } from "../rules/keys.ts";
-import { toRowBytes } from "../rules/rows.ts";
-import type { Recorder } from "../rules/scope.ts";
-import { admitBatch, admitCall, type CallResult, dropResults } from "../rules/sessions.ts";
-import { type MachineState, openRows } from "../rules/state.ts";
-import { causes, createInactive, runCommand, runMigration } from "../rules/transaction.ts";
-import { encodeValue } from "../rules/values.ts";
+import type { Definition } from "../../machine/definition.ts";
+import type { Batch, Call, Capabilities, Hashes, InputEntry } from "../../machine/entries.ts";
+import type { Key } from "../../machine/keys.ts";
+import { toRowBytes } from "../../machine/rows.ts";
+import type { Recorder } from "../../machine/scope.ts";
+import { admitBatch, admitCall, type CallResult, dropResults } from "../../machine/sessions.ts";
+import { type MachineState, openRows } from "../../machine/state.ts";
+import { causes, createInactive, runCommand, runMigration } from "../../machine/transaction.ts";
+import { encodeValue } from "../../machine/values.ts";
 
 interface Replayed {
   readonly name: string;

@@ -1,6 +1,6 @@
 /** Finds a row by a key from the command line, where strings and numbers look the same. */
-import type { Position } from "../../app/rules/keys.ts";
-import type { Rows } from "../../app/rules/rows.ts";
+import type { Position } from "../../machine/keys.ts";
+import type { Rows } from "../../machine/rows.ts";
 import { EXIT, ExitError, usageError } from "../../base/exit-codes.ts";
 import { quoteForShell } from "../io/print.ts";
 import { formatValue } from "./formats.ts";

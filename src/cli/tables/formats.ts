@@ -1,8 +1,8 @@
 /** Formats rows as lossless JSON Lines, or as CSV for spreadsheets. */
 import { types } from "node:util";
-import type { Position } from "../../app/rules/keys.ts";
-import { type Rows, toRowBytes } from "../../app/rules/rows.ts";
-import { decodeValue } from "../../app/rules/values.ts";
+import type { Position } from "../../machine/keys.ts";
+import { type Rows, toRowBytes } from "../../machine/rows.ts";
+import { decodeValue } from "../../machine/values.ts";
 import { isBytes } from "../../base/encoding/bytes.ts";
 import { usageError } from "../../base/exit-codes.ts";
 import type { Reporter } from "../../recovery/reporter.ts";

@@ -1,9 +1,9 @@
 /** Reads an application's tables from a backup, a stopped node or a running node. */
-import { isHidden } from "../../app/rules/catalog.ts";
-import { entryCodec, type InputEntry } from "../../app/rules/entries.ts";
-import type { Rows } from "../../app/rules/rows.ts";
-import { createState, type MachineState, restoreChunk } from "../../app/rules/state.ts";
-import { StoredMachine } from "../../app/rules/stored-machine.ts";
+import { isHidden } from "../../machine/catalog.ts";
+import { entryCodec, type InputEntry } from "../../machine/entries.ts";
+import type { Rows } from "../../machine/rows.ts";
+import { createState, type MachineState, restoreChunk } from "../../machine/state.ts";
+import { StoredMachine } from "../../machine/stored-machine.ts";
 import { OracleError } from "../../base/errors.ts";
 import { usageError } from "../../base/exit-codes.ts";
 import { frameCodec } from "../../envelope/frame.ts";

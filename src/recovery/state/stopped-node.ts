@@ -3,7 +3,7 @@
  * that the node knows to be decided. Other nodes may have more entries.
  */
 
-import { StoredMachine } from "../../app/rules/stored-machine.ts";
+import { StoredMachine } from "../../machine/stored-machine.ts";
 import { OracleError } from "../../base/errors.ts";
 import { usageError } from "../../base/exit-codes.ts";
 import { type Slot, slot } from "../../base/ids.ts";

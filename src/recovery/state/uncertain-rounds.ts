@@ -2,9 +2,9 @@
  * A round is void if one of its sequences has changed since it ran. After a skipped compound entry
  * for such a sequence, a tool would misjudge that round, and then every later one.
  */
-import { entryCodec } from "../../app/rules/entries.ts";
-import { roundCodec } from "../../app/rules/round.ts";
-import type { StoredMachine } from "../../app/rules/stored-machine.ts";
+import { entryCodec } from "../../machine/entries.ts";
+import { roundCodec } from "../../machine/round.ts";
+import type { StoredMachine } from "../../machine/stored-machine.ts";
 import { joined } from "../../base/encoding/pieces.ts";
 
 /**

@@ -1,8 +1,8 @@
 /** Applies the effects of an application's machines to the oracle, without their definitions. */
-import { EMPTY_CATALOG } from "../../app/rules/catalog.ts";
-import { entryCodec, type InputEntry } from "../../app/rules/entries.ts";
-import { createState, type MachineState, restoreChunk } from "../../app/rules/state.ts";
-import { StoredMachine } from "../../app/rules/stored-machine.ts";
+import { EMPTY_CATALOG } from "../../machine/catalog.ts";
+import { entryCodec, type InputEntry } from "../../machine/entries.ts";
+import { createState, type MachineState, restoreChunk } from "../../machine/state.ts";
+import { StoredMachine } from "../../machine/stored-machine.ts";
 import { OracleError } from "../../base/errors.ts";
 import type { AbsentMachines } from "../../envelope/envelope.ts";
 import type { Part } from "../../envelope/frame.ts";

@@ -6,7 +6,7 @@ import {
   type InputOf,
   type Machine,
   type StateDeclaration,
-} from "../../app/rules/definition.ts";
+} from "../../machine/definition.ts";
 import { invalidOption, messageOf } from "../../base/errors.ts";
 import type { SnapshotView, StateMachine } from "../../log.ts";
 import { warnOfUnknownOptions } from "../../unknown-options.ts";

@@ -2,11 +2,11 @@
 import fc from "fast-check";
 import { expect } from "vitest";
 import { DefinedMachine } from "../../../src/app/machine.ts";
-import { Definition, type RunCommand, table } from "../../../src/app/rules/definition.ts";
-import { type Batch, entryCodec, type MachineEntry } from "../../../src/app/rules/entries.ts";
-import { Fork } from "../../../src/app/rules/fork.ts";
-import { EMPTY_ROUND, type Round, roundCodec } from "../../../src/app/rules/round.ts";
-import { decodeValue, encodeValue } from "../../../src/app/rules/values.ts";
+import { Definition, type RunCommand, table } from "../../../src/machine/definition.ts";
+import { type Batch, entryCodec, type MachineEntry } from "../../../src/machine/entries.ts";
+import { Fork } from "../../../src/machine/fork.ts";
+import { EMPTY_ROUND, type Round, roundCodec } from "../../../src/machine/round.ts";
+import { decodeValue, encodeValue } from "../../../src/machine/values.ts";
 import { epoch } from "../../../src/base/epoch.ts";
 import { DEFAULT_LIMITS } from "../../../src/oracle/rules/limits.ts";
 import { OracleMachine } from "../../../src/oracle/rules/machine.ts";

@@ -2,7 +2,7 @@
 import fc from "fast-check";
 import { expect, test } from "vitest";
 import { defineMachine, type Table, table } from "../../../src/app/index.ts";
-import { Rows } from "../../../src/app/rules/rows.ts";
+import { Rows } from "../../../src/machine/rows.ts";
 import { type LogFields, silentLogger } from "../../../src/base/logger.ts";
 import { TestCluster } from "../../../src/testing/index.ts";
 

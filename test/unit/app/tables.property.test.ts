@@ -1,12 +1,12 @@
 /** Values and tables, compared with naive models. */
 import fc from "fast-check";
 import { expect, test } from "vitest";
-import { compareKeys, type Key } from "../../../src/app/rules/keys.ts";
-import { Rows, type RowsByTable } from "../../../src/app/rules/rows.ts";
-import { Scope } from "../../../src/app/rules/scope.ts";
-import { TableView } from "../../../src/app/rules/table.ts";
-import { decodeValue, encodeValue } from "../../../src/app/rules/values.ts";
-import { decodeWrites, WriteSet } from "../../../src/app/rules/writes.ts";
+import { compareKeys, type Key } from "../../../src/machine/keys.ts";
+import { Rows, type RowsByTable } from "../../../src/machine/rows.ts";
+import { Scope } from "../../../src/machine/scope.ts";
+import { TableView } from "../../../src/machine/table.ts";
+import { decodeValue, encodeValue } from "../../../src/machine/values.ts";
+import { decodeWrites, WriteSet } from "../../../src/machine/writes.ts";
 import { property } from "../../support/property.ts";
 
 const { value } = fc.letrec((tie) => ({

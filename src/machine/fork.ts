@@ -1,6 +1,6 @@
 /** Runs calls on a disposable copy of the state, and collects their effects as a round. */
-import { OracleDraft, type OracleState } from "../../oracle/rules/state.ts";
-import { timestamp } from "../../oracle/rules/timestamp.ts";
+import { OracleDraft, type OracleState } from "../oracle/rules/state.ts";
+import { timestamp } from "../oracle/rules/timestamp.ts";
 import { applyWrites } from "./apply.ts";
 import type { Definition } from "./definition.ts";
 import type { Batch, Call } from "./entries.ts";

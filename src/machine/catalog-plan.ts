@@ -1,6 +1,6 @@
 /** Decides the next change of a catalog: what to add, what to drop, and one step of the builds. */
 import { isDeepStrictEqual } from "node:util";
-import { OracleError } from "../../base/errors.ts";
+import { OracleError } from "../base/errors.ts";
 import type { Catalog, IndexBuild, IndexSpec, StoredIndex } from "./catalog.ts";
 import { addToIndex, checkIndexable, decodeRow, listUnbuilt } from "./indexes.ts";
 import type { Position } from "./keys.ts";

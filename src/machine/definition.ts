@@ -1,9 +1,9 @@
 /** The definition of an application's state machine: its tables, commands and versions. */
 import { inspect, types } from "node:util";
-import { kindOf } from "../../base/encoding/bytes.ts";
-import { invalidOption } from "../../base/errors.ts";
-import { integerOption } from "../../base/options.ts";
-import type { Timestamp } from "../../oracle/rules/timestamp.ts";
+import { kindOf } from "../base/encoding/bytes.ts";
+import { invalidOption } from "../base/errors.ts";
+import { integerOption } from "../base/options.ts";
+import type { Timestamp } from "../oracle/rules/timestamp.ts";
 import type { IndexSpec } from "./catalog.ts";
 import { FEATURE_MARK } from "./features.ts";
 import { type IndexDeclarations, type Indexed, toIndexSpec } from "./index-view.ts";

@@ -1,6 +1,6 @@
 /** Selects the rows of a range, in a table or an index. */
-import { OracleError } from "../../base/errors.ts";
-import { integerArgument } from "../../base/options.ts";
+import { OracleError } from "../base/errors.ts";
+import { integerArgument } from "../base/options.ts";
 import { compareKeys, endOfPrefix, type Position, toKey } from "./keys.ts";
 import type { Rows } from "./rows.ts";
 

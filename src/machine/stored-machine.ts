@@ -1,10 +1,10 @@
 /** Applies the log of a defined machine. It needs none of the application's code. */
 import { crc32 } from "node:zlib";
-import { joined } from "../../base/encoding/pieces.ts";
-import { OracleError } from "../../base/errors.ts";
-import type { AppliedAt, RestoreSink, SnapshotView, StateMachine } from "../../log.ts";
-import type { OracleMachine } from "../../oracle/rules/machine.ts";
-import type { OracleState } from "../../oracle/rules/state.ts";
+import { joined } from "../base/encoding/pieces.ts";
+import { OracleError } from "../base/errors.ts";
+import type { AppliedAt, RestoreSink, SnapshotView, StateMachine } from "../log.ts";
+import type { OracleMachine } from "../oracle/rules/machine.ts";
+import type { OracleState } from "../oracle/rules/state.ts";
 import { applyCatalog, applyCommand, applyMigration } from "./apply.ts";
 import type { Catalog } from "./catalog.ts";
 import { type EffectsEntry, entryCodec, type InputEntry, type SessionId } from "./entries.ts";

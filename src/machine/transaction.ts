@@ -1,10 +1,10 @@
 /** Runs a command or a migration, without changing the state that it reads. */
 import { types } from "node:util";
-import { kindOf } from "../../base/encoding/bytes.ts";
-import { OracleError } from "../../base/errors.ts";
-import { invariant } from "../../base/invariant.ts";
-import type { OracleState } from "../../oracle/rules/state.ts";
-import { physicalMsOf, type Timestamp } from "../../oracle/rules/timestamp.ts";
+import { kindOf } from "../base/encoding/bytes.ts";
+import { OracleError } from "../base/errors.ts";
+import { invariant } from "../base/invariant.ts";
+import type { OracleState } from "../oracle/rules/state.ts";
+import { physicalMsOf, type Timestamp } from "../oracle/rules/timestamp.ts";
 import type { StoredIndex } from "./catalog.ts";
 import type { Definition, Tables, Transaction } from "./definition.ts";
 import type { Call } from "./entries.ts";

@@ -3,7 +3,7 @@
  * derives the entries from the writes, and only the leader checks them.
  */
 import { inspect, types } from "node:util";
-import { OracleError } from "../../base/errors.ts";
+import { OracleError } from "../base/errors.ts";
 import type { IndexSpec, StoredIndex } from "./catalog.ts";
 import {
   compareKeys,

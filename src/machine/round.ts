@@ -9,8 +9,8 @@ import {
   u64,
   viewedBytes,
   whole,
-} from "../../base/encoding/shape.ts";
-import type { SequenceState } from "../../oracle/rules/state.ts";
+} from "../base/encoding/shape.ts";
+import type { SequenceState } from "../oracle/rules/state.ts";
 import { type Catalog, catalogShape } from "./catalog.ts";
 import { type Capabilities, capabilitiesShape, type SessionId, sessionIdShape } from "./entries.ts";
 import type { Allocated } from "./numbers.ts";

@@ -5,8 +5,8 @@
  * The encoding is msgpack. Logs hold hashes of it, so the bytes of a value must never change.
  */
 import { types } from "node:util";
-import { putAscii } from "../../base/encoding/byte-arrays.ts";
-import { isBytes } from "../../base/encoding/bytes.ts";
+import { putAscii } from "../base/encoding/byte-arrays.ts";
+import { isBytes } from "../base/encoding/bytes.ts";
 import {
   BYTES,
   type IntegerWriter,
@@ -16,10 +16,10 @@ import {
   writeBigint,
   writeHead,
   writeNumber,
-} from "../../base/encoding/pack.ts";
-import { U64_MAX } from "../../base/encoding/u64.ts";
-import { DEPTH_MAX, type Factories, unpack } from "../../base/encoding/unpack.ts";
-import { OracleError } from "../../base/errors.ts";
+} from "../base/encoding/pack.ts";
+import { U64_MAX } from "../base/encoding/u64.ts";
+import { DEPTH_MAX, type Factories, unpack } from "../base/encoding/unpack.ts";
+import { OracleError } from "../base/errors.ts";
 
 /** The size limit of an encoded value. It is a constant because all replicas must agree on it. */
 export const VALUE_BYTES_MAX = 256 * 1024;

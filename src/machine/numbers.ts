@@ -1,10 +1,10 @@
 /** The numbers that one command allocates, on a draft of the oracle's state. */
-import { OracleError } from "../../base/errors.ts";
-import { invariant } from "../../base/invariant.ts";
-import { LIMIT_RANGES } from "../../oracle/rules/limits.ts";
-import { formatRefusal, type Refusal } from "../../oracle/rules/refusal.ts";
-import { grantGroup, initSequence } from "../../oracle/rules/sequence.ts";
-import { type OracleChange, OracleDraft, type OracleState } from "../../oracle/rules/state.ts";
+import { OracleError } from "../base/errors.ts";
+import { invariant } from "../base/invariant.ts";
+import { LIMIT_RANGES } from "../oracle/rules/limits.ts";
+import { formatRefusal, type Refusal } from "../oracle/rules/refusal.ts";
+import { grantGroup, initSequence } from "../oracle/rules/sequence.ts";
+import { type OracleChange, OracleDraft, type OracleState } from "../oracle/rules/state.ts";
 import type { Transaction } from "./definition.ts";
 import type { Recorder, Scope } from "./scope.ts";
 

@@ -1,6 +1,6 @@
 /** Indexes, as an application declares and queries them. */
 import { inspect } from "node:util";
-import { invalidOption, OracleError } from "../../base/errors.ts";
+import { invalidOption, OracleError } from "../base/errors.ts";
 import type { IndexSpec } from "./catalog.ts";
 import { decodeRow, keyOfEntry, toIndexed } from "./indexes.ts";
 import { endOfPrefix, type Key, type Position, toKey } from "./keys.ts";

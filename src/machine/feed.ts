@@ -13,8 +13,8 @@ import {
   union,
   viewedBytes,
   whole,
-} from "../../base/encoding/shape.ts";
-import { OracleError } from "../../base/errors.ts";
+} from "../base/encoding/shape.ts";
+import { OracleError } from "../base/errors.ts";
 import { allocatedShape, type CallEffects } from "./round.ts";
 import { Rows, toRowBytes, toStoredRow } from "./rows.ts";
 

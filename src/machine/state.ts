@@ -10,8 +10,8 @@ import {
   union,
   viewedBytes,
   whole,
-} from "../../base/encoding/shape.ts";
-import { OracleError } from "../../base/errors.ts";
+} from "../base/encoding/shape.ts";
+import { OracleError } from "../base/errors.ts";
 import { type Catalog, catalogShape, EMPTY_CATALOG, FEED_TABLE, isHidden } from "./catalog.ts";
 import { type Capabilities, capabilitiesShape, type SessionId, sessionIdShape } from "./entries.ts";
 import { decodeKey, decodePosition } from "./keys.ts";

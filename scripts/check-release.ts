@@ -2,9 +2,10 @@
  * Checks that a tag, the package, the chart and the changelog name the same version. It has no
  * dependencies, so Node 24 runs it in a fresh checkout.
  *
- *     npx tsx scripts/check-release.ts v0.1.0
+ *     npx tsx scripts/check-release.ts v1.2.3
+ *     npm version 1.2.3    # runs this script with --write, which copies the version of package.json
  */
-import { readFileSync } from "node:fs";
+import { readFileSync, writeFileSync } from "node:fs";
 
 const CHART = "deploy/helm/tsoracle/Chart.yaml";
 const PLACES: readonly (readonly [file: string, what: string, pattern: RegExp])[] = [
@@ -16,14 +17,28 @@ const PLACES: readonly (readonly [file: string, what: string, pattern: RegExp])[
   ["CHANGELOG.md", "the first heading", /^## (\S+)/m],
 ];
 
-const tag = process.argv[2] ?? "";
+const locate = (file: string): URL => new URL(`../${file}`, import.meta.url);
+const read = (file: string): string => readFileSync(locate(file), "utf8");
+
+let tag = process.argv[2] ?? "";
+if (tag === "--write") {
+  const { version } = JSON.parse(read("package.json"));
+  tag = `v${version}`;
+  const heading = `## ${version} (${new Date().toISOString().slice(0, 10)})`;
+  for (const [file, , pattern] of PLACES)
+    writeFileSync(
+      locate(file),
+      file === "CHANGELOG.md"
+        ? read(file).replace("## Unreleased", heading)
+        : read(file).replace(pattern, (line, found) => line.replace(found, version)),
+    );
+}
 const version = /^v(\d+\.\d+\.\d+)$/.exec(tag)?.[1];
 const problems =
   version === undefined
     ? [`the tag "${tag}" must have the form v1.2.3`]
     : PLACES.flatMap(([file, what, pattern]) => {
-        const text = readFileSync(new URL(`../${file}`, import.meta.url), "utf8");
-        const found = pattern.exec(text)?.[1] ?? "missing";
+        const found = pattern.exec(read(file))?.[1] ?? "missing";
         return found === version ? [] : [`${file}: ${what} is ${found}, but the tag is ${tag}`];
       });
 for (const problem of problems) console.error(problem);

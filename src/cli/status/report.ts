@@ -70,15 +70,19 @@ function enumName(names: Readonly<Record<string, number>>, value: number): strin
  * rolling upgrade the operator waits after each node until there are no findings.
  */
 export function reportLines({ summary, findings, nodes, store }: ClusterReport): readonly string[] {
+  const namesByVersion = new Map<string, readonly string[]>();
   const remarks = nodes.flatMap(({ response, node }) => {
     if (response.type === "unreachable") return [];
     const name = node === undefined ? response.endpoint : `node ${node}`;
-    const { lastFault, waitingLimits } = response.status;
+    const { lastFault, waitingLimits, version } = response.status;
+    namesByVersion.set(version, [...(namesByVersion.get(version) ?? []), name]);
     return [
       ...(lastFault === "" ? [] : [`last fault of ${name}: ${lastFault}`]),
       ...(waitingLimits === undefined ? [] : [`limits of ${name}: ${waitingLimits}`]),
     ];
   });
+  const versions = [...namesByVersion].map(([each, names]) => `${each} on ${names.join(", ")}`);
+  if (versions.length > 1) remarks.push(`mixed versions: ${versions.join("; ")}`);
   const logs = nodes.flatMap(({ response }) =>
     response.type === "responded" ? (response.status.log ?? []) : [],
   );

@@ -6,10 +6,10 @@
  */
 
 import { spawnSync } from "node:child_process";
-import { existsSync, mkdtempSync, rmSync } from "node:fs";
+import { existsSync, mkdtempSync, readFileSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join, relative } from "node:path";
-import { findUnexportedTypes } from "./package/exported-types.ts";
+import { findUnexportedTypes, listExportedNames } from "./package/exported-types.ts";
 import { manifest, pack, root, run, TOOLS, writeFiles, writeProgram } from "./package/user.ts";
 
 /**
@@ -64,6 +64,7 @@ try {
   );
 
   checkExportedTypes();
+  checkExportedNames();
 
   writeFiles(folder, {
     "package.json": JSON.stringify({ name: "user", private: true, type: "module" }),
@@ -103,6 +104,24 @@ function checkExportedTypes(): void {
       ),
     ),
     "appears in a public signature, but is not exported",
+  );
+}
+
+/** Every exported name is permanent, so adding one must be a visible decision. */
+function checkExportedNames(): void {
+  const file = "scripts/package/exported-names.txt";
+  const listed = readFileSync(join(root, file), "utf8").trimEnd().split("\n");
+  const entries = Object.entries({ "": ["dist/index.d.ts"], ...manifest.typesVersions["*"] });
+  const exported = entries.flatMap(([subpath, [path = ""]]) =>
+    listExportedNames(join(root, path)).map((name) => `${join(manifest.name, subpath)} ${name}`),
+  );
+  expectNone(
+    exported.filter((name) => !listed.includes(name)),
+    `is a new export: if users need it permanently, add it to ${file}`,
+  );
+  expectNone(
+    listed.filter((name) => !exported.includes(name)),
+    "is no longer exported, but a released name must stay",
   );
 }
 

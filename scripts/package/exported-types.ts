@@ -61,6 +61,16 @@ export function findUnexportedTypes(entry: string, roots: readonly string[]): re
   return [...seen.values()].slice(exportedCount);
 }
 
+/** Lists the names of an entry point. A member of a namespace is listed as `Namespace.name`. */
+export function listExportedNames(entry: string): readonly string[] {
+  const { exports, links } = readModule(entry);
+  return [...new Set(exports)].sort().flatMap((name) => {
+    const link = links.get(name);
+    const members = link?.name === "*" ? listExportedNames(link.file) : [];
+    return [name, ...members.map((member) => `${name}.${member}`)];
+  });
+}
+
 /**
  * Follows imports to the declaration. Returns nothing for globals and names from other packages.
  */

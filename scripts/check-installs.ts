@@ -1,11 +1,12 @@
 /**
  * Installs the package with npm, pnpm and yarn from an archive, a checkout and a git URL (the last
- * commit), and runs a program that uses it. Then runs that program and an application's tests in
+ * commit), and runs a test program and the README's. Then runs the former and an application's tests in
  * Jest. This takes minutes, because a package manager that builds from a git URL first installs all
  * development dependencies.
  *
  *     npx tsx scripts/check-installs.ts [NAME]    # only the cases whose name contains NAME
  */
+import assert from "node:assert/strict";
 import { copyFileSync, mkdtempSync, readFileSync, rmSync, symlinkSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
@@ -58,6 +59,9 @@ function prepare(): void {
       ...["program.ts", "--platform=node", "--log-level=warning"],
       ...[`--format=${format}`, `--outfile=program.${extension}`],
     ]);
+  const [, ledger = ""] = /```ts\n(.*?)```/s.exec(readFileSync(join(root, "README.md"), "utf8")) ?? [];
+  writeFiles(tools, { "ledger.mts": ledger });
+  run(tools, "node_modules/.bin/esbuild", ["ledger.mts", "--outfile=ledger.mjs"]);
   run(folder, "git", ["clone", "--quiet", root, checkout]);
   symlinkSync(join(root, "node_modules"), join(checkout, "node_modules"));
 }
@@ -159,7 +163,7 @@ function attempt(way: Way): void {
       "package.json": JSON.stringify({ name: "user", private: true }),
       ...way.files,
     });
-    for (const program of ["program.mjs", "program.cjs"])
+    for (const program of ["program.mjs", "program.cjs", "ledger.mjs"])
       copyFileSync(join(tools, program), join(user, program));
     const [installer = "", ...options] = way.install;
     run(user, installer, options, ENVIRONMENT);
@@ -168,6 +172,8 @@ function attempt(way: Way): void {
     const environment = { ...ENVIRONMENT, HAS_PG: `${way.name.endsWith("checkout")}` };
     for (const program of way.programs ?? ["program.mjs", "program.cjs"])
       run(user, node, [...before, program], environment);
+    for (const flags of [["--init"], []])
+      assert.match(run(user, node, [...before, "ledger.mjs", ...flags], environment), /^2 invoices$/m);
     console.log(`${way.name}: ok, ${((performance.now() - started) / 1000).toFixed(1)} s`);
   } catch (error) {
     console.log(`${way.name}: FAILED\n${error instanceof Error ? error.message : error}`);

@@ -68,6 +68,7 @@ export function run(
   const { status, stdout, stderr, error } = spawnSync(command, args, {
     cwd: folder,
     encoding: "utf8",
+    maxBuffer: 1 << 30,
     env: {
       ...process.env,
       npm_config_audit: "false",

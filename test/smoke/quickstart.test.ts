@@ -1,11 +1,10 @@
-/** What the README tells a newcomer to run, taken from the README. */
-import { readFileSync } from "node:fs";
+/** Runs the commands and the program that the quickstart shows for a single server. */
 import { afterAll, expect, test } from "vitest";
-import { findSamples } from "../support/manual.ts";
+import { findSamples, readFile } from "../support/manual.ts";
 import { nodeOutput } from "../support/processes/examples.ts";
 import { Processes } from "../support/processes/server-process.ts";
 
-const readme = readFileSync(new URL("../../README.md", import.meta.url), "utf8");
+const [page = ""] = readFile("docs/getting-started/quickstart.md").split("## Start a cluster");
 
 const processes = new Processes();
 afterAll(() => processes.end());
@@ -16,10 +15,10 @@ function start(): Promise<string> {
   return processes.start([], { cwd: processes.directory(), env }).serving();
 }
 
-test("the README's commands do what it says", async () => {
+test("the quickstart's commands do what it says", async () => {
   const env = { TSORACLE_ENDPOINTS: await start() };
   const outputs = new Map<string, string>();
-  for (const [, command = ""] of readme.matchAll(/^node bin\/tsoracle\.js (.*?) +#/gm)) {
+  for (const [, command = ""] of page.matchAll(/^node bin\/tsoracle\.js (.*?)(?: +#|$)/gm)) {
     const { code, stdout, stderr } = await processes.run(command.split(" "), { env });
     expect({ command, code, stderr }).toEqual({ command, code: 0, stderr: "" });
     outputs.set(command, stdout);
@@ -27,17 +26,18 @@ test("the README's commands do what it says", async () => {
   expect(Object.fromEntries(outputs)).toMatchObject({
     "ts -n 3": expect.stringMatching(/^(\d{18}\n){3}$/),
     "seq next tickets -n 2": "0\n1\n",
+    "seq next tickets --claim order-17": "2\n",
     status: expect.stringMatching(/^ok/),
   });
 });
 
-test("the README's client does what it says", async () => {
+test("the quickstart's client does what it says", async () => {
   const { source = "" } =
-    findSamples(readme).find((sample) => sample.source.includes("OracleClient")) ?? {};
+    findSamples(page).find((sample) => sample.source.includes("OracleClient")) ?? {};
   const address = await start();
   const program = source.replace(/127\.0\.0\.1:5055\d/g, address);
   expect(program).not.toBe(source);
   expect(await nodeOutput("--input-type=module", "--eval", program)).toMatch(
-    /^timestamp \d{18}\norder-1 has number 0\norder-2 has number 1\norder-1 has number 0\n$/,
+    /^timestamp \d{18} \(.*\)\norder-1 has number 0\norder-2 has number 1\norder-1 has number 0\n$/,
   );
 });

@@ -1,4 +1,4 @@
-/** Runs the curl commands of the README and of the HTTP reference, as the pages show them. */
+/** Runs the curl commands of the quickstart and of the HTTP reference, as the pages show them. */
 import { execFile } from "node:child_process";
 import { createHash } from "node:crypto";
 import { copyFileSync, writeFileSync } from "node:fs";
@@ -19,10 +19,10 @@ afterEach(() => processes.end());
 
 describe.skipIf(isMissing("curl"))("the curl commands", () => {
   test("of the README allocate a number, and return it again", async () => {
-    const readme = readFile("README.md");
-    const [, args = ""] = /`npm start -- (--http-listen .*?)`/.exec(readme) ?? [];
+    const quickstart = readFile("docs/getting-started/quickstart.md");
+    const [, args = ""] = /`npm start -- (--http-listen .*?)`/.exec(quickstart) ?? [];
     const run = await serve(args);
-    const [{ script } = { script: "" }] = findCommands(readme);
+    const [{ script } = { script: "" }] = findCommands(quickstart);
     expect(JSON.parse(await run(script))).toMatchObject({ start: "0", known: false });
     expect(JSON.parse(await run(script))).toMatchObject({ start: "0", known: true });
   });

@@ -1,15 +1,19 @@
 import { defineConfig } from "vitest/config";
 
-/** Searches of every state, crash point or damage: too long for `npm test`. */
-const EXHAUSTIVE = [
-  "scopes",
-  "forming-scopes",
-  "journal-crashes",
-  "journal-damage",
-  "move-from",
-  "wal-crashes",
-  "file-driver-durability",
-].map((name) => `test/sim/${name}.test.ts`);
+/** In-process tests that take too long for `npm test`. `verify` reports the time of each file. */
+const SLOW = [
+  // Searches of every state, crash point or damage.
+  "sim/{scopes,forming-scopes,journal-crashes,journal-damage,move-from,wal-crashes}",
+  "sim/file-driver-durability",
+  // Simulations of whole clusters.
+  "sim/{cluster,stack,machine,first-claim,exclusive-leases,stalled-lanes,silent-leader}",
+  "sim/{app-partitions,app.property,app/data.property,failover.property,replica-commands.property}",
+  "unit/paxos/{recorder,log-conformance,snapshots/node-snapshots}",
+  "unit/paxos/storage/{conformance,replaced-directory}",
+  "unit/{stores/etcd-chain.property,server/session-eviction}",
+  // The tests of the test kit.
+  "unit/testing/*",
+].map((name) => `test/${name}.test.ts`);
 
 /**
  * Process tests that run one at a time: they put nodes under load, depend on short time limits, or
@@ -52,14 +56,14 @@ export default defineConfig(({ mode }) => {
     },
   });
   const quick = [
-    project("unit", inProcess),
-    project("sim", { ...inProcess, exclude: EXHAUSTIVE }),
+    project("unit", { ...inProcess, exclude: SLOW }),
+    project("sim", { ...inProcess, exclude: SLOW }),
     project("smoke", { ...processes, sequence: { groupOrder: 1 } }),
   ];
   // scripts/verify.ts names each project.
   const others = [
     project("lint", inProcess),
-    project("exhaustive", { ...inProcess, include: EXHAUSTIVE }),
+    project("slow", { ...inProcess, include: SLOW }),
     project("process", { ...withPrograms, exclude: ALONE }),
     // Examples restart nodes on their ports, so they run apart from the process tests.
     project("examples", { testTimeout: 120_000, sequence: { groupOrder: 1 } }),
@@ -70,6 +74,9 @@ export default defineConfig(({ mode }) => {
       sequence: { groupOrder: 2 },
     }),
   ];
+  // `verify` cannot add arguments to the README's command.
+  const outputFile = isQuick ? process.env["QUICK_TEST_REPORT"] : undefined;
+  const report = outputFile === undefined ? {} : { reporters: ["default", "json"], outputFile };
   // One worker for each core of the smallest machine: by default, vitest keeps a core for itself.
-  return { test: { maxWorkers: 2, projects: isQuick ? quick : [...quick, ...others] } };
+  return { test: { ...report, maxWorkers: 2, projects: isQuick ? quick : [...quick, ...others] } };
 });

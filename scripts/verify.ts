@@ -1,17 +1,20 @@
 /**
  * The whole check: runs its steps in order, and prints a line for each, until one fails. It ends
- * with the slowest test files and the count of all tests.
+ * with the slowest test files and the count of all tests, and writes the time of every file to
+ * `test-times.txt`.
+ *
+ *     npm run verify -- [PART...]    # static, unit, process, alone; all of them by default
  */
 import { spawnSync } from "node:child_process";
 import { existsSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
-import { delimiter, join, relative } from "node:path";
+import { delimiter, join } from "node:path";
 import { fileURLToPath } from "node:url";
 
 interface Step {
   readonly name: string;
   readonly command: string;
-  readonly args: readonly string[];
+  readonly args: () => readonly string[];
 }
 
 const root = fileURLToPath(new URL("../", import.meta.url));
@@ -25,43 +28,72 @@ const firstSeed = seedOfCommit();
 const step = (name: string, command: string, ...args: readonly string[]): Step => ({
   name,
   command,
-  args,
+  args: () => args,
 });
 /** Runs a script of package.json without the build that stands before it. */
 const BUILT = "--ignore-scripts";
 const vitest = (...projects: readonly string[]): readonly string[] => [
-  ...["vitest", "run"],
+  "vitest",
+  "run",
   ...projects.map((name) => `--project=${name}`),
 ];
 /** Such a test runs briefly in `npm test`, then in full, and counts only then. */
 const isSeeded = ({ tags }: Test): boolean => tags.includes("seeded");
-const steps: readonly Step[] = [
-  step("build", "npm", "run", "build"),
-  tests("npm test", ["npm", "test", BUILT, "--"], (test) => !isSeeded(test)),
-  step("format", "biome", "check", "--linter-enabled=false"),
-  step("types", "tsc"),
-  step("lint", "biome", "lint", "--error-on-warnings"),
-  step("proto", "buf", "lint"),
-  step("generated code", "tsx", "scripts/check-generated.ts"),
-  step("unused code", "knip"),
-  step("package", "npm", "run", "check:package", BUILT),
-  tests("layers and docs", vitest("lint")),
-  step("site", "npm", "run", "docs", "--", "build"),
-  simulation("simulation", "scripts/sim.ts", 40),
-  simulation("whole stack", "scripts/stack.ts", 20),
-  tests("all seeds", [...vitest("unit", "sim", "smoke"), "--tagsFilter=seeded"], isSeeded),
-  tests("other tests", vitest("exhaustive", "process", "process-alone", "examples")),
-];
+const quickReport = join(scratch, "quick.json");
+reports.push({ path: quickReport, counts: (test) => !isSeeded(test) });
+const allSeeds = tests("all seeds", [...vitest("unit", "sim", "smoke"), "--tagsFilter=seeded"], isSeeded);
+/** The types of the examples and the benchmarks need it too. */
+const build = step("build", "npm", "run", "build");
+
+/** Each part can run on a separate machine. `.github/workflows/ci.yml` lists them. */
+const PARTS = new Map<string, readonly Step[]>(Object.entries({
+  static: [
+    step("format", "biome", "check", "--linter-enabled=false"),
+    build,
+    step("types", "tsc"),
+    step("lint", "biome", "lint", "--error-on-warnings"),
+    step("proto", "buf", "lint"),
+    step("generated code", "tsx", "scripts/check-generated.ts"),
+    step("unused code", "knip"),
+    tests("layers and docs", vitest("lint")),
+    step("package", "npm", "run", "check:package", BUILT),
+    step("site", "npm", "run", "docs", "--", "build"),
+  ],
+  unit: [
+    build,
+    step("the README's demo and npm test", "tsx", "scripts/check-readme.ts"),
+    { ...allSeeds, args: () => [...allSeeds.args(), ...listSeededFiles()] },
+    simulation("simulation", "scripts/sim.ts", 40),
+    simulation("whole stack", "scripts/stack.ts", 20),
+    tests("slow tests", vitest("slow")),
+  ],
+  process: [build, tests("process tests", vitest("process"))],
+  alone: [build, tests("examples, and tests that run alone", vitest("examples", "process-alone"))],
+}));
 
 const TAIL_LINES = 100;
 const NAME_WIDTH = 36;
 const SLOWEST_FILES = 10;
 
 try {
-  process.exitCode = steps.every(passes) ? 0 : 1;
-  if (process.exitCode === 0) console.log(`\n${slowestFiles()}\n\n${countTests()}`);
+  const names = process.argv.length > 2 ? process.argv.slice(2) : [...PARTS.keys()];
+  const steps = new Set(names.flatMap((name) => PARTS.get(name) ?? refuse(name)));
+  process.exitCode = [...steps].every(passes) ? 0 : 1;
+  if (process.exitCode === 0) console.log(`\n${recordTimes()}\n\n${countTests()}`);
 } finally {
   if (process.exitCode === 0) rmSync(scratch, { recursive: true });
+}
+
+function refuse(part: string): never {
+  console.error(`verify has no part "${part}". Its parts are ${[...PARTS.keys()].join(", ")}`);
+  rmSync(scratch, { recursive: true });
+  process.exit(2);
+}
+
+/** Loading the other files only to skip their tests would take longer than running these. */
+function listSeededFiles(): readonly string[] {
+  const files = readReport(quickReport).filter((file) => file.assertionResults.some(isSeeded));
+  return files.map(({ name }) => name);
 }
 
 function simulation(name: string, script: string, seconds: number): Step {
@@ -86,7 +118,8 @@ function seedOfCommit(): number {
   return 1_000_000 + (Number.parseInt((stdout ?? "").slice(0, 7), 16) || 0);
 }
 
-function passes({ name, command, args }: Step): boolean {
+function passes({ name, command, args: listArgs }: Step): boolean {
+  const args = listArgs();
   process.stdout.write(`${name.padEnd(NAME_WIDTH)} `);
   const started = performance.now();
   const { status, signal, error, output } = spawnSync(command, args, {
@@ -95,6 +128,7 @@ function passes({ name, command, args }: Step): boolean {
       ...process.env,
       PATH: [join(root, "node_modules/.bin"), process.env["PATH"]].join(delimiter),
       NO_COLOR: "1",
+      QUICK_TEST_REPORT: quickReport,
     },
     encoding: "utf8",
     stdio: ["ignore", "pipe", "pipe"],
@@ -154,15 +188,15 @@ function failedTests(): string[] {
 }
 
 /** The time of a file that ran twice is the sum. */
-function slowestFiles(): string {
+function recordTimes(): string {
   const times = new Map<string, number>();
   for (const { name, startTime, endTime } of reports.flatMap(({ path }) => readReport(path)))
     times.set(name, (times.get(name) ?? 0) + endTime - startTime);
   const lines = [...times]
     .sort(([, a], [, b]) => b - a)
-    .slice(0, SLOWEST_FILES)
-    .map(([name, ms]) => `${(ms / 1000).toFixed(1).padStart(7)} s  ${relative(root, name)}`);
-  return ["slowest test files:", ...lines].join("\n");
+    .map(([name, ms]) => `${(ms / 1000).toFixed(1).padStart(7)} s  ${name}`);
+  writeFileSync(join(root, "test-times.txt"), `${lines.join("\n")}\n`);
+  return ["slowest test files:", ...lines.slice(0, SLOWEST_FILES)].join("\n");
 }
 
 /** The closing line, in a form that other tools read too. */
@@ -178,5 +212,6 @@ function countTests(): string {
 
 /** Empty for a test run that has not ended. */
 function readReport(path: string): readonly TestFile[] {
-  return existsSync(path) ? JSON.parse(readFileSync(path, "utf8")).testResults : [];
+  const files: TestFile[] = existsSync(path) ? JSON.parse(readFileSync(path, "utf8")).testResults : [];
+  return files.map((file) => ({ ...file, name: file.name.replace(/^.*\/(?=test\/)/, "") }));
 }

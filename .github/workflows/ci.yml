@@ -1,5 +1,5 @@
-# Runs `verify` for every change. A tag such as v1.2.3 also publishes the package, the image and the
-# chart. CONTRIBUTING.md describes the release procedure and the settings that it needs.
+# Runs `verify` for every change, and `nightly` every night. A tag such as v1.2.3 also publishes the
+# package, the image and the chart. CONTRIBUTING.md describes the release and its settings.
 name: CI
 
 on:
@@ -7,6 +7,8 @@ on:
   push:
     branches: [main]
     tags: ["v*"]
+  schedule:
+    - cron: "17 2 * * *"
 
 permissions:
   contents: read
@@ -14,11 +16,17 @@ permissions:
 jobs:
   verify:
     runs-on: ubuntu-24.04
-    timeout-minutes: 120
+    timeout-minutes: ${{ matrix.part == 'nightly' && 360 || 60 }}
+    strategy:
+      fail-fast: false
+      matrix:
+        # The oldest supported release, the image's and the newest.
+        node: ["20.19", "24", current]
+        part: ${{ fromJSON(github.event_name == 'schedule' && '["nightly"]' || '["static", "unit", "process", "alone"]') }}
     # .ci/run installs Debian's packages as root. The runner's user is not root, and Ubuntu offers
     # Chromium only as a snap. With --init, the processes that tests orphan are reaped.
     container:
-      image: node:20-bookworm
+      image: node:${{ matrix.node }}-bookworm
       options: --init --shm-size=1g
     steps:
       - uses: actions/checkout@v4
@@ -28,13 +36,27 @@ jobs:
         with:
           micromamba-binary-path: /usr/local/bin/micromamba
           init-shell: none
-      # The checkout belongs to the runner's user. The image's npm 10 runs `prepare` in
+      # The checkout belongs to the runner's user. Node 20's npm 10 runs `prepare` in
       # `npm pack --ignore-scripts`, which would rebuild dist/ while tests use it.
       - name: Prepare the container
         run: |
           git config --global --add safe.directory "$GITHUB_WORKSPACE"
           npm install --global npm@11
-      - run: .ci/run
+      - uses: actions/setup-go@v5
+        if: matrix.part == 'nightly'
+        with:
+          go-version: stable
+          cache: false
+      - run: .ci/run ${{ matrix.part }}
+      - uses: actions/upload-artifact@v4
+        if: always()
+        with:
+          name: ${{ matrix.part }}-node-${{ matrix.node }}
+          path: |
+            test-times.txt
+            campaigns/
+            sim-failure-*
+          if-no-files-found: ignore
 
   versions:
     if: github.ref_type == 'tag'

@@ -112,12 +112,6 @@ export function campaignSteps(minutes: number, seed: string, executions?: string
       args: ["scripts/failpoints.ts", "--seed", seed, "--seconds", secondsOf(0.05)],
       lines: 110,
     },
-    // The tests take twenty minutes on each version. `--only node` runs only these steps.
-    ...["20", "22", "24", "26"].map((major) => ({
-      name: `node ${major}`,
-      args: ["scripts/on-node.ts", major],
-      lines: 12,
-    })),
     { name: "h2spec", args: ["scripts/h2spec.ts"], lines: 4 },
     { name: "http clients", args: ["scripts/check-http-clients.ts"], lines: 4 },
     { name: "installs", args: ["scripts/check-installs.ts"], lines: 40 },
@@ -128,7 +122,7 @@ export function campaignSteps(minutes: number, seed: string, executions?: string
     })),
     {
       name: "properties",
-      args: vitest("property"),
+      args: vitest("--tagsFilter=seeded"),
       env: { RUNS: perMinute(50, 100, Number.POSITIVE_INFINITY) },
       lines: 6,
     },

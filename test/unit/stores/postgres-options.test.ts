@@ -1,4 +1,5 @@
 import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from "node:fs";
+import { property } from "../../support/property.ts";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { inspect } from "node:util";
@@ -38,15 +39,13 @@ describe("a PostgreSQL URL", () => {
     expect(resolve(`postgres://db?${query}`)).toEqual(resolve("postgres://db"));
   });
 
-  test("carries any percent-encoded password", () => {
-    fc.assert(
+  property("carries any percent-encoded password",
       fc.property(fc.string({ unit: "grapheme", minLength: 1 }), (password) => {
         const encoded = encodeURIComponent(password);
         for (const url of [`postgres://u:${encoded}@db/x`, `postgres://db/x?password=${encoded}`])
           expect(resolve(url, { PGPASSWORD: "other" }).settings.password).toBe(password);
       }),
     );
-  });
 
   test.each([
     "postgres://u:secret/x@db/shop",

@@ -1,0 +1,26 @@
+/** No test is left out of the checks that run automatically. */
+import { expect, test } from "vitest";
+import { readFile } from "../support/manual.ts";
+import { readSource, sourceFiles } from "./modules.ts";
+
+const TESTS = new URL("../", import.meta.url);
+const workflow = readFile(".github/workflows/ci.yml");
+
+test("every property is defined with `property`, whose tag `nightly` selects", () => {
+  const runners = sourceFiles(TESTS).filter((file) => /fc\.(assert|check)\(/.test(readSource(TESTS, file)));
+  expect(runners).toEqual(["support/property.ts"]);
+});
+
+test("the workflow runs every part of `verify`, which runs every project of tests", () => {
+  const verify = readFile("scripts/verify.ts");
+  const parts = [...verify.matchAll(/^ {4}(\w+): \[(?!"ignore")/gm)].map(([, name]) => `"${name}"`);
+  expect(workflow).toContain(`[${parts.join(", ")}]`);
+  for (const [, name] of readFile("vitest.config.ts").matchAll(/project\((".*?")/g))
+    expect(verify).toMatch(new RegExp(`vitest\\([^)]*${name}`));
+});
+
+test("the workflow tests the oldest supported Node, the image's and the newest", () => {
+  const oldest = /"node": ">=([\d.]+)/.exec(readFile("package.json"))?.[1];
+  const image = /FROM node:(\d+)/.exec(readFile("deploy/docker/Dockerfile"))?.[1];
+  expect(workflow).toContain(`node: ["${oldest}", "${image}", current]`);
+});

@@ -58,6 +58,8 @@ interface Peer {
   isUnlisted: boolean;
   readonly lanes: ReadonlyMap<Lane, DialledLane>;
   problem: PeerProblem | undefined;
+  /** Whether a TLS failure was reported since the peer was last connected. */
+  hasTlsFailure?: boolean;
 }
 
 /** The first byte of a host message. Messages of the log start with a msgpack array instead. */
@@ -73,6 +75,7 @@ const UNLISTED_MAX = 16;
 const QUESTIONS_MAX = 64;
 /** The maximum number of nodes whose last fault is tracked, so that it is reported only once. */
 const REFUSED_MAX = 256;
+const TLS_FAILURE = /\bTLS\b|\bcertificate\b/;
 
 export class StreamTransport implements PeerTransport, LaneOwner, AcceptOwner {
   readonly #receiver: TransportReceiver;
@@ -253,6 +256,7 @@ export class StreamTransport implements PeerTransport, LaneOwner, AcceptOwner {
     const peer = this.#peers.get(claim.node);
     if (peer === undefined) return;
     peer.problem = undefined;
+    peer.hasTlsFailure = false;
     for (const other of otherLanes(peer)) other.renewAttempt(lane.dialledAt);
   }
 
@@ -469,7 +473,10 @@ export class StreamTransport implements PeerTransport, LaneOwner, AcceptOwner {
     if (peer === undefined || peer.lanes.get("control")?.isOpen) return;
     const known = peer.problem;
     peer.problem = problem;
-    if (known?.fault !== problem.fault) this.#report((to) => to.onProblem(problem));
+    // A TLS failure counts as unreachable, but an earlier timeout or a late start must not hide it.
+    const isNewTls = TLS_FAILURE.test(problem.detail) && !peer.hasTlsFailure;
+    if (isNewTls) peer.hasTlsFailure = true;
+    if (isNewTls || known?.fault !== problem.fault) this.#report((to) => to.onProblem(problem));
   }
 
   /**

@@ -11,6 +11,7 @@ import {
 } from "../../../src/paxos/transport/grpc.ts";
 import type { PeerTls } from "../../../src/paxos/transport/peer-certificate.ts";
 import type { PeerIdentity, PeerTransport } from "../../../src/paxos/transport/transport.ts";
+import { reservePort } from "../../support/processes/ports.ts";
 import { until } from "../../support/until.ts";
 import { claimOf, ReceivedLog } from "../../support/wire/peer-raw.ts";
 
@@ -106,6 +107,15 @@ describe("a node that is not admitted, with the reason on both sides, while the 
     await until("a message arrives", () => two.received.messages.length > 0 || undefined);
     expect([one.received.lost, two.received.lost]).toEqual([[], []]);
   });
+});
+
+test("a refused certificate is reported although the peer was unreachable at first", async () => {
+  const listen = `127.0.0.1:${await reservePort()}`;
+  const bad = await opened(3, { tls: tlsOf("foreign") });
+  bad.transport.setPeers(new Map([[1 as NodeId, listen]]));
+  await expect.poll(() => said(bad)).toContain("ECONNREFUSED");
+  await opened(1, { tls: tlsOf("node"), listen });
+  await expect.poll(() => said(bad)).toContain("its certificate is not signed by a trusted CA");
 });
 
 test("a node that is not in the list of peers is refused, whatever its certificate", async () => {

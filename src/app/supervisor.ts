@@ -1,4 +1,5 @@
 /** Runs the application's code so that an endless loop or a stray promise fails only its own call. */
+import { LogLimiter } from "../base/log-limiter.ts";
 import { type Context, createContext, Script } from "node:vm";
 import { OracleError } from "../base/errors.ts";
 import type { Logger } from "../base/logger.ts";
@@ -31,7 +32,7 @@ export class Supervisor {
   readonly #timers: PeerTimers;
   readonly #logger: Logger;
   readonly #stopped = new WeakMap<Task, Thrown>();
-  readonly #reportedAt = new Map<string, number>();
+  readonly #limiter = new LogLimiter(REPORT_EVERY_MS);
   #guardedUntil = Number.NEGATIVE_INFINITY;
 
   constructor(machine: string, { timers, logger }: { timers: PeerTimers; logger: Logger }) {
@@ -71,9 +72,7 @@ export class Supervisor {
 
   /** Logs a fault of a command, at most once per second for each event and command. */
   report(event: string, { command }: Task, detail: string): void {
-    const [key, now] = [`${event} ${command}`, this.#timers.now()];
-    if (now < (this.#reportedAt.get(key) ?? -REPORT_EVERY_MS) + REPORT_EVERY_MS) return;
-    this.#reportedAt.set(key, now);
+    if (!this.#limiter.admit(this.#timers.now(), `${event} ${command}`)) return;
     const machine = this.#machine;
     this.#logger.warn({ event, machine, command }, `machine ${machine}: ${detail}`);
   }

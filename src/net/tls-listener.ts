@@ -1,5 +1,6 @@
 /** Server-side TLS: the options of a port, their renewal, and the reasons for failed handshakes. */
 
+import { LogLimiter } from "../base/log-limiter.ts";
 import type { Socket } from "node:net";
 import type { SecureContextOptions, Server, TLSSocket, TlsOptions } from "node:tls";
 import type { Logger } from "../base/logger.ts";
@@ -85,19 +86,13 @@ export function createHandshakeLog(
   port: "client" | "http",
   now: () => number = () => performance.now(),
 ): OnHandshakeFailure {
-  const logged = new Set<string>();
-  let sinceMs = now();
+  const limiter = new LogLimiter(LOG_EVERY_MS, LOG_REASONS_MAX);
   let omitted = 0;
   return (address, reason) => {
-    if (now() - sinceMs >= LOG_EVERY_MS) {
-      logged.clear();
-      sinceMs = now();
-    }
-    if (logged.has(reason) || logged.size >= LOG_REASONS_MAX) {
+    if (!limiter.admit(now(), reason)) {
       omitted += 1;
       return;
     }
-    logged.add(reason);
     logger.warn(
       { event: "tls-handshake-failed", port, address, omitted },
       `the TLS handshake with ${address} failed: ${reason}`,

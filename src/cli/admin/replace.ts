@@ -2,6 +2,7 @@
  * `tsoracle admin replace`. Each step is derived from the current membership, so the command can be
  * retried after an interruption.
  */
+import { LogLimiter } from "../../base/log-limiter.ts";
 import { messageOf } from "../../base/errors.ts";
 import { EXIT, ExitError, usageError } from "../../base/exit-codes.ts";
 import type { NodeId } from "../../base/ids.ts";
@@ -68,12 +69,9 @@ async function runSteps(
   wanted: Replacement,
   progress: Progress,
 ): Promise<void> {
-  let reportedAt = Number.NEGATIVE_INFINITY;
+  const limiter = new LogLimiter(REPORT_INTERVAL_MS);
   const wait = async (reason: string): Promise<void> => {
-    if (cluster.now() >= reportedAt + REPORT_INTERVAL_MS) {
-      reportedAt = cluster.now();
-      cluster.report(reason);
-    }
+    if (limiter.admit(cluster.now())) cluster.report(reason);
     await cluster.pause(POLL_INTERVAL_MS);
   };
   let isOldGone = false;

@@ -2,6 +2,7 @@
  * Decides what the holder of a certificate from the peer CA may do on the peer port (rule M11). The
  * CA may also issue certificates to applications, so its signature alone does not identify a node.
  */
+import { LogLimiter } from "../../base/log-limiter.ts";
 import type { Logger } from "../../base/logger.ts";
 import { describeCertificate, type PeerNames, readPeerNames } from "../transport/peer-names.ts";
 
@@ -42,8 +43,7 @@ export interface PeerAccessOptions {
 
 export class PeerAccess {
   readonly #options: PeerAccessOptions;
-  /** When each event was last logged, and how often it has occurred since. */
-  readonly #logged = new Map<string, { readonly at: number; suppressed: number }>();
+  readonly #limiter = new LogLimiter(LOG_EVERY_MS);
 
   constructor(options: PeerAccessOptions) {
     this.#options = options;
@@ -94,13 +94,8 @@ export class PeerAccess {
 
   #warn(fields: { readonly event: string }, message: string): void {
     const { logger, now } = this.#options;
-    const last = this.#logged.get(fields.event);
-    if (last !== undefined && now() - last.at < LOG_EVERY_MS) {
-      last.suppressed += 1;
-      return;
-    }
-    this.#logged.set(fields.event, { at: now(), suppressed: 0 });
-    logger.warn({ ...fields, suppressed: last?.suppressed ?? 0 }, message);
+    const line = this.#limiter.admit(now(), fields.event);
+    if (line) logger.warn({ ...fields, suppressed: line.omitted }, message);
   }
 }
 

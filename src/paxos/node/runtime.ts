@@ -5,6 +5,7 @@
  * because its state in memory is then ahead of its disk.
  */
 
+import { LogLimiter } from "../../base/log-limiter.ts";
 import { Aborts } from "../../base/aborts.ts";
 import type { Epoch } from "../../base/epoch.ts";
 import { messageOf, OracleError } from "../../base/errors.ts";
@@ -100,8 +101,7 @@ export class Runtime {
     RequestNumber,
     (failure: TransferFailure | "closed" | undefined) => void
   >();
-  /** When each recently stalled lane was logged, by peer and lane. */
-  readonly #stallWarnings = new Map<string, number>();
+  readonly #stallWarnings = new LogLimiter(STALL_WARNING_MS);
   #stopTicking: () => void = () => undefined;
   /** The number of the latest request. */
   #requests = 0;
@@ -174,11 +174,7 @@ export class Runtime {
   onLaneStalled(peer: NodeId, lane: Lane, stalled: boolean): void {
     if (lane === "bulk") this.put({ type: "lane-stalled", peer, stalled });
     const now = this.#parts.timers.now();
-    for (const [key, at] of this.#stallWarnings)
-      if (now - at >= STALL_WARNING_MS) this.#stallWarnings.delete(key);
-    const key = `${peer} ${lane}`;
-    if (!stalled || this.#stallWarnings.has(key)) return;
-    this.#stallWarnings.set(key, now);
+    if (!stalled || !this.#stallWarnings.admit(now, `${peer} ${lane}`)) return;
     this.#parts.logger.warn(
       { event: "lane-stalled", peer, lane },
       `node ${peer} is running, but the ${lane} connection to it delivers nothing, and is being redialled. If this recurs, check the network for packet loss, a wrong MTU, or a firewall that drops connections`,

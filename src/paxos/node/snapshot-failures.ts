@@ -4,6 +4,7 @@
  * A failure that has not recurred for a minute is cleared, because the snapshot may no longer be
  * needed.
  */
+import { LogLimiter } from "../../base/log-limiter.ts";
 import type { LogFields, Logger } from "../../base/logger.ts";
 
 export type SnapshotFailure =
@@ -22,8 +23,8 @@ const OVER_AFTER_MS = 60_000;
 export class SnapshotFailures {
   readonly #logger: Logger;
   readonly #now: () => number;
-  /** When each failure was last logged. Kept after it clears, so that flapping is not logged. */
-  readonly #loggedAt = new Map<SnapshotFailure, number>();
+  /** It is not reset when a failure clears, so that flapping is not logged. */
+  readonly #limiter = new LogLimiter(LOG_EVERY_MS);
   readonly #latest = new Map<SnapshotFailure, { readonly problem: string; readonly at: number }>();
 
   /** @param now a monotonic clock, in milliseconds */
@@ -43,9 +44,7 @@ export class SnapshotFailures {
   begin(event: SnapshotFailure, problem: string, fields: LogFields): void {
     const now = this.#now();
     this.#latest.set(event, { problem, at: now });
-    if (now - (this.#loggedAt.get(event) ?? Number.NEGATIVE_INFINITY) < LOG_EVERY_MS) return;
-    this.#loggedAt.set(event, now);
-    this.#logger.error({ event, ...fields }, problem);
+    if (this.#limiter.admit(now, event)) this.#logger.error({ event, ...fields }, problem);
   }
 
   end(...events: readonly SnapshotFailure[]): void {

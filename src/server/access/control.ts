@@ -1,4 +1,5 @@
 /** Identifies callers under the current rules, and counts and logs refusals. */
+import { LogLimiter } from "../../base/log-limiter.ts";
 import { X509Certificate } from "node:crypto";
 import type { Logger } from "../../base/logger.ts";
 import type { Caller } from "../../grpc/core/service.ts";
@@ -53,7 +54,8 @@ export class AccessControl {
   #known = new WeakMap<Caller, User | Rejection>();
   /** This server's certificate and the one before it, which other nodes may still be using. */
   #ownFingerprints: readonly string[] = [];
-  readonly #refusals = new Map<string, { count: number; logged: number; loggedAt: number }>();
+  readonly #refusals = new Map<string, number>();
+  readonly #limiter = new LogLimiter(LOG_EVERY_MS);
 
   constructor(parts: AccessParts, timers: { now(): number }) {
     this.#parts = parts;
@@ -66,7 +68,7 @@ export class AccessControl {
   }
 
   get refusals(): readonly AccessRefusals[] {
-    return [...this.#refusals].map(([user, { count }]) => ({
+    return [...this.#refusals].map(([user, count]) => ({
       user,
       reason: user === "" ? "unauthenticated" : "denied",
       count,
@@ -161,14 +163,10 @@ export class AccessControl {
     const code = user === undefined ? Status.UNAUTHENTICATED : Status.PERMISSION_DENIED;
     const refused = failed(code, details);
     const name = user?.name ?? "";
-    const tally = this.#refusals.get(name) ?? { count: 0, logged: 0, loggedAt: -Infinity };
-    this.#refusals.set(name, tally);
-    tally.count += 1;
-    const now = this.#timers.now();
-    if (now - tally.loggedAt < LOG_EVERY_MS) return refused;
-    const count = tally.count - tally.logged;
-    tally.logged = tally.count;
-    tally.loggedAt = now;
+    this.#refusals.set(name, (this.#refusals.get(name) ?? 0) + 1);
+    const line = this.#limiter.admit(this.#timers.now(), name);
+    if (line === undefined) return refused;
+    const count = line.omitted + 1;
     const event = user === undefined ? "access-unauthenticated" : "access-denied";
     this.#parts.logger.warn(
       { event, user: user?.name, method, address: caller.address, count },

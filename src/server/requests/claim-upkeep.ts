@@ -1,5 +1,6 @@
 /** Drops expired claims and sessions in batches, while the server continues to serve requests. */
 
+import { LogLimiter } from "../../base/log-limiter.ts";
 import type { Logger } from "../../base/logger.ts";
 import { isoTime } from "../../format.ts";
 import type { ConsensusDriver } from "../../oracle/driver.ts";
@@ -53,10 +54,9 @@ interface Due extends Pick<TidyCommand, "claims" | "sessions"> {
 export function startClaimUpkeep(parts: ClaimUpkeepParts): () => void {
   const { timers, logger } = parts;
   let isTidying = false;
-  let warnedAt = Number.NEGATIVE_INFINITY;
+  const limiter = new LogLimiter(WARN_EVERY_MS);
   const onKept = (kept: number, times: Times): void => {
-    if (timers.now() - warnedAt < WARN_EVERY_MS) return;
-    warnedAt = timers.now();
+    if (!limiter.admit(timers.now())) return;
     logger.warn({ event: "claims-kept", claims: kept, ...times }, formatKeptMessage(kept, times));
   };
   return timers.every(EVERY_MS, () => {

@@ -4,6 +4,7 @@
  * would fill both tables for all clients. Closing a session is always safe, because its requests
  * are refused afterwards and its ID is never reused.
  */
+import { LogLimiter } from "../../base/log-limiter.ts";
 import type { Logger } from "../../base/logger.ts";
 import type { ConsensusDriver } from "../../oracle/driver.ts";
 import { ANSWERS_MAX } from "../../oracle/rules/claims/rules.ts";
@@ -40,7 +41,7 @@ export class SessionEviction {
    */
   #candidates: Candidate[] = [];
   #running: Promise<void> | undefined;
-  #warnedAt = Number.NEGATIVE_INFINITY;
+  readonly #limiter = new LogLimiter(WARN_EVERY_MS);
 
   constructor(parts: SessionEvictionParts) {
     const { maxSessions } = parts;
@@ -112,8 +113,7 @@ export class SessionEviction {
 
   #warn({ sessionCount: sessions, answerCount: answers }: ClaimView): void {
     const { maxSessions, timers, logger } = this.#parts;
-    if (timers.now() - this.#warnedAt < WARN_EVERY_MS) return;
-    this.#warnedAt = timers.now();
+    if (!this.#limiter.admit(timers.now())) return;
     logger.warn(
       { event: "sessions-nearly-full", sessions, maxSessions, answers, maxAnswers: ANSWERS_MAX },
       `${sessions} of at most ${maxSessions} sessions hold ${answers} of at most ${ANSWERS_MAX} answers, so the least recently used sessions are closed and error.claim expires sooner. Look for a client that aborts many calls, or raise --sessions-max`,

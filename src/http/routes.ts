@@ -195,7 +195,7 @@ export const ROUTES: readonly Route[] = [
     id: "acquireExclusiveLease",
     method: "POST",
     path: "/v1/leases/exclusive",
-    summary: "Acquire a lease only if nobody holds it",
+    summary: "Acquire a lease only if it is free",
     calls: ["getTs", "acquireExclusiveLease"],
     body: {
       holder,

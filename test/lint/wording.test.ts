@@ -1,4 +1,4 @@
-/** Keeps the usual technical terms in the manual and in the comments of the source. */
+/** Keeps the usual technical terms in the manual and in the comments and messages of the source. */
 import { expect, test } from "vitest";
 import { PAGES, readFile } from "../support/manual.ts";
 import { sourceFiles } from "./modules.ts";
@@ -41,4 +41,13 @@ test("the comments in src use the usual terms", () => {
   const commentsOf = (path: string) => readFile(path).match(/\/\*\*.*?\*\/|\/\/ [^\n]*/gs) ?? [];
   const paths = sourceFiles(new URL("../../src/", import.meta.url)).map((file) => `src/${file}`);
   expect(paths.flatMap((path) => findAvoidedWords(path, commentsOf(path).join("\n")))).toEqual([]);
+});
+
+test("the messages in src use the usual terms", () => {
+  const messagesOf = (path: string) =>
+    (readFile(path).replace(/\/\*\*.*?\*\/|\$\{.*?\}/gs, "").match(/"[^"\n]*"|`[^`\n]*`/g) ?? [])
+      .filter((text) => text.includes(" "))
+      .map((text) => text.slice(1, -1));
+  const paths = sourceFiles(new URL("../../src/", import.meta.url)).map((file) => `src/${file}`);
+  expect(paths.flatMap((path) => findAvoidedWords(path, messagesOf(path).join(" | ")))).toEqual([]);
 });

@@ -13,7 +13,7 @@ export async function until<T>(
   for (;;) {
     const found = await look();
     if (found !== undefined) return found;
-    if (performance.now() > endsAt) throw new Error(`it never came about that ${what}`);
+    if (performance.now() > endsAt) throw new Error(`timed out waiting until ${what}`);
     await delay(everyMs);
   }
 }

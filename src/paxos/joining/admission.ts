@@ -223,7 +223,7 @@ function explainRefusal(
     case "closed":
       return again("the leader has changed");
     case "busy":
-      return again("another change of the members, or of the leader, is under way");
+      return again("another membership change or a leader change is in progress");
     case "not-in-step":
       return later(`${who} has not caught up yet: it would only cost votes`);
     case "would-stop":
@@ -235,7 +235,7 @@ function explainRefusal(
         "the voters that are connected and have caught up would be no majority: the cluster would stop. Start those that are down first",
       );
     case "unknown-member":
-      return final(`${who} is no member`);
+      return final(`${who} is not a member`);
     case "known-disk":
       return final(`the disk of ${who} is a member already`);
     case "too-many-voters":

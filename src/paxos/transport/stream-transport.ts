@@ -325,7 +325,7 @@ export class StreamTransport implements PeerTransport, LaneOwner, AcceptOwner {
     if (this.#questions >= QUESTIONS_MAX)
       return {
         fault: "too-many-disks",
-        detail: `this node answers ${QUESTIONS_MAX} questions already: ask again later`,
+        detail: `this node answers ${QUESTIONS_MAX} requests already: retry later`,
       };
     this.#questions += 1;
     try {

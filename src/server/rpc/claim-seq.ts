@@ -199,7 +199,7 @@ function toStatus(refusal: ClaimRefusal, deployment: Deployment): readonly [Stat
         `the answers through request ${refusal.done} were forgotten, and this is ${refusal.serial}`,
       ];
     case "claims-off":
-      return [Status.INTERNAL, "no settings for claims are on record"];
+      return [Status.INTERNAL, "no claim settings are stored"];
     default:
       return unreachable(refusal);
   }

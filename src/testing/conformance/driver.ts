@@ -63,7 +63,7 @@ export function driverConformance(
     test("applies commands in the order of their submission", submissionOrder),
     test("gives each of many concurrent callers its own results", concurrentCallers),
     test("grants all blocks of a group or none", groupAtomicity),
-    test("shows the result of a command in its view at once", viewEqualsOutcomes),
+    test("shows the result of a command in its view immediately", viewEqualsOutcomes),
     test("fences a command of another epoch, which changes nothing", staleEpoch),
     test("applies a sequence command that names no epoch", sequenceWithoutEpoch),
     test("confirms its own epoch and no other", confirmsOwnEpoch),

@@ -52,7 +52,7 @@ const TESTS: readonly LogTest[] = [
   ["applies the same entries in the same order on every node", sameOrder],
   ["answers each proposal with its own entry, even if others have the same bytes", ownEntry],
   ["copies the command", copiesCommand],
-  ["rejects a command that is no Uint8Array, and goes on", rejectsOtherKinds],
+  ["rejects a command that is not a Uint8Array, and continues", rejectsOtherKinds],
   ["does not apply a command whose signal was aborted before propose()", abortedBefore],
   ["reports an aborted command as not applied only if it never will be", abortedInFlight],
   ["appends a command that names an epoch only while this node leads with it", exactEpoch],

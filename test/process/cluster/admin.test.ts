@@ -75,8 +75,8 @@ describe("three founders, and machines that come and go", () => {
     const { address, endpoint } = machine(1);
     const off = machine(7);
     const cases: readonly (readonly [string, number, RegExp])[] = [
-      ["promote 9", 3, /^error: node 9 is no member$/],
-      ["remove 9", 3, /^error: node 9 is no member$/],
+      ["promote 9", 3, /^error: node 9 is not a member$/],
+      ["remove 9", 3, /^error: node 9 is not a member$/],
       ["replace 1 1", 2, /node 1 cannot replace itself/],
       ["replace 1 9", 3, /node 9 is not a member: `tsoracle admin members` lists the members/],
       ["remove 0", 2, /"0" is not a whole number from 1/],

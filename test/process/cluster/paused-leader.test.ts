@@ -217,7 +217,7 @@ async function startNodes(): Promise<void> {
 async function until(what: string, holds: () => boolean): Promise<void> {
   const endsAt = performance.now() + PATIENCE_MS;
   while (!holds()) {
-    if (performance.now() > endsAt) throw new Error(`it never came about that ${what}`);
+    if (performance.now() > endsAt) throw new Error(`timed out waiting until ${what}`);
     await delay(1);
   }
 }

@@ -22,7 +22,7 @@ async function until(what: string, holds: () => boolean): Promise<void> {
   const endsAt = performance.now() + PATIENCE_MS;
   while (!holds()) {
     if (performance.now() > endsAt)
-      throw new Error(`it never came about that ${what}; ${cluster?.stderr}`);
+      throw new Error(`timed out waiting until ${what}; ${cluster?.stderr}`);
     await new Promise((resolve) => setTimeout(resolve, 5));
   }
 }

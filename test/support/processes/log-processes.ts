@@ -139,7 +139,7 @@ export class LogProcesses {
       const found = look();
       if (found !== undefined && found !== false) return found;
       if (performance.now() > endsAt)
-        throw new Error(`it never came about that ${what}; ${this.#report()}`);
+        throw new Error(`timed out waiting until ${what}; ${this.#report()}`);
       await new Promise((resolve) => setTimeout(resolve, 5));
     }
   }

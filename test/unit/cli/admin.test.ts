@@ -124,7 +124,7 @@ test("the replacement of the newest member can be repeated, unlike that of no me
   await changeMember(admin, "remove", 4);
   expect((await replaceMember(admin, { old: 4, fresh: 1 })).line).toMatch(/has replaced node 4/);
   await expect(replaceMember(admin, { old: 9, fresh: 1 })).rejects.toMatchObject(
-    failure(3, /^node 9 is no member/),
+    failure(3, /^node 9 is not a member/),
   );
 });
 
@@ -163,7 +163,7 @@ test("a refusal after an attempt whose answer was lost does not claim that nothi
     throw new Error("the answer is lost");
   };
   await expect(changeMember(admin, "promote", 9)).rejects.toMatchObject(
-    failure(4, /may have changed.*node 9 is no member/),
+    failure(4, /may have changed.*node 9 is not a member/),
   );
 });
 

@@ -99,7 +99,7 @@ const VIOLATIONS: Readonly<Record<string, Violation>> = {
       but(log, { propose: (command, options) => turn().then(() => log.propose(command, options)) }),
   },
   "a command that is a text is refused without an error": {
-    test: "rejects a command that is no Uint8Array, and goes on",
+    test: "rejects a command that is not a Uint8Array, and continues",
     says: /must reject with TSO_INVALID_ARGUMENT, but it resolved/,
     logOf: (log) =>
       but(log, {

@@ -1,19 +1,19 @@
 /**
  * Runs leader elections with the real protocol core while some links are permanently cut. Covers
- * the topologies of the election model (`test/models/`), stars, chains and rings, each with and
+ * random topologies, stars, chains and rings, each with and
  * without false reports of lost connections. Prints how long the elections took. Exits with 1 if a
  * topology that allows a leader ends up without one, or keeps changing its leader.
  *
  *     npx tsx scripts/elections.ts [--seeds N] [--from S]
  *
- *     --seeds N    N model topologies (2,000 by default), and up to 200 of each other kind
+ *     --seeds N    N random topologies (2,000 by default), and up to 200 of each other kind
  *     --from S     the first seed, 1 by default
  */
 import { parseArgs } from "node:util";
 import {
   type ElectionReport,
   type Links,
-  modelLinks,
+  randomLinks,
   runElection,
   type Shape,
   shapedLinks,
@@ -30,11 +30,11 @@ const all = Array.from(
 const some = all.slice(0, 200);
 
 const shaped = (shape: Shape) => (seed: number) => shapedLinks(shape, seed);
-campaign("the model's topologies", all, modelLinks);
+campaign("random topologies", all, randomLinks);
 campaign("stars", some, shaped("star"));
 campaign("chains", some, shaped("chain"));
 campaign("rings", some, shaped("ring"));
-campaign("the model's topologies, 1 % false reports", all, modelLinks, 0.01);
+campaign("random topologies, 1 % false reports", all, randomLinks, 0.01);
 for (const shape of ["star", "chain", "ring"] as const)
   campaign(`${shape}s, 1 % false reports`, some, shaped(shape), 0.01);
 

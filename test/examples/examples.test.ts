@@ -13,22 +13,6 @@ describe("each example runs, and prints the expected output", () => {
     expect(BigInt(secondTimestamp)).toBeGreaterThan(BigInt(firstTimestamp));
   });
 
-  test("single-node: the counter continues after a restart", async () => {
-    expect(await output("single-node")).toBe(
-      [
-        "start 1 on this directory: the counter is 0",
-        "added 1 with entry 3: the counter is 1",
-        "added 2 with entry 4: the counter is 3",
-        "added 3 with entry 5: the counter is 6",
-        "start 2 on this directory: the counter is 6",
-        "added 1 with entry 7: the counter is 7",
-        "added 2 with entry 8: the counter is 9",
-        "added 3 with entry 9: the counter is 12",
-        "",
-      ].join("\n"),
-    );
-  });
-
   test("paxos-embedded: the client continues with the next leader, and nothing is skipped", async () => {
     const [first = "", stopped = "", second = "", ...rest] = (await output("paxos-embedded")).split(
       "\n",

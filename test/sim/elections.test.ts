@@ -1,7 +1,7 @@
 import { describe, expect, test } from "vitest";
 import {
   type Links,
-  modelLinks,
+  randomLinks,
   runElection,
   shapedLinks,
 } from "../support/paxos/election-world.ts";
@@ -15,11 +15,11 @@ const kinds: readonly (readonly [
   linksOf: (seed: number) => Links,
   falseHints: number,
 ])[] = [
-  ["the topologies of the election model", modelLinks, 0],
+  ["random topologies", randomLinks, 0],
   ["stars", (seed) => shapedLinks("star", seed), 0],
   ["chains", (seed) => shapedLinks("chain", seed), 0],
   ["rings", (seed) => shapedLinks("ring", seed), 0],
-  ["the topologies of the election model, with false words of lost connections", modelLinks, 0.01],
+  ["random topologies, with false words of lost connections", randomLinks, 0.01],
 ];
 
 describe.each(kinds)("on %s", (_, linksOf, falseHints) => {

@@ -1,10 +1,8 @@
 /**
  * Runs elections of the real core on a fixed topology. Links fail at random first, and then stay as
  * they are. The report tells which nodes lead then, since when, and whether the leader changes
- * later. Time is counted in ticks, and writes end at once. The topologies are those that
- * `test/models/election-model.js` draws for the same seeds.
+ * later. Time is counted in ticks, and writes end at once.
  */
-import { createRequire } from "node:module";
 import type { NodeId } from "../../../src/base/ids.ts";
 import { createPrng, type Prng } from "../../../src/base/prng.ts";
 import { type Ballot, sameBallot } from "../../../src/paxos/core/model/ballot.ts";
@@ -19,12 +17,17 @@ import { Turn } from "../../../src/paxos/turn/turn.ts";
 /** `links[a][b]`: whether messages from a reach b. */
 export type Links = readonly (readonly boolean[])[];
 
-const model: { run(seed: number, options: object): { readonly link: Links } } = createRequire(
-  import.meta.url,
-)("../../models/election-model.js");
-
-export function modelLinks(seed: number): Links {
-  return model.run(seed, {}).link;
+/** Of the pairs among three to seven nodes, 62% are connected, and 5% in each single direction. */
+export function randomLinks(seed: number): Links {
+  const prng = createPrng(seed);
+  const nodes = Array.from({ length: 3 + prng.below(5) }, (_, index) => index);
+  const draws = nodes.map(() => nodes.map(() => prng.below(100)));
+  return nodes.map((from) =>
+    nodes.map((to) => {
+      const draw = draws[Math.min(from, to)]?.[Math.max(from, to)] ?? 0;
+      return from === to || draw < 62 || (from < to ? draw >= 95 : draw >= 90 && draw < 95);
+    }),
+  );
 }
 
 export type Shape = "star" | "chain" | "ring";

@@ -38,7 +38,7 @@ test(`${ROUNDS} rounds of faults under ${CALLERS_IN_ALL} callers: all that they 
   onTestFailed(() => run?.save());
   run = await ClusterRun.start(SEED);
   for (let number = 0; number < ROUNDS; number++) {
-    const round = roundOf(number);
+    const round = roundOf(SEED + number);
     const began = performance.now();
     await suffer(run, round);
     await run.settle();

@@ -266,8 +266,11 @@ describe("closing", () => {
       Array.from({ length: 10 }, () => openSocket(addressOf(world.server))),
     );
     await nextTimestamp(world.client); // by now the server has taken the connections
+    const received = sockets.map(async (socket) => Buffer.concat(await socket.toArray()));
     await world.server.close({ graceMs: 100 });
-    for (const socket of sockets) socket.destroy();
+    // The handshake's time limit would close them too, but with another reason.
+    for (const bytes of await Promise.all(received))
+      expect(bytes.toString("latin1")).toContain("the server is shutting down");
   });
 
   test("is not held up at all by a client that is idle", async () => {

@@ -264,7 +264,7 @@ export class FaultyDisk implements ReplacingDisk {
       },
       datasync: async () => {
         await this.#operation("datasync", path);
-        inode.durable = inode.current.slice();
+        inode.durable = inode.current; // A write replaces `current` with a copy.
       },
       close: () => this.#operation("close", path),
     };

@@ -6,11 +6,11 @@
 import { applyArchive } from "../src/app/archive/replay.ts";
 import { encodeRecord, formatSegmentName } from "../src/app/archive/segments.ts";
 import { toChange } from "../src/app/changes.ts";
+import { OracleError } from "../src/base/errors.ts";
 import { applyCatalog } from "../src/machine/apply.ts";
 import { advanceCursor, itemCodec } from "../src/machine/feed.ts";
 import { roundCodec } from "../src/machine/round.ts";
 import { createState, encodeState, restoreChunk } from "../src/machine/state.ts";
-import { OracleError } from "../src/base/errors.ts";
 import { OracleTables } from "../src/oracle/rules/state.ts";
 import { FaultyDisk } from "../src/testing/faulty-disk.ts";
 import { AppReplica, createBatch, INPUTS } from "../test/support/app-replica.ts";

@@ -5,9 +5,9 @@
  */
 import { deepStrictEqual, ok } from "node:assert";
 import { crc32 } from "node:zlib";
+import { EXIT, ExitError } from "../src/base/exit-codes.ts";
 import { entryCodec } from "../src/machine/entries.ts";
 import { createState, encodeState, restoreChunk } from "../src/machine/state.ts";
-import { EXIT, ExitError } from "../src/base/exit-codes.ts";
 import { OracleTables } from "../src/oracle/rules/state.ts";
 import { ALONE } from "../src/paxos/node/member-addresses.ts";
 import { encodeBackup, type StateFile, StateFileReader } from "../src/recovery/backup-file.ts";

@@ -59,7 +59,8 @@ function prepare(): void {
       ...["program.ts", "--platform=node", "--log-level=warning"],
       ...[`--format=${format}`, `--outfile=program.${extension}`],
     ]);
-  const [, ledger = ""] = /```ts\n(.*?)```/s.exec(readFileSync(join(root, "README.md"), "utf8")) ?? [];
+  const [, ledger = ""] =
+    /```ts\n(.*?)```/s.exec(readFileSync(join(root, "README.md"), "utf8")) ?? [];
   writeFiles(tools, { "ledger.mts": ledger });
   run(tools, "node_modules/.bin/esbuild", ["ledger.mts", "--outfile=ledger.mjs"]);
   run(folder, "git", ["clone", "--quiet", root, checkout]);
@@ -173,7 +174,10 @@ function attempt(way: Way): void {
     for (const program of way.programs ?? ["program.mjs", "program.cjs"])
       run(user, node, [...before, program], environment);
     for (const flags of [["--init"], []])
-      assert.match(run(user, node, [...before, "ledger.mjs", ...flags], environment), /^2 invoices$/m);
+      assert.match(
+        run(user, node, [...before, "ledger.mjs", ...flags], environment),
+        /^2 invoices$/m,
+      );
     console.log(`${way.name}: ok, ${((performance.now() - started) / 1000).toFixed(1)} s`);
   } catch (error) {
     console.log(`${way.name}: FAILED\n${error instanceof Error ? error.message : error}`);

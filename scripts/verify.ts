@@ -41,35 +41,44 @@ const vitest = (...projects: readonly string[]): readonly string[] => [
 const isSeeded = ({ tags }: Test): boolean => tags.includes("seeded");
 const quickReport = join(scratch, "quick.json");
 reports.push({ path: quickReport, counts: (test) => !isSeeded(test) });
-const allSeeds = tests("all seeds", [...vitest("unit", "sim", "smoke"), "--tagsFilter=seeded"], isSeeded);
+const allSeeds = tests(
+  "all seeds",
+  [...vitest("unit", "sim", "smoke"), "--tagsFilter=seeded"],
+  isSeeded,
+);
 /** The types of the examples and the benchmarks need it too. */
 const build = step("build", "npm", "run", "build");
 
 /** Each part can run on a separate machine. `.github/workflows/ci.yml` lists them. */
-const PARTS = new Map<string, readonly Step[]>(Object.entries({
-  static: [
-    step("format", "biome", "check", "--linter-enabled=false"),
-    build,
-    step("types", "tsc"),
-    step("lint", "biome", "lint", "--error-on-warnings"),
-    step("proto", "buf", "lint"),
-    step("generated code", "tsx", "scripts/check-generated.ts"),
-    step("unused code", "knip"),
-    tests("layers and docs", vitest("lint")),
-    step("package", "npm", "run", "check:package", BUILT),
-    step("site", "npm", "run", "docs", "--", "build"),
-  ],
-  unit: [
-    build,
-    step("the README's demo and npm test", "tsx", "scripts/check-readme.ts"),
-    { ...allSeeds, args: () => [...allSeeds.args(), ...listSeededFiles()] },
-    simulation("simulation", "scripts/sim.ts", 40),
-    simulation("whole stack", "scripts/stack.ts", 20),
-    tests("slow tests", vitest("slow")),
-  ],
-  process: [build, tests("process tests", vitest("process"))],
-  alone: [build, tests("examples, and tests that run alone", vitest("examples", "process-alone"))],
-}));
+const PARTS = new Map<string, readonly Step[]>(
+  Object.entries({
+    static: [
+      step("format", "biome", "check", "--linter-enabled=false"),
+      build,
+      step("types", "tsc"),
+      step("lint", "biome", "lint", "--error-on-warnings"),
+      step("proto", "buf", "lint"),
+      step("generated code", "tsx", "scripts/check-generated.ts"),
+      step("unused code", "knip"),
+      tests("layers and docs", vitest("lint")),
+      step("package", "npm", "run", "check:package", BUILT),
+      step("site", "npm", "run", "docs", "--", "build"),
+    ],
+    unit: [
+      build,
+      step("the README's demo and npm test", "tsx", "scripts/check-readme.ts"),
+      { ...allSeeds, args: () => [...allSeeds.args(), ...listSeededFiles()] },
+      simulation("simulation", "scripts/sim.ts", 40),
+      simulation("whole stack", "scripts/stack.ts", 20),
+      tests("slow tests", vitest("slow")),
+    ],
+    process: [build, tests("process tests", vitest("process"))],
+    alone: [
+      build,
+      tests("examples, and tests that run alone", vitest("examples", "process-alone")),
+    ],
+  }),
+);
 
 const TAIL_LINES = 100;
 const NAME_WIDTH = 36;
@@ -212,6 +221,8 @@ function countTests(): string {
 
 /** Empty for a test run that has not ended. */
 function readReport(path: string): readonly TestFile[] {
-  const files: TestFile[] = existsSync(path) ? JSON.parse(readFileSync(path, "utf8")).testResults : [];
+  const files: TestFile[] = existsSync(path)
+    ? JSON.parse(readFileSync(path, "utf8")).testResults
+    : [];
   return files.map((file) => ({ ...file, name: file.name.replace(/^.*\/(?=test\/)/, "") }));
 }

@@ -6,13 +6,13 @@ import { Aborts } from "../base/aborts.ts";
 import { OracleError } from "../base/errors.ts";
 import { invariant } from "../base/invariant.ts";
 import type { CallLimits } from "../client/limits.ts";
+import { CALLS_IN_FLIGHT_MAX, type Call, type SessionId } from "../machine/entries.ts";
+import type { Failure } from "../machine/sessions.ts";
+import { decodeValue } from "../machine/values.ts";
 import type { PeerTimers } from "../timers.ts";
 import type { CommandMeter } from "./command-meter.ts";
 import type { DefinedMachine } from "./machine.ts";
 import type { Offer } from "./messages.ts";
-import { CALLS_IN_FLIGHT_MAX, type Call, type SessionId } from "../machine/entries.ts";
-import type { Failure } from "../machine/sessions.ts";
-import { decodeValue } from "../machine/values.ts";
 
 export interface CallsParts {
   readonly machine: DefinedMachine;

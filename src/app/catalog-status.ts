@@ -1,7 +1,8 @@
 /** Describes the indexes and the memory of a machine, for its status. */
-import type { DefinedMachine } from "./machine.ts";
+
 import type { Quota } from "../machine/quota.ts";
 import { NEEDS_EFFECTS } from "../machine/scope.ts";
+import type { DefinedMachine } from "./machine.ts";
 
 /** An index whose build cannot continue is in `problems`, and not in `building`. */
 export function describeCatalog(

@@ -2,13 +2,19 @@
 import { inspect } from "node:util";
 import { OracleError } from "../base/errors.ts";
 import type { CallLimits, CallOptions } from "../client/limits.ts";
+import type { StateDeclaration, TableDeclaration } from "../machine/definition.ts";
+import {
+  formatCursor,
+  itemCodec,
+  parseCursor,
+  readItem,
+  type StoredItem,
+} from "../machine/feed.ts";
+import { decodeRow } from "../machine/indexes.ts";
+import { decodeWrites } from "../machine/writes.ts";
 import { type Timestamp, timestamp } from "../oracle/rules/timestamp.ts";
 import type { DefinedMachine } from "./machine.ts";
 import type { Reads } from "./reads.ts";
-import type { StateDeclaration, TableDeclaration } from "../machine/definition.ts";
-import { formatCursor, itemCodec, parseCursor, readItem, type StoredItem } from "../machine/feed.ts";
-import { decodeRow } from "../machine/indexes.ts";
-import { decodeWrites } from "../machine/writes.ts";
 
 /** The last write of one command to one key. */
 export type ChangedRow<S extends StateDeclaration = StateDeclaration> = {

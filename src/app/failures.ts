@@ -3,10 +3,6 @@
  * node that did not run the call runs it again, on the rows and numbers that it saw.
  */
 import { OracleError } from "../base/errors.ts";
-import { OracleDraft } from "../oracle/rules/state.ts";
-import { timestamp } from "../oracle/rules/timestamp.ts";
-import { findWriteLimit } from "./heap.ts";
-import type { DefinedMachine } from "./machine.ts";
 import type { StoredIndex } from "../machine/catalog.ts";
 import type { Definition } from "../machine/definition.ts";
 import type { Call, SessionId } from "../machine/entries.ts";
@@ -17,6 +13,10 @@ import type { CallResult, Failure } from "../machine/sessions.ts";
 import { causes, runCommand } from "../machine/transaction.ts";
 import { decodeValue } from "../machine/values.ts";
 import { WriteSet } from "../machine/writes.ts";
+import { OracleDraft } from "../oracle/rules/state.ts";
+import { timestamp } from "../oracle/rules/timestamp.ts";
+import { findWriteLimit } from "./heap.ts";
+import type { DefinedMachine } from "./machine.ts";
 import type { Supervisor } from "./supervisor.ts";
 
 export interface FailuresParts {

@@ -5,6 +5,9 @@ import { OracleError } from "../base/errors.ts";
 import { isDropped } from "../base/failpoints.ts";
 import type { Logger } from "../base/logger.ts";
 import type { CallLimits } from "../client/limits.ts";
+import type { SessionId } from "../machine/entries.ts";
+import { FEATURE_MARK, listNeeded } from "../machine/features.ts";
+import { createInactive } from "../machine/transaction.ts";
 import type { Serving } from "../server/requests/serving.ts";
 import type { PeerTimers } from "../timers.ts";
 import { findLacking, type MemberVersions } from "./activation.ts";
@@ -20,9 +23,6 @@ import { type Replication, Switchover } from "./legacy/switchover.ts";
 import type { DefinedMachine } from "./machine.ts";
 import type { Members } from "./members.ts";
 import type { Memory } from "./memory.ts";
-import type { SessionId } from "../machine/entries.ts";
-import { FEATURE_MARK, listNeeded } from "../machine/features.ts";
-import { createInactive } from "../machine/transaction.ts";
 import { Supervisor } from "./supervisor.ts";
 
 /** The state of a defined machine on one node. */

@@ -36,6 +36,33 @@ export type { Channel } from "../channels/channel.ts";
 export type { CallOptions } from "../client/limits.ts";
 export type { OracleClient } from "../client/oracle-client.ts";
 export type { StateMachine } from "../log.ts";
+export {
+  type Commands,
+  defineMachine,
+  type IndexableDeclaration,
+  type InputOf,
+  type InputSchema,
+  type Machine,
+  type MachineOptions,
+  type ReadonlyState,
+  type SchemaResult,
+  type State,
+  type StateDeclaration,
+  type Synchronous,
+  type TableDeclaration,
+  type Transaction,
+  table,
+} from "../machine/definition.ts";
+export type {
+  Index,
+  IndexDeclarations,
+  Indexed,
+  IndexField,
+  IndexRange,
+  IndexValues,
+} from "../machine/index-view.ts";
+export type { Key, KeyPart } from "../machine/keys.ts";
+export type { Range, ReadonlyTable, Table } from "../machine/table.ts";
 export type { PortOptions, ServedRegistry } from "../monitoring/port.ts";
 export type { Timestamp } from "../oracle/rules/timestamp.ts";
 export type { PeerList } from "../paxos/forming/member-list.ts";
@@ -67,31 +94,4 @@ export {
   startNode,
 } from "./node.ts";
 export type { AppOracleOptions, Machines, NodeOptions } from "./options.ts";
-export {
-  type Commands,
-  defineMachine,
-  type IndexableDeclaration,
-  type InputOf,
-  type InputSchema,
-  type Machine,
-  type MachineOptions,
-  type ReadonlyState,
-  type SchemaResult,
-  type State,
-  type StateDeclaration,
-  type Synchronous,
-  type TableDeclaration,
-  type Transaction,
-  table,
-} from "../machine/definition.ts";
-export type {
-  Index,
-  IndexDeclarations,
-  Indexed,
-  IndexField,
-  IndexRange,
-  IndexValues,
-} from "../machine/index-view.ts";
-export type { Key, KeyPart } from "../machine/keys.ts";
-export type { Range, ReadonlyTable, Table } from "../machine/table.ts";
 export type { Scan } from "./scan.ts";

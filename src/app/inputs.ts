@@ -1,9 +1,9 @@
 /** Validates and encodes the input of a call, on the calling node. */
 import { OracleError } from "../base/errors.ts";
-import { ownSchemas } from "./command.ts";
 import { type Definition, type InputSchema, validatedCommands } from "../machine/definition.ts";
 import { checkSynchronous } from "../machine/transaction.ts";
 import { encodeValue } from "../machine/values.ts";
+import { ownSchemas } from "./command.ts";
 
 const ISSUES_SHOWN = 3;
 

@@ -1,8 +1,6 @@
 /** The state machine of one channel, together with the definitions of this node's release. */
 import { OracleError, WrongRelease } from "../base/errors.ts";
 import type { AppliedAt } from "../log.ts";
-import type { OracleMachine } from "../oracle/rules/machine.ts";
-import { InputReplay } from "./legacy/replay.ts";
 import { FEED_TABLE, type StoredIndex } from "../machine/catalog.ts";
 import { type Definition, hasSameRows, type Tables } from "../machine/definition.ts";
 import type { InputEntry } from "../machine/entries.ts";
@@ -12,6 +10,8 @@ import { NEEDS_EFFECTS, Scope } from "../machine/scope.ts";
 import type { MachineState } from "../machine/state.ts";
 import { StoredMachine } from "../machine/stored-machine.ts";
 import { TableView } from "../machine/table.ts";
+import type { OracleMachine } from "../oracle/rules/machine.ts";
+import { InputReplay } from "./legacy/replay.ts";
 
 export class DefinedMachine extends StoredMachine {
   readonly name: string;

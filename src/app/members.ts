@@ -2,6 +2,7 @@
 import { OracleError } from "../base/errors.ts";
 import type { NodeId } from "../base/ids.ts";
 import type { Leadership } from "../log.ts";
+import type { Declared } from "../machine/catalog-plan.ts";
 import type { PaxosNode } from "../paxos/node/node.ts";
 import type { MemberVersions } from "./activation.ts";
 import type { ReportedChecks } from "./divergence.ts";
@@ -13,7 +14,6 @@ import {
   type Report,
   releaseCodec,
 } from "./messages.ts";
-import type { Declared } from "../machine/catalog-plan.ts";
 
 export class Members {
   readonly log: PaxosNode;

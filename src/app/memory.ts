@@ -1,11 +1,11 @@
 /** Keeps the state of all machines within the memory of the smallest member. Sizes are in bytes. */
 import { invalidOption, OracleError } from "../base/errors.ts";
 import type { Logger } from "../base/logger.ts";
+import { type Quota, SEQUENCE_BYTES } from "../machine/quota.ts";
+import { sizeOfState } from "../machine/state.ts";
 import { findHeapLimit, isHeapExhausted } from "./heap.ts";
 import type { DefinedMachine } from "./machine.ts";
 import type { MemoryLimits } from "./messages.ts";
-import { type Quota, SEQUENCE_BYTES } from "../machine/quota.ts";
-import { sizeOfState } from "../machine/state.ts";
 
 /** The size of an application's state and its limits, in bytes. */
 export interface MemoryStatus {

@@ -10,7 +10,6 @@ import {
   union,
   whole,
 } from "../base/encoding/shape.ts";
-import { CHANNELS_MAX } from "../paxos/transport/transport.ts";
 import { indexSpecShape } from "../machine/catalog.ts";
 import type { Declared } from "../machine/catalog-plan.ts";
 import {
@@ -21,6 +20,7 @@ import {
   inputBatchShape,
 } from "../machine/entries.ts";
 import { type Check, checksShape } from "../machine/state.ts";
+import { CHANNELS_MAX } from "../paxos/transport/transport.ts";
 
 /** An RPC of `node.oracle`. `nonce` identifies the calling process, and `id` its request. */
 export interface OracleRequest {

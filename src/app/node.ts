@@ -7,6 +7,9 @@ import { type Channel, channel } from "../channels/channel.ts";
 import { CALL_OPTIONS, type CallLimits, type CallOptions, callLimits } from "../client/limits.ts";
 import type { OracleClient } from "../client/oracle-client.ts";
 import { nodeDisk } from "../disk/node-disk.ts";
+import type { InputOf, Machine, ReadonlyState } from "../machine/definition.ts";
+import type { Scope } from "../machine/scope.ts";
+import { checkSynchronous } from "../machine/transaction.ts";
 import { handOver } from "../paxos/node/hand-over.ts";
 import type { PaxosNode } from "../paxos/node/node.ts";
 import type { NodeStatus } from "../paxos/node/status.ts";
@@ -26,9 +29,6 @@ import {
   type ResolvedOptions,
   resolveOptions,
 } from "./options.ts";
-import type { InputOf, Machine, ReadonlyState } from "../machine/definition.ts";
-import type { Scope } from "../machine/scope.ts";
-import { checkSynchronous } from "../machine/transaction.ts";
 import { openScan, type Scan } from "./scan.ts";
 
 /** The options of a call of a command. */

@@ -5,6 +5,8 @@ import type { Prng } from "../base/prng.ts";
 import { channel } from "../channels/channel.ts";
 import { envelope } from "../envelope/envelope.ts";
 import type { StateMachine } from "../log.ts";
+import { Definition } from "../machine/definition.ts";
+import { NEEDS_EFFECTS } from "../machine/scope.ts";
 import type { MonitoringPort } from "../monitoring/port.ts";
 import type { ConsensusDriver } from "../oracle/driver.ts";
 import { logDriver } from "../oracle/drivers/log.ts";
@@ -29,8 +31,6 @@ import { DefinedMachine } from "./machine.ts";
 import { Memory } from "./memory.ts";
 import { releaseCodec } from "./messages.ts";
 import { checkPeerPort, type Machines, type ResolvedOptions } from "./options.ts";
-import { Definition } from "../machine/definition.ts";
-import { NEEDS_EFFECTS } from "../machine/scope.ts";
 
 /** What the test cluster replaces with simulations. */
 export interface World {

@@ -6,6 +6,7 @@ import { type LogFields, type Logger, silentLogger } from "../base/logger.ts";
 import { integerOption } from "../base/options.ts";
 import { HOUR_MS } from "../format.ts";
 import type { StateMachine } from "../log.ts";
+import type { Machine } from "../machine/definition.ts";
 import type { PortOptions } from "../monitoring/port.ts";
 import { type PeerList, resolvePeerList } from "../paxos/forming/member-list.ts";
 import { type JoinOptions, type PaxosNodeOptions, resolveCore } from "../paxos/node/options.ts";
@@ -15,7 +16,6 @@ import { type AccessFile, AccessRules } from "../server/access/rules.ts";
 import type { ListenOptions } from "../server/server.ts";
 import type { OracleServerOptions } from "../server/shared/options.ts";
 import type { OptionNames } from "../unknown-options.ts";
-import type { Machine } from "../machine/definition.ts";
 
 /** An application's machines, by name. A name has 1 to 32 characters of a-z, 0-9 and -. */
 export type Machines = Readonly<Record<string, Machine | StateMachine>>;

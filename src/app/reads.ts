@@ -4,8 +4,8 @@ import { OracleError } from "../base/errors.ts";
 import { withResolvers } from "../base/resolvers.ts";
 import type { CallLimits } from "../client/limits.ts";
 import type { ReplicatedLog } from "../log.ts";
-import type { PeerTimers } from "../timers.ts";
 import { NotReady } from "../machine/indexes.ts";
+import type { PeerTimers } from "../timers.ts";
 
 const READS_MAX = 16_384;
 /** The pause after a barrier has failed for lack of a leader, in ms. */

@@ -1,7 +1,5 @@
 /** Iterates over copy-on-write clones of a machine's tables. */
 import { OracleError } from "../base/errors.ts";
-import type { DefinedMachine } from "./machine.ts";
-import type { Pace } from "./reads.ts";
 import type { StateDeclaration, TableDeclaration } from "../machine/definition.ts";
 import { findHead, formatCursor } from "../machine/feed.ts";
 import { decodeRow } from "../machine/indexes.ts";
@@ -9,6 +7,8 @@ import { type Key, toKey } from "../machine/keys.ts";
 import { resolveRange, scanRows } from "../machine/ranges.ts";
 import { Rows } from "../machine/rows.ts";
 import type { Range } from "../machine/table.ts";
+import type { DefinedMachine } from "./machine.ts";
+import type { Pace } from "./reads.ts";
 
 /** The tables of a machine as of one log entry. Rows that change later stay in memory with it. */
 export interface Scan<S extends StateDeclaration = StateDeclaration> {

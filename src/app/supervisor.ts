@@ -1,10 +1,11 @@
 /** Runs the application's code so that an endless loop or a stray promise fails only its own call. */
-import { LogLimiter } from "../base/log-limiter.ts";
+
 import { type Context, createContext, Script } from "node:vm";
 import { OracleError } from "../base/errors.ts";
+import { LogLimiter } from "../base/log-limiter.ts";
 import type { Logger } from "../base/logger.ts";
-import type { PeerTimers } from "../timers.ts";
 import { describeThrown, type Thrown } from "../machine/transaction.ts";
+import type { PeerTimers } from "../timers.ts";
 import { runIgnoringPromises, StartedPromises } from "./started-promises.ts";
 
 /** A call or a migration. */

@@ -1,8 +1,8 @@
 /** Server-side TLS: the options of a port, their renewal, and the reasons for failed handshakes. */
 
-import { LogLimiter } from "../base/log-limiter.ts";
 import type { Socket } from "node:net";
 import type { SecureContextOptions, Server, TLSSocket, TlsOptions } from "node:tls";
+import { LogLimiter } from "../base/log-limiter.ts";
 import type { Logger } from "../base/logger.ts";
 import { contextOptions, type Pem, type TlsSet, type TlsUse } from "./certificates.ts";
 import { reasonOf, reasonOfCode } from "./reasons.ts";

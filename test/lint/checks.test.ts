@@ -7,7 +7,9 @@ const TESTS = new URL("../", import.meta.url);
 const workflow = readFile(".github/workflows/ci.yml");
 
 test("every property is defined with `property`, whose tag `nightly` selects", () => {
-  const runners = sourceFiles(TESTS).filter((file) => /fc\.(assert|check)\(/.test(readSource(TESTS, file)));
+  const runners = sourceFiles(TESTS).filter((file) =>
+    /fc\.(assert|check)\(/.test(readSource(TESTS, file)),
+  );
   expect(runners).toEqual(["support/property.ts"]);
 });
 

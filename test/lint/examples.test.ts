@@ -12,7 +12,9 @@ test("the README's first sample is a ledger that takes at most 30 lines with its
 });
 
 test("the quickstart's client takes at most 10 lines", () => {
-  const [, sample] = /```ts\n(import \{ OracleClient[\s\S]*?)```/.exec(read("docs/getting-started/quickstart.md")) ?? [];
+  const [, sample] =
+    /```ts\n(import \{ OracleClient[\s\S]*?)```/.exec(read("docs/getting-started/quickstart.md")) ??
+    [];
   expect(sample?.split("\n").filter((line) => line !== "").length).toBeLessThanOrEqual(10);
 });
 

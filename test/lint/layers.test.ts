@@ -98,7 +98,7 @@ const HOUSE: House = {
       imports: [...API, "oracle", "oracle/rules", "net", "server"],
       packages: ["prom-client"],
     },
-    "machine": {
+    machine: {
       imports: [...JOINT, "oracle/rules"],
       packages: ["sorted-btree"],
     },

@@ -45,7 +45,11 @@ test("the comments in src use the usual terms", () => {
 
 test("the messages in src use the usual terms", () => {
   const messagesOf = (path: string) =>
-    (readFile(path).replace(/\/\*\*.*?\*\/|\$\{.*?\}/gs, "").match(/"[^"\n]*"|`[^`\n]*`/g) ?? [])
+    (
+      readFile(path)
+        .replace(/\/\*\*.*?\*\/|\$\{.*?\}/gs, "")
+        .match(/"[^"\n]*"|`[^`\n]*`/g) ?? []
+    )
       .filter((text) => text.includes(" "))
       .map((text) => text.slice(1, -1));
   const paths = sourceFiles(new URL("../../src/", import.meta.url)).map((file) => `src/${file}`);

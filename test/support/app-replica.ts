@@ -2,14 +2,14 @@
 import { deepStrictEqual } from "node:assert";
 import { encodeInput } from "../../src/app/inputs.ts";
 import { DefinedMachine } from "../../src/app/machine.ts";
+import { epoch } from "../../src/base/epoch.ts";
+import { slot } from "../../src/base/ids.ts";
+import { envelope } from "../../src/envelope/envelope.ts";
 import { Definition, type RunCommand, table } from "../../src/machine/definition.ts";
 import { type Batch, entryCodec, type MachineEntry } from "../../src/machine/entries.ts";
 import { Fork } from "../../src/machine/fork.ts";
 import type { Key } from "../../src/machine/keys.ts";
 import { roundCodec } from "../../src/machine/round.ts";
-import { epoch } from "../../src/base/epoch.ts";
-import { slot } from "../../src/base/ids.ts";
-import { envelope } from "../../src/envelope/envelope.ts";
 import { DEFAULT_LIMITS } from "../../src/oracle/rules/limits.ts";
 import { OracleMachine } from "../../src/oracle/rules/machine.ts";
 import { packTimestamp } from "../../src/oracle/rules/timestamp.ts";

@@ -9,6 +9,11 @@
 import { readFileSync, writeFileSync } from "node:fs";
 import { expect, test } from "vitest";
 import { messageCodec, releaseCodec } from "../../src/app/messages.ts";
+import { encodeUtf8 } from "../../src/base/encoding/bytes.ts";
+import { epoch } from "../../src/base/epoch.ts";
+import { type NodeId, slot } from "../../src/base/ids.ts";
+import { readLostRequest, textOf } from "../../src/client/sequences/lost-request.ts";
+import { encodeEffectsFrame, frameCodec } from "../../src/envelope/frame.ts";
 import { applyCatalog, applyCommand } from "../../src/machine/apply.ts";
 import { entryCodec } from "../../src/machine/entries.ts";
 import { formatCursor, itemCodec, parseCursor } from "../../src/machine/feed.ts";
@@ -25,11 +30,6 @@ import {
 } from "../../src/machine/state.ts";
 import { decodeValue, encodeValue } from "../../src/machine/values.ts";
 import { decodeWrites, type Write, WriteSet } from "../../src/machine/writes.ts";
-import { encodeUtf8 } from "../../src/base/encoding/bytes.ts";
-import { epoch } from "../../src/base/epoch.ts";
-import { type NodeId, slot } from "../../src/base/ids.ts";
-import { readLostRequest, textOf } from "../../src/client/sequences/lost-request.ts";
-import { encodeEffectsFrame, frameCodec } from "../../src/envelope/frame.ts";
 import { baseFrameOf, frameOf, imageCodec } from "../../src/oracle/drivers/file-ops.ts";
 import { MOVED_TO, readMove, writeMove } from "../../src/oracle/drivers/moved.ts";
 import { exportBytes } from "../../src/oracle/portable.ts";

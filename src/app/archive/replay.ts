@@ -6,9 +6,6 @@ import { type Disk, isErrno, listIfExists } from "../../disk/disk.ts";
 import { nodeDisk } from "../../disk/node-disk.ts";
 import { guardStorage } from "../../disk/storage-error.ts";
 import { isoTime } from "../../format.ts";
-import type { OracleTables } from "../../oracle/rules/state.ts";
-import { physicalMsOf, timestamp } from "../../oracle/rules/timestamp.ts";
-import type { ApplicationBackup } from "../../recovery/restore-application.ts";
 import { applyCommand } from "../../machine/apply.ts";
 import { FEED_TABLE } from "../../machine/catalog.ts";
 import {
@@ -28,6 +25,9 @@ import {
   openRows,
   restoreChunk,
 } from "../../machine/state.ts";
+import type { OracleTables } from "../../oracle/rules/state.ts";
+import { physicalMsOf, timestamp } from "../../oracle/rules/timestamp.ts";
+import type { ApplicationBackup } from "../../recovery/restore-application.ts";
 import { decodeSegment, listSegments, type Segment } from "./segments.ts";
 
 /** The archived commands took `count` of the numbers in `[first, next)`. */

@@ -5,8 +5,6 @@ import { failpoint } from "../../base/failpoints.ts";
 import type { Logger } from "../../base/logger.ts";
 import type { DirectoryLock, Disk, DiskFile } from "../../disk/disk.ts";
 import { guardStorage } from "../../disk/storage-error.ts";
-import type { DefinedMachine } from "../machine.ts";
-import type { Reads } from "../reads.ts";
 import {
   advanceCursor,
   type Cursor,
@@ -17,6 +15,8 @@ import {
 } from "../../machine/feed.ts";
 import { NotReady } from "../../machine/indexes.ts";
 import type { Rows } from "../../machine/rows.ts";
+import type { DefinedMachine } from "../machine.ts";
+import type { Reads } from "../reads.ts";
 import {
   type ArchiveRecord,
   decodeSegment,

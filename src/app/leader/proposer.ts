@@ -6,6 +6,8 @@ import { AsyncResource } from "node:async_hooks";
 import type { Epoch } from "../../base/epoch.ts";
 import { failpoint, failpointsArmed } from "../../base/failpoints.ts";
 import type { Logger } from "../../base/logger.ts";
+import { CALLS_IN_FLIGHT_MAX, type Call } from "../../machine/entries.ts";
+import { listNeeded } from "../../machine/features.ts";
 import { packTimestamp } from "../../oracle/rules/timestamp.ts";
 import type { Serving } from "../../server/requests/serving.ts";
 import type { PeerTimers } from "../../timers.ts";
@@ -16,8 +18,6 @@ import type { Switchover } from "../legacy/switchover.ts";
 import type { DefinedMachine } from "../machine.ts";
 import type { Members } from "../members.ts";
 import type { Offer } from "../messages.ts";
-import { CALLS_IN_FLIGHT_MAX, type Call } from "../../machine/entries.ts";
-import { listNeeded } from "../../machine/features.ts";
 import type { Rounds } from "./rounds.ts";
 
 export interface ProposerParts {

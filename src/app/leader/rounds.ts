@@ -5,13 +5,6 @@ import type { Logger } from "../../base/logger.ts";
 import { encodeEffectsFrame } from "../../envelope/frame.ts";
 import { HOUR_MS } from "../../format.ts";
 import type { ReplicatedLog } from "../../log.ts";
-import type { PaxosNode } from "../../paxos/node/node.ts";
-import type { PeerTimers } from "../../timers.ts";
-import type { Failures } from "../failures.ts";
-import { findWriteLimit } from "../heap.ts";
-import type { DefinedMachine } from "../machine.ts";
-import type { Memory } from "../memory.ts";
-import type { Offer } from "../messages.ts";
 import { FEED_TABLE } from "../../machine/catalog.ts";
 import { type Declared, planCatalog } from "../../machine/catalog-plan.ts";
 import { type Capabilities, entryCodec } from "../../machine/entries.ts";
@@ -22,6 +15,13 @@ import { EMPTY_ROUND, type Migration, type Round, roundCodec } from "../../machi
 import { findConflict } from "../../machine/stored-machine.ts";
 import { describeThrown, keepDeclared, runMigration } from "../../machine/transaction.ts";
 import { WriteSet } from "../../machine/writes.ts";
+import type { PaxosNode } from "../../paxos/node/node.ts";
+import type { PeerTimers } from "../../timers.ts";
+import type { Failures } from "../failures.ts";
+import { findWriteLimit } from "../heap.ts";
+import type { DefinedMachine } from "../machine.ts";
+import type { Memory } from "../memory.ts";
+import type { Offer } from "../messages.ts";
 import { COMMAND_LIMIT_MS, type Supervisor, type TimeLimit } from "../supervisor.ts";
 
 export interface PartSizes {

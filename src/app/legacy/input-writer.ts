@@ -2,9 +2,9 @@
 import type { Epoch } from "../../base/epoch.ts";
 import { channel } from "../../channels/channel.ts";
 import type { ReplicatedLog } from "../../log.ts";
-import type { DefinedMachine } from "../machine.ts";
 import { type Capabilities, entryCodec, type InputEntry } from "../../machine/entries.ts";
 import { describeThrown, runMigration } from "../../machine/transaction.ts";
+import type { DefinedMachine } from "../machine.ts";
 
 export class InputWriter {
   /** Settles when every entry that this node has proposed is applied or has failed. */

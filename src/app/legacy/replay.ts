@@ -2,8 +2,6 @@
 import { crc32 } from "node:zlib";
 import { WrongRelease } from "../../base/errors.ts";
 import { unreachable } from "../../base/invariant.ts";
-import type { OracleMachine } from "../../oracle/rules/machine.ts";
-import { physicalMsOf, timestamp } from "../../oracle/rules/timestamp.ts";
 import type { Definition } from "../../machine/definition.ts";
 import type { Batch, Call, Capabilities, Hashes, InputEntry } from "../../machine/entries.ts";
 import type { Key } from "../../machine/keys.ts";
@@ -13,6 +11,8 @@ import { admitBatch, admitCall, type CallResult, dropResults } from "../../machi
 import { type MachineState, openRows } from "../../machine/state.ts";
 import { causes, createInactive, runCommand, runMigration } from "../../machine/transaction.ts";
 import { encodeValue } from "../../machine/values.ts";
+import type { OracleMachine } from "../../oracle/rules/machine.ts";
+import { physicalMsOf, timestamp } from "../../oracle/rules/timestamp.ts";
 
 interface Replayed {
   readonly name: string;

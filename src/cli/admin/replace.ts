@@ -2,11 +2,12 @@
  * `tsoracle admin replace`. Each step is derived from the current membership, so the command can be
  * retried after an interruption.
  */
-import { LogLimiter } from "../../base/log-limiter.ts";
+
 import { messageOf } from "../../base/errors.ts";
 import { EXIT, ExitError, usageError } from "../../base/exit-codes.ts";
 import type { NodeId } from "../../base/ids.ts";
 import { invariant } from "../../base/invariant.ts";
+import { LogLimiter } from "../../base/log-limiter.ts";
 import { VOTERS_MAX } from "../../paxos/core/model/configuration.ts";
 import { exitCodeOf } from "../io/exit-codes.ts";
 import { type ChangeReport, FailedChange, RefusedChange, requestChange } from "./changes.ts";

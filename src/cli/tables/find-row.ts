@@ -1,7 +1,8 @@
 /** Finds a row by a key from the command line, where strings and numbers look the same. */
+
+import { EXIT, ExitError, usageError } from "../../base/exit-codes.ts";
 import type { Position } from "../../machine/keys.ts";
 import type { Rows } from "../../machine/rows.ts";
-import { EXIT, ExitError, usageError } from "../../base/exit-codes.ts";
 import { quoteForShell } from "../io/print.ts";
 import { formatValue } from "./formats.ts";
 

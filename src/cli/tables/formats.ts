@@ -1,10 +1,10 @@
 /** Formats rows as lossless JSON Lines, or as CSV for spreadsheets. */
 import { types } from "node:util";
+import { isBytes } from "../../base/encoding/bytes.ts";
+import { usageError } from "../../base/exit-codes.ts";
 import type { Position } from "../../machine/keys.ts";
 import { type Rows, toRowBytes } from "../../machine/rows.ts";
 import { decodeValue } from "../../machine/values.ts";
-import { isBytes } from "../../base/encoding/bytes.ts";
-import { usageError } from "../../base/exit-codes.ts";
 import type { Reporter } from "../../recovery/reporter.ts";
 
 export function* formatJsonLines(rows: Rows, reporter: Reporter): Iterable<string> {

@@ -1,13 +1,14 @@
 /** Reads an application's tables from a backup, a stopped node or a running node. */
+
+import { OracleError } from "../../base/errors.ts";
+import { usageError } from "../../base/exit-codes.ts";
+import { frameCodec } from "../../envelope/frame.ts";
+import type { StateMachine } from "../../log.ts";
 import { isHidden } from "../../machine/catalog.ts";
 import { entryCodec, type InputEntry } from "../../machine/entries.ts";
 import type { Rows } from "../../machine/rows.ts";
 import { createState, type MachineState, restoreChunk } from "../../machine/state.ts";
 import { StoredMachine } from "../../machine/stored-machine.ts";
-import { OracleError } from "../../base/errors.ts";
-import { usageError } from "../../base/exit-codes.ts";
-import { frameCodec } from "../../envelope/frame.ts";
-import type { StateMachine } from "../../log.ts";
 import { OracleMachine } from "../../oracle/rules/machine.ts";
 import { backUpState } from "../../recovery/backup.ts";
 import { type StateFile, StateFileReader } from "../../recovery/backup-file.ts";

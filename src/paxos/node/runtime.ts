@@ -5,13 +5,13 @@
  * because its state in memory is then ahead of its disk.
  */
 
-import { LogLimiter } from "../../base/log-limiter.ts";
 import { Aborts } from "../../base/aborts.ts";
 import type { Epoch } from "../../base/epoch.ts";
 import { messageOf, OracleError } from "../../base/errors.ts";
 import type { FailpointName } from "../../base/failpoint-sites.ts";
 import { failpoint, failpointsArmed, isDropped } from "../../base/failpoints.ts";
 import type { NodeId } from "../../base/ids.ts";
+import { LogLimiter } from "../../base/log-limiter.ts";
 import type { Logger } from "../../base/logger.ts";
 import { DiskMeter, type DiskReadings } from "../../base/measures.ts";
 import type { Prng } from "../../base/prng.ts";

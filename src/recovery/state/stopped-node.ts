@@ -3,7 +3,6 @@
  * that the node knows to be decided. Other nodes may have more entries.
  */
 
-import { StoredMachine } from "../../machine/stored-machine.ts";
 import { OracleError } from "../../base/errors.ts";
 import { usageError } from "../../base/exit-codes.ts";
 import { type Slot, slot } from "../../base/ids.ts";
@@ -13,6 +12,7 @@ import { SnapshotReader } from "../../disk/snapshot-format.ts";
 import { envelopePart } from "../../envelope/envelope.ts";
 import { frameCodec } from "../../envelope/frame.ts";
 import type { StateMachine } from "../../log.ts";
+import { StoredMachine } from "../../machine/stored-machine.ts";
 import { readFileDirectory } from "../../oracle/drivers/file.ts";
 import { OracleMachine } from "../../oracle/rules/machine.ts";
 import type { OracleTables } from "../../oracle/rules/state.ts";

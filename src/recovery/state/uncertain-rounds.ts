@@ -2,10 +2,11 @@
  * A round is void if one of its sequences has changed since it ran. After a skipped compound entry
  * for such a sequence, a tool would misjudge that round, and then every later one.
  */
+
+import { joined } from "../../base/encoding/pieces.ts";
 import { entryCodec } from "../../machine/entries.ts";
 import { roundCodec } from "../../machine/round.ts";
 import type { StoredMachine } from "../../machine/stored-machine.ts";
-import { joined } from "../../base/encoding/pieces.ts";
 
 /**
  * Returns the sequence that makes the outcome of the machine's next entry unknown, if there is one.

@@ -1,6 +1,7 @@
 /** Identifies callers under the current rules, and counts and logs refusals. */
-import { LogLimiter } from "../../base/log-limiter.ts";
+
 import { X509Certificate } from "node:crypto";
+import { LogLimiter } from "../../base/log-limiter.ts";
 import type { Logger } from "../../base/logger.ts";
 import type { Caller } from "../../grpc/core/service.ts";
 import { Status } from "../../grpc/core/status.ts";

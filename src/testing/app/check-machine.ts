@@ -1,14 +1,14 @@
 /** A property test that a state machine is deterministic and survives a snapshot. */
 import { isDeepStrictEqual } from "node:util";
 import type { Arbitrary as Generator } from "fast-check";
+import { invalidOption, messageOf } from "../../base/errors.ts";
+import type { SnapshotView, StateMachine } from "../../log.ts";
 import {
   Definition,
   type InputOf,
   type Machine,
   type StateDeclaration,
 } from "../../machine/definition.ts";
-import { invalidOption, messageOf } from "../../base/errors.ts";
-import type { SnapshotView, StateMachine } from "../../log.ts";
 import { warnOfUnknownOptions } from "../../unknown-options.ts";
 import { type Environment, FIRST, runIn, SECOND } from "./environment.ts";
 import {

@@ -2,12 +2,12 @@
 import fc from "fast-check";
 import { expect } from "vitest";
 import { DefinedMachine } from "../../../src/app/machine.ts";
+import { epoch } from "../../../src/base/epoch.ts";
 import { Definition, type RunCommand, table } from "../../../src/machine/definition.ts";
 import { type Batch, entryCodec, type MachineEntry } from "../../../src/machine/entries.ts";
 import { Fork } from "../../../src/machine/fork.ts";
 import { EMPTY_ROUND, type Round, roundCodec } from "../../../src/machine/round.ts";
 import { decodeValue, encodeValue } from "../../../src/machine/values.ts";
-import { epoch } from "../../../src/base/epoch.ts";
 import { DEFAULT_LIMITS } from "../../../src/oracle/rules/limits.ts";
 import { OracleMachine } from "../../../src/oracle/rules/machine.ts";
 import type { SequenceState } from "../../../src/oracle/rules/state.ts";

@@ -2,8 +2,8 @@
 import fc from "fast-check";
 import { expect, test } from "vitest";
 import { defineMachine, type Table, table } from "../../../src/app/index.ts";
-import { Rows } from "../../../src/machine/rows.ts";
 import { type LogFields, silentLogger } from "../../../src/base/logger.ts";
+import { Rows } from "../../../src/machine/rows.ts";
 import { TestCluster } from "../../../src/testing/index.ts";
 import { property } from "../../support/property.ts";
 
@@ -77,12 +77,13 @@ test("the smallest member's limit applies, and a state above it can shrink", asy
   await expect(add(1)).rejects.toMatchObject(FULL);
 });
 
-  const key = fc.constantFrom(1, 1n, 0.5, "a", "円", [1], [1n]);
-property("the size of a table does not depend on its history",
-    fc.property(fc.array(fc.tuple(key, fc.constantFrom(undefined, "a", "abc"))), (writes) => {
-      const [rows, copy] = [new Rows(), new Rows()];
-      for (const write of writes) rows.set(...write);
-      for (const pair of rows.entries()) copy.set(...pair);
-      expect(rows.clone().bytes).toBe(copy.bytes);
-    }),
+const key = fc.constantFrom(1, 1n, 0.5, "a", "円", [1], [1n]);
+property(
+  "the size of a table does not depend on its history",
+  fc.property(fc.array(fc.tuple(key, fc.constantFrom(undefined, "a", "abc"))), (writes) => {
+    const [rows, copy] = [new Rows(), new Rows()];
+    for (const write of writes) rows.set(...write);
+    for (const pair of rows.entries()) copy.set(...pair);
+    expect(rows.clone().bytes).toBe(copy.bytes);
+  }),
 );

@@ -4,9 +4,9 @@ import { Calls } from "../../../src/app/calls.ts";
 import { defineMachine, table } from "../../../src/app/index.ts";
 import type { DefinedMachine } from "../../../src/app/machine.ts";
 import { instantiate } from "../../../src/app/open.ts";
+import { epoch } from "../../../src/base/epoch.ts";
 import { entryCodec, type MachineEntry } from "../../../src/machine/entries.ts";
 import { encodeValue } from "../../../src/machine/values.ts";
-import { epoch } from "../../../src/base/epoch.ts";
 import { realTimers } from "../../../src/timers.ts";
 import { at } from "../../support/oracle/oracle-life.ts";
 

@@ -5,8 +5,8 @@ import { runInNewContext } from "node:vm";
 import fc from "fast-check";
 import { addExtension, Packr } from "msgpackr";
 import { expect, test } from "vitest";
-import { decodeValue, encodeValue, VALUE_BYTES_MAX } from "../../../src/machine/values.ts";
 import { createCodec, whole } from "../../../src/base/encoding/shape.ts";
+import { decodeValue, encodeValue, VALUE_BYTES_MAX } from "../../../src/machine/values.ts";
 import { property } from "../../support/property.ts";
 
 const packer = new Packr({ useRecords: false, variableMapSize: true });

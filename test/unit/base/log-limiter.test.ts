@@ -9,5 +9,7 @@ test("a key is logged once per interval, with the number of omitted lines", () =
 
 test("a further key waits until the oldest one has expired", () => {
   const limiter = new LogLimiter(10, 2);
-  expect([0, 5, 9, 10, 14, 15].filter((now) => limiter.admit(now, `${now}`))).toEqual([0, 5, 10, 15]);
+  expect([0, 5, 9, 10, 14, 15].filter((now) => limiter.admit(now, `${now}`))).toEqual([
+    0, 5, 10, 15,
+  ]);
 });

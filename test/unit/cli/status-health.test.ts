@@ -409,5 +409,7 @@ test("a node that an upgrade has left behind is named, and the cluster stays hea
     NODES.map((id) => node(id, { leader: 2, version: id === 3 ? "0.1.0" : "0.2.0" })),
   );
   expect(report.health).toBe("ok");
-  expect(reportLines(report).at(-1)).toBe("mixed versions: 0.2.0 on node 1, node 2; 0.1.0 on node 3");
+  expect(reportLines(report).at(-1)).toBe(
+    "mixed versions: 0.2.0 on node 1, node 2; 0.1.0 on node 3",
+  );
 });

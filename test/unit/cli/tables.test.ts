@@ -1,11 +1,11 @@
 import { parse } from "csv-parse/sync";
 import fc from "fast-check";
 import { expect, test } from "vitest";
+import { findRow } from "../../../src/cli/tables/find-row.ts";
+import { formatCsv, formatValue } from "../../../src/cli/tables/formats.ts";
 import type { Key } from "../../../src/machine/keys.ts";
 import { Rows, toStoredRow } from "../../../src/machine/rows.ts";
 import { encodeValue } from "../../../src/machine/values.ts";
-import { findRow } from "../../../src/cli/tables/find-row.ts";
-import { formatCsv, formatValue } from "../../../src/cli/tables/formats.ts";
 import { silentReporter } from "../../../src/recovery/reporter.ts";
 import { property } from "../../support/property.ts";
 

@@ -1,5 +1,4 @@
 import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from "node:fs";
-import { property } from "../../support/property.ts";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { inspect } from "node:util";
@@ -8,6 +7,7 @@ import { describe, expect, onTestFinished, test } from "vitest";
 import { classify } from "../../../src/stores/postgres/failures.ts";
 import { resolveOptions, resolveSchema } from "../../../src/stores/postgres/options.ts";
 import { resolveTarget } from "../../../src/stores/postgres/target.ts";
+import { property } from "../../support/property.ts";
 
 const resolve = (url: string | undefined, env: Readonly<Record<string, string>> = {}) =>
   resolveTarget(url, { HOME: "/nowhere", PGUSER: "ann", ...env });
@@ -39,13 +39,14 @@ describe("a PostgreSQL URL", () => {
     expect(resolve(`postgres://db?${query}`)).toEqual(resolve("postgres://db"));
   });
 
-  property("carries any percent-encoded password",
-      fc.property(fc.string({ unit: "grapheme", minLength: 1 }), (password) => {
-        const encoded = encodeURIComponent(password);
-        for (const url of [`postgres://u:${encoded}@db/x`, `postgres://db/x?password=${encoded}`])
-          expect(resolve(url, { PGPASSWORD: "other" }).settings.password).toBe(password);
-      }),
-    );
+  property(
+    "carries any percent-encoded password",
+    fc.property(fc.string({ unit: "grapheme", minLength: 1 }), (password) => {
+      const encoded = encodeURIComponent(password);
+      for (const url of [`postgres://u:${encoded}@db/x`, `postgres://db/x?password=${encoded}`])
+        expect(resolve(url, { PGPASSWORD: "other" }).settings.password).toBe(password);
+    }),
+  );
 
   test.each([
     "postgres://u:secret/x@db/shop",

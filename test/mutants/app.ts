@@ -39,7 +39,7 @@ export const APP_MUTANTS: readonly Mutant[] = [
     "stateBytes += growth;",
     "",
   ),
-  mutant("a state above its quota cannot shrink", MEMORY, "memory.ts", "growth > 0 && ", ""),
+  mutant("a state above its quota cannot shrink", MEMORY, "app/memory.ts", "growth > 0 && ", ""),
   mutant(
     "atomic rounds: the base is ignored",
     EFFECTS,
@@ -330,7 +330,7 @@ export const APP_MUTANTS: readonly Mutant[] = [
     "each.state.active.version === 0",
     "false",
   ),
-  mutant("feed: a scan reads the live tables", DATA, "scan.ts", "?.clone()", ""),
+  mutant("feed: a scan reads the live tables", DATA, "app/scan.ts", "?.clone()", ""),
   mutant(
     "feed: a migration leaves no item",
     DATA,

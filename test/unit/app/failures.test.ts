@@ -3,6 +3,10 @@ import { expect, test } from "vitest";
 import { defineMachine, type Table, type Transaction, table } from "../../../src/app/index.ts";
 import { type LogFields, silentLogger } from "../../../src/base/logger.ts";
 import { withResolvers } from "../../../src/base/resolvers.ts";
+import { runCommand } from "../../../src/machine/transaction.ts";
+import { encodeValue } from "../../../src/machine/values.ts";
+import { OracleTables } from "../../../src/oracle/rules/state.ts";
+import { timestamp } from "../../../src/oracle/rules/timestamp.ts";
 import { TestCluster } from "../../../src/testing/index.ts";
 
 type Act = (rows: Table<bigint, string>, tx: Transaction) => unknown;
@@ -89,14 +93,30 @@ test("a stack overflow among writes fails the call", async () => {
   expect(error.detail).toContain("call stack");
 });
 
-test("a stack overflow inside a write fails the call, even if the command catches it", async () => {
-  const { error } = await callBetweenOthers((rows) => {
-    // Each level retries with a little more stack, so one attempt overflows within the change.
+test("a stack overflow inside a write fails the call, even if the command catches it", () => {
+  const definition = defineMachine({
+    state: { rows: table<bigint, string>() },
+    commands: { suspect: ({ rows }) => void expect(() => rows.set(0n, "a")).toThrow(RangeError) },
+  });
+  const write = (): unknown => [write()];
+  const context = { tables: new Map(), oracle: new OracleTables(), recorder: { write }, nowMs: 0 };
+  const call = { serial: 1, command: "suspect", input: encodeValue("the input", 0) };
+  const { result } = runCommand(
+    { ...context, definition: definition as never },
+    call,
+    timestamp(1n),
+  );
+  expect(result).toMatchObject({ type: "failed", detail: expect.stringContaining("call stack") });
+});
+
+test("a command that writes at the limit of the stack is atomic", async () => {
+  await callBetweenOthers((rows) => {
+    // Each level retries with more stack. The compiler decides if one overflows within the change.
     const descend = (): void => {
       try {
         descend();
       } catch {
-        rows.delete(0n); // `set` can need the most stack for encoding, which precedes the change.
+        rows.set(1n, "suspect");
       }
     };
     try {
@@ -105,7 +125,6 @@ test("a stack overflow inside a write fails the call, even if the command catche
       // The command returns as if nothing had happened.
     }
   });
-  expect(error.detail).toContain("call stack");
 });
 
 test("a command that catches its own refusal succeeds", async () => {

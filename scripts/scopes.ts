@@ -1,6 +1,6 @@
 /**
  * Model-checks the protocol core by exploring every order of messages, writes and crashes in very
- * small clusters (docs/guides/simulator.md). If a state violates the protocol, prints a shortest
+ * small clusters (docs/internals/testing.md). If a state violates the protocol, prints a shortest
  * path to it and exits with 1.
  *
  *     npm run scopes -- [--minutes N] [--scope NAME] [--changes]

@@ -18,6 +18,14 @@ export function findHeapLimit(): number {
   return Math.min(findOldSpaceLimit(), Math.max(container - OUTSIDE_BYTES, container / 2));
 }
 
+/** Whether the container leaves room for buffers of the size of the heap. */
+export function hasRoomOutsideHeap(): boolean {
+  return (
+    (process.constrainedMemory?.() || Number.POSITIVE_INFINITY) >
+    2 * findHeapLimit() + OUTSIDE_BYTES
+  );
+}
+
 /** Returns the memory that the writes of one command may use. */
 export function findWriteLimit(): number {
   const heap = findHeapLimit();

@@ -3,7 +3,7 @@ import { invalidOption, OracleError } from "../base/errors.ts";
 import type { Logger } from "../base/logger.ts";
 import { type Quota, SEQUENCE_BYTES } from "../machine/quota.ts";
 import { sizeOfState } from "../machine/state.ts";
-import { findHeapLimit, isHeapExhausted } from "./heap.ts";
+import { findHeapLimit, hasRoomOutsideHeap, isHeapExhausted } from "./heap.ts";
 import type { DefinedMachine } from "./machine.ts";
 import type { MemoryLimits } from "./messages.ts";
 
@@ -22,6 +22,8 @@ const MIB = 1024 * 1024;
 const RESERVED_BYTES = 32 * MIB;
 /** The share of the remaining heap that the state may fill. Garbage collection needs the rest. */
 const STATE_SHARE = 0.75;
+/** The share of a full state that can be replaced while a snapshot keeps the old rows. */
+const REPLACED_SHARE = 0.05;
 const WARNING_SHARE = 0.8;
 const ADVICE =
   "Delete rows, or give every node more memory (--max-old-space-size and any container limit), and raise maxStateBytes if you have set it";
@@ -59,6 +61,10 @@ export class Memory {
       );
     this.#machines = machines;
     this.#logger = logger;
+    if (hasRoomOutsideHeap())
+      for (const machine of machines)
+        machine.mustMoveSnapshot = (written) =>
+          written > Math.max(fitting - this.#stateBytes, 0) + REPLACED_SHARE * fitting;
     for (const machine of machines)
       machine.restoreLimit = {
         // Garbage alone can exceed a container's share, because V8 does not know that limit.

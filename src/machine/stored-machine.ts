@@ -6,6 +6,7 @@ import type { AppliedAt, RestoreSink, SnapshotView, StateMachine } from "../log.
 import type { OracleMachine } from "../oracle/rules/machine.ts";
 import type { OracleState } from "../oracle/rules/state.ts";
 import { applyCatalog, applyCommand, applyMigration } from "./apply.ts";
+import { CapturedState } from "./captured-state.ts";
 import type { Catalog } from "./catalog.ts";
 import { type EffectsEntry, entryCodec, type InputEntry, type SessionId } from "./entries.ts";
 import {
@@ -16,14 +17,7 @@ import {
   roundCodec,
 } from "./round.ts";
 import { admitCall, dropResults, openSession } from "./sessions.ts";
-import {
-  cloneState,
-  createState,
-  encodeState,
-  type MachineState,
-  restoreChunk,
-  sizeOfState,
-} from "./state.ts";
+import { createState, type MachineState, restoreChunk, sizeOfState } from "./state.ts";
 
 /** Both functions receive the size of the state that is being restored, in bytes. */
 interface RestoreLimit {
@@ -39,7 +33,10 @@ export abstract class StoredMachine implements StateMachine {
   /** The oracle in the same envelope. */
   readonly oracle: OracleMachine;
   #state = createState();
+  #captured: CapturedState | undefined;
   restoreLimit: RestoreLimit | undefined;
+  /** Whether a snapshot must leave the heap, given the bytes that were written since its capture. */
+  mustMoveSnapshot: (writtenBytes: number) => boolean = () => false;
   /** Called after each entry and each restore. It must not throw. */
   onChange: () => void = () => undefined;
   /** Called for a failed call, while the tables are as that call saw them. It must not throw. */
@@ -69,8 +66,12 @@ export abstract class StoredMachine implements StateMachine {
   }
 
   capture(): SnapshotView {
-    const state = cloneState(this.#state);
-    return { chunks: () => encodeState(state), release: () => undefined };
+    const captured = new CapturedState(this.#state);
+    this.#captured = captured;
+    const release = (): void => {
+      if (this.#captured === captured) this.#captured = undefined;
+    };
+    return { chunks: () => captured.chunks(), release };
   }
 
   stage(): RestoreSink {
@@ -131,6 +132,7 @@ export abstract class StoredMachine implements StateMachine {
     for (const { key, after } of round.sequences)
       if (after !== undefined) this.oracle.state.change({ type: "sequence", key, ...after });
     for (const batch of round.batches) this.#applyBatch(batch);
+    this.#captured?.onWritten(bytes.length, this.mustMoveSnapshot);
     state.revision += 1;
     state.hash = crc32(bytes, state.hash);
   }

@@ -1,13 +1,15 @@
 /** Application nodes whose rows fill a real heap. */
 import { join } from "node:path";
 import { fileURLToPath } from "node:url";
-import { afterEach, expect, test } from "vitest";
+import { afterEach, expect, test, vi } from "vitest";
 import { reservePorts } from "../../support/processes/ports.ts";
 import { Processes, type Running } from "../../support/processes/server-process.ts";
 
 const script = fileURLToPath(
   new URL("../../support/processes/programs/filling-node.ts", import.meta.url),
 );
+// Three nodes near their heap limit spend most of their time collecting garbage.
+vi.setConfig({ testTimeout: 300_000 });
 const processes = new Processes();
 afterEach(() => processes.end());
 

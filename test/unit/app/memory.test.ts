@@ -3,7 +3,9 @@ import fc from "fast-check";
 import { expect, test } from "vitest";
 import { defineMachine, type Table, table } from "../../../src/app/index.ts";
 import { type LogFields, silentLogger } from "../../../src/base/logger.ts";
+import { CapturedState } from "../../../src/machine/captured-state.ts";
 import { Rows } from "../../../src/machine/rows.ts";
+import { createState, encodeState, openRows } from "../../../src/machine/state.ts";
 import { TestCluster } from "../../../src/testing/index.ts";
 import { property } from "../../support/property.ts";
 
@@ -87,3 +89,15 @@ property(
     expect(rows.clone().bytes).toBe(copy.bytes);
   }),
 );
+
+test.each([0, 1, 2, 3])("a snapshot that leaves the heap after chunk %i is unchanged", (last) => {
+  const state = createState();
+  for (let key = 0; key < 2_500; key++) openRows(state, "t").set(key, "a");
+  const [expected, captured] = [[...encodeState(state)], new CapturedState(state)];
+  const chunks = Array.from(captured.chunks(), (chunk, index) => {
+    openRows(state, "t").set(2_499 - index, "b");
+    captured.onWritten(1, (written) => written > last);
+    return chunk;
+  });
+  expect(chunks).toEqual(expected);
+});

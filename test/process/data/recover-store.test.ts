@@ -139,6 +139,7 @@ for (const [kind, start] of [
         await rollBack();
         return seen;
       });
+      const lostAtMs = Date.now();
       const reason = await until("the store is blocked", blocked, 100);
       expect((await first.ended).code).toBe(1);
       const waiting = await serve("--require-data");
@@ -189,7 +190,10 @@ for (const [kind, start] of [
         const timestamp = await client.getTs();
         expect(timestamp).toBeGreaterThan(before.timestamp);
         expect(physicalMsOf(timestamp)).toBeGreaterThan(report.leasesEnd);
-        expect(client.epoch).toBeGreaterThan(before.epoch + 1_000n);
+        // On PostgreSQL, the clock puts an epoch beyond those that the rollback has lost.
+        const lost = kind === "postgres" ? BigInt(lostAtMs) : before.epoch + 1_000n;
+        expect(client.epoch).toBeGreaterThan(lost);
+        expect(client.epoch).toBeGreaterThan(before.epoch);
       });
 
       expect(await run("recover", "--skip", "100")).toMatchObject({

@@ -200,8 +200,8 @@ describe("with TLS", () => {
     const dist = new URL("../../../dist", import.meta.url);
     const { cert, key } = pair(shared);
     const program = `
-      import { memoryDriver } from "${dist}/oracle/drivers/memory.js";
-      import { OracleServer } from "${dist}/server/server.js";
+      import { memoryDriver } from "${dist}/index.js";
+      import { OracleServer } from "${dist}/server/index.js";
       const driver = memoryDriver({ leads: false });
       const tls = ${JSON.stringify({ cert: `${cert}`, key: `${key}` })};
       const listen = "127.0.0.1:0";

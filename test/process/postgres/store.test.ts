@@ -185,7 +185,7 @@ describe.skipIf(isMissing("postgres"))("a store on PostgreSQL", () => {
     const relay = await scene.add(Relay.start(postgres));
     const first = await scene.serve(relay.url, { schema });
     await first.take(3);
-    disturbOnce(relay, "update ", { type: "truncate" });
+    disturbOnce(relay, "execute ", { type: "truncate" });
     await until("the leader is cut off", () => first.problem);
     expect(await (await scene.serve(postgres.url, { schema })).take()).toEqual([3]);
   });

@@ -6,6 +6,11 @@ import type { Status } from "./status.ts";
 
 /** A unary or streaming call, as the connection sees it. */
 export interface ServerCall {
+  /**
+   * A call that arrived after its deadline is answered at the next tick, by which time its client
+   * has normally cancelled it. nghttp2 ends a connection after many responses to cancelled calls.
+   */
+  readonly isExpired?: boolean;
   onData(bytes: Uint8Array, from: number, to: number, isEnd: boolean): void;
   onSent(): void;
   onLoss(loss: Loss): void;

@@ -71,7 +71,8 @@ export class ServerConnection {
   tick(): void {
     this.http.tick();
     for (const stream of this.http.streams.values())
-      if (!stream.isReceiveEnded) stream.call?.onTick(this.http.ageOf(stream));
+      if (!stream.isReceiveEnded || stream.call?.isExpired)
+        stream.call?.onTick(this.http.ageOf(stream));
   }
 
   #onBlock(

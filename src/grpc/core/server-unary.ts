@@ -44,7 +44,12 @@ export class ServerUnary implements ServerCall, UnaryCall {
     this.#method = method;
     // A refusal with status 200 answers a valid gRPC request, whose client may wait for it before
     // ending the request. Any other refusal is sent when the request has ended.
-    if (head.refusal?.httpStatus === 200) this.#refuseHead();
+    if (this.isExpired) context.onCallRefused?.(head.method?.path, Status.DEADLINE_EXCEEDED);
+    else if (head.refusal?.httpStatus === 200) this.#refuseHead();
+  }
+
+  get isExpired(): boolean {
+    return this.#head.refusal?.code === Status.DEADLINE_EXCEEDED;
   }
 
   get caller(): Caller {
@@ -60,7 +65,7 @@ export class ServerUnary implements ServerCall, UnaryCall {
     const { refusal } = this.#head;
     if (refusal !== undefined) {
       this.#context.http.use(this.#stream, to - from);
-      if (isEnd) this.#refuseHead();
+      if (isEnd && !this.isExpired) this.#refuseHead();
       return;
     }
     // Fast path: one DATA frame with exactly one uncompressed message.
@@ -109,7 +114,8 @@ export class ServerUnary implements ServerCall, UnaryCall {
   onSent(): void {}
 
   onTick(age: number): void {
-    if (age >= REQUEST_TICKS)
+    if (this.isExpired) this.#refuseHead();
+    else if (age >= REQUEST_TICKS)
       this.#refuse(
         Status.DEADLINE_EXCEEDED,
         `the end of the request did not arrive within ${REQUEST_TICKS} s`,
@@ -192,9 +198,10 @@ export class ServerUnary implements ServerCall, UnaryCall {
     const { refusal, method } = this.#head;
     if (refusal === undefined || !this.#end()) return;
     const { httpStatus, code, details, trailers } = refusal;
-    this.#context.onCallRefused?.(method?.path, code);
+    if (!this.isExpired) this.#context.onCallRefused?.(method?.path, code);
     const block = statusOnly(httpStatus, code, details, trailers);
     this.#context.http.sendBlock(this.#stream, block, true);
+    if (this.isExpired) this.#context.onOutput();
   }
 
   /** Ends the call. Returns whether the client was still waiting for a response. */

@@ -69,11 +69,6 @@ test.each<
     { ":path": "/t.t/echo" },
     refusal(Status.UNIMPLEMENTED, "The server does not implement the method /t.t/echo"),
   ],
-  [
-    "a time limit that is over",
-    { "grpc-timeout": "0n" },
-    refusal(Status.DEADLINE_EXCEEDED, "the deadline had passed before the request arrived"),
-  ],
 ])("%s is refused with a status and nothing else", (_, change, answer) => {
   const served = new ServedRaw([ECHO]);
   const said = served.call(change, MESSAGE);
@@ -81,6 +76,17 @@ test.each<
   // What can be told from the headers is answered at once: then the client need not go on.
   expect(said.slice(5)).toEqual(answer[0] === ":status: 200" ? ["reset NO_ERROR"] : []);
   expect(served.server.http.streams.size).toBe(0);
+});
+
+test("an expired call is refused at the next tick, so that its client can cancel it first", () => {
+  const served = new ServedRaw([ECHO]);
+  expect(served.call({ "grpc-timeout": "0n" }, MESSAGE)).toEqual([]);
+  served.server.tick();
+  expect(served.said(served.send(), 1)).toEqual([
+    ...refusal(Status.DEADLINE_EXCEEDED, "the deadline had passed before the request arrived"),
+    "end",
+  ]);
+  expect([served.server.http.streams.size, served.refused.length]).toEqual([0, 1]);
 });
 
 const ACCEPTED = "grpc-accept-encoding: identity,deflate,gzip";

@@ -247,7 +247,7 @@ export const APP_MUTANTS: readonly Mutant[] = [
     ...mutant(
       "a replay that allocates other numbers continues",
       RELEASES,
-      "legacy/replay.ts",
+      "app/legacy/replay.ts",
       "recorded.numbersHash !== state.numbersHash",
       "false",
     ),

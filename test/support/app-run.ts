@@ -172,8 +172,10 @@ export class Run {
       case "remove": {
         // Without a serving leader and responsive members, nearly every removal would be refused.
         await this.heal();
+        // A node that is removed before it has stored its membership rightly refuses to start.
+        const { members, node: own } = cluster.node(id).log.status();
         await cluster.pass(500);
-        if (cluster.node(id).status().members.length === 0) return; // It has not joined yet.
+        if (!members.some((member) => member.id === own)) return;
         this.maybeRemoved.add(id);
         const { log } = cluster.node(await cluster.serves());
         this.call(id, {});

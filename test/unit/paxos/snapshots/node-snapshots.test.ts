@@ -295,12 +295,12 @@ describe("a snapshot that the disk cannot store", () => {
         throw Object.assign(new Error("EIO"), { code: "EIO" });
     };
     await applyMany(30, "more");
-    expect(world.running(1).node.status()).toMatchObject({ snapshot, lastFault: undefined });
-    expect(
+    await world.until("the failure is logged", () =>
       world.lines.some(
         ({ text }) => text === "cannot write a snapshot; the log continues without it",
       ),
-    ).toBe(true);
+    );
+    expect(world.running(1).node.status()).toMatchObject({ snapshot, lastFault: undefined });
     disk.before = undefined;
     await world.until(
       "another is there",

@@ -227,6 +227,7 @@ export type {
   HeartbeatReplyMessage,
   LogState,
   NackMessage,
+  PauseMessage,
   PaxosMessage,
   PrepareMessage,
   PromiseMessage,

@@ -54,12 +54,12 @@ export {
   table,
 } from "../machine/definition.ts";
 export type {
-  Index,
   IndexDeclarations,
   Indexed,
   IndexField,
   IndexRange,
   IndexValues,
+  TableIndex,
 } from "../machine/index-view.ts";
 export type { Key, KeyPart } from "../machine/keys.ts";
 export type { Range, ReadonlyTable, Table } from "../machine/table.ts";

@@ -53,7 +53,7 @@ export type IndexRange<K extends Key, Values extends readonly unknown[]> = {
 } & { readonly reverse?: boolean | undefined; readonly limit?: number | undefined };
 
 /** The rows of a table, in the order of some of their fields and then of their keys. */
-export interface Index<K extends Key, Row, Values extends readonly unknown[]> {
+export interface TableIndex<K extends Key, Row, Values extends readonly unknown[]> {
   /** Returns the first row whose fields have these values. */
   get(values: Values): Row | undefined;
   /** Returns the keys that the rows have in the table. */
@@ -67,7 +67,9 @@ export type Indexed<K extends Key, Row, I> = [keyof I] extends [never]
   ? unknown
   : {
       /** Returns an index. A read or a command that uses it waits until it is built. */
-      index<Name extends keyof I & string>(name: Name): Index<K, Row, IndexValues<Row, I[Name]>>;
+      index<Name extends keyof I & string>(
+        name: Name,
+      ): TableIndex<K, Row, IndexValues<Row, I[Name]>>;
     };
 
 const FIELDS_MAX = 8;
@@ -101,7 +103,7 @@ export function toIndexSpec(table: string, name: string, declared: unknown): Ind
 
 type AnyRange = IndexRange<Key, readonly unknown[]>;
 
-export class IndexView implements Index<Key, unknown, readonly unknown[]> {
+export class IndexView implements TableIndex<Key, unknown, readonly unknown[]> {
   readonly #index: IndexSpec;
   readonly #scope: Scope;
 

@@ -68,7 +68,7 @@ async function disturbWrites(
   let left = count;
   await run.strike(async () => {
     relay.faultOf = (request) =>
-      /\bupdate\b/.test(request) && prng.chance(0.3) && left-- > 0 ? fault() : undefined;
+      /\b(update|execute)\b/.test(request) && prng.chance(0.3) && left-- > 0 ? fault() : undefined;
     await until(`${count} disturbed writes are executed`, () => {
       run.cluster.checkNodes();
       return relay.executed >= executed || undefined;

@@ -80,8 +80,7 @@ async function stopRemoved({ cluster, maybeRemoved }: Run): Promise<readonly num
     return isCurrent && node.status();
   });
   const ids = cluster.ids.filter(
-    (id) =>
-      !maybeRemoved.has(id) || members.some((member) => member.id === cluster.node(id).log.node),
+    (id) => !maybeRemoved.has(id) || members.some((member) => member.id === maybeRemoved.get(id)),
   );
   for (const id of cluster.ids) if (!ids.includes(id)) cluster.kill(id);
   return ids;
@@ -148,7 +147,7 @@ property(
       );
       const removed = cluster.ids.filter((id) => !members.includes(id));
       const outdated = new RegExp(
-        `^node [${removed.join("")}] ended .* needs (command reissue|version 2)`,
+        `^node [${removed.join("")}] ended .* (needs (command reissue|version 2)|was removed from cluster)`,
       );
       expect(cluster.faults.filter((fault) => !outdated.test(fault))).toEqual([]);
       expect(new Set(await cluster.states()).size, "all replicas are equal").toBe(1);

@@ -97,7 +97,8 @@ export class Run {
   /** The numbers that `getSeq` took from the ledger's sequence. */
   readonly numbers: Operation<bigint>[] = [];
   readonly timestamps: Operation<bigint>[] = [];
-  readonly maybeRemoved = new Set<number>();
+  /** With their IDs in the log. A removed node that was started with `join` refuses to restart. */
+  readonly maybeRemoved = new Map<number, number>();
   readonly releases = new Map<number, number>();
   readonly #prng = createPrng(1);
   readonly #builds: Builds;
@@ -172,11 +173,10 @@ export class Run {
       case "remove": {
         // Without a serving leader and responsive members, nearly every removal would be refused.
         await this.heal();
-        // A node that is removed before it has stored its membership rightly refuses to start.
-        const { members, node: own } = cluster.node(id).log.status();
         await cluster.pass(500);
-        if (!members.some((member) => member.id === own)) return;
-        this.maybeRemoved.add(id);
+        if (this.maybeRemoved.has(id) && !cluster.isRunning(id)) return;
+        if (cluster.node(id).status().members.length === 0) return; // It has not joined yet.
+        this.maybeRemoved.set(id, cluster.node(id).log.node);
         const { log } = cluster.node(await cluster.serves());
         this.call(id, {});
         void log.changeMembers({ type: "remove", id: cluster.node(id).log.node });
@@ -226,7 +226,7 @@ export class Run {
 
   /** An activation does not wait for a removed node, which then needs the new version to start. */
   async heal(): Promise<void> {
-    for (const id of this.maybeRemoved) {
+    for (const id of this.maybeRemoved.keys()) {
       if (this.releases.get(id) === 2) continue;
       this.releases.set(id, 2);
       await this.cluster.deploy(id, this.#builds.of(2));

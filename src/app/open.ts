@@ -192,12 +192,12 @@ async function openLog(
     throw error;
   }
   const members = membersOn(storage);
+  const isSole = members?.length === 1 && (isAlone || members[0]?.id === storage.node);
   return PaxosNode.start({
     ...{ ...parts, storage, transport, join, init, electionTimeoutMs, core, endpoint, logger },
     ...{ timers: world.timers, random: world.random, diskRoom: world.diskRoom },
     // A sole member moves to its new address by a change of the configuration, once it leads.
-    peers:
-      members?.length === 1 && join === undefined ? members : isAlone ? [ALONE] : options.peers,
+    peers: isSole && join === undefined ? members : isAlone ? [ALONE] : options.peers,
     dumpDirectory: world.storage === undefined ? directory : undefined,
   });
 }

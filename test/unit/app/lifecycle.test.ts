@@ -74,6 +74,18 @@ test("the oracle's errors during an outage name no particular node", async () =>
   await expect(cluster.node(ids.follower).oracle.getTs()).rejects.toThrow("the cluster: ");
 });
 
+test("a removed node that restarts does not take itself for the last member", async () => {
+  await cluster.end();
+  cluster = await TestCluster.start({ machines: { store }, seed: 1, nodes: 2 });
+  const id = await cluster.serves();
+  const { log } = cluster.node(id);
+  await cluster.pass(500);
+  await log.changeMembers({ type: "remove", id: log.node });
+  await cluster.pass(500);
+  const restarted = await cluster.deploy(id, { store });
+  expect([restarted.status().members, cluster.faults]).toMatchObject([[{ id: 3 - id }], []]);
+});
+
 /** Takes a lease on the follower, with a function that ignores its signal. */
 async function holdLease() {
   const node = cluster.node(ids.follower);

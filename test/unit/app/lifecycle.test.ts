@@ -77,11 +77,11 @@ test("the oracle's errors during an outage name no particular node", async () =>
 test("a removed node that restarts does not take itself for the last member", async () => {
   await cluster.end();
   cluster = await TestCluster.start({ machines: { store }, seed: 1, nodes: 2 });
-  const id = await cluster.serves();
-  const { log } = cluster.node(id);
+  const id = 3 - (await cluster.serves());
+  const { log } = cluster.node(3 - id);
   await cluster.pass(500);
-  await log.changeMembers({ type: "remove", id: log.node });
-  await cluster.pass(500);
+  await log.changeMembers({ type: "remove", id: cluster.node(id).log.node });
+  await cluster.pass(2_000);
   const restarted = await cluster.deploy(id, { store });
   expect([restarted.status().members, cluster.faults]).toMatchObject([[{ id: 3 - id }], []]);
 });

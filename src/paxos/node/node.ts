@@ -510,7 +510,8 @@ export class PaxosNode implements ReplicatedLog {
   async #run(charter: Charter): Promise<void> {
     const { storage, machine, timers, logger, random, diskRoom, core } = this.#options;
     const now = () => timers.now();
-    const snapshots = new SnapshotStore({ storage, machine, diskRoom, logger, now });
+    const isSimulated = this.#options.timers !== realTimers;
+    const snapshots = new SnapshotStore({ storage, machine, diskRoom, logger, now, isSimulated });
     this.#snapshots = snapshots;
     this.#reportProgress();
     const stored = storage.recovered();

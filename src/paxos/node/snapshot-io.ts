@@ -10,6 +10,8 @@ import { type DiskRoomLimits, roomOf } from "./disk-room.ts";
 import type { SnapshotFailures } from "./snapshot-failures.ts";
 
 export interface SnapshotStoreParts {
+  /** A real sleep would let any amount of simulated time pass, so such a node only yields. */
+  readonly isSimulated?: boolean;
   readonly storage: LogStorage;
   readonly machine: StateMachine;
   readonly diskRoom: DiskRoomLimits;

@@ -66,7 +66,10 @@ export class SnapshotSource {
   async #check(meta: SnapshotMeta): Promise<void> {
     const { failures, logger, storage } = this.#parts;
     const { id, slot, bytes } = meta;
-    const isIntact = await this.#loader.isIntact(meta, new Pauses({ isBackground: true }));
+    const isIntact = await this.#loader.isIntact(
+      meta,
+      new Pauses({ isBackground: !this.#parts.isSimulated }),
+    );
     if (isIntact === undefined) return;
     if (isIntact)
       logger.info(

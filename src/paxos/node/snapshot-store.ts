@@ -277,7 +277,10 @@ export class SnapshotStore {
       "stored a snapshot from a peer",
     );
     try {
-      const prepared = await this.#loader.prepare(meta, new Pauses({ isBackground: true }));
+      const prepared = await this.#loader.prepare(
+        meta,
+        new Pauses({ isBackground: !this.#parts.isSimulated }),
+      );
       if (failpointsArmed()) await failpoint("snapshot/staged");
       if (this.#isStopped) return prepared.discard();
       this.#parts.failures.end("snapshot-not-stored");

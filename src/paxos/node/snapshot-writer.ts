@@ -46,7 +46,7 @@ export class SnapshotWriter {
     );
     try {
       const buffer = new WriteBuffer((data) => onDisk(() => sink.write(data)));
-      const pauses = new Pauses({ isBackground: true });
+      const pauses = new Pauses({ isBackground: !this.#parts.isSimulated });
       await buffer.add(snapshotHead());
       let chunks = 0;
       for await (const chunk of this.#chunksOf(view)) {

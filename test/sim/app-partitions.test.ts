@@ -9,7 +9,7 @@ test.each([1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12])(
   async (seed) => {
     await using cluster = await TestCluster.start({ machines: { ledger: v1 }, seed });
     const id = cluster.ids.find((each) => each !== cluster.leader) ?? 0;
-    for (const connectingMs of [1, 2, 3, 4]) {
+    for (const connectingMs of [1, 2, 3, 4, 5, 6, 7, 8]) {
       cluster.kill(id);
       cluster.restart(id);
       await cluster.pass(connectingMs);

@@ -202,6 +202,8 @@ export class DialledStream implements StreamHandler, FrameCounts {
     if (refusal !== undefined) return this.giveUp(refusal.fault, refusal.detail);
     this.#cancelTimer();
     this.#cancelTimer = ignore;
+    // Every application acknowledges all lanes, and a partition can swallow its announcement.
+    if (frame.claim.release !== undefined) this.#sizes ??= [];
     this.#claim = frame.claim;
     this.#owner.onOpen(this, frame.claim);
   }

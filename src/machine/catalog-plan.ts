@@ -9,7 +9,7 @@ import { Rows, type RowsByTable } from "./rows.ts";
 import type { MachineState } from "./state.ts";
 import { encodeValue } from "./values.ts";
 
-/** What one member's definition asks for. */
+/** The indexes and the feed retention that one member declares. */
 export interface Declared {
   readonly indexes: readonly IndexSpec[];
   /** 0 without a feed. */

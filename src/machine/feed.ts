@@ -58,7 +58,7 @@ export const itemCodec = createCodec(
 );
 
 const HASH_LENGTH = 8;
-/** What a row counts in addition to its length. All replicas must trim alike, so it never changes. */
+/** The overhead of a row, in bytes. It must never change, or replicas would trim differently. */
 const ROW_BYTES = 56;
 /** A string cannot be much longer. */
 const ITEM_BYTES_MAX = 256 * 1024 * 1024;

@@ -62,7 +62,7 @@ export interface TableIndex<K extends Key, Row, Values extends readonly unknown[
   entries(range?: IndexRange<K, Values>): [K, Row][];
 }
 
-/** What a table with the indexes `I` has in addition to its own methods. */
+/** The additional methods of a table that has the indexes `I`. */
 export type Indexed<K extends Key, Row, I> = [keyof I] extends [never]
   ? unknown
   : {

@@ -70,7 +70,7 @@ export interface RestorePlan {
   readonly leasesEnd: number;
 }
 
-/** What an archive has added to the backup of an application. */
+/** The result of applying an archive to an application's backup. */
 export interface Archived {
   /** The physical time of the newest command, in ms. */
   readonly highWater: number;

@@ -100,7 +100,7 @@ const HOUSE: House = {
     },
     machine: {
       imports: [...JOINT, "oracle/rules"],
-      packages: ["sorted-btree"],
+      packages: ["msgpackr", "sorted-btree"],
     },
     app: {
       imports: [

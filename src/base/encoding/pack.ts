@@ -6,9 +6,6 @@ import { invariant } from "../invariant.ts";
 import { isBytes } from "./bytes.ts";
 import { type Pieces, PiecesWriter } from "./pieces.ts";
 
-/** Receives big-endian integers, and keeps the low bits of each. */
-export type IntegerWriter = Pick<PiecesWriter, "uint8" | "uint16" | "uint32">;
-
 /** A value that has already been encoded. */
 export class Packed {
   readonly pieces: Pieces;
@@ -40,7 +37,7 @@ function write(out: PiecesWriter, value: unknown): void {
 }
 
 /** `value` must fit in 64 bits, signed or unsigned. */
-export function writeBigint(out: IntegerWriter, value: bigint): void {
+function writeBigint(out: PiecesWriter, value: bigint): void {
   out.uint8(value > 0x7fff_ffff_ffff_ffffn ? 0xcf : 0xd3);
   out.uint32(Number(value >> 32n));
   out.uint32(Number(value & 0xffff_ffffn));
@@ -50,7 +47,7 @@ export function writeBigint(out: IntegerWriter, value: bigint): void {
 const float = new DataView(new ArrayBuffer(8));
 
 /** Writes -0 as 0. */
-export function writeNumber(out: IntegerWriter, value: number): void {
+function writeNumber(out: PiecesWriter, value: number): void {
   if (!(Number.isInteger(value) && value >= -0x8000_0000 && value <= 0xffff_ffff)) {
     out.uint8(0xcb);
     float.setFloat64(0, value);
@@ -80,24 +77,16 @@ interface Heads {
   readonly uint32: number;
 }
 
-export const BYTES: Heads = { fixed: 0, fixedBefore: 0, uint8: 0xc4, uint16: 0xc5, uint32: 0xc6 };
-export const TEXT: Heads = {
-  fixed: 0xa0,
-  fixedBefore: 32,
-  uint8: 0xd9,
-  uint16: 0xda,
-  uint32: 0xdb,
-};
-export const LIST: Heads = {
+const BYTES: Heads = { fixed: 0, fixedBefore: 0, uint8: 0xc4, uint16: 0xc5, uint32: 0xc6 };
+const LIST: Heads = {
   fixed: 0x90,
   fixedBefore: 16,
   uint8: undefined,
   uint16: 0xdc,
   uint32: 0xdd,
 };
-export const MAP: Heads = { ...LIST, fixed: 0x80, uint16: 0xde, uint32: 0xdf };
 
-export function writeHead(out: IntegerWriter, length: number, heads: Heads): void {
+function writeHead(out: PiecesWriter, length: number, heads: Heads): void {
   if (length < heads.fixedBefore) return out.uint8(heads.fixed + length);
   if (heads.uint8 !== undefined && length <= 0xff) {
     out.uint8(heads.uint8);

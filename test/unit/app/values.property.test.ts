@@ -1,10 +1,11 @@
-/** The encoding of values, compared with msgpackr, which wrote the data of earlier releases. */
+/** The encoding of values: fixed samples, and a comparison with msgpackr's default build. */
 import { deepStrictEqual } from "node:assert";
+import { execFileSync } from "node:child_process";
 import { setFlagsFromString } from "node:v8";
 import { runInNewContext } from "node:vm";
 import fc from "fast-check";
 import { addExtension, Packr } from "msgpackr";
-import { expect, test } from "vitest";
+import { expect, onTestFinished, test, vi } from "vitest";
 import { createCodec, whole } from "../../../src/base/encoding/shape.ts";
 import { decodeValue, encodeValue, VALUE_BYTES_MAX } from "../../../src/machine/values.ts";
 import { property } from "../../support/property.ts";
@@ -18,6 +19,49 @@ function check(value: unknown, bytes = encode(value)): void {
   expect(bytes.toString("hex")).toBe(packer.pack(value).toString("hex"));
   deepStrictEqual(decodeValue(bytes), value);
 }
+
+// Release 0.2.0 wrote these bytes. Never regenerate them: logs hold hashes of encoded values.
+test.each([
+  [null, "c0"],
+  [undefined, "d40000"],
+  [[true, false], "92c3c2"],
+  [[0, 127, 128, 256, 65_536, 2 ** 32 - 1], "96007fcc80cd0100ce00010000ceffffffff"],
+  [[-1, -33, -129, -32_769, -(2 ** 31)], "95ffd0dfd1ff7fd2ffff7fffd280000000"],
+  [[2 ** 32, -(2 ** 31) - 1], "92cb41f0000000000000cbc1e0000000200000"],
+  [[1.5, Number.NEGATIVE_INFINITY], "92cb3ff8000000000000cbfff0000000000000"],
+  [[1n, -1n, 2n ** 63n], "93d30000000000000001d3ffffffffffffffffcf8000000000000000"],
+  [["", "a", "é", "\ufeff", "😀"], "95a0a161a2c3a9a3efbbbfa4f09f9880"],
+  [[new Date(0), new Date(1_001)], "92d6ff00000000d7ff003d090000000001"],
+  [
+    [new Date(-1), new Date(2 ** 32 * 1_000)],
+    "92c70cff3b8b87c0ffffffffffffffffc70cff000000000000000100000000",
+  ],
+  [[new Uint8Array(), Uint8Array.of(1, 2)], "92c400c4020102"],
+  [[[], {}, { b: 1, a: undefined, 7: null }], "93908083a137c0a16201a161d40000"],
+  [{ toJSON: 1, constructor: 2 }, "82a6746f4a534f4e01ab636f6e7374727563746f7202"],
+])("sample %# has its released bytes", (sample, hex) => {
+  expect(encode(sample).toString("hex")).toBe(hex);
+  deepStrictEqual(decodeValue(Buffer.from(hex, "hex")), sample);
+});
+
+test.each([
+  [15, "af", "c40f", "9f", "8f"],
+  [16, "b0", "c410", "dc0010", "de0010"],
+  [31, "bf", "c41f", "dc001f", "de001f"],
+  [32, "d920", "c420", "dc0020", "de0020"],
+  [255, "d9ff", "c4ff", "dc00ff", "de00ff"],
+  [256, "da0100", "c50100", "dc0100", "de0100"],
+  [65_536, "db00010000", "c600010000", "dd00010000", undefined],
+])("values of length %i have their released headers", (length, string, bytes, list, object) => {
+  const toHex = (each: unknown) => encode(each).toString("hex");
+  expect(toHex("a".repeat(length))).toBe(string + "61".repeat(length));
+  expect(toHex(new Uint8Array(length))).toBe(bytes + "00".repeat(length));
+  expect(toHex(new Array(length).fill(1))).toBe(list + "01".repeat(length));
+  // An object with 65,536 fields exceeds the size limit.
+  if (object === undefined) return;
+  const fields = Array.from({ length }, (_, at) => [`f${at}`, at]);
+  expect(toHex(Object.fromEntries(fields))).toMatch(new RegExp(`^${object}a2663000`));
+});
 
 const text = fc.oneof(fc.string({ size: "medium" }), fc.string({ unit: "binary", size: "medium" }));
 const name = fc
@@ -157,12 +201,36 @@ test("a stack overflow is not reported as malformed bytes, and does not affect l
   expect(errors.filter((error) => !(error instanceof RangeError))).toEqual([]);
 });
 
+test("a stack overflow while msgpackr enlarges its buffer does not affect later calls", () => {
+  const copy = vi.spyOn(Buffer.prototype, "copy").mockImplementationOnce(() => {
+    throw new RangeError("Maximum call stack size exceeded");
+  });
+  onTestFinished(() => copy.mockRestore());
+  expect(() => {
+    for (let count = 0; count < 1_000; count++) encode("a".repeat(200_000));
+  }).toThrow(RangeError);
+  check(ROW);
+});
+
+test("a Date is stored as a Date while the global class is replaced", () => {
+  const date = new Date(0);
+  vi.stubGlobal("Date", runInNewContext("Date"));
+  onTestFinished(() => void vi.unstubAllGlobals());
+  expect(encode(date).toString("hex")).toBe("d6ff00000000");
+});
+
 test("a call that vm terminates does not affect other calls", () => {
   const before = encode(ROW);
   const endless = "encode([1, { get field() { for (;;); } }])";
   expect(() => runInNewContext(endless, { encode }, { timeout: 20 })).toThrow("timed out");
   check(ROW);
   check(ROW, before);
+  for (let count = 0; count < 30; count++) {
+    const loop = () => runInNewContext("for (;;) encode(ROW)", { encode, ROW }, { timeout: 1 });
+    expect(loop).toThrow("timed out");
+    check(ROW);
+    check(ROW, before);
+  }
   expect(() => encode({ a: Number.NaN })).toThrow("a value at a is NaN");
 });
 
@@ -183,4 +251,16 @@ test("msgpackr's global extensions affect neither values nor shapes", () => {
   expect(packer.unpack(bytes)).toEqual([1, 7]);
   expect(() => createCodec("a count", 1, whole()).decode(bytes)).toThrow(WRONG_FORMAT);
   expect(() => decodeValue(bytes)).toThrow(WRONG_FORMAT);
+});
+
+test("an extension that a program registers for Date does not change stored Dates", () => {
+  // In a separate process, because msgpackr cannot remove an extension.
+  const values = new URL("../../../src/machine/values.ts", import.meta.url).href;
+  const program = `
+    import { addExtension, pack } from "msgpackr";
+    import { encodeValue } from "${values}";
+    addExtension({ Class: Date, type: 43, pack: () => Buffer.of(0), unpack: () => 7 });
+    console.log(pack(new Date(0)).toString("hex"), encodeValue("", new Date(0)).toString("hex"));`;
+  const args = ["--import", "tsx", "--input-type=module", "--eval", program];
+  expect(execFileSync(process.execPath, args, { encoding: "utf8" })).toBe("d42b00 d6ff00000000\n");
 });

@@ -1,0 +1,4 @@
+/** msgpackr ships this build without types. */
+declare module "msgpackr/index-no-eval" {
+  export { Packr } from "msgpackr";
+}

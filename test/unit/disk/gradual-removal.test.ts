@@ -76,7 +76,8 @@ test("a base frees the segments before it that way", async () => {
   const image = { opens: 1 };
   const place = { disk: nodeDisk, directory: join(directory, "state"), segmentBytes: 8_192 };
   const journal = await createJournal(place, frameOf(image, []));
-  const [first = ""] = await nodeDisk.list(place.directory);
+  const names = await nodeDisk.list(place.directory);
+  const first = names.find((name) => name.endsWith(".seg")) ?? expect.unreachable("no segment");
   const path = join(place.directory, first);
   await writeFile(path, new Uint8Array(BYTES)); // as an earlier base
   const write = () =>

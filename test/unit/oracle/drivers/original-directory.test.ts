@@ -99,7 +99,8 @@ test("the driver alone never begins at 0 beside the files of the original", asyn
   );
 });
 
-test("a server that runs keeps it", async () => {
+// On macOS, the lock of the directory excludes the Rust server, and there is no second lock.
+test.skipIf(process.platform === "darwin")("a server that runs keeps it", async () => {
   const before = await contents();
   const held = async () => {
     throw new OracleError("TSO_LOCKED", "/data/LOCK is locked by another process");

@@ -49,11 +49,22 @@ export interface AllocatedBlock {
   readonly count: number;
 }
 
+/** Marks the prototype of `OracleError` in every copy of the package. */
+const BRAND = Symbol.for("tsoracle.OracleError");
+
 /**
  * An expected failure. Programs should check `code`. The message is intended for humans and may
  * change in any release.
+ *
+ * `instanceof OracleError` also recognises the errors of another copy of the package, such as one
+ * in a second bundle.
  */
 export class OracleError extends Error {
+  static {
+    Object.defineProperty(OracleError.prototype, BRAND, { value: true });
+    Object.defineProperty(OracleError, Symbol.hasInstance, { value: hasInstance });
+  }
+
   override readonly name = "OracleError";
   readonly code: ErrorCode;
   /** The message without the code. */
@@ -111,6 +122,13 @@ export class OracleError extends Error {
     const { name, code, outcome, detail, claim } = this;
     return { name, code, outcome, detail, ...(claim !== undefined && { claim }) };
   }
+}
+
+/** Subclasses inherit this method, and keep the ordinary meaning of `instanceof`. */
+function hasInstance(this: unknown, value: unknown): boolean {
+  if (this !== OracleError) return Function.prototype[Symbol.hasInstance].call(this, value);
+  if (typeof value !== "object" || value === null) return false;
+  return Object.getPrototypeOf(value)?.[BRAND] === true;
 }
 
 /** Whether the server did not know the caller, or the caller lacks a right. */

@@ -6,6 +6,7 @@ import { LogLimiter } from "../base/log-limiter.ts";
 import type { Logger } from "../base/logger.ts";
 import { describeThrown, type Thrown } from "../machine/transaction.ts";
 import type { PeerTimers } from "../timers.ts";
+import { checkDebugger } from "./host/debugger.ts";
 import { runIgnoringPromises, StartedPromises } from "./started-promises.ts";
 
 /** A call or a migration. */
@@ -112,7 +113,7 @@ export class Supervisor {
     if (!isRequired && this.#guardedUntil > now) return { value: work() };
     this.#guardedUntil =
       Math.max(this.#guardedUntil, now - GUARDS.burst * GUARDS.everyMs) + GUARDS.everyMs;
-    return runWithin(ms, work);
+    return checkDebugger(this.#logger) ? { value: work() } : runWithin(ms, work);
   }
 }
 

@@ -1,9 +1,9 @@
 /** Measures the memory that this process has for long-lived objects. All sizes are in bytes. */
 import v8 from "node:v8";
+import { type MemoryLimit, readCgroupLimit } from "./host/cgroup.ts";
+import { findOldSpaceLimit, readHeapSettings } from "./host/old-space.ts";
 
 const MIB = 1024 * 1024;
-/** The part of V8's default heap limit that only short-lived objects can use. */
-const YOUNG_BYTES = 48 * MIB;
 /** What a process needs outside that heap: the runtime, short-lived objects and the log's buffers. */
 const OUTSIDE_BYTES = 192 * MIB;
 /** V8 gives up when collections free too little, which can happen from this share of the heap. */
@@ -12,42 +12,51 @@ const EXHAUSTED_SHARE = 0.8;
 const WRITE_SHARE_MIN = 1 / 16;
 const CACHE_SHARE = 1 / 16;
 
+interface ProcessLimits {
+  readonly oldSpace: MemoryLimit;
+  readonly container: MemoryLimit;
+}
+
+let limits: ProcessLimits | undefined;
+
 /** Returns the limit of the heap, or the part of the container's limit that the heap can use. */
-export function findHeapLimit(): number {
-  const container = process.constrainedMemory?.() || Number.POSITIVE_INFINITY;
-  return Math.min(findOldSpaceLimit(), Math.max(container - OUTSIDE_BYTES, container / 2));
+export function findHeapLimit(): MemoryLimit {
+  const { oldSpace, container } = findLimits();
+  const bytes = Math.max(container.bytes - OUTSIDE_BYTES, container.bytes / 2);
+  return bytes < oldSpace.bytes ? { bytes, source: container.source } : oldSpace;
 }
 
 /** Whether the container leaves room for buffers of the size of the heap. */
 export function hasRoomOutsideHeap(): boolean {
-  return (
-    (process.constrainedMemory?.() || Number.POSITIVE_INFINITY) >
-    2 * findHeapLimit() + OUTSIDE_BYTES
-  );
+  return findLimits().container.bytes > 2 * findHeapLimit().bytes + OUTSIDE_BYTES;
 }
 
 /** Returns the memory that the writes of one command may use. */
 export function findWriteLimit(): number {
-  const heap = findHeapLimit();
+  const heap = findHeapLimit().bytes;
   const share = Math.max((heap - measureOldSpace()) / 2, WRITE_SHARE_MIN * heap);
   return Math.floor(Math.min(share, 2 ** 31));
 }
 
 /** Returns the memory that the log's cache may use. Small entries consist mostly of heap objects. */
 export function findCacheLimit(): number {
-  return Math.floor(CACHE_SHARE * findHeapLimit());
+  return Math.floor(CACHE_SHARE * findHeapLimit().bytes);
 }
 
 export function isHeapExhausted(limit: number): boolean {
   return measureOldSpace() > EXHAUSTED_SHARE * limit;
 }
 
-/** V8 reports only the sum of both generations, and the young one's size depends on its version. */
-function findOldSpaceLimit(): number {
-  const total = v8.getHeapStatistics().heap_size_limit;
-  const flags = [process.env["NODE_OPTIONS"], ...process.execArgv].join(" ");
-  const mib = Number([...flags.matchAll(/--max[-_]old[-_]space[-_]size=(\d+)/g)].at(-1)?.[1]);
-  return mib > 0 ? Math.min(mib * MIB, total) : total - YOUNG_BYTES;
+/** Reads the limits once, because a command can ask for them. */
+function findLimits(): ProcessLimits {
+  limits ??= {
+    oldSpace: findOldSpaceLimit(readHeapSettings()),
+    container: readCgroupLimit() ?? {
+      bytes: process.constrainedMemory?.() || Number.POSITIVE_INFINITY,
+      source: "the container's limit from process.constrainedMemory()",
+    },
+  };
+  return limits;
 }
 
 /** V8 limits whole pages, including their gaps, and may promote all young objects together. */

@@ -35,6 +35,8 @@ export class Memory {
   findReported: () => readonly MemoryLimits[] = () => [];
   readonly #machines: readonly DefinedMachine[];
   readonly #logger: Logger;
+  /** What sets this process's `maxStateBytes`. */
+  readonly #source: string;
   /** The size of each state that is being restored, by the state that it will replace. */
   readonly #staged = new WeakMap<object, number>();
   #isWarned = false;
@@ -44,7 +46,7 @@ export class Memory {
     maxStateBytes: number | undefined,
     logger: Logger,
   ) {
-    const heap = findHeapLimit();
+    const { bytes: heap, source } = findHeapLimit();
     const fitting = Math.floor(STATE_SHARE * Math.max(heap - RESERVED_BYTES, heap / 4));
     const max = maxStateBytes ?? fitting;
     this.own = {
@@ -61,6 +63,7 @@ export class Memory {
       );
     this.#machines = machines;
     this.#logger = logger;
+    this.#source = maxStateBytes === undefined ? source : "the option of startNode";
     if (hasRoomOutsideHeap())
       for (const machine of machines)
         machine.mustMoveSnapshot = (written) =>
@@ -70,7 +73,7 @@ export class Memory {
         // Garbage alone can exceed a container's share, because V8 does not know that limit.
         isExceeded: (staged) =>
           this.#stateBytes + this.#countStaged(machine, staged) > fitting && isHeapExhausted(heap),
-        toError: (staged) => this.#toRestoreError(this.#countStaged(machine, staged), heap),
+        toError: (staged) => this.#toRestoreError(this.#countStaged(machine, staged), heap, source),
       };
   }
 
@@ -90,7 +93,7 @@ export class Memory {
       warningBytes < Math.floor(WARNING_SHARE * maxStateBytes)
         ? `Above ${formatMib(warningBytes)}, a member that falls behind may have no room for a snapshot. `
         : "";
-    return `the state uses ${formatMib(stateBytes)} of memory, and commands cannot grow it beyond ${formatMib(maxStateBytes)}. ${risk}${ADVICE}`;
+    return `the state uses ${formatMib(stateBytes)} of memory, and commands cannot grow it beyond ${formatMib(maxStateBytes)}, ${this.#describeSource(maxStateBytes)}. ${risk}${ADVICE}`;
   }
 
   /** Returns the quota for one round. */
@@ -100,7 +103,7 @@ export class Memory {
       if (growth > 0 && stateBytes + growth > maxStateBytes)
         return new OracleError(
           "TSO_LIMIT_REACHED",
-          `it would grow the state to ${stateBytes + growth} bytes of memory, but maxStateBytes is ${maxStateBytes}. ${ADVICE}`,
+          `it would grow the state to ${stateBytes + growth} bytes of memory, but maxStateBytes is ${maxStateBytes}, ${this.#describeSource(maxStateBytes)}. ${ADVICE}`,
         );
       stateBytes += growth;
       return undefined;
@@ -119,20 +122,26 @@ export class Memory {
     return this.#machines.reduce((sum, { state }) => sum + sizeOfState(state), sequences);
   }
 
+  /** Members report only their limits. Each names its own source in its `state-large` warning. */
+  #describeSource(maxStateBytes: number): string {
+    const isOwn = maxStateBytes === this.own.maxStateBytes;
+    return `as set by ${isOwn ? this.#source : "another member, whose log names the source"}`;
+  }
+
   /** Records what one machine has restored, and returns the sum of all machines. */
   #countStaged(machine: DefinedMachine, bytes: number): number {
     this.#staged.set(machine.state, bytes);
     return this.#machines.reduce((sum, { state }) => sum + (this.#staged.get(state) ?? 0), 0);
   }
 
-  #toRestoreError(staged: number, heap: number): OracleError {
+  #toRestoreError(staged: number, heap: number, source: string): OracleError {
     const needed = Math.max(
       (this.#stateBytes + staged) / STATE_SHARE + RESERVED_BYTES,
       heap + staged / 2,
     );
     return new OracleError(
       "TSO_LIMIT_REACHED",
-      `a snapshot needs ${formatMib(staged)} of memory in addition to the ${formatMib(this.#stateBytes)} of the current state, but the heap is limited to ${formatMib(heap)}. The data is intact: restart this node with --max-old-space-size=${Math.ceil(needed / MIB)} or more, and raise any container limit accordingly`,
+      `a snapshot needs ${formatMib(staged)} of memory in addition to the ${formatMib(this.#stateBytes)} of the current state, but the heap is limited to ${formatMib(heap)} by ${source}. The data is intact: restart this node with --max-old-space-size=${Math.ceil(needed / MIB)} or more, and raise any container limit accordingly`,
     );
   }
 }

@@ -37,6 +37,13 @@ test("the calls of one round share the quota, and a refused call takes no number
   expect(await cluster.node(2).read(({ store }) => store.rows.keys())).toEqual([2, 3, 6]);
 });
 
+test("a refusal names the source of the limit", async () => {
+  await using cluster = await TestCluster.start({ machines, maxStateBytes: 5_000, nodes: 1 });
+  await expect(cluster.node(1).machines.store.add(1)).rejects.toThrow(
+    "maxStateBytes is 5000, as set by the option of startNode",
+  );
+});
+
 test("every node warns once in its log, and in its status until rows are deleted", async () => {
   const events: unknown[] = [];
   const logger = { ...silentLogger, warn: (fields: LogFields) => events.push(fields["event"]) };

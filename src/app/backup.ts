@@ -95,7 +95,8 @@ async function openBackup(log: PaxosNode, limits: CallLimits): Promise<AsyncIter
 
 /**
  * Creates the data directory of a new cluster from a backup. `startNode` then runs on it alone or
- * as node 1, and other nodes can `join`. Epochs and timestamps continue above the old ones.
+ * as node 1, and other nodes can `join`. Epochs and timestamps continue above the old ones. The
+ * directory always uses the storage engine `"wal"`.
  *
  * The old cluster must be permanently stopped, or both would allocate the same numbers. Rows that
  * are in neither the backup nor the archive are lost. Both are verified before anything is written.
@@ -153,6 +154,11 @@ const NAMES: OptionNames<RestoreOptions> = {
 
 function resolveRestoreOptions(options: RestoreOptions): GrantedSince {
   const unknown = Object.keys(options ?? {}).find((name) => !Object.hasOwn(NAMES, name));
+  if (unknown === "storage") {
+    throw invalidOption(
+      'restoreBackup has no option storage, because it always creates a directory for storage: "wal". Nodes that join the restored node can use "rocksdb"',
+    );
+  }
   if (unknown !== undefined)
     throw invalidOption(
       `restoreBackup has no option ${unknown}. It has ${Object.keys(NAMES).join(", ")}`,

@@ -15,7 +15,9 @@ import { warnOfUnprotectedPeers } from "../paxos/joining/peer-access.ts";
 import { ALONE, membersOn } from "../paxos/node/member-addresses.ts";
 import { PaxosNode } from "../paxos/node/node.ts";
 import { type PaxosNodeOptions, resolveCore } from "../paxos/node/options.ts";
+import { openEngine } from "../paxos/storage/engines.ts";
 import type { LogStorage } from "../paxos/storage/log-storage.ts";
+import type { NodeIdOptions } from "../paxos/storage/node-id.ts";
 import { openWal, type WalOptions } from "../paxos/storage/wal.ts";
 import { grpcTransport } from "../paxos/transport/grpc.ts";
 import { MemoryNetwork } from "../paxos/transport/memory.ts";
@@ -181,7 +183,7 @@ async function openLog(
   if (!isAlone && world.transport === undefined)
     checkPeerPort(options.peerListen ?? address, options);
   const node = isAlone ? ALONE.id : options.id;
-  const storage = await openWal({ directory, node, join: join !== undefined, ...world.storage });
+  const storage = await openStorage(options, world, { node, join: join !== undefined });
   for (const repair of storage.repairs) logger.warn({ event: "storage-opened", directory }, repair);
   let transport: OpenTransport;
   try {
@@ -200,6 +202,15 @@ async function openLog(
     peers: isSole && join === undefined ? members : isAlone ? [ALONE] : options.peers,
     dumpDirectory: world.storage === undefined ? directory : undefined,
   });
+}
+
+function openStorage(
+  { directory, storage: engine = "wal" }: ResolvedOptions,
+  world: World,
+  node: NodeIdOptions,
+): Promise<LogStorage> {
+  if (world.storage !== undefined) return openWal({ directory, ...node, ...world.storage });
+  return openEngine({ directory, engine, formatOption: (name) => `storage: "${name}"` }, node);
 }
 
 function checkStorage(storage: LogStorage, { directory, address, init }: ResolvedOptions): void {
@@ -223,7 +234,7 @@ function createTransport(storage: LogStorage, options: ResolvedOptions): OpenTra
   checkPeerPort(listen, options);
   if (options.access !== undefined && options.peerTls === undefined)
     warnOfUnprotectedPeers(options.logger, "set peerTls");
-  return grpcTransport({ listen, tls: options.peerTls });
+  return grpcTransport({ listen, tls: options.peerTls, implementation: options.peerTransport });
 }
 
 function encodeRelease(machines: readonly DefinedMachine[]): Uint8Array {

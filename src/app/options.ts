@@ -1,16 +1,17 @@
 /** The options of `startNode`, with their defaults and validation. */
-import { inspect } from "node:util";
 import { kindOf } from "../base/encoding/bytes.ts";
 import { invalidOption } from "../base/errors.ts";
 import { type LogFields, type Logger, silentLogger } from "../base/logger.ts";
-import { integerOption } from "../base/options.ts";
+import { checkChoice, integerOption } from "../base/options.ts";
 import { HOUR_MS } from "../format.ts";
 import type { StateMachine } from "../log.ts";
 import type { Machine } from "../machine/definition.ts";
 import type { PortOptions } from "../monitoring/port.ts";
 import { type PeerList, resolvePeerList } from "../paxos/forming/member-list.ts";
 import { type JoinOptions, type PaxosNodeOptions, resolveCore } from "../paxos/node/options.ts";
+import { DISK_ENGINES } from "../paxos/storage/engine-names.ts";
 import { isLoopback, isUnspecified } from "../paxos/transport/address-kinds.ts";
+import { PEER_TRANSPORTS } from "../paxos/transport/implementations.ts";
 import type { PeerTls } from "../paxos/transport/peer-certificate.ts";
 import { type AccessFile, AccessRules } from "../server/access/rules.ts";
 import type { ListenOptions } from "../server/server.ts";
@@ -43,6 +44,12 @@ export interface NodeOptions<M extends Machines = Machines> {
    * @defaultValue false
    */
   readonly init?: boolean | undefined;
+  /**
+   * The storage engine of the log. It cannot be changed after the first start. `"rocksdb"` needs
+   * the package `@nxtedition/rocksdb`, and detects less damage to its files.
+   * @defaultValue "wal"
+   */
+  readonly storage?: "wal" | "rocksdb" | undefined;
   /** This node's ID in `peers`. */
   readonly id?: number | undefined;
   /**
@@ -56,6 +63,11 @@ export interface NodeOptions<M extends Machines = Machines> {
   readonly peerListen?: string | undefined;
   /** Encrypts and authenticates the connections between nodes. */
   readonly peerTls?: PeerTls | undefined;
+  /**
+   * The gRPC implementation for the connections between nodes. It may differ from node to node.
+   * @defaultValue "builtin"
+   */
+  readonly peerTransport?: "builtin" | "grpc-js" | undefined;
   /**
    * Allows a peer port without TLS on an address other than loopback. Anyone who can reach that
    * port controls the cluster.
@@ -112,11 +124,13 @@ const NAMES: OptionNames<NodeOptions> = {
   directory: true,
   machines: true,
   init: true,
+  storage: true,
   id: true,
   peers: true,
   join: true,
   peerListen: true,
   peerTls: true,
+  peerTransport: true,
   allowInsecurePeer: true,
   oracle: true,
   access: true,
@@ -146,10 +160,9 @@ export function resolveOptions(options: NodeOptions): ResolvedOptions {
   // An environment variable such as INIT=false would otherwise count as true.
   if (init !== undefined && typeof init !== "boolean")
     throw invalidOption(`init is ${kindOf(init)}, but must be true or false`);
-  if (![undefined, "inputs", "effects"].includes(options.replication))
-    throw invalidOption(
-      `replication is ${inspect(options.replication)}, but must be "inputs" or "effects"`,
-    );
+  checkChoice("replication", options.replication, ["inputs", "effects"]);
+  checkChoice("storage", options.storage, DISK_ENGINES);
+  checkChoice("peerTransport", options.peerTransport, PEER_TRANSPORTS);
   if ((core?.maxEntryBytes ?? ENTRY_BYTES_MIN) < ENTRY_BYTES_MIN)
     throw invalidOption(
       `core.maxEntryBytes ${core?.maxEntryBytes} must be at least ${ENTRY_BYTES_MIN}`,

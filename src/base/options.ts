@@ -1,5 +1,5 @@
 import { kindOf } from "./encoding/bytes.ts";
-import { type ErrorCode, OracleError } from "./errors.ts";
+import { type ErrorCode, invalidOption, OracleError } from "./errors.ts";
 
 export interface IntegerRange {
   readonly from: number;
@@ -57,4 +57,12 @@ function checkInteger(
       `${name} ${typeof value === "string" ? JSON.stringify(value) : value} must be a whole number from ${from} to ${through}`,
     );
   return value;
+}
+
+/** @throws OracleError TSO_INVALID_OPTION unless `value` is `undefined` or one of `choices`. */
+export function checkChoice(name: string, value: unknown, choices: readonly string[]): void {
+  if (value === undefined || choices.some((each) => each === value)) return;
+  const found = typeof value === "string" ? JSON.stringify(value.slice(0, 40)) : kindOf(value);
+  const allowed = choices.map((each) => `"${each}"`).join(" or ");
+  throw invalidOption(`${name} is ${found}, but must be ${allowed}`);
 }

@@ -29,11 +29,19 @@ export function withKnownSockets(
   base: ChannelCredentials,
   onSocket: (socket: Socket) => void,
 ): ChannelCredentials {
+  return withConnect(base, (socket, connector) => {
+    onSocket(socket);
+    return connector.connect(socket);
+  });
+}
+
+/** Adapts `base` to secure each new connection with `connect`. */
+export function withConnect(
+  base: ChannelCredentials,
+  connect: (socket: Socket, connector: Connector) => ReturnType<Connector["connect"]>,
+): ChannelCredentials {
   return withConnector(base, (connector) => ({
-    connect: (socket) => {
-      onSocket(socket);
-      return connector.connect(socket);
-    },
+    connect: (socket) => connect(socket, connector),
     waitForReady: () => connector.waitForReady(),
     getCallCredentials: () => connector.getCallCredentials(),
     destroy: () => connector.destroy(),

@@ -5,9 +5,10 @@ import { type Command, InvalidArgumentError } from "commander";
 import { acceptClockJump, maxClockJump } from "../options/clock-options.ts";
 import { option } from "../options/config.ts";
 import { electionTimeout } from "../options/election-timeout.ts";
+import { peerTransport, storage } from "../options/engines.ts";
 import { parseWhole } from "../options/values.ts";
 import { planCluster } from "./plan.ts";
-import { type NodeFlags, runCluster } from "./run.ts";
+import { checkNodeEngines, type NodeFlags, runCluster } from "./run.ts";
 
 interface ClusterFlags extends NodeFlags {
   readonly dataDir: string;
@@ -35,11 +36,14 @@ export function addCluster(program: Command): void {
         .argParser((text) => parsePorts(text)),
     )
     .addOption(electionTimeout())
+    .addOption(storage())
+    .addOption(peerTransport())
     .addOption(maxClockJump())
     .addOption(acceptClockJump())
-    .action(async ({ dataDir, ports, ...flags }: ClusterFlags) =>
-      runCluster(await planCluster(dataDir, ports), flags),
-    );
+    .action(async ({ dataDir, ports, ...flags }: ClusterFlags) => {
+      await checkNodeEngines(dataDir, flags);
+      await runCluster(await planCluster(dataDir, ports), flags);
+    });
 }
 
 function parsePorts(text: string): readonly number[] {

@@ -12,6 +12,7 @@ import { pause } from "../../timers.ts";
 import { onReloadSignal, onStopSignals } from "../io/signals.ts";
 import { printLine } from "../io/standard-streams.ts";
 import { type ClockFlags, clockArguments } from "../options/clock-options.ts";
+import { type EngineFlags, formatStorageFlag } from "../options/engines.ts";
 import { formatDuration } from "../options/values.ts";
 import type { ClusterPlan } from "./plan.ts";
 
@@ -30,8 +31,17 @@ const EXIT_WITH_PARENT =
   'data:text/javascript,process.on("disconnect",()=>process.kill(process.pid,"SIGTERM"));process.channel.unref()';
 
 /** The flags that are forwarded to each node. */
-export interface NodeFlags extends ClockFlags {
+export interface NodeFlags extends ClockFlags, EngineFlags {
   readonly electionTimeout?: number;
+}
+
+/** @throws OracleError if a node could not start with the engine. Nothing is created or changed. */
+export async function checkNodeEngines(dataDir: string, { storage }: EngineFlags): Promise<void> {
+  const { checkEngine } = await import("../../paxos/storage/engines.ts");
+  for (const id of IDS) {
+    const directory = join(dataDir, `${id}`);
+    await checkEngine({ directory, engine: storage, formatOption: formatStorageFlag });
+  }
 }
 
 /**
@@ -114,7 +124,7 @@ class Cluster {
 
   /** `--accept-clock-jump` is passed only at the node's first start. */
   #start(id: number, isFirst: boolean): ChildProcess {
-    const { maxClockJump, electionTimeout } = this.#flags;
+    const { maxClockJump, electionTimeout, storage, peerTransport } = this.#flags;
     const { directory, clients, peers } = this.#plan;
     const formatList = (ports: readonly number[]): string =>
       ports.map((port, index) => `${index + 1}=127.0.0.1:${port}`).join(",");
@@ -129,6 +139,10 @@ class Cluster {
       join(directory, `${id}`),
       "--metrics-listen",
       this.#metricsAddress(id),
+      "--storage",
+      storage,
+      "--peer-transport",
+      peerTransport,
       ...clockArguments(isFirst ? this.#flags : { maxClockJump }),
     ];
     if (electionTimeout !== undefined)

@@ -14,21 +14,19 @@ import { handOver } from "../../paxos/node/hand-over.ts";
 import { membersOn } from "../../paxos/node/member-addresses.ts";
 import { PaxosNode } from "../../paxos/node/node.ts";
 import { isLogDirectory } from "../../paxos/storage/directory.ts";
+import { openEngine } from "../../paxos/storage/engines.ts";
 import type { LogStorage } from "../../paxos/storage/log-storage.ts";
-import { openRocksdb } from "../../paxos/storage/rocksdb.ts";
-import { openWal } from "../../paxos/storage/wal.ts";
 import { grpcTransport } from "../../paxos/transport/grpc.ts";
 import type { AccessRules } from "../../server/access/rules.ts";
 import type { LogStatus } from "../../server/shared/log-status.ts";
 import { exitCodeOf } from "../io/exit-codes.ts";
+import { formatStorageFlag } from "../options/engines.ts";
 import { addressOf, checkPeerListen, hostOf } from "../options/node-addresses.ts";
 import { type PeerTlsFiles, readPeerTls, reloadPeerTlsOnChange } from "../options/peer-tls.ts";
 import { withAdminPort } from "./admin-port.ts";
 import { listedEndpoint, type Membership, resolveMembership } from "./membership.ts";
 import type { ServePaxosFlags } from "./options.ts";
 import { type Backend, runServer } from "./run-server.ts";
-
-const ENGINES = { wal: openWal, rocksdb: openRocksdb } as const;
 
 /** Returns after SIGINT or SIGTERM, once everything is closed. */
 export async function runNode(flags: ServePaxosFlags): Promise<void> {
@@ -55,6 +53,7 @@ async function openNode(
     listen: peerListen,
     tls: tls?.tls,
     tlsOptional: flags.peerTlsOptional,
+    implementation: flags.peerTransport,
   });
   const node = await PaxosNode.start({
     storage,
@@ -119,11 +118,10 @@ async function openStorage(
     const { moveFrom } = await import("../../recovery/move-from.ts");
     await moveFrom({ from: flags.moveFrom, membership, engine: flags.storage, logger });
   }
-  const storage = await ENGINES[flags.storage]({
-    directory: dataDir,
-    node,
-    join: join !== undefined,
-  });
+  const storage = await openEngine(
+    { directory: dataDir, engine: flags.storage, formatOption: formatStorageFlag },
+    { node, join: join !== undefined },
+  );
   for (const repair of storage.repairs)
     logger.warn({ event: "storage-opened", directory: dataDir }, repair);
   try {

@@ -5,11 +5,11 @@ import { usageError } from "../../base/exit-codes.ts";
 import { CLAIMS_MAX } from "../../oracle/claim-limit.ts";
 import { RETENTION_MS_MIN } from "../../oracle/rules/claims/rules.ts";
 import { DEFAULT_LIMITS, LIMIT_RANGES, type OracleLimits } from "../../oracle/rules/limits.ts";
-import type { StorageEngine } from "../../paxos/storage/log-storage.ts";
 import { type LogFilter, parseLogFilter } from "../io/log-filter.ts";
 import { keepStopSignals } from "../io/signals.ts";
 import { acceptClockJump, type ClockFlags, maxClockJump } from "../options/clock-options.ts";
 import { applyConfigFile, option, readSwitches } from "../options/config.ts";
+import type { EngineFlags } from "../options/engines.ts";
 import type { PeerTlsFlags, ServerTlsFlags } from "../options/tls.ts";
 import { parseAddress, parseDurationBetween, parseWait, parseWhole } from "../options/values.ts";
 import type { FailpointFlags } from "./failpoints.ts";
@@ -41,7 +41,7 @@ export interface ServeFlags extends ClockFlags, ServerTlsFlags, FailpointFlags {
   readonly metricsListen: string;
 }
 
-export interface ServePaxosFlags extends Omit<ServeFlags, "listen">, PeerTlsFlags {
+export interface ServePaxosFlags extends Omit<ServeFlags, "listen">, PeerTlsFlags, EngineFlags {
   readonly adminListen?: string;
   readonly listen?: string;
   readonly nodeId?: number;
@@ -56,7 +56,6 @@ export interface ServePaxosFlags extends Omit<ServeFlags, "listen">, PeerTlsFlag
   readonly peerAdvertise?: string;
   readonly electionTimeout?: number;
   readonly tickInterval?: number;
-  readonly storage: Exclude<StorageEngine, "memory">;
   readonly allowInsecurePeer?: boolean;
 }
 

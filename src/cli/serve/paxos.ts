@@ -4,6 +4,7 @@ import { usageError } from "../../base/exit-codes.ts";
 import { FOUNDER_ID_MAX } from "../../base/ids.ts";
 import { option } from "../options/config.ts";
 import { electionTimeout } from "../options/election-timeout.ts";
+import { peerTransport, storage } from "../options/engines.ts";
 import { addPeerTlsOptions } from "../options/tls.ts";
 import {
   formatDuration,
@@ -72,14 +73,8 @@ export function addServePaxos(serveCommand: Command): void {
         "time unit of the Paxos timeouts, of which the election timeout is 100; prefer --election-timeout (default: 10ms)",
       ).argParser(parseDurationBetween("1ms", "1s")),
     )
-    .addOption(
-      option(
-        "--storage <engine>",
-        "storage engine for the log; cannot be changed after the first start",
-      )
-        .choices(["wal", "rocksdb"])
-        .default("wal"),
-    )
+    .addOption(storage())
+    .addOption(peerTransport())
     .addOption(
       option(
         "--move-from <dir>",
@@ -115,6 +110,11 @@ export function addServePaxos(serveCommand: Command): void {
       throw usageError(
         `--election-timeout ${formatDuration(flags.electionTimeout)} and --tick-interval ${formatDuration(flags.tickInterval)} both set the election timeout: remove --tick-interval`,
       );
+    if (flags.peerTransport === "grpc-js" && flags.peerTlsOptional === true) {
+      throw usageError(
+        "--peer-tls-optional does not work with --peer-transport grpc-js: use --peer-transport builtin until all nodes have changed to or from TLS",
+      );
+    }
     const { runNode } = await import("./cluster-node.ts");
     await runNode(flags);
   });

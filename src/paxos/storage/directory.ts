@@ -111,10 +111,7 @@ export async function findDirectory(
     );
   }
   const { keptBy, format } = await readEngine(disk, directory);
-  if (keptBy !== engine)
-    throw wrongFormat(
-      `${directory} was created by the ${keptBy} engine, but this node is configured to use ${engine}`,
-    );
+  if (keptBy !== engine) throw otherEngineError({ directory, stored: keptBy, engine });
   if (format !== STORAGE_FORMAT)
     throw wrongFormat(
       `${directory} has format ${format}, but this release reads format ${STORAGE_FORMAT}`,
@@ -157,6 +154,16 @@ export async function readEngine(
       `${join(directory, ENGINE)} does not identify a storage engine: it contains ${JSON.stringify(line.slice(0, 80))}`,
     );
   return { keptBy, format: Number(format) };
+}
+
+/** @param remedy appended to the message */
+export function otherEngineError(
+  { directory, stored, engine }: Readonly<Record<"directory" | "stored" | "engine", string>>,
+  remedy = "",
+): OracleError {
+  return wrongFormat(
+    `${directory} was created by the ${stored} engine, but this node is configured to use ${engine}${remedy}`,
+  );
 }
 
 function wrongFormat(what: string): OracleError {

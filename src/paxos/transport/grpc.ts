@@ -2,17 +2,25 @@
 
 import type { ChannelCredentials, ServerCredentials } from "@grpc/grpc-js";
 import { invalidOption } from "../../base/errors.ts";
+import { checkChoice } from "../../base/options.ts";
 import { contextOptions, findFlaw, loadRenewal } from "../../net/certificates.ts";
 import { forgetCertificates, recordCertificates } from "../../net/expiry.ts";
 import { warnOfUnknownOptions } from "../../unknown-options.ts";
-import { Http2Dial } from "./http2/dial.ts";
+import { Acceptor, type Serve } from "./http2/acceptor.ts";
+import { type DialSecurity, Http2Dial } from "./http2/dial.ts";
 import { Http2Listener } from "./http2/listener.ts";
-import { type PeerTransportOptions, resolvePeerTransportOptions } from "./options.ts";
+import { PEER_TRANSPORTS } from "./implementations.ts";
+import {
+  type PeerTransportOptions,
+  type PeerTransportSettings,
+  resolvePeerTransportOptions,
+} from "./options.ts";
 import { isPortOpen } from "./outside.ts";
 import { PEER_USE, type PeerTls, peerContext } from "./peer-certificate.ts";
 import { openPort } from "./port.ts";
 import { StreamTransport } from "./stream-transport.ts";
 import type { OpenTransport } from "./transport.ts";
+import type { PeerStream, StreamHandler } from "./wire.ts";
 
 /** Options of `grpcTransport`. */
 export interface GrpcPeerOptions extends PeerTransportOptions {
@@ -32,6 +40,12 @@ export interface GrpcPeerOptions extends PeerTransportOptions {
    * @defaultValue false
    */
   readonly tlsOptional?: boolean | undefined;
+  /**
+   * The gRPC implementation, which may differ from node to node. `"grpc-js"` supports `tls`, but
+   * not `tlsOptional`.
+   * @defaultValue "builtin", or "grpc-js" with `credentials`
+   */
+  readonly implementation?: "builtin" | "grpc-js" | undefined;
   /**
    * grpc-js credentials for outgoing (`dial`) and incoming (`accept`) peer connections, as an
    * alternative to `tls`. This transport is slower.
@@ -61,6 +75,7 @@ export function grpcTransport({
   tls,
   tlsOptional: isOptional = false,
   credentials,
+  implementation = credentials === undefined ? "builtin" : "grpc-js",
   ...options
 }: GrpcPeerOptions): GrpcTransport {
   resolvePeerTransportOptions(options); // reports an invalid option before the node starts
@@ -69,41 +84,45 @@ export function grpcTransport({
   if (credentials !== undefined && tls !== undefined)
     throw invalidOption("tls and credentials are mutually exclusive: set only one of them");
   if (isOptional && tls === undefined) throw invalidOption("tlsOptional needs tls");
+  checkChoice("implementation", implementation, PEER_TRANSPORTS);
+  if (credentials !== undefined && implementation !== "grpc-js")
+    throw invalidOption('credentials need the implementation "grpc-js"');
+  if (isOptional && implementation === "grpc-js")
+    throw invalidOption('tlsOptional needs the implementation "builtin"');
   let security = tls && { context: peerContext(tls), tls, isOptional };
-  const listeners = new Set<Http2Listener>();
+  const listeners = new Set<Acceptor>();
 
   const open: OpenTransport = async (claim, receiver, defaults) => {
     const settings = resolvePeerTransportOptions(options, defaults);
+    const grpcJs = implementation === "grpc-js" ? await import("./grpc-js/grpc-js.ts") : undefined;
     const { server, address } = await openPort(listen);
-    const transport = new StreamTransport({
+    const transport: StreamTransport = new StreamTransport({
       claim,
       receiver,
       settings,
       wire: {
         address,
-        dial: (peer, _, handler) =>
-          new Http2Dial({
-            address: peer,
-            security,
-            settings,
-            handler,
-            onPlain: (reason) => transport.notice(`connected to ${peer} without TLS: ${reason}`),
-          }),
+        dial: (peer, _, handler) => peers.dial(peer, security, handler),
         isOpen: isPortOpen,
         close: () => {
           listeners.delete(listener);
           forgetCertificates(listener);
+          peers.close?.();
           listener.close();
         },
       },
     });
-    const listener = new Http2Listener(server, {
+    const peers: Peers =
+      grpcJs === undefined
+        ? createBuiltinPeers(settings, transport)
+        : new grpcJs.GrpcJsPeers({ settings, credentials, accept: transport.accept });
+    const listener = new Acceptor(server, {
       settings,
       security: security && { ...contextOptions(security.tls), isOptional },
-      accept: transport.accept,
+      isTlsDelegated: credentials !== undefined,
+      serve: (socket, authentication) => peers.serve(socket, authentication),
       onUnidentified: (host, reason) =>
         transport.notice(`refused a connection from ${host}: ${reason}`),
-      onRefused: (host, reason) => transport.notice(`${host} refused this node: ${reason}`),
     });
     listeners.add(listener);
     if (security !== undefined) {
@@ -124,11 +143,31 @@ export function grpcTransport({
       recordCertificates(listener, "peer", renewed);
     }
   };
-  if (credentials === undefined) return Object.assign(open, { renewTls });
-  const openGrpcJs: OpenTransport = async (claim, receiver, defaults) => {
-    const settings = resolvePeerTransportOptions(options, defaults);
-    const { openGrpcJsTransport } = await import("./grpc-js/grpc-js.ts");
-    return openGrpcJsTransport({ listen, settings, credentials, claim, receiver });
+  return Object.assign(open, { renewTls });
+}
+
+/** A gRPC implementation. `Acceptor` owns the port and the accepted sockets. */
+interface Peers {
+  dial(address: string, security: DialSecurity | undefined, handler: StreamHandler): PeerStream;
+  readonly serve: Serve;
+  close?(): void;
+}
+
+function createBuiltinPeers(settings: PeerTransportSettings, transport: StreamTransport): Peers {
+  const listener = new Http2Listener({
+    settings,
+    accept: transport.accept,
+    onRefused: (host, reason) => transport.notice(`${host} refused this node: ${reason}`),
+  });
+  return {
+    dial: (address, security, handler) =>
+      new Http2Dial({
+        address,
+        security,
+        settings,
+        handler,
+        onPlain: (reason) => transport.notice(`connected to ${address} without TLS: ${reason}`),
+      }),
+    serve: (socket, authentication) => listener.serve(socket, authentication),
   };
-  return Object.assign(openGrpcJs, { renewTls });
 }

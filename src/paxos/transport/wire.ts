@@ -1,7 +1,7 @@
 /**
  * The layer below the transport, which provides ordered streams of byte frames. It is implemented
- * by `http2/` over the network, by `grpc-js/` with grpc-js credentials, and by `memory.ts` within
- * one process.
+ * by `http2/` over the network, by `grpc-js/` as an alternative, and by `memory.ts` within one
+ * process.
  */
 import type { Pieces } from "../../base/encoding/pieces.ts";
 import type { Lane } from "./transport.ts";

@@ -82,7 +82,9 @@ export interface NextSteps {
 }
 
 export function nextSteps({ oldFiles, address, isWalNow = false }: NextSteps): readonly string[] {
-  const engine = isWalNow ? " with --storage wal instead of rocksdb" : "";
+  const engine = isWalNow
+    ? ' with --storage wal instead of rocksdb (in an application, storage: "wal")'
+    : "";
   return [
     "Next:",
     "1. delete the data directories of all other nodes of the old cluster: none of them may ever run again",

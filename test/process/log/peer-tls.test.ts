@@ -109,6 +109,41 @@ describe("a node that is not admitted, with the reason on both sides, while the 
   });
 });
 
+describe("a node on grpc-js", () => {
+  const onGrpcJs = (name: string) => ({ implementation: "grpc-js", tls: tlsOf(name) }) as const;
+
+  test.each<[string, Partial<GrpcPeerOptions>, RegExp]>([
+    ["a certificate of another CA", onGrpcJs("foreign"), /is not signed by a trusted CA/],
+    ["an expired certificate", onGrpcJs("expired"), /its certificate has expired/],
+    ["a certificate for another host", onGrpcJs("elsewhere"), /is for another name/],
+    ["no TLS", { implementation: "grpc-js" }, /it does not speak TLS/],
+  ])("refuses a peer with %s, in both directions", async (_, options, reason) => {
+    for (const isDialling of [true, false]) {
+      const [good, bad] = [await opened(1, onGrpcJs("node")), await opened(2, options)];
+      const [from, to] = isDialling ? [good, bad] : [bad, good];
+      from.transport.setPeers(new Map([[to.id, to.transport.address]]));
+      to.transport.setPeers(new Map([[from.id, `127.0.0.1:${await reservePort()}`]]));
+      await expect.poll(() => said(good)).toMatch(reason);
+      await expect.poll(() => from.transport.links()[0]?.attempts).toBeGreaterThan(9);
+      expect(lanesOf(from, to)).toBe(0);
+    }
+  });
+
+  test("uses a renewed certificate for new connections, also to a built-in peer", async () => {
+    const one = await opened(1, onGrpcJs("elsewhere"));
+    const two = await opened(2, { tls: tlsOf("node") });
+    connect(one, two);
+    await expect.poll(() => said(two)).toMatch(/is for another name/);
+    one.options.renewTls(tlsOf("renewed"));
+    await whole(one, two);
+  });
+
+  test("cannot make TLS optional", () => {
+    const options = { listen: "127.0.0.1:0", ...onGrpcJs("node"), tlsOptional: true };
+    expect(() => grpcTransport(options)).toThrow(/^TSO_INVALID_OPTION: tlsOptional .*"builtin"/);
+  });
+});
+
 test("a refused certificate is reported although the peer was unreachable at first", async () => {
   const listen = `127.0.0.1:${await reservePort()}`;
   const bad = await opened(3, { tls: tlsOf("foreign") });

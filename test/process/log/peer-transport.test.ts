@@ -54,6 +54,11 @@ describe.each<[string, OptionsOf]>([
   ["over HTTP/2", () => ({})],
   ["over HTTP/2 with TLS", () => ({ tls: tlsOf("server") })],
   ["over grpc-js", () => ON_GRPC_JS],
+  ["over grpc-js with TLS", () => ({ implementation: "grpc-js", tls: tlsOf("server") })],
+  [
+    "between grpc-js without credentials and HTTP/2",
+    (index) => ({ implementation: index % 2 === 0 ? "grpc-js" : "builtin" }),
+  ],
   ["between grpc-js and HTTP/2", (index) => (index % 2 === 0 ? ON_GRPC_JS : {})],
 ])("%s", (_, optionsOf) => {
   for (const { name, run } of transportConformance(async () => new PeerNetwork(optionsOf)))

@@ -1,101 +1,92 @@
-/** A transport that uses grpc-js connections and credentials. */
+/** Carries peer streams over grpc-js, on connections that the node accepts and secures itself. */
 
-import type { Server as NetServer, Socket } from "node:net";
+import type { Socket } from "node:net";
+import type { SecureContext } from "node:tls";
 import {
-  type ChannelCredentials,
+  ChannelCredentials,
   type ConnectionInjector,
   Server,
-  type ServerCredentials,
+  ServerCredentials,
 } from "@grpc/grpc-js";
+import { withConnect } from "../../../grpc/connections.ts";
+import type { Authentication } from "../http2/acceptor.ts";
+import type { DialSecurity } from "../http2/dial.ts";
+import { securePeer } from "../http2/handshake.ts";
 import type { PeerTransportSettings } from "../options.ts";
-import { isPortOpen } from "../outside.ts";
-import { openPort, type Port } from "../port.ts";
-import { StreamTransport } from "../stream-transport.ts";
-import type { PeerIdentity, PeerTransport, TransportReceiver } from "../transport.ts";
-import { acceptCalls, channelOptions, dialCall, serverOptions } from "./wire.ts";
+import type { Accept, PeerStream, StreamHandler } from "../wire.ts";
+import {
+  type AcceptedConnection,
+  acceptCalls,
+  channelOptions,
+  dialCall,
+  serverOptions,
+} from "./wire.ts";
 
-export interface GrpcJsTransportOptions {
-  readonly listen: string;
+export interface GrpcJsOptions {
   readonly settings: PeerTransportSettings;
-  readonly credentials: { readonly dial: ChannelCredentials; readonly accept: ServerCredentials };
-  readonly claim: PeerIdentity;
-  readonly receiver: TransportReceiver;
+  /** If present, grpc-js secures the connections instead of the node. */
+  readonly credentials:
+    | { readonly dial: ChannelCredentials; readonly accept: ServerCredentials }
+    | undefined;
+  readonly accept: Accept;
 }
 
-/** @throws OracleError TSO_INVALID_OPTION if the address is not available. */
-export async function openGrpcJsTransport({
-  listen,
-  settings,
-  credentials,
-  claim,
-  receiver,
-}: GrpcJsTransportOptions): Promise<PeerTransport> {
-  const dialled = channelOptions(settings);
-  const server = new Server(serverOptions(settings));
-  const listener = await Listener.open(server, listen, credentials.accept);
-  const transport = new StreamTransport({
-    claim,
-    receiver,
-    settings,
-    wire: {
-      address: listener.address,
-      dial: (address, _, handler) => dialCall(address, credentials.dial, dialled, handler),
-      isOpen: isPortOpen,
-      close: () => listener.close(),
-    },
-  });
-  acceptCalls(server, transport.accept, (peer) => listener.disconnect(peer));
-  return transport;
-}
-
-/**
- * The port on which a node accepts its peers with grpc-js. It tracks the sockets itself, because
- * grpc-js can close only connections whose other end responds.
- */
-export class Listener {
-  readonly address: string;
+export class GrpcJsPeers {
+  readonly #options: GrpcJsOptions;
   readonly #server: Server;
   readonly #injector: ConnectionInjector;
-  readonly #sockets = new Set<Socket>();
-  readonly #net: NetServer;
+  /** By the other end's ADDRESS:PORT, which is all that grpc-js reveals of a call's connection. */
+  readonly #connections = new Map<string, AcceptedConnection>();
 
-  private constructor(
-    server: Server,
-    credentials: ServerCredentials,
-    { server: net, address }: Port,
-  ) {
-    this.#server = server;
-    this.#net = net;
-    this.#injector = server.createConnectionInjector(credentials);
-    net.on("connection", (socket) => this.#onSocket(socket));
-    this.address = address;
+  constructor(options: GrpcJsOptions) {
+    this.#options = options;
+    this.#server = new Server(serverOptions(options.settings));
+    this.#injector = this.#server.createConnectionInjector(
+      options.credentials?.accept ?? ServerCredentials.createInsecure(),
+    );
+    acceptCalls(this.#server, options.accept, (peer) => this.#connections.get(peer));
   }
 
-  /** @throws OracleError TSO_INVALID_OPTION if the address is not valid, or not available. */
-  static async open(
-    server: Server,
-    listen: string,
-    credentials: ServerCredentials,
-  ): Promise<Listener> {
-    return new Listener(server, credentials, await openPort(listen));
+  dial(address: string, security: DialSecurity | undefined, handler: StreamHandler): PeerStream {
+    const { credentials, settings } = this.#options;
+    const chosen = credentials?.dial ?? createCredentials(address, security?.context);
+    return dialCall(address, chosen, channelOptions(settings), handler);
   }
 
-  close(): void {
-    this.#net.close();
-    this.#injector.destroy();
-    this.#server.forceShutdown();
-    for (const socket of this.#sockets) socket.destroy();
-  }
-
-  /** Destroys the connection from `peer` (ADDRESS:PORT), if it is still open. */
-  disconnect(peer: string): void {
-    for (const socket of this.#sockets)
-      if (`${socket.remoteAddress}:${socket.remotePort}` === peer) socket.destroy();
-  }
-
-  #onSocket(socket: Socket): void {
-    this.#sockets.add(socket);
-    socket.once("close", () => this.#sockets.delete(socket));
+  serve(socket: Socket, authentication: Authentication): void {
+    const peer = `${socket.remoteAddress}:${socket.remotePort}`;
+    // One port of a host can connect to two addresses of this machine. A call on the second
+    // connection must not be attributed to the certificate of the first, or the reverse.
+    if (socket.destroyed || this.#connections.has(peer)) {
+      socket.destroy();
+      return;
+    }
+    this.#connections.set(peer, { socket, authentication });
+    socket.once("close", () => this.#connections.delete(peer));
     this.#injector.injectConnection(socket);
   }
+
+  /** Destroys the sockets, because grpc-js closes only connections whose other end responds. */
+  close(): void {
+    this.#injector.destroy();
+    this.#server.forceShutdown();
+    for (const { socket } of this.#connections.values()) socket.destroy();
+  }
+}
+
+function createCredentials(
+  address: string,
+  context: SecureContext | undefined,
+): ChannelCredentials {
+  const plain = ChannelCredentials.createInsecure();
+  if (context === undefined) return plain;
+  const host = address.slice(0, address.lastIndexOf(":"));
+  return withConnect(plain, (socket) => {
+    return new Promise((resolve, reject) => {
+      const secured = securePeer(socket, host, context, (result) => {
+        if (result.status === "secured") resolve({ socket: secured, secure: true });
+        else reject(new Error(result.reason));
+      });
+    });
+  });
 }

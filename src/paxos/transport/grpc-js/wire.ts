@@ -1,6 +1,6 @@
 /**
- * Peer streams over grpc-js, for transports configured with grpc-js credentials. Every dialled
- * stream has a dedicated channel, and therefore a dedicated connection.
+ * Peer streams over grpc-js. Every dialled stream has a dedicated channel, and therefore a
+ * dedicated connection.
  */
 import type { Socket } from "node:net";
 import {
@@ -19,6 +19,7 @@ import { VERSION } from "../../../base/version.ts";
 import { PeerServiceDefinition } from "../../../gen/tsoracle/paxos/v1/peer.ts";
 import { forAddresses, withKnownSockets } from "../../../grpc/connections.ts";
 import { bufferOf, FRAME_BYTES_MAX } from "../frames.ts";
+import type { Authentication } from "../http2/acceptor.ts";
 import type { PeerTransportSettings } from "../options.ts";
 import type { Accept, PeerStream, StreamEnd, StreamHandler } from "../wire.ts";
 
@@ -88,19 +89,27 @@ export function dialCall(
   return new DialledCall(address, credentials, options, handler);
 }
 
+export interface AcceptedConnection {
+  readonly socket: Socket;
+  readonly authentication: Authentication;
+}
+
 /**
  * Passes the streams that peers open on `server` to `accept`.
- * @param disconnect destroys the connection from an address in the grpc-js format, ADDRESS:PORT.
+ * @param findConnection returns the open connection from an address in the grpc-js format,
+ * ADDRESS:PORT.
  */
 export function acceptCalls(
   server: Server,
   accept: Accept,
-  disconnect: (peer: string) => void,
+  findConnection: (peer: string) => AcceptedConnection | undefined,
 ): void {
-  server.addService(
-    { connect: connectMethod },
-    { connect: (call: ServerDuplexStream<Buffer, Buffer>) => acceptCall(call, accept, disconnect) },
-  );
+  const connect = (call: ServerDuplexStream<Buffer, Buffer>): void => {
+    const connection = findConnection(call.getPeer());
+    if (connection === undefined) call.end();
+    else acceptCall(call, accept, connection);
+  };
+  server.addService({ connect: connectMethod }, { connect });
 }
 
 /**
@@ -199,11 +208,11 @@ function toStreamEnd(code: status, raw: string): StreamEnd {
 function acceptCall(
   call: ServerDuplexStream<Buffer, Buffer>,
   accept: Accept,
-  disconnect: (peer: string) => void,
+  { socket, authentication }: AcceptedConnection,
 ): void {
   let ended = false;
   const handler = accept({
-    isUnverified: true, // the credentials may accept clients without a certificate
+    ...authentication,
     write: (frame, done) => {
       if (!ended && call.writable) call.write(bufferOf(joined(frame)), () => done());
     },
@@ -212,7 +221,7 @@ function acceptCall(
     },
     destroy: () => {
       // `call.destroy()` ends neither the HTTP/2 stream nor the connection
-      disconnect(call.getPeer());
+      socket.destroy();
       call.destroy();
     },
   });

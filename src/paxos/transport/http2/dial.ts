@@ -1,6 +1,6 @@
 /** A stream that this node opens to a peer, on a dedicated HTTP/2 connection. */
 import type { Socket } from "node:net";
-import { connect as connectTls, type SecureContext } from "node:tls";
+import type { SecureContext } from "node:tls";
 import { domainToASCII } from "node:url";
 import { VERSION } from "../../../base/version.ts";
 import type { CallEnd } from "../../../grpc/core/client-call.ts";
@@ -8,16 +8,12 @@ import { ClientConnection } from "../../../grpc/core/client-connection.ts";
 import type { ClientStream } from "../../../grpc/core/client-stream.ts";
 import { requestBlock } from "../../../grpc/core/request-block.ts";
 import { Status, statusName } from "../../../grpc/core/status.ts";
-import { ErrorCode } from "../../../http2/codes.ts";
 import { dial } from "../../../net/dial.ts";
-import { bareHost } from "../../../net/host.ts";
-import { NO_PROTOCOL, reasonOf } from "../../../net/reasons.ts";
-import { serverNames } from "../../../net/tls.ts";
 import { FRAME_BYTES_MAX } from "../frames.ts";
 import type { PeerTransportSettings } from "../options.ts";
-import { checkHostName, checkIssuer, PEER_USE } from "../peer-certificate.ts";
 import type { PeerStream, StreamEnd, StreamHandler } from "../wire.ts";
-import { ALLOWANCE, CONNECT_PATH, FrameRoom, sendAndClose } from "./common.ts";
+import { ALLOWANCE, CONNECT_PATH, FrameRoom } from "./common.ts";
+import { securePeer } from "./handshake.ts";
 import { PeerSocket } from "./peer-socket.ts";
 
 export interface DialSecurity {
@@ -106,36 +102,11 @@ export class Http2Dial implements PeerStream {
   }
 
   #secure(socket: Socket, security: DialSecurity): void {
-    const { sent } = serverNames(this.#host, undefined);
-    const secured = connectTls({
-      socket,
-      secureContext: security.context,
-      ALPNProtocols: ["h2"],
-      // Both checks are done below instead, so that the reason can be sent to the other end.
-      rejectUnauthorized: false,
-      checkServerIdentity: () => undefined,
-      ...(sent === undefined ? {} : { servername: sent }),
+    const secured = securePeer(socket, this.#host, security.context, (result) => {
+      if (result.status === "secured") this.#open(secured, security);
+      else this.#fail(result.reason, security);
     });
-    /** Whether the handshake has finished. It guards against both "error" and "close" firing. */
-    let isOver = false;
-    const fail = (reason: string): void => {
-      if (isOver) return;
-      isOver = true;
-      this.#fail(reason, security);
-    };
     this.#cancel = () => secured.destroy();
-    secured.on("error", (error) => fail(reasonOf(error, PEER_USE)));
-    secured.on("close", () => fail("it closed the connection"));
-    secured.once("secureConnect", () => {
-      isOver = true;
-      const fault =
-        checkIssuer(secured) ??
-        checkHostName(secured.getPeerCertificate(), bareHost(this.#host)) ??
-        (secured.alpnProtocol === "h2" ? undefined : NO_PROTOCOL);
-      if (fault === undefined) return this.#open(secured, security);
-      refuseServer(secured, fault);
-      this.#fail(fault, security);
-    });
   }
 
   #open(socket: Socket, security: DialSecurity | undefined): void {
@@ -221,17 +192,4 @@ function toStreamEnd({ code, details }: Extract<CallEnd, { type: "status" }>): S
     refused: false,
     malformed: MALFORMED.includes(code),
   };
-}
-
-/** Sends the reason to the server, and closes the connection. */
-function refuseServer(socket: Socket, reason: string): void {
-  const { http } = new ClientConnection({
-    messageMax: 0,
-    onOutput: () => undefined,
-    onReady: () => undefined,
-    onGoaway: () => undefined,
-    onProof: () => undefined,
-  });
-  http.fail(ErrorCode.INADEQUATE_SECURITY, reason);
-  sendAndClose(socket, http.take());
 }

@@ -2,6 +2,10 @@
  * An oracle on an application's own gRPC server, with its state in a directory. The program
  * restarts the oracle once, and shows that the sequence continues and the timestamps increase.
  *
+ * `attach` can consume sequence values that no client receives, because a gRPC client may repeat a
+ * request that was already applied. Every call here therefore has a claim, which makes a repeated
+ * request return the same number. If your clients cannot pass claims, use `listen` instead.
+ *
  *     npx tsx examples/embedded-server.ts
  */
 import { mkdtemp, rm } from "node:fs/promises";
@@ -9,29 +13,34 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { Server, ServerCredentials } from "@grpc/grpc-js";
 import { fileDriver } from "tsoracle";
+import { OracleClient } from "tsoracle/client";
 import { OracleServer } from "tsoracle/server";
-import { packed, rawClient } from "./raw-client.ts";
 
 const directory = await mkdtemp(join(tmpdir(), "tsoracle-embedded-"));
 let last = 0n;
 
-for (const start of ["first", "second"]) {
+for (const { start, orders } of [
+  { start: "first", orders: ["order-1", "order-2", "order-1"] },
+  { start: "second", orders: ["order-2", "order-3"] },
+]) {
   const driver = await fileDriver({ directory });
   const oracle = await OracleServer.start({ driver });
 
   const host = new Server(); // add the application's own services to it, too
   oracle.attach(host);
   const port = await listen(host);
-  for await (const state of oracle.states()) if (state.type === "serving") break;
 
-  const client = rawClient(`127.0.0.1:${port}`);
-  const timestamp = packed(await client.call("getTs", { count: 1 }));
-  const block = await client.call("getSeq", { key: "invoices", count: 3 });
-  console.log(`${start} start: timestamp ${timestamp}, first invoice number ${block["start"]}`);
+  const client = OracleClient.connect(`127.0.0.1:${port}`);
+  const timestamp = await client.getTs();
+  console.log(`${start} start: timestamp ${timestamp}`);
   if (timestamp <= last) throw new Error(`timestamp ${timestamp} came after ${last}`);
   last = timestamp;
+  for (const order of orders) {
+    const block = await client.getSeq("invoices", 1, { claim: order });
+    console.log(`  ${order} has invoice number ${block.start}`);
+  }
 
-  client.close();
+  await client.close();
   await oracle.close();
   host.forceShutdown();
   await driver.close();

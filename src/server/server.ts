@@ -37,6 +37,7 @@ export interface ListenOptions {
   /**
    * The address to listen on, as HOST:PORT. With port 0, the system chooses a port. If it is
    * omitted, the server does not listen, and you can `attach` its services to your own gRPC server.
+   * Without claims, `attach` can consume sequence values that no client receives.
    */
   readonly listen?: string | undefined;
   /**
@@ -262,6 +263,10 @@ export class OracleServer {
    * remain responsible for shutting that server down, because `close()` stops only the oracle.
    * Health checks and reflection are not added, because they describe all services on a port.
    * The access rules apply to these services too, after your interceptors.
+   *
+   * **`attach` can consume sequence values that no client receives.** When Node's HTTP/2 closes a
+   * connection, a gRPC client may repeat a request that was already applied. If you use sequences,
+   * give the oracle a separate port with `listen`, or pass a claim with every call.
    */
   attach(server: Server): void {
     mountOnGrpcJs(server, tsoMethods(this.#serving));

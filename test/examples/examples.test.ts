@@ -3,12 +3,19 @@ import { describe, expect, test } from "vitest";
 import { exampleOutput as output } from "../support/processes/examples.ts";
 
 describe("each example runs, and prints the expected output", () => {
-  test("embedded-server: a restart loses nothing", async () => {
-    const [first = "", second = ""] = (await output("embedded-server")).split("\n");
-    const [, firstTimestamp = "0"] =
-      /^first start: timestamp (\d+), first invoice number 0$/.exec(first) ?? [];
-    const [, secondTimestamp = "0"] =
-      /^second start: timestamp (\d+), first invoice number 3$/.exec(second) ?? [];
+  test("embedded-server: a claim keeps its number through attach, also after a restart", async () => {
+    const text = await output("embedded-server");
+    expect(text.replace(/timestamp \d+/g, "timestamp T").split("\n")).toEqual([
+      "first start: timestamp T",
+      "  order-1 has invoice number 0",
+      "  order-2 has invoice number 1",
+      "  order-1 has invoice number 0",
+      "second start: timestamp T",
+      "  order-2 has invoice number 1",
+      "  order-3 has invoice number 2",
+      "",
+    ]);
+    const [firstTimestamp = "0", secondTimestamp = "0"] = text.match(/(?<=timestamp )\d+/g) ?? [];
     expect(BigInt(firstTimestamp)).toBeGreaterThan(0n);
     expect(BigInt(secondTimestamp)).toBeGreaterThan(BigInt(firstTimestamp));
   });

@@ -66,7 +66,7 @@ const PARTS = new Map<string, readonly Step[]>(
     ],
     unit: [
       build,
-      step("the README's demo and npm test", "tsx", "scripts/check-readme.ts"),
+      step("the README's commands", "tsx", "scripts/check-readme.ts"),
       { ...allSeeds, args: () => [...allSeeds.args(), ...listSeededFiles()] },
       simulation("simulation", "scripts/sim.ts", 40),
       simulation("whole stack", "scripts/stack.ts", 20),

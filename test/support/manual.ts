@@ -9,6 +9,8 @@ export const ROOT = fileURLToPath(new URL("../../", import.meta.url));
 
 export const readFile = (path: string): string => readFileSync(join(ROOT, path), "utf8");
 
+const PROGRAM = /^(npm|npx|node|tsx|vitest|tsoracle|yarn|pnpm|git|curl|docker|helm)\s/;
+
 const pagesIn = (folder: string): string[] =>
   readdirSync(join(ROOT, folder))
     .filter((name) => name.endsWith(".md"))
@@ -37,6 +39,18 @@ export function findAnchors(markdown: string): string[] {
   return blocksOf(marked.lexer(markdown)).flatMap((token) =>
     token.type === "heading" ? [slugger.slug(token.text)] : [],
   );
+}
+
+/** Returns the lines of the shell blocks, and the code spans that start with a program's name. */
+export function findCommands(markdown: string): string[] {
+  const commands: string[] = [];
+  void marked.walkTokens(marked.lexer(markdown), (token) => {
+    if (token.type === "code" && !/^(ts|text)$/.test(token.lang ?? "")) {
+      commands.push(...token.text.split("\n").filter((line: string) => line !== ""));
+    }
+    if (token.type === "codespan" && PROGRAM.test(token.text)) commands.push(token.text);
+  });
+  return commands;
 }
 
 export interface Sample {

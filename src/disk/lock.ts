@@ -1,18 +1,15 @@
-import { constants } from "node:fs";
-import { type FileHandle, open, stat } from "node:fs/promises";
+import { stat } from "node:fs/promises";
 import { createServer } from "node:net";
-import { join } from "node:path";
 import { OracleError } from "../base/errors.ts";
 import { type DirectoryLock, isErrno } from "./disk.ts";
 import { bindOnBun } from "./lock-bun.ts";
+import { lockByFile } from "./lock-file.ts";
+import { createLockedError, findSocketHolder } from "./lock-holder.ts";
 import { lockInside } from "./lock-inside.ts";
 import { closeServer, listen } from "./lock-socket.ts";
 
 /** Length of a Unix socket's name on Linux, in bytes. */
 const SOCKET_NAME_BYTES = 108;
-/** On macOS, open(2) can take a flock(2) lock. Node has no names for these two flags. */
-const O_EXLOCK_DARWIN = 0x20;
-const O_NONBLOCK_DARWIN = 0x4;
 
 /**
  * Locks a directory with a kernel lock that is released when the process exits. There is no
@@ -29,11 +26,12 @@ export async function lockDirectory(directory: string): Promise<DirectoryLock> {
     case "linux":
       return lockBySocket(directory);
     case "darwin":
-      return lockByFile(directory);
+    case "win32":
+      return lockByFile(directory, process.platform);
     default:
       throw new OracleError(
         "TSO_STORAGE",
-        `cannot lock ${directory}: locking is supported only on Linux and macOS, not on ${process.platform}`,
+        `cannot lock ${directory}: locking is supported only on Linux, macOS and Windows, not on ${process.platform}`,
       );
   }
 }
@@ -44,7 +42,7 @@ async function lockBySocket(directory: string): Promise<DirectoryLock> {
   // already has the full length is the same in all versions.
   const name = `\0tsoracle/lock/${dev}/${ino}`.padEnd(SOCKET_NAME_BYTES, "\0");
   const releaseName = "bun" in process.versions ? bindOnBun(name) : await listenOn(name);
-  if (releaseName === undefined) throw locked(directory);
+  if (releaseName === undefined) throw createLockedError(directory, await findSocketHolder(name));
   try {
     const inside = await lockInside(directory);
     return {
@@ -75,25 +73,4 @@ async function listenOn(name: string): Promise<(() => Promise<void>) | undefined
   }
   server.unref();
   return () => closeServer(server);
-}
-
-async function lockByFile(directory: string): Promise<DirectoryLock> {
-  let handle: FileHandle;
-  try {
-    handle = await open(
-      join(directory, "LOCK"),
-      constants.O_RDWR | constants.O_CREAT | O_EXLOCK_DARWIN | O_NONBLOCK_DARWIN,
-    );
-  } catch (error) {
-    if (isErrno(error, "EAGAIN")) throw locked(directory);
-    throw error;
-  }
-  return { release: () => handle.close() };
-}
-
-function locked(directory: string): OracleError {
-  return new OracleError(
-    "TSO_LOCKED",
-    `${directory} is in use by another process: stop that process first, or use a separate directory`,
-  );
 }

@@ -12,6 +12,7 @@ import {
 } from "node:fs/promises";
 import { dirname, resolve } from "node:path";
 import { type DiskFile, type DurableFile, isErrno, type ReplacingDisk } from "./disk.ts";
+import { flushAll, flushData } from "./flush.ts";
 import { lockDirectory } from "./lock.ts";
 import { removeDeadLocks } from "./lock-inside.ts";
 import { parseBootId } from "./lock-socket.ts";
@@ -26,7 +27,8 @@ export const nodeDisk: ReplacingDisk = {
     try {
       await makeName(absolute);
     } catch (error) {
-      if (!isErrno(error, "ENOENT")) throw error;
+      // On Windows, the root itself is missing if the drive does not exist.
+      if (!isErrno(error, "ENOENT") || dirname(absolute) === absolute) throw error;
       await nodeDisk.makeDirectory(dirname(absolute));
       // Retried only once: if the parent is still missing, it is a dangling symlink.
       await makeName(absolute);
@@ -62,9 +64,12 @@ export const nodeDisk: ReplacingDisk = {
     await rmdir(path);
   },
   async syncDirectory(path) {
+    // Windows flushes only a handle with write access, which a user often lacks for a parent
+    // directory. This is one reason why Windows is supported only for development.
+    if (process.platform === "win32") return;
     const handle = await open(path, "r");
     try {
-      await handle.sync();
+      await flushAll(handle);
     } finally {
       await handle.close();
     }
@@ -104,12 +109,14 @@ async function makeName(path: string): Promise<void> {
   } catch (error) {
     // If this process may not open the parent, another program created the directory and is
     // responsible for making it durable.
-    if (!found || !["EACCES", "EPERM", "EROFS"].some((code) => isErrno(error, code))) throw error;
+    const denials = ["EACCES", "EPERM", "EROFS", "ERR_ACCESS_DENIED"];
+    if (!found || !denials.some((code) => isErrno(error, code))) throw error;
   }
 }
 
 /** Truncates the file only after its last link has been durably removed. */
 async function removeGradually(path: string): Promise<void> {
+  if (process.platform === "win32") return unlink(path); // the removal cannot be flushed
   const handle = await open(path, "r+").catch(() => undefined);
   if (handle === undefined) return unlink(path);
   try {
@@ -161,7 +168,7 @@ async function openFile(path: string, flags: "wx" | "r+" | number): Promise<Disk
         done += await writeAt(handle.fd, bytes.subarray(done), position + done);
       }
     },
-    datasync: () => handle.datasync(),
+    datasync: () => flushData(handle),
     close: () => handle.close(),
   };
 }

@@ -1,5 +1,7 @@
-import { messageOf, OracleError } from "../base/errors.ts";
+import { resolve } from "node:path";
+import { isError, messageOf, OracleError } from "../base/errors.ts";
 import { InvariantViolation } from "../base/invariant.ts";
+import { isErrno } from "./disk.ts";
 
 /** Runs `use`, and converts system errors to an OracleError that includes the directory. */
 export async function guardStorage<T>(directory: string, use: () => Promise<T>): Promise<T> {
@@ -18,7 +20,24 @@ export function storageError(directory: string, error: unknown): OracleError {
       `the journal in ${directory} stopped because of a bug: ${error.message}`,
       { cause: error },
     );
+  if (isErrno(error, "ERR_ACCESS_DENIED")) {
+    return new OracleError("TSO_STORAGE", explainDenial(directory, error), { cause: error });
+  }
   return new OracleError("TSO_STORAGE", `the disk under ${directory} failed: ${messageOf(error)}`, {
     cause: error,
   });
+}
+
+function explainDenial(directory: string, error: unknown): string {
+  const start = `cannot use ${directory}: Node's permission model`;
+  const path = isError(error) && "resource" in error ? error.resource : "";
+  // A denial without a path is for a whole API, such as fsync.
+  if (!path) {
+    return `${start} denied an operation (${messageOf(error)}). If no flag allows it, run Node without --permission`;
+  }
+  const flags = ["--allow-fs-read=DIRECTORY", "--allow-fs-write=DIRECTORY"];
+  if (process.platform === "linux") {
+    flags.push("--allow-fs-read=/proc", "--allow-fs-write=/proc/self/fd"); // for the lock
+  }
+  return `${start} denied access to ${path}. Start Node with ${flags.join(" ")}, where DIRECTORY is an existing directory that contains ${resolve(directory)}`;
 }

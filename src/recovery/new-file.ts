@@ -5,6 +5,7 @@ import { dirname } from "node:path";
 import { messageOf } from "../base/errors.ts";
 import { EXIT, ExitError, usageError } from "../base/exit-codes.ts";
 import { isErrno } from "../disk/disk.ts";
+import { flushData } from "../disk/flush.ts";
 import { nodeDisk } from "../disk/node-disk.ts";
 
 export type Chunks = Iterable<Uint8Array> | AsyncIterable<Uint8Array>;
@@ -26,7 +27,7 @@ export async function writeNew(path: string, chunks: Chunks): Promise<number> {
       await file.writeFile(chunk);
       bytes += chunk.length;
     }
-    await file.datasync();
+    await flushData(file);
     await nodeDisk.link(unfinished, path);
     await nodeDisk.syncDirectory(dirname(path));
     return bytes;

@@ -10,6 +10,7 @@ import { type Epoch, epoch } from "../../base/epoch.ts";
 import { messageOf, OracleError } from "../../base/errors.ts";
 import { EXIT, ExitError } from "../../base/exit-codes.ts";
 import { isErrno } from "../../disk/disk.ts";
+import { flushData } from "../../disk/flush.ts";
 import { nodeDisk } from "../../disk/node-disk.ts";
 import { DEFAULT_LIMITS } from "../../oracle/rules/limits.ts";
 import { isSequenceKey } from "../../oracle/rules/sequence.ts";
@@ -152,7 +153,7 @@ export class Receipt {
       );
     try {
       await this.#file.appendFile(text);
-      await this.#file.datasync();
+      await flushData(this.#file);
     } catch (error) {
       throw new ExitError(
         EXIT.unknown,

@@ -6,14 +6,17 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { createInterface } from "node:readline";
 import { fileURLToPath } from "node:url";
+import { Worker } from "node:worker_threads";
 import { afterAll, afterEach, beforeAll, describe, expect, test } from "vitest";
 import { OracleError } from "../../../src/base/errors.ts";
 import { lockDirectory } from "../../../src/disk/lock.ts";
+import { lockByFile } from "../../../src/disk/lock-file.ts";
 import { fileDriver } from "../../../src/oracle/drivers/file.ts";
 
 const HOLDER = fileURLToPath(
   new URL("../../support/processes/programs/lock-holder.mjs", import.meta.url),
 );
+const BUILT_LOCK = new URL("../../../dist/disk/lock.js", import.meta.url).href;
 
 type How = "lock" | "driver";
 
@@ -124,6 +127,24 @@ describe("a directory that a process holds", () => {
     expect((await start("lock", directory)).met).toBe("holds");
   });
 
+  test("says that this process holds it, also to another thread and copy of the package", async () => {
+    const directory = await newDirectory();
+    const lock = await lockDirectory(directory);
+    await expect(lockDirectory(directory)).rejects.toThrow("already open in this process");
+    const built = await import(BUILT_LOCK);
+    await expect(built.lockDirectory(directory)).rejects.toThrow("already open in this process");
+    const worker = new Worker(
+      `import(${JSON.stringify(BUILT_LOCK)}).then((built) => built.lockDirectory(${JSON.stringify(directory)}))
+        .then(() => "holds", String).then((met) => require("node:worker_threads").parentPort.postMessage(met))`,
+      { eval: true },
+    );
+    const [met] = await once(worker, "message");
+    expect(met).toContain(process.platform === "linux" ? "in this process" : "another thread");
+    await lock.release();
+    await start("lock", directory);
+    await expect(lockDirectory(directory)).rejects.toThrow("in use by another process");
+  });
+
   test("is given back by a driver that is closed", async () => {
     const directory = await newDirectory();
     const driver = await fileDriver({ directory, segmentBytes: 4_096 });
@@ -153,6 +174,13 @@ test.runIf(process.platform === "linux")(
     await lock.release();
     const own = names.filter((name) => name.replaceAll("@", "") === `tsoracle/lock/${dev}/${ino}`);
     expect(own.map((name) => name.length)).toEqual([108]);
+  },
+);
+
+test.runIf(process.platform === "linux")(
+  "a lock file is refused where the flags of an exclusive open are ignored",
+  async () => {
+    expect(await codeOf(lockByFile(await newDirectory(), "win32"))).toBe("TSO_STORAGE");
   },
 );
 

@@ -24,11 +24,13 @@ const IDS = [1, 2, 3] as const;
  */
 const RESTART_DELAY_MS = 5_000;
 /**
- * A module that each node preloads. It stops the node when this process exits, even if this process
- * was killed and could not send a signal.
+ * A module that each node preloads. It stops the node on a message from this process, or when this
+ * process exits, even if it was killed. It raises SIGTERM as an event, because sending that signal
+ * on Windows kills a process.
  */
-const EXIT_WITH_PARENT =
-  'data:text/javascript,process.on("disconnect",()=>process.kill(process.pid,"SIGTERM"));process.channel.unref()';
+const STOP_WITH_PARENT =
+  'data:text/javascript,const stop=()=>process.emit("SIGTERM","SIGTERM")||process.exit();process.on("message",stop).on("disconnect",stop);process.channel.unref()';
+const IS_WINDOWS = process.platform === "win32";
 
 /** The flags that are forwarded to each node. */
 export interface NodeFlags extends ClockFlags, EngineFlags {
@@ -91,10 +93,10 @@ class Cluster {
       );
   }
 
-  /** Stops all nodes with SIGTERM, as a supervisor does. */
+  /** Shuts all nodes down gracefully. The message fails only for a node that has already exited. */
   stop(): void {
     this.#stopping.abort();
-    for (const node of this.#nodes.values()) node.kill("SIGTERM");
+    for (const node of this.#nodes.values()) node.send("stop", () => undefined);
   }
 
   kill(): void {
@@ -114,10 +116,14 @@ class Cluster {
       );
       const [code, killedBy] = await ended;
       if (signal.aborted) return;
-      if (code > 0) return this.#onFault(id, await readExitReason(this.#logPath(id)));
-      printLine(
-        `node ${id} was ${killedBy === null ? "stopped" : `killed by ${killedBy}`}; restarting it in ${RESTART_DELAY_MS / 1_000} s`,
-      );
+      let ending = killedBy === null ? "stopped" : `killed by ${killedBy}`;
+      if (code > 0) {
+        const reason = await readExitReason(this.#logPath(id));
+        // Windows reports a kill as an exit code. Only a node that failed ends its JSON log with text.
+        if (!IS_WINDOWS || !reason.startsWith("{")) return this.#onFault(id, reason);
+        ending = "killed";
+      }
+      printLine(`node ${id} was ${ending}; restarting it in ${RESTART_DELAY_MS / 1_000} s`);
       await pause(RESTART_DELAY_MS, signal);
     }
   }
@@ -150,10 +156,10 @@ class Cluster {
     const log = openSync(this.#logPath(id), "a");
     const node = spawn(
       process.execPath,
-      ["--import", EXIT_WITH_PARENT, COMMAND, "serve", "paxos", ...args],
+      ["--import", STOP_WITH_PARENT, COMMAND, "serve", "paxos", ...args],
       {
         stdio: ["ignore", "ignore", "pipe", "ipc"],
-        // Ctrl-C signals the terminal's entire process group. The signal from `stop` would then be
+        // Ctrl-C signals the terminal's entire process group. The message from `stop` would then be
         // the node's second signal, which skips the graceful shutdown.
         detached: true,
         env: Object.fromEntries(
@@ -192,7 +198,7 @@ class Cluster {
 In another terminal, in this directory:
   npx tsoracle ts --endpoints ${endpoints}
   npx tsoracle status --endpoints ${endpoints}
-  kill -9 ${pid}    # kills the leader: another node takes over, and this one is restarted
+  ${IS_WINDOWS ? "taskkill /F /PID" : "kill -9"} ${pid}    # kills the leader: another node takes over, and this one is restarted
 In a browser, the status of the cluster: http://${this.#metricsAddress(id)}/
 Ctrl-C stops all three.
 `);

@@ -1,6 +1,6 @@
 /** Handles SIGINT, SIGTERM and SIGHUP for a server and for `tsoracle cluster`. */
 import { closeSync, openSync } from "node:fs";
-import { constants } from "node:os";
+import { constants, devNull } from "node:os";
 import { isatty } from "node:tty";
 
 /** The standard streams that were terminals at startup. `isatty` is false once one has closed. */
@@ -100,6 +100,6 @@ function replaceClosedTerminals(): void {
   for (const fd of TERMINALS) {
     if (isatty(fd)) continue;
     closeSync(fd);
-    openSync("/dev/null", "r+"); // This reuses the descriptor that was just closed.
+    openSync(devNull, "r+"); // This reuses the descriptor that was just closed.
   }
 }

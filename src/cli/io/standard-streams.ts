@@ -94,6 +94,7 @@ function createOutput(fd: number): Output {
  * is used unchanged.
  */
 function openNonBlocking(fd: number): number {
+  if (process.platform === "win32") return fd; // Node's pipes and consoles always block there.
   // After a plain stat of a pipe or socket, Node's realpathSync stops resolving links, and linked
   // dependencies fail to load. A bigint stat uses another buffer.
   const stats = fstatSync(fd, { bigint: true });

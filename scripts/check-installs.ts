@@ -23,33 +23,47 @@ interface Way {
   readonly programs?: readonly string[];
 }
 
+/** The package managers, by the start of their cases' names. */
+const MANAGERS = {
+  pnpm: "pnpm@12.30.1",
+  "yarn 1": "yarn@1.22.22",
+  "yarn 4": "@yarnpkg/cli-dist@4.18.1",
+};
+
 const folder = mkdtempSync(join(tmpdir(), "tsoracle-installs-"));
 const tools = join(folder, "tools");
 const checkout = join(folder, "checkout");
 const wanted = process.argv[2] ?? "";
+const registry = new URL(run(root, "npm", ["config", "get", "registry"]).trim());
 const ENVIRONMENT = {
   YARN_ENABLE_TELEMETRY: "0",
+  YARN_ENABLE_IMMUTABLE_INSTALLS: "false", // the default in CI, where a new lock file is refused
+  // Yarn 4 does not read npm's configuration.
+  YARN_NPM_REGISTRY_SERVER: registry.href.replace(/\/$/, ""),
+  YARN_UNSAFE_HTTP_WHITELIST: registry.hostname,
   YARN_GLOBAL_FOLDER: join(folder, "yarn-4"),
   YARN_CACHE_FOLDER: join(folder, "yarn-cache"),
 };
 
 try {
   const { tarball } = pack(folder);
-  prepare();
+  run(folder, "git", ["clone", "--quiet", root, checkout]);
+  symlinkSync(join(root, "node_modules"), join(checkout, "node_modules"));
   const chosen = [...ways(tarball), ...jest(tarball)].filter(({ name }) => name.includes(wanted));
   if (chosen.length === 0) throw new Error(`no case has "${wanted}" in its name`);
+  prepareTools(chosen);
   if (chosen.some(({ name }) => name.endsWith("checkout"))) run(checkout, "npm", ["run", "build"]);
   for (const way of chosen) attempt(way);
 } finally {
   rmSync(folder, { recursive: true });
 }
 
-function prepare(): void {
+function prepareTools(chosen: readonly Way[]): void {
+  const managers = Object.entries(MANAGERS)
+    .filter(([prefix]) => chosen.some(({ name }) => name.startsWith(prefix)))
+    .map(([, source]) => source);
   writeFiles(tools, { "package.json": "{}" });
-  run(tools, "npm", [
-    ...["install", "--ignore-scripts", "--prefer-offline", ...TOOLS],
-    ...["pnpm@12.30.1", "yarn@1.22.22", "@yarnpkg/cli-dist@4.18.1"],
-  ]);
+  run(tools, "npm", ["install", "--ignore-scripts", "--prefer-offline", ...TOOLS, ...managers]);
   writeProgram(tools);
   for (const [format, extension] of [
     ["esm", "mjs"],
@@ -63,8 +77,6 @@ function prepare(): void {
     /```ts\n(.*?)```/s.exec(readFileSync(join(root, "README.md"), "utf8")) ?? [];
   writeFiles(tools, { "ledger.mts": ledger });
   run(tools, "node_modules/.bin/esbuild", ["ledger.mts", "--outfile=ledger.mjs"]);
-  run(folder, "git", ["clone", "--quiet", root, checkout]);
-  symlinkSync(join(root, "node_modules"), join(checkout, "node_modules"));
 }
 
 function ways(tarball: string): readonly Way[] {
@@ -173,11 +185,10 @@ function attempt(way: Way): void {
     const environment = { ...ENVIRONMENT, HAS_PG: `${way.name.endsWith("checkout")}` };
     for (const program of way.programs ?? ["program.mjs", "program.cjs"])
       run(user, node, [...before, program], environment);
-    for (const flags of [["--init"], []])
-      assert.match(
-        run(user, node, [...before, "ledger.mjs", ...flags], environment),
-        /^2 invoices$/m,
-      );
+    const issued = run(user, node, [...before, "ledger.mjs", "--init"], environment);
+    assert.match(issued, /^order-2 \{ number: 2n,/m);
+    // After a restart, the invoices have the same numbers and dates.
+    assert.equal(run(user, node, [...before, "ledger.mjs"], environment), issued);
     console.log(`${way.name}: ok, ${((performance.now() - started) / 1000).toFixed(1)} s`);
   } catch (error) {
     console.log(`${way.name}: FAILED\n${error instanceof Error ? error.message : error}`);

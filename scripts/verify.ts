@@ -62,6 +62,7 @@ const PARTS = new Map<string, readonly Step[]>(
       step("unused code", "knip"),
       tests("layers and docs", vitest("lint")),
       step("package", "npm", "run", "check:package", BUILT),
+      step("Yarn Plug'n'Play", "tsx", "scripts/check-installs.ts", "plug and play"),
       step("site", "npm", "run", "docs", "--", "build"),
     ],
     unit: [

@@ -58,6 +58,29 @@ jobs:
             sim-failure-*
           if-no-files-found: ignore
 
+  # Windows and macOS are supported for development only, so a release does not wait for them.
+  development:
+    runs-on: ${{ matrix.os }}
+    timeout-minutes: 30
+    strategy:
+      fail-fast: false
+      matrix:
+        os: [windows-2025, macos-15]
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          persist-credentials: false
+      - uses: actions/setup-node@v4
+        with:
+          node-version: 22
+      - run: npm ci --ignore-scripts --no-audit --no-fund
+      - run: npm run build
+      - run: npm run demo
+      - run: npx tsx scripts/check-windows.ts
+        if: runner.os == 'Windows'
+      - run: npm test
+        if: runner.os == 'macOS'
+
   versions:
     if: github.ref_type == 'tag'
     runs-on: ubuntu-24.04

@@ -2,8 +2,10 @@
 import { type ChildProcess, fork } from "node:child_process";
 import { once } from "node:events";
 import { mkdtempSync, rmSync } from "node:fs";
+import { type IncomingMessage, request } from "node:http";
 import { tmpdir } from "node:os";
 import { createInterface } from "node:readline";
+import { text } from "node:stream/consumers";
 import { setTimeout } from "node:timers/promises";
 import { freePorts } from "../free-ports.ts";
 import type { Invoice } from "./service.ts";
@@ -17,6 +19,14 @@ export async function poll<T>(what: string, attempt: () => Promise<T | undefined
     if (value !== undefined) return value;
   }
   throw new Error(`waited ${WAIT_MS} ms for ${what}`);
+}
+
+/** Uses `node:http`, because `fetch` does not work under Wine, where this example is tested too. */
+async function call(method: string, url: string, body?: object) {
+  const response = await new Promise<IncomingMessage>((resolve, reject) => {
+    request(url, { method }, resolve).on("error", reject).end(JSON.stringify(body));
+  });
+  return { status: response.statusCode, text: await text(response) };
 }
 
 /** The processes end, and their files are removed, when this process exits. */
@@ -62,9 +72,7 @@ export async function startCluster(reportsUrl = "") {
     const [method = "", path] = route.split(" ");
     return poll(route, async () => {
       const url = `http://127.0.0.1:${ports[(only ?? (turn++ % 3) + 1) - 1]}${path}`;
-      const answer = await fetch(url, { method, body: body ? JSON.stringify(body) : null })
-        .then(async (response) => ({ status: response.status, text: await response.text() }))
-        .catch(() => undefined);
+      const answer = await call(method, url, body).catch(() => undefined);
       if (answer === undefined || answer.status === 503) return undefined;
       if (answer.status !== 200) throw new Error(`${answer.status} ${answer.text}`);
       return JSON.parse(answer.text);

@@ -50,6 +50,6 @@ test("a denial names the model, the path and flags that are sufficient if Node c
     await (await open(process.argv[1])).sync();`;
   const canFlush = !runNode(flags, flush, directory).includes("ERR_ACCESS_DENIED");
   expect(runNode(flags, PROGRAM, directory)).toMatch(
-    canFlush ? /^number 0n$/m : /permission model .*fsync.* without --permission/,
+    canFlush ? /^number 0n$/m : /permission model .*sync API.* without --permission/,
   );
 });

@@ -141,6 +141,8 @@ export class RocksThread {
     const thread = new RocksThread(
       new Worker(new URL("./worker.js", import.meta.url), {
         workerData: { location, binding },
+        // The process's flags, such as --import and --input-type, may not work in a thread.
+        execArgv: [],
       }),
     );
     try {

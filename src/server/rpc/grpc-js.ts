@@ -1,11 +1,11 @@
 /** Mounts the services on a grpc-js server. */
-import {
+import type {
   Metadata,
-  type Server,
-  type ServerUnaryCall,
-  type ServiceDefinition,
-  type sendUnaryData,
-  type UntypedServiceImplementation,
+  Server,
+  ServerUnaryCall,
+  ServiceDefinition,
+  sendUnaryData,
+  UntypedServiceImplementation,
 } from "@grpc/grpc-js";
 import {
   type Caller,
@@ -83,11 +83,11 @@ class GrpcJsCall implements UnaryCall {
   }
 
   reply(message: Uint8Array, trailers?: readonly Field[]): void {
-    this.#settle()?.(null, Buffer.from(message), toMetadata(trailers));
+    this.#settle()?.(null, Buffer.from(message), toMetadata(this.#call, trailers));
   }
 
   fail(code: Status, details: string, trailers?: readonly Field[]): void {
-    this.#settle()?.({ code, details, metadata: toMetadata(trailers) });
+    this.#settle()?.({ code, details, metadata: toMetadata(this.#call, trailers) });
   }
 
   /**
@@ -119,8 +119,12 @@ function readCaller(call: ServerUnaryCall<Buffer, Buffer>): Caller {
   };
 }
 
-function toMetadata(trailers: readonly Field[] = []): Metadata {
-  const metadata = new Metadata();
+/** Takes the class from the call, so that a server without `attach` does not load grpc-js. */
+function toMetadata(
+  call: ServerUnaryCall<Buffer, Buffer>,
+  trailers: readonly Field[] = [],
+): Metadata {
+  const metadata: Metadata = Reflect.construct(call.metadata.constructor, []);
   for (const [name, value] of trailers)
     metadata.add(name, name.endsWith("-bin") ? Buffer.from(value, "base64") : value);
   return metadata;

@@ -24,7 +24,7 @@ const ALONE = [
   ...["cluster/chaos", "cluster/outside", "cluster/paused-leader", "cluster/power"],
   ...["cluster/raised-limits", "cluster/replace-members", "cluster/stalled-lane"],
   ...["cluster/rolling-restart", "cluster/rolling-tls", "cluster/slow-commands"],
-  "cluster/full-heap",
+  ...["cluster/full-heap", "cluster/rocksdb-grpc-js"],
   "compat/rolling-update",
   ...["serve/closing", "serve/failpoints", "serve/floods", "serve/kill", "serve/serve-file"],
   ...["etcd/chaos", "postgres/chaos"],

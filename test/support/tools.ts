@@ -3,6 +3,8 @@ import { spawnSync } from "node:child_process";
 import { existsSync, readdirSync } from "node:fs";
 import { delimiter, join } from "node:path";
 import { fileURLToPath } from "node:url";
+import { messageOf } from "../../src/base/errors.ts";
+import { findRocksBinding } from "../../src/paxos/storage/rocksdb/thread.ts";
 
 export const ETCD = process.env["ETCD"] ?? "/usr/bin/etcd";
 export const CHROMIUM = process.env["CHROMIUM"] ?? "/usr/bin/chromium";
@@ -52,8 +54,18 @@ export function isMissing(...tools: readonly (keyof typeof PROBES)[]): boolean {
     const [program, flag] = PROBES[tool];
     return spawnSync(program, [flag], { env: TOOLS_ENV, stdio: "ignore" }).status !== 0;
   });
-  if (missing.length === 0) return false;
-  const reason = `not installed: ${missing.join(", ")}`;
+  return missing.length > 0 && allowSkipping(`not installed: ${missing.join(", ")}`);
+}
+
+/** Like `isMissing`, for the RocksDB package, which must also work on this processor. */
+export function isRocksdbMissing(): Promise<boolean> {
+  return findRocksBinding().then(
+    () => false,
+    (error: unknown) => allowSkipping(messageOf(error)),
+  );
+}
+
+function allowSkipping(reason: string): true {
   if (process.env["CI"] === "true")
     throw new Error(`${reason}. With CI=true, tests must not be skipped for a missing tool`);
   process.stderr.write(`${reason}. The tests that need this are skipped\n`);

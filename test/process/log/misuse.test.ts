@@ -3,9 +3,10 @@
  * so in a sentence, and nobody comes to harm.
  */
 import { spawnSync } from "node:child_process";
-import { chmodSync, chownSync, readdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
+import { chmodSync, chownSync, readdirSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { afterEach, beforeEach, describe, expect, test } from "vitest";
+import { contentsOf } from "../../support/disk/contents.ts";
 import { copyDirectory } from "../../support/disk/copy-directory.ts";
 import { type LogProcess, LogProcesses } from "../../support/processes/log-processes.ts";
 import { reservePorts } from "../../support/processes/ports.ts";
@@ -170,18 +171,6 @@ test("lists that differ form no cluster, both sides say both lists, and the righ
   await wrong.kill();
   await processes.apply([one, two, start(3)], "formed");
 });
-
-function contentsOf(directory: string): Readonly<Record<string, string>> {
-  const names = readdirSync(directory, { recursive: true, withFileTypes: true }).filter((entry) =>
-    entry.isFile(),
-  );
-  return Object.fromEntries(
-    names.map(({ parentPath, name }) => [
-      join(parentPath, name),
-      readFileSync(join(parentPath, name)).toString("base64"),
-    ]),
-  );
-}
 
 describe("a disk that does not take what is written", () => {
   const NOBODY = 65_534;

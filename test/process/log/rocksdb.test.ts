@@ -11,25 +11,9 @@ import { MemoryNetwork, openWal, PaxosNode } from "tsoracle";
 import { openRocksdb } from "tsoracle/storage/rocksdb";
 import { type StoragePlace, storageConformance } from "tsoracle/testing";
 import { describe, expect, test } from "vitest";
+import { isRocksdbMissing } from "../../support/tools.ts";
 
 const run = promisify(execFile);
-
-/** Where its binding ends the process: on a processor that it was not built for. */
-async function whyNot(): Promise<string | undefined> {
-  const directory = await mkdtemp(join(tmpdir(), "tsoracle-rocksdb-"));
-  try {
-    await (await openRocksdb({ directory, node: 1 })).close();
-    return undefined;
-  } catch (error) {
-    return String(error);
-  } finally {
-    await rm(directory, { recursive: true });
-  }
-}
-
-const unusable = await whyNot();
-if (unusable !== undefined)
-  process.stderr.write(`the tests of the engine rocksdb are left out: ${unusable}\n`);
 
 async function newPlace(): Promise<StoragePlace> {
   const directory = await mkdtemp(join(tmpdir(), "tsoracle-rocksdb-"));
@@ -39,7 +23,7 @@ async function newPlace(): Promise<StoragePlace> {
   };
 }
 
-describe.skipIf(unusable !== undefined)("rocksdb", () => {
+describe.skipIf(await isRocksdbMissing())("rocksdb", () => {
   for (const { name, run: check } of storageConformance(newPlace))
     test(name, { timeout: 60_000 }, check);
 

@@ -15,6 +15,8 @@
  *     --save FILE      writes the faults to this file, as JSON
  *     --replay FILE    injects the faults from a saved file, which may have been edited
  *     --report FILE    the path of the HTML report, campaigns/stress-SEED.html by default
+ *     --storage ENGINE, --peer-transport NAME  passed to every node. On RocksDB, the faults that
+ *                      use the journal's failpoints are reported as not reached
  *
  *     --inject-violation [CHECKER...]  falsifies the recorded responses, once for each checker, or
  *                      for the named checkers only: timestamps, leaders, safe-points,
@@ -31,7 +33,10 @@ import { dirname, join } from "node:path";
 import { fileURLToPath } from "node:url";
 import { inspect, parseArgs } from "node:util";
 import { messageOf } from "../src/base/errors.ts";
+import { checkChoice } from "../src/base/options.ts";
 import { counted } from "../src/format.ts";
+import { DISK_ENGINES } from "../src/paxos/storage/engine-names.ts";
+import { PEER_TRANSPORTS } from "../src/paxos/transport/implementations.ts";
 import { exitWithUsageError } from "./sim/options.ts";
 import { clock } from "./stress/chart.ts";
 import { INJECTIONS, isFound } from "./stress/injections.ts";
@@ -41,14 +46,14 @@ import { runSchedule } from "./stress/run.ts";
 import { drawSchedule, readSchedule, type Schedule } from "./stress/schedule.ts";
 
 const root = fileURLToPath(new URL("../", import.meta.url));
-const { schedule, again, report, injected } = readOptions();
+const { schedule, again, report, injected, nodeArgs } = readOptions();
 // The nodes are killed when this process exits, but not when a signal terminates it.
 for (const signal of ["SIGINT", "SIGTERM"] as const) process.once(signal, () => process.exit(130));
 console.log(
   `${counted(schedule.faults.length, "fault")} in ${schedule.seconds} s; again: ${again}`,
 );
 const startedAt = new Date();
-const result = await runSchedule(schedule, injected, { onSecond: tell });
+const result = await runSchedule(schedule, injected, { onSecond: tell }, nodeArgs);
 const { faults, violations, figures } = result;
 mkdirSync(dirname(report), { recursive: true });
 writeFileSync(report, reportPage({ ...result, command: again, about: aboutRun() }));
@@ -100,6 +105,8 @@ interface Options {
   readonly report: string;
   /** The names of the violations to inject. */
   readonly injected: readonly string[];
+  /** Further flags of every node. */
+  readonly nodeArgs: readonly string[];
 }
 
 function readOptions(): Options {
@@ -109,6 +116,7 @@ function readOptions(): Options {
       options: {
         ...{ scenario: text, seed: text, seconds: text },
         ...{ save: text, replay: text, report: text },
+        ...{ storage: text, "peer-transport": text },
         "inject-violation": { type: "boolean", default: false },
       },
       allowPositionals: true,
@@ -116,7 +124,13 @@ function readOptions(): Options {
     const injected = checkersOf(values["inject-violation"], positionals);
     const { schedule, again } = scheduleOf(values);
     const report = values.report ?? join(root, "campaigns", `stress-${schedule.seed}.html`);
-    return { schedule, again, report, injected };
+    checkChoice("--storage", values.storage, DISK_ENGINES);
+    checkChoice("--peer-transport", values["peer-transport"], PEER_TRANSPORTS);
+    const nodeArgs = (["storage", "peer-transport"] as const).flatMap((name) => {
+      const value = values[name];
+      return value === undefined ? [] : [`--${name}`, value];
+    });
+    return { schedule, again: [again, ...nodeArgs].join(" "), report, injected, nodeArgs };
   } catch (error) {
     return exitWithUsageError(messageOf(error));
   }

@@ -112,6 +112,14 @@ export function campaignSteps(minutes: number, seed: string, executions?: string
       args: ["scripts/failpoints.ts", "--seed", seed, "--seconds", secondsOf(0.05)],
       lines: 110,
     },
+    {
+      name: "stress on rocksdb and grpc-js",
+      args: [
+        ...["scripts/stress.ts", "--storage", "rocksdb", "--peer-transport", "grpc-js"],
+        ...["--seed", seed.slice(-9), "--seconds", perMinute(3, 45, 1_800)],
+      ],
+      lines: 40,
+    },
     { name: "h2spec", args: ["scripts/h2spec.ts"], lines: 4 },
     { name: "http clients", args: ["scripts/check-http-clients.ts"], lines: 4 },
     { name: "installs", args: ["scripts/check-installs.ts"], lines: 40 },

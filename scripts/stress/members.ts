@@ -12,8 +12,9 @@ export class ChangingMembers implements StruckNodes {
     this.#machines = machines;
   }
 
-  static async start(): Promise<ChangingMembers> {
-    const machines = await Machines.of(2 * MEMBERS);
+  /** @param args further flags of every node */
+  static async start(args: readonly string[]): Promise<ChangingMembers> {
+    const machines = await Machines.of(2 * MEMBERS, args);
     machines.found(MEMBERS);
     return new ChangingMembers(machines);
   }

@@ -42,13 +42,14 @@ export class StressedNodes implements StruckNodes {
     this.#doors = doors;
   }
 
-  static async start(): Promise<StressedNodes> {
+  /** @param args further flags of every node */
+  static async start(args: readonly string[]): Promise<StressedNodes> {
     let ports: readonly number[] = [];
     const doors = await PeerLinks.open(NODES, (node) => ports[node - 1] ?? 0, CLIENTS);
     // Nodes redirect clients to each other, and the redirects must also lead through the proxies.
     const clients = NODES.map((node) => `${node}=${doors.address(node)}`).join(",");
     const cluster = await OracleCluster.start({
-      args: ["--tso-peers", clients],
+      args: ["--tso-peers", clients, ...args],
       fails: true,
       env: () => CLOCK,
     });

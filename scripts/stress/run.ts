@@ -34,14 +34,18 @@ export interface Watcher {
   readonly onSecond: (index: number, second: Second, fault: string | undefined) => void;
 }
 
-/** @param injected the names of the violations that the checkers must detect */
+/**
+ * @param injected the names of the violations that the checkers must detect
+ * @param nodeArgs further flags of every node
+ */
 export async function runSchedule(
   schedule: Schedule,
   injected: readonly string[],
   watcher: Watcher,
+  nodeArgs: readonly string[],
 ): Promise<StressResult> {
   const knowsAll = hasNewMembers(schedule); // no node stays a member for long
-  const nodes: StruckNodes = await (knowsAll ? ChangingMembers : StressedNodes).start();
+  const nodes: StruckNodes = await (knowsAll ? ChangingMembers : StressedNodes).start(nodeArgs);
   const run = await ClusterRun.on(nodes, schedule.seed, { ...LOAD, knowsAll });
   const waits = new ProcessorWaits(() => [...nodes.pids, ...run.pids]);
   try {

@@ -193,7 +193,7 @@ describe.skipIf(await isRocksdbMissing())("with RocksDB installed", () => {
     const removal = await second.log.changeMembers({ type: "remove", id: first.status().node });
     expect(removal.type).toBe("changed");
     await Promise.all([first.close(), second.close()]);
-    const alone = await start({ directory: moved, storage });
+    const alone = await start({ directory: moved, storage, ...joining });
     expect(await alone.machines.ledger.issue("d")).toBe(4n);
     expect(await alone.read((all) => all.ledger.invoices.size)).toBe(5);
   });

@@ -1,9 +1,10 @@
 /** Attaches a schema to a command. */
 import { invalidOption } from "../base/errors.ts";
 import { type InputSchema, isSynchronous, type Transaction } from "../machine/definition.ts";
+import { shareRegistry } from "../machine/shared-registry.ts";
 
 /** The schemas of the functions that `command` has returned. */
-export const ownSchemas = new WeakMap<object, InputSchema>();
+export const ownSchemas = shareRegistry("ownSchemas", new WeakMap<object, InputSchema>());
 
 /**
  * Defines a command with a synchronous Standard Schema, such as one of Zod, Valibot or ArkType.

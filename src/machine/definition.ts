@@ -1,4 +1,5 @@
 /** The definition of an application's state machine: its tables, commands and versions. */
+
 import { inspect, types } from "node:util";
 import { kindOf } from "../base/encoding/bytes.ts";
 import { invalidOption } from "../base/errors.ts";
@@ -8,6 +9,7 @@ import type { IndexSpec } from "./catalog.ts";
 import { FEATURE_MARK } from "./features.ts";
 import { type IndexDeclarations, type Indexed, toIndexSpec } from "./index-view.ts";
 import type { Key } from "./keys.ts";
+import { shareRegistry } from "./shared-registry.ts";
 import type { ReadonlyTable, Table } from "./table.ts";
 
 /** The declaration of a table, as returned by {@link table}. */
@@ -182,7 +184,7 @@ const OPTIONS = [
 ];
 
 /** The functions to which any definition has given a schema in `inputs`. */
-export const validatedCommands = new WeakSet<RunCommand>();
+export const validatedCommands = shareRegistry("validatedCommands", new WeakSet<RunCommand>());
 
 /** A validated definition, without its types. */
 export class Definition implements Machine {
@@ -281,7 +283,7 @@ export function table(options: { readonly indexes?: IndexDeclarations } = {}): T
   return indexed(options?.indexes);
 }
 
-const rowsOf = new WeakMap<TableDeclaration, symbol>();
+const rowsOf = shareRegistry("rowsOf", new WeakMap<TableDeclaration, symbol>());
 
 /** Whether two declarations differ at most in their indexes. */
 export function hasSameRows(

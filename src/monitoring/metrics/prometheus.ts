@@ -1,7 +1,7 @@
 /** Registers a server's metrics in a `prom-client` registry. */
 
 import { OracleError } from "../../base/errors.ts";
-import { Histogram, RecentValues } from "../../base/measures.ts";
+import type { Histogram, RecentValues } from "../../base/measures.ts";
 import { requireMethods } from "../../base/options.ts";
 import type { OracleServer } from "../../server/server.ts";
 import { warnOfUnknownOptions } from "../../unknown-options.ts";
@@ -170,7 +170,8 @@ function toSamples(name: string, value: Value, labels: Labelled["labels"]): read
     { metricName: `${name}_sum`, labels, value: sum },
     { metricName: `${name}_count`, labels, value: count },
   ];
-  if (value instanceof Histogram) {
+  // The server may come from another copy of the package, whose classes are different objects.
+  if ("bounds" in value) {
     let below = 0;
     const buckets = value.counts.map((count, index) => {
       below += count;
@@ -179,7 +180,7 @@ function toSamples(name: string, value: Value, labels: Labelled["labels"]): read
     });
     return [...buckets, ...totals(value)];
   }
-  if (value instanceof RecentValues) {
+  if ("quantiles" in value) {
     const quantiles = value.quantiles(QUANTILES).map((each, index) => ({
       labels: { ...labels, quantile: String(QUANTILES[index]) },
       value: each,

@@ -1,0 +1,139 @@
+/** An application inside a worker, a debugger, a reloading server, or with two copies of the package. */
+import { execFile } from "node:child_process";
+import { cpSync, mkdirSync, symlinkSync, writeFileSync } from "node:fs";
+import { join } from "node:path";
+import { promisify } from "node:util";
+import { afterEach, expect, test } from "vitest";
+import { findSamples, ROOT, readFile } from "../../support/manual.ts";
+import { commandEnvironment, Processes } from "../../support/processes/server-process.ts";
+
+const MIB = 1024 * 1024;
+const processes = new Processes();
+afterEach(() => processes.end());
+
+/** Creates a project in which the built package is `tsoracle`, and a second copy of it is `copy`. */
+function createProject(files: Record<string, string>): string {
+  const project = processes.directory();
+  const copy = join(project, "node_modules/copy");
+  mkdirSync(copy, { recursive: true });
+  symlinkSync(ROOT, join(project, "node_modules/tsoracle"));
+  symlinkSync(join(ROOT, "node_modules"), join(copy, "node_modules"));
+  for (const name of ["package.json", "dist"]) {
+    cpSync(join(ROOT, name), join(copy, name), { recursive: true });
+  }
+  for (const [name, text] of Object.entries(files)) writeFileSync(join(project, name), text);
+  return project;
+}
+
+/** Runs `main.mjs`, which must print one JSON value. */
+async function run(project: string, flags: readonly string[] = [], env = {}) {
+  const { stdout, stderr } = await promisify(execFile)(process.execPath, [...flags, "main.mjs"], {
+    cwd: project,
+    env: { ...commandEnvironment(), ...env },
+    timeout: 50_000,
+  });
+  return { printed: JSON.parse(stdout), stderr };
+}
+
+test("a worker's quota follows its old generation, whatever the size of the young one", async () => {
+  const project = createProject({
+    "main.mjs": `
+      import { Worker } from "node:worker_threads";
+      const resourceLimits = { maxOldGenerationSizeMb: 128, maxYoungGenerationSizeMb: 192 };
+      new Worker("./worker.mjs", { resourceLimits });`,
+    "worker.mjs": `
+      import { startNode } from "tsoracle/app";
+      const node = await startNode({ directory: "data", machines: {}, init: true });
+      console.log(node.status().memory.maxStateBytes);
+      await node.close();`,
+  });
+  expect((await run(project)).printed).toBe(0.75 * (128 - 32) * MIB);
+});
+
+test("a command has no time limit while the inspector is open, and the node warns once", async () => {
+  const project = createProject({
+    "main.mjs": `
+      import inspector from "node:inspector";
+      import { defineMachine, startNode, table } from "tsoracle/app";
+      const pause = ({ done }, ms) => {
+        Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, ms);
+        done.set(ms, true);
+      };
+      const m = defineMachine({ state: { done: table() }, commands: { pause } });
+      const node = await startNode({ directory: "data", machines: { m }, init: true });
+      async function call(ms) {
+        await node.machines.m.pause(ms).catch(() => undefined); // The deadline counts the pause.
+        await node.machines.m.pause(0);
+        return node.read(({ m }) => m.done.has(ms));
+      }
+      inspector.open(0, "127.0.0.1");
+      const open = await call(11_000);
+      inspector.close();
+      console.log(JSON.stringify({ open, closed: await call(20_000) }));
+      await node.close();`,
+  });
+  const { printed, stderr } = await run(project);
+  expect(printed).toEqual({ open: true, closed: false });
+  expect(stderr.match(/no time limit/g)).toHaveLength(1);
+});
+
+test("errors, schemas and metrics work across two copies of the package", async () => {
+  const project = createProject({
+    "main.mjs": `
+      import * as own from "tsoracle/app";
+      import * as other from "copy/app";
+      import { registerMetrics } from "copy/monitoring";
+      import { Registry } from ${JSON.stringify(import.meta.resolve("prom-client"))};
+      const never = { "~standard": { validate: () => ({ issues: [{ message: "no" }] }) } };
+      const state = { rows: other.table() };
+      const commands = {
+        refuse: (_, __, tx) => tx.refuse("no"),
+        raise: () => { throw new other.OracleError("TSO_COMMAND_REFUSED", "no"); },
+        checked: other.command(never, () => 1),
+      };
+      const start = (m) => own.startNode({ directory: "data", machines: { m }, init: true });
+      const foreign = await start(other.defineMachine({ state, commands })).catch((error) => error);
+      const node = await start(own.defineMachine({ state, commands }));
+      const calls = Object.keys(commands).map((name) => node.machines.m[name]().catch((e) => e));
+      const errors = [foreign, ...(await Promise.all(calls))];
+      const registry = new Registry();
+      const unregister = registerMetrics({ server: node.server, registry });
+      const hasBuckets = (await registry.metrics()).includes("_bucket{");
+      const codes = errors.map((error) => error instanceof other.OracleError && error.code);
+      console.log(JSON.stringify({ codes, hasBuckets }));
+      unregister();
+      await node.close();`,
+  });
+  expect((await run(project)).printed).toEqual({
+    codes: [
+      "TSO_INVALID_OPTION",
+      "TSO_COMMAND_REFUSED",
+      "TSO_COMMAND_REFUSED",
+      "TSO_INVALID_ARGUMENT",
+    ],
+    hasBuckets: true,
+  });
+});
+
+test.each([
+  ["development", ["INV-1", "NEW-2", "NEW-3", "INV-1"]],
+  ["production", ["INV-1", "INV-2", "INV-3", "INV-1"]],
+])("the guide's recipe survives a second evaluation in %s", async (mode, invoices) => {
+  const samples = findSamples(readFile("docs/guides/application.md"));
+  const code = samples.find(({ source }) => source.includes("globalThis"))?.source ?? "";
+  const project = createProject({
+    "first.mts": code,
+    "edited.mts": code.replace("INV-", "NEW-").replace("tsoracle/app", "copy/app"),
+    "main.mjs": `
+      import * as first from "./first.mts";
+      import * as edited from "./edited.mts";
+      const issue = async ({ getNode }, order) => (await getNode()).machines.ledger.issue(order);
+      const before = await issue(first, "a");
+      const after = await Promise.all([issue(edited, "b"), issue(first, "c"), issue(edited, "a")]);
+      console.log(JSON.stringify([before, ...after]));
+      await (await edited.getNode()).close();`,
+  });
+  const flags = ["--import", import.meta.resolve("tsx")];
+  const { printed } = await run(project, flags, { NODE_ENV: mode, LEDGER_INIT: "1" });
+  expect(printed).toEqual(invoices);
+});

@@ -9,6 +9,7 @@ import { createRequire } from "node:module";
 import { promisify } from "node:util";
 import { Worker } from "node:worker_threads";
 import { invalidOption, messageOf } from "../../../base/errors.ts";
+import { isErrno } from "../../../disk/disk.ts";
 
 export type RocksRequest =
   | { readonly type: "open" | "close" }
@@ -75,6 +76,13 @@ async function probe(): Promise<string> {
   try {
     binding = createRequire(import.meta.url).resolve(PACKAGE);
   } catch (error) {
+    // A CommonJS bundle has no module URL, and lacks the file of the thread.
+    if (isErrno(error, "ERR_INVALID_URL")) {
+      throw invalidOption(
+        "the rocksdb engine does not work from a bundle: keep the package tsoracle external, or use the wal engine",
+        { cause: error },
+      );
+    }
     throw invalidOption(
       `the rocksdb engine needs the package ${PACKAGE}, which is not installed: run \`npm install ${PACKAGE}\`, or use the wal engine`,
       {

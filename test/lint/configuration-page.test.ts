@@ -29,7 +29,7 @@ const IMPLIED_DEFAULTS: Readonly<Record<string, number | string>> = {
 };
 
 /** Every option that a configuration file can set accepts at least one of these values. */
-const SAMPLE_VALUES = [true, "1", "1s", "5s", "1h", "127.0.0.1:1", "info", "wal"];
+const SAMPLE_VALUES = [true, "1", "1s", "5s", "1h", "127.0.0.1:1", "info", "wal", "builtin"];
 
 interface Row {
   readonly flags: string;

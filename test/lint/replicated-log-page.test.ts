@@ -43,6 +43,7 @@ test("the page has every option of the transport, with its default", () => {
     tls: __,
     tlsOptional: ___,
     credentials: ____,
+    implementation: _____,
     ...options
   } = defaultsOf("Transport options");
   expect(options).toEqual(resolvePeerTransportOptions());

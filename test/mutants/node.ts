@@ -268,8 +268,7 @@ export const NODE_MUTANTS: readonly Mutant[] = [
     edits: [
       {
         file: `${PAXOS}storage/directory.ts`,
-        find: `if (keptBy !== engine)
-    throw`,
+        find: "if (keptBy !== engine) throw",
         replace: `if (keptBy === "") throw`,
       },
     ],

@@ -123,6 +123,7 @@ export function campaignSteps(minutes: number, seed: string, executions?: string
     { name: "h2spec", args: ["scripts/h2spec.ts"], lines: 4 },
     { name: "http clients", args: ["scripts/check-http-clients.ts"], lines: 4 },
     { name: "installs", args: ["scripts/check-installs.ts"], lines: 40 },
+    { name: "windows", args: ["scripts/check-windows.ts"], lines: 20 },
     ...fuzzTargets.map((target) => ({
       name: `fuzz ${target.replace(".ts", "")}`,
       args: [`fuzz/${target}`, "--seed", seed, ...fuzzLength],

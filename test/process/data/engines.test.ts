@@ -205,7 +205,9 @@ describe.skipIf(await isRocksdbMissing())("with RocksDB installed", () => {
     const nodes = await Promise.all(
       [1, 2, 3].map((id) => start({ ...placeOf(id), storage: "rocksdb" })),
     );
-    await nodes[0]?.machines.ledger.issue("a");
+    // A disk records that an entry is decided only with a later write.
+    for (const order of ["a", "b", "c"]) await nodes[0]?.machines.ledger.issue(order);
+    expect(await nodes[0]?.read((all) => all.ledger.invoices.size)).toBe(3);
     await Promise.all(nodes.map((node) => node.close()));
     const run = async (...args: string[]): Promise<string> => {
       const ended = await processes.run([...args, "--data-dir", placeOf(1).directory]);
@@ -216,6 +218,6 @@ describe.skipIf(await isRocksdbMissing())("with RocksDB installed", () => {
     expect(await run("doctor")).toContain("1 sequences");
     expect(await run("recover", "--nothing-is-missing")).toContain('storage: "wal"');
     await expect(start({ ...placeOf(1), storage: "rocksdb" })).rejects.toThrow(/"wal".* recovered/);
-    expect(await (await start(placeOf(1))).machines.ledger.issue("b")).toBe(1n);
+    expect(await (await start(placeOf(1))).machines.ledger.issue("d")).toBe(3n);
   });
 });

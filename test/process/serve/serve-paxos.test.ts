@@ -227,7 +227,7 @@ describe("a cluster of one node", () => {
     [
       "by another engine",
       { storage: "rocksdb" },
-      "was created by the wal engine, but this node is configured to use rocksdb",
+      "was created by the wal engine, but this node is configured to use rocksdb: use --storage wal.*",
     ],
   ])(
     "its directory is refused to a start %s, with 1, and left as it is",

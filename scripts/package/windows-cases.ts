@@ -5,7 +5,7 @@
 import assert from "node:assert/strict";
 import { type ChildProcess, spawn } from "node:child_process";
 import { once } from "node:events";
-import { appendFileSync, readdirSync, readFileSync, writeFileSync } from "node:fs";
+import { appendFileSync, readdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { setTimeout as wait } from "node:timers/promises";
 import { fileURLToPath } from "node:url";
@@ -57,18 +57,21 @@ const CASES: Readonly<Record<string, () => Promise<void>>> = {
     await third.exits(0);
   },
 
-  async backup() {
+  async "backup and import"() {
     const { address } = await serve("backed-up");
     assert.equal(await takeNumber(address), "0");
     const backup = [COMMAND, "backup", "state.backup", "--endpoints", address];
     await start(...backup).exits(0);
     const names = readdirSync(".").filter((name) => name.startsWith("state.backup"));
     assert.deepEqual(names, ["state.backup"]);
-    assert.ok(readFileSync("state.backup").includes("invoices"));
     assert.match(await start(...backup).exits(2), /already exists/);
+    writeFileSync("next.csv", "key,next\r\ninvoices,5\r\n");
+    const restore = ["import", "state.backup", "--data-dir", "restored", "--sequences", "next.csv"];
+    await start(COMMAND, ...restore).exits(0);
+    assert.equal(await takeNumber((await serve("restored")).address), "5");
   },
 
-  async "cluster, a killed leader, Ctrl-C and a killed supervisor"() {
+  async "cluster, a killed leader, Ctrl-C, a killed supervisor and a lost disk"() {
     const ports = await freePorts(3);
     const endpoints = ports.map((port) => `127.0.0.1:${port}`).join(",");
     const command = [COMMAND, "cluster", "--data-dir", "cluster", "--ports", ports.join(",")];
@@ -104,6 +107,12 @@ const CASES: Readonly<Record<string, () => Promise<void>>> = {
       () => !pids.some(isRunning),
       () => "the nodes have outlived their supervisor",
     );
+
+    rmSync("cluster/2", { recursive: true, maxRetries: 10 });
+    const third = start(...command);
+    await third.prints(/node (2) has failed and will not be restarted/);
+    third.child.send("Ctrl-C");
+    await third.exits(0);
   },
 };
 

@@ -32,6 +32,13 @@ export interface ApplicationParts
   readonly onFault: (error: unknown) => void;
 }
 
+/**
+ * A node first applies everything that was decided before it started, and then waits for the indexes
+ * of its release. It never returns to an earlier stage, because the builds that follow a migration
+ * would take all nodes out of service together.
+ */
+type Startup = "replaying" | "building" | "finished";
+
 /** The interval of activations, checks and reports, in ms. */
 const UPKEEP_MS = 1_000;
 const BARRIER_RETRY_MS = 200;
@@ -47,9 +54,7 @@ export class Application {
   readonly #stopped = new AbortController();
   readonly #stopUpkeep: () => void;
   #hasChanged = false;
-  #hasCaughtUp = false;
-  /** It stays true, or the builds after a migration would take all nodes out of service together. */
-  #hasIndexes = false;
+  #startup: Startup = "replaying";
 
   constructor(parts: ApplicationParts) {
     const { log, serving, timers, random, deadlineMs, logger, onFault } = parts;
@@ -59,10 +64,10 @@ export class Application {
     this.#parts = parts;
     this.#members = members;
     this.memory = parts.memory;
-    this.memory.findReported = () => members.profiles;
+    this.memory.watchMembers(members);
     this.machines = new Map(
       parts.machines.map((machine) => {
-        machine.onChange = () => this.#onChange();
+        machine.watchChanges(() => this.#onChange());
         const session = { disk, boot, nonce };
         return [machine.name, new HostedMachine(machine, { ...parts, members, session })];
       }),
@@ -89,8 +94,8 @@ export class Application {
 
   /** Whether this node has applied everything that was decided before it started, and can read it. */
   get isReady(): boolean {
-    this.#checkIndexes();
-    return this.#hasIndexes && !this.#isMigrating;
+    this.#advanceStartup();
+    return this.#startup === "finished" && !this.#isMigrating;
   }
 
   /**
@@ -163,7 +168,7 @@ export class Application {
     Promise.resolve()
       .then(() => {
         this.#hasChanged = false;
-        this.#checkIndexes();
+        this.#advanceStartup();
         for (const { calls } of this.machines.values()) calls.collect();
         this.reads.onChange();
       })
@@ -179,19 +184,19 @@ export class Application {
         () => false,
       );
     while (!signal.aborted && !(await passBarrier())) await timers.wait(BARRIER_RETRY_MS, signal);
-    for (const machine of machines) machine.replay.isReplaying = signal.aborted;
-    this.#hasCaughtUp = !signal.aborted;
-    this.#checkIndexes();
+    if (signal.aborted) return;
+    for (const machine of machines) machine.replay.finish();
+    this.#startup = "building";
+    this.#advanceStartup();
   }
 
-  #checkIndexes(): void {
-    this.#hasIndexes ||=
-      this.#hasCaughtUp &&
-      !this.#isMigrating &&
-      this.#parts.machines.every(
-        // A new machine waits for the rest of the rollout, which waits for this node to be ready.
-        (each) => each.state.active.version === 0 || describeCatalog(each).building.length === 0,
-      );
+  #advanceStartup(): void {
+    if (this.#startup !== "building" || this.#isMigrating) return;
+    const hasIndexes = this.#parts.machines.every(
+      // A new machine waits for the rest of the rollout, which waits for this node to be ready.
+      (each) => each.state.active.version === 0 || describeCatalog(each).building.length === 0,
+    );
+    if (hasIndexes) this.#startup = "finished";
   }
 
   async #followLeader(): Promise<void> {

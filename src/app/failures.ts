@@ -40,9 +40,9 @@ export class Failures {
   constructor(machine: DefinedMachine, parts: FailuresParts) {
     this.#machine = machine;
     this.#parts = parts;
-    machine.onFailure = ({ disk, boot }, call) => {
+    machine.watchFailures(({ disk, boot }, call) => {
       if (disk === parts.session.disk && boot === parts.session.boot) this.#onApplied(call);
-    };
+    });
   }
 
   /** Logs the failures of a round that this node has run, and keeps their exceptions. */

@@ -7,7 +7,7 @@ import type { Logger } from "../base/logger.ts";
 import type { CallLimits } from "../client/limits.ts";
 import type { SessionId } from "../machine/entries.ts";
 import { FEATURE_MARK, listNeeded } from "../machine/features.ts";
-import { createInactive } from "../machine/transaction.ts";
+import { isInactive } from "../machine/transaction.ts";
 import type { Serving } from "../server/requests/serving.ts";
 import type { PeerTimers } from "../timers.ts";
 import { findLacking, type MemberVersions } from "./activation.ts";
@@ -17,8 +17,11 @@ import { CommandMeter } from "./command-meter.ts";
 import { type Divergence, findDivergence } from "./divergence.ts";
 import { Failures } from "./failures.ts";
 import { encodeInput, findLostSchemas } from "./inputs.ts";
+import { Appender, type PartSizes } from "./leader/appender.ts";
+import { Pauses } from "./leader/pauses.ts";
 import { Proposer } from "./leader/proposer.ts";
-import { type PartSizes, Rounds } from "./leader/rounds.ts";
+import { Rounds } from "./leader/rounds.ts";
+import { SwitchingWriter } from "./legacy/switching-writer.ts";
 import { type Replication, Switchover } from "./legacy/switchover.ts";
 import type { DefinedMachine } from "./machine.ts";
 import type { Members } from "./members.ts";
@@ -104,14 +107,18 @@ export class HostedMachine {
         members.sendToLeader({ ...offer, type: this.switchover.offerType, machine: name }),
       toError: (call, failure) => {
         const { code, detail } = failure;
-        return detail === createInactive(name, call.command).detail
+        return isInactive(failure, name, call.command)
           ? new OracleError(code, `${detail}: ${this.#explainInactive(call.command)}`)
           : failures.toError(call, failure);
       },
       isMember: () => members.hasDisk(parts.session.disk),
     });
-    const rounds = new Rounds(machine, { ...parts, log: members.log, supervisor, failures });
-    this.proposer = new Proposer({ ...parts, machine, rounds, switchover: this.switchover });
+    const { switchover } = this;
+    const pauses = new Pauses(members.log, parts.timers);
+    const appender = new Appender(machine, { ...parts, log: members.log, pauses });
+    const rounds = new Rounds(machine, { ...parts, appender, pauses, supervisor, failures });
+    const writer = new SwitchingWriter(machine, { ...parts, rounds, appender, switchover });
+    this.proposer = new Proposer({ ...parts, machine, writer });
     for (const command of findLostSchemas(machine.definition))
       parts.logger.warn(
         { event: "schema-lost", machine: name, command },

@@ -5,6 +5,7 @@ import { type Quota, SEQUENCE_BYTES } from "../machine/quota.ts";
 import { sizeOfState } from "../machine/state.ts";
 import { findHeapLimit, hasRoomOutsideHeap, isHeapExhausted } from "./heap.ts";
 import type { DefinedMachine } from "./machine.ts";
+import type { Members } from "./members.ts";
 import type { MemoryLimits } from "./messages.ts";
 
 /** The size of an application's state and its limits, in bytes. */
@@ -31,14 +32,13 @@ const ADVICE =
 export class Memory {
   /** The limits of this process. */
   readonly own: MemoryLimits;
-  /** Returns the limits that the members have reported. */
-  findReported: () => readonly MemoryLimits[] = () => [];
   readonly #machines: readonly DefinedMachine[];
   readonly #logger: Logger;
   /** What sets this process's `maxStateBytes`. */
   readonly #source: string;
   /** The size of each state that is being restored, by the state that it will replace. */
   readonly #staged = new WeakMap<object, number>();
+  #members: Pick<Members, "profiles"> | undefined;
   #isWarned = false;
 
   constructor(
@@ -64,21 +64,27 @@ export class Memory {
     this.#machines = machines;
     this.#logger = logger;
     this.#source = maxStateBytes === undefined ? source : "the option of startNode";
-    if (hasRoomOutsideHeap())
-      for (const machine of machines)
-        machine.mustMoveSnapshot = (written) =>
-          written > Math.max(fitting - this.#stateBytes, 0) + REPLACED_SHARE * fitting;
-    for (const machine of machines)
-      machine.restoreLimit = {
+    const canMove = hasRoomOutsideHeap();
+    for (const machine of machines) {
+      machine.guardMemory({
         // Garbage alone can exceed a container's share, because V8 does not know that limit.
-        isExceeded: (staged) =>
+        isRestoreTooLarge: (staged) =>
           this.#stateBytes + this.#countStaged(machine, staged) > fitting && isHeapExhausted(heap),
-        toError: (staged) => this.#toRestoreError(this.#countStaged(machine, staged), heap, source),
-      };
+        toRestoreError: (staged) =>
+          this.#toRestoreError(this.#countStaged(machine, staged), heap, source),
+        mustMoveSnapshot: (written) =>
+          canMove && written > Math.max(fitting - this.#stateBytes, 0) + REPLACED_SHARE * fitting,
+      });
+    }
+  }
+
+  /** From now on, the limits that the members report apply too. */
+  watchMembers(members: Pick<Members, "profiles">): void {
+    this.#members = members;
   }
 
   status(): MemoryStatus {
-    const all = [this.own, ...this.findReported()];
+    const all = [this.own, ...(this.#members?.profiles ?? [])];
     return {
       stateBytes: this.#stateBytes,
       warningBytes: Math.min(...all.map((each) => each.warningBytes)),

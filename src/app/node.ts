@@ -68,6 +68,14 @@ export interface AppNodeStatus extends NodeStatus {
   readonly memory: MemoryStatus;
 }
 
+/** A node moves only downwards in this list. `error` is what it refuses work with. */
+type Phase =
+  | { readonly status: "running" }
+  /** Reads still work, because a caller whose read fails might repeat its command. */
+  | { readonly status: "draining"; readonly error: OracleError }
+  | { readonly status: "closed"; readonly error: OracleError }
+  | { readonly status: "failed"; readonly error: OracleError };
+
 /** The time limit for each of the waits in `close()`, in ms. */
 const CLOSING_MS = 5_000;
 /** The wait for reads is shorter, because new ones can keep arriving. */
@@ -116,12 +124,10 @@ export class AppNode<M extends Machines = Machines> implements AsyncDisposable {
   readonly #done = withResolvers<void>();
   readonly #archivers = new Set<Promise<void>>();
   readonly #stopArchivers = new AbortController();
-  #closed: OracleError | undefined;
-  /** Set later than `#closed`, because a caller whose read fails might repeat its command. */
-  #stopped: OracleError | undefined;
+  /** Settles when the ports and the storage have been closed. */
+  readonly #released = withResolvers<void>();
+  #phase: Phase = { status: "running" };
   #readsInFlight = 0;
-  #closing: Promise<void> | undefined;
-  #fault: unknown;
 
   private constructor(options: ResolvedOptions, world: World, parts: NodeParts) {
     this.parts = parts;
@@ -163,7 +169,7 @@ export class AppNode<M extends Machines = Machines> implements AsyncDisposable {
    * @throws OracleError TSO_NO_LEADER at the deadline, TSO_OVERLOADED or TSO_CLOSED
    */
   async read<T>(read: (machines: MachineViews<M>) => T, options?: CallOptions): Promise<T> {
-    if (this.#stopped !== undefined) throw this.#stopped;
+    this.#checkReadable();
     const limits = this.#resolveLimits("read", options);
     this.#readsInFlight += 1;
     try {
@@ -182,7 +188,7 @@ export class AppNode<M extends Machines = Machines> implements AsyncDisposable {
    * but can be arbitrarily far behind the cluster, and is empty at first after a restart.
    */
   readStale<T>(read: (machines: MachineViews<M>) => T): T {
-    if (this.#stopped !== undefined) throw this.#stopped;
+    this.#checkReadable();
     return this.#read(read);
   }
 
@@ -195,7 +201,8 @@ export class AppNode<M extends Machines = Machines> implements AsyncDisposable {
     read: (machines: MachineViews<M>) => T | undefined | null | false,
     options?: CallOptions,
   ): Promise<T> {
-    const limits = this.#limitsOf("waitFor", options);
+    this.#checkRunning();
+    const limits = this.#resolveLimits("waitFor", options);
     const isFound = (value: unknown) => value !== undefined && value !== null && value !== false;
     return this.parts.application.reads.until(() => this.#read(read) as T, isFound, limits);
   }
@@ -216,7 +223,8 @@ export class AppNode<M extends Machines = Machines> implements AsyncDisposable {
         "TSO_INVALID_ARGUMENT",
         "changes takes its cursor as { after: cursor }",
       );
-    const limits = this.#limitsOf("changes", options, CHANGES_OPTIONS);
+    this.#checkRunning();
+    const limits = this.#resolveLimits("changes", options, CHANGES_OPTIONS);
     const { reads } = this.parts.application;
     for await (const item of followFeed(this.#findDefined(machine), reads, options?.after, limits))
       yield toChange(item) as never;
@@ -231,7 +239,9 @@ export class AppNode<M extends Machines = Machines> implements AsyncDisposable {
     machine: Name,
     options?: CallOptions,
   ): Promise<M[Name] extends Machine<infer S> ? Scan<S> : never> {
-    const [limits, defined] = [this.#limitsOf("scan", options), this.#findDefined(machine)];
+    this.#checkRunning();
+    const limits = this.#resolveLimits("scan", options);
+    const defined = this.#findDefined(machine);
     const { reads } = this.parts.application;
     const open = () => openScan(defined, reads.createPace(limits.signal)) as never;
     return reads.until(open, () => true, limits);
@@ -247,7 +257,8 @@ export class AppNode<M extends Machines = Machines> implements AsyncDisposable {
    * `read`
    */
   async backup(file: string, options?: CallOptions): Promise<BackupResult> {
-    const limits = this.#limitsOf("backup", options);
+    this.#checkRunning();
+    const limits = this.#resolveLimits("backup", options);
     // A restore derives its epochs from the stored fence, so the oracle must have served.
     await this.oracle.getTs(limits);
     await this.#waitForFeeds(limits);
@@ -264,7 +275,7 @@ export class AppNode<M extends Machines = Machines> implements AsyncDisposable {
    * TSO_STORAGE, TSO_WRONG_FORMAT, or as `changes`. Archiving has then stopped.
    */
   async archive(machine: keyof M & string, options: ArchiveOptions): Promise<void> {
-    if (this.#closed !== undefined) throw this.#closed;
+    this.#checkRunning();
     if (typeof options?.directory !== "string" || options.directory === "")
       throw new OracleError(
         "TSO_INVALID_ARGUMENT",
@@ -296,14 +307,16 @@ export class AppNode<M extends Machines = Machines> implements AsyncDisposable {
    * and the storage. It is safe to call this method more than once.
    */
   close(): Promise<void> {
-    const detail = "the node was closed, which does not undo commands that have already returned";
-    this.#closed ??= new OracleError("TSO_CLOSED", detail);
-    // A lease holder's abort listener may call this method, so `#closing` must be set first.
-    this.#closing ??= Promise.resolve()
-      .then(() => this.#finishWork())
-      .then(() => this.#closeParts());
+    if (this.#phase.status === "running") {
+      const detail = "the node was closed, which does not undo commands that have already returned";
+      this.#phase = { status: "draining", error: new OracleError("TSO_CLOSED", detail) };
+      // Draining calls the abort listeners of lease holders, which must not run inside this call.
+      Promise.resolve()
+        .then(() => this.#drain())
+        .then(this.#released.resolve, this.#released.reject);
+    }
     this.parts.monitoring?.stopping();
-    return this.#closing;
+    return this.#released.promise;
   }
 
   async [Symbol.asyncDispose](): Promise<void> {
@@ -312,18 +325,19 @@ export class AppNode<M extends Machines = Machines> implements AsyncDisposable {
 
   /** Stops the node after a failure. @internal */
   abort(error: unknown): void {
-    if (this.#fault !== undefined) return;
+    const before = this.#phase.status;
+    if (before === "failed") return;
     // The envelope reports every exception of a machine as a bug, including a malformed entry.
     const isWrapped = error instanceof InvariantViolation && error.cause instanceof OracleError;
     const fault = isWrapped ? error.cause : error;
-    this.#fault = fault;
     const message = `the node has stopped: ${messageOf(fault)}`;
-    this.#closed = new OracleError("TSO_CLOSED", message, { cause: fault });
     this.#options.logger.error({ event: "app-failed" }, message);
-    this.#stopped = this.#closed;
-    this.parts.application.stop(this.#closed);
+    this.#stop("failed", new OracleError("TSO_CLOSED", message, { cause: fault }));
     this.#done.reject(fault);
-    this.#closing ??= this.#closeParts().catch(() => undefined);
+    // In any other phase, `close()` is about to close the parts, or has done so.
+    if (before !== "running") return;
+    const release = (): void => this.#released.resolve();
+    this.#closeParts().then(release, release);
   }
 
   /**
@@ -356,7 +370,8 @@ export class AppNode<M extends Machines = Machines> implements AsyncDisposable {
       meter.command,
       (input: unknown, options?: CommandOptions) => {
         try {
-          const limits = this.#limitsOf(meter.command, options, COMMAND_OPTIONS);
+          this.#checkRunning();
+          const limits = this.#resolveLimits(meter.command, options, COMMAND_OPTIONS);
           return hosted.call(meter, input, limits, options?.requires);
         } catch (error) {
           meter.countFailure(0, error);
@@ -376,9 +391,12 @@ export class AppNode<M extends Machines = Machines> implements AsyncDisposable {
     return Object.setPrototypeOf(Object.fromEntries(calls), new Proxy({}, { get }));
   }
 
-  #limitsOf(method: string, options: CallOptions | undefined, names = CALL_OPTIONS): CallLimits {
-    if (this.#closed !== undefined) throw this.#closed;
-    return this.#resolveLimits(method, options, names);
+  #checkRunning(): void {
+    if (this.#phase.status !== "running") throw this.#phase.error;
+  }
+
+  #checkReadable(): void {
+    if (this.#phase.status === "closed" || this.#phase.status === "failed") throw this.#phase.error;
   }
 
   #resolveLimits(method: string, options?: CallOptions, names = CALL_OPTIONS): CallLimits {
@@ -418,10 +436,21 @@ export class AppNode<M extends Machines = Machines> implements AsyncDisposable {
       if (members.length > 1 || members[0]?.address === address) return;
       if (role !== "leader") continue;
       const outcome = await this.log.changeMembers({ type: "set-address", id, address });
-      if (outcome.type === "changed" || this.#closed !== undefined) return;
+      if (outcome.type === "changed" || this.#phase.status !== "running") return;
       const reason = "detail" in outcome ? outcome.detail : outcome.type;
       logger.warn({ event: "address-unchanged" }, `cannot move this node to ${address}: ${reason}`);
     }
+  }
+
+  async #drain(): Promise<void> {
+    await this.#finishWork();
+    if (this.#phase.status === "draining") this.#stop("closed", this.#phase.error);
+    await this.#closeParts();
+  }
+
+  #stop(status: "closed" | "failed", error: OracleError): void {
+    this.#phase = { status, error };
+    this.parts.application.stop(error);
   }
 
   async #finishWork(): Promise<void> {
@@ -430,7 +459,9 @@ export class AppNode<M extends Machines = Machines> implements AsyncDisposable {
     const wait = (ms: number): Promise<void> => timers.wait(ms, finished.signal);
     const poll = async (isDone: () => boolean, ms: number): Promise<void> => {
       const endsAt = timers.now() + ms;
-      while (this.#fault === undefined && !isDone() && timers.now() < endsAt) await wait(POLL_MS);
+      while (this.#phase.status === "draining" && !isDone() && timers.now() < endsAt) {
+        await wait(POLL_MS);
+      }
     };
     await Promise.all([
       Promise.race([this.oracle.close(), this.done.catch(() => undefined)]),
@@ -444,13 +475,11 @@ export class AppNode<M extends Machines = Machines> implements AsyncDisposable {
   }
 
   async #closeParts(): Promise<void> {
-    const { application, server, driver, log, monitoring } = this.parts;
-    this.#stopped = this.#closed ?? new OracleError("TSO_CLOSED", "the node was closed");
-    application.stop(this.#stopped);
+    const { server, driver, log, monitoring } = this.parts;
     // After a failure, the holders of leases are signalled, but not awaited.
     this.oracle.close().catch(() => undefined);
     try {
-      await server.close({ graceMs: this.#fault === undefined ? CLOSING_MS : 0 });
+      await server.close({ graceMs: this.#phase.status === "failed" ? 0 : CLOSING_MS });
       await driver.close();
       await log.close();
       this.#done.resolve();

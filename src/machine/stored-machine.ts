@@ -19,11 +19,17 @@ import {
 import { admitCall, dropResults, openSession } from "./sessions.ts";
 import { createState, type MachineState, restoreChunk, sizeOfState } from "./state.ts";
 
-/** Both functions receive the size of the state that is being restored, in bytes. */
-interface RestoreLimit {
-  isExceeded(staged: number): boolean;
-  toError(staged: number): Error;
+/** Protects the heap of the process. Sizes are in bytes. */
+export interface MemoryGuard {
+  /** Whether a state that is being restored has no more room. */
+  isRestoreTooLarge(stagedBytes: number): boolean;
+  toRestoreError(stagedBytes: number): Error;
+  /** Whether a snapshot must leave the heap, given what was written since its capture. */
+  readonly mustMoveSnapshot: (writtenBytes: number) => boolean;
 }
+
+/** It must not throw. */
+type FailureListener = (session: SessionId, call: CallEffects) => void;
 
 const CHECKS_KEPT = 16;
 const NO_RESULT = new Uint8Array();
@@ -34,13 +40,9 @@ export abstract class StoredMachine implements StateMachine {
   readonly oracle: OracleMachine;
   #state = createState();
   #captured: CapturedState | undefined;
-  restoreLimit: RestoreLimit | undefined;
-  /** Whether a snapshot must leave the heap, given the bytes that were written since its capture. */
-  mustMoveSnapshot: (writtenBytes: number) => boolean = () => false;
-  /** Called after each entry and each restore. It must not throw. */
-  onChange: () => void = () => undefined;
-  /** Called for a failed call, while the tables are as that call saw them. It must not throw. */
-  onFailure: (session: SessionId, call: CallEffects) => void = () => undefined;
+  #guard: MemoryGuard | undefined;
+  #onChange: (() => void) | undefined;
+  #onFailure: FailureListener | undefined;
 
   constructor(oracle: OracleMachine) {
     this.oracle = oracle;
@@ -48,6 +50,20 @@ export abstract class StoredMachine implements StateMachine {
 
   get state(): Readonly<MachineState> {
     return this.#state;
+  }
+
+  guardMemory(guard: MemoryGuard): void {
+    this.#guard = guard;
+  }
+
+  /** Sets the function that is called after each entry and each restore. It must not throw. */
+  watchChanges(onChange: () => void): void {
+    this.#onChange = onChange;
+  }
+
+  /** Sets the function that is called for a failed call, while the tables are as that call saw them. */
+  watchFailures(onFailure: FailureListener): void {
+    this.#onFailure = onFailure;
   }
 
   /** @throws OracleError TSO_WRONG_FORMAT */
@@ -61,7 +77,7 @@ export abstract class StoredMachine implements StateMachine {
     state.isChecked = entry.type === "check";
     if (state.isChecked)
       state.checks = [...state.checks, { slot: at.slot, hash: state.hash }].slice(-CHECKS_KEPT);
-    this.onChange();
+    this.#onChange?.();
     return NO_RESULT;
   }
 
@@ -79,19 +95,19 @@ export abstract class StoredMachine implements StateMachine {
     const discard = (): void => undefined;
     const install = (): void => {
       this.#state = state;
-      this.onChange();
+      this.#onChange?.();
     };
     // Rows that do not fit are only counted, so that the error can name the memory that they need.
     let dropped = 0;
     return {
       write: (chunk) => {
         this.restoreChunk(state, chunk);
-        if (dropped === 0 && !this.restoreLimit?.isExceeded(sizeOfState(state))) return;
+        if (dropped === 0 && !this.#guard?.isRestoreTooLarge(sizeOfState(state))) return;
         for (const rows of state.tables.values()) dropped += rows.bytes;
         state.tables.clear();
       },
       finish: () => {
-        if (dropped > 0) throw this.restoreLimit?.toError(dropped);
+        if (dropped > 0) throw this.#guard?.toRestoreError(dropped);
         if (state.active.version !== 0) this.checkVersion(state.active.version);
         return { install, discard };
       },
@@ -132,7 +148,7 @@ export abstract class StoredMachine implements StateMachine {
     for (const { key, after } of round.sequences)
       if (after !== undefined) this.oracle.state.change({ type: "sequence", key, ...after });
     for (const batch of round.batches) this.#applyBatch(batch);
-    this.#captured?.onWritten(bytes.length, this.mustMoveSnapshot);
+    if (this.#guard) this.#captured?.onWritten(bytes.length, this.#guard.mustMoveSnapshot);
     state.revision += 1;
     state.hash = crc32(bytes, state.hash);
   }
@@ -153,7 +169,7 @@ export abstract class StoredMachine implements StateMachine {
       if (session === undefined || !admitCall(session, call.serial))
         throw new OracleError("TSO_WRONG_FORMAT", `a round has call ${call.serial} out of order`);
       session.results.set(call.serial, call.result);
-      if (call.result.type === "failed") this.onFailure(id, call);
+      if (call.result.type === "failed") this.#onFailure?.(id, call);
       else applyCommand(this.#state, call);
     }
   }

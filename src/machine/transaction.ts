@@ -165,6 +165,11 @@ export function createInactive(machine: string, command: string): Failure {
   return { type: "failed", code: "TSO_NOT_ACTIVE", detail };
 }
 
+/** A stored failure has only a code and a message, and a command can throw the same code. */
+export function isInactive({ detail }: Failure, machine: string, command: string): boolean {
+  return detail === createInactive(machine, command).detail;
+}
+
 export function toFailure(command: string, error: unknown): Failure {
   const found = inspectThrown(error);
   const prefix = found.code === "TSO_COMMAND_REFUSED" ? "" : `${command} was rolled back: `;

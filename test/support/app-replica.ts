@@ -103,7 +103,7 @@ export class AppReplica {
 
   /** Restores `snapshot`, or applies the history. @throws OracleError TSO_WRONG_FORMAT */
   constructor(snapshot?: readonly Uint8Array[]) {
-    this.machine.replay.isReplaying = false;
+    this.machine.replay.finish();
     if (snapshot !== undefined) {
       const sink = this.#envelope.stage();
       for (const chunk of snapshot) void sink.write(chunk);

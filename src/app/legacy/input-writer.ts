@@ -2,16 +2,22 @@
 import type { Epoch } from "../../base/epoch.ts";
 import { channel } from "../../channels/channel.ts";
 import type { ReplicatedLog } from "../../log.ts";
-import { type Capabilities, entryCodec, type InputEntry } from "../../machine/entries.ts";
+import { entryCodec, type InputEntry } from "../../machine/entries.ts";
 import { describeThrown, runMigration } from "../../machine/transaction.ts";
+import type {
+  ActivationResult,
+  CallsResult,
+  PlannedActivation,
+  Timestamps,
+} from "../leader/writer.ts";
 import type { DefinedMachine } from "../machine.ts";
+import type { Offer } from "../messages.ts";
 
 export class InputWriter {
-  /** Settles when every entry that this node has proposed is applied or has failed. */
-  drained: Promise<unknown> = Promise.resolve();
   readonly #machine: DefinedMachine;
   readonly #log: ReplicatedLog;
   readonly #onFault: (error: unknown) => void;
+  #drained: Promise<unknown> = Promise.resolve();
 
   constructor(machine: DefinedMachine, log: ReplicatedLog, onFault: (error: unknown) => void) {
     this.#machine = machine;
@@ -19,31 +25,42 @@ export class InputWriter {
     this.#onFault = onFault;
   }
 
+  /** Settles when every entry that this node has proposed is applied or has failed. */
+  drain(): Promise<unknown> {
+    return this.#drained;
+  }
+
   propose(entry: InputEntry, epoch: Epoch): void {
-    const earlier = this.drained;
+    const earlier = this.#drained;
     const outcome = this.#log.propose(entryCodec.encode(entry), { epoch });
-    this.drained = outcome.then(() => earlier, this.#onFault);
+    this.#drained = outcome.then(() => earlier, this.#onFault);
+  }
+
+  /** The outcome is unknown, because this method does not wait for its entries. */
+  runCalls(offers: readonly Offer[], { epoch, first }: Timestamps): CallsResult {
+    let timestamp = first;
+    for (const { batch } of offers.filter((each) => each.batch.calls.length > 0)) {
+      this.propose({ type: "calls", batch, timestamp }, epoch);
+      timestamp += BigInt(batch.calls.length);
+    }
+    return { status: "lost" };
   }
 
   /**
-   * Returns the reason if the migration fails. It must then stay out of the log: after a fix, a node
-   * that replayed it would succeed where the others had failed.
+   * A migration that fails must stay out of the log: after a fix, a node that replayed it would
+   * succeed where the others had failed.
    */
-  async activate(
-    to: Capabilities,
-    isMigration: boolean,
-    epoch: Epoch,
-  ): Promise<string | undefined> {
-    await this.drained;
+  async activate({ to, isMigration }: PlannedActivation, epoch: Epoch): Promise<ActivationResult> {
     const { state, activeDefinition } = this.#machine;
+    const { active } = state;
     const versions = [activeDefinition, this.#machine.findVersion(to.version)] as const;
     try {
       if (isMigration) runMigration(state.tables, versions, { write: () => undefined });
     } catch (error) {
-      return describeThrown(error);
+      return { status: "failed", reason: describeThrown(error) };
     }
-    this.propose({ type: "activate", from: state.active.version, to }, epoch);
-    await this.drained;
-    return undefined;
+    this.propose({ type: "activate", from: active.version, to }, epoch);
+    await this.drain();
+    return { status: this.#machine.state.active === active ? "lost" : "applied" };
   }
 }

@@ -22,13 +22,25 @@ interface Replayed {
 
 export class InputReplay {
   readonly #machine: Replayed;
-  /** True until the node has applied everything that was decided before it started. */
-  isReplaying = true;
-  /** The first check at which the replay had other rows or results than the original run. */
-  differsAt: number | undefined;
+  #isReplaying = true;
+  #differsAt: number | undefined;
 
   constructor(machine: Replayed) {
     this.#machine = machine;
+  }
+
+  /** True until the node has applied everything that was decided before it started. */
+  get isReplaying(): boolean {
+    return this.#isReplaying;
+  }
+
+  /** The first check at which the replay had other rows or results than the original run. */
+  get differsAt(): number | undefined {
+    return this.#differsAt;
+  }
+
+  finish(): void {
+    this.#isReplaying = false;
   }
 
   /** @throws OracleError TSO_WRONG_FORMAT if the entry needs a version or command that is missing */
@@ -56,7 +68,7 @@ export class InputReplay {
       throw new WrongRelease(
         `replaying machine ${this.#machine.name} up to slot ${slot} allocated other numbers than the original run did. A command was changed without a new version, or is not deterministic. Restore the earlier code, and edit it only once status() reports canEditCommands`,
       );
-    if (recorded.hash !== state.hash) this.differsAt ??= slot;
+    if (recorded.hash !== state.hash) this.#differsAt ??= slot;
   }
 
   #activate(state: MachineState, to: Capabilities, slot: number): void {

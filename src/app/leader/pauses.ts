@@ -1,0 +1,44 @@
+/** Keeps the followers from electing another leader while slow work blocks this one. */
+import type { Epoch } from "../../base/epoch.ts";
+import { HOUR_MS } from "../../format.ts";
+import type { PaxosNode } from "../../paxos/node/node.ts";
+import type { PeerTimers } from "../../timers.ts";
+
+/** The first limit of a pause, in ms. */
+const PAUSE_MS = 60_000;
+/** The time that a pause allows for appending, after the code has reached its limit. */
+const PAUSE_MARGIN_MS = 2_000;
+
+export class Pauses {
+  readonly #log: Pick<PaxosNode, "pause">;
+  readonly #timers: PeerTimers;
+  #limitMs = PAUSE_MS;
+
+  constructor(log: Pick<PaxosNode, "pause">, timers: PeerTimers) {
+    this.#log = log;
+    this.#timers = timers;
+  }
+
+  /** The longest pause. It doubles whenever the work needed longer, up to an hour. */
+  get limitMs(): number {
+    return this.#limitMs;
+  }
+
+  /** Runs `work` during a pause of up to `ms`. It is lost if no quorum confirms the pause. */
+  async run<Result>(
+    epoch: Epoch,
+    ms: number,
+    work: () => Promise<Result>,
+  ): Promise<Result | { readonly status: "lost" }> {
+    const began = this.#timers.now();
+    const result = await this.#log.pause(
+      epoch,
+      Math.min(ms, this.#limitMs) + PAUSE_MARGIN_MS,
+      work,
+    );
+    if (this.#timers.now() - began >= this.#limitMs) {
+      this.#limitMs = Math.min(2 * this.#limitMs, HOUR_MS);
+    }
+    return result ?? { status: "lost" };
+  }
+}

@@ -1,0 +1,56 @@
+/** What the leader's queue needs to write to the log of one machine, and the possible results. */
+import type { Epoch } from "../../base/epoch.ts";
+import type { Capabilities } from "../../machine/entries.ts";
+import type { Offer } from "../messages.ts";
+
+/** Its caller awaits each method before it calls the next one. */
+export interface Writer {
+  /** Runs the new calls of `offers` in order, and appends their effects. */
+  runCalls(offers: readonly Offer[], timestamps: Timestamps): Promise<CallsResult>;
+  /** Resolves once the machine's state includes every entry that this writer has appended. */
+  drain(): Promise<unknown>;
+  /** Returns the next version or commands that all members have. Call `drain` first. */
+  planActivation(): PlannedActivation | undefined;
+  activate(plan: PlannedActivation, epoch: Epoch): Promise<ActivationResult>;
+  /** Appends the next change of the indexes or the feed. */
+  updateCatalog(epoch: Epoch): Promise<CatalogResult>;
+  /** Appends the writer's own entries that must precede an activation. */
+  beginUpkeep(epoch: Epoch): Promise<void>;
+  /** Appends a check of the replicas' hashes, if one is due. */
+  endUpkeep(epoch: Epoch): Promise<void>;
+}
+
+/** Consecutive timestamps. They may be used only in an entry of the epoch that granted them. */
+export interface Timestamps {
+  readonly epoch: Epoch;
+  readonly first: bigint;
+}
+
+export interface PlannedActivation {
+  readonly to: Capabilities;
+  /** Whether `to` replaces an active version, and not only its commands. */
+  readonly isMigration: boolean;
+}
+
+export type AppendResult =
+  | { readonly status: "applied" }
+  /** The round is in the log, but what it read had changed, so it has no effect. */
+  | { readonly status: "void" }
+  /** The round was not appended, or its outcome is unknown. */
+  | { readonly status: "lost" };
+
+export type CallsResult =
+  | AppendResult
+  /** The round was applied, but ended early. Only the offers in `finished` have no calls left. */
+  | { readonly status: "partial"; readonly finished: readonly Offer[] }
+  /** No call could run: each was a duplicate, or must wait for an earlier call or an index. */
+  | { readonly status: "unchanged" };
+
+export type ActivationResult =
+  | AppendResult
+  /** The migration failed, and nothing was appended. */
+  | { readonly status: "failed"; readonly reason: string }
+  /** The writer is not ready for this activation yet. */
+  | { readonly status: "postponed" };
+
+export type CatalogResult = AppendResult | { readonly status: "unchanged" };

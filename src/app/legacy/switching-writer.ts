@@ -1,0 +1,102 @@
+/** Passes the leader's work to `Rounds`, or to `InputWriter` until the switch to effects. */
+import type { Epoch } from "../../base/epoch.ts";
+import type { Logger } from "../../base/logger.ts";
+import { EMPTY_ROUND } from "../../machine/round.ts";
+import { listVersions, planActivation } from "../activation.ts";
+import type { Appender } from "../leader/appender.ts";
+import type { Rounds } from "../leader/rounds.ts";
+import type {
+  ActivationResult,
+  CallsResult,
+  CatalogResult,
+  PlannedActivation,
+  Timestamps,
+  Writer,
+} from "../leader/writer.ts";
+import type { DefinedMachine } from "../machine.ts";
+import type { Members } from "../members.ts";
+import type { Offer } from "../messages.ts";
+import { InputWriter } from "./input-writer.ts";
+import type { Switchover } from "./switchover.ts";
+
+export interface SwitchingWriterParts {
+  readonly rounds: Rounds;
+  readonly appender: Appender;
+  readonly switchover: Switchover;
+  readonly members: Members;
+  readonly logger: Logger;
+  readonly onFault: (error: unknown) => void;
+}
+
+export class SwitchingWriter implements Writer {
+  readonly #machine: DefinedMachine;
+  readonly #parts: SwitchingWriterParts;
+  readonly #inputs: InputWriter;
+
+  constructor(machine: DefinedMachine, parts: SwitchingWriterParts) {
+    this.#machine = machine;
+    this.#parts = parts;
+    this.#inputs = new InputWriter(machine, parts.members.log, parts.onFault);
+  }
+
+  async runCalls(offers: readonly Offer[], timestamps: Timestamps): Promise<CallsResult> {
+    const { rounds, switchover } = this.#parts;
+    if (!switchover.usesEffects) return this.#inputs.runCalls(offers, timestamps);
+    await this.drain();
+    return rounds.runCalls(offers, timestamps);
+  }
+
+  drain(): Promise<unknown> {
+    return this.#inputs.drain();
+  }
+
+  planActivation(): PlannedActivation | undefined {
+    const { members, switchover } = this.#parts;
+    const { name, definition, state } = this.#machine;
+    const { active } = state;
+    const own = listVersions(definition);
+    const to = planActivation(active, own, members.versionsOf(name), !switchover.usesEffects);
+    return to && { to, isMigration: active.version !== 0 && to.version !== active.version };
+  }
+
+  async activate(plan: PlannedActivation, epoch: Epoch): Promise<ActivationResult> {
+    const { rounds, switchover } = this.#parts;
+    if (switchover.usesEffects) return rounds.activate(plan, epoch);
+    // If the switch may be imminent, the log should get the migration's effects instead.
+    if (plan.isMigration && switchover.decision !== "stay") return { status: "postponed" };
+    return this.#inputs.activate(plan, epoch);
+  }
+
+  updateCatalog(epoch: Epoch): Promise<CatalogResult> {
+    return this.#parts.rounds.updateCatalog(epoch);
+  }
+
+  /** Once all members consent, it appends the first round, after which inputs have no effect. */
+  async beginUpkeep(epoch: Epoch): Promise<void> {
+    const { appender, switchover, logger } = this.#parts;
+    if (switchover.usesEffects || switchover.decision !== "switch") return;
+    // A replay of the last inputs must be verifiable.
+    await this.#check(epoch);
+    await this.drain();
+    const { status } = await appender.append(EMPTY_ROUND, { base: 0, epoch });
+    if (status !== "applied") return;
+    logger.info(
+      { event: "switched-to-effects", machine: this.#machine.name },
+      "the log now carries the effects of commands instead of their inputs",
+    );
+  }
+
+  endUpkeep(epoch: Epoch): Promise<void> {
+    return this.#check(epoch);
+  }
+
+  /** Waits for the entries in flight, so that the check has the hashes of the state before it. */
+  async #check(epoch: Epoch): Promise<void> {
+    await this.drain();
+    const { isChecked, hash, numbersHash, switchedAt } = this.#machine.state;
+    // The two snapshots that follow the switch need an entry between them.
+    if (!isChecked || (switchedAt > 0 && !this.#parts.switchover.isComplete)) {
+      this.#inputs.propose({ type: "check", hash, numbersHash }, epoch);
+    }
+  }
+}

@@ -7,6 +7,7 @@ import type { Mutant } from "./mutant.ts";
 const CALLS = ["test/unit/app/calls.test.ts"] as const;
 const EFFECTS = ["test/unit/app/effects.property.test.ts"] as const;
 const ROUNDS = ["test/unit/app/rounds.test.ts"] as const;
+const EXPIRY = ["test/unit/app/expiry.test.ts"] as const;
 const FAILURES = ["test/unit/app/failures.test.ts"] as const;
 const SWITCHOVER = ["test/unit/app/switchover.test.ts"] as const;
 const DATA = ["test/sim/app/data.property.test.ts"] as const;
@@ -151,6 +152,27 @@ export const APP_MUTANTS: readonly Mutant[] = [
     "app/leader/appender.ts",
     "propose(entry, { epoch })",
     "propose(entry)",
+  ),
+  mutant(
+    "a queued call never expires",
+    EXPIRY,
+    "app/leader/offer-queue.ts",
+    "return now >= expiresAt;",
+    "return false;",
+  ),
+  mutant(
+    "a call that expires while its round is delayed still runs",
+    EXPIRY,
+    "app/leader/rounds.ts",
+    "!hasExpired(offer, began) && ",
+    "",
+  ),
+  mutant(
+    "a call with a long deadline stays queued until then",
+    EXPIRY,
+    "app/leader/offer-queue.ts",
+    "Math.min(deadlineMs, QUEUED_MS_MAX)",
+    "deadlineMs",
   ),
   mutant(
     "progress: a void round is retried without a hold",

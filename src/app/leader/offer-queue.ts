@@ -1,29 +1,42 @@
 /** The offers that wait for the leader. It may drop one at any time, because callers resend. */
 import { CALLS_IN_FLIGHT_MAX } from "../../machine/entries.ts";
+import { QUEUED_MS_MAX } from "../../server/requests/pending-requests.ts";
 import type { Offer } from "../messages.ts";
+
+export interface QueuedOffer extends Offer {
+  /** The time from which its calls must not start, by the leader's monotonic clock. */
+  readonly expiresAt: number;
+}
 
 const QUEUE_MAX = { batches: 4_096, bytes: 32 * 1024 * 1024 };
 
 export class OfferQueue {
   /** In order of arrival. An offer stays until all of its calls have run. */
-  readonly #offers = new Set<Offer>();
+  readonly #offers = new Set<QueuedOffer>();
   #bytes = 0;
 
   get isEmpty(): boolean {
     return this.#offers.size === 0;
   }
 
-  add(offer: Offer): void {
+  add(offer: Offer, now: number): void {
     if (this.#offers.size === QUEUE_MAX.batches || this.#bytes >= QUEUE_MAX.bytes) return;
-    this.#offers.add(offer);
+    const { batch, deadlineMs, isResent } = offer;
+    // A release of results has no deadline, and neither has a batch from release 41f72d67.
+    const ageMax = deadlineMs === 0 ? QUEUED_MS_MAX : Math.min(deadlineMs, QUEUED_MS_MAX);
+    this.#offers.add({ batch, deadlineMs, isResent, expiresAt: now + ageMax });
     this.#bytes += sizeOf(offer);
   }
 
-  /** Returns the oldest offers, as many as one round may run. They stay in the queue. */
-  select(): readonly Offer[] {
-    const offers: Offer[] = [];
+  /** Drops expired offers, and returns the oldest others that one round may run. Those stay queued. */
+  select(now: number): readonly QueuedOffer[] {
+    const offers: QueuedOffer[] = [];
     let calls = 0;
     for (const offer of this.#offers) {
+      if (hasExpired(offer, now)) {
+        this.remove([offer]);
+        continue;
+      }
       offers.push(offer);
       calls += offer.batch.calls.length;
       if (calls >= CALLS_IN_FLIGHT_MAX) break;
@@ -31,7 +44,7 @@ export class OfferQueue {
     return offers;
   }
 
-  remove(offers: readonly Offer[]): void {
+  remove(offers: readonly QueuedOffer[]): void {
     for (const offer of offers) {
       if (this.#offers.delete(offer)) this.#bytes -= sizeOf(offer);
     }
@@ -41,6 +54,10 @@ export class OfferQueue {
     this.#offers.clear();
     this.#bytes = 0;
   }
+}
+
+export function hasExpired({ expiresAt }: QueuedOffer, now: number): boolean {
+  return now >= expiresAt;
 }
 
 function sizeOf({ batch }: Offer): number {

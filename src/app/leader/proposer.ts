@@ -16,7 +16,7 @@ import { createRelease } from "../calls.ts";
 import type { DefinedMachine } from "../machine.ts";
 import type { Members } from "../members.ts";
 import type { Offer } from "../messages.ts";
-import { OfferQueue } from "./offer-queue.ts";
+import { OfferQueue, type QueuedOffer } from "./offer-queue.ts";
 import type { CallsResult, Writer } from "./writer.ts";
 
 export interface ProposerParts {
@@ -54,7 +54,7 @@ export class Proposer {
   }
 
   offer(offer: Offer): void {
-    this.#queue.add(offer);
+    this.#queue.add(offer, this.#parts.timers.now());
     this.#start();
   }
 
@@ -86,7 +86,7 @@ export class Proposer {
       if (this.#keptUpIn !== epoch) await this.#keepUp(epoch);
       else if (this.#isBuilding) await this.#updateCatalog(epoch);
       else if (this.#queue.isEmpty) break;
-      const offers = this.#queue.select();
+      const offers = this.#queue.select(this.#parts.timers.now());
       if (offers.length === 0) continue;
       const result = await this.#proposeCalls(offers, epoch);
       this.#queue.remove(listFinished(offers, result));
@@ -94,7 +94,7 @@ export class Proposer {
     this.#isRunning = false;
   }
 
-  async #proposeCalls(offers: readonly Offer[], servingIn: Epoch): Promise<CallsResult> {
+  async #proposeCalls(offers: readonly QueuedOffer[], servingIn: Epoch): Promise<CallsResult> {
     const { machine, writer, serving } = this.#parts;
     const { commands } = machine.state.active;
     const isActive = ({ command }: Call) =>
@@ -158,7 +158,7 @@ export class Proposer {
 }
 
 /** Returns the offers that need no further round. Their callers resend any call that has not run. */
-function listFinished(offers: readonly Offer[], result: CallsResult): readonly Offer[] {
+function listFinished(offers: readonly QueuedOffer[], result: CallsResult): readonly QueuedOffer[] {
   switch (result.status) {
     case "applied":
     case "unchanged":

@@ -17,9 +17,9 @@ import { findWriteLimit } from "../heap.ts";
 import type { DefinedMachine } from "../machine.ts";
 import type { Members } from "../members.ts";
 import type { Memory } from "../memory.ts";
-import type { Offer } from "../messages.ts";
 import { COMMAND_LIMIT_MS, type Supervisor, type TimeLimit } from "../supervisor.ts";
 import type { Appender, Propose } from "./appender.ts";
+import { hasExpired, type QueuedOffer } from "./offer-queue.ts";
 import type { Pauses } from "./pauses.ts";
 import type {
   ActivationResult,
@@ -67,7 +67,7 @@ export class Rounds {
     this.#parts = parts;
   }
 
-  runCalls(offers: readonly Offer[], timestamps: Timestamps): Promise<CallsResult> {
+  runCalls(offers: readonly QueuedOffer[], timestamps: Timestamps): Promise<CallsResult> {
     const { members, pauses, timers } = this.#parts;
     const deadlines = offers.map(({ deadlineMs }) => Math.min(deadlineMs, HOUR_MS));
     const isSuspect = offers.some(
@@ -111,7 +111,7 @@ export class Rounds {
   }
 
   async #runCalls(
-    offers: readonly Offer[],
+    offers: readonly QueuedOffer[],
     { epoch, first: timestamp }: Timestamps,
     limit: TimeLimit,
     propose: Propose | undefined,
@@ -134,9 +134,10 @@ export class Rounds {
         quota: memory.createQuota(),
         nowMs: Math.floor(clock()),
       });
-      const finished: Offer[] = [];
+      const finished: QueuedOffer[] = [];
       for (const offer of offers) {
-        if (!fork.run(offer.batch)) break;
+        // A migration, a hold or another machine's round may have delayed this round.
+        if (!hasExpired(offer, began) && !fork.run(offer.batch)) break;
         finished.push(offer);
       }
       return { round: fork.finish(), base: state.revision, finished };

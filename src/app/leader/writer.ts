@@ -1,12 +1,12 @@
 /** What the leader's queue needs to write to the log of one machine, and the possible results. */
 import type { Epoch } from "../../base/epoch.ts";
 import type { Capabilities } from "../../machine/entries.ts";
-import type { Offer } from "../messages.ts";
+import type { QueuedOffer } from "./offer-queue.ts";
 
 /** Its caller awaits each method before it calls the next one. */
 export interface Writer {
-  /** Runs the new calls of `offers` in order, and appends their effects. */
-  runCalls(offers: readonly Offer[], timestamps: Timestamps): Promise<CallsResult>;
+  /** Runs the new calls of the unexpired offers in order, and appends their effects. */
+  runCalls(offers: readonly QueuedOffer[], timestamps: Timestamps): Promise<CallsResult>;
   /** Resolves once the machine's state includes every entry that this writer has appended. */
   drain(): Promise<unknown>;
   /** Returns the next version or commands that all members have. Call `drain` first. */
@@ -42,8 +42,8 @@ export type AppendResult =
 export type CallsResult =
   | AppendResult
   /** The round was applied, but ended early. Only the offers in `finished` have no calls left. */
-  | { readonly status: "partial"; readonly finished: readonly Offer[] }
-  /** No call could run: each was a duplicate, or must wait for an earlier call or an index. */
+  | { readonly status: "partial"; readonly finished: readonly QueuedOffer[] }
+  /** No call could run: each had expired, was a duplicate, or must wait for an earlier call or an index. */
   | { readonly status: "unchanged" };
 
 export type ActivationResult =

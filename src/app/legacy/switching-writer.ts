@@ -2,8 +2,10 @@
 import type { Epoch } from "../../base/epoch.ts";
 import type { Logger } from "../../base/logger.ts";
 import { EMPTY_ROUND } from "../../machine/round.ts";
+import type { PeerTimers } from "../../timers.ts";
 import { listVersions, planActivation } from "../activation.ts";
 import type { Appender } from "../leader/appender.ts";
+import { hasExpired, type QueuedOffer } from "../leader/offer-queue.ts";
 import type { Rounds } from "../leader/rounds.ts";
 import type {
   ActivationResult,
@@ -15,7 +17,6 @@ import type {
 } from "../leader/writer.ts";
 import type { DefinedMachine } from "../machine.ts";
 import type { Members } from "../members.ts";
-import type { Offer } from "../messages.ts";
 import { InputWriter } from "./input-writer.ts";
 import type { Switchover } from "./switchover.ts";
 
@@ -24,6 +25,7 @@ export interface SwitchingWriterParts {
   readonly appender: Appender;
   readonly switchover: Switchover;
   readonly members: Members;
+  readonly timers: PeerTimers;
   readonly logger: Logger;
   readonly onFault: (error: unknown) => void;
 }
@@ -39,9 +41,12 @@ export class SwitchingWriter implements Writer {
     this.#inputs = new InputWriter(machine, parts.members.log, parts.onFault);
   }
 
-  async runCalls(offers: readonly Offer[], timestamps: Timestamps): Promise<CallsResult> {
-    const { rounds, switchover } = this.#parts;
-    if (!switchover.usesEffects) return this.#inputs.runCalls(offers, timestamps);
+  async runCalls(offers: readonly QueuedOffer[], timestamps: Timestamps): Promise<CallsResult> {
+    const { rounds, switchover, timers } = this.#parts;
+    if (!switchover.usesEffects) {
+      const current = offers.filter((offer) => !hasExpired(offer, timers.now()));
+      return this.#inputs.runCalls(current, timestamps);
+    }
     await this.drain();
     return rounds.runCalls(offers, timestamps);
   }

@@ -8,6 +8,7 @@ import { Status } from "../../grpc/core/status.ts";
 import type { ConsensusDriver, Submitted } from "../../oracle/driver.ts";
 import type { Deployment } from "../../oracle/limit-options.ts";
 import type { OracleCommand, OracleOutcome } from "../../oracle/rules/command.ts";
+import type { ServerTimers } from "../../timers.ts";
 import type { ActiveLeadership, Gate } from "../leader/gate.ts";
 import {
   type Answer,
@@ -18,13 +19,14 @@ import {
   type Refused,
   refusedBy,
 } from "../shared/answer.ts";
-import type { PendingRequests } from "./pending-requests.ts";
+import { type PendingRequests, QUEUED_MS_MAX } from "./pending-requests.ts";
 
 export interface CommandsParts {
   readonly gate: Gate;
   readonly driver: ConsensusDriver;
   readonly pending: PendingRequests;
   readonly deployment: Deployment;
+  readonly timers: ServerTimers;
 }
 
 export class Commands {
@@ -38,18 +40,26 @@ export class Commands {
     this.#parts = parts;
   }
 
-  /** Runs `work` after all earlier work on `subject` has finished, if this node leads by then. */
+  /**
+   * Runs `work` after all earlier work on `subject` has finished, if this node leads by then and the
+   * wait was shorter than `QUEUED_MS_MAX`.
+   */
   inTurn<T>(
     subject: string,
     work: (leadership: ActiveLeadership) => Promise<Answer<T>>,
     prefix = "",
   ): Promise<Answer<T>> {
-    const { gate, pending } = this.#parts;
+    const { gate, pending, timers } = this.#parts;
     const before = this.#queues.get(subject);
     const overload = before && pending.overload();
     if (overload !== undefined) return Promise.resolve(this.notApplied(overload, prefix));
-    const run = async (): Promise<Answer<T>> =>
-      gate.leadership === undefined ? gate.refuse() : work(gate.leadership);
+    const expiresAt = timers.now() + QUEUED_MS_MAX;
+    const run = async (): Promise<Answer<T>> => {
+      if (gate.leadership === undefined) return gate.refuse();
+      if (timers.now() < expiresAt) return work(gate.leadership);
+      const detail = `the request waited behind others for more than ${QUEUED_MS_MAX} ms`;
+      return this.notApplied({ type: "not-applied", reason: "overloaded", detail }, prefix);
+    };
     const answer = before === undefined ? run() : pending.run(() => before).then(run);
     const leave = (): void => {
       if (this.#queues.get(subject) === end) this.#queues.delete(subject);

@@ -8,7 +8,6 @@ import type { OracleCommand } from "../../oracle/rules/command.ts";
 import { isExpired } from "../../oracle/rules/lease.ts";
 import type { Lease } from "../../oracle/rules/state.ts";
 import { PHYSICAL_MS_MAX } from "../../oracle/rules/timestamp.ts";
-import type { ServerTimers } from "../../timers.ts";
 import type { ActiveLeadership } from "../leader/gate.ts";
 import { type Answer, failed, isNotLeader, ok, type Refused, refusedBy } from "../shared/answer.ts";
 import type { ServingOptions } from "../shared/options.ts";
@@ -46,7 +45,6 @@ export interface ExclusiveLease extends GrantedLease {
 
 interface LeasesParts extends CommandsParts {
   readonly commands: Commands;
-  readonly timers: ServerTimers;
   readonly options: ServingOptions;
 }
 

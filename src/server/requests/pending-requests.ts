@@ -2,6 +2,9 @@ import type { Submitted } from "../../oracle/driver.ts";
 
 export type NotApplied = Extract<Submitted, { type: "not-applied" }>;
 
+/** Work that has waited in a leader's queue for this long never starts, in ms. */
+export const QUEUED_MS_MAX = 30_000;
+
 /** Limits the number of requests waiting for the driver. Beyond `max`, requests are refused. */
 export class PendingRequests {
   readonly #max: number;

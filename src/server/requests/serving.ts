@@ -124,6 +124,7 @@ export class Serving {
       logger: options.logger,
     });
     this.#commands = new Commands({
+      timers,
       deployment: options.deployment,
       gate: this.#gate,
       driver,

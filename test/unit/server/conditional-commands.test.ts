@@ -71,6 +71,19 @@ describe("an exclusive lease", () => {
     expect(value(await other).granted).toBe(false);
   });
 
+  test("is not granted to a request that has waited behind others for 30 seconds", async () => {
+    const world = await startServing();
+    const slow = deferred<"committed">();
+    world.driver.script(slow.promise);
+    const first = ask(world, 1n);
+    const expired = ask(world, 2n);
+    await world.elapse(30_000);
+    slow.resolve("committed");
+    await first;
+    expect(await expired).toMatchObject({ failure: { code: Status.RESOURCE_EXHAUSTED } });
+    expect(value(await ask(world, 3n)).granted).toBe(true);
+  });
+
   test("is refused if an acquisition with an unknown outcome is applied late", async () => {
     const world = await startServing();
     applyLate(world, "lease-acquire");

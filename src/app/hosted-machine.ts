@@ -55,7 +55,7 @@ export interface MachineStatus {
   readonly building: readonly string[];
   /** The estimated memory of each table with its indexes, and of the feed as `#changes`, in bytes. */
   readonly bytes: Readonly<Record<string, number>>;
-  /** The members whose replica differs from this node's. */
+  /** The members that have applied other effects than this node. Rows are not compared. */
   readonly differsFrom: readonly number[];
   /** Messages about an index, the feed, a failed migration, a differing replay or a differing replica. */
   readonly problems: readonly string[];
@@ -249,7 +249,7 @@ export class HostedMachine {
     const cause =
       revision === 0 || afterSlot < switchedAt
         ? "A command is not deterministic, or was changed without a new version"
-        : "The cause is damaged memory or a bug in tsoracle";
+        : "They have applied different effects from the same log, which is a bug in tsoracle";
     return `machine ${this.machine.name} on node ${this.#parts.members.log.node} differs from node ${members.join(", ")}, since an entry in slots ${afterSlot + 1} to ${throughSlot}. ${cause}`;
   }
 }

@@ -34,7 +34,7 @@ export const MACHINE_SERIES: readonly Series[] = [
   ),
   gauge(
     "tsoracle_machine_differing_replicas",
-    "Number of members whose replica of the machine differs from this node's.",
+    "Number of members that have applied other effects to the machine than this node.",
     ({ differsFrom }) => differsFrom.length,
   ),
   tableGauge("tsoracle_machine_rows", "Number of rows in a table of the machine.", "rows"),

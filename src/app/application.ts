@@ -231,6 +231,7 @@ export class Application {
   }
 
   #runUpkeep(): void {
+    this.#members.onUpkeep();
     this.#sendProfile();
     this.memory.runUpkeep();
     const hosted = [...this.machines.values()];

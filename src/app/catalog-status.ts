@@ -1,26 +1,27 @@
 /** Describes the indexes and the memory of a machine, for its status. */
 
+import { findProblem, listSpecs } from "../machine/catalog.ts";
 import type { Quota } from "../machine/quota.ts";
 import { NEEDS_EFFECTS } from "../machine/scope.ts";
 import type { DefinedMachine } from "./machine.ts";
 
-/** An index whose build cannot continue is in `problems`, and not in `building`. */
+/** A failed index is in `problems`, whichever member declares it, and not in `building`. */
 export function describeCatalog(
   machine: DefinedMachine,
 ): Record<"building" | "problems", string[]> {
   const { indexes, feed } = machine.activeDefinition;
   if (machine.hasInputs && (indexes.length > 0 || feed !== undefined))
     return { building: [], problems: [`machine ${machine.name}: ${NEEDS_EFFECTS}`] };
-  const [building, problems]: [string[], string[]] = [[], []];
-  for (const { id, table, name } of indexes) {
-    const stored = machine.state.catalog.indexes.find((each) => each.id === id);
-    const problem = stored?.build?.problem;
-    if (problem !== undefined)
-      problems.push(
-        `index ${table}.${name} of machine ${machine.name} cannot be built: ${problem}`,
-      );
-    else if (stored === undefined || stored.build !== undefined) building.push(`${table}.${name}`);
-  }
+  const stored = machine.state.catalog.indexes;
+  const problems = listSpecs(stored).flatMap(({ id, table, name }) => {
+    const problem = findProblem(stored, id);
+    if (problem === undefined) return [];
+    return `index ${table}.${name} of machine ${machine.name} cannot be built: ${problem}`;
+  });
+  const building = indexes
+    .filter(({ id }) => !stored.some((each) => each.id === id && each.build === undefined))
+    .filter(({ id }) => findProblem(stored, id) === undefined)
+    .map(({ table, name }) => `${table}.${name}`);
   return { building, problems };
 }
 

@@ -15,6 +15,12 @@ import {
   releaseCodec,
 } from "./messages.ts";
 
+/**
+ * A member is absent after this many upkeeps without its profile, which take ten minutes. A clock
+ * would also count the time for which this node was itself blocked or suspended.
+ */
+const ABSENT_UPKEEPS = 600;
+
 export class Members {
   readonly log: PaxosNode;
   readonly #deliver: (from: NodeId, message: AppMessage) => void;
@@ -23,6 +29,10 @@ export class Members {
   /** The peers that have sent a profile since the last leader change. */
   readonly #confirmed = new Set<NodeId>();
   readonly #releases = new WeakMap<Uint8Array, Release>();
+  /** The value of `#upkeeps` at each member's last profile. */
+  readonly #heardAt = new Map<NodeId, number>();
+  #upkeeps = 0;
+  #leaderChangedAt = 0;
   #leader: NodeId | undefined;
 
   /** @param deliver receives the messages that this node sends to itself */
@@ -33,6 +43,7 @@ export class Members {
 
   onLeadership(leadership: Leadership): void {
     this.#confirmed.clear();
+    this.#leaderChangedAt = this.#upkeeps;
     if (leadership.role === "leader") this.#leader = this.log.node;
     else this.#leader = leadership.role === "follower" ? leadership.leader?.node : undefined;
   }
@@ -44,11 +55,16 @@ export class Members {
   onProfile(from: NodeId, profile: Profile): void {
     this.#profiles.set(from, profile);
     this.#confirmed.add(from);
+    this.#heardAt.set(from, this.#upkeeps);
   }
 
-  /** The last profile of each member that has sent one, even if it is down now. */
+  onUpkeep(): void {
+    this.#upkeeps += 1;
+  }
+
+  /** The last profile of each member that has sent one, and is not absent. */
   get profiles(): readonly Profile[] {
-    return [...this.#profiles.values()];
+    return [...this.#profiles].filter(([id]) => !this.#isAbsent(id)).map(([, profile]) => profile);
   }
 
   /** Sends a message that may be lost. */
@@ -66,7 +82,7 @@ export class Members {
   /** Sends a report to every member, and forgets the reports of former members. */
   broadcast(report: Report | Profile): void {
     const ids = this.log.hosts().map(({ id }) => id);
-    for (const known of [this.#reports, this.#profiles])
+    for (const known of [this.#reports, this.#profiles, this.#heardAt])
       for (const id of known.keys()) if (!ids.includes(id)) known.delete(id);
     for (const id of ids) this.send(id, report);
   }
@@ -84,13 +100,15 @@ export class Members {
   }
 
   /** Returns what each member declares in one version of a machine, as far as it is known. */
-  declaredIn(machine: string, version: number): readonly (Declared | undefined)[] {
+  declaredIn(machine: string, version: number): readonly Partial<Declared>[] {
     return this.log.hosts().map(({ id }) => {
       // The previous leader may have acted on a newer profile, which this node has missed.
-      if (id !== this.log.node && !this.#confirmed.has(id)) return undefined;
-      const declared = this.#profiles.get(id)?.declared;
+      const isKnown = id === this.log.node || this.#confirmed.has(id);
+      const declared = isKnown ? this.#profiles.get(id)?.declared : undefined;
       const found = declared?.find((each) => each.machine === machine && each.version === version);
-      return declared && (found ?? { indexes: [], retentionBytes: 0 });
+      const known = declared && (found ?? { indexes: [], retentionBytes: 0 });
+      // An absent member keeps its feed, because cursors cannot be rebuilt as an index can.
+      return this.#isAbsent(id, this.#leaderChangedAt) ? { ...known, indexes: [] } : { ...known };
     });
   }
 
@@ -107,6 +125,11 @@ export class Members {
     const reportOf = (id: NodeId) =>
       id === this.log.node ? this.log.status() : this.#reports.get(id);
     return this.log.hosts().every(({ id }) => (reportOf(id)?.compactedThrough ?? -1) >= slot);
+  }
+
+  /** @param since the upkeep before which a silence does not count */
+  #isAbsent(id: NodeId, since = 0): boolean {
+    return this.#upkeeps - Math.max(this.#heardAt.get(id) ?? 0, since) >= ABSENT_UPKEEPS;
   }
 
   /** A release that cannot be decoded counts as one without machines. */

@@ -14,7 +14,10 @@ export interface MemoryStatus {
   readonly stateBytes: number;
   /** The size from which the nodes warn, normally because a second copy would not fit. */
   readonly warningBytes: number;
-  /** The size above which commands cannot grow the state. It is the lowest of all members. */
+  /**
+   * The size above which commands cannot grow the state. It is the lowest of the members that have
+   * reported in the last ten minutes.
+   */
   readonly maxStateBytes: number;
 }
 

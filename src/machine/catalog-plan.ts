@@ -1,13 +1,25 @@
 /** Decides the next change of a catalog: what to add, what to drop, and one step of the builds. */
 import { isDeepStrictEqual } from "node:util";
+import type { Epoch } from "../base/epoch.ts";
 import { OracleError } from "../base/errors.ts";
-import type { Catalog, IndexBuild, IndexSpec, StoredIndex } from "./catalog.ts";
+import {
+  type Catalog,
+  createMarker,
+  findProblem,
+  type IndexBuild,
+  type IndexSpec,
+  isSameConstraint,
+  listSpecs,
+  type StoredIndex,
+} from "./catalog.ts";
 import { addToIndex, checkIndexable, decodeRow, listUnbuilt } from "./indexes.ts";
 import type { Position } from "./keys.ts";
 import type { Quota } from "./quota.ts";
-import { Rows, type RowsByTable } from "./rows.ts";
+import type { Round } from "./round.ts";
+import { Rows } from "./rows.ts";
 import type { MachineState } from "./state.ts";
 import { encodeValue } from "./values.ts";
+import { decodeWrites } from "./writes.ts";
 
 /** The indexes and the feed retention that one member declares. */
 export interface Declared {
@@ -17,58 +29,173 @@ export interface Declared {
 }
 
 export interface CatalogParts {
-  /** One for each member. It is undefined if the member has not reported yet. */
-  readonly members: readonly (Declared | undefined)[];
+  /** One for each member. For a part that it lacks, the member needs what the catalog has. */
+  readonly members: readonly Partial<Declared>[];
   readonly quota: Quota;
   readonly createSeed: () => number;
+  readonly epoch: Epoch;
+  /** A monotonic time. */
+  readonly nowMs: number;
 }
+
+interface Step extends CatalogParts {
+  readonly state: Readonly<MachineState>;
+  /** The work that the builds can still do in this step. */
+  budget: number;
+}
+
+type Attempt =
+  | { readonly status: "running"; readonly sinceMs: number }
+  | { readonly status: "failed"; readonly retryAtMs: number };
+
+type StepResult =
+  /** `build` is undefined after the last row. */
+  | { readonly status: "advanced"; readonly build: IndexBuild | undefined }
+  | { readonly status: "failed"; readonly problem: string };
 
 /** The work of one step, in bytes of rows. Each row counts `ROW_COST` more than its length. */
 const STEP_COST = 256 * 1024;
 const ROW_COST = 512;
+/** A failed build is retried after `factor` times its duration, within these bounds. */
+const RETRY = { factor: 10, minMs: 5_000, maxMs: 600_000 };
 
-/**
- * Something is added as soon as one member declares it, and dropped once no member does. Returns
- * undefined if nothing changes.
- */
-export function planCatalog(
-  { catalog, tables }: Readonly<MachineState>,
-  { members, quota, createSeed }: CatalogParts,
-): Catalog | undefined {
-  const current = { indexes: catalog.indexes, retentionBytes: catalog.feed?.retentionBytes ?? 0 };
-  const declared = members.map((each) => each ?? current);
-  const wanted = new Map(declared.flatMap(({ indexes }) => indexes.map((each) => [each.id, each])));
-  const kept = catalog.indexes.filter(({ id }) => wanted.delete(id));
-  const added = [...wanted.values()].map((each) => ({ ...each, build: {} }));
-  const step = { tables, quota, cost: 0 };
-  const indexes = [...kept, ...added].map((index) => {
-    const build = index.build && step.cost < STEP_COST ? advanceBuild(index, step) : index.build;
-    return isDeepStrictEqual(build, index.build) ? index : { ...index, build };
-  });
-  const longest = Math.max(...declared.map((each) => each.retentionBytes));
-  const fits = quota(longest - current.retentionBytes) === undefined;
-  const retentionBytes = fits ? longest : current.retentionBytes;
-  if (isDeepStrictEqual({ indexes, retentionBytes }, current)) return undefined;
-  if (retentionBytes === 0) return { indexes };
-  return { indexes, feed: { seed: catalog.feed?.seed ?? createSeed(), retentionBytes } };
+/** Its memory only paces the builds, so a new leader needs none of it. */
+export class CatalogPlanner {
+  /** By the ID of the index. */
+  readonly #attempts = new Map<string, Attempt>();
+  /** The cost of the rows that the round since the last step has written, by table. */
+  readonly #written = new Map<string, number>();
+  #epoch: Epoch | undefined;
+
+  /** The next step does as much additional work as `round` has added, so writes cannot outrun it. */
+  onRound({ batches }: Round, { indexes }: Catalog): void {
+    this.#written.clear();
+    if (!indexes.some(({ build }) => build !== undefined && build.problem === undefined)) return;
+    for (const { writes } of batches.flatMap(({ calls }) => calls)) {
+      for (const { table, row } of decodeWrites(writes)) {
+        if (row === undefined) continue;
+        this.#written.set(table, (this.#written.get(table) ?? 0) + ROW_COST + row.length);
+      }
+    }
+  }
+
+  /**
+   * Something is added as soon as one member declares it, and dropped once no member does. Returns
+   * undefined if nothing changes.
+   */
+  plan(state: Readonly<MachineState>, parts: CatalogParts): Catalog | undefined {
+    const { members, quota, createSeed, epoch } = parts;
+    const { catalog } = state;
+    if (epoch !== this.#epoch) this.#attempts.clear();
+    this.#epoch = epoch;
+    const indexes = this.#planIndexes({ ...parts, state, budget: STEP_COST });
+    const current = catalog.feed?.retentionBytes ?? 0;
+    const longest = Math.max(...members.map((each) => each.retentionBytes ?? current));
+    const fits = quota(longest - current) === undefined;
+    const retentionBytes = fits ? longest : current;
+    if (retentionBytes === current && isSame(indexes, catalog.indexes)) return undefined;
+    if (retentionBytes === 0) return { indexes };
+    return { indexes, feed: { seed: catalog.feed?.seed ?? createSeed(), retentionBytes } };
+  }
+
+  #planIndexes(step: Step): readonly StoredIndex[] {
+    const stored = step.state.catalog.indexes;
+    const current = listSpecs(stored);
+    const declared = step.members.flatMap(({ indexes }) => indexes ?? current);
+    const wanted = new Set(declared.map(({ id }) => id));
+    for (const id of this.#attempts.keys()) {
+      if (!wanted.has(id)) this.#attempts.delete(id);
+    }
+    const kept = listKept(stored, declared);
+    const all = new Map([...current, ...declared].map((each) => [each.id, each]));
+    const indexes = [...all.values()].flatMap((spec) => {
+      const built = kept.find(({ id }) => id === spec.id);
+      if (built === undefined) return wanted.has(spec.id) ? this.#planBuild(spec, step) : [];
+      this.#attempts.delete(spec.id);
+      return [built];
+    });
+    this.#written.clear();
+    return indexes;
+  }
+
+  /** Returns the index, the marker of its failure, or both while it is being retried. */
+  #planBuild(spec: IndexSpec, step: Step): readonly StoredIndex[] {
+    const { indexes } = step.state.catalog;
+    const { id, table } = spec;
+    const stored = indexes.find((each) => each.id === id);
+    const problem = findProblem(indexes, id);
+    const markers = problem === undefined ? [] : [createMarker(spec, problem)];
+    if (stored === undefined && problem !== undefined && !this.#isDue(id, step.nowMs)) {
+      return markers;
+    }
+    if (this.#attempts.get(id)?.status !== "running") {
+      this.#attempts.set(id, { status: "running", sinceMs: step.nowMs });
+    }
+    const index = stored ?? { ...spec, build: {} };
+    const result = advanceBuild(index, step, this.#written.get(table) ?? 0);
+    if (result.status === "failed") {
+      this.#postpone(id, step.nowMs);
+      return [createMarker(spec, result.problem)];
+    }
+    return [...(result.build === undefined ? [] : markers), { ...index, build: result.build }];
+  }
+
+  #isDue(id: string, nowMs: number): boolean {
+    const attempt = this.#attempts.get(id);
+    if (attempt?.status === "failed") return nowMs >= attempt.retryAtMs;
+    // A write has ended the attempt, or it failed under another leader.
+    this.#postpone(id, nowMs);
+    return false;
+  }
+
+  #postpone(id: string, nowMs: number): void {
+    const attempt = this.#attempts.get(id);
+    const tookMs = attempt?.status === "running" ? nowMs - attempt.sinceMs : 0;
+    const delayMs = Math.min(Math.max(RETRY.factor * tookMs, RETRY.minMs), RETRY.maxMs);
+    this.#attempts.set(id, { status: "failed", retryAtMs: nowMs + delayMs });
+  }
 }
 
-/** Tries a step on a copy. A step that fails uses no budget, so that it blocks no other build. */
-function advanceBuild(
-  index: StoredIndex,
-  step: { readonly tables: RowsByTable; readonly quota: Quota; cost: number },
-): IndexBuild | undefined {
-  const before = step.tables.get(index.id) ?? new Rows();
+/**
+ * Returns the built indexes that `declared` needs. That includes a unique index whose successor,
+ * which has another name or another order of the fields, cannot enforce the constraint yet.
+ */
+export function listKept(
+  stored: readonly StoredIndex[],
+  declared: readonly IndexSpec[],
+): readonly StoredIndex[] {
+  const built = stored.filter(({ build }) => build === undefined);
+  const used = built.filter(({ id }) => declared.some((each) => each.id === id));
+  const pending = declared.filter((spec) => !used.some((each) => isSameConstraint(each, spec)));
+  return built.filter(
+    (index) => used.includes(index) || pending.some((spec) => isSameConstraint(index, spec)),
+  );
+}
+
+/** An ID determines the rest of its index, apart from the build. */
+function isSame(planned: readonly StoredIndex[], stored: readonly StoredIndex[]): boolean {
+  const summarise = ({ id, build }: StoredIndex) => [id, build && [build.through, build.problem]];
+  return isDeepStrictEqual(planned.map(summarise), stored.map(summarise));
+}
+
+/**
+ * Tries a step on a copy. A step that fails uses no budget, so that it blocks no other build.
+ * @param extra the work that this build does in addition to the shared budget
+ */
+function advanceBuild(index: StoredIndex, step: Step, extra: number): StepResult {
+  let budget = step.budget + extra;
+  if (budget === 0) return { status: "advanced", build: index.build };
+  const { tables } = step.state;
+  const before = tables.get(index.id) ?? new Rows();
   const entries = before.clone();
-  let { cost } = step;
   let through: Position | undefined;
   try {
-    for (const [key, stored] of listUnbuilt(index, step.tables.get(index.table) ?? new Rows())) {
+    for (const [key, stored] of listUnbuilt(index, tables.get(index.table) ?? new Rows())) {
       const row = decodeRow(stored);
       checkIndexable(index, entries, key, row);
       addToIndex(index, entries, key, row);
-      cost += ROW_COST + stored.length;
-      if (cost < STEP_COST) continue;
+      budget -= ROW_COST + stored.length;
+      if (budget > 0) continue;
       through = key;
       break;
     }
@@ -79,12 +206,12 @@ function advanceBuild(
       error.refusal === undefined
         ? error.detail
         : `two rows have the same ${index.fields.join(", ")}`;
-    return { ...index.build, problem: `${problem}. Correct the rows with a command` };
+    return { status: "failed", problem: `${problem}. Correct the rows with a command` };
   }
-  if (step.quota(entries.bytes - before.bytes) !== undefined)
-    return { ...index.build, problem: "the state has reached maxStateBytes" };
-  step.cost = cost;
-  return through === undefined
-    ? undefined
-    : { through: new Uint8Array(encodeValue("a key", through)) };
+  if (step.quota(entries.bytes - before.bytes) !== undefined) {
+    return { status: "failed", problem: "it does not fit into maxStateBytes" };
+  }
+  step.budget = Math.max(0, Math.min(step.budget, budget));
+  if (through === undefined) return { status: "advanced", build: undefined };
+  return { status: "advanced", build: { through: new Uint8Array(encodeValue("a key", through)) } };
 }

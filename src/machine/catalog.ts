@@ -5,7 +5,7 @@
 import { boolean, bytes, list, optional, record, text, whole } from "../base/encoding/shape.ts";
 
 export interface IndexSpec {
-  /** The name of the hidden table. It differs if any other field does. */
+  /** The name of the hidden table. It begins with `table#`, and differs if any other field does. */
   readonly id: string;
   readonly table: string;
   readonly name: string;
@@ -21,7 +21,7 @@ export interface StoredIndex extends IndexSpec {
 export interface IndexBuild {
   /** The encoded key of the last row that the build has added, if any. */
   readonly through?: Uint8Array | undefined;
-  /** Why the build cannot continue. */
+  /** Why the build has failed. Only a marker has it, unless the leader runs release 0.2.0. */
   readonly problem?: string | undefined;
 }
 
@@ -41,6 +41,48 @@ export const FEED_TABLE = "#changes";
 
 export function isHidden(table: string): boolean {
   return table.includes("#");
+}
+
+const MARKER_SUFFIX = "#failed";
+
+/**
+ * Returns what the catalog has instead of an index whose build has failed. It is an index of a table
+ * that does not exist, so no release derives rows for it, checks a write against it or queries it.
+ */
+export function createMarker(index: IndexSpec, problem: string): StoredIndex {
+  const id = index.id + MARKER_SUFFIX;
+  return { ...index, id, table: id, build: { problem } };
+}
+
+/** Returns each index of a catalog once, including those that have only a marker. */
+export function listSpecs(indexes: readonly StoredIndex[]): readonly IndexSpec[] {
+  const specs = new Map<string, IndexSpec>();
+  for (const { id: storedId, name, fields, isUnique } of indexes) {
+    const id = storedId.endsWith(MARKER_SUFFIX)
+      ? storedId.slice(0, -MARKER_SUFFIX.length)
+      : storedId;
+    specs.set(id, { id, table: id.slice(0, id.indexOf("#")), name, fields, isUnique });
+  }
+  return [...specs.values()];
+}
+
+/** Returns why the last build of an index has failed, until a retry has finished. */
+export function findProblem(indexes: readonly StoredIndex[], id: string): string | undefined {
+  const stored = indexes.find((each) => each.id === id);
+  if (stored !== undefined && stored.build === undefined) return undefined;
+  const marker = indexes.find((each) => each.id === id + MARKER_SUFFIX);
+  return stored?.build?.problem ?? marker?.build?.problem;
+}
+
+/** Whether both indexes are unique, and refuse the same writes. */
+export function isSameConstraint(a: IndexSpec, b: IndexSpec): boolean {
+  return (
+    a.isUnique &&
+    b.isUnique &&
+    a.table === b.table &&
+    a.fields.every((field) => b.fields.includes(field)) &&
+    b.fields.every((field) => a.fields.includes(field))
+  );
 }
 
 const spec = { id: text, table: text, name: text, fields: list(text), isUnique: boolean };

@@ -46,6 +46,8 @@ export class Fork {
   readonly #sessions: Map<string, Session>;
   readonly #oracle: OracleDraft;
   readonly #keys = new Set<string>();
+  /** See `Scope.violated`. */
+  readonly #violated = new Set<string>();
   readonly #batches: BatchEffects[] = [];
   #calls = 0;
   #bytes = 0;
@@ -89,7 +91,11 @@ export class Fork {
       before: this.#parts.oracle.sequence(key),
       after: this.#oracle.sequence(key),
     }));
-    return { sequences, batches: this.#batches };
+    const round = { sequences, batches: this.#batches };
+    if (this.#violated.size === 0) return round;
+    const { catalog } = this.#parts.state;
+    const indexes = catalog.indexes.filter(({ id }) => !this.#violated.has(id));
+    return { ...round, catalog: { ...catalog, indexes } };
   }
 
   /** Returns undefined if the call must wait for an index. */
@@ -120,7 +126,8 @@ export class Fork {
       nowMs,
       indexes: state.catalog.indexes,
     };
-    const { result, isRepeatable, isEarly, numbers, sequences } = runCommand(context, call, stamp);
+    const execution = runCommand(context, call, stamp);
+    const { result, isRepeatable, isEarly, numbers, sequences } = execution;
     if (result.type === "failed" && !recorder.isEmpty) this.#rollBack();
     if (isEarly) return undefined;
     for (const { key } of sequences) this.#keys.add(key);
@@ -135,6 +142,7 @@ export class Fork {
       }
       writes = recorder.encode();
       this.#written.push(writes);
+      for (const id of execution.violated) this.#violated.add(id);
       for (const change of sequences) this.#oracle.change(change);
     }
     this.#bytes += writes.length + sizeOfResult(result);

@@ -1,6 +1,6 @@
 /** The tables that one callback receives, for as long as it runs. */
 import { OracleError } from "../base/errors.ts";
-import type { IndexSpec, StoredIndex } from "./catalog.ts";
+import { findProblem, type IndexSpec, type StoredIndex } from "./catalog.ts";
 import { checkIndexable, decodeRow, NotReady, writeIndexed } from "./indexes.ts";
 import type { Key } from "./keys.ts";
 import { Rows, type RowsByTable } from "./rows.ts";
@@ -24,6 +24,8 @@ const NO_ROWS = new Rows();
 export class Scope {
   /** The clones of the tables that were written. */
   readonly changed: Map<string, Rows>;
+  /** The IDs of the indexes whose retry cannot succeed after these writes, and must be dropped. */
+  readonly violated: string[] = [];
   readonly #base: RowsByTable;
   readonly #recorder: Recorder | undefined;
   readonly #indexes: readonly StoredIndex[] | undefined;
@@ -75,7 +77,7 @@ export class Scope {
   readIndex({ id, table, name }: IndexSpec): Rows {
     const stored = this.#indexes?.find((each) => each.id === id);
     if (stored !== undefined && stored.build === undefined) return this.read(id);
-    const problem = this.#indexes === undefined ? NEEDS_EFFECTS : stored?.build?.problem;
+    const problem = this.#indexes === undefined ? NEEDS_EFFECTS : findProblem(this.#indexes, id);
     if (problem !== undefined)
       throw new OracleError(
         "TSO_NOT_ACTIVE",
@@ -99,7 +101,7 @@ export class Scope {
       throw new OracleError("TSO_INVALID_ARGUMENT", `table ${table} is read-only here`);
     const indexes = this.#indexes?.filter((index) => index.table === table) ?? [];
     const decoded = indexes.length > 0 ? decodeRow(row) : undefined;
-    for (const index of indexes) checkIndexable(index, this.read(index.id), key, decoded);
+    for (const index of indexes) this.#check(index, key, decoded);
     const open = (name: string): Rows => {
       const rows = this.changed.get(name) ?? this.read(name).clone();
       this.changed.set(name, rows);
@@ -123,5 +125,18 @@ export class Scope {
 
   close(): void {
     this.#isOpen = false;
+  }
+
+  /** An index whose build has failed refuses no write, even while it is being retried. */
+  #check(index: IndexSpec, key: Key, row: unknown): void {
+    if (this.violated.includes(index.id)) return;
+    const entries = this.read(index.id);
+    try {
+      checkIndexable(index, entries, key, row);
+    } catch (error) {
+      const hasFailed = findProblem(this.#indexes ?? [], index.id) !== undefined;
+      if (!hasFailed || !(error instanceof OracleError)) throw error;
+      this.violated.push(index.id);
+    }
   }
 }

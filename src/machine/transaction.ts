@@ -6,6 +6,7 @@ import { invariant } from "../base/invariant.ts";
 import type { OracleState } from "../oracle/rules/state.ts";
 import { physicalMsOf, type Timestamp } from "../oracle/rules/timestamp.ts";
 import type { StoredIndex } from "./catalog.ts";
+import { listKept } from "./catalog-plan.ts";
 import type { Definition, Tables, Transaction } from "./definition.ts";
 import type { Call } from "./entries.ts";
 import { commandOf } from "./features.ts";
@@ -34,6 +35,8 @@ export interface Execution {
   readonly isRepeatable: boolean;
   /** Whether the command needs an index that is still being built. */
   readonly isEarly: boolean;
+  /** See `Scope.violated`. */
+  readonly violated: readonly string[];
   readonly numbers: readonly Allocated[];
   readonly sequences: readonly SequenceChange[];
   /** The tables that the command changed. */
@@ -82,6 +85,7 @@ export function runCommand(
     result,
     isRepeatable: result.type === "failed" && !scope.isDamaged,
     isEarly: scope.isEarly,
+    violated: scope.violated,
     numbers: numbers.allocated,
     sequences: numbers.changes,
     tables: scope.changed,
@@ -100,7 +104,7 @@ export function runMigration(
 ): RowsByTable {
   const [before, after] = [
     new Scope(tables, undefined, indexes),
-    new Scope(tables, recorder, indexes && keepDeclared(indexes, next)),
+    new Scope(tables, recorder, indexes && listKept(indexes, next.indexes)),
   ];
   try {
     const returned = next.migrate?.(openTables(next, after), openTables(current, before));
@@ -118,14 +122,6 @@ export function runMigration(
     before.close();
     after.close();
   }
-}
-
-/** Returns the indexes that survive the migration to `next`. */
-export function keepDeclared(
-  indexes: readonly StoredIndex[],
-  next: Definition,
-): readonly StoredIndex[] {
-  return indexes.filter(({ id }) => next.indexes.some((each) => each.id === id));
 }
 
 function refuse(message: string, options?: OracleError["refusal"]): never {

@@ -12,6 +12,7 @@ const FAILURES = ["test/unit/app/failures.test.ts"] as const;
 const SWITCHOVER = ["test/unit/app/switchover.test.ts"] as const;
 const DATA = ["test/sim/app/data.property.test.ts"] as const;
 const INDEXES = ["test/unit/app/indexes.test.ts"] as const;
+const BUILDS = ["test/unit/app/index-builds.test.ts"] as const;
 const MEMORY = ["test/unit/app/memory.test.ts"] as const;
 const RELEASES = ["test/unit/app/releases.test.ts"] as const;
 
@@ -330,6 +331,34 @@ export const APP_MUTANTS: readonly Mutant[] = [
     "machine/state.ts",
     "indexes: chunk.indexes",
     "indexes: []",
+  ),
+  mutant(
+    "indexes: a renamed unique index is dropped before its successor is built",
+    DATA,
+    "machine/catalog-plan.ts",
+    " || pending.some((spec) => isSameConstraint(index, spec))",
+    "",
+  ),
+  mutant(
+    "indexes: a retry continues after a write has violated it",
+    BUILDS,
+    "machine/fork.ts",
+    "this.#violated.add(id);",
+    ";",
+  ),
+  mutant(
+    "indexes: writes outrun a build",
+    BUILDS,
+    "machine/catalog-plan.ts",
+    "step.budget + extra",
+    "step.budget",
+  ),
+  mutant(
+    "indexes: a new leader counts an absence from before its election",
+    BUILDS,
+    "app/members.ts",
+    "this.#isAbsent(id, this.#leaderChangedAt)",
+    "this.#isAbsent(id)",
   ),
   mutant(
     "indexes: a node is ready before its build",

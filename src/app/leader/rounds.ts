@@ -3,13 +3,13 @@ import type { Epoch } from "../../base/epoch.ts";
 import type { Logger } from "../../base/logger.ts";
 import { HOUR_MS } from "../../format.ts";
 import { FEED_TABLE } from "../../machine/catalog.ts";
-import { planCatalog } from "../../machine/catalog-plan.ts";
+import { CatalogPlanner, listKept } from "../../machine/catalog-plan.ts";
 import { commandOf } from "../../machine/features.ts";
 import { Fork } from "../../machine/fork.ts";
 import { measureGrowth } from "../../machine/quota.ts";
 import { EMPTY_ROUND, type Migration, type Round } from "../../machine/round.ts";
 import { findConflict } from "../../machine/stored-machine.ts";
-import { describeThrown, keepDeclared, runMigration } from "../../machine/transaction.ts";
+import { describeThrown, runMigration } from "../../machine/transaction.ts";
 import { WriteSet } from "../../machine/writes.ts";
 import type { PeerTimers } from "../../timers.ts";
 import type { Failures } from "../failures.ts";
@@ -59,6 +59,7 @@ const HOLD_MS = 1_000;
 export class Rounds {
   readonly #machine: DefinedMachine;
   readonly #parts: RoundsParts;
+  readonly #planner = new CatalogPlanner();
   readonly #slowCommands = new Set<string>();
   #holdUntil: number | undefined;
 
@@ -86,7 +87,7 @@ export class Rounds {
     const { revision: base, catalog: before } = this.#machine.state;
     if (!isMigration)
       return appender.append({ ...EMPTY_ROUND, activation: { to } }, { base, epoch });
-    const indexes = keepDeclared(before.indexes, this.#machine.findVersion(to.version));
+    const indexes = listKept(before.indexes, this.#machine.findVersion(to.version).indexes);
     return pauses.run(epoch, pauses.limitMs, async () => {
       const result = await this.#migrate(to.version);
       if (result.status === "failed") return result;
@@ -97,14 +98,16 @@ export class Rounds {
   }
 
   async updateCatalog(epoch: Epoch): Promise<CatalogResult> {
-    const { members, appender, memory, random } = this.#parts;
+    const { members, appender, memory, random, timers } = this.#parts;
     const { name, state } = this.#machine;
     // A machine has no catalog before its first round.
     if (state.revision === 0) return { status: "unchanged" };
-    const catalog = planCatalog(state, {
+    const catalog = this.#planner.plan(state, {
       members: members.declaredIn(name, state.active.version),
       quota: memory.createQuota(),
       createSeed: () => Math.floor(random() * 2 ** 32),
+      epoch,
+      nowMs: timers.now(),
     });
     if (catalog === undefined) return { status: "unchanged" };
     return appender.append({ ...EMPTY_ROUND, catalog }, { base: state.revision, epoch });
@@ -146,6 +149,7 @@ export class Rounds {
     this.#noteDuration(round, timers.now() - began);
     if (round.batches.length === 0) return { status: "unchanged" };
     const result = await appender.append(round, { base, epoch, propose });
+    if (result.status === "applied") this.#planner.onRound(round, this.#machine.state.catalog);
     if (result.status === "void") this.#onConflict(round);
     const isPartial = result.status === "applied" && finished.length < offers.length;
     return isPartial ? { status: "partial", finished } : result;
@@ -181,7 +185,8 @@ export class Rounds {
     const { indexes } = state.catalog;
     const changed = runMigration(state.tables, [activeDefinition, next], writes, indexes);
     let growth = measureGrowth(state.tables, changed);
-    const kept = [FEED_TABLE, ...Object.keys(next.state), ...next.indexes.map(({ id }) => id)];
+    const keptIndexes = listKept(indexes, next.indexes).map(({ id }) => id);
+    const kept = [FEED_TABLE, ...Object.keys(next.state), ...keptIndexes];
     for (const [name, rows] of state.tables) {
       if (!kept.includes(name)) growth -= rows.bytes;
     }

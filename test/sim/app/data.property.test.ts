@@ -13,6 +13,7 @@ import {
   table,
 } from "../../../src/app/index.ts";
 import { createPrng } from "../../../src/base/prng.ts";
+import { findProblem, listSpecs } from "../../../src/machine/catalog.ts";
 import { TestCluster } from "../../../src/testing/index.ts";
 import { Builds, kind, node, Run, step } from "../../support/app-run.ts";
 import { property } from "../../support/property.ts";
@@ -29,6 +30,12 @@ const INDEXES: readonly [Indexes, ...Indexes[]] = [
   { a: { fields: ["group", "code"] }, b: { fields: ["code"] } },
   { a: { fields: ["group"] }, b: { fields: ["code"], unique: true } },
   { b: { fields: ["code", "group"], unique: true } },
+];
+/** Each of these declares the codes unique, under another name. */
+const RENAMED: readonly [Indexes, ...Indexes[]] = [
+  { b: { fields: ["code"], unique: true } },
+  { c: { fields: ["code"], unique: true } },
+  { a: { fields: ["group"] }, d: { fields: ["code"], unique: true } },
 ];
 /** The rows that no step writes are so large that each build stops in the middle of the table. */
 const FIRST_ROWS = [0, 1, 2.5, 3, 4.5, 5.5, 7, 9, 11].map(
@@ -77,9 +84,11 @@ class StockBuilds extends Builds {
   readonly violations: unknown[] = [];
   readonly #prng;
   readonly #retentions: readonly [number, ...number[]];
+  readonly #keepsUnique: boolean;
 
-  constructor(seed: number, retentions: readonly [number, ...number[]]) {
+  constructor(seed: number, retentions: readonly [number, ...number[]], keepsUnique: boolean) {
     super(true);
+    this.#keepsUnique = keepsUnique;
     this.#prng = createPrng(seed);
     this.#retentions = retentions;
   }
@@ -117,8 +126,30 @@ class StockBuilds extends Builds {
     }
   }
 
+  /** Checks the rules that also concern the indexes that the node's release does not declare. */
+  auditCatalog(node: Pick<AppNode, "parts" | "status">): void {
+    const { catalog, tables } = findMachine(node).state;
+    const { indexes } = catalog;
+    try {
+      for (const { id, name } of listSpecs(indexes)) {
+        if (findProblem(indexes, id) === undefined) continue;
+        expect(node.status().problems.join(), "every node reports a failure").toContain(
+          `items.${name} of machine stock cannot be built`,
+        );
+        if (indexes.some((each) => each.id === id && each.build?.problem === undefined)) continue;
+        expect(tables.get(id)?.size ?? 0, "a failed build holds no rows").toBe(0);
+      }
+      if (!this.#keepsUnique) return;
+      const isEnforced = indexes.some(({ isUnique, build }) => isUnique && build === undefined);
+      expect(isEnforced, "uniqueness does not lapse").toBe(true);
+    } catch (error) {
+      this.tolerate(error);
+    }
+  }
+
   #pickOptions() {
-    const [indexes, retentionBytes] = [this.#prng.pick(INDEXES), this.#prng.pick(this.#retentions)];
+    const indexes = this.#prng.pick(this.#keepsUnique ? RENAMED : INDEXES);
+    const retentionBytes = this.#prng.pick(this.#retentions);
     const write = (
       tables: Tables,
       input: { writes: readonly Write[]; ending?: "audit" | "refuse" | "return" },
@@ -144,7 +175,7 @@ class StockBuilds extends Builds {
 
 type Node = AppNode<ReturnType<ReturnType<StockBuilds["of"]>>>;
 
-function findMachine(node: Node) {
+function findMachine(node: Pick<AppNode, "parts">) {
   return node.parts.application.machines.get("stock")?.machine ?? expect.unreachable();
 }
 
@@ -219,11 +250,16 @@ property(
           seed: fc.nat(999),
           steps: fc.array(stockStep, { minLength: 40, maxLength: 60 }),
           keepsFeed: fc.boolean(),
+          keepsUnique: fc.constantFrom(false, false, true),
         }),
       ),
     ),
-    async ({ seed, steps, keepsFeed }) => {
-      const builds = new StockBuilds(seed, keepsFeed ? [60_000, 80_000] : [0, 0, 1_024, 2_000]);
+    async ({ seed, steps, keepsFeed, keepsUnique }) => {
+      const builds = new StockBuilds(
+        seed,
+        keepsFeed ? [60_000, 80_000] : [0, 0, 1_024, 2_000],
+        keepsUnique,
+      );
       await using cluster = await TestCluster.start({
         machines: builds.of(0),
         seed,
@@ -240,6 +276,9 @@ property(
       const watchIndexes = () => {
         for (const node of listRunning().filter((each) => !watched.has(each))) {
           watched.add(node);
+          node
+            .waitFor(() => builds.auditCatalog(node), { deadlineMs: 1_000_000 })
+            .catch((error) => builds.tolerate(error, "TSO_CLOSED"));
           for (const index of listIndexes(node))
             node
               .waitFor(({ stock }) => builds.audit(stock, index), { deadlineMs: 1_000_000 })
@@ -303,6 +342,9 @@ property(
         (_, key): Write => [key, { group: 0, code: 200 + key }],
       );
       await cluster.node(1).machines.stock.write({ writes }, { deadlineMs: 100_000 });
+      await cluster.until("every build has ended", () =>
+        findMachine(cluster.node(1)).state.catalog.indexes.every(({ build }) => !build),
+      );
       await cluster.pass(2_500);
       expect([...builds.violations, ...cluster.faults]).toEqual([]);
       expect(new Set(await cluster.states()).size, "all replicas are equal").toBe(1);
@@ -311,10 +353,6 @@ property(
       const declared = listRunning().map((each) => findMachine(each).activeDefinition);
       const ids = new Set(declared.flatMap(({ indexes }) => indexes.map(({ id }) => id)));
       const retention = Math.max(...declared.map(({ feed }) => feed?.retentionBytes ?? 0));
-      expect(
-        catalog.indexes.filter(({ build }) => build),
-        "every build ends",
-      ).toEqual([]);
       expect(new Set(tables.keys()), "exactly what the members declare is stored").toEqual(
         new Set([...Object.keys(state), ...ids, ...(retention > 0 ? ["#changes"] : [])]),
       );

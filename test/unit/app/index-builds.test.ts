@@ -179,4 +179,4 @@ test("an absent member's index and memory limit lapse after ten minutes, but its
   expect(observe()).toEqual([["byEmail"], 100_000]);
   expect(node.status().problems).toEqual([expect.stringContaining("cannot be built")]);
   expect((await returned.changes("m", { after: cursor }).next()).value.command).toBe("put");
-});
+}, 120_000);

@@ -79,6 +79,18 @@ export interface StateMachine {
    * absent, the state machine has no channels.
    */
   readonly channels?: readonly string[] | undefined;
+  /** Lets snapshots follow the work of a replay. It is called in every turn. @internal */
+  estimateWork?(): WorkEstimate;
+}
+
+/** The unit is the work of storing one row. It is counted, so that simulations repeat. @internal */
+export interface WorkEstimate {
+  /** The work of applying again what was applied since the last capture or restore. */
+  readonly replay: number;
+  /** The work of writing or restoring a snapshot of the current state. */
+  readonly snapshot: number;
+  /** Whether a replay may have to correct this state, so that no snapshot is taken to save time. */
+  readonly isProvisional: boolean;
 }
 
 /**

@@ -94,6 +94,11 @@ export class DefinedMachine extends StoredMachine {
     );
   }
 
+  /** Until a snapshot has the rows of an edited command, restoring the code repairs them. */
+  protected override get isProvisional(): boolean {
+    return this.hasInputs || this.replay.differsAt !== undefined;
+  }
+
   protected applyInput(state: MachineState, entry: InputEntry, at: AppliedAt): void {
     this.replay.apply(state, entry, at.slot);
   }

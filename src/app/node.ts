@@ -80,6 +80,8 @@ type Phase =
 const CLOSING_MS = 5_000;
 /** The wait for reads is shorter, because new ones can keep arriving. */
 const CLOSING_READS_MS = 1_000;
+/** Counted from the call of `close()`. The later waits add up to 11 s, so it takes 25 s at most. */
+const CLOSING_SNAPSHOT_UNTIL_MS = 14_000;
 const FEED_WAIT_MS = 5_000;
 const POLL_MS = 10;
 
@@ -303,8 +305,9 @@ export class AppNode<M extends Machines = Machines> implements AsyncDisposable {
 
   /**
    * Rejects new calls, signals the holders of leases, waits briefly for the work in flight, and hands
-   * the leadership over. Until then, `read` and `readStale` keep working. It then closes the ports
-   * and the storage. It is safe to call this method more than once.
+   * the leadership over. It takes a snapshot if that shortens the next start. Until then, `read` and
+   * `readStale` keep working. It then closes the ports and the storage. The waits add up to 25
+   * seconds at most. It is safe to call this method more than once.
    */
   close(): Promise<void> {
     if (this.#phase.status === "running") {
@@ -455,6 +458,7 @@ export class AppNode<M extends Machines = Machines> implements AsyncDisposable {
 
   async #finishWork(): Promise<void> {
     const { timers } = this.#world;
+    const snapshotUntil = timers.now() + CLOSING_SNAPSHOT_UNTIL_MS;
     const finished = new AbortController();
     const wait = (ms: number): Promise<void> => timers.wait(ms, finished.signal);
     const poll = async (isDone: () => boolean, ms: number): Promise<void> => {
@@ -469,9 +473,24 @@ export class AppNode<M extends Machines = Machines> implements AsyncDisposable {
     ]);
     this.#stopArchivers.abort();
     await poll(() => this.#archivers.size === 0, CLOSING_MS);
-    await Promise.race([handOver(this.log, this.#options.logger), wait(CLOSING_MS)]);
+    const resign = () => Promise.race([handOver(this.log, this.#options.logger), wait(CLOSING_MS)]);
+    await resign();
+    const deadlineMs = Math.floor(snapshotUntil - timers.now());
+    if (deadlineMs > 0 && this.#isSnapshotUseful()) {
+      await this.log.snapshot({ deadlineMs }).catch((error: unknown) => {
+        const fields = { event: "close-snapshot-failed", error: messageOf(error) };
+        this.#options.logger.info(fields, "the next start replays the log instead of a snapshot");
+      });
+      await resign(); // This node may have been elected in the meantime.
+    }
     await poll(() => this.#readsInFlight === 0, CLOSING_READS_MS);
     finished.abort();
+  }
+
+  /** A snapshot of a replica that has failed or differs would preserve what a replay may repair. */
+  #isSnapshotUseful(): boolean {
+    if (this.#phase.status !== "draining" || !this.log.isSnapshotWorthTaking) return false;
+    return this.status().machines.every(({ differsFrom }) => differsFrom.length === 0);
   }
 
   async #closeParts(): Promise<void> {

@@ -9,7 +9,14 @@ import { messageOf, OracleError, WrongRelease } from "../base/errors.ts";
 import type { Slot } from "../base/ids.ts";
 import { InvariantViolation } from "../base/invariant.ts";
 import { requireMethods } from "../base/options.ts";
-import type { AppliedAt, Draft, RestoreSink, SnapshotView, StateMachine } from "../log.ts";
+import type {
+  AppliedAt,
+  Draft,
+  RestoreSink,
+  SnapshotView,
+  StateMachine,
+  WorkEstimate,
+} from "../log.ts";
 import {
   checkChannelName,
   type EntryOutcome,
@@ -111,6 +118,18 @@ class Envelope implements StateMachine {
       `this log is shared by several machines (${this.channels.join(", ")}): ` +
       `propose on a channel of it, such as channel(log, "${this.channels[0]}")`
     );
+  }
+
+  estimateWork(): WorkEstimate {
+    const total = { replay: 0, snapshot: 0, isProvisional: false };
+    for (const machine of this.#machines.values()) {
+      const work = machine.estimateWork?.();
+      if (work === undefined) continue;
+      total.replay += work.replay;
+      total.snapshot += work.snapshot;
+      total.isProvisional ||= work.isProvisional;
+    }
+    return total;
   }
 
   capture(): SnapshotView {

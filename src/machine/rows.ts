@@ -32,6 +32,7 @@ export class Rows {
   readonly #tree: Tree;
   #bytes = 0;
   #rowBytes = 0;
+  #writes = 0;
 
   constructor(tree: Tree = new BTree<Position, string>(undefined, compareKeys)) {
     this.#tree = tree;
@@ -57,6 +58,7 @@ export class Rows {
 
   /** Stores a row, or deletes it if `row` is undefined. Returns the row that it replaces. */
   set(key: Position, row: string | undefined): string | undefined {
+    this.#writes += 1;
     const before = this.#tree.get(key);
     if (before !== undefined) {
       // The stored key can have another size, because 1 and 1n are equal.
@@ -69,6 +71,13 @@ export class Rows {
       this.#tree.set(key, row);
     } else if (before !== undefined) this.#tree.delete(key);
     return before;
+  }
+
+  /** Returns the number of rows that were stored or deleted in this copy since the last call. */
+  takeWriteCount(): number {
+    const writes = this.#writes;
+    this.#writes = 0;
+    return writes;
   }
 
   entries(from?: Position): Iterable<Pair> {

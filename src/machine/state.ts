@@ -79,6 +79,20 @@ export function sizeOfState({ tables, catalog }: Readonly<MachineState>): number
   return size;
 }
 
+/** Includes the entries of indexes and the items of the feed. */
+export function countRows({ tables }: Readonly<MachineState>): number {
+  let count = 0;
+  for (const rows of tables.values()) count += rows.size;
+  return count;
+}
+
+/** Returns the number of writes to tables, indexes and the feed since the last call. */
+export function takeWriteCount({ tables }: MachineState): number {
+  let count = 0;
+  for (const rows of tables.values()) count += rows.takeWriteCount();
+  return count;
+}
+
 /** Returns an independent copy. The tables are copied on write, so their size does not matter. */
 export function cloneState(state: MachineState): MachineState {
   return {

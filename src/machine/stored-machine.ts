@@ -2,7 +2,7 @@
 import { crc32 } from "node:zlib";
 import { joined } from "../base/encoding/pieces.ts";
 import { OracleError } from "../base/errors.ts";
-import type { AppliedAt, RestoreSink, SnapshotView, StateMachine } from "../log.ts";
+import type { AppliedAt, RestoreSink, SnapshotView, StateMachine, WorkEstimate } from "../log.ts";
 import type { OracleMachine } from "../oracle/rules/machine.ts";
 import type { OracleState } from "../oracle/rules/state.ts";
 import { applyCatalog, applyCommand, applyMigration } from "./apply.ts";
@@ -17,7 +17,14 @@ import {
   roundCodec,
 } from "./round.ts";
 import { admitCall, dropResults, openSession } from "./sessions.ts";
-import { createState, type MachineState, restoreChunk, sizeOfState } from "./state.ts";
+import {
+  countRows,
+  createState,
+  type MachineState,
+  restoreChunk,
+  sizeOfState,
+  takeWriteCount,
+} from "./state.ts";
 
 /** Protects the heap of the process. Sizes are in bytes. */
 export interface MemoryGuard {
@@ -32,6 +39,8 @@ export interface MemoryGuard {
 type FailureListener = (session: SessionId, call: CallEffects) => void;
 
 const CHECKS_KEPT = 16;
+/** The work of decoding a call and storing its result. See `WorkEstimate`. */
+const WORK_PER_CALL = 2;
 const NO_RESULT = new Uint8Array();
 
 /** Results are kept in the sessions, because the calling node need not be the leader. */
@@ -40,6 +49,7 @@ export abstract class StoredMachine implements StateMachine {
   readonly oracle: OracleMachine;
   #state = createState();
   #captured: CapturedState | undefined;
+  #replayWork = 0;
   #guard: MemoryGuard | undefined;
   #onChange: (() => void) | undefined;
   #onFailure: FailureListener | undefined;
@@ -74,6 +84,7 @@ export abstract class StoredMachine implements StateMachine {
     state.staged = [];
     if (entry.type === "effects") this.#applyPart(entry, staged, at);
     else if (state.revision === 0) this.applyInput(state, entry, at);
+    this.#replayWork += takeWriteCount(state);
     state.isChecked = entry.type === "check";
     if (state.isChecked)
       state.checks = [...state.checks, { slot: at.slot, hash: state.hash }].slice(-CHECKS_KEPT);
@@ -81,7 +92,14 @@ export abstract class StoredMachine implements StateMachine {
     return NO_RESULT;
   }
 
+  /** @internal */
+  estimateWork(): WorkEstimate {
+    const { isProvisional } = this;
+    return { replay: this.#replayWork, snapshot: countRows(this.#state), isProvisional };
+  }
+
   capture(): SnapshotView {
+    this.#replayWork = 0;
     const captured = new CapturedState(this.#state);
     this.#captured = captured;
     const release = (): void => {
@@ -95,6 +113,8 @@ export abstract class StoredMachine implements StateMachine {
     const discard = (): void => undefined;
     const install = (): void => {
       this.#state = state;
+      takeWriteCount(state);
+      this.#replayWork = 0;
       this.#onChange?.();
     };
     // Rows that do not fit are only counted, so that the error can name the memory that they need.
@@ -113,6 +133,11 @@ export abstract class StoredMachine implements StateMachine {
       },
       discard,
     };
+  }
+
+  /** See `WorkEstimate`. */
+  protected get isProvisional(): boolean {
+    return false;
   }
 
   /** Applies an entry from before the switch to effects. */
@@ -165,6 +190,7 @@ export abstract class StoredMachine implements StateMachine {
   #applyBatch({ session: id, waitingFrom, calls }: BatchEffects): void {
     const session = openSession(this.#state.sessions, id);
     if (session !== undefined) dropResults(session, waitingFrom);
+    this.#replayWork += WORK_PER_CALL * calls.length;
     for (const call of calls) {
       if (session === undefined || !admitCall(session, call.serial))
         throw new OracleError("TSO_WRONG_FORMAT", `a round has call ${call.serial} out of order`);

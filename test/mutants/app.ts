@@ -14,6 +14,7 @@ const DATA = ["test/sim/app/data.property.test.ts"] as const;
 const INDEXES = ["test/unit/app/indexes.test.ts"] as const;
 const BUILDS = ["test/unit/app/index-builds.test.ts"] as const;
 const MEMORY = ["test/unit/app/memory.test.ts"] as const;
+const RESTART = ["test/unit/app/restart.test.ts"] as const;
 const RELEASES = ["test/unit/app/releases.test.ts"] as const;
 
 function mutant(
@@ -33,6 +34,20 @@ export const APP_MUTANTS: readonly Mutant[] = [
     "machine/stored-machine.ts",
     "applyMigration(state, migration,",
     "applyMigration(state, { ...migration, tables: Object.keys(Object(this).definition.state) },",
+  ),
+  mutant(
+    "restart: a snapshot makes a differing replay permanent",
+    RESTART,
+    "app/machine.ts",
+    "this.hasInputs || this.replay.differsAt !== undefined",
+    "false",
+  ),
+  mutant(
+    "restart: a node closes before its snapshot can be used",
+    RESTART,
+    "paxos/node/fresh-snapshot.ts",
+    "turn.replica.state.snapshots.newest",
+    "storage.snapshots().at(-1)",
   ),
   mutant(
     "the quota forgets the earlier calls of a round",

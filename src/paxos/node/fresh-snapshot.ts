@@ -44,7 +44,8 @@ export async function takeSnapshot(
   for (;;) {
     signal?.throwIfAborted();
     if (isStopping()) throw new OracleError("TSO_CLOSED", "the node has stopped");
-    const meta = storage.snapshots().at(-1);
+    // A start ignores a snapshot until the disk also records that its slot is decided.
+    const meta = turn.replica.state.snapshots.newest;
     if (meta !== undefined && meta.slot >= through)
       return { slot: meta.slot, chunks: readChunks(storage, meta) };
     if (store.counts.failed > failed)

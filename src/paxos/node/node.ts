@@ -393,6 +393,11 @@ export class PaxosNode implements ReplicatedLog {
     return takeSnapshot({ ...this.#options, turn: runtime.turn, store, isStopping }, limits);
   }
 
+  /** Whether a snapshot before a stop would shorten the next start. @internal */
+  get isSnapshotWorthTaking(): boolean {
+    return !this.#isStopping && this.#runtime?.turn.isSnapshotWorthTaking === true;
+  }
+
   /** Returns the members, with the releases that they have reported so far. @internal */
   hosts(): readonly {
     id: NodeId;

@@ -18,9 +18,10 @@ import type {
 import type { CoreOptions } from "../core/model/options.ts";
 import type { SnapshotMeta } from "../core/model/snapshot.ts";
 import type { PaxosReplica } from "../core/replica.ts";
-import { SNAPSHOT_BYTES_PER_LOG_BYTE } from "../core/snapshots.ts";
+import { needsSnapshot } from "../core/snapshots.ts";
 import type { Capture, SnapshotInput } from "./actions.ts";
 import type { AppliedPoint } from "./applier.ts";
+import { SnapshotSchedule } from "./snapshot-schedule.ts";
 import { SnapshotServer } from "./snapshot-server.ts";
 import { type SnapshotProgress, SnapshotReceiver, type SnapshotWork } from "./snapshot-transfer.ts";
 
@@ -43,6 +44,7 @@ export class TurnSnapshots {
   readonly #context: TurnSnapshotsContext;
   readonly #receiver: SnapshotReceiver;
   readonly #server: SnapshotServer;
+  readonly #schedule: SnapshotSchedule;
   #work: SnapshotWork[] = [];
   #tick = 0;
   /** The newest snapshot, and the tick, as of the last `#expire`. */
@@ -50,11 +52,6 @@ export class TurnSnapshots {
   #expiredAt = 0;
   /** A received snapshot whose state is built. It is installed once the log begins after it. */
   #staged: { readonly meta: SnapshotMeta; readonly prepared: Prepared } | undefined;
-  /**
-   * The number of entries applied since the last capture; `#bytes` is the size of their records.
-   */
-  #entries = 0;
-  #bytes = 0;
   #isCapturing = false;
   /**
    * Whether to capture as soon as possible, regardless of the thresholds, as when a peer needs one.
@@ -79,6 +76,7 @@ export class TurnSnapshots {
     this.#context = context;
     this.#receiver = new SnapshotReceiver(context.options);
     this.#server = new SnapshotServer(context.options, [context.older, context.newest]);
+    this.#schedule = new SnapshotSchedule(context.options, context.machine);
     this.#newest = context.newest;
   }
 
@@ -91,6 +89,12 @@ export class TurnSnapshots {
 
   get hasWork(): boolean {
     return this.#work.length > 0;
+  }
+
+  /** Whether a snapshot can be taken now, and would shorten the next start enough to be worth it. */
+  get isWorthTaking(): boolean {
+    const { state } = this.#context.replica;
+    return !needsSnapshot(state) && this.#schedule.isDueAtStop(state.snapshots.newest?.bytes ?? 0);
   }
 
   takeWork(): readonly SnapshotWork[] {
@@ -129,6 +133,7 @@ export class TurnSnapshots {
       case "snapshot-made":
         this.#isCapturing = false;
         this.#isTight = input.isTight === true;
+        this.#schedule.onStored();
         return put({ type: "snapshot-made", meta: input.meta });
       case "snapshot-skipped":
         this.#isCapturing = false;
@@ -176,8 +181,7 @@ export class TurnSnapshots {
   }
 
   onApplied(bytes: number): void {
-    this.#entries += 1;
-    this.#bytes += bytes;
+    this.#schedule.onApplied(bytes);
   }
 
   /** S3. Switches the state machine to this snapshot, once the log durably begins after it. */
@@ -191,28 +195,20 @@ export class TurnSnapshots {
     staged.prepared.install();
     this.#staged = undefined;
     this.#receiver.forget();
-    this.#entries = 0;
-    this.#bytes = 0;
+    this.#schedule.onInstalled();
   }
 
   captureIfDue({ slot, origin, chain, configuration }: AppliedPoint): Capture | undefined {
-    const { options, replica, machine } = this.#context;
+    const { replica, machine } = this.#context;
     const { newest, made, installing, missing } = replica.state.snapshots;
     if (this.#isCapturing || this.#tick < this.#captureFrom) return undefined;
     if (configuration === undefined || slot <= (newest?.slot ?? 0)) return undefined;
     if (installing !== undefined || missing) return undefined;
     if (this.#wantedThrough > ((made ?? newest)?.slot ?? 0)) this.#isCaptureWanted = true;
-    const isOverThreshold =
-      this.#entries >= options.snapshotEntries || this.#bytes >= options.snapshotBytes;
-    if (
-      !this.#isCaptureWanted &&
-      !(isOverThreshold && this.#bytes * SNAPSHOT_BYTES_PER_LOG_BYTE >= (newest?.bytes ?? 0))
-    )
-      return undefined;
+    if (!this.#isCaptureWanted && !this.#schedule.isDue(newest?.bytes ?? 0)) return undefined;
     this.#isCaptureWanted = false;
     this.#isCapturing = true;
-    this.#entries = 0;
-    this.#bytes = 0;
+    this.#schedule.beforeCapture();
     return { slot, origin, chain, configuration, view: machine.capture() };
   }
 

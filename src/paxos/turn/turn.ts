@@ -119,6 +119,10 @@ export class Turn {
     );
   }
 
+  get isSnapshotWorthTaking(): boolean {
+    return this.#snapshots.isWorthTaking;
+  }
+
   /** Makes a later turn capture the state, unless a snapshot includes everything applied so far. */
   wantSnapshot(): void {
     this.#snapshots.want(this.appliedThrough);

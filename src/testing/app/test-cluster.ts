@@ -21,7 +21,7 @@ export interface TestClusterOptions<M extends Machines>
   extends SimulatedOptions,
     Pick<NodeOptions, "deadlineMs" | "logger" | "maxStateBytes" | "replication"> {
   readonly machines: TestRelease<M>;
-  /** @defaultValue an election timeout of one second, and a snapshot every 200 entries */
+  /** @defaultValue an election timeout of one second, and `snapshotEntries: 200` */
   readonly core?: NodeOptions["core"];
   /** The size at which a round is cut into parts. @internal */
   readonly partBytes?: number | undefined;

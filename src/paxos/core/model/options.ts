@@ -112,7 +112,7 @@ const DEFAULTS = {
   maxWaitingReads: 65_536,
   /**
    * A snapshot is taken once this many entries, or `snapshotBytes`, have been applied since the
-   * last one.
+   * last one. For a defined machine, this also scales the limit on the work of a replay.
    */
   snapshotEntries: 100_000,
   /**

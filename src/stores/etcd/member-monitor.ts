@@ -18,6 +18,8 @@ import { collectWarnings, type Findings, type KeptHistory } from "./warnings.ts"
 import { METHODS } from "./wire.ts";
 
 const EVERY_MS = 60_000;
+/** The interval while a member is unreachable, so that the warning ends soon after its cause. */
+const UNREACHABLE_EVERY_MS = 5_000;
 /** A member that takes longer than this to respond is considered unreachable, in ms. */
 const REQUEST_TIMEOUT_MS = 2_000;
 /** etcd's default quota. Releases before 3.6 do not report their quota. */
@@ -100,10 +102,15 @@ export class MemberMonitor {
     return this.#status;
   }
 
-  /** Checks immediately and then every minute. The timer does not keep the process alive. */
+  /** Checks immediately and then periodically. The timer does not keep the process alive. */
   start(): void {
     if (this.#timer !== undefined) return;
-    this.#timer = setInterval(() => void this.poll(), EVERY_MS).unref();
+    let sinceMs = 0;
+    this.#timer = setInterval(() => {
+      sinceMs = (sinceMs + UNREACHABLE_EVERY_MS) % EVERY_MS;
+      const isMissing = this.#status?.members.some(({ problem }) => problem !== undefined);
+      if (sinceMs === 0 || isMissing) void this.poll();
+    }, UNREACHABLE_EVERY_MS).unref();
     void this.poll();
   }
 

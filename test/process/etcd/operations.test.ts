@@ -17,6 +17,17 @@ import { until } from "../../support/until.ts";
 
 const processes = new Processes();
 
+interface ReportedNode {
+  readonly serving?: boolean;
+  readonly leaderEndpoint?: string;
+  readonly store?: { readonly members: readonly { readonly problem?: string }[] };
+}
+
+function isInformed({ serving, leaderEndpoint, store }: ReportedNode): boolean {
+  const knowsLeader = serving === true || leaderEndpoint !== undefined;
+  return knowsLeader && store?.members.every(({ problem }) => problem === undefined) === true;
+}
+
 test.skipIf(isMissing("etcd"))(
   "an etcd whose database is full is named, with the commands that help",
   async () => {
@@ -93,12 +104,15 @@ describe.skipIf(isMissing("etcd"))("the commands for servers on etcd", () => {
 
   test("status shows who serves, who waits, and the members of etcd", async () => {
     const args = ["status", "--endpoints", oracles.endpoints.join(",")];
-    const asked = await until("both servers have asked etcd", async () => {
-      const { stdout } = await processes.run([...args, "--json"]);
-      const report = JSON.parse(stdout);
-      const all = report.nodes.every((node: { store?: object }) => node.store !== undefined);
-      return all ? report : undefined;
-    });
+    // A server's first check can precede the start of a member, or its own view of the leader.
+    const asked = await until(
+      "both servers know the leader and have reached all members",
+      async () => {
+        const { stdout } = await processes.run([...args, "--json"]);
+        const report = JSON.parse(stdout);
+        return report.nodes.every(isInformed) ? report : undefined;
+      },
+    );
     expect(asked.summary).toMatch(/^\w+: 127\.0\.0\.1:\d+ serves, 1 waits$/);
     const { code, stdout } = await processes.run(args);
     expect(code).toBe(0);
@@ -123,9 +137,10 @@ describe.skipIf(isMissing("etcd"))("the commands for servers on etcd", () => {
     const at = `http://${line["address"]}`;
     await until("it is ready", async () => (await fetch(`${at}/readyz`)).ok || undefined);
     expect((await fetch(`${at}/readyz?leader`)).status).toBe(503);
-    const metrics = await until("it has asked etcd", async () => {
+    const metrics = await until("it has reached all members", async () => {
       const text = await (await fetch(`${at}/metrics`)).text();
-      return text.includes("tsoracle_store_member_up{") ? text : undefined;
+      const lacksMember = /^tsoracle_store_member_up\{.*\} 0$/m.test(text);
+      return text.includes("tsoracle_store_member_up{") && !lacksMember ? text : undefined;
     });
     expect(metrics.match(/^tsoracle_store_member_up\{member="[\d.:]+"\} 1$/gm)).toHaveLength(3);
     expect(metrics).not.toMatch(/^tsoracle_flush_duration_seconds_/m);

@@ -170,6 +170,15 @@ test("alarms, members that are away, and one without rights", async () => {
   expect(await warnings()).toHaveProperty(["urgent members"]);
 });
 
+test("a member that was unreachable is checked again within seconds, and then every minute", async () => {
+  etcd.answers[1] = failure(status.DEADLINE_EXCEEDED, "Deadline exceeded");
+  expect(await warnings()).toHaveProperty(["warning members"]);
+  etcd.answers[1] = {};
+  expect(await warnings(5_000)).toEqual({});
+  const { askedAtMs } = await pass(0);
+  expect(await pass(50_000)).toMatchObject({ askedAtMs });
+});
+
 test.each([
   ["3.4.23", "warning release", "can serve stale reads and can revoke the active server's lease"],
   ["3.5.20", "warning release", "etcd 3.5.20 can serve stale reads: e0:1"],

@@ -57,6 +57,9 @@ export interface DialOwner {
 /** The time that a stream has to send its last frames before it is destroyed, in milliseconds. */
 export const LINGER_MS = 500;
 
+/** Every release that reads this format acknowledges all lanes. */
+const ACKNOWLEDGING_FORMAT = 7;
+
 const ignore = (): void => undefined;
 
 export class DialledStream implements StreamHandler, FrameCounts {
@@ -202,8 +205,8 @@ export class DialledStream implements StreamHandler, FrameCounts {
     if (refusal !== undefined) return this.giveUp(refusal.fault, refusal.detail);
     this.#cancelTimer();
     this.#cancelTimer = ignore;
-    // Every application acknowledges all lanes, and a partition can swallow its announcement.
-    if (frame.claim.release !== undefined) this.#sizes ??= [];
+    // A partition can swallow the announcement, which would leave this lane unwatched.
+    if (isKnownToAcknowledge(frame.claim)) this.#sizes ??= [];
     this.#claim = frame.claim;
     this.#owner.onOpen(this, frame.claim);
   }
@@ -272,4 +275,9 @@ export class DialledStream implements StreamHandler, FrameCounts {
     this.#owner.onClosing(this, { ...why, claim: this.#claim, refused, isSilent: this.#isSilent });
     return true;
   }
+}
+
+/** Applications acknowledged all lanes before they could read `ACKNOWLEDGING_FORMAT`. */
+function isKnownToAcknowledge({ formats, release }: PeerIdentity): boolean {
+  return release !== undefined || formats?.includes(ACKNOWLEDGING_FORMAT) === true;
 }

@@ -2,6 +2,7 @@
 import { afterEach, describe, expect, test } from "vitest";
 import { decodeResponse } from "../../../src/paxos/transport/frames.ts";
 import { StallDetector } from "../../../src/paxos/transport/stall-detector.ts";
+import { FORMATS, type OpenTransport } from "../../../src/paxos/transport/transport.ts";
 import { FaultyDisk } from "../../../src/testing/faulty-disk.ts";
 import { type Fate, type LaneFrame, LaneNetwork } from "../../support/paxos/lane-network.ts";
 import { NodeWorld } from "../../support/paxos/node-world.ts";
@@ -16,7 +17,10 @@ describe("a cluster", () => {
   let flushMs: number;
   afterEach(() => world.end());
 
-  async function start(fate: (frame: LaneFrame) => Fate = () => 0): Promise<void> {
+  async function start(
+    fate: (frame: LaneFrame) => Fate = () => 0,
+    formats = FORMATS,
+  ): Promise<void> {
     world = new NodeWorld();
     network = new LaneNetwork(world.timers);
     network.fate = fate;
@@ -27,7 +31,9 @@ describe("a cluster", () => {
           ? new Promise((resolve) => void world.timers.after(flushMs, resolve))
           : undefined;
       world.setDisk(id, new FaultyDisk({ before }));
-      await world.start(id, { transport: network.transport(id) });
+      const transport: OpenTransport = (claim, ...rest) =>
+        network.transport(id)({ ...claim, formats }, ...rest);
+      await world.start(id, { transport });
     }
     await world.apply("before");
     await world.pass(1_000);
@@ -148,10 +154,31 @@ describe("a cluster", () => {
     expect(logged("role-changed")).toEqual([]);
   });
 
+  const isAcknowledgement = ({ lane, isResponse, bytes }: LaneFrame): boolean =>
+    lane !== "control" && isResponse && decodeResponse(bytes)?.type === "heard";
+
+  test("redials a connection that stalls between the welcome and the first acknowledgement", async () => {
+    await start();
+    const [peer = 0] = followers;
+    await world.running(peer).node.close();
+    world.forget(peer);
+    let stalledAt: number | undefined;
+    network.fate = (frame) => {
+      if (!isBulkOfLeader(frame) || frame.to !== peer) return 0;
+      if (isAcknowledgement(frame)) stalledAt ??= frame.dialledAt;
+      return frame.dialledAt === stalledAt ? "stalls" : 0;
+    };
+    await world.start(peer, { transport: network.transport(peer) });
+    await world.until("the new connection has stalled", () => stalledAt !== undefined);
+    await timeProposal();
+    await world.pass(3_000);
+    expect(logged("lane-stalled")).toMatchObject([{ node: leader, peer, lane: "bulk" }]);
+    const { appliedThrough } = world.running(leader).node.status();
+    expect(world.running(peer).node.status()).toMatchObject({ appliedThrough });
+  });
+
   test("redials nothing if its nodes acknowledge only the control lane, as older releases do", async () => {
-    await start(({ lane, isResponse, bytes }) =>
-      lane !== "control" && isResponse && decodeResponse(bytes)?.type === "heard" ? "unsent" : 0,
-    );
+    await start((frame) => (isAcknowledgement(frame) ? "unsent" : 0), [1, 2, 3, 4, 5, 6]);
     await timeProposal();
     await world.pass(5_000);
     expect(redials()).toEqual([]);

@@ -59,9 +59,9 @@ export class Failures {
 
   /** The error has no `cause` if the exception cannot be reproduced. */
   toError(call: Call, failure: Failure): OracleError {
-    const found = causes.has(failure) ? failure : this.#repeat(call, failure);
-    const isSame = found?.type === "failed" && found.detail === failure.detail;
-    const options = isSame ? { cause: causes.get(found) } : {};
+    const options = causes.has(failure)
+      ? { cause: causes.get(failure) }
+      : this.#repeat(call, failure);
     const { code, detail } = failure;
     if (code !== "TSO_COMMAND_REFUSED") return new OracleError(code, detail, options);
     // A log of inputs does not store the options of a refusal, but every node has its exception.
@@ -88,16 +88,19 @@ export class Failures {
     }
   }
 
-  #repeat(call: Call, failure: Failure): CallResult | undefined {
+  #repeat(call: Call, failure: Failure): ErrorOptions {
     const seen = this.#circumstances.get(failure);
     this.#circumstances.delete(failure);
-    if (seen === undefined || !(commandOf(call.command) in seen.definition.commands))
-      return undefined;
+    if (seen === undefined || !(commandOf(call.command) in seen.definition.commands)) return {};
     const oracle = new OracleDraft(this.#machine.oracle.state);
     for (const { key, start } of seen.numbers)
       oracle.change({ type: "sequence", key, first: start, next: start });
     const context = { ...seen, oracle, recorder: new WriteSet(findWriteLimit) };
     const run = () => runCommand(context, call, timestamp(seen.timestamp));
-    return this.#parts.supervisor.attempt(run)?.result;
+    const outcome = this.#parts.supervisor.repeat({ command: commandOf(call.command) }, run);
+    if (outcome.status !== "finished") return {};
+    const { result } = outcome.value;
+    const isSame = result.type === "failed" && result.detail === failure.detail;
+    return isSame ? { cause: causes.get(result) } : {};
   }
 }

@@ -57,7 +57,7 @@ export interface MachineStatus {
   readonly bytes: Readonly<Record<string, number>>;
   /** The members that have applied other effects than this node. Rows are not compared. */
   readonly differsFrom: readonly number[];
-  /** Messages about an index, the feed, a failed migration, a differing replay or a differing replica. */
+  /** Messages about an index, the feed, a failed migration, stopped code, or a differing replay or replica. */
   readonly problems: readonly string[];
 }
 
@@ -83,6 +83,7 @@ export class HostedMachine {
   readonly proposer: Proposer;
   readonly switchover: Switchover;
   readonly #parts: HostParts;
+  readonly #supervisor: Supervisor;
   #divergence: Divergence | undefined;
 
   constructor(machine: DefinedMachine, parts: HostParts) {
@@ -94,6 +95,7 @@ export class HostedMachine {
       (command) => new CommandMeter(name, command),
     );
     const supervisor = new Supervisor(name, parts);
+    this.#supervisor = supervisor;
     const failures = new Failures(machine, { ...parts, supervisor });
     this.switchover = new Switchover(machine, {
       ...parts,
@@ -206,6 +208,7 @@ export class HostedMachine {
       describeRetention(this.machine, this.#parts.memory.createQuota()),
       this.proposer.problem,
       this.switchover.problem,
+      this.#supervisor.problem,
       this.#divergence && this.#describeDivergence(this.#divergence),
     ];
     return {

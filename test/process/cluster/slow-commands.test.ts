@@ -69,10 +69,18 @@ test("writes that would exhaust the heap fail their call", async () => {
   await expectAllServeWithoutRows();
 });
 
-test("an endless command fails its own call, and is named in the log", async () => {
-  const { outcomes } = await call(await findNode("follower"), "spin");
-  // The command may run until the call's deadline, so the caller can give up first.
-  expect(outcomes[0]).toMatch(/^TSO_(COMMAND_FAILED|OUTCOME_UNKNOWN)/);
-  await expect.poll(() => findLogged("command-stopped")[0]).toMatchObject({ command: "spin" });
-  await expectAllServeWithoutRows();
-});
+test.each(["spin", "promises"])(
+  "the endless command %s fails its own call, and is named in the log and in problems",
+  async (command) => {
+    const { outcomes } = await call(await findNode("follower"), command);
+    // The command may run until the call's deadline, so the caller can give up first.
+    expect(outcomes[0]).toMatch(/^TSO_(COMMAND_FAILED|OUTCOME_UNKNOWN)/);
+    await expect
+      .poll(() => findLogged("command-stopped").map((line) => line["command"]))
+      .toContain(command);
+    await expectAllServeWithoutRows();
+    expect((await readStatuses()).flatMap(({ problems }) => problems)).toContainEqual(
+      expect.stringMatching(`${command} was stopped.*restart`),
+    );
+  },
+);

@@ -1,13 +1,17 @@
 /** A bad command fails only its own call. */
 import { expect, test } from "vitest";
 import { defineMachine, type Table, type Transaction, table } from "../../../src/app/index.ts";
+import { HELD_PROMISES_MAX } from "../../../src/app/started-promises.ts";
+import { Supervisor } from "../../../src/app/supervisor.ts";
 import { type LogFields, silentLogger } from "../../../src/base/logger.ts";
 import { withResolvers } from "../../../src/base/resolvers.ts";
 import { runCommand } from "../../../src/machine/transaction.ts";
 import { encodeValue } from "../../../src/machine/values.ts";
 import { OracleTables } from "../../../src/oracle/rules/state.ts";
 import { timestamp } from "../../../src/oracle/rules/timestamp.ts";
+import { hasFailedMigration } from "../../../src/server/rpc/machine-diagnosis.ts";
 import { TestCluster } from "../../../src/testing/index.ts";
+import { realTimers } from "../../../src/timers.ts";
 
 type Act = (rows: Table<bigint, string>, tx: Transaction) => unknown;
 
@@ -44,6 +48,8 @@ async function callBetweenOthers(act: Act, afterwards = (): void => undefined) {
   return { error, events };
 }
 
+const block = (ms: number) => Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, ms);
+
 function raise(value: unknown): never {
   throw value;
 }
@@ -61,6 +67,58 @@ test("a follower's error has no cause if the command fails differently there", a
   let runs = 0;
   const { error } = await callBetweenOthers(() => raise(new Error(`run ${++runs}`)));
   expect([error.detail, error.cause]).toEqual([expect.stringContaining("run 1"), undefined]);
+});
+
+test("a follower stops an endless repetition after many others, and advises a restart", async () => {
+  const runs = new Map<number, number>();
+  const m = defineMachine({
+    state: { rows: table<number, boolean>() },
+    commands: {
+      put: ({ rows }) => rows.set(1, true),
+      check(_, input: number) {
+        runs.set(input, (runs.get(input) ?? 0) + 1);
+        if (input >= 25 && runs.get(input) === 2) block(10_000);
+        throw new RangeError("rejected");
+      },
+    },
+  });
+  await using cluster = await TestCluster.start({ machines: { m }, nodes: 2 });
+  const leader = await cluster.serves();
+  const node = cluster.node(3 - leader);
+  const errors = await Promise.all(
+    Array.from({ length: 28 }, (_, input) => node.machines.m.check(input).catch((error) => error)),
+  );
+  expect(errors.map(({ code, cause }) => [code, cause instanceof RangeError])).toEqual(
+    errors.map((_, input) => ["TSO_COMMAND_FAILED", input < 25]),
+  );
+  expect([runs.get(25), runs.get(26), runs.get(27)]).toEqual([2, 1, 1]);
+  expect(node.status().problems).toEqual([expect.stringMatching(/check was stopped.*restart/)]);
+  expect(node.status().machines.map(hasFailedMigration)).toEqual([false]);
+  expect(cluster.node(leader).status().problems).toEqual([]);
+  await node.machines.m.put();
+});
+
+test("slow repetitions are skipped after a burst, and then take a quarter of the time", () => {
+  let now = 0;
+  const timers = { ...realTimers, now: () => now };
+  const supervisor = new Supervisor("m", { timers, logger: silentLogger });
+  const repeat = () => supervisor.repeat({ command: "slow" }, () => (now += 100)).status;
+  expect(Array.from({ length: 1_000 }, repeat).lastIndexOf("finished")).toBe(13);
+  let finished = 0;
+  for (const end = now + 40_000; now < end; now += 10) finished += Number(repeat() === "finished");
+  expect(finished).toBe(100);
+  expect(supervisor.problem).toBeUndefined();
+});
+
+test("a stopped migration fails, and a restart is advised", async () => {
+  const supervisor = new Supervisor("m", { timers: realTimers, logger: silentLogger });
+  const task = { command: "migrate" };
+  const result = await supervisor.run(
+    { ms: 200, isRequired: true },
+    (enter) => enter(task) ?? block(10_000),
+  );
+  expect(result).toMatchObject({ error: { code: "TSO_DEADLINE" } });
+  expect(supervisor.problem).toMatch(/migrate was stopped.*restart/);
 });
 
 test.each<readonly [string, () => unknown]>([
@@ -156,6 +214,28 @@ test.each<readonly [string, Act]>([
 ])("a rejection that is handled with %s does not fail the call", async (_, act) => {
   expect(await callBetweenOthers(act)).toEqual({ error: undefined, events: [] });
 });
+
+function startManyPromises(): void {
+  for (let count = 0; count < 2 * HELD_PROMISES_MAX; count++) void Promise.resolve(count);
+}
+
+test.each<readonly [string, () => Promise<unknown>]>([
+  ["rejected", () => Promise.reject(new Error("stray"))],
+  ["still pending", () => Promise.resolve().then(() => raise(new Error("stray")))],
+])(
+  "a promise that is %s among thousands fails the call, unless it is handled",
+  async (_, start) => {
+    const startAmongMany = (): Promise<unknown> => {
+      startManyPromises();
+      const promise = start();
+      startManyPromises();
+      return promise;
+    };
+    expect((await callBetweenOthers(startAmongMany)).error.detail).toContain("stray");
+    const handled = await callBetweenOthers(() => startAmongMany().catch(() => undefined));
+    expect(handled).toEqual({ error: undefined, events: [] });
+  },
+);
 
 test("a rejection after the turn is only logged", async () => {
   const { promise, resolve } = withResolvers<void>();

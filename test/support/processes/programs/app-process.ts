@@ -34,6 +34,10 @@ const define = (versions: object) =>
       spin({ rows }) {
         for (rows.set(0, ""); ; ) block(50);
       },
+      promises({ rows }) {
+        const helper = async () => 1;
+        for (rows.set(0, ""); ; ) void helper();
+      },
       flood({ rows }) {
         for (let key = 0; ; key++) rows.set(key, "x".repeat(50_000));
       },
@@ -62,7 +66,7 @@ const server = createServer(async ({ url = "" }, response) => {
   const [, command, count] = url.split("/");
   const call = () => commands.get(command)?.().catch(messageOf);
   const outcomes = await Promise.all(Array.from({ length: Number(count) }, call));
-  const { role, epoch, machines, last, compactedThrough } = node.status();
+  const { role, epoch, machines, last, compactedThrough, problems } = node.status();
   // A blocked process would close an idle connection just as the test uses it again.
   response.setHeader("connection", "close");
   response.end(
@@ -73,6 +77,7 @@ const server = createServer(async ({ url = "" }, response) => {
       version: machines[0]?.version,
       last,
       compactedThrough,
+      problems,
     }),
   );
 });

@@ -1,10 +1,12 @@
 /** Connects the machines and the oracle's client to a running log and server. */
+
 import { messageOf, type OracleError } from "../base/errors.ts";
 import type { NodeId } from "../base/ids.ts";
 import { unreachable } from "../base/invariant.ts";
 import type { Logger } from "../base/logger.ts";
 import { VERSION } from "../base/version.ts";
 import { OracleClient } from "../client/oracle-client.ts";
+import { runDetached } from "../context.ts";
 import type { PaxosNode } from "../paxos/node/node.ts";
 import type { Serving } from "../server/requests/serving.ts";
 import { nodeMethods } from "../server/rpc/node-service.ts";
@@ -80,7 +82,7 @@ export class Application {
         ...nodeMethods(serving, { version: VERSION, startedAtMs: Date.now() }),
       ],
       timers,
-      send: (request) => members.sendToLeader(request),
+      send: (request) => runDetached(() => members.sendToLeader(request)),
     });
     const world = { transport: this.#link, timers, random };
     this.oracle = OracleClient.overLink({ deadlineMs, logger }, world);

@@ -2,10 +2,12 @@
  * The calls of one process to one machine. Each is sent to the leader repeatedly, until this node
  * has applied it. The machine's session makes all copies but one have no effect.
  */
+
 import { Aborts } from "../base/aborts.ts";
 import { OracleError } from "../base/errors.ts";
 import { invariant } from "../base/invariant.ts";
 import type { CallLimits } from "../client/limits.ts";
+import { runDetached } from "../context.ts";
 import { CALLS_IN_FLIGHT_MAX, type Call, type SessionId } from "../machine/entries.ts";
 import type { Failure } from "../machine/sessions.ts";
 import { decodeValue } from "../machine/values.ts";
@@ -167,7 +169,7 @@ export class Calls {
     this.#isScheduled = true;
     process.nextTick(() => {
       this.#isScheduled = false;
-      this.#flush();
+      runDetached(() => this.#flush());
     });
   }
 

@@ -1,4 +1,5 @@
 /** A node of a replicated application. */
+
 import { kindOf } from "../base/encoding/bytes.ts";
 import { messageOf, OracleError } from "../base/errors.ts";
 import { InvariantViolation } from "../base/invariant.ts";
@@ -6,6 +7,7 @@ import { withResolvers } from "../base/resolvers.ts";
 import { type Channel, channel } from "../channels/channel.ts";
 import { CALL_OPTIONS, type CallLimits, type CallOptions, callLimits } from "../client/limits.ts";
 import type { OracleClient } from "../client/oracle-client.ts";
+import { runDetached } from "../context.ts";
 import { nodeDisk } from "../disk/node-disk.ts";
 import type { InputOf, Machine, ReadonlyState } from "../machine/definition.ts";
 import type { Scope } from "../machine/scope.ts";
@@ -153,10 +155,11 @@ export class AppNode<M extends Machines = Machines> implements AsyncDisposable {
   }
 
   /** @internal */
-  static async inWorld<M extends Machines>(
-    given: NodeOptions<M>,
-    world: World,
-  ): Promise<AppNode<M>> {
+  static inWorld<M extends Machines>(given: NodeOptions<M>, world: World): Promise<AppNode<M>> {
+    return runDetached(() => AppNode.#open(given, world));
+  }
+
+  static async #open<M extends Machines>(given: NodeOptions<M>, world: World): Promise<AppNode<M>> {
     const options = resolveOptions(given);
     const failed = withResolvers<unknown>();
     const node = new AppNode<M>(options, world, await openParts(options, world, failed.resolve));
@@ -315,7 +318,7 @@ export class AppNode<M extends Machines = Machines> implements AsyncDisposable {
       this.#phase = { status: "draining", error: new OracleError("TSO_CLOSED", detail) };
       // Draining calls the abort listeners of lease holders, which must not run inside this call.
       Promise.resolve()
-        .then(() => this.#drain())
+        .then(() => runDetached(() => this.#drain()))
         .then(this.#released.resolve, this.#released.reject);
     }
     this.parts.monitoring?.stopping();

@@ -1,8 +1,10 @@
 /** The options of `startNode`, with their defaults and validation. */
+
 import { kindOf } from "../base/encoding/bytes.ts";
 import { invalidOption } from "../base/errors.ts";
 import { type LogFields, type Logger, silentLogger } from "../base/logger.ts";
-import { checkChoice, integerOption } from "../base/options.ts";
+import { checkChoice, integerOption, requireMethods } from "../base/options.ts";
+import { detachLogger } from "../context.ts";
 import { HOUR_MS } from "../format.ts";
 import type { StateMachine } from "../log.ts";
 import type { Machine } from "../machine/definition.ts";
@@ -160,6 +162,7 @@ export function resolveOptions(options: NodeOptions): ResolvedOptions {
   // An environment variable such as INIT=false would otherwise count as true.
   if (init !== undefined && typeof init !== "boolean")
     throw invalidOption(`init is ${kindOf(init)}, but must be true or false`);
+  requireMethods("logger", logger, ["debug", "info", "warn", "error"], "a Logger");
   checkChoice("replication", options.replication, ["inputs", "effects"]);
   checkChoice("storage", options.storage, DISK_ENGINES);
   checkChoice("peerTransport", options.peerTransport, PEER_TRANSPORTS);
@@ -182,7 +185,7 @@ export function resolveOptions(options: NodeOptions): ResolvedOptions {
     ...options,
     access: options.access === undefined ? undefined : AccessRules.from(options.access),
     deadlineMs: integerOption("deadlineMs", deadlineMs, { from: 1, through: HOUR_MS }),
-    logger,
+    logger: detachLogger(logger),
     address,
     endpoint: resolveEndpoint(options.oracle, address !== undefined),
   };

@@ -1,8 +1,10 @@
 /** Linearizable reads, and waiting for a change. */
+
 import { Aborts } from "../base/aborts.ts";
 import { OracleError } from "../base/errors.ts";
 import { withResolvers } from "../base/resolvers.ts";
 import type { CallLimits } from "../client/limits.ts";
+import { captureContext } from "../context.ts";
 import type { ReplicatedLog } from "../log.ts";
 import { NotReady } from "../machine/indexes.ts";
 import type { PeerTimers } from "../timers.ts";
@@ -43,6 +45,7 @@ export class Reads {
     this.#checkRoom();
     let notReady: NotReady | undefined;
     const { deadlineMs, signal } = limits;
+    const runAsCaller = captureContext();
     const { promise, resolve, reject } = withResolvers<T>();
     const waiting: Read = {
       isCurrent: false,
@@ -50,7 +53,7 @@ export class Reads {
         if (this.#isMigrating()) return;
         try {
           notReady = undefined;
-          const value = read();
+          const value = runAsCaller(read);
           if (!accepts(value)) return;
           this.#reads.delete(waiting);
           resolve(value);

@@ -1,6 +1,7 @@
 import { invalidOption } from "../base/errors.ts";
 import { type Logger, silentLogger } from "../base/logger.ts";
 import { integerOption } from "../base/options.ts";
+import { detachLogger } from "../context.ts";
 import { type Endpoint, resolveEndpoints } from "../net/endpoint.ts";
 import { warnOfUnknownOptions } from "../unknown-options.ts";
 import { parseToken, requireLoopback, type TokenSource } from "./connection/token.ts";
@@ -165,7 +166,7 @@ export function resolveClientOptions(
       resolved.endpoints,
       "set tls, or allowTokensWithoutTls if a proxy encrypts the connection",
     );
-  const logger = guardedLogger(options.logger ?? silentLogger);
+  const logger = guardedLogger(detachLogger(options.logger ?? silentLogger));
   return {
     endpoints: resolved.endpoints,
     tls: resolved.secure ? (typeof options.tls === "object" ? options.tls : {}) : undefined,

@@ -5,6 +5,7 @@
 
 import { isAccessError, messageOf, OracleError } from "../base/errors.ts";
 import { integerArgument } from "../base/options.ts";
+import { captureContext } from "../context.ts";
 import { waitWith } from "../timers.ts";
 import { warnOfUnknownOptions } from "../unknown-options.ts";
 import { acquireExclusively, type ExclusiveContext, RELEASE_MS } from "./exclusive-lease.ts";
@@ -264,6 +265,7 @@ class LeaseKeeper {
   readonly #heldMs: number;
   readonly #renewAfterMs: number;
   readonly #controller = new AbortController();
+  readonly #runAsHolder = captureContext();
   /** Aborted when renewals must stop. */
   readonly #ended = new AbortController();
   readonly #renewals: Promise<void>;
@@ -306,7 +308,7 @@ class LeaseKeeper {
     };
     const { signal } = times;
     const { aborts, shutdown } = context;
-    const forgetCaller = signal && aborts.on(signal, () => this.#controller.abort(signal.reason));
+    const forgetCaller = signal && aborts.on(signal, () => this.#abort(signal.reason));
     const forgetClient = aborts.on(shutdown.signal, () => this.#onClose());
     this.#stopListening = () => {
       forgetCaller?.();
@@ -331,11 +333,16 @@ class LeaseKeeper {
       "TSO_LEASE_LOST",
       `lease ${this.#id} was released because its function had finished`,
     );
-    if (abortsSignal) this.#controller.abort(this.#lost);
+    if (abortsSignal) this.#abort(this.#lost);
     this.#ended.abort();
     this.#stopChecking?.();
     this.#stopListening();
     await this.#renewals;
+  }
+
+  /** The listeners belong to the holder, whoever closes the client or aborts the caller's signal. */
+  #abort(reason: unknown): void {
+    this.#runAsHolder(() => this.#controller.abort(reason));
   }
 
   #onClose(): void {
@@ -347,7 +354,7 @@ class LeaseKeeper {
       `lease ${this.#id}: the client is closed`,
       { cause: this.#context.shutdown.signal.reason },
     );
-    this.#controller.abort(this.#interrupted);
+    this.#abort(this.#interrupted);
   }
 
   #assertHeld(): void {
@@ -378,7 +385,7 @@ class LeaseKeeper {
   #lose(detail: string, cause?: unknown): void {
     if (this.#lost !== undefined) return;
     this.#lost = new OracleError("TSO_LEASE_LOST", detail, { cause });
-    this.#controller.abort(this.#lost);
+    this.#abort(this.#lost);
     this.#ended.abort();
   }
 

@@ -2,6 +2,7 @@
 
 import { Registry } from "prom-client";
 import { messageOf } from "../base/errors.ts";
+import { runDetached } from "../context.ts";
 import type { OracleServer } from "../server/server.ts";
 import { warnOfUnknownOptions } from "../unknown-options.ts";
 import { type Health, liveness, type NodeState, readiness } from "./health.ts";
@@ -49,8 +50,8 @@ export async function serveMonitoring(
     registry: true,
     logLinesDropped: true,
   });
-  const port = await MonitoringPort.listen(options);
-  port.watch(options.server);
+  const port = await runDetached(() => MonitoringPort.listen(options));
+  runDetached(() => port.watch(options.server));
   return port;
 }
 

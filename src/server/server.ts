@@ -2,6 +2,7 @@ import type { Server } from "@grpc/grpc-js";
 import { invalidOption, messageOf } from "../base/errors.ts";
 import { integerOption } from "../base/options.ts";
 import { VERSION } from "../base/version.ts";
+import { runDetached } from "../context.ts";
 import { Listener } from "../grpc/listener.ts";
 import { loadTls } from "../net/certificates.ts";
 import { descriptorRoom } from "../net/descriptors.ts";
@@ -150,7 +151,7 @@ export class OracleServer {
    * unavailable, or the certificate or key is invalid.
    */
   static start(options: OracleServerOptions & ListenOptions): Promise<OracleServer> {
-    return OracleServer.inWorld(options, undefined);
+    return runDetached(() => OracleServer.inWorld(options, undefined));
   }
 
   /** @internal */

@@ -17,7 +17,7 @@ const { dependencies }: { dependencies: Record<string, string> } = JSON.parse(
 
 const JOINT = ["base", "log.ts"];
 /** Shared like `base`, but not pure: process warnings, real timers and dates. */
-const API = [...JOINT, "unknown-options.ts", "timers.ts", "format.ts"];
+const API = [...JOINT, "unknown-options.ts", "timers.ts", "context.ts", "format.ts"];
 const PAXOS = [
   "paxos/core",
   "paxos/forming",
@@ -38,6 +38,7 @@ const HOUSE: House = {
     "log.ts": { imports: ["base"], purity: "pure" },
     "unknown-options.ts": { imports: [] },
     "timers.ts": { imports: [] },
+    "context.ts": { imports: ["base"] },
     "format.ts": { imports: [] },
     disk: { imports: JOINT },
 

@@ -15,6 +15,7 @@ const INDEXES = ["test/unit/app/indexes.test.ts"] as const;
 const BUILDS = ["test/unit/app/index-builds.test.ts"] as const;
 const MEMORY = ["test/unit/app/memory.test.ts"] as const;
 const RESTART = ["test/unit/app/restart.test.ts"] as const;
+const CONTEXT = ["test/unit/app/async-context.test.ts"] as const;
 const RELEASES = ["test/unit/app/releases.test.ts"] as const;
 
 function mutant(
@@ -410,6 +411,27 @@ export const APP_MUTANTS: readonly Mutant[] = [
     "machine/feed.ts",
     "const oldest = toCursor(rows.entries());",
     "const oldest = toCursor(rows.entries()); if (after.position < oldest.position) return readItem(rows, oldest);",
+  ),
+  mutant(
+    "async context: the context of the import is kept",
+    CONTEXT,
+    "context.ts",
+    "STORE_SYMBOLS.includes(symbol.description)",
+    "false",
+  ),
+  mutant(
+    "async context: waitFor runs in the context of the change",
+    CONTEXT,
+    "app/reads.ts",
+    "runAsCaller(read)",
+    "read()",
+  ),
+  mutant(
+    "async context: a turn runs in the context of its first input",
+    CONTEXT,
+    "paxos/node/runtime.ts",
+    "runDetached(() => this.#parts.timers.soon(() => this.#run()))",
+    "this.#parts.timers.soon(() => this.#run())",
   ),
   mutant(
     "feed: the hash of a cursor is ignored",

@@ -1,5 +1,7 @@
 /** The network transport. It keeps one channel per endpoint until the client is closed. */
+
 import { messageOf, OracleError } from "../../base/errors.ts";
+import { runDetached } from "../../context.ts";
 import { NodeServiceDefinition } from "../../gen/tsoracle/node/v1/node.ts";
 import { TsoServiceDefinition } from "../../gen/tsoracle/v1/tso.ts";
 import type { Channel, ConnectOptions } from "../../grpc/channel.ts";
@@ -57,7 +59,7 @@ export class GrpcTransport implements Transport {
   connect(endpoint: Endpoint, done: (result: Connected) => void, options?: ConnectOptions): Cancel {
     const channel = this.#channel(endpoint);
     if (typeof channel === "string") return answerSoon(done, { type: "silent", details: channel });
-    const stop = channel.connect(done, options);
+    const stop = runDetached(() => channel.connect(done, options));
     return (connection) => {
       stop();
       if (connection === "drop") this.#drop(endpoint, channel);

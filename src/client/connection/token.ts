@@ -2,6 +2,7 @@
 
 import { types } from "node:util";
 import { invalidOption, isError } from "../../base/errors.ts";
+import { runDetached } from "../../context.ts";
 import type { Field } from "../../grpc/core/service.ts";
 import type { Endpoint } from "../../net/endpoint.ts";
 import { bareHost } from "../../net/host.ts";
@@ -81,7 +82,8 @@ function isLoopback(endpoint: Endpoint): boolean {
 
 function callSource(source: () => unknown): unknown {
   try {
-    const token = source();
+    // A request can carry the calls of many callers, so the token must not depend on one.
+    const token = runDetached(source);
     // An async function is refused, and its rejection must not end the process.
     if (types.isPromise(token)) token.catch(() => undefined);
     return token;

@@ -1,6 +1,7 @@
 /** The application's table, as seen through its two callbacks. */
-import { AsyncResource } from "node:async_hooks";
+
 import { OracleError } from "../../base/errors.ts";
+import { captureContext } from "../../context.ts";
 import type { ClientTimers } from "../../timers.ts";
 import { type Page, type PendingRow, type RowId, readPage, show } from "./rows.ts";
 
@@ -32,7 +33,7 @@ export class Table<Id extends RowId> {
    * Some database libraries pass the current transaction in an `AsyncLocalStorage`. The callbacks
    * run in the context of this constructor, so that they never join the transaction of a caller.
    */
-  readonly #scope = new AsyncResource("TsoracleNumbering");
+  readonly #runInScope = captureContext();
   #lastRead: Promise<unknown> = Promise.resolve();
   /** The read that has been requested but has not started. */
   #nextRead: Promise<Page<Id>> | undefined;
@@ -91,7 +92,7 @@ export class Table<Id extends RowId> {
     });
     try {
       // A query builder runs when it is awaited, so that must happen in the scope too.
-      const result = this.#scope.runInAsyncScope(async () => await callback());
+      const result = this.#runInScope(async () => await callback());
       return await Promise.race([result, deadline]);
     } finally {
       cancel();

@@ -2,6 +2,7 @@ import type { Epoch } from "../../base/epoch.ts";
 import { isError, messageOf, OracleError } from "../../base/errors.ts";
 import type { NodeId } from "../../base/ids.ts";
 import type { DiskReadings } from "../../base/measures.ts";
+import { runDetached } from "../../context.ts";
 import { realTimers, type ServerTimers } from "../../timers.ts";
 import { warnOfUnknownOptions } from "../../unknown-options.ts";
 import type {
@@ -44,7 +45,7 @@ export interface StoreDriverOptions {
  */
 export function storeDriver(store: FencedStore, options: StoreDriverOptions = {}): ConsensusDriver {
   warnOfUnknownOptions("storeDriver", options, { queueMax: true });
-  return new StoreDriver(store, options.queueMax ?? QUEUE_MAX, realTimers);
+  return runDetached(() => new StoreDriver(store, options.queueMax ?? QUEUE_MAX, realTimers));
 }
 
 /** Like `storeDriver`, for simulations. */
@@ -281,7 +282,7 @@ class StoreDriver implements ConsensusDriver {
 
   #enqueue(waiting: Waiting): void {
     this.#queue.push(waiting);
-    this.#working ??= this.#work();
+    this.#working ??= runDetached(() => this.#work());
   }
 
   /** Processes the queue until it is empty: one batch and one commit at a time. */

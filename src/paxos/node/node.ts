@@ -12,6 +12,7 @@ import type { NodeId } from "../../base/ids.ts";
 import { InvariantViolation } from "../../base/invariant.ts";
 import { withResolvers } from "../../base/resolvers.ts";
 import { Watched } from "../../base/watched.ts";
+import { runDetached } from "../../context.ts";
 import type { Leadership, ProposalOutcome, ReplicatedLog } from "../../log.ts";
 import { realTimers } from "../../timers.ts";
 import { warnOfUnknownOptions } from "../../unknown-options.ts";
@@ -135,7 +136,11 @@ export class PaxosNode implements ReplicatedLog {
    * @throws OracleError TSO_INVALID_OPTION if an option is out of range, the peer list cannot form
    * a cluster, or the listen address is not available. The storage is closed if the start fails.
    */
-  static async start(options: PaxosNodeOptions): Promise<PaxosNode> {
+  static start(options: PaxosNodeOptions): Promise<PaxosNode> {
+    return runDetached(() => PaxosNode.#open(options));
+  }
+
+  static async #open(options: PaxosNodeOptions): Promise<PaxosNode> {
     let node: PaxosNode | undefined;
     try {
       node = new PaxosNode(resolveNodeOptions(options));

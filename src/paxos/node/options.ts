@@ -7,6 +7,7 @@ import type { NodeId } from "../../base/ids.ts";
 import { type Logger, silentLogger } from "../../base/logger.ts";
 import { requireMethods } from "../../base/options.ts";
 import { createPrng, type Prng } from "../../base/prng.ts";
+import { detachLogger } from "../../context.ts";
 import type { StateMachine } from "../../log.ts";
 import { type PeerTimers, realTimers } from "../../timers.ts";
 import { warnOfUnknownOptions } from "../../unknown-options.ts";
@@ -228,7 +229,7 @@ export function resolveNodeOptions(options: PaxosNodeOptions): ResolvedNodeOptio
     machine,
     init,
     dumpDirectory,
-    logger,
+    logger: detachLogger(logger),
     timers,
     peers,
     host: options.host,

@@ -15,6 +15,7 @@ import { LogLimiter } from "../../base/log-limiter.ts";
 import type { Logger } from "../../base/logger.ts";
 import { DiskMeter, type DiskReadings } from "../../base/measures.ts";
 import type { Prng } from "../../base/prng.ts";
+import { runDetached } from "../../context.ts";
 import type { Leadership, ProposalOutcome, StateMachine } from "../../log.ts";
 import type { PeerTimers } from "../../timers.ts";
 import { preventsLeader } from "../core/low-disk.ts";
@@ -301,7 +302,8 @@ export class Runtime {
   #schedule(): void {
     if (this.#isScheduled || this.#isStopped) return;
     this.#isScheduled = true;
-    this.#parts.timers.soon(() => this.#run());
+    // A turn serves all callers, not only the one whose input scheduled it.
+    runDetached(() => this.#parts.timers.soon(() => this.#run()));
   }
 
   #run(): void {

@@ -7,6 +7,7 @@ import type {
   sendUnaryData,
   UntypedServiceImplementation,
 } from "@grpc/grpc-js";
+import { runDetached } from "../../context.ts";
 import {
   type Caller,
   type Field,
@@ -36,7 +37,7 @@ export function mountOnGrpcJs(server: Server, methods: readonly UnaryMethod[]): 
     implementation[method.path] = (
       call: ServerUnaryCall<Buffer, Buffer>,
       send: sendUnaryData<Buffer>,
-    ) => method.handle(call.request, new GrpcJsCall(call, send));
+    ) => runDetached(() => method.handle(call.request, new GrpcJsCall(call, send)));
   }
   server.addService(definition, implementation);
   allowResets(server);

@@ -2,6 +2,7 @@ import { kindOf } from "../../base/encoding/bytes.ts";
 import { invalidOption } from "../../base/errors.ts";
 import { type Logger, silentLogger } from "../../base/logger.ts";
 import { integerOption, requireMethods } from "../../base/options.ts";
+import { detachLogger } from "../../context.ts";
 import { DAY_MS, HOUR_MS } from "../../format.ts";
 import { CLAIMS_MAX } from "../../oracle/claim-limit.ts";
 import type { ConsensusDriver } from "../../oracle/driver.ts";
@@ -236,7 +237,7 @@ export function resolveServerOptions(
       through: DAY_MS,
     }),
     clock,
-    logger: options.logger ?? silentLogger,
+    logger: detachLogger(options.logger ?? silentLogger),
     logStatus: options.logStatus ?? (() => undefined),
     readBackup: options.readBackup,
   };

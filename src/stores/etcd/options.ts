@@ -3,6 +3,7 @@
 import { invalidOption } from "../../base/errors.ts";
 import { type Logger, silentLogger } from "../../base/logger.ts";
 import { integerOption } from "../../base/options.ts";
+import { detachLogger } from "../../context.ts";
 import { resolveEndpoints } from "../../net/endpoint.ts";
 import { type ClientSecurity, type ClientTls, clientSecurity, ETCD_USE } from "../../net/tls.ts";
 import { advertised } from "../shared/advertise.ts";
@@ -81,7 +82,7 @@ export function resolveOptions(options: EtcdStoreOptions): ResolvedOptions {
       through: 60,
     }),
     create: options.create ?? true,
-    logger: options.logger ?? silentLogger,
+    logger: detachLogger(options.logger ?? silentLogger),
   };
 }
 

@@ -8,6 +8,7 @@ import { randomUUID } from "node:crypto";
 import type { Epoch } from "../../base/epoch.ts";
 import { invalidOption, OracleError } from "../../base/errors.ts";
 import type { Logger } from "../../base/logger.ts";
+import { runDetached } from "../../context.ts";
 import { findFlaw } from "../../net/certificates.ts";
 import { followCertificates } from "../../net/expiry.ts";
 import type { Committed, FencedStore, ServedLeadership } from "../../oracle/driver.ts";
@@ -74,7 +75,7 @@ export function etcdStore(options: EtcdStoreOptions): EtcdStore {
   warnOfUnknownOptions("tls", options.tls, { ca: true, cert: true, key: true, serverName: true });
   const { endpoints, login, tls, ...own } = resolveOptions(options);
   const members = endpoints.map((endpoint) => new GrpcMember(endpoint, tls));
-  return new StoreOnEtcd(new Members(members, login), own, tls);
+  return runDetached(() => new StoreOnEtcd(new Members(members, login), own, tls));
 }
 
 export type OwnOptions = Omit<ResolvedOptions, "endpoints" | "login" | "tls">;

@@ -3,6 +3,7 @@
 import { invalidOption } from "../../base/errors.ts";
 import { type Logger, silentLogger } from "../../base/logger.ts";
 import { integerOption } from "../../base/options.ts";
+import { detachLogger } from "../../context.ts";
 import { warnOfUnknownOptions } from "../../unknown-options.ts";
 import { advertised } from "../shared/advertise.ts";
 
@@ -97,7 +98,7 @@ export function resolveOptions(options: PostgresStoreOptions): ResolvedOptions {
     losslessFailover: booleanOption("losslessFailover", options.losslessFailover ?? false),
     allowUnsafeSettings: booleanOption("allowUnsafeSettings", options.allowUnsafeSettings ?? false),
     create: booleanOption("create", options.create ?? true),
-    logger: options.logger ?? silentLogger,
+    logger: detachLogger(options.logger ?? silentLogger),
   };
 }
 

@@ -5,6 +5,7 @@
 import { setTimeout as delay } from "node:timers/promises";
 import type { Epoch } from "../../base/epoch.ts";
 import { invalidOption, OracleError } from "../../base/errors.ts";
+import { runDetached } from "../../context.ts";
 import type { Committed, FencedStore, ServedLeadership } from "../../oracle/driver.ts";
 import { HandedOver } from "../../oracle/drivers/store.ts";
 import type { StepDownRequests } from "../../oracle/drivers/store-health.ts";
@@ -56,7 +57,7 @@ export interface PostgresStore extends FencedStore {
  * @throws OracleError TSO_INVALID_OPTION if an option is invalid.
  */
 export function postgresStore(options: PostgresStoreOptions): PostgresStore {
-  return new StoreOnPostgres(options);
+  return runDetached(() => new StoreOnPostgres(options));
 }
 
 class StoreOnPostgres implements PostgresStore {

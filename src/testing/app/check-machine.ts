@@ -2,6 +2,7 @@
 import { isDeepStrictEqual } from "node:util";
 import type { Arbitrary as Generator } from "fast-check";
 import { invalidOption, messageOf } from "../../base/errors.ts";
+import { runDetached } from "../../context.ts";
 import type { SnapshotView, StateMachine } from "../../log.ts";
 import {
   Definition,
@@ -114,7 +115,9 @@ export async function checkMachine(
     else if (failure !== "" && unproven.has(command)) unproven.set(command, failure);
   };
   const report = await fc.check(
-    fc.asyncProperty(cases, (each: Case) => checkCase(create, each, onEffect, deterministic)),
+    fc.asyncProperty(cases, (each: Case) =>
+      runDetached(() => checkCase(create, each, onEffect, deterministic)),
+    ),
     {
       numRuns: runs,
       ...(seed !== undefined && { seed }),

@@ -6,6 +6,7 @@
 import { AsyncLocalStorage } from "node:async_hooks";
 import { FAILPOINT_SITES, type FailpointName } from "../../base/failpoint-sites.ts";
 import { armFailpoint, type FailpointResult } from "../../base/failpoints.ts";
+import { captureContext, keepWhenDetached, runDetached } from "../../context.ts";
 import type { PeerTimers } from "../../timers.ts";
 
 /** Decides what happens when a process reaches a failpoint. */
@@ -15,6 +16,7 @@ export type Visit = (
 ) => FailpointResult | Promise<FailpointResult>;
 
 const running = new AsyncLocalStorage<VirtualProcess>();
+keepWhenDetached(running);
 
 /** All code that `run` starts belongs to the process, with its promises, timers and callbacks. */
 export class VirtualProcess {
@@ -46,8 +48,11 @@ export class VirtualProcess {
    */
   deliver(event: () => void, from: "socket" | "timer" = "timer"): void {
     if (this.#isOver) return;
-    if (this.#isAsleep) this.#waiting[from].push(event);
-    else this.run(event);
+    // As in production, a timer keeps the context in which it was set, and a socket carries none.
+    const runInContext = from === "timer" ? captureContext() : runDetached;
+    const resume = (): void => runInContext(() => this.run(event));
+    if (this.#isAsleep) this.#waiting[from].push(resume);
+    else resume();
   }
 
   /** Suspends the process until `wake`, as SIGSTOP does. */

@@ -35,6 +35,36 @@ export const NODE_MUTANTS: readonly Mutant[] = [
     tests: PAUSES,
   },
   {
+    name: "E7: an unconfirmed pause keeps a leader without a quorum",
+    edits: [
+      { file: `${PAXOS}core/pause.ts`, find: "isConfirmed: false", replace: "isConfirmed: true" },
+    ],
+    tests: ["test/sim/cluster.test.ts"],
+  },
+  {
+    name: "E7: a minority that waits for a pause prevents an election",
+    edits: [
+      {
+        file: `${PAXOS}core/election.ts`,
+        find: "if (follower.pause === undefined) return false;",
+        replace: "if (replica.node > 0) return false;",
+      },
+    ],
+    tests: ["test/sim/cluster.test.ts"],
+  },
+  {
+    name: "E7: a pending migration prevents an election",
+    edits: [
+      { file: `${PAXOS}core/pause.ts`, find: "isConfirmed: false", replace: "isConfirmed: true" },
+      {
+        file: `${PAXOS}core/election.ts`,
+        find: "if (follower.pause === undefined) return false;",
+        replace: "if (replica.node > 0) return false;",
+      },
+    ],
+    tests: ["test/sim/app/pauses.property.test.ts"],
+  },
+  {
     name: "E7: a pause is never ended",
     edits: [
       {

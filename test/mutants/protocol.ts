@@ -358,8 +358,8 @@ export const PROTOCOL_MUTANTS: readonly Mutant[] = [
     edits: [
       {
         file: `${CORE}election.ts`,
-        find: " && !isHeldUp(replica, follower, connected);",
-        replace: ";",
+        find: "hasLeader && isHeldUp(",
+        replace: "replica.node < 0 && isHeldUp(",
       },
     ],
     tests: ["test/sim/scenarios.test.ts"],

@@ -31,6 +31,17 @@ test.each(["partitions", "crash-storm"] as const)("leaders announce pauses (E7):
   expect(pauses).toBeGreaterThan(0);
 });
 
+test("a connected majority replaces a leader that pauses without a quorum (E7)", () => {
+  const seeds = Array.from({ length: 100 }, (_, index) => 3 * index + 1)
+    .filter((seed) => drawSettings(seed, "partitions").nodes >= 5)
+    .slice(0, 8);
+  expect(seeds).toHaveLength(8);
+  for (const seed of seeds) {
+    const settings = { ...drawSettings(seed, "partitions"), chaosEvents: 500 };
+    simulateCluster({ seed, profile: "partitions", settings });
+  }
+});
+
 test("the same seed leaves the same trace, another seed another", () => {
   const hash = (seed: number): string =>
     simulateCluster({ seed, profile: "crash-storm" }).traceHash;

@@ -5,7 +5,7 @@ import type { PaxosNode } from "../../paxos/node/node.ts";
 import type { PeerTimers } from "../../timers.ts";
 
 /** The first limit of a pause, in ms. */
-const PAUSE_MS = 60_000;
+export const PAUSE_MS = 60_000;
 /** The time that a pause allows for appending, after the code has reached its limit. */
 const PAUSE_MARGIN_MS = 2_000;
 

@@ -17,6 +17,7 @@ import type { DefinedMachine } from "../machine.ts";
 import type { Members } from "../members.ts";
 import type { Offer } from "../messages.ts";
 import { OfferQueue, type QueuedOffer } from "./offer-queue.ts";
+import { PAUSE_MS } from "./pauses.ts";
 import type { CallsResult, Writer } from "./writer.ts";
 
 export interface ProposerParts {
@@ -25,12 +26,16 @@ export interface ProposerParts {
   readonly members: Members;
   readonly serving: Serving;
   readonly timers: PeerTimers;
+  /** Returns ms since 1970. */
+  readonly clock: () => number;
   readonly logger: Logger;
   readonly onFault: (error: unknown) => void;
 }
 
 /** A migration blocks the leader, so a failed one is not retried sooner than this, in ms. */
 const MIGRATION_RETRY_MS = 60_000;
+/** The cluster serves for this multiple of the time for which an attempt has blocked it. */
+const MIGRATION_WAIT_FACTOR = 4;
 
 export class Proposer {
   readonly #parts: ProposerParts;
@@ -130,11 +135,15 @@ export class Proposer {
     for (;;) {
       await writer.drain();
       const plan = writer.planActivation();
-      if (plan?.isMigration && timers.now() < (this.#failedMigration?.retryAt ?? 0)) return;
+      if (plan?.isMigration && this.#postponeMigration(plan.to.version)) return;
       this.#failedMigration = undefined;
       if (plan === undefined) return;
+      const began = timers.now();
       const result = await writer.activate(plan, epoch);
-      if (result.status === "failed") this.#onMigrationFailed(plan.to.version, result.reason);
+      if (result.status === "failed") {
+        const waitMs = Math.max(MIGRATION_RETRY_MS, MIGRATION_WAIT_FACTOR * (timers.now() - began));
+        this.#onMigrationFailed(plan.to.version, `failed: ${result.reason}`, waitMs);
+      }
       if (result.status !== "applied") return;
       logger.info(
         { event: "machine-activated", machine: machine.name, ...plan.to },
@@ -149,10 +158,28 @@ export class Proposer {
     this.#isBuilding = status === "applied";
   }
 
-  #onMigrationFailed(version: number, reason: string): void {
-    const { machine, timers, logger } = this.#parts;
-    const problem = `machine ${machine.name} stays at version ${machine.state.active.version}, because the migration to version ${version} failed: ${reason}`;
-    this.#failedMigration = { problem, retryAt: timers.now() + MIGRATION_RETRY_MS };
+  /**
+   * Returns whether the migration must wait. A failed attempt is not in the log, so a block of the
+   * previous leader counts as one. Otherwise, the migration could block each leader in turn.
+   */
+  #postponeMigration(version: number): boolean {
+    const { members, timers } = this.#parts;
+    if (timers.now() < (this.#failedMigration?.retryAt ?? 0)) return true;
+    const block = members.log.lastLeaderBlock;
+    if (block === undefined) return false;
+    // This leader begins with the first limit, and its release may have a corrected migration.
+    const waitMs = MIGRATION_WAIT_FACTOR * Math.min(block.ms, PAUSE_MS) - block.agoMs;
+    if (waitMs <= 0) return false;
+    const outcome = `may be what blocked the previous leader for ${Math.ceil(block.ms / 1_000)} s`;
+    this.#onMigrationFailed(version, outcome, waitMs);
+    return true;
+  }
+
+  #onMigrationFailed(version: number, outcome: string, waitMs: number): void {
+    const { machine, timers, clock, logger } = this.#parts;
+    const next = new Date(clock() + waitMs).toISOString();
+    const problem = `machine ${machine.name} stays at version ${machine.state.active.version}, because the migration to version ${version} ${outcome}. The next attempt is at ${next}`;
+    this.#failedMigration = { problem, retryAt: timers.now() + waitMs };
     logger.error({ event: "migration-failed", machine: machine.name, version }, problem);
   }
 }

@@ -12,7 +12,7 @@ import { knowsNewerConfiguration, superviseFetch } from "./catchup.ts";
 import { isConnected, openRound, sendHeartbeats } from "./heartbeat.ts";
 import { compareBallots, sameBallot } from "./model/ballot.ts";
 import type { DiskRoom } from "./model/effects.ts";
-import { awaitsPauseOf, supervisePauses } from "./pause.ts";
+import { awaitsPauseOf, isPaused, noteLeaderBlocked, supervisePauses } from "./pause.ts";
 import { expireReads, superviseReads } from "./reads.ts";
 import { retransmit } from "./replication.ts";
 import type { Follower, Leader } from "./role-state.ts";
@@ -105,11 +105,13 @@ function superviseRole(replica: ReplicaState): void {
 function superviseFollower(replica: ReplicaState, follower: Follower): void {
   const { election } = replica;
   const connected = connectedVoters(replica);
-  election.happy = isHappyFollower(replica, follower) && !isHeldUp(replica, follower, connected);
-  if (awaitsPauseOf(replica, replica.promised.node)) {
-    election.happy = true;
-    election.stalled = undefined;
-  }
+  const isWaiting = awaitsPauseOf(replica, replica.promised.node);
+  if (isWaiting && !isConnected(replica, replica.promised.node)) noteLeaderBlocked(replica);
+  const hasLeader = isWaiting || isHappyFollower(replica, follower);
+  follower.distrustsLeader =
+    isOutvoted(replica, follower, connected) ||
+    (hasLeader && isHeldUp(replica, follower, connected));
+  election.happy = hasLeader && !follower.distrustsLeader;
   if (election.happy) election.leaderLoss = undefined;
   const leaderInReach =
     election.happy || connected.some((id) => election.replies.get(id)?.happy === true);
@@ -133,6 +135,30 @@ function isHappyFollower(replica: ReplicaState, { leader }: Follower): boolean {
   if (leader === undefined || !isConnected(replica, leader.node)) return false;
   const reply = replica.election.replies.get(leader.node);
   return reply?.happy === true && sameBallot(reply.leader, leader);
+}
+
+/**
+ * E7. Whether the leader has announced a pause, but the voters that could be waiting for it are not
+ * a quorum. This also applies between pauses, because a leader of release 0.2.0 reports that it is
+ * happy after an unconfirmed one. The delay restarts with a decision or a reconnection, so that
+ * the followers of a working leader cannot keep each other unhappy.
+ */
+function isOutvoted(
+  replica: ReplicaState,
+  follower: Follower,
+  connected: readonly NodeId[],
+): boolean {
+  const { election, voters, quorum, promised, decidedThrough, options } = replica;
+  if (follower.pause === undefined) return false;
+  const unhappy = connected.filter((id) => election.replies.get(id)?.happy === false);
+  const isLeaderKnown =
+    isConnected(replica, promised.node) || awaitsPauseOf(replica, promised.node);
+  if (!isLeaderKnown || voters.length - unhappy.length >= quorum) {
+    follower.outvoted = undefined;
+  } else if (follower.outvoted?.decidedThrough !== decidedThrough) {
+    follower.outvoted = { decidedThrough, since: replica.now };
+  }
+  return takesLonger(replica, follower.outvoted?.since, options.electionTicks);
 }
 
 /**
@@ -274,9 +300,8 @@ function superviseLeadership(replica: ReplicaState, role: Leader): void {
   const hasQuorum = following + self >= replica.quorum;
   supervisePauses(replica, role);
   // E7: the followers may be blocked too, or still be reconnecting.
-  const isPaused = role.pauses.length > 0;
-  if (isPaused && !hasQuorum) role.lastDecidedTick = now;
-  if (hasQuorum || isPaused) {
+  if (isPaused(role) && !hasQuorum) role.lastDecidedTick = now;
+  if (hasQuorum || isPaused(role)) {
     role.lastQuorumTick = now;
     role.lastQuorumMs = replica.nowMs;
   }
@@ -300,7 +325,7 @@ function superviseLeadership(replica: ReplicaState, role: Leader): void {
   superviseTransfer(replica, role);
   role.stuckSince = connected.some(hasPromisedAbove) ? (role.stuckSince ?? now) : undefined;
   if (
-    !isPaused &&
+    !isPaused(role) &&
     role.stuckSince !== undefined &&
     now - role.stuckSince >= options.rebidTicks &&
     hasQuorum &&

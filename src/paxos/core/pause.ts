@@ -6,7 +6,7 @@
 import type { NodeId } from "../../base/ids.ts";
 import { mark } from "../../base/marks.ts";
 import { compareBallots, sameBallot } from "./model/ballot.ts";
-import type { Input } from "./model/effects.ts";
+import type { Input, RequestNumber } from "./model/effects.ts";
 import type { HeartbeatMessage, PauseMessage } from "./model/messages.ts";
 import type { Leader, LeaderPause } from "./role-state.ts";
 import type { ReplicaState } from "./state.ts";
@@ -21,8 +21,18 @@ export function beginPause(
 ): boolean {
   const { role } = replica;
   if (role.type !== "leader" || role.epoch !== epoch) return false;
-  role.pauses.push({ id, until: tickAfter(replica, ms), end: undefined });
+  role.pauses.push({ id, until: tickAfter(replica, ms), isConfirmed: false, end: undefined });
   return true;
+}
+
+/** Records that a quorum has confirmed the request `id`, which need not be a pause. */
+export function confirmPause({ pauses }: Leader, id: RequestNumber): void {
+  for (const pause of pauses) if (pause.id === id) pause.isConfirmed = true;
+}
+
+/** Only a confirmed pause counts, or a leader without a quorum could announce one after another. */
+export function isPaused({ pauses }: Leader): boolean {
+  return pauses.some(({ isConfirmed }) => isConfirmed);
 }
 
 /** Shortens a pause to the time that the followers may need to apply its entries. */
@@ -86,7 +96,7 @@ export function notePause(
     role.pause = { boot: known?.boot ?? replica.boots.get(from), round: m.round, until };
     if (!isAnnounced) return;
     mark("pause-announced");
-    replica.election.happy = true;
+    replica.election.happy = !role.distrustsLeader;
   }
 }
 
@@ -94,6 +104,17 @@ export function notePause(
 export function awaitsPauseOf({ role, promised, now, boots }: ReplicaState, peer: NodeId): boolean {
   const pause = role.type === "follower" && peer === promised.node ? role.pause : undefined;
   return pause !== undefined && now < pause.until && pause.boot === boots.get(peer);
+}
+
+/** Runs in every round in which this node waits for a paused leader that does not reply. */
+export function noteLeaderBlocked(replica: ReplicaState): void {
+  const { election, now, nowMs, options } = replica;
+  const { stalled, leaderBlock: last } = election;
+  const isSame = last !== undefined && now - last.tick <= options.heartbeatTicks;
+  election.leaderBlock = { fromMs: isSame ? last.fromMs : nowMs, untilMs: nowMs, tick: now };
+  if (stalled === undefined) return;
+  // E3: the round does not count as time without progress, but the earlier rounds still do.
+  election.stalled = { ...stalled, since: Math.min(now, stalled.since + options.heartbeatTicks) };
 }
 
 function tickAfter({ now, options }: ReplicaState, ms: number): number {

@@ -13,6 +13,7 @@ import type {
   ReadReplyMessage,
   ReadRequestMessage,
 } from "./model/messages.ts";
+import { confirmPause } from "./pause.ts";
 import { findReached } from "./quorum.ts";
 import type { Leader, LeaderReads, ReadTicket } from "./role-state.ts";
 import type { ReplicaState } from "./state.ts";
@@ -188,9 +189,12 @@ function succeed(replica: ReplicaState, role: Leader, ticket: ReadTicket, throug
     replica.send(ticket.to, { type: "read-reply", id: ticket.id, through });
     const peer = role.peers.get(ticket.to);
     if (peer !== undefined) peer.decideFrom = replica.now; // the peer must apply `through` first
-  } else if (ticket.type === "read")
+  } else if (ticket.type === "read") {
     replica.readResults.push({ id: ticket.id, type: "ready", through });
-  else replica.readResults.push({ id: ticket.id, type: "confirmed" });
+  } else {
+    confirmPause(role, ticket.id);
+    replica.readResults.push({ id: ticket.id, type: "confirmed" });
+  }
 }
 
 function failTicket(replica: ReplicaState, ticket: ReadTicket, reason: FailureReason): void {

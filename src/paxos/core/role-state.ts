@@ -43,6 +43,10 @@ export interface Follower {
   pause:
     | { readonly boot: number | undefined; readonly round: number; readonly until: number }
     | undefined;
+  /** The tick since which too many voters have been unhappy for a pause to have a quorum (E7). */
+  outvoted: { readonly decidedThrough: Slot; readonly since: number } | undefined;
+  /** Whether this node stays unhappy whatever its leader reports or announces (rules E3, E7). */
+  distrustsLeader: boolean;
 }
 
 export function newFollower(): Follower {
@@ -57,6 +61,8 @@ export function newFollower(): Follower {
     ackedThrough: slot(0),
     ackDue: false,
     pause: undefined,
+    outvoted: undefined,
+    distrustsLeader: false,
   };
 }
 
@@ -230,6 +236,8 @@ export interface LeaderPause {
   readonly id: RequestNumber;
   /** The tick at which the pause expires. */
   until: number;
+  /** Whether a quorum has replied to the announcement. Until then, it suspends no rule. */
+  isConfirmed: boolean;
   /** The last decided slot and the heartbeat round at the time of `resume`. */
   end: { readonly through: Slot; readonly round: number } | undefined;
 }

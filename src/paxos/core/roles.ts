@@ -7,6 +7,7 @@ import { mark } from "../../base/marks.ts";
 import { type Ballot, compareBallots, sameBallot } from "./model/ballot.ts";
 import { configurationCodec } from "./model/configuration.ts";
 import type { RoleReason } from "./model/effects.ts";
+import { isPaused } from "./pause.ts";
 import { failReads, waitingReads } from "./reads.ts";
 import { type Follower, newFollower } from "./role-state.ts";
 import type { ReplicaState } from "./state.ts";
@@ -140,7 +141,7 @@ function resolveProposals(replica: ReplicaState, at: Slot): void {
 export function isHappyLeader(replica: ReplicaState): boolean {
   const { role, options } = replica;
   if (role.type !== "leader") return false;
-  if (role.pauses.length > 0) return true; // E7
+  if (isPaused(role)) return true; // E7
   const slackTicks = options.heartbeatSlack * options.heartbeatTicks;
   const ticks = replica.now - role.lastQuorumTick;
   return (

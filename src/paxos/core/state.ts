@@ -94,6 +94,13 @@ export interface Election {
   graceFor: NodeId | undefined;
   /** On a follower with undecided entries, the tick since which none of them has been decided. */
   stalled: { readonly decidedThrough: Slot; readonly since: number } | undefined;
+  /**
+   * The latest period in which a leader that had announced a pause was silent, in monotonic ms, and
+   * the tick at its end (rule E7).
+   */
+  leaderBlock:
+    | { readonly fromMs: number; readonly untilMs: number; readonly tick: number }
+    | undefined;
   /** Set after the connection to the leader was lost (rule E6). */
   leaderLoss: LeaderLoss | undefined;
 }
@@ -472,6 +479,7 @@ function newElection({
     graceSince: 0,
     graceFor: undefined,
     stalled: undefined,
+    leaderBlock: undefined,
     leaderLoss: undefined,
   };
 }

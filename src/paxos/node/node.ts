@@ -275,6 +275,14 @@ export class PaxosNode implements ReplicatedLog {
   }
 
   /**
+   * For how long another leader was last silent during a pause, and how long ago that ended.
+   * @internal
+   */
+  get lastLeaderBlock(): { readonly ms: number; readonly agoMs: number } | undefined {
+    return this.#runtime?.lastLeaderBlock;
+  }
+
+  /**
    * Yields the current leadership and then each change. A slow consumer receives only the newest
    * value. This node is reported as leader once it has applied all entries from earlier leaders.
    * The iteration ends when the node stops or `signal` is aborted.

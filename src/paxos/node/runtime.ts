@@ -226,6 +226,13 @@ export class Runtime {
     return (await this.#ask((id) => ({ type: "confirm", id, epoch }))).ok;
   }
 
+  /** E7. See `PaxosNode.lastLeaderBlock`. */
+  get lastLeaderBlock(): { readonly ms: number; readonly agoMs: number } | undefined {
+    const block = this.turn.replica.state.election.leaderBlock;
+    if (block === undefined) return undefined;
+    return { ms: block.untilMs - block.fromMs, agoMs: this.#parts.timers.now() - block.untilMs };
+  }
+
   /** E7. See `PaxosNode.pause`. */
   async pause<T>(epoch: Epoch, ms: number, work: () => Promise<T>): Promise<T | undefined> {
     const { timers } = this.#parts;

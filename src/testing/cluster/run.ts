@@ -1,7 +1,8 @@
 /**
  * The phases of a simulated run. First, random faults are injected. Then a quorum of the nodes is
  * healed while the others stay broken, and a client of each healed node must get a proposal
- * decided. Finally, everything is healed and all nodes must reach the same state. `ClusterUsers`
+ * decided. Then everything is healed and all nodes must reach the same state. Finally, a leader that
+ * announces pauses loses its quorum, and the others must elect a new one. `ClusterUsers`
  * provides the nodes' machines and their clients.
  */
 import type { NodeId } from "../../base/ids.ts";
@@ -11,6 +12,7 @@ import { Cluster, type ClusterHandlers, type SimulatedNode } from "./cluster.ts"
 import type { SimulatedDisk } from "./disk.ts";
 import type { FaultKind, ScheduledFault } from "./fault.ts";
 import { Faults } from "./faults.ts";
+import type { Link } from "./network.ts";
 import { type ClusterObserver, Violation } from "./observed.ts";
 import type { SimulatedProcess } from "./process.ts";
 import { wentBack } from "./safety/disk.ts";
@@ -39,6 +41,11 @@ export interface ClusterUsers
   /** Whether any of the clients that `probe` started has not succeeded yet. */
   readonly probing: boolean;
   readonly openRequests: number;
+  /**
+   * Announces a pause if the process leads, and ends it after `takesUs` (rule E7). Absent if the
+   * users never pause.
+   */
+  pause?(process: SimulatedProcess, announcedUs: number, takesUs: number): void;
   /** Whether these processes are in the same state. They have applied the same entries. */
   agree(processes: readonly SimulatedProcess[]): boolean;
   /**
@@ -89,6 +96,8 @@ export type Counts<Name extends string> = Record<Name, number>;
 const SETTLES_WITHIN = 60;
 /** How long healed nodes may take without any progress until they are in the same state. */
 const CONVERGES_WITHIN = 40;
+/** How long a connected majority may take to elect a leader, once no confirmed pause remains. */
+const ELECTS_WITHIN = 20;
 const PROBE_PATIENCE = 20;
 /** How long to check that nodes without a quorum decide nothing. */
 const STANDSTILL = 8;
@@ -162,6 +171,7 @@ export class Run<Users extends ClusterUsers> {
     const coreSettledMs = yield* this.#requireProgress();
     const convergedMs = yield* this.#requireConvergence(this.#started);
     if (this.#settings.founders !== undefined) yield* this.#requireCalm();
+    yield* this.#requireElection();
     if (this.#settings.lostDisk !== "none") yield* this.#loseDisk(this.#settings.lostDisk, earlier);
     this.#safety.checkBallots(this.#faults.struck.length);
     return this.#report(coreSettledMs, convergedMs);
@@ -243,6 +253,50 @@ export class Run<Users extends ClusterUsers> {
           this.#state(),
         );
     }
+  }
+
+  /**
+   * E7. A connected majority elects a leader within a bound, although the old leader, which hears
+   * less than a quorum, announces one long pause after another. It may also be in a confirmed pause
+   * when its links fail. Nothing is proposed, so only the rules for pauses can end its leadership.
+   */
+  *#requireElection(): Steps {
+    const cluster = this.#cluster;
+    const { leader, nodes, network } = cluster;
+    const { pauseUs } = this.#settings.workload;
+    const pause = this.users.pause?.bind(this.users);
+    if (pause === undefined || pauseUs === undefined) return;
+    if (leader === undefined || nodes.length < 3) return;
+    const prng = createPrng(this.#seed ^ 0xe1ec7);
+    const confirmedUs = prng.pick([0, pauseUs]);
+    if (confirmedUs > 0) {
+      pause(leader, confirmedUs, prng.below(confirmedUs));
+      cluster.scheduleTurn(leader);
+      yield* this.#stepUntil(cluster.now + prng.below(this.#electionUs));
+    }
+    const shape = prng.pick(["deaf", "minority", "vanishing"] as const);
+    const others = nodes.map(({ index }) => index).filter((index) => index !== leader.index);
+    const lost = others.slice(Math.floor(nodes.length / 2) - 1);
+    const linksFrom = (peers: number[]) => peers.map((peer): Link => [peer, leader.index]);
+    const linksWith = (peers: number[]) => [
+      ...linksFrom(peers),
+      ...peers.map((peer): Link => [leader.index, peer]),
+    ];
+    cluster.note(undefined, "a pausing leader loses its quorum", { shape });
+    network.shape(shape === "deaf" ? linksFrom(lost) : linksWith(lost));
+    const boundUs = 2 * confirmedUs + ELECTS_WITHIN * this.#electionUs;
+    const endsAt = cluster.now + boundUs;
+    while (cluster.leader === undefined || cluster.leader === leader) {
+      if (cluster.now > endsAt) {
+        throw new Violation("liveness", "a connected majority elects a leader", this.#state());
+      }
+      const takesUs = 1 + prng.below(this.#electionUs);
+      pause(leader, 2 * boundUs, takesUs);
+      cluster.scheduleTurn(leader);
+      yield* this.#stepUntil(cluster.now + takesUs);
+      if (shape === "vanishing") network.shape(linksWith(others));
+    }
+    yield* this.#requireConvergence(this.#started);
   }
 
   /**

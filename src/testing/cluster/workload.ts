@@ -313,12 +313,18 @@ export class Workload implements ClusterUsers {
     const epoch = process.leadingEpoch;
     if (pauseUs === undefined || epoch === undefined || now < this.#nextPauseAt) return;
     this.#nextPauseAt = now + drawBetween(this.#prng, [pauseUs >> 1, 3 * pauseUs]);
+    this.pause(process, pauseUs, this.#prng.below(Math.ceil(1.5 * pauseUs)));
+  }
+
+  pause(process: SimulatedProcess, announcedUs: number, takesUs: number): void {
+    const epoch = process.leadingEpoch;
+    if (epoch === undefined) return;
     this.#requests += 1;
     const id = this.#requests as RequestNumber;
-    const ms = pauseUs / 1_000;
+    const ms = announcedUs / 1_000;
     this.#watcher.asked(process, id, "confirm");
     process.put({ type: "pause", id, epoch, ms });
-    const endsAt = now + this.#prng.below(Math.ceil(1.5 * pauseUs));
+    const endsAt = this.#cluster.now + takesUs;
     this.#cluster.at(endsAt, { type: "input", process, input: { type: "resume", id, ms } });
   }
 

@@ -288,6 +288,11 @@ export abstract class SimulatedCluster<Node> {
     this.#timers.after(ms, () => this.#restoreLinks(id));
   }
 
+  /** Silently drops all traffic between two nodes, until the cluster ends. @internal */
+  cutLink(id: number, other: number): void {
+    this.#network.hold(peerAddress(id), peerAddress(other), true);
+  }
+
   /** Starts a node from the contents of its disk, unless it is already running. */
   restart(id: number): void {
     if (this.#phase !== "running" || this.#processes.has(id)) return;

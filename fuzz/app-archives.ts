@@ -13,7 +13,7 @@ import { roundCodec } from "../src/machine/round.ts";
 import { createState, encodeState, restoreChunk } from "../src/machine/state.ts";
 import { OracleTables } from "../src/oracle/rules/state.ts";
 import { FaultyDisk } from "../src/testing/faulty-disk.ts";
-import { AppReplica, createBatch, INPUTS } from "../test/support/app-replica.ts";
+import { AppReplica, createBatch, DEFINITION, INPUTS } from "../test/support/app-replica.ts";
 import { checkDecoder, unlessWrongFormat } from "../test/support/decoding.ts";
 import { main } from "./harness.ts";
 
@@ -46,7 +46,7 @@ await main({
   run: async (bytes) => {
     if (checkDecoder(itemCodec, bytes) === "refused") return checkSegment(bytes);
     if (itemCodec.decode(bytes).type === "command")
-      unlessWrongFormat(() => toChange({ cursor: after, bytes }));
+      unlessWrongFormat(() => toChange({ cursor: after, bytes }, DEFINITION));
     await checkSegment(encodeRecord({ seed, after, items: [bytes] }));
   },
 });

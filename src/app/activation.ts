@@ -8,6 +8,12 @@ export interface MemberVersions {
   readonly versions: readonly Capabilities[] | undefined;
 }
 
+export interface PlannedActivation {
+  readonly to: Capabilities;
+  /** Whether `to` replaces an active version, and not only its commands. */
+  readonly isMigration: boolean;
+}
+
 export function listVersions(definition: Definition): readonly Capabilities[] {
   return definition.versions.map(({ version, provided }) => ({ version, commands: provided }));
 }
@@ -49,6 +55,10 @@ export function planActivation(
     commands.length === active.commands.length &&
     commands.every((name) => active.commands.includes(name));
   return isSame ? undefined : { version: active.version, commands };
+}
+
+export function toPlan(active: Capabilities, to: Capabilities): PlannedActivation {
+  return { to, isMigration: active.version !== 0 && to.version !== active.version };
 }
 
 /** Returns the members that are not known to have this version, or this command of it. */

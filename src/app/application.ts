@@ -1,6 +1,6 @@
 /** Connects the machines and the oracle's client to a running log and server. */
 
-import { messageOf, type OracleError } from "../base/errors.ts";
+import { messageOf, OracleError } from "../base/errors.ts";
 import type { NodeId } from "../base/ids.ts";
 import { unreachable } from "../base/invariant.ts";
 import type { Logger } from "../base/logger.ts";
@@ -74,7 +74,7 @@ export class Application {
         return [machine.name, new HostedMachine(machine, { ...parts, members, session })];
       }),
     );
-    this.reads = new Reads(log, timers, () => this.#isMigrating);
+    this.reads = new Reads({ barrier: () => this.#passBarrier() }, timers, () => this.#isMigrating);
     this.#link = new OracleLink({
       nonce,
       methods: [
@@ -170,6 +170,7 @@ export class Application {
     Promise.resolve()
       .then(() => {
         this.#hasChanged = false;
+        if (this.#startup !== "replaying") this.#checkTables();
         this.#advanceStartup();
         for (const { calls } of this.machines.values()) calls.collect();
         this.reads.onChange();
@@ -178,18 +179,42 @@ export class Application {
   }
 
   async #endReplay(): Promise<void> {
-    const { log, timers, machines } = this.#parts;
     const { signal } = this.#stopped;
-    const passBarrier = (): Promise<boolean> =>
-      log.barrier().then(
-        () => true,
-        () => false,
-      );
-    while (!signal.aborted && !(await passBarrier())) await timers.wait(BARRIER_RETRY_MS, signal);
-    if (signal.aborted) return;
-    for (const machine of machines) machine.replay.finish();
+    while (!signal.aborted && !(await this.#tryBarrier())) {
+      await this.#parts.timers.wait(BARRIER_RETRY_MS, signal);
+    }
+  }
+
+  #tryBarrier(): Promise<boolean> {
+    return this.#passBarrier().then(
+      () => true,
+      () => false,
+    );
+  }
+
+  /** The first barrier ends the replay, before the read that passed it sees the tables. */
+  #passBarrier(): Promise<void> {
+    const passed = this.#parts.log.barrier();
+    return this.#startup === "replaying" ? passed.then(() => this.#onCaughtUp()) : passed;
+  }
+
+  #onCaughtUp(): void {
+    if (this.#startup !== "replaying") return;
+    this.#checkTables();
+    if (this.#stopped.signal.aborted) return;
     this.#startup = "building";
+    for (const each of this.machines.values()) each.onCaughtUp();
     this.#advanceStartup();
+  }
+
+  #checkTables(): void {
+    try {
+      for (const { tableCheck } of this.machines.values()) tableCheck.run();
+    } catch (error) {
+      // The node stops asynchronously, and no waiting read may run until then.
+      if (error instanceof OracleError) this.stop(error);
+      this.#parts.onFault(error);
+    }
   }
 
   #advanceStartup(): void {
@@ -206,6 +231,7 @@ export class Application {
       this.#members.onLeadership(leadership);
       this.#link.onLeaderChange();
       this.#sendProfile();
+      if (this.#startup === "replaying") void this.#tryBarrier();
       for (const { calls, proposer } of this.machines.values()) {
         if (leadership.role === "follower") proposer.clear();
         calls.onLeaderChange();

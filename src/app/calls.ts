@@ -20,7 +20,7 @@ export interface CallsParts {
   readonly machine: DefinedMachine;
   readonly timers: PeerTimers;
   readonly session: SessionId;
-  /** Sends a batch to the leader, which may lose it. Returns false if no leader is known. */
+  /** Sends a batch to the leader, which may lose it. Returns false if it cannot be sent yet. */
   readonly send: (offer: Offer) => boolean;
   readonly toError: (call: Call, failure: Failure) => OracleError;
   readonly isMember: () => boolean;
@@ -143,7 +143,7 @@ export class Calls {
 
   onLeaderChange(): void {
     this.#sentToEarlier = this.#everSent;
-    this.#resend();
+    this.resend();
   }
 
   /** Lets the leader discard the delivered results, if no batch is about to do that. */
@@ -159,7 +159,8 @@ export class Calls {
     for (const call of this.#waiting.values()) this.#abandon(call, error, error.detail);
   }
 
-  #resend(): void {
+  /** Sends all waiting calls, whether or not they were sent before. */
+  resend(): void {
     this.#sent = 0;
     this.#schedule();
   }
@@ -224,14 +225,14 @@ export class Calls {
       const why = `it was not applied on this node within ${call.deadlineMs} ms`;
       const error = new OracleError(
         "TSO_DEADLINE",
-        `${call.command} was not sent within ${call.deadlineMs} ms, because no leader was known or earlier calls were still in flight`,
+        `${call.command} was not sent within ${call.deadlineMs} ms, because no leader was known, this node was catching up, or earlier calls were still in flight`,
       );
       this.#abandon(call, error, why);
     }
     if (now < this.#resendAt) return;
     this.#resendMs = Math.min(2 * this.#resendMs, RESEND_MS.max);
     this.#resendAt = now + this.#resendMs;
-    this.#resend();
+    this.resend();
   }
 
   #noteProgress(now: number): void {

@@ -38,7 +38,8 @@ export function describeRetention(
 export function measureTables({ definition, state }: DefinedMachine): Record<string, number> {
   const sizes = new Map(Object.keys(definition.state).map((name) => [name, 0]));
   for (const [name, { bytes }] of state.tables) {
-    const table = state.catalog.indexes.find(({ id }) => id === name)?.table ?? name;
+    const storedName = state.catalog.indexes.find(({ id }) => id === name)?.table ?? name;
+    const table = definition.findTable(storedName) ?? storedName;
     sizes.set(table, (sizes.get(table) ?? 0) + bytes);
   }
   return Object.fromEntries(sizes);

@@ -2,7 +2,7 @@
 import { inspect } from "node:util";
 import { OracleError } from "../base/errors.ts";
 import type { CallLimits, CallOptions } from "../client/limits.ts";
-import type { StateDeclaration, TableDeclaration } from "../machine/definition.ts";
+import type { Definition, StateDeclaration, TableDeclaration } from "../machine/definition.ts";
 import {
   formatCursor,
   itemCodec,
@@ -91,7 +91,7 @@ export async function* followFeed(
 }
 
 /** @throws OracleError TSO_CURSOR_LOST for a migration */
-export function toChange(stored: StoredItem): Change {
+export function toChange(stored: StoredItem, definition: Definition): Change {
   const [item, cursor] = [itemCodec.decode(stored.bytes), formatCursor(stored.cursor)];
   if (item.type === "migration")
     throw new OracleError(
@@ -99,13 +99,12 @@ export function toChange(stored: StoredItem): Change {
       `the feed has reached the migration to version ${item.version}, whose writes it does not have. Scan the tables again or, if those writes do not matter to this consumer, continue after ${cursor}`,
     );
   const { command, numbers, nowMs } = item;
-  const writes = Array.from(
-    decodeWrites(item.writes),
-    ({ table, key, row }): ChangedRow =>
-      row === undefined
-        ? { type: "delete", table, key }
-        : { type: "set", table, key, row: decodeRow(row) },
-  );
+  const writes = Array.from(decodeWrites(item.writes), (write): ChangedRow => {
+    const { key, row } = write;
+    const table = definition.findTable(write.table) ?? write.table;
+    if (row === undefined) return { type: "delete", table, key };
+    return { type: "set", table, key, row: decodeRow(row) };
+  });
   return {
     cursor,
     command,

@@ -27,6 +27,7 @@ import type { DefinedMachine } from "./machine.ts";
 import type { Members } from "./members.ts";
 import type { Memory } from "./memory.ts";
 import { Supervisor } from "./supervisor.ts";
+import { TableCheck } from "./table-check.ts";
 
 /** The state of a defined machine on one node. */
 export interface MachineStatus {
@@ -57,7 +58,7 @@ export interface MachineStatus {
   readonly bytes: Readonly<Record<string, number>>;
   /** The members that have applied other effects than this node. Rows are not compared. */
   readonly differsFrom: readonly number[];
-  /** Messages about an index, the feed, a failed migration, stopped code, or a differing replay or replica. */
+  /** Messages about a table, an index, the feed, a failed migration, stopped code, or a differing replay or replica. */
   readonly problems: readonly string[];
 }
 
@@ -82,6 +83,7 @@ export class HostedMachine {
   readonly meters: readonly CommandMeter[];
   readonly proposer: Proposer;
   readonly switchover: Switchover;
+  readonly tableCheck: TableCheck;
   readonly #parts: HostParts;
   readonly #supervisor: Supervisor;
   #divergence: Divergence | undefined;
@@ -94,6 +96,8 @@ export class HostedMachine {
     this.meters = Object.keys(machine.definition.commands).map(
       (command) => new CommandMeter(name, command),
     );
+    this.tableCheck = new TableCheck(machine, parts.logger);
+    this.tableCheck.warnOfUnreadable();
     const supervisor = new Supervisor(name, parts);
     this.#supervisor = supervisor;
     const failures = new Failures(machine, { ...parts, supervisor });
@@ -104,9 +108,12 @@ export class HostedMachine {
     this.calls = new Calls({
       ...parts,
       machine,
-      send: (offer) =>
-        isDropped("app/before-forward") ||
-        members.sendToLeader({ ...offer, type: this.switchover.offerType, machine: name }),
+      send: (offer) => {
+        // Until the state is current, it is not known whether this release may run on it.
+        if (machine.replay.isReplaying) return false;
+        if (isDropped("app/before-forward")) return true;
+        return members.sendToLeader({ ...offer, type: this.switchover.offerType, machine: name });
+      },
       toError: (call, failure) => {
         const { code, detail } = failure;
         return isInactive(failure, name, call.command)
@@ -120,7 +127,7 @@ export class HostedMachine {
     const appender = new Appender(machine, { ...parts, log: members.log, pauses });
     const rounds = new Rounds(machine, { ...parts, appender, pauses, supervisor, failures });
     const writer = new SwitchingWriter(machine, { ...parts, rounds, appender, switchover });
-    this.proposer = new Proposer({ ...parts, machine, writer });
+    this.proposer = new Proposer({ ...parts, machine, writer, tableCheck: this.tableCheck });
     for (const command of findLostSchemas(machine.definition))
       parts.logger.warn(
         { event: "schema-lost", machine: name, command },
@@ -166,6 +173,12 @@ export class HostedMachine {
     return this.calls.call(called, bytes, limits, meter);
   }
 
+  /** Call it once this node has applied everything that was decided before it started. */
+  onCaughtUp(): void {
+    this.machine.replay.finish();
+    this.calls.resend();
+  }
+
   runUpkeep(): void {
     this.#compareHashes();
     this.switchover.runUpkeep();
@@ -208,6 +221,7 @@ export class HostedMachine {
       describeRetention(this.machine, this.#parts.memory.createQuota()),
       this.proposer.problem,
       this.switchover.problem,
+      this.tableCheck.problem,
       this.#supervisor.problem,
       this.#divergence && this.#describeDivergence(this.#divergence),
     ];
@@ -223,7 +237,10 @@ export class HostedMachine {
         this.#parts.members.haveCompacted(state.migratedAt),
       canEditCommands: this.switchover.isComplete,
       rows: Object.fromEntries(
-        Object.keys(definition.state).map((table) => [table, state.tables.get(table)?.size ?? 0]),
+        Object.keys(definition.state).map((table) => [
+          table,
+          state.tables.get(definition.toStoredName(table))?.size ?? 0,
+        ]),
       ),
       building: catalog.building,
       bytes: measureTables(this.machine),

@@ -2,7 +2,7 @@
 import { OracleError, WrongRelease } from "../base/errors.ts";
 import type { AppliedAt } from "../log.ts";
 import { FEED_TABLE, type StoredIndex } from "../machine/catalog.ts";
-import { type Definition, hasSameRows, type Tables } from "../machine/definition.ts";
+import type { Definition, Tables } from "../machine/definition.ts";
 import type { InputEntry } from "../machine/entries.ts";
 import { NotReady } from "../machine/indexes.ts";
 import type { Rows } from "../machine/rows.ts";
@@ -48,7 +48,7 @@ export class DefinedMachine extends StoredMachine {
     for (const name in definition.state) {
       const get = (): TableView => {
         this.checkReadable(name, activeDefinition);
-        return new TableView(name, scope, definition.indexes);
+        return new TableView(definition.toStoredName(name), scope, definition.indexes);
       };
       Object.defineProperty(tables, name, { get, enumerable: true });
     }
@@ -57,10 +57,10 @@ export class DefinedMachine extends StoredMachine {
 
   /** @throws OracleError TSO_NOT_ACTIVE if the table's rows do not have the declared type yet */
   checkReadable(table: string, active: Definition): void {
-    if (hasSameRows(active.state[table], this.definition.state[table])) return;
+    if (this.definition.canRead(table, active)) return;
     throw new OracleError(
       "TSO_NOT_ACTIVE",
-      `table ${table} of machine ${this.name} ${this.#describeVersions(active)}. If its rows have not changed, reuse the previous version's table() declaration`,
+      `table ${table} of machine ${this.name} ${this.#describeVersions(active)}. If its rows have not changed, reuse the previous version's table() declaration, or list only the changed tables in changedTables`,
     );
   }
 

@@ -231,8 +231,10 @@ export class AppNode<M extends Machines = Machines> implements AsyncDisposable {
     this.#checkRunning();
     const limits = this.#resolveLimits("changes", options, CHANGES_OPTIONS);
     const { reads } = this.parts.application;
-    for await (const item of followFeed(this.#findDefined(machine), reads, options?.after, limits))
-      yield toChange(item) as never;
+    const defined = this.#findDefined(machine);
+    for await (const item of followFeed(defined, reads, options?.after, limits)) {
+      yield toChange(item, defined.definition) as never;
+    }
   }
 
   /**

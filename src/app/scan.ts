@@ -25,7 +25,10 @@ export function openScan(machine: DefinedMachine, pace: Pace): Scan {
   const { name, definition, activeDefinition, state } = machine;
   const names = Object.keys(definition.state);
   const tables = new Map(
-    names.map((table) => [table, state.tables.get(table)?.clone() ?? new Rows()]),
+    names.map((table) => [
+      table,
+      state.tables.get(definition.toStoredName(table))?.clone() ?? new Rows(),
+    ]),
   );
   return {
     cursor: definition.feed && formatCursor(findHead(machine.openFeed().rows)),

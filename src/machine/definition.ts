@@ -16,6 +16,8 @@ import type { ReadonlyTable, Table } from "./table.ts";
 export interface TableDeclaration<K extends Key = Key, Row = unknown, I = unknown> {
   readonly kind: "table";
   readonly indexes?: I;
+  /** The name under which the rows are stored, if it is not the name in `state`. */
+  readonly storedName?: string | undefined;
   /** Carries the types. It is never set. */
   readonly types?: { readonly key: K; readonly row: Row };
 }
@@ -27,6 +29,11 @@ export interface IndexableDeclaration<K extends Key, Row, I = unknown>
   indexed<const Next extends IndexDeclarations<Row>>(
     indexes: Next,
   ): IndexableDeclaration<K, Row, Next>;
+  /**
+   * Returns a declaration whose rows are stored under `name`, whatever its name in `state` is. To
+   * rename a table, pass its old name, and keep it in every later release.
+   */
+  storedAs(name: string): IndexableDeclaration<K, Row, I>;
 }
 
 /** The tables of a machine, by name. */
@@ -130,6 +137,12 @@ export type SchemaResult<Output> =
 export interface MachineOptions<S extends StateDeclaration, C, Before extends StateDeclaration> {
   /** The tables. All rows are kept in memory on every node. */
   readonly state: S;
+  /**
+   * The stored names of tables that this release no longer needs. Without it, a release that loses
+   * a table with rows and adds another one is refused as a rename. The rows stay, for a rollback,
+   * until the next version is activated.
+   */
+  readonly dropped?: readonly string[] | undefined;
   /** The commands. Editing one changes only later calls, and never the stored data. */
   readonly commands: C;
   /**
@@ -149,8 +162,13 @@ export interface MachineOptions<S extends StateDeclaration, C, Before extends St
   /** The definition of the version before this one. */
   readonly previous?: Machine<Before, unknown> | undefined;
   /**
+   * The tables of `previous` whose rows this version changes. All its other tables can be read
+   * during the rollout. Without this list, only those that reuse their declaration can.
+   */
+  readonly changedTables?: readonly NoInfer<keyof S & string>[] | undefined;
+  /**
    * Converts the state when this version is activated. Each table of `state` starts with the rows
-   * of the previous table of the same name. If this function throws, the previous version stays
+   * of the previous table of the same stored name. If this function throws, the previous version stays
    * active.
    */
   readonly migrate?:
@@ -174,12 +192,14 @@ const NAME = /^[A-Za-z][\w$]{0,63}$/;
 const FEATURE = /^[\w.-]{1,64}$/;
 const OPTIONS = [
   "state",
+  "dropped",
   "commands",
   "features",
   "feed",
   "inputs",
   "version",
   "previous",
+  "changedTables",
   "migrate",
 ];
 
@@ -190,6 +210,10 @@ export const validatedCommands = shareRegistry("validatedCommands", new WeakSet<
 export class Definition implements Machine {
   readonly version: number;
   readonly state: StateDeclaration;
+  /** The names under which the tables of `state` are stored, in the same order. */
+  readonly storedNames: readonly string[];
+  readonly dropped: readonly string[];
+  readonly changedTables: readonly string[] | undefined;
   readonly commands: Readonly<Record<string, RunCommand>>;
   readonly inputs: Readonly<Record<string, InputSchema | undefined>>;
   readonly features: readonly string[];
@@ -216,6 +240,19 @@ export class Definition implements Machine {
       migrate,
     } = options ?? {};
     this.state = checkNamed("state", state, "a table()", (each) => each?.kind === "table");
+    this.storedNames = listStoredNames(this.state);
+    this.dropped = checkList(
+      "dropped",
+      options.dropped ?? [],
+      "stored names of tables that are not in state",
+      (name) => NAME.test(name) && !this.storedNames.includes(name),
+    );
+    this.changedTables =
+      options.changedTables === undefined
+        ? undefined
+        : checkList("changedTables", options.changedTables, "tables of state", (name) =>
+            Object.hasOwn(this.state, name),
+          );
     this.indexes = listIndexes(this.state);
     this.feed = resolveFeed(options.feed);
     this.commands = checkNamed("commands", commands, "a synchronous function", isSynchronous);
@@ -257,14 +294,39 @@ export class Definition implements Machine {
   get versions(): readonly Definition[] {
     return [this, ...(this.previous?.versions ?? [])];
   }
+
+  toStoredName(table: string): string {
+    return this.state[table]?.storedName ?? table;
+  }
+
+  /** Returns the name in `state` of the table that is stored as `storedName`, if there is one. */
+  findTable(storedName: string): string | undefined {
+    return Object.keys(this.state)[this.storedNames.indexOf(storedName)];
+  }
+
+  /** Whether the rows of `table` already have their declared type while `active` is active. */
+  canRead(table: string, active: Definition): boolean {
+    if (active === this) return true;
+    const storedName = this.toStoredName(table);
+    const inActive = active.findTable(storedName);
+    if (inActive !== undefined && hasSameRows(active.state[inActive], this.state[table]))
+      return true;
+    const { previous, changedTables } = this;
+    const before = previous?.findTable(storedName);
+    if (previous === undefined || before === undefined) return false;
+    const isUnchanged =
+      changedTables?.includes(table) === false ||
+      hasSameRows(previous.state[before], this.state[table]);
+    return isUnchanged && previous.canRead(before, active);
+  }
 }
 
 /**
  * Declares a table for the `state` of {@link defineMachine}.
  *
  * In a new version, reuse the declaration of a table whose rows do not change, as in
- * `state: { ...v1.state, notes: table<string, Note>() }`. A table with a new declaration cannot be
- * read until that version is active.
+ * `state: { ...v1.state, notes: table<string, Note>() }`, or list the others in `changedTables`.
+ * Otherwise, a table cannot be read until that version is active.
  */
 export function table<K extends Key, Row>(): IndexableDeclaration<K, Row>;
 /** Declares a table with indexes. In TypeScript, prefer `indexed`, which also infers their names. */
@@ -274,18 +336,33 @@ export function table<K extends Key, Row>(options: {
 export function table(options: { readonly indexes?: IndexDeclarations } = {}): TableDeclaration {
   if (Object.keys(options ?? {}).some((name) => name !== "indexes"))
     throw invalidOption(`table takes only the option indexes, not ${inspect(options)}`);
-  const rows = Symbol();
-  const indexed = (indexes: unknown) => {
-    const declaration = { kind: "table", indexes, indexed } as const;
-    rowsOf.set(declaration, rows);
-    return declaration;
+  return declareTable(Symbol(), options?.indexes, undefined);
+}
+
+function declareTable(
+  rows: symbol,
+  indexes: unknown,
+  storedName: string | undefined,
+): TableDeclaration {
+  const declaration = {
+    kind: "table" as const,
+    indexes,
+    storedName,
+    indexed: (next: unknown) => declareTable(rows, next, storedName),
+    storedAs: (name: string) => {
+      if (typeof name === "string" && NAME.test(name)) return declareTable(rows, indexes, name);
+      throw invalidOption(
+        `storedAs has the name ${inspect(name)}. Use an identifier of at most 64 characters that starts with a letter`,
+      );
+    },
   };
-  return indexed(options?.indexes);
+  rowsOf.set(declaration, rows);
+  return declaration;
 }
 
 const rowsOf = shareRegistry("rowsOf", new WeakMap<TableDeclaration, symbol>());
 
-/** Whether two declarations differ at most in their indexes. */
+/** Whether two declarations differ at most in their indexes and stored names. */
 export function hasSameRows(
   a: TableDeclaration | undefined,
   b: TableDeclaration | undefined,
@@ -310,10 +387,32 @@ export function defineMachine<
   return new Definition(options as object) as Machine as Machine<S, C>;
 }
 
+function listStoredNames(state: StateDeclaration): readonly string[] {
+  const names = Object.entries(state).map(([name, { storedName }]) => storedName ?? name);
+  const repeated = names.find((name, at) => names.indexOf(name) !== at);
+  if (repeated === undefined) return names;
+  throw invalidOption(
+    `two tables of state are stored as ${repeated}, so they would share their rows`,
+  );
+}
+
+function checkList(
+  option: string,
+  list: readonly string[],
+  expected: string,
+  isValid: (name: string) => boolean,
+): readonly string[] {
+  const isList = Array.isArray(list) && list.length <= NAMES_MAX;
+  if (isList && list.every((name) => typeof name === "string" && isValid(name))) return [...list];
+  throw invalidOption(
+    `${option} is ${inspect(list)}, but must list at most ${NAMES_MAX} ${expected}`,
+  );
+}
+
 function listIndexes(state: StateDeclaration): readonly IndexSpec[] {
-  const specs = Object.entries(state).flatMap(([table, { indexes = {} }]) => {
+  const specs = Object.entries(state).flatMap(([table, { indexes = {}, storedName = table }]) => {
     const named = checkNamed(`state.${table}.indexes`, Object(indexes), "an index", () => true);
-    return Object.entries(named).map(([name, declared]) => toIndexSpec(table, name, declared));
+    return Object.entries(named).map(([name, declared]) => toIndexSpec(storedName, name, declared));
   });
   if (specs.length <= NAMES_MAX) return specs;
   throw invalidOption(`state has ${specs.length} indexes, but the limit is ${NAMES_MAX}`);

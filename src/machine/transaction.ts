@@ -111,6 +111,7 @@ export function runMigration(
     checkSynchronous("migrate", returned);
     before.checkIntact();
     after.checkIntact();
+    checkListed(after.changed, current, next);
     return after.changed;
   } catch (error) {
     if (!after.isEarly) throw error;
@@ -122,6 +123,19 @@ export function runMigration(
     before.close();
     after.close();
   }
+}
+
+/** Upgraded nodes have been reading an unlisted table as if its rows had the new type. */
+function checkListed(changed: RowsByTable, current: Definition, next: Definition): void {
+  const unlisted = [...changed.keys()]
+    .filter((storedName) => current.storedNames.includes(storedName))
+    .map((storedName) => next.findTable(storedName) ?? storedName)
+    .find((table) => next.changedTables?.includes(table) === false);
+  if (unlisted === undefined) return;
+  throw new OracleError(
+    "TSO_INVALID_ARGUMENT",
+    `migrate wrote to table ${unlisted}, so changedTables must list it`,
+  );
 }
 
 function refuse(message: string, options?: OracleError["refusal"]): never {
@@ -140,8 +154,9 @@ function refuse(message: string, options?: OracleError["refusal"]): never {
 
 function openTables(definition: Definition, scope: Scope): Tables {
   const tables: Record<string, TableView> = {};
-  for (const name in definition.state)
-    tables[name] = new TableView(name, scope, definition.indexes);
+  for (const name in definition.state) {
+    tables[name] = new TableView(definition.toStoredName(name), scope, definition.indexes);
+  }
   return tables;
 }
 

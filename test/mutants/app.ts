@@ -7,6 +7,8 @@ import type { Mutant } from "./mutant.ts";
 const CALLS = ["test/unit/app/calls.test.ts"] as const;
 const EFFECTS = ["test/unit/app/effects.property.test.ts"] as const;
 const ROUNDS = ["test/unit/app/rounds.test.ts"] as const;
+const EDITS = ["test/sim/app/edits.property.test.ts"] as const;
+const RENAMES = ["test/unit/app/renames.test.ts"] as const;
 const EXPIRY = ["test/unit/app/expiry.test.ts"] as const;
 const FAILURES = ["test/unit/app/failures.test.ts"] as const;
 const SWITCHOVER = ["test/unit/app/switchover.test.ts"] as const;
@@ -169,6 +171,34 @@ export const APP_MUTANTS: readonly Mutant[] = [
     "app/leader/appender.ts",
     "propose(entry, { epoch })",
     "propose(entry)",
+  ),
+  mutant(
+    "tables: a renamed table is not noticed",
+    EDITS,
+    "machine/declared-tables.ts",
+    "return !filled.includes(name);",
+    "return false;",
+  ),
+  mutant(
+    "tables: a migration deletes a table that a rollback has left",
+    RENAMES,
+    "app/leader/rounds.ts",
+    "...listOrphans(state, this.#machine.definition)",
+    "",
+  ),
+  mutant(
+    "tables: a call is sent before the check",
+    RENAMES,
+    "app/hosted-machine.ts",
+    "if (machine.replay.isReplaying) return false;",
+    "",
+  ),
+  mutant(
+    "tables: a table that was declared once is never taken for a renamed one",
+    RENAMES,
+    "machine/declared-tables.ts",
+    "!isRecorded(name, other)",
+    "false",
   ),
   mutant(
     "a queued call never expires",

@@ -7,6 +7,7 @@ import type { Epoch } from "../../base/epoch.ts";
 import { failpoint, failpointsArmed } from "../../base/failpoints.ts";
 import { unreachable } from "../../base/invariant.ts";
 import type { Logger } from "../../base/logger.ts";
+import { removeRecord } from "../../machine/declared-tables.ts";
 import type { Call } from "../../machine/entries.ts";
 import { listNeeded } from "../../machine/features.ts";
 import { packTimestamp } from "../../oracle/rules/timestamp.ts";
@@ -16,6 +17,7 @@ import { createRelease } from "../calls.ts";
 import type { DefinedMachine } from "../machine.ts";
 import type { Members } from "../members.ts";
 import type { Offer } from "../messages.ts";
+import type { TableCheck } from "../table-check.ts";
 import { OfferQueue, type QueuedOffer } from "./offer-queue.ts";
 import { PAUSE_MS } from "./pauses.ts";
 import type { CallsResult, Writer } from "./writer.ts";
@@ -23,6 +25,7 @@ import type { CallsResult, Writer } from "./writer.ts";
 export interface ProposerParts {
   readonly machine: DefinedMachine;
   readonly writer: Writer;
+  readonly tableCheck: TableCheck;
   readonly members: Members;
   readonly serving: Serving;
   readonly timers: PeerTimers;
@@ -134,6 +137,8 @@ export class Proposer {
     const { machine, writer, timers, logger } = this.#parts;
     for (;;) {
       await writer.drain();
+      // Every leadership begins here, and a serving leader has the current state.
+      this.#parts.tableCheck.run();
       const plan = writer.planActivation();
       if (plan?.isMigration && this.#postponeMigration(plan.to.version)) return;
       this.#failedMigration = undefined;
@@ -146,7 +151,7 @@ export class Proposer {
       }
       if (result.status !== "applied") return;
       logger.info(
-        { event: "machine-activated", machine: machine.name, ...plan.to },
+        { event: "machine-activated", machine: machine.name, ...removeRecord(plan.to) },
         "activated the version and commands that all members have",
       );
       await this.#updateCatalog(epoch);

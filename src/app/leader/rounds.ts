@@ -1,9 +1,12 @@
 /** Runs one round at a time on the leader: calls, an activation or a change of the catalog. */
+
+import { isDeepStrictEqual } from "node:util";
 import type { Epoch } from "../../base/epoch.ts";
 import type { Logger } from "../../base/logger.ts";
 import { HOUR_MS } from "../../format.ts";
 import { FEED_TABLE } from "../../machine/catalog.ts";
 import { CatalogPlanner, listKept } from "../../machine/catalog-plan.ts";
+import { addRecord, listOrphans, removeRecord } from "../../machine/declared-tables.ts";
 import { commandOf } from "../../machine/features.ts";
 import { Fork } from "../../machine/fork.ts";
 import { measureGrowth } from "../../machine/quota.ts";
@@ -12,6 +15,7 @@ import { findConflict } from "../../machine/stored-machine.ts";
 import { describeThrown, runMigration } from "../../machine/transaction.ts";
 import { WriteSet } from "../../machine/writes.ts";
 import type { PeerTimers } from "../../timers.ts";
+import { listVersions, type PlannedActivation, planActivation, toPlan } from "../activation.ts";
 import type { Failures } from "../failures.ts";
 import { findWriteLimit } from "../heap.ts";
 import type { DefinedMachine } from "../machine.ts";
@@ -21,13 +25,7 @@ import { COMMAND_LIMIT_MS, type Supervisor, type TimeLimit } from "../supervisor
 import type { Appender, Propose } from "./appender.ts";
 import { hasExpired, type QueuedOffer } from "./offer-queue.ts";
 import type { Pauses } from "./pauses.ts";
-import type {
-  ActivationResult,
-  CallsResult,
-  CatalogResult,
-  PlannedActivation,
-  Timestamps,
-} from "./writer.ts";
+import type { ActivationResult, CallsResult, CatalogResult, Timestamps } from "./writer.ts";
 
 export interface RoundsParts {
   readonly members: Members;
@@ -80,6 +78,16 @@ export class Rounds {
     const isHeld = this.#holdUntil !== undefined && timers.now() < this.#holdUntil;
     const start = () => (isHeld ? members.log.hold(run) : run());
     return isSuspect ? pauses.run(timestamps.epoch, limit.ms, start) : start();
+  }
+
+  planActivation(): PlannedActivation | undefined {
+    const { name, definition, state } = this.#machine;
+    const active = removeRecord(state.active);
+    const members = this.#parts.members.versionsOf(name);
+    const next = planActivation(active, listVersions(definition), members) ?? active;
+    if (next.version === 0) return undefined;
+    const to = addRecord(next, state, definition);
+    return isDeepStrictEqual(to, state.active) ? undefined : toPlan(active, to);
   }
 
   activate({ to, isMigration }: PlannedActivation, epoch: Epoch): Promise<ActivationResult> {
@@ -186,13 +194,16 @@ export class Rounds {
     const changed = runMigration(state.tables, [activeDefinition, next], writes, indexes);
     let growth = measureGrowth(state.tables, changed);
     const keptIndexes = listKept(indexes, next.indexes).map(({ id }) => id);
-    const kept = [FEED_TABLE, ...Object.keys(next.state), ...keptIndexes];
+    const tables = [
+      ...new Set([...next.storedNames, ...listOrphans(state, this.#machine.definition)]),
+    ];
+    const kept = [FEED_TABLE, ...tables, ...keptIndexes];
     for (const [name, rows] of state.tables) {
       if (!kept.includes(name)) growth -= rows.bytes;
     }
     const full = this.#parts.memory.createQuota()(growth);
     if (full !== undefined) throw full;
-    return { tables: Object.keys(next.state), writes: writes.encode() };
+    return { tables, writes: writes.encode() };
   }
 
   /** Retrying alone would starve the commands, because `getSeq` never has to retry. */

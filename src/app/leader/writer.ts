@@ -1,6 +1,6 @@
 /** What the leader's queue needs to write to the log of one machine, and the possible results. */
 import type { Epoch } from "../../base/epoch.ts";
-import type { Capabilities } from "../../machine/entries.ts";
+import type { PlannedActivation } from "../activation.ts";
 import type { QueuedOffer } from "./offer-queue.ts";
 
 /** Its caller awaits each method before it calls the next one. */
@@ -24,12 +24,6 @@ export interface Writer {
 export interface Timestamps {
   readonly epoch: Epoch;
   readonly first: bigint;
-}
-
-export interface PlannedActivation {
-  readonly to: Capabilities;
-  /** Whether `to` replaces an active version, and not only its commands. */
-  readonly isMigration: boolean;
 }
 
 export type AppendResult =

@@ -4,12 +4,8 @@ import { channel } from "../../channels/channel.ts";
 import type { ReplicatedLog } from "../../log.ts";
 import { entryCodec, type InputEntry } from "../../machine/entries.ts";
 import { describeThrown, runMigration } from "../../machine/transaction.ts";
-import type {
-  ActivationResult,
-  CallsResult,
-  PlannedActivation,
-  Timestamps,
-} from "../leader/writer.ts";
+import type { PlannedActivation } from "../activation.ts";
+import type { ActivationResult, CallsResult, Timestamps } from "../leader/writer.ts";
 import type { DefinedMachine } from "../machine.ts";
 import type { Offer } from "../messages.ts";
 

@@ -79,7 +79,7 @@ export class InputReplay {
       try {
         const changed = runMigration(state.tables, [current, next], hasher);
         state.tables = new Map(
-          Object.keys(next.state).map((name) => [name, changed.get(name) ?? openRows(state, name)]),
+          next.storedNames.map((name) => [name, changed.get(name) ?? openRows(state, name)]),
         );
       } catch {
         return; // The leader reports the error when it next tries the migration on a copy.

@@ -3,7 +3,7 @@ import type { Epoch } from "../../base/epoch.ts";
 import type { Logger } from "../../base/logger.ts";
 import { EMPTY_ROUND } from "../../machine/round.ts";
 import type { PeerTimers } from "../../timers.ts";
-import { listVersions, planActivation } from "../activation.ts";
+import { listVersions, type PlannedActivation, planActivation, toPlan } from "../activation.ts";
 import type { Appender } from "../leader/appender.ts";
 import { hasExpired, type QueuedOffer } from "../leader/offer-queue.ts";
 import type { Rounds } from "../leader/rounds.ts";
@@ -11,7 +11,6 @@ import type {
   ActivationResult,
   CallsResult,
   CatalogResult,
-  PlannedActivation,
   Timestamps,
   Writer,
 } from "../leader/writer.ts";
@@ -56,12 +55,16 @@ export class SwitchingWriter implements Writer {
   }
 
   planActivation(): PlannedActivation | undefined {
-    const { members, switchover } = this.#parts;
+    const { members, rounds, switchover } = this.#parts;
+    if (switchover.usesEffects) return rounds.planActivation();
     const { name, definition, state } = this.#machine;
-    const { active } = state;
-    const own = listVersions(definition);
-    const to = planActivation(active, own, members.versionsOf(name), !switchover.usesEffects);
-    return to && { to, isMigration: active.version !== 0 && to.version !== active.version };
+    const to = planActivation(
+      state.active,
+      listVersions(definition),
+      members.versionsOf(name),
+      true,
+    );
+    return to && toPlan(state.active, to);
   }
 
   async activate(plan: PlannedActivation, epoch: Epoch): Promise<ActivationResult> {

@@ -2,6 +2,7 @@ import { readFileSync } from "node:fs";
 import { expect, test } from "vitest";
 import { decodeSegment, encodeRecord } from "../../../src/app/archive/segments.ts";
 import { toChange } from "../../../src/app/changes.ts";
+import { DEFINITION } from "../../support/app-replica.ts";
 import { fromHex, toHex } from "../../support/decoding.ts";
 
 const FILE = new URL("../../fixtures/formats/archive.hex", import.meta.url);
@@ -11,7 +12,9 @@ test("a segment of format 1 is read, and written identically", () => {
   const { records } = decodeSegment("fixture", fromHex(HEX));
   expect(records.map(encodeRecord).map(toHex).join("")).toBe(HEX);
   expect(
-    records.flatMap(({ after, items }) => items.map((bytes) => toChange({ cursor: after, bytes }))),
+    records.flatMap(({ after, items }) =>
+      items.map((bytes) => toChange({ cursor: after, bytes }, DEFINITION)),
+    ),
   ).toMatchObject([
     {
       command: "issue",
